@@ -4,12 +4,14 @@
 SET client_min_messages = warning;
 CREATE EXTENSION IF NOT EXISTS idem;
 \getenv source PG_ABS_SRCDIR
+\set midnight :source '/sql/include/midnight.sql'
+\i :midnight
 \set refused :source '/sql/include/refused.sql'
 \i :refused
 TRUNCATE idem.outbox, idem.inbox, idem.outbox_once, idem.idempotency;
 
 -- The leaf of a day, the time in the middle of it, and a version 7 UUID of the n-th second after that.
-CREATE FUNCTION pg_temp.noon(days integer) RETURNS timestamptz LANGUAGE SQL AS $$ SELECT date_trunc('day', now(), 'UTC') - days * interval '1 day' + interval '12 h' $$;
+CREATE FUNCTION pg_temp.noon(days integer) RETURNS timestamptz LANGUAGE SQL AS $$ SELECT date_trunc('day', now(), 'UTC') - days * interval '24 h' + interval '12 h' $$;
 CREATE FUNCTION pg_temp.leaf(days integer) RETURNS smallint LANGUAGE SQL AS $$ SELECT (extract(epoch FROM pg_temp.noon(days))::bigint / 86400 % 64)::smallint $$;
 CREATE FUNCTION pg_temp.id(days integer, n integer) RETURNS uuid LANGUAGE SQL AS $$ SELECT (lpad(to_hex((extract(epoch FROM pg_temp.noon(days)) * 1000)::bigint + n * 1000), 12, '0') || '70008000000000000000')::uuid $$;
 -- Events that were written so many days ago, and published or parked so many days ago.
@@ -46,7 +48,7 @@ INSERT INTO idem.inbox (consumer, event_id, slot, applied_at)
 SELECT consumer, pg_temp.id(days, n), pg_temp.leaf(days), pg_temp.noon(applied)
   FROM (VALUES ('wallet', 10, 10, 10), ('wallet', 10, 20, 10), ('wallet', 10, 30, 10), ('mail', 10, 15, 9), ('wallet', 11, 1, 10), ('wallet', 11, 2, 3), ('wallet', 1, 1, 60), ('wallet', -10, 1, 60)) AS t(consumer, days, n, applied);
 INSERT INTO idem.inbox (consumer, event_id, slot, applied_at)
-SELECT 'wallet', idem_event_id('611a84fb-79f6-4f5d-b435-9aa34e877022', 'order-' || days), 64, now() - days * interval '1 day' FROM generate_series(5, 12) AS days;
+SELECT 'wallet', idem_event_id('611a84fb-79f6-4f5d-b435-9aa34e877022', 'order-' || days), 64, now() - days * interval '24 h' FROM generate_series(5, 12) AS days;
 CALL idem_sweep();
 SELECT consumer, slot = pg_temp.leaf(10) AS leaf, first_id = pg_temp.id(10, CASE consumer WHEN 'mail' THEN 15 ELSE 10 END) AS first, last_id = pg_temp.id(10, CASE consumer WHEN 'mail' THEN 15 ELSE 30 END) AS last FROM idem.inbox_forgotten WHERE slot <> pg_temp.leaf(11) ORDER BY consumer;
 \pset format unaligned
@@ -82,8 +84,9 @@ CALL idem_sweep();
 SELECT first_id = pg_temp.id(10, 5) AS first, last_id = pg_temp.id(10, 31) AS last FROM idem.inbox_forgotten WHERE consumer = 'wallet' AND slot = pg_temp.leaf(10);
 TRUNCATE idem.inbox, idem.inbox_forgotten;
 -- ids made of a hash: one in 64 looks as if it had a time, which is nearly always to come.  They go by when they were applied
+-- (31,000 of them put an expired and a recent one into each of the 64 leaves)
 INSERT INTO idem.inbox (consumer, event_id, slot, applied_at)
-SELECT 'hash', id, idem.inbox_slot(id), now() - n % 2 * interval '9 days' FROM generate_series(1, 20000) AS n, LATERAL (SELECT md5(n::text)::uuid) AS h(id);
+SELECT 'hash', id, idem.inbox_slot(id), now() - n % 2 * interval '9 days' FROM generate_series(1, 31000) AS n, LATERAL (SELECT md5(n::text)::uuid) AS h(id);
 INSERT INTO idem.inbox (consumer, event_id, slot, applied_at)
 SELECT 'hash', pg_temp.id(days, 1), pg_temp.leaf(days), pg_temp.noon(days) FROM generate_series(10, 60) AS days;
 CALL idem_sweep() \g /dev/null
