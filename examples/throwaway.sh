@@ -31,7 +31,7 @@ run_program() {
 	shift
 
 	PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=$examples \
-		/usr/bin/python3 "$examples/$name" --folder "$folder" --bin "$STAGE_BIN" "$@" || status=$?
+		forward_signals /usr/bin/python3 "$examples/$name" --folder "$folder" --bin "$STAGE_BIN" "$@" || status=$?
 	# What was kept running lives in the folder, with a script that removes it.
 	if [ -e "$folder/stop" ]; then
 		trap - EXIT

@@ -10,7 +10,7 @@
 #	debezium_jars			the same of Debezium and Kafka Connect
 #	cloudevents_jars		the same of the CloudEvents library for Kafka
 #	hash_peers all|rust		prints the folder with other makers of canonical JSON
-#	libraries python|node|go|maven
+#	libraries python|node|go|maven|lint
 #							prints the folder with what clients and examples in that language need
 #	free_port				prints a TCP port that is free on 127.0.0.1
 #
@@ -72,6 +72,8 @@ POOLER_PACKAGES=(pgbouncer)
 BROWSER_PACKAGES=(chromium chromium-driver)
 # What it takes to compare hashes with a second writer.
 HASH_PACKAGES=(python3-psycopg)
+# Linters that Debian has; test/lint names the others.
+LINT_PACKAGES=(clang-tidy shellcheck libperl-critic-perl python3-venv)
 # What it takes to fuzz: the clang of Debian 12, of 13, or a later one.
 case $(sed -n 's/^VERSION_ID="\([0-9]*\).*/\1/p' /etc/os-release 2>/dev/null) in
 	12) FUZZ_PACKAGES=(clang-14 libclang-rt-14-dev) ;;
@@ -151,6 +153,22 @@ source_files() {
 	fi
 }
 
+# Says which language a file is in: by its name, or by its first line.
+language_of() {
+	case $1 in
+		*.sh) echo shell ;;
+		*.pl | *.pm) echo perl ;;
+		*.py) echo python ;;
+		*)
+			case $(head -c 64 "$1" | head -n 1 | tr -d '\0') in
+				'#!'*bash* | '#!/bin/sh'*) echo shell ;;
+				'#!'*perl*) echo perl ;;
+				'#!'*python*) echo python ;;
+			esac
+			;;
+	esac
+}
+
 # Copies the source tree into a folder; later copies keep what was built there.
 copy_source() {
 	source_files | tar -C "$IDEM_ROOT" --no-recursion --null -T - -cf - |
@@ -160,6 +178,23 @@ copy_source() {
 # Copies what was built in one folder into another that has the same sources.
 copy_built() {
 	(cd "$1" && find . -name '*.o' -print0 -o -name '*.so' -print0) | tar -C "$1" --null -T - -cf - | tar -C "$2" -xf -
+}
+
+# Runs a program and returns its status.  SIGINT, SIGTERM and SIGHUP to this shell reach the program
+# as SIGTERM, and the shell waits until it has cleaned up.
+forward_signals() {
+	local child='' status=0 before
+
+	before=$(trap -p INT TERM HUP)
+	trap 'kill -TERM "$child" 2>/dev/null || true' INT TERM HUP
+	env --default-signal=INT,QUIT "$@" <&0 &
+	child=$!
+	# a signal ends "wait" early
+	while kill -0 "$child" 2>/dev/null; do wait "$child" || true; done
+	wait "$child" || status=$?
+	trap - INT TERM HUP
+	eval "$before"
+	return "$status"
 }
 
 as_plain_user() {
@@ -174,12 +209,9 @@ as_plain_user() {
 	copy_source "$copy"
 	chown -R "$user": "$copy"
 	# Not the caller's PATH: it may lead into folders that are closed to the user.
-	(
-		cd "$copy"
-		exec runuser -u "$user" -- env HOME="$(getent passwd "$user" | cut -d: -f6)" \
-			USER="$user" LOGNAME="$user" TMPDIR="$base" \
-			PATH=/usr/sbin:/usr/bin:/sbin:/bin "./$script" "$@"
-	) || status=$?
+	forward_signals setpriv --reuid "$user" --regid "$(id -g "$user")" --init-groups --pdeathsig TERM \
+		env --chdir "$copy" HOME="$(getent passwd "$user" | cut -d: -f6)" USER="$user" LOGNAME="$user" TMPDIR="$base" \
+		PATH=/usr/sbin:/usr/bin:/sbin:/bin "./$script" "$@" || status=$?
 
 	if [ "$status" -eq 0 ] && [ -z "${IDEM_KEEP:-}" ]; then
 		rm -rf "$copy"
@@ -342,6 +374,7 @@ library_versions() {
 		node) cat "$IDEM_ROOT/examples/express/package.json" ;;
 		go) printf '%s\n' "${GO_CLIENTS[@]}" ;;
 		maven) cat "$IDEM_ROOT/examples/spring/pom.xml" ;;
+		lint) cat "$IDEM_ROOT"/test/lint/{requirements.txt,package.json} ;;
 	esac
 }
 
@@ -371,6 +404,11 @@ install_for_python() {
 
 install_for_node() {
 	library_versions node >"$1/package.json" && npm install --silent --no-audit --no-fund --prefix "$1"
+}
+
+install_for_lint() {
+	/usr/bin/python3 -m venv "$1" && "$1/bin/pip" install --quiet -r "$IDEM_ROOT/test/lint/requirements.txt" &&
+		cp "$IDEM_ROOT/test/lint/package.json" "$1" && npm install --silent --no-audit --no-fund --prefix "$1"
 }
 
 install_for_go() {

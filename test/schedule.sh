@@ -163,7 +163,6 @@ tell_longest() {
 	done | sort -nr | head -n 10
 }
 
-# (Who ends runuser has all of it killed two seconds later.)
 end_parts() {
 	local pid waits=()
 
