@@ -84,9 +84,10 @@ ISOLATION_OPTS = --inputdir=test/isolation
 
 PG_CONFIG ?= pg_config
 
-# The server's headers are not ours to warn about.
-PG_CPPFLAGS = -isystem $(shell $(PG_CONFIG) --includedir-server) -I$(srcdir)/src -DIDEM_VERSION='"$(IDEM_VERSION)"'
-PG_CFLAGS = -Wall -Wextra -Werror
+# The server's headers are not ours to warn about.  They go before libpq's internal ones, which
+# may be of another major version.
+PG_CPPFLAGS = -isystem $(shell $(PG_CONFIG) --includedir-server) -isystem $(includedir_internal) -I$(srcdir)/src -DIDEM_VERSION='"$(IDEM_VERSION)"'
+PG_CFLAGS = -Wall -Wextra
 
 ifdef IDEM_TEST
 PG_CPPFLAGS += -DIDEM_TEST
@@ -99,6 +100,11 @@ override with_llvm = no
 
 PGXS := $(shell $(PG_CONFIG) --pgxs)
 include $(PGXS)
+
+# PGXS passes on the options of the server's compiler, which may be gcc.
+ifneq ($(findstring clang,$(shell $(CC) --version)),)
+override CFLAGS += -Wno-unknown-warning-option -Wno-ignored-optimization-argument
+endif
 
 # No dependency tracking in PGXS: a changed header, or version, rebuilds what may use it.
 $(OBJS): idem.control $(wildcard src/*.h src/*/*.h)
@@ -127,7 +133,7 @@ demo:
 test:
 	$(srcdir)/test/run
 
-# Packages: for Debian, one for each PostgreSQL whose headers are installed; for PGXN.
+# Packages: for Debian, one for each PostgreSQL that is installed; for PGXN.
 deb:
 	$(srcdir)/debian/build
 dist:

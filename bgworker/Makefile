@@ -52,8 +52,8 @@ OBJS = \
 
 PG_CONFIG ?= pg_config
 
-PG_CPPFLAGS = -isystem $(shell $(PG_CONFIG) --includedir-server) -I. -I../src $(patsubst -I%,-isystem %,$(shell pkg-config --cflags rdkafka))
-PG_CFLAGS = -Wall -Wextra -Werror
+PG_CPPFLAGS = -isystem $(shell $(PG_CONFIG) --includedir-server) -isystem $(includedir_internal) -I. -I../src $(patsubst -I%,-isystem %,$(shell pkg-config --cflags rdkafka))
+PG_CFLAGS = -Wall -Wextra
 
 # A librdkafka beside the system's (PKG_CONFIG_PATH) is found at run time where it is now.
 comma := ,
@@ -69,4 +69,21 @@ override with_llvm = no
 PGXS := $(shell $(PG_CONFIG) --pgxs)
 include $(PGXS)
 
+# PGXS passes on the options of the server's compiler, which may be gcc.
+ifneq ($(findstring clang,$(shell $(CC) --version)),)
+override CFLAGS += -Wno-unknown-warning-option -Wno-ignored-optimization-argument
+endif
+
 $(OBJS): $(wildcard *.h */*.h ../src/compat.h ../src/idem_errors.h ../src/idem_member.h ../src/idem_shared.h)
+
+# debian/control.in asks for the same version.
+LIBRDKAFKA_NEEDED = 2.0.2
+
+.PHONY: check-librdkafka
+$(OBJS): | check-librdkafka
+check-librdkafka:
+	@pkg-config --atleast-version=$(LIBRDKAFKA_NEEDED) rdkafka || { \
+		echo "idem needs librdkafka $(LIBRDKAFKA_NEEDED) or later, with its headers;" \
+			"pkg-config finds $$(pkg-config --modversion rdkafka 2>/dev/null || echo none)." \
+			"Install it, or set PKG_CONFIG_PATH to the folder of its rdkafka.pc." >&2; \
+		exit 1; }

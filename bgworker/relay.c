@@ -33,6 +33,7 @@
 #include "storage/latch.h"
 #include "tcop/tcopprot.h"
 #include "utils/guc.h"
+#include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/timestamp.h"
 #include "utils/wait_event.h"
@@ -228,7 +229,7 @@ leave_if_told(RelayWorker *w)
  * rows in flight again.
  */
 static void
-end_in_order(SIGNAL_ARGS)
+end_in_order(SIGNAL_ARGS pg_attribute_unused())
 {
 	int			save_errno = errno;
 

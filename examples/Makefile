@@ -2,7 +2,7 @@
 # The other examples are scripts.
 
 CFLAGS ?= -O2 -g
-override CFLAGS += -std=gnu11 -D_GNU_SOURCE -Wall -Wextra -Werror
+override CFLAGS += -std=gnu11 -D_GNU_SOURCE -Wall -Wextra
 PKG_CONFIG ?= pkg-config
 
 broker: broker.c

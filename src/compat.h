@@ -26,6 +26,7 @@
 /* a macro of a function's name has to come behind its declaration */
 #if PG_VERSION_NUM < 190000
 #include "access/genam.h"
+#include "access/tableam.h"
 #include "executor/executor.h"
 #include "utils/relcache.h"
 #endif
@@ -44,6 +45,11 @@
 #elif PG_VERSION_NUM < 190000
 #define index_beginscan(table, index, snapshot, instrument, nkeys, norderbys, flags) \
 	index_beginscan(table, index, snapshot, instrument, nkeys, norderbys)
+#endif
+
+/* 19 has flags for a table scan */
+#if PG_VERSION_NUM < 190000
+#define table_beginscan(table, snapshot, nkeys, keys, flags) table_beginscan(table, snapshot, nkeys, keys)
 #endif
 
 /* 18 knows deferrable primary keys */

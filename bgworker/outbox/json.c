@@ -151,7 +151,7 @@ relay_json_text(StringInfo out, Jsonb *jb, int limit)
 	bool		first = true;	/* no comma before the next element */
 
 	/* many small numbers take less room as text than in the table */
-	enlargeStringInfo(out, Min(VARSIZE(jb) + VARSIZE(jb) / 4, limit));
+	enlargeStringInfo(out, Min(VARSIZE(jb) + VARSIZE(jb) / 4, (Size) limit));
 	while ((token = JsonbIteratorNext(&it, &v, false)) != WJB_DONE)
 	{
 		bool		ends = token == WJB_END_ARRAY || token == WJB_END_OBJECT;

@@ -19,6 +19,7 @@
 #include "pgstat.h"
 #include "postmaster/bgworker.h"
 #include "tcop/tcopprot.h"
+#include "utils/lsyscache.h"
 
 #include "compat.h"
 #include "idem_clock.h"

@@ -88,7 +88,7 @@ all_expired(const Leaf *leaf, Relation rel, int64 *rows)
 	/* all writers have ended: a new snapshot shows what they have done, whatever the isolation level */
 	Snapshot	snapshot = RegisterSnapshot(GetLatestSnapshot());
 	TupleTableSlot *row = table_slot_create(rel, NULL);
-	TableScanDesc scan = table_beginscan(rel, snapshot, 0, NULL);
+	TableScanDesc scan = table_beginscan(rel, snapshot, 0, NULL, SO_NONE);
 	AttrNumber	column = get_attnum(RelationGetRelid(rel), "published_at");
 	bool		expired = true;
 
