@@ -235,7 +235,7 @@ is($node->value(q{SELECT inbox_apply('c', '01890a5d-ac96-774b-bcce-b302099a8057'
 # ---- bad input ----
 
 # Each reload has one new mistake; the value before it stays.
-foreach my $mistake ([ 'idem.event_retention', '0', '3d' ], [ 'idem.inbox_retention', '61d', '8d' ], [ 'idem.retention_at', '25:00', '03:00' ])
+foreach my $mistake ([ 'idem.event_retention', '0', '3d' ], [ 'idem.inbox_retention', '61d', '8d' ], [ 'idem.retention_at', '25:00', $node->value('SHOW idem.retention_at') ])
 {
 	my ($name, $value, $before) = @$mistake;
 

@@ -24,6 +24,15 @@ use parent -norequire, 'PostgreSQL::Test::Cluster';
 # Columns of idem.relay_status that tests look at.
 my @status_columns = qw(pid state hint brokers in_flight published failed last_error);
 
+# At midnight UTC events begin to go to another leaf.  A test that would begin in the last five
+# minutes of a day waits for the next, before it has started anything.
+INIT
+{
+	my $midnight = 86_400 * int((time + 300) / 86_400);
+
+	wait_until('midnight UTC has passed', sub { return time >= $midnight }, deadline => 360);
+}
+
 # Makes, configures and starts a server.
 #
 #	kafka => $kafka		brokers of the relay; without it there are none
@@ -67,6 +76,8 @@ EOF_CONF
 		my $databases = $options{databases} // 'postgres';
 
 		$conf .= "shared_preload_libraries = 'idem'\nidem.databases = '$databases'\n";
+		# The daily sweep is half a day away: it would remove the old rows that tests write.
+		$conf .= sprintf "idem.retention_at = '%02d:00'\n", ((localtime)[2] + 12) % 24;
 		$conf .= "idem.kafka_brokers = '" . $options{kafka}->brokers . "'\n" if $options{kafka};
 	}
 	# Autovacuum locks a table for a moment to make its file shorter, and callers wait for that.
