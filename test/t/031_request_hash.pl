@@ -1,4 +1,4 @@
-# What stands for a request: the cases of docs/hashing.md, read from there,
+# What stands for a request: the cases of docs/hashing.md and test/data/request_selection.md,
 # and requests drawn by lot, against a model of the selection in Perl and SQL's
 # own idea of the array that is hashed.
 
@@ -96,18 +96,18 @@ sub sorted
 
 sub document
 {
-	return decode_utf8(slurp_file(dirname(__FILE__) . '/../../docs/hashing.md'));
+	return join "\n", map { decode_utf8(slurp_file(dirname(__FILE__) . "/../../$_")) } qw(docs/hashing.md test/data/request_selection.md);
 }
 
-# The cells of a table that has these columns, with JSON in code spans taken out
+# The cells of the tables that have these columns, with JSON in code spans taken out
 # of them.
 sub table
 {
 	my (@columns) = @_;
 	my $head = '| ' . join(' | ', @columns) . " |\n";
-	my ($rows) = document() =~ /^\Q$head\E\|[- |]+\|\n((?:\|.*\n)+)/m;
+	my $rows = join '', document() =~ /^\Q$head\E\|[- |]+\|\n((?:\|.*\n)+)/mg;
 
-	die "there is no table @columns\n" unless defined $rows;
+	die "there is no table @columns\n" unless length $rows;
 	return map {
 		my @cells = split /(?<!\\)\|/, $_ =~ s/^\|//r, -1;
 		pop @cells;
