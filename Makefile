@@ -5,9 +5,11 @@
 # librdkafka).  PG_CONFIG chooses the server; IDEM_TEST=1 makes the test build,
 # which has named points where the worker or a function can be made to stop.
 
-EXTENSION = idem
+EXTENSION = idem idem_compat
 IDEM_VERSION = $(shell sed -n "s/^default_version = '\(.*\)'/\1/p" idem.control)
-DATA = $(wildcard sql/idem--*.sql)
+RELEASES = 0.1.0 0.2.0
+DATA = $(wildcard sql/frozen/*.sql sql/idem_compat--*.sql)
+DATA_built = sql/idem--$(IDEM_VERSION).sql $(RELEASES:%=sql/idem--%--$(IDEM_VERSION).sql)
 PGFILEDESC = "idem - one charge, one seat, one receipt"
 
 MODULE_big = idem
@@ -108,6 +110,14 @@ endif
 
 # No dependency tracking in PGXS: a changed header, or version, rebuilds what may use it.
 $(OBJS): idem.control $(wildcard src/*.h src/*/*.h)
+
+# See sql/README.md.  An update runs the migration of its release and those of the later ones.
+PARTS = $(sort $(wildcard sql/parts/*.sql))
+migrations = $(patsubst %,sql/update/%.sql,$(shell printf '%s\n' $(RELEASES) | sed -n '/^$(1)$$/,$$p'))
+sql/idem--$(IDEM_VERSION).sql: sql/head.sql $(PARTS)
+	cat $^ >$@
+sql/idem--%--$(IDEM_VERSION).sql: sql/head.sql $(PARTS) $(wildcard sql/update/*.sql)
+	cat sql/head.sql sql/update/before.sql $(call migrations,$*) $(PARTS) sql/update/after.sql >$@
 
 .PHONY: relay install-relay uninstall-relay clean-relay demo test deb dist
 

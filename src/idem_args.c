@@ -153,25 +153,29 @@ static const char *const no_values[] = {
 	"null", "undefined", "None", "nil", "NaN", "<nil>", "(null)", "[object Object]", "[object Promise]"
 };
 
-/*
- * Raises 22023 for a text that stands for no value: all who have none would share it.  also:
- * another such text; NULL: none.
- */
+/* Whether a text stands for no value.  also: another such text; NULL: none. */
+bool
+idem_is_no_value(const text *value, const char *also)
+{
+	char	   *given = text_to_cstring(value);
+	bool		found = also != NULL && strcmp(given, also) == 0;
+
+	for (int i = 0; i < (int) lengthof(no_values); i++)
+		found |= strcmp(given, no_values[i]) == 0;
+	pfree(given);
+	return found;
+}
+
+/* Raises 22023 for such a text: all who have no value would share it. */
 void
 idem_check_value(text *value, const char *name, const char *also)
 {
-	char	   *given = text_to_cstring(value);
-	bool		refused = also != NULL && strcmp(given, also) == 0;
-
-	for (int i = 0; i < (int) lengthof(no_values); i++)
-		refused |= strcmp(given, no_values[i]) == 0;
-	if (refused)
+	if (idem_is_no_value(value, also))
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("%s must not be \"%s\"", name, given),
+				 errmsg("%s must not be \"%s\"", name, text_to_cstring(value)),
 				 errdetail("Programs write this text for a value that is missing."),
 				 errhint("%s", idem_arg_hint(name))));
-	pfree(given);
 }
 
 /* A text argument that becomes part of a key: not NULL, and checked. */
@@ -198,7 +202,7 @@ is_uuid(const char *s)
 }
 
 /*
- * An id as it is compared and stored.  A UUID is the same one in capitals (RFC 9562,
+ * An id as it is compared and stored; given itself unless it is a UUID.  A UUID is the same one in capitals (RFC 9562,
  * section 4), so it gets the small letters that the type uuid writes: else one who sends
  * it as text and one who sends it as uuid would have two records.
  */
@@ -213,13 +217,6 @@ idem_id_read(text *given)
 	for (char *c = VARDATA(id); c < VARDATA(id) + UUID_TEXT_LEN; c++)
 		*c = pg_ascii_tolower((unsigned char) *c);
 	return id;
-}
-
-/* The principal among the arguments of a function. */
-text *
-idem_principal_arg(FunctionCallInfo fcinfo)
-{
-	return idem_id_read(idem_name_arg(fcinfo, 0, "principal_id"));
 }
 
 /*

@@ -20,7 +20,7 @@ extern void idem_check_name(text *value, const char *name);
 extern void idem_check_value(text *value, const char *name, const char *also);
 extern text *idem_name_arg(FunctionCallInfo fcinfo, int argno, const char *name);
 extern text *idem_id_read(text *given);
-extern text *idem_principal_arg(FunctionCallInfo fcinfo);
+extern bool idem_is_no_value(const text *value, const char *also);
 extern bool idem_interval_arg(FunctionCallInfo fcinfo, int argno, const char *name,
 							  int64 min, int64 *usec);
 extern int64 idem_interval_usec(const Interval *value);

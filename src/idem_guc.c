@@ -29,6 +29,9 @@
  */
 #define MAX_RING_RETENTION	(60 * MINUTES_PER_DAY)
 
+/* the retention of rows that never expire */
+#define NEVER				(-1)
+
 char	   *idem_databases = NULL;
 int			idem_max_workers = 4;
 char	   *idem_kafka_brokers = NULL;
@@ -283,6 +286,24 @@ check_mismatch_status(int *newval, void **extra, GucSource source)
 	return false;
 }
 
+/* A retention setting in microseconds.  NEVER is 1,000 years, an expiry that every client can represent. */
+int64
+idem_retention_usec(int minutes)
+{
+	return (minutes == NEVER ? 1000 * MINUTES_PER_YEAR : minutes) * USECS_PER_MINUTE;
+}
+
+static bool
+check_retention(int *newval, void **extra, GucSource source)
+{
+	(void) extra;
+	(void) source;
+	if (*newval != 0)
+		return true;
+	GUC_check_errhint("Give a time of a minute or more, such as '8d', or -1 for rows that never expire.");
+	return false;
+}
+
 static bool
 check_retention_at(char **newval, void **extra, GucSource source)
 {
@@ -342,14 +363,14 @@ define_record_settings(void)
 							"How long a response is kept after the completion.",
 							NULL,
 							&idem_response_retention,
-							72 * 60, 1, 10 * MINUTES_PER_YEAR,
-							PGC_SUSET, GUC_UNIT_MIN, NULL, NULL, NULL);
+							72 * 60, NEVER, 10 * MINUTES_PER_YEAR,
+							PGC_SUSET, GUC_UNIT_MIN, check_retention, NULL, NULL);
 	DefineCustomIntVariable("idem.record_retention",
 							"How long a key is remembered after the completion.",
 							"If it is longer than idem.response_retention, a repeated request gets a 409 in the time between them.",
 							&idem_record_retention,
-							72 * 60, 1, 10 * MINUTES_PER_YEAR,
-							PGC_SUSET, GUC_UNIT_MIN, NULL, NULL, NULL);
+							72 * 60, NEVER, 10 * MINUTES_PER_YEAR,
+							PGC_SUSET, GUC_UNIT_MIN, check_retention, NULL, NULL);
 }
 
 /* The settings of the sweep that only it reads. */
@@ -360,14 +381,14 @@ define_sweep_settings(void)
 							"How long an event is kept after it was published.",
 							"It may stay some days longer, since all events of a day are removed together.",
 							&idem_event_retention,
-							3 * MINUTES_PER_DAY, 1, MAX_RING_RETENTION,
-							PGC_SUSET, GUC_UNIT_MIN, NULL, NULL, NULL);
+							3 * MINUTES_PER_DAY, NEVER, MAX_RING_RETENTION,
+							PGC_SUSET, GUC_UNIT_MIN, check_retention, NULL, NULL);
 	DefineCustomIntVariable("idem.inbox_retention",
 							"How long the id of an event is kept after a consumer has applied it.",
 							"It must be longer than the time for which Kafka keeps the events.",
 							&idem_inbox_retention,
-							8 * MINUTES_PER_DAY, 1, MAX_RING_RETENTION,
-							PGC_SUSET, GUC_UNIT_MIN, NULL, NULL, NULL);
+							8 * MINUTES_PER_DAY, NEVER, MAX_RING_RETENTION,
+							PGC_SUSET, GUC_UNIT_MIN, check_retention, NULL, NULL);
 	DefineCustomStringVariable("idem.retention_at",
 							   "Time of day at which the daily sweep begins.",
 							   "HH:MM in the time zone of log_timezone.",

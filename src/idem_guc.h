@@ -29,6 +29,7 @@ extern int	idem_event_retention;	/* min: life of a published event */
 extern int	idem_inbox_retention;	/* min: life of an applied event id */
 extern char *idem_retention_at; /* HH:MM, when the daily sweep begins */
 
+extern int64 idem_retention_usec(int minutes);
 extern void idem_guc_init(void);
 extern List *idem_database_list(void);
 extern bool idem_database_chosen(const char *name);

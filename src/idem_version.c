@@ -12,16 +12,15 @@
 #include "access/genam.h"
 #include "access/htup_details.h"
 #include "access/table.h"
+#include "catalog/namespace.h"
 #include "catalog/pg_extension.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/rel.h"
+#include "utils/syscache.h"
 
 #include "compat.h"
 #include "idem_version.h"
-
-/* the release before this one: the oldest SQL that the library works with */
-#define OLDEST_SQL		"0.1.0"
 
 /* The version of the extension in this database; NULL: it is not there. */
 char *
@@ -57,15 +56,32 @@ idem_version_number(const char *version)
 	return (part[0] * INT64CONST(1000) + part[1]) * 1000 + part[2];
 }
 
-/* Refuses to work with SQL that is older than that of the release before (55000). */
+/*
+ * Refuses (55000) to work with the SQL of release 0.1.0, which alone lacks the type idem.id.  It
+ * declares some of our symbols with other arguments and results: those call this before they touch any.
+ */
 void
 idem_check_version(void)
 {
-	const char *installed = idem_installed_version();
-
-	if (installed != NULL && idem_version_number(installed) < idem_version_number(OLDEST_SQL))
+	if (!SearchSysCacheExists2(TYPENAMENSP, CStringGetDatum("id"), ObjectIdGetDatum(get_namespace_oid("idem", true))) &&
+		idem_installed_version() != NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("this database has idem %s, which is too old for the library of idem %s", installed, IDEM_VERSION),
-				 errhint("Run ALTER EXTENSION idem UPDATE in this database.")));
+				 errmsg("this database has idem %s, which is too old for the library of idem %s", idem_installed_version(), IDEM_VERSION),
+				 errhint("Run ALTER EXTENSION idem UPDATE in this database. docs/upgrading.md has the steps.")));
 }
+
+/* Symbols that only that SQL names. */
+#define ONLY_IN_0_1_0(symbol) \
+	Datum symbol(PG_FUNCTION_ARGS) \
+	{ \
+		idem_check_version(); \
+		elog(ERROR, "function %u belongs to idem 0.1.0", fcinfo->flinfo->fn_oid); \
+	}
+
+PG_FUNCTION_INFO_V1(idem_hash_key_add);
+ONLY_IN_0_1_0(idem_hash_key_add)
+PG_FUNCTION_INFO_V1(idem_hash_key_import);
+ONLY_IN_0_1_0(idem_hash_key_import)
+PG_FUNCTION_INFO_V1(idem_hash_key_retire);
+ONLY_IN_0_1_0(idem_hash_key_retire)

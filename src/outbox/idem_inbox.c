@@ -22,6 +22,7 @@
 #include "idem_retry.h"
 #include "idem_shared.h"
 #include "idem_uuid.h"
+#include "idem_version.h"
 
 /* most events of one call */
 #define MANY_MAX_EVENTS			10000
@@ -217,6 +218,7 @@ inbox_apply(PG_FUNCTION_ARGS)
 	Datum		is_new;
 	text	   *consumer = idem_name_arg(fcinfo, 0, "consumer");
 
+	idem_check_version();
 	idem_require_arg(fcinfo, 1, "event_id");
 	event_id_of(PG_GETARG_TEXT_PP(1), &delivery.event_id);
 	apply(consumer, &delivery, 1, &is_new);

@@ -17,6 +17,7 @@
 #include "miscadmin.h"
 #include "utils/builtins.h"
 #include "utils/jsonb.h"
+#include "utils/rls.h"
 #include "utils/timestamp.h"
 
 #include "compat.h"
@@ -33,6 +34,7 @@
 #include "idem_shared.h"
 #include "idem_utf8.h"
 #include "idem_uuid.h"
+#include "idem_version.h"
 
 /* Kafka's limit */
 #define TOPIC_MAX_BYTES		249
@@ -212,6 +214,16 @@ check_event(int sqlstate, const EventArgs *event)
 		idem_check_attributes(sqlstate, PG_GETARG_JSONB_P(event->headers));
 }
 
+/*
+ * Whether a dump is being loaded: its script turns row_security off.  A row within the limits of an earlier
+ * release must not fail the COPY of its whole leaf.
+ */
+static bool
+is_restore(void)
+{
+	return !row_security && superuser();
+}
+
 /* positions of the arguments of outbox_valid */
 enum
 {
@@ -250,8 +262,12 @@ outbox_valid(PG_FUNCTION_ARGS)
 		idem_note_parked();
 	else if (PG_ARGISNULL(VALID_PUBLISHED_AT))
 	{
-		if (!PG_ARGISNULL(VALID_TOPIC) && !idem_note_by_relay())
+		if (!PG_ARGISNULL(VALID_TOPIC) && !idem_note_by_relay() && !is_restore())
+		{
+			if (PG_NARGS() <= VALID_HEADERS)
+				idem_check_version();
 			check_event(ERRCODE_CHECK_VIOLATION, &event);
+		}
 		if (!PG_ARGISNULL(VALID_SEQ) && !PG_ARGISNULL(VALID_SLOT))
 			idem_note_row(PG_GETARG_INT64(VALID_SEQ), PG_GETARG_INT16(VALID_SLOT));
 	}

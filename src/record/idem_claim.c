@@ -33,20 +33,17 @@
 /* most keys of one call: each holds a lock */
 #define MANY_MAX_KEYS		1000
 
-/*
- * Raises 22023 for what is no hash.  One length only: most bodies that are given in
- * place of their hash have another.
- */
+/* Raises 22023 for what is no hash, such as most bodies that are given in place of theirs. */
 static void
 check_hash(const bytea *hash, const char *name)
 {
 	int			bytes = VARSIZE_ANY_EXHDR(hash);
 
-	if (bytes != RECORD_HASH_BYTES)
+	if (!record_hash_fits(hash))
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("%s has %d bytes", name, bytes),
-				 errdetail("A hash must have %d bytes.", RECORD_HASH_BYTES),
+				 errdetail("A hash must have %d to %d bytes.", RECORD_HASH_MIN, RECORD_HASH_MAX),
 				 errhint("Give idem_hash(body), not the body itself. If your hash has another length, give sha256(hash).")));
 }
 
@@ -88,7 +85,7 @@ claim_args(FunctionCallInfo fcinfo, Claim *claim)
 	claim->claim.call_timeout = idem_interval_arg(fcinfo, 5, "call_timeout", 1, &usec)
 		? usec : RECORD_TIME_UNSET;
 	claim->claim.dedup_window = idem_interval_arg(fcinfo, 6, "dedup_window", 0, &usec) ? usec : 0;
-	if (PG_ARGISNULL(5) && !PG_ARGISNULL(6))
+	if (PG_ARGISNULL(5) && claim->claim.dedup_window > 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("dedup_window needs call_timeout"),
@@ -104,16 +101,6 @@ claim_args(FunctionCallInfo fcinfo, Claim *claim)
 	claim->claim.now = idem_now();
 	claim->claim.call_margin = idem_call_margin * USECS_PER_MS;
 	claim->claim.max_tries = idem_max_tries;
-}
-
-/* The principal of a claim.  The functions for records that are there take any, since older versions did not look. */
-static text *
-claimant_arg(FunctionCallInfo fcinfo)
-{
-	text	   *principal = idem_principal_arg(fcinfo);
-
-	idem_check_value(principal, "principal_id", NULL);
-	return principal;
 }
 
 /*
@@ -141,8 +128,7 @@ idem_try_insert(PG_FUNCTION_ARGS)
 	bool		nulls[CLAIM_COLUMNS];
 	Datum		result;
 
-	claim.key.principal_id = claimant_arg(fcinfo);
-	claim.key.idempotency_key = idem_key_arg(fcinfo, 1);
+	claim.key = record_key_args(fcinfo, true);
 	idem_require_arg(fcinfo, 2, "request_hash");
 	set_hash(&claim, PG_GETARG_BYTEA_PP(2));
 	claim_args(fcinfo, &claim);
@@ -183,19 +169,21 @@ line_context(void *arg)
 }
 
 /* Reads the keys and checks the hashes of all lines before any is claimed. */
-static void
-read_lines(Datum *keys, Datum *hashes, int n)
+static RecordKey *
+read_lines(text *principal, Datum *keys, Datum *hashes, int n)
 {
+	RecordKey  *lines = palloc(sizeof(RecordKey) * n);
 	int			line;
 	ErrorContextCallback context = {error_context_stack, line_context, &line};
 
 	error_context_stack = &context;
 	for (line = 0; line < n; line++)
 	{
-		keys[line] = PointerGetDatum(idem_key_read(DatumGetTextPP(keys[line])));
+		lines[line] = record_key_read(principal, DatumGetTextPP(keys[line]), true);
 		check_hash(DatumGetByteaPP(hashes[line]), "request_hash");
 	}
 	error_context_stack = context.previous;
+	return lines;
 }
 
 /*
@@ -213,10 +201,11 @@ idem_try_insert_many(PG_FUNCTION_ARGS)
 	Claim		template = {0};
 	Datum	   *keys;
 	Datum	   *hashes;
+	RecordKey  *lines;
 	int			n;
 	IdemRetryHint hint;
 
-	template.key.principal_id = claimant_arg(fcinfo);
+	idem_require_arg(fcinfo, 0, "principal_id");
 	idem_require_arg(fcinfo, 1, "idempotency_keys");
 	idem_require_arg(fcinfo, 2, "request_hashes");
 	n = array_arg(fcinfo, 1, "idempotency_keys", &keys);
@@ -231,7 +220,7 @@ idem_try_insert_many(PG_FUNCTION_ARGS)
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("idempotency_keys and request_hashes must have the same length"),
 				 errhint("Give one hash for each key.")));
-	read_lines(keys, hashes, n);
+	lines = read_lines(PG_GETARG_TEXT_PP(0), keys, hashes, n);
 	claim_args(fcinfo, &template);
 	InitMaterializedSRF(fcinfo, 0);
 
@@ -241,11 +230,11 @@ idem_try_insert_many(PG_FUNCTION_ARGS)
 		Claim		claim = template;
 
 		CHECK_FOR_INTERRUPTS();
-		claim.key.idempotency_key = DatumGetTextPP(keys[i]);
+		claim.key = lines[i];
 		set_hash(&claim, DatumGetByteaPP(hashes[i]));
 		SPI_connect();
 		record_claim_run(&claim);
-		put_claim(fcinfo, &claim, Int32GetDatum(i + 1), keys[i]);
+		put_claim(fcinfo, &claim, Int32GetDatum(i + 1), PointerGetDatum(claim.key.idempotency_key));
 		SPI_finish();
 	}
 	idem_retry_hint_pop(&hint);
@@ -298,7 +287,7 @@ idem_claim_stale(PG_FUNCTION_ARGS)
 
 	SPI_connect();
 	idem_retry_hint_push(&hint);
-	keys = palloc(sizeof(RecordKey) * max_rows);
+	keys = palloc0(sizeof(RecordKey) * max_rows);
 	n = record_lock_stale(operation, template.claim.now, max_rows, keys);
 	for (int i = 0; i < n; i++)
 	{
@@ -329,8 +318,7 @@ idem_lookup(PG_FUNCTION_ARGS)
 	Datum		values[CLAIM_COLUMNS];
 	bool		nulls[CLAIM_COLUMNS];
 
-	claim.key.principal_id = idem_principal_arg(fcinfo);
-	claim.key.idempotency_key = idem_key_arg(fcinfo, 1);
+	claim.key = record_key_args(fcinfo, false);
 	claim.claim.now = idem_now();
 	claim.claim.call_timeout = RECORD_TIME_UNSET;
 	claim.claim.max_tries = PG_INT32_MAX;

@@ -10,12 +10,14 @@
 
 #include "fmgr.h"
 #include "utils/builtins.h"
+#include "utils/formatting.h"
 
 #include "compat.h"
 #include "hash/idem_canonical.h"
 #include "hash/idem_hash.h"
 #include "idem_args.h"
 #include "idem_key.h"
+#include "idem_version.h"
 #include "record_answer.h"
 
 #define KEY_NAME		"idempotency_key"
@@ -75,7 +77,7 @@ needs_quotes(const text *key)
  * or as a string of structured fields.  The quotes go, unless the rest would be read as
  * another key, or as two: so what was read may be read again, and is the same.
  */
-text *
+static text *
 idem_key_read(text *given)
 {
 	const char *start = VARDATA_ANY(given);
@@ -105,12 +107,87 @@ idem_key_read(text *given)
 	return idem_id_read(key);
 }
 
-/* The key among the arguments of a function. */
-text *
-idem_key_arg(FunctionCallInfo fcinfo, int argno)
+/* Whether a principal or a key may be refused, or stored under another spelling than this. */
+static bool
+is_odd(text *given)
 {
-	idem_require_arg(fcinfo, argno, KEY_NAME);
-	return idem_key_read(PG_GETARG_TEXT_PP(argno));
+	return idem_is_blank(given) || needs_quotes(given) || idem_is_no_value(given, NIL_UUID) ||
+		!record_same_bytes(given, idem_id_read(given));
+}
+
+/* The key that idem_key of 0.1.0 made of a header.  NULL: none, or today that spells another key. */
+static text *
+bare_key(const text *header)
+{
+	const char *start = VARDATA_ANY(header);
+	const char *end = start + VARSIZE_ANY_EXHDR(header);
+	text	   *key;
+	text	   *inner = NULL;
+
+	trim(&start, &end);
+	if (start == end || *start != '"')
+		return cstring_to_text_with_len(start, end - start);
+	key = unquote(start, end);
+	if (key != NULL && !idem_is_blank(key) && *VARDATA(key) == '"')
+		inner = unquote(VARDATA(key), VARDATA(key) + VARSIZE_ANY_EXHDR(key));
+	return inner != NULL && !idem_is_blank(inner) && needs_quotes(inner) ? NULL : key;
+}
+
+/* A UUID in capitals; NULL for other keys. */
+static text *
+in_capitals(text *key)
+{
+	return idem_id_read(key) == key ? NULL : cstring_to_text(asc_toupper(VARDATA_ANY(key), VARSIZE_ANY_EXHDR(key)));
+}
+
+static bool
+is_stored(const RecordKey *key)
+{
+	RecordRow	row;
+
+	return key->idempotency_key != NULL && record_look(key, &row);
+}
+
+/*
+ * The record that a principal and a key name.  claims: a record may be made for them.
+ *
+ * 0.1.0 stored both as they were given.  Such a record has to be found, or its request would run again: so
+ * the spellings that it may have are looked up before the key is normalized or refused.
+ */
+RecordKey
+record_key_read(text *principal, text *given, bool claims)
+{
+	RecordKey	stored = {principal, given, true};
+	RecordKey	key = {0};
+
+	if (is_odd(principal) || is_odd(given))
+	{
+		if (is_stored(&stored))
+			return stored;
+		stored.idempotency_key = bare_key(given);
+		if (!record_same_bytes(stored.idempotency_key, given) && is_stored(&stored))
+			return stored;
+	}
+
+	idem_check_name(principal, "principal_id");
+	if (claims)
+		idem_check_value(principal, "principal_id", NULL);
+	key.principal_id = idem_id_read(principal);
+	key.idempotency_key = idem_key_read(given);
+
+	/* the caller may have passed it through idem_key, which lowers a UUID */
+	stored.idempotency_key = in_capitals(key.idempotency_key);
+	return is_stored(&stored) && !is_stored(&key) ? stored : key;
+}
+
+/* The same for the first two arguments of a function. */
+RecordKey
+record_key_args(FunctionCallInfo fcinfo, bool claims)
+{
+	idem_check_version();
+	idem_require_arg(fcinfo, 0, "principal_id");
+	idem_require_arg(fcinfo, 1, KEY_NAME);
+	return record_key_read(PG_GETARG_TEXT_PP(0), PG_GETARG_TEXT_PP(1), claims);
 }
 
 /*
@@ -184,6 +261,7 @@ idem_http_problem(PG_FUNCTION_ARGS)
 	RecordAnswer answer;
 	char	   *code;
 
+	idem_check_version();
 	idem_require_arg(fcinfo, 0, "code");
 	code = text_to_cstring(PG_GETARG_TEXT_PP(0));
 	if (!record_problem_answer(code, &answer))

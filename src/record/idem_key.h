@@ -10,7 +10,9 @@
 
 #include "fmgr.h"
 
-extern text *idem_key_read(text *given);
-extern text *idem_key_arg(FunctionCallInfo fcinfo, int argno);
+#include "record_store.h"
+
+extern RecordKey record_key_read(text *principal, text *given, bool claims);
+extern RecordKey record_key_args(FunctionCallInfo fcinfo, bool claims);
 
 #endif							/* IDEM_KEY_H */

@@ -36,13 +36,6 @@
 
 /* ---- arguments and results ---- */
 
-static void
-key_args(FunctionCallInfo fcinfo, RecordKey *key)
-{
-	key->principal_id = idem_principal_arg(fcinfo);
-	key->idempotency_key = idem_key_arg(fcinfo, 1);
-}
-
 static int64
 attempt_arg(FunctionCallInfo fcinfo)
 {
@@ -231,7 +224,7 @@ renew(FunctionCallInfo fcinfo, RecordClaim *claim)
 	IdemRetryHint hint;
 	int64		attempt;
 
-	key_args(fcinfo, &key);
+	key = record_key_args(fcinfo, false);
 	attempt = attempt_arg(fcinfo);
 	claim->call_margin = idem_call_margin * USECS_PER_MS;
 	claim->max_tries = idem_max_tries;
@@ -311,7 +304,7 @@ store_response(RecordRow *row, const RecordResponse *response, int64 retention)
 		retention = Max(retention, call_over(row) - stored.completed_at);
 	stored.expires_at = stored.completed_at + retention;
 	stored.response_expires_at = stored.completed_at +
-		Min(retention, idem_response_retention * USECS_PER_MINUTE);
+		Min(retention, idem_retention_usec(idem_response_retention));
 	if (stored.size > idem_max_response_bytes)
 	{
 		stored.digest = sha256_of(stored.body);
@@ -348,7 +341,7 @@ idem_complete(PG_FUNCTION_ARGS)
 	int64		attempt;
 	int64		retention;
 
-	key_args(fcinfo, &key);
+	key = record_key_args(fcinfo, false);
 	attempt = attempt_arg(fcinfo);
 	answer = response_args(fcinfo, 3, &response);
 	if (!idem_interval_arg(fcinfo, 6, "retention", 0, &retention))
@@ -405,7 +398,7 @@ idem_resolve(PG_FUNCTION_ARGS)
 	IdemRetryHint hint;
 	const char *operator_verdict;
 
-	key_args(fcinfo, &key);
+	key = record_key_args(fcinfo, false);
 	operator_verdict = verdict_arg(fcinfo);
 	idem_require_arg(fcinfo, 3, "evidence");
 	answer = response_args(fcinfo, 4, &response);
@@ -445,7 +438,7 @@ idem_withdraw(PG_FUNCTION_ARGS)
 	IdemRetryHint hint;
 	Jsonb	   *evidence = PG_ARGISNULL(3) ? NULL : PG_GETARG_JSONB_P(3);
 
-	key_args(fcinfo, &key);
+	key = record_key_args(fcinfo, false);
 	idem_require_arg(fcinfo, 2, "reason");
 	unknown.reason = PG_GETARG_TEXT_PP(2);
 
@@ -493,7 +486,7 @@ idem_mark_unknown(PG_FUNCTION_ARGS)
 	int64		attempt;
 	Datum		result;
 
-	key_args(fcinfo, &key);
+	key = record_key_args(fcinfo, false);
 	attempt = attempt_arg(fcinfo);
 	unknown.reason = PG_ARGISNULL(3) ? NULL : PG_GETARG_TEXT_PP(3);
 	unknown.external_ref = PG_ARGISNULL(4) ? NULL : PG_GETARG_TEXT_PP(4);
@@ -536,7 +529,7 @@ idem_yield(PG_FUNCTION_ARGS)
 	int64		attempt;
 	Datum		result;
 
-	key_args(fcinfo, &key);
+	key = record_key_args(fcinfo, false);
 	attempt = attempt_arg(fcinfo);
 
 	SPI_connect();

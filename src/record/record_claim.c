@@ -80,7 +80,7 @@ answer_hidden(Claim *claim)
 static TimestampTz
 sweep_at(const Claim *claim, int64 retention)
 {
-	return claim->claim.now + Min(record_retention(retention), idem_response_retention * USECS_PER_MINUTE);
+	return claim->claim.now + Min(record_retention(retention), idem_retention_usec(idem_response_retention));
 }
 
 /* A new record for this claim, in the place of the row that is locked, if one is. */
@@ -239,6 +239,12 @@ claim_pass(Claim *claim)
 		case RECORD_READ_ONLY:
 			return true;
 		case RECORD_INSERT:
+			if (claim->key.as_stored)
+			{
+				/* swept just now: other claims use today's spelling, and so will the retry */
+				answer_hidden(claim);
+				return true;
+			}
 			new_row(claim);
 			record_insert(&claim->key, &claim->row, &claim->decision);
 			return true;

@@ -17,8 +17,15 @@
 
 #include "record_rules.h"
 
-/* bytes of a request hash */
-#define RECORD_HASH_BYTES	32
+/* bytes of a request's hash: from MD5 to SHA-512 */
+#define RECORD_HASH_MIN		16
+#define RECORD_HASH_MAX		64
+
+static inline bool
+record_hash_fits(const bytea *hash)
+{
+	return VARSIZE_ANY_EXHDR(hash) >= RECORD_HASH_MIN && VARSIZE_ANY_EXHDR(hash) <= RECORD_HASH_MAX;
+}
 
 /* columns of idem.idempotency, in its order; those added later come behind */
 typedef enum RecordColumn

@@ -19,13 +19,14 @@ typedef struct RecordKey
 {
 	text	   *principal_id;
 	text	   *idempotency_key;
+	bool		as_stored;		/* spelt as in a record of 0.1.0; no row is inserted under it */
 } RecordKey;
 
 /* How long a key is remembered, where that may be left to the setting. */
 static inline int64
 record_retention(int64 retention)
 {
-	return retention != RECORD_TIME_UNSET ? retention : idem_record_retention * USECS_PER_MINUTE;
+	return retention != RECORD_TIME_UNSET ? retention : idem_retention_usec(idem_record_retention);
 }
 
 /* a response to store; body NULL: not kept, digest given instead */

@@ -32,7 +32,7 @@ required_columns(const bool *nulls)
 static bool
 hash_valid(Datum hash)
 {
-	return VARSIZE_ANY_EXHDR(DatumGetByteaPP(hash)) == RECORD_HASH_BYTES;
+	return record_hash_fits(DatumGetByteaPP(hash));
 }
 
 /* What belongs to each state. */

@@ -45,7 +45,7 @@ count_kept(IdemRelation root, int retention)
 {
 	TimestampTz now = idem_now();
 	int64		today = idem_day(now);
-	int64		since = idem_day(now - retention * USECS_PER_MINUTE) - 1;
+	int64		since = idem_day(now - idem_retention_usec(retention)) - 1;
 	int			kept = 0;
 
 	for (int64 day = today - IDEM_LEAVES + 1; day < since; day++)

@@ -189,7 +189,7 @@ sweep_leaf(IdemRelation root, int slot, int64 *rows, int64 *kept)
 {
 	TimestampTz now = idem_now();
 	int			retention = root == IDEM_OUTBOX ? idem_event_retention : idem_inbox_retention;
-	Leaf		leaf = {.slot = slot,.before = now - retention * USECS_PER_MINUTE};
+	Leaf		leaf = {.slot = slot,.before = now - idem_retention_usec(retention)};
 	bool		done = true;
 
 	leaf.name = psprintf("%s_%02d", root == IDEM_OUTBOX ? "outbox" : "inbox", slot);

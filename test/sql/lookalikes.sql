@@ -11,7 +11,7 @@ SET client_min_messages = warning;
 CREATE SCHEMA trap;
 
 -- The script without its comments.
-\set script `sed 's/--.*//' "$PG_ABS_SRCDIR"/../sql/idem--*.sql`
+\set script `sed 's/--.*//' "$PG_ABS_SRCDIR"/../sql/parts/*.sql`
 CREATE TEMP TABLE script AS SELECT :'script' AS text;
 
 -- Each function that it calls, with one, two and three arguments of the types that literals

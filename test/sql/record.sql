@@ -594,8 +594,8 @@ SELECT what || E'\n  ' || pg_temp.refused(format('SELECT idem_try_insert(%s)', a
 	(15, 'not UTF-8', '''record'', E''\xff'', sha256(''one'')'),
 	(16, 'a zero byte', '''record'', E''\x00'', sha256(''one'')'),
 	(17, 'empty hash', '''record'', ''bad'', '''''),
-	(18, 'a body in place of its hash', '''record'', ''bad'', ''{"item": "tea", "price": 4.90}'''),
-	(19, 'hash of 33 bytes', '''record'', ''bad'', decode(repeat(''00'', 33), ''hex'')'),
+	(18, 'a body in place of its hash', '''record'', ''bad'', ''{"price": 4.90}'''),
+	(19, 'hash of 65 bytes', '''record'', ''bad'', decode(repeat(''00'', 65), ''hex'')'),
 	(20, 'no lease', '''record'', ''bad'', sha256(''one''), lease => ''0'''),
 	(21, 'negative lease', '''record'', ''bad'', sha256(''one''), lease => ''-1 s'''),
 	(22, 'negative lease in parts', '''record'', ''bad'', sha256(''one''), lease => ''1 day -25 hours'''),
@@ -608,7 +608,7 @@ SELECT what || E'\n  ' || pg_temp.refused(format('SELECT idem_try_insert(%s)', a
 	(29, 'a time that is none', '''record'', ''bad'', sha256(''one''), lease => ''soon'''),
 	(30, 'context that is no JSON', '''record'', ''bad'', sha256(''one''), context => ''{order: 1}'''),
 	(31, 'a window and no call', '''record'', ''bad'', sha256(''one''), dedup_window => ''24 h'''),
-	(32, 'no window and no call', '''record'', ''bad'', sha256(''one''), dedup_window => ''0'''),
+	(32, 'the least window and no call', '''record'', ''bad'', sha256(''one''), dedup_window => ''1 us'''),
 	(33, 'a number as a length of time', '''record'', ''bad'', sha256(''one''), call_timeout => 10')) AS t(n, what, arguments)
  ORDER BY n;
 SELECT attempt FROM idem_try_insert('record', 'bad completion', sha256('one')) \gset

@@ -6,6 +6,11 @@
 -- See the first statement of idem--0.2.0.sql.
 SET LOCAL search_path = pg_catalog, pg_temp;
 
+DO $$ BEGIN IF to_regtype('idem.id') IS NULL THEN
+	RAISE EXCEPTION 'this database cannot be updated to idem 0.2.0'
+		USING ERRCODE = 'object_not_in_prerequisite_state', HINT = 'Run ALTER EXTENSION idem UPDATE without a version.';
+END IF; END $$;
+
 -- Tables that were altered are refused, with the commands that undo it: see "Tables stay as the
 -- extension made them" below.  This is what 0.1.0 made: columns in their order; constraints,
 -- indexes and triggers.

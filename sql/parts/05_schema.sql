@@ -1,0 +1,56 @@
+--
+-- Schemas
+--
+-- Functions that applications call live in the schema given to CREATE
+-- EXTENSION (usually public); tables, types, views and internals live in the
+-- schema idem, which this script makes and owns.
+--
+
+DO $$
+DECLARE
+	members CONSTANT oid[] := ARRAY(
+		SELECT d.objid FROM pg_depend AS d JOIN pg_extension AS e ON d.refclassid = 'pg_extension'::regclass AND e.oid = d.refobjid
+		WHERE e.extname = 'idem' AND d.deptype = 'e' AND d.classid = 'pg_proc'::regclass);
+	stranger regprocedure;
+BEGIN
+	IF '@extschema@' = 'idem' THEN
+		RAISE EXCEPTION 'extension "idem" cannot put its functions into schema "idem"'
+			USING ERRCODE = 'invalid_schema_name',
+				HINT = 'The extension makes the schema "idem" for its tables. Choose another schema for its functions, for example CREATE EXTENSION idem SCHEMA public.';
+	END IF;
+	IF members = '{}' AND EXISTS (SELECT FROM pg_namespace WHERE nspname = 'idem') THEN
+		RAISE EXCEPTION 'schema "idem" already exists'
+			USING ERRCODE = 'duplicate_schema',
+				HINT = 'The extension makes the schema "idem" for its tables. Rename or drop the schema that exists.';
+	END IF;
+
+	-- With two functions of one name, a call could run the wrong one.  An update looks only at the names that it adds.
+	SELECT oid INTO stranger FROM pg_proc
+	WHERE pronamespace = '@extschema@'::regnamespace AND proname = ANY ('{idem_before_call,idem_canonical,idem_claim_stale,idem_complete,idem_discard,idem_event_id,idem_hash,idem_health,idem_http_problem,idem_key,idem_lookup,idem_mark_unknown,idem_pause,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_step_key,idem_sweep,idem_take_unresolved,idem_try_insert,idem_try_insert_many,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,outbox_emit}'::name[])
+		AND proname NOT IN (SELECT proname FROM pg_proc WHERE oid = ANY (members))
+	LIMIT 1;
+	IF FOUND THEN
+		RAISE EXCEPTION 'function % has the name of a function of the extension "idem"', stranger
+			USING ERRCODE = 'duplicate_function',
+				HINT = 'A call could run the wrong function. Drop or rename yours, or choose another schema for the extension, for example CREATE EXTENSION idem SCHEMA app.';
+	END IF;
+END
+$$;
+
+DO $$ BEGIN IF to_regnamespace('idem') IS NULL THEN
+	CREATE SCHEMA idem;
+END IF; END $$;
+COMMENT ON SCHEMA idem IS 'tables, types, views and internals of the extension idem';
+
+--
+-- Errors
+--
+-- The comment of a function lists the errors that it raises.  These codes always mean the same:
+--
+--	22004	an argument is NULL that must not be NULL
+--	22023	an argument is outside its limits
+--	25006	the transaction is read-only
+--	40001	the transaction is REPEATABLE READ or SERIALIZABLE, and another one has changed the same rows:
+--			run it again
+--	55P03	a lock was not free within lock_timeout
+--

@@ -1,0 +1,108 @@
+--
+-- Idempotency records
+--
+
+-- Numbers of attempts.  Each claim that runs gets a new one.  The owner gives it to idem_complete,
+-- which refuses it if another attempt owns the record by now (a fencing token).  A sequence never
+-- gives a number twice, not even after a rollback.
+DO $$ BEGIN IF to_regclass('idem.attempt') IS NULL THEN
+	CREATE SEQUENCE idem.attempt AS bigint;
+	PERFORM pg_extension_config_dump('idem.attempt', '');
+END IF; END $$;
+COMMENT ON SEQUENCE idem.attempt IS 'numbers of attempts';
+
+DO $$ BEGIN IF to_regclass('idem.idempotency') IS NULL THEN
+	CREATE TABLE idem.idempotency (
+		principal_id		text COLLATE "C" NOT NULL,
+		idempotency_key		text COLLATE "C" NOT NULL,
+		request_hash		bytea NOT NULL,
+		operation			text,
+		state				text COLLATE "C" NOT NULL,
+		attempt				bigint NOT NULL,
+		tries				integer NOT NULL DEFAULT 0,
+		claim_xid			xid8 NOT NULL,
+		call_xid			xid8,
+		resource_id			uuid NOT NULL,
+		created_at			timestamptz NOT NULL,
+		claimed_at			timestamptz NOT NULL,
+		lease_expires_at	timestamptz NOT NULL,
+		call_started_at		timestamptz,
+		call_deadline		timestamptz,
+		dedup_until			timestamptz,
+		yielded				boolean NOT NULL DEFAULT false,
+		context				jsonb,
+		retention			interval,
+		unknown_at			timestamptz,
+		unknown_reason		text,
+		external_ref		text,
+		verdict				text COLLATE "C",
+		response_status		integer,
+		response_headers	jsonb,
+		response_body		bytea,
+		response_size		bigint,
+		response_digest		bytea,
+		completed_at		timestamptz,
+		response_expires_at	timestamptz,
+		expires_at			timestamptz,
+		sweep_at			timestamptz NOT NULL DEFAULT '-infinity',
+		PRIMARY KEY (principal_id, idempotency_key)
+	);
+	PERFORM pg_extension_config_dump('idem.idempotency', '');
+
+	-- For idem_claim_stale and the view idem.unresolved.  It stays small, since completed records are
+	-- not in it.
+	CREATE INDEX idempotency_unsettled ON idem.idempotency (lease_expires_at) WHERE state <> 'COMPLETED';
+
+	-- For idem_sweep.  The claim sets sweep_at to the earliest time at which something of the record can
+	-- expire.  So this index need not change when the record is completed.
+	CREATE INDEX idempotency_sweep ON idem.idempotency (sweep_at);
+END IF; END $$;
+COMMENT ON INDEX idem.idempotency_unsettled IS 'finds records that are in progress or UNKNOWN';
+COMMENT ON INDEX idem.idempotency_sweep IS 'finds records that may have something to sweep';
+
+-- idem.record_valid(record) -> boolean
+--
+-- Whether a record is valid: the state is known, the hash has 16 to 64 bytes, a completed record has a
+-- response, and the columns of an external call are all set or all NULL.  The table has one CHECK
+-- for all of this, because the server parses the expressions of all CHECKs for each statement.
+CREATE OR REPLACE FUNCTION idem.record_valid(record idem.idempotency) RETURNS boolean
+	AS 'MODULE_PATHNAME', 'record_valid'
+	LANGUAGE C IMMUTABLE STRICT PARALLEL SAFE;
+COMMENT ON FUNCTION idem.record_valid(idem.idempotency) IS 'whether the columns of a record fit together';
+DO $$ BEGIN IF NOT EXISTS (SELECT FROM pg_constraint WHERE conrelid = 'idem.idempotency'::regclass AND conname = 'idempotency_valid') THEN
+	ALTER TABLE idem.idempotency ADD CONSTRAINT idempotency_valid CHECK (idem.record_valid(idempotency));
+END IF; END $$;
+
+COMMENT ON TABLE idem.idempotency IS 'records: one for each principal and key, with the attempt that owns it, and then the answer';
+COMMENT ON COLUMN idem.idempotency.principal_id IS 'whoever the key belongs to: tenant, user or API client, from the credentials';
+COMMENT ON COLUMN idem.idempotency.idempotency_key IS 'the client''s Idempotency-Key';
+COMMENT ON COLUMN idem.idempotency.request_hash IS 'hash of the request that claimed the key; another hash is a mismatch';
+COMMENT ON COLUMN idem.idempotency.operation IS 'name of what was asked for; a claim with another name is a mismatch';
+COMMENT ON COLUMN idem.idempotency.state IS 'IN_PROGRESS, UNKNOWN or COMPLETED';
+COMMENT ON COLUMN idem.idempotency.attempt IS 'number of the attempt that owns the record';
+COMMENT ON COLUMN idem.idempotency.tries IS 'how many earlier attempts ended without an answer';
+COMMENT ON COLUMN idem.idempotency.claim_xid IS 'transaction of the claim';
+COMMENT ON COLUMN idem.idempotency.call_xid IS 'transaction that marked the call; the same transaction cannot complete the record';
+COMMENT ON COLUMN idem.idempotency.resource_id IS 'id for the row that the work creates, the same in every attempt';
+COMMENT ON COLUMN idem.idempotency.created_at IS 'time of the first claim';
+COMMENT ON COLUMN idem.idempotency.claimed_at IS 'time of the claim of the present attempt';
+COMMENT ON COLUMN idem.idempotency.lease_expires_at IS 'end of the lease: before this time, no other attempt can take the record over';
+COMMENT ON COLUMN idem.idempotency.call_started_at IS 'when the present attempt marked its call to another service';
+COMMENT ON COLUMN idem.idempotency.call_deadline IS 'time by which the present attempt must have sent its call';
+COMMENT ON COLUMN idem.idempotency.dedup_until IS 'before this time, the called service recognises a repeat of the first call; NULL: it never does';
+COMMENT ON COLUMN idem.idempotency.yielded IS 'whether idem_yield or idem_withdraw ended the lease; such an attempt does not count towards idem.max_tries';
+COMMENT ON COLUMN idem.idempotency.retention IS 'how long the key is remembered after the completion; NULL: idem.record_retention';
+COMMENT ON COLUMN idem.idempotency.unknown_at IS 'when the record became UNKNOWN';
+COMMENT ON COLUMN idem.idempotency.unknown_reason IS 'why the record is UNKNOWN';
+COMMENT ON COLUMN idem.idempotency.external_ref IS 'id of the operation at the called service';
+COMMENT ON COLUMN idem.idempotency.verdict IS 'how an operator settled an UNKNOWN record: completed or not_applied';
+COMMENT ON COLUMN idem.idempotency.context IS 'what a later attempt needs to continue the work: ids and references, never secrets';
+COMMENT ON COLUMN idem.idempotency.response_status IS 'HTTP status of the stored response; while the record is UNKNOWN, of the answer that clients get';
+COMMENT ON COLUMN idem.idempotency.response_headers IS 'headers of the stored response: [[name, value], ...]';
+COMMENT ON COLUMN idem.idempotency.response_body IS 'body of the stored response; NULL if it was larger than idem.max_response_bytes';
+COMMENT ON COLUMN idem.idempotency.response_size IS 'bytes of the response body';
+COMMENT ON COLUMN idem.idempotency.response_digest IS 'SHA-256 of a response body that was not kept';
+COMMENT ON COLUMN idem.idempotency.completed_at IS 'when the response was stored';
+COMMENT ON COLUMN idem.idempotency.response_expires_at IS 'the response is kept until this time';
+COMMENT ON COLUMN idem.idempotency.sweep_at IS 'the sweep has nothing to do before this time';
+COMMENT ON COLUMN idem.idempotency.expires_at IS 'the key is forgotten at this time; NULL: never';

@@ -1,0 +1,66 @@
+--
+-- Pausing the relay
+--
+
+-- Pauses of the relay.  A row with a topic pauses that topic.  A row without a topic pauses the whole relay
+-- of this database.  idem_pause and the relay write rows, and idem_resume deletes them.
+DO $$ BEGIN IF to_regclass('idem.paused') IS NULL THEN
+	CREATE TABLE idem.paused (
+		reason		text COLLATE "C" NOT NULL,
+		detail		text,
+		paused_at	timestamptz NOT NULL DEFAULT clock_timestamp(),
+		paused_by	name NOT NULL DEFAULT session_user,
+		topic		text,
+		PRIMARY KEY (paused_at, reason),
+		CONSTRAINT paused_reason CHECK (reason IN ('operator', 'restored copy', 'clone', 'sequence behind', 'died twice'))
+	);
+
+	-- If row_security is off, this session restores a dump: pg_dump's scripts begin with that setting.  The
+	-- tables are loaded one after the other.  So the relay is paused, and does not publish some events too early.
+	INSERT INTO idem.paused (reason) SELECT 'restored copy'
+		WHERE current_setting('row_security') = 'off' AND NOT EXISTS (SELECT FROM idem.installation WHERE published);
+END IF; END $$;
+COMMENT ON TABLE idem.paused IS 'pauses of the relay of this database: of the whole relay, or of one topic';
+COMMENT ON COLUMN idem.paused.reason IS 'operator: somebody called idem_pause; restored copy: the database was made from a dump; clone: another database was its template; sequence behind: the outbox has events of another server; died twice: the worker crashed twice, and no event is known to be the cause';
+COMMENT ON COLUMN idem.paused.detail IS 'reason that was given to idem_pause';
+COMMENT ON COLUMN idem.paused.paused_at IS 'when the pause began';
+COMMENT ON COLUMN idem.paused.paused_by IS 'role that was logged in; for the relay, the superuser that it runs as';
+COMMENT ON COLUMN idem.paused.topic IS 'topic that is paused; NULL: the whole relay is paused';
+
+-- idem_pause(topic, reason) -> void
+--
+-- Pauses the relay of this database, from the commit of this transaction until idem_resume() is called.
+-- Events wait in the outbox.  For events that are already on their way, the relay waits a second at most
+-- for Kafka's acknowledgement.  Without it, they are sent again later, with the same ids.  Give the
+-- arguments by name.
+--
+--	topic	pauses only this topic; NULL: all topics
+--	reason	why; kept in idem.paused; NULL: none
+--
+-- Raises P0002 (the outbox has no event of this topic), 25006.
+CREATE OR REPLACE FUNCTION @extschema@.idem_pause(topic text DEFAULT NULL, reason text DEFAULT NULL) RETURNS void
+	AS 'MODULE_PATHNAME', 'idem_pause'
+	LANGUAGE C VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp;
+COMMENT ON FUNCTION @extschema@.idem_pause(text, text) IS 'pauses the relay of this database, or one topic, until idem_resume() is called';
+
+-- idem_resume(topic) -> void
+--
+-- Ends the pause of the relay of this database, from the commit of this transaction on.  Before you call it,
+-- read hint in the view idem.relay_status: it says what to check.  A notice names each pause that ends.
+--
+--	topic	ends only the pause of this topic.  NULL: ends the pause of the relay, but not those of single
+--			topics
+--
+-- If the tables came from another server, their numbers (seq, attempt) may be higher than those that this
+-- database gives next.  Then its sequences are set to higher numbers.  Events that were written here in the
+-- meantime get new numbers, so that they are published after earlier events of their key.  Until the
+-- commit, all sessions that write events or claim keys wait.  With a topic, none of this happens.
+--
+-- Raises 25006, P0002 (the topic is not paused), 25001 (sequences have to be set, and the transaction is
+-- REPEATABLE READ or SERIALIZABLE), 55P03 (a transaction that has written events, claimed keys or taken records stays open
+-- for more than 2 seconds), 40P01 (deadlock; the application's transaction goes on).  After the last two,
+-- call it again.
+CREATE OR REPLACE FUNCTION @extschema@.idem_resume(topic text DEFAULT NULL) RETURNS void
+	AS 'MODULE_PATHNAME', 'idem_resume'
+	LANGUAGE C VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET deadlock_timeout = '10ms' SET lock_timeout = '2s';
+COMMENT ON FUNCTION @extschema@.idem_resume(text) IS 'ends the pause of the relay of this database, or of one topic';

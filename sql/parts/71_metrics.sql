@@ -1,0 +1,76 @@
+--
+-- Metrics
+--
+
+-- Figures for a monitoring system, with names and labels for Prometheus.  See examples/monitoring.
+CREATE OR REPLACE VIEW idem.metrics AS
+	SELECT m.name, jsonb_build_object('database', current_database()) || m.labels AS labels, m.value::double precision AS value, m.kind, m.help
+	FROM (
+		SELECT f.*
+		FROM idem.relay_status AS r, LATERAL (VALUES
+			('idem_relay_stalled_seconds', '{}'::jsonb, coalesce(extract(epoch FROM r.stalled), CASE WHEN r.waiting = 0 THEN 0 END), 'gauge',
+				'for how long events have waited and none was published'),
+			('idem_outbox_oldest_seconds', '{}', coalesce(extract(epoch FROM r.oldest_age), CASE WHEN r.waiting = 0 THEN 0 END), 'gauge',
+				'age of the oldest event that waits to be published'),
+			('idem_outbox_waiting_rows', '{}', r.waiting, 'gauge',
+				'events that wait to be published, without parked events'),
+			('idem_outbox_in_flight_rows', '{}', coalesce(r.in_flight, 0), 'gauge',
+				'events that were sent to Kafka and are not marked as published yet'),
+			('idem_outbox_published_total', '{}', coalesce(r.published, 0), 'counter',
+				'events published; begins at 0 when the server starts, or when a worker of another database has run in the place of this one'),
+			('idem_relay_info', jsonb_build_object('state', r.state), 1, 'gauge',
+				'state of the relay, as a label'),
+			('idem_relay_paused', '{}', (r.state = 'paused')::integer, 'gauge',
+				'1 while the relay is paused'),
+			('idem_relay_stopped_topics', '{}', coalesce(r.stopped_topics, 0), 'gauge',
+				'topics that take no events now, without paused ones: idem_topic_stopped_seconds has these as well'),
+			('idem_relay_held_keys', '{}', coalesce(r.held_keys, 0), 'gauge',
+				'keys whose later events wait for a parked one'),
+			('idem_relay_rebuilds_total', '{}', coalesce(r.rebuilds, 0), 'counter',
+				'Kafka producers that failed and were replaced; begins at 0 when the worker starts'),
+			('idem_relay_order_violations_total', '{}', coalesce(r.order_violations, 0), 'counter',
+				'events that Kafka stored after a later event of their key; begins at 0 when the worker starts'),
+			('idem_library_info', jsonb_build_object('version', (SELECT extversion FROM pg_extension WHERE extname = 'idem'), 'librdkafka', coalesce(r.librdkafka, '')), 1, 'gauge',
+				'versions of idem and of librdkafka, as labels')
+		) AS f (name, labels, value, kind, help)
+		UNION ALL
+		SELECT f.name, CASE WHEN f.label IS NULL THEN '{}' ELSE jsonb_build_object(d.label, f.label) END, f.value, d.kind, d.help
+		FROM idem.relay_figures() AS f JOIN (VALUES
+			('idem_outbox_in_flight_bytes', NULL, 'gauge', 'bytes of the events that were sent to Kafka and are not marked as published yet, with the memory that the relay needs for them'),
+			('idem_relay_failures_total', 'class', 'counter', 'delivery reports with an error, by class of error; these events are sent again'),
+			('idem_publish_seconds_bucket', 'le', 'histogram', 'events by the seconds from created_at until Kafka acknowledged them; an event with an old created_at counts as slow'),
+			('idem_publish_seconds_count', NULL, 'histogram', 'events that Kafka acknowledged'),
+			('idem_publish_seconds_sum', NULL, 'histogram', 'sum of the seconds from created_at until Kafka acknowledged the event')
+		) AS d (name, label, kind, help) USING (name)
+		UNION ALL
+		SELECT 'idem_topic_stopped_seconds', jsonb_build_object('topic', topic), extract(epoch FROM clock_timestamp() - min(since)), 'gauge',
+			'for how long events have waited for their topic; idem.stopped_topics has the cause'
+		FROM idem.stopped_topics GROUP BY topic
+		UNION ALL
+		SELECT CASE WHEN topic IS NULL THEN 'idem_outbox_parked_rows' ELSE 'idem_topic_parked_rows' END,
+			CASE WHEN topic IS NULL THEN '{}' ELSE jsonb_build_object('topic', topic) END, coalesce(sum(events), 0), 'gauge',
+			CASE WHEN topic IS NULL THEN 'parked events, up to 10,000' ELSE 'parked events of a topic' END
+		FROM idem.outbox_parked() GROUP BY GROUPING SETS ((), (topic))
+		UNION ALL
+		SELECT f.*
+		FROM (
+			SELECT count(unknown_at) AS unknown, min(unknown_at) AS oldest,
+				count(*) FILTER (WHERE unknown_at IS NULL AND lease_expires_at <= clock_timestamp()) AS stale
+			FROM (SELECT unknown_at, lease_expires_at FROM idem.idempotency WHERE state <> 'COMPLETED' ORDER BY lease_expires_at LIMIT 10000) AS r
+		) AS r, LATERAL (VALUES
+			('idem_records_unknown', '{}'::jsonb, r.unknown, 'gauge', 'records whose outcome is UNKNOWN, up to 10,000'),
+			('idem_records_oldest_unknown_seconds', '{}', coalesce(extract(epoch FROM clock_timestamp() - r.oldest), 0), 'gauge',
+				'for how long the oldest UNKNOWN record has been UNKNOWN'),
+			('idem_records_stale', '{}', r.stale, 'gauge', 'records in progress whose lease is over, up to 10,000')
+		) AS f (name, labels, value, kind, help)
+		UNION ALL
+		SELECT 'idem_retention_kept_leaves', jsonb_build_object('table', f.name), f.leaves, 'gauge',
+			'partitions of the table with rows that expired more than a day ago, and that a sweep should have removed'
+		FROM idem.kept_leaves() AS k, LATERAL (VALUES ('outbox', k.outbox), ('inbox', k.inbox)) AS f (name, leaves)
+	) AS m;
+COMMENT ON VIEW idem.metrics IS 'figures of this database for a monitoring system';
+COMMENT ON COLUMN idem.metrics.name IS 'name of the figure';
+COMMENT ON COLUMN idem.metrics.labels IS 'labels for Prometheus: the database, and what else distinguishes rows of the same name';
+COMMENT ON COLUMN idem.metrics.value IS 'the figure; NULL: it is not known now';
+COMMENT ON COLUMN idem.metrics.kind IS 'gauge, counter or histogram; counters and histograms only grow, until they begin at 0 with the server or the worker';
+COMMENT ON COLUMN idem.metrics.help IS 'what the figure means';

@@ -1,0 +1,100 @@
+-- idem.grant_rights(kind, role) -> void
+--
+-- Gives a role the rights that its work needs, and no others:
+--
+--	application	claim, complete and the other functions of a record's owner,
+--				hashes and keys, outbox_emit and INSERT into idem.outbox
+--	consumer	inbox_apply, inbox_apply_many, idem_event_id
+--	operator	idem_resolve, idem_withdraw, idem_take_unresolved, idem_lookup, idem_claim_stale,
+--				idem_sweep, idem_pause, idem_resume, idem_requeue, idem_discard, idem_resend, idem_health,
+--				idem.hash_key_add, idem.hash_key_retire, changing idem.topic,
+--				and reading tables and views of schema idem, but no secrets
+--
+--	role	a name, read as in GRANT: in lower case unless it is quoted.  Its type is text and not
+--			regrole: else a call could run another function of this name that has two texts
+--
+-- Raises 22004, 22023 (no such kind), 42704 (no such role).  Only a superuser
+-- can call it.  Undo with REVOKE or DROP OWNED BY.
+CREATE OR REPLACE FUNCTION idem.grant_rights(kind text, role text) RETURNS void
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	names	CONSTANT text[] := CASE kind
+		WHEN 'application' THEN '{idem_try_insert,idem_try_insert_many,idem_renew,idem_before_call,idem_complete,idem_mark_unknown,idem_yield,idem_claim_stale,idem_lookup,idem_http_problem,idem_key,idem_step_key,idem_canonical,idem_hash,idem_request_hash,idem_request_hmac,hash_hmac,idem_uuid7,idem_event_id,outbox_emit,outbox_next_seq,outbox_slot,outbox_valid}'::text[]
+		WHEN 'consumer' THEN '{inbox_apply,inbox_apply_many,idem_event_id}'::text[]
+		WHEN 'operator' THEN '{idem_resolve,idem_withdraw,idem_take_unresolved,idem_lookup,idem_claim_stale,idem_sweep,idem_pause,idem_resume,idem_requeue,idem_discard,idem_resend,idem_health,hash_key_add,hash_key_retire,relay_state,relay_figures,relay_stopped,outbox_waiting,outbox_parked,kept_leaves,kafka_topic_valid}'::text[]
+	END;
+	grantee	CONSTANT regrole := role;		-- with quotes where GRANT needs them
+	member	regprocedure;
+BEGIN
+	IF kind IS NULL OR role IS NULL THEN
+		RAISE EXCEPTION '% must not be null', CASE WHEN kind IS NULL THEN 'kind' ELSE 'role' END
+			USING ERRCODE = 'null_value_not_allowed';
+	END IF;
+	IF NOT EXISTS (SELECT FROM pg_roles WHERE oid = grantee) THEN
+		RAISE EXCEPTION 'there is no role with OID %', grantee::oid
+			USING ERRCODE = 'undefined_object', HINT = 'Give the name of a role.';
+	END IF;
+	IF names IS NULL THEN
+		RAISE EXCEPTION 'there is no kind of role "%"', kind
+			USING ERRCODE = 'invalid_parameter_value', HINT = 'Use application, consumer or operator.';
+	END IF;
+
+	EXECUTE format('GRANT USAGE ON SCHEMA idem TO %s', grantee);
+	FOR member IN
+		SELECT p.oid::regprocedure
+		FROM pg_proc AS p
+		JOIN pg_depend AS d ON d.classid = 'pg_proc'::regclass AND d.objid = p.oid AND d.deptype = 'e'
+		JOIN pg_extension AS e ON d.refclassid = 'pg_extension'::regclass AND d.refobjid = e.oid
+		WHERE e.extname = 'idem' AND p.proname = ANY (names)
+	LOOP
+		EXECUTE format('GRANT EXECUTE ON ROUTINE %s TO %s', member, grantee);
+	END LOOP;
+	IF kind = 'application' THEN
+		-- the columns with the content of an event, but not those that the relay writes
+		EXECUTE format('GRANT INSERT (event_id, topic, partition_key, aggregate_type, aggregate_id, event_type, payload, payload_bytes, headers, created_at) ON idem.outbox TO %s', grantee);
+	ELSIF kind = 'operator' THEN
+		EXECUTE format('GRANT SELECT ON idem.idempotency, idem.resolution, idem.unresolved, idem.outbox, idem.outbox_once, idem.inbox, idem.inbox_forgotten, idem.relay_status, idem.stopped_topics, idem.metrics, idem.paused, idem.hash_keys TO %s', grantee);
+		EXECUTE format('GRANT SELECT, INSERT, UPDATE, DELETE ON idem.topic TO %s', grantee);
+	END IF;
+END
+$$;
+COMMENT ON FUNCTION idem.grant_rights(text, text) IS 'gives a role the rights that its work needs: application, consumer or operator';
+
+--
+-- Privileges: nothing to PUBLIC
+--
+-- PUBLIC keeps the right on the functions that convert an argument to idem.id.  They run before the function
+-- that is called.  Without this right, the error would name them, and not the function that the role may not
+-- call.
+--
+-- Types are not for PUBLIC either: a role that may use a type can create a column of it, and then the type
+-- can't be changed or dropped.  (The row types of tables keep their rights: pg_dump would warn about each.)
+--
+
+DO $$
+DECLARE
+	object text;
+BEGIN
+	FOR object IN
+		SELECT 'ROUTINE ' || d.objid::regprocedure
+		FROM pg_depend AS d
+		JOIN pg_extension AS e ON e.oid = d.refobjid
+		WHERE e.extname = 'idem' AND d.refclassid = 'pg_extension'::regclass
+			AND d.classid = 'pg_proc'::regclass AND d.deptype = 'e'
+		UNION ALL
+		SELECT 'TYPE ' || t.oid::regtype
+		FROM pg_type AS t
+		LEFT JOIN pg_class AS c ON c.oid = t.typrelid
+		WHERE t.typnamespace = 'idem'::regnamespace AND t.typelem = 0 AND (c.relkind = 'c' OR t.typrelid = 0)
+	LOOP
+		EXECUTE format('REVOKE ALL ON %s FROM PUBLIC', object);
+	END LOOP;
+END
+$$;
+GRANT EXECUTE ON FUNCTION idem.id_in(cstring), idem.id_from_bytes(bytea), idem.id_from_character(character) TO PUBLIC;
+
+-- Monitoring roles may read the figures.  These have no content of events or records.
+GRANT USAGE ON SCHEMA idem TO pg_monitor;
+GRANT SELECT ON idem.relay_status, idem.stopped_topics, idem.metrics, idem.paused TO pg_monitor;
+GRANT EXECUTE ON FUNCTION idem.relay_state(), idem.relay_figures(), idem.relay_stopped(), idem.outbox_waiting(), idem.outbox_parked(), idem.kept_leaves(), @extschema@.idem_health(interval, boolean) TO pg_monitor;

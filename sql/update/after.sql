@@ -1,0 +1,51 @@
+--
+-- End of every update: roles keep their rights
+--
+
+-- A function that stays keeps its grants.  A new one inherits those of its name, and of the
+-- functions that it replaces or that now need it.
+DO $$
+DECLARE
+	command text;
+BEGIN
+	FOR command IN
+		SELECT DISTINCT format('GRANT EXECUTE ON ROUTINE %s TO %s%s', p.oid::regprocedure,
+			coalesce(nullif(a.grantee, 0)::regrole::text, 'PUBLIC'), CASE WHEN a.is_grantable THEN ' WITH GRANT OPTION' END)
+		FROM pg_proc AS p
+		JOIN pg_depend AS d ON d.classid = 'pg_proc'::regclass AND d.objid = p.oid AND d.deptype = 'e'
+		JOIN pg_extension AS e ON d.refclassid = 'pg_extension'::regclass AND d.refobjid = e.oid AND e.extname = 'idem'
+		JOIN idem.routines_before AS b ON CASE WHEN p.oid IN (SELECT routine FROM idem.routines_before) THEN p.oid = b.routine
+			ELSE p.proname = b.name OR (b.name, p.proname) IN (
+				('idem_grant', 'grant_rights'),
+				('idem_hash_key_add', 'hash_key_add'),
+				('idem_hash_key_import', 'hash_key_import'),
+				('idem_hash_key_retire', 'hash_key_retire'),
+				('outbox_valid', 'outbox_next_seq'),
+				('relay_state', 'outbox_waiting'))
+			END,
+		aclexplode(b.acl) AS a
+		WHERE a.grantee <> b.owner
+	LOOP
+		EXECUTE command;
+	END LOOP;
+END
+$$;
+DROP TABLE idem.routines_before;
+
+-- A GRANT or REVOKE in this script records the object's whole ACL as what CREATE EXTENSION gives, and pg_dump
+-- leaves that out.  So the entries of users' roles are taken out of the record, or the next dump would lose them.
+WITH members AS (
+	SELECT d.classid, d.objid, d.objid IN ('idem.id_in'::regproc, 'idem.id_from_bytes'::regproc, 'idem.id_from_character'::regproc) AS for_public
+	FROM pg_depend AS d JOIN pg_extension AS e ON d.refclassid = 'pg_extension'::regclass AND d.refobjid = e.oid
+	WHERE e.extname = 'idem' AND d.deptype = 'e'
+), of_columns AS (
+	DELETE FROM pg_init_privs USING members WHERE classoid = classid AND objoid = objid AND objsubid <> 0
+), dependencies AS (
+	DELETE FROM pg_shdepend AS s USING members AS m, pg_database AS here
+	WHERE here.datname = current_database() AND (s.dbid, s.classid, s.objid, s.deptype) = (here.oid, m.classid, m.objid, 'i')
+		AND s.refobjid NOT IN (SELECT oid FROM pg_roles WHERE rolsuper)
+)
+UPDATE pg_init_privs SET initprivs = ARRAY(
+	SELECT item FROM unnest(initprivs) AS item
+	WHERE EXISTS (SELECT FROM aclexplode(ARRAY[item]) WHERE grantee IN (grantor, 'pg_monitor'::regrole) OR (grantee = 0 AND for_public)))
+FROM members WHERE classoid = classid AND objoid = objid AND objsubid = 0;
