@@ -71,7 +71,7 @@ SELECT regexp_replace(pg_temp.refused(format('SELECT inbox_apply_many(''wallet''
 -- nothing was written by what was refused; a repeat is a repeat as long as it is known
 SELECT inbox_apply('wallet', 'new') AS new, inbox_apply('wallet', pg_temp.id(11, 2)) AS repeat, inbox_apply('wallet', 'order-7') AS repeat_of_a_name, inbox_apply('wallet', 'order-9') AS forgotten_name;
 -- by the setting; the next leaf is noted beside the first
-UPDATE idem.inbox SET applied_at = applied_at - interval '8 days' WHERE slot = pg_temp.leaf(11);
+UPDATE idem.inbox SET applied_at = applied_at - interval '192 h' WHERE slot = pg_temp.leaf(11);
 CALL idem_sweep();
 SELECT consumer, count(*) FROM idem.inbox_forgotten GROUP BY 1 ORDER BY 1;
 SET idem.inbox_retention = '6 d';
@@ -90,7 +90,7 @@ SELECT 'hash', id, idem.inbox_slot(id), now() - n % 2 * interval '9 days' FROM g
 INSERT INTO idem.inbox (consumer, event_id, slot, applied_at)
 SELECT 'hash', pg_temp.id(days, 1), pg_temp.leaf(days), pg_temp.noon(days) FROM generate_series(10, 60) AS days;
 CALL idem_sweep() \g /dev/null
-SELECT days, count(*) FILTER (WHERE applied_at < now() - interval '8 days') AS expired, count(*) > 0 AS others
+SELECT days, count(*) FILTER (WHERE applied_at < now() - interval '192 h') AS expired, count(*) > 0 AS others
   FROM (VALUES (10), (30), (60)) AS t(days) JOIN idem.inbox ON slot = pg_temp.leaf(days) GROUP BY 1 ORDER BY 1;
 SELECT count(*) AS leaves, count(*) FILTER (WHERE last_id = pg_temp.id(days, 1)) AS without_times_to_come
   FROM generate_series(10, 60) AS days JOIN idem.inbox_forgotten ON slot = pg_temp.leaf(days);
