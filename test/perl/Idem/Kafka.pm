@@ -345,6 +345,7 @@ inter.broker.listener.name=BROKER
 controller.listener.names=CONTROLLER
 log.dirs=$node->{folder}/data
 auto.create.topics.enable=false
+log.retention.ms=-1
 offsets.topic.replication.factor=$copies
 offsets.topic.num.partitions=1
 transaction.state.log.replication.factor=$copies
