@@ -177,6 +177,7 @@ AS $$
 BEGIN
 	PERFORM idem.grant_rights(kind, role::text);
 	EXECUTE format('GRANT USAGE ON SCHEMA idem_compat TO %s', role);
+	EXECUTE format('GRANT USAGE ON TYPE idem_compat.idem_claim, idem_compat.idem_http TO %s', role);
 	EXECUTE format('GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA idem_compat TO %s', role);
 END
 $$;

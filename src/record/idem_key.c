@@ -200,6 +200,7 @@ PG_FUNCTION_INFO_V1(idem_key);
 Datum
 idem_key(PG_FUNCTION_ARGS)
 {
+	idem_check_version();
 	PG_RETURN_TEXT_P(idem_key_read(PG_GETARG_TEXT_PP(0)));
 }
 

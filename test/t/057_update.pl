@@ -9,6 +9,7 @@ use Test::More;
 
 use Idem::Cluster;
 use Idem::Kafka;
+use Idem::Release qw(install_release);
 use Idem::Wait;
 
 my $kafka = Idem::Kafka->new;
@@ -22,6 +23,7 @@ my $new = definition('postgres');
 like($new, $_, 'a dump has the members of the extension') foreach qr/^CREATE TABLE idem\.outbox /m, qr/^CREATE FUNCTION public\.outbox_emit/m;
 refuses_altered('0.1.0');
 works_and_updates($_) foreach @earlier;
+first_release();
 $node->stop;
 done_testing;
 
@@ -47,6 +49,20 @@ sub differences
 	$more{$_}-- foreach split /\n/, $new;
 	my @lines = map { ($more{$_} > 0 ? 'after the update: ' : 'when new: ') . $_ } sort grep { $more{$_} } keys %more;
 	return @lines || $updated eq $new ? join "\n", @lines : 'the same lines in another order';
+}
+
+# The release 0.1.0 had another script than the one that is installed under that version.  Its update moves a
+# column of idem.topic, and so leaves a dropped one.
+sub first_release
+{
+	$node->value('CREATE DATABASE first');
+	install_release($node, '0.1.0', 'first');
+	$node->value('ALTER EXTENSION idem UPDATE', 'first');
+	my $updated = definition('first');
+	$updated =~ s/^CREATE TABLE idem\.topic \(\n.*\n.*\n\K.*pg\.dropped\.3.*\n//m;
+	$updated =~ s/^UPDATE pg_catalog\.pg_attribute\n[^;]*pg\.dropped\.3[^;]*;\nALTER TABLE ONLY idem\.topic DROP COLUMN .*\n//m;
+	is(differences($updated, $new), '', 'release 0.1.0: the database has what a new one has');
+	return;
 }
 
 sub works_and_updates

@@ -1,0 +1,52 @@
+# Each release is built and fills a database.  Then today's files are installed over its own, and the server restarts.
+
+use strict;
+use warnings FATAL => 'all';
+
+use PostgreSQL::Test::Utils;
+use Test::More;
+
+use Idem::Cluster;
+use Idem::Consumer;
+use Idem::Kafka;
+use Idem::Release qw(releases dump_of events_ok upgrade_ok);
+
+my $kafka = Idem::Kafka->new;
+$kafka->create_topic('t', 1);
+
+# Other tests use the staged server, so this one has a copy.
+my $staged = $ENV{IDEM_BUILT} =~ s{/build$}{}r;
+my $copy = PostgreSQL::Test::Utils::tempdir();
+system_or_bail('cp', '-aT', $staged, $copy);
+local $ENV{PATH} = $ENV{PATH} =~ s/^\Q$staged\E/$copy/r;
+
+foreach my $version (releases())
+{
+	my $source = PostgreSQL::Test::Utils::tempdir();
+	my $skip = () = read_topic($kafka, 't');
+
+	chomp(my $commit = slurp_file("test/releases/$version/commit"));
+	system_or_bail('tar', '-xf', "$ENV{IDEM_RELEASES}/$commit.tar", '-C', $source);
+	install($source, 'COPT=-O0', 'PG_CFLAGS=', 'with_llvm=no');
+	my $node = Idem::Cluster->start_new("release_$version", databases => 'shop', extension => 0, conf => "timezone = UTC\n");
+	$node->value('CREATE DATABASE shop');
+	$node->safe_psql('shop', slurp_file("test/releases/$_.sql")) foreach qw(roles rows);
+	is($node->value(q{SELECT extversion FROM pg_extension WHERE extname = 'idem'}, 'shop'), $version, "the server runs $version");
+	my $dump = dump_of($node);
+
+	install($ENV{IDEM_BUILT}, 'IDEM_TEST=1');
+	$node->append_conf('postgresql.conf', "idem.kafka_brokers = '" . $kafka->brokers . "'");
+	$node->restart;
+	upgrade_ok($node, $version, $dump);
+	events_ok($node, $kafka, $dump, $skip, $version);
+	$node->stop;
+	unlike(slurp_file($node->logfile), qr/terminated by signal/, "$version: nothing has crashed");
+}
+done_testing;
+
+sub install
+{
+	my ($source, @options) = @_;
+
+	return system_or_bail('make', '-s', '-j2', '-C', $source, "PG_CONFIG=$ENV{PG_CONFIG}", "DESTDIR=$copy", @options, 'install');
+}

@@ -1,0 +1,178 @@
+# The releases in test/releases, and what has to hold for their database "shop" before and after an upgrade.
+
+package Idem::Release;
+
+use strict;
+use warnings FATAL => 'all';
+
+use Carp qw(croak);
+use Exporter qw(import);
+use IPC::Run ();
+use List::Util qw(uniq);
+use PostgreSQL::Test::Utils;
+use Test::More;
+
+use Idem::Consumer;
+use Idem::Readme;
+use Idem::Wait;
+
+our @EXPORT_OK = qw(releases install_release dump_of set_up_compat answers_ok rows_ok events_ok upgrade_ok);
+
+my $folder = 'test/releases';
+
+sub releases { return map { m{([^/]+)/commit$} } glob "$folder/*/commit" }
+
+# Runs the install script of a release under today's library.
+sub install_release
+{
+	my ($node, $version, $database) = @_;
+
+	return $node->value("CREATE EXTENSION idem VERSION '$version'", $database) unless -e "$folder/$version/install.sql";
+
+	my $script = $node->value(q{SELECT setting FROM pg_config WHERE name = 'SHAREDIR'}) . "/extension/idem--release$$.sql";
+	append_to_file($script, slurp_file("$folder/$version/install.sql"));
+	$node->value("CREATE EXTENSION idem VERSION 'release$$'; UPDATE pg_extension SET extversion = '$version' WHERE extname = 'idem'", $database);
+	unlink $script or croak "$script: $!";
+	return;
+}
+
+sub dump_of
+{
+	my ($node) = @_;
+
+	IPC::Run::run([ 'pg_dump', $node->connstr('shop') ], '>', \my $dump) or croak 'pg_dump failed';
+	return $dump;
+}
+
+# call => result, from the output of test/releases/ask
+sub _results
+{
+	my ($text) = @_;
+
+	return $text =~ /^(\w+: .*)\n((?:\t.*\n)*)/mg;
+}
+
+sub _ask
+{
+	my ($node, $version) = @_;
+	local @ENV{qw(PGHOST PGPORT PGDATABASE)} = ($node->host, $node->port, 'shop');
+
+	IPC::Run::run([ "$folder/ask", "$folder/$version/recorded" ], '>', \my $output) or croak 'the calls did not run to their end';
+	return _results($output);
+}
+
+sub _expected
+{
+	my ($version) = @_;
+
+	return map { _results(slurp_file($_)) } grep { -e } "$folder/$version/recorded", "$folder/$version/corrected";
+}
+
+sub answers_ok
+{
+	my ($node, $version, $when) = @_;
+	my %expected = _expected($version);
+	my %got = _ask($node, $version);
+
+	croak "$version has no calls" unless %expected;
+	is($got{$_}, $expected{$_}, "$version, $when: $_") foreach sort keys %expected;
+	return;
+}
+
+# Every row of a dump is in the database.  The columns that the relay writes are not compared.
+sub rows_ok
+{
+	my ($node, $dump, $when) = @_;
+	my @copies = $dump =~ /^COPY (idem\.(?!installation)\w+) \(([^\n]*)\) FROM stdin;\n(?!\\\.)(.*?)^\\\.$/msg;
+
+	croak 'the dump has no rows' unless @copies;
+	while (my ($table, $columns, $rows) = splice @copies, 0, 3)
+	{
+		$columns =~ s/, published_at.*// if $table =~ /outbox_\d/;
+		my $last = $columns =~ tr/,//;
+		my %stored = map { $_ => 1 } split /\n/, $node->value("SET timezone = UTC; COPY $table ($columns) TO STDOUT", 'shop');
+		is_deeply([ grep { !$stored{ join "\t", (split /\t/, $_, -1)[ 0 .. $last ] } } split /\n/, $rows ], [], "$when: $table has every row");
+	}
+	return;
+}
+
+# The events that waited in a dump, and no others, follow the first $skip records of the topic.
+sub events_ok
+{
+	my ($node, $kafka, $dump, $skip, $when) = @_;
+	my @waiting = map { [ split /\t/ ] } $dump =~ /^(\d+\t.*\twaiting.*)$/mg;
+
+	croak 'no event waits in the dump' unless @waiting;
+	# an event's own ce_id replaces its id
+	$_->[1] = 'mine' foreach grep { $_->[6] eq 'waiting.own_id' } @waiting;
+	wait_until('no event of the topic waits',
+		sub { return $node->value(q{SELECT count(*) FROM idem.outbox WHERE topic = 't' AND published_at IS NULL AND parked_at IS NULL}, 'shop') eq '0' });
+	my @records = read_topic($kafka, 't');
+	is_deeply(
+		[ sort(uniq(map { join ' ', event_ids($_), $_->{key} // '\N', $_->{value} } @records[ $skip .. $#records ])) ],
+		[ sort map { join ' ', @$_[ 1, 3 ], $_->[7] ne '\N' ? $_->[7] : pack 'H*', substr $_->[8], 3 } @waiting ],
+		"$when: Kafka has the events that waited");
+	return;
+}
+
+# The listing for programs of 0.1.0, for each role.
+sub set_up_compat
+{
+	my ($node) = @_;
+	my ($listing) = blocks('Programs of 0.1.0', 'sql');
+
+	$node->safe_psql('shop', join '', map { $listing =~ s/shop_app/shop_$_/gr } qw(app consumer operator admin));
+	return;
+}
+
+sub _refuses_ok
+{
+	my ($node) = @_;
+	my %recorded = _results(slurp_file("$folder/0.1.0/recorded"));
+	my %expected = _expected('0.1.0');
+	my %got = _ask($node, '0.1.0');
+
+	is_deeply({ map { $_ => $got{$_} } grep { $got{$_} ne $recorded{$_} && $got{$_} ne $expected{$_} && $got{$_} !~ /^\tERROR:  55000$/m } keys %expected },
+		{}, '0.1.0, before the update: each call has its old or its corrected result, or is refused');
+	like($node->try($_, 'shop')->{error}, qr/55000.*HINT:  Run ALTER EXTENSION idem UPDATE/s, "0.1.0, before the update: $_")
+	  foreach q{SELECT outbox_emit('t', 'k', 'e', '{}')}, q{INSERT INTO idem.outbox (topic, payload) VALUES ('t', '{}')},
+	  q{SELECT inbox_apply('c', gen_random_uuid())}, q{SELECT idem_try_insert('p', 'k', sha256(''))}, q{SELECT idem_hash_key_add('k')};
+	return;
+}
+
+# The columns of tables and views, with their positions except for 0.1.0.
+sub _columns
+{
+	my ($node, $version) = @_;
+
+	return split /\n/, $node->value(<<"EOF_SQL", 'shop');
+SELECT relname, attname, atttypid::regtype, CASE WHEN '$version' <> '0.1.0' THEN attnum END
+FROM pg_class AS c JOIN pg_attribute ON attrelid = c.oid AND attnum > 0
+WHERE relnamespace = 'idem'::regnamespace AND relkind IN ('r', 'p', 'v') AND NOT relispartition
+EOF_SQL
+}
+
+# Updates a database of a release, with the rows of $dump, on a server that has today's library.
+sub upgrade_ok
+{
+	my ($node, $version, $dump) = @_;
+	my @before = _columns($node, $version);
+
+	$version eq '0.1.0' ? _refuses_ok($node) : answers_ok($node, $version, 'before the update');
+	$node->safe_psql('shop', (blocks('In place', 'sql'))[0]);
+	$node->leave('shop');
+	my %after = map { $_ => 1 } _columns($node, $version);
+	is_deeply([ grep { !$after{$_} } @before ], [], "$version: tables and views keep their columns");
+	is($node->value(q{SELECT current_setting('idem.event_retention') = '-1', current_setting('idem.inbox_retention') = '-1'}, 'shop'),
+		$version eq '0.1.0' ? 't|t' : 'f|f', "$version: events and ids are kept as before");
+	if ($version eq '0.1.0')
+	{
+		$node->value('DROP EXTENSION pgcrypto', 'shop');
+		set_up_compat($node);
+	}
+	rows_ok($node, $dump, "$version, in place");
+	answers_ok($node, $version, 'in place');
+	return;
+}
+
+1;

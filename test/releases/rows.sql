@@ -1,0 +1,70 @@
+-- Fills a database of any release with rows in every state.
+
+CREATE EXTENSION idem CASCADE;
+CREATE EXTENSION citext;
+SELECT extversion = '0.1.0' AS first FROM pg_extension WHERE extname = 'idem' \gset
+\if :first
+	\set grant idem_grant
+	SELECT idem_hash_key_import('main', sha256('secret'));
+\else
+	\set grant idem.grant_rights
+	SELECT idem.hash_key_import('main', sha256('secret'));
+\endif
+SELECT :grant('application', 'shop_app'), :grant('consumer', 'shop_consumer'), :grant('operator', 'shop_operator');
+
+-- Finished requests, as their clients repeat them
+CREATE TABLE finished (key text, principal text DEFAULT 'p', hash bytea DEFAULT sha256(''), n serial);
+INSERT INTO finished (key) VALUES ('done'), ('AAAAAAAA-0000-4000-8000-00000000000A'), ('BbBbBbBb-0000-4000-8000-00000000000b'),
+	('"quoted"'), (' padded '), (idem_key('"h,2"')), (idem_step_key('AAAAAAAA-0000-4000-8000-00000000000A', 'pay'));
+INSERT INTO finished VALUES ('k', 'AAAAAAAA-0000-4000-8000-00000000000A', DEFAULT), ('keyed', 'p', idem_request_hmac('main', 'POST', '/', '{}'));
+\if :first
+	INSERT INTO finished (key) VALUES ('a,b'), ('"open'), ('null'), ('quoted'),
+		('DDDDDDDD-0000-4000-8000-00000000000D'), ('dddddddd-0000-4000-8000-00000000000d');
+	INSERT INTO finished VALUES ('k', 'null');
+	INSERT INTO finished (key, hash) SELECT 'hash' || n, substr(sha512(''), 1, n) FROM unnest('{16,20,64}'::int[]) AS n;
+\endif
+SELECT idem_complete(principal, key, attempt, 201, n::text) FROM finished, idem_try_insert(principal, key, hash, 'pay');
+
+-- Records in the other states
+CREATE TABLE held AS
+	SELECT key, attempt
+	FROM unnest('{running,calling,stale,yielded,unknown,CCCCCCCC-0000-4000-8000-00000000000C,resolved,large,gone,expired}'::text[]) AS key,
+		idem_try_insert('p', key, sha256(''), key, context => '{"order": 1}');
+GRANT SELECT ON finished, held TO PUBLIC;
+SELECT idem_before_call('p', key, attempt, '1 min') FROM held WHERE key ~ 'calling|unknown|CCC|resolved';
+SELECT idem_yield('p', key, attempt) FROM held WHERE key = 'yielded';
+SELECT idem_mark_unknown('p', key, attempt, 'timeout', 'ref') FROM held WHERE key ~ 'unknown|CCC|resolved';
+UPDATE idem.idempotency SET call_started_at = '2020-01-01', call_deadline = '2020-01-01' WHERE state = 'UNKNOWN';
+SELECT idem_resolve('p', 'resolved', 'completed', '{"seen": true}', 201, 'resolved');
+SELECT idem_complete('p', key, attempt, 201, repeat('x', CASE key WHEN 'large' THEN 5000000 ELSE 1 END)) FROM held WHERE key ~ 'large|gone|expired';
+
+-- Deadlines are long past or far ahead, so that no result depends on the date.  (t - t keeps a null.)
+UPDATE idem.idempotency SET
+	lease_expires_at = CASE WHEN idempotency_key ~ 'stale|yielded' THEN timestamptz '2020-01-01' ELSE '2080-01-01' END,
+	call_deadline = call_deadline - call_deadline + CASE idempotency_key WHEN 'calling' THEN timestamptz '2080-01-01' ELSE '2020-01-01' END,
+	response_expires_at = response_expires_at - response_expires_at + CASE WHEN idempotency_key ~ 'gone|expired' THEN timestamptz '2020-01-01' ELSE '2080-01-01' END,
+	expires_at = expires_at - expires_at + CASE idempotency_key WHEN 'expired' THEN timestamptz '2020-01-01' ELSE '2080-01-01' END,
+	sweep_at = CASE WHEN idempotency_key ~ 'gone|expired' THEN timestamptz '2020-01-01' ELSE '2080-01-01' END;
+
+-- Events.  Those whose type starts with "waiting" have to reach Kafka.
+INSERT INTO idem.topic (topic, on_failure, timestamp_type) VALUES ('t', 'skip', 'send');
+SELECT outbox_emit('t', 'k', 'waiting', '{"n": 1}', once_key => 'once');
+SELECT outbox_emit('t', NULL, 'waiting.bytes', NULL, payload_bytes => '\x0001');
+UPDATE idem.outbox_once SET expires_at = '2080-01-01';
+INSERT INTO idem.outbox (topic, partition_key, event_type, payload, created_at, slot, published_at, parked_at) VALUES
+	('t', 'a', 'published', '1', '2020-01-01', 22, '2020-01-01', NULL),
+	('t', 'b', 'published', '2', '2020-02-02', 54, '2020-02-02', NULL),
+	('t', 'c', 'parked', '3', '2020-01-02', 23, NULL, '2020-01-02'),
+	('t', 'd', 'waiting.old', '4', '2020-01-03', 24, NULL, NULL);
+\if :first
+	UPDATE idem.topic SET max_in_flight_per_key = 3;
+	SELECT outbox_emit('t', repeat('k', 2000), 'waiting.long_key', '5');
+	SELECT outbox_emit('t', 'e', 'waiting.own_id', '6', '[["ce_id", "mine"]]');
+\else
+	SELECT outbox_emit('paused', 'k', 'paused', '7');
+	SELECT idem_pause('paused', 'maintenance');
+	SELECT inbox_apply('c', 'any text');
+\endif
+
+SELECT inbox_apply('c', '0190aaaa-bbbb-4ccc-8ddd-eeeeffff0001'), inbox_apply('c', '016f5e66-e800-7000-8000-000000000001');
+UPDATE idem.inbox SET applied_at = '2020-01-01';
