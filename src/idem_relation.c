@@ -27,9 +27,11 @@
 
 static const char *const names[] = {
 	[IDEM_ATTEMPT] = "attempt",
+	[IDEM_DEAD_LETTER] = "dead_letter",
 	[IDEM_HASH_KEY] = "hash_key",
 	[IDEM_IDEMPOTENCY] = "idempotency",
 	[IDEM_INBOX] = "inbox",
+	[IDEM_INBOX_ATTEMPT] = "inbox_attempt",
 	[IDEM_INBOX_FORGOTTEN] = "inbox_forgotten",
 	[IDEM_OUTBOX] = "outbox",
 	[IDEM_OUTBOX_ONCE] = "outbox_once",

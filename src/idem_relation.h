@@ -15,9 +15,11 @@
 typedef enum IdemRelation
 {
 	IDEM_ATTEMPT,
+	IDEM_DEAD_LETTER,
 	IDEM_HASH_KEY,
 	IDEM_IDEMPOTENCY,
 	IDEM_INBOX,
+	IDEM_INBOX_ATTEMPT,
 	IDEM_INBOX_FORGOTTEN,
 	IDEM_OUTBOX,
 	IDEM_OUTBOX_ONCE,
@@ -31,5 +33,12 @@ extern Oid	idem_relation(IdemRelation which);
 extern Oid	idem_relation_by_name(IdemRelation which);
 extern Oid	idem_try_leaf(IdemRelation root, int slot, LOCKMODE mode);
 extern void idem_prepare(SPIPlanPtr *plan, IdemRelation which, const char *sql, int nargs, Oid *types);
+
+/* Whether the database has dead letters, and so the SQL of 0.3.0 or later. */
+static inline bool
+idem_has_letters(void)
+{
+	return OidIsValid(idem_relation_by_name(IDEM_DEAD_LETTER));
+}
 
 #endif							/* IDEM_RELATION_H */

@@ -26,7 +26,7 @@ BEGIN
 
 	-- With two functions of one name, a call could run the wrong one.  An update looks only at the names that it adds.
 	SELECT oid INTO stranger FROM pg_proc
-	WHERE pronamespace = '@extschema@'::regnamespace AND proname = ANY ('{idem_before_call,idem_canonical,idem_claim_stale,idem_complete,idem_discard,idem_event_id,idem_hash,idem_health,idem_http_problem,idem_key,idem_lookup,idem_mark_unknown,idem_pause,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_step_key,idem_sweep,idem_take_unresolved,idem_try_insert,idem_try_insert_many,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,outbox_emit}'::name[])
+	WHERE pronamespace = '@extschema@'::regnamespace AND proname = ANY ('{idem_before_call,idem_canonical,idem_claim_stale,idem_complete,idem_discard,idem_event_id,idem_hash,idem_health,idem_http_problem,idem_key,idem_lookup,idem_mark_unknown,idem_pause,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_step_key,idem_sweep,idem_take_unresolved,idem_try_insert,idem_try_insert_many,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_discard,inbox_fail,inbox_requeue,inbox_take,outbox_emit}'::name[])
 		AND proname NOT IN (SELECT proname FROM pg_proc WHERE oid = ANY (members))
 	LIMIT 1;
 	IF FOUND THEN
@@ -54,3 +54,17 @@ COMMENT ON SCHEMA idem IS 'tables, types, views and internals of the extension i
 --			run it again
 --	55P03	a lock was not free within lock_timeout
 --
+
+-- Checks an argument of a function in SQL: raises 22004 if valid is NULL, and 22023 if it is false.
+CREATE OR REPLACE FUNCTION idem.require(argument text, valid boolean, hint text) RETURNS void
+	LANGUAGE plpgsql VOLATILE PARALLEL SAFE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	IF valid IS NULL THEN
+		RAISE EXCEPTION '% must not be null', argument USING ERRCODE = 'null_value_not_allowed', COLUMN = argument, HINT = hint;
+	ELSIF NOT valid THEN
+		RAISE EXCEPTION '% is not valid', argument USING ERRCODE = 'invalid_parameter_value', COLUMN = argument, HINT = hint;
+	END IF;
+END
+$$;
+COMMENT ON FUNCTION idem.require(text, boolean, text) IS 'internal: refuses an argument';

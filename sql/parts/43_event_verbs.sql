@@ -14,6 +14,21 @@ CREATE OR REPLACE FUNCTION idem.unsent_topics(topic text, keep boolean) RETURNS 
 	LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION idem.unsent_topics(text, boolean) IS 'topics that have events but do not exist in Kafka; for idem_discard';
 
+-- Warns if events are released of which the oldest was written before the inbox's retention.
+CREATE OR REPLACE FUNCTION idem.warn_if_old(oldest timestamptz) RETURNS void
+	LANGUAGE plpgsql VOLATILE STRICT SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	IF clock_timestamp() - oldest > nullif(current_setting('idem.inbox_retention'), '-1')::interval THEN
+		RAISE WARNING 'some of the released events are older than idem.inbox_retention'
+			USING ERRCODE = 'ID006',
+				DETAIL = 'A consumer may be unable to tell whether it has applied them, and then makes them dead letters.',
+				HINT = 'See "An event that is too old" in docs/consumers.md.';
+	END IF;
+END
+$$;
+COMMENT ON FUNCTION idem.warn_if_old(timestamptz) IS 'internal: warns of events that consumers may refuse with ID006';
+
 -- idem.change_events(verdict, ...) -> bigint, the number of events
 --
 -- Does the work of idem_requeue, idem_discard and idem_resend; verdict says which of them was called.
@@ -37,6 +52,7 @@ DECLARE
 	events	bigint;
 	ids		jsonb;
 	unsent	text[];
+	oldest	timestamptz;
 BEGIN
 	IF dry_run THEN
 		LOCK TABLE idem.outbox IN ACCESS SHARE MODE;
@@ -87,9 +103,10 @@ BEGIN
 			USING ERRCODE = 'invalid_parameter_value', HINT = format('If you want to change all of them, add expected => %s.', events);
 	END IF;
 
-	EXECUTE 'WITH changed AS (' || change || chosen || ' RETURNING event_id)'
-		|| ' SELECT count(*), CASE WHEN $6 THEN jsonb_agg(event_id) END FROM changed'
-		INTO events, ids USING event_id, topic, key, since, until, verdict = 'discarded', unsent;
+	EXECUTE 'WITH changed AS (' || change || chosen || ' RETURNING event_id, created_at)'
+		|| ' SELECT count(*), CASE WHEN $6 THEN jsonb_agg(event_id) END, min(created_at) FILTER (WHERE NOT $6) FROM changed'
+		INTO events, ids, oldest USING event_id, topic, key, since, until, verdict = 'discarded', unsent;
+	PERFORM idem.warn_if_old(oldest);
 	INSERT INTO idem.resolution (verdict, evidence, reason, resolved_by, resolved_at)
 	VALUES (verdict, jsonb_strip_nulls(jsonb_build_object('events', events, 'event_id', event_id, 'topic', topic, 'key', key,
 		'since', since, 'until', until, 'discarded', ids)), reason, session_user, clock_timestamp());

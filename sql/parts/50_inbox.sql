@@ -70,6 +70,17 @@ COMMENT ON COLUMN idem.inbox_forgotten.slot IS 'number of the inbox partition th
 COMMENT ON COLUMN idem.inbox_forgotten.first_id IS 'lowest deleted id';
 COMMENT ON COLUMN idem.inbox_forgotten.last_id IS 'highest deleted id';
 
+CREATE OR REPLACE FUNCTION idem.inbox_id(event_id text) RETURNS uuid
+	AS 'MODULE_PATHNAME', 'inbox_id'
+	LANGUAGE C IMMUTABLE STRICT PARALLEL SAFE;
+COMMENT ON FUNCTION idem.inbox_id(text) IS 'internal: the UUID under which the inbox has an event id; refuses what inbox_apply refuses';
+
+CREATE OR REPLACE FUNCTION idem.inbox_has(consumer text, event_id uuid) RETURNS boolean
+	LANGUAGE SQL STABLE PARALLEL SAFE
+	RETURN EXISTS (SELECT FROM idem.inbox AS i
+		WHERE i.consumer = inbox_has.consumer AND i.event_id = inbox_has.event_id AND i.slot = idem.inbox_slot(inbox_has.event_id));
+COMMENT ON FUNCTION idem.inbox_has(text, uuid) IS 'internal: whether the inbox has an id';
+
 -- inbox_apply(consumer, event_id) -> boolean
 --
 -- Returns true the first time that this consumer sees this event, and false for a repeat.  Call it in the
@@ -85,7 +96,7 @@ COMMENT ON COLUMN idem.inbox_forgotten.last_id IS 'highest deleted id';
 -- commits, true if it rolls back.  lock_timeout applies.
 --
 -- Raises 22004, 22023 (also if event_id is what programs write for a value that is missing or was not
--- decoded, such as undefined, None, [B@1b6d3586, b'...' or \x6f72), 40001, 55P03, ID006 (the event is so
+-- decoded, such as the nil UUID, undefined, None, [B@1b6d3586, b'...' or \x6f72), 40001, 55P03, ID006 (the event is so
 -- old that the inbox no longer knows whether this consumer has applied it; see idem.inbox_retention).
 CREATE OR REPLACE FUNCTION @extschema@.inbox_apply(consumer text, event_id text) RETURNS boolean
 	AS 'MODULE_PATHNAME', 'inbox_apply'

@@ -15,6 +15,9 @@
 --					the next sweep, because another session uses them, or because of an error.  A
 --					warning says which, and why
 --
+-- Settled dead letters and attempt counters go after idem.inbox_retention too, and are not counted.  An open
+-- letter stays, and keeps its id in the inbox.
+--
 -- An unpublished or parked event is never deleted.  Published events are deleted by days: the leaf of a
 -- day is truncated when all of its events have expired.  They are deleted one by one if others are still
 -- there a day later, if a foreign key refers to the leaf, or if a publication would truncate the leaf of

@@ -64,6 +64,11 @@ CREATE OR REPLACE VIEW idem.metrics AS
 			('idem_records_stale', '{}', r.stale, 'gauge', 'records in progress whose lease is over, up to 10,000')
 		) AS f (name, labels, value, kind, help)
 		UNION ALL
+		SELECT CASE WHEN consumer IS NULL THEN 'idem_inbox_dead_letters' ELSE 'idem_consumer_dead_letters' END,
+			jsonb_strip_nulls(jsonb_build_object('consumer', consumer)), count(*), 'gauge',
+			CASE WHEN consumer IS NULL THEN 'open dead letters, up to 10,000' ELSE 'open dead letters of a consumer' END
+		FROM (SELECT consumer FROM idem.dead_letter WHERE settled_at IS NULL LIMIT 10000) AS l GROUP BY GROUPING SETS ((), (consumer))
+		UNION ALL
 		SELECT 'idem_retention_kept_leaves', jsonb_build_object('table', f.name), f.leaves, 'gauge',
 			'partitions of the table with rows that expired more than a day ago, and that a sweep should have removed'
 		FROM idem.kept_leaves() AS k, LATERAL (VALUES ('outbox', k.outbox), ('inbox', k.inbox)) AS f (name, leaves)

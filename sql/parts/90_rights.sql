@@ -4,10 +4,10 @@
 --
 --	application	claim, complete and the other functions of a record's owner,
 --				hashes and keys, outbox_emit and INSERT into idem.outbox
---	consumer	inbox_apply, inbox_apply_many, idem_event_id
+--	consumer	inbox_apply, inbox_apply_many, inbox_fail, inbox_take, idem_event_id
 --	operator	idem_resolve, idem_withdraw, idem_take_unresolved, idem_lookup, idem_claim_stale,
 --				idem_sweep, idem_pause, idem_resume, idem_requeue, idem_discard, idem_resend, idem_health,
---				idem.hash_key_add, idem.hash_key_retire, changing idem.topic,
+--				inbox_requeue, inbox_discard, idem.hash_key_add, idem.hash_key_retire, changing idem.topic,
 --				and reading tables and views of schema idem, but no secrets
 --
 --	role	a name, read as in GRANT: in lower case unless it is quoted.  Its type is text and not
@@ -21,8 +21,8 @@ AS $$
 DECLARE
 	names	CONSTANT text[] := CASE kind
 		WHEN 'application' THEN '{idem_try_insert,idem_try_insert_many,idem_renew,idem_before_call,idem_complete,idem_mark_unknown,idem_yield,idem_claim_stale,idem_lookup,idem_http_problem,idem_key,idem_step_key,idem_canonical,idem_hash,idem_request_hash,idem_request_hmac,hash_hmac,idem_uuid7,idem_event_id,outbox_emit,outbox_next_seq,outbox_slot,outbox_valid}'::text[]
-		WHEN 'consumer' THEN '{inbox_apply,inbox_apply_many,idem_event_id}'::text[]
-		WHEN 'operator' THEN '{idem_resolve,idem_withdraw,idem_take_unresolved,idem_lookup,idem_claim_stale,idem_sweep,idem_pause,idem_resume,idem_requeue,idem_discard,idem_resend,idem_health,hash_key_add,hash_key_retire,relay_state,relay_figures,relay_stopped,outbox_waiting,outbox_parked,kept_leaves,kafka_topic_valid}'::text[]
+		WHEN 'consumer' THEN '{inbox_apply,inbox_apply_many,inbox_fail,inbox_take,idem_event_id}'::text[]
+		WHEN 'operator' THEN '{idem_resolve,idem_withdraw,idem_take_unresolved,idem_lookup,idem_claim_stale,idem_sweep,idem_pause,idem_resume,idem_requeue,idem_discard,idem_resend,inbox_requeue,inbox_discard,idem_health,hash_key_add,hash_key_retire,relay_state,relay_figures,relay_stopped,outbox_waiting,outbox_parked,kept_leaves,kafka_topic_valid}'::text[]
 	END;
 	grantee	CONSTANT regrole := role;		-- with quotes where GRANT needs them
 	member	regprocedure;
@@ -54,7 +54,7 @@ BEGIN
 		-- the columns with the content of an event, but not those that the relay writes
 		EXECUTE format('GRANT INSERT (event_id, topic, partition_key, aggregate_type, aggregate_id, event_type, payload, payload_bytes, headers, created_at) ON idem.outbox TO %s', grantee);
 	ELSIF kind = 'operator' THEN
-		EXECUTE format('GRANT SELECT ON idem.idempotency, idem.resolution, idem.unresolved, idem.outbox, idem.outbox_once, idem.inbox, idem.inbox_forgotten, idem.relay_status, idem.stopped_topics, idem.metrics, idem.paused, idem.hash_keys TO %s', grantee);
+		EXECUTE format('GRANT SELECT ON idem.idempotency, idem.resolution, idem.unresolved, idem.outbox, idem.outbox_once, idem.inbox, idem.inbox_forgotten, idem.dead_letter, idem.relay_status, idem.stopped_topics, idem.metrics, idem.paused, idem.hash_keys TO %s', grantee);
 		EXECUTE format('GRANT SELECT, INSERT, UPDATE, DELETE ON idem.topic TO %s', grantee);
 	END IF;
 END

@@ -83,16 +83,34 @@ is_no_name(const char *s, int len)
 static void
 event_id_of(text *event_id, pg_uuid_t *uuid)
 {
-	if (idem_uuid_parse(event_id, uuid))
+	static const pg_uuid_t nil = {{0}};
+	bool		is_uuid = idem_uuid_parse(event_id, uuid);
+
+	if (is_uuid && memcmp(uuid, &nil, sizeof(nil)) != 0)
 		return;
 	idem_check_name(event_id, "event_id");
-	if (is_no_name(VARDATA_ANY(event_id), VARSIZE_ANY_EXHDR(event_id)))
+	if (is_uuid || is_no_name(VARDATA_ANY(event_id), VARSIZE_ANY_EXHDR(event_id)))
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("event_id must not be \"%s\"", text_to_cstring(event_id)),
 				 errdetail("Programs write this text for a value that is missing or was not decoded."),
 				 errhint("Give the text of the header ce_id. If this text really is the name of an event, give idem_event_id(namespace, name).")));
 	idem_uuid5_make(&names_namespace, event_id, uuid);
+}
+
+/*
+ * inbox_id(event_id text) -> uuid
+ *
+ * The id under which the inbox has an event.  Raises 22023 where inbox_apply does.
+ */
+PG_FUNCTION_INFO_V1(inbox_id);
+Datum
+inbox_id(PG_FUNCTION_ARGS)
+{
+	pg_uuid_t  *uuid = palloc(sizeof(pg_uuid_t));
+
+	event_id_of(PG_GETARG_TEXT_PP(0), uuid);
+	PG_RETURN_UUID_P(uuid);
 }
 
 /* ---- applying ---- */
@@ -134,6 +152,27 @@ insert_row(text *consumer, const pg_uuid_t *event_id)
 }
 
 /*
+ * Whether this transaction has the event from inbox_take.  Then it was never applied: the sweep keeps the id
+ * of an open letter, and for the time before, inbox_requeue has asked for evidence.
+ */
+static bool
+is_taken(text *consumer, const pg_uuid_t *event_id)
+{
+	static SPIPlanPtr plan = NULL;
+	Oid			types[2] = {TEXTOID, UUIDOID};
+	Datum		values[2] = {PointerGetDatum(consumer), UUIDPGetDatum(event_id)};
+
+	if (!idem_has_letters())
+		return false;
+	idem_prepare(&plan, IDEM_DEAD_LETTER,
+				 "SELECT FROM idem.dead_letter WHERE consumer OPERATOR(pg_catalog.=) $1 AND event_id OPERATOR(pg_catalog.=) $2"
+				 " AND state OPERATOR(pg_catalog.=) 'applied' AND settled_at OPERATOR(pg_catalog.=) pg_catalog.now()", 2, types);
+	if (SPI_execute_plan(plan, values, NULL, false, 1) != SPI_OK_SELECT)
+		elog(ERROR, "could not read the dead letters");
+	return SPI_processed > 0;
+}
+
+/*
  * Raises ID006 if the consumer may have applied an event and forgotten it.  Only an id whose leaf
  * may have been emptied costs a look.
  *
@@ -160,13 +199,13 @@ check_forgotten(text *consumer, const pg_uuid_t *event_id)
 				 " AND last_id OPERATOR(pg_catalog.>=) $3", 3, types);
 	if (SPI_execute_snapshot(plan, values, NULL, GetLatestSnapshot(), InvalidSnapshot, true, false, 1) != SPI_OK_SELECT)
 		elog(ERROR, "could not read what the inbox has forgotten");
-	if (SPI_processed > 0)
+	if (SPI_processed > 0 && !is_taken(consumer, event_id))
 		ereport(ERROR,
 				(errcode(ERRCODE_IDEM_EVENT_TOO_OLD),
 				 errmsg("event %s is too old to know whether consumer \"%s\" has applied it",
 						DatumGetCString(DirectFunctionCall1(uuid_out, UUIDPGetDatum(event_id))), text_to_cstring(consumer)),
 				 errdetail("The inbox no longer has the ids of the events that this consumer applied at that time."),
-				 errhint("Check whether the effect of the event is there, and add it if it is missing. Then insert the id into idem.inbox. See \"An event that is too old\" in docs/administration.md.")));
+				 errhint("Roll back, and make the message a dead letter with inbox_fail. See \"An event that is too old\" in docs/consumers.md.")));
 }
 
 /*

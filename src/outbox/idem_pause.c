@@ -211,6 +211,13 @@ take_possession(void)
 	run(SET_INSTALLATION, 1, MyDatabaseId, 0);
 }
 
+/* The outbox is scanned only if there is a pause, and if some waiting event may be old. */
+#define WARN_IF_OLD \
+	"SELECT idem.warn_if_old((SELECT min(created_at) FROM idem.outbox WHERE published_at IS NULL AND parked_at IS NULL" \
+	" AND coalesce(topic = $1, topic NOT IN (SELECT topic FROM idem.paused WHERE topic IS NOT NULL))))" \
+	" FROM idem.outbox_waiting() AS w WHERE EXISTS (SELECT FROM idem.paused WHERE topic IS NOT DISTINCT FROM $1)" \
+	" AND (w.waiting IS NULL OR w.seen_at - w.oldest > nullif(current_setting('idem.inbox_retention'), '-1')::interval)"
+
 /* Ends the pauses of a topic, or those of the relay, and tells whose they were.  False: there was none. */
 static bool
 end_pauses(const char *topic)
@@ -244,6 +251,8 @@ idem_resume(PG_FUNCTION_ARGS)
 	SPI_connect();
 	/* while it is locked, all tables of the schema are the extension's */
 	(void) idem_relation(IDEM_PAUSED);
+	if (idem_has_letters())
+		run_texts(WARN_IF_OLD, 1, topic, NULL, NULL);
 	if (topic == NULL)
 		take_possession();
 	paused = end_pauses(topic);

@@ -61,6 +61,7 @@ sweep_all(Sweep *sweep)
 	sweep_leaf(IDEM_INBOX, IDEM_TIMELESS_LEAF, &sweep->event_ids, &sweep->kept_leaves);
 	(void) sweep_parts("idempotency", sweep_record_batch, sweep);
 	sweep_once_keys(&sweep->once_keys);
+	sweep_letters();
 	SPI_finish();
 }
 

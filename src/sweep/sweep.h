@@ -43,6 +43,7 @@ extern void sweep_leaf(IdemRelation root, int slot, int64 *rows, int64 *kept);
 extern Oid	sweep_lock_leaf(IdemRelation root, int slot, LOCKMODE mode);
 extern bool sweep_leaf_rows(IdemRelation root, int slot, const char *name, TimestampTz before, int64 *deleted);
 extern void sweep_once_keys(int64 *deleted);
+extern void sweep_letters(void);
 
 /* sweep_time.c */
 extern TimestampTz sweep_next_time(TimestampTz after);

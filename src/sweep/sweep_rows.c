@@ -19,6 +19,7 @@
 
 #include "compat.h"
 #include "idem_clock.h"
+#include "idem_guc.h"
 #include "idem_relation.h"
 #include "idem_shared.h"
 #include "idem_uuid.h"
@@ -40,7 +41,7 @@
  */
 #define EXPIRED(table, columns, time) \
 	"WITH expired AS (SELECT ctid AS place" columns " FROM ONLY " table \
-	" WHERE ctid >= $2 AND ctid < $3 AND " time " < $4 FOR UPDATE SKIP LOCKED)"
+	" AS t WHERE ctid >= $2 AND ctid < $3 AND " time " < $4 FOR UPDATE SKIP LOCKED)"
 
 #define DELETE_EXPIRED(table) \
 	" DELETE FROM ONLY " table " WHERE ctid = ANY (ARRAY(SELECT place FROM expired))"
@@ -59,6 +60,10 @@
 	"SELECT consumer, event_id FROM expired WHERE event_id < $1" \
 	" UNION ALL SELECT consumer, first_id FROM known" \
 	" UNION ALL SELECT consumer, last_id FROM known) AS i (consumer, id) GROUP BY consumer)"
+
+/* An open letter keeps its id: if it is requeued, the inbox has to know whether the event was applied. */
+#define NO_OPEN_LETTER \
+	"NOT EXISTS (SELECT FROM idem.dead_letter AS l WHERE l.consumer = t.consumer AND l.event_id = t.event_id AND l.settled_at IS NULL) AND "
 
 /* the work on a table */
 typedef struct Pages
@@ -138,8 +143,9 @@ sweep_leaf_rows(IdemRelation root, int slot, const char *name, TimestampTz befor
 {
 	const char *sql = root == IDEM_OUTBOX
 		? EXPIRED("idem.outbox_%1$02d", "", "published_at") DELETE_EXPIRED("idem.outbox_%1$02d")
-		: EXPIRED("idem.inbox_%1$02d", ", consumer, event_id", "applied_at") NOTE_FORGOTTEN DELETE_EXPIRED("idem.inbox_%1$02d");
-	Pages		pages = {.which = root,.slot = slot,.sql = psprintf(sql, slot),.before = before,.deleted = deleted};
+		: EXPIRED("idem.inbox_%1$02d", ", consumer, event_id", "%2$s applied_at") NOTE_FORGOTTEN DELETE_EXPIRED("idem.inbox_%1$02d");
+	Pages		pages = {.which = root,.slot = slot,.sql = psprintf(sql, slot, idem_has_letters() ? NO_OPEN_LETTER : ""),
+	.before = before,.deleted = deleted};
 
 	return sweep_parts(name, delete_from_pages, &pages);
 }
@@ -152,4 +158,22 @@ sweep_once_keys(int64 *deleted)
 		.sql = EXPIRED("idem.outbox_once", "", "expires_at") DELETE_EXPIRED("idem.outbox_once")};
 
 	(void) sweep_parts("outbox_once", delete_from_pages, &pages);
+}
+
+/* Deletes settled dead letters and attempt counters.  They last as long as Kafka may deliver their message again. */
+void
+sweep_letters(void)
+{
+	int64		deleted = 0;
+	Pages		letters = {.which = IDEM_DEAD_LETTER,.slot = NO_LEAF,.deleted = &deleted,
+		.before = idem_now() - idem_retention_usec(idem_inbox_retention),
+		.sql = EXPIRED("idem.dead_letter", "", "settled_at") DELETE_EXPIRED("idem.dead_letter")};
+	Pages		counters = letters;
+
+	counters.which = IDEM_INBOX_ATTEMPT;
+	counters.sql = EXPIRED("idem.inbox_attempt", "", "retry_at") DELETE_EXPIRED("idem.inbox_attempt");
+	if (!idem_has_letters())
+		return;
+	(void) sweep_parts("dead_letter", delete_from_pages, &letters);
+	(void) sweep_parts("inbox_attempt", delete_from_pages, &counters);
 }

@@ -76,7 +76,7 @@ INSERT INTO id VALUES
 	(18, 'version 5', '2ed6657d-e927-568b-95e1-2665a8aea6a2', false),
 	(19, 'version 6', '1ec9414c-232a-6b00-b3c8-9f6bdeced846', false),
 	(20, 'version 8', '2489e9ad-2ee2-8e00-8ec9-32d5f69181c0', false),
-	(21, 'nil', '00000000-0000-0000-0000-000000000000', false),
+	(21, 'one', '00000000-0000-0000-0000-000000000001', false),
 	(22, 'max', 'ffffffff-ffff-ffff-ffff-ffffffffffff', false);
 -- the same by another way
 CREATE FUNCTION pg_temp.day_slot(id uuid) RETURNS bigint LANGUAGE SQL AS $$

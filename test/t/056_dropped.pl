@@ -58,7 +58,9 @@ END
 
 # Those in SQL that run with the rights of a superuser.  A body that the server has parsed knows its
 # tables by number, and the server has its own error for one that is gone.
-my %sqlstate = (idem_take_unresolved => 'XX000');
+my %sqlstate = map { $_ => 'XX000' } qw(idem_take_unresolved inbox_take inbox_requeue inbox_discard);
+$calls{$_} = "$_('c')" foreach qw(inbox_take inbox_requeue inbox_discard);
+$calls{inbox_fail} = q{inbox_fail('c', 't', 0, 0, 'bad')};
 $calls{idem_requeue} = q{idem_requeue(topic => 't')};
 $calls{idem_take_unresolved} = q{idem_take_unresolved()};
 

@@ -1,0 +1,103 @@
+--
+-- What operators do with dead letters
+--
+
+-- Does the work of inbox_requeue and inbox_discard.  They have locked idem.dead_letter by its OID, so the names
+-- here are those of the extension.
+CREATE OR REPLACE FUNCTION idem.change_letters(
+	verdict text, consumer text, event_id uuid, topic text, reason text, evidence jsonb, dry_run boolean, expected bigint)
+	RETURNS bigint
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS $$
+#variable_conflict use_variable
+DECLARE
+	requeues	CONSTANT boolean := verdict = 'requeued';
+	has_evidence CONSTANT boolean := coalesce(evidence NOT IN ('null', '{}', '[]', '""'), false);
+	ids			uuid[];
+	left_out	text;
+BEGIN
+	PERFORM idem.require('consumer', consumer <> '', 'Give the name of the consumer, as in idem.dead_letter.'),
+		idem.require('reason', requeues OR dry_run IS TRUE OR reason <> '', 'Say why the letters are given up, for example reason => ''test data''.');
+
+	SELECT coalesce(array_agg(c.id) FILTER (WHERE c.obstacle IS NULL), '{}'), string_agg(DISTINCT c.obstacle, ' ') INTO ids, left_out
+	FROM (
+		SELECT l.event_id, CASE
+			WHEN NOT requeues THEN NULL
+			WHEN l.masked THEN 'A masked letter is incomplete: have the event sent again, and discard the letter.'
+			WHEN l.maybe_applied AND NOT has_evidence AND NOT idem.inbox_has(l.consumer, l.event_id) THEN
+				'The inbox no longer knows whether an old event was applied: if its effect is missing, say how you know in evidence.'
+			END
+		FROM idem.dead_letter AS l
+		WHERE l.consumer = consumer AND l.settled_at IS NULL AND l.state <> verdict
+			AND (event_id IS NULL OR l.event_id = event_id) AND (topic IS NULL OR l.topic = topic)) AS c (id, obstacle);
+
+	IF left_out IS NOT NULL AND ids = '{}' AND dry_run IS NOT TRUE THEN
+		RAISE EXCEPTION 'none of these letters can be requeued' USING ERRCODE = 'ID002', HINT = left_out;
+	ELSIF left_out IS NOT NULL THEN
+		RAISE WARNING 'some letters cannot be requeued, and stay dead' USING HINT = left_out;
+	END IF;
+	IF dry_run THEN
+		RETURN cardinality(ids);
+	ELSIF ids = '{}' THEN
+		RAISE EXCEPTION 'there is no such dead letter'
+			USING ERRCODE = 'no_data_found', HINT = 'SELECT consumer, event_id, state FROM idem.dead_letter lists the letters.';
+	END IF;
+	PERFORM idem.require('expected', cardinality(ids) = coalesce(expected, least(cardinality(ids), 10000)),
+		format('It must be the number of letters that would change. To change all of them, add expected => %s.', cardinality(ids)));
+
+	WITH changed AS (
+		UPDATE idem.dead_letter AS l SET state = verdict, settled_at = CASE WHEN NOT requeues THEN clock_timestamp() END
+		WHERE l.consumer = consumer AND l.event_id = ANY (ids) AND l.settled_at IS NULL AND l.state <> verdict AND NOT (requeues AND l.masked)
+		RETURNING l.event_id)
+	SELECT ARRAY(SELECT c.event_id FROM changed AS c ORDER BY 1) INTO ids;
+	INSERT INTO idem.resolution (verdict, evidence, reason, resolved_by, resolved_at)
+	VALUES (verdict, jsonb_strip_nulls(jsonb_build_object('consumer', consumer, 'topic', topic, 'letters', ids, 'never_applied', evidence)),
+		reason, session_user, clock_timestamp());
+	RETURN cardinality(ids);
+END
+$$;
+COMMENT ON FUNCTION idem.change_letters(text, text, uuid, text, text, jsonb, boolean, bigint) IS 'internal: use inbox_requeue or inbox_discard';
+
+-- inbox_requeue(consumer, event_id, topic, reason, evidence, dry_run, expected) -> bigint, the number of letters
+--
+-- Offers dead letters to their consumer again, which fetches them with inbox_take.  Letters that are masked, or
+-- need evidence, stay dead, with a warning.
+--
+--	event_id, topic		which letters; without them, all of the consumer
+--	evidence			how the operator knows that events that are too old for the inbox (ID006) were never applied
+--	reason, dry_run, expected	as for idem_requeue
+--
+-- Raises 22004, 22023, P0002 (no letter fits), ID002 (none of those that fit can be requeued).
+CREATE OR REPLACE FUNCTION @extschema@.inbox_requeue(
+	consumer text,
+	event_id idem.id DEFAULT NULL,
+	topic text DEFAULT NULL,
+	reason text DEFAULT NULL,
+	evidence jsonb DEFAULT NULL,
+	dry_run boolean DEFAULT false,
+	expected bigint DEFAULT NULL)
+	RETURNS bigint
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+BEGIN ATOMIC
+	SELECT FROM idem.dead_letter LIMIT 0;
+	SELECT idem.change_letters('requeued', consumer, idem.inbox_id(event_id::text), topic, reason, evidence, dry_run, expected);
+END;
+COMMENT ON FUNCTION @extschema@.inbox_requeue(text, idem.id, text, text, jsonb, boolean, bigint) IS 'offers dead letters to their consumer again';
+
+-- inbox_discard(consumer, event_id, topic, reason, dry_run, expected) -> bigint, the number of letters
+--
+-- Settles open letters without applying them.  reason is needed.  Raises 22004, 22023, P0002.
+CREATE OR REPLACE FUNCTION @extschema@.inbox_discard(
+	consumer text,
+	event_id idem.id DEFAULT NULL,
+	topic text DEFAULT NULL,
+	reason text DEFAULT NULL,
+	dry_run boolean DEFAULT false,
+	expected bigint DEFAULT NULL)
+	RETURNS bigint
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+BEGIN ATOMIC
+	SELECT FROM idem.dead_letter LIMIT 0;
+	SELECT idem.change_letters('discarded', consumer, idem.inbox_id(event_id::text), topic, reason, NULL, dry_run, expected);
+END;
+COMMENT ON FUNCTION @extschema@.inbox_discard(text, idem.id, text, text, boolean, bigint) IS 'settles dead letters without applying them';

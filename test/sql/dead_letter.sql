@@ -1,0 +1,136 @@
+--
+-- inbox_fail, inbox_take, inbox_requeue, inbox_discard
+--
+SET client_min_messages = warning;
+CREATE EXTENSION IF NOT EXISTS idem;
+\getenv source PG_ABS_SRCDIR
+\set refused :source '/sql/include/refused.sql'
+\i :refused
+\set SHOW_CONTEXT never
+\pset format unaligned
+\pset tuples_only on
+SET bytea_output = escape;
+SET intervalstyle = postgres;
+CREATE ROLE regress_idem_consumer;
+CREATE ROLE regress_idem_operator;
+SELECT idem.grant_rights('consumer', 'regress_idem_consumer'), idem.grant_rights('operator', 'regress_idem_operator');
+
+-- backoff, then one letter, also after a redelivery at another offset
+SET ROLE regress_idem_consumer;
+SELECT n, f.* FROM generate_series(1, 6) AS n, inbox_fail('c', 't', 0, n, 'error ' || n, 'one', 'k', '{"a":  1}', '{{h,v},{null,NULL}}') AS f;
+SELECT max(retry_after) FROM generate_series(1, 1100) AS n, inbox_fail('c', 't', 0, n, 'e', 'patient', max_attempts => 2000);
+SELECT * FROM inbox_fail('other', 't', 0, 1, 'e', 'one');
+RESET ROLE;
+SELECT consumer, state, kafka_offset, error, attempts, masked, maybe_applied, message_id, key, value, headers FROM idem.dead_letter;
+
+-- any message, twice: without a valid id, position and content tell letters apart
+SELECT bool_and(dead) FROM generate_series(1, 2) AS n, generate_series(1, 2) AS o, unnest('{NULL,"\\x00ff"}'::bytea[]) AS v,
+	unnest('{NULL,"","\\x00","\\xff",undefined,00000000-0000-0000-0000-000000000000}'::bytea[]) AS id,
+	inbox_fail('any', 't', 0, o, 'e' || n, id, v, v, ARRAY[v, v], 1);
+SELECT count(*), count(*) FILTER (WHERE value = '\x00ff' AND key = value AND headers = ARRAY[value, value]) FROM idem.dead_letter WHERE consumer = 'any';
+SELECT dead FROM inbox_fail('large', 't', 0, 1, repeat('e', 9999), value => repeat('x', 16 << 20)::bytea, max_attempts => 1);
+SELECT length(value), length(error) FROM idem.dead_letter WHERE consumer = 'large';
+
+-- masks
+SELECT bool_and(dead) FROM unnest(ARRAY[
+	'{"a": [{"b": {"token" : "s"}}], "token":4111, "z": 1e131071}', '{"token": {"x": ["]}", {}]}, "b": "token"}', '{"tok\u0065n": null}',
+	'{"a": {"token": "s"}, "a": 2}', '{"token": "s\",s", "Token": "kept"}', '{"tokens":  "\"token\": kept"}', 'token=s', '{"a": "\u0000"}',
+	repeat('[', 100000), NULL]) WITH ORDINALITY AS t (v, n),
+	inbox_fail('mask', 't', 0, n, 'quotes s', value => convert_to(v, 'UTF8'), max_attempts => 1, mask => '{token,pin}');
+SELECT dead FROM inbox_fail('mask', 't', 0, 99, 'quotes s', headers => '{pin,1234,a,pin,Pin,kept}', max_attempts => 1, mask => '{token,pin}');
+SELECT masked, error, convert_from(value, 'UTF8'), headers FROM idem.dead_letter WHERE consumer = 'mask' ORDER BY kafka_offset;
+-- random documents, against a mask that walks jsonb
+CREATE FUNCTION pg_temp.document(depth integer) RETURNS jsonb LANGUAGE plpgsql AS $$
+DECLARE
+	words CONSTANT text[] := ARRAY['token', 'a', '"', '\', ':', ',', '}', '[', '"token": ', 'é', ''];
+BEGIN
+	RETURN CASE floor(random() * CASE WHEN depth > 0 THEN 6 ELSE 3 END)
+		WHEN 0 THEN to_jsonb(words[1 + floor(random() * 11)]) WHEN 1 THEN to_jsonb(random()) WHEN 2 THEN ('[null, true, [], {}]'::jsonb) -> floor(random() * 4)::int
+		WHEN 3 THEN jsonb_build_array(pg_temp.document(depth - 1), pg_temp.document(depth - 1))
+		ELSE (SELECT jsonb_object_agg(words[1 + floor(random() * 11)], pg_temp.document(depth - 1)) FROM generate_series(1, 3)) END;
+END $$;
+CREATE FUNCTION pg_temp.masked(j jsonb) RETURNS jsonb LANGUAGE plpgsql AS $$
+BEGIN
+	RETURN coalesce(CASE jsonb_typeof(j)
+		WHEN 'object' THEN (SELECT jsonb_object_agg(key, CASE WHEN key IN ('token', '"') THEN '"***"' ELSE pg_temp.masked(value) END) FROM jsonb_each(j))
+		WHEN 'array' THEN (SELECT jsonb_agg(pg_temp.masked(e)) FROM jsonb_array_elements(j) AS e) END, j);
+END $$;
+SELECT setseed(0.34);
+SELECT count(*) FILTER (WHERE pg_temp.masked(j) <> j) > 200,
+	count(*) FILTER (WHERE convert_from(idem.mask_json(convert_to(t, 'UTF8'), ARRAY['token', '"']), 'UTF8')::jsonb IS DISTINCT FROM pg_temp.masked(j))
+FROM (SELECT pg_temp.document(4) FROM generate_series(1, 500)) AS d (j), unnest(ARRAY[j::text, jsonb_pretty(j)]) AS t;
+
+-- the verbs
+SET ROLE regress_idem_operator;
+SELECT inbox_requeue('c', dry_run => true), inbox_discard('any', dry_run => true);
+SELECT inbox_requeue('mask');
+SELECT pg_temp.refused('SELECT ' || s) FROM unnest(ARRAY[$$inbox_requeue('mask')$$, $$inbox_requeue('c', topic => 'u')$$, $$inbox_requeue(NULL)$$,
+	$$inbox_discard('c')$$, $$inbox_requeue('any', expected => 3)$$, $$inbox_take('c')$$]) AS s;
+SELECT inbox_requeue('c', 'one', reason => 'fixed'), inbox_discard('any', reason => 'junk');
+SELECT verdict, reason, evidence ->> 'consumer', jsonb_array_length(evidence -> 'letters') FROM idem.resolution WHERE evidence ? 'letters' ORDER BY resolution_id;
+SELECT name, labels - 'database', value FROM idem.metrics WHERE name LIKE '%letters' ORDER BY 1, 2;
+RESET ROLE;
+
+-- a requeued letter fails, backs off, dies again, and is applied at last
+SELECT count(*) FROM inbox_take('other');
+BEGIN;
+SELECT * FROM inbox_take('c');
+ROLLBACK;
+SELECT * FROM inbox_fail('c', 't', 0, 5, 'still', 'one');
+UPDATE idem.inbox_attempt SET retry_at = retry_at + '1 h';
+SELECT count(*) FROM inbox_take('c');
+SELECT * FROM inbox_fail('c', 't', 0, 5, 'again', 'one', max_attempts => 2);
+SELECT state, error, attempts, value FROM idem.dead_letter WHERE consumer = 'c';
+SELECT inbox_requeue('c');
+SET ROLE regress_idem_consumer;
+SELECT inbox_apply('c', event_id) FROM inbox_take('c');
+SELECT inbox_apply('c', 'one'), (SELECT count(*) FROM inbox_take('c')), dead FROM inbox_fail('c', 't', 0, 5, 'late', 'one');
+RESET ROLE;
+SELECT state FROM idem.dead_letter WHERE consumer = 'c';
+
+-- Ids 1 to 5 are 20 days old.  1 and 5 are applied; 2 is a letter; 3 is a letter, and is applied by a redelivery.
+CREATE TEMP TABLE old AS
+	SELECT n, (lpad(to_hex(extract(epoch FROM now() - interval '480 h')::bigint * 1000), 12, '0') || '7000800000000000000' || n)::bytea AS id FROM generate_series(1, 5) AS n;
+SELECT bool_and(dead) FROM old, inbox_fail('old', 't', 0, n, 'e', id, max_attempts => 1) WHERE n IN (2, 3);
+SELECT bool_and(inbox_apply('old', id)) FROM old WHERE n IN (1, 3, 5);
+UPDATE idem.inbox SET applied_at = applied_at - interval '20 days' WHERE consumer = 'old';
+UPDATE idem.dead_letter SET created_at = created_at - interval '20 days', settled_at = settled_at - interval '9 days' WHERE consumer <> 'c';
+UPDATE idem.inbox_attempt SET retry_at = retry_at - interval '9 days' WHERE consumer = 'c';
+CALL idem_sweep() \g /dev/null
+SELECT right(event_id::text, 1) FROM idem.inbox WHERE consumer = 'old';
+SELECT consumer, state, count(*) FROM idem.dead_letter GROUP BY 1, 2 ORDER BY 1, 2;
+SELECT consumer FROM idem.inbox_attempt;
+-- 4 comes too late, and needs evidence; the others don't
+\set apply_4 'SELECT left(pg_temp.refused($$SELECT inbox_apply(''old'', id) FROM old WHERE n = 4$$), 5)'
+:apply_4;
+SELECT dead FROM old, inbox_fail('old', 't', 0, n, 'ID006', id, max_attempts => 1) WHERE n = 4;
+SELECT inbox_requeue('old', evidence => '{}');
+SELECT kafka_offset, inbox_apply('old', event_id) FROM inbox_take('old');
+SELECT kafka_offset, inbox_apply('old', event_id) FROM inbox_take('old');
+SELECT inbox_requeue('old', evidence => '{"effects": 0}');
+SELECT kafka_offset, inbox_apply('old', event_id) FROM inbox_take('old');
+-- the evidence served once
+DELETE FROM idem.inbox WHERE consumer = 'old';
+:apply_4;
+
+-- releasing old events warns
+INSERT INTO idem.outbox (topic, created_at, parked_at) VALUES ('old', now() - interval '10 days', now()), ('young', now(), now());
+\set VERBOSITY terse
+SELECT idem_requeue(topic => 'young'), idem_pause('young'), idem_resume('young');
+SELECT idem_requeue(topic => 'old'), idem_pause('old'), idem_pause();
+SELECT idem_resume('old');
+SELECT idem_resume();
+SET idem.inbox_retention = -1;
+SELECT idem_pause(), idem_resume();
+RESET idem.inbox_retention;
+
+-- bad arguments
+SELECT pg_temp.refused('SELECT ' || s) FROM unnest(ARRAY[$$inbox_fail(' ', 't', 0, 0, 'e')$$, $$inbox_fail('c', 't', 0, NULL, 'e')$$,
+	$$inbox_fail('c', 't', 0, 0, 'e', headers => '{a}')$$, $$inbox_fail('c', 't', 0, 0, 'e', max_attempts => 0)$$,
+	$$inbox_apply('c', '00000000-0000-0000-0000-000000000000')$$, $$inbox_apply_many('c', ARRAY[repeat('0', 32)])$$]) AS s;
+
+TRUNCATE idem.dead_letter, idem.inbox_attempt, idem.inbox_forgotten, idem.resolution;
+DELETE FROM idem.inbox WHERE consumer = 'c';
+DELETE FROM idem.outbox WHERE topic IN ('old', 'young');
+DROP OWNED BY regress_idem_consumer, regress_idem_operator;
+DROP ROLE regress_idem_consumer, regress_idem_operator;
