@@ -10,7 +10,7 @@ use Test::More;
 
 use Idem::Wait;
 
-# A copy of the tree, whose only part starts one process through the keeper and one in a session of its own, and never ends.
+# A copy of the tree, whose only part starts two processes through the keeper and one in a session of its own, and never ends.
 my $tree = realpath(tempdir(CLEANUP => 1));
 system('bash', '-ec', <<'SCRIPT', 'copy', $tree) == 0 or die 'could not copy the tree';
 . test/lib.sh
@@ -19,7 +19,7 @@ cd "$1"
 sed -i 's/^\tbegin_keeper$/\t:/; s/^parts=()$/begin_keeper; &/' test/run
 cat >test/check-includes <<'PART'
 #!/bin/bash
-printf '%s\t' /dev/null "$PWD/kept" tail -f /dev/null | sed 's/$/\n/' >"$IDEM_KEEPER/wanted"
+printf '%s\t' /dev/null "$PWD/kept" tail -f /dev/null | sed 's/.*/&\n&\n/' >"$IDEM_KEEPER/wanted"
 setsid sh -c 'echo $$ >detached; exec tail -f /dev/null' &
 wait
 PART
