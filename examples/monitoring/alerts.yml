@@ -66,6 +66,13 @@ groups:
           summary: Parked events of topic {{ $labels.topic }} in database {{ $labels.database }}, {{ $value }} in number
           action: The column last_error of idem.outbox has the reason. Remove the cause, then release or delete the events.
 
+      - alert: IdemDeadLetters
+        expr: idem_consumer_dead_letters > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: Consumer {{ $labels.consumer }} in database {{ $labels.database }} has {{ $value }} open dead letters
+          action: The column error of idem.dead_letter has the reason. Fix the cause and call inbox_requeue, or call inbox_discard.
+
       - alert: IdemReconnects
         expr: increase(idem_relay_rebuilds_total[1h]) > 10
         labels: {severity: ticket}

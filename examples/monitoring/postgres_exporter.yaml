@@ -17,6 +17,7 @@ idem:
       max(value) FILTER (WHERE name = 'idem_outbox_in_flight_bytes') AS outbox_in_flight_bytes,
       max(value) FILTER (WHERE name = 'idem_outbox_published_total') AS outbox_published_total,
       max(value) FILTER (WHERE name = 'idem_outbox_parked_rows') AS outbox_parked_rows,
+      max(value) FILTER (WHERE name = 'idem_inbox_dead_letters') AS inbox_dead_letters,
       max(value) FILTER (WHERE name = 'idem_records_unknown') AS records_unknown,
       max(value) FILTER (WHERE name = 'idem_records_oldest_unknown_seconds') AS records_oldest_unknown_seconds,
       max(value) FILTER (WHERE name = 'idem_records_stale') AS records_stale
@@ -35,6 +36,7 @@ idem:
     - outbox_in_flight_bytes: {usage: GAUGE, description: Bytes of the events that were sent and are not marked as published yet}
     - outbox_published_total: {usage: COUNTER, description: Events published}
     - outbox_parked_rows: {usage: GAUGE, description: Parked events}
+    - inbox_dead_letters: {usage: GAUGE, description: Open dead letters}
     - records_unknown: {usage: GAUGE, description: Records whose outcome is UNKNOWN}
     - records_oldest_unknown_seconds: {usage: GAUGE, description: For how long the oldest UNKNOWN record has been UNKNOWN}
     - records_stale: {usage: GAUGE, description: Records in progress whose lease is over}
@@ -79,6 +81,15 @@ idem_library:
     - version: {usage: LABEL, description: Version}
     - librdkafka: {usage: LABEL, description: Librdkafka}
     - info: {usage: GAUGE, description: Versions of idem and of the library for Kafka}
+
+idem_consumer:
+  query: |
+    SELECT labels->>'database' AS "database", labels->>'consumer' AS "consumer", value AS dead_letters
+    FROM idem.metrics WHERE name = 'idem_consumer_dead_letters'
+  metrics:
+    - database: {usage: LABEL, description: Database}
+    - consumer: {usage: LABEL, description: Consumer}
+    - dead_letters: {usage: GAUGE, description: Open dead letters of a consumer}
 
 idem_topic:
   query: |

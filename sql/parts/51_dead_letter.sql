@@ -179,6 +179,10 @@ BEGIN
 	ON CONFLICT ON CONSTRAINT inbox_attempt_pkey DO UPDATE
 		SET attempts = a.attempts + 1, retry_at = statement_timestamp() + least(2 ^ least(a.attempts, 6), 60) * interval '1 s'
 	RETURNING a.attempts, a.retry_at - statement_timestamp() INTO failures, retry_after;
+	-- A settled letter must not swallow an event that was sent again, or whose id was deleted to apply it again.
+	DELETE FROM idem.dead_letter AS l WHERE l.consumer = consumer AND l.event_id = id AND CASE l.state
+		WHEN 'discarded' THEN (l.topic, l.kafka_partition, l.kafka_offset) <> (topic, kafka_partition, kafka_offset)
+		WHEN 'applied' THEN NOT idem.inbox_has(consumer, id) END;
 	dead := failures >= max_attempts
 		OR EXISTS (SELECT FROM idem.dead_letter AS l WHERE l.consumer = consumer AND l.event_id = id AND l.state <> 'requeued');
 	IF NOT dead THEN

@@ -23,7 +23,7 @@ BEGIN
 	FROM (
 		SELECT l.event_id, CASE
 			WHEN NOT requeues THEN NULL
-			WHEN l.masked THEN 'A masked letter is incomplete: have the event sent again, and discard the letter.'
+			WHEN l.masked THEN 'A masked letter is incomplete: discard it, and then have the event sent again.'
 			WHEN l.maybe_applied AND NOT has_evidence AND NOT idem.inbox_has(l.consumer, l.event_id) THEN
 				'The inbox no longer knows whether an old event was applied: if its effect is missing, say how you know in evidence.'
 			END

@@ -35,7 +35,8 @@ INSERT INTO idem.topic VALUES ('t', 'skip', 'send');
 CREATE FUNCTION claim(account integer) RETURNS text BEGIN ATOMIC SELECT outcome FROM idem_try_insert(account, 'a key', decode(repeat('05', 32), 'hex')); END;
 SELECT inbox_apply('c', idem_uuid7());
 SELECT inbox_apply('c', (lpad(to_hex(86400000::bigint * (20000 + i)), 12, '0') || '70008000000000000000')::uuid) FROM generate_series(0, 70) AS i;
-SELECT inbox_apply('c', gen_random_uuid()), inbox_apply('d', '00000000-0000-0000-0000-000000000000');
+SELECT inbox_apply('c', gen_random_uuid()), inbox_apply('d', '00000000-0000-0000-0000-000000000001');
+SELECT inbox_fail('c', 't', 0, 1, 'bad', 'dead', value => '\x00ff', headers => '{h,NULL}', max_attempts => 1), inbox_fail('c', 't', 0, 2, 'bad', 'retried');
 EOF_SQL
 
 # What the tables that a dump takes along hold: { table => rows and their hash }.  (But for two that
@@ -65,7 +66,7 @@ is($node->try('ALTER TABLE idem.idempotency ADD COLUMN note text', 'source')->{s
 $node->value('ALTER TABLE idem.idempotency SET (fillfactor = 90); CREATE ROLE chief SUPERUSER; ALTER TABLE idem.outbox_03 OWNER TO chief', 'source');
 
 my $source = contents('source');
-is(scalar(grep { !/^0 / } values %$source), 64 + 65 + 3, 'every table and every leaf has rows in it');
+is(scalar(grep { !/^0 / } values %$source), 64 + 65 + 5, 'every table and every leaf has rows in it');
 
 my $folder = PostgreSQL::Test::Utils::tempdir;
 my %restore = (
@@ -103,7 +104,10 @@ foreach my $format (sort keys %restore)
 	# What was remembered is still known.
 	is($node->value(q{SELECT outcome || ' ' || convert_from(body, 'UTF8') FROM idem_try_insert('p', 'done', decode(repeat('03', 32), 'hex'))}, $format),
 		'REPLAY {"ok": true}', "$format: a response is replayed");
-	is($node->value(q{SELECT inbox_apply('d', '00000000-0000-0000-0000-000000000000')}, $format), 'f', "$format: an applied event is a repeat");
+	is($node->value(q{SELECT inbox_apply('d', '00000000-0000-0000-0000-000000000001')}, $format), 'f', "$format: an applied event is a repeat");
+	$node->value(q{SELECT inbox_requeue('c')}, $format);
+	is($node->value(q{SELECT value, inbox_apply('c', event_id) FROM inbox_take('c')}, $format), '\x00ff|t', "$format: a dead letter can be applied");
+	is($node->value(q{SELECT dead FROM inbox_fail('c', 't', 0, 2, 'bad', 'retried', max_attempts => 2)}, $format), 't', "$format: failed attempts still count");
 	is($node->value(q{SELECT outbox_emit('t', 'k', 'e', '{"n": 1}', '[["h", null]]', once_key => 'fact-1')
 			= (SELECT event_id FROM idem.outbox_once)}, $format), 't', "$format: a fact is stated once");
 }

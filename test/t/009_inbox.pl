@@ -27,7 +27,7 @@ sub effects { return $node->value("SELECT string_agg(delivery, ' ' ORDER BY deli
 my %ids = (
 	'version 7' => $node->value('SELECT idem_uuid7()'),
 	'version 4' => $node->value('SELECT gen_random_uuid()'),
-	'nil' => '00000000-0000-0000-0000-000000000000',
+	'lowest' => '00000000-0000-0000-0000-000000000001',
 	'version 7 of 1970' => '00000000-0000-7000-8000-000000000000',
 	'version 7 of the year 10889' => 'ffffffff-ffff-7fff-bfff-ffffffffffff');
 foreach my $kind (sort keys %ids)
@@ -37,7 +37,7 @@ foreach my $kind (sort keys %ids)
 	is($first->query(apply($ids{$kind}, 'third')), '', "$kind: so is a third");
 	is(effects($ids{$kind}), 'first', "$kind: one effect");
 }
-is($first->query("SELECT inbox_apply('other', '$ids{nil}')"), 't', 'another consumer applies it for itself');
+is($first->query("SELECT inbox_apply('other', '$ids{lowest}')"), 't', 'another consumer applies it for itself');
 
 # At once, the first commits.
 my $id = $node->value('SELECT idem_uuid7()');

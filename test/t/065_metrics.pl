@@ -26,7 +26,7 @@ my $watcher = watcher();
 # Each has a row, but for topics that have trouble, and all of its columns have a value.
 my $queries = slurp_file("$root/examples/monitoring/postgres_exporter.yaml");
 my %query = $queries =~ /^(\w+):\n  query: \|\n((?:    .*\n)+)/mg;
-is(scalar keys %query, 8, 'the file has eight queries');
+is(scalar keys %query, 9, 'the file has nine queries');
 
 sub no_value
 {
@@ -36,6 +36,8 @@ sub no_value
 }
 $node->emit('t', payload => 0);
 $node->wait_published;
+$node->value(q{SELECT inbox_fail('wallet', 't', 0, 0, 'bad', max_attempts => 1)});
+is(metric('idem_inbox_dead_letters') . ' ' . metric('idem_consumer_dead_letters'), '1 1', 'a dead letter is counted');
 my %rows = (idem_retention => 2, idem_relay_failures => 5, idem_topic => 0, idem_topic_stopped => 0);
 is(no_value($_), ($rows{$_} // 1) . ' rows, without a value: 0', "query $_") foreach sort keys %query;
 
@@ -188,7 +190,7 @@ $node->wait_published;
 figures_are_true('all is published');
 
 is($watcher->try($_)->{sqlstate}, '42501', "what events and records say is not for pg_monitor: $_")
-  foreach 'SELECT payload FROM idem.outbox', 'SELECT context FROM idem.unresolved', 'SELECT idem_resume()';
+  foreach 'SELECT payload FROM idem.outbox', 'SELECT value FROM idem.dead_letter', 'SELECT context FROM idem.unresolved', 'SELECT idem_resume()';
 $watcher->quit;
 $node->stop;
 done_testing;
