@@ -17,6 +17,7 @@
 
 #include "compat.h"
 #include "idem_args.h"
+#include "idem_errors.h"
 
 /* What to pass instead of what was refused, by the name of the argument. */
 static const struct
@@ -40,6 +41,7 @@ static const struct
 	{"reason", "Say why, such as 'a 500 was stored'."},
 	{"operation", "Give the same operation as in the call of idem_try_insert, such as payment."},
 	{"max_rows", "Give the largest number of rows, or leave max_rows out."},
+	{"namespace", "Name the service and its environment, such as payments/production."},
 	{"saga", "Give the id of the saga, such as the id of its order."},
 	{"step", "Give the name of the step, such as charge."},
 	{"code", "Give the code of a problem, such as idempotency_key_missing."},
@@ -78,7 +80,7 @@ idem_require_arg(FunctionCallInfo fcinfo, int argno, const char *name)
 {
 	if (PG_ARGISNULL(argno))
 		ereport(ERROR,
-				(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
+				(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED), errargument(name),
 				 errmsg("%s must not be null", name),
 				 errhint("%s", idem_arg_hint(name))));
 }
@@ -126,24 +128,24 @@ idem_check_name(text *value, const char *name)
 
 	if (nchars == 0)
 		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errargument(name),
 				 errmsg("%s must not be empty", name),
 				 errhint("%s", idem_arg_hint(name))));
 	if (idem_is_blank(value))
 		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errargument(name),
 				 errmsg("%s must not be blank", name),
 				 errhint("%s", idem_arg_hint(name))));
 	if (nchars > IDEM_NAME_MAX_CHARS)
 		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errargument(name),
 				 errmsg("%s is too long", name),
 				 errdetail("It has %d characters; at most %d are possible.",
 						   nchars, IDEM_NAME_MAX_CHARS),
 				 errhint("%s", idem_arg_hint(name))));
 	if (has_control_character(VARDATA_ANY(value), VARSIZE_ANY_EXHDR(value)))
 		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errargument(name),
 				 errmsg("%s must not contain control characters", name),
 				 errhint("%s", idem_arg_hint(name))));
 }
@@ -172,7 +174,7 @@ idem_check_value(text *value, const char *name, const char *also)
 {
 	if (idem_is_no_value(value, also))
 		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errargument(name),
 				 errmsg("%s must not be \"%s\"", name, text_to_cstring(value)),
 				 errdetail("Programs write this text for a value that is missing."),
 				 errhint("%s", idem_arg_hint(name))));
@@ -250,12 +252,23 @@ idem_interval_arg(FunctionCallInfo fcinfo, int argno, const char *name,
 	*usec = idem_interval_usec(PG_GETARG_INTERVAL_P(argno));
 	if (*usec < min || *usec > INTERVAL_MAX)
 		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errargument(name),
 				 errmsg("%s is out of range", name),
 				 errdetail("It must be %s and at most 3660 days.",
 						   min > 0 ? "greater than zero" : "zero or more"),
 				 errhint("Give a length of time such as interval '30 s', or leave it out for the default.")));
 	return true;
+}
+
+/* Warns of an interval argument that is longer than is likely to be meant. */
+void
+idem_warn_long(const char *name, int64 usec, int64 limit)
+{
+	if (usec > limit)
+		ereport(WARNING,
+				(errargument(name),
+				 errmsg("%s is unusually long: " INT64_FORMAT " seconds", name, usec / USECS_PER_SEC),
+				 errhint("A number without a unit is read as seconds, not milliseconds. Give a unit, such as '10 s' or '24 h'.")));
 }
 
 /* An integer argument that counts rows: from 1 to max. */
@@ -268,7 +281,7 @@ idem_count_arg(FunctionCallInfo fcinfo, int argno, const char *name, int max)
 	count = PG_GETARG_INT32(argno);
 	if (count < 1 || count > max)
 		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errargument(name),
 				 errmsg("%s is out of range", name),
 				 errdetail("It must be from 1 to %d.", max),
 				 errhint("Call the function again for more rows.")));

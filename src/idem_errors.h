@@ -12,6 +12,9 @@
 
 #include "utils/elog.h"
 
+/* for ereport: names the argument at fault, in the column field of the error */
+#define errargument(name)				err_generic_string(PG_DIAG_COLUMN_NAME, name)
+
 /* the attempt does not own the record (it was taken over, or there is none) */
 #define ERRCODE_IDEM_FENCED				MAKE_SQLSTATE('I','D','0','0','1')
 

@@ -10,6 +10,7 @@
 #include <ctype.h>
 
 #include "miscadmin.h"
+#include "utils/builtins.h"
 #include "utils/guc.h"
 #include "utils/timestamp.h"
 #include "utils/varlena.h"
@@ -395,6 +396,14 @@ define_sweep_settings(void)
 							   &idem_retention_at,
 							   "03:00",
 							   PGC_SIGHUP, 0, check_retention_at, NULL, NULL);
+}
+
+/* idem.setting(name text) -> text: the setting idem.NAME, as SHOW has it. */
+PG_FUNCTION_INFO_V1(idem_setting);
+Datum
+idem_setting(PG_FUNCTION_ARGS)
+{
+	PG_RETURN_TEXT_P(cstring_to_text(GetConfigOptionByName(psprintf("idem.%s", text_to_cstring(PG_GETARG_TEXT_PP(0))), NULL, false)));
 }
 
 /* Defines all settings; called once per process. */

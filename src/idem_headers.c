@@ -11,12 +11,58 @@
 
 #include "fmgr.h"
 #include "miscadmin.h"
+#include "utils/fmgrprotos.h"
+#include "utils/json.h"
 
 #include "compat.h"
+#include "idem_errors.h"
 #include "idem_headers.h"
 
 /* what a token of HTTP may have beside letters and digits (RFC 9110, section 5.6.2) */
 #define TOKEN_MARKS		"!#$%&'*+-.^_`|~"
+
+/* Adds a pair to the text of a list.  A value that is neither a string nor null becomes one that every check refuses. */
+static void
+append_pair(StringInfo list, const JsonbValue *name, const JsonbValue *value)
+{
+	CHECK_FOR_INTERRUPTS();
+	appendStringInfoString(list, list->len > 1 ? ",[" : "[");
+	escape_json(list, pnstrdup(name->val.string.val, name->val.string.len));
+	appendStringInfoChar(list, ',');
+	if (value->type == jbvString)
+		escape_json(list, pnstrdup(value->val.string.val, value->val.string.len));
+	else
+		appendStringInfoString(list, value->type == jbvNull ? "null" : "false");
+	appendStringInfoChar(list, ']');
+}
+
+/* The list for headers that are given as {name: value} or {name: [value, ...]}; anything else as it is. */
+Jsonb *
+idem_header_pairs(Jsonb *headers)
+{
+	StringInfoData list;
+	JsonbIterator *members;
+	JsonbValue	name;
+	JsonbValue	value;
+
+	if (!JB_ROOT_IS_OBJECT(headers))
+		return headers;
+	initStringInfo(&list);
+	appendStringInfoChar(&list, '[');
+	members = JsonbIteratorInit(&headers->root);
+	(void) JsonbIteratorNext(&members, &name, true);
+	while (JsonbIteratorNext(&members, &name, true) == WJB_KEY)
+	{
+		(void) JsonbIteratorNext(&members, &value, true);
+		if (value.type == jbvBinary && JsonContainerIsArray(value.val.binary.data))
+			for (uint32 i = 0; i < JsonContainerSize(value.val.binary.data); i++)
+				append_pair(&list, &name, getIthJsonbValueFromContainer(value.val.binary.data, i));
+		else
+			append_pair(&list, &name, &value);
+	}
+	appendStringInfoChar(&list, ']');
+	return DatumGetJsonbP(DirectFunctionCall1(jsonb_in, CStringGetDatum(list.data)));
+}
 
 /* How many elements the list has; -1: it is no list. */
 static int
@@ -108,19 +154,19 @@ idem_check_http_headers(Jsonb *headers)
 		}
 		if (!is_token(name))
 			ereport(ERROR,
-					(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+					(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errargument("headers"),
 					 errmsg("\"%.*s\" is not the name of an HTTP header", name->val.string.len, name->val.string.val),
 					 errdetail("A name can have only letters, digits and %s (RFC 9110, section 5.6.2).", TOKEN_MARKS),
 					 errhint("Give names without blanks and colons, such as content-type.")));
 		if (has_control_character(value))
 			ereport(ERROR,
-					(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+					(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errargument("headers"),
 					 errmsg("the value of header \"%.*s\" has a control character", name->val.string.len, name->val.string.val),
 					 errhint("Encode it, or leave it out: a line feed would end the header.")));
 	}
 	if (n < 0)
 		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errargument("headers"),
 				 errmsg("headers are not a list of pairs"),
 				 errhint("Give [[\"name\", \"value\"], ...], in which both are strings.")));
 }

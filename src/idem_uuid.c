@@ -15,6 +15,7 @@
 #include "utils/builtins.h"
 
 #include "compat.h"
+#include "idem_errors.h"
 #include "idem_utf8.h"
 #include "idem_uuid.h"
 
@@ -153,7 +154,7 @@ idem_event_id(PG_FUNCTION_ARGS)
 
 	if (VARSIZE_ANY_EXHDR(name) == 0)
 		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errargument("name"),
 				 errmsg("name must not be empty"),
 				 errhint("Give each event its own name, such as order-8812:placed.")));
 	idem_uuid5_make(PG_GETARG_UUID_P(0), name, uuid);

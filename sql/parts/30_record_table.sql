@@ -106,3 +106,8 @@ COMMENT ON COLUMN idem.idempotency.completed_at IS 'when the response was stored
 COMMENT ON COLUMN idem.idempotency.response_expires_at IS 'the response is kept until this time';
 COMMENT ON COLUMN idem.idempotency.sweep_at IS 'the sweep has nothing to do before this time';
 COMMENT ON COLUMN idem.idempotency.expires_at IS 'the key is forgotten at this time; NULL: never';
+
+CREATE OR REPLACE FUNCTION idem.spellings(principal_id text) RETURNS text[]
+	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
+	RETURN ARRAY[principal_id] || CASE WHEN principal_id ~* '^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$' THEN ARRAY[lower(principal_id), upper(principal_id)] END;
+COMMENT ON FUNCTION idem.spellings(text) IS 'internal: how a principal may be stored';

@@ -63,7 +63,7 @@ COMMENT ON FUNCTION @extschema@.idem_before_call(idem.id, idem.id, bigint, inter
 --	attempt		the number that the claim returned
 --	status		HTTP status, 100 to 599.  The response to a refused request is stored as well
 --	body		the exact bytes of the response; text and jsonb are stored as UTF-8
---	headers		[[name, value], ...]; names are tokens of HTTP (RFC 9110, section 5.6.2),
+--	headers		[[name, value], ...] or an object; names are tokens of HTTP (RFC 9110, section 5.6.2),
 --				and values have no control characters
 --	retention	how long the key is remembered from now on; NULL: as its claim said.  After a
 --				marked call, it is remembered at least until idem.call_grace after the call's
@@ -174,3 +174,10 @@ CREATE OR REPLACE FUNCTION @extschema@.idem_yield(
 	AS 'MODULE_PATHNAME', 'idem_yield'
 	LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION @extschema@.idem_yield(idem.id, idem.id, bigint) IS 'ends the lease of an attempt, so that the next claim can continue the work at once';
+
+-- The same with a backoff: for delay (0 or more), claims are IN_PROGRESS and idem_claim_stale skips the record.
+CREATE OR REPLACE FUNCTION @extschema@.idem_yield(principal_id idem.id, idempotency_key idem.id, attempt bigint, delay interval)
+	RETURNS idem.idem_http
+	AS 'MODULE_PATHNAME', 'idem_yield'
+	LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION @extschema@.idem_yield(idem.id, idem.id, bigint, interval) IS 'gives up an attempt, so that the next claim can continue the work after a delay';

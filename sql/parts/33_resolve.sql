@@ -2,7 +2,7 @@
 -- What operators do with records
 --
 
--- What operators did, one row for each action.  idem never changes or deletes these rows.
+-- What operators did, one row for each action.  idem never deletes these rows, and only idem_erase changes them.
 DO $$ BEGIN IF to_regclass('idem.resolution') IS NULL THEN
 	CREATE TABLE idem.resolution (
 		resolution_id	bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
@@ -27,7 +27,7 @@ COMMENT ON COLUMN idem.resolution.resolution_id IS 'number of the row';
 COMMENT ON COLUMN idem.resolution.principal_id IS 'principal of the record; NULL: the row is about events or the relay';
 COMMENT ON COLUMN idem.resolution.idempotency_key IS 'key of the record';
 COMMENT ON COLUMN idem.resolution.attempt IS 'attempt whose outcome was not known, or whose answer was withdrawn';
-COMMENT ON COLUMN idem.resolution.verdict IS 'records: completed, not_applied, withdrawn or taken; events: requeued, discarded or resent; relay: paused or resumed';
+COMMENT ON COLUMN idem.resolution.verdict IS 'records: completed, not_applied, withdrawn, taken or erased; events: requeued, discarded or resent; relay: paused or resumed';
 COMMENT ON COLUMN idem.resolution.evidence IS 'records: how the operator knew the verdict; events: their number, and how they were chosen; relay: the topic, if it was only one';
 COMMENT ON COLUMN idem.resolution.response_status IS 'HTTP status of the response that was stored or withdrawn';
 COMMENT ON COLUMN idem.resolution.resolved_by IS 'role that the operator was logged in as';

@@ -28,7 +28,7 @@ COMMENT ON COLUMN idem.outbox_once.expires_at IS 'from this time on, the name ca
 --					integer or a UUID is sent as its text
 --	event_type		what happened, sent as ce_type
 --	payload			value of the record, sent as the text of the jsonb
---	headers			more headers of the record: [[name, value or null], ...].  A name that begins
+--	headers			more headers of the record: [[name, value or null], ...] or an object.  A name that begins
 --					with ce_, and content-type, is an attribute of CloudEvents 1.0.2.  An event
 --					can have it once.  ce_type, ce_source, ce_subject, ce_time and content-type
 --					replace what the relay would write.  ce_id and ce_specversion are not

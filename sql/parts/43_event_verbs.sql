@@ -19,7 +19,7 @@ CREATE OR REPLACE FUNCTION idem.warn_if_old(oldest timestamptz) RETURNS void
 	LANGUAGE plpgsql VOLATILE STRICT SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-	IF clock_timestamp() - oldest > nullif(current_setting('idem.inbox_retention'), '-1')::interval THEN
+	IF clock_timestamp() - oldest > nullif(idem.setting('inbox_retention'), '-1')::interval THEN
 		RAISE WARNING 'some of the released events are older than idem.inbox_retention'
 			USING ERRCODE = 'ID006',
 				DETAIL = 'A consumer may be unable to tell whether it has applied them, and then makes them dead letters.',
@@ -70,10 +70,10 @@ BEGIN
 			USING ERRCODE = 'null_value_not_allowed', HINT = 'Give event_id, topic or key, for example topic => ''orders''.';
 	ELSIF verdict = 'resent' AND event_id IS NULL AND since IS NULL THEN
 		RAISE EXCEPTION 'since or event_id must be given'
-			USING ERRCODE = 'null_value_not_allowed', HINT = 'Give the time from which on events were published, for example since => now() - interval ''1 hour''. With dry_run => true, the function only counts them.';
+			USING ERRCODE = 'null_value_not_allowed', COLUMN = 'since', HINT = 'Give the time from which on events were published, for example since => now() - interval ''1 hour''. With dry_run => true, the function only counts them.';
 	ELSIF verdict = 'discarded' AND reason IS NULL AND dry_run IS NOT TRUE THEN
 		RAISE EXCEPTION 'reason must not be null'
-			USING ERRCODE = 'null_value_not_allowed', HINT = 'Say why the events are deleted, for example reason => ''test data''.';
+			USING ERRCODE = 'null_value_not_allowed', COLUMN = 'reason', HINT = 'Say why the events are deleted, for example reason => ''test data''.';
 	END IF;
 
 	IF verdict = 'discarded' THEN
@@ -100,7 +100,7 @@ BEGIN
 				END;
 	ELSIF events <> coalesce(expected, CASE WHEN num_nonnulls(event_id, topic, key) > 0 THEN least(events, 10000) ELSE 0 END) THEN
 		RAISE EXCEPTION 'expected must be the number of events that would change, which is %', events
-			USING ERRCODE = 'invalid_parameter_value', HINT = format('If you want to change all of them, add expected => %s.', events);
+			USING ERRCODE = 'invalid_parameter_value', COLUMN = 'expected', HINT = format('If you want to change all of them, add expected => %s.', events);
 	END IF;
 
 	EXECUTE 'WITH changed AS (' || change || chosen || ' RETURNING event_id, created_at)'

@@ -115,7 +115,6 @@ COMMENT ON FUNCTION @extschema@.inbox_apply(text, idem.id) IS 'true the first ti
 -- in the list twice, only its first place can be true.
 --
 --	event_ids	up to 10,000 ids, none of them NULL; an empty list gives an empty one.
---				(Cast a uuid[] to text[].)
 --
 -- Two calls with the same events don't deadlock, whatever the order of their lists: rows are locked in the
 -- order of their ids.  (Two transactions that each call it several times can deadlock.)
@@ -125,3 +124,9 @@ CREATE OR REPLACE FUNCTION @extschema@.inbox_apply_many(consumer text, event_ids
 	AS 'MODULE_PATHNAME', 'inbox_apply_many'
 	LANGUAGE C VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp;
 COMMENT ON FUNCTION @extschema@.inbox_apply_many(text, text[]) IS 'inbox_apply for a list of events: whether each is new, in the order of the list';
+
+-- For a list of UUIDs, integers or bytes.  consumer has another type too, or a list without a type would be ambiguous.
+CREATE OR REPLACE FUNCTION @extschema@.inbox_apply_many(consumer idem.id, event_ids idem.id[]) RETURNS boolean[]
+	AS 'MODULE_PATHNAME', 'inbox_apply_many'
+	LANGUAGE C VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp;
+COMMENT ON FUNCTION @extschema@.inbox_apply_many(idem.id, idem.id[]) IS 'inbox_apply for a list of events: whether each is new, in the order of the list';

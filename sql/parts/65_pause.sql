@@ -12,7 +12,7 @@ DO $$ BEGIN IF to_regclass('idem.paused') IS NULL THEN
 		paused_by	name NOT NULL DEFAULT session_user,
 		topic		text,
 		PRIMARY KEY (paused_at, reason),
-		CONSTRAINT paused_reason CHECK (reason IN ('operator', 'restored copy', 'clone', 'sequence behind', 'died twice'))
+		CONSTRAINT paused_reason CHECK (reason IN ('operator', 'restored copy', 'clone', 'sequence behind', 'died twice', 'tests'))
 	);
 
 	-- If row_security is off, this session restores a dump: pg_dump's scripts begin with that setting.  The
@@ -21,7 +21,7 @@ DO $$ BEGIN IF to_regclass('idem.paused') IS NULL THEN
 		WHERE current_setting('row_security') = 'off' AND NOT EXISTS (SELECT FROM idem.installation WHERE published);
 END IF; END $$;
 COMMENT ON TABLE idem.paused IS 'pauses of the relay of this database: of the whole relay, or of one topic';
-COMMENT ON COLUMN idem.paused.reason IS 'operator: somebody called idem_pause; restored copy: the database was made from a dump; clone: another database was its template; sequence behind: the outbox has events of another server; died twice: the worker crashed twice, and no event is known to be the cause';
+COMMENT ON COLUMN idem.paused.reason IS 'operator: somebody called idem_pause; restored copy: the database was made from a dump; clone: another database was its template; sequence behind: the outbox has events of another server; died twice: the worker crashed twice, and no event is known to be the cause; tests: the database is marked for tests';
 COMMENT ON COLUMN idem.paused.detail IS 'reason that was given to idem_pause';
 COMMENT ON COLUMN idem.paused.paused_at IS 'when the pause began';
 COMMENT ON COLUMN idem.paused.paused_by IS 'role that was logged in; for the relay, the superuser that it runs as';

@@ -114,13 +114,13 @@ CREATE OR REPLACE VIEW idem.relay_status AS
 		-- OFFSET 0: outbox_waiting() is called once, and not at all if the query needs none of its columns
 		(SELECT idem.outbox_waiting() AS seen OFFSET 0) AS w,
 		(SELECT string_agg(reason || coalesce(': ' || detail, ''), '; ' ORDER BY paused_at) AS reason,
-			string_agg(DISTINCT CASE reason
+			CASE WHEN bool_or(reason = 'tests') THEN 'This database is marked for tests, and never publishes.' ELSE string_agg(DISTINCT CASE reason
 				WHEN 'operator' THEN 'Ask the role that called idem_pause() whether publishing can go on: idem.paused has its name.'
 				WHEN 'restored copy' THEN 'This database was restored from a dump. Make sure that the original database no longer publishes these events, or delete them here.'
 				WHEN 'clone' THEN 'This database was created with another database as its template. Make sure that the template does not publish these events, or delete them here.'
 				WHEN 'sequence behind' THEN 'The outbox has events of another server. Wait until that server neither writes nor publishes events, and all its events have arrived here.'
 				WHEN 'died twice' THEN 'The worker crashed twice before it had published an event. Look for the cause in the log of the server.'
-			END, ' ') || ' After that, run SELECT idem_resume().' AS hint
+			END, ' ') || ' After that, run SELECT idem_resume().' END AS hint
 		FROM idem.paused WHERE topic IS NULL) AS p;
 COMMENT ON VIEW idem.relay_status IS 'the relay of this database: one row, also when none runs';
 COMMENT ON COLUMN idem.relay_status.database IS 'this database';
@@ -169,9 +169,9 @@ DECLARE
 BEGIN
 	IF max_age IS NULL OR each_topic IS NULL THEN
 		RAISE EXCEPTION '% must not be null', CASE WHEN max_age IS NULL THEN 'max_age' ELSE 'each_topic' END
-			USING ERRCODE = 'null_value_not_allowed';
+			USING ERRCODE = 'null_value_not_allowed', COLUMN = CASE WHEN max_age IS NULL THEN 'max_age' ELSE 'each_topic' END;
 	ELSIF max_age < '0' THEN
-		RAISE EXCEPTION 'max_age must not be negative' USING ERRCODE = 'invalid_parameter_value';
+		RAISE EXCEPTION 'max_age must not be negative' USING ERRCODE = 'invalid_parameter_value', COLUMN = 'max_age';
 	END IF;
 	SELECT * INTO relay FROM idem.relay_status;
 	IF relay.waiting > 0 AND (relay.stalled > max_age OR

@@ -5,3 +5,7 @@
 ALTER TABLE idem.topic
 	ADD IF NOT EXISTS max_in_flight_per_key integer NOT NULL DEFAULT 0,
 	ADD CONSTRAINT topic_max_in_flight_per_key CHECK (max_in_flight_per_key >= 0);
+
+ALTER TABLE IF EXISTS idem.paused
+	DROP CONSTRAINT paused_reason,
+	ADD CONSTRAINT paused_reason CHECK (reason IN ('operator', 'restored copy', 'clone', 'sequence behind', 'died twice', 'tests'));

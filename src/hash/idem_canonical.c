@@ -15,6 +15,7 @@
 
 #include "compat.h"
 #include "idem_canonical.h"
+#include "idem_errors.h"
 #include "idem_utf8.h"
 
 static bool
@@ -42,11 +43,11 @@ idem_canonical_mode(const text *name)
 		return CANONICAL_JCS;
 	if (idem_mode_is_raw(name))
 		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errargument("mode"),
 				 errmsg("mode \"raw\" is only for the hash of a body that is bytea or text"),
 				 errhint("Pass such a body to idem_hash, idem_request_hash or idem_request_hmac, or use another mode.")));
 	ereport(ERROR,
-			(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+			(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errargument("mode"),
 			 errmsg("there is no mode \"%s\"", text_to_cstring(name)),
 			 errhint("The modes are \"exact\" (numbers with every digit), \"jcs\" (numbers as RFC 8785 writes them) and, to hash a body that is not JSON, \"raw\".")));
 }

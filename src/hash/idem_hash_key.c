@@ -27,6 +27,7 @@
 
 #include "compat.h"
 #include "idem_args.h"
+#include "idem_errors.h"
 #include "idem_relation.h"
 
 /*
@@ -62,7 +63,7 @@ static void
 no_such_key(text *key_id)
 {
 	ereport(ERROR,
-			(errcode(ERRCODE_UNDEFINED_OBJECT),
+			(errcode(ERRCODE_UNDEFINED_OBJECT), errargument("key_id"),
 			 errmsg("hash key \"%s\" does not exist", text_to_cstring(key_id)),
 			 errhint("Add the key with idem.hash_key_add. But if this database was restored from a dump, copy the table idem.hash_key from the old server: a dump has no secrets.")));
 }
@@ -97,7 +98,7 @@ check_new(text *key_id)
 	run(&plan, "SELECT FROM idem.hash_key WHERE key_id OPERATOR(pg_catalog.=) $1", key_id, false);
 	if (SPI_processed > 0)
 		ereport(ERROR,
-				(errcode(ERRCODE_DUPLICATE_OBJECT),
+				(errcode(ERRCODE_DUPLICATE_OBJECT), errargument("key_id"),
 				 errmsg("hash key \"%s\" already exists", text_to_cstring(key_id)),
 				 errhint("A secret is never replaced. To rotate it, add a key with another name, and accept hashes of the old one until its records have expired.")));
 	SPI_finish();
@@ -159,7 +160,7 @@ hash_key_import(PG_FUNCTION_ARGS)
 	bytes = VARSIZE(secret) - VARHDRSZ;
 	if (bytes < SECRET_MIN_BYTES || bytes > SECRET_MAX_BYTES)
 		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errargument("secret"),
 				 errmsg("secret has %d bytes", bytes),
 				 errdetail("A secret must have %d to %d bytes.", SECRET_MIN_BYTES, SECRET_MAX_BYTES),
 				 errhint("Use random bytes, or call idem.hash_key_add, which makes a random secret.")));

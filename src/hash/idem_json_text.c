@@ -13,6 +13,7 @@
 #include "canonical/canonical_text.h"
 #include "compat.h"
 #include "idem_canonical.h"
+#include "idem_errors.h"
 
 static void
 check_interrupts(void *ctx pg_attribute_unused())
@@ -47,94 +48,94 @@ report_text(const CanonicalTextError *error, const char *utf8)
 	{
 		case CANONICAL_TEXT_TOO_LONG:
 			ereport(ERROR,
-					(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+					(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED), errargument("body"),
 					 errmsg("JSON text is longer than %d bytes in UTF-8",
 							CANONICAL_TEXT_MAX)));
 		case CANONICAL_TEXT_BYTE_ORDER_MARK:
 			ereport(ERROR,
-					(errcode(ERRCODE_INVALID_TEXT_REPRESENTATION),
+					(errcode(ERRCODE_INVALID_TEXT_REPRESENTATION), errargument("body"),
 					 errmsg("JSON text begins with a byte-order mark, at byte %zu", byte),
 					 errhint("Send the text without the first three bytes, EF BB BF.")));
 		case CANONICAL_TEXT_ENDS_EARLY:
 			ereport(ERROR,
-					(errcode(ERRCODE_INVALID_TEXT_REPRESENTATION),
+					(errcode(ERRCODE_INVALID_TEXT_REPRESENTATION), errargument("body"),
 					 errmsg("JSON text ends too early, at byte %zu", byte),
 					 error->at > 0 ? 0 :
 					 errhint("Pass NULL to idem_request_hash for a request without a body, or use mode \"raw\" for a body that is empty or not JSON.")));
 		case CANONICAL_TEXT_NO_VALUE:
 			ereport(ERROR,
-					(errcode(ERRCODE_INVALID_TEXT_REPRESENTATION),
+					(errcode(ERRCODE_INVALID_TEXT_REPRESENTATION), errargument("body"),
 					 errmsg("JSON text has no value at byte %zu, where one is required", byte),
 					 error->at > 0 ? 0 :
 					 errhint("Use mode \"raw\" for a body that is not JSON, such as a form or a file.")));
 		case CANONICAL_TEXT_NO_NAME:
 			ereport(ERROR,
-					(errcode(ERRCODE_INVALID_TEXT_REPRESENTATION),
+					(errcode(ERRCODE_INVALID_TEXT_REPRESENTATION), errargument("body"),
 					 errmsg("JSON text has no member name at byte %zu, where one is required", byte)));
 		case CANONICAL_TEXT_NO_COLON:
 			ereport(ERROR,
-					(errcode(ERRCODE_INVALID_TEXT_REPRESENTATION),
+					(errcode(ERRCODE_INVALID_TEXT_REPRESENTATION), errargument("body"),
 					 errmsg("JSON text has no colon after a member name, at byte %zu", byte)));
 		case CANONICAL_TEXT_NO_COMMA:
 			ereport(ERROR,
-					(errcode(ERRCODE_INVALID_TEXT_REPRESENTATION),
+					(errcode(ERRCODE_INVALID_TEXT_REPRESENTATION), errargument("body"),
 					 errmsg("JSON text has neither a comma nor a closing bracket after a value, at byte %zu", byte)));
 		case CANONICAL_TEXT_GOES_ON:
 			ereport(ERROR,
-					(errcode(ERRCODE_INVALID_TEXT_REPRESENTATION),
+					(errcode(ERRCODE_INVALID_TEXT_REPRESENTATION), errargument("body"),
 					 errmsg("JSON text continues after its value, at byte %zu", byte)));
 		case CANONICAL_TEXT_TOO_DEEP:
 			ereport(ERROR,
-					(errcode(ERRCODE_STATEMENT_TOO_COMPLEX),
+					(errcode(ERRCODE_STATEMENT_TOO_COMPLEX), errargument("body"),
 					 errmsg("JSON text is nested more than %d levels deep, at byte %zu",
 							CANONICAL_MAX_DEPTH, byte),
 					 errhint("Hash only the part of the text that matters, or send one that is nested less deeply.")));
 		case CANONICAL_TEXT_CONTROL:
 			ereport(ERROR,
-					(errcode(ERRCODE_INVALID_TEXT_REPRESENTATION),
+					(errcode(ERRCODE_INVALID_TEXT_REPRESENTATION), errargument("body"),
 					 errmsg("JSON string has a control character at byte %zu that is not escaped", byte)));
 		case CANONICAL_TEXT_ESCAPE:
 			ereport(ERROR,
-					(errcode(ERRCODE_INVALID_TEXT_REPRESENTATION),
+					(errcode(ERRCODE_INVALID_TEXT_REPRESENTATION), errargument("body"),
 					 errmsg("JSON string has an invalid escape at byte %zu", byte)));
 		case CANONICAL_TEXT_NUL:
 			ereport(ERROR,
-					(errcode(ERRCODE_UNTRANSLATABLE_CHARACTER),
+					(errcode(ERRCODE_UNTRANSLATABLE_CHARACTER), errargument("body"),
 					 errmsg("JSON string has \\u0000 at byte %zu", byte),
 					 errdetail("Neither text nor jsonb can hold that character.")));
 		case CANONICAL_TEXT_SURROGATE:
 			ereport(ERROR,
-					(errcode(ERRCODE_INVALID_TEXT_REPRESENTATION),
+					(errcode(ERRCODE_INVALID_TEXT_REPRESENTATION), errargument("body"),
 					 errmsg("JSON string has a surrogate without its other half at byte %zu", byte)));
 		case CANONICAL_TEXT_UTF8:
 			ereport(ERROR,
-					(errcode(ERRCODE_CHARACTER_NOT_IN_REPERTOIRE),
+					(errcode(ERRCODE_CHARACTER_NOT_IN_REPERTOIRE), errargument("body"),
 					 errmsg("JSON text is not valid UTF-8 at byte %zu", byte)));
 		case CANONICAL_TEXT_NUMBER:
 			ereport(ERROR,
-					(errcode(ERRCODE_INVALID_TEXT_REPRESENTATION),
+					(errcode(ERRCODE_INVALID_TEXT_REPRESENTATION), errargument("body"),
 					 errmsg("JSON number is malformed at byte %zu", byte)));
 		case CANONICAL_TEXT_RANGE:
 			ereport(ERROR,
-					(errcode(ERRCODE_NUMERIC_VALUE_OUT_OF_RANGE),
+					(errcode(ERRCODE_NUMERIC_VALUE_OUT_OF_RANGE), errargument("body"),
 					 errmsg("JSON number %.*s%s at byte %zu is out of range",
 							shown, begin, dots, byte),
 					 errdetail("A number can have up to %d digits before the decimal point and %d after it.",
 							   CANONICAL_WHOLE_DIGITS_MAX, CANONICAL_FRACTION_DIGITS_MAX)));
 		case CANONICAL_TEXT_JCS:
 			ereport(ERROR,
-					(errcode(ERRCODE_NUMERIC_VALUE_OUT_OF_RANGE),
+					(errcode(ERRCODE_NUMERIC_VALUE_OUT_OF_RANGE), errargument("body"),
 					 errmsg("JSON number %.*s%s at byte %zu has no canonical form in mode \"jcs\"",
 							shown, begin, dots, byte),
 					 errdetail("RFC 8785 writes the nearest double, and the number is beyond the range of doubles."),
 					 errhint("Use mode \"exact\", or send the number as a string.")));
 		case CANONICAL_TEXT_DUPLICATE:
 			ereport(ERROR,
-					(errcode(ERRCODE_DUPLICATE_JSON_OBJECT_KEY_VALUE),
+					(errcode(ERRCODE_DUPLICATE_JSON_OBJECT_KEY_VALUE), errargument("body"),
 					 errmsg("JSON object has a duplicate member name at byte %zu", byte)));
 		case CANONICAL_TEXT_TOO_MANY_MEMBERS:
 			ereport(ERROR,
-					(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+					(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED), errargument("body"),
 					 errmsg("JSON text has too many members at byte %zu", byte),
 					 errdetail("An object and all objects around it can have at most %d members together.",
 							   CANONICAL_MEMBERS_MAX)));

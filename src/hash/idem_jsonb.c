@@ -19,6 +19,7 @@
 
 #include "compat.h"
 #include "idem_canonical.h"
+#include "idem_errors.h"
 #include "idem_utf8.h"
 
 /* What fits without allocating. */
@@ -171,7 +172,7 @@ report_beyond_doubles(const CanonicalNumber *number)
 	canonical_number(&sink, number);
 	canonical_flush(&sink);
 	ereport(ERROR,
-			(errcode(ERRCODE_NUMERIC_VALUE_OUT_OF_RANGE),
+			(errcode(ERRCODE_NUMERIC_VALUE_OUT_OF_RANGE), errargument("body"),
 			 errmsg("number %.*s%s has no canonical form in mode \"jcs\"",
 					IDEM_SHOWN_NUMBER_LEN, str.data,
 					str.len > IDEM_SHOWN_NUMBER_LEN ? "..." : ""),
@@ -423,7 +424,7 @@ write_container(CanonicalWalk *walk, JsonbContainer *container)
 	}
 	if (++walk->depth > CANONICAL_MAX_DEPTH)
 		ereport(ERROR,
-				(errcode(ERRCODE_STATEMENT_TOO_COMPLEX),
+				(errcode(ERRCODE_STATEMENT_TOO_COMPLEX), errargument("body"),
 				 errmsg("JSON value is nested more than %d levels deep",
 						CANONICAL_MAX_DEPTH),
 				 errhint("Hash only the part of the value that matters, or send one that is nested less deeply.")));

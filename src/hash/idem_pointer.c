@@ -14,6 +14,7 @@
 #include "miscadmin.h"
 
 #include "compat.h"
+#include "idem_errors.h"
 #include "idem_pointer.h"
 
 /* each pointer is looked at for each value that it may lead to */
@@ -23,7 +24,7 @@ static void
 bad_pointer(const JsonPointer *pointer, const char *argument, int at)
 {
 	ereport(ERROR,
-			(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+			(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errargument(argument),
 			 errmsg("invalid JSON pointer in %s: \"%.*s\"", argument, pointer->len, pointer->text),
 			 errdetail("The \"~\" at byte %d is not followed by 0 or 1.", at + 1),
 			 errhint("In a pointer \"~\" is written ~0 and \"/\" is written ~1. A name of the top level may also be given as it is, without a \"/\" before it.")));
@@ -123,12 +124,12 @@ pointer_list(ArrayType *array, const char *argument)
 
 	if (ARR_NDIM(array) > 1)
 		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errargument(argument),
 				 errmsg("%s must be an array of one dimension", argument)));
 	deconstruct_array(array, TEXTOID, -1, false, TYPALIGN_INT, &elements, &nulls, &list->n);
 	if (list->n > POINTERS_MAX)
 		ereport(ERROR,
-				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED), errargument(argument),
 				 errmsg("%s has too many pointers: %d", argument, list->n),
 				 errhint("Give at most %d pointers. A pointer with * selects all members of an object or all elements of an array.",
 						 POINTERS_MAX)));
@@ -139,7 +140,7 @@ pointer_list(ArrayType *array, const char *argument)
 
 		if (nulls[i])
 			ereport(ERROR,
-					(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
+					(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED), errargument(argument),
 					 errmsg("%s must not contain null", argument)));
 		element = DatumGetTextPP(elements[i]);
 		list->pointers[i].text = VARDATA_ANY(element);
@@ -174,7 +175,7 @@ pointer_list_check_optional(const JsonPointerList *include, const JsonPointerLis
 		CHECK_FOR_INTERRUPTS();
 		if (!pointer_list_has(include, &optional->pointers[i]))
 			ereport(ERROR,
-					(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+					(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errargument("optional"),
 					 errmsg("optional \"%.*s\" is not in include",
 							optional->pointers[i].len, optional->pointers[i].text),
 					 errhint("Each pointer of optional must also be in include, written in the same way.")));

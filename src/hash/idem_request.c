@@ -25,6 +25,7 @@
 #include "compat.h"
 #include "idem_args.h"
 #include "idem_canonical.h"
+#include "idem_errors.h"
 #include "idem_hash.h"
 #include "idem_select.h"
 #include "idem_utf8.h"
@@ -94,7 +95,7 @@ strict_jsonb(const char *utf8, size_t len)
 
 	if (len > SELECT_MAX_BYTES)
 		ereport(ERROR,
-				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED), errargument("body"),
 				 errmsg("JSON text of %zu bytes is too long for include and exclude", len),
 				 errdetail("With include or exclude, a body can have at most %d bytes.", SELECT_MAX_BYTES)));
 	canonical_init(&sink, discard, NULL);
@@ -138,7 +139,7 @@ request_body(FunctionCallInfo fcinfo, BodyType type, const JsonPointerList *opti
 	{
 		if (request->include != NULL)
 			ereport(ERROR,
-					(errcode(ERRCODE_NO_SQL_JSON_ITEM),
+					(errcode(ERRCODE_NO_SQL_JSON_ITEM), errargument("body"),
 					 errmsg("include selects nothing, since there is no body"),
 					 errhint("Give no include for a request without a body.")));
 		return;
@@ -175,7 +176,7 @@ request_args(FunctionCallInfo fcinfo, BodyType type, Request *request)
 	pointer_list_check_optional(request->include, optional);
 	if (request->raw && selects(request))
 		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errargument("mode"),
 				 errmsg("nothing can be selected from a body in mode \"raw\""),
 				 errhint("Leave out include and exclude, or use another mode, which needs JSON.")));
 	request_body(fcinfo, type, optional, request);

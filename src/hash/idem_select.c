@@ -16,6 +16,7 @@
 #include "utils/memutils.h"
 
 #include "compat.h"
+#include "idem_errors.h"
 #include "idem_select.h"
 
 /*
@@ -92,7 +93,7 @@ check_include(const JsonPointerList *include, const JsonPointerList *optional, c
 		CHECK_FOR_INTERRUPTS();
 		if (!pointer_list_has(optional, pointer) && !pointer_hits(pointer, 0, root))
 			ereport(ERROR,
-					(errcode(ERRCODE_NO_SQL_JSON_ITEM),
+					(errcode(ERRCODE_NO_SQL_JSON_ITEM), errargument("body"),
 					 errmsg("include \"%.*s\" selects nothing in the body", pointer->len, pointer->text),
 					 errhint("If this part of the body may be missing, put the pointer into optional as well. Otherwise refuse the request.")));
 	}
@@ -351,7 +352,7 @@ select_part(Jsonb *body, const JsonPointerList *include,
 	place.kept = false;
 	if (!select_value(&root, &place, &part, &any) || !any)
 		ereport(ERROR,
-				(errcode(ERRCODE_NO_SQL_JSON_ITEM),
+				(errcode(ERRCODE_NO_SQL_JSON_ITEM), errargument("body"),
 				 errmsg("nothing in the body is selected"),
 				 errdetail("The body has nothing that include selects, or exclude removes all of it."),
 				 errhint("Select at least one value: otherwise requests with different bodies have the same hash.")));

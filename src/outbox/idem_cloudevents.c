@@ -18,6 +18,7 @@
 
 #include "compat.h"
 #include "idem_cloudevents.h"
+#include "idem_errors.h"
 #include "idem_formats.h"
 
 #define PREFIX			"ce_"
@@ -107,13 +108,13 @@ check_name(int sqlstate, const JsonbValue *name)
 	for (int i = 0; i < (int) lengthof(reserved); i++)
 		if (is_name(name, reserved[i].name))
 			ereport(ERROR,
-					(errcode(sqlstate),
+					(errcode(sqlstate), errargument("headers"),
 					 errmsg("headers must not contain \"%s\"", shown(name)),
 					 errhint("%s", reserved[i].hint)));
 	if (strncmp(name->val.string.val, PREFIX, PREFIX_LEN) != 0 ||
 		!name_valid(name->val.string.val + PREFIX_LEN, name->val.string.len - PREFIX_LEN))
 		ereport(ERROR,
-				(errcode(sqlstate),
+				(errcode(sqlstate), errargument("headers"),
 				 errmsg("headers contain \"%s\", which is not the name of a CloudEvents attribute", shown(name)),
 				 errhint("After ce_, use only lower-case letters and digits. Or use a name that does not begin with ce_ or CE_.")));
 }
@@ -131,7 +132,7 @@ check_value(int sqlstate, const JsonbValue *name, const JsonbValue *value)
 		form = "a text, or leave the header out";
 	if (form != NULL)
 		ereport(ERROR,
-				(errcode(sqlstate),
+				(errcode(sqlstate), errargument("headers"),
 				 errmsg("the value of \"%s\" in headers is malformed", shown(name)),
 				 errhint("Give %s.", form)));
 }
@@ -177,7 +178,7 @@ idem_check_attributes(int sqlstate, Jsonb *headers)
 	for (int i = 1; i < n; i++)
 		if (compare_names(&names[i - 1], &names[i]) == 0)
 			ereport(ERROR,
-					(errcode(sqlstate),
+					(errcode(sqlstate), errargument("headers"),
 					 errmsg("headers contain \"%s\" twice", shown(&names[i])),
 					 errhint("An event has each attribute once. Give the header once.")));
 	pfree(names);

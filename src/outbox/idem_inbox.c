@@ -91,7 +91,7 @@ event_id_of(text *event_id, pg_uuid_t *uuid)
 	idem_check_name(event_id, "event_id");
 	if (is_uuid || is_no_name(VARDATA_ANY(event_id), VARSIZE_ANY_EXHDR(event_id)))
 		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errargument("event_id"),
 				 errmsg("event_id must not be \"%s\"", text_to_cstring(event_id)),
 				 errdetail("Programs write this text for a value that is missing or was not decoded."),
 				 errhint("Give the text of the header ce_id. If this text really is the name of an event, give idem_event_id(namespace, name).")));
@@ -283,7 +283,7 @@ read_ids(const Datum *elements, const bool *nulls, int n, Delivery *deliveries)
 	{
 		if (nulls[i])
 			ereport(ERROR,
-					(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
+					(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED), errargument("event_ids"),
 					 errmsg("event_ids must not contain null"),
 					 errhint("%s", idem_arg_hint("event_ids"))));
 		event_id_of(DatumGetTextPP(elements[i]), &deliveries[i].event_id);
@@ -304,16 +304,18 @@ Datum
 inbox_apply_many(PG_FUNCTION_ARGS)
 {
 	text	   *consumer = idem_name_arg(fcinfo, 0, "consumer");
+	ArrayType  *list;
 	Delivery   *deliveries;
 	Datum	   *elements;
 	bool	   *nulls;
 	int			n;
 
 	idem_require_arg(fcinfo, 1, "event_ids");
-	deconstruct_array(PG_GETARG_ARRAYTYPE_P(1), TEXTOID, -1, false, TYPALIGN_INT, &elements, &nulls, &n);
+	list = PG_GETARG_ARRAYTYPE_P(1);
+	deconstruct_array(list, ARR_ELEMTYPE(list), -1, false, TYPALIGN_INT, &elements, &nulls, &n);
 	if (n > MANY_MAX_EVENTS)
 		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errargument("event_ids"),
 				 errmsg("event_ids has %d elements", n),
 				 errdetail("It must have at most %d.", MANY_MAX_EVENTS),
 				 errhint("Apply a longer list in several calls.")));

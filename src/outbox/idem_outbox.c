@@ -161,12 +161,12 @@ check_size(int sqlstate, const EventArgs *event)
 		size += headers_size_of(fcinfo, event->headers);
 	if (size_of(fcinfo, event->texts[0]) > MAX_KEY)
 		ereport(ERROR,
-				(errcode(sqlstate),
+				(errcode(sqlstate), errargument("key"),
 				 errmsg("key of an event is too large: " INT64_FORMAT " bytes", size_of(fcinfo, event->texts[0])),
 				 errhint("A key can have at most %d bytes. Use a hash of a longer key.", MAX_KEY)));
 	if (size > MAX_BESIDE_PAYLOAD)
 		ereport(ERROR,
-				(errcode(sqlstate),
+				(errcode(sqlstate), errargument("headers"),
 				 errmsg("key, headers, type and aggregate of an event are too large: " INT64_FORMAT " bytes", size),
 				 errhint("They can have at most %d bytes together. Put other data into the payload.", MAX_BESIDE_PAYLOAD)));
 	size += size_of(fcinfo, event->payload_bytes);
@@ -174,7 +174,7 @@ check_size(int sqlstate, const EventArgs *event)
 		size += json_size_of(fcinfo, event->payload);
 	if (size > IDEM_EVENT_MAX_BYTES)
 		ereport(ERROR,
-				(errcode(sqlstate),
+				(errcode(sqlstate), errargument(PG_ARGISNULL(event->payload) ? "payload_bytes" : "payload"),
 				 errmsg("event is too large to be sent: " INT64_FORMAT " bytes", size),
 				 errhint("An event can have at most %d bytes. Store larger data elsewhere, and send a reference to it.", IDEM_EVENT_MAX_BYTES)));
 }
@@ -191,23 +191,23 @@ check_event(int sqlstate, const EventArgs *event)
 
 	if (!topic_ok(topic))
 		ereport(ERROR,
-				(errcode(sqlstate),
+				(errcode(sqlstate), errargument("topic"),
 				 errmsg("\"%s\" is not a valid name for a Kafka topic", text_to_cstring(topic)),
 				 errhint("Use 1 to 249 characters of a-z, A-Z, 0-9, dot, underscore and hyphen.")));
 	if (!PG_ARGISNULL(event->payload) && !PG_ARGISNULL(event->payload_bytes))
 		ereport(ERROR,
-				(errcode(sqlstate),
+				(errcode(sqlstate), errargument("payload_bytes"),
 				 errmsg("payload and payload_bytes must not both be given"),
 				 errhint("Use payload for JSON and payload_bytes for everything else.")));
 	if (!PG_ARGISNULL(event->headers) && JB_ROOT_COUNT(PG_GETARG_JSONB_P(event->headers)) > MAX_HEADERS)
 		ereport(ERROR,
-				(errcode(sqlstate),
+				(errcode(sqlstate), errargument("headers"),
 				 errmsg("an event has more than %d headers", MAX_HEADERS),
 				 errhint("Put other data into the payload.")));
 	check_size(sqlstate, event);
 	if (!PG_ARGISNULL(event->headers) && !idem_headers_ok(PG_GETARG_JSONB_P(event->headers)))
 		ereport(ERROR,
-				(errcode(sqlstate),
+				(errcode(sqlstate), errargument("headers"),
 				 errmsg("headers are not a list of pairs"),
 				 errhint("Give [[\"name\", \"value\"], ...]. A name must not be empty, and a value must be a string or null.")));
 	if (!PG_ARGISNULL(event->headers))
@@ -307,7 +307,7 @@ check_emit_args(FunctionCallInfo fcinfo)
 	idem_require_arg(fcinfo, ARG_ORDERED, "ordered");
 	if (PG_GETARG_BOOL(ARG_ORDERED) && PG_ARGISNULL(ARG_KEY))
 		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errargument("key"),
 				 errmsg("an ordered event needs a key"),
 				 errhint("Give a key, or leave ordered out.")));
 }
@@ -475,6 +475,12 @@ outbox_emit(PG_FUNCTION_ARGS)
 	pg_uuid_t  *event_id = palloc(sizeof(pg_uuid_t));
 	IdemRetryHint hint;
 
+	LOCAL_FCINFO(copy, ARG_ORDERED + 1);
+
+	/* the executor keeps constant arguments for the next call, so they are changed in a copy */
+	fcinfo = memcpy(copy, fcinfo, SizeForFunctionCallInfo(ARG_ORDERED + 1));
+	if (!PG_ARGISNULL(ARG_HEADERS) && size_of(fcinfo, ARG_HEADERS) <= MAX_BESIDE_PAYLOAD)
+		fcinfo->args[ARG_HEADERS].value = JsonbPGetDatum(idem_header_pairs(PG_GETARG_JSONB_P(ARG_HEADERS)));
 	check_emit_args(fcinfo);
 	idem_uuid7_make(event_id);
 

@@ -251,6 +251,11 @@ idem_resume(PG_FUNCTION_ARGS)
 	SPI_connect();
 	/* while it is locked, all tables of the schema are the extension's */
 	(void) idem_relation(IDEM_PAUSED);
+	if (topic == NULL && run("SELECT count(*) FROM idem.paused WHERE reason = 'tests'", 0, 0, 0) != 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("this database is marked for tests, and never publishes"),
+				 errhint("To remove the mark, a superuser runs DELETE FROM idem.paused WHERE reason = 'tests'.")));
 	if (idem_has_letters())
 		run_texts(WARN_IF_OLD, 1, topic, NULL, NULL);
 	if (topic == NULL)

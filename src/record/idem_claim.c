@@ -23,6 +23,7 @@
 #include "compat.h"
 #include "idem_args.h"
 #include "idem_clock.h"
+#include "idem_errors.h"
 #include "idem_guc.h"
 #include "idem_key.h"
 #include "idem_retry.h"
@@ -32,20 +33,6 @@
 
 /* most keys of one call: each holds a lock */
 #define MANY_MAX_KEYS		1000
-
-/* Raises 22023 for what is no hash, such as most bodies that are given in place of theirs. */
-static void
-check_hash(const bytea *hash, const char *name)
-{
-	int			bytes = VARSIZE_ANY_EXHDR(hash);
-
-	if (!record_hash_fits(hash))
-		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("%s has %d bytes", name, bytes),
-				 errdetail("A hash must have %d to %d bytes.", RECORD_HASH_MIN, RECORD_HASH_MAX),
-				 errhint("Give idem_hash(body), not the body itself. If your hash has another length, give sha256(hash).")));
-}
 
 /* The elements of an array argument, of variable length and none of them NULL. */
 static int
@@ -59,7 +46,7 @@ array_arg(FunctionCallInfo fcinfo, int argno, const char *name, Datum **elements
 	for (int i = 0; i < n; i++)
 		if (nulls[i])
 			ereport(ERROR,
-					(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
+					(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED), errargument(name),
 					 errmsg("%s must not contain null", name),
 					 errhint("%s", idem_arg_hint(name))));
 	return n;
@@ -69,7 +56,7 @@ array_arg(FunctionCallInfo fcinfo, int argno, const char *name, Datum **elements
 static void
 set_hash(Claim *claim, bytea *hash)
 {
-	check_hash(hash, "request_hash");
+	record_check_hash(hash, "request_hash");
 	claim->request_hash = hash;
 }
 
@@ -87,15 +74,17 @@ claim_args(FunctionCallInfo fcinfo, Claim *claim)
 	claim->claim.dedup_window = idem_interval_arg(fcinfo, 6, "dedup_window", 0, &usec) ? usec : 0;
 	if (PG_ARGISNULL(5) && claim->claim.dedup_window > 0)
 		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errargument("dedup_window"),
 				 errmsg("dedup_window needs call_timeout"),
 				 errdetail("Without call_timeout no call is marked, and a retry would repeat the call."),
 				 errhint("Give call_timeout as well, such as interval '10 s'. If there is no call, leave dedup_window out.")));
+	idem_warn_long("call_timeout", claim->claim.call_timeout, IDEM_LONG_CALL);
+	idem_warn_long("dedup_window", claim->claim.dedup_window, IDEM_LONG_WINDOW);
 	claim->context = PG_ARGISNULL(7) ? NULL : PG_GETARG_JSONB_P(7);
 	if (!PG_ARGISNULL(8))
 		claim->naccepted = array_arg(fcinfo, 8, "also_accept", &claim->accepted);
 	for (int i = 0; i < claim->naccepted; i++)
-		check_hash(DatumGetByteaPP(claim->accepted[i]), "a hash in also_accept");
+		record_check_hash(DatumGetByteaPP(claim->accepted[i]), "also_accept");
 	claim->retention = idem_interval_arg(fcinfo, 9, "retention", 1, &usec) ? usec : RECORD_TIME_UNSET;
 
 	claim->claim.now = idem_now();
@@ -180,7 +169,7 @@ read_lines(text *principal, Datum *keys, Datum *hashes, int n)
 	for (line = 0; line < n; line++)
 	{
 		lines[line] = record_key_read(principal, DatumGetTextPP(keys[line]), true);
-		check_hash(DatumGetByteaPP(hashes[line]), "request_hash");
+		record_check_hash(DatumGetByteaPP(hashes[line]), "request_hash");
 	}
 	error_context_stack = context.previous;
 	return lines;
@@ -211,13 +200,13 @@ idem_try_insert_many(PG_FUNCTION_ARGS)
 	n = array_arg(fcinfo, 1, "idempotency_keys", &keys);
 	if (n < 1 || n > MANY_MAX_KEYS)
 		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errargument("idempotency_keys"),
 				 errmsg("idempotency_keys has %d elements", n),
 				 errdetail("It must have from 1 to %d.", MANY_MAX_KEYS),
 				 errhint("Claim a longer list in several calls.")));
 	if (array_arg(fcinfo, 2, "request_hashes", &hashes) != n)
 		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errargument("request_hashes"),
 				 errmsg("idempotency_keys and request_hashes must have the same length"),
 				 errhint("Give one hash for each key.")));
 	lines = read_lines(PG_GETARG_TEXT_PP(0), keys, hashes, n);

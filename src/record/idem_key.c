@@ -16,7 +16,9 @@
 #include "hash/idem_canonical.h"
 #include "hash/idem_hash.h"
 #include "idem_args.h"
+#include "idem_errors.h"
 #include "idem_key.h"
+#include "idem_uuid.h"
 #include "idem_version.h"
 #include "record_answer.h"
 
@@ -89,14 +91,14 @@ idem_key_read(text *given)
 	quoted = start < end && *start == '"';
 	if (!quoted && memchr(start, ',', end - start) != NULL)
 		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errargument(KEY_NAME),
 				 errmsg(KEY_NAME " has a comma outside of double quotes"),
 				 errdetail("If a request has the header twice, servers and proxies join both values with a comma."),
 				 errhint("Give one key. If the key itself has a comma, put the key into double quotes.")));
 	key = quoted ? unquote(start, end) : cstring_to_text_with_len(start, end - start);
 	if (key == NULL)
 		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errargument(KEY_NAME),
 				 errmsg(KEY_NAME " is a malformed string"),
 				 errdetail("Between double quotes, only ASCII characters are allowed, and only the escapes \\\" and \\\\. Nothing can follow the closing quote, such as a second key."),
 				 errhint("%s", idem_arg_hint(KEY_NAME))));
@@ -204,6 +206,51 @@ idem_key(PG_FUNCTION_ARGS)
 	PG_RETURN_TEXT_P(idem_key_read(PG_GETARG_TEXT_PP(0)));
 }
 
+/* Raises 22023 for what is no hash, such as most bodies that are given in place of theirs. */
+void
+record_check_hash(const bytea *hash, const char *name)
+{
+	int			bytes = VARSIZE_ANY_EXHDR(hash);
+
+	if (!record_hash_fits(hash))
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errargument(name),
+				 errmsg("%s%s has %d bytes", strcmp(name, "also_accept") == 0 ? "a hash in " : "", name, bytes),
+				 errdetail("A hash must have %d to %d bytes.", RECORD_HASH_MIN, RECORD_HASH_MAX),
+				 errhint("Give idem_hash(body), not the body itself. If your hash has another length, give sha256(hash).")));
+}
+
+/*
+ * idem_call_key(namespace text, principal_id idem.id, idempotency_key idem.id, request_hash bytea) -> uuid
+ *
+ * The key for a called service.  No part has a control character, so line feeds keep them apart.
+ * Raises 22004, 22023.
+ */
+PG_FUNCTION_INFO_V1(idem_call_key);
+Datum
+idem_call_key(PG_FUNCTION_ARGS)
+{
+	/* docs/reference.md names it */
+	static const pg_uuid_t call_keys = {{
+			0x9d, 0x3f, 0x6c, 0x52, 0x1b, 0x7e, 0x4a, 0x08, 0x8c, 0x41, 0x5e, 0xd2, 0x70, 0xb9, 0x36, 0xaf
+	}};
+	char	   *service = text_to_cstring(idem_name_arg(fcinfo, 0, "namespace"));
+	char	   *principal = text_to_cstring(idem_id_read(idem_name_arg(fcinfo, 1, "principal_id")));
+	char		digits[RECORD_HASH_MAX * 2 + 1] = "";
+	pg_uuid_t  *result = palloc(sizeof(pg_uuid_t));
+	bytea	   *hash;
+	char	   *key;
+
+	idem_require_arg(fcinfo, 2, KEY_NAME);
+	key = text_to_cstring(idem_key_read(PG_GETARG_TEXT_PP(2)));
+	idem_require_arg(fcinfo, 3, "request_hash");
+	hash = PG_GETARG_BYTEA_PP(3);
+	record_check_hash(hash, "request_hash");
+	hex_encode(VARDATA_ANY(hash), VARSIZE_ANY_EXHDR(hash), digits);
+	idem_uuid5_make(&call_keys, cstring_to_text(psprintf("%s\n%s\n%s\n%s", service, principal, key, digits)), result);
+	PG_RETURN_UUID_P(result);
+}
+
 /* A name that a saga's key is made of, of any length and with any characters. */
 static text *
 saga_arg(FunctionCallInfo fcinfo, int argno, const char *name)
@@ -212,7 +259,7 @@ saga_arg(FunctionCallInfo fcinfo, int argno, const char *name)
 
 	if (idem_is_blank(value))
 		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errargument(name),
 				 errmsg("%s must not be blank", name),
 				 errhint("%s", idem_arg_hint(name))));
 	idem_check_value(value, name, NIL_UUID);
@@ -267,7 +314,7 @@ idem_http_problem(PG_FUNCTION_ARGS)
 	code = text_to_cstring(PG_GETARG_TEXT_PP(0));
 	if (!record_problem_answer(code, &answer))
 		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errargument("code"),
 				 errmsg("there is no problem with the code \"%s\"", code),
 				 errhint("Use idempotency_key_missing, idempotency_key_malformed, idempotency_key_reused, operation_in_progress, operation_uncertain, operation_result_expired or operation_result_too_large.")));
 	PG_RETURN_DATUM(record_answer_datum(fcinfo, &answer));

@@ -52,7 +52,7 @@ status_arg(FunctionCallInfo fcinfo, int argno)
 	status = PG_GETARG_INT32(argno);
 	if (status < 100 || status > 599)
 		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errargument("status"),
 				 errmsg("status %d is not an HTTP status", status),
 				 errdetail("It must be from 100 to 599."),
 				 errhint("Give the status that the client is to get, such as 201.")));
@@ -69,7 +69,7 @@ response_args(FunctionCallInfo fcinfo, int argno, RecordResponse *response)
 	response->body = PG_GETARG_BYTEA_PP(argno + 1);
 	response->size = VARSIZE_ANY_EXHDR(response->body);
 	idem_require_arg(fcinfo, argno + 2, "headers");
-	response->headers = PG_GETARG_JSONB_P(argno + 2);
+	response->headers = idem_header_pairs(PG_GETARG_JSONB_P(argno + 2));
 	idem_check_http_headers(response->headers);
 	return (RecordAnswer) {response->status, response->headers, response->body};
 }
@@ -114,7 +114,7 @@ refuse(RecordVerdict verdict, int64 attempt)
 					(errcode(ERRCODE_IDEM_CALL_IN_TRANSACTION),
 					 errmsg("the call was marked in this transaction, which had to commit before the call"),
 					 errdetail("If the call was made, it may have taken effect. A retry would repeat it, with another resource_id."),
-					 errhint("Ask the called service whether the call took effect. In the program, commit after the claim and before the call: many frameworks keep one transaction for a whole request. If there is no call, leave call_timeout out.")));
+					 errhint("Ask the called service whether the call took effect. In the program, commit after the claim and before the call: many frameworks keep one transaction for a whole request. A test of this path has to commit too, and can call idem.test_reset() afterwards. If there is no call, leave call_timeout out.")));
 			break;
 		case RECORD_IS_COMPLETED:
 			ereport(ERROR,
@@ -277,6 +277,8 @@ idem_before_call(PG_FUNCTION_ARGS)
 	if (!idem_interval_arg(fcinfo, 3, "timeout", 1, &claim.call_timeout))
 		idem_require_arg(fcinfo, 3, "timeout");
 	idem_interval_arg(fcinfo, 4, "dedup_window", 0, &claim.dedup_window);
+	idem_warn_long("timeout", claim.call_timeout, IDEM_LONG_CALL);
+	idem_warn_long("dedup_window", claim.dedup_window, IDEM_LONG_WINDOW);
 	PG_RETURN_TIMESTAMPTZ(renew(fcinfo, &claim).call_deadline);
 }
 
@@ -372,7 +374,7 @@ verdict_arg(FunctionCallInfo fcinfo)
 	verdict = text_to_cstring(PG_GETARG_TEXT_PP(2));
 	if (strcmp(verdict, "completed") != 0 && strcmp(verdict, "not_applied") != 0)
 		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errargument("verdict"),
 				 errmsg("there is no verdict \"%s\"", verdict),
 				 errhint("%s", idem_arg_hint("verdict"))));
 	return verdict;
@@ -511,7 +513,7 @@ idem_mark_unknown(PG_FUNCTION_ARGS)
 }
 
 /*
- * idem_yield(principal_id, idempotency_key, attempt) -> idem.idem_http
+ * idem_yield(principal_id, idempotency_key, attempt [, delay]) -> idem.idem_http
  *
  * Ends the lease of an attempt and keeps its call mark; gives a 503 to send.
  * Raises ID001, ID002, 22004, 22023, 40001, 55P03.
@@ -527,10 +529,13 @@ idem_yield(PG_FUNCTION_ARGS)
 	IdemRetryHint hint;
 	TimestampTz now;
 	int64		attempt;
+	int64		delay = 0;
 	Datum		result;
 
 	key = record_key_args(fcinfo, false);
 	attempt = attempt_arg(fcinfo);
+	if (PG_NARGS() > 3 && idem_interval_arg(fcinfo, 3, "delay", 0, &delay))
+		idem_warn_long("delay", delay, IDEM_LONG_CALL);
 
 	SPI_connect();
 	idem_retry_hint_push(&hint);
@@ -539,8 +544,8 @@ idem_yield(PG_FUNCTION_ARGS)
 	verdict = record_rules_yield(&row.facts, attempt, idem_max_tries, now);
 	if (verdict != RECORD_OK)
 		refuse(verdict, attempt);
-	record_yield(&row, now);
-	answer = record_yield_answer();
+	record_yield(&row, now, delay);
+	answer = record_yield_answer(delay);
 	result = http_answer(fcinfo, &answer);
 	idem_retry_hint_pop(&hint);
 	SPI_finish();

@@ -13,8 +13,10 @@
 #include "access/htup_details.h"
 #include "funcapi.h"
 #include "lib/stringinfo.h"
+#include "mb/pg_wchar.h"
 #include "utils/builtins.h"
 #include "utils/fmgrprotos.h"
+#include "utils/json.h"
 #include "utils/memutils.h"
 
 #include "compat.h"
@@ -119,9 +121,9 @@ replay(const RecordRow *row)
 	return answer;
 }
 
-/* A problem document; status 0: the problem's; retry_after in seconds, 0: none. */
+/* A problem document; status 0: the problem's; retry_after in seconds, 0: none; key to name, NULL: none. */
 static RecordAnswer
-problem_answer(int which, int status, int retry_after)
+problem_answer(int which, int status, int retry_after, const char *key)
 {
 	const Problem *problem = &problems[which];
 	RecordAnswer answer;
@@ -141,8 +143,14 @@ problem_answer(int which, int status, int retry_after)
 	initStringInfo(&body);
 	appendStringInfo(&body,
 					 "{\"type\":\"urn:idem:problem:%s\",\"title\":\"%s\",\"status\":%d,"
-					 "\"detail\":\"%s\",\"code\":\"%s\"}",
+					 "\"detail\":\"%s\",\"code\":\"%s\"",
 					 problem->code, problem->title, status, problem->detail, problem->code);
+	if (key != NULL)
+	{
+		appendStringInfoString(&body, ",\"idempotency_key\":");
+		escape_json(&body, GetDatabaseEncoding() == PG_SQL_ASCII ? key : pg_server_to_any(key, strlen(key), PG_UTF8));
+	}
+	appendStringInfoChar(&body, '}');
 
 	answer.status = status;
 	answer.headers = jsonb_from_cstring(headers.data);
@@ -162,14 +170,15 @@ record_answer(RecordOutcome outcome, int retry_after, const RecordRow *row)
 		case RECORD_OUTCOME_REPLAY:
 			return replay(row);
 		case RECORD_OUTCOME_MISMATCH:
-			return problem_answer(PROBLEM_REUSED, idem_mismatch_status, 0);
+			return problem_answer(PROBLEM_REUSED, idem_mismatch_status, 0, NULL);
 		case RECORD_OUTCOME_RESULT_GONE:
-			return problem_answer(row->response_digest != NULL ? PROBLEM_TOO_LARGE : PROBLEM_EXPIRED, 0, 0);
+			return problem_answer(row->response_digest != NULL ? PROBLEM_TOO_LARGE : PROBLEM_EXPIRED, 0, 0, NULL);
 		case RECORD_OUTCOME_UNKNOWN:
 			/* who marked it may have chosen the status */
-			return problem_answer(PROBLEM_UNCERTAIN, row->response_status, retry_after);
+			return problem_answer(PROBLEM_UNCERTAIN, row->response_status, retry_after,
+								  TextDatumGetCString(row->values[COL_IDEMPOTENCY_KEY]));
 		default:
-			return problem_answer(PROBLEM_IN_PROGRESS, 0, retry_after);
+			return problem_answer(PROBLEM_IN_PROGRESS, 0, retry_after, NULL);
 	}
 }
 
@@ -192,9 +201,9 @@ record_answer_datum(FunctionCallInfo fcinfo, const RecordAnswer *answer)
 
 /* The answer of an attempt that gave its lease up: come again. */
 RecordAnswer
-record_yield_answer(void)
+record_yield_answer(int64 delay)
 {
-	return problem_answer(PROBLEM_IN_PROGRESS, 503, 1);
+	return problem_answer(PROBLEM_IN_PROGRESS, 503, (int) Max(1, (delay + USECS_PER_SEC - 1) / USECS_PER_SEC), NULL);
 }
 
 /* The answer for a problem by its code; false: there is no such code. */
@@ -206,7 +215,7 @@ record_problem_answer(const char *code, RecordAnswer *answer)
 		if (strcmp(problems[i].code, code) != 0)
 			continue;
 		*answer = problem_answer(i, i == PROBLEM_REUSED ? idem_mismatch_status : 0,
-								 i == PROBLEM_IN_PROGRESS || i == PROBLEM_UNCERTAIN ? 1 : 0);
+								 i == PROBLEM_IN_PROGRESS || i == PROBLEM_UNCERTAIN ? 1 : 0, NULL);
 		return true;
 	}
 	return false;

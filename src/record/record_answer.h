@@ -21,7 +21,7 @@ typedef struct RecordAnswer
 } RecordAnswer;
 
 extern Datum record_answer_datum(FunctionCallInfo fcinfo, const RecordAnswer *answer);
-extern RecordAnswer record_yield_answer(void);
+extern RecordAnswer record_yield_answer(int64 delay);
 extern bool record_problem_answer(const char *code, RecordAnswer *answer);
 extern const char *record_outcome_name(RecordOutcome outcome);
 extern RecordAnswer record_answer(RecordOutcome outcome, int retry_after, const RecordRow *row);

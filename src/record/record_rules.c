@@ -154,7 +154,7 @@ claim_in_progress(const RecordFacts *record, const RecordClaim *claim)
 		int64_t		elapsed = claim->now - record->claimed_at;
 
 		return answer(record->claimed_here ? RECORD_OUTCOME_ALREADY_YOURS : RECORD_OUTCOME_IN_PROGRESS,
-					  pause_seconds(earlier(left, elapsed)));
+					  pause_seconds(record->yielded ? left : earlier(left, elapsed)));
 	}
 	if (may_resume(record, claim))
 		return won(RECORD_OUTCOME_RESUMED, RECORD_TAKE_OVER, record, claim);
@@ -248,7 +248,7 @@ record_rules_renew(const RecordFacts *record, int64_t attempt, const RecordClaim
 		return RECORD_IS_COMPLETED;
 	if (calls && is_set(record->dedup_until) && !may_call(record, claim->now + claim->call_timeout))
 		return RECORD_PAST_DEDUP;
-	if (record->lease_expires_at <= claim->now && !may_resume(record, claim))
+	if ((record->yielded || record->lease_expires_at <= claim->now) && !may_resume(record, claim))
 		return RECORD_LEASE_OVER;
 
 	*decision = answer(RECORD_OUTCOME_STARTED, 0);

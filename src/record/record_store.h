@@ -75,7 +75,7 @@ extern void record_insert(const RecordKey *key, RecordRow *row, const RecordDeci
 extern void record_replace(const RecordKey *key, RecordRow *row, const RecordDecision *decision);
 extern void record_take_over(RecordRow *row, const RecordDecision *decision);
 extern void record_renew(RecordRow *row, const RecordDecision *decision);
-extern void record_yield(RecordRow *row, TimestampTz now);
+extern void record_yield(RecordRow *row, TimestampTz now, int64 delay);
 extern void record_set_unknown(RecordRow *row, const RecordUnknown *unknown);
 extern void record_complete(RecordRow *row, const RecordResponse *response);
 extern void record_withdraw(RecordRow *row, const RecordDecision *decision);

@@ -364,11 +364,13 @@ record_renew(RecordRow *row, const RecordDecision *decision)
 	update_row(row);
 }
 
-/* Ends the lease of a record whose row is locked, unless it is over. */
+/* Ends the lease of a record whose row is locked: after a delay, or now unless it is over. */
 void
-record_yield(RecordRow *row, TimestampTz now)
+record_yield(RecordRow *row, TimestampTz now, int64 delay)
 {
-	record_set_time(row, COL_LEASE_EXPIRES_AT, Min(row->facts.lease_expires_at, now));
+	record_set_time(row, COL_LEASE_EXPIRES_AT, delay > 0 ? now + delay : Min(row->facts.lease_expires_at, now));
+	if (row->facts.expires_at != RECORD_TIME_UNSET)
+		record_set_time(row, COL_EXPIRES_AT, row->facts.expires_at + delay);
 	record_set(row, COL_YIELDED, BoolGetDatum(true));
 	update_row(row);
 }

@@ -92,7 +92,7 @@ SELECT what || E'\n  ' || pg_temp.refused(format('SELECT outbox_emit(%s)', argum
 	(10, 'two payloads', '''bad'', ''k'', ''t'', ''{}'', payload_bytes => ''\x00'''),
 	(11, 'payload that is no JSON', '''bad'', ''k'', ''t'', ''{amount: 100}'''),
 	(12, 'payload with a zero character', '''bad'', ''k'', ''t'', ''"\u0000"'''),
-	(13, 'headers as an object', '''bad'', ''k'', ''t'', ''{}'', headers => ''{"a": "b"}'''),
+	(13, 'headers as an object of objects', '''bad'', ''k'', ''t'', ''{}'', headers => ''{"a": {}}'''),
 	(14, 'headers as null', '''bad'', ''k'', ''t'', ''{}'', headers => ''null'''),
 	(15, 'headers that are no JSON', '''bad'', ''k'', ''t'', ''{}'', headers => ''a: b'''),
 	(16, 'one header, flat', '''bad'', ''k'', ''t'', ''{}'', headers => ''["a", "b"]'''),

@@ -628,7 +628,7 @@ SELECT what || E'\n  ' || pg_temp.refused(format('SELECT idem_complete(%s)', rep
 	(12, 'status 99', '''record'', ''bad completion'', $, 99, ''{}'''),
 	(13, 'status 600', '''record'', ''bad completion'', $, 600, ''{}'''),
 	(14, 'status -201', '''record'', ''bad completion'', $, -201, ''{}'''),
-	(15, 'headers as an object', '''record'', ''bad completion'', $, 201, ''{}'', ''{"content-type": "text/plain"}'''),
+	(15, 'headers as an object of objects', '''record'', ''bad completion'', $, 201, ''{}'', ''{"content-type": {}}'''),
 	(16, 'headers as null', '''record'', ''bad completion'', $, 201, ''{}'', ''null'''),
 	(17, 'headers as a string', '''record'', ''bad completion'', $, 201, ''{}'', ''"a"'''),
 	(18, 'header without value', '''record'', ''bad completion'', $, 201, ''{}'', ''[["a"]]'''),

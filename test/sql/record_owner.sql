@@ -404,7 +404,7 @@ SELECT what || E'\n  ' || pg_temp.refused(replace(statement, '$', '''owner'', ''
 	(22, 'resolve: no body, bytea', 'SELECT idem_resolve(''owner'', ''bad'', ''completed'', ''{}'', 201, NULL::bytea)'),
 	(23, 'resolve: no body, text', 'SELECT idem_resolve(''owner'', ''bad'', ''completed'', ''{}'', 201, NULL::text)'),
 	(24, 'resolve: no headers', 'SELECT idem_resolve(''owner'', ''bad'', ''completed'', ''{}'', 201, ''{}'', NULL)'),
-	(25, 'resolve: headers as an object', 'SELECT idem_resolve(''owner'', ''bad'', ''completed'', ''{}'', 201, ''{}'', ''{"a": "b"}'')'),
+	(25, 'resolve: headers as an object of objects', 'SELECT idem_resolve(''owner'', ''bad'', ''completed'', ''{}'', 201, ''{}'', ''{"a": {}}'')'),
 	(26, 'resolve: header with a line feed', 'SELECT idem_resolve(''owner'', ''bad'', ''completed'', ''{}'', 201, ''{}'', ''[["a", "b\nc"]]'')')) AS t(n, what, statement)
  ORDER BY n;
 \pset tuples_only off

@@ -44,7 +44,7 @@ my %calls = (
 # Those that wait for no lock, and only count rows.
 my %figures = (kept_leaves => 'idem.kept_leaves()', outbox_parked => 'idem.outbox_parked()', outbox_waiting => 'idem.outbox_waiting()');
 # Those that touch no table.
-my @others = qw(definition_change id_from_bytes idem_http_problem idem_relay_sweep idem_uuid7 outbox_slot parked_deleted relay_figures relay_state relay_stopped topic_changed);
+my @others = qw(definition_change id_from_bytes idem_http_problem idem_relay_sweep idem_setting idem_uuid7 outbox_slot parked_deleted relay_figures relay_state relay_stopped topic_changed);
 
 $node->value('CREATE ROLE owner LOGIN');
 $node->value('CREATE DATABASE shop OWNER owner');
@@ -58,8 +58,9 @@ END
 
 # Those in SQL that run with the rights of a superuser.  A body that the server has parsed knows its
 # tables by number, and the server has its own error for one that is gone.
-my %sqlstate = map { $_ => 'XX000' } qw(idem_take_unresolved inbox_take inbox_requeue inbox_discard);
-$calls{$_} = "$_('c')" foreach qw(inbox_take inbox_requeue inbox_discard);
+my %sqlstate = map { $_ => 'XX000' } qw(idem_take_unresolved idem_erase idem_list_unknown test_reset inbox_take inbox_requeue inbox_discard);
+$calls{$_} = "$_('c')" foreach qw(idem_erase idem_list_unknown inbox_take inbox_requeue inbox_discard);
+$calls{test_reset} = 'idem.test_reset()';
 $calls{inbox_fail} = q{inbox_fail('c', 't', 0, 0, 'bad')};
 $calls{idem_requeue} = q{idem_requeue(topic => 't')};
 $calls{idem_take_unresolved} = q{idem_take_unresolved()};
