@@ -39,6 +39,12 @@ class Page(JsonHandler):
     lab = None
     timeout = None  # a page that is open listens for as long as it likes
 
+    def handle(self):
+        try:
+            super().handle()
+        except ConnectionError:
+            pass  # the browser was closed
+
     def dispatch(self, method):
         super().dispatch(lambda: self.check_sender() or method())
 

@@ -94,6 +94,39 @@ wait_until('the page to say that the run broke off',
 	sub { my $said = $browser->run('return document.querySelector("#sentence").textContent'); ($said =~ /^This run broke off/, $said) });
 is($browser->run('return document.querySelector("#dots").textContent + document.querySelector("#tally").textContent'),
 	'Kafka did not come back', 'a run that failed leaves no numbers, and its reason');
+$browser->press('#show-rows', $Idem::Browser::ENTER);
+like($browser->run('return document.querySelector("#rows").textContent'), qr/no rows to show/, 'and no rows');
+
+# Opens a fresh page at this address, and waits for its run.
+sub visit
+{
+	my ($fragment) = @_;
+
+	$browser->open('about:blank');
+	$browser->open($lab->address . "/#$fragment");
+	return seen();
+}
+
+is(visit('scene=9&step=0&fail=reply,fire&guard=inbx&seed=1.5')->{tally}, '0 97 3', 'invalid parts of the address are ignored');
+
+foreach my $screen ([ 375, 667 ], [ 1366, 768 ])
+{
+	my $width = $screen->[0];
+
+	$browser->size(@$screen, 'light');
+	visit('scene=3&step=3&fail=reply&guard=key');
+	ok($browser->run('const box = document.querySelector("#to-rows").getBoundingClientRect(); return box.height > 0 && box.bottom < innerHeight'),
+		"$width pixels: the rows are announced on the first screen");
+	$browser->press('#to-rows', $Idem::Browser::ENTER);
+	wait_until('the rows to scroll into view',
+		sub { ($browser->run('return document.querySelector("#rows table")?.getBoundingClientRect().bottom < innerHeight'), 'they are below') });
+	ok($browser->run('return [...document.querySelectorAll("#rows .table")].every(table => table.scrollWidth <= table.clientWidth)'),
+		"$width pixels: all their columns are visible");
+
+	visit('scene=9');
+	ok($browser->run('return [...document.querySelectorAll("#bench [role=switch]")].every(one => one.scrollHeight <= one.clientHeight)'),
+		"$width pixels: no label overflows its switch");
+}
 
 # Every switch by keyboard, in the last scene.
 $browser->open('about:blank');  # a new page, whose runs do not fail
@@ -137,5 +170,6 @@ foreach my $screen ([ 360, 740 ], [ 1280, 900 ])
 	}
 }
 is($browser->complaints, '', 'the browser has nothing to complain of');
+unlike(slurp_file("$PostgreSQL::Test::Utils::log_path/lab.log"), qr/BrokenPipeError|ConnectionResetError/, 'closed pages leave no traceback');
 
 done_testing;

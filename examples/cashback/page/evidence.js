@@ -13,6 +13,16 @@ let asked = 0;
 const GUARD_OF = { 'idem.idempotency': 'key', 'idem.outbox': 'outbox', 'idem.inbox': 'inbox', cashback: 'cause' };
 const isUsed = name => !(name in GUARD_OF) || state.guards.has(GUARD_OF[name]);
 
+// A narrow screen shows only the end of a UUID.  Its start is a timestamp, which rows may share.
+const UUID_START = /([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{6})/;
+const tableCell = value => element('td', {}, ...String(value).split(UUID_START)
+	.map((part, index) => index % 2 ? element('span', { class: 'uuid-start' }, element('span', {}, part)) : part));
+
+export function showNoRows(reason) {
+	asked++;  // discards a response that is still on its way
+	rows.replaceChildren(element('p', { class: 'about none' }, reason));
+}
+
 // "names": only these tables.
 export async function showRows(customer, names) {
 	const number = ++asked;
@@ -25,7 +35,7 @@ export async function showRows(customer, names) {
 			isUsed(name) ? ` ${rows.length || 'no'} ${rows.length === 1 ? 'row' : 'rows'}: ${about}` : ' not used: this guard is off'),
 		...rows.length ? [element('div', { class: 'table', role: 'region', 'aria-label': name, tabindex: 0 }, element('table', {},
 			element('thead', {}, element('tr', {}, ...columns.map(column => element('th', {}, column)))),
-			element('tbody', {}, ...rows.map(row => element('tr', {}, ...row.map(cell => element('td', {}, String(cell))))))))] : [],
+			element('tbody', {}, ...rows.map(row => element('tr', {}, ...row.map(tableCell))))))] : [],
 	]));
 }
 

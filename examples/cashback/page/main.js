@@ -5,7 +5,7 @@ import { element } from './dom.js';
 import { readAddress, run, state, writeAddress } from './state.js';
 import { addSwitches, showSwitches } from './switches.js';
 import { drawDots, mark, nameOf, showResult, showRupees } from './dots.js';
-import { showCode, showRows } from './evidence.js';
+import { showCode, showNoRows, showRows } from './evidence.js';
 import { drawMap, drawPairs, tried, tryOne } from './map.js';
 import { showHops } from './hops.js';
 import { SCENES } from './scenes.js';
@@ -133,10 +133,9 @@ function show() {
 	find('summary').hidden = !step().summary;
 	find('bench').hidden = find('hops').hidden = find('evidence').hidden = Boolean(scene().map || step().summary);
 	showHops(isSecret ? null : result, new Set(isSecret ? [] : [...state.failures].map(name => FAILURES[name]?.place)));
-	if (result) {
+	if (result)
 		showTally(result.rupees);
-		showEvidence();
-	}
+	showEvidence();
 }
 
 // "rupees" is null while the database server is away.
@@ -165,8 +164,9 @@ async function showEvidence() {
 		find(`show-${panel}`).setAttribute('aria-expanded', !find(panel).hidden);
 	if (!find('code').hidden)
 		showCode(guard, state.guards);
+	find('to-rows').hidden = !result || !step().rows || find('rows').hidden;
 	if (!result)
-		return;
+		return showNoRows(running ? 'The rows appear when this run is over.' : 'This run broke off, so there are no rows to show.');
 	const place = chosen ?? placeOfInterest(), areShown = !find('rows').hidden;
 	mark(areShown || scene().who ? place : null);
 	if (areShown)
@@ -198,6 +198,11 @@ find('scenes').append(...SCENES.map(({ title }, place) => {
 	return element('li', {}, button);
 }));
 find('go').addEventListener('click', goOn);
+find('to-rows').addEventListener('click', async () => {
+	await showEvidence();
+	find('show-rows').focus({ preventScroll: true });
+	find('evidence').scrollIntoView();
+});
 find('again').addEventListener('click', () => {
 	state.seed++;
 	order();
@@ -205,7 +210,7 @@ find('again').addEventListener('click', () => {
 for (const panel of ['rows', 'code'])
 	find(`show-${panel}`).addEventListener('click', () => {
 		find(panel).hidden = !find(panel).hidden;
-		if (panel === 'rows')
+		if (panel === 'rows' && result)
 			chosen ??= placeOfInterest();  // all rows, and not only those that the sentence is about
 		showEvidence();
 	});
@@ -233,11 +238,11 @@ function openAddress() {
 addEventListener('hashchange', openAddress);
 openAddress();
 
-// The map is filled while nobody asks for anything else; it begins when the reader has met the switches.
+// The map is filled while nobody asks for anything else.  That takes minutes, so it begins in the first scene.
 for (let isLeft = true; isLeft;) {
-	if (running || document.hidden || state.scene < 3)
+	find('tried').textContent = tried();
+	if (running || document.hidden)
 		await new Promise(wake => setTimeout(wake, 500));
 	else
 		isLeft = await tryOne();
-	find('tried').textContent = tried();
 }

@@ -27,7 +27,7 @@ const count = untried.length;
 export function drawPairs(onChoose) {
 	document.querySelector('#pairs').append(
 		element('thead', {}, element('tr', {}, element('td'), ...Object.values(FAILURES).map(({ short }) => element('th', { scope: 'col' }, short)))),
-		element('tbody', {}, ...Object.entries(GUARDS).map(([guard, { name }]) => element('tr', {}, element('th', { scope: 'row' }, name),
+		element('tbody', {}, ...Object.entries(GUARDS).map(([guard, { name, term }]) => element('tr', {}, element('th', { scope: 'row' }, name, element('i', { class: 'term' }, term)),
 			...Object.keys(FAILURES).map(failure => {
 				const cell = element('button', { id: `${failure}-${guard}` }, '…');
 				cell.addEventListener('click', () => onChoose([failure], [guard]));
@@ -59,8 +59,9 @@ function draw(width, onChoose) {
 			drawn('text', { transform: `translate(${aside(number) + 4} ${foot + 6}) rotate(-90)`, 'text-anchor': 'end' }, short),
 			...lines.map((guards, line) => mark(aside(number), down(line), guards.includes(guard)))]),
 		...lines.flatMap((guards, line) => columns.map((failures, column) => {
-			const cell = drawn('g', { transform: `translate(${across(column)} ${down(line)})`, id: place(column, line), class: 'cell', role: 'button', tabindex: line + column ? -1 : 0 },
+			const cell = drawn('g', { transform: `translate(${across(column)} ${down(line)})`, id: place(column, line), class: 'cell', role: 'button', 'aria-label': 'not tried yet', tabindex: line + column ? -1 : 0 },
 				drawn('rect', { class: 'ground', x: -step / 2 + 1, y: -ROW / 2 + 1, width: step - 2, height: ROW - 2 }),
+				drawn('path', { class: 'tick', d: 'M-4 0 l3 3 l5 -6' }),
 				...['up', 'down'].map(way => drawn('rect', { class: way, x: -step / 5, width: step / 2.5 })));
 			cell.addEventListener('click', () => onChoose(failures, guards));
 			return cell;
@@ -74,6 +75,7 @@ function showCell({ lost, doubled }, key) {
 	if (!cell)
 		return;
 	cell.classList.add('known');
+	cell.classList.toggle('harmless', !lost && !doubled);
 	cell.querySelector('.up').setAttribute('height', doubled * 2.4);
 	cell.querySelector('.up').setAttribute('y', -doubled * 2.4);
 	cell.querySelector('.down').setAttribute('height', lost * 6);
@@ -81,7 +83,8 @@ function showCell({ lost, doubled }, key) {
 		+ `${lines[line].map(guard => GUARDS[guard].short).join(', ') || 'no guard'}: ${doubled} paid twice, ${lost} not paid, of 20`);
 }
 
-export const tried = () => `${found.size} of ${count} tried`;
+export const tried = () => `${found.size} of ${count} tried.`
+	+ (found.size < count ? ' Each cell is a real run, so the map takes several minutes to fill. Click a cell to try it now.' : '');
 
 // Tries one that is still unknown; false when there is none.
 export async function tryOne() {

@@ -36,7 +36,7 @@ export const SCENES = [
 			{ say: 'Now you. Nothing fails yet, and everybody has ₹50.', ask: 'Let some replies get lost.', failures: ['reply'] },
 			{ say: r => `${r.doubled} customers have ₹100. The app got no reply and asked again, so each of them has two real orders.` },
 			{ ask: 'Let the app put a number on each tap, and send the same number when it asks again.', failures: ['reply'], guards: ['key'] },
-			{ say: r => `Healed. ${r.requests} requests made ${r.orders} orders: a number that is known gets the first reply again. It is called a key.`, rows: ['orders', 'idem.idempotency'], code: 'key' },
+			{ say: r => `Healed. ${r.requests} requests made ${r.orders} orders: a number that is known gets the first reply again. It is an idempotency key.`, rows: ['orders', 'idem.idempotency'], code: 'key' },
 		],
 	},
 	{
@@ -47,23 +47,23 @@ export const SCENES = [
 			{ say: r => `${r.lost} customers have nothing. Their orders are saved, but the wallet never hears of them.`, rows: ['orders', 'topic shop.orders'] },
 			{ say: 'Can a guard in the wallet help?', ask: 'Try the inbox.', failures: ['shop'], guards: ['inbox'] },
 			{ say: r => `No: ${r.lost} customers still have nothing. What was never sent can’t be repaired later.` },
-			{ ask: 'Switch the inbox off, and the outbox on: it saves the message together with the order.', failures: ['shop'], guards: ['outbox'] },
+			{ ask: 'Switch the inbox off, and the transactional outbox on: it saves the message together with the order.', failures: ['shop'], guards: ['outbox'] },
 			{ say: 'Healed. What is saved together can’t be lost alone, and a relay sends every message that was saved.', rows: ['orders', 'idem.outbox'], code: 'outbox' },
 		],
 	},
 	{
 		title: 'A lost receipt', failures: [],
 		steps: [
-			{ say: 'A new day. Kafka, which carries the messages, gives a receipt for each.', ask: 'Let some receipts get lost.', failures: ['acknowledgement'] },
+			{ say: 'A new day. Kafka, which carries the messages, gives a receipt for each: the acknowledgement.', ask: 'Let some receipts get lost.', failures: ['acknowledgement'] },
 			{ say: r => `${r.doubled} customers have ₹100. Without a receipt, the API sent the message again: two messages with one id.`, rows: ['topic shop.orders'] },
-			{ ask: 'Let the wallet remember which ids it has seen: that is an inbox.', failures: ['acknowledgement'], guards: ['inbox'] },
+			{ ask: 'Let the wallet remember which ids it has seen: this inbox makes it an idempotent consumer.', failures: ['acknowledgement'], guards: ['inbox'] },
 			{ say: r => `Healed. ${r.records} messages with ${r.events} ids became ${r.cashbacks} cashbacks.`, rows: ['topic shop.orders', 'idem.inbox'], code: 'inbox' },
 		],
 	},
 	{
 		title: 'A lost bookmark', failures: [],
 		steps: [
-			{ say: 'A new day. The wallet reads a message, pays, and moves its bookmark.', ask: 'Let it die before the bookmark moves.', failures: ['wallet'] },
+			{ say: 'A new day. The wallet reads a message, pays, and moves its bookmark: it commits its offset.', ask: 'Let it die before the bookmark moves.', failures: ['wallet'] },
 			{ say: r => `${r.doubled} customers have ₹100. The next wallet began at the old bookmark, and paid again.` },
 			{ ask: 'Switch on the inbox: it saves the id of the message together with the money.', failures: ['wallet'], guards: ['inbox'] },
 			{ say: 'Healed. The wallet still read some messages twice, but it knew their ids and did not pay again.', rows: ['idem.inbox', 'wallet'], code: 'inbox' },
@@ -73,7 +73,7 @@ export const SCENES = [
 		title: 'Which guard does the work?', failures: all, guards: ['key', 'outbox', 'inbox', 'cause'],
 		steps: [
 			{ say: 'Everything fails, and everybody has ₹50.', ask: 'Take the inbox away.', failures: all, guards: ['key', 'outbox', 'cause'] },
-			{ say: 'Still right. A table of the wallet takes one cashback per order, however often it is told.', code: 'cause' },
+			{ say: 'Still right. A unique constraint in the wallet allows one cashback per order, however often it is told.', code: 'cause' },
 			{ ask: 'Take that guard away as well.', failures: all, guards: ['key', 'outbox'] },
 			{ say: r => `${r.doubled} customers have ₹100. One of the two guards is enough: keep “One cashback per order”, which is next to the money.` },
 			{ say: 'Can both of them together replace the key?', ask: 'Switch them on again, and take the key away.', failures: all, guards: ['outbox', 'inbox', 'cause'] },

@@ -1,17 +1,22 @@
 // What the page shows is in its address, so that a colleague can open the same.
 
+import { DISASTERS, FAILURES, GUARDS } from './catalog.js';
+
 export const state = { scene: 1, step: 0, failures: new Set(), guards: new Set(), seed: 1 };
 
 // False when the address names a scene at most, which then begins at its start.
 export function readAddress(scenes) {
 	const given = new URLSearchParams(location.hash.slice(1));
-	const set = name => new Set((given.get(name) ?? '').split(',').filter(Boolean));
-	const scene = Number(given.get('scene')), step = Number(given.get('step'));
+	// Unknown names are dropped: they have no switch to turn them off, and would fail every run.
+	const set = (name, known) => new Set((given.get(name) ?? '').split(',').filter(one => Object.hasOwn(known, one)));
+	const scene = Number(given.get('scene')), step = Number(given.get('step')), seed = Number(given.get('seed'));
 
 	state.scene = scenes[scene - 1] ? scene : 1;
 	if (!given.has('step') || !scenes[state.scene - 1].steps[step])
 		return false;
-	Object.assign(state, { step, failures: set('fail'), guards: set('guard'), seed: Number(given.get('seed')) || 1 });
+	Object.assign(state, {
+		step, failures: set('fail', { ...FAILURES, ...DISASTERS }), guards: set('guard', GUARDS), seed: Number.isSafeInteger(seed) && seed || 1,
+	});
 	return true;
 }
 

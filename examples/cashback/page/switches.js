@@ -7,9 +7,9 @@ import { state } from './state.js';
 const disasters = element('div', { id: 'disasters' });
 
 export function addSwitches(onSwitch) {
-	const add = (box, kind, parts) => box.append(...Object.entries(parts).map(([name, { name: title, about, row }]) => {
+	const add = (box, kind, parts) => box.append(...Object.entries(parts).map(([name, { name: title, term, about, row }]) => {
 		const input = element('button', { role: 'switch', 'data-kind': kind, 'data-name': name },
-			element('span', { class: 'knob' }), element('b', {}, title), element('small', {}, about));
+			element('span', { class: 'knob' }), element('b', {}, title), ...term ? [element('i', { class: 'term' }, term)] : [], element('small', {}, about));
 		if (row)
 			input.style.gridRow = row + 1;
 		input.addEventListener('click', () => {
