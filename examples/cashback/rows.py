@@ -18,7 +18,7 @@ def inbox_id(ce_id):
 def rows_of(lab, customer):
     """Tables as {name, about, columns, rows}, in the order of the hops."""
     run = lab.runs[int(customer.rpartition('-')[2])]
-    records = [record for record in lab.topic.records(run.since) if record.key().decode() == customer]
+    records = [record for record in lab.topic.records(run.since) if record.key() == customer.encode()]
     return [
         table(lab, 'shop', 'orders', "the shop's orders",
               "SELECT order_id, item, to_char(placed_at, 'HH24:MI:SS.MS') AS placed_at FROM orders "

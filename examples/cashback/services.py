@@ -6,6 +6,7 @@ import multiprocessing
 import os
 import pathlib
 import signal
+import sys
 import threading
 
 import psycopg
@@ -14,6 +15,9 @@ from psycopg.rows import namedtuple_row
 
 from guards import PAIRS
 from httpjson import JsonHandler
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'clients/python'))
+from idem import Inbox, Message
 
 TOPIC, PARTITIONS = 'shop.orders', 3
 
@@ -114,24 +118,37 @@ def run_shop(orders, listener):
             outbox.after_the_answer(kafka, request.event)
 
 
+class SwitchedInbox(Inbox):
+    """Retries and dead letters only: in the lab, deduplication is a guard that can be off."""
+
+    def _apply(self, db, message):
+        self.effect(db, message)
+
+
 def run_wallet(orders, partition):
     """Applies the events of a partition, and moves the bookmark (the offset) behind each."""
     begin(orders.folder / 'wallet.log')
-    db, once, credit = connect(orders.wallet), orders.choose('inbox'), orders.choose('cause')
+    once, credit = orders.choose('inbox'), orders.choose('cause')
+
+    def pay(db, message):
+        event = json.loads(message.value)
+        event = {name: str(event[name]) for name in ('order', 'customer')}
+        once(db, message.event_id, lambda: credit(db, event))
+
+    inbox = SwitchedInbox('wallet', lambda: connect(orders.wallet), pay)
     consumer = Consumer({'bootstrap.servers': orders.brokers, 'group.id': 'wallet',
                          'enable.auto.commit': False, 'auto.offset.reset': 'earliest',
                          'fetch.wait.max.ms': 10, 'reconnect.backoff.ms': 20,
                          'reconnect.backoff.max.ms': 1000})
     consumer.assign([TopicPartition(TOPIC, partition, OFFSET_STORED)])
     while True:
+        inbox.handle_requeued()
         message = consumer.poll(1)
         if message is None:
             continue
         if message.error():
             raise KafkaException(message.error())
-        event, event_id = json.loads(message.value()), dict(message.headers())['ce_id'].decode()
-        with db.transaction():
-            once(db, event_id, lambda: credit(db, event))
-        if orders.fails('wallet', event['customer']):
+        inbox.handle(Message.from_confluent(message))
+        if orders.fails('wallet', (message.key() or b'').decode(errors='replace')):
             die()
         consumer.commit(message=message, asynchronous=False)

@@ -297,12 +297,24 @@ my $id = $node->value(q{SELECT event_id FROM idem.outbox ORDER BY seq LIMIT 1});
 like($node->value("SET ROLE shop_operator;\n" . ($event =~ s/(?<=event_id = ')[^']+/$id/r)), qr/^\d+\|payments\.payment-authorized\|{5}$/, 'an event that did not arrive is found');
 like($node->value("SET ROLE shop_operator;\n$waiting"), qr/^payments\.payment-authorized\|\d+\|.*$/, 'so is what waits');
 
-# Retention: an operator removes what has expired; a consumer goes on behind an event that was settled by hand.
+# Retention: an operator removes what has expired.
 like($node->value("SET ROLE shop_operator;\nCALL idem_sweep()"), qr/^3\|\d+\|0\|0\|0\|0$/, 'sweeping: what has expired is deleted');
 is($node->value("SELECT count(*) FROM idem.idempotency WHERE principal_id = 'python'"), '0', 'sweeping: and is gone');
-my ($settle) = blocks('An event that is too old', 'sql');
-$node->value($settle);
-is($node->value("SET ROLE shop_consumer; SELECT inbox_apply('wallet', '01890a5d-ac96-774b-bcce-b302099a8057')"), 'f', 'an event that was settled by hand is a repeat');
+
+# The listings of docs/consumers.md.
+my ($apply, $fail, $verbs, $evidence) = map { blocks($_, 'sql') } 'Apply a message', 'When a message fails', 'List, requeue and discard', 'An event that is too old';
+$node->value('CREATE TABLE points AS SELECT 0 AS balance; GRANT ALL ON points TO shop_consumer');
+$node->value("SET ROLE shop_consumer;\n$apply") foreach 1, 2;
+is($node->value('TABLE points'), 1, 'a message that comes twice has one effect');
+$node->value('TRUNCATE idem.inbox');
+$node->value("SET ROLE shop_consumer;\n$fail");
+like($node->value("SET ROLE shop_operator;\n$verbs"), qr/\|dead\|shop.orders\|0\|8812\|no such customer\n1\n1\n1$/, 'a letter is listed, requeued and discarded');
+my ($old) = $evidence =~ /'([0-9a-f-]{36})'/;
+$node->value("INSERT INTO idem.inbox_forgotten (consumer, slot, first_id, last_id) VALUES ('wallet', idem.inbox_slot('$old'), '$old', '$old')");
+is($node->try("SELECT inbox_apply('wallet', '$old')")->{sqlstate}, 'ID006', 'an event is too old');
+$node->value($fail =~ s/order-8812:placed/$old/r);
+$node->value("SET ROLE shop_operator;\n$evidence");
+is($node->value("SET ROLE shop_consumer; SELECT inbox_apply('wallet', event_id) FROM inbox_take('wallet')"), 't', 'with evidence, it is applied');
 
 # The roles have what they need, and no more.
 is( $node->value(

@@ -50,7 +50,7 @@ foreach my $group (qw(wallet again))
 
 	append_to_file($file, $program =~ s/kafka1:9092/$address/r =~ s/'group\.id': 'wallet'/'group.id': '$group'/r);
 	$node->value("SELECT outbox_emit('shop.orders', '$group', 'order-placed', '{}')", 'shop');
-	my $consumer = IPC::Run::start([ 'setpriv', '--pdeathsig', 'KILL', 'env', 'PGHOST=' . $node->host, 'PGPORT=' . $node->port, '/usr/bin/python3', $file ],
+	my $consumer = IPC::Run::start([ 'setpriv', '--pdeathsig', 'KILL', 'env', 'PYTHONPATH=clients/python', 'PGHOST=' . $node->host, 'PGPORT=' . $node->port, '/usr/bin/python3', $file ],
 		'<', \undef, '>', "$PostgreSQL::Test::Utils::log_path/067_first_steps_$group.log", '2>&1');
 	my $events = $node->value(q{SELECT count(*) FROM idem.outbox WHERE event_type = 'order-placed'}, 'shop');
 	wait_until("the consumer $group has applied $events events", sub {

@@ -91,7 +91,35 @@ sub try_example
 	answer($shop->ask(key('last')));
 	parcels($node, "$name: and no order is packed twice");
 
-	$consumer->{process}->kill_kill if $consumer;
+	my $letters = sub {
+		my ($wanted) = @_;
+		wait_until("the letters are: $wanted", sub {
+			my $seen = $node->value(q{SELECT string_agg(state || ' ' || attempts, ', ' ORDER BY kafka_offset) FROM idem.dead_letter}, 'shop');
+			return ($seen eq $wanted, $seen);
+		});
+	};
+	IPC::Run::run([ qw(kcat -P -t shop.orders -b), $kafka->brokers ], '<', \"hello\n") or die 'kcat failed';
+	$node->value('ALTER TABLE parcel ADD CONSTRAINT closed CHECK (parcel_id / 0 = 1) NOT VALID', 'shop');
+	answer($shop->ask(key('letter')));
+	$letters->('dead 1, dead 1');
+	$node->value(q{ALTER TABLE parcel DROP CONSTRAINT closed; SELECT inbox_requeue('warehouse', reason => 'open again')}, 'shop');
+	$letters->('dead 2, applied 1');
+	parcels($node, "$name: a bad message stops nothing, and a requeued letter is packed");
+
+	$node->value('REVOKE INSERT ON parcel FROM shop_app', 'shop');
+	answer($shop->ask(key('denied')));
+	if ($consumer)
+	{
+		wait_until('the consumer exits', sub { $consumer->{process}->pump_nb; return !$consumer->{process}->pumpable });
+		$consumer->{process}->finish;
+		is($consumer->{process}->result(0), 1, "$name: a missing privilege ends the consumer");
+	}
+	else
+	{
+		wait_until('the consumer retries', sub { return scalar slurp_file($node->logfile) =~ /(?:denied for table parcel.*){2}/s });
+	}
+	is($node->value('SELECT count(*), (SELECT count(*) FROM idem.inbox_attempt) FROM idem.dead_letter', 'shop'), '2|0', "$name: it costs no attempt");
+
 	$shop->stop;
 	$node->stop;
 	return;
@@ -112,7 +140,7 @@ SKIP:
 
 	try_example('FastAPI',
 		service => sub { return ("$python/bin/uvicorn", '--app-dir', 'examples/fastapi', '--port', PORT, 'service:app') },
-		consumer => sub { return ("$python/bin/python", 'examples/fastapi/consumer.py', $_[0]->brokers) },
+		consumer => sub { return ('PYTHONPATH=clients/python', "$python/bin/python", 'examples/fastapi/consumer.py', $_[0]->brokers) },
 		client => sub { return ("$python/bin/python", 'examples/fastapi/client.py', @_) });
 }
 
