@@ -207,4 +207,4 @@ class Run:
 
 
 def event_id(record):
-    return dict(record.headers())['ce_id'].decode()
+    return (dict(record.headers() or ()).get('ce_id') or b'').decode(errors='replace')
