@@ -5,6 +5,7 @@ use strict;
 use warnings FATAL => 'all';
 
 use IPC::Run ();
+use POSIX qw(WNOHANG);
 use PostgreSQL::Test::Utils;
 use Test::More;
 
@@ -26,8 +27,16 @@ sub start
 {
 	my @arguments = @_;
 
-	$consumer = IPC::Run::start([ qw(setpriv --pdeathsig KILL env PYTHONPATH=clients/python /usr/bin/python3), @arguments ], '<', \undef, '>>', $log, '2>&1');
-	return;
+	$consumer = fork // die "fork: $!";
+	return if $consumer;
+	open STDERR, '>>', $log or POSIX::_exit(127);
+	exec qw(setpriv --pdeathsig KILL env PYTHONPATH=clients/python /usr/bin/python3), @arguments or POSIX::_exit(127);
+}
+
+sub crash
+{
+	kill 'KILL', $consumer;
+	return waitpid $consumer, 0;
 }
 
 sub reach
@@ -35,7 +44,7 @@ sub reach
 	my ($table, $count) = @_;
 
 	return wait_until("$count rows in $table", sub {
-		$consumer->pumpable or die 'the consumer has ended: ' . substr(slurp_file($log), -1500);
+		waitpid($consumer, WNOHANG) == 0 or die 'the consumer has ended: ' . substr(slurp_file($log), -1500);
 		my $seen = $node->value("SELECT count(*) FROM $table");
 		return ($seen >= $count, $seen);
 	});
@@ -84,8 +93,7 @@ foreach my $kill (1 .. $kills)
 	start('-c', $program);
 	reach('effect', $goal < $events * 0.99 ? $goal : $before);
 	note "kill $kill after at least $goal effects";
-	$consumer->signal('KILL');
-	$consumer->finish;
+	crash();
 }
 
 # The second group replays from offset 0.  A last bad message tells when a group has read everything.
@@ -95,7 +103,7 @@ foreach my $group (qw(wallet replay))
 	produce('shop.orders', 'hello', "\xff=a name that is not UTF-8");
 	start('-c', $program =~ s/'group.id': 'wallet'/'group.id': '$group'/r);
 	reach('idem.dead_letter', ++$letters);
-	$consumer->kill_kill;
+	crash();
 	is_deeply([ split /\n/, $node->value('SELECT n FROM effect ORDER BY n') ], [ grep { $_ % 100 != 50 } 0 .. $events - 1 ], "$group: one effect per good event");
 	is_deeply([ split /\n/, $node->value("SELECT kafka_offset FROM idem.dead_letter WHERE kafka_offset < $events ORDER BY 1") ],
 		[ grep { $_ % 100 == 50 } 0 .. $events - 1 ], "$group: one letter per bad event");
@@ -111,21 +119,21 @@ CREATE TRIGGER fault AFTER INSERT ON effect EXECUTE FUNCTION fault();
 SELECT inbox_requeue('wallet', 'retried', reason => 'allowed now')
 END
 start('-c', $program);
-wait_until('the consumer exits', sub { return !$consumer->pumpable });
-$consumer->finish;
-is($consumer->result(0) . '|' . $node->value('SELECT last_value, (SELECT count(*) FROM idem.inbox_attempt) FROM fault'), '1|4|0', 'only the last fault ends the consumer, and none costs an attempt');
+wait_until('the consumer exits', sub { return waitpid $consumer, WNOHANG });
+my $status = $? >> 8;
+is("$status|" . $node->value('SELECT last_value, (SELECT count(*) FROM idem.inbox_attempt) FROM fault'), '1|4|0', 'only the last fault ends the consumer, and none costs an attempt');
 $node->value('DROP TRIGGER fault ON effect');
 start('-c', $program);
 reach('effect WHERE n = -1', 1);
 is($node->value('SELECT state FROM idem.dead_letter WHERE kafka_offset = 950'), 'applied', 'the requeued letter is applied');
-$consumer->kill_kill;
+crash();
 
 my $paid = '"offering_id": "sql", "principal_id": "asha", "payment_id": "0f6c1d2e-0000-4000-8000-000000000001"';
 produce('payments.payment-authorized', @$_) foreach ['hello'], [ qq({$paid, "payment_method_token": "s3cret"}), 'ce_id=a' ],
   [ qq({$paid, "cards": [{"card_number": "s3cret"}]}), 'ce_id=b' ], [ "{$paid}", 'ce_id=c', 'cvv=s3cret' ], [ "{$paid}", 'ce_id=d' ];
 start('examples/enrollment', '--brokers', $brokers, '--database', "$database user=enrollment_service");
 reach('enrollment.seat', 1);
-$consumer->kill_kill;
+crash();
 is($node->value(q{SELECT count(*) FROM idem.dead_letter AS l WHERE masked AND l::text !~ ('s3cret|' || encode('s3cret', 'hex'))}), 4, 'enrollment: letters are masked');
 like(slurp_file($log), qr{'event-50' from shop\.orders/0/50: }, 'the log has id and position');
 unlike(slurp_file($log), qr/hello|s3cret/, 'and no payload');
