@@ -110,8 +110,10 @@ sub try_example
 	answer($shop->ask(key('denied')));
 	if ($consumer)
 	{
-		wait_until('the consumer exits', sub { $consumer->{process}->pump_nb; return !$consumer->{process}->pumpable });
+		local $SIG{ALRM} = sub { die 'the consumer does not exit' };
+		alarm $Idem::Wait::deadline;
 		$consumer->{process}->finish;
+		alarm 0;
 		is($consumer->{process}->result(0), 1, "$name: a missing privilege ends the consumer");
 	}
 	else
