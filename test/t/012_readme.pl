@@ -22,6 +22,7 @@ log_statement = 'all'
 log_line_prefix = '>%v>'
 END
 my $read = 0;
+my %compiled;
 
 # The transactions that have completed or settled a record since the last time, as SQL.
 sub second_transactions
@@ -108,19 +109,19 @@ foreach my $language (sort keys %program)
 {
 	my $principal = lc $language;
 	my $events = $node->value('SELECT count(*) FROM idem.outbox');
-	my ($out, $err) = $program{$language}->(blocks("In $language", $principal), $principal);
+	my ($out, $err) = $program{$language}->((blocks("In $language", $principal))[0] =~ s/delay => '5 s'/delay => '0'/r, $principal);
 	my @lines = split /\n/, $out;
 	my @calls = split / /, (pop @lines) // '';
-	my @ids = map { /"payment": "([^"]+)"/ ? $1 : () } @lines;
+	my @keys = map { $node->value("SELECT idem_call_key('payments/live', '$principal', 'k-$_', idem_hash('{}'))") } 1, 2, 3, 3;
 
 	is(scalar(() = $err =~ /no answer from the bank/g), 1, "In $language: the call without an answer is logged");
 	like($lines[0], qr/^201 no \{"state": "AUTHORIZED", "payment": "[0-9a-f-]{36}"\}$/, "In $language: approved");
 	is($lines[1], $lines[0] =~ s/no/yes/r, "In $language: the same bytes again, as a replay");
 	like($lines[2], qr/^402 no \{"state": "DECLINED", "payment": "[0-9a-f-]{36}"\}$/, "In $language: declined");
 	like($lines[3], qr/^503 no .*"code":"operation_in_progress"/, "In $language: no answer");
-	like($lines[4], qr/^201 no .*"AUTHORIZED"/, "In $language: the retry resumes at once");
+	like($lines[4], qr/^201 no .*"AUTHORIZED"/, "In $language: without a delay, the retry resumes at once");
 	is(scalar @lines, 5, "In $language: five answers");
-	is_deeply(\@calls, [ @ids[0, 2, 3, 3] ], "In $language: the bank was called with the payments' ids, twice with the last");
+	is_deeply(\@calls, \@keys, "In $language: the bank was called with the call keys, twice with the last");
 	is($node->value('SELECT count(*) FROM idem.outbox') - $events, 2, "In $language: an event for each that was approved");
 	is($node->value("SELECT string_agg(p.state, ' ' ORDER BY idempotency_key) FROM payment AS p JOIN idem.idempotency ON payment_id = resource_id WHERE principal_id = '$principal'"),
 		'AUTHORIZED DECLINED AUTHORIZED', "In $language: and the payments say so");
@@ -168,11 +169,11 @@ class NoResponse(Exception):
 
 
 def bank(verdict):
-    def call(key, request):
+    def call(key, request, timeout):
         calls.append(key)
         if verdict is None:
             raise NoResponse
-        return verdict
+        return key if verdict else None
     return call
 
 
@@ -187,7 +188,8 @@ if keys == ['ids']:
         status, headers, body = pay(dsn, *claim, '{}', bank(True))
         print(status, len(headers))
 elif keys:
-    show(keys[0])
+    for key in keys:
+        show(key.rstrip('+'), key.endswith('+') or None)
 else:
     show('k-1', True)
     show('k-1', True)
@@ -203,9 +205,10 @@ END
 sub java
 {
 	my ($block, @arguments) = @_;
-	my $folder = PostgreSQL::Test::Utils::tempdir('java');
 	my $url = 'jdbc:postgresql://127.0.0.1:' . $node->port . '/postgres?user=shop_app';
 
+	return run_command([ 'java', '-cp', "$compiled{$block}:" . JDBC, 'Main', $url, @arguments ]) if $compiled{$block};
+	my $folder = PostgreSQL::Test::Utils::tempdir('java');
 	append_to_file("$folder/Payments.java", $block);
 	append_to_file("$folder/Main.java", <<'END');
 import java.nio.charset.StandardCharsets;
@@ -216,12 +219,12 @@ public class Main {
     static List<String> calls = new ArrayList<>();
     static Boolean verdict;
 
-    static boolean call(java.util.UUID key, String request) throws Exception {
-        calls.add(key.toString());
+    static String call(String key, String request, java.time.Duration timeout) throws Exception {
+        calls.add(key);
         if (verdict == null) {
             throw new java.net.ConnectException("refused");
         }
-        return verdict;
+        return verdict ? key : null;
     }
 
     static void show(Payments payments, String principal, String key, Boolean verdict) throws Exception {
@@ -248,7 +251,9 @@ public class Main {
                 }
             }
         } else if (arguments.length > 2) {
-            show(payments, arguments[1], arguments[2], null);
+            for (String key : List.of(arguments).subList(2, arguments.length)) {
+                show(payments, arguments[1], key.replace("+", ""), key.endsWith("+") ? true : null);
+            }
         } else {
             show(payments, arguments[1], "k-1", true);
             show(payments, arguments[1], "k-1", true);
@@ -262,7 +267,8 @@ public class Main {
 END
 	my ($out, $err) = run_command([ 'javac', '-cp', JDBC, '-d', $folder, "$folder/Payments.java", "$folder/Main.java" ]);
 	return ($out, $err) if $err;
-	return run_command([ 'java', '-cp', "$folder:" . JDBC, 'Main', $url, @arguments ]);
+	$compiled{$block} = $folder;
+	return java($block, @arguments);
 }
 
 # What operators do.
@@ -315,6 +321,61 @@ is($node->try("SELECT inbox_apply('wallet', '$old')")->{sqlstate}, 'ID006', 'an 
 $node->value($fail =~ s/order-8812:placed/$old/r);
 $node->value("SET ROLE shop_operator;\n$evidence");
 is($node->value("SET ROLE shop_consumer; SELECT inbox_apply('wallet', event_id) FROM inbox_take('wallet')"), 't', 'with evidence, it is applied');
+
+# The bank charges and its answer is lost; then it refuses the connection; then it is back ("+").  It charges once
+# for each key that it sees.  One record is resumed, one loses its first claim, and one was claimed without a call key.
+foreach my $language (sort keys %program)
+{
+	my ($block) = blocks("In $language", lc $language);
+	my $mine = "principal_id = 'twice-$language'";
+	my $pay = sub {
+		$node->value("UPDATE idem.idempotency SET lease_expires_at = '2000-01-01' WHERE $mine");
+		my ($out) = $program{$language}->($block, "twice-$language", @_);
+		return [ join(' ', $out =~ /^(\d{3}) /mg), $out =~ /^([0-9a-f -]{36,})$/m ];
+	};
+	my $resource = $node->value("SELECT resource_id FROM idem_try_insert('twice-$language', 'old', idem_hash('{}'), 'payment')");
+	my $charges = $pay->(qw(resumed lost old))->[1];
+
+	like($charges, qr/^\S{36} \S{36} $resource$/, "$language: three charges; a record without a call key keeps resource_id");
+	is($node->value("SELECT count(*) FROM idem.idempotency WHERE $mine AND yielded AND lease_expires_at >= call_started_at + '5 s'"), 3, "$language: backs off");
+	$node->value("WITH lost AS (DELETE FROM idem.idempotency WHERE $mine AND idempotency_key = 'lost' RETURNING resource_id) DELETE FROM payment WHERE payment_id IN (TABLE lost)");
+	is_deeply($pay->(qw(resumed lost old)), [ '503 503 503', $charges ], "$language: a refused connection is not final");
+	is_deeply($pay->(qw(resumed+ lost+ old+)), [ '201 201 201', $charges ], "$language: the bank sees no new key");
+	is($node->value("SELECT string_agg(bank_ref, ' ' ORDER BY completed_at) FROM payment JOIN idem.idempotency ON payment_id = resource_id WHERE $mine"),
+		$charges, "$language: each payment has its first charge");
+	$block =~ s/'10 s'/'1 us'/;
+	is_deeply($pay->('late+'), ['503'], "$language: nothing is sent after call_deadline");
+}
+
+# The README's call, left to become UNKNOWN, is settled by the application.
+my ($one, $rest) = split /^-- now call.*/m, (blocks('If you call a bank', 'sql'))[0];
+is($node->value("SET ROLE shop_app;\n$one\nSELECT :'call_key' = idem_call_key('shop/live', 42, 'key-2', idem_hash('{\"amount\": 49.9}'))::text;$rest") =~ s/\|.*//r,
+	"t\n201", 'the README calls with the call key');
+$node->value($one =~ s/key-2/ask/gr);
+$node->value(<<'END');
+UPDATE idem.idempotency SET lease_expires_at = '2000-01-01', call_deadline = '2000-01-01', dedup_until = '2000-01-01' WHERE idempotency_key = 'ask';
+INSERT INTO payment SELECT resource_id, outcome FROM idem_try_insert(42, 'ask', idem_hash('{"amount": 49.9}'))
+END
+second_transactions();
+$node->value("SET ROLE shop_app;\n$_") foreach blocks('Ask the bank about UNKNOWN records', 'sql');
+is($node->value("SELECT p.state, bank_ref, response_status FROM payment AS p JOIN idem.idempotency ON payment_id = resource_id WHERE idempotency_key = 'ask'"),
+	'AUTHORIZED|ch_2|201', 'the application settles an UNKNOWN record');
+again('asking the bank', 'shop_app', 1);
+
+# docs/recipes.md
+my ($webhook, $trace) = map { blocks($_, 'sql') } 'Receive a webhook', 'Propagate a trace';
+$node->value('UPDATE points SET balance = 0; GRANT ALL ON points TO shop_app');
+foreach my $case ([ 0, 1 ], [ 0, 1 ], [ 30, 1 ], [ 6, 2 ])
+{
+	my ($days, $effects) = @$case;
+
+	$node->value('UPDATE idem.idempotency SET ' . join(', ', map { "$_ = $_ - interval '$days days'" } qw(expires_at response_expires_at sweep_at)) . " WHERE idempotency_key = 'evt_1'");
+	$node->safe_psql('postgres', "CALL idem_sweep(); SET ROLE shop_app;\n$webhook");
+	is($node->value('TABLE points'), $effects, "a webhook after $days more days: $effects effects");
+}
+my $traced = $node->value("SET ROLE shop_app;\n$trace");
+my ($parent) = $trace =~ /("00-[^"]+")/;
+is($node->value("SELECT headers FROM idem.outbox WHERE event_id = '$traced'"), qq([["traceparent", $parent]]), 'an event carries traceparent');
 
 # The roles have what they need, and no more.
 is( $node->value(
