@@ -32,7 +32,7 @@ async function inTransaction(work) {
 
 const app = express();
 
-app.post('/orders', express.raw({ type: () => true }), async (request, response) => {
+app.post('/orders', express.raw({ type: () => true, limit: '100kb' }), async (request, response) => {
   const customer = customers.get(request.get('Authorization'));
   if (!customer) return problem(response, 401, 'credentials_missing', { 'WWW-Authenticate': 'Bearer' });
   const key = request.get('Idempotency-Key');
@@ -41,7 +41,8 @@ app.post('/orders', express.raw({ type: () => true }), async (request, response)
   // Call no bank, SMS or mail in the transaction.
   const answer = await inTransaction(async (db) => {
     const one = async (sql, ...values) => (await db.query(sql, values)).rows[0];
-    const claim = await one("SELECT * FROM idem_try_insert($1, $2, idem_hash($3::bytea), 'order')", customer, key, body);
+    const claim = await one("SELECT * FROM idem_try_insert($1, $2, idem_hash($3::bytea), 'order')", customer, key, body)
+      .catch((error) => { throw blame(error); });
     if (!claim.run) return claim;                       // Check the order next: an error undoes the claim.
     const order = claim.resource_id;
     await one("INSERT INTO orders (order_id, customer_id, details) VALUES ($1, $2, convert_from($3, 'UTF8')::jsonb)", order, customer, body);
@@ -52,16 +53,21 @@ app.post('/orders', express.raw({ type: () => true }), async (request, response)
   response.writeHead(answer.status, answer.headers.flat()).end(answer.body);
 });
 
-// SQLSTATEs that the client's request can cause.  Others are faults of ours: a 500.
-const codes = { 22004: 'idempotency_key_missing', 22023: 'idempotency_key_malformed' };
-for (const code of ['22003', '22021', '22030', '22P02', '22P05']) codes[code] = 'request_malformed';
+// An error of the claim names the argument at fault.  Key and body are the client's; any other is ours: a 500.
+function blame(error) {
+  const mistake = {
+    idempotency_key: error.code === '22004' ? 'idempotency_key_missing' : 'idempotency_key_malformed',
+    body: 'request_malformed',
+  }[error.column];
+  return mistake ? Object.assign(error, { status: 400, mistake }) : error;
+}
 
 app.use((error, request, response, next) => {
   console.error(error.message);
   // Deadlocks (40), a full server (53) and one that stops (57) pass as well.
-  const status = error.status ?? (codes[error.code] ? 400 : { 40: 503, 53: 503, 57: 503 }[error.code?.slice(0, 2)]) ?? 500;
+  const status = error.status ?? { 40: 503, 53: 503, 57: 503 }[error.code?.slice(0, 2)] ?? 500;
   if (status === 503) return problem(response, 503, 'try_again', { 'Retry-After': '1' });   // with the same key
-  problem(response, status, status === 500 ? 'internal_error' : codes[error.code] ?? 'request_malformed');
+  problem(response, status, error.mistake ?? { 413: 'request_too_large', 500: 'internal_error' }[status] ?? 'request_malformed');
 });
 
 function problem(response, status, code, headers) {
@@ -69,4 +75,4 @@ function problem(response, status, code, headers) {
   response.end(JSON.stringify({ status, code }));
 }
 
-app.listen(process.env.PORT ?? 3000);
+app.listen(process.env.PORT ?? 3000, '127.0.0.1');

@@ -92,6 +92,7 @@ sub ask
 	my $content = $change{body} // '{"item": "tea", "price": 4.90}';
 	my $socket = IO::Socket::INET->new("127.0.0.1:$self->{port}") or die "no connection: $@";
 
+	local $SIG{PIPE} = 'IGNORE';	# a service may refuse a body before it has read all of it
 	$headers{'Content-Length'} = length $content;
 	print $socket join("\r\n", 'POST /orders HTTP/1.0', (map { "$_: $headers{$_}" } grep { defined $headers{$_} } sort keys %headers), '', $content);
 	return $socket;
@@ -134,6 +135,10 @@ sub check
 	my $count = $node->value('SELECT count(*) FROM orders', 'shop');
 	my $records = 'SELECT count(*) FROM idem.idempotency';
 
+	my $port = sprintf '%04X', $self->{port};
+	my @listening = map { PostgreSQL::Test::Utils::slurp_file($_) =~ /: (\w+):$port \S+ 0A /g } glob '/proc/net/tcp*';
+	like("@listening", qr/^(?:0{16}FFFF0000)?0100007F$/, "$name: listens only on loopback");
+
 	my ($first, $headers) = answer($self->ask(key($name)));
 	like($first, qr/^201 no \{"order": "$uuid"\}$/, "$name: an order is placed");
 	like($headers, qr/^content-type: application\/json\r?$/mi, "$name: its answer is JSON");
@@ -152,6 +157,13 @@ sub check
 	like($self->answer_to(key(undef)), qr/^400 no .*"idempotency_key_missing"/, "$name: a key is missing");
 	like($self->answer_to(key('undefined')), qr/^400 no .*"idempotency_key_malformed"/, "$name: a key is malformed");
 	like($self->answer_to(key('new'), body => '{"item": "tea", "item": "coffee"}'), qr/^400 no .*"request_malformed"/, "$name: a body is malformed");
+	like($self->answer_to(key('new'), body => '[' x 1001 . ']' x 1001), qr/^400 no .*"request_malformed"/, "$name: a body is too deep");
+	like($self->answer_to(key('new'), body => '"' . 'x' x 2**20 . '"'), qr/^413 /, "$name: a body is too large");
+
+	# The same SQLSTATE as for a malformed key.
+	$node->value(q{ALTER TABLE orders ADD CONSTRAINT misspelt CHECK (outbox_emit('shop orders', 'k', 'e', '{}') IS NULL) NOT VALID}, 'shop');
+	like($self->answer_to(key('new')), qr/^500 /, "$name: an invalid topic is not blamed on the client");
+	$node->value('ALTER TABLE orders DROP CONSTRAINT misspelt', 'shop');
 
 	# A transaction that fails, for a mistake of ours and not of the client.
 	$node->value('ALTER TABLE orders ADD CONSTRAINT closed CHECK (customer_id / 0 = 1) NOT VALID', 'shop');

@@ -2,6 +2,7 @@ package shop;
 
 import java.util.Map;
 import java.util.UUID;
+import org.springframework.dao.DataAccessException;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.stereotype.Service;
 import org.springframework.transaction.annotation.Transactional;
@@ -26,7 +27,12 @@ class Orders {
      */
     @Transactional
     public Map<String, Object> place(long customer, String key, byte[] body) {
-        Map<String, Object> claim = db.queryForMap(CLAIM, customer, key, body);
+        Map<String, Object> claim;
+        try {
+            claim = db.queryForMap(CLAIM, customer, key, body);
+        } catch (DataAccessException error) {
+            throw Problems.blame(error);
+        }
         if (!(boolean) claim.get("run")) {
             return claim;
         }

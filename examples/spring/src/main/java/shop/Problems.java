@@ -1,12 +1,10 @@
 package shop;
 
-import java.sql.SQLException;
-import java.util.Map;
+import org.postgresql.util.PSQLException;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 import org.springframework.core.NestedRuntimeException;
 import org.springframework.dao.DataAccessResourceFailureException;
-import org.springframework.dao.DataIntegrityViolationException;
 import org.springframework.dao.TransientDataAccessException;
 import org.springframework.http.ProblemDetail;
 import org.springframework.http.ResponseEntity;
@@ -19,18 +17,29 @@ import org.springframework.web.bind.annotation.RestControllerAdvice;
 class Problems {
     private static final Logger LOG = LoggerFactory.getLogger(Problems.class);
 
-    /** SQLSTATEs that the client's request can cause.  Others are faults of ours: a 500. */
-    private static final Map<String, String> CODES = Map.of(
-        "22004", "idempotency_key_missing", "22023", "idempotency_key_malformed", "22003", "request_malformed",
-        "22021", "request_malformed", "22030", "request_malformed", "22P02", "request_malformed", "22P05", "request_malformed");
+    static class Mistake extends RuntimeException {
+        Mistake(String code) {
+            super(code);
+        }
+    }
+
+    /** An error of the claim names the argument at fault.  Key and body are the client's; any other is ours: a 500. */
+    static RuntimeException blame(NestedRuntimeException error) {
+        if (error.getMostSpecificCause() instanceof PSQLException cause && cause.getServerErrorMessage() != null) {
+            String argument = cause.getServerErrorMessage().getColumn();
+            if ("idempotency_key".equals(argument)) {
+                return new Mistake("22004".equals(cause.getSQLState()) ? "idempotency_key_missing" : "idempotency_key_malformed");
+            }
+            if ("body".equals(argument)) {
+                return new Mistake("request_malformed");
+            }
+        }
+        return error;
+    }
 
     @ExceptionHandler
-    ResponseEntity<ProblemDetail> malformed(DataIntegrityViolationException error) {
-        if (error.getMostSpecificCause() instanceof SQLException cause && CODES.containsKey(cause.getSQLState())) {
-            LOG.warn(cause.getMessage());
-            return problem(400, CODES.get(cause.getSQLState()));
-        }
-        throw error;
+    ResponseEntity<ProblemDetail> malformed(Mistake mistake) {
+        return problem(400, mistake.getMessage());
     }
 
     /** Sent again with the same key, the request is safe. */
@@ -41,7 +50,7 @@ class Problems {
         return problem(503, "try_again");
     }
 
-    private static ResponseEntity<ProblemDetail> problem(int status, String code) {
+    static ResponseEntity<ProblemDetail> problem(int status, String code) {
         ProblemDetail problem = ProblemDetail.forStatus(status);
         problem.setProperty("code", code);
         var response = ResponseEntity.status(status);
