@@ -347,7 +347,7 @@ foreach my $language (sort keys %program)
 	is_deeply($pay->('late+'), ['503'], "$language: nothing is sent after call_deadline");
 }
 
-# The README's call, left to become UNKNOWN, is settled by the application.
+# The README's call; a second one becomes UNKNOWN, and the application settles it.
 my ($one, $rest) = split /^-- now call.*/m, (blocks('If you call a bank', 'sql'))[0];
 is($node->value("SET ROLE shop_app;\n$one\nSELECT :'call_key' = idem_call_key('shop/live', 42, 'key-2', idem_hash('{\"amount\": 49.9}'))::text;$rest") =~ s/\|.*//r,
 	"t\n201", 'the README calls with the call key');
