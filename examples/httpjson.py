@@ -82,7 +82,7 @@ class JsonHandler(BaseHTTPRequestHandler):
                           f'Send a body with a Content-Length of at most {MAX_BODY_BYTES}.')
         try:
             body = json.loads(self.rfile.read(int(length)))
-        except ValueError:
+        except (ValueError, RecursionError):
             body = None
         if not isinstance(body, dict):
             raise Problem(400, 'request_malformed', 'The body must be a JSON object.')

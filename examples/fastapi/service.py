@@ -3,33 +3,30 @@
 Start it with "uvicorn service:app".  PGHOST, PGUSER and so on name the database.
 """
 
+import json
 import logging
 from contextlib import asynccontextmanager
 
+import idem
 import psycopg
 from fastapi import FastAPI, Request, Response
+from fastapi.concurrency import run_in_threadpool
 from fastapi.responses import JSONResponse
-from psycopg.rows import namedtuple_row
-from psycopg.types.json import Jsonb
-from psycopg_pool import AsyncConnectionPool
+from psycopg_pool import ConnectionPool
 
 CUSTOMERS = {'Bearer token-of-asha': 42}        # in place of your own sign-in
+MAX_BODY_BYTES = 100 * 1024
 
 # A request waits 2 seconds for a connection, then it is answered with 503.
-pool = AsyncConnectionPool(kwargs={'row_factory': namedtuple_row}, timeout=2, open=False,
-                           check=AsyncConnectionPool.check_connection)
+pool = ConnectionPool(timeout=2, open=False, check=ConnectionPool.check_connection)
 
 
 @asynccontextmanager
 async def lifespan(app):
-    async with pool:
+    with pool:
         yield
 
 app = FastAPI(lifespan=lifespan)
-
-# SQLSTATEs that the client's request can cause.  Others are faults of ours: a 500.
-CODES = {'22004': 'idempotency_key_missing', '22023': 'idempotency_key_malformed'} | dict.fromkeys(
-    ('22003', '22021', '22030', '22P02', '22P05'), 'request_malformed')
 
 
 @app.post('/orders')
@@ -39,22 +36,22 @@ async def place_order(request: Request):
         return problem(401, 'credentials_missing', {'WWW-Authenticate': 'Bearer'})
     # Two headers become one key with a comma, which idem refuses.
     key = ', '.join(request.headers.getlist('Idempotency-Key')) or None
-    body = await request.body()         # as it was received, for the hash
-    # One transaction.  Call no bank, SMS or mail in it.
-    async with pool.connection() as db:
-        async def one(sql, *values):
-            return await (await db.execute(sql, values)).fetchone()
-        answer = await one("SELECT * FROM idem_try_insert(%s, %s, idem_hash(%s), 'order')",
-                           customer, key, body)
-        if answer.run:                  # Check the order here: an exception undoes the claim.
-            order = str(answer.resource_id)
-            placed = Jsonb({'order': order})
-            await db.execute("INSERT INTO orders (order_id, customer_id, details) "
-                             "VALUES (%s, %s, convert_from(%s, 'UTF8')::jsonb)",
-                             (order, customer, body))
-            await one("SELECT outbox_emit('shop.orders', %s, 'order-placed', %s)", order, placed)
-            answer = await one('SELECT * FROM idem_complete(%s, %s, %s, 201, %s)',
-                               customer, key, answer.attempt, placed)
+    body = b''                          # as it was received, for the hash
+    async for chunk in request.stream():
+        body += chunk
+        if len(body) > MAX_BODY_BYTES:
+            return problem(413, 'request_too_large')
+
+    def work(db, order):                # One transaction.  Call no bank, SMS or mail in it.
+        if not body.lstrip().startswith(b'{'):          # Check the order here: an exception undoes the claim.
+            raise idem.BadRequest('request_malformed')
+        placed = json.dumps({'order': str(order)})
+        db.execute('INSERT INTO orders (order_id, customer_id, details) VALUES (%s, %s, %s::jsonb)',
+                   (order, customer, body.decode()))
+        db.execute("SELECT outbox_emit('shop.orders', %s, 'order-placed', %s::jsonb)", (order, placed))
+        return idem.Response(201, placed.encode())
+
+    answer = await run_in_threadpool(idem.once, idem.Database(pool.connection), 'order', str(customer), key, body, work)
     # Committed, so it can be sent.
     response = Response(answer.body, answer.status)
     for name, value in answer.headers:
@@ -62,11 +59,9 @@ async def place_order(request: Request):
     return response
 
 
-@app.exception_handler(psycopg.DataError)
+@app.exception_handler(idem.BadRequest)
 async def malformed(request, error):
-    if error.sqlstate not in CODES:
-        raise error
-    return problem(400, CODES[error.sqlstate])
+    return problem(400, error.code)
 
 
 @app.exception_handler(psycopg.OperationalError)

@@ -141,7 +141,7 @@ SKIP:
 	my $python = library('python') // skip 'FastAPI can\'t be had here', 1;
 
 	try_example('FastAPI',
-		service => sub { return ("$python/bin/uvicorn", '--app-dir', 'examples/fastapi', '--port', PORT, 'service:app') },
+		service => sub { return ('env', 'PYTHONPATH=clients/python', "$python/bin/uvicorn", '--app-dir', 'examples/fastapi', '--port', PORT, 'service:app') },
 		consumer => sub { return ('PYTHONPATH=clients/python', "$python/bin/python", 'examples/fastapi/consumer.py', $_[0]->brokers) },
 		client => sub { return ("$python/bin/python", 'examples/fastapi/client.py', @_) });
 }

@@ -1,0 +1,12 @@
+from django.core.management.base import BaseCommand
+
+from courses import bank
+from courses.payments import PAYMENT
+
+
+class Command(BaseCommand):
+    help = 'Resumes abandoned payments, and asks the bank about UNKNOWN ones.  Run it every minute.'
+
+    def handle(self, *args: object, **options: object) -> None:
+        PAYMENT.sweep()
+        PAYMENT.reconcile(bank.status)

@@ -1,0 +1,50 @@
+"""What a payment writes.  The view, the sweeper and the status query all go through PAYMENT."""
+
+import json
+from contextlib import AbstractContextManager, nullcontext
+from datetime import timedelta
+from uuid import UUID
+
+from django.conf import settings
+from django.db import connection, transaction
+from idem import Attempt, Call, Connection, Database, Response
+
+from . import bank
+from .models import Payment
+
+
+def connect() -> AbstractContextManager[Connection]:
+    connection.ensure_connection()
+    return nullcontext(connection.connection)
+
+
+def describe(attempt: Attempt) -> dict[str, object]:
+    """Leaves out the payment token."""
+    return {'payment_id': str(attempt.resource_id), 'principal_id': attempt.principal,
+            **{name: attempt.context[name] for name in ('offering_id', 'amount_cents', 'currency')}}
+
+
+def prepare(db: Connection, attempt: Attempt) -> None:
+    Payment.objects.create(**describe(attempt))
+
+
+def respond(attempt: Attempt, verdict: bank.Verdict) -> Response:
+    body = json.dumps({**describe(attempt), 'state': verdict.state})
+    return Response(201 if verdict.state == 'AUTHORIZED' else 402, body.encode())
+
+
+def settle(db: Connection, attempt: Attempt, verdict: bank.Verdict) -> None:
+    Payment.objects.filter(pk=attempt.resource_id).update(state=verdict.state, acquirer_ref=verdict.reference)
+    topic = f'payments.payment-{verdict.state.lower()}'
+    db.execute('SELECT outbox_emit(%s, %s, %s, %s::jsonb, once_key => %s)',
+               [topic, attempt.resource_id, topic, json.dumps(describe(attempt)), f'{topic}:{attempt.resource_id}'])
+
+
+def unknown(db: Connection, payment_id: UUID) -> None:
+    Payment.objects.filter(pk=payment_id).update(state='UNKNOWN')
+
+
+PAYMENT: Call[bank.Verdict] = Call(
+    Database(connect, transaction.atomic), 'payment', namespace=settings.BANK_NAMESPACE,
+    timeout=timedelta(seconds=10), dedup_window=timedelta(hours=settings.BANK_DEDUP_HOURS),
+    prepare=prepare, send=bank.capture, respond=respond, settle=settle, unknown=unknown)

@@ -1,0 +1,65 @@
+# examples/django and the Python package: the example's own tests, which publish nothing, and then the service itself.
+
+use strict;
+use warnings FATAL => 'all';
+
+use HTTP::Tiny;
+use IPC::Run ();
+use PostgreSQL::Test::Utils;
+use Test::More;
+
+use Idem::Cluster;
+use Idem::Consumer;
+use Idem::Kafka;
+use Idem::Shop ();
+use Idem::Wait;
+
+my $python = (Idem::Shop::library('python') // die 'no Python libraries') . '/bin/python';
+my $topic = 'payments.payment-authorized';
+my $kafka = Idem::Kafka->new;
+$kafka->create_topic($topic, 1);
+my $node = Idem::Cluster->start_new('main', kafka => $kafka, databases => '*', extension => 0, conf => "fsync = off\n");
+$node->safe_psql('postgres', slurp_file('examples/django/setup.sql'));
+my ($bank, $port) = map { PostgreSQL::Test::Cluster::get_free_port() } 1, 2;
+local @ENV{qw(PGHOST PGPORT PYTHONPATH BANK_URL)} = ($node->host, $node->port, 'clients/python', "http://127.0.0.1:$bank");
+
+sub manage
+{
+	my ($role, @arguments) = @_;
+
+	return [ 'env', "PGUSER=courses_$role", $python, 'examples/django/manage.py', @arguments ];
+}
+
+my $said;
+ok(IPC::Run::run(manage(qw(test test courses --keepdb)), '>&', \$said), 'manage.py test passes') or diag $said;
+like($said, qr/^Ran \d\d tests/m, 'and finds the tests');
+
+my $clone = 'test_courses_payments';
+my $marks = "SELECT count(*) FROM idem.paused WHERE reason = 'tests'";
+is($node->safe_psql($clone, $marks), 1, 'a clone inherits the mark');
+$node->safe_psql($clone, "SELECT outbox_emit('$topic', 'test', 'test', '{}')");
+IPC::Run::run([ 'pg_dump', 'courses_template' ], '>', \my $dump) or die 'pg_dump failed';
+$node->safe_psql('postgres', $dump);
+is($node->value($marks), 0, 'a dump omits it');
+
+command_ok(manage(qw(owner migrate --database), $_), "the owner migrates $_") foreach qw(default enrollment);
+my $log = "$PostgreSQL::Test::Utils::log_path/078_django_programs.log";
+my @programs = map { IPC::Run::start([ qw(setpriv --pdeathsig KILL), @$_ ], '<', \undef, '>>', $log, '2>&1') }
+  [ $python, 'examples/acquirer', '--port', $bank ], manage(qw(payments runserver --noreload), $port), manage(qw(enrollment enroll), $kafka->brokers);
+my $http = HTTP::Tiny->new(no_proxy => '127.0.0.1');
+wait_until('a payment', sub {
+	my $answer = $http->post("http://127.0.0.1:$port/payments", {
+		headers => { Authorization => 'Bearer token-of-bela', 'Idempotency-Key' => 'live' },
+		content => '{"offering_id": "sql-101", "amount_cents": 4990, "currency": "EUR", "payment_method_token": "tok_1"}' });
+	return ($answer->{status} == 201, $answer->{content});
+});
+wait_until('its seat', sub { $node->safe_psql('courses_enrollment', 'SELECT principal_id FROM courses_seat') eq 'bela' });
+command_ok(manage(qw(payments sweep)), 'the service role may sweep');
+like($http->get("$ENV{BANK_URL}/control")->{content}, qr/"captures": 1,/, 'the bank has charged once');
+is($http->post("$ENV{BANK_URL}/captures", { content => '[' x 30_000 . ']' x 30_000 })->{status}, 400, 'httpjson refuses deep JSON');
+my @records = read_topic($kafka, $topic);
+is(scalar @records, 1, 'Kafka has the live event, and none from the tests');
+is($node->safe_psql($clone, 'SELECT bool_and(published_at IS NULL) FROM idem.outbox'), 't', 'those stay in their outbox');
+$_->kill_kill foreach @programs;
+
+done_testing();
