@@ -1,8 +1,8 @@
 # Makefile of the extension idem.
 #
 # Builds two libraries: idem (src/: SQL functions, settings, shared memory) and,
-# through bgworker/Makefile, idem_relay (the worker, the only part that links
-# librdkafka).  PG_CONFIG chooses the server; IDEM_TEST=1 makes the test build,
+# through bgworker/Makefile, idem_relay (the worker) with its Kafka
+# program.  PG_CONFIG chooses the server; IDEM_TEST=1 makes the test build,
 # which has named points where the worker or a function can be made to stop.
 
 EXTENSION = idem idem_compat

@@ -1,5 +1,5 @@
-# Makefile of the library idem_relay: the worker that publishes the outbox.
-# The Makefile of the extension calls this one, which alone links librdkafka.
+# Makefile of the library idem_relay: the worker that publishes the outbox; and of its
+# Kafka program, idem-kafka, which alone links librdkafka.  The Makefile of the extension calls this one.
 
 MODULE_big = idem_relay
 PGFILEDESC = "idem_relay - publishes the outbox of idem to Kafka"
@@ -14,14 +14,12 @@ OBJS = \
 	stopped.o \
 	worker.o \
 	writeback.o \
-	kafka/causes.o \
-	kafka/config.o \
-	kafka/events.o \
-	kafka/flush.o \
-	kafka/kafka.o \
-	kafka/metadata.o \
-	kafka/threads.o \
-	kafka/token.o \
+	client/causes.o \
+	client/config.o \
+	client/partition.o \
+	client/program.o \
+	client/requests.o \
+	kafka/wire.o \
 	outbox/convert.o \
 	outbox/json.o \
 	outbox/mark.o \
@@ -30,7 +28,6 @@ OBJS = \
 	outbox/paused.o \
 	outbox/topics.o \
 	rules/backlog.o \
-	rules/errors.o \
 	rules/holds.o \
 	rules/inflight.o \
 	rules/keys.o \
@@ -50,15 +47,19 @@ OBJS = \
 	rules/timers.o \
 	rules/topics.o
 
-PG_CONFIG ?= pg_config
+PROGRAM_OBJS = kafka/conf.o kafka/events.o kafka/flush.o kafka/kafka.o kafka/main.o kafka/metadata.o kafka/token.o rules/errors.o
+EXTRA_CLEAN = idem-kafka $(PROGRAM_OBJS)
 
-PG_CPPFLAGS = -isystem $(shell $(PG_CONFIG) --includedir-server) -isystem $(includedir_internal) -I. -I../src $(patsubst -I%,-isystem %,$(shell pkg-config --cflags rdkafka))
+PG_CONFIG ?= pg_config
+IDEM_VERSION := $(shell sed -n "s/^default_version = '\(.*\)'/\1/p" ../idem.control)
+
+PG_CPPFLAGS = -isystem $(shell $(PG_CONFIG) --includedir-server) -isystem $(includedir_internal) -I. -I../src -DIDEM_VERSION='"$(IDEM_VERSION)"' $(patsubst -I%,-isystem %,$(shell pkg-config --cflags rdkafka))
 PG_CFLAGS = -Wall -Wextra
 
 # A librdkafka beside the system's (PKG_CONFIG_PATH) is found at run time where it is now.
 comma := ,
 LIBRDKAFKA := $(shell pkg-config --libs rdkafka)
-SHLIB_LINK = $(LIBRDKAFKA) $(patsubst -L%,-Wl$(comma)-rpath$(comma)%,$(filter -L%,$(LIBRDKAFKA)))
+PROGRAM_LIBS = -pthread $(LIBRDKAFKA) $(patsubst -L%,-Wl$(comma)-rpath$(comma)%,$(filter -L%,$(LIBRDKAFKA)))
 
 ifdef IDEM_TEST
 PG_CPPFLAGS += -DIDEM_TEST
@@ -74,13 +75,25 @@ ifneq ($(findstring clang,$(shell $(CC) --version)),)
 override CFLAGS += -Wno-unknown-warning-option -Wno-ignored-optimization-argument
 endif
 
-$(OBJS): $(wildcard *.h */*.h ../src/compat.h ../src/idem_errors.h ../src/idem_member.h ../src/idem_shared.h)
+all: idem-kafka
+idem-kafka: $(PROGRAM_OBJS) kafka/wire.o
+	$(CC) $(CFLAGS) $^ $(PROGRAM_LIBS) $(LDFLAGS) $(LDFLAGS_EX) -o $@
+
+.PHONY: install-program uninstall-program
+install: install-program
+install-program: idem-kafka installdirs
+	$(INSTALL_PROGRAM) idem-kafka '$(DESTDIR)$(pkglibdir)/'
+uninstall: uninstall-program
+uninstall-program:
+	rm -f '$(DESTDIR)$(pkglibdir)/idem-kafka'
+
+$(OBJS) $(PROGRAM_OBJS): ../idem.control $(wildcard *.h */*.h ../src/compat.h ../src/idem_errors.h ../src/idem_member.h ../src/idem_shared.h)
 
 # debian/control.in asks for the same version.
 LIBRDKAFKA_NEEDED = 2.0.2
 
 .PHONY: check-librdkafka
-$(OBJS): | check-librdkafka
+$(OBJS) $(PROGRAM_OBJS): | check-librdkafka
 check-librdkafka:
 	@pkg-config --atleast-version=$(LIBRDKAFKA_NEEDED) rdkafka || { \
 		echo "idem needs librdkafka $(LIBRDKAFKA_NEEDED) or later, with its headers;" \

@@ -91,7 +91,7 @@ static void
 look_at_pause_again(RelayWorker *w)
 {
 	w->paused = false;
-	w->looked &= w->stream != NULL;
+	w->looked &= w->stream != 0;
 }
 
 /* Gives the rules the hints and the old rows of committed transactions. */

@@ -71,7 +71,6 @@ log_idle_sections(const RelayWorker *w, const RelayConfig *config)
 void
 relay_connection_begin(RelayWorker *w)
 {
-	w->client_id = MemoryContextStrdup(TopMemoryContext, psprintf("idem-%s", w->database));
 	w->config = read_config(w);
 	w->brokers = w->config != NULL ? relay_config_brokers(w->config) : "";
 	w->try_at = w->outage_at = RELAY_NEVER;
@@ -99,10 +98,10 @@ relay_connection_reload(RelayWorker *w)
 	if (w->config != NULL && relay_config_equal(config, w->config))
 	{
 		relay_config_free(config);
-		if (w->stream != NULL)
-			relay_kafka_renew_token(w->stream, true);
-		if (w->probe != NULL)
-			relay_kafka_renew_token(w->probe, true);
+		if (w->stream != 0)
+			relay_client_renew_token(w->stream);
+		if (w->probe != 0)
+			relay_client_renew_token(w->probe);
 		/* a certificate that was gone may be back */
 		w->probe_at = 0;
 		relay_rules_ask_later(&w->rules, 0);
@@ -128,17 +127,18 @@ take_over(RelayWorker *w)
 void
 relay_connection_maintain(RelayWorker *w)
 {
-	bool		works = w->stream != NULL && w->outage_at == RELAY_NEVER;
+	bool		works = w->stream != 0 && !w->no_client && w->outage_at == RELAY_NEVER;
 
 	if (relay_now_usec() < w->try_at)
 		return;
 	if (!works || relay_config_brokers(w->next_config)[0] == '\0')
 		take_over(w);
-	else if (!relay_kafka_is_asking())
+	else if (!relay_client_is_asking())
 	{
 		w->try_at = relay_now_usec() + w->try_pause;
 		w->try_pause = Min(w->try_pause * 2, TRY_MAX_USEC);
-		w->trying = relay_kafka_ask(w->next_config, w->client_id, NULL, NULL, 0);
+		w->trying = true;
+		relay_client_ask(w->next_config, NULL, NULL, 0);
 	}
 }
 

@@ -84,7 +84,7 @@ read_file(void)
 }
 
 /*
- * Handles a signal that a faulty program gets, in whichever thread: notes the crash, and has the
+ * Handles a signal that a faulty program gets: notes the crash, and has the
  * signal end the process as it would without a handler.  The server aborts in a critical section
  * when it can't write its log, which is no fault of the worker.
  */

@@ -3,7 +3,7 @@
  * producers.c
  *		The worker's two producers: the stream and the probe.
  *
- * The rules decide when a producer is ended and rebuilt, and kafka/ calls librdkafka.  This
+ * The rules decide when a producer is ended and rebuilt, and client/ talks to the Kafka program.  This
  * file connects the two: it does what the rules want, and tells them what librdkafka reports.
  *
  *-------------------------------------------------------------------------
@@ -19,7 +19,7 @@
 
 /*
  * pause after librdkafka could not make a client beside the stream, for example because a certificate is
- * gone: each time costs memory (see relay_kafka_free_refused)
+ * gone
  */
 #define NO_CLIENT_USEC	INT64CONST(10000000)
 
@@ -32,46 +32,6 @@ static char *refusal_text[RELAY_MAX_WINDOW];
 /* when rows that were sent were written, by the same index; and the time of the reports being heard */
 static TimestampTz created_at[RELAY_MAX_WINDOW];
 static TimestampTz heard_at;
-
-static RelayKafka *
-open_producer(RelayWorker *w, bool probe, char *error, size_t error_size)
-{
-	RelayKafkaOptions options = {w->config, w->client_id, probe, RELAY_BATCH_BYTES};
-
-	return relay_kafka_open(&options, error, error_size);
-}
-
-/* Makes the stream.  False: that failed, and the rules say when to try again. */
-bool
-relay_producers_open(RelayWorker *w)
-{
-	char		error[RELAY_KAFKA_TEXT];
-
-	w->stream = open_producer(w, false, error, sizeof(error));
-	if (w->stream != NULL)
-		return true;
-	relay_note_cause(w, w->config, error);
-	relay_rules_stream_failed(&w->rules, relay_now_usec());
-	return false;
-}
-
-/* Returns the probe, and makes it if there is none.  NULL: that failed, now or a short time ago. */
-static RelayKafka *
-probe_of(RelayWorker *w)
-{
-	char		error[RELAY_KAFKA_TEXT];
-
-	if (w->probe == NULL && relay_now_usec() >= w->probe_at)
-	{
-		w->probe = open_producer(w, true, error, sizeof(error));
-		if (w->probe == NULL)
-		{
-			relay_note_cause(w, w->config, error);
-			w->probe_at = relay_now_usec() + NO_CLIENT_USEC;
-		}
-	}
-	return w->probe;
-}
 
 /* Keeps the error of a refused row until relay_write has noted it. */
 void
@@ -98,41 +58,20 @@ void
 relay_producers_send(RelayWorker *w, RelayProducer producer, const RelayRecord *record,
 					 const RelayRow *row, uint64 ticket, bool *stop)
 {
-	RelayKafka *kafka = producer == RELAY_PRODUCER_STREAM ? w->stream : probe_of(w);
-	char		error[RELAY_KAFKA_TEXT];
-	RelayClass	class = RELAY_CLASS_TRANSIENT;
-	RelayTake	take = kafka == NULL ? RELAY_TAKE_QUEUE_FULL :
-		relay_kafka_produce(kafka, record, row->topic, row->partition, ticket, &class, error);
+	bool		stream = producer == RELAY_PRODUCER_STREAM;
 
-	created_at[ticket & PG_UINT32_MAX] = record->created_at;
-	switch (take)
+	if (!stream && w->probe == 0)
 	{
-		case RELAY_TAKE_OK:
-			if (producer == RELAY_PRODUCER_STREAM && !w->rules.lingers)
-				relay_kafka_flush(kafka);
-			break;
-		case RELAY_TAKE_QUEUE_FULL:
+		if (relay_now_usec() < w->probe_at)
+		{
 			relay_rules_queue_full(&w->rules, ticket, relay_now_usec());
 			*stop = true;
-			break;
-		case RELAY_TAKE_NOT_SENT:
-			if (class == RELAY_CLASS_RETURNED)
-			{
-				/* the producer has failed; hear_fatal is called for it, too */
-				if (producer == RELAY_PRODUCER_STREAM)
-					relay_rules_stream_failed(&w->rules, relay_now_usec());
-				else
-					relay_rules_end_probe(&w->rules);
-				*stop = true;
-			}
-			else
-			{
-				relay_count_failure(w, row->topic, class, error);
-				relay_producers_note_text(ticket, error);
-			}
-			relay_rules_not_sent(&w->rules, ticket, class, relay_now_usec());
-			break;
+			return;
+		}
+		w->probe = relay_client_open(w->config, true);
 	}
+	created_at[ticket & PG_UINT32_MAX] = record->created_at;
+	relay_client_produce(stream ? w->stream : w->probe, record, row->topic, row->partition, ticket, stream && !w->rules.lingers);
 }
 
 /* ---- reports, errors and answers ---- */
@@ -199,6 +138,42 @@ hear_log(RelayWorker *w, const char *text)
 		hear_error(w, error + 3);
 }
 
+/* The stream is gone, and no report is worth waiting for.  The rules say when the next one is made. */
+static void
+lose_stream(RelayWorker *w, int64 now)
+{
+	w->stream = 0;
+	relay_rules_stream_failed(&w->rules, now);
+	w->rules.give_up_at = now;
+}
+
+/* A program that is gone counts as two failed producers.  The next stream starts another one. */
+static void
+hear_loss(RelayWorker *w, const RelayKafkaEvent *event, int64 now)
+{
+	relay_note_cause(w, w->config, event->text);
+	ereport(LOG, (errmsg("idem relay: %s", event->text), errhint("%s", w->remedy)));
+	relay_count_lost_program(w);
+	w->no_client = event->no_client;
+	w->probe = 0;
+	relay_rules_end_probe(&w->rules);
+	lose_stream(w, now);
+}
+
+static void
+hear_not_opened(RelayWorker *w, RelayProducer producer, const RelayKafkaEvent *event, int64 now)
+{
+	relay_note_cause(w, w->config, event->text);
+	if (producer == RELAY_PRODUCER_STREAM)
+	{
+		w->no_client = true;
+		lose_stream(w, now);
+		return;
+	}
+	w->probe_at = now + NO_CLIENT_USEC;
+	relay_rules_end_probe(&w->rules);
+}
+
 static void
 hear_event(RelayWorker *w, RelayProducer producer, const RelayKafkaEvent *event, int64 now)
 {
@@ -219,6 +194,15 @@ hear_event(RelayWorker *w, RelayProducer producer, const RelayKafkaEvent *event,
 		case RELAY_KAFKA_LOG:
 			hear_log(w, event->text);
 			break;
+		case RELAY_KAFKA_OPENED:
+			w->no_client = false;
+			w->opened = true;
+			break;
+		case RELAY_KAFKA_NOT_OPENED:
+			hear_not_opened(w, producer, event, now);
+			break;
+		default:
+			break;
 	}
 }
 
@@ -232,7 +216,7 @@ no_topic(RelayWorker *w, int topic, RelayClass class, bool missing, const char *
 
 /* Handles Kafka's answer about a topic, or to the test of a changed configuration. */
 static void
-hear_answer(RelayWorker *w, const RelayAnswer *answer, int64 now)
+hear_answer(RelayWorker *w, const RelayKafkaEvent *answer, int64 now)
 {
 	const char *kept = NULL;
 
@@ -263,24 +247,24 @@ hear_answer(RelayWorker *w, const RelayAnswer *answer, int64 now)
 		no_topic(w, answer->topic, answer->class, answer->missing, answer->text, now);
 }
 
-/* Handles all answers of Kafka, and all events of both producers. */
+/* Handles what the Kafka program has sent.  Events of a producer that was closed since are dropped. */
 void
 relay_producers_hear(RelayWorker *w)
 {
 	RelayKafkaEvent event;
-	const RelayAnswer *answer;
 	int64		now = relay_now_usec();
 
 	heard_at = GetCurrentTimestamp();
-	relay_kafka_clear_wakeup();
-	while ((answer = relay_kafka_answer()) != NULL)
-		hear_answer(w, answer, now);
-	if (w->stream != NULL)
-		while (relay_kafka_next(w->stream, &event))
-			hear_event(w, RELAY_PRODUCER_STREAM, &event, now);
-	if (w->probe != NULL)
-		while (relay_kafka_next(w->probe, &event))
-			hear_event(w, RELAY_PRODUCER_PROBE, &event, now);
+	relay_program_receive(now);
+	while (relay_client_next(&event))
+	{
+		if (event.kind == RELAY_KAFKA_ANSWER)
+			hear_answer(w, &event, now);
+		else if (event.kind == RELAY_KAFKA_LOST)
+			hear_loss(w, &event, now);
+		else if (event.producer != 0 && (event.producer == w->stream || event.producer == w->probe))
+			hear_event(w, event.producer == w->stream ? RELAY_PRODUCER_STREAM : RELAY_PRODUCER_PROBE, &event, now);
+	}
 }
 
 /* ---- what the rules want ---- */
@@ -288,19 +272,16 @@ relay_producers_hear(RelayWorker *w)
 static void
 rebuild_stream(RelayWorker *w)
 {
-	if (w->stream != NULL)
-		relay_kafka_close(w->stream);
-	if (relay_producers_open(w))
-		relay_rules_stream_built(&w->rules, relay_now_usec());
+	relay_client_close(&w->stream);
+	w->stream = relay_client_open(w->config, false);
+	relay_rules_stream_built(&w->rules, relay_now_usec());
 }
 
 /* Ends the probe.  It is rebuilt when it is next needed. */
 static void
 end_probe(RelayWorker *w)
 {
-	if (w->probe != NULL)
-		relay_kafka_close(w->probe);
-	w->probe = NULL;
+	relay_client_close(&w->probe);
 	relay_rules_probe_built(&w->rules, relay_now_usec());
 }
 
@@ -339,7 +320,7 @@ ask_for_topics(RelayWorker *w)
 	int			wanted;
 	int			n = 0;
 
-	if (relay_kafka_is_asking())
+	if (w->stream == 0 || relay_client_is_asking())
 		return;
 	wanted = relay_rules_to_ask(&w->rules, numbers, RELAY_ASK_TOPICS, relay_now_usec());
 	for (int i = 0; i < wanted; i++)
@@ -349,11 +330,8 @@ ask_for_topics(RelayWorker *w)
 			names[n++] = w->rules.topic[numbers[i]].name;
 		}
 	w->asked_at = relay_now_usec();
-	if (n == 0 || relay_kafka_ask(w->config, w->client_id, names, numbers, n))
-		return;
-	relay_note_error(w, "could not ask Kafka for topics: no memory or no thread is left");
-	for (int i = 0; i < n; i++)
-		relay_rules_no_answer(&w->rules, numbers[i]);
+	if (n > 0)
+		relay_client_ask(w->config, names, numbers, n);
 }
 
 /*
@@ -363,7 +341,7 @@ ask_for_topics(RelayWorker *w)
 int64
 relay_producers_silent_at(const RelayWorker *w)
 {
-	if (!relay_kafka_is_asking() || w->trying || w->outage)
+	if (!relay_client_is_asking() || w->trying || w->outage)
 		return RELAY_NEVER;
 	return Max(w->asked_at, w->rules.stored_at) + SILENT_SEC * INT64CONST(1000000);
 }
@@ -382,8 +360,8 @@ relay_producers_maintain(RelayWorker *w)
 			rebuild_stream(w);
 			break;
 		}
-		if (w->stream != NULL)
-			relay_kafka_purge(w->stream, action == RELAY_STREAM_PURGE_ALL);
+		if (w->stream != 0)
+			relay_client_purge(w->stream, action == RELAY_STREAM_PURGE_ALL);
 	}
 	if (relay_rules_probe_ends(&w->rules, relay_now_usec()))
 		end_probe(w);

@@ -87,7 +87,7 @@ look_at_row(void *arg, RelayRow *row, const RelayRecord *record)
 	{
 		partitions = w->rules.topic[row->topic].partitions;
 		if (partitions > 0 && record->key.data != NULL)
-			row->partition = relay_kafka_partition(record->key, partitions);
+			row->partition = relay_partition_of(record->key, partitions);
 		verdict = relay_rules_look(&w->rules, reading->read, row, reading->now);
 	}
 	reading->stopped = verdict == RELAY_VERDICT_STOP;
@@ -140,6 +140,7 @@ produce_read(RelayWorker *w, const RelayRead *read, int64 *next)
 
 	relay_crashes_busy();
 	complete = relay_outbox_read(read, w->source, &sink, &reading, next);
+	relay_program_send();
 	if (reading.stopped)
 		*next = reading.next;
 	return complete && !reading.stopped;
@@ -220,8 +221,8 @@ may_publish(RelayWorker *w)
 }
 
 /*
- * Looks for the extension, and whether the relay may publish.  The worker does so before it makes a
- * Kafka client, since that may be what crashes it.
+ * Looks for the extension, and whether the relay may publish.  The worker does so before it starts
+ * the Kafka program.
  */
 static void
 look_first(RelayWorker *w, void *arg)
@@ -392,7 +393,7 @@ relay_produce(RelayWorker *w)
 	}
 	if (w->paused)
 		return look_only(w);
-	if (w->stream == NULL)
+	if (w->stream == 0)
 		return false;
 	relay_outbox_limit_repeats(w->rules.in_flight + w->rules.acknowledged + RELAY_READ_ROWS, w->rules.window_rows);
 

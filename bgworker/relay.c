@@ -5,8 +5,8 @@
  *
  * README.md explains the words, and follows an event through the files.
  *
- * The worker waits for its latch and for librdkafka's pipe.  A commit of events lowers a hint in
- * shared memory and sets the latch.  A delivery report makes the pipe readable.  Reading and
+ * The worker waits for its latch and for the Kafka program's socket.  A commit of events lowers a hint in
+ * shared memory and sets the latch.  A delivery report makes the socket readable.  Reading and
  * marking are short transactions, and none is open while the worker waits for Kafka.
  *
  * A row is marked after Kafka has stored it.  If the worker dies in between, the next worker
@@ -54,12 +54,6 @@ PG_MODULE_MAGIC;
 
 StaticAssertDecl(REST_USEC >= SILENT_SEC * INT64CONST(1000000), "a worker that waits for an answer of Kafka does not rest");
 
-/*
- * file descriptors for librdkafka, which needs three for each broker and producer, and twice as
- * many while a producer is rebuilt
- */
-#define LIBRARY_FILES	64
-
 /* settings that the worker's statements rely on */
 static const char *const pinned_settings[][2] = {
 	{"search_path", "pg_catalog"},
@@ -101,17 +95,25 @@ reload(RelayWorker *w)
 	relay_connection_reload(w);
 }
 
-/* Sleeps until a time, or until the latch is set or librdkafka's pipe is readable. */
+static int64
+watch_program(const RelayWorker *w)
+{
+	return relay_program_watch(!w->opened || w->rules.in_flight > 0 || relay_client_is_asking(), relay_now_usec());
+}
+
+/* Sleeps until a time, or until the latch is set or the Kafka program needs attention. */
 static void
 sleep_until(RelayWorker *w, int64 wake_at)
 {
 	static uint32 wait_event = 0;
-	WaitEvent	events[3];
+	int64		watch_at = watch_program(w);
+	int			events = WL_LATCH_SET | WL_EXIT_ON_PM_DEATH;
 	long		timeout = -1;
 	long		untold;
 
 	if (wait_event == 0)
 		wait_event = WaitEventExtensionNew("IdemRelay");
+	wake_at = Min(wake_at, watch_at);
 	if (wake_at != RELAY_NEVER)
 		timeout = (long) Max((wake_at - relay_now_usec() + 999) / 1000, 0);
 
@@ -125,8 +127,13 @@ sleep_until(RelayWorker *w, int64 wake_at)
 	else
 		untold = 0;
 
+	if (timeout >= 0)
+		events |= WL_TIMEOUT;
+	if (relay_program.socket >= 0)
+		events |= WL_SOCKET_READABLE | (wire_pending(&relay_program.output) > 0 ? WL_SOCKET_WRITEABLE : 0);
+
 	/* the main loop checks everything, whichever event it was */
-	if (WaitEventSetWait(w->wait_set, timeout, events, lengthof(events), wait_event) == 0 && untold > 0)
+	if (WaitLatchOrSocket(MyLatch, events, relay_program.socket, timeout, wait_event) == WL_TIMEOUT && untold > 0)
 		pgstat_report_stat(true);
 	ResetLatch(MyLatch);
 }
@@ -139,16 +146,16 @@ wake_at(RelayWorker *w)
 
 	if (!w->looked)
 		return w->rules.read_not_before;
-	/* while a question is open, a changed configuration waits for the answer, which makes the pipe readable */
+	/* while a question is open, a changed configuration waits for the answer, which makes the socket readable */
 	if (w->paused || w->brokers[0] == '\0')
-		return w->stream != NULL && relay_kafka_is_asking() ? RELAY_NEVER : w->try_at;
+		return w->stream != 0 && relay_client_is_asking() ? RELAY_NEVER : w->try_at;
 	/* without a stream, the worker can only try to make it again */
-	if (w->stream == NULL)
+	if (w->stream == 0)
 		return Min(w->rules.rebuild_at, w->try_at);
 	at = relay_rules_wake_at(&w->rules, relay_now_usec());
 	if (w->slot->figures.state == RELAY_RUNNING || w->slot->figures.state == RELAY_RETRYING)
 		at = Min(at, w->outage_at);
-	return Min(at, relay_kafka_is_asking() ? relay_producers_silent_at(w) : Min(w->try_at, relay_rules_ask_at(&w->rules)));
+	return Min(at, relay_client_is_asking() ? relay_producers_silent_at(w) : Min(w->try_at, relay_rules_ask_at(&w->rules)));
 }
 
 /* Whether only a commit or a reload can bring something to do.  Then the database needs no other worker after this one. */
@@ -191,7 +198,7 @@ drain(RelayWorker *w)
 {
 	int64		deadline = relay_now_usec() + (idem_needed_alone(w->shared, MyDatabaseId) ? HURRY_USEC : DRAIN_USEC);
 
-	while (w->stream != NULL && (!w->outage || w->rules.acknowledged > 0) && relay_now_usec() < deadline &&
+	while (w->stream != 0 && (!w->outage || w->rules.acknowledged > 0) && relay_now_usec() < deadline &&
 		   w->rules.in_flight + w->rules.acknowledged > 0)
 	{
 		sleep_until(w, Min(deadline, relay_now_usec() + 10000));
@@ -252,6 +259,7 @@ on_exit_worker(int code, Datum arg)
 
 	(void) code;
 
+	relay_program_stop();
 	relay_crashes_end();
 	SpinLockAcquire(&w->slot->mutex);
 	w->slot->run.ended = true;
@@ -262,17 +270,6 @@ on_exit_worker(int code, Datum arg)
 	SpinLockRelease(&w->slot->mutex);
 	if (w->shared->launcher != NULL)
 		SetLatch(w->shared->launcher);
-}
-
-/*
- * Ends the process without waiting for librdkafka's threads, one of which may hang in a DNS
- * lookup. _exit also skips librdkafka's exit handlers, which must not run beside these threads.
- */
-static void
-leave_threads(int code, Datum arg)
-{
-	(void) arg;
-	_exit(code);
 }
 
 /*
@@ -324,9 +321,7 @@ attach(RelayWorker *w)
 	w->slot->figures.started_at = now;
 	w->slot->figures.hint[0] = '\0';	/* the last worker has written it */
 	strlcpy(w->slot->figures.brokers, w->brokers, sizeof(w->slot->figures.brokers));
-	strlcpy(w->slot->figures.librdkafka, relay_kafka_version(), sizeof(w->slot->figures.librdkafka));
 	SpinLockRelease(&w->slot->mutex);
-	on_proc_exit(leave_threads, 0);
 }
 
 /* Pins the settings that the worker's statements rely on. */
@@ -387,20 +382,9 @@ open_kafka(RelayWorker *w)
 	if (opened || !w->looked || !OidIsValid(w->outbox) || w->paused || w->brokers[0] == '\0')
 		return;
 	opened = true;
-	/* the server keeps these file descriptors free for librdkafka */
-	for (int n = 0; n < Min(LIBRARY_FILES, max_safe_fds / 4); n++)
-		ReserveExternalFD();
-	relay_producers_open(w);
-}
-
-static void
-make_wait_set(RelayWorker *w)
-{
-	w->wait_set = CreateLifelongWaitEventSet(3);
-	AddWaitEventToSet(w->wait_set, WL_LATCH_SET, PGINVALID_SOCKET, MyLatch, NULL);
-	AddWaitEventToSet(w->wait_set, WL_EXIT_ON_PM_DEATH, PGINVALID_SOCKET, NULL, NULL);
-	if (w->brokers[0] != '\0')
-		AddWaitEventToSet(w->wait_set, WL_SOCKET_READABLE, relay_kafka_wakeup_fd(), NULL, NULL);
+	ReserveExternalFD();		/* the socket */
+	relay_program.path = MemoryContextStrdup(TopMemoryContext, psprintf("%s/idem-kafka", pkglib_path));
+	w->stream = relay_client_open(w->config, false);
 }
 
 /*
@@ -447,7 +431,6 @@ relay_main(Datum arg)
 	relay_connection_begin(w);
 	attach(w);
 	relay_set_window(w);
-	make_wait_set(w);
 	HOLD_CANCEL_INTERRUPTS();	/* SIGTERM cancels what relay_attempt runs, and nothing else */
 	pqsignal(SIGTERM, end_in_order);
 	pgstat_report_activity(STATE_IDLE, NULL);
@@ -478,5 +461,7 @@ relay_main(Datum arg)
 			sleep_until(w, Min(wake_at(w), w->oldest_at));
 			w->slot->run.resting = false;
 		}
+		else
+			(void) watch_program(w);
 	}
 }

@@ -29,8 +29,12 @@ current_state(RelayWorker *w)
 		return RELAY_NO_BROKERS;
 	if (w->paused)
 		return RELAY_PAUSED;
-	if (w->stream == NULL)
+	if (w->no_client)
 		return RELAY_MISCONFIGURED;
+	if (w->stream == 0)
+		return RELAY_RETRYING;
+	if (!w->opened)
+		return w->slot->figures.state;
 	if (relay_now_usec() >= w->outage_at)
 		return RELAY_WAITING_FOR_BROKER;
 	if (relay_rules_retrying(&w->rules))
@@ -185,6 +189,7 @@ relay_publish_state(RelayWorker *w)
 	SpinLockAcquire(&w->slot->mutex);
 	add_stored(&w->slot->figures);
 	w->slot->figures.state = state;
+	strlcpy(w->slot->figures.librdkafka, relay_program.librdkafka_text, sizeof(w->slot->figures.librdkafka));
 	strlcpy(w->slot->figures.hint, hint ? hint : "", sizeof(w->slot->figures.hint));
 	w->slot->figures.in_flight = w->rules.in_flight + w->rules.acknowledged;
 	w->slot->figures.unmarked = w->rules.acknowledged;
@@ -199,6 +204,14 @@ relay_publish_state(RelayWorker *w)
 	SpinLockRelease(&w->slot->mutex);
 	if (changed)
 		log_state(w, state);
+}
+
+void
+relay_count_lost_program(RelayWorker *w)
+{
+	SpinLockAcquire(&w->slot->mutex);
+	w->slot->figures.lost_programs++;
+	SpinLockRelease(&w->slot->mutex);
 }
 
 /* Counts rows that were marked, and logs how many were not found. */

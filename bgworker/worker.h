@@ -12,8 +12,8 @@
 
 #include "storage/latch.h"
 
+#include "client/client.h"
 #include "idem_shared.h"
-#include "kafka/kafka.h"
 #include "rules/rules.h"
 
 /* after this time, an unanswered question to Kafka about topics counts as an outage */
@@ -30,13 +30,13 @@ typedef struct RelayWorker
 	int64		try_pause;		/* pause after the next test */
 	bool		trying;			/* the test is running, */
 	bool		outdated;		/* and is of a configuration that has changed since */
-	RelayKafka *stream;			/* NULL: no brokers are set, or it could not be made */
-	RelayKafka *probe;			/* NULL: it was not needed yet */
+	int32		stream;			/* its number; 0: no brokers are set, or it is gone */
+	bool		opened;			/* a stream was made since the worker started */
+	bool		no_client;		/* the last one could not be made */
+	int32		probe;			/* 0: it was not needed yet */
 	int64		probe_at;		/* when it may be made, after that has failed */
-	WaitEventSet *wait_set;
 	char	   *database;		/* its name in idem.databases */
 	const char *brokers;		/* the brokers of both producers; empty: none are set */
-	char	   *client_id;
 	char	   *source;			/* ce_source of the events */
 	bool		looked;			/* it has looked for the extension, and whether it is paused */
 	Oid			outbox;			/* its oid in the last transaction; invalid: no extension */
@@ -84,7 +84,6 @@ extern void relay_connection_maintain(RelayWorker *w);
 extern void relay_connection_tried(RelayWorker *w, const char *error);
 
 /* producers.c */
-extern bool relay_producers_open(RelayWorker *w);
 extern void relay_producers_hear(RelayWorker *w);
 extern void relay_producers_maintain(RelayWorker *w);
 extern int64 relay_producers_silent_at(const RelayWorker *w);
@@ -103,6 +102,7 @@ extern void relay_stopped_look_again(RelayWorker *w);
 
 /* status.c */
 extern void relay_count_marks(RelayWorker *w, int marked, int missing);
+extern void relay_count_lost_program(RelayWorker *w);
 extern void relay_count_stored(int64 usec);
 extern void relay_count_failure(RelayWorker *w, int topic, RelayClass class, const char *text);
 extern void relay_publish_state(RelayWorker *w);

@@ -105,11 +105,4 @@ repalloc0(void *pointer, Size old_size, Size size)
 #define WaitEventExtensionNew(name) PG_WAIT_EXTENSION
 #endif
 
-/* 17 took the memory context argument away in favour of a resource owner */
-#if PG_VERSION_NUM < 170000
-#define CreateLifelongWaitEventSet(nevents) CreateWaitEventSet(TopMemoryContext, nevents)
-#else
-#define CreateLifelongWaitEventSet(nevents) CreateWaitEventSet(NULL, nevents)
-#endif
-
 #endif							/* IDEM_COMPAT_H */

@@ -114,6 +114,7 @@ typedef struct IdemRelayFigures
 	int64		order_violations;	/* since the worker started */
 	int64		published;		/* rows marked */
 	int64		failed[IDEM_ERROR_CLASSES]; /* reports with an error, by its class */
+	int64		lost_programs;	/* Kafka programs that crashed, hung or did not start */
 	int64		bytes;			/* of the rows in flight */
 	int64		stored[IDEM_BUCKETS + 1];	/* rows by the time until Kafka had stored them: see idem_bucket */
 	int64		stored_usec;	/* sum of these times */
@@ -284,7 +285,7 @@ idem_needed_alone(const IdemShared *shared, Oid database)
  * The server keeps the library that it was started with, but a relay that starts later
  * may be of a newer one.  Count up whenever something here changes.
  */
-#define IDEM_SHARED_LAYOUT		0x1de000b
+#define IDEM_SHARED_LAYOUT		0x1de000c
 
 /* rendezvous variable that holds the IdemShared pointer */
 #define IDEM_SHARED_RENDEZVOUS	"idem_shared"

@@ -244,7 +244,7 @@ stage() {
 			cp -rsf "$folder/." "$dir$folder"
 		done
 		# An idem that the system has must not shine through.
-		find "$dir" -type l \( -name 'idem*.so' -o -name 'idem*--*.sql' -o -name 'idem*.control' \
+		find "$dir" -type l \( -name 'idem*.so' -o -name idem-kafka -o -name 'idem*--*.sql' -o -name 'idem*.control' \
 			-o -path '*/bitcode/idem*' \) -delete
 	fi
 

@@ -3,19 +3,17 @@
  * kafka/events.c
  *		Events of librdkafka: reports, errors, its log.
  *
- * Its threads put events into a queue, and write a byte into a pipe.  The worker waits for the
- * pipe as well as for its latch, and takes the events out of the queue.
+ * Its threads put events into a queue, and write a byte into a pipe.  The main thread waits for the
+ * pipe as well as for the relay, and takes the events out of the queue.
  *
  *-------------------------------------------------------------------------
  */
-#include "postgres.h"
-
 #include <fcntl.h>
 #include <unistd.h>
 
 #include "private.h"
 
-/* pipe that wakes the worker: one for all producers, while the process lives */
+/* pipe that wakes the main thread: one for all producers, while the process lives */
 static int	wakeup[2] = {-1, -1};
 
 /*
@@ -40,11 +38,11 @@ relay_kafka_clear_wakeup(void)
 {
 	char		junk[256];
 
-	while (read(wakeup[0], junk, sizeof(junk)) > 0)
+	while (read(wakeup[0], junk, sizeof(junk)) == sizeof(junk))
 		;
 }
 
-/* Wakes the worker.  Any thread may call it.  A pipe that is full wakes the worker as well. */
+/* Wakes the main thread.  Any thread may call it.  A pipe that is full wakes the main thread as well. */
 void
 relay_kafka_wake(void)
 {
@@ -61,7 +59,7 @@ relay_kafka_topic_error(char text[RELAY_KAFKA_TEXT], const char *topic, rd_kafka
 		snprintf(text, RELAY_KAFKA_TEXT, "topic \"%s\": %s", topic, rd_kafka_err2str(err));
 }
 
-/* Makes a new producer put its events into a queue, and wake the worker for them. */
+/* Makes a new producer put its events into a queue, and wake the main thread for them. */
 void
 relay_kafka_events_begin(RelayKafka *kafka)
 {
@@ -115,7 +113,7 @@ fill_error(RelayKafka *kafka, rd_kafka_event_t *from, RelayKafkaEvent *event)
 		return;
 	}
 	event->kind = err == RD_KAFKA_RESP_ERR__ALL_BROKERS_DOWN ? RELAY_KAFKA_OUTAGE : RELAY_KAFKA_ERROR;
-	strlcpy(event->text, rd_kafka_event_error_string(from), sizeof(event->text));
+	snprintf(event->text, sizeof(event->text), "%s", rd_kafka_event_error_string(from));
 }
 
 static void

@@ -4,13 +4,11 @@
  *		Sending records at once.
  *
  * librdkafka gathers records for linger.ms, which can't be changed once a producer is made.  But
- * while rd_kafka_flush runs, it sends each record at once.  That function waits until the worker
+ * while rd_kafka_flush runs, it sends each record at once.  That function waits until the main thread
  * has taken all reports, so a thread calls it.
  *
  *-------------------------------------------------------------------------
  */
-#include "postgres.h"
-
 #include "private.h"
 
 /* how long a flush lasts at most; longer than linger.ms */
@@ -55,33 +53,19 @@ run_flushes(void *arg)
 	return NULL;
 }
 
-/* Starts the thread, which waits for a flush to be wanted; NULL: error says why not. */
+/* Starts the thread, which waits for a flush to be wanted. */
 Flusher *
-relay_kafka_flusher_begin(char *error, size_t error_size)
+relay_kafka_flusher_begin(void)
 {
-	Flusher    *flusher = malloc(sizeof(Flusher));
-	int			failure = ENOMEM;
+	Flusher    *flusher = allocated(calloc(1, sizeof(Flusher)));
 
-	if (flusher != NULL)
-	{
-		*flusher = (Flusher) {0};
-		pthread_mutex_init(&flusher->mutex, NULL);
-		pthread_cond_init(&flusher->changed, NULL);
-		failure = relay_kafka_thread(&flusher->thread, run_flushes, flusher);
-	}
-	if (failure != 0)
-	{
-		snprintf(error, error_size, "could not create a thread: %s", strerror(failure));
-		free(flusher);
-		return NULL;
-	}
+	pthread_mutex_init(&flusher->mutex, NULL);
+	pthread_cond_init(&flusher->changed, NULL);
+	flusher->thread = start_thread(run_flushes, flusher);
 	return flusher;
 }
 
-/*
- * Ends the thread.  That waits for a flush that is running, so only a thread that never calls the
- * server may do it.
- */
+/* Ends the thread.  That waits for a flush that is running, so the main thread does not do it. */
 void
 relay_kafka_flusher_end(Flusher *flusher)
 {

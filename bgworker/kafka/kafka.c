@@ -3,17 +3,13 @@
  * kafka/kafka.c
  *		Kafka producers: making and ending them, and producing records.
  *
- * librdkafka has its own threads.  Other threads flush and end producers: see
- * relay_kafka_thread.  None of them calls the server.  There are no callbacks, because an
- * ereport must not jump over functions of librdkafka.
- *
  * Delivery is at least once.  A producer is idempotent (KIP-98): its own retries neither
  * repeat records nor change their order.  A row is done only when its report says that it is
  * persisted.
  *
  *-------------------------------------------------------------------------
  */
-#include "postgres.h"
+#include "private.h"
 
 #ifdef __GLIBC__
 #include <malloc.h>
@@ -21,11 +17,6 @@
 #ifdef __linux__
 #include <sys/prctl.h>
 #endif
-
-#include "utils/memutils.h"
-
-#include "compat.h"
-#include "private.h"
 
 /* settings of both producers */
 static const char *const settings[][2] = {
@@ -49,14 +40,7 @@ static const char *const probe_settings[][2] = {
 };
 
 /* librdkafka carries a ticket in a pointer */
-StaticAssertDecl(sizeof(void *) >= sizeof(uint64_t), "idem_relay needs pointers of 64 bits");
-
-/* The version of the loaded librdkafka, which may be newer than its headers. */
-const char *
-relay_kafka_version(void)
-{
-	return rd_kafka_version_str();
-}
+_Static_assert(sizeof(void *) >= sizeof(uint64_t), "idem-kafka needs pointers of 64 bits");
 
 /* ---- making and ending producers ---- */
 
@@ -70,18 +54,20 @@ set_all(rd_kafka_conf_t *conf, const char *const (*list)[2], int n, char *error,
 }
 
 static rd_kafka_conf_t *
-make_conf(const RelayKafkaOptions *options, char *error, size_t error_size)
+make_conf(WireMessage *properties, bool probe, int32_t batch_bytes, const char **token_file, char *error, size_t error_size)
 {
-	rd_kafka_conf_t *conf = relay_config_conf(options->config);
-	char		batch_bytes[16];
+	const char *brokers;
+	rd_kafka_conf_t *conf = relay_kafka_conf(properties, &brokers, token_file, error, error_size);
+	char		batch_size[16];
 	bool		ok;
 
-	snprintf(batch_bytes, sizeof(batch_bytes), "%u", options->batch_bytes);
-	ok = rd_kafka_conf_set(conf, "bootstrap.servers", relay_config_brokers(options->config), error, error_size) == RD_KAFKA_CONF_OK &&
-		rd_kafka_conf_set(conf, "client.id", options->client_id, error, error_size) == RD_KAFKA_CONF_OK &&
-		rd_kafka_conf_set(conf, "batch.size", batch_bytes, error, error_size) == RD_KAFKA_CONF_OK &&
+	if (conf == NULL)
+		return NULL;
+	snprintf(batch_size, sizeof(batch_size), "%d", batch_bytes);
+	ok = rd_kafka_conf_set(conf, "bootstrap.servers", brokers, error, error_size) == RD_KAFKA_CONF_OK &&
+		rd_kafka_conf_set(conf, "batch.size", batch_size, error, error_size) == RD_KAFKA_CONF_OK &&
 		set_all(conf, settings, lengthof(settings), error, error_size);
-	if (ok && options->probe)
+	if (ok && probe)
 		ok = set_all(conf, probe_settings, lengthof(probe_settings), error, error_size);
 	else if (ok)
 		ok = set_all(conf, stream_settings, lengthof(stream_settings), error, error_size);
@@ -91,7 +77,7 @@ make_conf(const RelayKafkaOptions *options, char *error, size_t error_size)
 		return NULL;
 	}
 	rd_kafka_conf_set_events(conf, RD_KAFKA_EVENT_DR | RD_KAFKA_EVENT_ERROR | RD_KAFKA_EVENT_LOG |
-							 (relay_config_token_file(options->config) != NULL ? RD_KAFKA_EVENT_OAUTHBEARER_TOKEN_REFRESH : 0));
+							 (*token_file != NULL ? RD_KAFKA_EVENT_OAUTHBEARER_TOKEN_REFRESH : 0));
 	return conf;
 }
 
@@ -138,100 +124,56 @@ new_producer(rd_kafka_conf_t *conf, char *error, size_t error_size)
  * error says why, and nothing is left to be freed.
  */
 RelayKafka *
-relay_kafka_open(const RelayKafkaOptions *options, char *error, size_t error_size)
+relay_kafka_open(WireMessage *properties, bool probe, int32_t batch_bytes, char *error, size_t error_size)
 {
+	const char *token_file;
+	rd_kafka_conf_t *conf = make_conf(properties, probe, batch_bytes, &token_file, error, error_size);
 	RelayKafka *kafka;
-	rd_kafka_conf_t *conf;
 	rd_kafka_t *rk;
-	Flusher    *flusher = NULL;
 
-	if (relay_kafka_wakeup_fd() < 0)
-	{
-		snprintf(error, error_size, "could not create a pipe: %s", strerror(errno));
-		return NULL;
-	}
-	tune_malloc();
-	conf = make_conf(options, error, error_size);
 	if (conf == NULL)
 		return NULL;
-
-	/*
-	 * the flusher is made first, because a producer can't be destroyed without waiting for its
-	 * threads
-	 */
-	if (!options->probe && (flusher = relay_kafka_flusher_begin(error, error_size)) == NULL)
+	tune_malloc();
+	rk = new_producer(conf, error, error_size);
+	if (rk == NULL)
 	{
 		rd_kafka_conf_destroy(conf);
 		return NULL;
 	}
-	rk = new_producer(conf, error, error_size);
-	if (rk == NULL)
-	{
-		relay_kafka_flusher_end(flusher);
-		relay_kafka_free_refused(conf);
-		return NULL;
-	}
 
-	kafka = MemoryContextAllocZero(TopMemoryContext, sizeof(RelayKafka));
+	kafka = allocated(calloc(1, sizeof(RelayKafka)));
 	kafka->rk = rk;
-	kafka->flusher = flusher;
-	kafka->token_file = relay_config_token_file(options->config);
+	kafka->flusher = probe ? NULL : relay_kafka_flusher_begin();
+	kafka->token_file = token_file != NULL ? allocated(strdup(token_file)) : NULL;
 	relay_kafka_events_begin(kafka);
 	return kafka;
-}
-
-/* what is left of a producer, for the thread that ends it */
-typedef struct Remains
-{
-	rd_kafka_t *rk;
-	Flusher    *flusher;
-} Remains;
-
-static void
-destroy(const Remains *remains)
-{
-	relay_kafka_flusher_end(remains->flusher);
-	rd_kafka_destroy_flags(remains->rk, RD_KAFKA_DESTROY_F_NO_CONSUMER_CLOSE);
 }
 
 static void *
 run_destroy(void *arg)
 {
-	destroy(arg);
-	free(arg);
+	RelayKafka *kafka = arg;
+
+	relay_kafka_flusher_end(kafka->flusher);
+	rd_kafka_destroy_flags(kafka->rk, RD_KAFKA_DESTROY_F_NO_CONSUMER_CLOSE);
+	free(kafka->topics);
+	free(kafka->token_file);
+	free(kafka);
 	return NULL;
 }
 
 /*
  * Ends a producer whose reports are all in, or are no longer wanted.  That waits for
- * librdkafka's threads, one of which may hang in a DNS lookup.  So a thread does it, which never
- * calls the server.
+ * librdkafka's threads, one of which may hang in a DNS lookup.  So a thread does it.
  */
 void
 relay_kafka_close(RelayKafka *kafka)
 {
-	Remains		remains = {kafka->rk, kafka->flusher};
-	Remains    *copy = malloc(sizeof(Remains));
-	pthread_t	thread;
-
 	relay_kafka_events_end(kafka);
 	for (int t = 0; t < kafka->ntopics; t++)
 		if (kafka->topics[t] != NULL)
 			rd_kafka_topic_destroy(kafka->topics[t]);
-	if (kafka->topics != NULL)
-		pfree(kafka->topics);
-
-	if (copy != NULL)
-		*copy = remains;
-	if (copy != NULL && relay_kafka_thread(&thread, run_destroy, copy) == 0)
-		pthread_detach(thread);
-	else
-	{
-		/* without memory or a thread for it, the worker has to wait */
-		free(copy);
-		destroy(&remains);
-	}
-	pfree(kafka);
+	pthread_detach(start_thread(run_destroy, kafka));
 }
 
 /* ---- producing ---- */
@@ -246,11 +188,11 @@ topic_handle(RelayKafka *kafka, const char *name, int number)
 {
 	if (number >= kafka->ntopics)
 	{
-		int			room = Max(64, number * 2);
-		Size		size = sizeof(*kafka->topics);
+		int			room = 64 + number * 2;
+		size_t		size = sizeof(*kafka->topics);
 
-		kafka->topics = kafka->topics == NULL ? MemoryContextAllocZero(TopMemoryContext, room * size) :
-			repalloc0(kafka->topics, kafka->ntopics * size, room * size);
+		kafka->topics = allocated(realloc(kafka->topics, room * size));
+		memset(kafka->topics + kafka->ntopics, 0, (room - kafka->ntopics) * size);
 		kafka->ntopics = room;
 	}
 	if (kafka->topics[number] == NULL)
@@ -258,61 +200,50 @@ topic_handle(RelayKafka *kafka, const char *name, int number)
 	return kafka->topics[number];
 }
 
-/* The partition of a key, as Java clients choose it. */
-int32_t
-relay_kafka_partition(RelayBytes key, int32_t partitions)
-{
-	return rd_kafka_msg_partitioner_murmur2(NULL, key.data, (size_t) key.len, partitions, NULL, NULL);
-}
-
 static rd_kafka_headers_t *
-make_headers(const RelayRecord *record)
+take_headers(WireMessage *request, int n)
 {
-	rd_kafka_headers_t *headers = rd_kafka_headers_new(record->nheaders);
+	rd_kafka_headers_t *headers = rd_kafka_headers_new(n);
 
-	for (int i = 0; i < record->nheaders; i++)
-		rd_kafka_header_add(headers,
-							record->headers[i].name.data, record->headers[i].name.len,
-							record->headers[i].value.data, record->headers[i].value.len);
+	for (int i = 0; i < n; i++)
+	{
+		RelayBytes	name = wire_take_bytes(request);
+		RelayBytes	value = wire_take_bytes(request);
+
+		rd_kafka_header_add(headers, name.data, name.len, value.data, value.len);
+	}
 	return headers;
 }
 
-/*
- * Hands a record to librdkafka, which copies it.  The topic must exist in Kafka. topic: its
- * number; ticket: it comes back with the report.
- */
-RelayTake
-relay_kafka_produce(RelayKafka *kafka, const RelayRecord *record, int topic, int32_t partition,
-					uint64_t ticket, RelayClass *class, char error[RELAY_KAFKA_TEXT])
+/* Hands a record to librdkafka, which copies it.  The topic must exist in Kafka.  After an error no report will come. */
+rd_kafka_resp_err_t
+relay_kafka_produce(RelayKafka *kafka, const RelayProduce *head, const char *topic, WireMessage *rest)
 {
-	rd_kafka_topic_t *handle = topic_handle(kafka, record->topic, topic);
-	rd_kafka_resp_err_t err = rd_kafka_last_error();
+	rd_kafka_topic_t *handle = topic_handle(kafka, topic, head->topic);
+	RelayBytes	key = wire_take_bytes(rest);
+	RelayBytes	value = wire_take_bytes(rest);
+	rd_kafka_headers_t *headers;
+	rd_kafka_resp_err_t err;
 
-	if (handle != NULL)
-	{
-		rd_kafka_headers_t *headers = make_headers(record);
-
-		err = rd_kafka_producev(kafka->rk,
-								RD_KAFKA_V_RKT(handle),
-								RD_KAFKA_V_PARTITION(partition),
-								RD_KAFKA_V_MSGFLAGS(RD_KAFKA_MSG_F_COPY),
-								RD_KAFKA_V_KEY(record->key.data, (size_t) record->key.len),
-								RD_KAFKA_V_VALUE((void *) record->value.data, (size_t) record->value.len),
-								RD_KAFKA_V_HEADERS(headers),
-								RD_KAFKA_V_TIMESTAMP(record->timestamp_ms),
-								RD_KAFKA_V_OPAQUE((void *) (uintptr_t) ticket),
-								RD_KAFKA_V_END);
-		if (err == RD_KAFKA_RESP_ERR_NO_ERROR)
-			return RELAY_TAKE_OK;
-
-		/* librdkafka owns the headers only if it took the record */
+	if (handle == NULL)
+		return rd_kafka_last_error();
+	headers = take_headers(rest, head->nheaders);
+	if (rest->failed)
+		relay_kafka_die("a record of the relay is malformed");
+	err = rd_kafka_producev(kafka->rk,
+							RD_KAFKA_V_RKT(handle),
+							RD_KAFKA_V_PARTITION(head->partition),
+							RD_KAFKA_V_MSGFLAGS(RD_KAFKA_MSG_F_COPY),
+							RD_KAFKA_V_KEY(key.data, (size_t) key.len),
+							RD_KAFKA_V_VALUE((void *) value.data, (size_t) value.len),
+							RD_KAFKA_V_HEADERS(headers),
+							RD_KAFKA_V_TIMESTAMP(head->timestamp_ms),
+							RD_KAFKA_V_OPAQUE((void *) (uintptr_t) head->ticket),
+							RD_KAFKA_V_END);
+	/* librdkafka owns the headers only if it took the record */
+	if (err != RD_KAFKA_RESP_ERR_NO_ERROR)
 		rd_kafka_headers_destroy(headers);
-	}
-	if (err == RD_KAFKA_RESP_ERR__QUEUE_FULL)
-		return RELAY_TAKE_QUEUE_FULL;
-	*class = relay_error_class(rd_kafka_err2name(err));
-	relay_kafka_topic_error(error, record->topic, err);
-	return RELAY_TAKE_NOT_SENT;
+	return err;
 }
 
 /*

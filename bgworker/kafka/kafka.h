@@ -1,22 +1,21 @@
 /*-------------------------------------------------------------------------
  *
  * kafka/kafka.h
- *		Kafka producers and questions to Kafka, without the types of librdkafka.
+ *		The messages between the relay and the Kafka program, without the types of librdkafka.
  *
- * No function calls back.  None blocks, but for relay_kafka_close when there is no memory or thread left.  The
- * worker fetches reports and errors with relay_kafka_next, in its own thread.
+ * Both are built from one source and run on one machine, so structs cross as they are.  The program
+ * keeps no configuration: each request that makes a client brings it along.
  *
  *-------------------------------------------------------------------------
  */
 #ifndef RELAY_KAFKA_H
 #define RELAY_KAFKA_H
 
-#include <stdbool.h>
-#include <stddef.h>
-#include <stdint.h>
-
 #include "rules/errors.h"
-#include "record.h"
+#include "wire.h"
+
+/* The program's argument, and the text of its greeting.  The number changes with this file. */
+#define RELAY_KAFKA_PROTOCOL	IDEM_VERSION "/1"
 
 #define RELAY_KAFKA_TEXT	256
 
@@ -26,86 +25,66 @@
 /* most topics of one question: with more of them, librdkafka takes longer for each */
 #define RELAY_ASK_TOPICS	300
 
-typedef struct RelayKafka RelayKafka;
-
-/* the configuration of the connection */
-typedef struct RelayConfig RelayConfig;
-
-/* how a producer is made */
-typedef struct RelayKafkaOptions
+/*
+ * To the program.  PROPERTIES are name, value and line of the file (0: none), up to the end of the
+ * message.  A producer is known by a number that is never used again.
+ */
+typedef enum RelayRequest
 {
-	const RelayConfig *config;
-	const char *client_id;
-	bool		probe;			/* one record per batch; a refused one does not end the producer */
-	uint32_t	batch_bytes;
-} RelayKafkaOptions;
+	RELAY_REQUEST_OPEN,			/* producer, whether it is the probe, bytes of a batch, PROPERTIES */
+	RELAY_REQUEST_CLOSE,		/* producer */
+	RELAY_REQUEST_PRODUCE,		/* producer, RelayProduce, topic, key, value, names and values of headers */
+	RELAY_REQUEST_PURGE,		/* producer, whether also what is in flight */
+	RELAY_REQUEST_RENEW_TOKEN,	/* producer */
+	RELAY_REQUEST_ASK,			/* number of topics, their names, PROPERTIES */
+	RELAY_REQUEST_PING
+} RelayRequest;
 
-/* whether librdkafka took a record */
-typedef enum RelayTake
+typedef struct RelayProduce
 {
-	RELAY_TAKE_OK,				/* a report will come */
-	RELAY_TAKE_QUEUE_FULL,		/* not now: its queue is full */
-	RELAY_TAKE_NOT_SENT			/* no, since the record can't be sent; no report will come */
-} RelayTake;
+	uint64_t	ticket;			/* comes back with the report */
+	int64_t		timestamp_ms;
+	int32_t		topic;			/* its number */
+	int32_t		partition;
+	int32_t		nheaders;
+	int32_t		flush;			/* not 0: send it without lingering */
+} RelayProduce;
 
+/* From the program: a RelayKafkaEvent, up to the end of its text.  Only the greeting differs. */
 typedef enum RelayKafkaEventKind
 {
+	RELAY_KAFKA_HELLO,			/* RELAY_KAFKA_PROTOCOL, the version of librdkafka as text and number */
+	RELAY_KAFKA_HEARTBEAT,		/* the reply to a ping */
+	RELAY_KAFKA_OPENED,			/* the producer was made */
+	RELAY_KAFKA_NOT_OPENED,		/* it was not; its records get no reports */
 	RELAY_KAFKA_REPORT,			/* the delivery report of one record */
 	RELAY_KAFKA_OUTAGE,			/* no broker answers */
 	RELAY_KAFKA_ERROR,			/* something else went wrong; librdkafka goes on */
 	RELAY_KAFKA_FATAL,			/* the producer has failed for good */
-	RELAY_KAFKA_LOG				/* a line of librdkafka's log */
+	RELAY_KAFKA_LOG,			/* a line of librdkafka's log */
+	RELAY_KAFKA_ANSWER,			/* about the next topic of the question, or about the connection */
+	RELAY_KAFKA_LOST			/* never sent: the program is gone, and so are its producers */
 } RelayKafkaEventKind;
 
 typedef struct RelayKafkaEvent
 {
 	RelayKafkaEventKind kind;
+	int32_t		producer;
 
 	/* report */
 	uint64_t	ticket;
-	bool		persisted;		/* the record's status in librdkafka is PERSISTED */
-	RelayClass	class;			/* if not persisted: the class of the error */
-	int32_t		partition;
 	int64_t		offset;			/* -1: not known */
+	int32_t		partition;
+	uint8_t		persisted;		/* the record's status in librdkafka is PERSISTED */
 
-	/* all kinds: the error or the line of the log, or empty */
-	char		text[RELAY_KAFKA_TEXT];
-} RelayKafkaEvent;
-
-/* Kafka's answer about a topic, or whether it answers at all */
-typedef struct RelayAnswer
-{
-	int			topic;			/* its number; -1: the question only tested the connection */
+	/* answer */
+	uint8_t		missing;		/* Kafka does not have the topic */
+	uint8_t		no_client;		/* no client could be made; of a lost program: it cannot run */
+	int32_t		topic;			/* its number, which the relay fills in; -1: the question had none */
 	int32_t		partitions;		/* how many it has; 0: text says why */
-	RelayClass	class;			/* of that error; RELAY_CLASS_RETURNED: no broker answered */
-	bool		missing;		/* Kafka does not have it */
-	bool		no_client;		/* librdkafka could not make a client for the question */
-	char		text[RELAY_KAFKA_TEXT];
-} RelayAnswer;
 
-extern RelayConfig *relay_config_read(const char *path, const char *database, const char *brokers,
-									  char *error, size_t error_size);
-extern void relay_config_free(RelayConfig *config);
-extern bool relay_config_equal(const RelayConfig *one, const RelayConfig *other);
-extern const char *relay_config_brokers(const RelayConfig *config);
-extern const char *relay_config_section(const RelayConfig *config, int n);
-extern bool relay_config_allows(const RelayConfig *config, const char *topic);
-extern const char *relay_config_hint(const RelayConfig *config, const char *error);
-extern const char *relay_kafka_version(void);
-extern int	relay_kafka_wakeup_fd(void);
-extern void relay_kafka_clear_wakeup(void);
-extern RelayKafka *relay_kafka_open(const RelayKafkaOptions *options, char *error, size_t error_size);
-extern void relay_kafka_close(RelayKafka *kafka);
-extern RelayTake relay_kafka_produce(RelayKafka *kafka, const RelayRecord *record, int topic, int32_t partition,
-									 uint64_t ticket, RelayClass *class, char error[RELAY_KAFKA_TEXT]);
-extern void relay_kafka_flush(RelayKafka *kafka);
-extern void relay_kafka_renew_token(RelayKafka *kafka, bool wanted);
-extern int32_t relay_kafka_partition(RelayBytes key, int32_t partitions);
-extern void relay_kafka_purge(RelayKafka *kafka, bool in_flight_too);
-extern bool relay_kafka_next(RelayKafka *kafka, RelayKafkaEvent *event);
-extern bool relay_kafka_is_asking(void);
-extern bool relay_kafka_ask(const RelayConfig *config, const char *client_id, const char *const *names,
-							const int *numbers, int n);
-extern const RelayAnswer *relay_kafka_answer(void);
+	RelayClass	class;			/* of the error; RELAY_CLASS_RETURNED in an answer: no broker answered */
+	char		text[RELAY_KAFKA_TEXT]; /* the error or the line of the log, or empty */
+} RelayKafkaEvent;
 
 #endif							/* RELAY_KAFKA_H */

@@ -12,8 +12,6 @@
  *
  *-------------------------------------------------------------------------
  */
-#include "postgres.h"
-
 #include "private.h"
 
 /*
@@ -23,21 +21,20 @@
 #define ASK_MSEC	5000
 #define LOOK_MSEC	1250
 
-/* first used by the worker, then by the thread, then by the worker again */
+/* first used by the main thread, then by the thread, then by the main thread again */
 typedef struct Question
 {
 	char	   *brokers;
-	char	   *client_id;
 	rd_kafka_conf_t *conf;		/* NULL: the client has it */
 	RelayToken	token;
 	int			ntopics;
 	int			n;				/* answers: one for each topic, or a single one */
 	int			next;			/* the next answer to be returned */
-	RelayAnswer answer[RELAY_ASK_TOPICS];
+	RelayKafkaEvent answer[RELAY_ASK_TOPICS];
 	char		name[RELAY_ASK_TOPICS][RELAY_TOPIC_SIZE];
 } Question;
 
-static Question *question = NULL;	/* used by the worker; NULL: there is no question */
+static Question *question = NULL;	/* used by the main thread; NULL: there is no question */
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;	/* protects answered */
 static bool answered;
 
@@ -49,10 +46,11 @@ answer_all(Question *q, const char *text, bool no_client)
 {
 	for (int i = 0; i < q->n; i++)
 	{
+		q->answer[i].kind = RELAY_KAFKA_ANSWER;
 		q->answer[i].partitions = 0;
 		q->answer[i].class = RELAY_CLASS_RETURNED;
 		q->answer[i].no_client = no_client;
-		snprintf(q->answer[i].text, RELAY_KAFKA_TEXT, "could not ask Kafka for topics: %s", text);
+		snprintf(q->answer[i].text, RELAY_KAFKA_TEXT, "%s%s", no_client ? "" : "could not ask Kafka for topics: ", text);
 	}
 }
 
@@ -66,7 +64,7 @@ take_topic(Question *q, int from, const rd_kafka_metadata_topic_t *topic)
 	for (int tries = 0; tries < q->n; tries++)
 	{
 		int			i = (from + tries) % q->n;
-		RelayAnswer *answer = &q->answer[i];
+		RelayKafkaEvent *answer = &q->answer[i];
 		rd_kafka_resp_err_t err = topic->err;
 
 		if (strcmp(q->name[i], topic->topic) != 0)
@@ -92,16 +90,13 @@ make_client(Question *q, char *error, size_t error_size)
 
 	rd_kafka_conf_set_log_cb(q->conf, NULL);
 	rd_kafka_conf_set_events(q->conf, RD_KAFKA_EVENT_ERROR);
-	if (rd_kafka_conf_set(q->conf, "client.id", q->client_id, error, error_size) == RD_KAFKA_CONF_OK &&
-		rd_kafka_conf_set(q->conf, "allow.auto.create.topics", "false", error, error_size) == RD_KAFKA_CONF_OK)
-	{
+	if (rd_kafka_conf_set(q->conf, "allow.auto.create.topics", "false", error, error_size) == RD_KAFKA_CONF_OK)
 		rk = rd_kafka_new(RD_KAFKA_PRODUCER, q->conf, error, error_size);
-		if (rk == NULL)
-			relay_kafka_free_refused(q->conf);
-		q->conf = NULL;
-	}
 	if (rk != NULL)
+	{
+		q->conf = NULL;
 		relay_token_give(&q->token, rk);
+	}
 	return rk;
 }
 
@@ -124,7 +119,7 @@ explain(rd_kafka_t *rk, char *text, size_t size)
 			all_down = true;
 		else if (!explained)
 		{
-			strlcpy(text, rd_kafka_event_error_string(event), size);
+			snprintf(text, size, "%s", rd_kafka_event_error_string(event));
 			explained = strstr(text, "Connection refused") == NULL;
 		}
 		rd_kafka_event_destroy(event);
@@ -183,7 +178,7 @@ run_question(void *arg)
 	if (rk != NULL)
 		ask(q, rk);
 	pthread_mutex_lock(&mutex);
-	answered = true;			/* from here on the question belongs to the worker */
+	answered = true;			/* from here on the question belongs to the main thread */
 	pthread_mutex_unlock(&mutex);
 	relay_kafka_wake();
 	if (rk != NULL)
@@ -191,64 +186,51 @@ run_question(void *arg)
 	return NULL;
 }
 
-/* ---- the worker ---- */
+/* ---- the main thread ---- */
 
 static void
 end_question(void)
 {
 	free(question->brokers);
-	free(question->client_id);
 	if (question->conf != NULL)
 		rd_kafka_conf_destroy(question->conf);
 	free(question);
 	question = NULL;
 }
 
-/* Whether a question has no answer yet, or its answers are not all taken. */
-bool
-relay_kafka_is_asking(void)
-{
-	return question != NULL;
-}
-
 /*
- * Asks Kafka how many partitions topics have, RELAY_ASK_TOPICS of them at most. numbers: of the
- * topics, for the answers.  Without topics, asks whether a broker answers.  False: there was no
- * memory or no thread for it, and no answers will come.
+ * Asks Kafka how many partitions n topics have.  Without topics, asks whether a broker answers.  The
+ * relay asks one question at a time.
  */
-bool
-relay_kafka_ask(const RelayConfig *config, const char *client_id, const char *const *names, const int *numbers, int n)
+void
+relay_kafka_ask(int n, WireMessage *request)
 {
-	pthread_t	thread;
+	char		error[RELAY_KAFKA_TEXT];
+	const char *brokers;
+	const char *token_file;
 
-	question = calloc(1, sizeof(Question));
-	if (question == NULL)
-		return false;
-	question->brokers = strdup(relay_config_brokers(config));
-	question->client_id = strdup(client_id);
-	question->conf = relay_config_conf(config);
-	relay_token_read(relay_config_token_file(config), &question->token);
+	if (question != NULL || n < 0 || n > RELAY_ASK_TOPICS)
+		relay_kafka_die("a question of the relay is malformed");
+	question = allocated(calloc(1, sizeof(Question)));
 	question->ntopics = n;
-	question->n = Max(n, 1);
-	question->answer[0].topic = -1;
+	question->n = n > 0 ? n : 1;
 	for (int i = 0; i < n; i++)
+		snprintf(question->name[i], RELAY_TOPIC_SIZE, "%s", wire_take_text(request));
+	question->conf = relay_kafka_conf(request, &brokers, &token_file, error, sizeof(error));
+	answered = question->conf == NULL;
+	if (answered)
 	{
-		question->answer[i].topic = numbers[i];
-		strlcpy(question->name[i], names[i], RELAY_TOPIC_SIZE);
+		answer_all(question, error, true);
+		relay_kafka_wake();
+		return;
 	}
-	answered = false;
-	if (question->brokers != NULL && question->client_id != NULL &&
-		relay_kafka_thread(&thread, run_question, question) == 0)
-	{
-		pthread_detach(thread);
-		return true;
-	}
-	end_question();
-	return false;
+	question->brokers = allocated(strdup(brokers));
+	relay_token_read(token_file, &question->token);
+	pthread_detach(start_thread(run_question, question));
 }
 
 /* The next answer; NULL: there is none, or none yet. */
-const RelayAnswer *
+const RelayKafkaEvent *
 relay_kafka_answer(void)
 {
 	bool		here;

@@ -8,11 +8,19 @@
 #ifndef RELAY_KAFKA_PRIVATE_H
 #define RELAY_KAFKA_PRIVATE_H
 
+#include <errno.h>
 #include <librdkafka/rdkafka.h>
 #include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
 
 #include "kafka.h"
 
+#define lengthof(array) (sizeof (array) / sizeof ((array)[0]))
+
+typedef struct RelayKafka RelayKafka;
 typedef struct Flusher Flusher;
 
 /* a token, with which a client logs in */
@@ -28,7 +36,7 @@ struct RelayKafka
 {
 	rd_kafka_t *rk;
 	Flusher    *flusher;		/* NULL: the probe, which has nothing to flush */
-	const char *token_file;		/* NULL: it logs in without a token */
+	char	   *token_file;		/* NULL: it logs in without a token */
 	RelayToken	token;			/* the last one */
 
 	/* kafka/events.c */
@@ -40,28 +48,62 @@ struct RelayKafka
 	int			ntopics;
 };
 
-/* kafka/config.c */
-extern FILE *relay_open_file(const char *path, const char **reason);
-extern rd_kafka_conf_t *relay_config_conf(const RelayConfig *config);
-extern bool relay_config_logs_in_by(const RelayConfig *config, const char *mechanism);
-extern const char *relay_config_token_file(const RelayConfig *config);
+/* Ends the program when it has no memory, thread or file left.  The relay starts another one. */
+static inline _Noreturn void
+relay_kafka_die(const char *reason)
+{
+	fprintf(stderr, "idem-kafka: %s\n", reason);
+	_exit(1);
+}
+
+static inline void *
+allocated(void *memory)
+{
+	if (memory == NULL)
+		relay_kafka_die("out of memory");
+	return memory;
+}
+
+static inline pthread_t
+start_thread(void *(*run) (void *), void *arg)
+{
+	pthread_t	thread;
+
+	if (pthread_create(&thread, NULL, run, arg) != 0)
+		relay_kafka_die("could not create a thread");
+	return thread;
+}
+
+/* kafka/conf.c */
+extern rd_kafka_conf_t *relay_kafka_conf(WireMessage *properties, const char **brokers, const char **token_file,
+										 char *error, size_t error_size);
+
+/* kafka/kafka.c */
+extern RelayKafka *relay_kafka_open(WireMessage *properties, bool probe, int32_t batch_bytes, char *error, size_t error_size);
+extern void relay_kafka_close(RelayKafka *kafka);
+extern rd_kafka_resp_err_t relay_kafka_produce(RelayKafka *kafka, const RelayProduce *head, const char *topic, WireMessage *rest);
+extern void relay_kafka_purge(RelayKafka *kafka, bool in_flight_too);
+
+/* kafka/metadata.c */
+extern void relay_kafka_ask(int n, WireMessage *request);
+extern const RelayKafkaEvent *relay_kafka_answer(void);
 
 /* kafka/token.c */
 extern void relay_token_read(const char *path, RelayToken *token);
 extern void relay_token_give(const RelayToken *token, rd_kafka_t *rk);
-
-/* kafka/threads.c */
-extern int	relay_kafka_thread(pthread_t *thread, void *(*run) (void *), void *arg);
-extern void relay_kafka_catch_faults(rd_kafka_conf_t *conf);
-extern void relay_kafka_free_refused(rd_kafka_conf_t *conf);
+extern void relay_kafka_renew_token(RelayKafka *kafka, bool wanted);
 
 /* kafka/flush.c */
-extern Flusher *relay_kafka_flusher_begin(char *error, size_t error_size);
+extern Flusher *relay_kafka_flusher_begin(void);
+extern void relay_kafka_flush(RelayKafka *kafka);
 extern void relay_kafka_flusher_end(Flusher *flusher);
 
 /* kafka/events.c */
 extern void relay_kafka_events_begin(RelayKafka *kafka);
 extern void relay_kafka_events_end(RelayKafka *kafka);
+extern int	relay_kafka_wakeup_fd(void);
+extern void relay_kafka_clear_wakeup(void);
+extern bool relay_kafka_next(RelayKafka *kafka, RelayKafkaEvent *event);
 extern void relay_kafka_wake(void);
 extern void relay_kafka_topic_error(char text[RELAY_KAFKA_TEXT], const char *topic, rd_kafka_resp_err_t err);
 

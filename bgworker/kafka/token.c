@@ -11,18 +11,8 @@
  *
  *-------------------------------------------------------------------------
  */
-#include "postgres.h"
-
+#include <sys/stat.h>
 #include <time.h>
-
-#include "common/base64.h"
-#include "common/string.h"
-#include "fmgr.h"
-#include "lib/stringinfo.h"
-#include "miscadmin.h"
-#include "storage/fd.h"
-#include "utils/builtins.h"
-#include "utils/jsonb.h"
 
 #include "private.h"
 
@@ -30,70 +20,66 @@
 #define UNKNOWN_LIFE_SEC	(15 * 60)
 
 /* the year 5138: a later time must be in milliseconds */
-#define LATEST_SECONDS		INT64CONST(100000000000)
+#define LATEST_SECONDS		INT64_C(100000000000)
 
-/* Returns the claims of a JWT, which are its second part, as JSON; NULL: the token is no JWT. */
-static char *
-claims_of(const char *token)
+/* Decodes the claims of a JWT, which are its second part, in base64url; false: the token is no JWT. */
+static bool
+claims_of(const char *token, char *json)
 {
-	const char *begin = strchr(token, '.');
-	const char *end = begin == NULL ? NULL : strchr(begin + 1, '.');
-	StringInfoData text;
-	char	   *json;
-	int			len;
+	static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+	const char *c = strchr(token, '.');
+	unsigned	bits = 0;
+	int			nbits = 0;
 
-	if (end == NULL)
-		return NULL;
-	/* base64url, without padding */
-	initStringInfo(&text);
-	for (const char *c = begin + 1; c < end; c++)
-		appendStringInfoChar(&text, *c == '-' ? '+' : *c == '_' ? '/' : *c);
-	while (text.len % 4 != 0)
-		appendStringInfoChar(&text, '=');
-	json = palloc0(pg_b64_dec_len(text.len) + 1);
-	len = pg_b64_decode(text.data, text.len, (void *) json, pg_b64_dec_len(text.len));
-	return len < 0 ? NULL : json;
+	if (c == NULL)
+		return false;
+	while (*++c != '\0' && strchr(digits, *c) != NULL)
+	{
+		bits = bits << 6 | (unsigned) (strchr(digits, *c) - digits);
+		nbits += 6;
+		if (nbits >= 8)
+			*json++ = (char) (bits >> (nbits -= 8));
+	}
+	*json = '\0';
+	return *c == '.' || *c == '=';
+}
+
+/* Where the value of a member at the top of a JSON object begins; an empty text if there is none.  name: with its quotes. */
+static const char *
+claim(const char *json, const char *name)
+{
+	int			depth = 0;
+
+	for (const char *c = json; *c != '\0'; c++)
+	{
+		int			colon = 0;
+
+		depth += (*c == '{') - (*c == '}');
+		if (*c != '"')
+			continue;
+		if (depth == 1 && strncmp(c, name, strlen(name)) == 0 && sscanf(c + strlen(name), " : %n", &colon) == 0 && colon > 0)
+			return c + strlen(name) + colon;
+		for (c++; *c != '"'; c++)
+			if (*c == '\0' || (*c == '\\' && *++c == '\0'))
+				return "";
+	}
+	return "";
 }
 
 /* Takes expires and principal from the claims of a JWT, if the file has not set them. */
 static void
-take_claims(RelayToken *token, const char *json)
-{
-	Jsonb	   *claims = DatumGetJsonbP(DirectFunctionCall1(jsonb_in, CStringGetDatum(json)));
-	JsonbValue *value;
-
-	if (!JB_ROOT_IS_OBJECT(claims))
-		return;
-	value = getKeyJsonValueFromContainer(&claims->root, "exp", 3, NULL);
-	if (token->expires == 0 && value != NULL && value->type == jbvNumeric)
-		token->expires = Min(DatumGetInt64(DirectFunctionCall1(numeric_int8, NumericGetDatum(value->val.numeric))), LATEST_SECONDS);
-	value = getKeyJsonValueFromContainer(&claims->root, "sub", 3, NULL);
-	if (token->principal[0] == '\0' && value != NULL && value->type == jbvString)
-		strlcpy(token->principal, pnstrdup(value->val.string.val, value->val.string.len), sizeof(token->principal));
-}
-
-/* Reads the claims of a token, if it is a JWT. */
-static void
 read_claims(RelayToken *token)
 {
-	MemoryContext context = CurrentMemoryContext;
-	const char *json = claims_of(token->value);
-	uint32		held = QueryCancelHoldoffCount;
+	char		json[sizeof(token->value)];
+	double		expires;
 
-	if (json == NULL)
+	if (!claims_of(token->value, json))
 		return;
-	PG_TRY();
-	{
-		take_claims(token, json);
-	}
-	PG_CATCH();
-	{
-		/* it is no JWT; the message, which may have a part of it, is dropped */
-		MemoryContextSwitchTo(context);
-		FlushErrorState();
-		QueryCancelHoldoffCount = held; /* an error sets it to 0 */
-	}
-	PG_END_TRY();
+	expires = strtod(claim(json, "\"exp\""), NULL);
+	if (token->expires == 0 && expires > 0)
+		token->expires = expires < LATEST_SECONDS ? (int64_t) expires : LATEST_SECONDS;
+	if (token->principal[0] == '\0')
+		(void) sscanf(claim(json, "\"sub\""), "\"%255[^\"]", token->principal);
 }
 
 /* Takes a line behind the first one; returns what is wrong with it, or NULL. */
@@ -106,7 +92,7 @@ take_line(RelayToken *token, const char *line)
 		return NULL;
 	if (strncmp(line, "principal=", 10) == 0)
 	{
-		strlcpy(token->principal, line + 10, sizeof(token->principal));
+		snprintf(token->principal, sizeof(token->principal), "%s", line + 10);
 		return NULL;
 	}
 	if (strncmp(line, "expires=", 8) != 0)
@@ -121,14 +107,14 @@ static const char *
 read_lines(RelayToken *token, FILE *file)
 {
 	const char *reason = NULL;
-	char	   *line;
+	char		line[sizeof(token->value) + 2];
 
-	for (int number = 1; reason == NULL && (line = pg_get_line(file, NULL)) != NULL; number++)
+	for (int number = 1; reason == NULL && fgets(line, sizeof(line), file) != NULL; number++)
 	{
-		(void) pg_strip_crlf(line);
+		line[strcspn(line, "\r\n")] = '\0';
 		if (number > 1)
 			reason = take_line(token, line);
-		else if (strlcpy(token->value, line, sizeof(token->value)) >= sizeof(token->value))
+		else if (snprintf(token->value, sizeof(token->value), "%s", line) >= (int) sizeof(token->value))
 			reason = "the token is too long";
 	}
 	if (reason == NULL && ferror(file))
@@ -141,17 +127,22 @@ void
 relay_token_read(const char *path, RelayToken *token)
 {
 	FILE	   *file;
+	struct stat st;
 	const char *reason;
-	int64		now = (int64) time(NULL);
+	int64_t		now = (int64_t) time(NULL);
 
 	memset(token, 0, sizeof(*token));
 	if (path == NULL)
 		return;
-	file = relay_open_file(path, &reason);
-	if (file != NULL)
+	/* to open a pipe would wait until somebody writes into it */
+	if (stat(path, &st) == 0 && !S_ISREG(st.st_mode))
+		reason = "it is not a regular file";
+	else if ((file = fopen(path, "r")) == NULL)
+		reason = strerror(errno);
+	else
 	{
 		reason = read_lines(token, file);
-		FreeFile(file);
+		fclose(file);
 	}
 	if (reason == NULL)
 		read_claims(token);

@@ -6,7 +6,7 @@
  * Section 3.2.2.3 refers to Number::toString of ECMAScript.  The C library rounds correctly when it
  * reads a double and when it prints one.  So this file only has to find out how many digits are
  * needed.  The locale does not matter: the text that the C library reads has no decimal point, and
- * the one that it prints is skipped.  docs/design.md says why this is right.
+ * the one that it prints is skipped.  docs/internals/canonical-json.md says why this is right.
  *
  *-------------------------------------------------------------------------
  */

@@ -269,6 +269,7 @@ relay_figures(PG_FUNCTION_ARGS)
 	}
 	InitMaterializedSRF(fcinfo, 0);
 	add_figure(result, "idem_outbox_in_flight_bytes", NULL, copy.bytes);
+	add_figure(result, "idem_relay_program_failures_total", NULL, copy.lost_programs);
 	for (int class = 0; class < (int) lengthof(classes); class++)
 		add_figure(result, "idem_relay_failures_total", classes[class], copy.failed[class]);
 	for (int bucket = 0; bucket <= IDEM_BUCKETS; bucket++)

@@ -1,6 +1,6 @@
 /*-------------------------------------------------------------------------
  *
- * kafka/config.c
+ * client/config.c
  *		How to connect to Kafka: idem.kafka_config_file.
  *
  * A line of the file is name=value, with the names of librdkafka.  The line [shop] begins the
@@ -24,12 +24,13 @@
 #include "storage/fd.h"
 #include "utils/memutils.h"
 
-#include "private.h"
+#include "client.h"
 
 struct RelayConfig
 {
 	MemoryContext context;
-	rd_kafka_conf_t *conf;		/* all but the brokers */
+	List	   *properties;		/* those of the file that are for librdkafka */
+	const char *client_id;
 	const char *brokers;		/* empty: none are set */
 	const char *topics;			/* patterns of the topics that may be written; NULL: all */
 	const char *token_file;		/* NULL: it logs in without a token */
@@ -45,9 +46,6 @@ typedef struct Property
 	const char *section;		/* name of a database; NULL: it is for all */
 	int			line;
 } Property;
-
-/* librdkafka 2.5.0 */
-#define COMPRESSION_VERSION	0x020500ff
 
 /* what idem sets where the file does not */
 static const char *const defaults[][2] = {
@@ -90,7 +88,7 @@ is_listed(const char *name, const char *const *patterns, int n)
  * Opens a file; NULL: *reason says why not.  To open a pipe would keep the worker waiting until somebody
  * writes into it, and the server could not stop.
  */
-FILE *
+static FILE *
 relay_open_file(const char *path, const char **reason)
 {
 	struct stat st;
@@ -246,24 +244,6 @@ read_file(const char *path, List **properties, List **sections, char *error, siz
 
 /* ---- the configuration of a client ---- */
 
-/* Removes a value from a message of librdkafka. */
-static const char *
-without_value(const char *text, const char *value)
-{
-	StringInfoData clean;
-	const char *found;
-
-	initStringInfo(&clean);
-	while (*value != '\0' && (found = strstr(text, value)) != NULL)
-	{
-		appendBinaryStringInfo(&clean, text, (int) (found - text));
-		appendStringInfoString(&clean, "...");
-		text = found + strlen(value);
-	}
-	appendStringInfoString(&clean, text);
-	return clean.data;
-}
-
 /*
  * Checks the file that a property names, for example a certificate.  Returns what is wrong with
  * it, or NULL.  The message of librdkafka would have neither its name nor the reason, and it would
@@ -286,9 +266,6 @@ check_location(const Property *p)
 static const char *
 set_property(RelayConfig *config, const Property *p)
 {
-	char		text[RELAY_KAFKA_TEXT];
-	rd_kafka_conf_res_t result;
-
 	if (strcmp(p->name, "idem.topics") == 0)
 	{
 		config->topics = p->value;
@@ -304,22 +281,14 @@ set_property(RelayConfig *config, const Property *p)
 		config->brokers = p->value;
 		return NULL;
 	}
-	if ((strcmp(p->name, "compression.type") == 0 || strcmp(p->name, "compression.codec") == 0) &&
-		strcmp(p->value, "none") != 0 && rd_kafka_version() < COMPRESSION_VERSION)
-		return psprintf("\"%s\" is refused: librdkafka %s can crash while it compresses; use 2.5.0 or later, or set compression.type of the topic in Kafka",
-						p->name, rd_kafka_version_str());
 	if (strncmp(p->name, "idem.", 5) == 0)
 		return psprintf("there is no property \"%s\"", p->name);
 	if (is_listed(p->name, runs_code, lengthof(runs_code)) || strncmp(p->name, "plugin.", 7) == 0)
 		return psprintf("\"%s\" is refused, because it can run other programs in the server", p->name);
-	result = rd_kafka_conf_set(config->conf, p->name, p->value, text, sizeof(text));
-	if (result == RD_KAFKA_CONF_UNKNOWN)
-		return psprintf("librdkafka %s does not know \"%s\"", rd_kafka_version_str(), p->name);
 	if (!is_listed(p->name, connection, lengthof(connection)))
 		return psprintf("\"%s\" is refused: the file can only set properties of the connection", p->name);
-	if (result != RD_KAFKA_CONF_OK && strncmp(p->name, "sasl.oauthbearer.", 17) == 0)
-		return psprintf("%s; use idem.kafka_token_file instead, which works with every librdkafka", without_value(text, p->value));
-	return result == RD_KAFKA_CONF_OK ? check_location(p) : without_value(text, p->value);
+	config->properties = lappend(config->properties, unconstify(Property *, p));
+	return check_location(p);
 }
 
 /*
@@ -366,11 +335,14 @@ set_section(RelayConfig *config, const List *properties, const char *section, ch
 static bool
 is_set(const RelayConfig *config, const char *name, const char *begin)
 {
-	char		value[32] = "";
-	size_t		size = sizeof(value);
+	const char *value = "";
+	ListCell   *cell;
 
-	return rd_kafka_conf_get(config->conf, name, value, &size) == RD_KAFKA_CONF_OK &&
-		pg_strncasecmp(value, begin, strlen(begin)) == 0;
+	/* the last one counts; sasl.mechanism is also spelt with an s */
+	foreach(cell, config->properties)
+		if (strncmp(((Property *) lfirst(cell))->name, name, strlen(name)) == 0)
+			value = ((Property *) lfirst(cell))->value;
+	return pg_strncasecmp(value, begin, strlen(begin)) == 0;
 }
 
 /* Whether there is a token where the login needs one. */
@@ -389,9 +361,6 @@ fill(RelayConfig *config, const char *path, const char *database, char *error, s
 {
 	List	   *properties = NIL;
 
-	for (int i = 0; i < (int) lengthof(defaults); i++)
-		if (rd_kafka_conf_set(config->conf, defaults[i][0], defaults[i][1], error, error_size) != RD_KAFKA_CONF_OK)
-			return false;
 	return path[0] == '\0' ||
 		(read_file(path, &properties, &config->sections, error, error_size) &&
 		 set_section(config, properties, NULL, error, error_size) &&
@@ -412,7 +381,7 @@ relay_config_read(const char *path, const char *database, const char *brokers, c
 	bool		ok;
 
 	config->context = context;
-	config->conf = rd_kafka_conf_new();
+	config->client_id = psprintf("idem-%s", database);
 	config->brokers = pstrdup(brokers);
 	initStringInfo(&config->stamp);
 	ok = fill(config, path, database, error, error_size);
@@ -429,7 +398,6 @@ relay_config_free(RelayConfig *config)
 {
 	if (config == NULL)
 		return;
-	rd_kafka_conf_destroy(config->conf);
 	MemoryContextDelete(config->context);
 }
 
@@ -447,18 +415,11 @@ relay_config_brokers(const RelayConfig *config)
 	return config->brokers;
 }
 
-/* The file with the token for the login; NULL: it needs none. */
-const char *
-relay_config_token_file(const RelayConfig *config)
-{
-	return relay_config_logs_in_by(config, "OAUTHBEARER") ? config->token_file : NULL;
-}
-
 /* Whether the name of the SASL mechanism begins with a text. */
 bool
 relay_config_logs_in_by(const RelayConfig *config, const char *mechanism)
 {
-	return is_set(config, "sasl.mechanisms", mechanism);
+	return is_set(config, "sasl.mechanism", mechanism);
 }
 
 /* The database of the nth section of the file; NULL: it has no more. */
@@ -490,12 +451,30 @@ relay_config_allows(const RelayConfig *config, const char *topic)
 	return true;
 }
 
-/* Returns a copy of the configuration for a new client, which will own it. */
-rd_kafka_conf_t *
-relay_config_conf(const RelayConfig *config)
+static void
+put_property(Wire *wire, const char *name, const char *value, int line)
 {
-	rd_kafka_conf_t *conf = rd_kafka_conf_dup(config->conf);
+	wire_put_text(wire, name);
+	wire_put_text(wire, value);
+	wire_put_int(wire, line);
+}
 
-	relay_kafka_catch_faults(conf);
-	return conf;
+/* Writes the properties into a request to the Kafka program.  Of two with one name, the later one counts. */
+void
+relay_config_put(const RelayConfig *config, Wire *wire)
+{
+	ListCell   *cell;
+
+	for (int i = 0; i < (int) lengthof(defaults); i++)
+		put_property(wire, defaults[i][0], defaults[i][1], 0);
+	put_property(wire, "client.id", config->client_id, 0);
+	put_property(wire, "bootstrap.servers", config->brokers, 0);
+	if (config->token_file != NULL && relay_config_logs_in_by(config, "OAUTHBEARER"))
+		put_property(wire, "idem.kafka_token_file", config->token_file, 0);
+	foreach(cell, config->properties)
+	{
+		const Property *p = lfirst(cell);
+
+		put_property(wire, p->name, p->value, p->line);
+	}
 }

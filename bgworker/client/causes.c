@@ -1,6 +1,6 @@
 /*-------------------------------------------------------------------------
  *
- * kafka/causes.c
+ * client/causes.c
  *		What to do when there is no connection to Kafka, or a topic takes nothing.
  *
  * librdkafka says what happened, but not always what to do. docs/kafka.md has the same table.
@@ -9,7 +9,7 @@
  */
 #include "postgres.h"
 
-#include "private.h"
+#include "client.h"
 
 /* older versions can't log in to newer brokers by SCRAM */
 #define SCRAM_VERSION	0x020601ff
@@ -29,6 +29,10 @@
 
 /* a part of a message, and the hint for it; the first part that fits counts */
 static const char *const causes[][2] = {
+	{"Kafka program could not be started", "Install idem again: idem-kafka belongs beside its libraries, and the server's user must be able to run it."},
+	{"Kafka program is of another version", "Restart the server, to finish the upgrade of idem."},
+	{"the Kafka program ", "The relay starts another one, and no event is lost. If it happens again, see the server log, and try a newer librdkafka."},
+	{"idem.kafka_config_file, line", NULL}, /* the view has a hint for the file */
 	{"connecting to a SSL listener", WANTS_TLS},
 	{"might require SASL", WANTS_LOGIN},
 	{"connecting to a PLAINTEXT broker listener", NO_TLS},
@@ -61,7 +65,7 @@ static const char *const causes[][2] = {
 static bool
 lacks_scram(const RelayConfig *config)
 {
-	return rd_kafka_version() < SCRAM_VERSION && relay_config_logs_in_by(config, "SCRAM");
+	return relay_program.librdkafka < SCRAM_VERSION && relay_config_logs_in_by(config, "SCRAM");
 }
 
 /*
