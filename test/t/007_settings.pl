@@ -99,7 +99,9 @@ foreach my $case ([ '0.0.9', 'ALTER EXTENSION idem UPDATE' ], [ '99.0.0', 'resta
 
 	$node->value("UPDATE pg_extension SET extversion = '$version' WHERE extname = 'idem' RETURNING extversion");
 	like($node->relay_status->{hint}, qr/\Q$version\E.*\Q$advice\E/, "the database has version $version: the hint says what to do");
-	is($node->try(q{SELECT idem_lookup('p', 'k')})->{sqlstate}, $version eq '0.0.9' ? '55000' : '', 'functions refuse SQL that is older than that of the release before');
+	# the library knows SQL that is too old by its lack of this type
+	my $older = $version eq '0.0.9' ? 'ALTER TYPE idem.id RENAME TO missing;' : '';
+	is($node->try("BEGIN; $older SELECT idem_lookup('p', 'k'); ROLLBACK")->{sqlstate}, $older ? '55000' : '', 'functions refuse only SQL that is too old');
 }
 $node->value(q{UPDATE pg_extension SET extversion = default_version FROM pg_available_extensions WHERE name = extname AND name = 'idem'});
 is($node->relay_status->{hint}, '', 'the same version: there is nothing to do');
