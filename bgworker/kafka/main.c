@@ -11,6 +11,7 @@
  */
 #include <poll.h>
 #include <signal.h>
+#include <sys/prctl.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -198,6 +199,7 @@ main(int argc, char **argv)
 	signal(SIGINT, leave);
 	signal(SIGQUIT, leave);
 	signal(SIGTERM, leave);
+	prctl(PR_SET_PDEATHSIG, SIGTERM);	/* while it hangs in librdkafka, it does not see its input end */
 	close_inherited_files();
 
 	wire_begin(&output, RELAY_KAFKA_HELLO);

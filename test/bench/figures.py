@@ -33,9 +33,15 @@ def plural(number, noun):
     return f'{number} {noun}' + ('' if number == 1 else 's')
 
 
+def family(pid):
+    """A process and its children, such as a worker and its Kafka program."""
+    with open(f'/proc/{pid}/task/{pid}/children') as children:
+        return [pid, *map(int, children.read().split())]
+
+
 def cpu_usec(pid):
-    """What a process has used, in microseconds, with its threads that have ended."""
-    return time.clock_gettime(~pid << 3 | CPUCLOCK_SCHED) * 1e6
+    """What a process and its children have used, in microseconds, with their threads that have ended."""
+    return sum(time.clock_gettime(~member << 3 | CPUCLOCK_SCHED) for member in family(pid)) * 1e6
 
 
 def p50(values):

@@ -13,7 +13,7 @@ import subprocess
 from confluent_kafka import Consumer, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from figures import PATIENCE, Failed, wait_for
+from figures import PATIENCE, Failed, family, wait_for
 
 def free_ports(count):
     sockets = [socket.socket() for _ in range(count)]
@@ -58,9 +58,12 @@ class Java:
 
 
 def status_bytes(pid, *names):
-    """Sum of some lines of /proc/<pid>/status."""
-    with open(f'/proc/{pid}/status') as status:
-        return sum(int(line.split()[1]) * 1024 for line in status if line.split(':')[0] in names)
+    """Sum of some lines of /proc/<pid>/status, over a process and its children."""
+    total = 0
+    for member in family(pid):
+        with open(f'/proc/{member}/status') as status:
+            total += sum(int(line.split()[1]) * 1024 for line in status if line.split(':')[0] in names)
+    return total
 
 
 class Kafka:

@@ -10,6 +10,7 @@ use Test::More;
 use Idem::Cluster;
 use Idem::Consumer;
 use Idem::Kafka;
+use Idem::Process;
 use Idem::Wait;
 
 my $kafka = Idem::Kafka->new;
@@ -71,7 +72,7 @@ $node->write_unchecked("INSERT INTO idem.outbox (topic, payload) VALUES ('t', '\
 wait_until('the rows around a broken one are published, and that is parked',
 	sub { my $seen = $node->value('SELECT count(published_at), count(parked_at) FROM idem.outbox'); return ($seen eq '5|1', $seen) });
 like($node->value('SELECT last_error FROM idem.outbox WHERE parked_at IS NOT NULL'), qr/too large/, 'the row says why');
-my $rss = slurp_file('/proc/' . $node->relay_status->{pid} . '/status') =~ /VmHWM:\s+(\d+) kB/ ? $1 : die 'no VmHWM';
+my $rss = memory_of($node->relay_status->{pid}, 'VmHWM');
 cmp_ok($rss, '<', 200_000, "the worker stays small ($rss kB)");
 $node->value(q(DELETE FROM idem.outbox WHERE published_at IS NULL));
 $node->wait_state('running');

@@ -10,6 +10,7 @@ use Test::More;
 use Idem::Cluster;
 use Idem::Consumer;
 use Idem::Kafka;
+use Idem::Process;
 use Idem::Wait;
 
 my $kafka = Idem::Kafka->new;
@@ -56,12 +57,6 @@ is_deeply([ values_read() ], [ 0 .. 100 ], 'and Kafka has all events');
 
 # ---- crashed: an event may be to blame ----
 
-# A signal of a fault ends the process without a word if the thread at fault has blocked it.
-my $worker = $node->relay_status->{pid};
-my @threads = map { slurp_file($_) =~ /^SigBlk:\s*([0-9a-f]+)/m } glob "/proc/$worker/task/*/status";
-cmp_ok(scalar @threads, '>', 3, 'the worker has threads of librdkafka');
-is(scalar(grep { hex(substr $_, -4) & (1 << 10 | 1 << 5) } @threads), 0, 'none of them blocks SIGSEGV or SIGABRT');
-
 # One event among others crashes each worker that sends it.
 $kafka->create_topic('poison', 1);
 $node->set('idem.test_points' => 'relay-send-poison=abort');
@@ -95,7 +90,7 @@ is(crashes(), $before, 'and crashes no more');
 
 # ---- the client library crashes ----
 
-# A library before librdkafka, whose function for a new client crashes while a file is there.
+# A library before librdkafka, whose function for a new client crashes or hangs while a file is there.
 my $folder = PostgreSQL::Test::Utils::tempdir;
 append_to_file("$folder/crash.c", <<"EOF_C");
 #include <dlfcn.h>
@@ -107,6 +102,8 @@ void *rd_kafka_new(int type, void *conf, char *error, unsigned long size)
 
 	if (access("$folder/faulty", F_OK) == 0)
 		raise(SIGSEGV);
+	if (unlink("$folder/hang") == 0)
+		pause();
 	return real(type, conf, error, size);
 }
 EOF_C
@@ -119,15 +116,26 @@ $node->stop;
 	local $ENV{LD_PRELOAD} = "$folder/crash.so";
 	$node->start;
 }
-$seen = wait_until('the relay pauses again', sub { my ($row) = eval { $node->rows('SELECT state, reason FROM idem.relay_status') }; return ($row && $row->{state} eq 'paused' && $row, $row // $@) });
-is($seen->{reason}, 'died twice', 'if the client library crashes, the relay is paused');
-$node->wait_up;
-is(scalar(() = slurp_file($node->logfile) =~ /"idem relay[^"]*" \(PID \d+\) was terminated by signal 11/g), 2, 'after two crashes');
+my $session = $node->session;
 $node->emit('t', key => 'k', payload => 204);
+wait_until('three programs have crashed',
+	sub { return $node->value(q{SELECT value >= 3 FROM idem.metrics WHERE name = 'idem_relay_program_failures_total'}) eq 't' });
+is($session->query(q{SELECT last_error_at - started_at >= '3 s' FROM idem.relay_status}), 't',
+	'if the client library crashes, sessions go on, and the relay backs off');
+like($node->try(q{SELECT idem_health('0')})->{error}, qr/ID007.*"retrying".*terminated by signal 11/s, 'idem_health fails, and says why');
 unlink "$folder/faulty";
-$node->value('SELECT idem_resume()');
 $node->wait_published;
-is_deeply([ values_read() ], [ 0 .. 149, 151 .. 204 ], 'and it goes on when the library is sound');
+is_deeply([ values_read() ], [ 0 .. 149, 151 .. 204 ], 'it goes on by itself when the library is sound');
+$session->quit;
+
+# A program that hangs in the library does not see the end of its input.
+my $worker = $node->relay_status->{pid};
+append_to_file("$folder/hang", '');
+kill 'KILL', children_of($worker);
+wait_until('the next program hangs', sub { return !-e "$folder/hang" });
+my ($orphan) = children_of($worker);
+kill_worker();
+ok(wait_until('the orphan ends', sub { return !-e "/proc/$orphan/exe" }, deadline => 20), 'a hung program does not outlive a killed worker');
 
 $node->stop;
 done_testing;

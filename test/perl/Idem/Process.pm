@@ -1,4 +1,4 @@
-# What the kernel says of a process.
+# What the kernel says of a process.  The figures of a worker include its Kafka program.
 
 package Idem::Process;
 
@@ -7,27 +7,43 @@ use warnings FATAL => 'all';
 
 use Carp qw(croak);
 use Exporter qw(import);
+use List::Util qw(sum);
 use POSIX ();
 use PostgreSQL::Test::Utils;
 
-our @EXPORT = qw(memory_of cpu_seconds);
+our @EXPORT = qw(children_of memory_of cpu_seconds);
 
-# Private memory in kB: without the server's shared memory.
-sub memory_of
+# The fields after the name; none if the process is gone.
+sub _stat
 {
 	my ($pid) = @_;
-	my $status = slurp_file("/proc/$pid/status");
 
-	return $status =~ /^RssAnon:\s+(\d+) kB/m ? $1 : croak "process $pid has no RssAnon";
+	return split / /, (eval { slurp_file("/proc/$pid/stat") } // '') =~ s/^.*\) //sr;
 }
 
-# Seconds of processor time that it has used.
+# Also those that have ended and are not reaped.
+sub children_of
+{
+	my ($pid) = @_;
+
+	return grep { ((_stat($_))[1] // 0) == $pid } map { /(\d+)$/ } glob '/proc/[0-9]*';
+}
+
+# Private memory in kB, without the server's shared memory; or another line of its status.
+sub memory_of
+{
+	my ($pid, $line) = @_;
+
+	$line //= 'RssAnon';
+	return sum map { slurp_file("/proc/$_/status") =~ /^$line:\s+(\d+) kB/m ? $1 + 0 : croak "process $_ has no $line" } $pid, children_of($pid);
+}
+
+# Seconds of processor time that it has used, also in children that have ended.
 sub cpu_seconds
 {
 	my ($pid) = @_;
-	my @fields = split / /, slurp_file("/proc/$pid/stat") =~ s/^.*\) //sr;
 
-	return ($fields[11] + $fields[12]) / POSIX::sysconf(POSIX::_SC_CLK_TCK());
+	return sum(map { (_stat($_))[ 11 .. 14 ] } $pid, children_of($pid)) / POSIX::sysconf(POSIX::_SC_CLK_TCK());
 }
 
 1;
