@@ -18,6 +18,7 @@ OBJS = \
 	client/config.o \
 	client/partition.o \
 	client/program.o \
+	client/properties.o \
 	client/requests.o \
 	kafka/wire.o \
 	outbox/convert.o \

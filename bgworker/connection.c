@@ -27,14 +27,50 @@
 #define TRY_MIN_USEC	INT64CONST(10000000)
 #define TRY_MAX_USEC	INT64CONST(600000000)
 
+/*
+ * Looks for sections whose database does not exist; the worker in the first place logs them.  False: one
+ * is meant for this database, which would otherwise publish to the default brokers.
+ */
+static bool
+check_sections(const RelayWorker *w, const RelayConfig *config, char *error, size_t error_size)
+{
+	MemoryContext context = CurrentMemoryContext;
+	const char *section;
+	bool		ok = true;
+
+	if (relay_config_section(config, 0) == NULL)
+		return true;
+	StartTransactionCommand();
+	for (int n = 0; (section = relay_config_section(config, n)) != NULL; n++)
+	{
+		if (OidIsValid(get_database_oid(section, true)))
+			continue;
+		if (pg_strcasecmp(section, w->database) == 0)
+		{
+			snprintf(error, error_size, "idem.kafka_config_file: section [%s] must be spelt [%s]", section, w->database);
+			ok = false;
+		}
+		else if (w->slot == &w->shared->relay[0])
+			ereport(LOG, (errmsg("idem relay: idem.kafka_config_file has a section for database \"%s\", which does not exist", section)));
+	}
+	CommitTransactionCommand();
+	MemoryContextSwitchTo(context); /* some versions of the server leave it at a commit */
+	return ok;
+}
+
 /* Reads the configuration; NULL: it has a mistake, which is noted and logged. */
 static RelayConfig *
 read_config(RelayWorker *w)
 {
-	char		error[RELAY_KAFKA_TEXT];
+	char		error[RELAY_CONFIG_ERROR];
 	RelayConfig *config = relay_config_read(GetConfigOption("idem.kafka_config_file", false, false), w->database,
 											GetConfigOption("idem.kafka_brokers", false, false), error, sizeof(error));
 
+	if (config != NULL && !check_sections(w, config, error, sizeof(error)))
+	{
+		relay_config_free(config);
+		config = NULL;
+	}
 	w->refused_config = config == NULL;
 	if (config != NULL)
 		return config;
@@ -47,26 +83,6 @@ read_config(RelayWorker *w)
 	return NULL;
 }
 
-/*
- * Logs each section of the file whose database does not exist: its name may be mistyped.  Only the
- * worker in the first place does so.
- */
-static void
-log_idle_sections(const RelayWorker *w, const RelayConfig *config)
-{
-	MemoryContext context = CurrentMemoryContext;
-	const char *section;
-
-	if (w->slot != &w->shared->relay[0] || relay_config_section(config, 0) == NULL)
-		return;
-	StartTransactionCommand();
-	for (int n = 0; (section = relay_config_section(config, n)) != NULL; n++)
-		if (!OidIsValid(get_database_oid(section, true)))
-			ereport(LOG, (errmsg("idem relay: idem.kafka_config_file has a section for database \"%s\", which does not exist", section)));
-	CommitTransactionCommand();
-	MemoryContextSwitchTo(context); /* some versions of the server leave it at a commit */
-}
-
 /* Reads the configuration when the worker starts. */
 void
 relay_connection_begin(RelayWorker *w)
@@ -74,8 +90,6 @@ relay_connection_begin(RelayWorker *w)
 	w->config = read_config(w);
 	w->brokers = w->config != NULL ? relay_config_brokers(w->config) : "";
 	w->try_at = w->outage_at = RELAY_NEVER;
-	if (w->config != NULL)
-		log_idle_sections(w, w->config);
 }
 
 /*
@@ -94,7 +108,6 @@ relay_connection_reload(RelayWorker *w)
 	w->try_pause = TRY_MIN_USEC;
 	if (config == NULL)
 		return;
-	log_idle_sections(w, config);
 	if (w->config != NULL && relay_config_equal(config, w->config))
 	{
 		relay_config_free(config);

@@ -7,7 +7,8 @@
  *
  *-------------------------------------------------------------------------
  */
-#include "postgres.h"
+#include <stdio.h>
+#include <string.h>
 
 #include "client.h"
 
@@ -57,6 +58,7 @@ static const char *const causes[][2] = {
 	{"Connection refused", "Nothing listens at this address: check whether Kafka runs, and at which port."},
 	{"\" does not exist", "Create the topic in Kafka. Its events are published within a minute after that. " MISSPELT},
 	{"belongs to Kafka itself", "Write the events to another topic, and delete these with idem_discard."},
+	{"luster authorization failed", "Give the relay's user the right IdempotentWrite on the cluster; with Amazon MSK, kafka-cluster:WriteDataIdempotently."},
 	{"opic authorization failed", "Give the relay's user the rights Write and Describe on the topic."},
 	{"not among those of idem.topics", "Add the topic to idem.topics in idem.kafka_config_file, and run SELECT pg_reload_conf(). " MISSPELT}
 };
@@ -88,7 +90,7 @@ relay_config_hint(const RelayConfig *config, const char *error)
 {
 	if (strstr(error, "uthentication failed") != NULL && lacks_scram(config))
 		return "librdkafka before 2.6.1 cannot log in by SCRAM to Kafka 3.7.2, 3.8.1, 4.0 and later, whatever the password: use a newer librdkafka, or PLAIN with TLS.";
-	for (int i = 0; i < (int) lengthof(causes); i++)
+	for (size_t i = 0; i < sizeof(causes) / sizeof(causes[0]); i++)
 		if (strstr(error, causes[i][0]) != NULL)
 			return causes[i][1];
 	return closed_at_once(error) ? WANTS_LOGIN : NULL;

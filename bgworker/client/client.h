@@ -16,6 +16,8 @@
 /* client/config.c: the configuration of the connection */
 typedef struct RelayConfig RelayConfig;
 
+#define RELAY_CONFIG_ERROR	2048	/* room for the mistakes of a file */
+
 extern RelayConfig *relay_config_read(const char *path, const char *database, const char *brokers,
 									  char *error, size_t error_size);
 extern void relay_config_free(RelayConfig *config);

@@ -39,7 +39,7 @@ set_property(rd_kafka_conf_t *conf, const char *name, const char *value, char *r
 	if ((strcmp(name, "compression.type") == 0 || strcmp(name, "compression.codec") == 0) &&
 		strcmp(value, "none") != 0 && rd_kafka_version() < COMPRESSION_VERSION)
 	{
-		snprintf(reason, size, "\"%s\" is refused: librdkafka %s can crash while it compresses; use 2.5.0 or later, or set compression.type of the topic in Kafka",
+		snprintf(reason, size, "\"%s\" is refused: librdkafka %s can crash while it compresses; use 2.10.1 or later, or set compression.type of the topic in Kafka",
 				 name, rd_kafka_version_str());
 		return false;
 	}
@@ -52,7 +52,8 @@ set_property(rd_kafka_conf_t *conf, const char *name, const char *value, char *r
 		snprintf(reason, size, "%s%s", text, strncmp(name, "sasl.oauthbearer.", 17) != 0 ? "" :
 				 "; use idem.kafka_token_file instead, which works with every librdkafka");
 	free(text);
-	return result == RD_KAFKA_CONF_OK;
+	/* versions without client.dns.lookup try all addresses anyway */
+	return result == RD_KAFKA_CONF_OK || (strcmp(name, "client.dns.lookup") == 0 && strcmp(value, "use_all_dns_ips") == 0);
 }
 
 /*
@@ -64,6 +65,9 @@ relay_kafka_conf(WireMessage *properties, const char **brokers, const char **tok
 {
 	rd_kafka_conf_t *conf = rd_kafka_conf_new();
 
+	/* telemetry can crash versions before 2.10.1; those without it refuse the property */
+	(void) rd_kafka_conf_set(conf, "enable.metrics.push", "false", error, error_size);
+	error[0] = '\0';
 	*brokers = "";
 	*token_file = NULL;
 	while (properties->left > 0)
@@ -72,17 +76,22 @@ relay_kafka_conf(WireMessage *properties, const char **brokers, const char **tok
 		const char *value = wire_take_text(properties);
 		int32_t		line = wire_take_int(properties);
 		char		reason[RELAY_KAFKA_TEXT];
+		size_t		len = strlen(error);
 
+		/* librdkafka reads extensions for OIDC only.  relay_token_give finds them in the property for token handlers. */
+		if (*token_file != NULL && strcmp(name, "sasl.oauthbearer.config") == 0)
+			continue;
+		if (*token_file != NULL && strcmp(name, "sasl.oauthbearer.extensions") == 0)
+			name = "sasl.oauthbearer.config";
 		if (strcmp(name, "bootstrap.servers") == 0)
 			*brokers = value;
 		else if (strcmp(name, "idem.kafka_token_file") == 0)
 			*token_file = value;
 		else if (!set_property(conf, name, value, reason, sizeof(reason)))
-		{
-			snprintf(error, error_size, "idem.kafka_config_file, line %d: %s", line, reason);
-			rd_kafka_conf_destroy(conf);
-			return NULL;
-		}
+			snprintf(error + len, error_size - len, "%s line %d: %s", len > 0 ? ";" : "idem.kafka_config_file,", line, reason);
 	}
-	return conf;
+	if (error[0] == '\0')
+		return conf;
+	rd_kafka_conf_destroy(conf);
+	return NULL;
 }

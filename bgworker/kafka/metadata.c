@@ -15,10 +15,12 @@
 #include "private.h"
 
 /*
- * most time that the thread waits for an answer, after which the question can be repeated; and when
+ * most time that the thread waits for an answer, which is more than librdkafka allows for making a
+ * connection; the same for the test of a configuration once all its brokers have refused; and how often
  * it looks whether the connections have failed
  */
-#define ASK_MSEC	5000
+#define ASK_MSEC	35000
+#define REFUSED_MSEC 5000
 #define LOOK_MSEC	1250
 
 /* first used by the main thread, then by the thread, then by the main thread again */
@@ -27,6 +29,8 @@ typedef struct Question
 	char	   *brokers;
 	rd_kafka_conf_t *conf;		/* NULL: the client has it */
 	RelayToken	token;
+	bool		all_down;		/* all brokers were tried */
+	bool		explained;		/* one of them gave a reason */
 	int			ntopics;
 	int			n;				/* answers: one for each topic, or a single one */
 	int			next;			/* the next answer to be returned */
@@ -90,7 +94,9 @@ make_client(Question *q, char *error, size_t error_size)
 
 	rd_kafka_conf_set_log_cb(q->conf, NULL);
 	rd_kafka_conf_set_events(q->conf, RD_KAFKA_EVENT_ERROR);
-	if (rd_kafka_conf_set(q->conf, "allow.auto.create.topics", "false", error, error_size) == RD_KAFKA_CONF_OK)
+	/* librdkafka 2.10.0 crashes without a list of brokers, when all are down */
+	if (rd_kafka_conf_set(q->conf, "bootstrap.servers", "", error, error_size) == RD_KAFKA_CONF_OK &&
+		rd_kafka_conf_set(q->conf, "allow.auto.create.topics", "false", error, error_size) == RD_KAFKA_CONF_OK)
 		rk = rd_kafka_new(RD_KAFKA_PRODUCER, q->conf, error, error_size);
 	if (rk != NULL)
 	{
@@ -101,31 +107,27 @@ make_client(Question *q, char *error, size_t error_size)
 }
 
 /*
- * Writes into text why a connection failed, if librdkafka says so, and returns whether there is no
- * use in waiting any longer: all brokers were tried, and one of them gave a reason.  "Connection
- * refused" is none, because nothing may listen at one of several addresses of a host.
+ * Writes into text why a connection failed, if librdkafka says so.  "Connection refused" does not count
+ * as a reason, because nothing may listen at one of several addresses of a host.
  */
-static bool
-explain(rd_kafka_t *rk, char *text, size_t size)
+static void
+explain(Question *q, rd_kafka_t *rk, char *text, size_t size)
 {
 	rd_kafka_queue_t *queue = rd_kafka_queue_get_main(rk);
 	rd_kafka_event_t *event;
-	bool		explained = false;
-	bool		all_down = false;
 
 	while ((event = rd_kafka_queue_poll(queue, 0)) != NULL)
 	{
 		if (rd_kafka_event_error(event) == RD_KAFKA_RESP_ERR__ALL_BROKERS_DOWN)
-			all_down = true;
-		else if (!explained)
+			q->all_down = true;
+		else if (!q->explained && rd_kafka_event_type(event) == RD_KAFKA_EVENT_ERROR)
 		{
 			snprintf(text, size, "%s", rd_kafka_event_error_string(event));
-			explained = strstr(text, "Connection refused") == NULL;
+			q->explained = strstr(text, "Connection refused") == NULL;
 		}
 		rd_kafka_event_destroy(event);
 	}
 	rd_kafka_queue_destroy(queue);
-	return explained && all_down;
 }
 
 /* Asks Kafka about all topics of a question. */
@@ -141,13 +143,19 @@ ask(Question *q, rd_kafka_t *rk)
 	snprintf(text, sizeof(text), "no answer from %s for %d s", q->brokers, ASK_MSEC / 1000);
 	for (int i = 0; i < q->ntopics; i++)
 		topics[i] = rd_kafka_topic_new(rk, q->name[i], NULL);
+	explain(q, rk, text, sizeof(text));
+	/* the empty list does not count as down; after another error, such as a bad token, no broker is tried */
+	q->all_down = q->explained;
 	rd_kafka_brokers_add(rk, q->brokers);
-	err = rd_kafka_metadata(rk, 0, NULL, &metadata, LOOK_MSEC);
-	if (err != RD_KAFKA_RESP_ERR_NO_ERROR && !explain(rk, text, sizeof(text)))
+	for (int waited = 0, wait = LOOK_MSEC; (err = rd_kafka_metadata(rk, 0, NULL, &metadata, wait)) != RD_KAFKA_RESP_ERR_NO_ERROR;)
 	{
-		err = rd_kafka_metadata(rk, 0, NULL, &metadata, ASK_MSEC - LOOK_MSEC);
-		if (err != RD_KAFKA_RESP_ERR_NO_ERROR)
-			explain(rk, text, sizeof(text));
+		waited += wait;
+		explain(q, rk, text, sizeof(text));
+		if (waited >= ASK_MSEC || (q->all_down && (q->explained || (q->ntopics == 0 && waited >= REFUSED_MSEC))))
+			break;
+		/* connected, but the answer takes longer */
+		if (err == RD_KAFKA_RESP_ERR__TIMED_OUT)
+			wait = 2 * wait < ASK_MSEC - waited ? 2 * wait : ASK_MSEC - waited;
 	}
 	if (err == RD_KAFKA_RESP_ERR_NO_ERROR)
 	{

@@ -154,18 +154,44 @@ relay_token_read(const char *path, RelayToken *token)
 		snprintf(token->error, sizeof(token->error), "could not use idem.kafka_token_file \"%s\": %s", path, reason);
 }
 
+/* Splits "a=1, b=2" into names and values, and returns their number; -1: it is malformed. */
+static int
+split_extensions(char *text, const char **parts, int room)
+{
+	int			n = 0;
+	char	   *rest;
+
+	for (char *pair = strtok_r(text, ",", &rest); pair != NULL; pair = strtok_r(NULL, ",", &rest))
+	{
+		char	   *equals = strchr(pair, '=');
+
+		if (equals == NULL || n + 2 > room)
+			return -1;
+		*equals = '\0';
+		parts[n++] = pair + strspn(pair, " ");
+		parts[n++] = equals + 1;
+	}
+	return n;
+}
+
 /* Gives a client its token, or tells it why there is none.  Any thread may call it. */
 void
 relay_token_give(const RelayToken *token, rd_kafka_t *rk)
 {
 	char		unused[RELAY_KAFKA_TEXT];	/* it may have the token in it */
+	char		text[4096] = "";
+	size_t		size = sizeof(text);
+	const char *extensions[64];
+	int			n = 0;
 
+	if (rd_kafka_conf_get(rd_kafka_conf(rk), "sasl.oauthbearer.config", text, &size) == RD_KAFKA_CONF_OK)
+		n = size > sizeof(text) ? -1 : split_extensions(text, extensions, lengthof(extensions));
 	if (token->error[0] != '\0')
 		rd_kafka_oauthbearer_set_token_failure(rk, token->error);
 	else if (token->value[0] != '\0' &&
-			 rd_kafka_oauthbearer_set_token(rk, token->value, token->expires * 1000, token->principal, NULL, 0,
-											unused, sizeof(unused)) != RD_KAFKA_RESP_ERR_NO_ERROR)
-		rd_kafka_oauthbearer_set_token_failure(rk, "could not use idem.kafka_token_file: it has characters that are not allowed in a token");
+			 (n < 0 || rd_kafka_oauthbearer_set_token(rk, token->value, token->expires * 1000, token->principal, extensions, n,
+													  unused, sizeof(unused)) != RD_KAFKA_RESP_ERR_NO_ERROR))
+		rd_kafka_oauthbearer_set_token_failure(rk, "could not use idem.kafka_token_file: it has characters that are not allowed in a token, or sasl.oauthbearer.extensions is not a list of name=value");
 }
 
 /*

@@ -18,6 +18,7 @@ use Idem::Kafka;
 use Idem::Wait;
 
 my %password = map { $_ => "secret-of-$_" } qw(shop till);
+$password{'$ConnectionString'} = 'Endpoint=sb://localhost/;SharedAccessKey=secret-of-hub=';
 my $ca = Idem::Certificates->new;
 my $stranger = Idem::Certificates->new;
 
@@ -55,7 +56,7 @@ my $kafka = Idem::Kafka->new(
 		SECURE => tls('SASL_SSL', $ca->sign('localhost'), %login),
 	});
 $kafka->create_topics([qw(t other new)], 3);
-$kafka->administrate('user', $_, $password{$_}) foreach sort keys %password;
+$kafka->administrate('user', $_, $password{$_}) foreach qw(shop till);
 
 my $file = PostgreSQL::Test::Utils::tempdir('config') . '/kafka.conf';
 write_config('');
@@ -105,14 +106,17 @@ sub user { return ('sasl.mechanism' => 'PLAIN', 'sasl.username' => $_[0], 'sasl.
 
 # ---- what it says when it can't connect ----
 
-$node->wait_new_worker(0);
+$node->wait_state('no brokers');
+# The Kafka program, which knows the version, starts once there are brokers.
+configure("bootstrap.servers=127.0.0.1:1\n");
+wait_until('the version of librdkafka is shown', sub { return $node->value('SELECT librdkafka FROM idem.relay_status') });
 my ($major, $minor, $patch) = split /\./, $node->value('SELECT librdkafka FROM idem.relay_status');
 my $version = $major * 10000 + $minor * 100 + $patch =~ s/\D.*//r;
 my $has_scram = $version >= 20601;
 my @with_scram = map { [ "a login by $_" => connection('SCRAM', 'security.protocol' => 'sasl_plaintext', user('shop'), 'sasl.mechanism' => $_) ] } @scram;
 
-$node->wait_state('no brokers');
 emit();
+$node->wait_state('waiting for broker');
 my $client = $ca->sign('client');
 my $foreign = $stranger->sign('client');
 foreach my $case (
@@ -159,6 +163,30 @@ foreach my $case (
 	is(scalar(read_topic($kafka, 't')), $emitted, "$what: the events are there");
 }
 
+# ---- files as vendors hand them out ----
+
+my $secure = $kafka->at('SECURE');
+my $module = 'org.apache.kafka.common.security.plain.PlainLoginModule';
+my $common = connection('SECURE', 'security.protocol' => 'SASL_SSL', %trust);
+foreach my $case (
+	[ 'Confluent, librdkafka' => "${common}sasl.mechanisms=PLAIN\nsasl.username=till\nsasl.password=$password{till}\nsession.timeout.ms=45000\nclient.id=x\n" ],
+	[ 'Confluent, Java' => "${common}sasl.jaas.config=$module required username='shop' password='$password{shop}';\nsasl.mechanism=PLAIN\n"
+		  . "client.dns.lookup=use_all_dns_ips\nacks=all\nbasic.auth.user.info=a:wrong-secret\n" ],
+	[ 'Azure, saved on Windows' => "\xEF\xBB\xBF" . ("${common}sasl.mechanism=PLAIN\nmetadata.max.age.ms=180000\nrequest.timeout.ms=60000\n"
+			  . qq{sasl.jaas.config=$module required \\\n  username="\$ConnectionString" \\\n  password="$password{'$ConnectionString'}";\n}) =~ s/\n/\r\n/gr ],
+	[ 'the rest of Java\'s syntax' => "! a remark\nbootstrap.servers : " . $secure =~ s/:/\\:/r . "\nsecurity.protocol SASL_SSL\nsasl.mechanism:PLAIN\n" . lines(%trust)
+		  . qq{sasl.jaas.config=$module required username\\=\\u0073hop password\\="$password{shop}";} ])
+{
+	my ($what, $config) = @$case;
+	my $before = $node->relay_status->{pid};
+
+	configure($config);
+	$node->wait_new_worker($before);
+	emit();
+	$node->wait_published;
+	is(scalar(read_topic($kafka, 't')), $emitted, "$what: the events are there");
+}
+
 # ---- mistakes ----
 
 my $pid = $node->relay_status->{pid};
@@ -168,8 +196,16 @@ my $good = connection('SECURE', 'security.protocol' => 'sasl_ssl', %trust, user(
 foreach my $case (
 	[ 'no =', "$good# a remark\n\nsasl.username\n", qr/line 9: it must have the form name=value/ ],
 	[ 'a property twice', "${good}sasl.username=x\n", qr/line 7: "sasl.username" is already set in line 4/ ],
-	[ 'a byte order mark', "\xEF\xBB\xBF$good", qr/line 1: .*byte order mark/ ],
-	[ 'line ends of Windows', $good =~ s/\n/\r\n/gr, qr/line 1: .*carriage return/ ],
+	[ 'several mistakes', "${good}acks=0\nlinger.ms=5\nenable.idempotence=false\n", qr/lines 7, 9; line 7: "acks".*line 9: "enable.idempotence"/ ],
+	[ 'a password on a line of its own', "${good}wrong-secret=\n", qr/line 7: it is not a property/ ],
+	[ 'a password after a colon', "${good}sasl.password: wrong-secret=\n", qr/line 7: "sasl.password" is already set/ ],
+	[ 'a stray backslash', "bootstrap.servers=127.0.0.1:1,\\\nsasl.password: wrong-secret\n", qr/line 1: it ends with a backslash/ ],
+	[ 'another JAAS login', "sasl.jaas.config=a.OtherModule required key='wrong-secret';\n", qr/line 1: .*set sasl.username/ ],
+	[ 'UTF-16', $good =~ s/(.)/$1\0/gsr, qr/save it as UTF-8/ ],
+	[ 'no mechanism', $good =~ s/^sasl.mechanism.*//mr, qr/set sasl.mechanism/ ],
+	[ 'a command in a principal', "${good}sasl.kerberos.principal=shop; true\n", qr/"sasl.kerberos.principal" is refused, because it can run/ ],
+	[ 'a comment after topics', "${good}idem.topics=audit # not t\n", qr/line 7: .*nor a comment/ ],
+	[ 'a section in another case', "$good\[Postgres]\n", qr/\[Postgres\] must be spelt \[postgres\]/ ],
 	[ 'a name that nobody knows', "${good}sasl.usrname=x\n", qr/line 7: librdkafka \S+ does not know "sasl.usrname"/ ],
 	[ 'what idem sets', "${good}acks=1\n", qr/line 7: "acks" is refused: the file can only set/ ],
 	[ 'what runs programs', "${good}sasl.kerberos.kinit.cmd=true\n", qr/line 7: "sasl.kerberos.kinit.cmd" is refused, because it can run/ ],
@@ -261,7 +297,7 @@ is($node->value('SELECT order_violations FROM idem.relay_status'), 0, 'none is o
 
 # ---- sections, and which topics may be written ----
 
-configure("bootstrap.servers=127.0.0.1:1\n[postgres]\n" . connection('TLS', 'security.protocol' => 'ssl', %trust, 'idem.topics' => 'o*, x') . "[nosuch]\nbootstrap.servers=127.0.0.1:1\n");
+configure("bootstrap.servers=127.0.0.1:1\n[ \"postgres\" ]\n" . connection('TLS', 'security.protocol' => 'ssl', %trust, 'idem.topics' => 'o*, x') . "[nosuch]\nbootstrap.servers=127.0.0.1:1\n");
 wait_until('the section is taken over', sub { my $seen = $node->relay_status; return (($seen->{brokers} // '') eq $kafka->at('TLS'), $seen) });
 $node->value(q{SELECT outbox_emit('other', 'key', 'e', '{}')});
 emit();

@@ -70,7 +70,7 @@ sub says
 # ---- tokens ----
 
 like($node->wait_state('misconfigured')->{last_error}, qr/OAUTHBEARER needs idem\.kafka_token_file/, 'no token file is set');
-append_to_file($config, "idem.kafka_token_file=$token_file\n");
+append_to_file($config, "idem.kafka_token_file=$token_file\nsasl.oauthbearer.extensions=logicalCluster=lkc-1, identityPoolId=pool-1\n");
 $node->reload;
 $node->emit('t', key => 'k', payload => '0');
 says('a token file that is not there', qr/idem\.kafka_token_file "\Q$token_file\E": No such file/, qr/program that writes/);
@@ -137,6 +137,11 @@ $node->wait_published;
 $node->emit('nosuch', key => 'k', payload => '1');
 says('a topic that is not there', qr/topic "nosuch" does not exist/, qr/Create the topic/);
 $node->value(q{DELETE FROM idem.outbox WHERE topic = 'nosuch'});
+
+# RFC 7628 reserves the name "auth", so this fails only if the extensions are passed on with the token.
+append_to_file($config, "[postgres]\nsasl.oauthbearer.extensions=auth=x\n");
+$node->reload;
+says('an extension that is not allowed', qr/sasl\.oauthbearer\.extensions is not/, qr/./);
 
 # ---- silence ----
 

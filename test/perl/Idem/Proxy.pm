@@ -8,6 +8,8 @@
 #							and is answered with that error code in all its partitions
 #	$proxy->refusals		how often that has happened, and how many requests to
 #							produce of the connection had no answer then, at most
+#	$proxy->slow($seconds, $rate)	new connections are silent for so long, and requests pass at
+#							so many bytes a second (0: no limit)
 #
 # What comes after a request that was refused is the broker's to judge, which has
 # sequence numbers: that no mock has.
@@ -24,6 +26,9 @@ use IO::Socket::INET ();
 use List::Util qw(max);
 use POSIX ();
 use PostgreSQL::Test::Utils;
+use Time::HiRes qw(clock_gettime CLOCK_MONOTONIC);
+
+use Idem::Wait;
 
 my @all;
 
@@ -52,6 +57,7 @@ sub _say
 }
 
 sub cut { return $_[0]->_say('cut') }
+sub slow { my ($self, $seconds, $rate) = @_; return $self->_say("slow $seconds $rate") }
 sub refuse { my ($self, $error, $skip) = @_; return $self->_say("refuse $error " . ($skip // 0)) }
 
 sub _told
@@ -80,12 +86,13 @@ sub _serve
 {
 	my ($self, $commands) = @_;
 	my $select = IO::Select->new($self->{listener}, $commands);
-	my %connections;
+	my (%connections, @silent);
 
 	$self->{refuse} = [];
 	local $SIG{PIPE} = 'IGNORE';
 	while (getppid != 1)
 	{
+		$select->add(@{ shift @silent }{qw(client broker)}) while @silent && $silent[0]{from} <= clock_gettime(CLOCK_MONOTONIC);
 		# A command that is there counts for what has come as well.
 		foreach my $socket (sort { ($b == $commands) <=> ($a == $commands) } $select->can_read(1))
 		{
@@ -102,7 +109,8 @@ sub _serve
 				my $connection = $self->_accept or next;
 
 				$connections{ fileno $_ } = $connection foreach @$connection{qw(client broker)};
-				$select->add(@$connection{qw(client broker)});
+				$connection->{from} = clock_gettime(CLOCK_MONOTONIC) + ($self->{delay} // 0);
+				push @silent, $connection;
 			}
 			elsif (my $connection = $connections{ fileno $socket })
 			{
@@ -121,6 +129,7 @@ sub _obey
 	my ($self, $commands) = @_;
 
 	sysread $commands, my $text, 4096 or POSIX::_exit(0);
+	@$self{qw(delay rate)} = ($1, $2) if $text =~ /^slow (\d+) (\d+)$/m;
 	$self->{cutting} = 1 if $text =~ /^cut$/m;
 	push @{ $self->{refuse} }, [ $1, $2 ] while $text =~ /^refuse (\d+) (\d+)$/mg;
 	return;
@@ -142,8 +151,9 @@ sub _pass
 {
 	my ($self, $connection, $socket) = @_;
 	my $from = $socket == $connection->{client} ? 'request' : 'answer';
+	my $bytes = sysread $socket, $connection->{$from}, $self->{rate} ? 4096 : 65536, length $connection->{$from} or return 0;
 
-	return 0 unless sysread $socket, $connection->{$from}, 65536, length $connection->{$from};
+	$self->_throttle($bytes) if $self->{rate} && $from eq 'request';
 	if ($from eq 'answer' && $self->{cutting})
 	{
 		$self->{cutting} = 0;
@@ -170,6 +180,16 @@ sub _pass
 		_write($connection->{client}, shift @{ $connection->{answers} }) while defined $connection->{answers}[0];
 	}
 	return 1;
+}
+
+# Waits until the link has carried some bytes.  What one wait is too long, the next is shorter.
+sub _throttle
+{
+	my ($self, $bytes) = @_;
+
+	$self->{free_at} = max($self->{free_at} // 0, clock_gettime(CLOCK_MONOTONIC) - 0.1) + $bytes / $self->{rate};
+	wait_until('the link is free', sub { return clock_gettime(CLOCK_MONOTONIC) >= $self->{free_at} });
+	return;
 }
 
 sub _write
