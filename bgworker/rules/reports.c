@@ -13,7 +13,7 @@
  */
 #define SUSPECTS			100
 
-/* pause while librdkafka's queue is full */
+/* pause while there is no probe to queue a row in */
 #define QUEUE_PAUSE			(USEC_PER_SEC / 100)
 
 /* Whether one ticket is older than another.  Their numbers wrap around. */
@@ -271,58 +271,12 @@ relay_rules_failed(RelayRules *rules, uint64_t ticket, RelayClass class, int64_t
 	take_back(rules, i, class, now);
 }
 
-/* Takes back a row that librdkafka refused at once; no report will come. */
-void
-relay_rules_not_sent(RelayRules *rules, uint64_t ticket, RelayClass class, int64_t now)
-{
-	int			i = relay_entry_of(rules, ticket);
-
-	if (i == NONE || rules->entry[i].state != RELAY_ENTRY_IN_FLIGHT)
-		return;
-	if (class != RELAY_CLASS_ROW && class != RELAY_CLASS_SIZE)
-	{
-		relay_rules_failed(rules, ticket, class, now);
-		return;
-	}
-	if (rules->entry[i].producer == RELAY_PRODUCER_PROBE)
-		relay_rules_failed(rules, ticket, class, now);
-	else
-	{
-		RelayRow	row = rules->entry[i].row;
-
-		relay_entry_end_flight(rules, i);
-		refuse(rules, i);		/* librdkafka has refused this row alone, and not a batch */
-		end_flight(rules, &row);
-	}
-}
-
-/* Takes back a row for which librdkafka's queue has no room; it is read again after a pause. */
+/* Takes back a row of the probe, which can't be made now; it is read again after a pause. */
 void
 relay_rules_queue_full(RelayRules *rules, uint64_t ticket, int64_t now)
 {
-	int			i = relay_entry_of(rules, ticket);
-	RelayDeferred none = {0};
-	RelayDeferred *deferred;
-	RelayRow	row;
-	int			k;
-
 	rules->read_not_before = now + QUEUE_PAUSE;
-	if (i == NONE || rules->entry[i].state != RELAY_ENTRY_IN_FLIGHT)
-		return;
-	row = rules->entry[i].row;
-	relay_entry_end_flight(rules, i);
-	if (rules->entry[i].producer == RELAY_PRODUCER_PROBE)
-	{
-		probe_returned(rules, i, RELAY_CLASS_RETURNED, now);
-		end_flight(rules, &row);
-		return;
-	}
-	k = relay_key_find(rules, &row);
-	deferred = k != NONE ? &rules->key[k].deferred : &none;
-	relay_defer(rules, deferred, &row);
-	relay_entry_free(rules, i);
-	relay_resume(rules, row.topic, deferred);
-	end_flight(rules, &row);
+	take_back(rules, relay_entry_of(rules, ticket), RELAY_CLASS_RETURNED, now);
 }
 
 /* Begins with a new stream.  Rows on which the last one did not report are sent again. */

@@ -459,7 +459,7 @@ relay_rules_broken(RelayRules *rules, const RelayRead *read, const RelayRow *row
 	if (ticket != 0)
 	{
 		rules->entry[relay_entry_of(rules, ticket)].park = class == RELAY_CLASS_ROW;
-		relay_rules_not_sent(rules, ticket, class, now);
+		relay_rules_failed(rules, ticket, class, now);
 		if (!read->probe || class != RELAY_CLASS_ROW)
 			relay_topic_stop(rules, row->topic, class, now);
 	}

@@ -190,7 +190,6 @@ extern void relay_rules_queue_full(RelayRules *rules, uint64_t ticket, int64_t n
 extern void relay_rules_persisted(RelayRules *rules, uint64_t ticket, int32_t partition,
 								  int64_t kafka_offset, int64_t now);
 extern void relay_rules_failed(RelayRules *rules, uint64_t ticket, RelayClass class, int64_t now);
-extern void relay_rules_not_sent(RelayRules *rules, uint64_t ticket, RelayClass class, int64_t now);
 extern void relay_rules_stream_built(RelayRules *rules, int64_t now);
 extern void relay_rules_probe_built(RelayRules *rules, int64_t now);
 

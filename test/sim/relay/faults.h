@@ -22,6 +22,7 @@
 	F(forget_returned, "all-published", "rows that a failed stream gives back are not read again") \
 	F(wait_forever, "all-published", "a producer of which nothing more comes is not rebuilt") \
 	F(keep_probe, "all-published", "a probe that the brokers no longer know is not rebuilt") \
+	F(forget_loss, "all-published", "the producers of a lost Kafka program are not rebuilt") \
 	F(forget_answer, "all-published", "how many partitions a topic has is asked for, and the answer is dropped") \
 	F(forget_key, "all-published", "rows deferred with a key are not read again") \
 	F(forget_partition, "all-published", "rows deferred with a partition are not read again") \
@@ -35,6 +36,7 @@
 	F(mix_backlogs, "order", "a backlog sends rows that another one has not reached") \
 	F(pass_forgotten, "order", "a topic that was forgotten for another begins with its newest rows") \
 	F(no_gapless, "order", "a stream goes on after a row that it was refused for good") \
+	F(pass_refused, "order", "a stream takes more rows after one that the library refused at once") \
 	F(no_first_alone, "order", "many rows go to a partition that does not know the stream") \
 	F(no_holds, "order", "a worker that starts does not read the parked rows") \
 	F(late_block, "order", "a topic that no longer skips goes on before its parked rows are read") \

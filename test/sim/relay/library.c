@@ -94,48 +94,66 @@ enqueue_new(World *world, Producer *producer, int topic, int partition, Message 
 	enqueue(queue, message);
 }
 
+/* A row is refused at once, as by produce in bgworker/kafka/main.c.  Earlier ones are still sent. */
+static void
+refuse(World *world, Producer *producer, const Message *message, RelayClass class)
+{
+	report_failure(world, producer, message, class);
+	if (producer->probe || FAULT == FAULT_pass_refused)
+		return;
+	producer->refused = true;
+	library_report(world, producer, (Report) {.fatal = true});
+}
+
 /* Takes a row to be sent. */
-Take
-library_produce(World *world, Producer *producer, int r, int32_t partition,
-				uint64_t ticket, RelayClass *class, Random *random)
+void
+library_produce(World *world, Producer *producer, int r, int32_t partition, uint64_t ticket, Random *random)
 {
 	Row		   *row = &world->row[r];
 	int			topic = row->topic;
 	int			count = producer->partitions[topic];
 	Message		message = {.ticket = ticket,.row = r,.partition = partition,.read_at = row->read_at};
 
-	if (producer->fatal)
-	{
-		*class = RELAY_CLASS_RETURNED;
-		return NOT_SENT;
-	}
-	if (!world->calm && random_chance(random, 5))
-		return QUEUE_FULL;
-	if (producer->denied[topic])
-	{
-		*class = RELAY_CLASS_TARGET;
-		return NOT_SENT;
-	}
-	if (partition >= count && count > 0)
-	{
-		*class = RELAY_CLASS_TARGET;	/* no such partition */
-		return NOT_SENT;
-	}
-	if (count == 0)
+	if (world->lost)
+		return;
+	if (producer->fatal || producer->refused)
+		report_failure(world, producer, &message, RELAY_CLASS_RETURNED);
+	else if (!world->calm && random_chance(random, 5))
+		refuse(world, producer, &message, RELAY_CLASS_TRANSIENT);	/* the queue is full */
+	else if (producer->denied[topic] || (partition >= count && count > 0))
+		refuse(world, producer, &message, RELAY_CLASS_TARGET);
+	else if (row->poison && r % 4 == 0)
+		refuse(world, producer, &message, RELAY_CLASS_ROW);
+	else if (row->bytes > world->config.max_bytes[topic] && r % 4 == 0)
+		refuse(world, producer, &message, RELAY_CLASS_SIZE);
+	else if (count == 0)
 	{
 		if (producer->nunknown[topic] == 0)
 			producer->unknown_since[topic] = world->now;
 		producer->unknown[topic][producer->nunknown[topic]++] = message;
-		return TAKEN;
 	}
-	enqueue_new(world, producer, topic, partition, message);
-	return TAKEN;
+	else
+		enqueue_new(world, producer, topic, partition, message);
+}
+
+/* The Kafka program dies, and its last reports with it.  Its requests may still reach a broker. */
+void
+library_kill(World *world, Random *random)
+{
+	if (!world->stream.open)
+		return;
+	TRACE(world, "the Kafka program dies");
+	world->lost = world->pipe = true;
+	world->stream.nreports = (int) random_below(random, (uint32_t) world->stream.nreports + 1);
+	world->probe.nreports = (int) random_below(random, (uint32_t) world->probe.nreports + 1);
 }
 
 /* Gives rows back. */
 void
 library_purge(World *world, Producer *producer, bool in_flight_too)
 {
+	if (world->lost || !producer->open)
+		return;
 	for (int t = 0; t < world->config.topics && !producer->hangs; t++)
 	{
 		for (int p = 0; p < MAX_PARTITIONS; p++)
@@ -269,7 +287,7 @@ send_batch(World *world, Producer *producer, int t, int p, Random *random)
 	Topic	   *topic = &world->topic[t];
 	Request    *request = free_request(world);
 	uint32_t	bytes = 0;
-	int			most = producer->probe ? 1 : (int) random_between(random, 1, world->config.batch);
+	int			most = producer->probe && FAULT != FAULT_batch_counts ? 1 : (int) random_between(random, 1, world->config.batch);
 
 	if (request == NULL || producer->fatal || producer->bump || queue->n == 0 || queue->requests >= MAX_IN_FLIGHT)
 		return;
@@ -413,6 +431,8 @@ library_step(World *world, Random *random)
 	int			t = (int) random_below(random, (uint32_t) world->config.topics);
 	Request    *request;
 
+	if (world->lost)
+		return;
 	if (world->question.n > 0 && !world->question.answered && random_chance(random, 100))
 		answer_question(world, random);
 	if (!producer->open)

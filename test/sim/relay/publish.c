@@ -58,36 +58,20 @@ send(World *world, RelayProducer which, int r, const RelayRow *row, uint64_t tic
 {
 	RelayRules *rules = &world->rules;
 	Producer   *producer = which == RELAY_PRODUCER_STREAM ? &world->stream : &world->probe;
-	RelayClass	class = RELAY_CLASS_TRANSIENT;
-	Take		take;
 
-	if (!producer->open)
-		library_open(world, producer, which == RELAY_PRODUCER_PROBE, rules->batch_bytes);
-	take = library_produce(world, producer, r, row->partition, ticket, &class, random);
-	TRACE(world, "row %d goes to %s %d: %s", r, which == RELAY_PRODUCER_STREAM ? "stream" : "probe", producer->number,
-		  take == TAKEN ? "taken" : take == QUEUE_FULL ? "queue full" : "not sent");
-	switch (take)
+	if (!producer->open && !world->calm && random_chance(random, 50))
 	{
-		case TAKEN:
-			world->row[r].out = true;
-			check_sent(world, r);
-			break;
-		case QUEUE_FULL:
-			relay_rules_queue_full(rules, ticket, world->now);
-			*stop = true;
-			break;
-		case NOT_SENT:
-			if (class == RELAY_CLASS_RETURNED)
-			{
-				if (which == RELAY_PRODUCER_STREAM)
-					relay_rules_stream_failed(rules, world->now);
-				else
-					relay_rules_end_probe(rules);
-				*stop = true;
-			}
-			relay_rules_not_sent(rules, ticket, class, world->now);
-			break;
+		TRACE(world, "no probe can be made for row %d", r);
+		relay_rules_queue_full(rules, ticket, world->now);
+		*stop = true;
+		return;
 	}
+	if (!producer->open)
+		library_open(world, producer, true, rules->batch_bytes);
+	TRACE(world, "row %d goes to %s %d", r, which == RELAY_PRODUCER_STREAM ? "stream" : "probe", producer->number);
+	library_produce(world, producer, r, row->partition, ticket, random);
+	world->row[r].out = true;
+	check_sent(world, r);
 }
 
 /* A row of the outbox as the rules know it. */

@@ -105,7 +105,10 @@ world_step(World *world, Mode mode, uint8_t actor, Random *random)
 			prepared_step(world, random);
 			break;
 		case ACTOR_KILL:
-			worker_kill(world);
+			if (random_chance(random, 400))
+				library_kill(world, random);
+			else
+				worker_kill(world);
 			break;
 		case ACTOR_CRASH:
 			server_crash(world);

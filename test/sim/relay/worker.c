@@ -57,6 +57,7 @@ worker_kill(World *world)
 	library_close(world, &world->probe);
 	world->stream.number = world->probe.number = -1;
 	world->question.n = 0;
+	world->lost = false;
 	for (int t = 0; t < ALL_TOPICS; t++)
 		world->topic[t].told = false;
 	world->worker.phase = DEAD;
@@ -152,10 +153,7 @@ hear_report(World *world, const Report *report)
 	{
 		if (FAULT == FAULT_outage_counts && (class == RELAY_CLASS_TRANSIENT || class == RELAY_CLASS_TARGET))
 			class = RELAY_CLASS_ROW;
-		if (FAULT == FAULT_batch_counts && class == RELAY_CLASS_ROW)
-			relay_rules_not_sent(rules, report->ticket, class, world->now);
-		else
-			relay_rules_failed(rules, report->ticket, class, world->now);
+		relay_rules_failed(rules, report->ticket, class, world->now);
 	}
 }
 
@@ -172,6 +170,23 @@ hear_producer(World *world, Producer *producer, RelayProducer which)
 			relay_rules_end_probe(&world->rules);
 		else
 			hear_report(world, &report);
+	}
+}
+
+/* As hear_loss in bgworker/producers.c. */
+static void
+hear_loss(World *world)
+{
+	world->lost = false;
+	library_close(world, &world->stream);
+	library_close(world, &world->probe);
+	world->stream.number = world->probe.number = -1;
+	world->question.answered = world->question.in_vain = true;
+	if (FAULT != FAULT_forget_loss)
+	{
+		relay_rules_end_probe(&world->rules);
+		relay_rules_stream_failed(&world->rules, world->now);
+		world->rules.give_up_at = world->now;
 	}
 }
 
@@ -201,7 +216,7 @@ hear_answer(World *world)
 	if (question->answered)
 		question->n = 0;
 	question->answered = false;
-	if (question->n == 0)
+	if (question->n == 0 && world->stream.open)
 		question->n = relay_rules_to_ask(rules, question->number, ASKED, world->now);
 	for (int i = 0; i < question->n; i++)
 		question->topic[i] = topic_of(world, question->number[i]);
@@ -322,12 +337,14 @@ worker_step(World *world, Random *random)
 			world->pipe = false;
 			hear_producer(world, &world->stream, RELAY_PRODUCER_STREAM);
 			hear_producer(world, &world->probe, RELAY_PRODUCER_PROBE);
+			if (world->lost)
+				hear_loss(world);
 			hear_answer(world);
 			worker->phase = MAINTAIN;
 			return;
 		case MAINTAIN:
 			maintain(world);
-			worker->phase = relay_rules_wants_probe(rules, world->now) ? LOOK_PROBE :
+			worker->phase = !world->stream.open ? MARK : relay_rules_wants_probe(rules, world->now) ? LOOK_PROBE :
 				wants_read(world) ? TAKE_SNAPSHOT : MARK;
 			return;
 		case LOOK_PROBE:
@@ -368,7 +385,8 @@ worker_step(World *world, Random *random)
 			if (!worker->busy && !world->latch && !world->pipe && relay_rules_wake_at(rules, world->now) > world->now &&
 				(world->question.n > 0 || relay_rules_ask_at(rules) > world->now))
 				return;
-			check_sleeps(world);
+			if (world->stream.open)
+				check_sleeps(world);
 			world->latch = false;
 			worker->phase = HEAR_COMMITS;
 			return;

@@ -252,6 +252,7 @@ typedef struct Producer
 {
 	bool		open;
 	bool		fatal;
+	bool		refused;		/* the stream did not take a row, and returns later ones */
 	bool		hangs;			/* it sends no more */
 	bool		probe;
 	int			number;
@@ -360,6 +361,7 @@ struct World
 	Producer	stream;
 	Producer	probe;
 	Question	question;
+	bool		lost;			/* the Kafka program is gone, which the worker has not heard yet */
 	bool		pipe;			/* reports came, or answers */
 
 	Worker		worker;
@@ -390,18 +392,11 @@ extern bool store_skips(const World *world, int topic, int64_t stamp);
 extern bool store_idle(const World *world);
 
 /* library.c */
-typedef enum Take
-{
-	TAKEN,
-	QUEUE_FULL,
-	NOT_SENT
-} Take;
-
 extern int	partition_of(int key, int partitions);
 extern void library_open(World *world, Producer *producer, bool probe, uint32_t batch_bytes);
 extern void library_close(World *world, Producer *producer);
-extern Take library_produce(World *world, Producer *producer, int row, int32_t partition,
-							uint64_t ticket, RelayClass *class, Random *random);
+extern void library_produce(World *world, Producer *producer, int row, int32_t partition, uint64_t ticket, Random *random);
+extern void library_kill(World *world, Random *random);
 extern void library_purge(World *world, Producer *producer, bool in_flight_too);
 extern bool library_next(Producer *producer, Report *report);
 extern void library_report(World *world, Producer *producer, Report report);
