@@ -1,5 +1,6 @@
 # PostgreSQL with idem, and Kafka with a topic, for a look on a laptop: docker compose up
 # They share a network, so each of them and every program outside finds the other at localhost.
+# That network belongs to the postgres container: after restarting it, restart kafka too.
 services:
   postgres:
     build: .

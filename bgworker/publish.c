@@ -87,7 +87,7 @@ look_at_row(void *arg, RelayRow *row, const RelayRecord *record)
 	{
 		partitions = w->rules.topic[row->topic].partitions;
 		if (partitions > 0 && record->key.data != NULL)
-			row->partition = relay_partition_of(record->key, partitions);
+			row->partition = relay_partition_of(w->rules.topic[row->topic].partitioner, record->key, partitions);
 		verdict = relay_rules_look(&w->rules, reading->read, row, reading->now);
 	}
 	reading->stopped = verdict == RELAY_VERDICT_STOP;
@@ -281,7 +281,7 @@ read_and_produce(RelayWorker *w, void *arg)
 	const int64 *now = arg;		/* the time that relay_rules_wants_read was given */
 
 	last_read.probe = false;
-	if (relay_begin(w))
+	if (relay_begin(w) && !w->restart)
 	{
 		relay_commits_pending(w);	/* first: it may want the parked rows */
 		if (w->rules.holds_wanted || w->look_at_parked)
@@ -304,7 +304,7 @@ read_probes(RelayWorker *w, void *arg)
 	int64		now = begun;
 
 	last_read.probe = false;
-	if (relay_begin(w))
+	if (relay_begin(w) && !w->restart)
 	{
 		relay_commits_pending(w);
 		while (!w->rules.holds_wanted && now - begun < PROBE_USEC && relay_rules_next_probe(&w->rules, &read, now))

@@ -156,6 +156,6 @@ relay_begin(RelayWorker *w)
 		w->looked = true;
 	}
 	else if (relay_topics_refresh(w->slot))
-		w->restart = true;		/* librdkafka has rows of a paused topic; the next worker has none */
+		w->restart = true;		/* the next worker has no rows under the old settings */
 	return OidIsValid(found);
 }

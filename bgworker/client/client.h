@@ -32,7 +32,12 @@ extern void relay_config_put(const RelayConfig *config, Wire *wire);
 extern const char *relay_config_hint(const RelayConfig *config, const char *error);
 
 /* client/partition.c */
-extern int32_t relay_partition_of(RelayBytes key, int32_t partitions);
+typedef enum RelayPartitioner
+{
+	RELAY_MURMUR2, RELAY_CRC32, RELAY_FNV1A /* in the order of PARTITIONER in outbox/topics.c */
+} RelayPartitioner;
+
+extern int32_t relay_partition_of(RelayPartitioner partitioner, RelayBytes key, int32_t partitions);
 
 /* client/requests.c */
 extern int32_t relay_client_open(const RelayConfig *config, bool probe);

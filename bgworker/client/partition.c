@@ -5,6 +5,10 @@
  *
  *-------------------------------------------------------------------------
  */
+#include "postgres.h"
+
+#include "utils/pg_crc.h"
+
 #include "client.h"
 
 /* MurmurHash2 of 32 bits, with the seed of Kafka's Java client. */
@@ -32,8 +36,40 @@ murmur2(const uint8_t *key, int len)
 	return hash ^ hash >> 15;
 }
 
-int32_t
-relay_partition_of(RelayBytes key, int32_t partitions)
+/* The CRC-32 of zlib, which is librdkafka's default. */
+static uint32_t
+crc32(const uint8_t *key, int len)
 {
-	return (int32_t) (murmur2((const uint8_t *) key.data, key.len) & INT32_MAX) % partitions;
+	pg_crc32	crc;
+
+	INIT_TRADITIONAL_CRC32(crc);
+	COMP_TRADITIONAL_CRC32(crc, key, len);
+	FIN_TRADITIONAL_CRC32(crc);
+	return crc;
+}
+
+/* FNV-1a of 32 bits.  sarama reads it as a signed number, and drops the sign. */
+static uint32_t
+fnv1a(const uint8_t *key, int len)
+{
+	uint32_t	hash = 2166136261U;
+
+	for (int at = 0; at < len; at++)
+		hash = (hash ^ key[at]) * 16777619U;
+	return hash > INT32_MAX ? 0U - hash : hash;
+}
+
+int32_t
+relay_partition_of(RelayPartitioner partitioner, RelayBytes key, int32_t partitions)
+{
+	const uint8_t *bytes = (const uint8_t *) key.data;
+	uint32_t	hash;
+
+	if (partitioner == RELAY_CRC32)
+		hash = crc32(bytes, key.len);
+	else if (partitioner == RELAY_FNV1A)
+		hash = fnv1a(bytes, key.len);
+	else
+		hash = murmur2(bytes, key.len) & INT32_MAX;
+	return (int32_t) (hash % (uint32_t) partitions);
 }

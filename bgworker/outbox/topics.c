@@ -30,12 +30,15 @@
 #include "topics.h"
 
 /* for topics given by number and name; NULL: the topic has no row, and so the defaults */
-#define READ_SETTINGS(paused) \
-	"SELECT used.number, t.on_failure = 'skip', t.timestamp_type = 'send', " paused \
+#define READ_SETTINGS(paused, partitioner) \
+	"SELECT used.number, t.on_failure = 'skip', t.timestamp_type = 'send', " paused ", " partitioner \
 	" FROM unnest($1, $2) AS used (number, topic) LEFT JOIN idem.topic AS t ON t.topic = used.topic"
 
 /* idem.paused came with version 0.2.0 of the extension */
 #define IS_PAUSED	"EXISTS (SELECT FROM idem.paused AS p WHERE p.topic = used.topic)"
+
+/* a RelayPartitioner; the column came with 0.3.0 */
+#define PARTITIONER "CASE t.partitioner WHEN 'crc32' THEN 1 WHEN 'fnv1a' THEN 2 ELSE 0 END"
 
 /* finds the number of a name */
 typedef struct NameEntry
@@ -196,7 +199,8 @@ stale_topics(uint32 now, Datum *arrays)
 
 /*
  * Takes over the settings of a topic; now: the count of invalidations when they were read.  True:
- * it is paused now, and rows of it are under way.
+ * the worker has to restart.  The topic is paused now, and rows of it are under way; or it has another
+ * partitioner, and rows that are in flight or deferred with their old partition could be overtaken.
  */
 static bool
 take_settings(HeapTuple row, TupleDesc tupdesc, uint32 now)
@@ -207,17 +211,19 @@ take_settings(HeapTuple row, TupleDesc tupdesc, uint32 now)
 	bool		send_time = DatumGetBool(SPI_getbinval(row, tupdesc, 3, &isnull)) && !isnull;
 
 	bool		paused = DatumGetBool(SPI_getbinval(row, tupdesc, 4, &isnull));
+	int			partitioner = DatumGetInt32(SPI_getbinval(row, tupdesc, 5, &isnull));
+	bool		keys_move = rules->topic[topic].settings != 0 && rules->topic[topic].partitioner != partitioner;
 
+	rules->topic[topic].partitioner = (uint8) partitioner;
 	rules->topic[topic].send_time = send_time;
 	rules->topic[topic].settings = now;
-	return relay_rules_topic_set(rules, topic, skip, paused);
+	return relay_rules_topic_set(rules, topic, skip, paused) || keys_move;
 }
 
 /*
  * Reads settings that may have changed, and those of topics that were not in use before.  To be
- * called in a transaction, when the extension is there.  While another session has locked the
- * table, the last settings hold, because events must not wait for that.  True: a topic is paused
- * now, and rows of it are under way.
+ * called in a transaction, when the extension is there.  It waits for a lock on the table: without its
+ * settings, an event could go to the wrong partition.  True: see take_settings.
  */
 bool
 relay_topics_refresh(IdemRelay *slot)
@@ -227,6 +233,7 @@ relay_topics_refresh(IdemRelay *slot)
 	uint32		now = changes;
 	bool		under_way = false;
 	bool		has_paused;
+	const char *query;
 
 	if (!stale)
 		return false;
@@ -236,10 +243,13 @@ relay_topics_refresh(IdemRelay *slot)
 		elog(ERROR, "table \"idem.topic\" does not exist");
 	pg_atomic_write_u32(&slot->topic_table, table);
 
-	if (!ConditionalLockRelationOid(table, AccessShareLock))
-		return false;
+	LockRelationOid(table, AccessShareLock);
+	if (get_attnum(table, "partitioner") != InvalidAttrNumber)
+		query = READ_SETTINGS(IS_PAUSED, PARTITIONER);
+	else
+		query = has_paused ? READ_SETTINGS(IS_PAUSED, "0") : READ_SETTINGS("false", "0");
 	stale_topics(now, arrays);
-	if (SPI_execute_with_args(has_paused ? READ_SETTINGS(IS_PAUSED) : READ_SETTINGS("false"), 2, types, arrays, NULL, true, 0) != SPI_OK_SELECT)
+	if (SPI_execute_with_args(query, 2, types, arrays, NULL, true, 0) != SPI_OK_SELECT)
 		elog(ERROR, "could not read the settings of topics");
 	for (uint64 row = 0; row < SPI_processed; row++)
 		under_way |= take_settings(SPI_tuptable->vals[row], SPI_tuptable->tupdesc, now);

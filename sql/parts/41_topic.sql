@@ -19,9 +19,11 @@ DO $$ BEGIN IF to_regclass('idem.topic') IS NULL THEN
 		on_failure		text COLLATE "C" NOT NULL DEFAULT 'block',
 		timestamp_type	text COLLATE "C" NOT NULL DEFAULT 'created',
 		max_in_flight_per_key integer NOT NULL DEFAULT 0,
+		partitioner		text COLLATE "C" NOT NULL DEFAULT 'murmur2',
 		CONSTRAINT topic_name CHECK (idem.kafka_topic_valid(topic)),
 		CONSTRAINT topic_on_failure CHECK (on_failure IN ('block', 'skip')),
 		CONSTRAINT topic_max_in_flight_per_key CHECK (max_in_flight_per_key >= 0),
+		CONSTRAINT topic_partitioner CHECK (partitioner IN ('murmur2', 'crc32', 'fnv1a')),
 		CONSTRAINT topic_timestamp_type CHECK (timestamp_type IN ('created', 'send'))
 	);
 	PERFORM pg_extension_config_dump('idem.topic', '');
@@ -39,3 +41,4 @@ COMMENT ON COLUMN idem.topic.topic IS 'Kafka topic';
 COMMENT ON COLUMN idem.topic.on_failure IS 'what happens to later events of a key when one is parked; block: they wait until the parked event is requeued or discarded; skip: they are sent';
 COMMENT ON COLUMN idem.topic.timestamp_type IS 'timestamp of the Kafka records; created: created_at, but the time of sending for an event older than half an hour; send: the time of sending';
 COMMENT ON COLUMN idem.topic.max_in_flight_per_key IS 'has no effect; programs and dumps of 0.1.0 name it';
+COMMENT ON COLUMN idem.topic.partitioner IS 'maps keys to partitions; murmur2: as the Java client; crc32: as librdkafka; fnv1a: as sarama';

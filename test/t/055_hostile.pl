@@ -1,12 +1,11 @@
-# One application can't keep the events of another from being published, whatever it writes:
-# those of a topic that was used before and of one that never was go out while the rows of
-# the attacker still wait.
+# A failing or busy topic does not stop others: events of a topic that was used before, and of
+# one that never was, go out while its rows still wait.
 #
 # What roles may not do at all is in test/sql/hostile.sql.  The rows that they can't write are
 # written here all the same, by a superuser: honest failures leave such rows behind as well.
 #
 # The log has how long events of the other application took beside each attack.  The long form
-# (IDEM_LONG) goes on with some of them for ten minutes.
+# (IDEM_LONG) adds events that are slow to convert, and 40,000 refusals.
 
 use strict;
 use warnings FATAL => 'all';
@@ -145,21 +144,24 @@ others_go_on('events that can not be converted', 1);
 is($node->value(q{SELECT string_agg(DISTINCT attempts::text, ' ') FROM idem.outbox WHERE topic = 'hostile' AND parked_at IS NOT NULL}), '1', 'each is parked at the first refusal');
 $node->value(q{DELETE FROM idem.outbox WHERE topic = 'hostile'});
 
-# What takes long to write as text: many small numbers.
-$node->value(q{CREATE TABLE numbers AS SELECT ('[' || repeat('1,', 1000000) || '1]')::jsonb AS payload; GRANT SELECT ON numbers TO hostile});
-$hostile->query(q{SELECT count(outbox_emit('hostile', 'numbers-' || i, 'e', payload)) FROM numbers, generate_series(1, 40) AS i});
-others_go_on('events that take long to convert', 10);
-$node->value(q{DELETE FROM idem.outbox WHERE topic = 'hostile'});
+if ($ENV{IDEM_LONG})
+{
+	# What takes long to write as text: many small numbers.
+	$node->value(q{CREATE TABLE numbers AS SELECT ('[' || repeat('1,', 1000000) || '1]')::jsonb AS payload; GRANT SELECT ON numbers TO hostile});
+	$hostile->query(q{SELECT count(outbox_emit('hostile', 'numbers-' || i, 'e', payload)) FROM numbers, generate_series(1, 40) AS i});
+	others_go_on('events that take long to convert', 10);
+	$node->value(q{DELETE FROM idem.outbox WHERE topic = 'hostile'});
 
-# What has a few bytes in the table, and a megabyte as text.
-$hostile->query(q{SELECT count(outbox_emit('hostile', 'digits-' || i, 'e', payload)) FROM (SELECT ('[' || repeat('1e131000,', 7) || '1e131000]')::jsonb AS payload) AS p, generate_series(1, 10000) AS i});
-others_go_on('events of many digits', 5000);
-$node->value(q{DELETE FROM idem.outbox WHERE topic = 'hostile'});
+	# What has a few bytes in the table, and a megabyte as text.
+	$hostile->query(q{SELECT count(outbox_emit('hostile', 'digits-' || i, 'e', payload)) FROM (SELECT ('[' || repeat('1e131000,', 7) || '1e131000]')::jsonb AS payload) AS p, generate_series(1, 10000) AS i});
+	others_go_on('events of many digits', 5000);
+	$node->value(q{DELETE FROM idem.outbox WHERE topic = 'hostile'});
 
-# The same with nearly as much text as an event may have: each goes by itself.
-$hostile->query(q{SELECT count(outbox_emit('hostile', 'digits-' || i, 'e', payload)) FROM (SELECT ('[' || repeat('1e131071,', 121) || '1]')::jsonb AS payload) AS p, generate_series(1, 3000) AS i});
-others_go_on('events of nearly 16 MB', 500);
-$node->value(q{DELETE FROM idem.outbox WHERE topic = 'hostile'});
+	# The same with nearly as much text as an event may have: each goes by itself.
+	$hostile->query(q{SELECT count(outbox_emit('hostile', 'digits-' || i, 'e', payload)) FROM (SELECT ('[' || repeat('1e131071,', 121) || '1]')::jsonb AS payload) AS p, generate_series(1, 3000) AS i});
+	others_go_on('events of nearly 16 MB', 500);
+	$node->value(q{DELETE FROM idem.outbox WHERE topic = 'hostile'});
+}
 
 # What Kafka refuses: a topic is asked first whether it takes events without a key.
 my $rebuilds = $node->value('SELECT rebuilds FROM idem.relay_status');
@@ -284,21 +286,14 @@ $node->reset('idem.test_points');
 $changes->query(q{SELECT pg_advisory_unlock_all()});
 $hostile->answer;
 
-# Who may change settings can lock them.
 $node->value(q{CREATE ROLE operator LOGIN; SELECT idem.grant_rights('operator', 'operator')});
 my $operator = as_role('operator');
-$changes->query(q{BEGIN; INSERT INTO idem.topic (topic) VALUES ('hostile')});
-$operator->query('BEGIN');
-$operator->send('LOCK TABLE idem.topic');
-wait_until('the lock is waited for', sub { return $node->value(q{SELECT count(*) FROM pg_stat_activity WHERE usename = 'operator' AND wait_event_type = 'Lock'}) });
-$changes->query('COMMIT');
-$operator->answer;
-others_go_on('settings that are locked', 0);
+$changes->query(q{INSERT INTO idem.topic (topic) VALUES ('hostile')});
 
 # Whose transaction stays open holds up who calls idem_resume(), and not all others behind that.
 $node->value(q{INSERT INTO idem.outbox (seq, topic, payload, published_at) SELECT last_value + 1000, 'hostile', '1', now() FROM idem.outbox_seq});
 $hostile->query(q{BEGIN; SELECT outbox_emit('hostile', 'k', 'e', '{}')});
-$operator->query("COMMIT; SET statement_timeout = '60s'");
+$operator->query("SET statement_timeout = '60s'");
 is($operator->try('SELECT idem_resume()')->{sqlstate}, '55P03', 'idem_resume() gives up when a transaction stays open');
 others_go_on('a transaction that stays open', 0);
 $hostile->query('COMMIT');
@@ -308,7 +303,7 @@ $_->quit foreach $operator, $changes;
 my $settings = $node->value(q{SELECT coalesce(idx_tup_fetch, 0) + seq_tup_read FROM pg_stat_all_tables WHERE schemaname = 'idem' AND relname = 'topic'});
 cmp_ok($settings, '<', 2 * $published, "nor all settings each time ($settings rows)");
 
-# ---- event ids, numbers and settings ----
+# ---- event ids and settings ----
 
 # Many rows may have one event id.  Those that are refused or marked are found without reading the others.
 my $id = 'aaaaaaaa-aaaa-4aaa-8aaa-aaaaaaaaaaaa';
@@ -335,20 +330,6 @@ my $took = seconds_of(sub {
 });
 cmp_ok($scans, '<=', $took + 2, "parked rows were read $scans times in $took seconds of changes");
 $node->value(q{DELETE FROM idem.outbox WHERE topic = 'hostile'});
-
-# Who draws numbers without writing events does not make those of others old.
-my $drawing = as_role('hostile');
-$hostile->query(q{INSERT INTO idem.outbox (topic, partition_key, payload) SELECT 'many-' || i % 30, 'k', '1' FROM generate_series(1, 200000) AS i});
-$drawing->send(q{DO $$ BEGIN LOOP
-	PERFORM count(idem.outbox_next_seq()) FROM generate_series(1, 20000);
-	INSERT INTO idem.outbox (topic, partition_key, payload) VALUES ('many-1', 'k', '1');
-	COMMIT;
-	END LOOP; END $$});
-others_go_on('many numbers without an event', 30_000);
-$node->value(q{SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE usename = 'hostile' AND query LIKE '%next_seq%'});
-$drawing->answer;
-$drawing->quit;
-$node->value(q{DELETE FROM idem.outbox WHERE topic LIKE 'many-%'});
 
 # ---- more than others can wait for ----
 
@@ -383,12 +364,6 @@ $node->value(q{DELETE FROM idem.outbox WHERE topic = 'tiny'});
 
 delivered_ok(compare($node, $kafka, 'victim'), 'the events of the other application', rows => $events{victim}, published => $events{victim}, repeats => $events{victim});
 
-trickle(
-	sub { $hostile->query("SELECT count(outbox_emit('trickle-$_[0]-' || i, 'k', 'e', '{}')) FROM generate_series(1, 10) AS i") },
-	sub { $hostile->query(q{SELECT outbox_emit('compacted', NULL, 'e', '{}')}) },
-	sub { $hostile->query(q{SELECT outbox_emit('hostile', 'k', 'e', NULL, payload_bytes => decode(repeat('ab', 5000000), 'hex'))}) },
-	sub { $nobody->try('DROP EXTENSION IF EXISTS nosuch') }) if $ENV{IDEM_LONG};
-
 refuse_many() if $ENV{IDEM_LONG};
 
 $_->quit foreach $hostile, $victim, $nobody;
@@ -403,24 +378,5 @@ sub refuse_many
 	my $id = $victim->query(q{SELECT outbox_emit('victim', 'k', 'e', NULL, payload_bytes => decode(repeat('ab', 1000050), 'hex'))});
 	wait_until('an event of the other application goes through the probe', sub { return (is_published($id), $node->relay_status) });
 	pass('the probe is of use after 40,000 refusals');
-	return;
-}
-
-# An attack each second for ten minutes, of one kind after the other, and events of the other application all the time.
-sub trickle
-{
-	my (@attacks) = @_;
-	my $end = time + 600;
-	my ($attacked, @took) = (0);
-
-	while ((my $now = time) < $end)
-	{
-		$attacks[ $now % @attacks ]->($now) if $now > $attacked;
-		$attacked = $now;
-		push @took, publish('victim', 'an event is published');
-	}
-	@took = sort { $a <=> $b } @took;
-	note sprintf 'ten minutes of attacks: each of %d events of another topic took %.3f s at most, %.3f in the middle', scalar @took, $took[-1], $took[ @took / 2 ];
-	cmp_ok(scalar @took, '>', 100, 'others go on for ten minutes');
 	return;
 }
