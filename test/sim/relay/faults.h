@@ -36,7 +36,7 @@
 	F(mix_backlogs, "order", "a backlog sends rows that another one has not reached") \
 	F(pass_forgotten, "order", "a topic that was forgotten for another begins with its newest rows") \
 	F(no_gapless, "order", "a stream goes on after a row that it was refused for good") \
-	F(pass_refused, "order", "a stream takes more rows after one that the library refused at once") \
+	F(pass_refused, "violations-counted", "a stream takes more rows after one that the library refused at once") \
 	F(no_first_alone, "order", "many rows go to a partition that does not know the stream") \
 	F(no_holds, "order", "a worker that starts does not read the parked rows") \
 	F(late_block, "order", "a topic that no longer skips goes on before its parked rows are read") \
