@@ -10,6 +10,7 @@ OBJS = \
 	producers.o \
 	publish.o \
 	relay.o \
+	standby.o \
 	status.o \
 	stopped.o \
 	worker.o \
@@ -88,7 +89,7 @@ uninstall: uninstall-program
 uninstall-program:
 	rm -f '$(DESTDIR)$(pkglibdir)/idem-kafka'
 
-$(OBJS) $(PROGRAM_OBJS): ../idem.control $(wildcard *.h */*.h ../src/compat.h ../src/idem_errors.h ../src/idem_member.h ../src/idem_shared.h)
+$(OBJS) $(PROGRAM_OBJS): ../idem.control $(wildcard *.h */*.h ../src/compat.h ../src/idem_errors.h ../src/idem_member.h ../src/idem_shared.h ../src/idem_standby.h)
 
 # debian/control.in asks for the same version.
 LIBRDKAFKA_NEEDED = 2.0.2

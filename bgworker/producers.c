@@ -71,7 +71,8 @@ relay_producers_send(RelayWorker *w, RelayProducer producer, const RelayRecord *
 		w->probe = relay_client_open(w->config, true);
 	}
 	created_at[ticket & PG_UINT32_MAX] = record->created_at;
-	relay_client_produce(stream ? w->stream : w->probe, record, row->topic, row->partition, ticket, stream && !w->rules.lingers);
+	relay_client_produce(stream ? w->stream : w->probe, record, row->topic, row->partition, ticket, stream && !w->rules.lingers,
+						 relay_standby_needs(w));
 }
 
 /* ---- reports, errors and answers ---- */
@@ -142,7 +143,7 @@ hear_log(RelayWorker *w, const char *text)
 static void
 lose_stream(RelayWorker *w, int64 now)
 {
-	w->stream = 0;
+	relay_client_close(&w->stream);
 	relay_rules_stream_failed(&w->rules, now);
 	w->rules.give_up_at = now;
 }
@@ -155,7 +156,7 @@ hear_loss(RelayWorker *w, const RelayKafkaEvent *event, int64 now)
 	ereport(LOG, (errmsg("idem relay: %s", event->text), errhint("%s", w->remedy)));
 	relay_count_lost_program(w);
 	w->no_client = event->no_client;
-	w->probe = 0;
+	relay_client_close(&w->probe);
 	relay_rules_end_probe(&w->rules);
 	lose_stream(w, now);
 }

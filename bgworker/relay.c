@@ -93,6 +93,7 @@ reload(RelayWorker *w)
 	ProcessConfigFile(PGC_SIGHUP);
 	relay_set_window(w);
 	relay_connection_reload(w);
+	relay_standby_poll(w);
 }
 
 static int64
@@ -113,7 +114,7 @@ sleep_until(RelayWorker *w, int64 wake_at)
 
 	if (wait_event == 0)
 		wait_event = WaitEventExtensionNew("IdemRelay");
-	wake_at = Min(wake_at, watch_at);
+	wake_at = Min(wake_at, Min(watch_at, w->standby_at));
 	if (wake_at != RELAY_NEVER)
 		timeout = (long) Max((wake_at - relay_now_usec() + 999) / 1000, 0);
 
@@ -224,6 +225,7 @@ leave_if_told(RelayWorker *w)
 	w->slot->run.settings_at = PgReloadTime;
 	w->slot->run.state = w->restart ? RELAY_NOT_RUNNING : w->slot->figures.state;
 	w->restart = true;
+	w->standby_at = RELAY_NEVER;
 	drain(w);
 	proc_exit(0);
 }
@@ -429,6 +431,7 @@ relay_main(Datum arg)
 	relay_stopped_begin(w);
 	relay_crashes_begin();
 	relay_connection_begin(w);
+	relay_standby_poll(w);
 	attach(w);
 	relay_set_window(w);
 	HOLD_CANCEL_INTERRUPTS();	/* SIGTERM cancels what relay_attempt runs, and nothing else */
@@ -450,6 +453,7 @@ relay_main(Datum arg)
 		CHECK_FOR_INTERRUPTS();
 		relay_producers_maintain(w);
 		busy = relay_produce(w);
+		relay_standby_poll(w);
 		open_kafka(w);
 		relay_write(w);
 		relay_commits_tell(w);

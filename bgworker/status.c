@@ -35,6 +35,8 @@ current_state(RelayWorker *w)
 		return RELAY_RETRYING;
 	if (!w->opened)
 		return w->slot->figures.state;
+	if (w->waits_for_standby)
+		return RELAY_WAITING_FOR_STANDBY;
 	if (relay_now_usec() >= w->outage_at)
 		return RELAY_WAITING_FOR_BROKER;
 	if (relay_rules_retrying(&w->rules))
@@ -89,6 +91,11 @@ log_state(RelayWorker *w, IdemRelayState state)
 					(errmsg("idem relay: Kafka does not acknowledge events, brokers %s", w->brokers),
 					 w->remedy != NULL ? errdetail("%s", w->slot->figures.last_error) : 0,
 					 errhint("The events stay in the outbox, and are published as soon as Kafka answers.")));
+			break;
+		case RELAY_WAITING_FOR_STANDBY:
+			ereport(level,
+					(errmsg("idem relay: events wait for a standby"),
+					 errhint("See pg_stat_replication, synchronous_standby_names and idem.standby_slots.")));
 			break;
 		case RELAY_RETRYING:
 			ereport(level,

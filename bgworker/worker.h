@@ -46,6 +46,9 @@ typedef struct RelayWorker
 	bool		explained;		/* the last error says why no broker answers */
 	const char *remedy;			/* how to correct the last error; NULL: not known */
 	bool		refused_config; /* the changed configuration does not work */
+	bool		has_standby;	/* records wait for one */
+	bool		waits_for_standby;	/* and the first has done so for a while */
+	int64		standby_at;		/* when to poll it next; RELAY_NEVER: no record waits */
 	bool		restart;		/* the worker ends, and the launcher starts another one */
 	bool		paused;			/* idem.paused had a row when it was last read */
 	int64		oldest_at;		/* when to tell anew which row is the oldest; RELAY_NEVER: it is told */
@@ -91,6 +94,10 @@ extern void relay_producers_send(RelayWorker *w, RelayProducer producer, const R
 								 const RelayRow *row, uint64 ticket, bool *stop);
 extern void relay_producers_note_text(uint64 ticket, const char *text);
 extern const char *relay_producers_text(uint64 ticket);
+
+/* standby.c */
+extern uint64 relay_standby_needs(const RelayWorker *w);
+extern void relay_standby_poll(RelayWorker *w);
 
 /* stopped.c */
 extern void relay_stopped_begin(const RelayWorker *w);

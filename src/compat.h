@@ -105,4 +105,11 @@ repalloc0(void *pointer, Size old_size, Size size)
 #define WaitEventExtensionNew(name) PG_WAIT_EXTENSION
 #endif
 
+/* 19 knows the user of a replication slot by its number */
+#if PG_VERSION_NUM < 190000
+#define SlotIsActive(slot) ((slot)->active_pid != 0)
+#else
+#define SlotIsActive(slot) ((slot)->active_proc != INVALID_PROC_NUMBER)
+#endif
+
 #endif							/* IDEM_COMPAT_H */

@@ -15,6 +15,7 @@
 #include "miscadmin.h"
 
 #include "compat.h"
+#include "idem_failover.h"
 #include "idem_guard.h"
 #include "idem_guc.h"
 #include "idem_relation.h"
@@ -39,6 +40,7 @@ _PG_init(void)
 	idem_note_init();
 	idem_guard_init();
 	idem_databases_init();
+	idem_failover_init();
 #ifdef IDEM_TEST
 	idem_test_init();
 #endif

@@ -52,6 +52,10 @@ int			idem_event_retention = 3 * MINUTES_PER_DAY;
 int			idem_inbox_retention = 8 * MINUTES_PER_DAY;
 char	   *idem_retention_at = NULL;
 
+/* read by name, in idem_standby.h */
+static bool wait_for_standby = true;
+static char *standby_slots = NULL;
+
 /* Splits a list of database names; NIL and *ok = false when it is malformed. */
 static List *
 split_databases(const char *value, bool *ok)
@@ -94,7 +98,7 @@ check_databases(char **newval, void **extra, GucSource source)
 	(void) split_databases(*newval, &ok);
 	if (!ok)
 	{
-		GUC_check_errdetail("The list of database names has a syntax error.");
+		GUC_check_errdetail("The list of names has a syntax error.");
 		GUC_check_errhint("Separate names by commas, and put those with capitals or special characters into double quotes.");
 		return false;
 	}
@@ -266,6 +270,20 @@ define_relay_settings(void)
 							&idem_relay_window_bytes,
 							16 * 1024, 64, 1024 * 1024,
 							PGC_SIGHUP, GUC_UNIT_KB, NULL, NULL, NULL);
+	DefineCustomBoolVariable("idem.wait_for_standby",
+							 "Whether events, replays and idem_confirm wait until the standby has their WAL.",
+							 "Without synchronous_standby_names and idem.standby_slots there is nothing to wait for.",
+							 &wait_for_standby,
+							 true,
+							 PGC_SIGHUP, 0, NULL, NULL, NULL);
+	DefineCustomStringVariable("idem.standby_slots",
+							   "Physical replication slots of asynchronous standbys that events and idem_confirm wait for.",
+							   "A list of names separated by commas. All of them are waited for.",
+							   &standby_slots,
+							   "",
+							   PGC_SIGHUP,
+							   GUC_LIST_INPUT,
+							   check_databases, note_reload, NULL);
 	DefineCustomStringVariable("idem.source",
 							   "The ce_source of published events.",
 							   "A URI reference (CloudEvents 1.0). Empty: /idem/ and the name of the database.",

@@ -81,6 +81,7 @@ typedef enum IdemRelayState
 	RELAY_NO_BROKERS,			/* no brokers are set */
 	RELAY_MISCONFIGURED,		/* idem.kafka_config_file has a mistake, or librdkafka refuses it */
 	RELAY_WAITING_FOR_BROKER,	/* rows in flight, and Kafka does not acknowledge them */
+	RELAY_WAITING_FOR_STANDBY,
 	RELAY_PAUSED,				/* idem.paused has a row */
 	RELAY_RETRYING,				/* rows that Kafka or the database refused wait to be tried again */
 	RELAY_RUNNING				/* publishing, or nothing to do */

@@ -43,7 +43,8 @@ extern int32_t relay_partition_of(RelayPartitioner partitioner, RelayBytes key, 
 extern int32_t relay_client_open(const RelayConfig *config, bool probe);
 extern void relay_client_close(int32_t *producer);
 extern void relay_client_produce(int32_t producer, const RelayRecord *record, int topic, int32_t partition,
-								 uint64_t ticket, bool flush);
+								 uint64_t ticket, bool flush, uint64_t needs);
+extern uint64_t relay_client_release(uint64_t position);
 extern void relay_client_purge(int32_t producer, bool in_flight_too);
 extern void relay_client_renew_token(int32_t producer);
 extern void relay_client_ask(const RelayConfig *config, const char *const *names, const int *numbers, int n);

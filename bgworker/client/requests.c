@@ -24,6 +24,33 @@ static struct
 
 static Wire *const output = &relay_program.output;
 
+/* records that may not be sent yet: the kind of a message is the producer, and the position that it needs comes first */
+static Wire held;
+static uint64_t reached;
+
+static void
+copy(Wire *to, int32_t kind, const WireMessage *message)
+{
+	wire_begin(to, kind);
+	wire_put(to, message->at, message->left);
+	wire_end(to);
+}
+
+/* They get no report, so the rules send their rows again through the next producer. */
+static void
+drop_held(int32_t producer)
+{
+	Wire		kept = {0};
+	WireMessage record;
+
+	while (wire_next(&held, SIZE_MAX, &record))
+		if (record.kind != producer)
+			copy(&kept, record.kind, &record);
+	wire_free(&held);
+	held = kept;
+	output->failed |= held.failed;
+}
+
 static void
 begin(RelayRequest kind, int32_t number)
 {
@@ -53,37 +80,72 @@ relay_client_close(int32_t *producer)
 {
 	if (*producer == 0)
 		return;
+	drop_held(*producer);
 	begin(RELAY_REQUEST_CLOSE, *producer);
 	wire_end(output);
 	*producer = 0;
 }
 
-/* The window bounds what can wait here for a slow program. */
+/*
+ * needs: if not 0, the record is held until relay_client_release has reached this position; none overtakes a held one.
+ * The window bounds what waits here.
+ */
 void
-relay_client_produce(int32_t producer, const RelayRecord *record, int topic, int32_t partition, uint64_t ticket, bool flush)
+relay_client_produce(int32_t producer, const RelayRecord *record, int topic, int32_t partition, uint64_t ticket, bool flush,
+					 uint64_t needs)
 {
 	RelayProduce head = {ticket, record->timestamp_ms, topic, partition, record->nheaders, flush};
+	Wire	   *wire = needs > reached || wire_pending(&held) > 0 ? &held : output;
 	size_t		before = wire_pending(output);
 
-	begin(RELAY_REQUEST_PRODUCE, producer);
-	wire_put(output, &head, sizeof(head));
-	wire_put_text(output, record->topic);
-	wire_put_bytes(output, record->key);
-	wire_put_bytes(output, record->value);
+	wire_begin(wire, wire == &held ? producer : RELAY_REQUEST_PRODUCE);
+	if (wire == &held)
+		wire_put(wire, &needs, sizeof(needs));
+	wire_put_int(wire, producer);
+	wire_put(wire, &head, sizeof(head));
+	wire_put_text(wire, record->topic);
+	wire_put_bytes(wire, record->key);
+	wire_put_bytes(wire, record->value);
 	for (int i = 0; i < record->nheaders; i++)
 	{
-		wire_put_bytes(output, record->headers[i].name);
-		wire_put_bytes(output, record->headers[i].value);
+		wire_put_bytes(wire, record->headers[i].name);
+		wire_put_bytes(wire, record->headers[i].value);
 	}
-	wire_end(output);
+	wire_end(wire);
+	output->failed |= held.failed;	/* a missing record ends all producers */
 	if (wire_pending(output) / SEND_BYTES != before / SEND_BYTES)
 		relay_program_send();
+}
+
+/* Sends the held records up to a position.  Returns what the next one needs; 0: none is held. */
+uint64_t
+relay_client_release(uint64_t position)
+{
+	Wire		rest = held;
+	WireMessage record;
+	uint64_t	needs = 0;
+
+	reached = position;
+	while (wire_next(&rest, SIZE_MAX, &record))
+	{
+		wire_take(&record, &needs, sizeof(needs));
+		if (needs > reached)
+			break;
+		copy(output, RELAY_REQUEST_PRODUCE, &record);
+		held = rest;
+		needs = 0;
+	}
+	if (needs == 0)
+		wire_free(&held);
+	relay_program_send();
+	return needs;
 }
 
 /* Has the records returned that are not sent to a broker yet.  in_flight_too: also those that Kafka may have stored. */
 void
 relay_client_purge(int32_t producer, bool in_flight_too)
 {
+	drop_held(producer);
 	begin(RELAY_REQUEST_PURGE, producer);
 	wire_put_int(output, in_flight_too);
 	wire_end(output);

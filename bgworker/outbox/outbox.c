@@ -32,6 +32,7 @@
 #include "compat.h"
 #include "idem_member.h"
 #include "idem_shared.h"
+#include "idem_standby.h"
 #include "convert.h"
 #include "outbox.h"
 #include "topics.h"
@@ -272,20 +273,6 @@ relay_outbox_first(const RelayRead *read, int64 *seq, int64 *looked_to)
 
 /* ---- commits that are not on disk ---- */
 
-/* Flushes all WAL that is written so far. */
-static void
-flush_log(void)
-{
-	XLogRecPtr	end = GetXLogInsertRecPtr();
-	uint64		header = XLogSegmentOffset(end, wal_segment_size) == SizeOfXLogLongPHD
-		? SizeOfXLogLongPHD : SizeOfXLogShortPHD;
-
-	/* at the start of a page: the last record ended before the page's header */
-	if (end % XLOG_BLCKSZ == header)
-		end -= header;
-	XLogFlush(end);
-}
-
 /*
  * Flushes the commit of the transaction that wrote a row, if it is not on disk.  With
  * synchronous_commit = off, others see the row before that.  A crash could then undo a
@@ -307,7 +294,7 @@ flush_commit(TransactionId xid)
 		snapshot->xmin - flushed_before > FLUSH_ALL_XIDS ||
 		!TransactionIdPrecedes(xid, snapshot->xmax))
 	{
-		flush_log();
+		XLogFlush(idem_wal_end());
 		flushed_before = snapshot->xmin;
 	}
 	else if (!TransactionIdPrecedes(xid, flushed_before))

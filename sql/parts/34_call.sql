@@ -17,6 +17,18 @@ CREATE OR REPLACE FUNCTION @extschema@.idem_call_key(namespace text, principal_i
 	LANGUAGE C IMMUTABLE PARALLEL SAFE;
 COMMENT ON FUNCTION @extschema@.idem_call_key(text, idem.id, idem.id, bytea) IS 'a key for the called service that survives a lost claim';
 
+-- idem_confirm(principal_id, idempotency_key, attempt) -> void
+--
+-- Call it between COMMIT and the external call, and make the call only if it succeeds: a COMMIT whose wait for the
+-- standby is cancelled succeeds with a mere warning.  Waits until the standbys have the attempt, at most until
+-- call_deadline, or without a marked call until the lease ends.  Writes nothing.
+--
+-- Raises ID001 (this server has not committed the attempt), 57014 (cancelled, or the time is over), 22004, 22023.
+CREATE OR REPLACE FUNCTION @extschema@.idem_confirm(principal_id idem.id, idempotency_key idem.id, attempt bigint) RETURNS void
+	AS 'MODULE_PATHNAME', 'idem_confirm'
+	LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION @extschema@.idem_confirm(idem.id, idem.id, bigint) IS 'makes sure that an attempt is committed and on the standby, before its call';
+
 -- idem_list_unknown(operation) -> one row per record, the oldest first
 --
 -- UNKNOWN records whose call can no longer be on its way (idem.call_grace), and that no operator has reserved.

@@ -18,6 +18,7 @@
 #include "idem_args.h"
 #include "idem_clock.h"
 #include "idem_errors.h"
+#include "idem_failover.h"
 #include "idem_relation.h"
 #include "idem_retry.h"
 #include "idem_shared.h"
@@ -230,6 +231,8 @@ apply(text *consumer, Delivery *deliveries, int n, Datum *is_new)
 		inserted = insert_row(consumer, event_id);
 		if (inserted)
 			check_forgotten(consumer, event_id);
+		else
+			idem_note_answer();
 		is_new[deliveries[i].place] = BoolGetDatum(inserted);
 	}
 	idem_retry_hint_pop(&hint);

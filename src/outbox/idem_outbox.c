@@ -25,6 +25,7 @@
 #include "idem_args.h"
 #include "idem_cloudevents.h"
 #include "idem_errors.h"
+#include "idem_failover.h"
 #include "idem_headers.h"
 #include "idem_json_size.h"
 #include "idem_lock.h"
@@ -410,6 +411,7 @@ take_once_key(text *once_key, bytea *digest, pg_uuid_t *event_id)
 				 errdetail("The first event has the id %s.",
 						   DatumGetCString(DirectFunctionCall1(uuid_out, UUIDPGetDatum(event_id)))),
 				 errhint("Use another once_key for another event.")));
+	idem_note_answer();
 	return false;
 }
 

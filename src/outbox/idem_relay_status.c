@@ -84,6 +84,9 @@ state_name(IdemRelayState state, const char **hint)
 		case RELAY_WAITING_FOR_BROKER:
 			*hint = "No Kafka broker answers, or a partition has no leader or too few replicas in sync. Events are published as soon as Kafka takes them.";
 			return "waiting for broker";
+		case RELAY_WAITING_FOR_STANDBY:
+			*hint = "Events are sent when the standby has them: see pg_stat_replication, synchronous_standby_names and idem.standby_slots. If another server has taken over, stop this one.";
+			return "waiting for standby";
 		case RELAY_PAUSED:
 			/* the view has a hint for each reason in idem.paused */
 			*hint = "SELECT idem_resume() ends the pause.";

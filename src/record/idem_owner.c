@@ -22,6 +22,7 @@
 #include "idem_args.h"
 #include "idem_clock.h"
 #include "idem_errors.h"
+#include "idem_failover.h"
 #include "idem_guc.h"
 #include "idem_headers.h"
 #include "idem_key.h"
@@ -100,7 +101,7 @@ refuse(RecordVerdict verdict, int64 attempt)
 			ereport(ERROR,
 					(errcode(ERRCODE_IDEM_FENCED),
 					 errmsg("there is no idempotency record"),
-					 errhint("Claim the key first, with idem_try_insert, in a transaction that commits.")));
+					 errhint("Claim the key first, with idem_try_insert, in a transaction that commits. If you did, a failover may have lost the claim, and its call may have been made.")));
 			break;
 		case RECORD_FENCED:
 			ereport(ERROR,
@@ -280,6 +281,33 @@ idem_before_call(PG_FUNCTION_ARGS)
 	idem_warn_long("timeout", claim.call_timeout, IDEM_LONG_CALL);
 	idem_warn_long("dedup_window", claim.dedup_window, IDEM_LONG_WINDOW);
 	PG_RETURN_TIMESTAMPTZ(renew(fcinfo, &claim).call_deadline);
+}
+
+/*
+ * idem_confirm(principal_id, idempotency_key, attempt) -> void
+ *
+ * Between COMMIT and the call: makes sure that a failover cannot forget the attempt.  Raises ID001,
+ * 57014, 22004, 22023.
+ */
+PG_FUNCTION_INFO_V1(idem_confirm);
+Datum
+idem_confirm(PG_FUNCTION_ARGS)
+{
+	RecordKey	key = record_key_args(fcinfo, false);
+	int64		attempt = attempt_arg(fcinfo);
+	RecordRow	row;
+
+	if (!record_look_latest(&key, &row))
+		refuse(RECORD_ABSENT, attempt);
+	if (row.facts.attempt != attempt)
+		refuse(RECORD_FENCED, attempt);
+	if (row.facts.claimed_here || row.facts.call_marked_here)
+		ereport(ERROR,
+				(errcode(ERRCODE_IDEM_FENCED),
+				 errmsg("attempt %lld is not committed", (long long) attempt),
+				 errhint("Commit the claim and its call mark, then call idem_confirm, and then make the call.")));
+	idem_wait_for_standby(row.facts.call_deadline != RECORD_TIME_UNSET ? row.facts.call_deadline : row.facts.lease_expires_at);
+	PG_RETURN_VOID();
 }
 
 /* ---- idem_complete, idem_resolve ---- */

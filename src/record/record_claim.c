@@ -16,6 +16,7 @@
 #include "utils/timestamp.h"
 
 #include "compat.h"
+#include "idem_failover.h"
 #include "idem_guc.h"
 #include "idem_shared.h"
 #include "idem_uuid.h"
@@ -303,6 +304,8 @@ record_claim_columns(Claim *claim, Datum *values, bool *nulls)
 	{
 		RecordAnswer answer = record_answer(decision->outcome, decision->retry_after, &claim->row);
 
+		if (decision->outcome == RECORD_OUTCOME_REPLAY || decision->outcome == RECORD_OUTCOME_RESULT_GONE)
+			idem_note_answer();
 		SET(9, Int32GetDatum(answer.status));
 		SET(10, JsonbPGetDatum(answer.headers));
 		SET(11, PointerGetDatum(answer.body));

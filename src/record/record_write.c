@@ -19,7 +19,6 @@
 #include "catalog/pg_rewrite.h"
 #include "catalog/pg_trigger.h"
 #include "catalog/pg_type.h"
-#include "commands/sequence.h"
 #include "commands/trigger.h"
 #include "executor/executor.h"
 #include "nodes/makefuncs.h"
@@ -33,6 +32,7 @@
 #include "utils/xid8.h"
 
 #include "compat.h"
+#include "idem_failover.h"
 #include "idem_version.h"
 #include "record_statement.h"
 #include "record_store.h"
@@ -252,7 +252,7 @@ static int64
 next_attempt(void)
 {
 	Oid			relid = idem_relation(IDEM_ATTEMPT);
-	int64		attempt = nextval_internal(relid, false);
+	int64		attempt = idem_next_attempt(relid);
 	Relation	sequence = relation_open(relid, NoLock);
 	Buffer		buffer = ReadBuffer(sequence, 0);
 	XLogRecPtr	lsn = BufferGetLSNAtomic(buffer);

@@ -21,6 +21,7 @@ my %calls = (
 	idem_before_call => q{idem_before_call('p', 'k', 1, '1 s')},
 	idem_claim_stale => q{idem_claim_stale('work')},
 	idem_complete => q{idem_complete('p', 'k', 1, 200, 'x'::bytea)},
+	idem_confirm => q{idem_confirm('p', 'k', 1)},
 	hash_key_add => q{idem.hash_key_add('other')},
 	hash_key_import => q{idem.hash_key_import('third', sha256('x'))},
 	hash_key_retire => q{idem.hash_key_retire('key')},
