@@ -56,6 +56,7 @@ PG_CONFIG ?= pg_config
 IDEM_VERSION := $(shell sed -n "s/^default_version = '\(.*\)'/\1/p" ../idem.control)
 
 PG_CPPFLAGS = -isystem $(shell $(PG_CONFIG) --includedir-server) -isystem $(includedir_internal) -I. -I../src -DIDEM_VERSION='"$(IDEM_VERSION)"' $(patsubst -I%,-isystem %,$(shell pkg-config --cflags rdkafka))
+PG_CPPFLAGS += -DBUILT_WITH_LIBRDKAFKA='"$(shell pkg-config --modversion rdkafka)"'
 PG_CFLAGS = -Wall -Wextra
 
 # A librdkafka beside the system's (PKG_CONFIG_PATH) is found at run time where it is now.

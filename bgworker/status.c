@@ -196,7 +196,8 @@ relay_publish_state(RelayWorker *w)
 	SpinLockAcquire(&w->slot->mutex);
 	add_stored(&w->slot->figures);
 	w->slot->figures.state = state;
-	strlcpy(w->slot->figures.librdkafka, relay_program.librdkafka_text, sizeof(w->slot->figures.librdkafka));
+	strlcpy(w->slot->figures.librdkafka, relay_program.librdkafka != 0 ? relay_program.librdkafka_text : BUILT_WITH_LIBRDKAFKA,
+			sizeof(w->slot->figures.librdkafka));
 	strlcpy(w->slot->figures.hint, hint ? hint : "", sizeof(w->slot->figures.hint));
 	w->slot->figures.in_flight = w->rules.in_flight + w->rules.acknowledged;
 	w->slot->figures.unmarked = w->rules.acknowledged;

@@ -128,7 +128,7 @@ COMMENT ON COLUMN idem.relay_status.pid IS 'process id of the worker; NULL: none
 COMMENT ON COLUMN idem.relay_status.state IS 'not preloaded, not enabled, not running, standby, no brokers, misconfigured, starting, waiting for broker, waiting for standby, paused, retrying or running';
 COMMENT ON COLUMN idem.relay_status.hint IS 'what to do about the state';
 COMMENT ON COLUMN idem.relay_status.brokers IS 'brokers that the worker connects to first';
-COMMENT ON COLUMN idem.relay_status.librdkafka IS 'version of the client library that the worker runs';
+COMMENT ON COLUMN idem.relay_status.librdkafka IS 'version of the client library that the Kafka program runs; before its first start, the one it was built with';
 COMMENT ON COLUMN idem.relay_status.started_at IS 'start of the worker';
 COMMENT ON COLUMN idem.relay_status.in_flight IS 'events that were sent and are not marked as published yet';
 COMMENT ON COLUMN idem.relay_status.published IS 'events published; begins at 0 when the server starts, or when a worker of another database has run in the place of this one';

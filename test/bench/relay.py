@@ -322,7 +322,7 @@ class Relay(Sides):
             cpu, start = cpu_usec(pid), time.monotonic()
             wait_for('time', lambda: time.monotonic() - start >= seconds)
             cores = (cpu_usec(pid) - cpu) / 1e6 / seconds
-            memory = status_bytes(pid, 'RssAnon', 'RssFile') / 1e6
+            memory = status_bytes(pid, 'RssAnon') / 1e6
         self.figure(f'cores used while the broker stands still for {seconds} s', max(cores, 0.001), 1, 1 / max(cores, 0.001), None)
         say(f'stalled: {memory:.0f} MB')
 

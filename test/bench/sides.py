@@ -141,7 +141,7 @@ class Sides(Turns):
 
         def is_done():
             nonlocal memory, end
-            memory = max(memory, status_bytes(self.pid(), 'RssAnon', 'RssFile'))
+            memory = max(memory, status_bytes(self.pid(), 'RssAnon'))
             published, end = self.status('published, extract(epoch FROM last_published_at)::float8')
             return published - before >= rows
 
