@@ -21,6 +21,14 @@ groups:
           summary: Events wait in database {{ $labels.database }}, and none has been published for {{ $value | humanizeDuration }}
           action: SELECT state, hint, last_error FROM idem.relay_status; the hint says what to do.
 
+      - alert: IdemWaitingForStandby
+        expr: idem_relay_info{state="waiting for standby"} > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: Events of database {{ $labels.database }} wait for a standby
+          action: Check pg_stat_replication and idem.standby_slots, and bring the standby back. If another server was promoted, stop this one.
+
       - alert: IdemOrderViolated
         expr: idem_relay_order_violations_total > 0
         labels: {severity: page}

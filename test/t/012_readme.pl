@@ -92,7 +92,7 @@ CREATE FUNCTION charge() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$
 CREATE TRIGGER charge AFTER UPDATE ON payment FOR EACH ROW WHEN (NEW.state = 'AUTHORIZED') EXECUTE FUNCTION charge()
 END
 my ($two) = blocks('In SQL', 'sql');
-like($node->value("SET ROLE shop_app;\n$two"), qr/^201\|\[\["content-type", "application\/json"\]\]\|\\x7b[0-9a-f]+\n[0-9a-f-]{36}$/, 'In SQL: completed, with an event');
+like($node->value("SET ROLE shop_app;\n$two"), qr/^\n201\|\[\["content-type", "application\/json"\]\]\|\\x7b[0-9a-f]+\n[0-9a-f-]{36}$/, 'In SQL: completed, with an event');
 is( $node->value(<<'END'), 'AUTHORIZED|COMPLETED|t', 'In SQL: payment, record and event belong together');
 SELECT p.state, r.state, e.payload = jsonb_build_object('payment', p.payment_id)
 FROM payment AS p JOIN idem.idempotency AS r ON r.resource_id = p.payment_id
@@ -350,7 +350,7 @@ foreach my $language (sort keys %program)
 # The README's call; a second one becomes UNKNOWN, and the application settles it.
 my ($one, $rest) = split /^-- now call.*/m, (blocks('If you call a bank', 'sql'))[0];
 is($node->value("SET ROLE shop_app;\n$one\nSELECT :'call_key' = idem_call_key('shop/live', 42, 'key-2', idem_hash('{\"amount\": 49.9}'))::text;$rest") =~ s/\|.*//r,
-	"t\n201", 'the README calls with the call key');
+	"\nt\n201", 'the README calls with the call key');
 $node->value($one =~ s/key-2/ask/gr);
 $node->value(<<'END');
 UPDATE idem.idempotency SET lease_expires_at = '2000-01-01', call_deadline = '2000-01-01', dedup_until = '2000-01-01' WHERE idempotency_key = 'ask';

@@ -144,6 +144,13 @@ class Call(Generic[Result]):
 
     def _send(self, attempt: Attempt, deadline: float) -> tuple[Result | None, str]:
         """The only way from COMMIT to the bank.  Returns the result, or None and the reason."""
+        try:
+            with self.database.transaction() as db:
+                query(db, 'SELECT idem_confirm(%s, %s, %s)', attempt.principal, attempt.key, attempt.number)
+        except psycopg.Error as error:
+            if error.sqlstate not in ('ID001', '57014'):
+                raise
+            return None, 'the claim was not confirmed before the call'
         remaining = deadline - time.monotonic()
         if remaining <= 0:
             return None, 'the deadline passed before the call'

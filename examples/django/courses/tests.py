@@ -164,6 +164,18 @@ class Payments(TransactionTestCase):
             self.pay(503)
         self.assertEqual(self.bank.calls, 0)
 
+    def test_no_call_for_lost_claim(self):
+        faults = [lose_claim]
+
+        def lose_once(db, attempt):
+            prepare(db, attempt)
+            if faults:
+                transaction.on_commit(faults.pop())
+
+        with configured(prepare=lose_once):
+            self.pay(503)
+        self.check('PENDING', calls=0, charges=0)
+
     def test_no_call_without_commit(self):
         def hide_error(db, attempt):
             with suppress(IntegrityError):
