@@ -96,6 +96,30 @@ class Relay(Sides):
             say(f'live, {rate} events/s: INSERT to consumer p50 {p50(received):.2f} ms, p99 {p99(received):.2f} ms; '
                 f'{cpu:.0f} us of CPU an event')
 
+    def standby(self):
+        """With a synchronous standby: the relay waits for it, or does not."""
+        def waiting(wait, measure):
+            self.configure('idem.wait_for_standby', wait)
+            self.commit_ms('on')    # the standby has caught up
+            return measure()
+
+        def latency():
+            return p50(self.live_relay(300, 2 if self.quick else 10)[1])
+
+        with self.synchronous_standby():
+            drains = self.turns('standby', {wait: lambda wait=wait: waiting(wait, lambda: self.drain(self.rows))
+                                            for wait in ('on', 'off')})
+            self.faster('drain that waits for a standby, against no wait', *drains.values(), 0.8)
+            self.db.execute('TRUNCATE idem.outbox')
+            times = {'on': [], 'off': []}
+            for wait in 'on', 'off', 'off', 'on':
+                times[wait].append(waiting(wait, latency))
+            trip = p50([self.commit_ms('on') - self.commit_ms('local') for _ in range(200)])
+        say(f'standby: a replication round trip takes {trip:.2f} ms')
+        what = 'INSERT to consumer with a standby (ms), p50, against no wait'
+        self.figure(what, *less(times['on'], times['off']), None)
+        self.figure(f'{what} plus two round trips and 5 ms', *less(times['on'], [p50(times['off']) + 2 * trip + 5]), 1)
+
     def debezium(self):
         """In both configurations, one after the other."""
         ours = self.relay_drains or [self.drain(self.rows)]
@@ -349,8 +373,8 @@ class Relay(Sides):
 
 
 FIGURES = ['drain_backlog', 'latency', 'debezium', 'snapshot', 'held_key', 'leader', 'unknown_topic',
-           'growth', 'payloads', 'compression', 'idle', 'stalled', 'insert']
-FULL_ONLY = ['held_key', 'leader', 'unknown_topic', 'growth', 'compression', 'stalled']
+           'growth', 'payloads', 'compression', 'idle', 'stalled', 'insert', 'standby']
+FULL_ONLY = ['held_key', 'leader', 'unknown_topic', 'growth', 'compression', 'stalled', 'standby']
 
 if __name__ == '__main__':
     sys.exit(figures.main(Relay, FIGURES, FULL_ONLY))

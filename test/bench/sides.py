@@ -2,6 +2,7 @@
 producer that only produces, and Debezium; each drains a backlog, or publishes
 events as they come."""
 
+import contextlib
 import json
 import os
 import signal
@@ -86,6 +87,31 @@ class Sides(Turns):
         self.db.execute(f"ALTER SYSTEM SET idem.kafka_brokers = '{kafka.brokers}'")
         self.db.execute('SELECT pg_reload_conf()')
         wait_for('the relay', lambda: self.status('brokers, state') == (kafka.brokers, 'running'))
+
+    def configure(self, name, value):
+        self.db.execute(f"ALTER SYSTEM SET {name} = '{value}'")
+        self.db.execute('SELECT pg_reload_conf()')
+        wait_for(name, lambda: self.db.execute(f'SHOW {name}').fetchone() == (value,))
+
+    @contextlib.contextmanager
+    def synchronous_standby(self):
+        data = os.path.join(FOLDER, 'standby')
+        self.db.execute('TRUNCATE idem.outbox, hand.outbox')
+        subprocess.run(['pg_basebackup', '-D', data, '-R', '-c', 'fast'], check=True)
+        subprocess.run(['pg_ctl', '-s', '-D', data, '-l', f'{data}.log', '-o', f'-k {data} -B 256MB', 'start'], check=True)
+        try:
+            self.configure('wal_keep_size', '4GB')
+            self.configure('synchronous_standby_names', '*')
+            yield
+        finally:
+            self.configure('synchronous_standby_names', '')
+            subprocess.run(['pg_ctl', '-s', '-D', data, '-m', 'immediate', 'stop'], check=True)
+
+    def commit_ms(self, level):
+        """How long a small transaction takes at a level of synchronous_commit."""
+        start = time.monotonic()
+        self.db.execute("SELECT set_config('synchronous_commit', %s, true), pg_logical_emit_message(true, 'bench', '')", (level,))
+        return (time.monotonic() - start) * 1000
 
     def library(self):
         """Version of the relay's librdkafka."""
