@@ -17,6 +17,7 @@ OBJS = \
 	src/idem.o \
 	src/idem_alter.o \
 	src/idem_args.o \
+	src/idem_citus.o \
 	src/idem_failover.o \
 	src/idem_formats.o \
 	src/idem_guard.o \

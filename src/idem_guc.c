@@ -44,6 +44,7 @@ int			idem_lease = 30 * 1000;
 int			idem_call_margin = 5 * 1000;
 int			idem_call_grace = 60 * 1000;
 int			idem_mismatch_status = 409;
+bool		idem_allow_citus_worker = false;
 int			idem_max_tries = 10;
 int			idem_max_response_bytes = 1024 * 1024;
 int			idem_response_retention = 72 * 60;
@@ -366,6 +367,12 @@ define_record_settings(void)
 							&idem_mismatch_status,
 							409, 409, 422,
 							PGC_SUSET, 0, check_mismatch_status, NULL, NULL);
+	DefineCustomBoolVariable("idem.allow_citus_worker",
+							 "Whether idem may be called on a Citus worker node without a warning.",
+							 NULL,
+							 &idem_allow_citus_worker,
+							 false,
+							 PGC_SUSET, 0, NULL, NULL, NULL);
 	DefineCustomIntVariable("idem.max_tries",
 							"How many attempts of a record may end without an answer before it becomes UNKNOWN.",
 							NULL,

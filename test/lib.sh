@@ -356,6 +356,12 @@ cloudevents_jars() {
 		"io.cloudevents:cloudevents-kafka:$CLOUDEVENTS_VERSION"
 }
 
+# PL/Proxy for the server of the tests; Debian has no package of it without a version.
+plproxy_package() {
+	need "${PG_PACKAGES[@]}"
+	"$PG_CONFIG" --version | sed 's/^PostgreSQL \([0-9]*\).*/postgresql-\1-plproxy/'
+}
+
 # The packages that Node takes, unless the machine has it from elsewhere.
 node_packages() {
 	command -v node >/dev/null || echo nodejs

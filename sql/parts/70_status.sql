@@ -151,7 +151,7 @@ COMMENT ON COLUMN idem.relay_status.stalled IS 'for how long events have waited 
 
 -- idem_health(max_age, each_topic) -> void
 --
--- For scripts: raises an error if events wait and none is published.
+-- For scripts: raises an error if events wait and none is published, or if Citus manages a table of idem.
 --
 --	max_age		for how long that is no error, 0 or more.  It is an error at once if the relay is paused,
 --				misconfigured, not enabled, not preloaded or without brokers: then somebody has to act
@@ -166,12 +166,24 @@ AS $$
 DECLARE
 	relay	record;
 	stopped	text;
+	spread	text;
 BEGIN
 	IF max_age IS NULL OR each_topic IS NULL THEN
 		RAISE EXCEPTION '% must not be null', CASE WHEN max_age IS NULL THEN 'max_age' ELSE 'each_topic' END
 			USING ERRCODE = 'null_value_not_allowed', COLUMN = CASE WHEN max_age IS NULL THEN 'max_age' ELSE 'each_topic' END;
 	ELSIF max_age < '0' THEN
 		RAISE EXCEPTION 'max_age must not be negative' USING ERRCODE = 'invalid_parameter_value', COLUMN = 'max_age';
+	END IF;
+	IF to_regclass('pg_catalog.pg_dist_partition') IS NOT NULL THEN
+		SELECT min(p.logicalrelid::text COLLATE "C") INTO spread
+		FROM pg_catalog.pg_dist_partition AS p
+		JOIN pg_class AS c ON c.oid = p.logicalrelid
+		WHERE c.relnamespace = 'idem'::regnamespace AND c.relname <> 'citus_commit';
+		IF spread IS NOT NULL THEN
+			RAISE EXCEPTION 'table % is distributed by Citus', spread
+				USING ERRCODE = 'ID007', DETAIL = 'Its rows are neither published nor swept.',
+					HINT = 'The tables of idem must be plain tables on the coordinator. See "Citus" in the documentation of idem.';
+		END IF;
 	END IF;
 	SELECT * INTO relay FROM idem.relay_status;
 	IF relay.waiting > 0 AND (relay.stalled > max_age OR

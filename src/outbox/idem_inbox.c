@@ -16,6 +16,7 @@
 
 #include "compat.h"
 #include "idem_args.h"
+#include "idem_citus.h"
 #include "idem_clock.h"
 #include "idem_errors.h"
 #include "idem_failover.h"
@@ -144,6 +145,7 @@ insert_row(text *consumer, const pg_uuid_t *event_id)
 	idem_prepare(&plan, IDEM_INBOX,
 				 "INSERT INTO idem.inbox (consumer, event_id, slot) VALUES ($1, $2, $3)"
 				 " ON CONFLICT (consumer, event_id, slot) DO NOTHING", 3, types);
+	idem_citus_before_write();
 	values[0] = PointerGetDatum(consumer);
 	values[1] = UUIDPGetDatum(event_id);
 	values[2] = Int16GetDatum(slot_of(event_id));

@@ -43,6 +43,7 @@
 #include "utils/resowner.h"
 
 #include "compat.h"
+#include "idem_citus.h"
 #include "idem_clock.h"
 #include "idem_commit_prepared.h"
 #include "idem_guc.h"
@@ -482,6 +483,7 @@ outbox_next_seq(PG_FUNCTION_ARGS)
 	drawn_lowest = Min(drawn_lowest, seq);
 	drawn_highest = Max(drawn_highest, seq);
 	drawn++;
+	idem_citus_before_write();
 	PG_RETURN_INT64(seq);
 }
 

@@ -32,6 +32,7 @@
 #include "utils/xid8.h"
 
 #include "compat.h"
+#include "idem_citus.h"
 #include "idem_failover.h"
 #include "idem_version.h"
 #include "record_statement.h"
@@ -161,6 +162,7 @@ begin_writing(Writer *writer, const RecordRow *row)
 
 	writer->table = table_open(idem_relation(IDEM_IDEMPOTENCY), RowExclusiveLock);
 	check_table(writer->table);
+	idem_citus_before_write();
 
 	/* the function of the constraint is not everyone's to call */
 	record_rights_take(&writer->rights, writer->table->rd_rel->relowner);
