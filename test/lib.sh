@@ -230,7 +230,7 @@ stage() {
 	local dir=$1 bindir folder
 	shift
 
-	find_pg_config || die 'there is no PostgreSQL with headers, version 15 or newer; PG_CONFIG may name its pg_config'
+	{ find_pg_config && is_pg_config "$PG_CONFIG"; } || die 'there is no PostgreSQL with headers, version 15 or newer; PG_CONFIG may name its pg_config'
 	mkdir -p "$dir/build"
 	dir=$(cd "$dir" && pwd)
 	bindir=$("$PG_CONFIG" --bindir)
