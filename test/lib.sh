@@ -68,6 +68,8 @@ LIBRARIES_PACKAGES=(python3-venv maven)
 [ -x /usr/local/go/bin/go ] || LIBRARIES_PACKAGES+=(golang-go)
 # What stands between clients and the server in one of the tests.
 POOLER_PACKAGES=(pgbouncer)
+# A cluster that fails over by itself, for long:storm.
+STORM_PACKAGES=(patroni etcd-server python3-etcd python3-psutil)
 # A browser, for the page of the lab.
 BROWSER_PACKAGES=(chromium chromium-driver)
 # What it takes to compare hashes with a second writer.
@@ -119,6 +121,11 @@ need() {
 	fi
 	note "installing ${missing[*]}"
 	apt_install "${missing[@]}"
+	# Debian starts etcd as a system service, and tests run their own.  Patroni does not start without a configuration.
+	if [[ " ${missing[*]} " == *" etcd-server "* ]]; then
+		"${sudo[@]}" invoke-rc.d --quiet etcd stop
+		"${sudo[@]}" update-rc.d etcd disable
+	fi
 	find_pg_config || true
 }
 

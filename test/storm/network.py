@@ -1,0 +1,66 @@
+"""TCP proxies on loopback, so that a part can be cut off from the others."""
+
+import asyncio
+import os
+import socket
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+
+HOST = '127.0.0.1'
+# Below the ephemeral range, so that a port stays free while its server is down.
+PORTS = iter(range(3000 + os.getpid() % 100 * 70, 20000))
+
+
+def free_port() -> int:
+    for port in PORTS:
+        with suppress(OSError), socket.create_server((HOST, port)):
+            return port
+    raise OSError('no free port')
+
+
+class Network:
+    def __init__(self) -> None:
+        self.isolated: set[str] = set()
+        self.loop = asyncio.new_event_loop()
+        self.changed = asyncio.Condition()
+        self.connections: set[object] = set()
+        threading.Thread(target=self.loop.run_forever, daemon=True).start()
+
+    def link(self, target: int, *ends: str) -> int:
+        """Returns a port that leads to target, unless one of the ends is cut off."""
+        def is_up() -> bool:
+            return self.isolated.isdisjoint(ends)
+
+        async def copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+            with suppress(OSError):
+                while (data := await reader.read(1 << 18)) and is_up():
+                    writer.write(data)
+                    await writer.drain()
+            async with self.changed:
+                await self.changed.wait_for(is_up)
+            writer.close()
+
+        async def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+            self.connections.add(asyncio.current_task())    # the loop keeps only a weak reference
+            with suppress(OSError):
+                far_reader, far_writer = await asyncio.open_connection(HOST, target)
+                await asyncio.gather(copy(reader, far_writer), copy(far_reader, writer))
+            writer.close()
+            self.connections.remove(asyncio.current_task())
+
+        port = free_port()
+        asyncio.run_coroutine_threadsafe(asyncio.start_server(accept, HOST, port), self.loop).result()
+        return port
+
+    @contextmanager
+    def cut(self, name: str) -> Iterator[None]:
+        """Data vanishes silently.  Connections that lost some are closed when the cut ends."""
+        async def heal() -> None:
+            async with self.changed:
+                self.isolated.remove(name)
+                self.changed.notify_all()
+
+        self.isolated.add(name)
+        yield
+        asyncio.run_coroutine_threadsafe(heal(), self.loop).result()

@@ -1,0 +1,173 @@
+"""Configures and starts the system under test."""
+
+import getpass
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+from http.client import HTTPConnection
+from pathlib import Path
+from typing import Any
+
+import psycopg
+from confluent_kafka import KafkaException
+from confluent_kafka.admin import AdminClient, NewTopic
+from network import HOST, Network, free_port
+from pace import wait_until
+from parts import Node, Part, WorkerRelay
+
+HERE = Path(__file__).resolve().parent
+BANKS = ('remembering', 'forgetful')
+
+
+def dsn(ports: list[int]) -> str:
+    return (f'host={",".join(HOST for _ in ports)} port={",".join(map(str, ports))} dbname=postgres '
+            'target_session_attrs=primary connect_timeout=2 sslmode=disable gssencmode=disable')
+
+
+class Stack:
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        self.network = Network()
+        self.parts: dict[str, Any] = {}
+        self.ports = {'pg1': free_port(), 'pg2': free_port()}
+        self.dsn = dsn(list(self.ports.values()))
+
+    def add(self, name: str, *command: str, kind: type[Part] = Part) -> Any:
+        self.parts[name] = kind(name, self.folder, self.network, list(command))
+        return self.parts[name]
+
+    def start(self) -> None:
+        self.start_kafka()
+        self.start_etcd()
+        self.start_database(self.worker_settings())
+        self.relay = WorkerRelay([self.parts[name] for name in self.ports], self.network)
+        self.create_topics()
+        self.start_applications()
+
+    def stop(self) -> None:
+        for part in reversed(self.parts.values()):
+            part.stop()
+
+    def worker_settings(self) -> dict[str, str]:
+        return {'shared_preload_libraries': 'idem', 'idem.kafka_brokers': self.bootstrap['relay'],
+                'idem.wait_for_standby': os.environ.get('IDEM_STORM_WAIT', 'on')}
+
+    def start_kafka(self) -> None:
+        """The relay and the consumer have listeners of their own, so that each can be cut off alone."""
+        prepared = os.environ['IDEM_KAFKA_PREPARED']
+        controllers = {number: free_port() for number in (1, 2, 3)}
+        addresses: dict[str, list[str]] = {'direct': [], 'relay': [], 'consumer': []}
+        self.brokers = []
+        for number, controller in controllers.items():
+            name = f'kafka{number}'
+            ports = {client: free_port() for client in addresses}
+            for client, port in ports.items():
+                addresses[client].append(
+                    f'{HOST}:{port if client == "direct" else self.network.link(port, name, client)}')
+            ports['controller'] = controller
+            shutil.copytree(f'{prepared}/formatted', self.folder / name)
+            meta = self.folder / name / 'meta.properties'
+            meta.write_text(re.sub(r'directory\.id=.*', f'directory.id=idem-tests-directory{number}A',
+                                   meta.read_text().replace('node.id=1', f'node.id={number}')))
+            settings = {
+                'process.roles': 'broker,controller', 'node.id': number, 'log.dirs': self.folder / name,
+                'controller.quorum.voters': ','.join(f'{n}@{HOST}:{port}' for n, port in controllers.items()),
+                'listeners': ','.join(f'{who.upper()}://{HOST}:{port}' for who, port in ports.items()),
+                'advertised.listeners': ','.join(f'{who.upper()}://{at[-1]}' for who, at in addresses.items()),
+                'listener.security.protocol.map': ','.join(f'{who.upper()}:PLAINTEXT' for who in ports),
+                'inter.broker.listener.name': 'DIRECT', 'controller.listener.names': 'CONTROLLER',
+                'auto.create.topics.enable': 'false', 'min.insync.replicas': 2, 'offsets.topic.num.partitions': 1,
+                'broker.heartbeat.interval.ms': 500, 'broker.session.timeout.ms': 3000, 'num.network.threads': 1}
+            (self.folder / f'{name}.properties').write_text(''.join(f'{k}={v}\n' for k, v in settings.items()))
+            self.brokers.append(self.add(
+                name, 'java', '-XX:TieredStopAtLevel=1', '-XX:+UseSerialGC', '-Xmx512m',
+                f'-XX:SharedArchiveFile={prepared}/classes.jsa', '-Dorg.slf4j.simpleLogger.defaultLogLevel=warn',
+                '-cp', f'{os.environ["IDEM_KAFKA_JARS"]}/*:{prepared}/clients.jar',
+                'kafka.Kafka', f'{name}.properties'))
+        self.bootstrap = {client: ','.join(found) for client, found in addresses.items()}
+        self.admin = AdminClient({'bootstrap.servers': self.bootstrap['direct'], 'log_level': 0,
+                                  'reconnect.backoff.max.ms': 500})
+
+    def wait_for_kafka(self) -> None:
+        def in_sync() -> bool:
+            cluster = self.admin.list_topics(timeout=3)
+            return len(cluster.brokers) == 3 and all(
+                len(each.isrs) == 3 for topic in cluster.topics.values() for each in topic.partitions.values())
+        wait_until('all brokers are in sync', in_sync, KafkaException)
+
+    def create_topics(self) -> None:
+        self.wait_for_kafka()
+        topics = [NewTopic('payments', 1, 3), NewTopic('sequences', 3, 3)]
+        for created in self.admin.create_topics(topics, operation_timeout=30).values():
+            created.result()
+
+    def start_etcd(self) -> None:
+        self.etcd = free_port()
+        clients, peers = f'http://{HOST}:{self.etcd}', f'http://{HOST}:{free_port()}'
+        self.add('etcd', 'etcd', '--enable-v2', '--data-dir=etcd', '--heartbeat-interval=50', '--election-timeout=250',
+                 f'--listen-client-urls={clients}', f'--advertise-client-urls={clients}', f'--listen-peer-urls={peers}',
+                 f'--initial-advertise-peer-urls={peers}', f'--initial-cluster=default={peers}')
+
+    def start_database(self, settings: dict[str, str]) -> None:
+        subprocess.run(['initdb', '-D', self.folder / 'pg1', '-A', 'trust', '-N', '-E', 'UTF8'], check=True)
+        self.start_node('pg1', settings)
+        wait_until('there is a primary', lambda: self.query('SELECT 1'), psycopg.OperationalError)
+        self.start_node('pg2', settings)
+        self.wait_for_pair()
+        with psycopg.connect(self.dsn) as db:
+            db.execute((HERE / 'schema.sql').read_text())
+
+    def start_node(self, name: str, settings: dict[str, str]) -> None:
+        """A node that is cut off loses etcd and the other node, and still reaches its clients and Kafka."""
+        def addresses(port: int) -> dict[str, str]:
+            return {'listen': f'{HOST}:{port}', 'connect_address': f'{HOST}:{self.network.link(port, *self.ports)}'}
+
+        (self.folder / f'{name}.yml').write_text(json.dumps({
+            'scope': 'storm', 'name': name, 'restapi': addresses(free_port()), 'watchdog': {'mode': 'off'},
+            'etcd': {'hosts': f'{HOST}:{self.network.link(self.etcd, name, "etcd")}', 'use_proxies': True},
+            'bootstrap': {'dcs': {
+                'ttl': 5, 'loop_wait': 1, 'retry_timeout': 2,
+                'synchronous_mode': True, 'synchronous_mode_strict': True, 'maximum_lag_on_failover': 1 << 40,
+                'postgresql': {'use_pg_rewind': True,
+                               'parameters': {'wal_keep_size': '256MB', 'max_connections': 300}}}},
+            'postgresql': {
+                **addresses(self.ports[name]), 'data_dir': str(self.folder / name),
+                'pgpass': str(self.folder / f'{name}.pgpass'), 'basebackup': [{'checkpoint': 'fast'}, 'no-sync'],
+                'remove_data_directory_on_rewind_failure': True,
+                'authentication': {role: {'username': getpass.getuser()} for role in ('superuser', 'replication')},
+                'parameters': {
+                    'unix_socket_directories': '', 'wal_retrieve_retry_interval': '500ms', 'jit': 'off',
+                    'fsync': 'off',     # killing processes loses nothing that the kernel has
+                    'idem.lease': '3s', 'idem.call_margin': '1s', 'idem.call_grace': '1s', **settings}}}))
+        self.add(name, 'patroni', f'{name}.yml', kind=Node)
+
+    def query(self, sql: str, node: Node | None = None) -> Any:
+        """The first value, from that node if it is a primary, or else from any primary."""
+        with psycopg.connect(dsn([self.ports[node.name]]) if node else self.dsn) as db:
+            return db.execute(sql).fetchall()[0][0]
+
+    def wait_for_pair(self) -> tuple[Node, Node]:
+        """Returns primary and standby, once Patroni would promote the standby."""
+        def pair() -> tuple[Node, Node] | None:
+            etcd = HTTPConnection(HOST, self.etcd, timeout=2)
+            etcd.request('GET', '/v2/keys/service/storm/sync')
+            state = json.loads(json.load(etcd.getresponse())['node']['value'])
+            primary, standby = self.parts[state['leader']], self.parts[state['sync_standby']]
+            streams = self.query("SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'sync'", primary)
+            return (primary, standby) if streams else None
+        return wait_until('there is a synchronous standby', pair, OSError, KeyError, psycopg.OperationalError)
+
+    def start_applications(self) -> None:
+        servers = {name: free_port() for name in (*BANKS, 'service')}
+        calls = {'service': BANKS, 'sweeper': BANKS, 'customers': ('service',)}
+        self.applications = []
+        for name in (*servers, 'sweeper', 'consumer', 'customers', 'writer'):
+            config = {'name': name, 'port': servers.get(name), 'brokers': self.bootstrap['consumer'],
+                      'dsn': dsn([self.network.link(port, name) for port in self.ports.values()]),
+                      **{other: self.network.link(servers[other], name, other) for other in calls.get(name, ())}}
+            self.applications.append(self.add(
+                name, 'env', f'PYTHONPATH={HERE.parents[1]}/clients/python', sys.executable,
+                f'{HERE}/{"bank" if name in BANKS else name}.py', json.dumps(config)))
