@@ -21,9 +21,10 @@ COMMENT ON FUNCTION @extschema@.idem_call_key(text, idem.id, idem.id, bytea) IS 
 --
 -- Call it between COMMIT and the external call, and make the call only if it succeeds: a COMMIT whose wait for the
 -- standby is cancelled succeeds with a mere warning.  Waits until the standbys have the attempt, at most until
--- call_deadline, or without a marked call until the lease ends.  Writes nothing.
+-- call_deadline.  Writes nothing.
 --
--- Raises ID001 (this server has not committed the attempt), 57014 (cancelled, or the time is over), 22004, 22023.
+-- Raises ID001 (this server has not committed the attempt and its call mark), 57014 (cancelled, or the time is
+-- over), 22004, 22023.
 CREATE OR REPLACE FUNCTION @extschema@.idem_confirm(principal_id idem.id, idempotency_key idem.id, attempt bigint) RETURNS void
 	AS 'MODULE_PATHNAME', 'idem_confirm'
 	LANGUAGE C VOLATILE PARALLEL UNSAFE;

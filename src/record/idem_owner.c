@@ -301,12 +301,13 @@ idem_confirm(PG_FUNCTION_ARGS)
 		refuse(RECORD_ABSENT, attempt);
 	if (row.facts.attempt != attempt)
 		refuse(RECORD_FENCED, attempt);
-	if (row.facts.claimed_here || row.facts.call_marked_here)
+	/* a failover can lose the mark of idem_before_call and keep the claim */
+	if (row.facts.claimed_here || row.facts.call_marked_here || row.facts.call_deadline == RECORD_TIME_UNSET)
 		ereport(ERROR,
 				(errcode(ERRCODE_IDEM_FENCED),
-				 errmsg("attempt %lld is not committed", (long long) attempt),
-				 errhint("Commit the claim and its call mark, then call idem_confirm, and then make the call.")));
-	idem_wait_for_standby(row.facts.call_deadline != RECORD_TIME_UNSET ? row.facts.call_deadline : row.facts.lease_expires_at);
+				 errmsg("attempt %lld has no committed call mark", (long long) attempt),
+				 errhint("Mark the call by call_timeout or idem_before_call, commit, and then call idem_confirm.")));
+	idem_wait_for_standby(row.facts.call_deadline);
 	PG_RETURN_VOID();
 }
 

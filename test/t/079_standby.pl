@@ -4,6 +4,7 @@ use strict;
 use warnings FATAL => 'all';
 
 use PostgreSQL::Test::Utils;
+use IPC::Run ();
 use Test::More;
 
 use Idem::Cluster;
@@ -98,9 +99,10 @@ my $confirm = "SELECT idem_confirm('p', 'pay', $attempt)";
 is($attempt, 1, 'attempt numbers are small before a promotion');
 is($primary->try($confirm)->{sqlstate}, '', 'a committed attempt is confirmed');
 is($primary->try($_)->{sqlstate}, 'ID001', "not confirmed: $_")
-  foreach q{SELECT idem_confirm('p', 'pay', 2)}, q{SELECT idem_confirm('p', 'none', 1)}, claim(q{idem_confirm('p', 'open', attempt)}, 'open'),
+  foreach q{SELECT idem_confirm('p', 'pay', 2)}, q{SELECT idem_confirm('p', 'none', 1)}, claim(q{idem_confirm('p', 'open', attempt)}, 'open', '1 min'),
   "BEGIN; SELECT idem_before_call('p', 'unmarked', " . $primary->value(claim('attempt', 'unmarked'))
-  . q{, '1 s'); SELECT idem_confirm('p', 'unmarked', attempt) FROM idem.idempotency WHERE idempotency_key = 'unmarked'};
+  . q{, '1 s'); SELECT idem_confirm('p', 'unmarked', attempt) FROM idem.idempotency WHERE idempotency_key = 'unmarked'},
+  q{SELECT idem_confirm('p', 'unmarked', attempt) FROM idem.idempotency WHERE idempotency_key = 'unmarked'};
 
 $primary->value(q{SELECT idem_complete('erased', 'k', attempt, 200, 'x'::text) FROM idem_try_insert('erased', 'k', sha256('')); SELECT idem_erase('erased')});
 $primary->value(claim(q{idem_complete('p', 'done', attempt, 200, 'x'::text)}, 'done'));
@@ -168,11 +170,26 @@ my $once = q{SELECT outbox_emit('t', 'key-1', 'e', '1', once_key => 'once')};
 my $dead = q{SELECT dead FROM inbox_fail('c', 't', 0, 0, 'bad', max_attempts => 1)};
 $primary->value("$answers{f}; $once; $dead");
 is(interrupted('cancel', $_)->{sqlstate}, '57014', "a cancel is an error: $_")
-  foreach sort(values %answers), $once, $confirm, "BEGIN; $replay; PREPARE TRANSACTION 'x'", "BEGIN; SAVEPOINT s; $replay; ROLLBACK TO s; COMMIT";
+  foreach sort(values %answers), $once, $confirm, q{SELECT idem_lookup('erased', 'k')}, "BEGIN; $replay; PREPARE TRANSACTION 'x'", "BEGIN; SAVEPOINT s; $replay; ROLLBACK TO s; COMMIT";
 is($primary->value("SET synchronous_commit = $_; $replay"), 'REPLAY', "no wait with synchronous_commit = $_") foreach qw(local off);
 is($primary->value("SET synchronous_commit = on; BEGIN; $replay; ROLLBACK; SELECT 1"), "REPLAY\n1", 'no wait in or after a rollback');
 $attempt = $primary->value(claim('attempt', 'late', '100 ms'));
 like($primary->try("SELECT idem_confirm('p', 'late', $attempt)")->{error}, qr/57014.*deadline/, 'idem_confirm gives up at call_deadline');
+
+# The Python package does not let the offset be committed after a cancelled COMMIT: it tries again, and waits again.
+my $consumer = IPC::Run::start([ '/usr/bin/python3', '-B', '-c', <<'PYTHON', $primary->connstr('postgres') ], '2>', \my $logged);
+import sys
+sys.path.insert(0, 'clients/python')
+import idem, psycopg
+connect = lambda: psycopg.connect(sys.argv[1], application_name='consumer', options='-c synchronous_commit=on')
+idem.Inbox('python', connect, lambda db, message: None).handle(idem.Message('t', 0, 0, b'id', None, None, []))
+PYTHON
+my $consuming = q{SELECT pid FROM pg_stat_activity WHERE application_name = 'consumer' AND wait_event = 'SyncRep'};
+my $cancelled = wait_until('the consumer commits', sub { return $primary->value($consuming) });
+$primary->value("SELECT pg_cancel_backend($cancelled)");
+wait_until('the consumer ends or waits again', sub { $consumer->pump_nb; return !$consumer->pumpable || $primary->value("$consuming AND pid <> $cancelled") });
+like($logged, qr/OperationalError; trying again/, 'a consumer retries after a cancelled COMMIT');
+$consumer->kill_kill;
 
 @answers{ '', 't' } = ($confirm, $dead);
 my %sessions = map { $_ => waiting($answers{$_}) } keys %answers;

@@ -11,6 +11,8 @@ from typing import Any, NamedTuple
 import psycopg
 from psycopg.rows import args_row, tuple_row
 
+from .record import replicated
+
 log = logging.getLogger('idem')
 
 TRANSIENT = ('40001', '40P01', '55P03', '08', '53', '58', '57P', '25006')
@@ -80,7 +82,8 @@ class Inbox:
                     db = self.connect()
                     db.autocommit = True    # raises in an open transaction, where ours would be mere savepoints
                     self._db = db
-                return self._attempt(self._db, message)
+                with replicated(self._db):
+                    return self._attempt(self._db, message)
             except psycopg.Error as error:
                 if not self._is_transient(error):
                     raise

@@ -38,7 +38,7 @@ class Database:
     def transaction(self) -> Iterator[Connection]:
         with self.connect() as db:
             require_idle(db)
-            with (self.atomic or db.transaction)():
+            with replicated(db), (self.atomic or db.transaction)():
                 yield db
                 # Raises if a callback hid an error, after which COMMIT would silently roll back.
                 (xid,), = query(db, 'SELECT pg_current_xact_id_if_assigned()::text')
@@ -47,6 +47,23 @@ class Database:
                 with db.transaction():
                     if query(db, 'SELECT pg_xact_status(%s::xid8) AS state', xid)[0].state != 'committed':
                         raise RuntimeError('the ORM rolled the transaction back: do not hide errors in a callback')
+
+
+@contextmanager
+def replicated(db: Connection) -> Iterator[None]:
+    """Raises after a COMMIT whose wait for the standby was cancelled, which the server reports by a mere warning."""
+    sources = []
+
+    def note(notice: psycopg.errors.Diagnostic) -> None:
+        sources.append(notice.source_function)
+
+    db.add_notice_handler(note)
+    try:
+        yield
+    finally:
+        db.remove_notice_handler(note)
+    if 'SyncRepWaitForLSN' in sources:
+        raise psycopg.OperationalError('the standby may lack this commit: try again')
 
 
 def require_idle(db: Connection) -> None:
