@@ -23,6 +23,7 @@ OBJS = \
 	src/idem_guard.o \
 	src/idem_guc.o \
 	src/idem_headers.o \
+	src/idem_limit.o \
 	src/idem_lock.o \
 	src/idem_relation.o \
 	src/idem_utf8.o \
@@ -38,6 +39,7 @@ OBJS = \
 	src/hash/idem_canonical.o \
 	src/hash/idem_hash.o \
 	src/hash/idem_hash_key.o \
+	src/hash/idem_json_size.o \
 	src/hash/idem_json_text.o \
 	src/hash/idem_jsonb.o \
 	src/hash/idem_pointer.o \
@@ -51,7 +53,6 @@ OBJS = \
 	src/outbox/idem_cloudevents.o \
 	src/outbox/idem_commit_prepared.o \
 	src/outbox/idem_inbox.o \
-	src/outbox/idem_json_size.o \
 	src/outbox/idem_note.o \
 	src/outbox/idem_outbox.o \
 	src/outbox/idem_pause.o \

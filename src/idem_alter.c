@@ -12,12 +12,14 @@
 #include "postgres.h"
 
 #include "catalog/objectaddress.h"
+#include "catalog/pg_class.h"
 #include "fmgr.h"
 #include "miscadmin.h"
 #include "nodes/parsenodes.h"
 #include "tcop/deparse_utility.h"
 #include "utils/acl.h"
 #include "utils/builtins.h"
+#include "utils/lsyscache.h"
 
 #include "compat.h"
 
@@ -35,6 +37,40 @@ check_owner(const AlterTableCmd *command)
 				 errmsg("the owner of a table of idem must be a superuser"),
 				 errdetail("Functions of idem write to these tables with the rights of a superuser."),
 				 errhint("To give a role access, use idem.grant_rights.")));
+}
+
+static void
+refuse_setting(Oid table, const char *setting, const char *harm, const char *hint)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+			 errmsg("%s is not allowed on idem.%s", setting, get_rel_name(table)),
+			 errdetail("%s", harm),
+			 errhint("%s", hint)));
+}
+
+/* Refuses settings with which rows would be lost, could not be written, or would never expire. */
+static void
+check_harmless(Oid table, const CollectedATSubcmd *part)
+{
+	const AlterTableCmd *command = castNode(AlterTableCmd, part->parsetree);
+
+	if (command->subtype == AT_SetUnLogged)
+		refuse_setting(table, "SET UNLOGGED", "A crash or a failover would lose its contents.",
+					   "Leave the schema idem out. To speed up a server for tests, set fsync = off.");
+	if (command->subtype == AT_SetStorage && pg_strcasecmp(strVal(command->def), "plain") == 0)
+		refuse_setting(table, "SET STORAGE PLAIN", "A row that is larger than a page could not be stored.",
+					   "Use MAIN, EXTERNAL or EXTENDED.");
+	if (command->subtype == AT_ReplicaIdentity)
+	{
+		char		identity = castNode(ReplicaIdentityStmt, command->def)->identity_type;
+
+		/* inbox_forgotten has no primary key */
+		if (identity == REPLICA_IDENTITY_NOTHING ||
+			(identity == REPLICA_IDENTITY_DEFAULT && strcmp(get_rel_name(table), "inbox_forgotten") == 0))
+			refuse_setting(table, "removing the replica identity", "In a publication, its rows could not be updated or deleted.",
+						   "Keep the replica identity, or use FULL.");
+	}
 }
 
 /*
@@ -60,7 +96,6 @@ is_setting(const CollectedATSubcmd *part)
 		case AT_SetCompression:
 		case AT_SetTableSpace:
 		case AT_SetLogged:
-		case AT_SetUnLogged:
 		case AT_ClusterOn:
 		case AT_DropCluster:
 		case AT_ReplicaIdentity:
@@ -107,11 +142,13 @@ definition_change(PG_FUNCTION_ARGS)
 	const CollectedCommand *command = (const CollectedCommand *) PG_GETARG_POINTER(0);
 	ListCell   *cell;
 
-	if (command->type == SCT_Simple)
+	/* idem_resume restarts a sequence, also one that was made unlogged under an earlier version */
+	if (command->type == SCT_Simple && !IsA(command->parsetree, AlterSeqStmt))
 		PG_RETURN_TEXT_P(cstring_to_text(getObjectDescription(&command->d.simple.address, false)));
 	if (command->type == SCT_AlterTable)
 		foreach(cell, command->d.alterTable.subcmds)
 		{
+			check_harmless(command->d.alterTable.objectId, lfirst(cell));
 			if (!is_setting(lfirst(cell)))
 				PG_RETURN_TEXT_P(cstring_to_text(part_changed(lfirst(cell))));
 		}

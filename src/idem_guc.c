@@ -10,6 +10,7 @@
 #include <ctype.h>
 
 #include "miscadmin.h"
+#include "tcop/pquery.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
 #include "utils/timestamp.h"
@@ -46,6 +47,7 @@ int			idem_call_grace = 60 * 1000;
 int			idem_mismatch_status = 409;
 bool		idem_allow_citus_worker = false;
 int			idem_max_tries = 10;
+int			idem_max_input_bytes = 256 * 1024 * 1024;
 int			idem_max_response_bytes = 1024 * 1024;
 int			idem_response_retention = 72 * 60;
 int			idem_record_retention = 72 * 60;
@@ -88,15 +90,54 @@ idem_database_chosen(const char *name)
 	return false;
 }
 
+/*
+ * Whether a value comes from ALTER DATABASE, ALTER ROLE or ALTER SYSTEM, or the postmaster reads it from a file.
+ * Warnings are given then, and not in each session that inherits the value.
+ */
+static bool
+being_configured(GucSource source)
+{
+	return source == PGC_S_TEST || !IsUnderPostmaster ||
+		(ActivePortal != NULL && ActivePortal->commandTag == CMDTAG_ALTER_SYSTEM);
+}
+
+static void
+warn_short(int value, const char *unit, const char *example, GucSource source)
+{
+	if (value > 0 && being_configured(source))
+		ereport(WARNING,
+				(errcode(ERRCODE_WARNING),
+				 errmsg("a setting of idem is only %d %s", value, unit),
+				 errhint("A number without a unit means %s. If you meant more, write a unit, such as '%d%s'.", unit, value, example)));
+}
+
+static bool
+check_milliseconds(int *newval, void **extra, GucSource source)
+{
+	(void) extra;
+	if (*newval < 1000)
+		warn_short(*newval, "milliseconds", "s", source);
+	return true;
+}
+
 static bool
 check_databases(char **newval, void **extra, GucSource source)
 {
 	bool		ok;
+	ListCell   *cell;
 
 	(void) extra;
-	(void) source;
 
-	(void) split_databases(*newval, &ok);
+	foreach(cell, split_databases(*newval, &ok))
+	{
+		const char *name = lfirst(cell);
+
+		if (strpbrk(name, "*%") != NULL && strcmp(name, "*") != 0 && being_configured(source))
+			ereport(WARNING,
+					(errcode(ERRCODE_WARNING),
+					 errmsg("idem reads \"%s\" as a name, not as a pattern", name),
+					 errhint("List the full names, separated by commas.")));
+	}
 	if (!ok)
 	{
 		GUC_check_errdetail("The list of names has a syntax error.");
@@ -317,11 +358,22 @@ static bool
 check_retention(int *newval, void **extra, GucSource source)
 {
 	(void) extra;
-	(void) source;
+	/* whole hours were probably written with their unit */
+	if (*newval < MINUTES_PER_DAY && *newval % MINS_PER_HOUR != 0)
+		warn_short(*newval, "minutes", "d", source);
 	if (*newval != 0)
 		return true;
 	GUC_check_errhint("Give a time of a minute or more, such as '8d', or -1 for rows that never expire.");
 	return false;
+}
+
+/* Kafka keeps events for days, so here even whole hours are suspect. */
+static bool
+check_inbox_retention(int *newval, void **extra, GucSource source)
+{
+	if (*newval < MINUTES_PER_DAY && *newval % MINS_PER_HOUR == 0)
+		warn_short(*newval, "minutes", "d", source);
+	return check_retention(newval, extra, source);
 }
 
 static bool
@@ -348,19 +400,19 @@ define_record_settings(void)
 							"Used when the claim gives no lease.",
 							&idem_lease,
 							30 * 1000, 1, MS_PER_DAY,
-							PGC_USERSET, GUC_UNIT_MS, NULL, NULL, NULL);
+							PGC_USERSET, GUC_UNIT_MS, check_milliseconds, NULL, NULL);
 	DefineCustomIntVariable("idem.call_margin",
 							"Shortest time from the deadline of a marked call to the end of the lease.",
 							NULL,
 							&idem_call_margin,
 							5 * 1000, 0, MS_PER_DAY,
-							PGC_SUSET, GUC_UNIT_MS, NULL, NULL, NULL);
+							PGC_SUSET, GUC_UNIT_MS, check_milliseconds, NULL, NULL);
 	DefineCustomIntVariable("idem.call_grace",
 							"How long an operator has to wait after the deadline of a call before settling its record.",
 							NULL,
 							&idem_call_grace,
 							60 * 1000, 0, MS_PER_DAY,
-							PGC_SUSET, GUC_UNIT_MS, NULL, NULL, NULL);
+							PGC_SUSET, GUC_UNIT_MS, check_milliseconds, NULL, NULL);
 	DefineCustomIntVariable("idem.mismatch_status",
 							"HTTP status of the answer to a key that was used with another request.",
 							"409 or 422.",
@@ -379,6 +431,12 @@ define_record_settings(void)
 							&idem_max_tries,
 							10, 1, 1000000,
 							PGC_SUSET, 0, NULL, NULL, NULL);
+	DefineCustomIntVariable("idem.max_input_bytes",
+							"Largest expanded size of a jsonb answer, headers, a context, or a body hashed with include or exclude.",
+							"A call can take about four times as much memory.",
+							&idem_max_input_bytes,
+							256 * 1024 * 1024, 64 * 1024, PG_INT32_MAX,
+							PGC_SUSET, GUC_UNIT_BYTE, NULL, NULL, NULL);
 	DefineCustomIntVariable("idem.max_response_bytes",
 							"Largest response body that is kept.",
 							"If the body is larger, the record is completed, but only the size and the SHA-256 of the body are kept.",
@@ -414,7 +472,7 @@ define_sweep_settings(void)
 							"It must be longer than the time for which Kafka keeps the events.",
 							&idem_inbox_retention,
 							8 * MINUTES_PER_DAY, NEVER, MAX_RING_RETENTION,
-							PGC_SUSET, GUC_UNIT_MIN, check_retention, NULL, NULL);
+							PGC_SUSET, GUC_UNIT_MIN, check_inbox_retention, NULL, NULL);
 	DefineCustomStringVariable("idem.retention_at",
 							   "Time of day at which the daily sweep begins.",
 							   "HH:MM in the time zone of log_timezone.",

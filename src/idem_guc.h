@@ -23,6 +23,7 @@ extern int	idem_call_grace;	/* ms: after the call's deadline, before a verdict *
 extern int	idem_mismatch_status;	/* HTTP status of a reused key */
 extern bool idem_allow_citus_worker;	/* calls there are meant */
 extern int	idem_max_tries;		/* attempts before UNKNOWN */
+extern int	idem_max_input_bytes;	/* larger JSON arguments are refused */
 extern int	idem_max_response_bytes;	/* larger bodies are not kept */
 extern int	idem_response_retention;	/* min: life of a response */
 extern int	idem_record_retention;	/* min: life of a record */

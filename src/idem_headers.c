@@ -17,6 +17,7 @@
 #include "compat.h"
 #include "idem_errors.h"
 #include "idem_headers.h"
+#include "idem_limit.h"
 
 /* what a token of HTTP may have beside letters and digits (RFC 9110, section 5.6.2) */
 #define TOKEN_MARKS		"!#$%&'*+-.^_`|~"
@@ -34,6 +35,7 @@ append_pair(StringInfo list, const JsonbValue *name, const JsonbValue *value)
 	else
 		appendStringInfoString(list, value->type == jbvNull ? "null" : "false");
 	appendStringInfoChar(list, ']');
+	idem_limit_size("headers", list->len);	/* a name is repeated for each of its values */
 }
 
 /* The list for headers that are given as {name: value} or {name: [value, ...]}; anything else as it is. */
@@ -61,6 +63,7 @@ idem_header_pairs(Jsonb *headers)
 			append_pair(&list, &name, &value);
 	}
 	appendStringInfoChar(&list, ']');
+	idem_limit_json_text("headers", list.data, list.len);
 	return DatumGetJsonbP(DirectFunctionCall1(jsonb_in, CStringGetDatum(list.data)));
 }
 

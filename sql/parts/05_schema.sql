@@ -18,10 +18,17 @@ BEGIN
 			USING ERRCODE = 'invalid_schema_name',
 				HINT = 'The extension makes the schema "idem" for its tables. Choose another schema for its functions, for example CREATE EXTENSION idem SCHEMA public.';
 	END IF;
-	IF members = '{}' AND EXISTS (SELECT FROM pg_namespace WHERE nspname = 'idem') THEN
+	-- Migration tools create the schema first.  It is made anew, so that nobody keeps a right to create objects in it.
+	IF members = '{}' AND EXISTS (
+		SELECT FROM pg_namespace AS n JOIN pg_roles AS r ON r.oid = n.nspowner
+		WHERE n.nspname = 'idem' AND r.rolsuper
+			AND NOT EXISTS (SELECT FROM pg_depend WHERE refclassid = 'pg_namespace'::regclass AND refobjid = n.oid))
+	THEN
+		DROP SCHEMA idem;
+	ELSIF members = '{}' AND EXISTS (SELECT FROM pg_namespace WHERE nspname = 'idem') THEN
 		RAISE EXCEPTION 'schema "idem" already exists'
 			USING ERRCODE = 'duplicate_schema',
-				HINT = 'The extension makes the schema "idem" for its tables. Rename or drop the schema that exists.';
+				HINT = 'The extension makes the schema "idem" for its tables, and adopts only an empty one that a superuser owns. Rename or drop the schema that exists.';
 	END IF;
 
 	-- With two functions of one name, a call could run the wrong one.  An update looks only at the names that it adds.

@@ -121,8 +121,8 @@ CREATE OR REPLACE FUNCTION @extschema@.idem_complete(
 	headers jsonb DEFAULT '[["content-type", "application/json"]]',
 	retention interval DEFAULT NULL)
 	RETURNS idem.idem_http
-	LANGUAGE SQL VOLATILE PARALLEL UNSAFE
-	RETURN @extschema@.idem_complete(principal_id, idempotency_key, attempt, status, convert_to(body::text, 'UTF8'), headers, retention);
+	AS 'MODULE_PATHNAME', 'idem_complete_jsonb'
+	LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION @extschema@.idem_complete(idem.id, idem.id, bigint, integer, jsonb, jsonb, interval)
 	IS 'stores the response of an attempt, and returns it as the answer to send';
 

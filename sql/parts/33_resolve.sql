@@ -90,8 +90,8 @@ CREATE OR REPLACE FUNCTION @extschema@.idem_resolve(
 	body jsonb,
 	headers jsonb DEFAULT '[["content-type", "application/json"]]')
 	RETURNS idem.idem_http
-	LANGUAGE SQL VOLATILE PARALLEL UNSAFE
-	RETURN @extschema@.idem_resolve(principal_id, idempotency_key, verdict, evidence, status, convert_to(body::text, 'UTF8'), headers);
+	AS 'MODULE_PATHNAME', 'idem_resolve_jsonb'
+	LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION @extschema@.idem_resolve(idem.id, idem.id, text, jsonb, integer, jsonb, jsonb)
 	IS 'settles an UNKNOWN record with a verdict and a response';
 

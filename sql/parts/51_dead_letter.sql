@@ -79,12 +79,12 @@ BEGIN
 	EXCEPTION WHEN data_exception OR program_limit_exceeded OR out_of_memory THEN
 		RETURN NULL;
 	END;
-	IF NOT EXISTS (SELECT FROM unnest(names || '\'::text) AS name WHERE strpos(document, name) > 0) THEN
+	IF NOT EXISTS (SELECT FROM unnest(names || E'\\'::text) AS name WHERE strpos(document, name) > 0) THEN
 		RETURN value;
 	END IF;
 
 	-- A token is a string (a name with its colon), a bracket, or what stands between those.
-	FOR token IN SELECT m[1] FROM regexp_matches(document, '"(?:[^"\\]|\\.)*"(?:\s*:\s*)?|[][{}]|[^][{}"]+', 'g') AS m LOOP
+	FOR token IN SELECT m[1] FROM regexp_matches(document, $re$"(?:[^"\\]|\\.)*"(?:\s*:\s*)?|[][{}]|[^][{}"]+$re$, 'g') AS m LOOP
 		IF depth IS NOT NULL THEN
 			depth := nullif(depth + CASE WHEN token IN ('[', '{') THEN 1 WHEN token IN (']', '}') THEN -1 ELSE 0 END, 0);
 			CONTINUE WHEN depth IS NOT NULL;
@@ -141,7 +141,7 @@ BEGIN
 	IF NOT EXISTS (SELECT FROM pg_class WHERE oid = 'idem.dead_letter'::regclass AND pg_has_role(relowner, current_user, 'USAGE')) THEN
 		RAISE EXCEPTION 'the extension "idem" was dropped' USING ERRCODE = 'undefined_table';
 	END IF;
-	PERFORM idem.require('consumer', consumer ~ '^[^[:cntrl:]]{1,255}$' AND consumer ~ '\S', 'Give the same name as to inbox_apply.'),
+	PERFORM idem.require('consumer', consumer ~ '^[^[:cntrl:]]{1,255}$' AND consumer ~ E'\\S', 'Give the same name as to inbox_apply.'),
 		idem.require('topic', length(topic) BETWEEN 1 AND 249, 'Give the topic of the message.'),
 		idem.require('kafka_partition', kafka_partition >= 0, 'Give the partition of the message.'),
 		idem.require('kafka_offset', kafka_offset >= 0, 'Give the offset of the message.'),

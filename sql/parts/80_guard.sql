@@ -10,7 +10,8 @@
 -- idem.definition_change(command) -> text
 --
 -- Says in words what a command has changed in the definition of a table.  NULL: nothing, or only how the table
--- is stored, who owns it, or which of its triggers fire.  idem.refuse_change calls it.
+-- is stored, who owns it, or which of its triggers fire.  Raises 0A000 for a harmful setting, such as UNLOGGED.
+-- idem.refuse_change calls it.
 CREATE OR REPLACE FUNCTION idem.definition_change(command pg_ddl_command) RETURNS text
 	AS 'MODULE_PATHNAME', 'definition_change'
 	LANGUAGE C STABLE STRICT;
@@ -40,12 +41,17 @@ BEGIN
 		CONTINUE WHEN NOT EXISTS (
 			SELECT FROM pg_depend AS d JOIN pg_extension AS e ON e.oid = d.refobjid
 			WHERE d.classid = 'pg_class'::regclass AND d.objid = altered AND d.deptype = 'e' AND e.extname = 'idem');
+		CONTINUE WHEN tg_tag = 'ALTER SEQUENCE' AND (SELECT relpersistence FROM pg_class WHERE oid = altered) = 'p';
 		change := idem.definition_change(command.command);
 		CONTINUE WHEN change IS NULL;
 		RAISE EXCEPTION '% is not allowed on table %, which belongs to the extension "idem"', tg_tag, altered
 			USING ERRCODE = 'feature_not_supported',
 				DETAIL = format('A dump of the database would not have this change: %s.', change),
 				HINT = CASE
+					WHEN starts_with(command.object_identity, 'repack_trigger on ') THEN
+						'Run pg_repack with -C idem, which skips the tables of the extension.'
+					WHEN tg_tag = 'CREATE INDEX' AND command.object_identity ~ '^idem[.]index_[0-9]+$' THEN
+						format('Run DROP INDEX %s. Run pg_repack with -C idem, and use REINDEX CONCURRENTLY for this table.', command.object_identity)
 					WHEN tg_tag = 'CREATE INDEX' THEN
 						format('Copy what you search for into a table of your own, and index that. If the index was created concurrently, run DROP INDEX %s.', command.object_identity)
 					WHEN tg_tag IN ('CREATE TRIGGER', 'CREATE RULE') THEN
@@ -59,9 +65,10 @@ END
 $$;
 COMMENT ON FUNCTION idem.refuse_change() IS 'refuses changes to tables of idem that a dump would not have';
 
-DO $$ BEGIN IF NOT EXISTS (SELECT FROM pg_event_trigger WHERE evtname = 'idem_refuse_change') THEN
+DO $$ BEGIN IF NOT EXISTS (SELECT FROM pg_event_trigger WHERE evtname = 'idem_refuse_change' AND 'ALTER SEQUENCE' = ANY (evttags)) THEN
+	DROP EVENT TRIGGER IF EXISTS idem_refuse_change;
 	CREATE EVENT TRIGGER idem_refuse_change ON ddl_command_end
-		WHEN TAG IN ('ALTER TABLE', 'ALTER INDEX', 'CREATE INDEX', 'CREATE TRIGGER', 'CREATE RULE', 'CREATE POLICY')
+		WHEN TAG IN ('ALTER TABLE', 'ALTER INDEX', 'ALTER SEQUENCE', 'CREATE INDEX', 'CREATE TRIGGER', 'CREATE RULE', 'CREATE POLICY')
 		EXECUTE FUNCTION idem.refuse_change();
 END IF; END $$;
 COMMENT ON EVENT TRIGGER idem_refuse_change IS 'refuses changes to tables of idem that a dump would not have';

@@ -9,6 +9,7 @@
 --				idem_sweep, idem_pause, idem_resume, idem_requeue, idem_discard, idem_resend, idem_health,
 --				idem_erase, inbox_requeue, inbox_discard, idem.hash_key_add, idem.hash_key_retire, changing idem.topic,
 --				and reading tables and views of schema idem, but no secrets
+--	backup		reading the tables and sequences that pg_dump saves
 --
 --	role	a name, read as in GRANT: in lower case unless it is quoted.  Its type is text and not
 --			regrole: else a call could run another function of this name that has two texts
@@ -23,6 +24,7 @@ DECLARE
 		WHEN 'application' THEN '{idem_try_insert,idem_try_insert_many,idem_renew,idem_before_call,idem_complete,idem_mark_unknown,idem_yield,idem_claim_stale,idem_lookup,idem_http_problem,idem_key,idem_step_key,idem_call_key,idem_confirm,idem_list_unknown,test_reset,test_events,test_end_lease,idem_canonical,idem_hash,idem_request_hash,idem_request_hmac,hash_hmac,idem_uuid7,idem_event_id,outbox_emit,outbox_next_seq,outbox_slot,outbox_valid}'::text[]
 		WHEN 'consumer' THEN '{inbox_apply,inbox_apply_many,inbox_fail,inbox_take,idem_event_id,test_reset}'::text[]
 		WHEN 'operator' THEN '{idem_resolve,idem_erase,idem_withdraw,idem_take_unresolved,idem_lookup,idem_claim_stale,idem_sweep,idem_pause,idem_resume,idem_requeue,idem_discard,idem_resend,inbox_requeue,inbox_discard,idem_health,hash_key_add,hash_key_retire,relay_state,relay_figures,relay_stopped,outbox_waiting,outbox_parked,kept_leaves,kafka_topic_valid}'::text[]
+		WHEN 'backup' THEN '{}'::text[]
 	END;
 	grantee	CONSTANT regrole := role;		-- with quotes where GRANT needs them
 	member	regprocedure;
@@ -37,7 +39,7 @@ BEGIN
 	END IF;
 	IF names IS NULL THEN
 		RAISE EXCEPTION 'there is no kind of role "%"', kind
-			USING ERRCODE = 'invalid_parameter_value', HINT = 'Use application, consumer or operator.';
+			USING ERRCODE = 'invalid_parameter_value', HINT = 'Use application, consumer, operator or backup.';
 	END IF;
 
 	EXECUTE format('GRANT USAGE ON SCHEMA idem TO %s', grantee);
@@ -56,10 +58,13 @@ BEGIN
 	ELSIF kind = 'operator' THEN
 		EXECUTE format('GRANT SELECT ON idem.idempotency, idem.resolution, idem.unresolved, idem.outbox, idem.outbox_once, idem.inbox, idem.inbox_forgotten, idem.dead_letter, idem.relay_status, idem.stopped_topics, idem.metrics, idem.paused, idem.hash_keys TO %s', grantee);
 		EXECUTE format('GRANT SELECT, INSERT, UPDATE, DELETE ON idem.topic TO %s', grantee);
+	ELSIF kind = 'backup' THEN
+		EXECUTE format('GRANT SELECT ON %s TO %s',
+			(SELECT array_to_string(extconfig::regclass[], ', ') FROM pg_extension WHERE extname = 'idem'), grantee);
 	END IF;
 END
 $$;
-COMMENT ON FUNCTION idem.grant_rights(text, text) IS 'gives a role the rights that its work needs: application, consumer or operator';
+COMMENT ON FUNCTION idem.grant_rights(text, text) IS 'gives a role the rights that its work needs: application, consumer, operator or backup';
 
 --
 -- Privileges: nothing to PUBLIC
@@ -98,3 +103,7 @@ GRANT EXECUTE ON FUNCTION idem.id_in(cstring), idem.id_from_bytes(bytea), idem.i
 GRANT USAGE ON SCHEMA idem TO pg_monitor;
 GRANT SELECT ON idem.relay_status, idem.stopped_topics, idem.metrics, idem.paused TO pg_monitor;
 GRANT EXECUTE ON FUNCTION idem.relay_state(), idem.relay_figures(), idem.relay_stopped(), idem.outbox_waiting(), idem.outbox_parked(), idem.kept_leaves(), @extschema@.idem_health(interval, boolean) TO pg_monitor;
+
+-- pg_dump reads these sequences even with --schema-only, which the owner of the database must be able to run.
+GRANT USAGE ON SCHEMA idem TO pg_database_owner;
+GRANT SELECT ON SEQUENCE idem.attempt, idem.outbox_seq, idem.resolution_resolution_id_seq TO pg_database_owner;

@@ -27,6 +27,7 @@
 #include "idem_canonical.h"
 #include "idem_errors.h"
 #include "idem_hash.h"
+#include "idem_limit.h"
 #include "idem_select.h"
 #include "idem_utf8.h"
 
@@ -98,6 +99,7 @@ strict_jsonb(const char *utf8, size_t len)
 				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED), errargument("body"),
 				 errmsg("JSON text of %zu bytes is too long for include and exclude", len),
 				 errdetail("With include or exclude, a body can have at most %d bytes.", SELECT_MAX_BYTES)));
+	idem_limit_json_text("body", utf8, len);
 	canonical_init(&sink, discard, NULL);
 	idem_write_utf8(&sink, utf8, len, CANONICAL_EXACT);
 
@@ -152,6 +154,8 @@ request_body(FunctionCallInfo fcinfo, BodyType type, const JsonPointerList *opti
 		return;
 	if (type != BODY_JSONB)
 		request->part = strict_jsonb(request->utf8, request->len);
+	else
+		idem_limit_size("body", VARSIZE(request->part));
 	request->part = select_part(request->part, request->include, request->exclude, optional);
 }
 
@@ -331,7 +335,7 @@ idem_request_hash(PG_FUNCTION_ARGS)
  * The same for a body as it was received: JSON text, which is read strictly, or
  * in mode raw any text, of which the hash has the SHA-256 as UTF-8.
  * Raises what idem_request_hash(…, jsonb, …) and idem_hash(text) raise, and 54000
- * when something is to be selected from more than 256 MB.
+ * when something is to be selected from more than 256 MB or idem.max_input_bytes.
  */
 PG_FUNCTION_INFO_V1(idem_request_hash_text);
 Datum

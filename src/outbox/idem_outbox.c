@@ -22,12 +22,12 @@
 
 #include "compat.h"
 #include "hash/idem_hash.h"
+#include "hash/idem_json_size.h"
 #include "idem_args.h"
 #include "idem_cloudevents.h"
 #include "idem_errors.h"
 #include "idem_failover.h"
 #include "idem_headers.h"
-#include "idem_json_size.h"
 #include "idem_lock.h"
 #include "idem_note.h"
 #include "idem_relation.h"

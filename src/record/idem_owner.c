@@ -14,11 +14,14 @@
 #include "access/xact.h"
 #include "executor/spi.h"
 #include "fmgr.h"
+#include "mb/pg_wchar.h"
 #include "utils/builtins.h"
 #include "utils/fmgrprotos.h"
+#include "utils/memutils.h"
 #include "utils/timestamp.h"
 
 #include "compat.h"
+#include "hash/idem_json_size.h"
 #include "idem_args.h"
 #include "idem_clock.h"
 #include "idem_errors.h"
@@ -26,6 +29,7 @@
 #include "idem_guc.h"
 #include "idem_headers.h"
 #include "idem_key.h"
+#include "idem_limit.h"
 #include "idem_retry.h"
 #include "idem_shared.h"
 #include "record_answer.h"
@@ -70,7 +74,7 @@ response_args(FunctionCallInfo fcinfo, int argno, RecordResponse *response)
 	response->body = PG_GETARG_BYTEA_PP(argno + 1);
 	response->size = VARSIZE_ANY_EXHDR(response->body);
 	idem_require_arg(fcinfo, argno + 2, "headers");
-	response->headers = idem_header_pairs(PG_GETARG_JSONB_P(argno + 2));
+	response->headers = idem_header_pairs(idem_limit_jsonb("headers", PG_GETARG_JSONB_P(argno + 2), IDEM_ELEMENT_BYTES));
 	idem_check_http_headers(response->headers);
 	return (RecordAnswer) {response->status, response->headers, response->body};
 }
@@ -580,4 +584,43 @@ idem_yield(PG_FUNCTION_ARGS)
 	SPI_finish();
 
 	PG_RETURN_DATUM(result);
+}
+
+/* ---- answers in jsonb ---- */
+
+/* Calls a function that takes a bytea body with the UTF-8 text of a jsonb body, which is measured first. */
+static Datum
+with_jsonb_body(PGFunction function, FunctionCallInfo fcinfo, int argno)
+{
+	/* the executor keeps constant arguments for the next call, so they are changed in a copy */
+	Size		size = SizeForFunctionCallInfo(PG_NARGS());
+	FunctionCallInfo copy = memcpy(palloc(size), fcinfo, size);
+
+	if (!PG_ARGISNULL(argno))
+	{
+		Jsonb	   *body = idem_limit_jsonb("body", PG_GETARG_JSONB_P(argno), 0);
+		MemoryContext scratch = AllocSetContextCreate(CurrentMemoryContext, "idem answer", ALLOCSET_DEFAULT_SIZES);
+		MemoryContext caller = MemoryContextSwitchTo(scratch);
+		char	   *json = JsonbToCString(NULL, &body->root, (int) VARSIZE(body));
+
+		json = pg_server_to_any(json, (int) strlen(json), PG_UTF8);
+		MemoryContextSwitchTo(caller);
+		copy->args[argno].value = CStringGetTextDatum(json);
+		MemoryContextDelete(scratch);
+	}
+	return function(copy);
+}
+
+PG_FUNCTION_INFO_V1(idem_complete_jsonb);
+Datum
+idem_complete_jsonb(PG_FUNCTION_ARGS)
+{
+	return with_jsonb_body(idem_complete, fcinfo, 4);
+}
+
+PG_FUNCTION_INFO_V1(idem_resolve_jsonb);
+Datum
+idem_resolve_jsonb(PG_FUNCTION_ARGS)
+{
+	return with_jsonb_body(idem_resolve, fcinfo, 5);
 }

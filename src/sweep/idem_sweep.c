@@ -31,6 +31,17 @@
 /* records of one transaction */
 #define BATCH_RECORDS	1000
 
+/* The worker overrides what the server or the database sets for applications.  Each part sets more: see begin_part. */
+static const char *const worker_settings[][2] = {
+	{"role", "none"},
+	{"exit_on_error", "off"},
+	{"default_transaction_read_only", "off"},
+	{"default_transaction_isolation", "read committed"},
+	{"session_replication_role", "origin"}, /* foreign keys act on deleted rows */
+	{"transaction_timeout", "0"},	/* PostgreSQL 17 and later */
+	{"lock_timeout", "0"}
+};
+
 /* Deletes expired records, and drops responses; false: these were the last. */
 static bool
 sweep_record_batch(void *arg)
@@ -115,7 +126,9 @@ sweep_main(Datum database_oid)
 	/* a database that is locked must not keep the others from being swept */
 	SetConfigOption("lock_timeout", "10s", PGC_SUSET, PGC_S_OVERRIDE);
 	BackgroundWorkerInitializeConnectionByOid(DatumGetObjectId(database_oid), InvalidOid, 0);
-	SetConfigOption("lock_timeout", "0", PGC_SUSET, PGC_S_OVERRIDE);	/* the sweep has its own */
+	for (int i = 0; i < (int) lengthof(worker_settings); i++)
+		if (GetConfigOption(worker_settings[i][0], true, false) != NULL)
+			SetConfigOption(worker_settings[i][0], worker_settings[i][1], PGC_SUSET, PGC_S_OVERRIDE);
 
 	SetCurrentStatementStartTimestamp();
 	StartTransactionCommand();

@@ -83,7 +83,7 @@ DO $$ BEGIN EXECUTE format('ALTER TABLE idem.idempotency OWNER TO %I', current_u
 ALTER ROLE regress_idem_owner NOSUPERUSER;
 
 --
--- 2. Allowed: what is stored how, whose it is, which triggers fire
+-- 2. Allowed: what is stored how, whose it is, which triggers fire; but not UNLOGGED
 --
 SELECT * FROM try(
 	'ALTER TABLE idem.idempotency SET (fillfactor = 80, autovacuum_vacuum_scale_factor = 0.01)',

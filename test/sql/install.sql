@@ -24,7 +24,7 @@ CREATE TABLE objects_before (LIKE objects);
 -- 1. What is in the way is said, and nothing is left of the attempt
 --
 SET client_min_messages = warning;
-CREATE SCHEMA idem;
+CREATE SCHEMA idem AUTHORIZATION pg_monitor;
 CREATE EXTENSION idem;
 \echo :LAST_ERROR_SQLSTATE
 CREATE EXTENSION idem SCHEMA idem;

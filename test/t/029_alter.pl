@@ -38,7 +38,7 @@ foreach my $what (sort keys %reads)
 {
 	my ($before, $sql) = @{ $reads{$what} };
 
-	$owner->query('BEGIN; ALTER TABLE idem.idempotency SET UNLOGGED; ALTER TABLE idem.idempotency SET LOGGED');
+	$owner->query('BEGIN; SET LOCAL session_replication_role = replica; ALTER TABLE idem.idempotency SET UNLOGGED; ALTER TABLE idem.idempotency SET LOGGED');
 	$client->query($before) if $before;
 	$client->send($sql);
 	ok(stands($client), "$what waits for ALTER TABLE");

@@ -34,7 +34,7 @@ sub wait_topic
 my $rewriter = $node->session;
 $session->query(q{BEGIN; INSERT INTO idem.outbox (topic, payload) VALUES ('t', '"rewritten"')});
 my $leaf = $session->query(q{SELECT tableoid::regclass FROM idem.outbox WHERE payload = '"rewritten"'});
-$rewriter->query('BEGIN');
+$rewriter->query('BEGIN; SET LOCAL session_replication_role = replica');
 $rewriter->send("ALTER TABLE $leaf SET UNLOGGED");
 wait_until('ALTER TABLE waits for the event', sub { return $node->value(q{SELECT count(*) FROM pg_locks WHERE mode = 'AccessExclusiveLock' AND NOT granted}) });
 $session->query('COMMIT');

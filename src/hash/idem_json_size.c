@@ -14,8 +14,10 @@
 #include "utils/numeric.h"
 
 #include "compat.h"
-#include "hash/idem_canonical.h"
+#include "idem_canonical.h"
+#include "idem_guc.h"
 #include "idem_json_size.h"
+#include "idem_limit.h"
 #include "idem_utf8.h"
 
 /* the longest escape of a character: \u0001 */
@@ -25,6 +27,8 @@ typedef struct Measure
 {
 	Utf8Source	source;
 	bool		exact;			/* strings are looked at, and not taken for escapes alone */
+	bool		unconverted;	/* strings count in the encoding of the database */
+	int			element_bytes;	/* added for each name and value */
 } Measure;
 
 static int64 container_size(Measure *measure, JsonbContainer *container);
@@ -33,12 +37,12 @@ static int64
 string_size(Measure *measure, const char *string, uint32 len)
 {
 	const char *utf8;
-	size_t		utf8_len;
+	size_t		utf8_len = len;
 	int64		size;
 
 	if (!measure->exact)
 		return 2 + (int64) len * ESCAPE_MAX;
-	utf8 = utf8_from_database_checked(&measure->source, string, len, &utf8_len);
+	utf8 = measure->unconverted ? string : utf8_from_database_checked(&measure->source, string, len, &utf8_len);
 	size = 2 + utf8_len;
 	for (size_t i = 0; i < utf8_len; i++)
 	{
@@ -93,7 +97,7 @@ container_size(Measure *measure, JsonbContainer *container)
 	for (uint32 i = 0; i < n; i++)
 	{
 		CHECK_FOR_INTERRUPTS();
-		size += entry_size(measure, container->children[i], base, offset) + 2;
+		size += entry_size(measure, container->children[i], base, offset) + 2 + measure->element_bytes;
 		JBE_ADVANCE_OFFSET(offset, container->children[i]);
 	}
 	return size;
@@ -106,7 +110,7 @@ container_size(Measure *measure, JsonbContainer *container)
 int64
 idem_json_size(Jsonb *value, int64 limit)
 {
-	Measure		measure;
+	Measure		measure = {0};
 	int64		size = 0;
 
 	utf8_source_init(&measure.source);
@@ -116,4 +120,18 @@ idem_json_size(Jsonb *value, int64 limit)
 		return size;
 	measure.exact = true;
 	return container_size(&measure, &value->root);
+}
+
+/* Returns the value, or raises 54000 if its text, plus element_bytes for each name and value, is over idem.max_input_bytes. */
+Jsonb *
+idem_limit_jsonb(const char *argument, Jsonb *value, int element_bytes)
+{
+	Measure		measure = {.unconverted = true,.element_bytes = element_bytes};
+
+	if (container_size(&measure, &value->root) > idem_max_input_bytes)
+	{
+		measure.exact = true;
+		idem_limit_size(argument, container_size(&measure, &value->root));
+	}
+	return value;
 }

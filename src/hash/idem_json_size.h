@@ -14,5 +14,6 @@
 #define IDEM_JSON_GROWTH	10000
 
 extern int64 idem_json_size(Jsonb *value, int64 limit);
+extern Jsonb *idem_limit_jsonb(const char *argument, Jsonb *value, int element_bytes);
 
 #endif							/* IDEM_JSON_SIZE_H */
