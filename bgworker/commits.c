@@ -17,6 +17,7 @@
 #include "utils/snapmgr.h"
 
 #include "worker.h"
+#include "outbox/topics.h"
 
 StaticAssertDecl(RELAY_LEAVES == IDEM_LEAVES, "the rules must know all leaves");
 StaticAssertDecl(RELAY_FAR_ROWS == IDEM_FAR_ROWS, "the server and the relay must call the same rows old");
@@ -238,4 +239,34 @@ relay_commits_tell(RelayWorker *w)
 		if (pg_atomic_read_u64(&w->slot->position[leaf]) != hint)
 			pg_atomic_write_u64(&w->slot->position[leaf], hint);
 	}
+}
+
+/*
+ * Leaves positions for the next worker, at or below every row that is unread, deferred or not marked.  Hints
+ * that this worker has not taken stay in shared memory.
+ */
+void
+relay_commits_hand_over(RelayWorker *w)
+{
+	int64		oldest = relay_rules_oldest(&w->rules, RELAY_SEQ_MIN);
+
+	for (int leaf = 0; leaf < IDEM_LEAVES; leaf++)
+		pg_atomic_write_u64(&w->slot->position[leaf], idem_hint_from_seq(Min(oldest, w->rules.pass[RELAY_FRONT].leaf[leaf].seq)));
+	w->slot->handed_over = w->outbox;
+}
+
+/*
+ * Starts at the positions of the last worker, if it has left any; to be called before a hint is taken.
+ * relay_begin forgets them if the outbox is another table by now.
+ */
+void
+relay_commits_take_over(RelayWorker *w)
+{
+	w->outbox = w->slot->handed_over;
+	w->slot->handed_over = InvalidOid;
+	if (!OidIsValid(w->outbox))
+		return;
+	for (int leaf = 0; leaf < IDEM_LEAVES; leaf++)
+		w->rules.pass[RELAY_FRONT].leaf[leaf].seq = idem_seq_from_hint(pg_atomic_read_u64(&w->slot->position[leaf]));
+	relay_topics_changed();
 }

@@ -227,6 +227,7 @@ leave_if_told(RelayWorker *w)
 	w->restart = true;
 	w->standby_at = RELAY_NEVER;
 	drain(w);
+	relay_commits_hand_over(w);
 	proc_exit(0);
 }
 
@@ -432,6 +433,7 @@ relay_main(Datum arg)
 	relay_crashes_begin();
 	relay_connection_begin(w);
 	relay_standby_poll(w);
+	relay_commits_take_over(w);
 	attach(w);
 	relay_set_window(w);
 	HOLD_CANCEL_INTERRUPTS();	/* SIGTERM cancels what relay_attempt runs, and nothing else */

@@ -76,6 +76,8 @@ extern bool relay_produce(RelayWorker *w);
 extern void relay_commits_hear(RelayWorker *w);
 extern void relay_commits_pending(RelayWorker *w);
 extern void relay_commits_tell(RelayWorker *w);
+extern void relay_commits_hand_over(RelayWorker *w);
+extern void relay_commits_take_over(RelayWorker *w);
 
 /* writeback.c */
 extern void relay_write(RelayWorker *w);

@@ -3,8 +3,8 @@
  * idem_shared.h
  *		What sessions, the launcher and the workers tell each other in shared memory.
  *
- * All of it is hints and figures, which may be lost at any time.  Only the tables are reliable.  A
- * worker that starts reads the whole outbox, so it finds all that was noted here before a crash.
+ * All of it is hints and figures, which may be lost at any time.  Only the tables are reliable.  The
+ * first worker of a database reads the whole outbox, so it finds all that was noted here before a crash.
  *
  * The library idem_relay does not link to the library idem.  It finds this struct through a
  * rendezvous variable.
@@ -173,6 +173,12 @@ typedef struct IdemRelay
 	pg_atomic_uint64 position[IDEM_LEAVES];
 
 	/*
+	 * The outbox in which the next worker may start at these positions; invalid: it reads all rows.  Set by a
+	 * worker that ends in order, cleared by the next one, or by the launcher while none runs.
+	 */
+	Oid			handed_over;
+
+	/*
 	 * No row with a lower seq waits to be published, but for the rows of hint and old; in the same
 	 * form, IDEM_NO_HINT: none waits.  Written by the worker, and kept when that ends
 	 */
@@ -286,7 +292,7 @@ idem_needed_alone(const IdemShared *shared, Oid database)
  * The server keeps the library that it was started with, but a relay that starts later
  * may be of a newer one.  Count up whenever something here changes.
  */
-#define IDEM_SHARED_LAYOUT		0x1de000c
+#define IDEM_SHARED_LAYOUT		0x1de000d
 
 /* rendezvous variable that holds the IdemShared pointer */
 #define IDEM_SHARED_RENDEZVOUS	"idem_shared"

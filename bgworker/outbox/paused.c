@@ -62,6 +62,18 @@
 	" AND NOT EXISTS (SELECT FROM idem.outbox WHERE created_at < $2" \
 	" AND age(xmin) > (SELECT age(xmin) FROM pg_database WHERE oid = $1)) END"
 
+/* Without a row, no copy of this database would be recognized. */
+#define ADD_INSTALLATION \
+	"INSERT INTO idem.installation (database, published) SELECT $1, true WHERE NOT EXISTS (SELECT FROM idem.installation)"
+
+/* Pauses once for each recovery to a target.  Clones and restored dumps have rules of their own. */
+#define ADD_RECOVERY \
+	"WITH last AS (SELECT idem.last_recovery() AS recovery)," \
+	" noted AS (UPDATE idem.installation AS i SET recovery = last.recovery FROM last WHERE i.recovery IS DISTINCT FROM last.recovery" \
+	" AND (last.recovery <> '' OR i.recovery IS NULL))" \
+	" INSERT INTO idem.paused (reason) SELECT 'recovered copy' FROM idem.installation AS i, last" \
+	" HAVING bool_and(i.database = $1 AND last.recovery NOT IN ('', i.recovery))"
+
 /* Without waiting: idem_take_unresolved() locks the row until the end of an operator's transaction. */
 #define NOTE_PUBLISHED \
 	"WITH free AS (SELECT ctid FROM idem.installation WHERE NOT published FOR NO KEY UPDATE SKIP LOCKED)" \
@@ -79,7 +91,14 @@ has_table(void)
 	return OidIsValid(get_relname_relid("paused", get_namespace_oid("idem", false)));
 }
 
-/* Whether the relay is paused, as of the start of the transaction. */
+/* Whether idem.installation notes recoveries: that came with version 0.3.0. */
+static bool
+has_recovery(void)
+{
+	return get_attnum(get_relname_relid("installation", get_namespace_oid("idem", false)), "recovery") != InvalidAttrNumber;
+}
+
+/* Whether the relay is paused.  Takes a new snapshot: to one from before a TRUNCATE, the table looks empty. */
 bool
 relay_paused(void)
 {
@@ -87,7 +106,7 @@ relay_paused(void)
 
 	if (!has_table())
 		return false;
-	relay_outbox_run(&plan, FIND_ROW, 0, 0, NULL, NULL, true, NULL, SPI_OK_SELECT);
+	relay_outbox_run(&plan, FIND_ROW, 0, 0, NULL, NULL, false, NULL, SPI_OK_SELECT);
 	return SPI_processed > 0;
 }
 
@@ -109,6 +128,8 @@ database_made_at(void)
 bool
 relay_paused_look(void)
 {
+	static SPIPlanPtr install = NULL;
+	static SPIPlanPtr recovery = NULL;
 	static SPIPlanPtr adopt = NULL;
 	static SPIPlanPtr plan = NULL;
 	Oid			types[2] = {OIDOID, TIMESTAMPTZOID};
@@ -116,6 +137,13 @@ relay_paused_look(void)
 
 	if (!has_table())
 		return false;
+	relay_outbox_run(&install, ADD_INSTALLATION, 0, 1, types, values, false, NULL, SPI_OK_INSERT);
+	if (has_recovery())
+	{
+		relay_outbox_run(&recovery, ADD_RECOVERY, 0, 1, types, values, false, NULL, SPI_OK_INSERT);
+		if (SPI_processed > 0)
+			return true;
+	}
 	values[1] = TimestampTzGetDatum(database_made_at());
 	relay_outbox_run(&adopt, ADOPT, 0, 2, types, values, false, NULL, SPI_OK_UPDATE);
 	relay_outbox_run(&plan, ADD_COPY, 0, 1, types, values, false, NULL, SPI_OK_INSERT);

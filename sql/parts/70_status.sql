@@ -117,6 +117,7 @@ CREATE OR REPLACE VIEW idem.relay_status AS
 			CASE WHEN bool_or(reason = 'tests') THEN 'This database is marked for tests, and never publishes.' ELSE string_agg(DISTINCT CASE reason
 				WHEN 'operator' THEN 'Ask the role that called idem_pause() whether publishing can go on: idem.paused has its name.'
 				WHEN 'restored copy' THEN 'This database was restored from a dump. Make sure that the original database no longer publishes these events, or delete them here.'
+				WHEN 'recovered copy' THEN 'This server was recovered to a point in time. Make sure that it replaces the original server, or has a Kafka of its own. Kafka may have newer events than those that wait here.'
 				WHEN 'clone' THEN 'This database was created with another database as its template. Make sure that the template does not publish these events, or delete them here.'
 				WHEN 'sequence behind' THEN 'The outbox has events of another server. Wait until that server neither writes nor publishes events, and all its events have arrived here.'
 				WHEN 'died twice' THEN 'The worker crashed twice before it had published an event. Look for the cause in the log of the server.'
@@ -208,7 +209,7 @@ COMMENT ON FUNCTION @extschema@.idem_health(interval, boolean) IS 'raises an err
 -- idem_relay_sweep() -> boolean
 --
 -- Has the relay of this database read the whole outbox again, to find unpublished rows.  It begins when this
--- transaction has committed.  The relay does that by itself when it starts.  Call this only if rows were
+-- transaction has committed.  The relay does that by itself after a server start.  Call this only if rows were
 -- added in a way that it can't notice.  Returns whether there is a relay to do it.  No event is published
 -- meanwhile, for 0.4 seconds for each million rows.  So only a superuser can call it.
 CREATE OR REPLACE FUNCTION @extschema@.idem_relay_sweep() RETURNS boolean

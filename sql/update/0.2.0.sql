@@ -10,4 +10,6 @@ ALTER TABLE idem.topic
 
 ALTER TABLE IF EXISTS idem.paused
 	DROP CONSTRAINT paused_reason,
-	ADD CONSTRAINT paused_reason CHECK (reason IN ('operator', 'restored copy', 'clone', 'sequence behind', 'died twice', 'tests'));
+	ADD CONSTRAINT paused_reason CHECK (reason IN ('operator', 'restored copy', 'clone', 'sequence behind', 'died twice', 'tests', 'recovered copy'));
+
+ALTER TABLE IF EXISTS idem.installation ADD recovery text;

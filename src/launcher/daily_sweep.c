@@ -27,7 +27,7 @@
 #define ROOM_PAUSE		(1 * USECS_PER_SEC)
 
 /*
- * A sweep that takes longer is ended if another database waits for its own, since a trigger of a table that
+ * A sweep that takes longer is ended if another database waits for its own or for a relay, since a trigger of a table that
  * refers to idem can take as long as it likes.  What it has removed stays removed, and the next day's goes on.
  */
 #define LONGEST_SWEEP	(1 * USECS_PER_HOUR)
@@ -100,18 +100,23 @@ any_to_sweep(void)
 /*
  * Sweeps all databases that have the extension, one after the other, when it is time.  Returns when the
  * launcher has to call this again.
+ *
+ * relay_since: since when a relay waits for a background worker of the server; DT_NOEND: none does.  Who has waited
+ * longer goes first.  *refused is set if it is the turn of a sweep, and the server has no room.
  */
 TimestampTz
-sweep_databases(const IdemShared *shared, bool reloaded)
+sweep_databases(const IdemShared *shared, bool reloaded, TimestampTz relay_since, bool *refused)
 {
 	static TimestampTz next_time = 0;
 	static BackgroundWorkerHandle *handle = NULL;	/* NULL: no sweep runs */
 	static Oid	swept = InvalidOid;
+	static TimestampTz waits_since; /* of the next sweep */
 	static TimestampTz ends_at; /* when that sweep has to end */
 	TimestampTz now = GetCurrentTimestamp();
 
 	if (next_time != 0 && next_time <= now)
 	{
+		waits_since = now;
 		list_databases();		/* nobody tells of a RENAME that was prepared */
 		for (int i = 0; i < ndatabases; i++)
 			database[i].to_sweep = database[i].extension || has_relay(shared, database[i].oid);
@@ -121,7 +126,7 @@ sweep_databases(const IdemShared *shared, bool reloaded)
 
 	if (handle != NULL && sweep_runs(shared, handle, swept))
 	{
-		if (!any_to_sweep())
+		if (!any_to_sweep() && relay_since == DT_NOEND)
 			return next_time;
 		if (now < ends_at)
 			return Min(next_time, ends_at);
@@ -129,13 +134,19 @@ sweep_databases(const IdemShared *shared, bool reloaded)
 		return next_time;		/* its end wakes the launcher */
 	}
 	if (handle != NULL)
+	{
 		pfree(handle);
+		waits_since = now;
+	}
 	handle = NULL;
 	for (int i = 0; i < ndatabases && handle == NULL; i++)
 	{
 		if (!database[i].to_sweep || !database[i].chosen || idem_needed_alone(shared, database[i].oid))
 			continue;
+		if (relay_since < waits_since)
+			return now + ROOM_PAUSE;
 		handle = start_sweep(&database[i]);
+		*refused = handle == NULL;
 		if (handle == NULL)
 			return now + ROOM_PAUSE;
 		database[i].to_sweep = false;

@@ -12,6 +12,6 @@
 
 #include "idem_shared.h"
 
-extern TimestampTz sweep_databases(const IdemShared *shared, bool reloaded);
+extern TimestampTz sweep_databases(const IdemShared *shared, bool reloaded, TimestampTz relay_since, bool *refused);
 
 #endif							/* LAUNCHER_DAILY_SWEEP_H */

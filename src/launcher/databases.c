@@ -92,7 +92,9 @@ log_names(List *names)
 		pfree(logged);
 	logged = MemoryContextStrdup(TopMemoryContext, idem_databases);
 	foreach(cell, names)
-		ereport(LOG, (errmsg("idem: database \"%s\" of idem.databases does not exist", (char *) lfirst(cell))));
+		ereport(WARNING,
+				(errmsg("idem: database \"%s\" of idem.databases does not exist", (char *) lfirst(cell)),
+				 errhint("List full names, or \"*\" for all databases; patterns are not supported. A database that is not listed publishes nothing.")));
 }
 
 /*

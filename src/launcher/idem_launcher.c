@@ -9,6 +9,8 @@
  * do now, or else of the one that has worked longest, after SLICE.  Commits call the launcher when their database has no
  * worker (see idem_shmem.c), so a quiet database costs nothing.
  *
+ * They take turns in the same way, and with the daily sweep, if max_worker_processes leaves too few workers.
+ *
  * After the start of the server, nobody knows what waits in a database.  So each gets a worker once,
  * which looks, and ends if the extension is not there.
  *
@@ -75,6 +77,8 @@ static Place *place;			/* shared->nrelays of them */
 static TimestampTz listed_at;	/* when the launcher last looked which databases there are */
 static TimestampTz reloaded_at; /* when it last read the settings */
 static TimestampTz wake_at;		/* when something is due that nobody wakes the launcher for */
+static TimestampTz ended_at;	/* when a worker last ended; 0: another one was started since */
+static bool crowded;			/* the server has refused a worker since the last reload: idle databases get none */
 
 PGDLLEXPORT void launcher_main(Datum arg);
 
@@ -113,6 +117,11 @@ forget_databases(void)
 		if (database[i].there || place_of(database[i].oid) >= 0)
 			database[n++] = database[i];
 	ndatabases = n;
+
+	/* a new database can have the same oid */
+	for (int p = 0; p < shared->nrelays; p++)
+		if (place[p].asked_at == 0 && find_database(shared->relay[p].database) == NULL)
+			shared->relay[p].handed_over = InvalidOid;
 }
 
 /* Whether a database waits for a place now. */
@@ -244,6 +253,7 @@ worker_ended(int p, const IdemRelayRun *run)
 		}
 	}
 	place[p] = (Place) {0};
+	ended_at = now;
 }
 
 /*
@@ -298,6 +308,7 @@ give_place(int p, const Database *to)
 	if (before != to->oid)
 	{
 		memset(&relay->figures, 0, sizeof(relay->figures));
+		relay->handed_over = InvalidOid;
 		pg_atomic_write_u64(&relay->oldest, 0); /* nothing is known of what waits there */
 	}
 	relay->database = to->oid;
@@ -325,6 +336,7 @@ fill_place(int p, Database *where)
 		return false;
 	place[p].asked_at = GetCurrentTimestamp();
 	where->waits_since = 0;
+	ended_at = 0;
 	wake_by(place[p].asked_at + BEGIN_TIMEOUT);
 	return true;
 }
@@ -351,7 +363,7 @@ next_database(void)
 			wake_by(one->waits_since);
 		if (one->start_at > now)
 			wake_by(one->start_at);
-		else if (!idem_needed_alone(shared, one->oid) &&
+		else if (!idem_needed_alone(shared, one->oid) && (!crowded || is_waiting(one)) &&
 				 (next == NULL || (is_waiting(one) && (!is_waiting(next) || one->waits_since < next->waits_since))))
 			next = one;
 	}
@@ -423,6 +435,19 @@ make_room(void)
 		place[longest].told = kill(pid, SIGTERM) == 0;
 }
 
+/* The server has refused a worker: has another one end, unless one has just ended, which still counts for a moment. */
+static void
+make_room_in_server(void)
+{
+	TimestampTz now = GetCurrentTimestamp();
+
+	crowded = true;
+	if (now - ended_at < START_PAUSE)
+		wake_by(now + LOOK_PAUSE);
+	else
+		make_room();
+}
+
 /* Starts the workers that are needed, as far as there are places. */
 static void
 start_workers(void)
@@ -441,10 +466,25 @@ start_workers(void)
 		}
 		if (!fill_place(p, next))
 		{
-			wake_by(GetCurrentTimestamp() + START_PAUSE);
+			begin_to_wait(next);	/* its calls are forgotten, and one may not have been heard */
+			make_room_in_server();
 			return;
 		}
 	}
+}
+
+/* Starts the daily sweep and the relays.  When it is the sweep's turn, no relay takes the worker that ends for it. */
+static void
+take_turns(bool reloaded)
+{
+	Database   *next = crowded ? next_database() : NULL;
+	bool		refused = false;
+
+	wake_by(sweep_databases(shared, reloaded, next != NULL ? next->waits_since : NEVER, &refused));
+	if (refused)
+		make_room_in_server();
+	else
+		start_workers();
 }
 
 /* ---- the process ---- */
@@ -513,14 +553,14 @@ launcher_main(Datum arg)
 		if (reloaded)
 		{
 			ConfigReloadPending = false;
+			crowded = false;
 			ProcessConfigFile(PGC_SIGHUP);
 		}
 		wake_at = NEVER;
 		hear_calls(reloaded);
 		look_at_places();
 		forget_databases();
-		start_workers();
-		wake_by(sweep_databases(shared, reloaded));
+		take_turns(reloaded);
 		sleep_until_woken();
 	}
 }

@@ -30,7 +30,7 @@ note_failure(WorkerKind *kind)
 	ereport(WARNING,
 			(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
 			 errmsg("idem: no background worker is free, and %s", kind->waits),
-			 errhint("Raise max_worker_processes or lower idem.max_workers, and restart the server.")));
+			 errhint("Raise max_worker_processes, and restart the server.")));
 }
 
 /*

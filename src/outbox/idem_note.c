@@ -7,7 +7,7 @@
  * the memory of this process, if it is unpublished.
  *
  * After the commit, a callback lowers the hints in shared memory, and wakes the relay.  If a hint
- * is lost, an event is late, but not lost: a relay that starts reads the whole outbox.
+ * is lost, an event is late, but not lost: after a server start, the relay reads the whole outbox.
  *
  * Some rows are far behind the position of the relay by then: a parked one that is requeued, or the
  * first ones of a long transaction.  The relay is told where they are.  So it need not read again

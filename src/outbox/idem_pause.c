@@ -209,6 +209,8 @@ take_possession(void)
 	run(SET_RESOLUTION, 0, 0, 0);
 	run(KEEP_ONE_INSTALLATION, 0, 0, 0);
 	run(SET_INSTALLATION, 1, MyDatabaseId, 0);
+	if (idem_has_letters())		/* the column came with the same version */
+		run("UPDATE idem.installation SET recovery = idem.last_recovery()", 0, 0, 0);
 }
 
 /* The outbox is scanned only if there is a pause, and if some waiting event may be old. */

@@ -49,7 +49,7 @@ state_between_workers(const char **hint)
 	}
 	if (starts || (call != 0 && (call & IDEM_CALL_LATER) == 0))
 	{
-		*hint = "A worker starts soon. At most idem.max_workers run at the same time. If none starts, see the server's log.";
+		*hint = "The database waits for its turn at a worker. If this lasts, raise max_worker_processes or idem.max_workers, and see the server's log.";
 		return "starting";
 	}
 	*hint = "No event waits to be published. A worker starts with the next event.";

@@ -273,6 +273,29 @@ class Relay(Sides):
         self.faster(f'drain, {size:,} published rows in the table, against none', large, small, 0.833)
         self.db.execute('TRUNCATE idem.outbox')
 
+    def restart(self):
+        """From the end of a worker until its successor has published an event."""
+        size, topic = 200_000 if self.quick else 5_000_000, self.topic()
+
+        def first_event():
+            # the launcher starts a database's workers at least a second apart
+            wait_for('an older worker', lambda: self.status("now() - started_at > '1 s'")[0])
+            before, start = self.status('published')[0], time.time()
+            self.restart_relay()
+            self.fill('idem.outbox', 1, topic=topic, keep=True)
+            wait_for('the event', lambda: self.status('published')[0] > before)
+            return (self.status('extract(epoch FROM last_published_at)::float8')[0] - start) * 1000
+
+        times = []
+        for rows in size, 0:
+            self.db.execute('TRUNCATE idem.outbox')
+            for _ in range(0, rows, 100_000):
+                self.db.execute('CALL hand.fill_published(100000, %s)', (400,))
+            self.db.execute('CHECKPOINT')
+            first_event()   # no worker has seen these rows yet
+            times.append([first_event() for _ in range(self.rounds)])
+        self.figure(f'first event after a restart (ms), {size:,} published rows, against none', *less(*times), 0.5)
+
     def payloads(self):
         for bytes in (100, 900_000) if self.quick else (100, 4_000, 64_000, 900_000):
             rows = min(self.rows, (50 if self.quick else 200) * 1_000_000 // bytes)
@@ -373,8 +396,8 @@ class Relay(Sides):
 
 
 FIGURES = ['drain_backlog', 'latency', 'debezium', 'snapshot', 'held_key', 'leader', 'unknown_topic',
-           'growth', 'payloads', 'compression', 'idle', 'stalled', 'insert', 'standby']
-FULL_ONLY = ['held_key', 'leader', 'unknown_topic', 'growth', 'compression', 'stalled', 'standby']
+           'growth', 'payloads', 'compression', 'idle', 'stalled', 'insert', 'standby', 'restart']
+FULL_ONLY = ['held_key', 'leader', 'unknown_topic', 'growth', 'compression', 'stalled', 'standby', 'restart']
 
 if __name__ == '__main__':
     sys.exit(figures.main(Relay, FIGURES, FULL_ONLY))
