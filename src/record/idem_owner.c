@@ -588,6 +588,26 @@ idem_yield(PG_FUNCTION_ARGS)
 
 /* ---- answers in jsonb ---- */
 
+/* JsonbToCString leaks the text of every number, which is freed before the result is copied. */
+static text *
+jsonb_as_utf8(Jsonb *value)
+{
+	MemoryContext scratch = AllocSetContextCreate(CurrentMemoryContext, "idem answer", ALLOCSET_DEFAULT_SIZES);
+	StringInfo	json = makeStringInfo();
+	MemoryContext caller = MemoryContextSwitchTo(scratch);
+	char	   *utf8;
+	text	   *result;
+
+	JsonbToCString(json, &value->root, (int) VARSIZE(value));
+	MemoryContextReset(scratch);
+	utf8 = pg_server_to_any(json->data, json->len, PG_UTF8);
+	MemoryContextSwitchTo(caller);
+	result = cstring_to_text(utf8);
+	MemoryContextDelete(scratch);
+	pfree(json->data);
+	return result;
+}
+
 /* Calls a function that takes a bytea body with the UTF-8 text of a jsonb body, which is measured first. */
 static Datum
 with_jsonb_body(PGFunction function, FunctionCallInfo fcinfo, int argno)
@@ -595,20 +615,16 @@ with_jsonb_body(PGFunction function, FunctionCallInfo fcinfo, int argno)
 	/* the executor keeps constant arguments for the next call, so they are changed in a copy */
 	Size		size = SizeForFunctionCallInfo(PG_NARGS());
 	FunctionCallInfo copy = memcpy(palloc(size), fcinfo, size);
+	text	   *body;
+	Datum		result;
 
-	if (!PG_ARGISNULL(argno))
-	{
-		Jsonb	   *body = idem_limit_jsonb("body", PG_GETARG_JSONB_P(argno), 0);
-		MemoryContext scratch = AllocSetContextCreate(CurrentMemoryContext, "idem answer", ALLOCSET_DEFAULT_SIZES);
-		MemoryContext caller = MemoryContextSwitchTo(scratch);
-		char	   *json = JsonbToCString(NULL, &body->root, (int) VARSIZE(body));
-
-		json = pg_server_to_any(json, (int) strlen(json), PG_UTF8);
-		MemoryContextSwitchTo(caller);
-		copy->args[argno].value = CStringGetTextDatum(json);
-		MemoryContextDelete(scratch);
-	}
-	return function(copy);
+	if (PG_ARGISNULL(argno))
+		return function(fcinfo);
+	body = jsonb_as_utf8(idem_limit_jsonb("body", PG_GETARG_JSONB_P(argno), 0));
+	copy->args[argno].value = PointerGetDatum(body);
+	result = function(copy);
+	pfree(body);				/* the result has its own copy */
+	return result;
 }
 
 PG_FUNCTION_INFO_V1(idem_complete_jsonb);
