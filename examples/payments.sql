@@ -17,7 +17,9 @@ CREATE TABLE payments.payment (
 	amount_cents	bigint NOT NULL CHECK (amount_cents > 0),
 	currency		text NOT NULL CHECK (currency ~ '^[A-Z]{3}$'),
 	state			text NOT NULL CHECK (state IN ('PENDING', 'AUTHORIZED', 'DECLINED', 'UNKNOWN')),
-	acquirer_ref	text
+	acquirer_ref	text,
+	created_at		timestamptz NOT NULL DEFAULT now(),
+	call_key		uuid	-- the key that the acquirer was given
 );
 
 -- Finds the payment of a key.  Not unique: the key may be used anew when its

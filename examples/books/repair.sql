@@ -9,14 +9,22 @@
 \set QUIET on
 \pset tuples_only on
 
+\ir schema.sql
+
 BEGIN;
-SELECT run, attempt, convert_from(body, 'UTF8') AS answer
+LOCK books.capture IN SHARE MODE;	-- no file is loaded between the check and the verdict
+SELECT run, NOT run AND status <> 200 AS refused, attempt, convert_from(body, 'UTF8') AS answer
 FROM idem_try_insert('books', 'repair:' || :'difference', sha256(convert_to(:'decision', 'UTF8')), 'repair') \gset
 \if :run
+	SELECT books.refuse('no such difference is in the queue')
+	WHERE NOT EXISTS (SELECT FROM books.difference WHERE difference = :'difference') \g /dev/null
 	SELECT payment_id, result, coalesce(p.state IN ('UNKNOWN', 'PENDING'), false) AS unknown
 	FROM books.difference LEFT JOIN payments.payment AS p USING (payment_id) WHERE difference = :'difference' \gset
 
 	\if :unknown
+		SELECT books.refuse(:'result' || ': the file does not settle this payment; ask the bank, then use examples/resolve')
+		WHERE :'result' NOT IN ('theirs only', 'not captured') \g /dev/null
+
 		-- Now it is known.  Payment, record and event become what the service would have made of them.
 		UPDATE payments.payment AS p
 		SET state = CASE WHEN d.acquirer_ref IS NULL THEN 'DECLINED' ELSE 'AUTHORIZED' END, acquirer_ref = d.acquirer_ref
@@ -38,7 +46,7 @@ FROM idem_try_insert('books', 'repair:' || :'difference', sha256(convert_to(:'de
 	\else
 		-- The payment stays as it was.  Who has to act, such as the service for refunds, hears of the decision.
 		INSERT INTO books.correction VALUES (:'difference', :'decision');
-		SELECT outbox_emit('payments.payment-corrected', key => payment_id, event_type => 'payments.payment-corrected',
+		SELECT outbox_emit('payments.payment-corrected', key => coalesce(payment_id::text, acquirer_ref), event_type => 'payments.payment-corrected',
 			payload => to_jsonb(d) || jsonb_build_object('decision', :'decision'))
 		FROM books.comparison AS d WHERE difference = :'difference' \g /dev/null
 	\endif
@@ -48,3 +56,6 @@ FROM idem_try_insert('books', 'repair:' || :'difference', sha256(convert_to(:'de
 \endif
 COMMIT;
 \echo :answer
+\if :refused
+	SELECT books.refuse('the repair was refused');
+\endif

@@ -16,42 +16,7 @@ CREATE TABLE payments.payment (
 	created_at		timestamptz NOT NULL DEFAULT now()
 );
 
-CREATE SCHEMA books;
-CREATE TABLE books.capture (
-	acquirer_ref	text PRIMARY KEY,
-	payment_id		uuid NOT NULL,
-	amount_cents	bigint NOT NULL,
-	captured_on		date NOT NULL
-);
-
--- What people have decided about differences that no state of a payment can mend.
-CREATE TABLE books.correction (
-	difference		text PRIMARY KEY,
-	decision		text NOT NULL
-);
-
--- Each payment beside its capture.  A payment of the last day may still be in the next file, so it counts as
--- missing there only when captures of a later day have come.
-CREATE VIEW books.comparison AS
-WITH compared AS (
-	SELECT payment_id, acquirer_ref, p.amount_cents AS ours, c.amount_cents AS theirs, p.created_at,
-		CASE WHEN p IS NULL THEN 'theirs only' WHEN c IS NULL THEN 'ours only'
-			WHEN p.amount_cents <> c.amount_cents THEN 'other amount' ELSE 'matched' END AS result
-	FROM (SELECT * FROM payments.payment WHERE state = 'AUTHORIZED') AS p
-	FULL JOIN books.capture AS c USING (payment_id, acquirer_ref)
-	UNION ALL
-	SELECT payment_id, NULL, amount_cents, NULL, created_at, 'not captured'
-	FROM payments.payment WHERE state IN ('UNKNOWN', 'PENDING') AND payment_id NOT IN (SELECT payment_id FROM books.capture)
-)
--- The name of a difference has the other amount, so that another one is a new difference.
-SELECT concat_ws(':', payment_id, acquirer_ref, CASE result WHEN 'other amount' THEN theirs END) AS difference,
-	result, ours, theirs, payment_id, acquirer_ref
-FROM compared WHERE theirs IS NOT NULL OR created_at < (SELECT max(captured_on) FROM books.capture);
-
--- The queue: a difference leaves it when it is repaired.
-CREATE VIEW books.difference AS
-SELECT * FROM books.comparison
-WHERE result <> 'matched' AND difference NOT IN (SELECT difference FROM books.correction);
+\ir schema.sql
 
 --
 -- Some payments, and what the acquirer has captured of them
@@ -69,7 +34,7 @@ INSERT INTO sample VALUES
 	('gita', 4990, 'AUTHORIZED', 'acq-7', '2026-12-01', NULL, NULL);
 
 INSERT INTO payments.payment
-SELECT resource_id, principal, 'key-1', 'algebra-1', cents, 'EUR', state, ref, day + time '12:00'
+SELECT resource_id, principal, 'key-1', 'algebra-1', cents, 'EUR', state, ref, (day + time '12:00') AT TIME ZONE 'UTC'
 FROM sample, idem_try_insert(principal, 'key-1', sha256(''), 'payment') WHERE state <> '';
 
 SELECT CASE p.state WHEN 'UNKNOWN' THEN idem_mark_unknown(principal_id, idempotency_key, attempt, 'no answer')

@@ -6,11 +6,11 @@ CREATE EXTENSION IF NOT EXISTS idem;
 ALTER DATABASE :"DBNAME" SET idem.record_retention = '200d';
 ALTER DATABASE :"DBNAME" SET idem.response_retention = '200d';
 
-CREATE SCHEMA partner;
+CREATE SCHEMA IF NOT EXISTS partner;
 
 -- charge_id is the resource_id of the idempotency record.  The last line is for the time after these 200
 -- days: then a line that comes once more is an error, and no second charge.
-CREATE TABLE partner.charge (
+CREATE TABLE IF NOT EXISTS partner.charge (
 	charge_id		uuid PRIMARY KEY,
 	student_id		text NOT NULL,
 	offering_id		text NOT NULL,
@@ -18,3 +18,7 @@ CREATE TABLE partner.charge (
 	amount_cents	bigint NOT NULL CHECK (amount_cents > 0),
 	UNIQUE (student_id, offering_id, term)
 );
+
+-- One spelling for each key, also when two runs race.  The program looks keys up by the same expression.
+CREATE UNIQUE INDEX IF NOT EXISTS one_spelling ON partner.charge
+	(regexp_replace(lower(student_id || ':' || offering_id || ':' || term COLLATE "C"), '\m0+', '', 'g'));

@@ -38,21 +38,27 @@ def show_payments(cast):
 
 
 def payment_of(cast, key):
-    """The payment's id, which is also the key towards the acquirer; None before there is one."""
+    """The payment's id; None before there is one."""
     rows = cast.cluster.query('payments', """
         SELECT payment_id FROM payments.payment WHERE idempotency_key = %s""", [key])
     return str(rows[0].payment_id) if rows else None
 
 
+def call_key_of(cast, key):
+    """The key that the acquirer was given; None before there is a payment."""
+    rows = cast.cluster.query('payments', 'SELECT call_key FROM payments.payment WHERE idempotency_key = %s', [key])
+    return str(rows[0].call_key) if rows else None
+
+
 def acquirer_calls(cast, key):
-    return cast.acquirer.calls_with(payment_of(cast, key))
+    return cast.acquirer.calls_with(call_key_of(cast, key))
 
 
 def show_acquirer(cast, key):
-    payment, calls = payment_of(cast, key), acquirer_calls(cast, key)
+    call_key, calls = call_key_of(cast, key), acquirer_calls(cast, key)
     terminal.table('the acquirer', 'what it was asked for this payment, and what it did',
                    ['call', 'key', 'its answer', 'money taken'],
-                   [(number, short(payment), call['status'], money(call))
+                   [(number, short(call_key), call['status'], money(call))
                     for number, call in enumerate(calls, 1)])
     return calls
 

@@ -11,7 +11,7 @@ import threading
 import psycopg
 
 from clients import Background
-from exhibits import (acquirer_calls, event_id, payment_of, show_acquirer, show_answer,
+from exhibits import (acquirer_calls, call_key_of, event_id, payment_of, show_acquirer, show_answer,
                       show_enrollment_log, show_outbox, show_payments, show_record, show_request,
                       show_resolutions, show_seats, show_topic, show_unresolved)
 from outbox_lock import OutboxLock
@@ -255,10 +255,10 @@ def unknown(cast):
 
 def resolved(cast):
     """An operator finds out"""
-    payment = payment_of(cast, 'dana-1')
+    payment, call_key = payment_of(cast, 'dana-1'), call_key_of(cast, 'dana-1')
     wait_for('the call to be over for good', lambda: count(cast, 'payments', """
         idem.unresolved WHERE call_deadline + current_setting('idem.call_grace')::interval <= clock_timestamp()"""))
-    known = cast.acquirer.status(payment)
+    known = cast.acquirer.status(call_key)
     terminal.say("""An operator asks the acquirer: the payment was approved. The verdict goes into the record
         with its evidence, and in the same transaction into the payment and the outbox, just as the
         service would have written it.""")
@@ -267,6 +267,8 @@ def resolved(cast):
     status = run_resolve(cast, 'dana', 'dana-1', 'completed', '--acquirer-ref', known['acquirer_ref'],
                          '--evidence', 'status query: approved')
     expect('and settles it', status, 0)
+    expect("the acquirer's key does not depend on the claim", count(cast, 'payments', f"""idem.idempotency
+        WHERE idem_call_key('payments/example', principal_id, idempotency_key, request_hash) = '{call_key}'"""), 1)
     wait_until_enrolled(cast)
     terminal.line()
     terminal.say("Dana's phone still asks, with the same key.")

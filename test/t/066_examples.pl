@@ -20,7 +20,9 @@ $kafka->create_topic("payments.payment-$_", 1) foreach qw(authorized corrected);
 my $node = Idem::Cluster->start_new('main', kafka => $kafka, databases => 'books', extension => 0, conf => "fsync = off\n");
 my $folder = PostgreSQL::Test::Utils::tempdir('examples');
 @ENV{qw(PGHOST PGPORT)} = ($node->host, $node->port);
-system_or_bail('cp', '-R', (map { "examples/$_" } qw(partner-file refund books)), $folder);
+system_or_bail('cp', '-R', (map { "examples/$_" } qw(partner-file refund books csvfile.py bankfile.py)), 'test/data/settlement-stripe.csv', $folder);
+
+command_ok([ '/usr/bin/python3', '-B', 'test/files.py' ], 'the file readers: cases, properties and a fuzz');
 
 # The blocks of commands in the README of an example.
 sub commands
@@ -105,9 +107,9 @@ is($node->value(q{SELECT count(*) FROM idem.idempotency WHERE response_expires_a
 
 # A file of three batches and more, with what a partner may do to it.
 my $lines = $ENV{IDEM_LONG} ? 100_000 : 2_500;
-my @wrong = ("\xEF\xBB\xBFt-1,algebra-1,2027-spring,49.90", 't-1,algebra-1,2027-spring,49,90', 't-1,algebra-1,2027-spring,0.00', 't-1,"algebra-1,2027-spring,49.90', '');
+my @wrong = ("\xEF\xBB\xBFt-1,algebra-1,2027-spring,49.90", 't-1,algebra-1,2027-spring,49,90', 't-1,algebra-1,2027-spring,0.00', 't-1,"algebra-1,2027-spring,49.90');
 append_to_file("$folder/partner-file/file.csv",
-	join "\r\n", "\xEF\xBB\xBFstudent_id,offering_id,term,amount", @wrong, (map { "t-$_,algebra-1,2027-spring,49.90" } 1 .. $lines), 't-7,algebra-1,2027-spring,49.90', '');
+	join "\r\n", "\xEF\xBB\xBFstudent_id,offering_id,term,amount", @wrong, '', (map { "t-$_,algebra-1,2027-spring,49.90" } 1 .. $lines), 't-7,algebra-1,2027-spring,49.90', '');
 
 sub results
 {
@@ -132,6 +134,26 @@ if ($ENV{IDEM_LONG})
 	run('partner-file', $large);
 	is($node->value($charged, 'partner'), 5 + $lines + 100_000 . '|' . (31960 + 4990 * ($lines + 100_000)), 'partner-file: the large file of the README');
 }
+
+# Runs a command on a file of these lines, and gives all that it prints, then its exit status.
+sub with_file
+{
+	my ($example, $command, @lines) = @_;
+
+	unlink "$folder/input.csv";
+	append_to_file("$folder/input.csv", join "\n", @lines);
+	return run($example, "$command ../input.csv 2>&1; echo status \$?");
+}
+
+sub charge { my ($options, @ids) = @_; return with_file('partner-file', "./charge $options", 'student_id,offering_id,term,amount', map { "$_,algebra-1,2027-spring,1" } @ids) }
+
+$report = charge('--strict', qw(S-1001 007 7 Mar-01 1.2E+15 1234567890123450 x;=1+1;));
+like($report, qr/status 3$/, 'partner-file: --strict fails on invalid lines');
+unlike($report, qr/[,;]"?=/, 'partner-file: no cell is a formula');
+like(charge('--total 2', 'cut'), qr/total is 1.00, not 2.*status 1$/s, 'partner-file: a file that was cut off');
+charge('--allow-odd-ids --total 2', qw(Apr-02 07));
+like(charge('--strict', 'Apr-02'), qr/replayed.*status 0$/s, 'partner-file: an odd id that was charged replays');
+is($node->value(q{SELECT string_agg(student_id, ' ' ORDER BY student_id) FROM partner.charge WHERE amount_cents = 100}, 'partner'), '007 Apr-02', 'partner-file: no other spelling is charged');
 
 #
 # books
@@ -161,6 +183,33 @@ $node->wait_published('books');
 my %name = map { split /\|/ } split /\n/, $node->value('SELECT payment_id, principal_id FROM payments.payment', 'books');
 is(join(', ', map { my $topic = $_; map { "$name{$_->{key}} $topic" } read_topic($kafka, "payments.payment-$topic") } qw(authorized corrected)),
 	'dana authorized, chen corrected, fay corrected', 'books: Kafka has one event for each repair');
+
+like(run('books', ($chen =~ s/checked/other/r) . '; echo status $?'), qr/status 3$/, 'books: a refused repair fails');
+
+my $key = '00000000-0000-4000-8000-00000000000';
+my $header = 'payment_id,acquirer_ref,amount_cents,captured_on';
+my $loaded = 'SELECT c::text FROM books.capture AS c UNION ALL SELECT m::text FROM books.movement AS m UNION ALL SELECT days::text FROM books.period ORDER BY 1';
+my $stripe = './reconcile ../settlement-stripe.csv --layout stripe --decimal point --period 2026-12-02 2026-12-02';
+
+$node->value(qq{INSERT INTO payments.payment SELECT gen_random_uuid(), 'p' || n, 'k', 'o', cents, currency, state, ref, '2026-12-02 23:59Z', ('$key' || n)::uuid
+	FROM (VALUES (1, 5000, 'JPY', 'AUTHORIZED', 'ch_1'), (2, 1200, 'EUR', 'UNKNOWN', NULL), (3, 4990, 'EUR', 'UNKNOWN', NULL), (4, 4990, 'EUR', 'UNKNOWN', NULL), (5, 77, 'EUR', 'UNKNOWN', NULL))
+	AS p (n, cents, currency, state, ref)}, 'books');
+run('books', $stripe);
+my $before = $node->value($loaded, 'books');
+like(run('books', "$stripe && psql -f compare.sql <settlement.csv; echo status \$?"), qr/matched.*status 0$/s, 'books: files come again, also through compare.sql');
+foreach my $case (
+	[ "${key}1,CH_1,5000,2026-12-03", 'another spelling of ch_1' ], [ "${key}4,ch_4,-4990,2026-12-03", 'must be positive' ],
+	[ "${key}4,ch_4,4990,03/12/2026", '--date-order' ], [ "${key}4,ch_4,4990,9026-12-03", 'future' ], [ "${key}9,ch_9,2,2026-12-03", 'disagree about ch_9' ])
+{
+	like(with_file('books', './reconcile --period 2026-12-03 2026-12-03', $header, "${key}9,ch_9,1,2026-12-03", $case->[0]),
+		qr/csv: line.* 3\b.*$case->[1].*\nstatus 1$/, "books: refused: $case->[1]");
+}
+is($node->value($loaded, 'books'), $before, 'books: neither they nor bad files change anything');
+with_file('books', './reconcile --period 2026-12-04 2026-12-05', $header, "${key}8,ch_8,77,2026-12-04");
+is($node->value($queue, 'books'), 'p2 other currency', 'books: nothing is missing while a file is late');
+with_file('books', './reconcile --period 2026-12-03 2026-12-03', $header);
+is($node->value($queue, 'books'), 'bela ours only, gita ours only, p2 other currency, p3 unclear, p4 not captured, p5 unclear', 'books: the gap is closed');
+like(run('books', repair($_) . ' 2>&1; echo status $?'), qr/ask the bank.*status 3$/s, "books: the file does not settle $_") foreach qw(p2 p3);
 
 #
 # refund: the end
