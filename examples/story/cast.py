@@ -54,6 +54,7 @@ idem.call_grace = '1s'
 # A COMMIT of a session that has synchronous_commit = on is written and never acknowledged.
 synchronous_standby_names = 'nobody'
 synchronous_commit = local
+idem.wait_for_standby = off
 """)
         self.cluster.start()
         self.cluster.load('payments', EXAMPLES / 'payments.sql')
