@@ -10,7 +10,7 @@
 #
 # Left out: canonical (it goes to databases of other encodings), settings (what a
 # session may set), hash_key and request_hash (which prepare statements), install and status (which call nothing that claims, emits or
-# applies), hostile and lookalikes (which tell of schemas, and drop databases that the pool has open).
+# applies), hostile, lookalikes and service (which tell of schemas, or drop databases that the pool has open).
 
 use strict;
 use warnings FATAL => 'all';

@@ -37,7 +37,7 @@ like($node->value($again, 'shop'), qr/^REPLAY\|f\|201\|\{"order": "[0-9a-f-]{36}
 is($node->value('SELECT count(*) FROM orders', 'shop'), 1, 'there is one order');
 
 my ($call) = blocks('If you call a bank', 'sql');
-like($node->value($call, 'shop'), qr/^201\|/, 'a call to a bank is claimed, and completed');
+like($node->value($call, 'shop'), qr/^\n201\|/, 'a call to a bank is claimed, and completed');
 
 # The consumer passes over the test event, which is of another type.  It is killed and starts anew at the beginning of
 # the topic, as after the loss of its offsets: nothing is applied again.
