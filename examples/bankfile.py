@@ -49,6 +49,8 @@ class Layout:
         if not isinstance(self.minor_units, bool) or not isinstance(self.other_payments, bool):
             raise ValueError('minor_units and other_payments are true or false')
         self.kind_of = {plain(word): kind for kind, words in self.kinds.items() for word in words}
+        if self.kinds and 'kind' not in self.columns:
+            raise ValueError('[kinds] needs kind in [columns]')
 
     def read(self, file: BinaryIO, mark: str | None = None, order: str | None = None) -> Iterator[Entry]:
         for number, row in csvfile.Table(file, self.columns, self.optional):
@@ -75,6 +77,8 @@ class Layout:
             raise ValueError(f'currency is malformed: {shown(currency)}')
         decimals = 0 if self.minor_units else DECIMALS.get(currency.upper(), 2)
         plus, minus = (csvfile.amount(text, decimals, mark) if text else 0 for text in (credit, debit))
+        if kind == 'capture' and minus < 0:
+            raise ValueError('a capture cannot have a negative debit; a refund needs its own kind')
         return plus - minus, currency.upper() or None
 
 

@@ -74,6 +74,13 @@ class Files(unittest.TestCase):
                              [('capture', 5000, 'JPY'), ('capture', 1200, 'KWD'), ('refund', -4990, 'EUR'),
                               ('fee', -200, 'EUR'), ('payout', -10_000, 'EUR')])
 
+    def test_refund_is_no_capture(self):
+        columns = {name: [name] for name in ('payment', 'reference', 'amount', 'debit', 'date')}
+        layout = bankfile.Layout(columns, minor_units=True, other_payments=True)
+        file = io.BytesIO(b'payment,reference,amount,debit,date\np,r,,-4990,2026-12-01\n')
+        self.assertRaisesRegex(ValueError, 'line 2: .*negative debit', list, layout.read(file))
+        self.assertRaisesRegex(ValueError, 'needs kind', bankfile.Layout, columns, {'refund': ['R']})
+
     def test_fuzz(self):
         """Damage ends in entries, or in a refusal that says where and has no formula."""
         for name, sample in SAMPLES.items():

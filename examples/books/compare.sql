@@ -17,7 +17,7 @@ FROM cells WHERE CASE line WHEN 1 THEN concat_ws(',', payment, ref, cents, day) 
 	ELSE day !~ '^ *\d{4}-\d\d-\d\d' END \g /dev/null
 CREATE TEMP TABLE incoming OF books.entry ON COMMIT DROP;
 INSERT INTO incoming SELECT line, 'capture', '', btrim(ref), payment::uuid, cents::bigint, NULL, day::date FROM cells WHERE line > 1;
-CALL books.load(NULL, NULL);
+CALL books.load(NULL, NULL, NULL);
 COMMIT;
 
 SELECT result, count(*), sum(ours) AS ours, sum(theirs) AS theirs FROM books.comparison GROUP BY result ORDER BY result;

@@ -12,7 +12,7 @@ END $$;
 CREATE FUNCTION books.folded(reference text) RETURNS text IMMUTABLE
 RETURN CASE WHEN reference ~ '^[0-9]+$' THEN left(ltrim(reference, '0'), 15) ELSE lower(reference) END;
 
-CREATE PROCEDURE books.load(first_day date, last_day date) LANGUAGE plpgsql AS $$
+CREATE PROCEDURE books.load(first_day date, last_day date, total numeric) LANGUAGE plpgsql AS $$
 DECLARE
 	today date := now() AT TIME ZONE 'UTC';
 BEGIN
@@ -42,7 +42,19 @@ BEGIN
 		AND (lower(ltrim(known.ref, '0')) = lower(ltrim(i.acquirer_ref, '0')) OR i.acquirer_ref LIKE '%0')
 		AND NOT EXISTS (SELECT FROM books.capture AS c WHERE c.acquirer_ref = i.acquirer_ref);
 
+	-- Overwriting such a capture would leave its payment "not captured".
+	PERFORM books.refuse(format('line %s: %s is already loaded for another payment, %s', line, i.acquirer_ref, c.payment_id))
+	FROM incoming AS i JOIN books.capture AS c USING (acquirer_ref)
+	WHERE kind = 'capture' AND i.payment_id <> c.payment_id AND NOT EXISTS (SELECT FROM payments.payment AS p
+		WHERE (p.payment_id, p.call_key) IN ((i.payment_id, c.payment_id), (c.payment_id, i.payment_id)));
+
+	-- Captures are positive, so one sum over all currencies shows that any is missing.
+	PERFORM books.refuse(format('the captures add up to %s, not %s: is the file complete?', coalesce(sum(amount_cents), 0), total))
+	FROM (SELECT DISTINCT acquirer_ref, amount_cents FROM incoming WHERE kind = 'capture') AS captures
+	HAVING coalesce(sum(amount_cents), 0) <> total;
+
 	IF first_day IS NOT NULL THEN
+		PERFORM books.refuse('--period needs --total, the sum of the captures according to the bank') WHERE total IS NULL;
 		PERFORM books.refuse('a period goes from its first day to its last, which must be over')
 		WHERE (first_day <= last_day AND last_day < today) IS NOT TRUE;
 		PERFORM books.refuse(format('no capture is in the period: they go from %s to %s', min(booked_on), max(booked_on)))

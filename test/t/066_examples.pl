@@ -189,7 +189,7 @@ like(run('books', ($chen =~ s/checked/other/r) . '; echo status $?'), qr/status 
 my $key = '00000000-0000-4000-8000-00000000000';
 my $header = 'payment_id,acquirer_ref,amount_cents,captured_on';
 my $loaded = 'SELECT c::text FROM books.capture AS c UNION ALL SELECT m::text FROM books.movement AS m UNION ALL SELECT days::text FROM books.period ORDER BY 1';
-my $stripe = './reconcile ../settlement-stripe.csv --layout stripe --decimal point --period 2026-12-02 2026-12-02';
+my $stripe = './reconcile ../settlement-stripe.csv --layout stripe --decimal point --period 2026-12-02 2026-12-02 --total 6200';
 
 $node->value(qq{INSERT INTO payments.payment SELECT gen_random_uuid(), 'p' || n, 'k', 'o', cents, currency, state, ref, '2026-12-02 23:59Z', ('$key' || n)::uuid
 	FROM (VALUES (1, 5000, 'JPY', 'AUTHORIZED', 'ch_1'), (2, 1200, 'EUR', 'UNKNOWN', NULL), (3, 4990, 'EUR', 'UNKNOWN', NULL), (4, 4990, 'EUR', 'UNKNOWN', NULL), (5, 77, 'EUR', 'UNKNOWN', NULL))
@@ -198,16 +198,26 @@ run('books', $stripe);
 my $before = $node->value($loaded, 'books');
 like(run('books', "$stripe && psql -f compare.sql <settlement.csv; echo status \$?"), qr/matched.*status 0$/s, 'books: files come again, also through compare.sql');
 foreach my $case (
+	[ "${key}4,ch_2,4990,2026-12-03", 'loaded for another payment' ],
 	[ "${key}1,CH_1,5000,2026-12-03", 'another spelling of ch_1' ], [ "${key}4,ch_4,-4990,2026-12-03", 'must be positive' ],
 	[ "${key}4,ch_4,4990,03/12/2026", '--date-order' ], [ "${key}4,ch_4,4990,9026-12-03", 'future' ], [ "${key}9,ch_9,2,2026-12-03", 'disagree about ch_9' ])
 {
-	like(with_file('books', './reconcile --period 2026-12-03 2026-12-03', $header, "${key}9,ch_9,1,2026-12-03", $case->[0]),
+	like(with_file('books', './reconcile --period 2026-12-03 2026-12-03 --total 4991', $header, "${key}9,ch_9,1,2026-12-03", $case->[0]),
 		qr/csv: line.* 3\b.*$case->[1].*\nstatus 1$/, "books: refused: $case->[1]");
 }
+
+# Files that were cut off at a line end.  A repeated line does not make up for the lost one.
+my $kept = "${key}9,ch_9,4990,2026-12-03";
+foreach my $case ([ '', 'needs --total', $kept ], [ '--total 9980', '4990, not 9980', $kept, $kept ], [ '--total 9980', 'to 0, not 9980' ])
+{
+	my ($total, $error, @rest) = @$case;
+
+	like(with_file('books', "./reconcile --period 2026-12-03 2026-12-03 $total", $header, @rest, ''), qr/$error.*\nstatus 1$/, "books: truncated: $error");
+}
 is($node->value($loaded, 'books'), $before, 'books: neither they nor bad files change anything');
-with_file('books', './reconcile --period 2026-12-04 2026-12-05', $header, "${key}8,ch_8,77,2026-12-04");
+with_file('books', './reconcile --period 2026-12-04 2026-12-05 --total 77', $header, "${key}8,ch_8,77,2026-12-04");
 is($node->value($queue, 'books'), 'p2 other currency', 'books: nothing is missing while a file is late');
-with_file('books', './reconcile --period 2026-12-03 2026-12-03', $header);
+with_file('books', './reconcile --period 2026-12-03 2026-12-03 --total 0', $header);
 is($node->value($queue, 'books'), 'bela ours only, gita ours only, p2 other currency, p3 unclear, p4 not captured, p5 unclear', 'books: the gap is closed');
 like(run('books', repair($_) . ' 2>&1; echo status $?'), qr/ask the bank.*status 3$/s, "books: the file does not settle $_") foreach qw(p2 p3);
 
