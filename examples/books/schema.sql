@@ -85,7 +85,8 @@ compared AS (
 	SELECT payment_id, NULL, amount_cents, currency, NULL, NULL,
 		CASE WHEN EXISTS (SELECT FROM books.movement AS m WHERE m.payment_id IN (due.payment_id, due.call_key))
 			OR EXISTS (SELECT FROM assigned AS a WHERE a.payment_id = due.call_key
-				OR owner IS NULL AND a.amount_cents = due.amount_cents AND captured_on >= due.created_at::date - 1)
+				OR owner IS NULL AND (a.payment_id IS NULL OR a.amount_cents = due.amount_cents)
+					AND captured_on >= due.created_at::date - 1)
 		THEN 'unclear' ELSE 'not captured' END
 	FROM due WHERE state IN ('UNKNOWN', 'PENDING') AND NOT EXISTS (SELECT FROM assigned WHERE owner = due.payment_id)
 )

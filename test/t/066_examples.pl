@@ -147,7 +147,7 @@ sub with_file
 
 sub charge { my ($options, @ids) = @_; return with_file('partner-file', "./charge $options", 'student_id,offering_id,term,amount', map { "$_,algebra-1,2027-spring,1" } @ids) }
 
-$report = charge('--strict', qw(S-1001 007 7 Mar-01 1.2E+15 1234567890123450 x;=1+1;));
+$report = charge('--strict', qw(S-1001 007 7 Mar-01 01-mrt okt-26 1-syys 1.2E+15 1234567890123450 x;=1+1;));
 like($report, qr/status 3$/, 'partner-file: --strict fails on invalid lines');
 unlike($report, qr/[,;]"?=/, 'partner-file: no cell is a formula');
 like(charge('--total 2', 'cut'), qr/total is 1.00, not 2.*status 1$/s, 'partner-file: a file that was cut off');
@@ -220,6 +220,9 @@ is($node->value($queue, 'books'), 'p2 other currency', 'books: nothing is missin
 with_file('books', './reconcile --period 2026-12-03 2026-12-03 --total 0', $header);
 is($node->value($queue, 'books'), 'bela ours only, gita ours only, p2 other currency, p3 unclear, p4 not captured, p5 unclear', 'books: the gap is closed');
 like(run('books', repair($_) . ' 2>&1; echo status $?'), qr/ask the bank.*status 3$/s, "books: the file does not settle $_") foreach qw(p2 p3);
+like(with_file('books', './reconcile --layout stripe', 'balance_transaction_id,created_utc,currency,gross,reporting_category,source_id,payment_metadata[call_key]', 'txn_77,2026-12-03 09:00:00,eur,40.00,charge,ch_77,'),
+	qr/ch_77\ttheirs only.*status 0$/s, 'books: a capture without a key loads');
+like($node->value($queue, 'books'), qr/p4 unclear/, 'books: a capture without a key may be a part of any UNKNOWN payment');
 
 #
 # refund: the end
