@@ -85,13 +85,9 @@ $node->wait_published;
 is($node->relay_status->{pid}, $worker, 'pg_cancel_backend does not end the worker');
 
 # A first read that fails is tried again, without another commit.
-# A process that starts would wait for this lock itself if it had to load the catalogs:
-# the file that saves it that is there after a connection, until a vacuum of a catalog.
-# The same is true of the first event of a session, which looks whether the outbox is the extension's.
 my ($locker, $other) = ($node->session, $node->session);
-$other->query("BEGIN; INSERT INTO idem.outbox (topic, payload) VALUES ('t', '\"never\"'); ROLLBACK");
 $locker->query('BEGIN');
-$locker->query('LOCK TABLE pg_catalog.pg_extension IN ACCESS EXCLUSIVE MODE');
+$locker->query('LOCK TABLE idem.paused IN ACCESS EXCLUSIVE MODE');
 $other->query("INSERT INTO idem.outbox (topic, payload) VALUES ('t', '\"late\"')");
 $other->query("SELECT pg_terminate_backend($worker)");
 wait_until('the new worker has failed to read',
