@@ -76,8 +76,11 @@ unescape(char *text)
 	{
 		char		hex[5] = "";
 		long		code;
+		bool		escaped = *text == '\\';
 
-		if (*text != '\\' || strchr("tnrfu", *++text) == NULL)
+		if (escaped)
+			text++;
+		if (!escaped || strchr("tnrfu", *text) == NULL)
 		{
 			*to++ = *text;
 			continue;
@@ -168,8 +171,12 @@ take_option(char **rest)
 
 	if (quote == '"' || quote == '\'')
 		for (end = ++value; *end != quote; end++)
-			if (*end == '\0' || (*end == '\\' && *++end == '\0'))
+		{
+			if (*end == '\\')
+				end++;
+			if (*end == '\0')
 				return NULL;
+		}
 	*rest = end + (*end != '\0');
 	*end = '\0';
 	return unescape(value) ? value : NULL;
@@ -192,7 +199,10 @@ properties_jaas(char *value, char **user, char **password)
 		if (option == NULL || *option != NULL)
 			return false;
 		value = skip_blanks(value + 8);
-		if (*value++ != '=' || (*option = take_option(&value)) == NULL)
+		if (*value++ != '=')
+			return false;
+		*option = take_option(&value);
+		if (*option == NULL)
 			return false;
 	}
 	return *user != NULL && *password != NULL;
