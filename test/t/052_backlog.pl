@@ -83,7 +83,10 @@ others_go_on('the backlog of a key', $last);
 # One of the first events is to be sent again: by a worker that has just started, and so was not
 # there when the others were published.  It does not look at all that came since.
 my $at_the_end = rows_read();
-$session->query('SELECT pg_terminate_backend(pid) FROM idem.relay_status');
+# The server restarts, since a worker that ends alone hands its position to the next.
+$session->quit;
+$node->restart;
+$session = $node->session;
 wait_published('what comes after the restart', write_rows('live', q('one'), 1));
 wait_until('the new worker has looked at all rows', sub { my $read = rows_read() - $at_the_end; return ($read >= $many, $read) });
 # An event of a topic that the new worker does not know yet is deferred, and resumed with the backlog.
