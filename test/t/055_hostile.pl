@@ -291,7 +291,8 @@ my $operator = as_role('operator');
 $changes->query(q{INSERT INTO idem.topic (topic) VALUES ('hostile')});
 
 # Whose transaction stays open holds up who calls idem_resume(), and not all others behind that.
-$node->value(q{INSERT INTO idem.outbox (seq, topic, payload, published_at) SELECT last_value + 1000, 'hostile', '1', now() FROM idem.outbox_seq});
+# An attempt of another server makes it lock the tables; an event of one would also pause the relay.
+$node->value(q{SELECT idem_try_insert('p', 'foreign', idem_hash('1')); UPDATE idem.idempotency SET attempt = attempt + 1000});
 $hostile->query(q{BEGIN; SELECT outbox_emit('hostile', 'k', 'e', '{}')});
 $operator->query("SET statement_timeout = '60s'");
 is($operator->try('SELECT idem_resume()')->{sqlstate}, '55P03', 'idem_resume() gives up when a transaction stays open');
