@@ -8,6 +8,7 @@
  */
 #include "postgres.h"
 
+#include "catalog/pg_collation.h"
 #include "fmgr.h"
 #include "utils/builtins.h"
 #include "utils/formatting.h"
@@ -54,7 +55,12 @@ unquote(const char *start, const char *end)
 	return NULL;				/* it does not end */
 }
 
-/* Moves two ends together over the blanks at them. */
+/* An item of structured fields with parameters (RFC 9651, section 3.1.2).  The type of an unquoted value is not checked. */
+#define SF_STRING		"\"(?:[ !#-[\\]-~]|\\\\[\"\\\\])*\""
+#define SF_VALUE		SF_STRING "|%\"[ !#-~]*\"|[!#-+\\--:<-~]+"
+#define SF_ITEM			"^(" SF_STRING ")(?:; *[a-z*][a-z0-9_.*-]*(?:=(?:" SF_VALUE "))?)+$"
+
+/* Moves two ends together over the blanks at them, and over the parameters of a quoted key. */
 static void
 trim(const char **start, const char **end)
 {
@@ -62,6 +68,14 @@ trim(const char **start, const char **end)
 		(*start)++;
 	while (*end > *start && ((*end)[-1] == ' ' || (*end)[-1] == '\t'))
 		(*end)--;
+	if (*start < *end && **start == '"' && memchr(*start, ';', *end - *start) != NULL)
+	{
+		Datum		string = DirectFunctionCall3Coll(textregexreplace_noopt, C_COLLATION_OID,
+													 PointerGetDatum(cstring_to_text_with_len(*start, *end - *start)),
+													 CStringGetTextDatum(SF_ITEM), CStringGetTextDatum("\\1"));
+
+		*end = *start + VARSIZE_ANY_EXHDR(DatumGetTextPP(string));
+	}
 }
 
 /* Whether a key would be read as another one, or as two, without its quotes. */
@@ -100,7 +114,7 @@ idem_key_read(text *given)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errargument(KEY_NAME),
 				 errmsg(KEY_NAME " is a malformed string"),
-				 errdetail("Between double quotes, only ASCII characters are allowed, and only the escapes \\\" and \\\\. Nothing can follow the closing quote, such as a second key."),
+				 errdetail("Between double quotes, only ASCII characters are allowed, and only the escapes \\\" and \\\\. Only parameters such as ;v=1 can follow the closing quote, not a second key."),
 				 errhint("%s", idem_arg_hint(KEY_NAME))));
 	idem_check_name(key, KEY_NAME);
 	idem_check_value(key, KEY_NAME, NIL_UUID);

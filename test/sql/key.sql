@@ -22,6 +22,16 @@ SELECT header, '<' || idem_key(header) || '>' AS key FROM header ORDER BY n;
 SELECT header FROM header WHERE idem_key(idem_key(header)) <> idem_key(header);
 SELECT idem_key('abc') = idem_key('"abc"') AS one_key, idem_key(NULL) IS NULL AS null, idem_key(7) AS integer, idem_key('8E03978E-40D5-43DD-BC93-6894A57F9324'::uuid) AS uuid;
 SELECT length(idem_key(repeat('k', 255))) AS bare, length(idem_key('"' || repeat('k', 255) || '"')) AS quoted, length(idem_key('"' || repeat('\\', 255) || '"')) AS escaped, length(idem_key('"' || repeat('\"', 255) || '"')) AS kept_in_quotes, length(idem_key(repeat(' ', 10000) || 'k')) AS spaces;
+-- parameters are no part of a quoted key
+SELECT count(*), count(*) FILTER (WHERE idem_key(header || parameters) = idem_key(header)) AS same
+  FROM header, unnest(ARRAY[';v=1', ';v', '; a=-1.5;*b_.-2=?0 ', ';t=a/b:c', ';b=:YQ==:', ';d=@1', ';s="x\", \\;y"', ';s=""', ';u=%"%c3%a9\"']) AS parameters
+ WHERE header LIKE '"%';
+SELECT count(*), count(*) FILTER (WHERE pg_temp.refused(format('SELECT idem_key(%L)', '"abc"' || rest)) LIKE '%malformed string%') AS refused
+  FROM unnest(ARRAY[';', ';v=', ';=1', ';V=1', ';1', ' ;v', ';v;', ';v=1,e', ';v=1 e', ';v="x', ';v="x"y', ';v="\n"', E';v=1\n', U&';v=\00e9']) AS rest;
+-- whatever follows the quote, it never makes another key
+WITH RECURSIVE ending(rest) AS (VALUES (';v') UNION ALL SELECT rest || c FROM ending, string_to_table('";=\, v', NULL) AS c WHERE length(rest) < 6)
+SELECT CASE WHEN pg_temp.refused(format('SELECT idem_key(%L)', '"abc"' || rest)) LIKE '%malformed string%' THEN 'refused' ELSE idem_key('"abc"' || rest) END AS key, count(*)
+  FROM ending GROUP BY 1 ORDER BY 1;
 
 -- what is refused, and why
 CREATE TEMP TABLE wrong (n integer, what text, argument text);
@@ -37,7 +47,7 @@ INSERT INTO wrong VALUES
 	(9, 'another escape', '''"a\nb"'''),
 	(10, 'a quote inside', '''"a"b"'''),
 	(11, 'something behind it', '''"abc"d'''),
-	(12, 'a parameter behind it', '''"abc";d=1'''),
+	(12, 'a second key behind a parameter', '''"abc";d=1, "e"'''),
 	(13, 'a header that came twice', '''8f2a, 8f2a'''),
 	(14, 'three times, without blanks', '''8f2a,8f2a,8f2a'''),
 	(15, 'twice, in quotes', '''"8f2a", "8f2a"'''),
@@ -97,6 +107,7 @@ SELECT outcome FROM idem_try_insert('key', 'k-1', sha256('one'));
 SELECT idem_before_call('key', 'k-1 ', :attempt, '1 s') IS NOT NULL AS marked;
 SELECT status FROM idem_complete('key', '"k-1"', :attempt, 201, '{}'::jsonb);
 SELECT outcome FROM idem_lookup('key', idem_key('"k-1"'));
+SELECT outcome FROM idem_try_insert('key', '"k-1";v=1', sha256('one'));
 SELECT ord, idempotency_key, outcome FROM idem_try_insert_many('key', ARRAY['"k-1"', 'k-2', '"k-2"'], ARRAY[sha256('one'), sha256('one'), sha256('one')]);
 -- ids of other types
 SELECT outcome FROM idem_try_insert(7, '8e03978e-40d5-43dd-bc93-6894a57f9324'::uuid, sha256('one'));
