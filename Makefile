@@ -103,12 +103,17 @@ endif
 # and a build takes half the time without, and no clang.
 override with_llvm = no
 
+EXTRA_CLEAN = idem-plain.sql
+
+# The plain SQL install needs neither a server nor a compiler.
+ifneq ($(MAKECMDGOALS),idem-plain.sql)
 PGXS := $(shell $(PG_CONFIG) --pgxs)
 include $(PGXS)
 
 # PGXS passes on the options of the server's compiler, which may be gcc.
 ifneq ($(findstring clang,$(shell $(CC) --version)),)
 override CFLAGS += -Wno-unknown-warning-option -Wno-ignored-optimization-argument
+endif
 endif
 
 # No dependency tracking in PGXS: a changed header, or version, rebuilds what may use it.
@@ -121,6 +126,12 @@ sql/idem--$(IDEM_VERSION).sql: sql/head.sql $(PARTS)
 	cat $^ >$@
 sql/idem--%--$(IDEM_VERSION).sql: sql/head.sql $(PARTS) $(wildcard sql/update/*.sql)
 	cat sql/head.sql sql/update/before.sql $(call migrations,$*) $(PARTS) sql/update/after.sql >$@
+
+# Always made anew, since IDEM_SCHEMA may have changed.
+IDEM_SCHEMA = public
+.PHONY: idem-plain.sql
+idem-plain.sql:
+	sql/plain/build $(IDEM_VERSION) '$(IDEM_SCHEMA)' >$@ || { rm -f $@; false; }
 
 .PHONY: relay install-relay uninstall-relay clean-relay demo test deb dist
 

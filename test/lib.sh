@@ -230,12 +230,9 @@ as_plain_user() {
 
 # PostgreSQL looks for its library and share folders relative to its
 # executables.  So copied executables beside linked folders make an installation
-# of our own, and nothing is installed into the system's.  Builds in a copy of
-# the source as well (DIR/build).  Sets STAGE_BIN.  Calling it again brings the
-# folder up to date.
-stage() {
+# of our own, without idem.  Sets STAGE_BIN.
+stage_server() {
 	local dir=$1 bindir folder
-	shift
 
 	{ find_pg_config && is_pg_config "$PG_CONFIG"; } || die 'there is no PostgreSQL with headers, version 15 or newer; PG_CONFIG may name its pg_config'
 	mkdir -p "$dir/build"
@@ -254,7 +251,16 @@ stage() {
 		find "$dir" -type l \( -name 'idem*.so' -o -name idem-kafka -o -name 'idem*--*.sql' -o -name 'idem*.control' \
 			-o -path '*/bitcode/idem*' \) -delete
 	fi
+}
 
+# Installs idem into such a server, and nothing into the system's.  Builds in a copy of the
+# source (DIR/build).  Calling it again brings the folder up to date.
+stage() {
+	local dir
+
+	stage_server "$1"
+	dir=$(cd "$1" && pwd)
+	shift
 	copy_source "$dir/build" || return
 	[ -z "${IDEM_BUILT:-}" ] || copy_built "$IDEM_BUILT" "$dir/build" || return
 	make -s -j"$(nproc)" -C "$dir/build" PG_CONFIG="$PG_CONFIG" "$@" || return

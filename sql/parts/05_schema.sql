@@ -8,27 +8,38 @@
 
 DO $$
 DECLARE
-	members CONSTANT oid[] := ARRAY(
+	members oid[] := ARRAY(
 		SELECT d.objid FROM pg_depend AS d JOIN pg_extension AS e ON d.refclassid = 'pg_extension'::regclass AND e.oid = d.refobjid
 		WHERE e.extname = 'idem' AND d.deptype = 'e' AND d.classid = 'pg_proc'::regclass);
 	stranger regprocedure;
 BEGIN
+	-- plain: IF to_regprocedure('idem.plain_version()') IS NOT NULL THEN members := ARRAY(SELECT idem.routines()); END IF;
 	IF '@extschema@' = 'idem' THEN
 		RAISE EXCEPTION 'extension "idem" cannot put its functions into schema "idem"'
 			USING ERRCODE = 'invalid_schema_name',
 				HINT = 'The extension makes the schema "idem" for its tables. Choose another schema for its functions, for example CREATE EXTENSION idem SCHEMA public.';
 	END IF;
+	IF members = '{}' AND to_regprocedure('idem.plain_version()') IS NOT NULL THEN
+		RAISE EXCEPTION 'this database has the plain SQL install of idem'
+			USING ERRCODE = 'duplicate_object', HINT = 'A database has one form of idem. docs/managed.md says how to move to the other.';
+	END IF;
 	-- Migration tools create the schema first.  It is made anew, so that nobody keeps a right to create objects in it.
 	IF members = '{}' AND EXISTS (
 		SELECT FROM pg_namespace AS n JOIN pg_roles AS r ON r.oid = n.nspowner
+		-- extension only
 		WHERE n.nspname = 'idem' AND r.rolsuper
+		-- end of extension only
+		-- plain: WHERE n.nspname = 'idem' AND r.rolname = current_user
 			AND NOT EXISTS (SELECT FROM pg_depend WHERE refclassid = 'pg_namespace'::regclass AND refobjid = n.oid))
 	THEN
 		DROP SCHEMA idem;
 	ELSIF members = '{}' AND EXISTS (SELECT FROM pg_namespace WHERE nspname = 'idem') THEN
 		RAISE EXCEPTION 'schema "idem" already exists'
 			USING ERRCODE = 'duplicate_schema',
+				-- extension only
 				HINT = 'The extension makes the schema "idem" for its tables, and adopts only an empty one that a superuser owns. Rename or drop the schema that exists.';
+				-- end of extension only
+				-- plain: HINT = 'idem makes this schema for its tables, and adopts only an empty one that you own. Rename the schema that exists.';
 	END IF;
 
 	-- With two functions of one name, a call could run the wrong one.  An update looks only at the names that it adds.
@@ -39,7 +50,10 @@ BEGIN
 	IF FOUND THEN
 		RAISE EXCEPTION 'function % has the name of a function of the extension "idem"', stranger
 			USING ERRCODE = 'duplicate_function',
+				-- extension only
 				HINT = 'A call could run the wrong function. Drop or rename yours, or choose another schema for the extension, for example CREATE EXTENSION idem SCHEMA app.';
+				-- end of extension only
+				-- plain: HINT = 'A call could run the wrong function. Drop or rename yours, or choose another schema: make idem-plain.sql IDEM_SCHEMA=app.';
 	END IF;
 END
 $$;

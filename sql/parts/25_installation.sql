@@ -7,10 +7,13 @@
 CREATE OR REPLACE FUNCTION idem.last_recovery() RETURNS text
 	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 BEGIN ATOMIC
+	-- extension only
 	SELECT coalesce((array_agg(line ORDER BY n DESC))[1], '')
 	FROM pg_read_binary_file('pg_wal/' || left(pg_walfile_name(pg_current_wal_lsn()), 8) || '.history', 0, 16777216, true) AS history,
 		string_to_table(encode(history, 'escape'), chr(10)) WITH ORDINALITY AS lines (line, n)
 	WHERE split_part(line, chr(9), 3) ~ '^(before|after|at restore point|reached consistency)';
+	-- end of extension only
+	-- plain: SELECT '';
 END;
 COMMENT ON FUNCTION idem.last_recovery() IS 'internal: the last point-in-time recovery of this server';
 

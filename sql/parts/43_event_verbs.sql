@@ -59,12 +59,14 @@ BEGIN
 	ELSE
 		LOCK TABLE idem.outbox IN ROW EXCLUSIVE MODE;
 	END IF;
+	-- extension only
 	IF NOT EXISTS (
 		SELECT FROM pg_depend AS d JOIN pg_extension AS e ON d.refclassid = 'pg_extension'::regclass AND e.oid = d.refobjid
 		WHERE d.classid = 'pg_class'::regclass AND d.objid = 'idem.outbox'::regclass AND d.deptype = 'e' AND e.extname = 'idem')
 	THEN
 		RAISE EXCEPTION 'the extension "idem" was dropped' USING ERRCODE = 'undefined_table';
 	END IF;
+	-- end of extension only
 	IF num_nonnulls(event_id, topic, key, since, until) = 0 THEN
 		RAISE EXCEPTION 'no argument says which events are meant'
 			USING ERRCODE = 'null_value_not_allowed', HINT = 'Give event_id, topic or key, for example topic => ''orders''.';

@@ -217,5 +217,7 @@ CREATE OR REPLACE FUNCTION @extschema@.idem_relay_sweep() RETURNS boolean
 	LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION @extschema@.idem_relay_sweep() IS 'asks the relay to read the whole outbox for unpublished rows';
 
+-- extension only
 -- If a relay runs already, it starts to work now.
 SELECT @extschema@.idem_relay_sweep();
+-- end of extension only

@@ -30,7 +30,12 @@ CREATE OR REPLACE VIEW idem.metrics AS
 				'Kafka producers that failed and were replaced; begins at 0 when the worker starts'),
 			('idem_relay_order_violations_total', '{}', coalesce(r.order_violations, 0), 'counter',
 				'events that Kafka stored after a later event of their key; begins at 0 when the worker starts'),
-			('idem_library_info', jsonb_build_object('version', (SELECT extversion FROM pg_extension WHERE extname = 'idem'), 'librdkafka', coalesce(r.librdkafka, '')), 1, 'gauge',
+			('idem_library_info', jsonb_build_object('version',
+				-- extension only
+				(SELECT extversion FROM pg_extension WHERE extname = 'idem'),
+				-- end of extension only
+				-- plain: '@version@',
+				'librdkafka', coalesce(r.librdkafka, '')), 1, 'gauge',
 				'versions of idem and of librdkafka, as labels')
 		) AS f (name, labels, value, kind, help)
 		UNION ALL

@@ -46,9 +46,12 @@ BEGIN
 	FOR member IN
 		SELECT p.oid::regprocedure
 		FROM pg_proc AS p
+		-- extension only
 		JOIN pg_depend AS d ON d.classid = 'pg_proc'::regclass AND d.objid = p.oid AND d.deptype = 'e'
 		JOIN pg_extension AS e ON d.refclassid = 'pg_extension'::regclass AND d.refobjid = e.oid
 		WHERE e.extname = 'idem' AND p.proname = ANY (names)
+		-- end of extension only
+		-- plain: WHERE p.oid IN (SELECT idem.routines()) AND p.proname = ANY (names || '{id_from,plain_version}')
 	LOOP
 		EXECUTE format('GRANT EXECUTE ON ROUTINE %s TO %s', member, grantee);
 	END LOOP;
@@ -58,52 +61,14 @@ BEGIN
 	ELSIF kind = 'operator' THEN
 		EXECUTE format('GRANT SELECT ON idem.idempotency, idem.resolution, idem.unresolved, idem.outbox, idem.outbox_once, idem.inbox, idem.inbox_forgotten, idem.dead_letter, idem.relay_status, idem.stopped_topics, idem.metrics, idem.paused, idem.hash_keys TO %s', grantee);
 		EXECUTE format('GRANT SELECT, INSERT, UPDATE, DELETE ON idem.topic TO %s', grantee);
+		-- plain: EXECUTE format('GRANT SELECT ON idem.settings TO %s', grantee);
 	ELSIF kind = 'backup' THEN
 		EXECUTE format('GRANT SELECT ON %s TO %s',
+			-- extension only
 			(SELECT array_to_string(extconfig::regclass[], ', ') FROM pg_extension WHERE extname = 'idem'), grantee);
+			-- end of extension only
+			-- plain: (SELECT string_agg(oid::regclass::text, ', ') FROM pg_class WHERE relnamespace = 'idem'::regnamespace AND relkind IN ('r', 'p', 'S')), grantee);
 	END IF;
 END
 $$;
 COMMENT ON FUNCTION idem.grant_rights(text, text) IS 'gives a role the rights that its work needs: application, consumer, operator or backup';
-
---
--- Privileges: nothing to PUBLIC
---
--- PUBLIC keeps the right on the functions that convert an argument to idem.id.  They run before the function
--- that is called.  Without this right, the error would name them, and not the function that the role may not
--- call.
---
--- Types are not for PUBLIC either: a role that may use a type can create a column of it, and then the type
--- can't be changed or dropped.  (The row types of tables keep their rights: pg_dump would warn about each.)
---
-
-DO $$
-DECLARE
-	object text;
-BEGIN
-	FOR object IN
-		SELECT 'ROUTINE ' || d.objid::regprocedure
-		FROM pg_depend AS d
-		JOIN pg_extension AS e ON e.oid = d.refobjid
-		WHERE e.extname = 'idem' AND d.refclassid = 'pg_extension'::regclass
-			AND d.classid = 'pg_proc'::regclass AND d.deptype = 'e'
-		UNION ALL
-		SELECT 'TYPE ' || t.oid::regtype
-		FROM pg_type AS t
-		LEFT JOIN pg_class AS c ON c.oid = t.typrelid
-		WHERE t.typnamespace = 'idem'::regnamespace AND t.typelem = 0 AND (c.relkind = 'c' OR t.typrelid = 0)
-	LOOP
-		EXECUTE format('REVOKE ALL ON %s FROM PUBLIC', object);
-	END LOOP;
-END
-$$;
-GRANT EXECUTE ON FUNCTION idem.id_in(cstring), idem.id_from_bytes(bytea), idem.id_from_character(character) TO PUBLIC;
-
--- Monitoring roles may read the figures.  These have no content of events or records.
-GRANT USAGE ON SCHEMA idem TO pg_monitor;
-GRANT SELECT ON idem.relay_status, idem.stopped_topics, idem.metrics, idem.paused TO pg_monitor;
-GRANT EXECUTE ON FUNCTION idem.relay_state(), idem.relay_figures(), idem.relay_stopped(), idem.outbox_waiting(), idem.outbox_parked(), idem.kept_leaves(), @extschema@.idem_health(interval, boolean) TO pg_monitor;
-
--- pg_dump reads these sequences even with --schema-only, which the owner of the database must be able to run.
-GRANT USAGE ON SCHEMA idem TO pg_database_owner;
-GRANT SELECT ON SEQUENCE idem.attempt, idem.outbox_seq, idem.resolution_resolution_id_seq TO pg_database_owner;

@@ -21,6 +21,8 @@ use Idem::Wait;
 
 use parent -norequire, 'PostgreSQL::Test::Cluster';
 
+my $root = Cwd::realpath(__FILE__) =~ s{/test/perl/Idem/Cluster\.pm$}{}r;
+
 # Columns of idem.relay_status that tests look at.
 my @status_columns = qw(pid state hint brokers in_flight published failed last_error);
 
@@ -39,6 +41,7 @@ INIT
 #	databases => 'a,b'	idem.databases, 'postgres' unless given
 #	preload => 0		without shared_preload_libraries
 #	extension => 0		without CREATE EXTENSION in the database postgres
+#	plain => 1			the plain SQL install instead of the extension, and nothing preloaded; IDEM_PLAIN is the default
 #	tells_waits => 1	its log tells who waits for a lock: waits_told()
 #	conf => 'lines'		more of postgresql.conf, wins over ours
 sub start_new
@@ -46,13 +49,44 @@ sub start_new
 	my ($class, $name, %options) = @_;
 	my $node = $class->new($name);
 
+	$node->{plain} = $options{plain} // $ENV{IDEM_PLAIN};
+	$options{preload} = 0 if $node->{plain};
 	# whatever the machine's locale is
 	$node->init(extra => [ '--encoding=UTF8', '--locale=C.UTF-8' ]);
 	$node->append_conf('postgresql.conf', _configuration(%options));
 	$node->start;
-	$node->safe_psql('postgres', 'CREATE EXTENSION idem')
-	  unless defined $options{extension} && !$options{extension};
+	$node->safe_psql('postgres', 'CREATE ROLE idem_owner LOGIN CREATEDB') if $node->{plain};
+	$node->install('postgres') if $options{extension} // 1;
 	return $node;
+}
+
+# The text of the plain SQL install.
+sub plain_sql
+{
+	my ($self, $schema) = @_;
+	my ($version) = PostgreSQL::Test::Utils::slurp_file("$root/idem.control") =~ /^default_version = '(.*)'/m;
+	my ($sql, $error) = PostgreSQL::Test::Utils::run_command([ "$root/sql/plain/build", $version, $schema // 'public' ]);
+
+	die $error if $error ne '';
+	return $sql;
+}
+
+# Installs idem in the form that the server was started for.  The plain one belongs to idem_owner, who is no superuser.
+sub install
+{
+	my ($self, $database) = @_;
+
+	return $self->safe_psql($database, 'CREATE EXTENSION idem') unless $self->{plain};
+	return $self->safe_psql($database, qq{ALTER DATABASE "$database" OWNER TO idem_owner; SET SESSION AUTHORIZATION idem_owner;\n} . $self->plain_sql);
+}
+
+# Makes a plain install honour SET idem.NAME and idem.test_clock.
+sub allow_set
+{
+	my ($self, $database) = @_;
+
+	return unless $self->{plain};
+	return $self->safe_psql($database // 'postgres', "SET ROLE idem_owner;\n\\i $root/test/plain/settings.sql");
 }
 
 # A real server's durability: the tests kill servers and look at what is left.

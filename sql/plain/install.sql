@@ -1,0 +1,48 @@
+-- idem @version@ in plain SQL, for servers where its extension can't be installed: see docs/managed.md.
+--
+-- Run it as the owner of the database.  It is one statement, which installs idem or updates it.
+
+DO $idem_install$
+DECLARE
+	callers_path	CONSTANT pg_catalog.text := pg_catalog.current_setting('search_path');
+	callers_strings	CONSTANT pg_catalog.text := pg_catalog.current_setting('standard_conforming_strings');
+	existing		pg_catalog.text[] := '{}';
+	statement		pg_catalog.text;
+BEGIN
+	SET LOCAL search_path = pg_catalog, pg_temp;
+	SET LOCAL standard_conforming_strings = on;
+
+	IF current_setting('server_version_num')::integer < 150000 OR getdatabaseencoding() <> 'UTF8' THEN
+		RAISE EXCEPTION 'the plain SQL install of idem needs PostgreSQL 15 or newer, and a database in UTF8'
+			USING ERRCODE = 'feature_not_supported', HINT = 'Create the database with ENCODING ''UTF8''.';
+	ELSIF EXISTS (SELECT FROM pg_extension WHERE extname = 'idem') THEN
+		RAISE EXCEPTION 'this database has the extension "idem"'
+			USING ERRCODE = 'duplicate_object', HINT = 'A database has one form of idem. docs/managed.md says how to move to the other.';
+	END IF;
+
+	IF to_regprocedure('idem.plain_version()') IS NOT NULL THEN
+		IF (SELECT pg_get_userbyid(nspowner) FROM pg_namespace WHERE nspname = 'idem') <> current_user THEN
+			RAISE EXCEPTION 'only the owner of schema "idem" can update idem'
+				USING ERRCODE = 'insufficient_privilege', HINT = 'Log in as that role, or use SET ROLE.';
+		ELSIF string_to_array(idem.plain_version(), '.')::integer[] > string_to_array('@version@', '.')::integer[] THEN
+			RAISE EXCEPTION 'this database has idem %, which is newer than @version@', idem.plain_version()
+				USING ERRCODE = 'object_not_in_prerequisite_state', HINT = 'Run the file of that version, or of a later one.';
+		ELSIF to_regprocedure('@extschema@.idem_uuid7()') IS NULL THEN
+			RAISE EXCEPTION 'the functions of idem are not in schema @extschema@'
+				USING ERRCODE = 'invalid_schema_name', HINT = 'Make this file with the IDEM_SCHEMA of the first install.';
+		END IF;
+		existing := ARRAY(SELECT object FROM idem.objects());
+	END IF;
+@files@
+	-- New objects lose what ALTER DEFAULT PRIVILEGES gave them.  The others keep their grants.
+	FOR statement IN
+		SELECT DISTINCT format('REVOKE ALL ON %s FROM %s', o.object, CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END)
+		FROM idem.objects() AS o, aclexplode(o.acl) AS a
+		WHERE o.object <> ALL (existing) AND a.grantee <> a.grantor
+	LOOP
+		EXECUTE statement;
+	END LOOP;
+@privileges@
+	PERFORM set_config('standard_conforming_strings', callers_strings, true), set_config('search_path', callers_path, true);
+END
+$idem_install$;
