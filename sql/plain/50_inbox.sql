@@ -1,0 +1,100 @@
+--
+-- The inbox, as in src/outbox/idem_inbox.c
+--
+
+-- A sweep inserts or updates the row of a leaf in each transaction that deletes ids from it.  Rows may be missing.
+DO $$ BEGIN IF to_regclass('idem.inbox_swept') IS NULL THEN
+	CREATE TABLE idem.inbox_swept (
+		slot	smallint PRIMARY KEY,
+		sweeps	bigint NOT NULL
+	);
+END IF; END $$;
+COMMENT ON TABLE idem.inbox_swept IS 'internal: lets inbox_apply notice a sweep that its snapshot does not show';
+COMMENT ON COLUMN idem.inbox_swept.slot IS 'number of the inbox partition';
+COMMENT ON COLUMN idem.inbox_swept.sweeps IS 'how many transactions have deleted ids from it';
+
+CREATE OR REPLACE FUNCTION idem.inbox_slot(event_id uuid) RETURNS smallint
+	LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL SAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	RETURN coalesce(idem.uuid7_day(event_id) % 64, 64);
+END
+$$;
+
+CREATE OR REPLACE FUNCTION idem.inbox_id(event_id text) RETURNS uuid
+	LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL SAFE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	given	CONSTANT text COLLATE "C" := event_id;
+BEGIN
+	-- the usual spelling, which is quicker to recognize, or another that the type uuid takes
+	IF idem.is_uuid(given) OR given ~* '^(([0-9a-f]{4}-?){7}[0-9a-f]{4}|[{]([0-9a-f]{4}-?){7}[0-9a-f]{4}[}])$' THEN
+		IF given::uuid <> '00000000-0000-0000-0000-000000000000' THEN
+			RETURN given::uuid;
+		END IF;
+	ELSIF idem.check_name(given, 'event_id') !~* E'^[ "''[<{\\\\]|[] "''>]$|^(undefined|null|none|nil|nan)$' THEN
+		RETURN @extschema@.idem_event_id('611a84fb-79f6-4f5d-b435-9aa34e877022'::uuid, given);
+	END IF;
+	RAISE invalid_parameter_value USING MESSAGE = format('event_id must not be "%s"', given), COLUMN = 'event_id',
+		DETAIL = 'Programs write this text for a value that is missing or was not decoded.',
+		HINT = 'Give the text of the header ce_id. If this text really is the name of an event, give idem_event_id(namespace, name).';
+END
+$$;
+
+CREATE OR REPLACE FUNCTION idem.inbox_insert(name text, id uuid) RETURNS boolean
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE
+AS $$
+DECLARE
+	leaf	CONSTANT smallint := idem.inbox_slot(id);
+BEGIN
+	INSERT INTO idem.inbox (consumer, event_id, slot) VALUES (name, id, leaf) ON CONFLICT (consumer, event_id, slot) DO NOTHING;
+	-- Ids of yesterday and later, and those without a time, are never noted as forgotten.
+	IF NOT FOUND OR leaf = 64 OR idem.uuid7_day(id) >= idem.utc_day(idem.clock()) - 1 THEN
+		RETURN FOUND;
+	END IF;
+
+	-- A sweep that deleted this id has committed by now, but an older snapshot does not show what it noted.  A conflict
+	-- with its row then raises 40001.  Unlike FOR SHARE, this also finds a row that is new, and keeps no lock on one.
+	IF current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN
+		INSERT INTO idem.inbox_swept VALUES (leaf, 0) ON CONFLICT DO NOTHING;
+	END IF;
+	-- A letter that this transaction has from inbox_take was never applied.
+	IF EXISTS (SELECT FROM idem.inbox_forgotten WHERE consumer = name COLLATE "C" AND slot = leaf AND id BETWEEN first_id AND last_id)
+		AND NOT EXISTS (SELECT FROM idem.dead_letter WHERE consumer = name COLLATE "C" AND event_id = id AND state = 'applied' AND settled_at = now())
+	THEN
+		RAISE 'event % is too old to know whether consumer "%" has applied it', id, name USING ERRCODE = 'ID006',
+			DETAIL = 'The inbox no longer has the ids of the events that this consumer applied at that time.',
+			HINT = 'Roll back, and make the message a dead letter with inbox_fail. See "An event that is too old" in docs/consumers.md.';
+	END IF;
+	RETURN true;
+END
+$$;
+COMMENT ON FUNCTION idem.inbox_insert(text, uuid) IS 'internal: inbox_apply for checked arguments';
+
+CREATE OR REPLACE FUNCTION @extschema@.inbox_apply(consumer text, event_id text) RETURNS boolean
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	RETURN idem.inbox_insert(idem.check_name(consumer, 'consumer'), idem.inbox_id(idem.require_arg(event_id, 'event_id')));
+END
+$$;
+
+CREATE OR REPLACE FUNCTION @extschema@.inbox_apply_many(consumer text, event_ids text[]) RETURNS boolean[]
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	name	CONSTANT text := idem.check_name(consumer, 'consumer');
+	is_new	boolean[] := array_fill(false, ARRAY[cardinality(idem.require_arg(event_ids, 'event_ids'))]);
+	id		uuid;
+	place	integer;
+BEGIN
+	IF cardinality(event_ids) > 10000 THEN
+		PERFORM idem.refuse_arg('event_ids', format('has %s elements', cardinality(event_ids)), 'Apply at most 10000 in one call.');
+	END IF;
+	-- In the order of the ids, so that two calls with the same events do not deadlock.
+	FOR id, place IN SELECT idem.inbox_id(idem.require_arg(e, 'event_ids')), n FROM unnest(event_ids) WITH ORDINALITY AS u (e, n) ORDER BY 1, 2 LOOP
+		is_new[place] := idem.inbox_insert(name, id);
+	END LOOP;
+	RETURN is_new;
+END
+$$;
