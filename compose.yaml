@@ -1,20 +1,25 @@
 # PostgreSQL with idem, and Kafka with a topic, for a look on a laptop: docker compose up
 # They share a network, so each of them and every program outside finds the other at localhost.
-# That network belongs to the postgres container: after restarting it, restart kafka too.
 services:
+  # An idle container owns that network, so that restarting postgres or kafka does not cut off the other.
+  network:
+    image: apache/kafka:4.3.1
+    entrypoint: [tail, -f, /dev/null]
+    init: true
+    ports: ["127.0.0.1:5432:5432", "127.0.0.1:9092:9092"]
   postgres:
     build: .
     command: postgres -c shared_preload_libraries=idem -c idem.kafka_brokers=localhost:9092
     environment:
       POSTGRES_DB: shop
       POSTGRES_PASSWORD: shop
-    ports: ["127.0.0.1:5432:5432", "127.0.0.1:9092:9092"]
+    network_mode: service:network
   kafka:
     image: apache/kafka:4.3.1
-    network_mode: service:postgres
+    network_mode: service:network
   topic:
     image: apache/kafka:4.3.1
-    network_mode: service:postgres
+    network_mode: service:network
     command: >
       /opt/kafka/bin/kafka-topics.sh --bootstrap-server localhost:9092
       --create --if-not-exists --topic shop.orders
