@@ -70,6 +70,8 @@ LIBRARIES_PACKAGES=(python3-venv maven)
 POOLER_PACKAGES=(pgbouncer)
 # A cluster that fails over by itself, for long:storm.
 STORM_PACKAGES=(patroni etcd-server python3-etcd python3-psutil)
+# promtool, for long:alerts.
+ALERTS_PACKAGES=(prometheus)
 # A browser, for the page of the lab.
 BROWSER_PACKAGES=(chromium chromium-driver)
 # What it takes to compare hashes with a second writer.
@@ -121,11 +123,13 @@ need() {
 	fi
 	note "installing ${missing[*]}"
 	apt_install "${missing[@]}"
-	# Debian starts etcd as a system service, and tests run their own.  Patroni does not start without a configuration.
-	if [[ " ${missing[*]} " == *" etcd-server "* ]]; then
-		"${sudo[@]}" invoke-rc.d --quiet etcd stop
-		"${sudo[@]}" update-rc.d etcd disable
-	fi
+	# Debian starts these as system services, which no test uses.  Patroni does not start without a configuration.
+	for package in etcd-server prometheus; do
+		if [[ " ${missing[*]} " == *" $package "* ]]; then
+			"${sudo[@]}" invoke-rc.d --quiet "${package%-server}" stop
+			"${sudo[@]}" update-rc.d "${package%-server}" disable
+		fi
+	done
 	find_pg_config || true
 }
 

@@ -6,7 +6,10 @@ groups:
   - name: idem
     rules:
       - alert: IdemFiguresMissing
-        expr: absent(idem_relay_stalled_seconds)
+        # No database reports, or one has stopped within the last day while others go on.
+        expr: >
+          absent(idem_relay_stalled_seconds)
+          or ((count_over_time(idem_relay_stalled_seconds[1d]) unless idem_relay_stalled_seconds) and on () idem_relay_stalled_seconds)
         for: 5m
         labels: {severity: page}
         annotations:

@@ -14,6 +14,19 @@ tests:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 10m, exp_samples: []}
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 20m, exp_samples: [{labels: '{alertname="IdemFiguresMissing"}', value: 1}]}
 
+  - name: one database of one server is missing for a while
+    interval: 1m
+    input_series:
+      - {series: 'idem_relay_stalled_seconds{instance="a", database="shop"}', values: '0x150'}
+      - {series: 'idem_relay_stalled_seconds{instance="b", database="billing"}', values: '0x150'}
+      - {series: 'idem_relay_stalled_seconds{instance="b", database="shop"}', values: '0x10 stale _x120 0x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 14m, exp_samples: []}
+      - expr: 'count by (alertname, instance, database) (ALERTS{alertstate="firing"})'
+        eval_time: 2h
+        exp_samples: [{labels: '{alertname="IdemFiguresMissing", instance="b", database="shop"}', value: 1}]
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 140m, exp_samples: []}
+
   - name: each fault for a while
     interval: 1m
     input_series:

@@ -57,14 +57,6 @@ foreach my $file (qw(alerts.yml dashboard.json))
 	is(join(' ', grep { !$known{$_} } slurp_file("$root/examples/monitoring/$file") =~ /\b(idem_\w+_\w+)\b/g), '', "$file names no other");
 }
 
-SKIP:
-{
-	my $promtool = `command -v promtool 2>/dev/null` =~ s/\n//r;
-
-	skip 'there is no promtool', 1 unless $promtool;
-	command_ok([ $promtool, 'test', 'rules', "$root/test/data/alerts_test.yml" ], 'each alert fires, and ends');
-}
-
 $watcher->query($_) foreach blocks('Monitoring', 'sql');
 pass('the statements of docs/operations.md work');
 
