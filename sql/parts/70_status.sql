@@ -188,6 +188,7 @@ BEGIN
 	END IF;
 	SELECT * INTO relay FROM idem.relay_status;
 	IF relay.waiting > 0 AND (relay.stalled > max_age OR
+		-- plain: relay.state = 'not running' OR
 		relay.state IN ('paused', 'misconfigured', 'no brokers', 'not enabled', 'not preloaded')) THEN
 		RAISE EXCEPTION 'events wait to be published, and the relay is in state "%"', relay.state
 			USING ERRCODE = 'ID007',
