@@ -94,8 +94,8 @@ make_client(Question *q, char *error, size_t error_size)
 
 	rd_kafka_conf_set_log_cb(q->conf, NULL);
 	rd_kafka_conf_set_events(q->conf, RD_KAFKA_EVENT_ERROR);
-	/* librdkafka 2.10.0 crashes without a list of brokers, when all are down */
-	if (rd_kafka_conf_set(q->conf, "bootstrap.servers", "", error, error_size) == RD_KAFKA_CONF_OK &&
+	/* An empty list: without one, librdkafka 2.10.0 crashes when all brokers are down.  "" would mean none. */
+	if (rd_kafka_conf_set(q->conf, "bootstrap.servers", ",", error, error_size) == RD_KAFKA_CONF_OK &&
 		rd_kafka_conf_set(q->conf, "allow.auto.create.topics", "false", error, error_size) == RD_KAFKA_CONF_OK)
 		rk = rd_kafka_new(RD_KAFKA_PRODUCER, q->conf, error, error_size);
 	if (rk != NULL)
