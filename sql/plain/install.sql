@@ -8,6 +8,7 @@ DECLARE
 	callers_strings	CONSTANT pg_catalog.text := pg_catalog.current_setting('standard_conforming_strings');
 	existing		pg_catalog.text[] := '{}';
 	statement		pg_catalog.text;
+	hint			pg_catalog.text;
 BEGIN
 	SET LOCAL search_path = pg_catalog, pg_temp;
 	SET LOCAL standard_conforming_strings = on;
@@ -44,5 +45,10 @@ BEGIN
 	END LOOP;
 @privileges@
 	PERFORM set_config('standard_conforming_strings', callers_strings, true), set_config('search_path', callers_path, true);
+EXCEPTION WHEN duplicate_schema OR duplicate_function OR invalid_schema_name OR insufficient_privilege THEN
+	-- The same error without its context, which is the text of a whole file.
+	GET STACKED DIAGNOSTICS hint = PG_EXCEPTION_HINT;
+	RAISE USING ERRCODE = SQLSTATE, MESSAGE = SQLERRM,
+		HINT = coalesce(nullif(hint, ''), 'You need CREATE on the database and on the schema @extschema@, and the use of pgcrypto.');
 END
 $idem_install$;

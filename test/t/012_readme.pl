@@ -21,7 +21,8 @@ idem.lease = '1 h'
 log_statement = 'all'
 log_line_prefix = '>%v>'
 END
-my $read = 0;
+$node->allow_set;
+my $read = -s $node->logfile;
 my %compiled;
 
 # The transactions that have completed or settled a record since the last time, as SQL.

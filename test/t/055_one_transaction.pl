@@ -14,7 +14,7 @@ use Idem::Shop;
 # JDBC knows no Unix sockets.
 my $node = Idem::Cluster->start_new('main', preload => 0, extension => 0, conf => "listen_addresses = '127.0.0.1'\n");
 $node->value('CREATE DATABASE shop');
-$node->value(slurp_file('examples/shop.sql'), 'shop');
+$node->set_up('shop', 'examples/shop.sql');
 
 my $uuid = '[0-9a-f]{8}-[0-9a-f-]{27}';
 my $folder = PostgreSQL::Test::Utils::tempdir('clients');

@@ -19,7 +19,7 @@ my $topic = 'payments.payment-authorized';
 my $kafka = Idem::Kafka->new;
 $kafka->create_topic($topic, 1);
 my $node = Idem::Cluster->start_new('main', kafka => $kafka, databases => '*', extension => 0, conf => "fsync = off\n");
-$node->safe_psql('postgres', slurp_file('examples/django/setup.sql'));
+$node->set_up('postgres', 'examples/django/setup.sql');
 my ($bank, $port) = map { PostgreSQL::Test::Cluster::get_free_port() } 1, 2;
 local @ENV{qw(PGHOST PGPORT PYTHONPATH BANK_URL)} = ($node->host, $node->port, 'clients/python', "http://127.0.0.1:$bank");
 
@@ -40,7 +40,7 @@ is($node->safe_psql($clone, $marks), 1, 'a clone inherits the mark');
 $node->safe_psql($clone, "SELECT outbox_emit('$topic', 'test', 'test', '{}')");
 IPC::Run::run([ 'pg_dump', 'courses_template' ], '>', \my $dump) or die 'pg_dump failed';
 $node->safe_psql('postgres', $dump);
-is($node->value($marks), 0, 'a dump omits it');
+is($node->value($marks), $node->{plain} ? 1 : 0, 'a dump omits it, unless it is of the plain SQL install');
 
 command_ok(manage(qw(owner migrate --database), $_), "the owner migrates $_") foreach qw(default enrollment);
 my $log = "$PostgreSQL::Test::Utils::log_path/078_django_programs.log";
@@ -53,6 +53,14 @@ wait_until('a payment', sub {
 		content => '{"offering_id": "sql-101", "amount_cents": 4990, "currency": "EUR", "payment_method_token": "tok_1"}' });
 	return ($answer->{status} == 201, $answer->{content});
 });
+if ($node->{plain})
+{
+	# No relay runs in this server: the test forwards the event.
+	my ($event) = $node->outbox('courses_payments');
+
+	IPC::Run::run([ qw(kcat -P -t), $topic, '-b', $kafka->brokers, '-H', "ce_id=$event->{event_id}", '-H', "ce_type=$event->{event_type}" ], '<', \"$event->{value}\n")
+	  or die 'kcat failed';
+}
 wait_until('its seat', sub { $node->safe_psql('courses_enrollment', 'SELECT principal_id FROM courses_seat') eq 'bela' });
 command_ok(manage(qw(payments sweep)), 'the service role may sweep');
 like($http->get("$ENV{BANK_URL}/control")->{content}, qr/"captures": 1,/, 'the bank has charged once');
