@@ -2,6 +2,13 @@
 -- Idempotency keys, as in src/record/idem_key.c
 --
 
+CREATE OR REPLACE FUNCTION idem.trim_key(header text) RETURNS text
+	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
+	RETURN regexp_replace(btrim(header, E' \t'),
+		replace($re$^(STRING)(?:; *[a-z*][a-z0-9_.*-]*(?:=(?:STRING|%"[ !#-~]*"|[!#-+\--:<-~]+))?)+$$re$,
+			'STRING', $re$"(?:[ !#-\[\]-~]|\\["\\])*"$re$), $re$\1$re$);
+COMMENT ON FUNCTION idem.trim_key(text) IS 'internal: a header without outer blanks, and without the parameters of a quoted key (RFC 9651)';
+
 CREATE OR REPLACE FUNCTION idem.unquote(string text) RETURNS text
 	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
 	RETURN CASE WHEN string ~ $re$^"(?:[ !#-\[\]-~]|\\["\\])*"$$re$ THEN regexp_replace(left(right(string, -1), -1), $re$\\(.)$re$, $re$\1$re$, 'g') END;
@@ -16,7 +23,7 @@ CREATE OR REPLACE FUNCTION @extschema@.idem_key(header text) RETURNS text
 	LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL SAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-	given	CONSTANT text COLLATE "C" := btrim(header, E' \t');
+	given	CONSTANT text COLLATE "C" := idem.trim_key(header);
 	key		text COLLATE "C" := given;
 BEGIN
 	IF given LIKE '"%' THEN
@@ -39,11 +46,17 @@ CREATE OR REPLACE FUNCTION idem.is_odd(given text) RETURNS boolean
 		OR given = '00000000-0000-0000-0000-000000000000' OR given <> idem.id_read(given);
 COMMENT ON FUNCTION idem.is_odd(text) IS 'internal: whether a principal or key may be refused, or stored in another spelling';
 
+-- No word for a missing value has a digit from 1 to 9.
+CREATE OR REPLACE FUNCTION idem.is_ordinary(given text) RETURNS boolean
+	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
+	RETURN octet_length(given) <= 255 AND given ~ '^[-a-z0_:.]*[1-9][-a-z0-9_:.]*$';
+COMMENT ON FUNCTION idem.is_ordinary(text) IS 'internal: a quick test that most principals and keys pass, and then need no other';
+
 CREATE OR REPLACE FUNCTION idem.bare_key(header text) RETURNS text
 	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
 BEGIN ATOMIC
 	SELECT CASE WHEN given NOT LIKE '"%' THEN given WHEN nested IS NULL OR idem.is_blank(nested) OR NOT idem.needs_quotes(nested) THEN key END
-	FROM btrim(header, E' \t') AS given, idem.unquote(given) AS key, idem.unquote(key) AS nested;
+	FROM idem.trim_key(header) AS given, idem.unquote(given) AS key, idem.unquote(key) AS nested;
 END;
 COMMENT ON FUNCTION idem.bare_key(text) IS 'internal: the key that 0.1.0 made of a header; NULL if today that spells another key';
 
@@ -72,20 +85,22 @@ DECLARE
 	key			text COLLATE "C" := idempotency_key;
 	given		CONSTANT text COLLATE "C" := principal_id;
 BEGIN
-	principal := idem.require_arg(principal, 'principal_id');
-	key := idem.require_arg(key, 'idempotency_key');
-	IF idem.is_odd(principal) OR idem.is_odd(key) THEN
-		IF idem.is_stored(principal, key) THEN
-			RETURN (principal, key, true)::idem.record_id;
-		ELSIF idem.is_stored(principal, idem.bare_key(key)) THEN
-			RETURN (principal, idem.bare_key(key), true)::idem.record_id;
-		ELSIF claims THEN
-			principal := idem.check_value(principal, 'principal_id');
+	IF (idem.is_ordinary(principal) AND idem.is_ordinary(key)) IS NOT TRUE THEN
+		principal := idem.require_arg(principal, 'principal_id');
+		key := idem.require_arg(key, 'idempotency_key');
+		IF idem.is_odd(principal) OR idem.is_odd(key) THEN
+			IF idem.is_stored(principal, key) THEN
+				RETURN (principal, key, true)::idem.record_id;
+			ELSIF idem.is_stored(principal, idem.bare_key(key)) THEN
+				RETURN (principal, idem.bare_key(key), true)::idem.record_id;
+			ELSIF claims THEN
+				principal := idem.check_value(principal, 'principal_id');
+			END IF;
+			principal := idem.id_read(principal);
 		END IF;
-		principal := idem.id_read(principal);
+		principal := idem.check_name(principal, 'principal_id');
+		key := @extschema@.idem_key(key);
 	END IF;
-	principal := idem.check_name(principal, 'principal_id');
-	key := @extschema@.idem_key(key);
 
 	-- the caller may have passed the key through idem_key, which lowers a UUID
 	IF idem.is_uuid(key) AND idem.is_stored(given, upper(key)) AND NOT idem.is_stored(principal, key) THEN

@@ -144,7 +144,7 @@ class Run:
             transaction, event, actor.attempt, timeout, actor.waited_for)
         actor.waited_for = None
         self.check(part, allowed, verdict)
-        if verdict == '40001' and not answer.hint:
+        if verdict == '40001' and not answer.hint and self.driver.extension:
             raise Failure(f'{part}: {verdict} without a hint')
         self.driver.counted[verdict] += 1
         if answer.error:

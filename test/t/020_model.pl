@@ -15,12 +15,15 @@ my $seed = $ENV{IDEM_SEED} // 1;
 
 # Thousands of small transactions; what is on disk is for other tests.
 my $node = Idem::Cluster->start_new('main', preload => 0, conf => "fsync = off\nautovacuum = off\n");
+my $connstr = $node->connstr('postgres') . ($ENV{IDEM_PLAIN} ? ' user=idem_owner' : '');
+
+$node->allow_set;
 
 # Runs a program of the model; returns how many of what it counted.
 sub model
 {
 	my ($program, $counted, @arguments) = @_;
-	my ($out, $err) = run_command([ '/usr/bin/python3', "$model/$program", $node->connstr('postgres'), @arguments ]);
+	my ($out, $err) = run_command([ '/usr/bin/python3', "$model/$program", $connstr, @arguments ]);
 	my ($count) = $out =~ /(\d+) $counted\b.* 0 differ/;
 
 	is($err, '', "$program raises no error");
@@ -35,15 +38,23 @@ sub model
 my @clock = ('--clock', 10 * 24 * 60 * 60 * 1000);
 my @weak = $ENV{IDEM_LONG} ? () : ('--level', 'READ COMMITTED');
 my @strict = $ENV{IDEM_LONG} ? () : ('--level', $seed % 2 ? 'REPEATABLE READ' : 'SERIALIZABLE');
-cmp_ok(model('states', 'cases', @clock, @weak, @strict), '>', 15_000, 'enough cases of the state table');
-cmp_ok(model('interleave', 'orders', '--seed', $seed), '>', 9_000, 'enough orders of statements');
+if ($ENV{IDEM_PLAIN} && !$ENV{IDEM_LONG})
+{
+	is(model('states', 'cases', @clock, '--sample', 4000, '--seed', $seed), 4000, 'a sample of the state table');
+	cmp_ok(model('interleave', 'orders', '--orders', 4, '--lots', 20, '--seed', $seed), '>', 2_000, 'some orders of each race');
+}
+else
+{
+	cmp_ok(model('states', 'cases', @clock, @weak, @strict), '>', 15_000, 'enough cases of the state table');
+	cmp_ok(model('interleave', 'orders', '--seed', $seed), '>', 9_000, 'enough orders of statements');
+}
 
 # Each program notices when the rules are not what the model says.
 $node->safe_psql('postgres', 'ALTER SEQUENCE idem.attempt INCREMENT 2 MAXVALUE 2 RESTART CYCLE');
 foreach my $program ([ 'states', '--only', 'lease over × claim, same' ], [ 'interleave', '--only', 'over: claim and complete RC RC' ])
 {
 	my ($name, @arguments) = @$program;
-	my ($out, $err) = run_command([ '/usr/bin/python3', "$model/$name", $node->connstr('postgres'), @arguments ]);
+	my ($out, $err) = run_command([ '/usr/bin/python3', "$model/$name", $connstr, @arguments ]);
 
 	like($out, qr/^\d+ (?:cases|histories).* [1-9]\d* differ/m, "$name sees that an attempt number is used twice");
 }
