@@ -2,8 +2,9 @@
 -- UUIDs (RFC 9562)
 --
 
+-- PARALLEL UNSAFE: volatile PL/pgSQL fails in a parallel CREATE TABLE AS, even in the leader.
 CREATE OR REPLACE FUNCTION @extschema@.idem_uuid7() RETURNS uuid
-	LANGUAGE plpgsql VOLATILE PARALLEL RESTRICTED SET search_path = pg_catalog, pg_temp
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
 	made_at	CONSTANT timestamptz := clock_timestamp();

@@ -142,10 +142,6 @@ BEGIN
 	IF published_at IS NOT NULL OR parked_at IS NOT NULL OR topic IS NULL THEN
 		RETURN true;
 	END IF;
-	-- An asynchronous commit is visible before it is on disk: the relay could publish an event that a crash undoes.
-	IF current_setting('synchronous_commit') = 'off' THEN
-		PERFORM idem.durable();
-	END IF;
 	-- A restore turns row_security off, and must load every row.  Roles that can only add events are always checked.
 	IF current_setting('row_security') = 'off' THEN
 		IF has_any_column_privilege(coalesce(nullif(current_setting('role'), 'none'), session_user), 'idem.outbox', 'UPDATE') THEN
@@ -155,3 +151,10 @@ BEGIN
 	RETURN idem.check_event('23514', topic, partition_key, event_type, aggregate_type, aggregate_id, payload, payload_bytes, headers);
 END
 $$;
+
+-- An asynchronous commit is visible before it is on disk: the relay could publish an event that a crash undoes.
+DO $$ BEGIN IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = 'idem.outbox'::regclass AND tgname = 'commit_durably') THEN
+	CREATE CONSTRAINT TRIGGER commit_durably AFTER INSERT ON idem.outbox
+		INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION idem.commit_durably();
+	ALTER TABLE idem.outbox ENABLE ALWAYS TRIGGER commit_durably;
+END IF; END $$;

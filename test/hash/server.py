@@ -12,7 +12,6 @@ ENTRIES = ('text', 'bytea', 'jsonb')
 # no encoding of the client is in the way.
 SETUP = """
 SET client_min_messages = warning;
-CREATE EXTENSION IF NOT EXISTS idem;
 CREATE EXTENSION IF NOT EXISTS pgcrypto;
 CREATE TEMP TABLE input (n bigint, body bytea);
 
@@ -66,6 +65,9 @@ class Server:
     def __init__(self, conninfo):
         self.conninfo = conninfo
         self.connection = psycopg.connect(conninfo, autocommit=True, client_encoding='UTF8')
+        self.plain = self.rows("SELECT to_regproc('idem.plain_version') IS NOT NULL")[0][0]
+        if not self.plain:
+            self.connection.execute('CREATE EXTENSION IF NOT EXISTS idem')
         self.connection.execute(SETUP)
 
     def database(self, encoding):

@@ -28,7 +28,7 @@ my $node = Idem::Cluster->start_new('main', preload => 0);
 # What the function says, and what it should: a hash in hexadecimal, or the
 # SQLSTATE of an error.  The oracle gets the array as text.
 $node->safe_psql('postgres', <<'END');
-CREATE EXTENSION pgcrypto;
+CREATE EXTENSION IF NOT EXISTS pgcrypto;
 CREATE FUNCTION list(j jsonb) RETURNS text[] LANGUAGE sql AS
 	$$ SELECT CASE WHEN jsonb_typeof(j) = 'array' THEN ARRAY(SELECT jsonb_array_elements_text(j)) END $$;
 CREATE FUNCTION said(c jsonb, type text) RETURNS text LANGUAGE plpgsql AS $$
@@ -51,7 +51,7 @@ documented_example();
 documented_cases();
 rfc6901();
 drawn_by_lot();
-other_encoding();
+other_encoding() unless $ENV{IDEM_PLAIN};    # that install needs UTF-8
 extremes();
 
 $node->stop;
@@ -197,13 +197,14 @@ sub other_encoding
 # Long and deep things end in an answer or an error, in no time to speak of.
 sub extremes
 {
+	my $elements = $ENV{IDEM_PLAIN} ? 10_000 : 300_000;
 	my %extremes = (
 		'a pointer of a million tokens' => [ q{'{"a": 1}', ARRAY[repeat('/', 1000000)]}, '22035' ],
 		'a thousand pointers' => [ q{'{"a": 1}', ARRAY(SELECT 'p' || n FROM generate_series(1, 999) AS n) || '{a}'::text[], '{}', ARRAY(SELECT 'p' || n FROM generate_series(1, 999) AS n)}, '' ],
 		'as deep a body as there may be, to its bottom' => [ q{repeat('[', 1000) || repeat(']', 1000), ARRAY[repeat('/0', 999)]}, '' ],
 		'a deeper one' => [ q{repeat('[', 1001) || repeat(']', 1001), ARRAY[repeat('/0', 999)]}, '54001' ],
 		'a jsonb deeper than that, to its bottom' => [ q{(repeat('[', 3000) || repeat(']', 3000))::jsonb, ARRAY[repeat('/*', 2999)]}, '54001' ],
-		'many elements' => [ q{(SELECT jsonb_agg(jsonb_build_object('a', n, 'b', n)) FROM generate_series(1, 300000) AS n), '{/*/a}', '{/7,/*/c}'}, '' ],
+		'many elements' => [ qq{(SELECT jsonb_agg(jsonb_build_object('a', n, 'b', n)) FROM generate_series(1, $elements) AS n), '{/*/a}', '{/7,/*/c}'}, '' ],
 		'more text than jsonb holds' => [ q{repeat(' ', 268435456) || '[1]', '{/0}'}, '54000' ]);
 
 	foreach my $what (sort keys %extremes)
