@@ -63,9 +63,10 @@ foreach my $state ('IN_PROGRESS', 'COMPLETED')
 	my $change = $state eq 'IN_PROGRESS' ? claim('durable') : complete('durable', 1);
 
 	stop_wal_writer();
-	$session->query("BEGIN; $change; SET LOCAL synchronous_commit = off; COMMIT");
+	$session->query("BEGIN; $change; SELECT nextval('idem.attempt'); SET LOCAL synchronous_commit = off; COMMIT");
 	# past the numbers that the sequence has logged in advance
-	my $lost = $session->query("BEGIN; SELECT max((idem_try_insert('p', n, sha256('one'))).attempt) FROM generate_series(1, 40) AS n");
+	$session->query("BEGIN; SELECT nextval('idem.attempt') FROM idem.attempt, generate_series(1, log_cnt)");
+	my $lost = $session->query(claim("crash $state"));
 	$node->crash;
 	$node->start;
 	is($node->value("SELECT state FROM idem.idempotency WHERE idempotency_key = 'durable'"), $state, "$state survives a crash");
