@@ -6,12 +6,14 @@ DO $idem_install$
 DECLARE
 	callers_path	CONSTANT pg_catalog.text := pg_catalog.current_setting('search_path');
 	callers_strings	CONSTANT pg_catalog.text := pg_catalog.current_setting('standard_conforming_strings');
+	callers_level	CONSTANT pg_catalog.text := pg_catalog.current_setting('client_min_messages');
 	existing		pg_catalog.text[] := '{}';
 	statement		pg_catalog.text;
 	hint			pg_catalog.text;
 BEGIN
 	SET LOCAL search_path = pg_catalog, pg_temp;
 	SET LOCAL standard_conforming_strings = on;
+	SET LOCAL client_min_messages = warning;
 
 	IF current_setting('server_version_num')::integer < 150000 OR getdatabaseencoding() <> 'UTF8' THEN
 		RAISE EXCEPTION 'the plain SQL install of idem needs PostgreSQL 15 or newer, and a database in UTF8'
@@ -44,7 +46,8 @@ BEGIN
 		EXECUTE statement;
 	END LOOP;
 @privileges@
-	PERFORM set_config('standard_conforming_strings', callers_strings, true), set_config('search_path', callers_path, true);
+	PERFORM set_config('standard_conforming_strings', callers_strings, true), set_config('client_min_messages', callers_level, true),
+		set_config('search_path', callers_path, true);
 EXCEPTION WHEN duplicate_schema OR duplicate_function OR invalid_schema_name OR insufficient_privilege THEN
 	-- The same error without its context, which is the text of a whole file.
 	GET STACKED DIAGNOSTICS hint = PG_EXCEPTION_HINT;

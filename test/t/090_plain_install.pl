@@ -38,8 +38,8 @@ like(eval { $node->plain_sql($_) } // $@, qr/^IDEM_SCHEMA must/, "refused: IDEM_
 # As some providers and migration tools prepare a database.
 gives(join('', map { "ALTER DEFAULT PRIVILEGES GRANT ALL ON $_ TO PUBLIC, anon;" } qw(TABLES SEQUENCES FUNCTIONS TYPES SCHEMAS))
 	  . 'CREATE SCHEMA extensions; CREATE EXTENSION pgcrypto SCHEMA extensions; CREATE SCHEMA idem', '', 'default privileges give everything away');
-gives("BEGIN; SET search_path = extensions; SET standard_conforming_strings = off;\n$install SHOW search_path; SHOW standard_conforming_strings; COMMIT",
-	"extensions\noff", 'the file installs, and leaves the settings of the session alone');
+gives("BEGIN; SET search_path = extensions; SET standard_conforming_strings = off;\n$install SHOW search_path; SHOW standard_conforming_strings; SHOW client_min_messages; COMMIT",
+	"extensions\noff\nnotice", 'the file installs, and leaves the settings of the session alone');
 gives('SELECT idem.plain_version()', $node->value(q{SELECT extversion FROM pg_extension WHERE extname = 'idem'}), 'it has the version of the extension');
 
 my $functions = q{pg_proc AS p WHERE pronamespace IN ('public'::regnamespace, 'idem'::regnamespace)};
