@@ -24,7 +24,8 @@ class Shop:
 
     def claim(self, wanted: str) -> tuple[int, uuid.UUID]:
         [(outcome, _, attempt, order, *_)] = self.connection.execute(
-            "SELECT outcome, run, attempt, resource_id, status, headers, body FROM idem_try_insert(%s, %s, idem_hash(%s), 'order')",
+            "SELECT outcome, run, attempt, resource_id, status, headers, body "
+            "FROM idem_try_insert(%s, %s, idem_hash(%s), 'order')",
             (42, self.key, BODY))
         if outcome != wanted:
             raise Failed(f'{outcome} instead of {wanted}')
@@ -33,9 +34,11 @@ class Shop:
     def order(self) -> None:
         self.key = str(uuid.uuid4())
         attempt, order = self.claim('STARTED')
-        self.connection.execute('INSERT INTO orders (order_id, customer_id, details) VALUES (%s, %s, %s)', (order, 42, BODY))
+        self.connection.execute('INSERT INTO orders (order_id, customer_id, details) VALUES (%s, %s, %s)',
+                                (order, 42, BODY))
         self.connection.execute(
-            "SELECT outbox_emit('shop.orders', key => %s, event_type => 'order-placed', payload => jsonb_build_object('order', %s))",
+            "SELECT outbox_emit('shop.orders', key => %s, event_type => 'order-placed', "
+            "payload => jsonb_build_object('order', %s))",
             (order, order))
         self.connection.execute(
             "SELECT status, headers, body FROM idem_complete(%s, %s, %s, 201, jsonb_build_object('order', %s))",
@@ -56,19 +59,22 @@ class Shop:
 class Plain(figures.Bench):
     def prepare(self) -> None:
         subprocess.run(['make', '-s', 'idem-plain.sql'], check=True)
-        psql('postgres', 'CREATE ROLE shop LOGIN; CREATE ROLE idem_owner LOGIN; CREATE DATABASE plain OWNER idem_owner; CREATE DATABASE extension')
+        psql('postgres', 'CREATE ROLE shop LOGIN; CREATE ROLE idem_owner LOGIN')
+        psql('postgres', 'CREATE DATABASE plain OWNER idem_owner; CREATE DATABASE extension')
         psql('plain', '', '-U', 'idem_owner', '-f', 'idem-plain.sql')
         psql('extension', 'CREATE EXTENSION idem')
         for database in 'plain', 'extension':
-            psql(database, """CREATE TABLE orders (order_id uuid PRIMARY KEY, customer_id bigint NOT NULL, details jsonb NOT NULL);
-                              GRANT INSERT ON orders TO shop; SELECT idem.grant_rights('application', 'shop')""")
+            psql(database, """
+                CREATE TABLE orders (order_id uuid PRIMARY KEY, customer_id bigint NOT NULL, details jsonb NOT NULL);
+                GRANT INSERT ON orders TO shop; SELECT idem.grant_rights('application', 'shop')""")
 
     def order(self) -> None:
         shops = Shop('plain'), Shop('extension')
         for name, transaction, goal in ('an order', Shop.order, 1 / 2.5), ('its replay', Shop.replay, None):
             _warm_up, *turns = ([shop.cost(transaction) for shop in shops] for _ in range(16 if self.quick else 62))
             self.figure(f'backend CPU (µs) of {name}, plain install against extension',
-                        statistics.median(plain for plain, _ in turns), statistics.median(extension for _, extension in turns),
+                        statistics.median(plain for plain, _ in turns),
+                        statistics.median(extension for _, extension in turns),
                         statistics.median(extension / plain for plain, extension in turns), goal)
 
 

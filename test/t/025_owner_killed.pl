@@ -11,6 +11,7 @@ use Test::More;
 use Idem::Cluster;
 
 my $node = Idem::Cluster->start_new('main', preload => 0);
+$node->allow_set;
 my $client = $node->session;
 my $attempts = 0;
 

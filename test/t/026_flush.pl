@@ -17,6 +17,7 @@ wal_writer_delay = '10s'
 wal_writer_flush_after = '1GB'
 autovacuum = off
 EOF_CONF
+$node->allow_set;
 my $session = $node->session;
 my $hash = "decode(repeat('01', 32), 'hex')";
 
