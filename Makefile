@@ -103,10 +103,10 @@ endif
 # and a build takes half the time without, and no clang.
 override with_llvm = no
 
-EXTRA_CLEAN = idem-plain.sql
+EXTRA_CLEAN = idem-plain.sql idem-relay bgworker/standalone/build
 
-# The plain SQL install needs neither a server nor a compiler.
-ifneq ($(MAKECMDGOALS),idem-plain.sql)
+# The plain SQL install and its relay need nothing of the server.
+ifneq ($(filter-out idem-plain.sql idem-relay install-idem-relay,$(or $(MAKECMDGOALS),all)),)
 PGXS := $(shell $(PG_CONFIG) --pgxs)
 include $(PGXS)
 
@@ -132,6 +132,13 @@ IDEM_SCHEMA = public
 .PHONY: idem-plain.sql
 idem-plain.sql:
 	sql/plain/build $(IDEM_VERSION) '$(IDEM_SCHEMA)' >$@ || { rm -f $@; false; }
+
+.PHONY: idem-relay install-idem-relay
+idem-relay:
+	$(MAKE) -C bgworker/standalone
+	ln -sf bgworker/standalone/build/idem-relay $@
+install-idem-relay: idem-relay
+	$(MAKE) -C bgworker/standalone install
 
 .PHONY: relay install-relay uninstall-relay clean-relay demo test deb dist
 

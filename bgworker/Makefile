@@ -3,70 +3,18 @@
 
 MODULE_big = idem_relay
 PGFILEDESC = "idem_relay - publishes the outbox of idem to Kafka"
-OBJS = \
-	commits.o \
-	connection.o \
-	crashes.o \
-	producers.o \
-	publish.o \
-	relay.o \
-	standby.o \
-	status.o \
-	stopped.o \
-	worker.o \
-	writeback.o \
-	client/causes.o \
-	client/config.o \
-	client/partition.o \
-	client/program.o \
-	client/properties.o \
-	client/requests.o \
-	kafka/wire.o \
-	outbox/convert.o \
-	outbox/json.o \
-	outbox/mark.o \
-	outbox/outbox.o \
-	outbox/parked.o \
-	outbox/paused.o \
-	outbox/topics.o \
-	rules/backlog.o \
-	rules/holds.o \
-	rules/inflight.o \
-	rules/keys.o \
-	rules/linger.o \
-	rules/marks.o \
-	rules/metadata.o \
-	rules/old.o \
-	rules/oldest.o \
-	rules/partitions.o \
-	rules/positions.o \
-	rules/probe.o \
-	rules/reader.o \
-	rules/reports.o \
-	rules/rules.o \
-	rules/stopped.o \
-	rules/stream.o \
-	rules/timers.o \
-	rules/topics.o
+RELAY_TOP = .
+.DEFAULT_GOAL = all
+include common.mk
 
-PROGRAM_OBJS = kafka/conf.o kafka/events.o kafka/flush.o kafka/kafka.o kafka/main.o kafka/metadata.o kafka/token.o rules/errors.o
+HOST_OBJS = commits.o convert.o crashes.o json.o loop.o main.o mark.o outbox.o parked.o paused.o process.o read.o settings.o slot.o standby.o
+OBJS = $(RELAY_OBJS) $(HOST_OBJS:%=server/%)
 EXTRA_CLEAN = idem-kafka $(PROGRAM_OBJS)
 
 PG_CONFIG ?= pg_config
-IDEM_VERSION := $(shell sed -n "s/^default_version = '\(.*\)'/\1/p" ../idem.control)
 
-PG_CPPFLAGS = -isystem $(shell $(PG_CONFIG) --includedir-server) -isystem $(includedir_internal) -I. -I../src -DIDEM_VERSION='"$(IDEM_VERSION)"' $(patsubst -I%,-isystem %,$(shell pkg-config --cflags rdkafka))
-PG_CPPFLAGS += -DBUILT_WITH_LIBRDKAFKA='"$(shell pkg-config --modversion rdkafka)"'
+PG_CPPFLAGS = -isystem $(shell $(PG_CONFIG) --includedir-server) -isystem $(includedir_internal) $(RELAY_CPPFLAGS)
 PG_CFLAGS = -Wall -Wextra
-
-# A librdkafka beside the system's (PKG_CONFIG_PATH) is found at run time where it is now.
-comma := ,
-LIBRDKAFKA := $(shell pkg-config --libs rdkafka)
-PROGRAM_LIBS = -pthread $(LIBRDKAFKA) $(patsubst -L%,-Wl$(comma)-rpath$(comma)%,$(filter -L%,$(LIBRDKAFKA)))
-
-ifdef IDEM_TEST
-PG_CPPFLAGS += -DIDEM_TEST
-endif
 
 override with_llvm = no
 
@@ -90,16 +38,6 @@ uninstall: uninstall-program
 uninstall-program:
 	rm -f '$(DESTDIR)$(pkglibdir)/idem-kafka'
 
-$(OBJS) $(PROGRAM_OBJS): ../idem.control $(wildcard *.h */*.h ../src/compat.h ../src/idem_errors.h ../src/idem_member.h ../src/idem_shared.h ../src/idem_standby.h)
+$(OBJS) $(PROGRAM_OBJS): ../idem.control $(wildcard *.h */*.h ../src/compat.h ../src/idem_errors.h ../src/idem_figures.h ../src/idem_member.h ../src/idem_shared.h ../src/idem_standby.h)
 
-# debian/control.in asks for the same version.
-LIBRDKAFKA_NEEDED = 2.0.2
-
-.PHONY: check-librdkafka
 $(OBJS) $(PROGRAM_OBJS): | check-librdkafka
-check-librdkafka:
-	@pkg-config --atleast-version=$(LIBRDKAFKA_NEEDED) rdkafka || { \
-		echo "idem needs librdkafka $(LIBRDKAFKA_NEEDED) or later, with its headers;" \
-			"pkg-config finds $$(pkg-config --modversion rdkafka 2>/dev/null || echo none)." \
-			"Install it, or set PKG_CONFIG_PATH to the folder of its rdkafka.pc." >&2; \
-		exit 1; }

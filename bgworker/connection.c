@@ -9,52 +9,33 @@
  *
  *-------------------------------------------------------------------------
  */
-#include "postgres.h"
+#include <strings.h>
 
-#include "access/xact.h"
-#include "catalog/pg_database.h"
-#include "commands/dbcommands.h"
-#include "utils/guc.h"
-#include "utils/memutils.h"
-
-#include "compat.h"
-#include "worker.h"
+#include "host.h"
 
 /*
  * pause between two tests of a changed configuration: it doubles from TRY_MIN_USEC to
  * TRY_MAX_USEC
  */
-#define TRY_MIN_USEC	INT64CONST(10000000)
-#define TRY_MAX_USEC	INT64CONST(600000000)
+#define TRY_MIN_USEC	INT64_C(10000000)
+#define TRY_MAX_USEC	INT64_C(600000000)
 
 /*
- * Looks for sections whose database does not exist; the worker in the first place logs them.  False: one
+ * Looks for sections whose database does not exist.  False: one
  * is meant for this database, which would otherwise publish to the default brokers.
  */
 static bool
 check_sections(const RelayWorker *w, const RelayConfig *config, char *error, size_t error_size)
 {
-	MemoryContext context = CurrentMemoryContext;
 	const char *section;
 	bool		ok = true;
 
-	if (relay_config_section(config, 0) == NULL)
-		return true;
-	StartTransactionCommand();
 	for (int n = 0; (section = relay_config_section(config, n)) != NULL; n++)
-	{
-		if (OidIsValid(get_database_oid(section, true)))
-			continue;
-		if (pg_strcasecmp(section, w->database) == 0)
+		if (!relay_host_has_database(section) && strcasecmp(section, w->database) == 0)
 		{
 			snprintf(error, error_size, "idem.kafka_config_file: section [%s] must be spelt [%s]", section, w->database);
 			ok = false;
 		}
-		else if (w->slot == &w->shared->relay[0])
-			ereport(LOG, (errmsg("idem relay: idem.kafka_config_file has a section for database \"%s\", which does not exist", section)));
-	}
-	CommitTransactionCommand();
-	MemoryContextSwitchTo(context); /* some versions of the server leave it at a commit */
 	return ok;
 }
 
@@ -63,8 +44,8 @@ static RelayConfig *
 read_config(RelayWorker *w)
 {
 	char		error[RELAY_CONFIG_ERROR];
-	RelayConfig *config = relay_config_read(GetConfigOption("idem.kafka_config_file", false, false), w->database,
-											GetConfigOption("idem.kafka_brokers", false, false), error, sizeof(error));
+	RelayConfig *config = relay_config_read(relay_host_setting("idem.kafka_config_file"), w->database,
+											relay_host_setting("idem.kafka_brokers"), error, sizeof(error));
 
 	if (config != NULL && !check_sections(w, config, error, sizeof(error)))
 	{
@@ -75,11 +56,8 @@ read_config(RelayWorker *w)
 	if (config != NULL)
 		return config;
 	relay_note_error(w, error);
-	ereport(LOG,
-			(errcode(ERRCODE_CONFIG_FILE_ERROR),
-			 errmsg("idem relay: %s", error),
-			 w->config != NULL ? errdetail("The relay keeps the old connection.") : errdetail("Events wait in the outbox."),
-			 errhint("Correct the file, and run SELECT pg_reload_conf().")));
+	relay_host_log(RELAY_LOG, error, w->config != NULL ? "The relay keeps the old connection." : "Events wait in the outbox.",
+				   "Correct the file, and run SELECT pg_reload_conf().");
 	return NULL;
 }
 
@@ -128,7 +106,7 @@ relay_connection_reload(RelayWorker *w)
 static void
 take_over(RelayWorker *w)
 {
-	ereport(LOG, (errmsg("idem relay: restarting, to connect to Kafka with the changed configuration")));
+	relay_host_log(RELAY_LOG, "restarting, to connect to Kafka with the changed configuration", NULL, NULL);
 	w->try_at = RELAY_NEVER;
 	w->restart = true;
 }
@@ -171,7 +149,6 @@ relay_connection_tried(RelayWorker *w, const char *error)
 	}
 	w->refused_config = true;
 	relay_note_cause(w, w->next_config, error);
-	ereport(LOG,
-			(errmsg("idem relay: could not connect to Kafka with the changed configuration: %s", error),
-			 errdetail("The relay keeps the old connection.")));
+	relay_host_log(RELAY_LOG, relay_format("could not connect to Kafka with the changed configuration: %s", error),
+				   "The relay keeps the old connection.", NULL);
 }

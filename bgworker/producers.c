@@ -8,20 +8,13 @@
  *
  *-------------------------------------------------------------------------
  */
-#include "postgres.h"
-
-#include "utils/memutils.h"
-#include "utils/timestamp.h"
-
-#include "compat.h"
-#include "worker.h"
-#include "outbox/topics.h"
+#include "host.h"
 
 /*
  * pause after librdkafka could not make a client beside the stream, for example because a certificate is
  * gone
  */
-#define NO_CLIENT_USEC	INT64CONST(10000000)
+#define NO_CLIENT_USEC	INT64_C(10000000)
 
 /*
  * the errors of refused rows, until they are written into the table; the index is that of the
@@ -30,25 +23,24 @@
 static char *refusal_text[RELAY_MAX_WINDOW];
 
 /* when rows that were sent were written, by the same index; and the time of the reports being heard */
-static TimestampTz created_at[RELAY_MAX_WINDOW];
-static TimestampTz heard_at;
+static int64_t created_at[RELAY_MAX_WINDOW];
+static int64_t heard_at;
 
 /* Keeps the error of a refused row until relay_write has noted it. */
 void
-relay_producers_note_text(uint64 ticket, const char *text)
+relay_producers_note_text(uint64_t ticket, const char *text)
 {
-	char	  **kept = &refusal_text[ticket & PG_UINT32_MAX];
+	char	  **kept = &refusal_text[ticket & UINT32_MAX];
 
-	if (*kept)
-		pfree(*kept);
-	*kept = MemoryContextStrdup(TopMemoryContext, text);
+	free(*kept);
+	*kept = relay_allocated(strdup(text));
 }
 
 /* The error of a refused row. */
 const char *
-relay_producers_text(uint64 ticket)
+relay_producers_text(uint64_t ticket)
 {
-	const char *kept = refusal_text[ticket & PG_UINT32_MAX];
+	const char *kept = refusal_text[ticket & UINT32_MAX];
 
 	return kept ? kept : "unknown error";
 }
@@ -56,7 +48,7 @@ relay_producers_text(uint64 ticket)
 /* Sends a row through a producer.  *stop is set if the producer takes no more rows now. */
 void
 relay_producers_send(RelayWorker *w, RelayProducer producer, const RelayRecord *record,
-					 const RelayRow *row, uint64 ticket, bool *stop)
+					 const RelayRow *row, uint64_t ticket, bool *stop)
 {
 	bool		stream = producer == RELAY_PRODUCER_STREAM;
 
@@ -70,7 +62,7 @@ relay_producers_send(RelayWorker *w, RelayProducer producer, const RelayRecord *
 		}
 		w->probe = relay_client_open(w->config, true);
 	}
-	created_at[ticket & PG_UINT32_MAX] = record->created_at;
+	created_at[ticket & UINT32_MAX] = record->created_at;
 	relay_client_produce(stream ? w->stream : w->probe, record, row->topic, row->partition, ticket, stream && !w->rules.lingers,
 						 relay_standby_needs(w));
 }
@@ -78,28 +70,28 @@ relay_producers_send(RelayWorker *w, RelayProducer producer, const RelayRecord *
 /* ---- reports, errors and answers ---- */
 
 static void
-hear_report(RelayWorker *w, const RelayKafkaEvent *event, int64 now)
+hear_report(RelayWorker *w, const RelayKafkaEvent *event, int64_t now)
 {
 	if (event->persisted)
 	{
 		if (w->outage || w->explained)
 			w->remedy = NULL;
 		w->outage = w->explained = false;
-		relay_count_stored(heard_at - created_at[event->ticket & PG_UINT32_MAX]);
+		relay_count_stored(w, heard_at - created_at[event->ticket & UINT32_MAX]);
 		relay_rules_persisted(&w->rules, event->ticket, event->partition, event->offset, now);
 		return;
 	}
-	relay_count_failure(w, w->rules.entry[event->ticket & PG_UINT32_MAX].row.topic, event->class, event->text);
+	relay_count_failure(w, w->rules.entry[event->ticket & UINT32_MAX].row.topic, event->class, event->text);
 	if (event->class == RELAY_CLASS_ROW || event->class == RELAY_CLASS_SIZE)
 		relay_producers_note_text(event->ticket, event->text);
 	relay_rules_failed(&w->rules, event->ticket, event->class, now);
 }
 
 static void
-hear_fatal(RelayWorker *w, RelayProducer producer, const RelayKafkaEvent *event, int64 now)
+hear_fatal(RelayWorker *w, RelayProducer producer, const RelayKafkaEvent *event, int64_t now)
 {
 	relay_note_error(w, event->text);
-	ereport(LOG, (errmsg("idem relay: a Kafka producer failed and is rebuilt: %s", event->text)));
+	relay_host_log(RELAY_LOG, relay_format("a Kafka producer failed and is rebuilt: %s", event->text), NULL, NULL);
 	if (producer == RELAY_PRODUCER_STREAM)
 		relay_rules_stream_failed(&w->rules, now);
 	else
@@ -133,7 +125,7 @@ hear_log(RelayWorker *w, const char *text)
 {
 	const char *error = strstr(text, "]: ");
 
-	elog(DEBUG1, "idem relay: %s", text);
+	relay_host_log(RELAY_DEBUG, text, NULL, NULL);
 	if (w->outage && !w->explained && strncmp(text, "FAIL: ", 6) == 0 && error != NULL &&
 		relay_config_hint(w->config, error) != NULL)
 		hear_error(w, error + 3);
@@ -141,7 +133,7 @@ hear_log(RelayWorker *w, const char *text)
 
 /* The stream is gone, and no report is worth waiting for.  The rules say when the next one is made. */
 static void
-lose_stream(RelayWorker *w, int64 now)
+lose_stream(RelayWorker *w, int64_t now)
 {
 	relay_client_close(&w->stream);
 	relay_rules_stream_failed(&w->rules, now);
@@ -150,11 +142,11 @@ lose_stream(RelayWorker *w, int64 now)
 
 /* A program that is gone counts as two failed producers.  The next stream starts another one. */
 static void
-hear_loss(RelayWorker *w, const RelayKafkaEvent *event, int64 now)
+hear_loss(RelayWorker *w, const RelayKafkaEvent *event, int64_t now)
 {
 	relay_note_cause(w, w->config, event->text);
-	ereport(LOG, (errmsg("idem relay: %s", event->text), errhint("%s", w->remedy)));
-	relay_count_lost_program(w);
+	relay_host_log(RELAY_LOG, event->text, NULL, w->remedy);
+	w->figures.lost_programs++;
 	w->no_client = event->no_client;
 	relay_client_close(&w->probe);
 	relay_rules_end_probe(&w->rules);
@@ -162,7 +154,7 @@ hear_loss(RelayWorker *w, const RelayKafkaEvent *event, int64 now)
 }
 
 static void
-hear_not_opened(RelayWorker *w, RelayProducer producer, const RelayKafkaEvent *event, int64 now)
+hear_not_opened(RelayWorker *w, RelayProducer producer, const RelayKafkaEvent *event, int64_t now)
 {
 	relay_note_cause(w, w->config, event->text);
 	if (producer == RELAY_PRODUCER_STREAM)
@@ -176,7 +168,7 @@ hear_not_opened(RelayWorker *w, RelayProducer producer, const RelayKafkaEvent *e
 }
 
 static void
-hear_event(RelayWorker *w, RelayProducer producer, const RelayKafkaEvent *event, int64 now)
+hear_event(RelayWorker *w, RelayProducer producer, const RelayKafkaEvent *event, int64_t now)
 {
 	switch (event->kind)
 	{
@@ -209,7 +201,7 @@ hear_event(RelayWorker *w, RelayProducer producer, const RelayKafkaEvent *event,
 
 /* Kafka does not have a topic, or the relay may not use it: its events wait. */
 static void
-no_topic(RelayWorker *w, int topic, RelayClass class, bool missing, const char *text, int64 now)
+no_topic(RelayWorker *w, int topic, RelayClass class, bool missing, const char *text, int64_t now)
 {
 	relay_rules_no_topic(&w->rules, topic, class, now);
 	relay_stopped_note(w, topic, text, missing);
@@ -217,7 +209,7 @@ no_topic(RelayWorker *w, int topic, RelayClass class, bool missing, const char *
 
 /* Handles Kafka's answer about a topic, or to the test of a changed configuration. */
 static void
-hear_answer(RelayWorker *w, const RelayKafkaEvent *answer, int64 now)
+hear_answer(RelayWorker *w, const RelayKafkaEvent *answer, int64_t now)
 {
 	const char *kept = NULL;
 
@@ -253,9 +245,9 @@ void
 relay_producers_hear(RelayWorker *w)
 {
 	RelayKafkaEvent event;
-	int64		now = relay_now_usec();
+	int64_t		now = relay_now_usec();
 
-	heard_at = GetCurrentTimestamp();
+	heard_at = relay_timestamp();
 	relay_program_receive(now);
 	while (relay_client_next(&event))
 	{
@@ -302,11 +294,11 @@ allows(RelayWorker *w, int topic)
 	const char *cause;
 
 	if (is_kafkas_own(name))
-		cause = psprintf("topic \"%s\" belongs to Kafka itself", name);
+		cause = relay_format("topic \"%s\" belongs to Kafka itself", name);
 	else if (relay_config_allows(w->config, name))
 		return true;
 	else
-		cause = psprintf("topic \"%s\" is not among those of idem.topics in idem.kafka_config_file", name);
+		cause = relay_format("topic \"%s\" is not among those of idem.topics in idem.kafka_config_file", name);
 	relay_note_cause(w, w->config, cause);
 	no_topic(w, topic, RELAY_CLASS_TARGET, true, cause, relay_now_usec());
 	return false;
@@ -339,12 +331,12 @@ ask_for_topics(RelayWorker *w)
  * When an unanswered question becomes an outage; RELAY_NEVER: no question is open, or the outage
  * is known.
  */
-int64
+int64_t
 relay_producers_silent_at(const RelayWorker *w)
 {
 	if (!relay_client_is_asking() || w->trying || w->outage)
 		return RELAY_NEVER;
-	return Max(w->asked_at, w->rules.stored_at) + SILENT_SEC * INT64CONST(1000000);
+	return Max(w->asked_at, w->rules.stored_at) + SILENT_SEC * INT64_C(1000000);
 }
 
 /* Ends, purges and rebuilds the producers when the rules say so, and asks Kafka about topics. */
@@ -370,6 +362,6 @@ relay_producers_maintain(RelayWorker *w)
 	if (relay_now_usec() >= relay_producers_silent_at(w))
 	{
 		w->outage = true;
-		relay_note_cause(w, w->config, psprintf("no answer from %s for %d s", w->brokers, SILENT_SEC));
+		relay_note_cause(w, w->config, relay_format("no answer from %s for %d s", w->brokers, SILENT_SEC));
 	}
 }

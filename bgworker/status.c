@@ -5,26 +5,20 @@
  *
  *-------------------------------------------------------------------------
  */
-#include "postgres.h"
+#include "host.h"
 
-#include "mb/pg_wchar.h"
-#include "utils/timestamp.h"
-
-#include "compat.h"
-#include "worker.h"
-
-StaticAssertDecl(RELAY_CLASS_RETURNED + 1 == IDEM_ERROR_CLASSES, "idem.metrics must know each class of errors");
+_Static_assert(RELAY_CLASS_RETURNED + 1 == IDEM_ERROR_CLASSES, "idem.metrics must know each class of errors");
 
 /* an outage is shown only after this time, since to connect again takes less */
-#define OUTAGE_USEC		INT64CONST(1000000)
+#define OUTAGE_USEC		INT64_C(1000000)
 
 static IdemRelayState
 current_state(RelayWorker *w)
 {
 	if (w->config == NULL)
 		return RELAY_MISCONFIGURED;
-	if (!w->looked || !OidIsValid(w->outbox))
-		return w->slot->figures.state;	/* still starting, or about to end */
+	if (!w->looked || w->outbox == 0)
+		return w->figures.state;	/* still starting, or about to end */
 	if (w->brokers[0] == '\0')
 		return RELAY_NO_BROKERS;
 	if (w->paused)
@@ -34,7 +28,7 @@ current_state(RelayWorker *w)
 	if (w->stream == 0)
 		return RELAY_RETRYING;
 	if (!w->opened)
-		return w->slot->figures.state;
+		return w->figures.state;
 	if (w->waits_for_standby)
 		return RELAY_WAITING_FOR_STANDBY;
 	if (relay_now_usec() >= w->outage_at)
@@ -53,7 +47,7 @@ static const char *
 current_hint(const RelayWorker *w, IdemRelayState state)
 {
 	if (state == RELAY_RUNNING && w->refused_config)
-		return psprintf("The relay keeps the old connection to Kafka, since the new one does not work. %s",
+		return relay_format("The relay keeps the old connection to Kafka, since the new one does not work. %s",
 						w->remedy != NULL ? w->remedy : "See last_error, correct the file, and run SELECT pg_reload_conf().");
 	if (state == RELAY_RUNNING && w->next_config != NULL)
 		return "The changed configuration of Kafka is being tested.";
@@ -70,112 +64,78 @@ static void
 log_state(RelayWorker *w, IdemRelayState state)
 {
 	static bool troubled = false;
-	static int64 since = 0;		/* when the last state began */
+	static int64_t since = 0;		/* when the last state began */
 	bool		before = troubled;
-	int64		now = relay_now_usec();
-	int			level = state == w->slot->run.state && (since == 0 || now - since < 60 * USECS_PER_SEC) ? DEBUG1 : LOG;
+	int64_t		now = relay_now_usec();
+	RelayLevel	level = state == w->logged && (since == 0 || now - since < 60 * RELAY_SECOND) ? RELAY_DEBUG : RELAY_LOG;
 
 	since = now;
 	troubled = state != RELAY_RUNNING;
 	if (troubled || before)
-		w->slot->run.state = state;
+		w->logged = state;
 	switch (state)
 	{
 		case RELAY_NO_BROKERS:
-			ereport(level,
-					(errmsg("idem relay: no Kafka brokers are set"),
-					 errhint("Set idem.kafka_brokers, or bootstrap.servers in idem.kafka_config_file, and run SELECT pg_reload_conf().")));
+			relay_host_log(level, "no Kafka brokers are set", NULL,
+						   "Set idem.kafka_brokers, or bootstrap.servers in idem.kafka_config_file, and run SELECT pg_reload_conf().");
 			break;
 		case RELAY_WAITING_FOR_BROKER:
-			ereport(level,
-					(errmsg("idem relay: Kafka does not acknowledge events, brokers %s", w->brokers),
-					 w->remedy != NULL ? errdetail("%s", w->slot->figures.last_error) : 0,
-					 errhint("The events stay in the outbox, and are published as soon as Kafka answers.")));
+			relay_host_log(level, relay_format("Kafka does not acknowledge events, brokers %s", w->brokers),
+						   w->remedy != NULL ? w->figures.last_error : NULL,
+						   "The events stay in the outbox, and are published as soon as Kafka answers.");
 			break;
 		case RELAY_WAITING_FOR_STANDBY:
-			ereport(level,
-					(errmsg("idem relay: events wait for a standby"),
-					 errhint("See pg_stat_replication, synchronous_standby_names and idem.standby_slots.")));
+			relay_host_log(level, "events wait for a standby", NULL, "See pg_stat_replication, synchronous_standby_names and idem.standby_slots.");
 			break;
 		case RELAY_RETRYING:
-			ereport(level,
-					(errmsg("idem relay: could not publish some events; trying again"),
-					 w->slot->figures.last_error[0] != '\0' ? errdetail("%s", w->slot->figures.last_error) : 0));
+			relay_host_log(level, "could not publish some events; trying again", w->figures.last_error[0] != '\0' ? w->figures.last_error : NULL, NULL);
 			break;
 		case RELAY_MISCONFIGURED:
 			if (w->config != NULL)	/* else read_config has logged the mistake */
-				ereport(level,
-						(errmsg("idem relay: could not create a Kafka producer"),
-						 errdetail("%s", w->slot->figures.last_error)));
+				relay_host_log(level, "could not create a Kafka producer", w->figures.last_error, NULL);
 			break;
 		case RELAY_PAUSED:
-			ereport(level == LOG ? WARNING : level,
-					(errmsg("idem relay: publishing is paused in database \"%s\"", w->database),
-					 errhint("The view idem.relay_status has the reason. SELECT idem_resume() ends the pause.")));
+			relay_host_log(level == RELAY_LOG ? RELAY_WARNING : level, relay_format("publishing is paused in database \"%s\"", w->database), NULL,
+						   "The view idem.relay_status has the reason. SELECT idem_resume() ends the pause.");
 			break;
 		default:
-			ereport(before ? LOG : DEBUG1, (errmsg("idem relay: publishing")));
+			relay_host_log(before ? RELAY_LOG : RELAY_DEBUG, "publishing", NULL, NULL);
 			break;
 	}
 }
 
-/* Notes in shared memory that rows from a seq on may wait to be published. */
-void
-relay_oldest_lower(RelayWorker *w, int64 seq)
-{
-	uint64		hint = idem_hint_from_seq(seq);
-
-	if (hint < pg_atomic_read_u64(&w->slot->oldest))
-		pg_atomic_write_u64(&w->slot->oldest, hint);
-}
-
 /*
- * Writes to shared memory from which seq on rows wait to be published.  With many topics or keys
+ * Finds out from which seq on rows wait to be published.  With many topics or keys
  * this takes milliseconds, so it is done in a hundredth of the time at most.
  */
 static void
 tell_oldest(RelayWorker *w)
 {
-	static int64 not_before = 0;
-	int64		begun = relay_now_usec();
-	int64		known = idem_seq_from_hint(pg_atomic_read_u64(&w->slot->oldest));
-	int64		ended;
+	static int64_t not_before = 0;
+	int64_t		begun = relay_now_usec();
+	int64_t		ended;
 
 	w->oldest_at = begun < not_before ? not_before : RELAY_NEVER;
 	if (begun < not_before)
 		return;
-	pg_atomic_write_u64(&w->slot->oldest, idem_hint_from_seq(relay_rules_oldest(&w->rules, known)));
+	w->oldest = relay_rules_oldest(&w->rules, w->oldest);
 	ended = relay_now_usec();
 	not_before = ended + (ended - begun) * 100;
 }
-
-/* rows that Kafka has stored, by the time that it took, until they are added to the figures */
-static int64 stored[IDEM_BUCKETS + 1];
-static int64 stored_usec = 0;
 
 /*
  * Counts a row that Kafka has stored, a time after it was written.  When that was is what the application
  * says: a few events from before our era would be more than the sum can hold.
  */
 void
-relay_count_stored(int64 usec)
+relay_count_stored(RelayWorker *w, int64_t usec)
 {
-	usec = Min(Max(usec, 0), USECS_PER_DAY);	/* the clock may have been set back */
-	stored[idem_bucket(usec)]++;
-	stored_usec += usec;
+	usec = Min(Max(usec, 0), RELAY_DAY);	/* the clock may have been set back */
+	w->figures.stored[idem_bucket(usec)]++;
+	w->figures.stored_usec += usec;
 }
 
-static void
-add_stored(IdemRelayFigures *figures)
-{
-	for (int bucket = 0; bucket <= IDEM_BUCKETS; bucket++)
-		figures->stored[bucket] += stored[bucket];
-	figures->stored_usec += stored_usec;
-	memset(stored, 0, sizeof(stored));
-	stored_usec = 0;
-}
-
-/* Writes the state and the figures to shared memory, and logs the state if it has changed. */
+/* Shows the state and the figures, and logs the state if it has changed. */
 void
 relay_publish_state(RelayWorker *w)
 {
@@ -189,56 +149,41 @@ relay_publish_state(RelayWorker *w)
 	else if (w->outage_at == RELAY_NEVER)
 		w->outage_at = relay_now_usec() + OUTAGE_USEC;
 	state = current_state(w);
-	hint = current_hint(w, state);
-	changed = w->slot->figures.state != state;
+	changed = w->figures.state != state;
 	tell_oldest(w);
 	relay_stopped_tell(w);
-	SpinLockAcquire(&w->slot->mutex);
-	add_stored(&w->slot->figures);
-	w->slot->figures.state = state;
-	strlcpy(w->slot->figures.librdkafka, relay_program.librdkafka != 0 ? relay_program.librdkafka_text : BUILT_WITH_LIBRDKAFKA,
-			sizeof(w->slot->figures.librdkafka));
-	strlcpy(w->slot->figures.hint, hint ? hint : "", sizeof(w->slot->figures.hint));
-	w->slot->figures.in_flight = w->rules.in_flight + w->rules.acknowledged;
-	w->slot->figures.unmarked = w->rules.acknowledged;
-	w->slot->figures.window_rows = w->rules.window_rows;
-	w->slot->figures.bytes = w->rules.bytes + w->rules.probe_bytes;
-	w->slot->figures.trying_keys = counts->refused_keys;
-	w->slot->figures.held_keys = counts->held_keys;
-	w->slot->figures.stopped_topics = counts->stopped_topics - w->rules.paused_topics;
-	w->slot->figures.parked = counts->parked;
-	w->slot->figures.rebuilds = counts->rebuilds;
-	w->slot->figures.order_violations = counts->order_violations;
-	SpinLockRelease(&w->slot->mutex);
+	hint = current_hint(w, state);
+	w->figures.state = state;
+	relay_host_clip(w->figures.librdkafka, relay_program.librdkafka != 0 ? relay_program.librdkafka_text : BUILT_WITH_LIBRDKAFKA,
+					sizeof(w->figures.librdkafka));
+	relay_host_clip(w->figures.hint, hint ? hint : "", sizeof(w->figures.hint));
+	w->figures.in_flight = w->rules.in_flight + w->rules.acknowledged;
+	w->figures.unmarked = w->rules.acknowledged;
+	w->figures.window_rows = w->rules.window_rows;
+	w->figures.bytes = w->rules.bytes + w->rules.probe_bytes;
+	w->figures.trying_keys = counts->refused_keys;
+	w->figures.held_keys = counts->held_keys;
+	w->figures.stopped_topics = counts->stopped_topics - w->rules.paused_topics;
+	w->figures.parked = counts->parked;
+	w->figures.rebuilds = counts->rebuilds;
+	w->figures.order_violations = counts->order_violations;
 	if (changed)
 		log_state(w, state);
-}
-
-void
-relay_count_lost_program(RelayWorker *w)
-{
-	SpinLockAcquire(&w->slot->mutex);
-	w->slot->figures.lost_programs++;
-	SpinLockRelease(&w->slot->mutex);
+	relay_host_show(w);
 }
 
 /* Counts rows that were marked, and logs how many were not found. */
 void
 relay_count_marks(RelayWorker *w, int marked, int missing)
 {
-	TimestampTz now = GetCurrentTimestamp();
+	int64_t		now = relay_timestamp();
 
-	SpinLockAcquire(&w->slot->mutex);
-	w->slot->figures.published += marked;
-	w->slot->figures.last_published_at = now;
-	SpinLockRelease(&w->slot->mutex);
+	w->figures.published += marked;
+	w->figures.last_published_at = now;
 
 	if (missing > 0)
-		ereport(LOG,
-				(errmsg_plural("idem relay: could not set published_at of %d event that Kafka has",
-							   "idem relay: could not set published_at of %d events that Kafka has",
-							   missing, missing),
-				 errdetail("Their rows were deleted or changed after they were sent. Kafka has lost nothing.")));
+		relay_host_log(RELAY_LOG, relay_format("could not set published_at of %d event%s that Kafka has", missing, missing == 1 ? "" : "s"),
+					   "Their rows were deleted or changed after they were sent. Kafka has lost nothing.", NULL);
 }
 
 /*
@@ -253,7 +198,5 @@ relay_count_failure(RelayWorker *w, int topic, RelayClass class, const char *tex
 		relay_note_error(w, text);
 		relay_stopped_note(w, topic, text, false);
 	}
-	SpinLockAcquire(&w->slot->mutex);
-	w->slot->figures.failed[class]++;
-	SpinLockRelease(&w->slot->mutex);
+	w->figures.failed[class]++;
 }

@@ -5,56 +5,64 @@
  *
  *-------------------------------------------------------------------------
  */
-#include "postgres.h"
+#include <stdarg.h>
+#include <time.h>
 
-#include "access/xact.h"
-#include "mb/pg_wchar.h"
-#include "miscadmin.h"
-#include "pgstat.h"
-#include "portability/instr_time.h"
-#include "storage/latch.h"
-#include "utils/errcodes.h"
-#include "utils/guc.h"
-#include "utils/timestamp.h"
-
-#include "compat.h"
-#include "crashes.h"
-#include "worker.h"
-#include "outbox/outbox.h"
-#include "outbox/topics.h"
+#include "host.h"
 
 volatile sig_atomic_t relay_told_to_end = false;
 
-/* The time of a monotonic clock, in microseconds. */
-int64
-relay_now_usec(void)
+static int64_t
+read_clock(clockid_t clock)
 {
-	instr_time	now;
+	struct timespec now;
 
-	INSTR_TIME_SET_CURRENT(now);
-	return (int64) INSTR_TIME_GET_MICROSEC(now);
+	clock_gettime(clock, &now);
+	return now.tv_sec * RELAY_SECOND + now.tv_nsec / 1000;
 }
 
-/* Sets the size of the window, which is small after a crash. */
-void
-relay_set_window(RelayWorker *w)
+/* The time of a monotonic clock, in microseconds. */
+int64_t
+relay_now_usec(void)
 {
-	w->rules.window_rows = relay_crashes_window(atoi(GetConfigOption("idem.relay_window_rows", false, false)));
-	w->rules.window_bytes = atoi(GetConfigOption("idem.relay_window_bytes", false, false)) * INT64CONST(1024);
+	return read_clock(CLOCK_MONOTONIC);
+}
+
+/* The time of day, as a timestamptz. */
+int64_t
+relay_timestamp(void)
+{
+	return read_clock(CLOCK_REALTIME) - RELAY_EPOCH_SEC * RELAY_SECOND;
+}
+
+/* A formatted message, valid until the next call. */
+const char *
+relay_format(const char *format,...)
+{
+	static char text[RELAY_CONFIG_ERROR];
+	va_list		arguments;
+
+	va_start(arguments, format);
+	vsnprintf(text, sizeof(text), format, arguments);
+	va_end(arguments);
+	return text;
+}
+
+/* Passes on the result of an allocation, or ends the worker if it has failed. */
+void *
+relay_allocated(void *memory)
+{
+	if (memory == NULL)
+		relay_host_log(RELAY_FATAL, "out of memory", NULL, NULL);
+	return memory;
 }
 
 /* Notes an error for idem.relay_status. */
 void
 relay_note_error(RelayWorker *w, const char *text)
 {
-	TimestampTz now = GetCurrentTimestamp();
-	int			len = pg_mbcliplen(text, strlen(text), sizeof(w->slot->figures.last_error) - 1);
-
-	SpinLockAcquire(&w->slot->mutex);
-	memcpy(w->slot->figures.last_error, text, len);
-	w->slot->figures.last_error[len] = '\0';
-	w->slot->figures.last_error_at = now;
-	SpinLockRelease(&w->slot->mutex);
+	relay_host_clip(w->figures.last_error, text, sizeof(w->figures.last_error));
+	w->figures.last_error_at = relay_timestamp();
 	w->remedy = NULL;
 }
 
@@ -68,9 +76,9 @@ relay_note_cause(RelayWorker *w, const RelayConfig *config, const char *text)
 
 /* Whether an error only says that SIGTERM has cancelled the statement. */
 bool
-relay_cancelled(const ErrorData *error)
+relay_cancelled(const RelayDbError *error)
 {
-	return relay_told_to_end && error->sqlerrcode == ERRCODE_QUERY_CANCELED;
+	return relay_told_to_end && strcmp(error->sqlstate, "57014") == 0;
 }
 
 /*
@@ -78,18 +86,14 @@ relay_cancelled(const ErrorData *error)
  * full disk or a shutdown is no row's fault.
  */
 bool
-relay_rows_at_fault(const ErrorData *error)
+relay_rows_at_fault(const RelayDbError *error)
 {
-	switch (ERRCODE_TO_CATEGORY(error->sqlerrcode))
-	{
-		case ERRCODE_CONNECTION_EXCEPTION:
-		case ERRCODE_TRANSACTION_ROLLBACK:
-		case ERRCODE_INSUFFICIENT_RESOURCES:
-		case ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE:
-		case ERRCODE_OPERATOR_INTERVENTION:
-		case ERRCODE_SYSTEM_ERROR:
+	/* connection, rollback, resources, prerequisite state, operator, system */
+	static const char *const classes[] = {"08", "40", "53", "55", "57", "58", NULL};
+
+	for (int i = 0; classes[i] != NULL; i++)
+		if (strncmp(error->sqlstate, classes[i], 2) == 0)
 			return false;
-	}
 	return true;
 }
 
@@ -100,62 +104,19 @@ relay_rows_at_fault(const ErrorData *error)
 bool
 relay_attempt(RelayWorker *w, void (*work) (RelayWorker *, void *), void *arg)
 {
-	MemoryContext context = CurrentMemoryContext;
+	static RelayDbError error;
 
-	w->error = NULL;
-	RESUME_CANCEL_INTERRUPTS();
-	PG_TRY();
-	{
-		work(w, arg);
-	}
-	PG_CATCH();
-	{
-		MemoryContextSwitchTo(context);
-		HOLD_INTERRUPTS();
-		w->error = CopyErrorData();
-		if (!relay_cancelled(w->error))
-			EmitErrorReport();
-		FlushErrorState();
-		AbortCurrentTransaction();
-		RESUME_INTERRUPTS();
-		pgstat_report_activity(STATE_IDLE, NULL);
-		if (w->error->message == NULL)
-			w->error->message = "unknown error";
-		if (!relay_cancelled(w->error))
-			relay_note_error(w, w->error->message);
-	}
-	PG_END_TRY();
-	HOLD_CANCEL_INTERRUPTS();	/* an error has let go of them as well */
-	MemoryContextSwitchTo(context);
+	w->error = relay_host_try(w, work, arg, &error) ? NULL : &error;
+	if (w->error != NULL && !relay_cancelled(w->error))
+		relay_note_error(w, error.message);
 	relay_rules_end(&w->rules);
-	/* a wait for a lock may have reset the latch before the main loop saw it */
-	SetLatch(MyLatch);
 	return w->error == NULL;
 }
 
-/*
- * Begins a transaction.  False: the extension is missing.  If idem.outbox is another table than
- * before, the rules forget all rows: a row in flight must not mark a row of the new table.
- */
-bool
-relay_begin(RelayWorker *w)
+/* idem.paused may have changed: it is read again before a row is sent, or a Kafka client is made. */
+void
+relay_look_at_pause_again(RelayWorker *w)
 {
-	Oid			found;
-
-	relay_rules_begin(&w->rules);
-	found = relay_outbox_begin(w->outbox);
-	if (found != w->outbox)
-	{
-		relay_rules_forget(&w->rules);
-		relay_topics_changed();
-	}
-	w->outbox = found;
-	if (!OidIsValid(found))
-	{
-		relay_rules_no_tables(&w->rules);
-		w->looked = true;
-	}
-	else if (relay_topics_refresh(w->slot))
-		w->restart = true;		/* the next worker has no rows under the old settings */
-	return OidIsValid(found);
+	w->paused = false;
+	w->looked &= w->stream != 0;
 }

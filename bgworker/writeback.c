@@ -5,16 +5,7 @@
  *
  *-------------------------------------------------------------------------
  */
-#include "postgres.h"
-
-#include "utils/errcodes.h"
-
-#include "compat.h"
-#include "worker.h"
-#include "outbox/outbox.h"
-#include "outbox/parked.h"
-#include "outbox/paused.h"
-#include "crashes.h"
+#include "host.h"
 
 /* most refusals that one transaction notes */
 #define REFUSALS	100
@@ -32,15 +23,14 @@ static void
 write_marks(RelayWorker *w, void *arg)
 {
 	Marking    *marking = arg;
-	Oid			outbox = w->outbox;
+	uint32_t	outbox = w->outbox;
 
 	marking->missing = marking->n;
 	/* after DROP and CREATE EXTENSION, the rows to be marked are gone */
-	if (relay_begin(w) && w->outbox == outbox)
+	if (relay_begin(w, false) && w->outbox == outbox)
 	{
-		marking->missing = relay_outbox_mark(marking->leaf, marking->mark, marking->n);
-		relay_paused_published(outbox);
-		IDEM_TEST_POINT("relay-marked");
+		marking->missing = relay_outbox_mark(w, marking->leaf, marking->mark, marking->n);
+		RELAY_TEST_POINT("relay-marked");
 	}
 	relay_outbox_end();
 }
@@ -49,11 +39,9 @@ write_marks(RelayWorker *w, void *arg)
 static void
 end_marking(RelayWorker *w, const Marking *marking)
 {
-	relay_outbox_marked(marking->n);
+	relay_outbox_marked(w, marking->n);
 	relay_rules_marked(&w->rules, marking->leaf, marking->mark, marking->n);
 	relay_count_marks(w, marking->n - marking->missing, marking->missing);
-	if (relay_crashes_marked(marking->n))
-		relay_set_window(w);
 }
 
 /* Writes the marks that are due, in one transaction for each leaf. */
@@ -61,16 +49,16 @@ static void
 mark(RelayWorker *w)
 {
 	static Marking marking;		/* it is large */
-	int64		now = relay_now_usec();
-	uint64		done = 0;
+	int64_t		now = relay_now_usec();
+	uint64_t	done = 0;
 
 	if (!relay_rules_mark_due(&w->rules, now))
 		return;
-	IDEM_TEST_POINT("relay-before-mark");
+	RELAY_TEST_POINT("relay-before-mark");
 	while (relay_rules_mark_due(&w->rules, now) &&
 		   (marking.leaf = relay_rules_next_marks(&w->rules, done)) != RELAY_NONE)
 	{
-		done |= UINT64CONST(1) << marking.leaf;
+		done |= UINT64_C(1) << marking.leaf;
 		marking.n = relay_rules_to_mark(&w->rules, marking.leaf, marking.mark, now);
 		if (marking.n == 0)
 			continue;
@@ -98,7 +86,7 @@ note_refusals(RelayWorker *w, void *arg)
 {
 	Noting	   *noting = arg;
 
-	if (relay_begin(w))
+	if (relay_begin(w, false))
 		for (noting->n = 0; noting->n < noting->most; noting->n++)
 		{
 			RelayRefusal *refusal = &noting->refusal[noting->n];
@@ -108,6 +96,17 @@ note_refusals(RelayWorker *w, void *arg)
 			noting->found[noting->n] = relay_parked_note(refusal, relay_producers_text(refusal->ticket));
 		}
 	relay_outbox_end();
+}
+
+static void
+log_parked(const RelayRefusal *refusal)
+{
+	char		message[64];
+
+	snprintf(message, sizeof(message), "an event was refused %d time%s and is parked", refusal->attempts, refusal->attempts == 1 ? "" : "s");
+	relay_host_log(RELAY_LOG, message,
+				   relay_format("The event has seq %" PRId64 " in idem.outbox_%02d; %s.", refusal->row.seq, refusal->row.leaf,
+								relay_producers_text(refusal->ticket)), NULL);
 }
 
 /* Notes refusals in the table, and parks the rows that have no attempt left. */
@@ -120,8 +119,7 @@ note(RelayWorker *w)
 
 	if (!relay_rules_nth_refusal(&w->rules, 0, &first, relay_now_usec()))
 		return;
-	noting = palloc0(sizeof(Noting));
-	noting->most = most;
+	noting = &(Noting) {.most = most};
 	if (!relay_attempt(w, note_refusals, noting))
 	{
 		most = 1;
@@ -132,12 +130,7 @@ note(RelayWorker *w)
 	for (int i = 0; i < noting->n; i++)
 	{
 		if (noting->refusal[i].park && noting->found[i])
-			ereport(LOG,
-					(errmsg_plural("idem relay: an event was refused %d time and is parked",
-								   "idem relay: an event was refused %d times and is parked",
-								   noting->refusal[i].attempts, noting->refusal[i].attempts),
-					 errdetail("The event has seq " INT64_FORMAT " in idem.outbox_%02d; %s.", noting->refusal[i].row.seq,
-							   noting->refusal[i].row.leaf, relay_producers_text(noting->refusal[i].ticket))));
+			log_parked(&noting->refusal[i]);
 		relay_rules_noted(&w->rules, &noting->refusal[i], noting->found[i], relay_now_usec());
 	}
 }

@@ -24,6 +24,8 @@
 #include "storage/spin.h"
 #include "utils/timestamp.h"
 
+#include "idem_figures.h"
+
 /* leaves of the outbox ring */
 #define IDEM_LEAVES				64
 
@@ -44,23 +46,6 @@
 #define IDEM_LOOK_LIST			1	/* which databases there are */
 #define IDEM_LOOK_INTO_ALL		2	/* what waits in each of them */
 
-/* the largest event that is sent: key, value, headers and all else */
-#define IDEM_EVENT_MAX_BYTES	(16 * 1024 * 1024)
-
-#define IDEM_BROKERS_LEN		256
-#define IDEM_VERSION_LEN		32
-#define IDEM_ERROR_LEN			256
-#define IDEM_TOPIC_LEN			250
-
-/* most stopped topics of a database of which the relay tells the cause */
-#define IDEM_STOPPED_TOPICS		32
-
-/* classes of errors, as bgworker/rules/errors.h has them */
-#define IDEM_ERROR_CLASSES		5
-
-/* buckets of a histogram, without the one that takes all */
-#define IDEM_BUCKETS			14
-
 /*
  * A row so far behind the relay's position is old: the relay is told where it is, since a hint
  * would have it pass over all that was published since.  There is room for IDEM_OLD_ROWS such
@@ -74,19 +59,6 @@
 /* hint of a leaf in which nothing was noted */
 #define IDEM_NO_HINT			PG_UINT64_MAX
 
-/* what a worker is doing, as idem.relay_status shows it */
-typedef enum IdemRelayState
-{
-	RELAY_NOT_RUNNING = 0,		/* no worker */
-	RELAY_NO_BROKERS,			/* no brokers are set */
-	RELAY_MISCONFIGURED,		/* idem.kafka_config_file has a mistake, or librdkafka refuses it */
-	RELAY_WAITING_FOR_BROKER,	/* rows in flight, and Kafka does not acknowledge them */
-	RELAY_WAITING_FOR_STANDBY,
-	RELAY_PAUSED,				/* idem.paused has a row */
-	RELAY_RETRYING,				/* rows that Kafka or the database refused wait to be tried again */
-	RELAY_RUNNING				/* publishing, or nothing to do */
-} IdemRelayState;
-
 /* rows of a transaction that lie close together in a leaf */
 typedef struct IdemOldRows
 {
@@ -94,52 +66,6 @@ typedef struct IdemOldRows
 	int64		upto;
 	int			leaf;
 } IdemOldRows;
-
-/*
- * What the view idem.relay_status shows of a worker.  The next worker in the same database goes on with what
- * does not count from its start.  All of it begins anew when the place is given to another database.
- */
-typedef struct IdemRelayFigures
-{
-	pid_t		pid;			/* 0: no worker */
-	IdemRelayState state;
-	TimestampTz started_at;
-	int64		in_flight;		/* rows handed to Kafka and not yet marked */
-	int64		unmarked;		/* of them: acknowledged */
-	int64		window_rows;	/* in_flight never exceeds this */
-	int64		held_keys;
-	int64		trying_keys;	/* keys of which a row is tried alone */
-	int64		stopped_topics;
-	int64		parked;			/* rows parked since the worker started */
-	int64		rebuilds;		/* failed producers made anew since the worker started */
-	int64		order_violations;	/* since the worker started */
-	int64		published;		/* rows marked */
-	int64		failed[IDEM_ERROR_CLASSES]; /* reports with an error, by its class */
-	int64		lost_programs;	/* Kafka programs that crashed, hung or did not start */
-	int64		bytes;			/* of the rows in flight */
-	int64		stored[IDEM_BUCKETS + 1];	/* rows by the time until Kafka had stored them: see idem_bucket */
-	int64		stored_usec;	/* sum of these times */
-	TimestampTz last_published_at;	/* 0: never */
-	TimestampTz last_error_at;	/* 0: never */
-	char		brokers[IDEM_BROKERS_LEN];
-	char		librdkafka[IDEM_VERSION_LEN];
-	char		last_error[IDEM_ERROR_LEN];
-	char		hint[IDEM_ERROR_LEN];	/* what to do about it; empty: see the state */
-} IdemRelayFigures;
-
-/* a topic that takes no events now */
-typedef struct IdemStoppedTopic
-{
-	Oid			database;		/* InvalidOid: a free entry */
-	int32		partition;		/* only this one takes none; -1: the whole topic */
-	int64		noted_at;		/* by the clock of relay_now_usec */
-	bool		unsent;			/* none of its waiting events can be in Kafka: see idem.unsent_topics */
-	bool		discarded;		/* set by idem_discard: some of its events may be gone */
-	TimestampTz since;
-	TimestampTz next_try;		/* 0: it is being tried */
-	char		name[IDEM_TOPIC_LEN];
-	char		cause[IDEM_ERROR_LEN];
-} IdemStoppedTopic;
 
 /* what the launcher has to know of a worker, also when that has ended */
 typedef struct IdemRelayRun
@@ -245,7 +171,7 @@ typedef struct IdemShared
 	pg_atomic_uint32 look;		/* IDEM_LOOK_...: what to look at */
 	pg_atomic_uint64 called[IDEM_CALLS];	/* databases that wait for a worker, and flags; 0: a free entry */
 
-	/* stopped topics of all databases: see bgworker/stopped.c */
+	/* stopped topics of all databases: see bgworker/server/slot.c */
 	slock_t		stopped_mutex;
 	int			nstopped;		/* entries of stopped, free ones included */
 	IdemStoppedTopic *stopped;	/* in shared memory, as committing */
@@ -308,23 +234,6 @@ static inline int64
 idem_seq_from_hint(uint64 hint)
 {
 	return (int64) (hint ^ (UINT64CONST(1) << 63));
-}
-
-/* upper ends of the buckets, in microseconds */
-static const int64 idem_buckets[IDEM_BUCKETS] = {
-	5000, 10000, 25000, 50000, 100000, 250000, 500000,
-	1000000, 2500000, 5000000, 10000000, 30000000, 60000000, 300000000
-};
-
-/* The bucket of a time. */
-static inline int
-idem_bucket(int64 usec)
-{
-	int			bucket = 0;
-
-	while (bucket < IDEM_BUCKETS && usec > idem_buckets[bucket])
-		bucket++;
-	return bucket;
 }
 
 /*

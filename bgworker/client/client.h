@@ -34,7 +34,7 @@ extern const char *relay_config_hint(const RelayConfig *config, const char *erro
 /* client/partition.c */
 typedef enum RelayPartitioner
 {
-	RELAY_MURMUR2, RELAY_CRC32, RELAY_FNV1A /* in the order of PARTITIONER in outbox/topics.c */
+	RELAY_MURMUR2, RELAY_CRC32, RELAY_FNV1A /* in the order of PARTITIONER in statements.h */
 } RelayPartitioner;
 
 extern int32_t relay_partition_of(RelayPartitioner partitioner, RelayBytes key, int32_t partitions);

@@ -5,10 +5,6 @@
  *
  *-------------------------------------------------------------------------
  */
-#include "postgres.h"
-
-#include "utils/pg_crc.h"
-
 #include "client.h"
 
 /* MurmurHash2 of 32 bits, with the seed of Kafka's Java client. */
@@ -40,12 +36,15 @@ murmur2(const uint8_t *key, int len)
 static uint32_t
 crc32(const uint8_t *key, int len)
 {
-	pg_crc32	crc;
+	uint32_t	crc = UINT32_MAX;
 
-	INIT_TRADITIONAL_CRC32(crc);
-	COMP_TRADITIONAL_CRC32(crc, key, len);
-	FIN_TRADITIONAL_CRC32(crc);
-	return crc;
+	for (int at = 0; at < len; at++)
+	{
+		crc ^= key[at];
+		for (int bit = 0; bit < 8; bit++)
+			crc = crc >> 1 ^ (crc & 1) * 0xedb88320U;
+	}
+	return ~crc;
 }
 
 /* FNV-1a of 32 bits.  sarama reads it as a signed number, and drops the sign. */

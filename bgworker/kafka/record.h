@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * kafka/record.h
- *		A Kafka record, as outbox/ makes it and kafka/ produces it.
+ *		A Kafka record, as event.c makes it and kafka/ produces it.
  *
  *-------------------------------------------------------------------------
  */

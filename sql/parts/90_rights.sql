@@ -10,6 +10,7 @@
 --				idem_erase, inbox_requeue, inbox_discard, idem.hash_key_add, idem.hash_key_retire, changing idem.topic,
 --				and reading tables and views of schema idem, but no secrets
 --	backup		reading the tables and sequences that pg_dump saves
+--	relay		what idem-relay does; only in the plain SQL install
 --
 --	role	a name, read as in GRANT: in lower case unless it is quoted.  Its type is text and not
 --			regrole: else a call could run another function of this name that has two texts
@@ -25,6 +26,7 @@ DECLARE
 		WHEN 'consumer' THEN '{inbox_apply,inbox_apply_many,inbox_fail,inbox_take,idem_event_id,test_reset}'::text[]
 		WHEN 'operator' THEN '{idem_resolve,idem_erase,idem_withdraw,idem_take_unresolved,idem_lookup,idem_claim_stale,idem_sweep,sweep_part,idem_pause,idem_resume,idem_requeue,idem_discard,idem_resend,inbox_requeue,inbox_discard,idem_health,hash_key_add,hash_key_retire,relay_state,relay_figures,relay_stopped,outbox_waiting,outbox_parked,kept_leaves,kafka_topic_valid}'::text[]
 		WHEN 'backup' THEN '{}'::text[]
+		-- plain: WHEN 'relay' THEN '{relay_start,relay_poll,relay_lock,relay_look,relay_window,relay_begin_topic,relay_flush,relay_tell,relay_sweep_due,idem_sweep,sweep_part,outbox_valid}'::text[]
 	END;
 	grantee	CONSTANT regrole := role;		-- with quotes where GRANT needs them
 	member	regprocedure;
@@ -62,6 +64,7 @@ BEGIN
 		EXECUTE format('GRANT SELECT ON idem.idempotency, idem.resolution, idem.unresolved, idem.outbox, idem.outbox_once, idem.inbox, idem.inbox_forgotten, idem.dead_letter, idem.relay_status, idem.stopped_topics, idem.metrics, idem.paused, idem.hash_keys TO %s', grantee);
 		EXECUTE format('GRANT SELECT, INSERT, UPDATE, DELETE ON idem.topic TO %s', grantee);
 		-- plain: EXECUTE format('GRANT SELECT ON idem.settings TO %s', grantee);
+	-- plain: ELSIF kind = 'relay' THEN PERFORM idem.grant_relay_tables(grantee);
 	ELSIF kind = 'backup' THEN
 		EXECUTE format('GRANT SELECT ON %s TO %s',
 			-- extension only

@@ -5,7 +5,7 @@
  *
  * A row in idem.paused without a topic pauses the relay.  A row with a topic pauses that topic.  An
  * operator writes them by idem_pause().  The relay writes one itself when the database is a copy of
- * another one, or has events of another server: see bgworker/outbox/paused.c.
+ * another one, or has events of another server: see bgworker/server/paused.c.
  *
  * When an operator calls idem_resume(), the tables become this database's own.  Their numbers may
  * be higher than those that its sequences give next.  So the sequences are set to higher numbers.

@@ -25,11 +25,6 @@
 
 #define NCOLUMNS	20
 
-/* names of the classes of errors, in the order of RelayClass */
-static const char *const classes[IDEM_ERROR_CLASSES] = {"transient", "target", "size", "row", "returned"};
-
-static const char *state_name(IdemRelayState state, const char **hint);
-
 /* The name of the state while no worker runs here.  That of the last worker holds until another one knows better. */
 static const char *
 state_between_workers(const char **hint)
@@ -41,7 +36,7 @@ state_between_workers(const char **hint)
 
 	if (idem_state_lasts(last))
 	{
-		const char *name = state_name(last, hint);
+		const char *name = idem_state_name(last, hint);
 
 		if (last == RELAY_RETRYING && !starts && (call & IDEM_CALL_LATER))
 			*hint = "The events that wait could not be published, for example because Kafka does not have their topic. The relay tries again in about a minute. The server's log has the reason.";
@@ -60,44 +55,19 @@ state_between_workers(const char **hint)
 static const char *
 state_name(IdemRelayState state, const char **hint)
 {
-	*hint = NULL;
-	switch (state)
+	if (state != RELAY_NOT_RUNNING)
+		return idem_state_name(state, hint);
+	if (RecoveryInProgress())
 	{
-		case RELAY_NOT_RUNNING:
-			if (RecoveryInProgress())
-			{
-				*hint = "The relay runs on the primary server. It will run here if this server is promoted.";
-				return "standby";
-			}
-			if (idem_installed_version() == NULL)
-			{
-				*hint = "Run CREATE EXTENSION idem in this database.";
-				return "no extension";
-			}
-			return state_between_workers(hint);
-		case RELAY_NO_BROKERS:
-			*hint = "Set idem.kafka_brokers, or bootstrap.servers in idem.kafka_config_file, and run SELECT pg_reload_conf().";
-			return "no brokers";
-		case RELAY_MISCONFIGURED:
-			*hint = "The relay cannot use idem.kafka_config_file: see last_error, or the log of the server. Correct the file, and run SELECT pg_reload_conf().";
-			return "misconfigured";
-		case RELAY_WAITING_FOR_BROKER:
-			*hint = "No Kafka broker answers, or a partition has no leader or too few replicas in sync. Events are published as soon as Kafka takes them.";
-			return "waiting for broker";
-		case RELAY_WAITING_FOR_STANDBY:
-			*hint = "Events are sent when the standby has them: see pg_stat_replication, synchronous_standby_names and idem.standby_slots. If another server has taken over, stop this one.";
-			return "waiting for standby";
-		case RELAY_PAUSED:
-			/* the view has a hint for each reason in idem.paused */
-			*hint = "SELECT idem_resume() ends the pause.";
-			return "paused";
-		case RELAY_RETRYING:
-			*hint = "Some events could not be published. The relay tries again: see last_error and idem.stopped_topics.";
-			return "retrying";
-		case RELAY_RUNNING:
-			return "running";
+		*hint = "The relay runs on the primary server. It will run here if this server is promoted.";
+		return "standby";
 	}
-	pg_unreachable();
+	if (idem_installed_version() == NULL)
+	{
+		*hint = "Run CREATE EXTENSION idem in this database.";
+		return "no extension";
+	}
+	return state_between_workers(hint);
 }
 
 /* The state of a database that has no worker, and had none, or is no longer among idem.databases. */
@@ -147,18 +117,6 @@ set_time(Datum *value, bool *isnull, TimestampTz time)
 	*value = TimestampTzGetDatum(time);
 }
 
-/* Reports with an error, but for those of rows that a failed producer gave back. */
-static int64
-all_failures(const IdemRelayFigures *relay)
-{
-	int64		all = 0;
-
-	for (int class = 0; class < (int) lengthof(classes); class++)
-		if (strcmp(classes[class], "returned") != 0)
-			all += relay->failed[class];
-	return all;
-}
-
 /* The columns that only a worker has. */
 static void
 worker_columns(const IdemRelayFigures *relay, Datum *values, bool *nulls)
@@ -173,7 +131,7 @@ worker_columns(const IdemRelayFigures *relay, Datum *values, bool *nulls)
 	nulls[6] = nulls[7] = nulls[8] = false;
 	values[6] = Int64GetDatum(relay->in_flight);
 	values[7] = Int64GetDatum(relay->published);
-	values[8] = Int64GetDatum(all_failures(relay));
+	values[8] = Int64GetDatum(idem_all_failures(relay));
 	set_time(&values[9], &nulls[9], relay->last_published_at);
 	set_text(&values[10], &nulls[10], relay->last_error);
 	set_time(&values[11], &nulls[11], relay->last_error_at);
@@ -226,7 +184,7 @@ relay_state(PG_FUNCTION_ARGS)
 		if (copy.pid != 0 && copy.hint[0] != '\0')
 			hint = pstrdup(copy.hint);
 		if (hint == NULL && copy.held_keys > 0)
-			hint = "Later events wait for parked ones with the same key. See last_error of the rows of idem.outbox with parked_at, then call idem_requeue or idem_discard.";
+			hint = IDEM_HELD_KEYS_HINT;
 		worker_columns(&copy, values, nulls);
 	}
 	if (hint == NULL)
@@ -239,8 +197,9 @@ relay_state(PG_FUNCTION_ARGS)
 
 /* Adds a figure to a result; label: what tells it from others of its name, or NULL. */
 static void
-add_figure(ReturnSetInfo *result, const char *name, const char *label, double value)
+add_figure(void *arg, const char *name, const char *label, double value)
 {
+	ReturnSetInfo *result = arg;
 	Datum		values[3] = {CStringGetTextDatum(name), (Datum) 0, Float8GetDatum(value)};
 	bool		nulls[3] = {false, label == NULL, false};
 
@@ -262,7 +221,6 @@ relay_figures(PG_FUNCTION_ARGS)
 	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
 	IdemRelay  *relay = idem_my_relay();
 	IdemRelayFigures copy = {0};
-	double		rows = 0;
 
 	if (relay != NULL)
 	{
@@ -271,17 +229,6 @@ relay_figures(PG_FUNCTION_ARGS)
 		SpinLockRelease(&relay->mutex);
 	}
 	InitMaterializedSRF(fcinfo, 0);
-	add_figure(result, "idem_outbox_in_flight_bytes", NULL, copy.bytes);
-	add_figure(result, "idem_relay_program_failures_total", NULL, copy.lost_programs);
-	for (int class = 0; class < (int) lengthof(classes); class++)
-		add_figure(result, "idem_relay_failures_total", classes[class], copy.failed[class]);
-	for (int bucket = 0; bucket <= IDEM_BUCKETS; bucket++)
-	{
-		rows += copy.stored[bucket];
-		add_figure(result, "idem_publish_seconds_bucket",
-				   bucket < IDEM_BUCKETS ? psprintf("%g", idem_buckets[bucket] / 1000000.0) : "+Inf", rows);
-	}
-	add_figure(result, "idem_publish_seconds_count", NULL, rows);
-	add_figure(result, "idem_publish_seconds_sum", NULL, copy.stored_usec / 1000000.0);
+	idem_list_figures(&copy, add_figure, result);
 	return (Datum) 0;
 }

@@ -15,7 +15,7 @@
 
 #define NAME_HASH(topic) ((uint64_t) ((topic) + 1) * UINT64_C(0x9e3779b97f4a7c15))
 
-/* ---- numbers of topics, as bgworker/outbox/topics.c gives them ---- */
+/* ---- numbers of topics, as bgworker/topics.c gives them ---- */
 
 int
 topic_of(const World *world, int number)

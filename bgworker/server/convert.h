@@ -1,16 +1,14 @@
 /*-------------------------------------------------------------------------
  *
- * outbox/convert.h
- *		Making a Kafka record of a row of the outbox.
+ * server/convert.h
+ *		The columns of a row of the outbox, as the bytes that event.c takes.
  *
  *-------------------------------------------------------------------------
  */
 #ifndef RELAY_CONVERT_H
 #define RELAY_CONVERT_H
 
-#include "datatype/timestamp.h"
-
-#include "kafka/record.h"
+#include "reading.h"
 
 /* the columns that are read, in this order */
 #define RELAY_COLUMNS \
@@ -37,8 +35,6 @@ typedef enum RelayColumn
 
 extern RelayBytes relay_convert_key(const Datum *values, const bool *nulls);
 extern int	relay_convert_guess(const Datum *values, const bool *nulls);
-extern bool relay_convert(const Datum *values, const bool *nulls, int topic,
-						  const char *source, TimestampTz now, int limit, RelayRecord *record);
-extern int	relay_record_bytes(const RelayRecord *record);
+extern bool relay_convert(const Datum *values, const bool *nulls, int limit, RelayEvent *event);
 
 #endif							/* RELAY_CONVERT_H */

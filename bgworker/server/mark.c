@@ -1,6 +1,6 @@
 /*-------------------------------------------------------------------------
  *
- * outbox/mark.c
+ * server/mark.c
  *		Marking rows of the outbox as published.
  *
  * A row is marked only if it is the one that was sent, and still unpublished: ctid, seq and
@@ -32,26 +32,8 @@
 
 #include "compat.h"
 #include "idem_shared.h"
+#include "crashes.h"
 #include "outbox.h"
-
-/*
- * the marks as a table, and the condition for a row to be marked: it is found by ctid, or only
- * by seq, and not by the index of event_id: many rows may have one event id
- */
-#define MARKS \
-	"unnest($1::tid[], $2::bigint[], $3::uuid[], $4::integer[], $5::bigint[])" \
-	" AS m (tid, seq, event_id, partition, kafka_offset)"
-#define UNMARKED \
-	"o.seq = m.seq AND o.event_id IS NOT DISTINCT FROM m.event_id AND o.published_at IS NULL AND o.parked_at IS NULL"
-#define MARK(found_by) \
-	"UPDATE ONLY idem.outbox_%02d AS o SET published_at = clock_timestamp()," \
-	" kafka_partition = m.partition, kafka_offset = m.kafka_offset" \
-	" FROM " MARKS " WHERE " found_by UNMARKED
-
-#define MARK_ROWS		MARK("o.ctid = m.tid AND ")
-#define MARK_MOVED_ROWS	MARK("")
-#define FIND_UNMARKED \
-	"SELECT o.seq FROM ONLY idem.outbox_%02d AS o, " MARKS " WHERE " UNMARKED " LIMIT 1"
 
 /* ---- by statement ---- */
 
@@ -110,7 +92,7 @@ check_missing(int leaf, const RelayMark *marks, int n)
 	if (run_mark(plans, FIND_UNMARKED, SPI_OK_SELECT, leaf, marks, n) > 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_TRIGGERED_ACTION_EXCEPTION),
-				 errmsg("could not mark events of \"idem.outbox_%02d\" as published", leaf),
+				 errmsg(NOT_MARKED, leaf),
 				 errhint("Look for a trigger or a rule that prevents an UPDATE of idem.outbox.")));
 }
 
@@ -294,7 +276,7 @@ is_plain(Relation rel)
  * the marks.
  */
 int
-relay_outbox_mark(int leaf, RelayMark *marks, int n)
+relay_outbox_mark(RelayWorker *w, int leaf, RelayMark *marks, int n)
 {
 	static SPIPlanPtr by_ctid[IDEM_LEAVES];
 	static SPIPlanPtr by_seq[IDEM_LEAVES];
@@ -320,6 +302,7 @@ relay_outbox_mark(int leaf, RelayMark *marks, int n)
 	marked += run_mark(by_seq, MARK_MOVED_ROWS, SPI_OK_UPDATE, leaf, marks, left);
 	if (marked < n)
 		check_missing(leaf, marks, left);
+	relay_paused_published(w->outbox);
 	return n - marked;
 }
 
@@ -346,8 +329,10 @@ static int	nunflushed = 0;
 
 /* Notes that the transaction that has just committed has marked rows. */
 void
-relay_outbox_marked(int n)
+relay_outbox_marked(RelayWorker *w, int n)
 {
+	if (relay_crashes_marked(n))
+		relay_set_window(w);
 	if (nunflushed < (int) lengthof(unflushed))
 		unflushed[nunflushed++] = (Unflushed) {XactLastCommitEnd, n};
 	else
@@ -378,8 +363,8 @@ count_unflushed(void)
 
 /* Flushes the marks if a crash could otherwise repeat more rows than the window has. */
 void
-relay_outbox_limit_repeats(int in_flight, int window)
+relay_outbox_limit_repeats(RelayWorker *w, int in_flight)
 {
-	if (nunflushed > 0 && in_flight + count_unflushed() > window)
+	if (nunflushed > 0 && in_flight + count_unflushed() > w->rules.window_rows)
 		XLogFlush(unflushed[nunflushed - 1].end);
 }

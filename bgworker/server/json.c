@@ -1,6 +1,6 @@
 /*-------------------------------------------------------------------------
  *
- * outbox/json.c
+ * server/json.c
  *		The text of a jsonb, byte for byte as jsonb::text.
  *
  * The server's own function looks at each character of a string by itself, which would be the

@@ -1,6 +1,6 @@
 /*-------------------------------------------------------------------------
  *
- * commits.c
+ * server/commits.c
  *		Finding out which rows of the outbox are new: a transaction tells the worker when it
  *		commits.
  *
@@ -16,8 +16,7 @@
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
 
-#include "worker.h"
-#include "outbox/topics.h"
+#include "server.h"
 
 StaticAssertDecl(RELAY_LEAVES == IDEM_LEAVES, "the rules must know all leaves");
 StaticAssertDecl(RELAY_FAR_ROWS == IDEM_FAR_ROWS, "the server and the relay must call the same rows old");
@@ -74,25 +73,25 @@ look_again(RelayWorker *w)
  * there.
  */
 static int
-copy_old(RelayWorker *w, IdemOldRows *old, bool take)
+copy_old(IdemOldRows *old, bool take)
 {
 	int			n;
 
-	SpinLockAcquire(&w->slot->old_mutex);
-	n = w->slot->nold;
-	memcpy(old, w->slot->old, n * sizeof(*old));
+	SpinLockAcquire(&relay_slot->old_mutex);
+	n = relay_slot->nold;
+	memcpy(old, relay_slot->old, n * sizeof(*old));
 	if (take)
-		w->slot->nold = 0;
-	SpinLockRelease(&w->slot->old_mutex);
+		relay_slot->nold = 0;
+	SpinLockRelease(&relay_slot->old_mutex);
 	return n;
 }
 
-/* idem.paused may have changed: it is read again before a row is sent, or a Kafka client is made. */
+/* Notes in shared memory that rows from a seq on may wait to be published. */
 static void
-look_at_pause_again(RelayWorker *w)
+relay_oldest_lower(RelayWorker *w, int64 seq)
 {
-	w->paused = false;
-	w->looked &= w->stream != 0;
+	w->oldest = Min(w->oldest, seq);
+	pg_atomic_write_u64(&relay_slot->oldest, idem_hint_from_seq(w->oldest));
 }
 
 /* Gives the rules the hints and the old rows of committed transactions. */
@@ -104,41 +103,41 @@ relay_commits_hear(RelayWorker *w)
 	bool		woken;
 
 	/* from here on, a commit sets the latch again */
-	woken = pg_atomic_exchange_u32(&w->slot->woken, 0) != 0;
+	woken = pg_atomic_exchange_u32(&relay_slot->woken, 0) != 0;
 
 	for (int leaf = 0; leaf < IDEM_LEAVES; leaf++)
 	{
 		uint64		hint;
 
-		if (pg_atomic_read_u64(&w->slot->hint[leaf]) == IDEM_NO_HINT)
+		if (pg_atomic_read_u64(&relay_slot->hint[leaf]) == IDEM_NO_HINT)
 			continue;
-		hint = pg_atomic_exchange_u64(&w->slot->hint[leaf], IDEM_NO_HINT);
+		hint = pg_atomic_exchange_u64(&relay_slot->hint[leaf], IDEM_NO_HINT);
 		if (hint != IDEM_NO_HINT)
 		{
 			relay_oldest_lower(w, idem_seq_from_hint(hint));
 			relay_rules_hint(&w->rules, leaf, idem_seq_from_hint(hint));
 		}
 	}
-	nold = copy_old(w, old, true);
+	nold = copy_old(old, true);
 	for (int i = 0; i < nold; i++)
 	{
 		relay_oldest_lower(w, old[i].from);
 		relay_rules_hint_old(&w->rules, &(RelayOld) {old[i].leaf, old[i].from, old[i].upto});
 	}
-	if (pg_atomic_exchange_u32(&w->slot->sweep, 0) != 0)
+	if (pg_atomic_exchange_u32(&relay_slot->sweep, 0) != 0)
 	{
 		relay_oldest_lower(w, RELAY_SEQ_MIN);
 		relay_rules_sweep(&w->rules);
-		look_at_pause_again(w);
+		relay_look_at_pause_again(w);
 	}
 	/* a change of a parked row may open a key, or hold one */
-	if (pg_atomic_exchange_u32(&w->slot->holds_changed, 0) != 0)
+	if (pg_atomic_exchange_u32(&relay_slot->holds_changed, 0) != 0)
 	{
 		w->rules.holds_wanted = true;
 		relay_stopped_look_again(w);
-		look_at_pause_again(w);
+		relay_look_at_pause_again(w);
 	}
-	if (pg_atomic_exchange_u32(&w->slot->settings_changed, 0) != 0)
+	if (pg_atomic_exchange_u32(&relay_slot->settings_changed, 0) != 0)
 		relay_rules_holds_soon(&w->rules);
 	if (woken)
 		look_again(w);
@@ -166,14 +165,14 @@ pending_commits(RelayWorker *w, uint64 *lowest)
 
 	if (counts == NULL)
 	{
-		counts = MemoryContextAllocZero(TopMemoryContext, sizeof(TransactionId) * w->shared->nbackends);
-		counted = MemoryContextAllocZero(TopMemoryContext, sizeof(TransactionId) * w->shared->nbackends);
+		counts = MemoryContextAllocZero(TopMemoryContext, sizeof(TransactionId) * relay_shared->nbackends);
+		counted = MemoryContextAllocZero(TopMemoryContext, sizeof(TransactionId) * relay_shared->nbackends);
 	}
 	for (int leaf = 0; leaf < IDEM_LEAVES; leaf++)
 		lowest[leaf] = IDEM_NO_HINT;
-	for (int i = 0; i < w->shared->nbackends; i++)
+	for (int i = 0; i < relay_shared->nbackends; i++)
 	{
-		IdemCommitting *committing = &w->shared->committing[i];
+		IdemCommitting *committing = &relay_shared->committing[i];
 		uint64		leaves = pg_atomic_read_u64(&committing->leaves);
 		uint64		hint;
 		TransactionId xid;
@@ -197,8 +196,8 @@ pending_commits(RelayWorker *w, uint64 *lowest)
 	/* a transaction lowers the hints first, and then removes its announcement */
 	pg_read_barrier();
 	for (int leaf = 0; leaf < IDEM_LEAVES; leaf++)
-		lowest[leaf] = Min(lowest[leaf], pg_atomic_read_u64(&w->slot->hint[leaf]));
-	nold = copy_old(w, old, false);
+		lowest[leaf] = Min(lowest[leaf], pg_atomic_read_u64(&relay_slot->hint[leaf]));
+	nold = copy_old(old, false);
 	for (int i = 0; i < nold; i++)
 		lowest[old[i].leaf] = Min(lowest[old[i].leaf], idem_hint_from_seq(old[i].from));
 }
@@ -218,27 +217,11 @@ relay_commits_pending(RelayWorker *w)
 	for (int leaf = 0; leaf < IDEM_LEAVES; leaf++)
 		if (lowest[leaf] != IDEM_NO_HINT)
 			noted &= relay_rules_committing(&w->rules, leaf, idem_seq_from_hint(lowest[leaf]), now);
-	for (int i = 0; i < w->shared->nbackends && noted; i++)
+	for (int i = 0; i < relay_shared->nbackends && noted; i++)
 		if (TransactionIdIsValid(counts[i]))
 			counted[i] = counts[i];
-	if (pg_atomic_read_u32(&w->slot->sweep) != 0)
+	if (pg_atomic_read_u32(&relay_slot->sweep) != 0)
 		relay_rules_sweep(&w->rules);
-}
-
-/*
- * Writes the positions into shared memory.  Committing transactions compare their rows with
- * them, to find the old ones.
- */
-void
-relay_commits_tell(RelayWorker *w)
-{
-	for (int leaf = 0; leaf < IDEM_LEAVES; leaf++)
-	{
-		uint64		hint = idem_hint_from_seq(w->rules.pass[RELAY_FRONT].leaf[leaf].seq);
-
-		if (pg_atomic_read_u64(&w->slot->position[leaf]) != hint)
-			pg_atomic_write_u64(&w->slot->position[leaf], hint);
-	}
 }
 
 /*
@@ -251,8 +234,8 @@ relay_commits_hand_over(RelayWorker *w)
 	int64		oldest = relay_rules_oldest(&w->rules, RELAY_SEQ_MIN);
 
 	for (int leaf = 0; leaf < IDEM_LEAVES; leaf++)
-		pg_atomic_write_u64(&w->slot->position[leaf], idem_hint_from_seq(Min(oldest, w->rules.pass[RELAY_FRONT].leaf[leaf].seq)));
-	w->slot->handed_over = w->outbox;
+		pg_atomic_write_u64(&relay_slot->position[leaf], idem_hint_from_seq(Min(oldest, w->rules.pass[RELAY_FRONT].leaf[leaf].seq)));
+	relay_slot->handed_over = w->outbox;
 }
 
 /*
@@ -262,11 +245,11 @@ relay_commits_hand_over(RelayWorker *w)
 void
 relay_commits_take_over(RelayWorker *w)
 {
-	w->outbox = w->slot->handed_over;
-	w->slot->handed_over = InvalidOid;
+	w->outbox = relay_slot->handed_over;
+	relay_slot->handed_over = InvalidOid;
 	if (!OidIsValid(w->outbox))
 		return;
 	for (int leaf = 0; leaf < IDEM_LEAVES; leaf++)
-		w->rules.pass[RELAY_FRONT].leaf[leaf].seq = idem_seq_from_hint(pg_atomic_read_u64(&w->slot->position[leaf]));
+		w->rules.pass[RELAY_FRONT].leaf[leaf].seq = idem_seq_from_hint(pg_atomic_read_u64(&relay_slot->position[leaf]));
 	relay_topics_changed();
 }

@@ -1,6 +1,6 @@
 /*-------------------------------------------------------------------------
  *
- * standby.c
+ * server/standby.c
  *		Holding records back until the standby has their rows.
  *
  * Otherwise Kafka could have an event that the next primary lacks.  The worker reads on meanwhile, up to
@@ -11,7 +11,7 @@
 #include "postgres.h"
 
 #include "idem_standby.h"
-#include "worker.h"
+#include "host.h"
 
 /* a longer wait shows in idem.relay_status */
 #define SHOWN_AFTER_USEC	INT64CONST(1000000)

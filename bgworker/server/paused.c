@@ -1,14 +1,14 @@
 /*-------------------------------------------------------------------------
  *
- * outbox/paused.c
+ * server/paused.c
  *		Whether the relay of this database is paused.
  *
  * While idem.paused has a row without a topic, the relay publishes nothing.  (A row with one pauses
- * that topic: see outbox/topics.c.)  An operator writes one by
+ * that topic: see topics.c.)  An operator writes one by
  * idem_pause(), and the relay itself when the database is a copy of another one, or has events of
  * another server.  idem_resume() deletes them: see src/outbox/idem_pause.c.
  *
- * All functions are called in a transaction of the worker: see outbox/outbox.h.
+ * All functions are called in a transaction of the worker: see server/outbox.h.
  *
  *-------------------------------------------------------------------------
  */
@@ -25,10 +25,8 @@
 #include "utils/lsyscache.h"
 
 #include "compat.h"
+#include "crashes.h"
 #include "outbox.h"
-#include "paused.h"
-
-#define FIND_ROW	"SELECT FROM idem.paused WHERE topic IS NULL LIMIT 1"
 
 /*
  * The reasons that the tables tell.  Each database writes a row into idem.installation when the
@@ -106,7 +104,7 @@ relay_paused(void)
 
 	if (!has_table())
 		return false;
-	relay_outbox_run(&plan, FIND_ROW, 0, 0, NULL, NULL, false, NULL, SPI_OK_SELECT);
+	relay_outbox_run(&plan, FIND_PAUSE, 0, 0, NULL, NULL, false, NULL, SPI_OK_SELECT);
 	return SPI_processed > 0;
 }
 
@@ -124,7 +122,52 @@ database_made_at(void)
 	return time_t_to_timestamptz(made.st_mtime) + made.st_mtim.tv_nsec / 1000;
 }
 
-/* Pauses the relay if the tables tell a reason.  False: they tell none, or it is paused already. */
+/* Pauses the relay for a reason.  False: it is paused already. */
+static bool
+relay_paused_add(const char *reason)
+{
+	static SPIPlanPtr plan = NULL;
+	Oid			type = TEXTOID;
+	Datum		value = CStringGetTextDatum(reason);
+
+	if (!has_table())
+		return false;
+	relay_outbox_run(&plan, ADD_REASON, 0, 1, &type, &value, false, NULL, SPI_OK_INSERT);
+	return SPI_processed > 0;
+}
+
+/*
+ * Does what the crashes of earlier workers ask for: parks the row that has caused them, or pauses
+ * the relay.  Returns whether something was written.
+ */
+static bool
+look_at_crashes(void)
+{
+	RelayRefusal refusal = {.park = true};
+	bool		wrote = false;
+
+	switch (relay_crashes_cause(&refusal.row))
+	{
+		case RELAY_CRASH_NONE:
+			return false;
+		case RELAY_CRASH_ROW:
+			refusal.attempts = refusal.row.attempts + 1;
+			wrote = relay_parked_note(&refusal, "the worker of the relay has crashed twice while it sent this event");
+			if (wrote)
+				ereport(WARNING,
+						(errmsg("idem relay: the worker has crashed twice while it sent an event, which is parked now"),
+						 errdetail("The event has seq " INT64_FORMAT " in idem.outbox_%02d.", refusal.row.seq, refusal.row.leaf)));
+			break;
+		case RELAY_CRASH_UNKNOWN:
+			wrote = relay_paused_add("died twice");
+			break;
+	}
+	if (!wrote)
+		relay_crashes_noted();	/* the last transaction has done it */
+	return wrote;
+}
+
+/* Pauses the relay if crashes or the tables tell a reason.  False: they tell none, or it is paused already. */
 bool
 relay_paused_look(void)
 {
@@ -135,6 +178,8 @@ relay_paused_look(void)
 	Oid			types[2] = {OIDOID, TIMESTAMPTZOID};
 	Datum		values[2] = {ObjectIdGetDatum(MyDatabaseId)};
 
+	if (look_at_crashes())
+		return true;
 	if (!has_table())
 		return false;
 	relay_outbox_run(&install, ADD_INSTALLATION, 0, 1, types, values, false, NULL, SPI_OK_INSERT);
@@ -147,20 +192,6 @@ relay_paused_look(void)
 	values[1] = TimestampTzGetDatum(database_made_at());
 	relay_outbox_run(&adopt, ADOPT, 0, 2, types, values, false, NULL, SPI_OK_UPDATE);
 	relay_outbox_run(&plan, ADD_COPY, 0, 1, types, values, false, NULL, SPI_OK_INSERT);
-	return SPI_processed > 0;
-}
-
-/* Pauses the relay for a reason.  False: it is paused already. */
-bool
-relay_paused_add(const char *reason)
-{
-	static SPIPlanPtr plan = NULL;
-	Oid			type = TEXTOID;
-	Datum		value = CStringGetTextDatum(reason);
-
-	if (!has_table())
-		return false;
-	relay_outbox_run(&plan, ADD_REASON, 0, 1, &type, &value, false, NULL, SPI_OK_INSERT);
 	return SPI_processed > 0;
 }
 

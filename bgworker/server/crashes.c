@@ -1,6 +1,6 @@
 /*-------------------------------------------------------------------------
  *
- * crashes.c
+ * server/crashes.c
  *		Crashes of the worker, and the row that may cause them.
  *
  * After a crash of the worker, the postmaster restarts the whole server.  If a row causes the

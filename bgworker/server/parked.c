@@ -1,9 +1,9 @@
 /*-------------------------------------------------------------------------
  *
- * outbox/parked.c
+ * server/parked.c
  *		Refused and parked rows in the outbox: noting them, and reading them.
  *
- * All functions are called in a transaction of the worker: see outbox/outbox.h.
+ * All functions are called in a transaction of the worker: see server/outbox.h.
  *
  *-------------------------------------------------------------------------
  */
@@ -18,14 +18,6 @@
 #include "compat.h"
 #include "idem_shared.h"
 #include "outbox.h"
-#include "parked.h"
-#include "topics.h"
-
-/* the row is found by seq, and not by the index of event_id: many rows may have one event id */
-#define NOTE_REFUSAL \
-	"UPDATE ONLY idem.outbox_%02d SET attempts = $3, last_error = $4," \
-	" parked_at = CASE WHEN $5 THEN clock_timestamp() END" \
-	" WHERE seq = $1 AND event_id IS NOT DISTINCT FROM $2 AND published_at IS NULL AND parked_at IS NULL"
 
 /*
  * after so many rows of a topic that are not wanted, another statement goes on with the next topic, which
@@ -58,20 +50,6 @@ relay_parked_note(const RelayRefusal *refusal, const char *error)
 	return SPI_processed > 0;
 }
 
-/*
- * Locks all leaves before their parked rows are read.  False: this transaction can't read them
- * all.
- */
-bool
-relay_parked_lock(bool wait)
-{
-	bool		locked = true;
-
-	for (int leaf = 0; leaf < IDEM_LEAVES; leaf++)
-		locked &= relay_outbox_lock(leaf, wait);
-	return locked;
-}
-
 /* a reading of parked rows */
 typedef struct Parked
 {
@@ -93,13 +71,8 @@ take_parked(void *arg, const Datum *values, const bool *nulls)
 	if (parked->enough != NULL && strcmp(parked->enough, topic) == 0)
 		return ++parked->passed < PASS_ROWS;
 	memcpy(row.event_id, DatumGetUUIDP(values[1])->data, UUID_LEN);
-	row.topic = relay_topics_number(topic, false);
-	if (row.topic == RELAY_NONE)
-		ereport(ERROR,
-				(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
-				 errmsg("the relay has too many topics to add topic \"%s\" of a parked event", topic)));
 	row.key = relay_outbox_key(values[3], nulls[3]);
-	if (!parked->sink(parked->arg, &row))
+	if (!parked->sink(parked->arg, topic, &row))
 	{
 		parked->enough = MemoryContextStrdup(parked->context, topic);
 		parked->passed = 0;

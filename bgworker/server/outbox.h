@@ -1,0 +1,39 @@
+/*-------------------------------------------------------------------------
+ *
+ * server/outbox.h
+ *		The outbox as the relay uses it: reading rows, and marking them.
+ *
+ * All functions are called in a short transaction, between relay_outbox_begin and
+ * relay_outbox_end.  Only the files of server/ use SPI.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef RELAY_OUTBOX_H
+#define RELAY_OUTBOX_H
+
+#include "executor/spi.h"
+
+#include "server.h"
+#include "statements.h"
+
+/* takes the columns of a row; false: no more rows are wanted */
+typedef bool (*RelayValuesSink) (void *arg, const Datum *values, const bool *nulls);
+
+/* Prefetches memory into the processor's cache.  Any address is allowed. */
+static inline void
+relay_prefetch(const char *from, int bytes)
+{
+#ifdef __GNUC__
+	for (int i = 0; i < bytes; i += PG_CACHE_LINE_SIZE / 2)
+		__builtin_prefetch(from + i);
+#endif
+}
+
+extern uint64 relay_outbox_key(Datum value, bool isnull);
+extern void relay_outbox_run(SPIPlanPtr *plans, const char *sql, int leaf,
+							 int nargs, Oid *types, Datum *values, bool read_only,
+							 DestReceiver *receiver, int expected);
+extern int	relay_outbox_rows(SPIPlanPtr *plans, const char *sql, int leaf,
+							  int nargs, Oid *types, Datum *values, RelayValuesSink take, void *arg);
+
+#endif							/* RELAY_OUTBOX_H */

@@ -1,0 +1,61 @@
+/*-------------------------------------------------------------------------
+ *
+ * server/settings.c
+ *		Reading the settings of topics, in whichever version the database has them.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "catalog/namespace.h"
+#include "catalog/pg_type.h"
+#include "executor/spi.h"
+#include "storage/lmgr.h"
+#include "utils/array.h"
+#include "utils/builtins.h"
+#include "utils/lsyscache.h"
+
+#include "server.h"
+#include "statements.h"
+
+/* A column of the result; 0 for NULL. */
+static Datum
+column(uint64 row, int number)
+{
+	bool		isnull;
+	Datum		value = SPI_getbinval(SPI_tuptable->vals[row], SPI_tuptable->tupdesc, number, &isnull);
+
+	return isnull ? (Datum) 0 : value;
+}
+
+void
+relay_settings_read(RelayWorker *w, const int *topics, int n, RelaySettingsSink sink)
+{
+	Oid			schema = get_namespace_oid("idem", false);
+	Oid			table = get_relname_relid("topic", schema);
+	Oid			types[2] = {INT4ARRAYOID, TEXTARRAYOID};
+	Datum	   *numbers = palloc(sizeof(Datum) * (n + 1));
+	Datum	   *names = palloc(sizeof(Datum) * (n + 1));
+	Datum		arrays[2];
+	const char *query = READ_SETTINGS(IS_PAUSED, PARTITIONER);
+
+	if (!OidIsValid(table))
+		elog(ERROR, "table \"idem.topic\" does not exist");
+	pg_atomic_write_u32(&relay_slot->topic_table, table);
+	LockRelationOid(table, AccessShareLock);
+	if (get_attnum(table, "partitioner") == InvalidAttrNumber)
+		query = OidIsValid(get_relname_relid("paused", schema)) ? READ_SETTINGS(IS_PAUSED, "0") : READ_SETTINGS("false", "0");
+
+	for (int i = 0; i < n; i++)
+	{
+		numbers[i] = Int32GetDatum(topics[i]);
+		names[i] = CStringGetTextDatum(w->rules.topic[topics[i]].name);
+	}
+	arrays[0] = PointerGetDatum(construct_array(numbers, n, INT4OID, sizeof(int32), true, TYPALIGN_INT));
+	arrays[1] = PointerGetDatum(construct_array(names, n, TEXTOID, -1, false, TYPALIGN_INT));
+	if (SPI_execute_with_args(query, 2, types, arrays, NULL, true, 0) != SPI_OK_SELECT)
+		elog(ERROR, "could not read the settings of topics");
+	for (uint64 row = 0; row < SPI_processed; row++)
+		sink(w, DatumGetInt32(column(row, 1)), DatumGetBool(column(row, 2)), DatumGetBool(column(row, 3)),
+			 DatumGetBool(column(row, 4)), DatumGetInt32(column(row, 5)));
+}

@@ -1,0 +1,87 @@
+/*-------------------------------------------------------------------------
+ *
+ * standalone/log.c
+ *		Messages on standard error.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include <time.h>
+
+#include "standalone.h"
+
+/* The relay's messages name the server's settings and commands.  These are their equivalents here. */
+static const char *const equivalents[][2] = {
+	{"idem.kafka_config_file", "the --kafka-config file"},
+	{"idem.kafka_brokers", "--brokers"},
+	{"run SELECT pg_reload_conf()", "send SIGHUP to idem-relay"},
+	{"the log of the server", "the log of idem-relay"},
+	{"the server log", "the log of idem-relay"},
+	{"the server's user", "the user of idem-relay"},
+	{"runs the server", "runs idem-relay"},
+	{"The server that runs PostgreSQL", "The machine that runs idem-relay"},
+	{"Restart the server", "Restart idem-relay"},
+	{"beside its libraries", "beside idem-relay"},
+	{NULL, NULL}
+};
+
+/* Writes a message on one line, or as the content of a JSON string. */
+void
+put_message(FILE *to, const char *text, bool json)
+{
+	while (*text != '\0')
+	{
+		int			i = 0;
+
+		while (equivalents[i][0] != NULL && strncmp(text, equivalents[i][0], strlen(equivalents[i][0])) != 0)
+			i++;
+		if (equivalents[i][0] != NULL)
+		{
+			fputs(equivalents[i][1], to);
+			text += strlen(equivalents[i][0]);
+			continue;
+		}
+		if (json && (*text == '"' || *text == '\\'))
+			fputc('\\', to);
+		fputc((unsigned char) *text < ' ' ? ' ' : *text, to);
+		text++;
+	}
+}
+
+static void
+put_line(const char *label, const char *text)
+{
+	time_t		now = time(NULL);
+	struct tm	tm;
+	char		stamp[32];
+
+	if (text == NULL)
+		return;
+	strftime(stamp, sizeof(stamp), "%FT%TZ", gmtime_r(&now, &tm));
+	fprintf(stderr, "%s %s", stamp, label);
+	put_message(stderr, text, false);
+	fputc('\n', stderr);
+}
+
+void
+relay_host_log(RelayLevel level, const char *message, const char *detail, const char *hint)
+{
+	static const char *const labels[] = {"DEBUG:  idem relay: ", "LOG:  idem relay: ", "WARNING:  idem relay: ", "FATAL:  idem relay: "};
+
+	if (level == RELAY_DEBUG && !options.verbose)
+		return;
+	put_line(labels[level], message);
+	put_line("DETAIL:  ", detail);
+	put_line("HINT:  ", hint);
+	if (level == RELAY_FATAL)
+		exit(1);
+}
+
+/* Bytes outside ASCII become question marks: the server would reject a broker's text that is not valid UTF-8. */
+void
+relay_host_clip(char *to, const char *text, size_t size)
+{
+	snprintf(to, size, "%s", text);
+	for (; *to != '\0'; to++)
+		if ((unsigned char) *to >= 0x80)
+			*to = '?';
+}

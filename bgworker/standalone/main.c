@@ -1,0 +1,202 @@
+/*-------------------------------------------------------------------------
+ *
+ * standalone/main.c
+ *		idem-relay: the relay as a program, for the plain SQL install.
+ *
+ * Of several instances, the one that holds a session advisory lock publishes.  It reads and marks on that same
+ * connection, so one that has lost the lock can do neither.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include <getopt.h>
+#include <unistd.h>
+
+#include "standalone.h"
+
+#define USAGE \
+	"idem-relay publishes the outbox of idem's plain SQL install to Kafka.\n" \
+	"\n" \
+	"Usage: idem-relay [--dbname CONNINFO] {--brokers LIST | --kafka-config FILE}\n" \
+	"\n" \
+	"  --dbname CONNINFO    database name, connection string or URI; libpq's environment\n" \
+	"                       variables and password file apply\n" \
+	"  --brokers LIST       bootstrap brokers: host:port,...\n" \
+	"  --kafka-config FILE  Kafka properties, for TLS and SASL; reread on SIGHUP\n" \
+	"  --verbose            also log the messages of librdkafka\n" \
+	"  --version            print the version\n" \
+	"  --help               print this help\n" \
+	"\n" \
+	"Logs go to standard error. Of several instances, one publishes and the others stand by.\n" \
+	"Exit status: 0 after SIGTERM or SIGINT, 1 for a setup error, 2 for a usage error.\n"
+
+#define FIND_INSTALL \
+	"SELECT current_database(), EXISTS (SELECT FROM pg_extension WHERE extname = 'idem'), to_regnamespace('idem') IS NOT NULL"
+
+/* The idle timeouts that idem.relay_start sets do not end a session whose client froze in the middle of a statement. */
+#define END_FROZEN \
+	"SELECT pg_terminate_backend(pid) FROM pg_stat_get_activity($1) WHERE pg_get_userbyid(usesysid) = session_user" \
+	" AND wait_event_type = 'Client' AND state_change < clock_timestamp() - interval '50 s'"
+
+static void
+refuse_usage(const char *mistake)
+{
+	if (mistake != NULL)
+		fprintf(stderr, "idem-relay: %s\n", mistake);
+	fputs("Try \"idem-relay --help\".\n", stderr);
+	exit(2);
+}
+
+/* Messages quote no value, which may have a password. */
+static void
+read_options(int argc, char **argv)
+{
+	static const struct option known[] = {
+		{"dbname", required_argument, NULL, 'd'}, {"brokers", required_argument, NULL, 'b'}, {"kafka-config", required_argument, NULL, 'k'},
+		{"verbose", no_argument, NULL, 'v'}, {"version", no_argument, NULL, 'V'}, {"help", no_argument, NULL, 'h'}, {0}
+	};
+	int			option;
+
+	options.argv = argv;
+	while ((option = getopt_long(argc, argv, "", known, NULL)) != -1)
+		switch (option)
+		{
+			case 'd':
+				options.dbname = optarg;
+				break;
+			case 'b':
+				options.brokers = optarg;
+				break;
+			case 'k':
+				options.kafka_config = optarg;
+				break;
+			case 'v':
+				options.verbose = true;
+				break;
+			case 'V':
+			case 'h':
+				fputs(option == 'h' ? USAGE : "idem-relay " IDEM_VERSION "\n", stdout);
+				exit(0);
+			default:
+				refuse_usage(NULL);
+		}
+	if (optind < argc)
+		refuse_usage("unexpected argument; put a connection string in quotes, after --dbname");
+	if (options.brokers[0] == '\0' && options.kafka_config[0] == '\0')
+		refuse_usage("--brokers or --kafka-config is required");
+	if (options.dbname != NULL && (strchr(options.dbname, '=') != NULL || strstr(options.dbname, "://") != NULL))
+	{
+		PQconninfoOption *parsed = PQconninfoParse(options.dbname, NULL);
+
+		if (parsed == NULL)
+			refuse_usage("--dbname is not a valid libpq connection string or URI");
+		PQconninfoFree(parsed);
+	}
+}
+
+/* Tries once a second, and logs each error once. */
+static PGconn *
+connect_database(void)
+{
+	char		logged[1024] = "";
+	PGconn	   *db;
+
+	while (PQstatus(db = db_open("idem relay")) != CONNECTION_OK)
+	{
+		if (strncmp(logged, PQerrorMessage(db), sizeof(logged) - 1) != 0)
+			relay_host_log(RELAY_WARNING, "could not connect to the database; trying again", PQerrorMessage(db), NULL);
+		snprintf(logged, sizeof(logged), "%s", PQerrorMessage(db));
+		PQfinish(db);
+		sleep(1);
+	}
+	db_use(db);
+	return db;
+}
+
+static void
+check_install(RelayWorker *w)
+{
+	PGresult   *found;
+
+	db_begin(false);
+	found = db_run(FIND_INSTALL, 0, DB_NONE);
+	w->database = relay_allocated(strdup(PQgetvalue(found, 0, 0)));
+	if (db_int(found, 0, 1))
+		relay_host_log(RELAY_FATAL, relay_format("database \"%s\" has the extension idem", w->database), NULL,
+					   "Its background worker publishes the outbox. idem-relay is for the plain SQL install.");
+	if (!db_int(found, 0, 2))
+		relay_host_log(RELAY_FATAL, relay_format("idem is not installed in database \"%s\"", w->database), NULL,
+					   "Check --dbname, or run idem-plain.sql there.");
+	db_queue("SELECT idem.plain_version()", 0, DB_NONE);
+	found = db_commit();
+	if (strcmp(PQgetvalue(found, 0, 0), IDEM_VERSION) != 0)
+		relay_host_log(RELAY_FATAL, relay_format("the database has idem %s, and this program is of " IDEM_VERSION, PQgetvalue(found, 0, 0)), NULL,
+					   "Use idem-plain.sql and idem-relay of the same version.");
+}
+
+/* An instance that can't publish must not keep the lock from one that can. */
+static void
+check_config(const RelayWorker *w)
+{
+	char		error[RELAY_CONFIG_ERROR] = "the --kafka-config file has no bootstrap.servers for this database";
+	RelayConfig *config = relay_config_read(options.kafka_config, w->database, options.brokers, error, sizeof(error));
+
+	if (config == NULL || relay_config_brokers(config)[0] == '\0')
+		relay_host_log(RELAY_FATAL, error, NULL, NULL);
+	relay_config_free(config);
+}
+
+/* Waits for the lock, and returns the row of idem.relay_start(). */
+static PGresult *
+take_lock(void)
+{
+	for (bool first = true;; first = false)
+	{
+		PGresult   *start;
+		int64_t		holder;
+
+		db_begin(false);
+		db_queue("SELECT holder, backend, outbox, seen, oldest, source FROM idem.relay_start()", 0, DB_NONE);
+		start = db_commit();
+		holder = db_int(start, 0, 0);
+		if (holder == db_int(start, 0, 1))
+			return start;
+		if (first)
+			relay_host_log(RELAY_LOG, "another instance is publishing; standing by", NULL, NULL);
+		sleep(1);
+		db_begin(false);
+		db_queue(END_FROZEN, 0, DB_WITH(DB_NUMBER(holder)));
+		db_commit();
+	}
+}
+
+int
+main(int argc, char **argv)
+{
+	static RelayWorker worker;	/* zeroed */
+	RelayWorker *w = &worker;
+	PGconn	   *db;
+	PGresult   *start;
+
+	read_options(argc, argv);
+	process_begin();
+	db = connect_database();
+	check_install(w);
+	check_config(w);
+	start = take_lock();
+	db_keep();
+	relay_host_log(RELAY_LOG, relay_format("took over database \"%s\" on %s, port %s", w->database, PQhost(db), PQport(db)), NULL, NULL);
+
+	options.source = PQgetvalue(start, 0, 5);
+	w->outbox = (uint32_t) db_int(start, 0, 2);
+	relay_init(w);
+	commits_begin(w, (int32_t) db_int(start, 0, 0), db_bytes(start, 0, 3).data, db_int(start, 0, 4));
+	process_drains = true;
+	relay_loop(w);
+	relay_drain(w, DRAIN_USEC);
+
+	relay_program_stop();		/* before another instance can send */
+	(void) relay_attempt(w, report_write, NULL);
+	db_run("SELECT pg_catalog.pg_advisory_unlock_all()", 0, DB_NONE);
+	PQfinish(db);
+	process_restart();
+}
