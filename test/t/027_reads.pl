@@ -41,6 +41,8 @@ $session->query("SELECT outcome FROM idem_try_insert('p', 'lost', $hash, lease =
 $session->query("UPDATE idem.idempotency SET response_expires_at = clock_timestamp() - interval '1 s' WHERE idempotency_key = 'gone'");
 $session->query("SELECT count(*) FROM idem_try_insert_many('p', ARRAY(SELECT 'many ' || n FROM generate_series(1, 1000) AS n), array_fill($hash, ARRAY[1000]))");
 $session->query("SELECT count(*) FROM idem.idempotency AS r, LATERAL idem_complete('p', r.idempotency_key, r.attempt, 201, 'done'::text) WHERE idempotency_key LIKE 'many %'");
+# Retry-After grows with these times, and would differ between two answers.
+$session->query("UPDATE idem.idempotency SET claimed_at = claimed_at + '1 h', unknown_at = unknown_at + '1 h', lease_expires_at = lease_expires_at + '2 h' WHERE idempotency_key IN ('unknown', 'alive')");
 my $drawn = $session->query('SELECT last_value FROM idem.attempt');
 
 # The controls: what does write is seen to.
