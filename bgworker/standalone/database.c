@@ -95,6 +95,8 @@ raise_error(const char *sqlstate, const char *message, const char *hint)
 	if (hint == NULL && strcmp(sqlstate, "42501") == 0)
 		hint = "The owner of idem grants the privileges with SELECT idem.grant_rights('relay', 'ROLE').";
 	relay_host_log(attempt_error != NULL ? RELAY_WARNING : RELAY_FATAL, message, NULL, hint);
+	if (strcmp(sqlstate, "3F000") == 0 || (strcmp(sqlstate, "42883") == 0 && strstr(message, "idem.relay_poll") != NULL))
+		process_restart();		/* idem is gone, or has become the extension: the start says which */
 	relay_host_clip(attempt_error->sqlstate, sqlstate, sizeof(attempt_error->sqlstate));
 	relay_host_clip(attempt_error->message, message, sizeof(attempt_error->message));
 	longjmp(attempt, 1);
