@@ -103,8 +103,10 @@ BEGIN
 	END IF;
 
 	-- the caller may have passed the key through idem_key, which lowers a UUID
-	IF idem.is_uuid(key) AND idem.is_stored(given, upper(key)) AND NOT idem.is_stored(principal, key) THEN
-		RETURN (given, upper(key), true)::idem.record_id;
+	IF octet_length(key) = 36 AND idem.is_stored(given, upper(key)) THEN
+		IF idem.is_uuid(key) AND NOT idem.is_stored(principal, key) THEN
+			RETURN (given, upper(key), true)::idem.record_id;
+		END IF;
 	END IF;
 	RETURN (principal, key, false)::idem.record_id;
 END

@@ -4,9 +4,14 @@
 -- No error shows a payload or the value of a header, which may be confidential.
 --
 
+-- In SQL, it would be inlined into the condition of the trigger event_loaded anew for each INSERT.
 CREATE OR REPLACE FUNCTION idem.outbox_slot() RETURNS smallint
-	LANGUAGE SQL VOLATILE PARALLEL SAFE
+	LANGUAGE plpgsql VOLATILE PARALLEL SAFE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
 	RETURN floor(date_part('epoch', clock_timestamp()) / 86400)::integer % 64;
+END
+$$;
 
 CREATE OR REPLACE FUNCTION idem.outbox_next_seq() RETURNS bigint
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp

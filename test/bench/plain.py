@@ -1,6 +1,7 @@
 #!/usr/bin/python3
 """The README's order in the plain SQL install and in the extension, in CPU time of the backend."""
 
+import os
 import statistics
 import subprocess
 import sys
@@ -11,6 +12,8 @@ import figures
 import psycopg
 from figures import Failed, cpu_usec, psql
 
+EXTENSION = 'dbname=postgres'
+PLAIN = f"dbname=postgres host='{os.environ['BENCH_FOLDER']}/plain'"
 BODY = '{"item": "tea", "price": 4.90}'
 CALLS = 100     # in each turn
 
@@ -19,7 +22,7 @@ class Shop:
     """A session of the application, with prepared statements."""
 
     def __init__(self, database: str) -> None:
-        self.connection = psycopg.connect(dbname=database, user='shop', prepare_threshold=0)
+        self.connection = psycopg.connect(database, user='shop', prepare_threshold=0)
         self.key = ''
 
     def claim(self, wanted: str) -> tuple[int, uuid.UUID]:
@@ -59,17 +62,17 @@ class Shop:
 class Plain(figures.Bench):
     def prepare(self) -> None:
         subprocess.run(['make', '-s', 'idem-plain.sql'], check=True)
-        psql('postgres', 'CREATE ROLE shop LOGIN; CREATE ROLE idem_owner LOGIN')
-        psql('postgres', 'CREATE DATABASE plain OWNER idem_owner; CREATE DATABASE extension')
-        psql('plain', '', '-U', 'idem_owner', '-f', 'idem-plain.sql')
-        psql('extension', 'CREATE EXTENSION idem')
-        for database in 'plain', 'extension':
+        psql(PLAIN, 'CREATE ROLE idem_owner LOGIN; ALTER DATABASE postgres OWNER TO idem_owner')
+        psql(PLAIN, '', '-U', 'idem_owner', '-f', 'idem-plain.sql')
+        psql(EXTENSION, 'CREATE EXTENSION idem')
+        for database in PLAIN, EXTENSION:
             psql(database, """
                 CREATE TABLE orders (order_id uuid PRIMARY KEY, customer_id bigint NOT NULL, details jsonb NOT NULL);
-                GRANT INSERT ON orders TO shop; SELECT idem.grant_rights('application', 'shop')""")
+                CREATE ROLE shop LOGIN; GRANT INSERT ON orders TO shop;
+                SELECT idem.grant_rights('application', 'shop')""")
 
     def order(self) -> None:
-        shops = Shop('plain'), Shop('extension')
+        shops = Shop(PLAIN), Shop(EXTENSION)
         for name, transaction, goal in ('an order', Shop.order, 1 / 2.5), ('its replay', Shop.replay, None):
             _warm_up, *turns = ([shop.cost(transaction) for shop in shops] for _ in range(16 if self.quick else 62))
             self.figure(f'backend CPU (µs) of {name}, plain install against extension',

@@ -7,6 +7,7 @@ use PostgreSQL::Test::Utils;
 use Test::More;
 
 use Idem::Cluster;
+use Idem::Wait;
 
 my $node = Idem::Cluster->start_new('main', plain => 1,
 	conf => "wal_level = replica\nmax_wal_senders = 4\nautovacuum = off\nbgwriter_lru_maxpages = 0\n");
@@ -38,7 +39,15 @@ sub result
 # From now on, only a session writes WAL.
 sub stop_wal_writer
 {
-	kill 'STOP', $node->value("CHECKPOINT; SELECT pid FROM pg_stat_activity WHERE backend_type = 'walwriter'") or die "no WAL writer\n";
+	my $pid = $node->value("CHECKPOINT; SELECT pid FROM pg_stat_activity WHERE backend_type = 'walwriter'") or die "no WAL writer\n";
+
+	wait_until('the WAL writer is stopped while it holds no lock', sub {
+		kill 'STOP', $pid;
+		wait_until('the signal has arrived', sub { return scalar(slurp_file("/proc/$pid/stat") =~ /\) T /) });
+		return 1 if $node->value("SELECT wait_event_type = 'Activity' IS TRUE FROM pg_stat_activity WHERE pid = $pid") eq 't';
+		kill 'CONT', $pid;
+		return 0;
+	});
 	return;
 }
 
