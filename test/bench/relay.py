@@ -71,11 +71,11 @@ class Relay(Sides):
         results = self.turns('drain', sides)
         self.relay_drains = results['relay']
         what = f'drain of {self.rows:,} rows'
-        for side, goal in zip(sides, (None, 1.2, 0.6, None, None)):
+        for side, goal in zip(sides, (None, 1.5, 0.6, None, None)):
             if side != 'relay':
                 self.faster(f'{what}, against a {side}', results['relay'], results[side], goal)
         memory = max(r.memory for r in results['relay']) / 1e6
-        self.figure(f'{what}: memory (MB), against its limit', memory, 100, 100 / memory, 1)
+        self.figure(f'{what}: memory (MB), against its limit', memory, 60, 60 / memory, 1)
         self.figure('bytes of log for a marked row, against a loop',
                     *less([r.wal for r in results['relay']], [r.wal for r in results['loop']]), None)
 
@@ -124,7 +124,7 @@ class Relay(Sides):
         """In both configurations, one after the other."""
         ours = self.relay_drains or [self.drain(self.rows)]
         received = self.relay_received or self.live_relay(300, self.live_seconds)[1]
-        for name, drain_goal, goals in ('default', 7, (None, None)), ('tuned', 5, (8, 3)):
+        for name, drain_goal, goals in ('default', 7, (None, None)), ('tuned', 4, (8, 3)):
             connector = self.start_debezium(name == 'tuned')
             try:
                 theirs = []

@@ -69,7 +69,7 @@ class Sides(Turns):
         with psycopg.connect(dbname='postgres', autocommit=True) as db:
             db.execute('CREATE DATABASE bench')
         self.db = psycopg.connect(dbname='bench', autocommit=True)
-        self.db.execute('CREATE EXTENSION idem')
+        self.install()
         self.db.execute(script('relay.sql'))
         self.db.execute('SET synchronous_commit = off')   # of the filling
         self.use_brokers(self.kafka)
@@ -78,6 +78,9 @@ class Sides(Turns):
         self.produce(1_000_000, in_flight=1_000)
         self.drain(200_000)
         self.loop(100_000)
+
+    def install(self):
+        self.db.execute('CREATE EXTENSION idem')
 
     def clean_up(self):
         if self.kafka:
