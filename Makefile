@@ -64,6 +64,7 @@ OBJS = \
 	src/outbox/idem_waiting.o \
 	src/record/idem_claim.o \
 	src/record/idem_key.o \
+	src/record/idem_operator.o \
 	src/record/idem_owner.o \
 	src/record/idem_sweep_records.o \
 	src/record/record_answer.o \

@@ -1,5 +1,5 @@
 --
--- What operators do with records, as in src/record/idem_owner.c
+-- What operators do with records, as in src/record/idem_operator.c
 --
 
 CREATE OR REPLACE FUNCTION idem.record_to_settle(id idem.record_id, wanted_state text, OUT r idem.idempotency)

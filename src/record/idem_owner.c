@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * idem_owner.c
- *		Idempotency records: what the owner of a record does with it, and what an operator does.
+ *		Idempotency records: what the owner of a record does with it.
  *
  * Each function locks the record's row, asks record_rules.c what is allowed, and writes the row or
  * raises an error.  After its result, the caller may make a call or send a response.  So the commit
@@ -30,12 +30,11 @@
 #include "idem_headers.h"
 #include "idem_key.h"
 #include "idem_limit.h"
+#include "idem_owner.h"
 #include "idem_retry.h"
 #include "idem_shared.h"
 #include "record_answer.h"
 #include "record_store.h"
-
-#define USECS_PER_MS		INT64CONST(1000)
 
 #define AGAIN_HINT			"Roll back, claim the key again, and do what the new claim says."
 
@@ -65,8 +64,8 @@ status_arg(FunctionCallInfo fcinfo, int argno)
 }
 
 /* A response to store and to send: three arguments from argno on. */
-static RecordAnswer
-response_args(FunctionCallInfo fcinfo, int argno, RecordResponse *response)
+RecordAnswer
+record_response_args(FunctionCallInfo fcinfo, int argno, RecordResponse *response)
 {
 	memset(response, 0, sizeof(*response));
 	response->status = status_arg(fcinfo, argno);
@@ -80,20 +79,13 @@ response_args(FunctionCallInfo fcinfo, int argno, RecordResponse *response)
 }
 
 /* One row of idem.idem_http, also from memory that SPI_finish frees. */
-static Datum
-http_answer(FunctionCallInfo fcinfo, const RecordAnswer *answer)
+Datum
+record_http_answer(FunctionCallInfo fcinfo, const RecordAnswer *answer)
 {
 	return SPI_datumTransfer(record_answer_datum(fcinfo, answer), false, -1);
 }
 
 /* ---- errors ---- */
-
-/* When the call of a record that has one can no longer be on its way. */
-static TimestampTz
-call_over(const RecordRow *row)
-{
-	return row->facts.call_deadline + idem_call_grace * USECS_PER_MS;
-}
 
 /* Raises the error that a refusal of what an attempt asks for comes to. */
 static void
@@ -159,54 +151,6 @@ refuse(RecordVerdict verdict, int64 attempt)
 					 errmsg("attempt %lld cannot be completed with a retention of 0", (long long) attempt),
 					 errdetail("Its call was marked and may have been made, or its outcome was UNKNOWN. So its key has to be remembered."),
 					 errhint("Give a retention greater than zero, or leave it out.")));
-			break;
-		default:
-			elog(ERROR, "unexpected verdict on an idempotency record: %d", (int) verdict);
-	}
-}
-
-/* The same for an operator. */
-static void
-refuse_operator(RecordVerdict verdict, const RecordRow *row)
-{
-	switch (verdict)
-	{
-		case RECORD_ABSENT:
-			ereport(ERROR,
-					(errcode(ERRCODE_IDEM_FENCED),
-					 errmsg("there is no idempotency record"),
-					 errhint("Look for the principal and the key in idem.idempotency. An expired record counts as none.")));
-			break;
-		case RECORD_IS_COMPLETED:
-			ereport(ERROR,
-					(errcode(ERRCODE_IDEM_WRONG_STATE),
-					 errmsg("the idempotency record is completed"),
-					 errhint("Roll back. idem_lookup returns the answer. If an operator has settled the record, idem.resolution has the verdict.")));
-			break;
-		case RECORD_NOT_UNKNOWN:
-			ereport(ERROR,
-					(errcode(ERRCODE_IDEM_WRONG_STATE),
-					 errmsg("the idempotency record is in progress"),
-					 errhint("Only UNKNOWN records can be settled. The client's next try does the work, or makes the record UNKNOWN if its call cannot be repeated.")));
-			break;
-		case RECORD_NOT_COMPLETED:
-			ereport(ERROR,
-					(errcode(ERRCODE_IDEM_WRONG_STATE),
-					 errmsg("the idempotency record has no answer to withdraw"),
-					 errhint("If the record is UNKNOWN, settle it with idem_resolve. If it is in progress, the client's next try does the work.")));
-			break;
-		case RECORD_IS_SETTLED:
-			ereport(ERROR,
-					(errcode(ERRCODE_IDEM_WRONG_STATE),
-					 errmsg("the answer was given by an operator, and is final"),
-					 errhint("The table idem.resolution has the verdict.")));
-			break;
-		case RECORD_TOO_EARLY:
-			ereport(ERROR,
-					(errcode(ERRCODE_IDEM_WRONG_STATE),
-					 errmsg("the call of this record may still be on its way"),
-					 errdetail("An operator can change the record only when idem.call_grace has passed since the deadline of the call."),
-					 errhint("Try again after %s.", timestamptz_to_str(call_over(row)))));
 			break;
 		default:
 			elog(ERROR, "unexpected verdict on an idempotency record: %d", (int) verdict);
@@ -328,8 +272,8 @@ sha256_of(bytea *bytes)
  * remembered; unset: as its claim said, or as the setting says.  While a call may still be
  * on its way the key is remembered all the same, for it would start another.
  */
-static void
-store_response(RecordRow *row, const RecordResponse *response, int64 retention)
+void
+record_store_response(RecordRow *row, const RecordResponse *response, int64 retention)
 {
 	RecordResponse stored = *response;
 
@@ -378,7 +322,7 @@ idem_complete(PG_FUNCTION_ARGS)
 
 	key = record_key_args(fcinfo, false);
 	attempt = attempt_arg(fcinfo);
-	answer = response_args(fcinfo, 3, &response);
+	answer = record_response_args(fcinfo, 3, &response);
 	if (!idem_interval_arg(fcinfo, 6, "retention", 0, &retention))
 		retention = RECORD_TIME_UNSET;
 
@@ -389,114 +333,12 @@ idem_complete(PG_FUNCTION_ARGS)
 	verdict = record_rules_complete(&row.facts, attempt, retention == 0, response.completed_at);
 	if (verdict != RECORD_OK)
 		refuse(verdict, attempt);
-	store_response(&row, &response, retention);
+	record_store_response(&row, &response, retention);
 	IDEM_TEST_POINT("complete-updated");
 	idem_retry_hint_pop(&hint);
 	SPI_finish();
 
 	PG_RETURN_DATUM(record_answer_datum(fcinfo, &answer));
-}
-
-/* Reads the verdict of an operator. */
-static const char *
-verdict_arg(FunctionCallInfo fcinfo)
-{
-	char	   *verdict;
-
-	idem_require_arg(fcinfo, 2, "verdict");
-	verdict = text_to_cstring(PG_GETARG_TEXT_PP(2));
-	if (strcmp(verdict, "completed") != 0 && strcmp(verdict, "not_applied") != 0)
-		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errargument("verdict"),
-				 errmsg("there is no verdict \"%s\"", verdict),
-				 errhint("%s", idem_arg_hint("verdict"))));
-	return verdict;
-}
-
-/*
- * idem_resolve(principal_id, idempotency_key, verdict, evidence, status, body
- *				bytea, headers) -> idem.idem_http
- *
- * An operator settles an UNKNOWN record: COMPLETED with the response given, and a
- * row in idem.resolution.  A second time is an error, whoever it is.  Raises ID001,
- * ID002, 22004, 22023, 40001, 55P03.
- */
-PG_FUNCTION_INFO_V1(idem_resolve);
-Datum
-idem_resolve(PG_FUNCTION_ARGS)
-{
-	RecordKey	key;
-	RecordRow	row;
-	RecordResponse response;
-	RecordAnswer answer;
-	RecordVerdict verdict;
-	IdemRetryHint hint;
-	const char *operator_verdict;
-
-	key = record_key_args(fcinfo, false);
-	operator_verdict = verdict_arg(fcinfo);
-	idem_require_arg(fcinfo, 3, "evidence");
-	answer = response_args(fcinfo, 4, &response);
-	response.verdict = operator_verdict;
-
-	SPI_connect();
-	idem_retry_hint_push(&hint);
-	record_lock_row(&key, &row);
-	response.completed_at = idem_now(); /* after a wait for the row */
-	verdict = record_rules_resolve(&row.facts, idem_call_grace * USECS_PER_MS, response.completed_at);
-	if (verdict != RECORD_OK)
-		refuse_operator(verdict, &row);
-	store_response(&row, &response, RECORD_TIME_UNSET);
-	record_add_resolution(&key, row.facts.attempt, PG_GETARG_JSONB_P(3), &response);
-	idem_retry_hint_pop(&hint);
-	SPI_finish();
-
-	PG_RETURN_DATUM(record_answer_datum(fcinfo, &answer));
-}
-
-/*
- * idem_withdraw(principal_id, idempotency_key, reason, evidence) -> text, the state
- *
- * An operator takes back an answer that was stored by mistake: the next claim runs the work again.
- * If its call can't be repeated, and there is no evidence that it did nothing, the record becomes
- * UNKNOWN.  Raises ID001, ID002, 22004, 22023, 40001, 55P03.
- */
-PG_FUNCTION_INFO_V1(idem_withdraw);
-Datum
-idem_withdraw(PG_FUNCTION_ARGS)
-{
-	RecordKey	key;
-	RecordRow	row;
-	RecordUnknown unknown = {.status = 202};
-	RecordDecision decision;
-	RecordVerdict verdict;
-	IdemRetryHint hint;
-	Jsonb	   *evidence = PG_ARGISNULL(3) ? NULL : PG_GETARG_JSONB_P(3);
-
-	key = record_key_args(fcinfo, false);
-	idem_require_arg(fcinfo, 2, "reason");
-	unknown.reason = PG_GETARG_TEXT_PP(2);
-
-	SPI_connect();
-	idem_retry_hint_push(&hint);
-	record_lock_row(&key, &row);
-	unknown.at = idem_now();	/* after a wait for the row */
-	verdict = record_rules_withdraw(&row.facts, evidence != NULL, idem_call_grace * USECS_PER_MS,
-									record_retention(row.retention), unknown.at, &decision);
-	if (verdict != RECORD_OK)
-		refuse_operator(verdict, &row);
-	record_add_withdrawal(&key, &row, evidence, unknown.at, unknown.reason);
-	record_withdraw(&row, &decision);
-	if (decision.action == RECORD_SET_UNKNOWN)
-	{
-		CommandCounterIncrement();	/* the row is written once more */
-		record_set_unknown(&row, &unknown);
-	}
-	ForceSyncCommit();			/* the client may be told to try again */
-	idem_retry_hint_pop(&hint);
-	SPI_finish();
-
-	PG_RETURN_TEXT_P(cstring_to_text(decision.action == RECORD_SET_UNKNOWN ? "UNKNOWN" : "IN_PROGRESS"));
 }
 
 /* ---- idem_mark_unknown, idem_yield ---- */
@@ -538,7 +380,7 @@ idem_mark_unknown(PG_FUNCTION_ARGS)
 	record_set_unknown(&row, &unknown);
 	ForceSyncCommit();			/* the caller will send it */
 	answer = record_answer(RECORD_OUTCOME_UNKNOWN, 1, &row);
-	result = http_answer(fcinfo, &answer);
+	result = record_http_answer(fcinfo, &answer);
 	idem_retry_hint_pop(&hint);
 	SPI_finish();
 
@@ -579,7 +421,7 @@ idem_yield(PG_FUNCTION_ARGS)
 		refuse(verdict, attempt);
 	record_yield(&row, now, delay);
 	answer = record_yield_answer(delay);
-	result = http_answer(fcinfo, &answer);
+	result = record_http_answer(fcinfo, &answer);
 	idem_retry_hint_pop(&hint);
 	SPI_finish();
 
@@ -609,8 +451,8 @@ jsonb_as_utf8(Jsonb *value)
 }
 
 /* Calls a function that takes a bytea body with the UTF-8 text of a jsonb body, which is measured first. */
-static Datum
-with_jsonb_body(PGFunction function, FunctionCallInfo fcinfo, int argno)
+Datum
+record_with_jsonb_body(PGFunction function, FunctionCallInfo fcinfo, int argno)
 {
 	/* the executor keeps constant arguments for the next call, so they are changed in a copy */
 	Size		size = SizeForFunctionCallInfo(PG_NARGS());
@@ -631,12 +473,5 @@ PG_FUNCTION_INFO_V1(idem_complete_jsonb);
 Datum
 idem_complete_jsonb(PG_FUNCTION_ARGS)
 {
-	return with_jsonb_body(idem_complete, fcinfo, 4);
-}
-
-PG_FUNCTION_INFO_V1(idem_resolve_jsonb);
-Datum
-idem_resolve_jsonb(PG_FUNCTION_ARGS)
-{
-	return with_jsonb_body(idem_resolve, fcinfo, 5);
+	return record_with_jsonb_body(idem_complete, fcinfo, 4);
 }
