@@ -139,7 +139,7 @@ make_headers(const RelayEvent *event, const uint8_t *id, const char *source, int
 	static int	room = 0;
 	int			nours;
 
-	if (room < CE_HEADERS + event->nheaders)
+	if (headers == NULL || room < CE_HEADERS + event->nheaders)
 	{
 		room = CE_HEADERS + event->nheaders;
 		headers = relay_allocated(realloc(headers, sizeof(RelayHeader) * room));
