@@ -400,4 +400,18 @@ my @refused = (
 	[ 'shop_operator', 'DELETE FROM idem.idempotency', 'delete records' ]);
 is($node->try("SET ROLE $_->[0]; $_->[1]")->{sqlstate}, '42501', "$_->[0] can't $_->[2]") foreach @refused;
 
+$node->value("SET ROLE shop_operator;\n$_") foreach blocks('Events', 'sql');
+is($node->value('SELECT topic, on_failure FROM idem.topic'), 'payments.payment-authorized|skip', 'an operator configures a topic');
+
+# docs/testing.md, whose listing creates the extension
+unless ($ENV{IDEM_PLAIN})
+{
+	my ($template) = blocks('A template for tests', 'sql');
+
+	$node->safe_psql('postgres', "CREATE ROLE shop_test CREATEDB;\n$template");
+	$node->safe_psql('postgres', 'SET ROLE shop_test; CREATE DATABASE cloned TEMPLATE shop_template');
+	$node->safe_psql('cloned', "SET ROLE shop_test; SELECT outbox_emit('t', 'k', 'e', '{}')");
+	is($node->safe_psql('cloned', 'SET ROLE shop_test; SELECT topic, key FROM idem.test_events()'), 't|k', 'a clone of the template is marked for tests');
+}
+
 done_testing();
