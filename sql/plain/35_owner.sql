@@ -114,6 +114,14 @@ BEGIN
 	ELSIF idem.is_mine(r.claim_xid) OR idem.is_mine(r.call_xid) OR r.call_deadline IS NULL THEN
 		RAISE SQLSTATE 'ID001' USING MESSAGE = format('attempt %s has no committed call mark', attempt),
 			HINT = 'Mark the call by call_timeout or idem_before_call, commit, and then call idem_confirm.';
+	ELSIF idem.keeps_snapshot() THEN
+		-- The snapshot may hide a takeover.  Locking the row then raises 40001.
+		BEGIN
+			PERFORM idem.record_lock(id.principal, id.key, wait => false);
+			RAISE raise_exception;
+		EXCEPTION WHEN raise_exception THEN
+			NULL;	-- the rollback releases the lock before the call
+		END;
 	END IF;
 END
 $$;

@@ -108,6 +108,22 @@ foreach my $level ('REPEATABLE READ', 'SERIALIZABLE')
 	$_->query('ROLLBACK') foreach $late, $owner;
 }
 
+# idem_confirm with a snapshot from before another attempt took over.
+foreach my $level ('REPEATABLE READ', 'SERIALIZABLE')
+{
+	my $key = "call $level";
+	my $attempt = $owner->query(claim($key));
+	my $confirm = "SELECT 'confirmed' FROM idem_confirm('p', '$key', $attempt)";
+
+	$owner->query("SELECT idem_before_call('p', '$key', $attempt, '1 h', '1 d')");
+	is(result($late, "BEGIN ISOLATION LEVEL $level; $confirm"), 'confirmed', "$level: the owner may call");
+	is(result($owner, "BEGIN; SET LOCAL lock_timeout = '1 s'; SELECT status FROM idem_yield('p', '$key', $attempt)"), 503, "$level: and keeps no lock");
+	is(result($late, $confirm), 'confirmed', "$level: it waits for no writer");
+	cmp_ok($owner->query('COMMIT; ' . claim($key)), '>', $attempt, "$level: a retry takes over");
+	is(result($late, $confirm), '40001', "$level: the stale attempt may not call");
+	$late->query('ROLLBACK');
+}
+
 # The sweep, by an operator.
 my $slot = $node->value('SELECT (idem.outbox_slot() + 54) % 64');
 my $leaf = sprintf 'idem.outbox_%02d', $slot;
