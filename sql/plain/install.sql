@@ -32,7 +32,8 @@ BEGIN
 				USING ERRCODE = 'object_not_in_prerequisite_state', HINT = 'Run the file of that version, or of a later one.';
 		ELSIF to_regprocedure('@extschema@.idem_uuid7()') IS NULL THEN
 			RAISE EXCEPTION 'the functions of idem are not in schema @extschema@'
-				USING ERRCODE = 'invalid_schema_name', HINT = 'Make this file with the IDEM_SCHEMA of the first install.';
+				USING ERRCODE = 'invalid_schema_name',
+					HINT = 'Make this file with the IDEM_SCHEMA of the first install. If that schema was dropped, start over with DROP SCHEMA idem CASCADE, which deletes all records and events.';
 		END IF;
 		existing := ARRAY(SELECT object FROM idem.objects());
 	END IF;

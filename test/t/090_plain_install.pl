@@ -165,4 +165,11 @@ gives(q{SELECT FROM idem.uninstall(); SELECT to_regnamespace('idem'), count(*) F
 gives('CREATE SCHEMA "order";' . $node->plain_sql('order') . q{SELECT outcome FROM "order".idem_try_insert(1, 1, "order".idem_hash('{}'))},
 	'STARTED', 'the functions work in another schema');
 
+# Some migration tools reset a database by dropping their schema.
+gives('SET client_min_messages = warning; DROP SCHEMA "order" CASCADE; CREATE SCHEMA "order"', '', 'that schema is reset');
+like(owner($node->plain_sql('order'))->{error}, qr/HINT: .* DROP SCHEMA idem CASCADE/, 'the file refuses, and names the way out');
+gives('SET client_min_messages = warning; DROP SCHEMA idem CASCADE;' . $install =~ s/\n/\r\n/gr
+		. q{SELECT FROM outbox_emit('t', 1, 'e', '1', '{"ce_source": "/shop"}'); SELECT headers FROM idem.outbox},
+	'[["ce_source", "/shop"]]', 'then it installs, also with CRLF');
+
 done_testing();
