@@ -35,7 +35,6 @@ GRANT SELECT, INSERT, UPDATE ON payments.payment TO payments_service;
 -- Who settles what nobody could know: the program "resolve".
 CREATE ROLE payments_operator LOGIN;
 SELECT idem.grant_rights('operator', 'payments_operator');
-GRANT EXECUTE ON FUNCTION outbox_emit(text, text, text, jsonb, jsonb, text, text, text, bytea, boolean)
-	TO payments_operator;
+SELECT idem.grant_rights('application', 'payments_operator');	-- it emits the payment's event
 GRANT USAGE ON SCHEMA payments TO payments_operator;
 GRANT SELECT, UPDATE ON payments.payment TO payments_operator;

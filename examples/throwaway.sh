@@ -6,6 +6,9 @@
 #	run_program NAME [OPTION...]		runs the program in that folder of the examples, and
 #										exits with its status
 
+# The function of test/lib.sh that makes the server.
+stage_with=stage
+
 build_in_folder() {
 	local name=$1
 	shift
@@ -18,7 +21,7 @@ build_in_folder() {
 	examples=$folder/stage/build/examples
 
 	printf '%sBuilding idem ...%s\n' "$DIM" "$RESET"
-	if ! { stage "$folder/stage" && { [ $# -eq 0 ] || make -s -C "$examples" "$@"; }; } >"$folder/build" 2>&1; then
+	if ! { "$stage_with" "$folder/stage" && { [ $# -eq 0 ] || make -s -C "$examples" "$@"; }; } >"$folder/build" 2>&1; then
 		[ -z "$interrupted" ] || exit 130
 		tail -n 30 "$folder/build" >&2
 		die "could not build idem"

@@ -271,6 +271,11 @@ stage() {
 	make -s -C "$dir/build" PG_CONFIG="$PG_CONFIG" DESTDIR="$dir" "$@" install
 }
 
+# A server without idem.  DIR/build gets idem-plain.sql and idem-relay.
+stage_managed() {
+	stage_server "$1" && copy_source "$1/build" && make -s -j"$(nproc)" -C "$1/build" idem-plain.sql idem-relay
+}
+
 # Where something fetched is, or is to go.  A folder that root filled serves all.
 # "stamp" is a file in it that says that it is complete.
 cache_folder() {

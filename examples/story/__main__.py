@@ -25,6 +25,7 @@ def parse_options():
     parser.add_argument('--kafka-jars', help='folder of the jars of Apache Kafka, to use it instead')
     parser.add_argument('--brokers', help='a Kafka that is there already, to use it instead')
     parser.add_argument('--story', action='store_true', help='tell all of it')
+    parser.add_argument('--managed', action='store_true', help='use the plain SQL install and idem-relay')
     parser.add_argument('--keep', action='store_true', help='leave everything running')
     return parser.parse_args()
 

@@ -7,6 +7,7 @@ import subprocess
 import uuid
 
 from clients import AcquirerControl, Background, Learner
+from hosts import Extension, Managed
 from parts import EXAMPLES, PATIENCE, Cluster, Kafka, MockBroker, OthersKafka, Programs, TopicReader
 
 TOPIC, PARTITIONS = 'payments.payment-authorized', 3
@@ -45,20 +46,14 @@ class Cast:
         self.topic = TopicReader(self.broker.address, TOPIC, PARTITIONS)
 
     def start_cluster(self):
-        self.cluster.create(f"""
-idem.databases = 'payments'
-idem.kafka_brokers = '{self.broker.address}'
-idem.lease = '2s'			# short, so that the story does not take minutes
-idem.call_margin = '1s'
-idem.call_grace = '1s'
+        self.host = (Managed if self.options.managed else Extension)(self.cluster, self.broker.address)
+        self.cluster.create(self.host.configuration() + """
 # A COMMIT of a session that has synchronous_commit = on is written and never acknowledged.
 synchronous_standby_names = 'nobody'
 synchronous_commit = local
-idem.wait_for_standby = off
 """)
         self.cluster.start()
-        self.cluster.load('payments', EXAMPLES / 'payments.sql')
-        self.cluster.load('enrollment', EXAMPLES / 'enrollment.sql')
+        self.host.install()
 
     def start_services(self):
         acquirer = self.service('acquirer')

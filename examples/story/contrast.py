@@ -211,6 +211,8 @@ def tell(cast):
     terminal.title('Pay for a course, get one seat', """
         The same faults happen to two services: to the usual one, as most teams write it
         (examples/story/usual), and to one with idem (examples/payments).""")
+    if cast.options.managed:
+        terminal.line(f'PostgreSQL: no extension; {cast.host.about()}')
     terminal.line(f'Kafka: {cast.broker.about}, on {cast.broker.address}')
     sides = [Usual(cast), WithIdem(cast)]
     totals, right = [(0, 0, 0)] * 2, True

@@ -39,13 +39,14 @@ class OutboxLock:
 
     def waiting(self, mode):
         return self.cluster.query('payments', """
-            SELECT pid, backend_type FROM pg_locks JOIN pg_stat_activity USING (pid)
+            SELECT pid, backend_type, application_name FROM pg_locks JOIN pg_stat_activity USING (pid)
             WHERE relation = ANY (%s::regclass[]) AND mode = %s AND NOT granted""",
                                   [self.leaves, mode])
 
     def waiting_relay(self):
         """The relay's process, once it has the acknowledgement and wants to mark."""
-        relays = [row.pid for row in self.waiting('RowExclusiveLock') if row.backend_type == 'idem relay']
+        relays = [row.pid for row in self.waiting('RowExclusiveLock')
+                  if 'idem relay' in (row.backend_type, row.application_name)]
         return relays[0] if relays else None
 
     def __exit__(self, *_):

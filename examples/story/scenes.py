@@ -3,9 +3,7 @@
 What a scene claims, it looks up: in the tables, at the acquirer, in the topic.
 """
 
-import os
 import shlex
-import signal
 import threading
 
 import psycopg
@@ -14,6 +12,7 @@ from clients import Background
 from exhibits import (acquirer_calls, call_key_of, event_id, payment_of, show_acquirer, show_answer,
                       show_enrollment_log, show_outbox, show_payments, show_record, show_request,
                       show_resolutions, show_seats, show_topic, show_unresolved)
+from hosts import SETTINGS
 from outbox_lock import OutboxLock
 from parts import Failed, wait_for
 import terminal
@@ -256,8 +255,8 @@ def unknown(cast):
 def resolved(cast):
     """An operator finds out"""
     payment, call_key = payment_of(cast, 'dana-1'), call_key_of(cast, 'dana-1')
-    wait_for('the call to be over for good', lambda: count(cast, 'payments', """
-        idem.unresolved WHERE call_deadline + current_setting('idem.call_grace')::interval <= clock_timestamp()"""))
+    wait_for('the call to be over for good', lambda: count(cast, 'payments', f"""
+        idem.unresolved WHERE call_deadline + interval '{SETTINGS['call_grace']}' <= clock_timestamp()"""))
     known = cast.acquirer.status(call_key)
     terminal.say("""An operator asks the acquirer: the payment was approved. The verdict goes into the record
         with its evidence, and in the same transaction into the payment and the outbox, just as the
@@ -339,10 +338,9 @@ def server_killed(cast):
 def relay_killed(cast):
     """The relay dies between Kafka's acknowledgement and its mark"""
     asha = cast.learner('asha')
-    terminal.say("""Asha buys another course. The relay sends the event, Kafka acknowledges it, and before
+    terminal.say(f"""Asha buys another course. The relay sends the event, Kafka acknowledges it, and before
         the relay can mark it as published, the relay is killed with -9. (To make it stand exactly
-        there, a lock on the outbox keeps the mark waiting.) PostgreSQL then restarts all of its
-        processes.""")
+        there, a lock on the outbox keeps the mark waiting.) {cast.host.after_kill}""")
     show_request(asha, 'asha-2', 'networks', 12900)
     with OutboxLock(cast.cluster) as lock:
         request = Background(asha.pay, 'asha-2', 'networks', 12900)
@@ -359,8 +357,8 @@ def relay_killed(cast):
                (len(ids), count(cast, 'enrollment', 'enrollment.seat')), (6, 6))
         expect('but not marked as published',
                count(cast, 'payments', 'idem.outbox WHERE published_at IS NULL'), 1)
-        os.kill(relay, signal.SIGKILL)
-        terminal.event(f'kill -9: the relay, process {relay}')
+        killed = cast.host.kill_relay(relay)
+        terminal.event(f'kill -9: the relay, process {killed}')
         wait_for('a new relay', lambda: another_relay(cast.cluster, relay))
     wait_until_enrolled(cast)
     terminal.line()
@@ -392,8 +390,7 @@ SCENES = [first_request, double_click, replay, other_amount, declined, timed_out
 
 def introduce(cast):
     versions = cast.cluster.query('payments', """
-        SELECT split_part(current_setting('server_version'), ' ', 1) AS server,
-               (SELECT extversion FROM pg_extension WHERE extname = 'idem') AS idem""")[0]
+        SELECT split_part(current_setting('server_version'), ' ', 1) AS server""")[0]
     terminal.title('Pay for a course, get one seat', """
         A learner double-clicks, an answer is lost, a server dies, a message comes twice. One charge,
         one event and one seat come out of it, every time.""")
@@ -402,7 +399,7 @@ def introduce(cast):
             ('payments', f'the service on {cast.payments_address}, and its database'),
             ('acquirer', 'takes the money; it knows a key that it has seen'),
             ('enrollment', 'gives the seats: a Kafka consumer with a database of its own'),
-            ('PostgreSQL', f'{versions.server} with idem {versions.idem}; its relay sends events to Kafka'),
+            ('PostgreSQL', f'{versions.server} with {cast.host.about()}'),
             ('Kafka', f'{cast.broker.about}, on {cast.broker.address}')]:
         terminal.line(f'{terminal.INDENT}{terminal.paint("bold", name.ljust(12))}{about}')
 

@@ -18,16 +18,21 @@ KINDS = ('cut', 'kill', 'freeze')
 
 
 class Schedule:
+    switch = 'failovers'
+
     def __init__(self, stack: Stack, seed: str, seconds: float) -> None:
         self.stack, self.seed = stack, seed
         self.end = time.monotonic() + seconds
         self.failed = threading.Event()
         self.faults: Counter[str] = Counter()
-        self.failovers = 0
+        self.switches = 0
+
+    def idem_lanes(self) -> dict[str, Callable[[random.Random], None]]:
+        return {'database': self.database, 'relay': partial(self.single, self.stack.relay)}
 
     def run(self) -> None:
-        lanes = {'database': self.database, 'kafka': self.kafka,
-                 **{part.name: partial(self.single, part) for part in (self.stack.relay, *self.stack.applications)}}
+        lanes = {**self.idem_lanes(), 'kafka': self.kafka,
+                 **{part.name: partial(self.single, part) for part in self.stack.applications}}
         with ThreadPoolExecutor(len(lanes)) as pool:
             try:
                 list(pool.map(self.run_lane, lanes, lanes.values()))
@@ -93,4 +98,4 @@ class Schedule:
                     # With these short timeouts Patroni demotes twice at once, and loses track of its postmaster.
                     primary.stop()
                     primary.start()
-            self.failovers += 1
+            self.switches += 1

@@ -1,5 +1,3 @@
-CREATE EXTENSION idem;
-
 -- Orders are deliberately not unique: a constraint would hide the duplicates that idem has to prevent.
 CREATE TABLE payment (payment_id uuid PRIMARY KEY, order_id text NOT NULL, state text NOT NULL, bank_ref text);
 CREATE TABLE seat (order_id text NOT NULL);

@@ -20,6 +20,7 @@ from parts import Node, Part, WorkerRelay
 
 HERE = Path(__file__).resolve().parent
 BANKS = ('remembering', 'forgetful')
+SETTINGS = {'lease': '3s', 'call_margin': '1s', 'call_grace': '1s'}
 
 
 def dsn(ports: list[int]) -> str:
@@ -28,11 +29,14 @@ def dsn(ports: list[int]) -> str:
 
 
 class Stack:
+    nodes: tuple[str, ...] = ('pg1', 'pg2')
+    relays: tuple[str, ...] = ('relay',)
+
     def __init__(self, folder: Path) -> None:
         self.folder = folder
         self.network = Network()
         self.parts: dict[str, Any] = {}
-        self.ports = {'pg1': free_port(), 'pg2': free_port()}
+        self.ports = {name: free_port() for name in self.nodes}
         self.dsn = dsn(list(self.ports.values()))
 
     def add(self, name: str, *command: str, kind: type[Part] = Part) -> Any:
@@ -41,11 +45,20 @@ class Stack:
 
     def start(self) -> None:
         self.start_kafka()
+        self.start_idem()
+        self.create_topics()
+        self.start_applications()
+
+    def start_idem(self) -> None:
         self.start_etcd()
         self.start_database(self.worker_settings())
         self.relay = WorkerRelay([self.parts[name] for name in self.ports], self.network)
-        self.create_topics()
-        self.start_applications()
+
+    def dsn_of(self, client: str) -> str:
+        return dsn([self.network.link(port, client) for port in self.ports.values()])
+
+    def wait_for_database(self) -> None:
+        self.wait_for_pair()
 
     def stop(self) -> None:
         for part in reversed(self.parts.values()):
@@ -56,10 +69,10 @@ class Stack:
                 'idem.wait_for_standby': os.environ.get('IDEM_STORM_WAIT', 'on')}
 
     def start_kafka(self) -> None:
-        """The relay and the consumer have listeners of their own, so that each can be cut off alone."""
+        """Each relay and the consumer have listeners of their own, so that each can be cut off alone."""
         prepared = os.environ['IDEM_KAFKA_PREPARED']
         controllers = {number: free_port() for number in (1, 2, 3)}
-        addresses: dict[str, list[str]] = {'direct': [], 'relay': [], 'consumer': []}
+        addresses: dict[str, list[str]] = {client: [] for client in ('direct', *self.relays, 'consumer')}
         self.brokers = []
         for number, controller in controllers.items():
             name = f'kafka{number}'
@@ -118,6 +131,7 @@ class Stack:
         self.start_node('pg2', settings)
         self.wait_for_pair()
         with psycopg.connect(self.dsn) as db:
+            db.execute('CREATE EXTENSION idem')
             db.execute((HERE / 'schema.sql').read_text())
 
     def start_node(self, name: str, settings: dict[str, str]) -> None:
@@ -141,7 +155,7 @@ class Stack:
                 'parameters': {
                     'unix_socket_directories': '', 'wal_retrieve_retry_interval': '500ms', 'jit': 'off',
                     'fsync': 'off',     # killing processes loses nothing that the kernel has
-                    'idem.lease': '3s', 'idem.call_margin': '1s', 'idem.call_grace': '1s', **settings}}}))
+                    **{f'idem.{key}': value for key, value in SETTINGS.items()}, **settings}}}))
         self.add(name, 'patroni', f'{name}.yml', kind=Node)
 
     def query(self, sql: str, node: Node | None = None) -> Any:
@@ -166,7 +180,7 @@ class Stack:
         self.applications = []
         for name in (*servers, 'sweeper', 'consumer', 'customers', 'writer'):
             config = {'name': name, 'port': servers.get(name), 'brokers': self.bootstrap['consumer'],
-                      'dsn': dsn([self.network.link(port, name) for port in self.ports.values()]),
+                      'dsn': self.dsn_of(name),
                       **{other: self.network.link(servers[other], name, other) for other in calls.get(name, ())}}
             self.applications.append(self.add(
                 name, 'env', f'PYTHONPATH={HERE.parents[1]}/clients/python', sys.executable,
