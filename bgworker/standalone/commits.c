@@ -14,6 +14,9 @@
 #define POLL_MAX_USEC	250000
 #define POLL_FRACTION	16
 
+/* how often parked rows that hold keys are read again: the TRUNCATE of a leaf leaves no note */
+#define HOLDS_USEC		(60 * RELAY_SECOND)
+
 /* rows are reported as ranges of so many seqs, which are joined where they are closer than GAP */
 #define RANGE			"1000"
 #define GAP				50
@@ -35,14 +38,11 @@ int64_t		commits_poll_at = 0;
 static int32_t backend;
 static int64_t changed_at = 0;
 
-/* Continues where the last relay has reported, if seen is not NULL. */
+/* Starts from a snapshot in which no row below oldest waits. */
 void
 commits_begin(RelayWorker *w, int32_t holder, const char *seen, int64_t oldest)
 {
 	backend = holder;
-	w->oldest = RELAY_SEQ_MIN;
-	if (seen == NULL)
-		return;
 	commits_seen = relay_allocated(strdup(seen));
 	w->oldest = oldest;
 	for (int leaf = 0; leaf < RELAY_LEAVES; leaf++)
@@ -91,7 +91,7 @@ hear_rows(RelayWorker *w, const RelayOld *rows)
 }
 
 static void
-hear_changes(RelayWorker *w, const PGresult *changes)
+hear_changes(RelayWorker *w, const PGresult *changes, int64_t last_seq)
 {
 	RelayOld	rows = {.leaf = RELAY_NONE};
 
@@ -104,6 +104,8 @@ hear_changes(RelayWorker *w, const PGresult *changes)
 		hear_note(w, PQgetvalue(changes, i, 0));
 		if (PQgetisnull(changes, i, 1))
 			continue;
+		if (next.upto > last_seq)
+			hear_note(w, "holds");	/* a row of another server, which pauses the relay */
 		if (next.leaf == rows.leaf && (next.from <= rows.upto || (uint64_t) next.from - (uint64_t) rows.upto <= GAP))
 			rows.upto = Max(rows.upto, next.upto);
 		else
@@ -121,7 +123,7 @@ commits_poll(RelayWorker *w, bool in_transaction)
 {
 	static int	today = RELAY_NONE;
 	static char horizon[24] = "0";
-	PGresult   *poll = db_run("SELECT backend, outbox, seen, slot, horizon, everywhere FROM idem.relay_poll($1, $2, $3)", 0,
+	PGresult   *poll = db_run("SELECT backend, outbox, seen, slot, horizon, everywhere, last_seq FROM idem.relay_poll($1, $2, $3)", 0,
 							  DB_WITH(DB_TEXT(commits_seen), DB_NUMBER(today), DB_TEXT(horizon)));
 	const char *seen = PQgetvalue(poll, 0, 2);
 	bool		everywhere = db_int(poll, 0, 5);
@@ -131,7 +133,7 @@ commits_poll(RelayWorker *w, bool in_transaction)
 	db_require_lock(db_int(poll, 0, 0) == backend);
 	if ((uint32_t) db_int(poll, 0, 1) != w->outbox)
 		process_restart();		/* idem was dropped and installed again */
-	if (commits_seen != NULL && strcmp(seen, commits_seen) != 0)
+	if (strcmp(seen, commits_seen) != 0)
 	{
 		if (!in_transaction)
 			db_begin(false);
@@ -140,7 +142,7 @@ commits_poll(RelayWorker *w, bool in_transaction)
 					 DB_WITH(DB_NUMBER(everywhere ? 0 : today), DB_NUMBER(everywhere ? RELAY_LEAVES - 1 : today)));
 		db_queue(everywhere ? CHANGES("idem.outbox") : CHANGES("ONLY idem.outbox_%1$02d"), everywhere ? 0 : today,
 				 DB_WITH(DB_TEXT(commits_seen), DB_TEXT(seen)));
-		hear_changes(w, in_transaction ? db_sync() : db_commit());
+		hear_changes(w, in_transaction ? db_sync() : db_commit(), db_int(poll, 0, 6));
 	}
 
 	/* only now, so that a poll that failed is repeated */
@@ -162,8 +164,14 @@ poll_alone(RelayWorker *w, void *arg)
 void
 relay_commits_hear(RelayWorker *w)
 {
+	static int64_t holds_at = 0;
 	int64_t		now = relay_now_usec();
 
+	if (now >= holds_at)
+	{
+		w->look_at_parked = w->rules.counts.held_keys > 0;
+		holds_at = now + HOLDS_USEC;
+	}
 	/* a read polls anyway */
 	if (now < commits_poll_at || (w->stream != 0 && !w->paused && relay_rules_wants_read(&w->rules, now)))
 		return;

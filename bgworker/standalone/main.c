@@ -190,6 +190,7 @@ main(int argc, char **argv)
 	w->outbox = (uint32_t) db_int(start, 0, 2);
 	relay_init(w);
 	commits_begin(w, (int32_t) db_int(start, 0, 0), db_bytes(start, 0, 3).data, db_int(start, 0, 4));
+	report_inherit(w);
 	process_drains = true;
 	relay_loop(w);
 	relay_drain(w, DRAIN_USEC);

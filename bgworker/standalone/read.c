@@ -4,7 +4,8 @@
  *		Reading rows of the outbox, over libpq.
  *
  * A read fetches one batch, whose size follows how many rows the last one could use.  A value that exceeds
- * its share of BATCH_BYTES is left out, and fetched alone if its row can be sent.
+ * its share of BATCH_BYTES is left out, and fetched alone if its row can be sent.  So are all values of a batch that
+ * has failed: the error of an unreadable value then hits its own row only.
  *
  *-------------------------------------------------------------------------
  */
@@ -116,17 +117,23 @@ bool
 relay_outbox_read(RelayReading *reading)
 {
 	static int64_t batch = RELAY_READ_ROWS;
+	static int64_t suspects = 0;	/* rows that are left of a failed batch */
 	const RelayRead *read = reading->read;
 	int64_t		limit = Min(batch, read->limit);
-	PGresult   *rows = db_run(READ_ROWS, read->leaf,
-							  DB_WITH(DB_NUMBER(read->from), DB_NUMBER(read->upto), DB_NUMBER(limit), DB_NUMBER(BATCH_BYTES / limit)));
+	int64_t		suspects_before = suspects;
+	int64_t		share = read->probe || suspects > 0 ? 0 : BATCH_BYTES / limit;
+	PGresult   *rows;
 	int64_t		bytes = 1;
 	int64_t		used = 0;
 
+	suspects = limit;			/* stays if the statement raises an error */
+	rows = db_run(READ_ROWS, read->leaf, DB_WITH(DB_NUMBER(read->from), DB_NUMBER(read->upto), DB_NUMBER(limit), DB_NUMBER(share)));
+	suspects = suspects_before;
 	db_keep();
 	reading->now = relay_now_usec();	/* the round trip does not count towards READ_USEC */
 	for (; used < PQntuples(rows) && !reading->stopped; used++)
 		bytes += read_row(reading, rows, (int) used);
+	suspects = Max(suspects - used, 0);
 	if (!read->probe && (reading->stopped || used == limit))
 	{
 		batch = Min(2 * used, reading->sent > 0 ? RELAY_READ_ROWS : RELAY_BACKLOG_ROWS);

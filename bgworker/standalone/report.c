@@ -28,6 +28,22 @@ relay_host_add_stopped(const IdemStoppedTopic *added)
 	return NULL;
 }
 
+/* Topics stay stopped since the time that the last relay has reported, or a restart would reset their alerts. */
+void
+report_inherit(RelayWorker *w)
+{
+	PGresult   *topics = db_run("SELECT topic, cause, since FROM idem.relay_stopped()", 0, DB_NONE);
+
+	for (int i = 0; i < Min(PQntuples(topics), IDEM_STOPPED_TOPICS); i++)
+	{
+		IdemStoppedTopic entry = {.partition = RELAY_NONE,.noted_at = relay_now_usec(),.since = db_int(topics, i, 2)};
+
+		relay_host_clip(entry.name, PQgetvalue(topics, i, 0), sizeof(entry.name));
+		relay_host_clip(entry.cause, PQgetvalue(topics, i, 1), sizeof(entry.cause));
+		w->stopped[w->nstopped++] = relay_host_add_stopped(&entry);
+	}
+}
+
 /* No other process sees the entries. */
 void
 relay_host_lock_stopped(bool lock)
@@ -164,4 +180,9 @@ relay_host_show(RelayWorker *w)
 	(void) relay_attempt(w, report_write, NULL);
 	shown = w->figures.state;
 	not_before = relay_now_usec() + RELAY_SECOND;
+#ifdef IDEM_TEST
+	/* tests that run against both hosts expect figures as fresh as those in shared memory */
+	if (getenv("IDEM_TEST_POINTS") != NULL)
+		not_before = 0;
+#endif
 }

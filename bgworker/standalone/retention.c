@@ -61,5 +61,7 @@ retention_maintain(RelayWorker *w)
 
 		end_sweep(PQresultStatus(result) == PGRES_TUPLES_OK);
 		PQclear(result);
+		if (done)
+			ask_at = 0;			/* record it now, or a successor would sweep again */
 	}
 }

@@ -73,7 +73,7 @@ extern RelayBytes db_number(char *room, int64_t number);
 #define DB_NONE				0, NULL
 
 /* standalone/commits.c */
-extern char *commits_seen;		/* the snapshot up to which the rules have hints; NULL: none yet */
+extern char *commits_seen;		/* the snapshot up to which the rules have hints */
 extern int64_t commits_poll_at;
 
 extern void commits_begin(RelayWorker *w, int32_t holder, const char *seen, int64_t oldest);
@@ -82,6 +82,7 @@ extern void commits_poll(RelayWorker *w, bool in_transaction);
 /* standalone/report.c */
 extern bool report_outdated;
 
+extern void report_inherit(RelayWorker *w);
 extern void report_write(RelayWorker *w, void *arg);
 
 /* standalone/retention.c */

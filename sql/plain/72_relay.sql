@@ -19,7 +19,8 @@ BEGIN
 		PERFORM set_config('idle_session_timeout', '45s', false), set_config('idle_in_transaction_session_timeout', '45s', false);
 		DELETE FROM idem.relay_report WHERE origin <> idem.origin()::text;
 		DELETE FROM idem.relay_note WHERE xid >= pg_snapshot_xmax(pg_current_snapshot());	-- of another server
-		SELECT backend, r.seen, r.oldest INTO holder, seen, oldest FROM idem.last_report() AS r;
+		SELECT backend, coalesce(r.seen, pg_current_snapshot()), coalesce(r.oldest, -9223372036854775808) INTO holder, seen, oldest
+		FROM idem.last_report() AS r;
 	END IF;
 END
 $$;
@@ -28,7 +29,7 @@ COMMENT ON FUNCTION idem.relay_start() IS 'internal: makes this session the rela
 -- The current snapshot and day.  A transaction above the horizon began to write on that day, so its events are in
 -- today's leaf.  everywhere: one below it has ended since the last snapshot.
 CREATE OR REPLACE FUNCTION idem.relay_poll(last pg_snapshot, last_slot smallint, last_horizon xid8,
-	OUT backend integer, OUT outbox oid, OUT seen text, OUT slot smallint, OUT horizon text, OUT everywhere boolean)
+	OUT backend integer, OUT outbox oid, OUT seen text, OUT slot smallint, OUT horizon text, OUT everywhere boolean, OUT last_seq bigint)
 	LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
@@ -38,6 +39,7 @@ BEGIN
 	outbox := 'idem.outbox'::regclass;
 	seen := snapshot;
 	slot := idem.outbox_slot();
+	SELECT last_value - (NOT is_called)::integer INTO last_seq FROM idem.outbox_seq;	-- idem.last_seq() would be planned each time
 	horizon := CASE WHEN slot = last_slot THEN last_horizon ELSE pg_current_xact_id() END;
 	everywhere := slot <> last_slot OR pg_snapshot_xmax(last) < last_horizon;
 	IF pg_snapshot_xmin(last) < last_horizon AND NOT everywhere THEN
@@ -48,14 +50,14 @@ $$;
 COMMENT ON FUNCTION idem.relay_poll(pg_snapshot, smallint, xid8) IS 'internal: the snapshot that the relay compares with its last one';
 
 -- Locks a leaf, or idem.paused for NULL.  False: another session has it, and wait is not set.
--- After a rewrite, an older snapshot would see none of its rows.
+-- After a rewrite, an older snapshot would see none of its rows.  The parent comes first, as in DDL, or the two could deadlock.
 CREATE OR REPLACE FUNCTION idem.relay_lock(slot integer, wait boolean) RETURNS boolean
 	LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
 	leaf	CONSTANT regclass := coalesce('idem.outbox_' || lpad(slot::text, 2, '0'), 'idem.paused');
 BEGIN
-	EXECUTE format('LOCK TABLE %s IN ACCESS SHARE MODE %s', leaf, CASE WHEN NOT wait THEN 'NOWAIT' END);
+	EXECUTE format('LOCK TABLE ONLY idem.outbox, %s IN ACCESS SHARE MODE %s', leaf, CASE WHEN NOT wait THEN 'NOWAIT' END);
 	IF pg_relation_filenode(leaf) <> (SELECT relfilenode FROM pg_class WHERE oid = leaf) THEN
 		RAISE EXCEPTION '% was rewritten, and is read again', leaf USING ERRCODE = 'serialization_failure';
 	END IF;
