@@ -82,7 +82,7 @@ is($node->relay_status->{pid}, $worker, 'the worker lives');
 cmp_ok(unpublished(), '>=', 50, 'rows wait');
 # a short one may be met
 wait_until('the worker holds no transaction while it waits for Kafka',
-	sub { return $node->value(q{SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'idem relay' AND (xact_start IS NOT NULL OR backend_xmin IS NOT NULL)}) eq '0' });
+	sub { return $node->value(q{SELECT count(*) FROM pg_stat_activity WHERE 'idem relay' IN (backend_type, usename) AND (xact_start IS NOT NULL OR backend_xmin IS NOT NULL)}) eq '0' });
 $kafka->start;
 $node->wait_published;
 is($node->relay_status->{pid}, $worker, 'the same worker went on');

@@ -151,7 +151,7 @@ end_in_window(
 	sub {
 		my $died = deaths();
 
-		kill 'KILL', worker();
+		kill 'KILL', $node->relay_process;
 		wait_until('the server notices', sub { return deaths() > $died });
 	});
 end_in_window('immediate-shutdown', sub { $node->stop('immediate'); $node->start });

@@ -71,8 +71,8 @@ my $huge = '[' . join(',', ('1e131071') x 9000) . ']';
 $node->write_unchecked("INSERT INTO idem.outbox (topic, payload) VALUES ('t', '\"before\"'), ('t', '$huge'), ('t', '\"behind\"')");
 wait_until('the rows around a broken one are published, and that is parked',
 	sub { my $seen = $node->value('SELECT count(published_at), count(parked_at) FROM idem.outbox'); return ($seen eq '5|1', $seen) });
-like($node->value('SELECT last_error FROM idem.outbox WHERE parked_at IS NOT NULL'), qr/too large/, 'the row says why');
-my $rss = memory_of($node->relay_status->{pid}, 'VmHWM');
+like($node->value('SELECT last_error FROM idem.outbox WHERE parked_at IS NOT NULL'), $node->{plain} ? qr/out of memory|exceeds maximum/ : qr/too large/, 'the row says why');
+my $rss = memory_of($node->relay_process, 'VmHWM');
 cmp_ok($rss, '<', 200_000, "the worker stays small ($rss kB)");
 $node->value(q(DELETE FROM idem.outbox WHERE published_at IS NULL));
 $node->wait_state('running');
@@ -100,11 +100,11 @@ pass('a failed first read is tried again');
 $locker->query(q{SELECT pg_advisory_lock(7357, hashtext('relay-before-mark'))});
 $node->set('idem.test_points' => 'relay-before-mark=wait');
 $node->emit('t', payload => '"marked late"');
-wait_until('the mark waits', sub { return $node->value(q{SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'idem relay' AND wait_event_type = 'Lock'}) });
+wait_until('the mark waits', sub { return $node->value(q{SELECT count(*) FROM pg_stat_activity WHERE 'idem relay' IN (backend_type, usename) AND wait_event_type = 'Lock'}) });
 $node->reset('idem.test_points');
 $node->emit('t', payload => '"behind it"');
 # after a second the worker tells its statistics at once, and has no reason of its own to wake up
-wait_until('the mark has waited for two seconds', sub { return $node->value(q{SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'idem relay' AND xact_start < clock_timestamp() - interval '2 s'}) });
+wait_until('the mark has waited for two seconds', sub { return $node->value(q{SELECT count(*) FROM pg_stat_activity WHERE 'idem relay' IN (backend_type, usename) AND xact_start < clock_timestamp() - interval '2 s'}) });
 $locker->query('SELECT pg_advisory_unlock_all()');
 $node->wait_published;
 pass('an event that commits while a mark waits is published');

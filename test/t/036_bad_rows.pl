@@ -125,12 +125,13 @@ like(parked('compacted'), qr/^no key: /, 'compacted: the row without a key is pa
 
 # What the client library refuses, and what can't be made into a record.
 delivered_ok(compare($node, $kafka, 'plain'), 'plain', rows => 4, published => 2, parked => 2, repeats => $window);
-like(parked('plain'), qr/^two megabytes: .*(?:large|size).*\nhuge JSON: .*large/i, 'plain: each is parked with its reason');
+my $too_long = $node->{plain} ? qr/out of memory|exceeds maximum/ : qr/large/i;
+like(parked('plain'), qr/^two megabytes: .*(?:large|size).*\nhuge JSON: .*$too_long/i, 'plain: each is parked with its reason');
 is($node->value(q{SELECT string_agg(attempts::text, ' ' ORDER BY seq) FROM idem.outbox WHERE topic = 'plain' AND parked_at IS NOT NULL}), '5 1', 'plain: what can never be sent is parked at once');
 
 is(parked('roomy'), 'a lot: payload of an event is too large to be sent', 'roomy: what is larger than 16 MB is parked');
 delivered_ok(compare($node, $kafka, 'roomy'), 'roomy', rows => 3, published => 2, parked => 1, repeats => 3);
-cmp_ok(memory_of($node->relay_status->{pid}), '<', 100_000, 'the worker is small after that');
+cmp_ok(memory_of($node->relay_process), '<', 100_000, 'the worker is small after that');
 
 # A parked row holds its key, and no other, also over a restart.
 $node->emit('plain', key => 'two megabytes', payload => '"behind"');

@@ -99,7 +99,7 @@ while_in_flight(2, q(INSERT INTO idem.outbox (seq, topic, payload) SELECT 200000
 		$locker->query(q(UPDATE idem.outbox SET aggregate_type = 'changed' WHERE seq = 2000001));
 	});
 wait_until('the mark waits for the row',
-	sub { my $seen = $node->value(q(SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'idem relay' AND wait_event_type = 'Lock')); return ($seen, $seen) });
+	sub { my $seen = $node->value(q(SELECT count(*) FROM pg_stat_activity WHERE 'idem relay' IN (backend_type, usename) AND wait_event_type = 'Lock')); return ($seen, $seen) });
 $locker->query('COMMIT');
 $node->wait_published;
 is($node->value(q(SELECT count(*) FROM idem.outbox WHERE seq > 2000000 AND published_at IS NOT NULL AND kafka_offset IS NOT NULL)), '2', 'a row that another session changes meanwhile is marked');
@@ -108,6 +108,7 @@ is($node->value(q(SELECT count(*) FROM idem.outbox WHERE seq > 2000000 AND publi
 $node->alter(<<'EOF_SQL');
 CREATE INDEX by_published_at ON idem.outbox (published_at);
 CREATE TABLE seen (seq bigint, published_at timestamptz);
+GRANT INSERT ON seen TO PUBLIC;
 EOF_SQL
 $node->emit('t', payload => '"indexed"');
 $node->wait_published;

@@ -106,10 +106,17 @@ foreach my $case ([ denied => 'Write' ], [ hidden => 'Describe' ])
 # Only the last row is looked at meanwhile, for a look at all of them would take a core away.
 my $round_rows = $ENV{IDEM_LONG} ? 300_000 : 30_000;
 
+sub transactions
+{
+	return 0 if $node->{plain};
+	$rows{other}++;
+	return $node->relay_transactions('other');
+}
+
 sub round_of
 {
 	my ($type) = @_;
-	my $before = $node->relay_transactions('other');
+	my $before = transactions();
 
 	$node->value(qq{INSERT INTO idem.outbox (topic, partition_key, event_type, payload)
 		SELECT CASE WHEN i % 100 = 0 AND '$type' LIKE 'denied%' THEN 'denied' ELSE 'pace' END, 'key-' || i % 7, '$type', to_jsonb(i) FROM generate_series(1, $round_rows) AS i});
@@ -118,8 +125,7 @@ sub round_of
 	wait_until("$type: the last row is published",
 		sub { return $node->value("SELECT published_at IS NOT NULL FROM idem.outbox WHERE seq = $last") eq 't' });
 	wait_published('pace', $type);
-	my $transactions = $node->relay_transactions('other') - $before;
-	$rows{other} += 2;
+	my $transactions = transactions() - $before;
 	my $pace = $node->value(qq{SELECT count(*) / extract(epoch FROM max(published_at) - min(published_at)) FROM idem.outbox WHERE event_type = '$type' AND topic = 'pace'});
 	note sprintf '%s: %.0f rows/s, %d transactions', $type, $pace, $transactions;
 	return ($pace, $transactions);
@@ -140,7 +146,11 @@ foreach my $round (1 .. 8)
 	last if $round >= 3 && (!$ENV{IDEM_LONG} || max(map { $_->[0] } @beside) >= $wanted);
 }
 cmp_ok(max(map { $_->[0] } @beside), '>=', $wanted, 'others keep their pace beside a topic that is refused') if $ENV{IDEM_LONG};
-cmp_ok(min(map { $_->[1] } @beside), '<=', 1.1 * max(map { $_->[1] } @usual), 'nor does the relay run more transactions for them');
+SKIP:
+{
+	skip 'idem-relay polls, so the number of its transactions depends on time', 1 if $node->{plain};
+	cmp_ok(min(map { $_->[1] } @beside), '<=', 1.1 * max(map { $_->[1] } @usual), 'nor does the relay run more transactions for them');
+}
 
 # Deleted under load, and created anew.
 write_rows('deleted', 500);

@@ -23,6 +23,7 @@ my $kafka = Idem::Kafka->new;
 $kafka->create_topic('t', 6);
 my $node = Idem::Cluster->start_new('main', kafka => $kafka);
 my $worker = $node->wait_state('running')->{pid};
+my $process = $node->relay_process;
 my $rows = 0;
 
 sub write_rows
@@ -42,18 +43,18 @@ sub pass_seconds
 {
 	my ($seconds) = @_;
 	my $end = $node->value("SELECT extract(epoch FROM clock_timestamp()) + $seconds");
-	my ($most, $begun, $looks) = (0, cpu_seconds($worker), 0);
+	my ($most, $begun, $looks) = (0, cpu_seconds($process), 0);
 
 	wait_until(
 		"$seconds s pass",
 		sub {
 			write_rows(10) if $looks++ % 20 == 0;
-			my $memory = memory_of($worker);
+			my $memory = memory_of($process);
 			$most = $memory if $memory > $most;
 			return $node->value("SELECT extract(epoch FROM clock_timestamp()) > $end") eq 't';
 		},
 		deadline => $seconds + 60);
-	return ($most, (cpu_seconds($worker) - $begun) / $seconds);
+	return ($most, (cpu_seconds($process) - $begun) / $seconds);
 }
 
 # A full window first, so that the worker has all the memory that it takes.
@@ -68,7 +69,7 @@ foreach my $case ([ 'away', sub { $kafka->kill9 }, sub { $kafka->start }, $away 
 	write_rows(30_000);
 	# The window fills, and whatever else is allocated once.
 	my ($first_most, $first_cpu) = pass_seconds(5);
-	my $memory = memory_of($worker);
+	my $memory = memory_of($process);
 	my ($most, $cpu) = pass_seconds($seconds);
 	note sprintf 'broker %s: %.0f %% of a core in the first 5 s, %.0f %% in %d s more; %d kB of memory, at most %d kB',
 		$name, $first_cpu * 100, $cpu * 100, $seconds, $memory, $most;
@@ -80,7 +81,7 @@ foreach my $case ([ 'away', sub { $kafka->kill9 }, sub { $kafka->start }, $away 
 	is(count('parked_at IS NOT NULL'), 0, "$name: nothing is parked");
 	is($node->relay_status->{state}, 'waiting for broker', "$name: the view says so");
 	wait_until("$name: the worker holds no transaction",
-		sub { return $node->value(q{SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'idem relay' AND (xact_start IS NOT NULL OR backend_xmin IS NOT NULL)}) eq '0' });
+		sub { return $node->value(q{SELECT count(*) FROM pg_stat_activity WHERE 'idem relay' IN (backend_type, usename) AND (xact_start IS NOT NULL OR backend_xmin IS NOT NULL)}) eq '0' });
 	$come->();
 	$node->wait_published;
 	is($node->relay_status->{pid}, $worker, "$name: the same worker goes on");

@@ -152,7 +152,7 @@ my $read = () = delivered($kafka, 't');
 write_rows(1000);
 wait_until('a window of 200 rows is full of acknowledged ones', sub { my $n = $node->value('SELECT unmarked FROM idem.relay_status'); return ($n == 200, $n) });
 is(scalar(() = delivered($kafka, 't')), $read + 200, 'no more of them were sent');
-kill 'KILL', $worker;
+kill 'KILL', $node->relay_process;
 $node->wait_new_worker($worker);
 $node->wait_up;
 $node->value('DROP TRIGGER refuse ON idem.outbox');

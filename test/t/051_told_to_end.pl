@@ -63,8 +63,21 @@ sub ends
 	return;
 }
 
-ends("terminated, $_", sub { $node->value("SELECT pg_terminate_backend($worker, 10000)") }) foreach 1 .. 4;
-ends("restarted, $_", sub { $node->restart }) foreach 1 .. 2;
+sub terminate
+{
+	my $process = $node->relay_process;
+
+	return $node->value("SELECT pg_terminate_backend($process, 10000)") unless $node->{plain};
+	kill 'TERM', $process;
+	return wait_until('idem-relay ends', sub { return !kill 0, $process });
+}
+
+ends("terminated, $_", \&terminate) foreach 1 .. 4;
+SKIP:
+{
+	skip 'a server that shuts down does not wait for idem-relay', 1 if $node->{plain};
+	ends("restarted, $_", sub { $node->restart }) foreach 1 .. 2;
+}
 unlike(slurp_file($node->logfile), qr/canceling statement/, 'and the log has no errors of it');
 
 $node->stop;

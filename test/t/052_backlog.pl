@@ -85,7 +85,10 @@ others_go_on('the backlog of a key', $last);
 my $at_the_end = rows_read();
 # The server restarts, since a worker that ends alone hands its position to the next.
 $session->quit;
+$node->stop_relay('postgres');
 $node->restart;
+$node->value('DELETE FROM idem.relay_report') if $node->{plain};
+$node->start_relay('postgres');
 $session = $node->session;
 wait_published('what comes after the restart', write_rows('live', q('one'), 1));
 wait_until('the new worker has looked at all rows', sub { my $read = rows_read() - $at_the_end; return ($read >= $many, $read) });

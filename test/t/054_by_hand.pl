@@ -46,7 +46,7 @@ $session->query("ALTER TABLE $leaf SET LOGGED");
 
 # A trigger writes events in transactions of the relay's.
 $node->alter(q{
-	CREATE FUNCTION follow() RETURNS trigger LANGUAGE plpgsql AS $$
+	CREATE FUNCTION follow() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$
 	BEGIN
 		INSERT INTO idem.outbox (topic, payload) VALUES ('alerts', to_jsonb(NEW.seq));
 		RETURN NEW;
@@ -61,7 +61,7 @@ $session->query('DROP TRIGGER follow ON idem.outbox');
 
 # Parked rows that are done with in ways of which the relay isn't told: the next events,
 # a while later, let their keys go.
-$node->set('idem.test_look_again' => '2s');
+$node->set('idem.test_look_again' => '2s') unless $node->{plain};
 my $slot = $session->query('SELECT (idem.outbox_slot() + 32) % 64');
 my %done_with = (
 	'published by hand' => q{UPDATE idem.outbox SET parked_at = NULL, published_at = now() WHERE partition_key = 'published by hand' AND parked_at IS NOT NULL},
@@ -124,14 +124,14 @@ is($node->relay_status->{pid}, $worker, 'one worker did it all');
 $node->value(q{CREATE ROLE clerk; ALTER DATABASE postgres SET role = clerk; ALTER DATABASE postgres SET exit_on_error = on});
 $session->query("SELECT pg_terminate_backend($worker)");
 wait_until('another worker is there',
-	sub { return $node->value("SELECT pid FROM pg_stat_activity WHERE backend_type = 'idem relay' AND pid <> $worker AND state = 'idle'", 'template1') });
+	sub { return $node->value("SELECT pid FROM pg_stat_activity WHERE 'idem relay' IN (backend_type, application_name) AND pid <> $worker AND state = 'idle'", 'template1') });
 $node->value('ALTER DATABASE postgres RESET ALL', 'template1');
 $node->emit('t', payload => '1');
 wait_topic('t', 'settings of the database do not matter to the relay');
 
 # An error of the disk is not the fault of the event that it hits.
-$node->set('idem.kafka_brokers' => '');
-$node->wait_state('no brokers');
+$node->{plain} ? $node->stop_relay('postgres') : $node->set('idem.kafka_brokers' => '');
+$node->wait_state($node->{plain} ? 'not running' : 'no brokers');
 $session->query(q{INSERT INTO idem.outbox (topic, partition_key, payload) SELECT 'large', 'k', to_jsonb(string_agg(md5(i::text), '')) FROM generate_series(1, 1000) AS i});
 my $file = $node->data_dir . '/' . $session->query(q{SELECT pg_relation_filepath(reltoastrelid) FROM pg_class
 	WHERE oid = (SELECT tableoid FROM idem.outbox WHERE topic = 'large')});
@@ -139,7 +139,7 @@ $session->quit;
 $rewriter->quit;
 $node->restart;
 rename $file, "$file.away" or die "could not rename $file: $!";
-$node->set('idem.kafka_brokers' => $kafka->brokers);
+$node->{plain} ? $node->start_relay('postgres') : $node->set('idem.kafka_brokers' => $kafka->brokers);
 wait_until('the view says so', sub { my $seen = $node->relay_status; return (scalar($seen->{last_error} =~ /could not open file/), $seen) });
 $node->emit('alerts', payload => '1');
 wait_topic('alerts', 'a file that is away: other topics go on');

@@ -123,7 +123,7 @@ sub restore_parallel
 }
 
 $node->value('CREATE DATABASE production');
-$node->value('CREATE EXTENSION idem', 'production');
+$node->install('production');
 my %copy = (
 	plain => [ \&restore_plain, 'restored copy' ],
 	parallel => [ \&restore_parallel, 'restored copy' ],
@@ -132,6 +132,7 @@ foreach my $database (@copies)
 {
 	fill($database);
 	$copy{$database}[0]->();
+	$node->start_relay($database);
 	is(reason($node, $database), $copy{$database}[1], "$database: a copy is paused");
 	is(values_read($database), '', "$database: it has published nothing");
 	$node->value('SELECT idem_resume()', $database);
@@ -141,10 +142,14 @@ foreach my $database (@copies)
 }
 
 # From the first moment on, whichever table is loaded first.
-$node->value('CREATE DATABASE empty');
-$node->command_ok([ 'pg_dump', '--schema-only', '-f', "$folder/empty.sql", 'production' ], 'pg_dump, only the schema');
-$node->command_ok([ 'psql', '-X', '-q', '-v', 'ON_ERROR_STOP=1', '-f', "$folder/empty.sql", 'empty' ], 'psql restores it');
-is($node->value('SELECT state, reason FROM idem.relay_status', 'empty'), 'paused|restored copy', 'a restored database is paused before it has a row');
+SKIP:
+{
+	skip 'idem-relay does not start until a restore has created the triggers', 1 if $node->{plain};
+	$node->value('CREATE DATABASE empty');
+	$node->command_ok([ 'pg_dump', '--schema-only', '-f', "$folder/empty.sql", 'production' ], 'pg_dump, only the schema');
+	$node->command_ok([ 'psql', '-X', '-q', '-v', 'ON_ERROR_STOP=1', '-f', "$folder/empty.sql", 'empty' ], 'psql restores it');
+	is($node->value('SELECT state, reason FROM idem.relay_status', 'empty'), 'paused|restored copy', 'a restored database is paused before it has a row');
+}
 
 # ---- an upgrade by logical replication ----
 
@@ -187,9 +192,10 @@ is($new->value('SELECT state, reason FROM idem.relay_status'), 'paused|sequence 
 $new->value('SELECT idem_resume()');
 
 # idem_resume() has set the sequence, and nobody has drawn a number since.
-$new->set('idem.databases' => '*');
+$new->{plain} ? $new->stop_relay('postgres') : $new->set('idem.databases' => '*');
 $new->leave('postgres');
 $new->value('CREATE DATABASE twin TEMPLATE postgres', 'template1');
+$new->start_relay($_) foreach qw(postgres twin);
 wait_until('a worker has looked into the clone', sub { return $new->value('SELECT (SELECT count(*) FROM idem.paused) + (SELECT count(*) FROM idem.installation AS i JOIN pg_database AS d ON d.oid = i.database WHERE datname = current_database())', 'twin') });
 is($new->value('SELECT reason FROM idem.paused', 'twin'), 'clone', 'a clone that is made right after it is paused');
 

@@ -37,7 +37,7 @@ foreach my $fault (1 .. $faults)
 	my $id = $node->emit('t', key => 'marker', payload => $fault);
 
 	wait_until('the program publishes', sub { return $session->query("SELECT published_at FROM idem.outbox WHERE event_id = '$id'") });
-	my @programs = children_of($worker);
+	my @programs = children_of($node->relay_process);
 	is(scalar @programs, 1, "fault $fault, SIG$signal: the worker has one program, and no zombie");
 	$session->query(q{SELECT count(outbox_emit('t', 'burst' || i % 5, 'e', to_jsonb(i))) FROM generate_series(1, 200) AS i});
 	kill $signal, @programs;

@@ -21,6 +21,8 @@ my ($bin, $lib, $share) = split /\n/, (run_command([qw(pg_config --bindir --pkgl
 system_or_bail(qw(cp -RPl --parents), $bin, $lib, $share, $root);
 local $ENV{PATH} = "$root$bin:$ENV{PATH}";
 my $installed = "$root$lib/idem-kafka";
+system_or_bail('cp', $ENV{IDEM_RELAY}, $ENV{IDEM_RELAY} =~ s/relay$/kafka/r, "$root$lib") if $ENV{IDEM_PLAIN};
+local $ENV{IDEM_RELAY} = "$root$lib/idem-relay";
 
 my $kafka = Idem::Kafka->new;
 $kafka->create_topic('t', 1);
@@ -32,7 +34,7 @@ $node->wait_published;
 
 # ---- isolation ----
 
-my $worker = $node->relay_status->{pid};
+my $worker = $node->relay_process;
 my ($program) = children_of($worker);
 my (undef, $protocol) = split /\0/, slurp_file("/proc/$program/cmdline");
 
@@ -45,14 +47,14 @@ sub mapped
 
 like(slurp_file("/proc/$worker/status"), qr/^Threads:\s+1$/m, 'the worker has one thread');
 is_deeply(mapped(qr/librdkafka/), [$program], 'only the program has librdkafka');
-is_deeply(mapped(qr/ rw-s /), [$worker], 'only the worker has shared memory');
+is_deeply(mapped(qr/ rw-s /), $node->{plain} ? [] : [$worker], 'only a background worker has shared memory');
 ok(index(slurp_file("/proc/$program/$_"), 'open-sesame') < 0, "no password in the program's $_") foreach qw(cmdline environ);
 is_deeply([ grep { m{/pgdata/} } map { readlink($_) // () } glob "/proc/$program/fd/*" ], [], 'it has no data file open');
 
 # ---- its end ----
 
 kill 'STOP', $program;
-$node->value("SELECT pg_terminate_backend($worker)");
+$node->{plain} ? kill 'TERM', $worker : $node->value("SELECT pg_terminate_backend($worker)");
 wait_until('the worker ends', sub { return !kill 0, $worker });
 ok(!-e "/proc/$program", 'an ending worker kills and reaps its program');
 
@@ -92,7 +94,7 @@ sub greeting
 
 foreach my $case (
 	[ 'missing', undef, 'misconfigured', qr/could not be started.*idem-kafka/, qr/Install idem again/ ],
-	[ 'another version', greeting('0.0.0/0'), 'misconfigured', qr/of another version/, qr/Restart the server/ ],
+	[ 'another version', greeting('0.0.0/0'), 'misconfigured', qr/of another version/, $node->{plain} ? qr/Restart idem-relay/ : qr/Restart the server/ ],
 	[ 'garbage', greeting($protocol) . 'garbage' x 10, 'retrying', qr/malformed message/, qr/starts another one/ ])
 {
 	my ($name, $output, $state, $error, $hint) = @$case;
@@ -107,7 +109,7 @@ foreach my $case (
 		append_to_file($installed, "#!/bin/sh\ncat '$root/$name' >&0\nexec cat >/dev/null\n");
 		chmod 0700, $installed;
 	}
-	kill 'KILL', children_of($worker);
+	kill 'KILL', children_of($node->relay_process);
 	$node->emit('t', key => 'k', payload => 2);
 	my $status = wait_until("$name: the status says so",
 		sub { my $seen = $node->relay_status; return ($seen->{state} eq $state && $seen->{last_error} =~ $error && $seen, $seen) });

@@ -42,6 +42,8 @@ IPC::Run::run([ 'pg_dump', 'courses_template' ], '>', \my $dump) or die 'pg_dump
 $node->safe_psql('postgres', $dump);
 is($node->value($marks), $node->{plain} ? 1 : 0, 'a dump omits it, unless it is of the plain SQL install');
 
+$node->start_relay($_) foreach $clone, 'courses_payments';
+$node->wait_state('paused', $clone) if $node->{plain};
 command_ok(manage(qw(owner migrate --database), $_), "the owner migrates $_") foreach qw(default enrollment);
 my $log = "$PostgreSQL::Test::Utils::log_path/078_django_programs.log";
 my @programs = map { IPC::Run::start([ qw(setpriv --pdeathsig KILL), @$_ ], '<', \undef, '>>', $log, '2>&1') }
@@ -53,14 +55,6 @@ wait_until('a payment', sub {
 		content => '{"offering_id": "sql-101", "amount_cents": 4990, "currency": "EUR", "payment_method_token": "tok_1"}' });
 	return ($answer->{status} == 201, $answer->{content});
 });
-if ($node->{plain})
-{
-	# No relay runs in this server: the test forwards the event.
-	my ($event) = $node->outbox('courses_payments');
-
-	IPC::Run::run([ qw(kcat -P -t), $topic, '-b', $kafka->brokers, '-H', "ce_id=$event->{event_id}", '-H', "ce_type=$event->{event_type}" ], '<', \"$event->{value}\n")
-	  or die 'kcat failed';
-}
 wait_until('its seat', sub { $node->safe_psql('courses_enrollment', 'SELECT principal_id FROM courses_seat') eq 'bela' });
 command_ok(manage(qw(payments sweep)), 'the service role may sweep');
 like($http->get("$ENV{BANK_URL}/control")->{content}, qr/"captures": 1,/, 'the bank has charged once');

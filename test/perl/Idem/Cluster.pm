@@ -16,6 +16,7 @@ use PostgreSQL::Test::Cluster;
 # Nothing imported: its functions would hide the methods of the same names.
 use PostgreSQL::Test::Utils ();
 
+use Idem::Relay;
 use Idem::Session;
 use Idem::Wait;
 
@@ -41,7 +42,8 @@ INIT
 #	databases => 'a,b'	idem.databases, 'postgres' unless given
 #	preload => 0		without shared_preload_libraries
 #	extension => 0		without CREATE EXTENSION in the database postgres
-#	plain => 1			the plain SQL install instead of the extension, and nothing preloaded; IDEM_PLAIN is the default
+#	plain => 1			the plain SQL install instead of the extension, and nothing preloaded; IDEM_PLAIN is the default.
+#						With kafka, idem-relay serves the database postgres, and logs to the server's log.
 #	tells_waits => 1	its log tells who waits for a lock: waits_told()
 #	conf => 'lines'		more of postgresql.conf, wins over ours
 sub start_new
@@ -54,10 +56,56 @@ sub start_new
 	# whatever the machine's locale is
 	$node->init(extra => [ '--encoding=UTF8', '--locale=C.UTF-8' ]);
 	$node->append_conf('postgresql.conf', _configuration(%options));
+	$node->{kafka} = $options{kafka};
+	$node->append_conf('postgresql.conf', "idem.test_points = ''") if $node->{plain} && $node->{kafka};
 	$node->start;
 	$node->safe_psql('postgres', 'CREATE ROLE idem_owner LOGIN CREATEDB') if $node->{plain};
-	$node->install('postgres') if $options{extension} // 1;
+	return $node unless $options{extension} // 1;
+	$node->install('postgres');
+	$node->start_relay('postgres') if $node->{kafka};
 	return $node;
+}
+
+# Starts and supervises idem-relay for a plain install, with the settings of postgresql.conf.  (The extension starts
+# its own worker.)  The role is named like the worker's backend_type, so one condition finds both in pg_stat_activity.
+sub start_relay
+{
+	my ($self, $database) = @_;
+
+	return unless $self->{plain};
+	$self->safe_psql($database, <<'EOF_SQL');
+SELECT 'CREATE ROLE "idem relay" LOGIN' WHERE to_regrole('"idem relay"') IS NULL \gexec
+SET ROLE idem_owner;
+SELECT idem.grant_rights('relay', '"idem relay"');
+INSERT INTO idem.settings
+SELECT name, value FROM jsonb_object_keys(idem.setting_definitions()) AS name, current_setting('idem.' || name, true) AS value WHERE value <> ''
+UNION ALL SELECT 'retention_at', to_char(now() + interval '12 h', 'HH24:00')
+ON CONFLICT DO NOTHING;
+EOF_SQL
+	my ($brokers, $file) = map { $self->value("SELECT current_setting('idem.$_', true)", $database) } qw(kafka_brokers kafka_config_file);
+	local $ENV{IDEM_TEST_POINTS} = 1;
+	$self->{relay}{$database} = Idem::Relay->start(
+		[ '--dbname', $self->connstr($database) . " user='idem relay'", '--brokers', $brokers || $self->{kafka}->brokers, '--kafka-config', $file ],
+		log => $self->logfile, supervised => 1);
+	return;
+}
+
+sub stop_relay
+{
+	my ($self, $database) = @_;
+	my $relay = delete $self->{relay}{$database} or return;
+
+	$relay->end('KILL');
+	wait_until('the relay has disconnected', sub { return $self->value('SELECT idem.relay_pid()', $database) eq '' });
+	return;
+}
+
+# The process that runs the relay's loop.  For idem-relay, the pid of idem.relay_status is that of its backend.
+sub relay_process
+{
+	my ($self) = @_;
+
+	return $self->{plain} ? $self->{relay}{postgres}->pid : $self->wait_new_worker(0);
 }
 
 # The text of the plain SQL install.
@@ -226,12 +274,17 @@ sub session
 	return Idem::Session->new($self->connstr($database // 'postgres'));
 }
 
-# Settings of the running server, as ALTER SYSTEM and a reload set them.
+# Settings of the running server, as ALTER SYSTEM and a reload set them; or as idem.settings does, for idem-relay's window.
 sub set
 {
 	my ($self, %settings) = @_;
 
-	$self->value("ALTER SYSTEM SET $_ = '$settings{$_}'") foreach sort keys %settings;
+	foreach my $name (sort keys %settings)
+	{
+		$self->value($self->{plain} && $name =~ /^idem\.(relay_\w+)/
+			? "INSERT INTO idem.settings VALUES ('$1', '$settings{$name}') ON CONFLICT (name) DO UPDATE SET value = excluded.value"
+			: "ALTER SYSTEM SET $name = '$settings{$name}'");
+	}
 	$self->reload;
 	return;
 }
@@ -294,7 +347,7 @@ sub wait_blocked
 	return;
 }
 
-# Waits until the worker is idle, and has run no transaction between so many looks at it.
+# Waits until the worker is idle, and has run no transaction between so many looks at it.  idem-relay only polls then.
 sub wait_rest
 {
 	my ($self, $looks) = @_;
@@ -303,7 +356,9 @@ sub wait_rest
 	wait_until(
 		"the worker is at rest at $looks looks",
 		sub {
-			my $now = $self->value(q{SELECT state, query_start, xact_start, backend_xid, backend_xmin, wait_event FROM pg_stat_activity WHERE backend_type = 'idem relay'});
+			my $now = $self->value($self->{plain}
+				? q{SELECT state, query FROM pg_stat_activity WHERE application_name = 'idem relay' AND query LIKE '%relay_poll%'}
+				: q{SELECT state, query_start, xact_start, backend_xid, backend_xmin, wait_event FROM pg_stat_activity WHERE backend_type = 'idem relay'});
 
 			$same = $now eq $last && $now =~ /^idle\|/ ? $same + 1 : 0;
 			$last = $now;
