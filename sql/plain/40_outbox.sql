@@ -101,7 +101,7 @@ BEGIN
 	END IF;
 	-- Numbers such as 1e131071 could make a text of gigabytes, so their digits are estimated first, from below.
 	SELECT sum(4 * greatest(idem.numeric_word(numeric_send(n::numeric), 1), 0) + scale(n::numeric)) INTO size
-	FROM jsonb_path_query(payload, 'strict $.** ? (@.type() == "number")') AS n WHERE stored <= most;
+	FROM jsonb_array_elements(jsonb_path_query_array(payload, 'strict $.** ? (@.type() == "number")')) AS n WHERE stored <= most;
 	RETURN CASE WHEN stored > most THEN stored WHEN size > most THEN size ELSE octet_length(payload::text) END;
 END
 $$;
