@@ -35,6 +35,10 @@ GRANT SELECT, INSERT, UPDATE ON payments.payment TO payments_service;
 -- Who settles what nobody could know: the program "resolve".
 CREATE ROLE payments_operator LOGIN;
 SELECT idem.grant_rights('operator', 'payments_operator');
-SELECT idem.grant_rights('application', 'payments_operator');	-- it emits the payment's event
+-- The signatures of outbox_emit differ between the extension and the plain SQL install.
+DO $$ BEGIN
+	EXECUTE (SELECT format('GRANT EXECUTE ON FUNCTION %s TO payments_operator', string_agg(oid::regprocedure::text, ', '))
+		FROM pg_proc WHERE proname = 'outbox_emit');
+END $$;
 GRANT USAGE ON SCHEMA payments TO payments_operator;
 GRANT SELECT, UPDATE ON payments.payment TO payments_operator;

@@ -41,7 +41,9 @@ BEGIN
 	END IF;
 	IF names IS NULL THEN
 		RAISE EXCEPTION 'there is no kind of role "%"', kind
-			USING ERRCODE = 'invalid_parameter_value', HINT = 'Use application, consumer, operator or backup.';
+			USING ERRCODE = 'invalid_parameter_value', HINT = 'Use application, consumer, operator'
+				-- plain: || ', relay'
+				|| ' or backup.';
 	END IF;
 
 	EXECUTE format('GRANT USAGE ON SCHEMA idem TO %s', grantee);
