@@ -125,10 +125,14 @@ class Relay(Sides):
         ours = self.relay_drains or [self.drain(self.rows)]
         received = self.relay_received or self.live_relay(300, self.live_seconds)[1]
         for name, drain_goal, goals in ('default', 7, (None, None)), ('tuned', 4, (8, 3)):
+            if self.quick and name == 'default':
+                continue
             connector = self.start_debezium(name == 'tuned')
             try:
                 theirs = []
-                for number in range(1 if self.quick else 3):
+                for number in range(3):
+                    if self.quick and number == 1:
+                        self.drain_debezium(connector, 400_000)     # as warm as in the full form
                     theirs.append(self.drain_debezium(connector, self.rows))
                     say(f'drain: Debezium {name}: {theirs[-1].speed:,.0f} rows/s, {theirs[-1].cpu:.1f} us of its '
                         f'CPU a row, {theirs[-1].memory / 1e6:,.0f} MB')
