@@ -13,6 +13,9 @@
 bool
 relay_host_turn(RelayWorker *w)
 {
+	/* An instance that has never had a producer must not keep the lock from one that could publish. */
+	if (w->figures.state == RELAY_MISCONFIGURED && !w->opened)
+		relay_host_log(RELAY_FATAL, "cannot publish with this configuration", w->figures.last_error, w->remedy);
 	retention_maintain(w);
 	if (!process_reloads)
 		return false;

@@ -40,10 +40,30 @@
 static void
 refuse_usage(const char *mistake)
 {
-	if (mistake != NULL)
-		fprintf(stderr, "idem-relay: %s\n", mistake);
-	fputs("Try \"idem-relay --help\".\n", stderr);
+	fprintf(stderr, "idem-relay: %s\nTry \"idem-relay --help\".\n", mistake);
 	exit(2);
+}
+
+/* Refuses a connection string with a password in the wrong place: errors quote the host, port, user and database. */
+static void
+check_conninfo(const char *conninfo)
+{
+	PQconninfoOption *parsed = PQconninfoParse(conninfo, NULL);
+
+	if (parsed == NULL)
+		refuse_usage("--dbname is not a valid libpq connection string or URI");
+	for (const PQconninfoOption *option = parsed; option->keyword != NULL; option++)
+	{
+		const char *value = option->val;
+
+		if (value == NULL || value[0] == '\0' || option->dispchar[0] == '*')
+			continue;
+		if (strcasestr(value, "password=") != NULL ||
+			(strcmp(option->keyword, "port") == 0 && value[strspn(value, "0123456789, ")] != '\0') ||
+			(strcmp(option->keyword, "host") == 0 && value[0] != '/' && strchr(value + 1, '@') != NULL))
+			refuse_usage("--dbname is malformed: separate its options by spaces, or percent-encode the password in a URI");
+	}
+	PQconninfoFree(parsed);
 }
 
 /* Messages quote no value, which may have a password. */
@@ -57,6 +77,8 @@ read_options(int argc, char **argv)
 	int			option;
 
 	options.argv = argv;
+	options.dbname = getenv("PGDATABASE");	/* libpq would take a URI there for a name */
+	opterr = 0;
 	while ((option = getopt_long(argc, argv, "", known, NULL)) != -1)
 		switch (option)
 		{
@@ -77,20 +99,14 @@ read_options(int argc, char **argv)
 				fputs(option == 'h' ? USAGE : "idem-relay " IDEM_VERSION "\n", stdout);
 				exit(0);
 			default:
-				refuse_usage(NULL);
+				refuse_usage(relay_format("unknown option, or one without its value, near argument %d", optind - 1));
 		}
 	if (optind < argc)
 		refuse_usage("unexpected argument; put a connection string in quotes, after --dbname");
 	if (options.brokers[0] == '\0' && options.kafka_config[0] == '\0')
 		refuse_usage("--brokers or --kafka-config is required");
 	if (options.dbname != NULL && (strchr(options.dbname, '=') != NULL || strstr(options.dbname, "://") != NULL))
-	{
-		PQconninfoOption *parsed = PQconninfoParse(options.dbname, NULL);
-
-		if (parsed == NULL)
-			refuse_usage("--dbname is not a valid libpq connection string or URI");
-		PQconninfoFree(parsed);
-	}
+		check_conninfo(options.dbname);
 }
 
 /* Tries once a second, and logs each error once. */
@@ -133,7 +149,7 @@ check_install(RelayWorker *w)
 					   "Use idem-plain.sql and idem-relay of the same version.");
 }
 
-/* An instance that can't publish must not keep the lock from one that can. */
+/* Early, so that an instance that stands by does not fail only when it is needed. */
 static void
 check_config(const RelayWorker *w)
 {

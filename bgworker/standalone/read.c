@@ -22,12 +22,16 @@
 #define VALUE			"coalesce(textsend(payload::text), payload_bytes)"
 #define KEY_HASH		"hashtextextended(partition_key COLLATE \"C\", pg_backend_pid()) | 1"
 
+/* A restore bypasses the CHECK of the outbox. */
+#define ARE_PAIRS \
+	"NOT headers @? 'strict $[*] ? (@.type() != \"array\" || @.size() != 2 || @[0].type() != \"string\")'"
+
 /* OFFSET 0 has a value converted once.  Published rows count towards the limit, which bounds the time. */
 #define READ_ROWS \
 	"SELECT seq, CASE WHEN waits THEN topic END, ctid, event_id, attempts, partition_key, " KEY_HASH ", event_type, aggregate_id," \
 	" created_at, payload IS NOT NULL, coalesce(length(value), stored), CASE WHEN length(value) <= $4 THEN value END," \
-	" CASE WHEN waits AND headers IS NOT NULL THEN" \
-	" ARRAY(SELECT jsonb_array_elements_text(pair) FROM jsonb_array_elements(headers) AS pair) END" \
+	" CASE WHEN waits AND " ARE_PAIRS " THEN" \
+	" ARRAY(SELECT jsonb_array_elements_text(pair) FROM jsonb_array_elements(headers) AS pair) END, headers IS NOT NULL" \
 	" FROM (SELECT *, CASE WHEN waits AND stored <= $4::integer THEN " VALUE " END AS value" \
 	" FROM (SELECT ctid, *, published_at IS NULL AND parked_at IS NULL AS waits," \
 	" coalesce(pg_column_size(payload), length(payload_bytes)) AS stored" \
@@ -36,7 +40,7 @@
 enum
 {
 	COL_SEQ, COL_TOPIC, COL_CTID, COL_EVENT_ID, COL_ATTEMPTS, COL_KEY, COL_KEY_HASH, COL_TYPE, COL_SUBJECT,
-	COL_CREATED_AT, COL_IS_JSON, COL_BYTES, COL_VALUE, COL_HEADERS
+	COL_CREATED_AT, COL_IS_JSON, COL_BYTES, COL_VALUE, COL_HEADERS, COL_HAS_HEADERS
 };
 
 #define READ_VALUE		"SELECT substr(" VALUE ", 1, $2) FROM ONLY idem.outbox_%02d WHERE seq = $1"
@@ -80,6 +84,8 @@ send_row(RelayReading *reading, const PGresult *rows, int i)
 	RelayEvent	event = {.type = db_bytes(rows, i, COL_TYPE),.subject = db_bytes(rows, i, COL_SUBJECT),.value = db_bytes(rows, i, COL_VALUE),
 	.is_json = db_int(rows, i, COL_IS_JSON),.created_at = db_int(rows, i, COL_CREATED_AT)};
 
+	if (db_int(rows, i, COL_HAS_HEADERS) && PQgetisnull(rows, i, COL_HEADERS))
+		relay_host_raise("22023", "headers of an event are not [[name, value], ...]");
 	if (event.value.data == NULL && !PQgetisnull(rows, i, COL_BYTES))
 	{
 		PGresult   *value = db_run(READ_VALUE, reading->row.leaf, DB_WITH(DB_NUMBER(reading->row.seq), DB_NUMBER(reading->limit + 1)));

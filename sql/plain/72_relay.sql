@@ -17,7 +17,7 @@ BEGIN
 			USING ERRCODE = 'object_not_in_prerequisite_state', HINT = 'If the database is being restored, wait until that has finished.';
 	ELSIF pg_try_advisory_lock(idem.lock_key('relay', '', '')) THEN
 		PERFORM set_config('idle_session_timeout', '45s', false), set_config('idle_in_transaction_session_timeout', '45s', false);
-		DELETE FROM idem.relay_report WHERE origin <> idem.origin()::text;
+		DELETE FROM idem.relay_report AS r WHERE origin <> idem.origin()::text OR pg_snapshot_xmax(r.seen) > pg_snapshot_xmax(pg_current_snapshot());
 		DELETE FROM idem.relay_note WHERE xid >= pg_snapshot_xmax(pg_current_snapshot());	-- of another server
 		SELECT backend, coalesce(r.seen, pg_current_snapshot()), coalesce(r.oldest, -9223372036854775808) INTO holder, seen, oldest
 		FROM idem.last_report() AS r;
@@ -148,6 +148,7 @@ CREATE OR REPLACE FUNCTION idem.relay_sweep_due(done boolean) RETURNS text
 	LANGUAGE SQL VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 BEGIN ATOMIC
 	UPDATE idem.relay_report SET swept_at = now() WHERE done;
+	INSERT INTO idem.relay_note (what) SELECT 'all' WHERE done;		-- finds rows that were written with triggers disabled
 	SELECT 'CALL @extschema@.idem_sweep()'
 	FROM idem.relay_report, current_setting('log_timezone') AS zone, CAST(idem.setting('retention_at') AS interval) AS daily
 	WHERE (timezone(zone, swept_at) - daily)::date < (timezone(zone, now()) - daily)::date;

@@ -95,7 +95,8 @@ my $version = $node->value('SELECT idem.plain_version()');
 command_like([ $ENV{IDEM_RELAY}, '--help' ], qr/^Usage: idem-relay .*--kafka-config/m, '--help');
 command_like([ $ENV{IDEM_RELAY}, '--version' ], qr/^idem-relay \Q$version\E$/, '--version');
 command_checks_all([ $ENV{IDEM_RELAY}, @$_ ], 2, [qr/\A\z/], [qr/\A(?!.*sesame).*--help/s], "usage error (@$_)")
-  foreach [], ['--nonsense'], ['password=sesame'], [ '--brokers', $kafka->brokers, '--dbname', "password='sesame" ];
+  foreach [], ['--nonsense'], ['password=sesame'], ['--url=sesame'],
+  map { [ '--brokers', $kafka->brokers, '--dbname', $_ ] } "password='sesame", 'user=u;password=sesame', 'postgresql://u:sesame/x@/d';
 
 $node->value('CREATE DATABASE other');
 refuses('dbname=other', qr/idem is not installed/, 'an empty database');
@@ -103,6 +104,11 @@ $node->safe_psql('other', 'CREATE EXTENSION idem');
 refuses('dbname=other', qr/has the extension/, 'the extension');
 $node->value('CREATE ROLE stranger LOGIN');
 refuses('user=stranger', qr/permission denied.*grant_rights\('relay'/s, 'a role without privileges');
+
+my $file = "$folder/kafka.properties";
+write_private($file, "sasl.pasword = x\n");
+is(Idem::Relay->start([ '--dbname', 'user=relay', '--brokers', $kafka->brokers, '--kafka-config', $file ])->end, 1 << 8,
+	'an instance whose file librdkafka refuses exits, and frees the lock');
 
 # Two open transactions give the pool two sessions, which then take turns.
 my $pooler = Idem::Pooler->new($node, 2);
@@ -181,6 +187,12 @@ foreach my $xid (3, 9_000_000_000)
 	arrived($xid, 1, "a restored event with the foreign xid $xid");
 }
 
+$node->value(q{SET row_security = off; INSERT INTO idem.outbox (topic, headers) VALUES ('t', '{"a": "b"}'), ('t', '[["a"]]');} . event('beside', 1));
+pass_marker();
+wait_true(q{SELECT bool_and(attempts > 0 AND last_error LIKE 'headers%') FROM idem.outbox WHERE headers IS NOT NULL});
+$node->value('DELETE FROM idem.outbox WHERE headers IS NOT NULL');
+arrived('beside', 1, 'restored events with malformed headers hold up no others');
+
 # Rows of the extension, whether replicated or copied, have no xid of their own.
 $node->value(q{INSERT INTO idem.outbox (topic, partition_key, payload, seq) VALUES ('t', 'ahead', '1', 1000)});
 wait_true(q{SELECT published_at IS NOT NULL OR EXISTS (SELECT FROM idem.paused) FROM idem.outbox WHERE seq = 1000});
@@ -221,7 +233,7 @@ hide_event(2);
 $node->stop('immediate');
 $node->start;
 arrived('hidden', '1 2', 'so does a crash of the server');
-wait_true('SELECT count(*) = 1 FROM idem.relay_report');
+wait_true('SELECT oldest > 0 FROM idem.relay_report');
 is($relay->end('INT'), 0, 'SIGINT: exit status 0');
 
 # ---- copies ----
@@ -252,12 +264,13 @@ foreach my $copy ('clone', 'restored')
 $node->value(q{INSERT INTO idem.outbox (topic, slot, created_at, published_at)
 	VALUES ('expired', (idem.outbox_slot() + 54) % 64, now() - interval '10 d', now() - interval '10 d');
 	UPDATE idem.relay_report SET swept_at = now() - interval '1 d'});
-my $file = "$folder/kafka.properties";
+hide_event(3);
 write_private($file, 'bootstrap.servers = ' . $kafka->brokers . "\n");
 $relay = Idem::Relay->start([ '--dbname', 'user=relay', '--kafka-config', $file ]);
 $relay->wait_logged(qr/the daily sweep has finished/);
 is($node->value('SELECT DISTINCT topic FROM idem.outbox'), 't', 'the daily sweep removes expired events, and no others');
 wait_true('SELECT idem.relay_sweep_due(false) IS NULL');
+arrived('hidden', '1 2 3', 'and is followed by a full scan');
 
 write_private($file, "nonsense\n");
 kill 'HUP', $relay->pid;
