@@ -147,7 +147,7 @@ sub with_file
 
 sub charge { my ($options, @ids) = @_; return with_file('partner-file', "./charge $options", 'student_id,offering_id,term,amount', map { "$_,algebra-1,2027-spring,1" } @ids) }
 
-$report = charge('--strict', qw(S-1001 007 7 Mar-01 01-mrt okt-26 stu-26 spal-26 1-syys 1.2E+15 1234567890123450 x;=1+1;));
+$report = charge('--strict', qw(S-1001 007 7 Mar-01 01-mrt okt-26 okt-2026 stu-26 spal-26 1-syys 1.2E+15 1234567890123450 x;=1+1;));
 like($report, qr/status 3$/, 'partner-file: --strict fails on invalid lines');
 unlike($report, qr/[,;]"?=/, 'partner-file: no cell is a formula');
 like(charge('--total 2', 'cut'), qr/total is 1.00, not 2.*status 1$/s, 'partner-file: a file that was cut off');
