@@ -109,8 +109,8 @@ sub user { return ('sasl.mechanism' => 'PLAIN', 'sasl.username' => $_[0], 'sasl.
 $node->wait_state('no brokers');
 # The Kafka program, which knows the version, starts once there are brokers.
 configure("bootstrap.servers=127.0.0.1:1\n");
-wait_until('the version of librdkafka is shown', sub { return $node->value('SELECT librdkafka FROM idem.relay_status') });
-my ($major, $minor, $patch) = split /\./, $node->value('SELECT librdkafka FROM idem.relay_status');
+my ($major, $minor, $patch) = split /\./,
+  wait_until('the version of librdkafka is shown', sub { return $node->value(q{SELECT librdkafka FROM idem.relay_status WHERE brokers <> ''}) });
 my $version = $major * 10000 + $minor * 100 + $patch =~ s/\D.*//r;
 my $has_scram = $version >= 20601;
 my @with_scram = map { [ "a login by $_" => connection('SCRAM', 'security.protocol' => 'sasl_plaintext', user('shop'), 'sasl.mechanism' => $_) ] } @scram;
