@@ -147,13 +147,13 @@ sub with_file
 
 sub charge { my ($options, @ids) = @_; return with_file('partner-file', "./charge $options", 'student_id,offering_id,term,amount', map { "$_,algebra-1,2027-spring,1" } @ids) }
 
-$report = charge('--strict', qw(S-1001 007 7 Mar-01 01-mrt okt-26 okt-2026 stu-26 spal-26 1-syys 1.2E+15 1234567890123450 x;=1+1;));
+$report = charge('--strict', qw(S-1001 007 7 Mar-01 01-mrt okt-26 okt-2026 stu-26 stu-2026 spal-26 tetor-26 XI-26 01-03-26 math-101 1-syys 1.2E+15 1234567890123450 x;=1+1;));
 like($report, qr/status 3$/, 'partner-file: --strict fails on invalid lines');
 unlike($report, qr/[,;]"?=/, 'partner-file: no cell is a formula');
 like(charge('--total 2', 'cut'), qr/total is 1.00, not 2.*status 1$/s, 'partner-file: a file that was cut off');
 charge('--allow-odd-ids --total 2', qw(Apr-02 07));
 like(charge('--strict', 'Apr-02'), qr/replayed.*status 0$/s, 'partner-file: an odd id that was charged replays');
-is($node->value(q{SELECT string_agg(student_id, ' ' ORDER BY student_id) FROM partner.charge WHERE amount_cents = 100}, 'partner'), '007 Apr-02', 'partner-file: no other spelling is charged');
+is($node->value(q{SELECT string_agg(student_id, ' ' ORDER BY student_id) FROM partner.charge WHERE amount_cents = 100}, 'partner'), '007 Apr-02 math-101', 'partner-file: no other spelling is charged');
 
 #
 # books
