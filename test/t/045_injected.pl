@@ -13,6 +13,7 @@ use Test::More;
 use Idem::Cluster;
 use Idem::Events;
 use Idem::Mock;
+use Idem::Wait;
 
 my $window = 5000;
 my $mock = Idem::Mock->new('t', 2);
@@ -30,6 +31,21 @@ sub write_rows
 }
 
 sub rebuilds { return $node->value('SELECT rebuilds FROM idem.relay_status') }
+
+# Five events of one key, each sent before the next is written: a relay that polls would put them in one request.
+sub emit_apart
+{
+	my ($topic) = @_;
+
+	foreach (1 .. 5)
+	{
+		$node->emit($topic, key => 'k', payload => '1');
+		wait_until('the event is sent', sub {
+			return $node->value('SELECT in_flight >= (SELECT count(*) FROM idem.outbox WHERE published_at IS NULL AND parked_at IS NULL) FROM idem.relay_status') eq 't';
+		});
+	}
+	return;
+}
 
 sub in_order
 {
@@ -59,9 +75,7 @@ foreach my $try (1 .. 10)
 	$node->wait_published;
 	$mock->say('push UNKNOWN_PRODUCER_ID 1');
 	# within the second that an answer takes
-	my $writer = $node->session;
-	$writer->query(q{SELECT outbox_emit('inferred', 'k', 'e', '1')}) foreach 1 .. 5;
-	$writer->quit;
+	emit_apart('inferred');
 	$node->wait_published;
 	$mock->say('rtt 0');
 	$written += 6;
@@ -108,9 +122,7 @@ foreach my $try (1 .. 10)
 	$node->emit('overtaken', key => 'k', payload => '0');
 	$node->wait_published;
 	$mock->say('push INVALID_RECORD 1');
-	my $writer = $node->session;
-	$writer->query(q{SELECT outbox_emit('overtaken', 'k', 'e', '1')}) foreach 1 .. 5;
-	$writer->quit;
+	emit_apart('overtaken');
 	$node->wait_published;
 	$mock->say('rtt 0');
 	last if $node->value($violations) > 0;

@@ -60,23 +60,23 @@ $kafka->administrate('user', $_, $password{$_}) foreach qw(shop till);
 
 my $file = PostgreSQL::Test::Utils::tempdir('config') . '/kafka.conf';
 write_config('');
-my $node = Idem::Cluster->start_new('main', conf => "idem.kafka_config_file = '$file'\nlog_min_messages = debug5\n");
+my $node = Idem::Cluster->start_new('main', conf => "idem.kafka_config_file = '$file'\n" . ($ENV{IDEM_PLAIN} ? '' : "log_min_messages = debug5\n"));
 my $emitted = 0;
 
 sub write_config
 {
 	my ($text) = @_;
 
-	unlink $file;
-	append_to_file($file, $text);
-	chmod 0600, $file or die "$file: $!";
+	append_to_file("$file.new", $text);
+	chmod 0600, "$file.new" or die "$file.new: $!";
+	rename "$file.new", $file or die "$file: $!";
 	return;
 }
 
 sub configure
 {
 	write_config($_[0]);
-	$node->value('SELECT pg_reload_conf()');
+	$node->reload_relay;
 	return;
 }
 
@@ -106,9 +106,11 @@ sub user { return ('sasl.mechanism' => 'PLAIN', 'sasl.username' => $_[0], 'sasl.
 
 # ---- what it says when it can't connect ----
 
-$node->wait_state('no brokers');
+$node->wait_state('no brokers') unless $node->{plain};
 # The Kafka program, which knows the version, starts once there are brokers.
-configure("bootstrap.servers=127.0.0.1:1\n");
+write_config("bootstrap.servers=127.0.0.1:1\n");
+$node->reload;
+$node->start_relay('postgres', '--verbose');
 my ($major, $minor, $patch) = split /\./,
   wait_until('the version of librdkafka is shown', sub { return $node->value(q{SELECT librdkafka FROM idem.relay_status WHERE brokers <> ''}) });
 my $version = $major * 10000 + $minor * 100 + $patch =~ s/\D.*//r;
@@ -223,13 +225,13 @@ foreach my $case (
 	like($node->relay_status->{hint}, qr/keeps the old connection/, "$what: " . $node->relay_status->{last_error});
 }
 chmod 0644, $file or die;
-$node->value('SELECT pg_reload_conf()');
+$node->reload_relay;
 wait_until('a file that others can read is refused', sub { my $seen = $node->relay_status; return (scalar($seen->{last_error} =~ /others may read it/), $seen) });
 unlink $file;
-$node->value('SELECT pg_reload_conf()');
+$node->reload_relay;
 wait_until('a missing file is named', sub { my $seen = $node->relay_status; return (scalar($seen->{last_error} =~ /No such file/), $seen) });
 rename $pipe, $file or die "$file: $!";
-$node->value('SELECT pg_reload_conf()');
+$node->reload_relay;
 wait_until('a pipe is not read, since the worker would wait for it', sub { my $seen = $node->relay_status; return (scalar($seen->{last_error} =~ /not a regular file/), $seen) });
 unlink $file;
 configure(connection('SECURE', 'security.protocol' => 'sasl_ssl', %trust, user('shop', 'wrong-secret')));
@@ -239,7 +241,7 @@ $node->wait_published;
 is($node->relay_status->{pid}, $pid, 'the old connection goes on all the time');
 configure("$good\nacks=1\n");
 $node->value("SELECT pg_terminate_backend($pid)");
-like($node->wait_state('misconfigured')->{hint}, qr/see last_error/, 'a worker that starts with a mistake waits');
+ok($node->wait_misconfigured(qr/"acks" is refused/), 'a relay that starts with a mistake names it');
 configure($good);
 $node->wait_state('running');
 
@@ -250,7 +252,7 @@ rename $ca->file, $ca->file . '.gone' or die;
 $node->emit('new', payload => 1);
 wait_until('a certificate that is gone is named', sub { my $seen = $node->relay_status; return (scalar($seen->{last_error} =~ /ssl\.ca\.location failed/), $seen) });
 rename $ca->file . '.gone', $ca->file or die;
-$node->value('SELECT pg_reload_conf()');
+$node->reload_relay;
 $node->wait_published;
 is(scalar(read_topic($kafka, 'new')), 1, 'when it is back, a reload is enough');
 
@@ -281,7 +283,7 @@ foreach my $change (
 		my $renewed = $ca->sign('client');
 
 		rename $renewed->{$_}, $client->{$_} foreach qw(certificate key);
-		$node->value('SELECT pg_reload_conf()');
+		$node->reload_relay;
 	}
 	wait_until("$what is taken over", sub {
 		load();
@@ -303,7 +305,7 @@ $node->value(q{SELECT outbox_emit('other', 'key', 'e', '{}')});
 emit();
 wait_until('a topic that this database may not write to stops', sub { my $seen = $node->relay_status; return (scalar($seen->{last_error} =~ /topic "t" is not among those of idem\.topics/), $seen) });
 wait_until('another one is written to', sub { return $node->value(q{SELECT published_at IS NOT NULL FROM idem.outbox WHERE topic = 'other'}) eq 't' });
-like(slurp_file($node->logfile), qr/section for database "nosuch", which does not exist/, 'a section of nobody is logged');
+like(slurp_file($node->logfile), qr/section for database "nosuch", which does not exist/, 'a section of nobody is logged') unless $node->{plain};
 
 # ---- compression ----
 

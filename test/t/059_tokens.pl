@@ -13,6 +13,7 @@ use Test::More;
 use Idem::Cluster;
 use Idem::Events;
 use Idem::Kafka;
+use Idem::Readme;
 use Idem::Wait;
 
 # how long a token lives, in seconds
@@ -56,7 +57,7 @@ sub write_token
 	return;
 }
 
-my $node = Idem::Cluster->start_new('main', conf => "idem.kafka_config_file = '$config'\nlog_min_messages = debug5\n");
+my $node = Idem::Cluster->start_new('main', conf => "idem.kafka_config_file = '$config'\n" . ($ENV{IDEM_PLAIN} ? '' : "log_min_messages = debug5\n"));
 
 sub says
 {
@@ -69,13 +70,14 @@ sub says
 
 # ---- tokens ----
 
-like($node->wait_state('misconfigured')->{last_error}, qr/OAUTHBEARER needs idem\.kafka_token_file/, 'no token file is set');
+$node->start_relay('postgres', '--verbose');
+ok($node->wait_misconfigured(qr/OAUTHBEARER needs idem\.kafka_token_file/), 'no token file is set');
 append_to_file($config, "idem.kafka_token_file=$token_file\nsasl.oauthbearer.extensions=logicalCluster=lkc-1, identityPoolId=pool-1\n");
-$node->reload;
+$node->reload_relay;
 $node->emit('t', key => 'k', payload => '0');
 says('a token file that is not there', qr/idem\.kafka_token_file "\Q$token_file\E": No such file/, qr/program that writes/);
 POSIX::mkfifo($token_file, 0600) or die "$token_file: $!";
-$node->reload;
+$node->reload_relay;
 says('a token file that is a pipe', qr/it is not a regular file/, qr/program that writes/);
 foreach my $case (
 	[ 'an expired token' => token(-10), qr/the token has expired/ ],
@@ -89,11 +91,14 @@ foreach my $case (
 	my ($what, $text, $error) = @$case;
 
 	write_token($text);
-	$node->reload;
+	$node->reload_relay;
 	says($what, $error, $what =~ /refuses/ ? qr/Kafka refuses the token/ : qr/Check whether the program that writes/);
 }
-# a question that was refused is asked again after some seconds
-write_token(token(60));
+# The manual's script for Amazon MSK, with a mock of Amazon's signer.  A question that was refused is asked again after some seconds.
+append_to_file("$folder/aws_msk_iam_sasl_signer.py",
+	sprintf("class MSKAuthTokenProvider:\n    def generate_auth_token(region): return '%s', %d\n", token(60), 1000 * (time + 60)));
+append_to_file("$folder/renew.py", (blocks('Tokens', 'python'))[0] =~ s{/run/kafka}{$folder}gr);
+command_ok([ '/usr/bin/python3', "$folder/renew.py" ], 'the script for Amazon MSK runs');
 $node->wait_published;
 pass('a token that another program writes is used');
 
@@ -122,13 +127,13 @@ wait_until(
 		return (time > $until, time);
 	},
 	deadline => 3 * $life + $Idem::Wait::deadline);
+write_token(token(3600));
 $node->wait_published;
 delivered_ok(compare($node, $kafka, 't'), 'events while tokens expire', rows => $published, published => $published, repeats => 0);
 is($node->value('SELECT order_violations FROM idem.relay_status'), 0, 'none is out of order');
 
 # ---- rights and topics ----
 
-write_token(token(3600));
 $kafka->deny('Write', 't');
 $node->emit('t', key => 'k', payload => '1');
 says('a topic without the right to write', qr/opic "t".*authorization failed/, qr/rights Write and Describe/);
@@ -140,13 +145,15 @@ $node->value(q{DELETE FROM idem.outbox WHERE topic = 'nosuch'});
 
 # RFC 7628 reserves the name "auth", so this fails only if the extensions are passed on with the token.
 append_to_file($config, "[postgres]\nsasl.oauthbearer.extensions=auth=x\n");
-$node->reload;
+$node->reload_relay;
 says('an extension that is not allowed', qr/sasl\.oauthbearer\.extensions is not/, qr/./);
 
 # ---- silence ----
 
 my $worker = $node->relay_status->{pid};
 $node->set('idem.kafka_config_file' => '', 'idem.kafka_brokers' => $kafka->brokers);
+$node->stop_relay('postgres');
+$node->start_relay('postgres');
 $worker = $node->wait_new_worker($worker);
 $kafka->freeze;
 $node->value("SELECT pg_terminate_backend($worker)");

@@ -70,7 +70,7 @@ sub start_new
 # its own worker.)  The role is named like the worker's backend_type, so one condition finds both in pg_stat_activity.
 sub start_relay
 {
-	my ($self, $database) = @_;
+	my ($self, $database, @arguments) = @_;
 
 	return unless $self->{plain};
 	$self->safe_psql($database, <<'EOF_SQL');
@@ -83,11 +83,33 @@ UNION ALL SELECT 'retention_at', to_char(now() + interval '12 h', 'HH24:00')
 ON CONFLICT DO NOTHING;
 EOF_SQL
 	my ($brokers, $file) = map { $self->value("SELECT current_setting('idem.$_', true)", $database) } qw(kafka_brokers kafka_config_file);
+	$brokers ||= $self->{kafka}->brokers if $self->{kafka};
 	local $ENV{IDEM_TEST_POINTS} = 1;
 	$self->{relay}{$database} = Idem::Relay->start(
-		[ '--dbname', $self->connstr($database) . " user='idem relay'", '--brokers', $brokers || $self->{kafka}->brokers, '--kafka-config', $file ],
+		[ '--dbname', $self->connstr($database) . " user='idem relay'", '--brokers', $brokers, '--kafka-config', $file, @arguments ],
 		log => $self->logfile, supervised => 1);
 	return;
+}
+
+# Has the relay reread its Kafka file.
+sub reload_relay
+{
+	my ($self) = @_;
+
+	return $self->value('SELECT pg_reload_conf()') unless $self->{plain};
+	return kill 'HUP', $self->relay_process;
+}
+
+# Waits until a new relay has refused its Kafka file.  A worker then shows the error in its status, and idem-relay exits.
+sub wait_misconfigured
+{
+	my ($self, $error) = @_;
+
+	return $self->{relay}{postgres}->wait_logged(qr/FATAL:  idem relay: (?:.*\n)?.*$error(?s:.*)exited with exit code 1/) if $self->{plain};
+	return wait_until("the relay is misconfigured: $error", sub {
+		my $seen = $self->relay_status;
+		return ($seen->{state} eq 'misconfigured' && $seen->{last_error} =~ $error && $seen->{hint} =~ /see last_error/ ? 1 : 0, $seen);
+	});
 }
 
 sub stop_relay
