@@ -10,6 +10,7 @@ use Test::More;
 use Idem::Cluster;
 use Idem::Consumer;
 use Idem::Kafka;
+use Idem::Readme;
 use Idem::Wait;
 
 # After DROP DATABASE and SET TABLESPACE, PostgreSQL deletes the files one by one, which takes 2 seconds on some disks.
@@ -22,7 +23,8 @@ $kafka->create_topics([ 't', 'history' ], 1);
 my $node = Idem::Cluster->start_new('main', databases => '*', conf => "idem.max_workers = 2\nmax_connections = 150\n");
 
 # The databases that have workers now.
-sub workers { return $node->value(q{SELECT string_agg(datname, ' ' ORDER BY datname) FROM pg_stat_activity WHERE backend_type = 'idem relay'}) }
+my ($relays) = blocks('Many databases', 'sql');
+sub workers { return join ' ', sort $node->value($relays) =~ /^(.+)\|/mg }
 
 # ---- tenants made from a template ----
 

@@ -62,4 +62,16 @@ foreach my $group (qw(wallet again))
 }
 is($node->value('SELECT balance = (SELECT count(*) FROM idem.inbox) FROM points', 'wallet'), 't', 'each event has been applied once');
 
+# The listing in the README of the Python package, twice with one key.
+my ($once) = slurp_file('clients/python/README.md') =~ /^```python\n(.*?)^```$/ms;
+$node->value('CREATE TABLE orders (order_id uuid)', 'wallet');
+$node->command_like([ 'env', 'PYTHONPATH=clients/python', '/usr/bin/python3', '-c', <<"EOF_PYTHON" ], qr/^201$/, "idem.once answers, call $_") foreach 1, 2;
+import types, idem, psycopg
+pool = types.SimpleNamespace(connection=lambda: psycopg.connect(dbname='wallet'))
+principal, key, request = 'ann', 'k-1', b'{}'
+$once
+print(response.status)
+EOF_PYTHON
+is($node->value('SELECT count(*) FROM orders', 'wallet'), 1, 'and places one order');
+
 done_testing();
