@@ -40,7 +40,11 @@ my %hardest_day = (
 	'055_hostile' => 10,
 	'062_pause' => 0,
 	'063_sweep' => 5,
-	'065_metrics' => 0);
+	'065_metrics' => 0,
+	'086_dba' => 5,
+	'092_plain_records' => 10,
+	'094_plain_events' => 0,
+	'096_standalone' => 62);
 
 # pg_regress has the time zone of California.
 my %odd_days = (
