@@ -65,7 +65,7 @@ $node->value(q{INSERT INTO idem.outbox (topic, partition_key, payload_bytes) VAL
 $node->value(q{SELECT outbox_emit('events', 'emitted-tombstone', 'gone', NULL)});
 $node->value(q{SELECT outbox_emit('events', 'emitted-bytes', 'raw', NULL, payload_bytes => '\xfe00')});
 $node->wait_published;
-is($node->relay_status->{last_error}, '', 'no error is shown when all went well');
+is($node->without_true_silence($node->relay_status->{last_error}), '', 'no error is shown when all went well');
 
 my $read = matches_consumer('events');
 my ($order) = grep { ($_->{key} // '') eq 'order-1' } values %$read;

@@ -14,7 +14,7 @@ use Idem::Process;
 use Idem::Wait;
 
 my $kafka = Idem::Kafka->new;
-$kafka->create_topic('t', 1);
+$kafka->create_topics([qw(t old)], 1);
 my $node = Idem::Cluster->start_new('main', kafka => $kafka, conf => "autovacuum = off\n");
 $node->wait_state('running');
 
@@ -42,6 +42,13 @@ $node->wait_published;
 is(values_read(), join(' ', 1 .. 650), 'rows of all leaves are published in the order of seq');
 comes_to_rest('all leaves');
 
+# A topic for rows that will stay in flight, since a partition that is silent for a second takes no more.
+foreach (1 .. 2)
+{
+	$node->emit('old', payload => '0');
+	$node->wait_published;
+}
+
 # Far ends of seq.
 $node->value(q{SELECT setval('idem.outbox_seq', 9223372036854775807)});
 my @far = ('9223372036854775807', '1000000000000', '-9223372036854775808', '0');
@@ -54,7 +61,7 @@ comes_to_rest('far ends of seq');
 my $before = scalar(read_topic($kafka, 't'));
 $node->value('TRUNCATE idem.outbox; ALTER SEQUENCE idem.outbox_seq RESTART WITH 1000');
 $kafka->kill9;
-$node->value(q(INSERT INTO idem.outbox (seq, topic, payload) SELECT i, 't', to_jsonb('old' || i) FROM generate_series(1, 3) AS i));
+$node->value(q(INSERT INTO idem.outbox (seq, topic, payload) SELECT i, 'old', to_jsonb('old' || i) FROM generate_series(1, 3) AS i));
 wait_until('the old rows are in flight', sub { my $seen = $node->relay_status->{in_flight}; return ($seen == 3, $seen) });
 $node->value('TRUNCATE idem.outbox');
 $node->value(q(INSERT INTO idem.outbox (seq, topic, payload) SELECT i, 't', to_jsonb('new' || i) FROM generate_series(1, 3) AS i));

@@ -48,8 +48,7 @@ sub rows_read { return $node->outbox_rows_read(sub { wait_published('a live even
 # published after it; most are not.
 sub others_go_on
 {
-	my ($name, $last) = @_;
-	my @live;
+	my ($name, $last, @live) = @_;
 
 	wait_until("$name is published", sub { push @live, write_rows('live', q('one'), 1); return is_published($last) });
 	wait_published("$name: the last live event", $live[-1]);
@@ -77,8 +76,11 @@ others_go_on('the backlog of a topic', $last);
 $last = write_rows('held', q('key'), 10);
 wait_published('what came after the held rows', write_rows('live', q('one'), 1));
 ok(!is_published($last), 'the key is held');
-$session->query("UPDATE idem.outbox SET parked_at = NULL, attempts = 0 WHERE seq = $held");
-others_go_on('the backlog of a key', $last);
+$session->query("BEGIN; UPDATE idem.outbox SET parked_at = NULL, attempts = 0 WHERE seq = $held");
+# This backlog is gone so soon that a slow test would write too few events beside it.
+my @with_release = map { write_rows('live', q('one'), 1) } 1 .. 5;
+$session->query('COMMIT');
+others_go_on('the backlog of a key', $last, @with_release);
 
 # One of the first events is to be sent again: by a worker that has just started, and so was not
 # there when the others were published.  It does not look at all that came since.

@@ -119,7 +119,8 @@ $node->wait_published;
 my $missing = 100_000;
 $hostile->query("SELECT count(outbox_emit('missing-' || i, 'k', 'e', '{}')) FROM generate_series(1, $missing) AS i");
 others_go_on("events for $missing topics that do not exist", $missing);
-like($node->relay_status->{last_error}, qr/^topic "missing-\d+" does not exist$/, 'the view says so');
+ok(wait_until('the view names a missing topic',
+	sub { my $seen = $node->relay_status->{last_error}; return (scalar($seen =~ /^topic "missing-\d+" does not exist$/), $seen) }), 'the view says so');
 is($node->value('SELECT rebuilds FROM idem.relay_status'), 0, 'no producer was made anew for them');
 
 # More topics than there is room for: they take turns, and one that is made later has its events.

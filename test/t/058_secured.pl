@@ -288,7 +288,7 @@ foreach my $change (
 	wait_until("$what is taken over", sub {
 		load();
 		my $seen = $node->relay_status;
-		return ($seen->{pid} && $seen->{pid} != $before, $seen);
+		return ($seen->{pid} && $seen->{pid} != $before && $seen->{state} eq 'running', $seen);
 	});
 }
 $node->wait_published;

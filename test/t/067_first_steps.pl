@@ -24,7 +24,7 @@ $node->value("CREATE DATABASE $_") foreach qw(shop wallet);
 my ($install, $look) = blocks('Install', 'sql');
 like($node->value($install, 'shop'), qr/^[0-9a-f-]{36}$/, 'install: a test event is written');
 wait_until('the test event is published', sub {
-	my $seen = $node->value($look, 'shop');
+	my $seen = $node->without_true_silence($node->value($look, 'shop'), 'shop');
 
 	return (scalar $seen =~ /^shop\.orders\|[^|]+\|\d\|\d+\nrunning\|\|$/, $seen);
 });

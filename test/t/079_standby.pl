@@ -188,6 +188,7 @@ my $consuming = q{SELECT pid FROM pg_stat_activity WHERE application_name = 'con
 my $cancelled = wait_until('the consumer commits', sub { return $primary->value($consuming) });
 $primary->value("SELECT pg_cancel_backend($cancelled)");
 wait_until('the consumer ends or waits again', sub { $consumer->pump_nb; return !$consumer->pumpable || $primary->value("$consuming AND pid <> $cancelled") });
+$consumer->pump_nb if $consumer->pumpable;
 like($logged, qr/OperationalError; trying again/, 'a consumer retries after a cancelled COMMIT');
 $consumer->kill_kill;
 

@@ -262,8 +262,10 @@ foreach my $copy ('clone', 'restored')
 
 # ---- the daily sweep, and SIGHUP ----
 
+# The second row stays, so the sweep deletes: a TRUNCATE would give way to a relay that holds the leaf for 100 ms.
 $node->value(q{INSERT INTO idem.outbox (topic, slot, created_at, published_at)
-	VALUES ('expired', (idem.outbox_slot() + 54) % 64, now() - interval '10 d', now() - interval '10 d');
+	VALUES ('expired', (idem.outbox_slot() + 54) % 64, now() - interval '10 d', now() - interval '10 d'),
+		('t', (idem.outbox_slot() + 54) % 64, now() - interval '10 d', now());
 	UPDATE idem.relay_report SET swept_at = now() - interval '1 d'});
 hide_event(3);
 write_private($file, 'bootstrap.servers = ' . $kafka->brokers . "\n");

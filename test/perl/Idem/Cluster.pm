@@ -308,6 +308,8 @@ sub set
 			: "ALTER SYSTEM SET $name = '$settings{$name}'");
 	}
 	$self->reload;
+	# The postmaster passes the signal on before it accepts another connection.
+	$self->wait_up if exists $settings{'idem.test_points'};
 	return;
 }
 
@@ -349,6 +351,15 @@ sub relay_status
 
 	@status{@status_columns} = split /\|/, $line, -1;
 	return \%status;
+}
+
+# A text without the relay's report of a silent broker, if the outbox shows that an event did wait that long.
+sub without_true_silence
+{
+	my ($self, $text, $database) = @_;
+
+	return $text unless $self->value(q{SELECT count(*) FROM idem.outbox WHERE published_at - created_at BETWEEN '2 s' AND '10 min'}, $database);
+	return $text =~ s/no answer from \S+ for 2 s$//r;
 }
 
 sub wait_state
