@@ -20,10 +20,13 @@ const deployment = /^(42|28|3D|3F|55000|XX)/;
 const header = (headers, wanted) => headers.findLast((_, i) => i % 2 && String(headers[i - 1]) === wanted);
 const where = (m) => `event ${JSON.stringify(m.event_id?.toString('utf8', 0, 80))} from ${m.topic}/${m.kafka_partition}/${m.kafka_offset}`;
 
-async function apply(db, message) {
+async function apply(db, message, requeued) {
   const type = header(message.headers, 'ce_type');
   if (!type?.length) throw new SyntaxError('no ce_type header');
-  if (String(type) !== 'order-placed') return;    // a topic can have events of several types
+  if (String(type) !== 'order-placed') {          // a topic can have events of several types
+    if (requeued) throw new SyntaxError('the letter has another ce_type');
+    return;
+  }
   const { rows } = await db.query('SELECT inbox_apply($1, $2::bytea) AS new', [name, message.event_id]);
   if (rows[0].new) await db.query('INSERT INTO parcel (order_id) VALUES ($1)', [JSON.parse(message.value).order]);
 }
@@ -33,7 +36,7 @@ async function attempt(db, delivered) {
   await db.query('BEGIN');
   const m = delivered ?? (await db.query('SELECT * FROM inbox_take($1)', [name])).rows[0];
   try {
-    if (m) await apply(db, m);
+    if (m) await apply(db, m, !delivered);
     await db.query('COMMIT');
     return m && !delivered ? 0 : null;
   } catch (error) {

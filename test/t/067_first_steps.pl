@@ -62,6 +62,13 @@ foreach my $group (qw(wallet again))
 }
 is($node->value('SELECT balance = (SELECT count(*) FROM idem.inbox) FROM points', 'wallet'), 't', 'each event has been applied once');
 
+$node->value(q{SELECT inbox_fail('wallet', 't', 0, 0, 'bug', 'other', headers => '{ce_type,b}', max_attempts => 1);
+	SELECT inbox_requeue('wallet', reason => 'fixed')}, 'wallet');
+$node->command_ok([ 'env', 'PYTHONPATH=clients/python', '/usr/bin/python3', '-c',
+	q{import idem, psycopg; idem.Inbox('wallet', lambda: psycopg.connect(dbname='wallet'), print, event_type='a').handle_requeued()} ],
+	'a consumer takes a letter of a type that it skips');
+is($node->value('SELECT state FROM idem.dead_letter', 'wallet'), 'dead', 'which does not count as applied');
+
 # The listing in the README of the Python package, twice with one key.
 my ($once) = slurp_file('clients/python/README.md') =~ /^```python\n(.*?)^```$/ms;
 $node->value('CREATE TABLE orders (order_id uuid)', 'wallet');

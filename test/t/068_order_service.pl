@@ -105,6 +105,11 @@ sub try_example
 	$node->value(q{ALTER TABLE parcel DROP CONSTRAINT closed; SELECT inbox_requeue('warehouse', reason => 'open again')}, 'shop');
 	$letters->('dead 2, applied 1');
 	parcels($node, "$name: a bad message stops nothing, and a requeued letter is packed");
+	$node->value(q{SELECT inbox_fail('warehouse', 'other', 0, 0, 'bug', 'other', headers => '{ce_type,other}', max_attempts => 1);
+		SELECT inbox_requeue('warehouse', 'other', reason => 'fixed')}, 'shop');
+	is(wait_until('a letter of another type is taken', sub { return $node->value(q{SELECT state FROM idem.dead_letter WHERE topic = 'other' AND state <> 'requeued'}, 'shop') }),
+		'dead', "$name: a letter of a skipped type does not count as applied");
+	$node->value(q{DELETE FROM idem.dead_letter WHERE topic = 'other'}, 'shop');
 
 	$node->value('REVOKE INSERT ON parcel FROM shop_app', 'shop');
 	answer($shop->ask(key('denied')));

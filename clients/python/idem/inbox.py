@@ -63,8 +63,12 @@ class Inbox:
 
     def handle(self, message: Message) -> None:
         """Returns when the message's offset may be committed."""
-        while (pause := self._persist(message)) is not None:
-            time.sleep(pause)
+        try:
+            while (pause := self._persist(message)) is not None:
+                time.sleep(pause)
+        except Exception as error:
+            log.error('%s: %s; giving up', message, type(error).__name__)
+            raise
 
     def handle_requeued(self) -> None:
         """Call it before each poll.  It works for up to a second, and then rests for one."""
@@ -108,15 +112,16 @@ class Inbox:
                 message = message or letters.execute('SELECT * FROM inbox_take(%s)', [self.consumer]).fetchone()
                 if message is None:
                     return None
-                self._apply(db, message)
+                self._apply(db, message, requeued=not delivered)
                 if db.info.transaction_status != psycopg.pq.TransactionStatus.INTRANS:
                     raise psycopg.errors.ObjectNotInPrerequisiteState('the effect hid the failure of its transaction')
             return done
         except (OSError, MemoryError, ImportError, NameError):
             raise
         except Exception as error:
-            state = getattr(error, 'sqlstate', None) or ''
-            if message is None or self._is_transient(error) or state.startswith(DEPLOYMENT):
+            cause = error.__cause__ if isinstance(error.__cause__, psycopg.Error) else error    # ORMs wrap errors
+            state = getattr(cause, 'sqlstate', None) or ''
+            if message is None or self._is_transient(cause) or state.startswith(DEPLOYMENT):
                 raise
             kind = state or type(error).__name__
             reason = f'{kind}: {error}'[:2000].encode('unicode_escape').decode()
@@ -126,13 +131,18 @@ class Inbox:
         log.warning('%s: %s; %s', message, kind, 'dead letter' if dead else 'trying again')
         return done if dead else float(retry_after.total_seconds())
 
-    def _apply(self, db: psycopg.Connection[Any], message: Message) -> None:
+    def _apply(self, db: psycopg.Connection[Any], message: Message, *, requeued: bool) -> None:
         if self.event_type is not None:
             if not message.header('ce_type'):
                 raise ValueError('no ce_type header')
             if message.header('ce_type') != self.event_type.encode():
+                if requeued:                # skipping would settle it as applied
+                    raise ValueError('the letter has another ce_type')
                 return
         if db.execute('SELECT WHERE inbox_apply(%s, %b::bytea)', [self.consumer, message.event_id]).rowcount:
-            self.effect(db, message)
+            try:
+                self.effect(db, message)
+            except psycopg.Rollback as error:   # db.transaction() would swallow it
+                raise RuntimeError('the effect rolled back') from error
         else:
             log.info('%s: applied before, nothing to do', message)

@@ -44,7 +44,7 @@ class Parcels {
             event.key(), event.value(), headers);
         while (true) {
             try {
-                transaction.executeWithoutResult(status -> pack(message));
+                transaction.executeWithoutResult(status -> pack(message, false));
                 return;
             } catch (RuntimeException error) {
                 Long pause = fail(message, error);
@@ -64,7 +64,7 @@ class Parcels {
                 transaction.executeWithoutResult(status -> db.query("SELECT * FROM inbox_take(?)", row -> {
                     letter.set(new Message(row.getString(1), row.getInt(2), row.getLong(3), row.getBytes(4),
                         row.getBytes(5), row.getBytes(6), (byte[][]) row.getArray(7).getArray()));
-                    pack(letter.get());
+                    pack(letter.get(), true);
                 }, NAME));
             } catch (RuntimeException error) {
                 fail(letter.get(), error);
@@ -72,13 +72,16 @@ class Parcels {
         } while (letter.getAndSet(null) != null);
     }
 
-    private void pack(Message message) {
+    private void pack(Message message, boolean requeued) {
         byte[] type = header(message.headers, "ce_type");
         if (type == null || type.length == 0) {
             throw new IllegalArgumentException("no ce_type header");
         }
-        if ("order-placed".equals(new String(type, UTF_8))      // a topic can have events of several types
-                && db.queryForObject("SELECT inbox_apply(?, ?::bytea)", Boolean.class, NAME, message.id)) {
+        boolean ours = "order-placed".equals(new String(type, UTF_8));      // a topic can have events of several types
+        if (requeued && !ours) {
+            throw new IllegalArgumentException("the letter has another ce_type");
+        }
+        if (ours && db.queryForObject("SELECT inbox_apply(?, ?::bytea)", Boolean.class, NAME, message.id)) {
             db.update("INSERT INTO parcel (order_id) VALUES ((convert_from(?, 'UTF8')::jsonb ->> 'order')::uuid)", message.value);
         }
     }
@@ -87,15 +90,20 @@ class Parcels {
     private Long fail(Message m, RuntimeException error) {
         String state = error.getCause() instanceof SQLException cause ? cause.getSQLState() : error.getClass().getSimpleName();
         if (m == null || error instanceof TransactionException || state == null || state.matches(NOT_THE_MESSAGE)) {
+            LOG.warn("{}: {}", m == null ? "requeued letters" : where(m), state);
             throw error;
         }
         int attempts = error instanceof IllegalArgumentException || state.matches("22.*|ID006") ? 1 : 5;
         Long pause = db.queryForObject(
             "SELECT (1000 * extract(epoch FROM retry_after))::bigint FROM inbox_fail(?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", Long.class,
             NAME, m.topic, m.partition, m.offset, error.toString().replace("\0", ""), m.id, m.key, m.value, m.headers, attempts);
-        String id = m.id == null ? "" : URLEncoder.encode(new String(m.id, 0, Math.min(m.id.length, 80), UTF_8), UTF_8);
-        LOG.warn("event '{}' from {}/{}/{}: {}; {}", id, m.topic, m.partition, m.offset, state, pause == null ? "dead letter" : "trying again");
+        LOG.warn("{}: {}; {}", where(m), state, pause == null ? "dead letter" : "trying again");
         return pause;
+    }
+
+    private static String where(Message m) {
+        String id = m.id == null ? "" : URLEncoder.encode(new String(m.id, 0, Math.min(m.id.length, 80), UTF_8), UTF_8);
+        return "event '%s' from %s/%d/%d".formatted(id, m.topic, m.partition, m.offset);
     }
 
     private static byte[] header(byte[][] headers, String name) {
