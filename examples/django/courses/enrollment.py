@@ -1,11 +1,13 @@
 """One seat per learner and offering."""
 
 import json
+from typing import Any
 
 import psycopg
 from django.db import connections
 from idem import Connection, Inbox, Message
 
+SECRETS = ('payment_method_token', 'card_number', 'pan', 'security_code', 'cvc', 'cvv')
 ROW = '(payment_id, principal_id, offering_id) VALUES (%(payment_id)s, %(principal_id)s, %(offering_id)s)'
 
 
@@ -14,11 +16,20 @@ def connect() -> Connection:
     return psycopg.connect(**{**parameters, 'cursor_factory': psycopg.Cursor})
 
 
+def without_secrets(members: dict[str, Any]) -> dict[str, Any]:
+    if members.keys() & SECRETS:
+        raise ValueError('the event carries a payment token or card data')
+    return members
+
+
 def give_seat(db: Connection, message: Message) -> None:
     """Writes through db: the ORM's connection is outside the inbox's transaction."""
-    event = json.loads(message.value or b'')
+    without_secrets({name: value for name in SECRETS if (value := message.header(name))})
+    event = json.loads(message.value or b'', object_hook=without_secrets)
+    if not all(isinstance(event[name], str) for name in ('payment_id', 'principal_id', 'offering_id')):
+        raise ValueError('an id is not a string')   # binding it would raise 42804, a deployment fault
     if not db.execute(f'INSERT INTO courses_seat {ROW} ON CONFLICT ON CONSTRAINT one_seat DO NOTHING', event).rowcount:
         db.execute(f'INSERT INTO courses_refund {ROW}', event)
 
 
-INBOX = Inbox('enrollment', connect, give_seat, mask=['payment_method_token'])
+INBOX = Inbox('enrollment', connect, give_seat, mask=SECRETS)

@@ -4,10 +4,11 @@ from contextlib import suppress
 from dataclasses import replace
 from datetime import timedelta
 from unittest.mock import patch
+from uuid import uuid4
 
 import psycopg
 from django.core.management import call_command
-from django.db import IntegrityError, connections, transaction
+from django.db import IntegrityError, ProgrammingError, connections, transaction
 from django.test import TransactionTestCase
 from idem import Message, Response, once
 
@@ -16,6 +17,7 @@ from .models import Payment, Refund, Seat
 from .payments import PAYMENT, prepare
 
 ORDER = {'offering_id': 'sql-101', 'amount_cents': 4990, 'currency': 'EUR', 'payment_method_token': 'tok_1'}
+SEAT = {'payment_id': '00000000-0000-4000-8000-000000000001', 'principal_id': 'asha', 'offering_id': 'sql-101'}
 
 
 def sql(statement, *values, using='default'):
@@ -36,6 +38,13 @@ def lose_claim():
     """What a failover to a lagging standby does."""
     sql('SELECT idem.test_reset()')
     Payment.objects.all().delete()
+
+
+def deliver(event, headers=(), **changes):
+    value = json.dumps(event).encode()
+    with enrollment.connect() as db:
+        inbox = replace(enrollment.INBOX, connect=lambda: db, max_attempts=1, **changes)
+        inbox.handle(Message('payments', 0, 0, str(uuid4()).encode(), None, value, list(headers)))
 
 
 class Bank:
@@ -101,6 +110,13 @@ class Payments(TransactionTestCase):
 
     def test_refused_connection_after_lost_claim(self):
         self.charge_then_refuse(lose_claim)
+
+    def test_incidental_field_changes_no_key(self):
+        self.bank.faults = [TimeoutError]
+        self.pay(503, body=ORDER | {'sent_at': 1})
+        lose_claim()
+        self.assertEqual(self.pay(201, body=ORDER | {'sent_at': 2}).content, self.pay(201).content)
+        self.check('AUTHORIZED', calls=2)
 
     def test_claim_lost_during_call(self):
         self.bank.faults = [lose_claim]
@@ -219,3 +235,22 @@ class Payments(TransactionTestCase):
                 inbox.handle(Message('payments', 0, offset, event_id.encode(), None, value.encode(), []))
         self.assertEqual((Seat.objects.count(), Refund.objects.count()), (1, 1))
         self.assertEqual(sql('SELECT count(*) FROM idem.dead_letter', using='enrollment'), [(1,)])
+
+    def test_bad_events_get_no_seat(self):
+        deliver(SEAT | {'payment_id': 1})
+        deliver(SEAT | {'card': {'payment_method_token': 'tok_1'}})
+        deliver(SEAT, [b'payment_method_token', b'tok_1'])
+        letters = sql('SELECT value, headers FROM idem.dead_letter', using='enrollment')
+        self.assertEqual((Seat.objects.count(), len(letters)), (0, 3))
+        self.assertNotIn('tok_1', str(letters))
+
+    def test_rollback_by_the_effect_is_no_success(self):
+        def roll_back(db, message):
+            raise psycopg.Rollback
+
+        deliver(SEAT, effect=roll_back)
+        self.assertEqual(sql('SELECT count(*) FROM idem.dead_letter', using='enrollment'), [(1,)])
+
+    def test_deployment_fault_in_the_orm_makes_no_letter(self):
+        self.assertRaises(ProgrammingError, deliver, SEAT, effect=lambda *_: sql('TABLE missing'))
+        self.assertEqual(sql('SELECT count(*) FROM idem.dead_letter', using='enrollment'), [(0,)])

@@ -26,7 +26,8 @@ def pay(request: HttpRequest) -> HttpResponse:
     if principal is None:
         return problem(401, 'credentials_missing', {'WWW-Authenticate': 'Bearer'})
     try:
-        answer = PAYMENT.run(principal, request.headers.get('Idempotency-Key'), request.body, parse(request.body))
+        order = parse(request.body)     # only these fields are hashed, so a timestamp in a retry changes nothing
+        answer = PAYMENT.run(principal, request.headers.get('Idempotency-Key'), json.dumps(order).encode(), order)
     except RequestDataTooBig:
         return problem(413, 'request_too_large')
     except BadRequest as error:
@@ -37,9 +38,15 @@ def pay(request: HttpRequest) -> HttpResponse:
     return HttpResponse(answer.body, status=answer.status, headers={name: value for name, value in answer.headers})
 
 
+def without_duplicates(members: list[tuple[str, object]]) -> dict[str, object]:
+    if len(unique := dict(members)) < len(members):
+        raise ValueError('a name occurs twice')
+    return unique
+
+
 def parse(body: bytes) -> dict[str, object]:
     try:
-        fields = json.loads(body)
+        fields = json.loads(body, object_pairs_hook=without_duplicates)
         valid = (type(fields['amount_cents']) is int and 0 < fields['amount_cents'] < 2 ** 63
                  and all(re.fullmatch(pattern, fields[name]) for name, pattern in PATTERNS.items()))
     except (ValueError, RecursionError, KeyError, TypeError):
