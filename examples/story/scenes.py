@@ -263,6 +263,7 @@ def resolved(cast):
         service would have written it.""")
     status = run_resolve(cast)
     expect('the command lists it', status, 0)
+    expect('with the key that the acquirer knows', str(call_key) in cast.resolve()[1], True)
     status = run_resolve(cast, 'dana', 'dana-1', 'completed', '--acquirer-ref', known['acquirer_ref'],
                          '--evidence', 'status query: approved')
     expect('and settles it', status, 0)

@@ -274,7 +274,7 @@ END
 
 # What operators do.
 $node->safe_psql('postgres', <<'END');
-SELECT idem_try_insert('dana', 'key-9', idem_hash('{}'), 'payment', call_timeout => '1 ms');
+SELECT idem_try_insert('dana', 'key-9', idem_hash('{}'), 'payment', call_timeout => '1 ms', context => '{"call_key": "sent-key"}');
 INSERT INTO payment SELECT resource_id, 'UNKNOWN' FROM idem.idempotency WHERE principal_id = 'dana';
 SELECT idem_mark_unknown('dana', 'key-9', attempt, 'no answer') FROM idem.idempotency WHERE principal_id = 'dana';
 DELETE FROM idem.idempotency WHERE idempotency_key = 'k-4';
@@ -285,7 +285,7 @@ UPDATE idem.idempotency SET lease_expires_at = '2000-01-01' WHERE principal_id =
 UPDATE idem.idempotency SET expires_at = '2000-01-01', response_expires_at = '2000-01-01', sweep_at = '2000-01-01' WHERE principal_id = 'python';
 END
 my ($list, undef, $resolve, $stale) = map { "SET ROLE shop_operator;\n$_" } blocks('Settle UNKNOWN records', 'sql'), blocks('When no client comes back', 'sql');
-like($node->value($list), qr/^emil\|key-1\|IN_PROGRESS\|.*\n(?:asha\|.*\n)*dana\|key-9\|UNKNOWN\|.*\|no answer$/, 'unresolved: the list');
+like($node->value($list), qr/^emil\|key-1\|IN_PROGRESS\|.*\n(?:asha\|.*\n)*dana\|key-9\|UNKNOWN\|.*\|sent-key\|no answer$/, 'unresolved: the list');
 my $before = $node->value('SELECT count(*) FROM idem.outbox');
 like($node->value($resolve), qr/^201\n[0-9a-f-]{36}$/, 'unresolved: settled, with an event');
 is($node->value("SELECT p.state FROM payment AS p JOIN idem.idempotency ON payment_id = resource_id WHERE principal_id = 'dana'"), 'AUTHORIZED', 'unresolved: and the payment');
@@ -294,7 +294,7 @@ again('unresolved', 'shop_operator', 1);
 is($node->value('SELECT amount FROM balance'), 7, 'one change of the balance for each payment that was authorized');
 like($node->value("SELECT outcome, status, convert_from(body, 'UTF8') FROM idem_try_insert('dana', 'key-9', idem_hash('{}'))"),
 	qr/^REPLAY\|201\|\{"state": "AUTHORIZED", "payment": "[0-9a-f-]{36}"\}$/, 'unresolved: the next retry gets the answer');
-is($node->value('SELECT resolved_by, evidence FROM idem.resolution') =~ s/^.*?\|//r, '{"said": "charged", "phone": "Ms Rao, 00:05"}', 'unresolved: the evidence is kept');
+is($node->value('SELECT resolved_by, evidence FROM idem.resolution') =~ s/^.*?\|//r, '{"said": "charged", "phone": "support desk, 00:05"}', 'unresolved: the evidence is kept');
 unlike($node->value($list), qr/UNKNOWN/, 'unresolved: nothing is left');
 like($node->value($stale), qr/^emil\|key-1\|RESUMED\|t\|\d+\|[0-9a-f-]{36}\|\{"order": 7\}$/, 'what a crash left behind is claimed');
 
