@@ -111,7 +111,7 @@ DECLARE
 BEGIN
 	IF r.attempt IS DISTINCT FROM idem.require_arg(attempt, 'attempt') THEN
 		PERFORM idem.refuse_attempt(attempt, absent => r.state IS NULL);
-	ELSIF idem.is_mine(r.claim_xid) OR idem.is_mine(r.call_xid) OR r.call_deadline IS NULL THEN
+	ELSIF idem.is_mine(r.claim_xid) OR idem.is_mine(r.call_xid) OR r.call_deadline IS NULL OR r.call_started_at < r.claimed_at THEN
 		RAISE SQLSTATE 'ID001' USING MESSAGE = format('attempt %s has no committed call mark', attempt),
 			HINT = 'Mark the call by call_timeout or idem_before_call, commit, and then call idem_confirm.';
 	ELSIF idem.keeps_snapshot() THEN

@@ -249,8 +249,9 @@ idem_confirm(PG_FUNCTION_ARGS)
 		refuse(RECORD_ABSENT, attempt);
 	if (row.facts.attempt != attempt)
 		refuse(RECORD_FENCED, attempt);
-	/* a failover can lose the mark of idem_before_call and keep the claim */
-	if (row.facts.claimed_here || row.facts.call_marked_here || row.facts.call_deadline == RECORD_TIME_UNSET)
+	/* a failover can lose the mark of idem_before_call and keep the claim, with no mark or an earlier attempt's */
+	if (row.facts.claimed_here || row.facts.call_marked_here || row.facts.call_deadline == RECORD_TIME_UNSET ||
+		row.facts.call_started_at < row.facts.claimed_at)
 		ereport(ERROR,
 				(errcode(ERRCODE_IDEM_FENCED),
 				 errmsg("attempt %lld has no committed call mark", (long long) attempt),

@@ -93,6 +93,14 @@ SELECT outcome, run FROM :claim;
 SET ROLE regress_idem_service;
 SELECT idem.test_reset();
 SELECT outcome, (SELECT count(*) FROM idem.test_events()) FROM :claim;
+
+-- the call mark of an earlier attempt confirms nothing
+SELECT outcome FROM idem_try_insert(1, 'resumed', sha256(''), 'resumed', call_timeout => '1 min', dedup_window => '1 d');
+SELECT idem.test_end_lease(1, 'resumed');
+SELECT attempt FROM idem_claim_stale('resumed') \gset
+SELECT state FROM faults(format($$idem_confirm(1, 'resumed', %s)$$, :attempt));
+SELECT idem_before_call(1, 'resumed', :attempt, '1 min') > now();
+SELECT 'confirmed' FROM idem_confirm(1, 'resumed', :attempt);
 \c :home
 DROP DATABASE idem_service_regression;
 DROP ROLE regress_idem_service;
