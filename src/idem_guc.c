@@ -367,9 +367,9 @@ check_retention(int *newval, void **extra, GucSource source)
 	return false;
 }
 
-/* Kafka keeps events for days, so here even whole hours are suspect. */
+/* A key or id that expires early lets work run twice, so here even whole hours are suspect. */
 static bool
-check_inbox_retention(int *newval, void **extra, GucSource source)
+check_dedup_retention(int *newval, void **extra, GucSource source)
 {
 	if (*newval < MINUTES_PER_DAY && *newval % MINS_PER_HOUR == 0)
 		warn_short(*newval, "minutes", "d", source);
@@ -454,7 +454,7 @@ define_record_settings(void)
 							"If it is longer than idem.response_retention, a repeated request gets a 409 in the time between them.",
 							&idem_record_retention,
 							72 * 60, NEVER, 10 * MINUTES_PER_YEAR,
-							PGC_SUSET, GUC_UNIT_MIN, check_retention, NULL, NULL);
+							PGC_SUSET, GUC_UNIT_MIN, check_dedup_retention, NULL, NULL);
 }
 
 /* The settings of the sweep that only it reads. */
@@ -472,7 +472,7 @@ define_sweep_settings(void)
 							"It must be longer than the time for which Kafka keeps the events.",
 							&idem_inbox_retention,
 							8 * MINUTES_PER_DAY, NEVER, MAX_RING_RETENTION,
-							PGC_SUSET, GUC_UNIT_MIN, check_inbox_retention, NULL, NULL);
+							PGC_SUSET, GUC_UNIT_MIN, check_dedup_retention, NULL, NULL);
 	DefineCustomStringVariable("idem.retention_at",
 							   "Time of day at which the daily sweep begins.",
 							   "HH:MM in the time zone of log_timezone.",

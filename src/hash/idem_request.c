@@ -27,6 +27,7 @@
 #include "idem_canonical.h"
 #include "idem_errors.h"
 #include "idem_hash.h"
+#include "idem_json_size.h"
 #include "idem_limit.h"
 #include "idem_select.h"
 #include "idem_utf8.h"
@@ -155,7 +156,7 @@ request_body(FunctionCallInfo fcinfo, BodyType type, const JsonPointerList *opti
 	if (type != BODY_JSONB)
 		request->part = strict_jsonb(request->utf8, request->len);
 	else
-		idem_limit_size("body", VARSIZE(request->part));
+		idem_limit_jsonb("body", request->part, IDEM_ELEMENT_BYTES);
 	request->part = select_part(request->part, request->include, request->exclude, optional);
 }
 

@@ -173,6 +173,7 @@ is(scalar header($record, 'ce_source'), 'https://example.com/my%20shop', 'idem.s
 $node->append_conf('postgresql.conf', 'max_worker_processes = 2');
 $node->restart;
 wait_until('the log says that no worker is free', sub { return scalar(slurp_file($node->logfile) =~ /WARNING:  idem: no background worker is free, and events wait/) });
+like($node->relay_status->{hint}, qr/raise max_worker_processes/, 'the hint names the setting');
 
 $node->stop;
 done_testing;

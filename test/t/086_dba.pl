@@ -56,7 +56,7 @@ like($session->try($_)->{error}, qr/HINT: .*-C idem/, 'a statement of pg_repack 
 # ---- mistaken values ----
 
 like($session->try("ALTER DATABASE restored0 SET idem.$_")->{error}, qr/WARNING: .* is only \d+ mi/, "a warning for $_")
-  foreach 'inbox_retention = 30', 'inbox_retention = 60', 'record_retention = 72', 'lease = 30';
+  foreach 'inbox_retention = 30', 'inbox_retention = 60', 'record_retention = 72', 'record_retention = 180', 'lease = 30';
 is($session->try("ALTER DATABASE restored0 SET idem.$_")->{error}, '', "none for $_") foreach q{inbox_retention = '30d'}, 'event_retention = -1';
 is($node->try('SELECT 1', 'restored0')->{error}, '', 'none for a session that inherits the values');
 like($session->try(q{ALTER SYSTEM SET idem.databases = 'sh*'})->{error}, qr/WARNING: .*not as a pattern/, 'a warning for a pattern');
@@ -86,6 +86,7 @@ is($session->query(complete('sent', list('1e131071', 6) . '::jsonb')), 6 * $mega
 unless ($ENV{IDEM_LONG})
 {
 	is($session->try(complete('pairs', "'x'::text, " . list('["h","v"]', 9000) . '::jsonb'))->{sqlstate}, '54000', 'too large: header pairs');
+	is($session->try(q{SELECT idem_request_hash('POST', '/', } . list('null', 26_000) . q{::jsonb, exclude => '{/0}')})->{sqlstate}, '54000', 'too large: a jsonb body');
 	$session->query(q{SET idem.max_input_bytes = '2MB'});
 	is($session->try($large{$_})->{sqlstate}, '', "with a higher limit: $_") foreach sort keys %large;
 	$session->query(q{SET idem.max_input_bytes = '64kB'});
