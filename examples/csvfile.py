@@ -74,6 +74,10 @@ def encoding_of(start: bytes) -> str:
     return {0: 'utf-16-be', 1: 'utf-16-le'}.get(start.find(0), 'utf-8-sig')
 
 
+def cells_of(line: str, separator: str) -> list[str]:
+    return next(csv.reader([line[:csv.field_size_limit()]], delimiter=separator, skipinitialspace=True))
+
+
 class Table:
     """The rows of a seekable file, read once.  columns gives the headings that each field may have."""
 
@@ -83,9 +87,10 @@ class Table:
         file.seek(0)
         self.text = io.TextIOWrapper(file, encoding, 'codepage' if encoding == 'utf-8-sig' else 'replace')
         required = missing = [field for field in columns if field not in optional]
+        titles: list[str] = []
         for number, line in enumerate(islice(self.text, LOOKAHEAD), 1):
             for separator in ',;\t|':
-                cells = next(csv.reader([line[:csv.field_size_limit()]], delimiter=separator, skipinitialspace=True))
+                cells = cells_of(line, separator)
                 names = [plain(cell) for cell in cells]
                 places = {field: [names.index(name) for name in map(plain, headings) if name in names]
                           for field, headings in columns.items()}
@@ -98,8 +103,18 @@ class Table:
                         raise ValueError(f'line {number}: two columns are named {shown(cells[place])}')
                 self.first, self.separator, self.places, self.width = number + 1, separator, places, len(names)
                 self.named = max(place for place, name in enumerate(names, 1) if name)
+                self.check_titles(titles, len(required))
                 return
+            titles.append(line)
         raise ValueError('found no header with ' + ', '.join(columns[field][0] for field in missing))
+
+    def check_titles(self, titles: list[str], required: int) -> None:
+        """Sorting a sheet can move its header below data, which must not pass for a title."""
+        for number, line in enumerate(titles, 1):
+            filled = {place: cell.strip() for place, cell in enumerate(cells_of(line, self.separator)) if cell.strip()}
+            if len(filled) >= required and any(pattern.fullmatch(filled.get(place, ''))
+                                               for place in self.used for pattern in NUMBERS.values()):
+                raise ValueError(f'line {number}: data above the header: move the header up or delete this line')
 
     def __iter__(self) -> Iterator[tuple[int, dict[str, str] | ValueError]]:
         """The line number of each row that is not empty, with its fields or what is wrong with it."""

@@ -67,6 +67,10 @@ class Files(unittest.TestCase):
         self.assertEqual([(line, type(row)) for line, row in found], [(2, ValueError), (3, ValueError), (5, dict)])
         self.assertRaisesRegex(ValueError, 'two columns', rows, b'student_id,amount,Amount\n')
 
+    def test_sorted_header_drops_no_rows(self):
+        self.assertRaisesRegex(ValueError, 'line 2: .*above the header', rows, b'Fees\ns-1;49,90\nstudent_id;amount\n')
+        self.assertEqual(len(rows(b'Fees,March\n,2027\nstudent_id,amount\ns-1,1\n')), 1)
+
     def test_providers(self):
         for name, content in SAMPLES.items():
             entries = bankfile.layout(name).read(io.BytesIO(content), 'point')
@@ -80,6 +84,8 @@ class Files(unittest.TestCase):
         file = io.BytesIO(b'payment,reference,amount,debit,date\np,r,,-4990,2026-12-01\n')
         self.assertRaisesRegex(ValueError, 'line 2: .*negative debit', list, layout.read(file))
         self.assertRaisesRegex(ValueError, 'needs kind', bankfile.Layout, columns, {'refund': ['R']})
+        file = io.BytesIO(b'payment_id,acquirer_ref,amount_cents,captured_on,Type\n,r,4990,2026-12-01,Refund\n')
+        self.assertEqual([entry.kind for entry in bankfile.layout('default').read(file)], ['refund'])
 
     def test_fuzz(self):
         """Damage ends in entries, or in a refusal that says where and has no formula."""

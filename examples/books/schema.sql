@@ -59,10 +59,12 @@ FROM books.capture AS c LEFT JOIN LATERAL (
 
 CREATE OR REPLACE VIEW books.comparison AS
 WITH assigned AS (TABLE books.assigned),
--- A payment can be missing only if its day, the next one and all later loaded days have no gap.
+-- A payment can be missing only if the periods have no gap from its day on, and include the day after its last call.
 due AS NOT MATERIALIZED (
 	SELECT p.* FROM payments.payment AS p
-	WHERE (created_at AT TIME ZONE 'UTC')::date <@ (
+	LEFT JOIN idem.unresolved AS u USING (principal_id, idempotency_key)
+	WHERE created_at IS NOT NULL AND daterange((created_at AT TIME ZONE 'UTC')::date,
+		(greatest(created_at, u.call_deadline) AT TIME ZONE 'UTC')::date, '[]') <@ (
 		SELECT daterange(lower(days), upper(days) - 1)
 		FROM unnest((SELECT range_agg(days) FROM books.period)) AS days ORDER BY days DESC LIMIT 1)
 ),

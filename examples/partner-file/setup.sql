@@ -1,5 +1,7 @@
 -- What the university is charged for: a row for each student, offering and term.
 
+\set ON_ERROR_STOP on
+
 CREATE EXTENSION IF NOT EXISTS idem;
 
 -- The university may send a line again until the term is over.  So long its key and its answer are kept.

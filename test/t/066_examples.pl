@@ -151,9 +151,19 @@ $report = charge('--strict', qw(S-1001 007 7 Mar-01 01-mrt okt-26 okt-2026 stu-2
 like($report, qr/status 3$/, 'partner-file: --strict fails on invalid lines');
 unlike($report, qr/[,;]"?=/, 'partner-file: no cell is a formula');
 like(charge('--total 2', 'cut'), qr/total is 1.00, not 2.*status 1$/s, 'partner-file: a file that was cut off');
-charge('--allow-odd-ids --total 2', qw(Apr-02 07));
+like(charge('--allow-odd-ids --total 2', qw(Apr-02 07)), qr/status 3$/, 'partner-file: --total fails if a part of it is not charged');
 like(charge('--strict', 'Apr-02'), qr/replayed.*status 0$/s, 'partner-file: an odd id that was charged replays');
 is($node->value(q{SELECT string_agg(student_id, ' ' ORDER BY student_id) FROM partner.charge WHERE amount_cents = 100}, 'partner'), '007 Apr-02 math-101', 'partner-file: no other spelling is charged');
+like(charge('--strict', 's-1001'), qr/1 conflict.*status 3$/s, 'partner-file: --strict fails on a conflict');
+like(with_file('partner-file', q{/usr/bin/python3 -c 'import pty, sys; pty.spawn(sys.argv[1:])' ./charge --decimal comma}, 'student_id;offering_id;term;amount', 'd-1;a;2027-spring;1.200'),
+	qr/#{40} 1 lines/, 'partner-file: a terminal shows progress');
+is($node->value(q{SELECT amount_cents FROM partner.charge WHERE student_id = 'd-1'}, 'partner'), 120_000, 'partner-file: --decimal settles an amount');
+
+# A database of 0.2.0 lacks the index, and may have a line that was charged twice.
+$node->value(q{DROP INDEX partner.one_spelling; INSERT INTO partner.charge VALUES (gen_random_uuid(), 'S-1001', 'algebra-1', '2027-spring', 4990)}, 'partner');
+like(run('partner-file', 'psql -f setup.sql 2>&1; echo status $?'), qr/s-1001:algebra-1.*status 3$/s, 'partner-file: the upgrade names a double charge, and fails');
+$node->value(q{DELETE FROM partner.charge WHERE student_id = 'S-1001'}, 'partner');
+is(run('partner-file', 'psql -f setup.sql >&2 && ./charge monday.csv'), $monday, 'partner-file: after the upgrade, stored keys replay');
 
 #
 # books
@@ -219,10 +229,20 @@ with_file('books', './reconcile --period 2026-12-04 2026-12-05 --total 77', $hea
 is($node->value($queue, 'books'), 'p2 other currency', 'books: nothing is missing while a file is late');
 with_file('books', './reconcile --period 2026-12-03 2026-12-03 --total 0', $header);
 is($node->value($queue, 'books'), 'bela ours only, gita ours only, p2 other currency, p3 unclear, p4 not captured, p5 unclear', 'books: the gap is closed');
+$node->value(q{SELECT idem_mark_unknown('p4', 'k', attempt, 'no answer') FROM idem_try_insert('p4', 'k', sha256(''), call_timeout => '1 s')}, 'books');
+foreach my $case ([ '2026-12-05', '' ], [ '2026-12-04', 'not captured' ])
+{
+	$node->value("UPDATE idem.idempotency SET call_started_at = '$case->[0] 12:00Z', call_deadline = '$case->[0] 12:01Z' WHERE principal_id = 'p4'", 'books');
+	is(join('', $node->value($queue, 'books') =~ /p4 ([a-z ]+)/), $case->[1], "books: a payment that was last sent on $case->[0]");
+}
 like(run('books', repair($_) . ' 2>&1; echo status $?'), qr/ask the bank.*status 3$/s, "books: the file does not settle $_") foreach qw(p2 p3);
 like(with_file('books', './reconcile --layout stripe', 'balance_transaction_id,created_utc,currency,gross,reporting_category,source_id,payment_metadata[call_key]', 'txn_77,2026-12-03 09:00:00,eur,40.00,charge,ch_77,'),
 	qr/ch_77\ttheirs only.*status 0$/s, 'books: a capture without a key loads');
 like($node->value($queue, 'books'), qr/p4 unclear/, 'books: a capture without a key may be a part of any UNKNOWN payment');
+
+append_to_file("$folder/bank.toml", slurp_file('examples/books/layouts/default.toml') =~ s/captured_on/Datum/r);
+with_file('books', './reconcile --layout ../bank.toml --date-order dmy', $header =~ s/captured_on/Datum/r, "${key}7,ch_7,1,03/11/2026");
+is($node->value(q{SELECT captured_on FROM books.capture WHERE acquirer_ref = 'ch_7'}, 'books'), '2026-11-03', "books: a user's layout, and --date-order");
 
 #
 # refund: the end
