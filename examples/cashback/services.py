@@ -79,7 +79,7 @@ class Request(JsonHandler):
         self.close_connection = True
         self.customer = self.headers['Authorization'].removeprefix('Bearer token-of-')
         self.key = self.headers['Idempotency-Key']
-        self.body = self.rfile.read(int(self.headers['Content-Length']))
+        self.body = json.dumps(self.read_json()).encode()
         with self.db.transaction():
             answer = self.orders.choose('key')(self.db, self, self.place)
         if self.orders.fails('reply', self.customer):
