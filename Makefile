@@ -128,7 +128,7 @@ sql/idem--$(IDEM_VERSION).sql: sql/head.sql $(PARTS)
 sql/idem--%--$(IDEM_VERSION).sql: sql/head.sql $(PARTS) $(wildcard sql/update/*.sql)
 	cat sql/head.sql sql/update/before.sql $(call migrations,$*) $(PARTS) sql/update/after.sql >$@
 
-# Always made anew, since IDEM_SCHEMA may have changed.
+# Always rebuilt, since IDEM_SCHEMA may have changed.
 IDEM_SCHEMA = public
 .PHONY: idem-plain.sql
 idem-plain.sql:

@@ -59,7 +59,7 @@ next_element(const char **at)
 	return element;
 }
 
-/* The array has names and values by turns. */
+/* Names and values alternate in the array. */
 static void
 list_headers(RelayBytes array, RelayEvent *event)
 {

@@ -23,7 +23,7 @@ BEGIN
 		RAISE EXCEPTION 'this database has the plain SQL install of idem'
 			USING ERRCODE = 'duplicate_object', HINT = 'A database has one form of idem. docs/managed.md says how to move to the other.';
 	END IF;
-	-- Migration tools create the schema first.  It is made anew, so that nobody keeps a right to create objects in it.
+	-- Migration tools create the schema first.  It is re-created, so that nobody keeps a right to create objects in it.
 	IF members = '{}' AND EXISTS (
 		SELECT FROM pg_namespace AS n JOIN pg_roles AS r ON r.oid = n.nspowner
 		-- extension only

@@ -4,7 +4,7 @@
 -- No error shows a payload or the value of a header, which may be confidential.
 --
 
--- In SQL, it would be inlined into the condition of the trigger event_loaded anew for each INSERT.
+-- In SQL, it would be inlined into the condition of the trigger event_loaded again for each INSERT.
 CREATE OR REPLACE FUNCTION idem.outbox_slot() RETURNS smallint
 	LANGUAGE plpgsql VOLATILE PARALLEL SAFE SET search_path = pg_catalog, pg_temp
 AS $$

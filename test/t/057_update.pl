@@ -75,6 +75,12 @@ sub works_and_updates
 	wait_until('its event is published', sub { return $node->value('SELECT count(*) FROM idem.outbox WHERE published_at IS NOT NULL', 'earlier') eq '1' });
 	is(applied(), 'true false', "$version: an event is applied once");
 	like($node->relay_status('earlier')->{hint}, qr/run ALTER EXTENSION idem UPDATE/, "$version: the view says that an update is due");
+	if ($version ge '0.2.0')
+	{
+		$node->value(q{UPDATE idem.inbox SET applied_at = applied_at - interval '30 d'}, 'earlier');
+		$node->value('CALL idem_sweep()', 'earlier');
+		is($node->value('SELECT count(*) FROM idem.inbox', 'earlier'), 0, "$version: the sweep removes an expired id");
+	}
 
 	$node->value('ALTER EXTENSION idem UPDATE', 'earlier');
 	is($node->relay_status('earlier')->{hint}, '', "$version: it was done");
