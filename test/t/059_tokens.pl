@@ -57,7 +57,7 @@ sub write_token
 	return;
 }
 
-my $node = Idem::Cluster->start_new('main', conf => "idem.kafka_config_file = '$config'\n" . ($ENV{IDEM_PLAIN} ? '' : "log_min_messages = debug5\n"));
+my $node = Idem::Cluster->start_new('main', conf => "idem.kafka_brokers = ''\nidem.kafka_config_file = '$config'\n" . ($ENV{IDEM_PLAIN} ? '' : "log_min_messages = debug5\n"));
 
 sub says
 {
