@@ -106,8 +106,8 @@ override with_llvm = no
 
 EXTRA_CLEAN = idem-plain.sql idem-relay bgworker/standalone/build
 
-# The plain SQL install and its relay need nothing of the server.
-ifneq ($(filter-out idem-plain.sql idem-relay install-idem-relay,$(or $(MAKECMDGOALS),all)),)
+# The plain SQL install and its relay need nothing of the server, and the scripts install what they need.
+ifneq ($(filter-out idem-plain.sql idem-relay install-idem-relay deb demo test dist,$(or $(MAKECMDGOALS),all)),)
 PGXS := $(shell $(PG_CONFIG) --pgxs)
 include $(PGXS)
 
@@ -115,6 +115,8 @@ include $(PGXS)
 ifneq ($(findstring clang,$(shell $(CC) --version)),)
 override CFLAGS += -Wno-unknown-warning-option -Wno-ignored-optimization-argument
 endif
+else
+srcdir = .
 endif
 
 # No dependency tracking in PGXS: a changed header, or version, rebuilds what may use it.
