@@ -121,6 +121,8 @@ class Inbox:
         except Exception as error:
             cause = error.__cause__ if isinstance(error.__cause__, psycopg.Error) else error    # ORMs wrap errors
             state = getattr(cause, 'sqlstate', None) or ''
+            if state.startswith(TRANSIENT):
+                raise cause from None
             if message is None or self._is_transient(cause) or state.startswith(DEPLOYMENT):
                 raise
             kind = state or type(error).__name__

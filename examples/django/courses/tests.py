@@ -1,6 +1,6 @@
 import io
 import json
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import replace
 from datetime import timedelta
 from unittest.mock import patch
@@ -42,8 +42,9 @@ def lose_claim():
 
 def deliver(event, headers=(), **changes):
     value = json.dumps(event).encode()
-    with enrollment.connect() as db:
-        inbox = replace(enrollment.INBOX, connect=lambda: db, max_attempts=1, **changes)
+    with ExitStack() as opened:
+        inbox = replace(enrollment.INBOX, connect=lambda: opened.enter_context(enrollment.connect()),
+                        max_attempts=1, **changes)
         inbox.handle(Message('payments', 0, 0, str(uuid4()).encode(), None, value, list(headers)))
 
 
@@ -254,3 +255,8 @@ class Payments(TransactionTestCase):
     def test_deployment_fault_in_the_orm_makes_no_letter(self):
         self.assertRaises(ProgrammingError, deliver, SEAT, effect=lambda *_: sql('TABLE missing'))
         self.assertEqual(sql('SELECT count(*) FROM idem.dead_letter', using='enrollment'), [(0,)])
+
+    def test_deadlock_in_the_orm_is_retried(self):
+        statements = ['SELECT 1', 'DO $$ BEGIN RAISE deadlock_detected; END $$']
+        deliver(SEAT, effect=lambda *arguments: (sql(statements.pop()), enrollment.give_seat(*arguments)))
+        self.assertEqual(Seat.objects.count(), 1)
