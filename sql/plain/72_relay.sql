@@ -160,8 +160,9 @@ CREATE OR REPLACE FUNCTION idem.grant_relay_tables(grantee regrole) RETURNS void
 	LANGUAGE plpgsql VOLATILE SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-	EXECUTE format('GRANT SELECT ON idem.outbox, idem.relay_note, idem.topic, idem.paused TO %s', grantee);
-	EXECUTE format('GRANT SELECT, UPDATE (published_at, kafka_partition, kafka_offset, attempts, parked_at, last_error) ON %s TO %s',
+	-- idem.outbox_valid looks for UPDATE on the parent before it lets the relay count a refusal of a restored row.
+	EXECUTE format('GRANT SELECT ON idem.relay_note, idem.topic, idem.paused TO %s', grantee);
+	EXECUTE format('GRANT SELECT, UPDATE (published_at, kafka_partition, kafka_offset, attempts, parked_at, last_error) ON idem.outbox, %s TO %s',
 		(SELECT string_agg(inhrelid::regclass::text, ', ') FROM pg_inherits WHERE inhparent = 'idem.outbox'::regclass), grantee);
 END
 $$;

@@ -24,7 +24,7 @@ $kafka->create_topic('t', 1);
 my $folder = PostgreSQL::Test::Utils::tempdir;
 my $node = Idem::Cluster->start_new('main', plain => 1, conf => "fsync = off\nautovacuum = off\nwal_level = replica\nmax_wal_senders = 4\n");
 $node->value((blocks('Set up the relay', 'sql'))[0] =~ s/shop_relay/relay/gr =~ s/secret/open-sesame/r);
-$node->value(q{INSERT INTO idem.settings VALUES ('retention_at', to_char(now() + interval '12 h', 'HH24:00'))});
+$node->value(q{INSERT INTO idem.settings VALUES ('retention_at', to_char(now() + interval '12 h', 'HH24:00')), ('source', '/my-shop')});
 local @ENV{qw(PGHOST PGPORT PGDATABASE PGPASSFILE)} = ($node->host, $node->port, 'postgres', "$folder/pgpass");
 
 sub relay
@@ -103,6 +103,10 @@ $node->value('CREATE DATABASE other');
 refuses('dbname=other', qr/idem is not installed/, 'an empty database');
 $node->safe_psql('other', 'CREATE EXTENSION idem');
 refuses('dbname=other', qr/has the extension/, 'the extension');
+my $set_version = 'CREATE OR REPLACE FUNCTION idem.plain_version() RETURNS text LANGUAGE SQL RETURN';
+$node->value("$set_version '9.9.9'");
+refuses('', qr/the database has idem 9\.9\.9/, 'another version');
+$node->value("$set_version '$version'");
 $node->value('CREATE ROLE stranger LOGIN');
 refuses('user=stranger', qr/permission denied.*grant_rights\('relay'/s, 'a role without privileges');
 
@@ -133,6 +137,7 @@ my $relay = relay();
 $relay->wait_logged(qr/no password supplied/);
 write_private($ENV{PGPASSFILE}, "*:*:*:relay:open-sesame\n");
 arrived('hot', '"' . 'x' x 200 . '"', 'it connects once the password file is there');
+is(scalar header((read_topic($kafka, 't'))[0], 'ce_source'), '/my-shop', 'the setting source is ce_source');
 
 my @programs = children_of($relay->pid);
 is($relay->end('TERM'), 0, 'SIGTERM: exit status 0');
@@ -193,6 +198,11 @@ pass_marker();
 wait_true(q{SELECT bool_and(attempts > 0 AND last_error LIKE 'headers%') FROM idem.outbox WHERE headers IS NOT NULL});
 $node->value('DELETE FROM idem.outbox WHERE headers IS NOT NULL');
 arrived('beside', 1, 'restored events with malformed headers hold up no others');
+
+$kafka->create_topic('small', 1, 'max.message.bytes' => 1000);
+$node->value(q{SET row_security = off; INSERT INTO idem.outbox (topic, partition_key) VALUES ('small', repeat('k', 2000))});
+ok(wait_true(q{SELECT attempts > 0 FROM idem.outbox WHERE topic = 'small'}), 'a refusal is counted for a restored event that the CHECK would reject');
+$node->value(q{DELETE FROM idem.outbox WHERE topic = 'small'});
 
 # Rows of the extension, whether replicated or copied, have no xid of their own.
 $node->value(q{INSERT INTO idem.outbox (topic, partition_key, payload, seq) VALUES ('t', 'ahead', '1', 1000)});
