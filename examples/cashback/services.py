@@ -121,7 +121,7 @@ def run_shop(orders, listener):
 class SwitchedInbox(Inbox):
     """Retries and dead letters only: in the lab, deduplication is a guard that can be off."""
 
-    def _apply(self, db, message):
+    def _apply(self, db, message, requeued):
         self.effect(db, message)
 
 
