@@ -38,6 +38,7 @@ my %hardest_day = (
 	'040_marks' => 0,
 	'054_by_hand' => 32,
 	'055_hostile' => 10,
+	'057_update' => 7,
 	'062_pause' => 0,
 	'063_sweep' => 5,
 	'065_metrics' => 0,

@@ -11,14 +11,14 @@ CC ?= cc
 CFLAGS ?= -O2 -g
 WARNINGS = -std=c11 -Wall -Wextra -Werror
 
-RELAY_PARTS = $(patsubst ../../bgworker/rules/%.c,%,$(wildcard ../../bgworker/rules/*.c))
+MORE_PLAIN_PARTS = $(patsubst ../../bgworker/rules/%.c,%,$(wildcard ../../bgworker/rules/*.c))
 
 ifdef RULES
 RECORD_RULES = $(RULES)/src/record/record_rules.o
-RELAY_RULES = $(RELAY_PARTS:%=$(RULES)/bgworker/rules/%.o)
+RELAY_RULES = $(MORE_PLAIN_PARTS:%=$(RULES)/bgworker/rules/%.o)
 else
 RECORD_RULES = $(BUILD)/record_rules.o
-RELAY_RULES = $(RELAY_PARTS:%=$(BUILD)/rules/%.o)
+RELAY_RULES = $(MORE_PLAIN_PARTS:%=$(BUILD)/rules/%.o)
 endif
 
 HEADERS = $(wildcard *.h */*.h ../../src/record/record_rules.h ../../bgworker/rules/*.h)

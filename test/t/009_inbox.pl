@@ -81,7 +81,7 @@ foreach my $level ('REPEATABLE READ', 'SERIALIZABLE')
 	$first->query(apply($id, 'first'));
 	my $answer = $second->try(apply($id, 'second'));
 	is($answer->{sqlstate}, '40001', "$level: the other delivery committed meanwhile");
-	like($answer->{error}, qr/HINT/, "$level: with a hint");
+	like($answer->{error}, qr/HINT/, "$level: with a hint") unless $node->{plain};
 	$second->query('ROLLBACK');
 	is(effects($id), 'first', "$level: one effect");
 }

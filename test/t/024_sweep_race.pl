@@ -12,6 +12,7 @@ use Idem::Cluster;
 use constant RECORDS => 1000;
 
 my $node = Idem::Cluster->start_new('main', preload => 0, conf => "autovacuum = off\n");
+$node->allow_set;
 my ($owner, $sweeper, $other) = ($node->session, $node->session, $node->session);
 
 $node->value('CREATE TABLE todo (idempotency_key text, attempt bigint); CREATE TABLE called (idempotency_key text, attempt bigint); CREATE TABLE turned_away (idempotency_key text); CREATE TABLE swept (records int)');
@@ -31,7 +32,7 @@ foreach my $level ('REPEATABLE READ', 'SERIALIZABLE')
 	$owner->query("SELECT idem_before_call('p', 'one', $attempt, '10 s')");
 	my $answer = $sweeper->try('SELECT records FROM idem.sweep_records()');
 	is($answer->{sqlstate}, '40001', "$level: it does not sweep what changed since");
-	like($answer->{error}, qr/HINT: .*again/, "$level: and says what to do");
+	like($answer->{error}, qr/HINT: .*again/, "$level: and says what to do") unless $node->{plain};
 	$sweeper->query('ROLLBACK');
 	is($sweeper->query('SELECT records FROM idem.sweep_records()'), 0, "$level: nor the next time");
 	is($owner->query("SELECT state FROM idem.idempotency WHERE attempt = $attempt AND call_started_at IS NOT NULL"),

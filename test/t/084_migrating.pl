@@ -17,7 +17,7 @@ my %theirs = (murmur2 => 'murmur2_random', accounts => 'consistent_random', fnv1
 my @keys = map { "acct-$_" . "\xc3\xa9" x ($_ % 3) } 1 .. 100;
 my $kafka = Idem::Kafka->new;
 $kafka->create_topics([ keys %theirs, 'outbox.event.order' ], 7);
-my $node = Idem::Cluster->start_new('main', kafka => $kafka, extension => 0);
+my $node = Idem::Cluster->start_new('main', kafka => $kafka, extension => $ENV{IDEM_PLAIN} // 0);
 
 sub emit_keys
 {
@@ -44,12 +44,12 @@ foreach my $topic (sort keys %theirs)
 	is(scalar(uniq(values %{ $expected{$topic} })), 7, "kcat uses every partition of $topic");
 }
 
-$node->value(q{CREATE EXTENSION idem VERSION '0.2.0'});
+$node->value(q{CREATE EXTENSION idem VERSION '0.2.0'}) unless $node->{plain};
 emit_keys('murmur2', 1);
 $node->wait_published;
 is_deeply(partitions('murmur2', 1), $expected{murmur2}, 'a database that is not updated has the partitioner of Java');
 
-$node->value('ALTER EXTENSION idem UPDATE');
+$node->value('ALTER EXTENSION idem UPDATE') unless $node->{plain};
 $node->value((blocks('Keep keys in their partitions', 'sql'))[0]);
 $node->value(q{INSERT INTO idem.topic (topic, partitioner) VALUES ('fnv1a', 'fnv1a')});
 my $session = $node->session;
