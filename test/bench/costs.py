@@ -42,7 +42,9 @@ class Costs(Sides):
 
     def disk(self) -> None:
         with self.growth('event published by itself', 'idem.outbox', EVENT_BYTES):
-            self.live_relay(300, 10)
+            for _ in range(15):
+                self.db.execute('VACUUM idem.outbox')   # the run is too short for autovacuum
+                self.live_relay(300, 1)
         with (self.growth('the same under an old snapshot', 'idem.outbox', EVENT_BYTES),
               psycopg.connect(dbname='bench') as old):
             old.execute('SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SELECT')
