@@ -46,7 +46,8 @@ sub reach
 	return wait_until("$count rows in $table", sub {
 		waitpid($consumer, WNOHANG) == 0 or die 'the consumer has ended: ' . substr(slurp_file($log), -1500);
 		my $seen = $node->value("SELECT count(*) FROM $table");
-		return ($seen >= $count, $seen);
+		# A replay adds no rows, so only the log shows its progress.
+		return ($seen >= $count, { rows => $seen, logged => -s $log });
 	});
 }
 
