@@ -309,13 +309,13 @@ like($node->value("SET ROLE shop_operator;\nCALL idem_sweep()"), qr/^3\|\d+\|0\|
 is($node->value("SELECT count(*) FROM idem.idempotency WHERE principal_id = 'python'"), '0', 'sweeping: and is gone');
 
 # The listings of docs/consumers.md.
-my ($apply, $fail, $verbs, $evidence) = map { blocks($_, 'sql') } 'Apply a message', 'When a message fails', 'List, requeue and discard', 'An event that is too old';
+my ($apply, $fail, $verbs, $discard, $evidence) = map { blocks($_, 'sql') } 'Apply a message', 'When a message fails', 'List, requeue and discard', 'An event that is too old';
 $node->value('CREATE TABLE points AS SELECT 0 AS balance; GRANT ALL ON points TO shop_consumer');
 $node->value("SET ROLE shop_consumer;\n$apply") foreach 1, 2;
 is($node->value('TABLE points'), 1, 'a message that comes twice has one effect');
 $node->value('TRUNCATE idem.inbox');
 $node->value("SET ROLE shop_consumer;\n$fail");
-like($node->value("SET ROLE shop_operator;\n$verbs"), qr/\|dead\|shop.orders\|0\|8812\|no such customer\n1\n1\n1$/, 'a letter is listed, requeued and discarded');
+like($node->value("SET ROLE shop_operator;\n$verbs$discard"), qr/\|dead\|shop.orders\|0\|8812\|no such customer\n1\n1\n1$/, 'a letter is listed, requeued and discarded');
 my ($old) = $evidence =~ /'([0-9a-f-]{36})'/;
 $node->value("INSERT INTO idem.inbox_forgotten (consumer, slot, first_id, last_id) VALUES ('wallet', idem.inbox_slot('$old'), '$old', '$old')");
 is($node->try("SELECT inbox_apply('wallet', '$old')")->{sqlstate}, 'ID006', 'an event is too old');
