@@ -46,7 +46,7 @@ $kafka->freeze;
 $node->value(q{SELECT count(outbox_emit('t', 'k' || i, 'e', to_jsonb(i))) FROM generate_series(1, 100) AS i});
 foreach my $end (1 .. 3)
 {
-	wait_until("events wait for the ${end}th time", sub { my $seen = eval { $node->relay_status->{state} } // $@; return ($seen eq 'waiting for broker', $seen) });
+	wait_until("events wait for the ${end}th time", sub { my $seen = eval { $node->relay_status } // return (0, $@); return ($seen->{state} eq 'waiting for broker', $seen) });
 	kill_worker();
 	$node->wait_up;
 }

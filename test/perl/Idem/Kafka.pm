@@ -49,6 +49,7 @@ use JSON::PP ();
 use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
 
+use Idem::Process;
 use Idem::Proxy;
 use Idem::Wait;
 
@@ -201,7 +202,15 @@ sub stop { return $_[0]->_end('TERM', $_[1]) }
 # Ends it as a power failure does.
 sub kill9 { return $_[0]->_end('KILL', $_[1]) }
 
-sub freeze { return $_[0]->_signal('STOP', $_[1]) }
+sub freeze
+{
+	my ($self, $id) = @_;
+
+	$self->_signal('STOP', $id);
+	wait_until('Kafka is frozen', sub { return !grep { !is_stopped($self->pid($_)) } $self->_chosen($id) });
+	return;
+}
+
 sub thaw { return $_[0]->_signal('CONT', $_[1]) }
 
 sub _signal

@@ -11,7 +11,7 @@ use List::Util qw(sum);
 use POSIX ();
 use PostgreSQL::Test::Utils;
 
-our @EXPORT = qw(children_of memory_of cpu_seconds);
+our @EXPORT = qw(children_of is_stopped memory_of cpu_seconds);
 
 # The fields after the name; none if the process is gone.
 sub _stat
@@ -27,6 +27,14 @@ sub children_of
 	my ($pid) = @_;
 
 	return grep { ((_stat($_))[1] // 0) == $pid } map { /(\d+)$/ } glob '/proc/[0-9]*';
+}
+
+# Whether all of its threads have stopped.  They run on after SIGSTOP until the one that got the signal is scheduled.
+sub is_stopped
+{
+	my ($pid) = @_;
+
+	return !grep { ((_stat($_))[0] // 'T') ne 'T' } map { s{^/proc/}{}r } glob "/proc/$pid/task/*";
 }
 
 # Private memory in kB, without the server's shared memory; or another line of its status.
