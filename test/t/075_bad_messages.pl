@@ -119,7 +119,8 @@ CREATE FUNCTION fault() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE USING
 CREATE TRIGGER fault AFTER INSERT ON effect EXECUTE FUNCTION fault();
 SELECT inbox_requeue('wallet', 'retried', reason => 'allowed now')
 END
-start('-c', $program);
+# Not as a static member: librdkafka 2.0.2 can hang when one closes before it has polled its assignment.
+start('-c', $program =~ s/, 'group.instance.id': 'only'//r =~ s/'group.id': 'wallet'/'group.id': 'faults'/r);
 wait_until('the consumer exits', sub { return waitpid $consumer, WNOHANG });
 my $status = $? >> 8;
 is("$status|" . $node->value('SELECT last_value, (SELECT count(*) FROM idem.inbox_attempt) FROM fault'), '1|4|0', 'only the last fault ends the consumer, and none costs an attempt');
