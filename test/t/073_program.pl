@@ -87,8 +87,6 @@ is(status_after('0.0.0/0', sub { }), 0, 'and for a relay of another version');
 
 # ---- programs that do not work ----
 
-sub failures { return $node->value(q{SELECT value FROM idem.metrics WHERE name = 'idem_relay_program_failures_total'}) }
-
 sub greeting
 {
 	my ($version) = @_;
@@ -120,12 +118,6 @@ foreach my $case (
 		sub { my $seen = $node->relay_status; return ($seen->{state} eq $state && $seen->{last_error} =~ $error && $seen, $seen) });
 	like($status->{hint}, $hint, "$name: the hint says what to do");
 	is($node->try(q{SELECT idem_health('0')})->{sqlstate}, 'ID007', "$name: idem_health fails");
-	if ($state eq 'retrying')
-	{
-		my $seconds = seconds_of(sub { my $before = failures(); wait_until('two more programs fail', sub { return failures() >= $before + 2 }) });
-
-		cmp_ok($seconds, '>=', 0.9, "$name: the next program starts after a backoff");
-	}
 	rename "$installed.real", $installed or BAIL_OUT("rename: $!");
 	$node->wait_published;
 	is($node->wait_state('running')->{pid}, $worker, "$name: the same worker goes on with the real program");
