@@ -159,6 +159,36 @@ like(with_file('partner-file', q{/usr/bin/python3 -c 'import pty, sys; pty.spawn
 	qr/#{40} 1 lines/, 'partner-file: a terminal shows progress');
 is($node->value(q{SELECT amount_cents FROM partner.charge WHERE student_id = 'd-1'}, 'partner'), 120_000, 'partner-file: --decimal settles an amount');
 
+# Other locales, and conversions whose result looks like any id.
+sub offerings { return ('student_id,offering_id,term,amount', map { "v-1,$_,2027-spring,2" } @_) }
+sub offer { my ($options, @ids) = @_; return with_file('partner-file', "./charge $options", offerings(@ids)) }
+my $offered = q{SELECT string_agg(offering_id, ' ' ORDER BY offering_id) FROM partner.charge WHERE student_id = 'v-1'};
+my $forget = q{DELETE FROM partner.charge WHERE student_id = 'v-1'};
+
+offer('', qw(Du-26 05-Ut Thg3-26 01-Thg3 M03-2026 J-guer-26 Jasyapy-26 123457000000 -5 algebra-10 cs-10 chem-2));
+is($node->value($offered, 'partner'), 'algebra-10 chem-2 cs-10', 'partner-file: months of any length are refused, and ordinary ids are not');
+foreach my $pair ([qw(12E3 12000)], [qw(5000 5e3)], [qw(MAR-1 46082)], [qw(46113 4-2026)], [qw(3-2026 3-26)], [qw(1-3 46083)])
+{
+	my ($original, $converted) = @$pair;
+
+	$node->value($forget, 'partner');
+	like(offer('', @$pair), qr/^3,invalid,.*'$original'.*--allow-odd-ids/m, "partner-file: $original and $converted in one file");
+	offer('', $converted);
+	is($node->value($offered, 'partner'), $original, "partner-file: $converted is not charged after $original");
+}
+offer('--allow-odd-ids', '46083');
+is($node->value($offered, 'partner'), '1-3 46083', 'partner-file: --allow-odd-ids lets a column mix them');
+
+$node->value($forget, 'partner');
+append_to_file("$folder/$_.csv", join "\n", offerings($_)) foreach qw(7E2 700);
+my ($holder, $stalled) = stopped('partner-file', q{INSERT INTO partner.charge VALUES (gen_random_uuid(), 'v-1', '7E2', '2027-spring', 1)}, './charge ../7E2.csv');
+my $rival = begin('partner-file', './charge ../700.csv', \my $ignored);
+wait_until('the second run waits or has charged', sub { $node->value("SELECT count(*) = 2 OR ($offered) IS NOT NULL FROM pg_locks WHERE NOT granted", 'partner') eq 't' });
+$holder->query('ROLLBACK');
+$holder->quit;
+$_->finish foreach $stalled, $rival;
+is($node->value($offered, 'partner'), '7E2', 'partner-file: nor do two runs at once charge both forms');
+
 # A database of 0.2.0 lacks the index, and may have a line that was charged twice.
 $node->value(q{DROP INDEX partner.one_spelling; INSERT INTO partner.charge VALUES (gen_random_uuid(), 'S-1001', 'algebra-1', '2027-spring', 4990)}, 'partner');
 like(run('partner-file', 'psql -f setup.sql 2>&1; echo status $?'), qr/s-1001:algebra-1.*status 3$/s, 'partner-file: the upgrade names a double charge, and fails');
