@@ -126,6 +126,18 @@ foreach my $screen ([ 375, 667 ], [ 1366, 768 ])
 	visit('scene=9');
 	ok($browser->run('return [...document.querySelectorAll("#bench [role=switch]")].every(one => one.scrollHeight <= one.clientHeight)'),
 		"$width pixels: no label overflows its switch");
+
+	visit('scene=5&step=1&fail=acknowledgement');
+	wait_until('the messages of the topic', sub { ($browser->run('return !!document.querySelector("#rows table")'), 'there are none') });
+	ok($browser->run('const table = document.querySelector("#rows .table"); return table.scrollWidth <= table.clientWidth'),
+		"$width pixels: the messages of the topic are not cut off");
+
+	visit('scene=8');
+	$browser->press('#show-all', $Idem::Browser::ENTER);
+	$browser->press('#cells .cell', $Idem::Browser::DOWN x 23 . $Idem::Browser::ENTER);
+	like(seen()->{title}, qr/^9/, "$width pixels: a cell in the last row of the map opens its run");
+	cmp_ok($browser->run('return document.querySelector("#sentence").getBoundingClientRect().top'), '>=', 0,
+		"$width pixels: and its result is on the screen");
 }
 
 # Every switch by keyboard, in the last scene.

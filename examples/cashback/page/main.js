@@ -220,7 +220,10 @@ drawDots(CUSTOMERS, async place => {
 	await showEvidence();
 	find('rows').scrollIntoView({ block: 'nearest' });  // they open below the circles
 });
-const tryOut = (failures, guards) => open(SCENES.length, { failures, guards });
+const tryOut = (failures, guards) => {
+	open(SCENES.length, { failures, guards });
+	scrollTo(0, 0);  // the cell may be far below the place where the result appears
+};
 drawPairs(tryOut);
 drawMap(tryOut);
 find('show-all').addEventListener('click', () => {
