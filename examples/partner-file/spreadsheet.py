@@ -1,6 +1,8 @@
-"""What spreadsheets make of ids.  The patterns are valid in Python and in PostgreSQL."""
+"""What spreadsheets make of ids."""
 
 import re
+from contextlib import suppress
+from datetime import date
 from functools import lru_cache
 
 # Months are abbreviated in the user's language, so any three to six letters count as one.  The list has the other
@@ -17,26 +19,40 @@ OTHER_MONTHS = """
     setember setembre setembru T-arree Tasahcuce uwajxaq
 """.split()
 MONTH = f'([A-Za-z]{{3,6}}|{"|".join(OTHER_MONTHS)})'
-DAY, YEAR, FULL_YEAR = r'\d\d?', r'(19|20)?\d\d', r'(19|20)\d\d'
+DAY, YEAR = r'\d\d?', r'(19|20)?\d\d'
 DATE = rf'{MONTH}-{YEAR}|{DAY}-{MONTH}(-\d+)?|\d{{4}}-\d\d-\d\d|{DAY}-{DAY}-(\d\d){{1,2}}'
 POWER = '[0-9]([.,][0-9]{1,20})?[Ee][+][0-9]{1,3}'
 
-# A date, a power of ten, a number cut to 15 digits or to the 6 of such a power, or 5- read as negative.
-MANGLED = re.compile(rf'{DATE}|{POWER}|\d{{15,}}0|\d{{6,}}0{{6}}|-\d+')
+# A date, a power of ten, a number cut to 15 digits or to the 6 of such a power, 5- read as negative, or a boolean.
+MANGLED = re.compile(rf'{DATE}|{POWER}|\d{{15,}}0|\d{{6,}}0{{6}}|-\d+|(?i:true|false)')
 
-# Forms that look like ordinary ids, although a spreadsheet turns one into the other: 12E3 into 12000, and MAR-1 or
-# 3-2026 into a serial number such as 46082, or into 3-26 where months are numerals.  So a column may not mix them.
-DATE_LIKE = rf'{DATE}|{MONTH}-?({DAY}|{FULL_YEAR})|{DAY}{MONTH}|{DAY}-{FULL_YEAR}|{FULL_YEAR}-({DAY}|{MONTH})'
-SHORT_DATE, SERIAL = f'{DAY}-{DAY}', r'[1-7]\d{4}'
-CONVERSIONS = (r'\d+e-?\d+', r'\d+'), (DATE_LIKE, SERIAL), (DATE_LIKE, SHORT_DATE), (SHORT_DATE, SERIAL)
-FORMS = {form: re.compile(form, re.I) for pair in CONVERSIONS for form in pair}
+# Ids that can also turn into ordinary-looking ones.  The pattern is valid in PostgreSQL too.
+NAMES = 'january february march april may june july august september october november december'.split()
+MONTHS = {name[:length]: number for number, name in enumerate(NAMES, 1) for length in (3, None)} | {'sept': 9}
+NUMBER, EXPONENT = rf'({DAY}|{YEAR})', r'\d+e-?\d+'
+CONVERTIBLE = rf'^({EXPONENT}|{NUMBER}(-{NUMBER}){{1,2}}|({NUMBER}-?)?({"|".join(MONTHS)})(-?{NUMBER}){{0,2}})$'
+EPOCH = date(1899, 12, 30)
 
 
 @lru_cache
-def forms(text: str) -> list[str]:
-    return [form for form, pattern in FORMS.items() if pattern.fullmatch(text)]
+def conversions(text: str, year: int) -> frozenset[str]:
+    """The ordinary-looking ids that a spreadsheet may make of this one, within a year of the given one.
 
-
-def rivals(text: str) -> list[str]:
-    """The forms that a spreadsheet may convert this id into, or from."""
-    return [other for form in forms(text) for pair in CONVERSIONS if form in pair for other in pair if other != form]
+    12E3 becomes 12000.  MAR-1 and 3-2026 become a serial date such as 46082, or 3-26 where months are numerals.
+    """
+    if not re.match(CONVERTIBLE, text, re.I):
+        return frozenset()
+    if re.fullmatch(EXPONENT, text, re.I):
+        return frozenset([f'{float(text):.0f}'] if float(text).is_integer() else [])
+    parts, found = re.findall(r'[a-z]+|\d+', text.lower()), set()
+    for order in 'dm', 'md', 'my', 'ym', 'dmy', 'mdy', 'ymd':
+        with suppress(ValueError):      # no date in this order
+            part = dict(zip(order, parts, strict=True))
+            month, written = MONTHS.get(part['m']) or int(part['m']), part.get('y')
+            years = [year - 1, year, year + 1] if written is None else [c + int(written) % 100 for c in (1900, 2000)]
+            for each in years:
+                with suppress(ValueError):      # 29 February
+                    found.add(str((date(each, month, int(part.get('d', 1))) - EPOCH).days))
+            if 'd' not in part and written and len(written) == 4:
+                found.add(f'{month}-{written[2:]}')
+    return frozenset(found)
