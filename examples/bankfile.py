@@ -1,6 +1,7 @@
 """Turns the rows of a settlement file into entries, by a layout such as those in books/layouts."""
 
 import re
+import sys
 import tomllib
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -9,7 +10,7 @@ from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
 import csvfile
-from csvfile import plain, shown
+from csvfile import plain, shown, spellings
 
 # ISO 4217; other currencies have two decimals.
 DECIMALS = (dict.fromkeys('BIF CLP DJF GNF ISK JPY KMF KRW PYG RWF UGX VND VUV XAF XOF XPF'.split(), 0)
@@ -44,20 +45,26 @@ class Layout:
             for name, words in dict(section).items():
                 if name not in known or not isinstance(words, list) or not words or not all(map(plain, words)):
                     raise ValueError(f'{name} must be one of {", ".join(sorted(known))}, with a list of names')
+        if unknown := set(self.optional) - self.columns.keys():
+            raise ValueError(f'optional names {", ".join(sorted(unknown))}, which [columns] lacks')
         if missing := REQUIRED - (self.columns.keys() - self.optional):
             raise ValueError(f'[columns] needs {", ".join(sorted(missing))}')
         if not isinstance(self.minor_units, bool) or not isinstance(self.other_payments, bool):
             raise ValueError('minor_units and other_payments are true or false')
-        self.kind_of = {plain(word): kind for kind, words in self.kinds.items() for word in words}
+        self.kind_of = {word: kind for kind, words in self.kinds.items() for word in spellings(words)}
         if self.kinds and 'kind' not in self.columns:
             raise ValueError('[kinds] needs kind in [columns]')
 
     def read(self, file: BinaryIO, mark: str | None = None, order: str | None = None) -> Iterator[Entry]:
-        for number, row in csvfile.Table(file, self.columns, self.optional):
+        table = csvfile.Table(file, self.columns, self.optional)
+        self.check_header(table)
+        for number, row in table:
             try:
                 if isinstance(row, ValueError):
                     raise row
                 kind = self.kind_of.get(plain(row['kind'])) if 'kind' in row else 'capture'
+                if not kind and not row['kind']:
+                    raise ValueError('the kind is missing: if this is a total row, delete it')
                 if not kind:
                     raise ValueError(f'unknown kind {shown(row["kind"])}: add it to [kinds] of the layout')
                 payment = row['payment'] if UUID.fullmatch(row['payment']) else None
@@ -67,6 +74,15 @@ class Layout:
                             *self.money(row, kind, mark), csvfile.day(row['date'], order))
             except ValueError as error:
                 raise ValueError(f'line {number}: {error}') from error
+
+    def check_header(self, table: csvfile.Table) -> None:
+        amounts, currencies = self.columns['amount'], self.columns.get('currency', [])
+        for pair in zip(amounts, currencies, strict=True) if len(amounts) == len(currencies) > 1 else ():
+            if len({table.headings.isdisjoint(spellings([name])) for name in pair}) > 1:
+                raise ValueError(f'line {table.first - 1}: the columns {pair[0]} and {pair[1]} go together')
+        for name, effect in ('currency', 'currencies are not compared'), ('kind', 'every line is a capture'):
+            if name in self.optional and not table.places[name]:
+                print(f'no {name} column: {effect}', file=sys.stderr)
 
     def money(self, row: dict[str, str], kind: str, mark: str | None) -> tuple[int, str | None]:
         prefix = '' if kind == 'capture' or row['amount'] or row.get('debit') else 'net_'

@@ -18,7 +18,9 @@ NUMBERS = {name: re.compile(rf"([-+]?)(\d{{1,18}}|[1-9]\d{{0,2}}(?:[{group} '’
            for name, group in (('point', ','), ('comma', '.'))}
 DATE = re.compile(r'(\d{1,4})([-/.])(\d\d?)\2(\d{1,4})(?:[ T]\d\d?:\d\d[\d:.]*(?: ?[AP]M|Z|[-+][\d:]+)?)?', re.ASCII)
 
-# Bytes that are not UTF-8 come from a code page.  Which one does not matter: ids, amounts and dates are ASCII.
+# Bytes that are not UTF-8 come from a code page, and are read as Latin-1.  Ids, amounts and dates are ASCII in all of
+# them; for headings and other words, see spellings.
+CODE_PAGES = [f'cp{number}' for number in (874, *range(1250, 1259))]
 codecs.register_error('codepage', lambda error: (error.object[error.start:error.end].decode('latin-1'), error.end)
                       if isinstance(error, UnicodeDecodeError) else codecs.strict_errors(error))
 
@@ -33,7 +35,7 @@ def amount(text: str, decimals: int, mark: str | None = None) -> int:
     readings = {Fraction(int(found[1] + re.sub(r'\D', '', text)) * 10 ** decimals, 10 ** len(found[3] or ''))
                 for name in ([mark] if mark else MARKS) if (found := NUMBERS[name].fullmatch(text))}
     if not readings:
-        raise ValueError(f'amount is malformed: {shown(text)}')
+        raise ValueError(f'amount is malformed{f" for --decimal {mark}" if mark else ""}: {shown(text)}')
     if len(readings) > 1:
         raise ValueError(f'amount {shown(text)} is ambiguous: use --decimal point or --decimal comma')
     value, = readings
@@ -64,6 +66,17 @@ def plain(name: str) -> str:
     return re.sub(r'[\W_]', '', name).lower()
 
 
+def spellings(names: Sequence[str]) -> list[str]:
+    """The plain forms in which these names are read from a file in Unicode or in a Windows code page."""
+    found = []
+    for name in names:
+        found.append(plain(name))
+        for page in CODE_PAGES:
+            with suppress(UnicodeEncodeError):      # not that language's page
+                found.append(plain(name.encode(page).decode('latin-1')))
+    return list(dict.fromkeys(filter(None, found)))
+
+
 def encoding_of(start: bytes) -> str:
     if start.startswith((codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE)):
         return 'utf-32'
@@ -87,13 +100,14 @@ class Table:
         file.seek(0)
         self.text = io.TextIOWrapper(file, encoding, 'codepage' if encoding == 'utf-8-sig' else 'replace')
         required = missing = [field for field in columns if field not in optional]
+        wanted = {field: spellings(headings) for field, headings in columns.items()}
         titles: list[str] = []
         for number, line in enumerate(islice(self.text, LOOKAHEAD), 1):
             for separator in ',;\t|':
                 cells = cells_of(line, separator)
                 names = [plain(cell) for cell in cells]
-                places = {field: [names.index(name) for name in map(plain, headings) if name in names]
-                          for field, headings in columns.items()}
+                places = {field: [names.index(name) for name in headings if name in names]
+                          for field, headings in wanted.items()}
                 missing = min(missing, [field for field in required if not places[field]], key=len)
                 if missing:
                     continue
@@ -101,6 +115,12 @@ class Table:
                 for place in self.used:
                     if names.count(names[place]) > 1:
                         raise ValueError(f'line {number}: two columns are named {shown(cells[place])}')
+                for field in optional:
+                    for place, name in enumerate(names):
+                        if not places[field] and place not in self.used and any(part in name for part in wanted[field]):
+                            raise ValueError(f'line {number}: is {shown(cells[place])} the {field}? If so, name it '
+                                             f'{columns[field][0]}; if not, add that column')
+                self.headings = set(names)
                 self.first, self.separator, self.places, self.width = number + 1, separator, places, len(names)
                 self.named = max(place for place, name in enumerate(names, 1) if name)
                 self.check_titles(titles, len(required))

@@ -87,6 +87,28 @@ class Files(unittest.TestCase):
         file = io.BytesIO(b'payment_id,acquirer_ref,amount_cents,captured_on,Type\n,r,4990,2026-12-01,Refund\n')
         self.assertEqual([entry.kind for entry in bankfile.layout('default').read(file)], ['refund'])
 
+    def test_unmapped_columns_are_not_ignored(self):
+        for extra in 'currency_code', 'Entry Type':
+            file = io.BytesIO(f'payment_id,acquirer_ref,amount_cents,captured_on,{extra}\n'.encode())
+            self.assertRaisesRegex(ValueError, f'line 1: .*{extra}', list, bankfile.layout('default').read(file))
+
+    def test_amount_and_currency_are_a_pair(self):
+        for heading in b'customer_facing_currency', b'customer_facing_amount':
+            file = io.BytesIO(SAMPLES['stripe'].replace(heading, b'note'))
+            self.assertRaisesRegex(ValueError, 'go together', list, bankfile.layout('stripe').read(file, 'point'))
+
+    def test_headings_in_a_code_page(self):
+        for page, currency, refund in ('cp1250', 'Měna', 'Vrácení peněz'), ('cp1251', 'Валюта', 'Возврат'):
+            columns = {name: [name] for name in ('payment', 'reference', 'amount', 'date', 'kind')}
+            layout = bankfile.Layout(columns | {'currency': [currency]}, {'refund': [refund]}, ['currency'], True)
+            text = f'payment;reference;amount;date;kind;{currency}\np;r;1;2026-12-01;{refund};CZK\n'
+            self.assertEqual([(entry.kind, entry.currency) for entry in layout.read(io.BytesIO(text.encode(page)))],
+                             [('refund', 'CZK')])
+
+    def test_total_row(self):
+        file = io.BytesIO(SAMPLES['stripe'] + b'Total' + b',' * SAMPLES['stripe'].splitlines()[0].count(b','))
+        self.assertRaisesRegex(ValueError, 'line 7: .*total', list, bankfile.layout('stripe').read(file, 'point'))
+
     def test_fuzz(self):
         """Damage ends in entries, or in a refusal that says where and has no formula."""
         for name, sample in SAMPLES.items():

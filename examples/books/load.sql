@@ -8,9 +8,14 @@ BEGIN
 	RAISE data_exception USING MESSAGE = reason;
 END $$;
 
--- What a spreadsheet leaves of a reference: it changes case, drops leading zeros, and keeps 15 digits.
+-- A reference without what a spreadsheet changes: case, leading zeros, thousands separators and a fraction of zero.
+CREATE FUNCTION books.unformatted(reference text) RETURNS text IMMUTABLE
+RETURN ltrim(CASE WHEN reference ~ '^[0-9][0-9., '']*$' THEN regexp_replace(reference, '[.,]00?$|[^0-9]', '', 'g')
+	ELSE lower(reference) END, '0');
+
+-- A spreadsheet also keeps only 15 digits of a number, and writes zeros for the rest.
 CREATE FUNCTION books.folded(reference text) RETURNS text IMMUTABLE
-RETURN CASE WHEN reference ~ '^[0-9]+$' THEN left(ltrim(reference, '0'), 15) ELSE lower(reference) END;
+RETURN CASE WHEN reference ~ '^[0-9][0-9., '']*$' THEN left(books.unformatted(reference), 15) ELSE lower(reference) END;
 
 CREATE PROCEDURE books.load(first_day date, last_day date, total numeric) LANGUAGE plpgsql AS $$
 DECLARE
@@ -32,14 +37,15 @@ BEGIN
 	FROM incoming WHERE kind = 'capture' GROUP BY lower(acquirer_ref)
 	HAVING count(DISTINCT (acquirer_ref, entry_ref, payment_id, amount_cents, currency, booked_on)) > 1;
 
-	PERFORM books.refuse(format('line %s: %s is another spelling of %s; load the original file', line, i.acquirer_ref, known.ref))
+	PERFORM books.refuse(format('line %s: %s is another spelling of %s; load only original files', line, i.acquirer_ref, known.ref))
 	FROM incoming AS i JOIN (
 		SELECT payment_id, acquirer_ref FROM books.capture
 		UNION ALL SELECT payment_id, btrim(acquirer_ref) FROM payments.payment
 		UNION ALL SELECT call_key, btrim(acquirer_ref) FROM payments.payment WHERE call_key IS NOT NULL
 	) AS known (payment_id, ref) ON books.folded(known.ref) = books.folded(i.acquirer_ref)
 	WHERE kind = 'capture' AND known.ref <> i.acquirer_ref AND known.payment_id IS NOT DISTINCT FROM i.payment_id
-		AND (lower(ltrim(known.ref, '0')) = lower(ltrim(i.acquirer_ref, '0')) OR i.acquirer_ref LIKE '%0')
+		AND (books.unformatted(known.ref) = books.unformatted(i.acquirer_ref) OR i.acquirer_ref LIKE '%0'
+			OR known.ref LIKE '%0' AND i.payment_id IS NOT NULL)
 		AND NOT EXISTS (SELECT FROM books.capture AS c WHERE c.acquirer_ref = i.acquirer_ref);
 
 	-- Overwriting such a capture would leave its payment "not captured".

@@ -165,19 +165,25 @@ sub offer { my ($options, @ids) = @_; return with_file('partner-file', "./charge
 my $offered = q{SELECT string_agg(offering_id, ' ' ORDER BY offering_id) FROM partner.charge WHERE student_id = 'v-1'};
 my $forget = q{DELETE FROM partner.charge WHERE student_id = 'v-1'};
 
-offer('', qw(Du-26 05-Ut Thg3-26 01-Thg3 M03-2026 J-guer-26 Jasyapy-26 123457000000 -5 algebra-10 cs-10 chem-2));
-is($node->value($offered, 'partner'), 'algebra-10 chem-2 cs-10', 'partner-file: months of any length are refused, and ordinary ids are not');
-foreach my $pair ([qw(12E3 12000)], [qw(5000 5e3)], [qw(MAR-1 46082)], [qw(46113 4-2026)], [qw(3-2026 3-26)], [qw(1-3 46083)])
+offer('', qw(Du-26 05-Ut Thg3-26 01-Thg3 M03-2026 J-guer-26 Jasyapy-26 123457000000 -5 TRUE algebra-10 cs-10 chem-2 s1001 23456 612e7696 51431193 1-2 2-1 2-26));
+is($node->value($offered, 'partner'), '1-2 2-1 2-26 23456 51431193 612e7696 algebra-10 chem-2 cs-10 s1001', 'partner-file: months of any length are refused, and ordinary ids are not');
+foreach my $pair ([qw(12E3 12000)], [qw(5000 5e3)], [qw(MAR-1 46082)], [qw(46113 4-2026)], [qw(3-2026 3-26)], [qw(2026-3-1 46082)], [qw(1MAR26 46082)], [qw(1-3 46025)])
 {
 	my ($original, $converted) = @$pair;
 
 	$node->value($forget, 'partner');
-	like(offer('', @$pair), qr/^3,invalid,.*'$original'.*--allow-odd-ids/m, "partner-file: $original and $converted in one file");
+	like(offer('', @$pair), qr/^3,invalid,.*:$original:.*--allow-odd-ids/m, "partner-file: $original and $converted in one file");
 	offer('', $converted);
 	is($node->value($offered, 'partner'), $original, "partner-file: $converted is not charged after $original");
 }
-offer('--allow-odd-ids', '46083');
-is($node->value($offered, 'partner'), '1-3 46083', 'partner-file: --allow-odd-ids lets a column mix them');
+like(with_file('partner-file', './charge', 'student_id,offering_id,term,amount', 'v-2,46025,2027-spring,2'), qr/^2,created/m, 'partner-file: but it is for another student');
+offer('--allow-odd-ids', '46025');
+is($node->value($offered, 'partner'), '1-3 46025', 'partner-file: --allow-odd-ids charges both');
+
+$node->value($forget, 'partner');
+offer(q{--ids 'v-\d|[A-Z]{4}-\d{4}'}, qw(ENGL-2010 Mar-26 46082));
+is($node->value($offered, 'partner'), 'ENGL-2010', "partner-file: --ids admits the partner's format, and nothing else");
+like(offer('--decimal comma --total 2.00', 'a'), qr/--total: .*--decimal.*status 1$/s, 'partner-file: a malformed total is not blamed on the file');
 
 $node->value($forget, 'partner');
 append_to_file("$folder/$_.csv", join "\n", offerings($_)) foreach qw(7E2 700);
@@ -228,6 +234,7 @@ like(run('books', ($chen =~ s/checked/other/r) . '; echo status $?'), qr/status 
 
 my $key = '00000000-0000-4000-8000-00000000000';
 my $header = 'payment_id,acquirer_ref,amount_cents,captured_on';
+my $stripe_header = 'balance_transaction_id,created_utc,currency,gross,reporting_category,source_id,payment_metadata[call_key]';
 my $loaded = 'SELECT c::text FROM books.capture AS c UNION ALL SELECT m::text FROM books.movement AS m UNION ALL SELECT days::text FROM books.period ORDER BY 1';
 my $stripe = './reconcile ../settlement-stripe.csv --layout stripe --decimal point --period 2026-12-02 2026-12-02 --total 6200';
 
@@ -235,10 +242,12 @@ $node->value(qq{INSERT INTO payments.payment SELECT gen_random_uuid(), 'p' || n,
 	FROM (VALUES (1, 5000, 'JPY', 'AUTHORIZED', 'ch_1'), (2, 1200, 'EUR', 'UNKNOWN', NULL), (3, 4990, 'EUR', 'UNKNOWN', NULL), (4, 4990, 'EUR', 'UNKNOWN', NULL), (5, 77, 'EUR', 'UNKNOWN', NULL))
 	AS p (n, cents, currency, state, ref)}, 'books');
 run('books', $stripe);
+like(with_file('books', './reconcile', $header, "${key}6,8800000000000020,1,2026-11-01"), qr/no currency column.*no kind column.*status 0$/s, 'books: absent columns are named');
 my $before = $node->value($loaded, 'books');
 like(run('books', "$stripe && psql -f compare.sql <settlement.csv; echo status \$?"), qr/matched.*status 0$/s, 'books: files come again, also through compare.sql');
 foreach my $case (
 	[ "${key}4,ch_2,4990,2026-12-03", 'loaded for another payment' ],
+	(map { [ "${key}6,$_,1,2026-12-03", 'another spelling of 8800000000000020' ] } '8800000000000021', '8800000000000020.00', '"8,800,000,000,000,020"'),
 	[ "${key}1,CH_1,5000,2026-12-03", 'another spelling of ch_1' ], [ "${key}4,ch_4,-4990,2026-12-03", 'must be positive' ],
 	[ "${key}4,ch_4,4990,03/12/2026", '--date-order' ], [ "${key}4,ch_4,4990,9026-12-03", 'future' ], [ "${key}9,ch_9,2,2026-12-03", 'disagree about ch_9' ])
 {
@@ -266,9 +275,12 @@ foreach my $case ([ '2026-12-05', '' ], [ '2026-12-04', 'not captured' ])
 	is(join('', $node->value($queue, 'books') =~ /p4 ([a-z ]+)/), $case->[1], "books: a payment that was last sent on $case->[0]");
 }
 like(run('books', repair($_) . ' 2>&1; echo status $?'), qr/ask the bank.*status 3$/s, "books: the file does not settle $_") foreach qw(p2 p3);
-like(with_file('books', './reconcile --layout stripe', 'balance_transaction_id,created_utc,currency,gross,reporting_category,source_id,payment_metadata[call_key]', 'txn_77,2026-12-03 09:00:00,eur,40.00,charge,ch_77,'),
+like(with_file('books', './reconcile --layout stripe', $stripe_header, 'txn_77,2026-12-03 09:00:00,eur,40.00,charge,ch_77,'),
 	qr/ch_77\ttheirs only.*status 0$/s, 'books: a capture without a key loads');
 like($node->value($queue, 'books'), qr/p4 unclear/, 'books: a capture without a key may be a part of any UNKNOWN payment');
+
+with_file('books', './reconcile --layout stripe', $stripe_header, "t,2026-11-01,eur,1,charge,770000000000000$_,") foreach 0, 1;
+is($node->value(q{SELECT count(*) FROM books.capture WHERE acquirer_ref LIKE '77%'}, 'books'), 2, 'books: consecutive long references of other payments load');
 
 append_to_file("$folder/bank.toml", slurp_file('examples/books/layouts/default.toml') =~ s/captured_on/Datum/r);
 with_file('books', './reconcile --layout ../bank.toml --date-order dmy', $header =~ s/captured_on/Datum/r, "${key}7,ch_7,1,03/11/2026");
