@@ -109,6 +109,13 @@ sub visit
 
 is(visit('scene=9&step=0&fail=reply,fire&guard=inbx&seed=1.5')->{tally}, '0 97 3', 'invalid parts of the address are ignored');
 
+$browser->command('Page.addScriptToEvaluateOnNewDocument',
+	source => 'window.EventSource = class extends EventSource { constructor(url) { super(url); window.stream = this; } }');
+visit('scene=1');
+$browser->run('addEventListener("pagehide", () => { sessionStorage.closed = stream.readyState === stream.CLOSED; })');
+visit('scene=1');
+is($browser->run('return sessionStorage.closed'), 'true', 'a page that is left keeps no connection');
+
 foreach my $screen ([ 375, 667 ], [ 1366, 768 ])
 {
 	my $width = $screen->[0];

@@ -32,10 +32,16 @@ let wished = 0;
 let last = Promise.resolve();
 let progress = () => {};
 
-new EventSource('events').addEventListener('progress', event => {
-	const told = JSON.parse(event.data);
-	if (told.tag === wished)
-		progress(told);
+// A page in the back/forward cache must give up its connection: browsers allow only six to a host.
+addEventListener('pageshow', () => {
+	const events = new EventSource('events');
+
+	events.addEventListener('progress', event => {
+		const told = JSON.parse(event.data);
+		if (told.tag === wished)
+			progress(told);
+	});
+	addEventListener('pagehide', () => events.close(), { once: true });
 });
 
 // Gives what came of it, or null when there is a newer wish by then.
