@@ -79,5 +79,5 @@ BEGIN
 	SELECT kind, entry_ref, acquirer_ref, payment_id, amount_cents, currency, booked_on, generate_series(1, count(*))
 	FROM incoming WHERE kind <> 'capture' GROUP BY 1, 2, 3, 4, 5, 6, 7
 	ON CONFLICT DO NOTHING;
-	ANALYZE books.capture;
+	ANALYZE books.capture, books.movement;
 END $$;

@@ -36,6 +36,7 @@ CREATE TABLE books.movement (
 	occurrence		bigint NOT NULL,
 	UNIQUE NULLS NOT DISTINCT (payment_id, kind, entry_ref, acquirer_ref, amount_cents, currency, booked_on, occurrence)
 );
+CREATE INDEX ON books.movement (acquirer_ref);
 
 -- The days of which all captures are loaded.
 CREATE TABLE books.period (days daterange PRIMARY KEY);
@@ -59,14 +60,27 @@ FROM books.capture AS c LEFT JOIN LATERAL (
 
 CREATE OR REPLACE VIEW books.comparison AS
 WITH assigned AS (TABLE books.assigned),
+-- Payments without their capture.  The planner can't estimate an anti-join here, and may make it a nested loop.
+uncaptured AS (
+	SELECT payment_id
+	FROM (SELECT payment_id, false FROM payments.payment UNION ALL SELECT owner, true FROM assigned WHERE booked OR open)
+		AS sides (payment_id, captured)
+	GROUP BY payment_id HAVING NOT bool_or(captured)
+),
 -- A payment can be missing only if the periods have no gap from its day on, and include the day after its last call.
-due AS NOT MATERIALIZED (
-	SELECT p.* FROM payments.payment AS p
-	LEFT JOIN idem.unresolved AS u USING (principal_id, idempotency_key)
-	WHERE created_at IS NOT NULL AND daterange((created_at AT TIME ZONE 'UTC')::date,
-		(greatest(created_at, u.call_deadline) AT TIME ZONE 'UTC')::date, '[]') <@ (
+due AS (
+	SELECT p.* FROM uncaptured JOIN payments.payment AS p USING (payment_id)
+	LEFT JOIN idem.idempotency AS r
+		ON (r.principal_id, r.idempotency_key) = (p.principal_id, p.idempotency_key) AND r.state <> 'COMPLETED'
+	WHERE p.created_at IS NOT NULL AND daterange((p.created_at AT TIME ZONE 'UTC')::date,
+		(greatest(p.created_at, r.call_deadline) AT TIME ZONE 'UTC')::date, '[]') <@ (
 		SELECT daterange(lower(days), upper(days) - 1)
 		FROM unnest((SELECT range_agg(days) FROM books.period)) AS days ORDER BY days DESC LIMIT 1)
+),
+-- The latest capture without a payment, for each amount; NULL for those without a key, which may have any.
+unassigned AS MATERIALIZED (
+	SELECT CASE WHEN payment_id IS NOT NULL THEN amount_cents END AS amount_cents, max(captured_on) AS captured_on
+	FROM assigned WHERE owner IS NULL GROUP BY 1
 ),
 compared AS (
 	SELECT coalesce(owner, payment_id) AS payment_id, acquirer_ref,
@@ -82,15 +96,15 @@ compared AS (
 	FROM assigned AS a
 	UNION ALL
 	SELECT payment_id, acquirer_ref, amount_cents, currency, NULL, NULL, 'ours only'
-	FROM due WHERE state = 'AUTHORIZED' AND NOT EXISTS (SELECT FROM assigned WHERE owner = due.payment_id AND booked)
+	FROM due WHERE state = 'AUTHORIZED'
 	UNION ALL
 	SELECT payment_id, NULL, amount_cents, currency, NULL, NULL,
 		CASE WHEN EXISTS (SELECT FROM books.movement AS m WHERE m.payment_id IN (due.payment_id, due.call_key))
-			OR EXISTS (SELECT FROM assigned AS a WHERE a.payment_id = due.call_key
-				OR owner IS NULL AND (a.payment_id IS NULL OR a.amount_cents = due.amount_cents)
-					AND captured_on >= due.created_at::date - 1)
+			OR EXISTS (SELECT FROM books.capture AS c WHERE c.payment_id = due.call_key)
+			OR EXISTS (SELECT FROM unassigned AS u WHERE (u.amount_cents IS NULL OR u.amount_cents = due.amount_cents)
+				AND captured_on >= due.created_at::date - 1)
 		THEN 'unclear' ELSE 'not captured' END
-	FROM due WHERE state IN ('UNKNOWN', 'PENDING') AND NOT EXISTS (SELECT FROM assigned WHERE owner = due.payment_id)
+	FROM due WHERE state IN ('UNKNOWN', 'PENDING')
 )
 -- The name of a difference has the other amount, so that another one is a new difference.
 SELECT concat_ws(':', payment_id, acquirer_ref,

@@ -6,6 +6,8 @@ use strict;
 use warnings FATAL => 'all';
 
 use IPC::Run ();
+use JSON::PP qw(decode_json);
+use List::Util qw(sum0);
 use PostgreSQL::Test::Utils;
 use Test::More;
 
@@ -285,6 +287,24 @@ is($node->value(q{SELECT count(*) FROM books.capture WHERE acquirer_ref LIKE '77
 append_to_file("$folder/bank.toml", slurp_file('examples/books/layouts/default.toml') =~ s/captured_on/Datum/r);
 with_file('books', './reconcile --layout ../bank.toml --date-order dmy', $header =~ s/captured_on/Datum/r, "${key}7,ch_7,1,03/11/2026");
 is($node->value(q{SELECT captured_on FROM books.capture WHERE acquirer_ref = 'ch_7'}, 'books'), '2026-11-03', "books: a user's layout, and --date-order");
+
+# The rows that a plan has looked at.
+sub work
+{
+	my ($plan) = @_;
+
+	return $plan->{'Actual Loops'} * sum0(@$plan{ grep { /^(Actual Rows|Rows Removed)/ } keys %$plan }) + sum0(map { work($_) } @{ $plan->{Plans} // [] });
+}
+
+# Payments that match, are missing there, are UNKNOWN with a capture and without one; captures of others; fees.
+$node->value(q{CREATE TEMP TABLE many AS SELECT gen_random_uuid() AS id, 'many-' || n AS ref, n % 5 AS kind FROM generate_series(1, 5000) AS n;
+	INSERT INTO payments.payment SELECT id, ref, 'k', 'o', 5, 'EUR', CASE WHEN kind < 2 THEN 'AUTHORIZED' ELSE 'UNKNOWN' END, CASE WHEN kind < 2 THEN ref END, '2026-12-01 12:00Z'
+	FROM many WHERE kind < 4;
+	INSERT INTO books.capture SELECT ref, id, CASE kind WHEN 4 THEN 6 ELSE 5 END, '2026-12-01' FROM many WHERE kind IN (0, 2, 4);
+	INSERT INTO books.movement SELECT 'refund', ref, 'fee-' || ref, gen_random_uuid(), -1, 'EUR', '2026-12-01', 1 FROM many;
+	ANALYZE payments.payment, books.capture, books.movement}, 'books');
+cmp_ok(work(decode_json($node->value('EXPLAIN (ANALYZE, TIMING OFF, FORMAT JSON) TABLE books.difference', 'books'))->[0]{Plan}), '<', 50 * 5000,
+	'books: the comparison is not quadratic');
 
 #
 # refund: the end
