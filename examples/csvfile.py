@@ -12,6 +12,7 @@ from itertools import islice
 from typing import BinaryIO
 
 LOOKAHEAD = 100     # lines that a title, or a quoted cell, may take
+CODE_PAGES = [f'cp{number}' for number in (874, *range(1250, 1259))]
 MARKS = {'point': '.', 'comma': ','}
 NUMBERS = {name: re.compile(rf"([-+]?)(\d{{1,18}}|[1-9]\d{{0,2}}(?:[{group} '’\xa0\u202f]\d{{3}}){{1,5}})"
                             rf'(?:[{MARKS[name]}](\d{{1,18}}))?', re.ASCII)
@@ -20,7 +21,6 @@ DATE = re.compile(r'(\d{1,4})([-/.])(\d\d?)\2(\d{1,4})(?:[ T]\d\d?:\d\d[\d:.]*(?
 
 # Bytes that are not UTF-8 come from a code page, and are read as Latin-1.  Ids, amounts and dates are ASCII in all of
 # them; for headings and other words, see spellings.
-CODE_PAGES = [f'cp{number}' for number in (874, *range(1250, 1259))]
 codecs.register_error('codepage', lambda error: (error.object[error.start:error.end].decode('latin-1'), error.end)
                       if isinstance(error, UnicodeDecodeError) else codecs.strict_errors(error))
 

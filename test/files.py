@@ -84,6 +84,7 @@ class Files(unittest.TestCase):
         file = io.BytesIO(b'payment,reference,amount,debit,date\np,r,,-4990,2026-12-01\n')
         self.assertRaisesRegex(ValueError, 'line 2: .*negative debit', list, layout.read(file))
         self.assertRaisesRegex(ValueError, 'needs kind', bankfile.Layout, columns, {'refund': ['R']})
+        self.assertRaisesRegex(ValueError, 'optional names kind', bankfile.Layout, columns, optional=['kind'])
         file = io.BytesIO(b'payment_id,acquirer_ref,amount_cents,captured_on,Type\n,r,4990,2026-12-01,Refund\n')
         self.assertEqual([entry.kind for entry in bankfile.layout('default').read(file)], ['refund'])
 
