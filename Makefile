@@ -15,20 +15,6 @@ PGFILEDESC = "idem - one charge, one seat, one receipt"
 MODULE_big = idem
 OBJS = \
 	src/idem.o \
-	src/idem_alter.o \
-	src/idem_args.o \
-	src/idem_citus.o \
-	src/idem_failover.o \
-	src/idem_formats.o \
-	src/idem_guard.o \
-	src/idem_guc.o \
-	src/idem_headers.o \
-	src/idem_limit.o \
-	src/idem_lock.o \
-	src/idem_relation.o \
-	src/idem_utf8.o \
-	src/idem_uuid.o \
-	src/idem_version.o \
 	src/canonical/canonical.o \
 	src/canonical/canonical_double.o \
 	src/canonical/canonical_order.o \
@@ -36,6 +22,20 @@ OBJS = \
 	src/canonical/canonical_text_ends.o \
 	src/canonical/canonical_text_number.o \
 	src/canonical/canonical_text_string.o \
+	src/catalog/idem_alter.o \
+	src/catalog/idem_citus.o \
+	src/catalog/idem_guard.o \
+	src/catalog/idem_relation.o \
+	src/catalog/idem_version.o \
+	src/common/idem_args.o \
+	src/common/idem_formats.o \
+	src/common/idem_guc.o \
+	src/common/idem_headers.o \
+	src/common/idem_limit.o \
+	src/common/idem_lock.o \
+	src/common/idem_utf8.o \
+	src/common/idem_uuid.o \
+	src/failover/idem_failover.o \
 	src/hash/idem_canonical.o \
 	src/hash/idem_hash.o \
 	src/hash/idem_hash_key.o \
@@ -45,6 +45,7 @@ OBJS = \
 	src/hash/idem_pointer.o \
 	src/hash/idem_request.o \
 	src/hash/idem_select.o \
+	src/inbox/idem_inbox.o \
 	src/launcher/daily_sweep.o \
 	src/launcher/databases.o \
 	src/launcher/idem_databases.o \
@@ -52,16 +53,12 @@ OBJS = \
 	src/launcher/start_worker.o \
 	src/outbox/idem_cloudevents.o \
 	src/outbox/idem_commit_prepared.o \
-	src/outbox/idem_inbox.o \
 	src/outbox/idem_note.o \
 	src/outbox/idem_outbox.o \
 	src/outbox/idem_pause.o \
 	src/outbox/idem_prepared.o \
-	src/outbox/idem_relay_status.o \
 	src/outbox/idem_shmem.o \
-	src/outbox/idem_stopped.o \
 	src/outbox/idem_topic.o \
-	src/outbox/idem_waiting.o \
 	src/record/idem_claim.o \
 	src/record/idem_key.o \
 	src/record/idem_operator.o \
@@ -76,6 +73,9 @@ OBJS = \
 	src/record/record_statement.o \
 	src/record/record_valid.o \
 	src/record/record_write.o \
+	src/status/idem_relay_status.o \
+	src/status/idem_stopped.o \
+	src/status/idem_waiting.o \
 	src/sweep/idem_sweep.o \
 	src/sweep/kept_leaves.o \
 	src/sweep/sweep_leaf.o \
@@ -97,7 +97,7 @@ PG_CFLAGS = -Wall -Wextra
 
 ifdef IDEM_TEST
 PG_CPPFLAGS += -DIDEM_TEST
-OBJS += src/idem_test.o src/sweep/sweep_test.o
+OBJS += src/common/idem_test.o src/sweep/sweep_test.o
 endif
 
 # No bitcode: a query that is compiled gains nothing from our functions being part of it,
@@ -120,7 +120,7 @@ srcdir = .
 endif
 
 # No dependency tracking in PGXS: a changed header, or version, rebuilds what may use it.
-$(OBJS): idem.control $(wildcard src/*.h src/*/*.h)
+$(OBJS): idem.control $(wildcard src/*/*.h)
 
 # See sql/README.md.  An update runs the migration of its release and those of the later ones.
 PARTS = $(sort $(wildcard sql/parts/*.sql))

@@ -27,7 +27,7 @@ override CFLAGS += -Wno-unknown-warning-option -Wno-ignored-optimization-argumen
 endif
 
 all: idem-kafka
-idem-kafka: $(PROGRAM_OBJS) kafka/wire.o
+idem-kafka: $(PROGRAM_OBJS) kafka/protocol/wire.o
 	$(CC) $(CFLAGS) $^ $(PROGRAM_LIBS) $(LDFLAGS) $(LDFLAGS_EX) -o $@
 
 .PHONY: install-program uninstall-program
@@ -38,6 +38,6 @@ uninstall: uninstall-program
 uninstall-program:
 	rm -f '$(DESTDIR)$(pkglibdir)/idem-kafka'
 
-$(OBJS) $(PROGRAM_OBJS): ../idem.control $(wildcard *.h */*.h ../src/compat.h ../src/idem_errors.h ../src/idem_figures.h ../src/idem_member.h ../src/idem_shared.h ../src/idem_standby.h)
+$(OBJS) $(PROGRAM_OBJS): ../idem.control $(wildcard */*.h kafka/*/*.h ../src/common/*.h ../src/catalog/*.h ../src/failover/*.h)
 
 $(OBJS) $(PROGRAM_OBJS): | check-librdkafka

@@ -1,25 +1,25 @@
 # What the builds of both hosts share.  RELAY_TOP is the path to this folder.
 
 RELAY_OBJS = \
-	connection.o \
-	event.o \
-	producers.o \
-	publish.o \
-	reading.o \
-	relay.o \
-	status.o \
-	stopped.o \
-	topics.o \
-	transaction.o \
-	worker.o \
-	writeback.o \
-	client/causes.o \
-	client/config.o \
-	client/partition.o \
-	client/program.o \
-	client/properties.o \
-	client/requests.o \
-	kafka/wire.o \
+	core/connection.o \
+	core/event.o \
+	core/producers.o \
+	core/publish.o \
+	core/reading.o \
+	core/relay.o \
+	core/status.o \
+	core/stopped.o \
+	core/topics.o \
+	core/transaction.o \
+	core/worker.o \
+	core/writeback.o \
+	kafka/client/causes.o \
+	kafka/client/config.o \
+	kafka/client/partition.o \
+	kafka/client/program.o \
+	kafka/client/properties.o \
+	kafka/client/requests.o \
+	kafka/protocol/wire.o \
 	rules/backlog.o \
 	rules/holds.o \
 	rules/inflight.o \
@@ -40,7 +40,7 @@ RELAY_OBJS = \
 	rules/timers.o \
 	rules/topics.o
 
-PROGRAM_OBJS = kafka/conf.o kafka/events.o kafka/flush.o kafka/kafka.o kafka/main.o kafka/metadata.o kafka/token.o rules/errors.o
+PROGRAM_OBJS = $(addprefix kafka/program/,conf.o events.o flush.o kafka.o main.o metadata.o token.o) rules/errors.o
 
 IDEM_VERSION := $(shell sed -n "s/^default_version = '\(.*\)'/\1/p" $(RELAY_TOP)/../idem.control)
 RELAY_CPPFLAGS := -I$(RELAY_TOP) -I$(RELAY_TOP)/../src -DIDEM_VERSION='"$(IDEM_VERSION)"' $(if $(IDEM_TEST),-DIDEM_TEST) \

@@ -14,17 +14,17 @@
 #include "fmgr.h"
 #include "miscadmin.h"
 
-#include "compat.h"
-#include "idem_failover.h"
-#include "idem_guard.h"
-#include "idem_guc.h"
-#include "idem_relation.h"
+#include "common/compat.h"
+#include "failover/idem_failover.h"
+#include "catalog/idem_guard.h"
+#include "common/idem_guc.h"
+#include "catalog/idem_relation.h"
 #include "launcher/idem_databases.h"
 #include "launcher/idem_launcher.h"
 #include "outbox/idem_note.h"
 #include "outbox/idem_shmem.h"
 #ifdef IDEM_TEST
-#include "idem_test.h"
+#include "common/idem_test.h"
 #endif
 
 PG_MODULE_MAGIC;

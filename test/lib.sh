@@ -1,66 +1,21 @@
-# Shell functions that test/run and the examples share.  Source it from bash.
+# Shell functions of the tests, on top of those in tools/.  Source it from bash.
 #
-#	need PACKAGE...			installs the Debian packages that are missing
-#	as_plain_user SCRIPT...	a cluster refuses to start as root: runs SCRIPT in a
-#							copy of the tree as user postgres, and exits with its
-#							status; does nothing for any other user
-#	stage DIR [MAKE ARGS]	a PostgreSQL of our own in DIR, with idem in it
-#	kafka_jars				prints the folder with Apache Kafka's jars
 #	kafka_prepared			prints the folder with what brokers would make anew each time
-#	debezium_jars			the same of Debezium and Kafka Connect
+#	debezium_jars			prints the folder with the jars of Debezium and Kafka Connect
 #	cloudevents_jars		the same of the CloudEvents library for Kafka
 #	hash_peers all|rust		prints the folder with other makers of canonical JSON
 #	libraries python|node|go|maven|lint
 #							prints the folder with what clients and examples in that language need
 #	free_port				prints a TCP port that is free on 127.0.0.1
-#
-# Settings from outside: PG_CONFIG (find_pg_config sets it otherwise), IDEM_CACHE (folder
-# for Kafka's jars and others), IDEM_KEEP=1 (keep the copy that as_plain_user makes), IDEM_BUILT
-# (a folder where the same sources were built: stage takes over what came of that), TMPDIR,
-# NO_COLOR.
 
-IDEM_ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
-KAFKA_VERSION=4.3.1
+. "$(dirname "${BASH_SOURCE[0]}")/../tools/lib.sh"
+
 DEBEZIUM_VERSION=3.6.1.Final
 CLOUDEVENTS_VERSION=4.0.1
 # Clients for PostgreSQL, beside those that examples name.  This pgx is the last one that Debian 12's Go compiles.
 PYTHON_CLIENTS=(SQLAlchemy==2.0.44 Django==5.2.8 asyncpg==0.30.0)
 GO_CLIENTS=(github.com/jackc/pgx/v5@v5.5.5)
 
-# A server to build for: 15 or newer, with its programs and its headers.
-is_pg_config() {
-	local major
-
-	major=$("$1" --version 2>/dev/null | sed -n 's/^PostgreSQL \([0-9]*\).*/\1/p')
-	[ "${major:-0}" -ge 15 ] && [ -x "$("$1" --bindir)/initdb" ] && [ -e "$("$1" --includedir-server)/postgres.h" ]
-}
-
-# Sets PG_CONFIG, unless it is set, to that of PATH, or else of the newest server in
-# Debian's folders, of those that one can build for.  1: there is none.
-find_pg_config() {
-	local config
-
-	[ -z "${PG_CONFIG:-}" ] || return 0
-	while read -r config; do
-		if is_pg_config "$config"; then
-			export PG_CONFIG=$config
-			return
-		fi
-	done < <(type -P pg_config || true; printf '%s\n' /usr/lib/postgresql/*/bin/pg_config | sort -rV)
-	return 1
-}
-
-# The server of the distribution where there is none.
-PG_PACKAGES=()
-find_pg_config || PG_PACKAGES=(postgresql postgresql-server-dev-all)
-
-# What it takes to build idem, on top of PG_PACKAGES.
-BUILD_PACKAGES=(build-essential pkg-config librdkafka-dev)
-# What it takes to run Apache Kafka and to look into it.  (The JDK compiles clients in Java.)
-KAFKA_PACKAGES=(kafkacat openssl)
-type -P javac >/dev/null || KAFKA_PACKAGES+=(default-jdk-headless)
-# What it takes to run the worked examples, which are in Python.
-DEMO_PACKAGES=(python3-psycopg python3-confluent-kafka)
 # What it takes to run the code of the README: SQL, Python and Java.
 README_PACKAGES=(python3-psycopg libpostgresql-jdbc-java)
 # What it takes to fetch libraries; a Go from go.dev will do.
@@ -76,7 +31,7 @@ ALERTS_PACKAGES=(prometheus)
 BROWSER_PACKAGES=(chromium chromium-driver)
 # What it takes to compare hashes with a second writer.
 HASH_PACKAGES=(python3-psycopg)
-# Linters that Debian has; test/lint names the others.
+# Linters that Debian has; test/checks/lint names the others.
 LINT_PACKAGES=(clang-tidy shellcheck libperl-critic-perl python3-venv)
 # What it takes to fuzz: the clang of Debian 12, of 13, or a later one.
 case $(sed -n 's/^VERSION_ID="\([0-9]*\).*/\1/p' /etc/os-release 2>/dev/null) in
@@ -84,85 +39,6 @@ case $(sed -n 's/^VERSION_ID="\([0-9]*\).*/\1/p' /etc/os-release 2>/dev/null) in
 	13) FUZZ_PACKAGES=(clang-19 libclang-rt-19-dev) ;;
 	*) FUZZ_PACKAGES=(clang libclang-rt-dev) ;;
 esac
-
-# Colours on a terminal only, so that output in a file or a pipe is plain.
-if [ -t 1 ] && [ -z "${NO_COLOR:-}" ] && [ "${TERM:-dumb}" != dumb ]; then
-	BOLD=$'\e[1m' DIM=$'\e[2m' RED=$'\e[31m' GREEN=$'\e[32m' YELLOW=$'\e[33m' BLUE=$'\e[34m' RESET=$'\e[0m'
-else
-	BOLD='' DIM='' RED='' GREEN='' YELLOW='' BLUE='' RESET=''
-fi
-export BOLD DIM RED GREEN YELLOW BLUE RESET
-
-note() { printf '%s\n' "$*" >&2; }
-
-die() {
-	printf '%s%s%s\n' "$RED" "$*" "$RESET" >&2
-	exit 1
-}
-
-# A package counts as there only when it is fully installed, not merely known.
-is_installed() {
-	[ "$(dpkg-query -W -f '${db:Status-Status}' "$1" 2>/dev/null)" = installed ]
-}
-
-need() {
-	local package missing=() sudo=()
-
-	command -v dpkg-query >/dev/null ||
-		die "this system has no dpkg; install what these Debian packages hold, and set PG_CONFIG: $*"
-	for package in "$@"; do
-		is_installed "$package" || missing+=("$package")
-	done
-	[ ${#missing[@]} -eq 0 ] && return
-
-	if [ "$(id -u)" -ne 0 ]; then
-		if ! sudo -n true 2>/dev/null; then
-			die "some packages are missing; please run: sudo apt-get install ${missing[*]}"
-		fi
-		sudo=(sudo -n)
-	fi
-	note "installing ${missing[*]}"
-	apt_install "${missing[@]}"
-	# Debian starts these as system services, which no test uses.  Patroni does not start without a configuration.
-	for package in etcd-server prometheus; do
-		if [[ " ${missing[*]} " == *" $package "* ]]; then
-			"${sudo[@]}" invoke-rc.d --quiet "${package%-server}" stop
-			"${sudo[@]}" update-rc.d "${package%-server}" disable
-		fi
-	done
-	find_pg_config || true
-}
-
-# Runs apt-get with the array "sudo" of need(); says what went wrong if it does.
-apt_install() {
-	local log
-	local apt=("${sudo[@]}" env DEBIAN_FRONTEND=noninteractive apt-get -q -y)
-
-	log=$(mktemp)
-	if ! { "${apt[@]}" update && "${apt[@]}" install --no-install-recommends "$@"; } >"$log" 2>&1 </dev/null; then
-		tail -n 20 "$log" >&2
-		rm -f "$log"
-		die "could not install: $*"
-	fi
-	rm -f "$log"
-}
-
-# The files of the source tree, each ended by a zero byte: what git tracks or
-# would add; without git everything but what a build or a test run leaves.
-source_files() {
-	cd "$IDEM_ROOT" || return
-	if [ "$(git rev-parse --show-toplevel 2>/dev/null)" = "$(pwd -P)" ]; then
-		git ls-files -z --cached --others --exclude-standard |
-			while IFS= read -r -d '' file; do
-				# What git tracks may be deleted in the work tree.
-				if [ -e "$file" ]; then printf '%s\0' "$file"; fi
-			done
-	else
-		find . -name .git -prune -o -name tmp_check -prune -o -name output_iso -prune -o \
-			-name results -prune -o -name .deps -prune -o \
-			-type f ! -name '*.o' ! -name '*.so' ! -name '*.bc' ! -name idem-kafka ! -name idem-relay -print0
-	fi
-}
 
 # Says which language a file is in: by its name, or by its first line.
 language_of() {
@@ -178,145 +54,6 @@ language_of() {
 			esac
 			;;
 	esac
-}
-
-# Copies the source tree into a folder; later copies keep what was built there.
-copy_source() {
-	source_files | tar -C "$IDEM_ROOT" --no-recursion --null -T - -cf - |
-		tar -C "$1" --no-same-owner -xf -
-}
-
-# Copies what was built in one folder into another that has the same sources.
-copy_built() {
-	(cd "$1" && find . -name '*.o' -print0 -o -name '*.so' -print0) | tar -C "$1" --null -T - -cf - | tar -C "$2" -xf -
-}
-
-# Runs a program and returns its status.  SIGINT, SIGTERM and SIGHUP to this shell reach the program
-# as SIGTERM, and the shell waits until it has cleaned up.
-forward_signals() {
-	local child='' status=0 before
-
-	before=$(trap -p INT TERM HUP)
-	trap 'kill -TERM "$child" 2>/dev/null || true' INT TERM HUP
-	env --default-signal=INT,QUIT "$@" <&0 &
-	child=$!
-	# a signal ends "wait" early
-	while kill -0 "$child" 2>/dev/null; do wait "$child" || true; done
-	wait "$child" || status=$?
-	trap - INT TERM HUP
-	eval "$before"
-	return "$status"
-}
-
-as_plain_user() {
-	local user=postgres base=${TMPDIR:-/tmp} copy status=0 script=$1
-	shift
-
-	[ "$(id -u)" -eq 0 ] || return 0
-	id "$user" >/dev/null 2>&1 || die "there is no user $user to run a cluster as"
-	runuser -u "$user" -- test -w "$base" -a -x "$base" || base=/tmp
-
-	copy=$(mktemp -d "$base/idem.XXXXXX")
-	copy_source "$copy"
-	chown -R "$user": "$copy"
-	# Not the caller's PATH: it may lead into folders that are closed to the user.
-	forward_signals setpriv --reuid "$user" --regid "$(id -g "$user")" --init-groups --pdeathsig TERM \
-		env --chdir "$copy" HOME="$(getent passwd "$user" | cut -d: -f6)" USER="$user" LOGNAME="$user" TMPDIR="$base" \
-		PATH=/usr/sbin:/usr/bin:/sbin:/bin "./$script" "$@" || status=$?
-
-	if [ "$status" -eq 0 ] && [ -z "${IDEM_KEEP:-}" ]; then
-		rm -rf "$copy"
-	else
-		note "${DIM}left for a look: $copy$RESET"
-	fi
-	exit "$status"
-}
-
-# PostgreSQL looks for its library and share folders relative to its
-# executables.  So copied executables beside linked folders make an installation
-# of our own, without idem.  Sets STAGE_BIN.
-stage_server() {
-	local dir=$1 bindir folder
-
-	{ find_pg_config && is_pg_config "$PG_CONFIG"; } || die 'there is no PostgreSQL with headers, version 15 or newer; PG_CONFIG may name its pg_config'
-	mkdir -p "$dir/build"
-	dir=$(cd "$dir" && pwd)
-	bindir=$("$PG_CONFIG" --bindir)
-	STAGE_BIN=$dir$bindir
-	export STAGE_BIN
-	if [ ! -x "$STAGE_BIN/postgres" ]; then
-		mkdir -p "$STAGE_BIN"
-		cp "$bindir"/* "$STAGE_BIN"
-		for folder in "$("$PG_CONFIG" --pkglibdir)" "$("$PG_CONFIG" --sharedir)"; do
-			mkdir -p "$dir$folder"
-			cp -rsf "$folder/." "$dir$folder"
-		done
-		# An idem that the system has must not shine through.
-		find "$dir" -type l \( -name 'idem*.so' -o -name idem-kafka -o -name 'idem*--*.sql' -o -name 'idem*.control' \
-			-o -path '*/bitcode/idem*' \) -delete
-	fi
-}
-
-# Installs idem into such a server, and nothing into the system's.  Builds in a copy of the
-# source (DIR/build).  Calling it again brings the folder up to date.
-stage() {
-	local dir
-
-	stage_server "$1"
-	dir=$(cd "$1" && pwd)
-	shift
-	copy_source "$dir/build" || return
-	[ -z "${IDEM_BUILT:-}" ] || copy_built "$IDEM_BUILT" "$dir/build" || return
-	make -s -j"$(nproc)" -C "$dir/build" PG_CONFIG="$PG_CONFIG" "$@" || return
-	make -s -C "$dir/build" PG_CONFIG="$PG_CONFIG" DESTDIR="$dir" "$@" install
-}
-
-# A server without idem.  DIR/build gets idem-plain.sql and idem-relay.
-stage_managed() {
-	stage_server "$1" && copy_source "$1/build" && make -s -j"$(nproc)" -C "$1/build" idem-plain.sql idem-relay
-}
-
-# Where something fetched is, or is to go.  A folder that root filled serves all.
-# "stamp" is a file in it that says that it is complete.
-cache_folder() {
-	local name=$1 stamp=$2 shared=/var/cache/idem/$1
-
-	if [ -n "${IDEM_CACHE:-}" ]; then
-		printf '%s\n' "$IDEM_CACHE/$name"
-	elif [ -r "$shared/$stamp" ] || [ "$(id -u)" -eq 0 ]; then
-		printf '%s\n' "$shared"
-	else
-		printf '%s\n' "${XDG_CACHE_HOME:-$HOME/.cache}/idem/$name"
-	fi
-}
-
-# Prints a folder of the cache, which "fetch FOLDER" fills when it is not there.
-cached() {
-	local folder=$1 stamp=$2
-	shift 2
-
-	if [ ! -r "$folder/$stamp" ]; then
-		(
-			umask 022
-			mkdir -p "$folder"
-			# Two runs at once: the second waits and finds it done.
-			exec 9>"$folder/lock"
-			flock 9
-			[ -r "$folder/$stamp" ] || { "$@" && touch "$folder/$stamp"; }
-		) || return
-	fi
-	printf '%s\n' "$folder"
-}
-
-kafka_folder() { cache_folder "kafka-$KAFKA_VERSION" complete; }
-# Maven fetches it.
-[ -r "$(kafka_folder)/complete" ] || KAFKA_PACKAGES+=(maven)
-
-kafka_jars() {
-	local folder
-
-	folder=$(kafka_folder)
-	cached "$folder" complete fetch_kafka "$folder"
 }
 
 # What brokers and their clients would make anew each time.  A folder for each JVM and each
@@ -390,11 +127,6 @@ node_packages() {
 	command -v npm >/dev/null || echo npm
 }
 
-fetch_kafka() {
-	fetch_jars "$1" "Apache Kafka $KAFKA_VERSION" "org.apache.kafka:kafka_2.13:$KAFKA_VERSION" \
-		"org.apache.kafka:kafka-tools:$KAFKA_VERSION" org.slf4j:slf4j-simple:1.7.36
-}
-
 # The versions that are wanted, as the tools of the language read them.
 library_versions() {
 	case $1 in
@@ -402,7 +134,7 @@ library_versions() {
 		node) cat "$IDEM_ROOT/examples/express/package.json" ;;
 		go) printf '%s\n' "${GO_CLIENTS[@]}" ;;
 		maven) cat "$IDEM_ROOT/examples/spring/pom.xml" ;;
-		lint) cat "$IDEM_ROOT"/test/lint/{requirements.txt,package.json} ;;
+		lint) cat "$IDEM_ROOT"/test/checks/lint/{requirements.txt,package.json} ;;
 	esac
 }
 
@@ -435,8 +167,8 @@ install_for_node() {
 }
 
 install_for_lint() {
-	/usr/bin/python3 -m venv "$1" && "$1/bin/pip" install --quiet -r "$IDEM_ROOT/test/lint/requirements.txt" &&
-		cp "$IDEM_ROOT/test/lint/package.json" "$1" && npm install --silent --no-audit --no-fund --prefix "$1"
+	/usr/bin/python3 -m venv "$1" && "$1/bin/pip" install --quiet -r "$IDEM_ROOT/test/checks/lint/requirements.txt" &&
+		cp "$IDEM_ROOT/test/checks/lint/package.json" "$1" && npm install --silent --no-audit --no-fund --prefix "$1"
 }
 
 install_for_go() {
@@ -461,37 +193,6 @@ fetch_debezium() {
 		"org.apache.kafka:connect-json:$KAFKA_VERSION" "org.apache.kafka:connect-transforms:$KAFKA_VERSION" \
 		"io.debezium:debezium-connector-postgres:$DEBEZIUM_VERSION" \
 		"io.debezium:debezium-embedded:$DEBEZIUM_VERSION" org.slf4j:slf4j-simple:1.7.36
-}
-
-# fetch_jars FOLDER WHAT ARTIFACT...	artifacts (group:name:version) and all that
-#										they need
-fetch_jars() {
-	local folder=$1 what=$2 artifact group version
-	shift 2
-
-	note "fetching $what into $folder"
-	{
-		cat <<-POM
-			<project xmlns="http://maven.apache.org/POM/4.0.0">
-			  <modelVersion>4.0.0</modelVersion>
-			  <groupId>idem</groupId>
-			  <artifactId>jars-for-tests</artifactId>
-			  <version>1</version>
-			  <dependencies>
-		POM
-		for artifact in "$@"; do
-			IFS=: read -r group artifact version <<<"$artifact"
-			printf '    <dependency><groupId>%s</groupId><artifactId>%s</artifactId><version>%s</version></dependency>\n' \
-				"$group" "$artifact" "$version"
-		done
-		printf '  </dependencies>\n</project>\n'
-	} >"$folder/pom.xml"
-	if ! mvn -q -B -f "$folder/pom.xml" dependency:copy-dependencies \
-		-DoutputDirectory="$folder" >"$folder/maven.log" 2>&1 </dev/null; then
-		tail -n 20 "$folder/maven.log" >&2
-		note "maven could not fetch $what"
-		return 1
-	fi
 }
 
 # A folder for each state of test/hash/peers.

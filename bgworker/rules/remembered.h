@@ -160,7 +160,7 @@ typedef enum RelayTopicState
 
 typedef struct RelayTopic
 {
-	/* set by bgworker/topics.c */
+	/* set by bgworker/core/topics.c */
 	const char *name;
 	uint64_t	name_hash;
 	bool		send_time;		/* records get the time of sending as their timestamp */

@@ -15,8 +15,8 @@
 #include "utils/timestamp.h"
 #include "utils/uuid.h"
 
-#include "compat.h"
-#include "idem_shared.h"
+#include "common/compat.h"
+#include "common/idem_shared.h"
 #include "convert.h"
 #include "json.h"
 #include "rules/rules.h"

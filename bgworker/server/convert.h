@@ -8,7 +8,7 @@
 #ifndef RELAY_CONVERT_H
 #define RELAY_CONVERT_H
 
-#include "reading.h"
+#include "core/reading.h"
 
 /* the columns that are read, in this order */
 #define RELAY_COLUMNS \

@@ -14,7 +14,7 @@
 #include "utils/builtins.h"
 #include "utils/fmgrprotos.h"
 
-#include "compat.h"
+#include "common/compat.h"
 #include "json.h"
 
 #define EACH_BYTE(value)	(UINT64CONST(0x0101010101010101) * (value))

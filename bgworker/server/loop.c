@@ -13,7 +13,7 @@
 #include "utils/memutils.h"
 #include "utils/wait_event.h"
 
-#include "compat.h"
+#include "common/compat.h"
 #include "crashes.h"
 #include "server.h"
 

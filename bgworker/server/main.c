@@ -21,7 +21,7 @@
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 
-#include "compat.h"
+#include "common/compat.h"
 #include "crashes.h"
 #include "server.h"
 

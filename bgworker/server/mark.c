@@ -30,8 +30,8 @@
 #include "utils/timestamp.h"
 #include "utils/uuid.h"
 
-#include "compat.h"
-#include "idem_shared.h"
+#include "common/compat.h"
+#include "common/idem_shared.h"
 #include "crashes.h"
 #include "outbox.h"
 

@@ -26,9 +26,9 @@
 #include "utils/timestamp.h"
 #include "utils/uuid.h"
 
-#include "compat.h"
-#include "idem_member.h"
-#include "idem_shared.h"
+#include "common/compat.h"
+#include "catalog/idem_member.h"
+#include "common/idem_shared.h"
 #include "outbox.h"
 
 /* ---- transactions ---- */

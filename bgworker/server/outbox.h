@@ -14,7 +14,7 @@
 #include "executor/spi.h"
 
 #include "server.h"
-#include "statements.h"
+#include "core/statements.h"
 
 /* takes the columns of a row; false: no more rows are wanted */
 typedef bool (*RelayValuesSink) (void *arg, const Datum *values, const bool *nulls);

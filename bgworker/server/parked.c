@@ -15,8 +15,8 @@
 #include "utils/memutils.h"
 #include "utils/uuid.h"
 
-#include "compat.h"
-#include "idem_shared.h"
+#include "common/compat.h"
+#include "common/idem_shared.h"
 #include "outbox.h"
 
 /*

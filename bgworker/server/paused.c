@@ -24,7 +24,7 @@
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
 
-#include "compat.h"
+#include "common/compat.h"
 #include "crashes.h"
 #include "outbox.h"
 

@@ -15,7 +15,7 @@
 #include "storage/fd.h"
 #include "utils/guc.h"
 
-#include "compat.h"
+#include "common/compat.h"
 #include "server.h"
 
 void

@@ -14,8 +14,8 @@
 #include "utils/snapmgr.h"
 #include "utils/uuid.h"
 
-#include "compat.h"
-#include "idem_standby.h"
+#include "common/compat.h"
+#include "failover/idem_standby.h"
 #include "convert.h"
 #include "crashes.h"
 #include "outbox.h"

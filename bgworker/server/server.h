@@ -10,8 +10,8 @@
 
 #include "postgres.h"
 
-#include "host.h"
-#include "idem_shared.h"
+#include "core/host.h"
+#include "common/idem_shared.h"
 
 /* server/slot.c */
 extern IdemShared *relay_shared;

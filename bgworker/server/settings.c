@@ -16,7 +16,7 @@
 #include "utils/lsyscache.h"
 
 #include "server.h"
-#include "statements.h"
+#include "core/statements.h"
 
 /* A column of the result; 0 for NULL. */
 static Datum

@@ -15,7 +15,7 @@
 #include "storage/ipc.h"
 #include "utils/guc.h"
 
-#include "compat.h"
+#include "common/compat.h"
 #include "crashes.h"
 #include "server.h"
 

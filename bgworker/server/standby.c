@@ -10,8 +10,8 @@
  */
 #include "postgres.h"
 
-#include "idem_standby.h"
-#include "host.h"
+#include "failover/idem_standby.h"
+#include "core/host.h"
 
 /* a longer wait shows in idem.relay_status */
 #define SHOWN_AFTER_USEC	INT64CONST(1000000)

@@ -18,11 +18,11 @@ endif
 build/idem-relay: $(addprefix build/,$(RELAY_OBJS) $(HOST_OBJS:%=standalone/%))
 	$(CC) $(CFLAGS) $^ $(call libs_of,libpq) $(LDFLAGS) -o $@
 
-build/idem-kafka: $(addprefix build/,$(PROGRAM_OBJS) kafka/wire.o)
+build/idem-kafka: $(addprefix build/,$(PROGRAM_OBJS) kafka/protocol/wire.o)
 	$(CC) $(CFLAGS) $^ $(PROGRAM_LIBS) $(LDFLAGS) -o $@
 
 LIBPQ_CPPFLAGS := $(shell pkg-config --silence-errors --cflags libpq)
-build/%.o: ../%.c ../../idem.control ../../src/idem_figures.h $(wildcard ../*.h ../*/*.h) | check-librdkafka check-libpq
+build/%.o: ../%.c ../../idem.control ../../src/common/idem_figures.h $(wildcard ../*/*.h ../kafka/*/*.h) | check-librdkafka check-libpq
 	@mkdir -p $(@D)
 	$(CC) -D_GNU_SOURCE $(RELAY_CPPFLAGS) $(LIBPQ_CPPFLAGS) $(CPPFLAGS) -fwrapv -fno-strict-aliasing \
 		-Wall -Wextra -Wno-format-truncation -Wno-unknown-warning-option $(CFLAGS) $(COPT) -c $< -o $@

@@ -6,7 +6,7 @@
  *-------------------------------------------------------------------------
  */
 #include "standalone.h"
-#include "statements.h"
+#include "core/statements.h"
 
 /* rows that were marked since the last flush */
 static int	unflushed = 0;

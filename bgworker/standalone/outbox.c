@@ -6,7 +6,7 @@
  *-------------------------------------------------------------------------
  */
 #include "standalone.h"
-#include "statements.h"
+#include "core/statements.h"
 
 uint32_t
 relay_outbox_begin(RelayWorker *w, bool sends)

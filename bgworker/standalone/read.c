@@ -9,7 +9,7 @@
  *
  *-------------------------------------------------------------------------
  */
-#include "reading.h"
+#include "core/reading.h"
 #include "standalone.h"
 
 #define BATCH_BYTES		4000000

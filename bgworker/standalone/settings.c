@@ -6,7 +6,7 @@
  *-------------------------------------------------------------------------
  */
 #include "standalone.h"
-#include "statements.h"
+#include "core/statements.h"
 
 void
 relay_settings_read(RelayWorker *w, const int *topics, int n, RelaySettingsSink sink)

@@ -10,7 +10,7 @@
 
 #include <libpq-fe.h>
 
-#include "host.h"
+#include "core/host.h"
 
 /* standalone/process.c */
 typedef struct RelayOptions

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * standalone/test_points.c
- *		The points of src/idem_test.c, in the test build of idem-relay.
+ *		The points of src/common/idem_test.c, in the test build of idem-relay.
  *
  * A second connection reads idem.test_points from the server, and waits for the locks.
  *

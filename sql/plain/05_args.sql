@@ -1,5 +1,5 @@
 --
--- Checks of arguments, as in src/idem_args.c and src/idem_headers.c
+-- Checks of arguments, as in src/common/idem_args.c and src/common/idem_headers.c
 --
 -- A check returns its value, because an assignment is much cheaper than PERFORM.  Text is compared in the
 -- collation "C", whatever collation the caller's argument has.

@@ -1,5 +1,5 @@
 --
--- The inbox, as in src/outbox/idem_inbox.c
+-- The inbox, as in src/inbox/idem_inbox.c
 --
 
 -- A sweep inserts or updates the row of a leaf in each transaction that deletes ids from it.  Rows may be missing.

@@ -13,10 +13,10 @@
 #include "miscadmin.h"
 #include "utils/builtins.h"
 
-#include "compat.h"
+#include "common/compat.h"
 #include "idem_canonical.h"
-#include "idem_errors.h"
-#include "idem_utf8.h"
+#include "common/idem_errors.h"
+#include "common/idem_utf8.h"
 
 static bool
 mode_is(const text *name, const char *mode)

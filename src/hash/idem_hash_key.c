@@ -25,10 +25,10 @@
 #include "utils/rel.h"
 #include "utils/timestamp.h"
 
-#include "compat.h"
-#include "idem_args.h"
-#include "idem_errors.h"
-#include "idem_relation.h"
+#include "common/compat.h"
+#include "common/idem_args.h"
+#include "common/idem_errors.h"
+#include "catalog/idem_relation.h"
 
 /*
  * As long as the hash at least, as RFC 2104 (section 3) asks; above 64 bytes

@@ -13,12 +13,12 @@
 #include "utils/fmgrprotos.h"
 #include "utils/numeric.h"
 
-#include "compat.h"
+#include "common/compat.h"
 #include "idem_canonical.h"
-#include "idem_guc.h"
+#include "common/idem_guc.h"
 #include "idem_json_size.h"
-#include "idem_limit.h"
-#include "idem_utf8.h"
+#include "common/idem_limit.h"
+#include "common/idem_utf8.h"
 
 /* the longest escape of a character: \u0001 */
 #define ESCAPE_MAX		6

@@ -11,9 +11,9 @@
 #include "utils/memutils.h"
 
 #include "canonical/canonical_text.h"
-#include "compat.h"
+#include "common/compat.h"
 #include "idem_canonical.h"
-#include "idem_errors.h"
+#include "common/idem_errors.h"
 
 static void
 check_interrupts(void *ctx pg_attribute_unused())

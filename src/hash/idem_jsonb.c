@@ -17,10 +17,10 @@
 #include "utils/memutils.h"
 #include "utils/numeric.h"
 
-#include "compat.h"
+#include "common/compat.h"
 #include "idem_canonical.h"
-#include "idem_errors.h"
-#include "idem_utf8.h"
+#include "common/idem_errors.h"
+#include "common/idem_utf8.h"
 
 /* What fits without allocating. */
 #define SHORT_NUMBER_DIGITS 128

@@ -13,8 +13,8 @@
 #include "catalog/pg_type.h"
 #include "miscadmin.h"
 
-#include "compat.h"
-#include "idem_errors.h"
+#include "common/compat.h"
+#include "common/idem_errors.h"
 #include "idem_pointer.h"
 
 /* each pointer is looked at for each value that it may lead to */

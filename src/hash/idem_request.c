@@ -22,15 +22,15 @@
 #include "utils/builtins.h"
 #include "utils/fmgrprotos.h"
 
-#include "compat.h"
-#include "idem_args.h"
+#include "common/compat.h"
+#include "common/idem_args.h"
 #include "idem_canonical.h"
-#include "idem_errors.h"
+#include "common/idem_errors.h"
 #include "idem_hash.h"
 #include "idem_json_size.h"
-#include "idem_limit.h"
+#include "common/idem_limit.h"
 #include "idem_select.h"
-#include "idem_utf8.h"
+#include "common/idem_utf8.h"
 
 /* What jsonb can hold; more takes gigabytes of memory before it is refused. */
 #define SELECT_MAX_BYTES	JENTRY_OFFLENMASK

@@ -15,8 +15,8 @@
 #include "miscadmin.h"
 #include "utils/memutils.h"
 
-#include "compat.h"
-#include "idem_errors.h"
+#include "common/compat.h"
+#include "common/idem_errors.h"
 #include "idem_select.h"
 
 /*

@@ -17,7 +17,7 @@
 #include "utils/memutils.h"
 #include "utils/timestamp.h"
 
-#include "compat.h"
+#include "common/compat.h"
 #include "daily_sweep.h"
 #include "databases.h"
 #include "start_worker.h"

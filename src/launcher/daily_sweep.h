@@ -10,7 +10,7 @@
 
 #include "datatype/timestamp.h"
 
-#include "idem_shared.h"
+#include "common/idem_shared.h"
 
 extern TimestampTz sweep_databases(const IdemShared *shared, bool reloaded, TimestampTz relay_since, bool *refused);
 

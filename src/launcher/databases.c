@@ -18,9 +18,9 @@
 #include "utils/snapmgr.h"
 #include "utils/timestamp.h"
 
-#include "compat.h"
+#include "common/compat.h"
 #include "databases.h"
-#include "idem_guc.h"
+#include "common/idem_guc.h"
 #include "outbox/idem_shmem.h"
 
 Database   *database;

@@ -10,7 +10,7 @@
 
 #include "datatype/timestamp.h"
 
-#include "idem_shared.h"
+#include "common/idem_shared.h"
 
 /* a database of the server */
 typedef struct Database

@@ -21,7 +21,7 @@
 #include "tcop/utility.h"
 #include "utils/acl.h"
 
-#include "compat.h"
+#include "common/compat.h"
 #include "idem_databases.h"
 #include "outbox/idem_shmem.h"
 

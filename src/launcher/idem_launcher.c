@@ -37,7 +37,7 @@
 #include "utils/timestamp.h"
 #include "utils/wait_event.h"
 
-#include "compat.h"
+#include "common/compat.h"
 #include "daily_sweep.h"
 #include "databases.h"
 #include "idem_launcher.h"

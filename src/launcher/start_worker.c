@@ -10,7 +10,7 @@
 #include "miscadmin.h"
 #include "utils/timestamp.h"
 
-#include "compat.h"
+#include "common/compat.h"
 #include "start_worker.h"
 
 /* workers that have just ended still count for a moment, so the log tells only after this time that there is no room */

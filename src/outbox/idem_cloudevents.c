@@ -16,10 +16,10 @@
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
 
-#include "compat.h"
+#include "common/compat.h"
 #include "idem_cloudevents.h"
-#include "idem_errors.h"
-#include "idem_formats.h"
+#include "common/idem_errors.h"
+#include "common/idem_formats.h"
 
 #define PREFIX			"ce_"
 #define PREFIX_LEN		((int) strlen(PREFIX))

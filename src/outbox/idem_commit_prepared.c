@@ -22,9 +22,9 @@
 #include "utils/inval.h"
 #include "utils/timestamp.h"
 
-#include "compat.h"
+#include "common/compat.h"
 #include "idem_commit_prepared.h"
-#include "idem_relation.h"
+#include "catalog/idem_relation.h"
 #include "idem_shmem.h"
 
 /* how many milliseconds the notes of a prepared transaction are waited for, if it has any */

@@ -42,14 +42,14 @@
 #include "utils/lsyscache.h"
 #include "utils/resowner.h"
 
-#include "compat.h"
-#include "idem_citus.h"
-#include "idem_clock.h"
+#include "common/compat.h"
+#include "catalog/idem_citus.h"
+#include "common/idem_clock.h"
 #include "idem_commit_prepared.h"
-#include "idem_guc.h"
+#include "common/idem_guc.h"
 #include "idem_note.h"
 #include "idem_prepared.h"
-#include "idem_relation.h"
+#include "catalog/idem_relation.h"
 #include "idem_shmem.h"
 
 static IdemNotes noted;			/* by the running transaction; cleared when it ends */

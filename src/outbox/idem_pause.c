@@ -22,9 +22,9 @@
 #include "utils/builtins.h"
 #include "utils/inval.h"
 
-#include "compat.h"
+#include "common/compat.h"
 #include "idem_note.h"
-#include "idem_relation.h"
+#include "catalog/idem_relation.h"
 
 /* the last number that a sequence has given */
 #define LAST_SEQ		"(SELECT last_value - (NOT is_called)::integer FROM idem.outbox_seq)"

@@ -8,7 +8,7 @@
 #ifndef IDEM_PREPARED_H
 #define IDEM_PREPARED_H
 
-#include "idem_shared.h"
+#include "common/idem_shared.h"
 
 /* what a transaction has to tell the relay when it commits */
 typedef struct IdemNotes

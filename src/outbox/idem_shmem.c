@@ -13,8 +13,8 @@
 #include "storage/lwlock.h"
 #include "storage/shmem.h"
 
-#include "compat.h"
-#include "idem_guc.h"
+#include "common/compat.h"
+#include "common/idem_guc.h"
 #include "idem_prepared.h"
 #include "idem_shmem.h"
 

@@ -8,7 +8,7 @@
 #ifndef IDEM_SHMEM_H
 #define IDEM_SHMEM_H
 
-#include "idem_shared.h"
+#include "common/idem_shared.h"
 
 extern void idem_shmem_init(void);
 extern IdemShared *idem_shared_memory(void);

@@ -12,7 +12,7 @@
 #include "utils/inval.h"
 #include "utils/rel.h"
 
-#include "compat.h"
+#include "common/compat.h"
 #include "idem_note.h"
 
 /*

@@ -20,14 +20,14 @@
 #include "utils/timestamp.h"
 #include "utils/tuplestore.h"
 
-#include "compat.h"
+#include "common/compat.h"
 #include "hash/idem_json_size.h"
-#include "idem_args.h"
-#include "idem_clock.h"
-#include "idem_errors.h"
-#include "idem_guc.h"
+#include "common/idem_args.h"
+#include "common/idem_clock.h"
+#include "common/idem_errors.h"
+#include "common/idem_guc.h"
 #include "idem_key.h"
-#include "idem_retry.h"
+#include "common/idem_retry.h"
 #include "record_claim.h"
 
 #define USECS_PER_MS		INT64CONST(1000)

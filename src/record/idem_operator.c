@@ -12,14 +12,14 @@
 #include "utils/builtins.h"
 #include "utils/timestamp.h"
 
-#include "compat.h"
-#include "idem_args.h"
-#include "idem_clock.h"
-#include "idem_errors.h"
-#include "idem_guc.h"
+#include "common/compat.h"
+#include "common/idem_args.h"
+#include "common/idem_clock.h"
+#include "common/idem_errors.h"
+#include "common/idem_guc.h"
 #include "idem_key.h"
 #include "idem_owner.h"
-#include "idem_retry.h"
+#include "common/idem_retry.h"
 
 /* The same for an operator. */
 static void

@@ -10,7 +10,7 @@
 
 #include "fmgr.h"
 
-#include "idem_guc.h"
+#include "common/idem_guc.h"
 #include "record_answer.h"
 #include "record_store.h"
 

@@ -12,10 +12,10 @@
 #include "fmgr.h"
 #include "funcapi.h"
 
-#include "compat.h"
-#include "idem_args.h"
-#include "idem_clock.h"
-#include "idem_retry.h"
+#include "common/compat.h"
+#include "common/idem_args.h"
+#include "common/idem_clock.h"
+#include "common/idem_retry.h"
 #include "record_store.h"
 
 #define SWEEP_MAX_ROWS	10000

@@ -19,8 +19,8 @@
 #include "utils/json.h"
 #include "utils/memutils.h"
 
-#include "compat.h"
-#include "idem_guc.h"
+#include "common/compat.h"
+#include "common/idem_guc.h"
 #include "record_answer.h"
 
 typedef struct Problem

@@ -15,11 +15,11 @@
 #include "utils/builtins.h"
 #include "utils/timestamp.h"
 
-#include "compat.h"
-#include "idem_failover.h"
-#include "idem_guc.h"
-#include "idem_shared.h"
-#include "idem_uuid.h"
+#include "common/compat.h"
+#include "failover/idem_failover.h"
+#include "common/idem_guc.h"
+#include "common/idem_shared.h"
+#include "common/idem_uuid.h"
 #include "record_answer.h"
 #include "record_claim.h"
 

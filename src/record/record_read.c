@@ -22,8 +22,8 @@
 #include "utils/rel.h"
 #include "utils/snapmgr.h"
 
-#include "compat.h"
-#include "idem_lock.h"
+#include "common/compat.h"
+#include "common/idem_lock.h"
 #include "record_statement.h"
 #include "record_store.h"
 

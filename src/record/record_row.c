@@ -14,8 +14,8 @@
 #include "utils/timestamp.h"
 #include "utils/xid8.h"
 
-#include "compat.h"
-#include "idem_args.h"
+#include "common/compat.h"
+#include "common/idem_args.h"
 #include "record_row.h"
 
 const Oid	record_column_types[RECORD_NCOLUMNS] = {

@@ -21,7 +21,7 @@
 #include "utils/guc.h"
 #include "utils/syscache.h"
 
-#include "compat.h"
+#include "common/compat.h"
 #include "record_statement.h"
 
 /*

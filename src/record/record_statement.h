@@ -8,7 +8,7 @@
 #ifndef RECORD_STATEMENT_H
 #define RECORD_STATEMENT_H
 
-#include "idem_relation.h"
+#include "catalog/idem_relation.h"
 
 /* who the caller was, to be put back */
 typedef struct RecordRights

@@ -11,7 +11,7 @@
 #ifndef RECORD_STORE_H
 #define RECORD_STORE_H
 
-#include "idem_guc.h"
+#include "common/idem_guc.h"
 #include "record_row.h"
 
 /* who and which */

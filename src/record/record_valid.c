@@ -13,7 +13,7 @@
 #include "utils/builtins.h"
 #include "utils/typcache.h"
 
-#include "compat.h"
+#include "common/compat.h"
 #include "record_row.h"
 
 /*

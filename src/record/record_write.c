@@ -31,10 +31,10 @@
 #include "utils/timestamp.h"
 #include "utils/xid8.h"
 
-#include "compat.h"
-#include "idem_citus.h"
-#include "idem_failover.h"
-#include "idem_version.h"
+#include "common/compat.h"
+#include "catalog/idem_citus.h"
+#include "failover/idem_failover.h"
+#include "catalog/idem_version.h"
 #include "record_statement.h"
 #include "record_store.h"
 

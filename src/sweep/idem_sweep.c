@@ -21,10 +21,10 @@
 #include "tcop/tcopprot.h"
 #include "utils/lsyscache.h"
 
-#include "compat.h"
-#include "idem_clock.h"
-#include "idem_relation.h"
-#include "idem_shared.h"
+#include "common/compat.h"
+#include "common/idem_clock.h"
+#include "catalog/idem_relation.h"
+#include "common/idem_shared.h"
 #include "record/record_store.h"
 #include "sweep.h"
 

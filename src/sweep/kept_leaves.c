@@ -14,11 +14,11 @@
 #include "storage/bufmgr.h"
 #include "utils/rel.h"
 
-#include "compat.h"
-#include "idem_clock.h"
-#include "idem_guc.h"
-#include "idem_relation.h"
-#include "idem_shared.h"
+#include "common/compat.h"
+#include "common/idem_clock.h"
+#include "common/idem_guc.h"
+#include "catalog/idem_relation.h"
+#include "common/idem_shared.h"
 
 /*
  * Whether a leaf has rows.  One that another session has locked is taken to have none.  Ids of the inbox are

@@ -15,7 +15,7 @@
 #include "datatype/timestamp.h"
 #include "fmgr.h"
 
-#include "idem_relation.h"
+#include "catalog/idem_relation.h"
 
 /* what a sweep came to */
 typedef struct Sweep

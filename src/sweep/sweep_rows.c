@@ -17,12 +17,12 @@
 #include "storage/itemptr.h"
 #include "utils/rel.h"
 
-#include "compat.h"
-#include "idem_clock.h"
-#include "idem_guc.h"
-#include "idem_relation.h"
-#include "idem_shared.h"
-#include "idem_uuid.h"
+#include "common/compat.h"
+#include "common/idem_clock.h"
+#include "common/idem_guc.h"
+#include "catalog/idem_relation.h"
+#include "common/idem_shared.h"
+#include "common/idem_uuid.h"
 #include "record/record_statement.h"
 #include "sweep.h"
 

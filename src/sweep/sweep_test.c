@@ -13,7 +13,7 @@
 #include "postmaster/bgworker.h"
 #include "utils/timestamp.h"
 
-#include "compat.h"
+#include "common/compat.h"
 #include "sweep.h"
 
 /* test_sweep() -> void: has a worker sweep this database, and waits until it has ended. */

@@ -11,8 +11,8 @@
 #include "utils/datetime.h"
 #include "utils/timestamp.h"
 
-#include "compat.h"
-#include "idem_guc.h"
+#include "common/compat.h"
+#include "common/idem_guc.h"
 #include "sweep.h"
 
 /*

@@ -16,7 +16,7 @@
 #include "utils/resowner.h"
 #include "utils/snapmgr.h"
 
-#include "compat.h"
+#include "common/compat.h"
 #include "sweep.h"
 
 /* A setting until the end of this transaction. */

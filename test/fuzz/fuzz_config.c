@@ -6,9 +6,9 @@
 #include <sys/mman.h>
 #include <sys/stat.h>
 
-#include "client/client.h"
-#include "client/properties.h"
-#include "kafka/private.h"
+#include "kafka/client/client.h"
+#include "kafka/client/properties.h"
+#include "kafka/program/private.h"
 
 #define MAX_INPUT	1024
 

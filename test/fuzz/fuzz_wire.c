@@ -8,7 +8,7 @@
 #include <assert.h>
 
 /* NOLINTNEXTLINE(bugprone-suspicious-include): fills its input without starting a process */
-#include "../../bgworker/client/program.c"
+#include "../../bgworker/kafka/client/program.c"
 
 int			LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

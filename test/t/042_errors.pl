@@ -28,9 +28,9 @@ like($rows, qr/^\| transient \|.*every error that is not in this table/m, 'what 
 my $program = PostgreSQL::Test::Utils::tempdir() . '/errors';
 my $flags = `pkg-config --cflags --libs rdkafka`;
 my ($output, $errors) = ('', '');
-IPC::Run::run([ 'cc', '-Wall', '-Wextra', '-Werror', '-I', 'bgworker', '-o', $program, 'test/errors.c', 'bgworker/rules/errors.c', split ' ', $flags ],
-	'>&', \$errors) or BAIL_OUT("test/errors.c: $errors");
-IPC::Run::run([$program], '>', \$output) or BAIL_OUT('test/errors.c failed');
+IPC::Run::run([ 'cc', '-Wall', '-Wextra', '-Werror', '-I', 'bgworker', '-o', $program, 'test/harness/errors.c', 'bgworker/rules/errors.c', split ' ', $flags ],
+	'>&', \$errors) or BAIL_OUT("test/harness/errors.c: $errors");
+IPC::Run::run([$program], '>', \$output) or BAIL_OUT('test/harness/errors.c failed');
 
 my %relay = map { split / / } split /\n/, $output;
 cmp_ok(scalar keys %relay, '>', 150, 'the library names its errors');

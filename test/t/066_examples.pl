@@ -22,9 +22,9 @@ $kafka->create_topic("payments.payment-$_", 1) foreach qw(authorized corrected);
 my $node = Idem::Cluster->start_new('main', kafka => $kafka, databases => 'books', extension => 0, conf => "fsync = off\n");
 my $folder = PostgreSQL::Test::Utils::tempdir('examples');
 @ENV{qw(PGHOST PGPORT)} = ($node->host, $node->port);
-system_or_bail('cp', '-R', (map { "examples/$_" } qw(partner-file refund books csvfile.py bankfile.py)), 'test/data/settlement-stripe.csv', $folder);
+system_or_bail('cp', '-R', (map { "examples/$_" } qw(partner-file refund books lib)), 'test/data/settlement-stripe.csv', $folder);
 
-command_ok([ '/usr/bin/python3', '-B', 'test/files.py' ], 'the file readers: cases, properties and a fuzz');
+command_ok([ '/usr/bin/python3', '-B', 'test/harness/files.py' ], 'the file readers: cases, properties and a fuzz');
 
 # The blocks of commands in the README of an example.
 sub commands

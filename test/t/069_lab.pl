@@ -1,4 +1,4 @@
-# The lab of examples/cashback: each failure does its harm, its guard keeps it from that,
+# The lab of examples/showcase/lab: each failure does its harm, its guard keeps it from that,
 # and the page is told what the tables and the topic hold.
 
 use strict;

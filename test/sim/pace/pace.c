@@ -189,7 +189,7 @@ topic_of(int seq)
 	return world.shape->kind == MISSING ? seq + 1 : world.shape->kind == ALONE_MANY ? 1 + seq % ALONE_TOPICS : 1;
 }
 
-/* The number of a topic, as bgworker/topics.c gives it. */
+/* The number of a topic, as bgworker/core/topics.c gives it. */
 static int
 number_of(int name, bool backlog)
 {

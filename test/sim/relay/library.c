@@ -94,7 +94,7 @@ enqueue_new(World *world, Producer *producer, int topic, int partition, Message 
 	enqueue(queue, message);
 }
 
-/* A row is refused at once, as by produce in bgworker/kafka/main.c.  Earlier ones are still sent. */
+/* A row is refused at once, as by produce in bgworker/kafka/program/main.c.  Earlier ones are still sent. */
 static void
 refuse(World *world, Producer *producer, const Message *message, RelayClass class)
 {

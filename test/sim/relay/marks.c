@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * marks.c
- *		What the worker writes: marks and refusals, as bgworker/writeback.c has it.
+ *		What the worker writes: marks and refusals, as bgworker/core/writeback.c has it.
  *
  *-------------------------------------------------------------------------
  */

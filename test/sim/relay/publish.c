@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * publish.c
- *		Reading rows of the outbox, and sending them, as bgworker/publish.c does.
+ *		Reading rows of the outbox, and sending them, as bgworker/core/publish.c does.
  *
  *-------------------------------------------------------------------------
  */
@@ -15,7 +15,7 @@
 
 #define NAME_HASH(topic) ((uint64_t) ((topic) + 1) * UINT64_C(0x9e3779b97f4a7c15))
 
-/* ---- numbers of topics, as bgworker/topics.c gives them ---- */
+/* ---- numbers of topics, as bgworker/core/topics.c gives them ---- */
 
 int
 topic_of(const World *world, int number)

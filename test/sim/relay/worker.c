@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * worker.c
- *		The worker: its loop, as bgworker/relay.c runs it.
+ *		The worker: its loop, as bgworker/core/relay.c runs it.
  *
  * Each of its phases is a step; whatever else happens, happens between two.
  *
@@ -173,7 +173,7 @@ hear_producer(World *world, Producer *producer, RelayProducer which)
 	}
 }
 
-/* As hear_loss in bgworker/producers.c. */
+/* As hear_loss in bgworker/core/producers.c. */
 static void
 hear_loss(World *world)
 {

@@ -1,0 +1,367 @@
+/*-------------------------------------------------------------------------
+ *
+ * core/producers.c
+ *		The worker's two producers: the stream and the probe.
+ *
+ * The rules decide when a producer is ended and rebuilt, and kafka/client/ talks to the Kafka program.  This
+ * file connects the two: it does what the rules want, and tells them what librdkafka reports.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "host.h"
+
+/*
+ * pause after librdkafka could not make a client beside the stream, for example because a certificate is
+ * gone
+ */
+#define NO_CLIENT_USEC	INT64_C(10000000)
+
+/*
+ * the errors of refused rows, until they are written into the table; the index is that of the
+ * row's entry in RelayRules
+ */
+static char *refusal_text[RELAY_MAX_WINDOW];
+
+/* when rows that were sent were written, by the same index; and the time of the reports being heard */
+static int64_t created_at[RELAY_MAX_WINDOW];
+static int64_t heard_at;
+
+/* Keeps the error of a refused row until relay_write has noted it. */
+void
+relay_producers_note_text(uint64_t ticket, const char *text)
+{
+	char	  **kept = &refusal_text[ticket & UINT32_MAX];
+
+	free(*kept);
+	*kept = relay_allocated(strdup(text));
+}
+
+/* The error of a refused row. */
+const char *
+relay_producers_text(uint64_t ticket)
+{
+	const char *kept = refusal_text[ticket & UINT32_MAX];
+
+	return kept ? kept : "unknown error";
+}
+
+/* Sends a row through a producer.  *stop is set if the producer takes no more rows now. */
+void
+relay_producers_send(RelayWorker *w, RelayProducer producer, const RelayRecord *record,
+					 const RelayRow *row, uint64_t ticket, bool *stop)
+{
+	bool		stream = producer == RELAY_PRODUCER_STREAM;
+
+	if (!stream && w->probe == 0)
+	{
+		if (relay_now_usec() < w->probe_at)
+		{
+			relay_rules_queue_full(&w->rules, ticket, relay_now_usec());
+			*stop = true;
+			return;
+		}
+		w->probe = relay_client_open(w->config, true);
+	}
+	created_at[ticket & UINT32_MAX] = record->created_at;
+	relay_client_produce(stream ? w->stream : w->probe, record, row->topic, row->partition, ticket, stream && !w->rules.lingers,
+						 relay_standby_needs(w));
+}
+
+/* ---- reports, errors and answers ---- */
+
+static void
+hear_report(RelayWorker *w, const RelayKafkaEvent *event, int64_t now)
+{
+	if (event->persisted)
+	{
+		if (w->outage || w->explained)
+			w->remedy = NULL;
+		w->outage = w->explained = false;
+		relay_count_stored(w, heard_at - created_at[event->ticket & UINT32_MAX]);
+		relay_rules_persisted(&w->rules, event->ticket, event->partition, event->offset, now);
+		return;
+	}
+	relay_count_failure(w, w->rules.entry[event->ticket & UINT32_MAX].row.topic, event->class, event->text);
+	if (event->class == RELAY_CLASS_ROW || event->class == RELAY_CLASS_SIZE)
+		relay_producers_note_text(event->ticket, event->text);
+	relay_rules_failed(&w->rules, event->ticket, event->class, now);
+}
+
+static void
+hear_fatal(RelayWorker *w, RelayProducer producer, const RelayKafkaEvent *event, int64_t now)
+{
+	relay_note_error(w, event->text);
+	relay_host_log(RELAY_LOG, relay_format("a Kafka producer failed and is rebuilt: %s", event->text), NULL, NULL);
+	if (producer == RELAY_PRODUCER_STREAM)
+		relay_rules_stream_failed(&w->rules, now);
+	else
+		relay_rules_end_probe(&w->rules);
+}
+
+/*
+ * Notes why there is no connection.  "Connection refused" does not replace another error:
+ * librdkafka tries each address of a host, and nothing may listen at one of them.
+ */
+static void
+hear_error(RelayWorker *w, const char *text)
+{
+	bool		refused = strstr(text, "Connection refused") != NULL;
+
+	if (refused && w->explained)
+		return;
+	/* Kafka closes idle connections, and those whose login has expired */
+	if (strstr(text, "Disconnected") != NULL && relay_config_hint(w->config, text) == NULL)
+		return;
+	w->explained = !refused;
+	relay_note_cause(w, w->config, text);
+}
+
+/*
+ * Handles a line of librdkafka's log.  Some versions say only there why a broker has closed a
+ * connection, for example because its port wants TLS.
+ */
+static void
+hear_log(RelayWorker *w, const char *text)
+{
+	const char *error = strstr(text, "]: ");
+
+	relay_host_log(RELAY_DEBUG, text, NULL, NULL);
+	if (w->outage && !w->explained && strncmp(text, "FAIL: ", 6) == 0 && error != NULL &&
+		relay_config_hint(w->config, error) != NULL)
+		hear_error(w, error + 3);
+}
+
+/* The stream is gone, and no report is worth waiting for.  The rules say when the next one is made. */
+static void
+lose_stream(RelayWorker *w, int64_t now)
+{
+	relay_client_close(&w->stream);
+	relay_rules_stream_failed(&w->rules, now);
+	w->rules.give_up_at = now;
+}
+
+/* A program that is gone counts as two failed producers.  The next stream starts another one. */
+static void
+hear_loss(RelayWorker *w, const RelayKafkaEvent *event, int64_t now)
+{
+	relay_note_cause(w, w->config, event->text);
+	relay_host_log(RELAY_LOG, event->text, NULL, w->remedy);
+	w->figures.lost_programs++;
+	w->no_client = event->no_client;
+	relay_client_close(&w->probe);
+	relay_rules_end_probe(&w->rules);
+	lose_stream(w, now);
+}
+
+static void
+hear_not_opened(RelayWorker *w, RelayProducer producer, const RelayKafkaEvent *event, int64_t now)
+{
+	relay_note_cause(w, w->config, event->text);
+	if (producer == RELAY_PRODUCER_STREAM)
+	{
+		w->no_client = true;
+		lose_stream(w, now);
+		return;
+	}
+	w->probe_at = now + NO_CLIENT_USEC;
+	relay_rules_end_probe(&w->rules);
+}
+
+static void
+hear_event(RelayWorker *w, RelayProducer producer, const RelayKafkaEvent *event, int64_t now)
+{
+	switch (event->kind)
+	{
+		case RELAY_KAFKA_REPORT:
+			hear_report(w, event, now);
+			break;
+		case RELAY_KAFKA_OUTAGE:
+			w->outage = true;	/* the event does not say why */
+			break;
+		case RELAY_KAFKA_ERROR:
+			hear_error(w, event->text);
+			break;
+		case RELAY_KAFKA_FATAL:
+			hear_fatal(w, producer, event, now);
+			break;
+		case RELAY_KAFKA_LOG:
+			hear_log(w, event->text);
+			break;
+		case RELAY_KAFKA_OPENED:
+			w->no_client = false;
+			w->opened = true;
+			break;
+		case RELAY_KAFKA_NOT_OPENED:
+			hear_not_opened(w, producer, event, now);
+			break;
+		default:
+			break;
+	}
+}
+
+/* Kafka does not have a topic, or the relay may not use it: its events wait. */
+static void
+no_topic(RelayWorker *w, int topic, RelayClass class, bool missing, const char *text, int64_t now)
+{
+	relay_rules_no_topic(&w->rules, topic, class, now);
+	relay_stopped_note(w, topic, text, missing);
+}
+
+/* Handles Kafka's answer about a topic, or to the test of a changed configuration. */
+static void
+hear_answer(RelayWorker *w, const RelayKafkaEvent *answer, int64_t now)
+{
+	const char *kept = NULL;
+
+	if (answer->topic < 0)
+	{
+		relay_connection_tried(w, answer->text);
+		return;
+	}
+	w->outage = answer->class == RELAY_CLASS_RETURNED;
+	if (answer->text[0] != '\0' && !(w->outage && w->explained))
+		relay_note_cause(w, w->config, answer->text);
+	if (answer->partitions > 0 && w->rules.topic[answer->topic].partitions == 0)
+		kept = relay_stopped_keeps(w, answer->topic);
+	if (kept != NULL)
+		no_topic(w, answer->topic, RELAY_CLASS_TRANSIENT, false, kept, now);
+	else if (answer->partitions > 0)
+	{
+		relay_rules_partitions(&w->rules, answer->topic, answer->partitions, now);
+		relay_topics_in_use(answer->topic);
+	}
+	else if (answer->class == RELAY_CLASS_RETURNED)
+	{
+		relay_rules_no_answer(&w->rules, answer->topic);
+		if (answer->no_client)
+			relay_rules_ask_later(&w->rules, now + NO_CLIENT_USEC);
+	}
+	else
+		no_topic(w, answer->topic, answer->class, answer->missing, answer->text, now);
+}
+
+/* Handles what the Kafka program has sent.  Events of a producer that was closed since are dropped. */
+void
+relay_producers_hear(RelayWorker *w)
+{
+	RelayKafkaEvent event;
+	int64_t		now = relay_now_usec();
+
+	heard_at = relay_timestamp();
+	relay_program_receive(now);
+	while (relay_client_next(&event))
+	{
+		if (event.kind == RELAY_KAFKA_ANSWER)
+			hear_answer(w, &event, now);
+		else if (event.kind == RELAY_KAFKA_LOST)
+			hear_loss(w, &event, now);
+		else if (event.producer != 0 && (event.producer == w->stream || event.producer == w->probe))
+			hear_event(w, event.producer == w->stream ? RELAY_PRODUCER_STREAM : RELAY_PRODUCER_PROBE, &event, now);
+	}
+}
+
+/* ---- what the rules want ---- */
+
+static void
+rebuild_stream(RelayWorker *w)
+{
+	relay_client_close(&w->stream);
+	w->stream = relay_client_open(w->config, false);
+	relay_rules_stream_built(&w->rules, relay_now_usec());
+}
+
+/* Ends the probe.  It is rebuilt when it is next needed. */
+static void
+end_probe(RelayWorker *w)
+{
+	relay_client_close(&w->probe);
+	relay_rules_probe_built(&w->rules, relay_now_usec());
+}
+
+/* Whether Kafka keeps its own data in a topic.  It refuses events for it, and says that the topic is there. */
+static bool
+is_kafkas_own(const char *topic)
+{
+	return strcmp(topic, "__consumer_offsets") == 0 || strcmp(topic, "__transaction_state") == 0 ||
+		strcmp(topic, "__share_group_state") == 0;
+}
+
+/* Whether this database may write to a topic. */
+static bool
+allows(RelayWorker *w, int topic)
+{
+	const char *name = w->rules.topic[topic].name;
+	const char *cause;
+
+	if (is_kafkas_own(name))
+		cause = relay_format("topic \"%s\" belongs to Kafka itself", name);
+	else if (relay_config_allows(w->config, name))
+		return true;
+	else
+		cause = relay_format("topic \"%s\" is not among those of idem.topics in idem.kafka_config_file", name);
+	relay_note_cause(w, w->config, cause);
+	no_topic(w, topic, RELAY_CLASS_TARGET, true, cause, relay_now_usec());
+	return false;
+}
+
+/* Asks Kafka about the topics that the rules name, RELAY_ASK_TOPICS at most. */
+static void
+ask_for_topics(RelayWorker *w)
+{
+	int			numbers[RELAY_ASK_TOPICS];
+	const char *names[RELAY_ASK_TOPICS];
+	int			wanted;
+	int			n = 0;
+
+	if (w->stream == 0 || relay_client_is_asking())
+		return;
+	wanted = relay_rules_to_ask(&w->rules, numbers, RELAY_ASK_TOPICS, relay_now_usec());
+	for (int i = 0; i < wanted; i++)
+		if (allows(w, numbers[i]))
+		{
+			numbers[n] = numbers[i];
+			names[n++] = w->rules.topic[numbers[i]].name;
+		}
+	w->asked_at = relay_now_usec();
+	if (n > 0)
+		relay_client_ask(w->config, names, numbers, n);
+}
+
+/*
+ * When an unanswered question becomes an outage; RELAY_NEVER: no question is open, or the outage
+ * is known.
+ */
+int64_t
+relay_producers_silent_at(const RelayWorker *w)
+{
+	if (!relay_client_is_asking() || w->trying || w->outage)
+		return RELAY_NEVER;
+	return Max(w->asked_at, w->rules.stored_at) + SILENT_SEC * INT64_C(1000000);
+}
+
+/* Ends, purges and rebuilds the producers when the rules say so, and asks Kafka about topics. */
+void
+relay_producers_maintain(RelayWorker *w)
+{
+	RelayStreamAction action;
+
+	relay_rules_tick(&w->rules, relay_now_usec());
+	while ((action = relay_rules_stream_action(&w->rules, relay_now_usec())) != RELAY_STREAM_LEAVE)
+	{
+		if (action == RELAY_STREAM_REBUILD)
+		{
+			rebuild_stream(w);
+			break;
+		}
+		if (w->stream != 0)
+			relay_client_purge(w->stream, action == RELAY_STREAM_PURGE_ALL);
+	}
+	if (relay_rules_probe_ends(&w->rules, relay_now_usec()))
+		end_probe(w);
+	ask_for_topics(w);
+	if (relay_now_usec() >= relay_producers_silent_at(w))
+	{
+		w->outage = true;
+		relay_note_cause(w, w->config, relay_format("no answer from %s for %d s", w->brokers, SILENT_SEC));
+	}
+}

@@ -1,0 +1,63 @@
+/*-------------------------------------------------------------------------
+ *
+ * core/statements.h
+ *		The SQL that both hosts run.  %02d is the number of a leaf.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef RELAY_STATEMENTS_H
+#define RELAY_STATEMENTS_H
+
+/* Looks at the next $2 rows: the first unpublished one, and the last one if there may be more. */
+#define FIRST_ROW_NEAR \
+	"SELECT min(seq) FILTER (WHERE unpublished), CASE WHEN count(*) = $2 THEN max(seq) END" \
+	" FROM (SELECT seq, published_at IS NULL AND parked_at IS NULL AS unpublished" \
+	" FROM ONLY idem.outbox_%02d WHERE seq >= $1 ORDER BY seq LIMIT $2) AS rows"
+
+/* Looks at all rows by a sequential scan, which takes a third of the time of an index scan. */
+#define FIRST_ROW \
+	"SELECT min(seq + 0), (SELECT max(seq) FROM ONLY idem.outbox_%1$02d) FROM ONLY idem.outbox_%1$02d" \
+	" WHERE published_at IS NULL AND parked_at IS NULL"
+
+/*
+ * the marks as a table, and the condition for a row to be marked: it is found by ctid, or only
+ * by seq, and not by the index of event_id: many rows may have one event id
+ */
+#define MARKS \
+	"unnest($1::tid[], $2::bigint[], $3::uuid[], $4::integer[], $5::bigint[])" \
+	" AS m (tid, seq, event_id, partition, kafka_offset)"
+#define UNMARKED \
+	"o.seq = m.seq AND o.event_id IS NOT DISTINCT FROM m.event_id AND o.published_at IS NULL AND o.parked_at IS NULL"
+#define MARK(found_by) \
+	"UPDATE ONLY idem.outbox_%02d AS o SET published_at = clock_timestamp()," \
+	" kafka_partition = m.partition, kafka_offset = m.kafka_offset" \
+	" FROM " MARKS " WHERE " found_by UNMARKED
+
+#define MARK_ROWS		MARK("o.ctid = m.tid AND ")
+#define MARK_MOVED_ROWS	MARK("")
+#define FIND_UNMARKED \
+	"SELECT o.seq FROM ONLY idem.outbox_%02d AS o, " MARKS " WHERE " UNMARKED " LIMIT 1"
+
+/* the error if FIND_UNMARKED finds a row: counted as marked, it would be sent again and again */
+#define NOT_MARKED		"could not mark events of \"idem.outbox_%02d\" as published"
+
+/* the row is found by seq, and not by the index of event_id: many rows may have one event id */
+#define NOTE_REFUSAL \
+	"UPDATE ONLY idem.outbox_%02d SET attempts = $3, last_error = $4," \
+	" parked_at = CASE WHEN $5 THEN clock_timestamp() END" \
+	" WHERE seq = $1 AND event_id IS NOT DISTINCT FROM $2 AND published_at IS NULL AND parked_at IS NULL"
+
+/* for topics given by number and name; NULL: the topic has no row, and so the defaults */
+#define READ_SETTINGS(paused, partitioner) \
+	"SELECT used.number, t.on_failure = 'skip', t.timestamp_type = 'send', " paused ", " partitioner \
+	" FROM unnest($1::integer[], $2::text[]) AS used (number, topic) LEFT JOIN idem.topic AS t ON t.topic = used.topic"
+
+/* idem.paused came with version 0.2.0 of the extension */
+#define IS_PAUSED	"EXISTS (SELECT FROM idem.paused AS p WHERE p.topic = used.topic)"
+
+/* a RelayPartitioner; the column came with 0.3.0 */
+#define PARTITIONER "CASE t.partitioner WHEN 'crc32' THEN 1 WHEN 'fnv1a' THEN 2 ELSE 0 END"
+
+#define FIND_PAUSE	"SELECT FROM idem.paused WHERE topic IS NULL LIMIT 1"
+
+#endif							/* RELAY_STATEMENTS_H */

@@ -1,0 +1,122 @@
+/*-------------------------------------------------------------------------
+ *
+ * core/worker.c
+ *		What all files of the worker need: the time, transactions, the last error.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include <stdarg.h>
+#include <time.h>
+
+#include "host.h"
+
+volatile sig_atomic_t relay_told_to_end = false;
+
+static int64_t
+read_clock(clockid_t clock)
+{
+	struct timespec now;
+
+	clock_gettime(clock, &now);
+	return now.tv_sec * RELAY_SECOND + now.tv_nsec / 1000;
+}
+
+/* The time of a monotonic clock, in microseconds. */
+int64_t
+relay_now_usec(void)
+{
+	return read_clock(CLOCK_MONOTONIC);
+}
+
+/* The time of day, as a timestamptz. */
+int64_t
+relay_timestamp(void)
+{
+	return read_clock(CLOCK_REALTIME) - RELAY_EPOCH_SEC * RELAY_SECOND;
+}
+
+/* A formatted message, valid until the next call. */
+const char *
+relay_format(const char *format,...)
+{
+	static char text[RELAY_CONFIG_ERROR];
+	va_list		arguments;
+
+	va_start(arguments, format);
+	vsnprintf(text, sizeof(text), format, arguments);
+	va_end(arguments);
+	return text;
+}
+
+/* Passes on the result of an allocation, or ends the worker if it has failed. */
+void *
+relay_allocated(void *memory)
+{
+	if (memory == NULL)
+		relay_host_log(RELAY_FATAL, "out of memory", NULL, NULL);
+	return memory;
+}
+
+/* Notes an error for idem.relay_status. */
+void
+relay_note_error(RelayWorker *w, const char *text)
+{
+	relay_host_clip(w->figures.last_error, text, sizeof(w->figures.last_error));
+	w->figures.last_error_at = relay_timestamp();
+	w->remedy = NULL;
+}
+
+/* Notes an error of the connection to Kafka or of a topic, and how to correct it. */
+void
+relay_note_cause(RelayWorker *w, const RelayConfig *config, const char *text)
+{
+	relay_note_error(w, text);
+	w->remedy = relay_config_hint(config, text);
+}
+
+/* Whether an error only says that SIGTERM has cancelled the statement. */
+bool
+relay_cancelled(const RelayDbError *error)
+{
+	return relay_told_to_end && strcmp(error->sqlstate, "57014") == 0;
+}
+
+/*
+ * Whether one of the rows may have caused an error, for example through a trigger.  A lock, a
+ * full disk or a shutdown is no row's fault.
+ */
+bool
+relay_rows_at_fault(const RelayDbError *error)
+{
+	/* connection, rollback, resources, prerequisite state, operator, system */
+	static const char *const classes[] = {"08", "40", "53", "55", "57", "58", NULL};
+
+	for (int i = 0; classes[i] != NULL; i++)
+		if (strncmp(error->sqlstate, classes[i], 2) == 0)
+			return false;
+	return true;
+}
+
+/*
+ * Runs one transaction.  False: it raised an error.  The error is then logged and kept in
+ * w->error, and the transaction is aborted.
+ */
+bool
+relay_attempt(RelayWorker *w, void (*work) (RelayWorker *, void *), void *arg)
+{
+	static RelayDbError error;
+
+	w->error = relay_host_try(w, work, arg, &error) ? NULL : &error;
+	if (w->error != NULL && !relay_cancelled(w->error))
+		relay_note_error(w, error.message);
+	relay_rules_end(&w->rules);
+	return w->error == NULL;
+}
+
+/* idem.paused may have changed: it is read again before a row is sent, or a Kafka client is made. */
+void
+relay_look_at_pause_again(RelayWorker *w)
+{
+	w->paused = false;
+	w->looked &= w->stream != 0;
+}

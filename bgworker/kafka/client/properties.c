@@ -1,0 +1,209 @@
+/*-------------------------------------------------------------------------
+ *
+ * kafka/client/properties.c
+ *		The syntax of idem.kafka_config_file: Java's properties, with sections.
+ *
+ * In librdkafka's files a backslash is an ordinary character, and passwords have them.  So it continues
+ * no credential, and is an escape only in the two properties where Java's tools write one.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include <stdlib.h>
+#include <string.h>
+
+#include "properties.h"
+
+#define BLANKS	" \t\f\v"
+
+static char *
+skip_blanks(char *text)
+{
+	return text + strspn(text, BLANKS);
+}
+
+static char *
+trim(char *text)
+{
+	char	   *end = text + strlen(text);
+
+	while (end > text && strchr(BLANKS, end[-1]) != NULL)
+		*--end = '\0';
+	return skip_blanks(text);
+}
+
+static char *
+take_line(PropertyReader *reader)
+{
+	char	   *text = reader->rest;
+	char	   *end = text + strcspn(text, "\r\n");
+
+	reader->rest = end + (end[0] == '\r' && end[1] == '\n' ? 2 : end[0] != '\0');
+	reader->lines++;
+	*end = '\0';
+	/* a byte order mark; files that were joined have several */
+	return trim(strncmp(text, "\xEF\xBB\xBF", 3) == 0 ? text + 3 : text);
+}
+
+/*
+ * Appends the lines that continue a value.  False: a stray backslash would swallow a section, or
+ * put a secret into a value that is shown.
+ */
+static bool
+join_lines(PropertyReader *reader, char *value)
+{
+	size_t		len = strlen(value);
+
+	while (len > 0 && value[len - 1] == '\\')
+	{
+		const char *next = take_line(reader);
+
+		value += len - 1;
+		len = strlen(next);
+		if ((next[0] == '[' && next[len - 1] == ']') || strncmp(next, "sasl.", 5) == 0 || strncmp(next, "ssl.", 4) == 0)
+			return false;
+		memmove(value, next, len + 1);
+	}
+	return true;
+}
+
+/* Replaces Java's escapes.  False: one is malformed, or stands for a control character or a surrogate. */
+static bool
+unescape(char *text)
+{
+	char	   *to = text;
+
+	for (; *text != '\0'; text++)
+	{
+		char		hex[5] = "";
+		long		code;
+		bool		escaped = *text == '\\';
+
+		if (escaped)
+			text++;
+		if (!escaped || strchr("tnrfu", *text) == NULL)
+		{
+			*to++ = *text;
+			continue;
+		}
+		if (*text != 'u' || strspn(text + 1, "0123456789abcdefABCDEF") < 4)
+			return false;
+		code = strtol(memcpy(hex, text + 1, 4), NULL, 16);
+		text += 4;
+		if (code < ' ' || (code >= 0xD800 && code <= 0xDFFF))
+			return false;
+		if (code >= 0x800)
+			*to++ = (char) (0xE0 | code >> 12);
+		if (code >= 0x80)
+			*to++ = (char) ((code >= 0x800 ? 0x80 : 0xC0) | (code >> 6 & 0x3F));
+		*to++ = (char) (code >= 0x80 ? 0x80 | (code & 0x3F) : code);
+	}
+	*to = '\0';
+	return true;
+}
+
+/* Returns what is wrong with a property, or NULL. */
+static const char *
+take_property(PropertyReader *reader, char *name, PropertyLine *line)
+{
+	char	   *end = name + strcspn(name, "=:" BLANKS);
+	char	   *value = skip_blanks(end);
+
+	if (end == name || *end == '\0')
+		return "it must have the form name=value";
+	if (*value == '=' || *value == ':')
+		value++;
+	*end = '\0';
+	if (!strstr(name, "username") && !strstr(name, "password") && !strstr(name, "secret") && !join_lines(reader, value))
+		return "it ends with a backslash, but a property or section follows";
+	if ((strcmp(name, "bootstrap.servers") == 0 || strcmp(name, "sasl.jaas.config") == 0) && !unescape(value))
+		return "it has an unsupported escape sequence";
+	line->name = name;
+	line->value = trim(value);
+	return NULL;
+}
+
+/* Reads the next line that is not empty or a comment; false: there is none. */
+bool
+properties_next(PropertyReader *reader, PropertyLine *line)
+{
+	while (*reader->rest != '\0')
+	{
+		char	   *text = take_line(reader);
+		size_t		len = strlen(text);
+
+		if (len == 0 || *text == '#' || *text == '!')
+			continue;
+		*line = (PropertyLine) {.number = reader->lines};
+		if (*text != '[')
+			line->mistake = take_property(reader, text, line);
+		else if (len < 3 || text[len - 1] != ']')
+			line->mistake = "a section begins with the name of a database in brackets, for example [shop]";
+		else
+		{
+			text[len - 1] = '\0';
+			line->section = text + 1;
+		}
+		return true;
+	}
+	return false;
+}
+
+/* The name of a section without blanks and quotes around it. */
+char *
+properties_bare(char *section)
+{
+	char	   *name = trim(section);
+	size_t		len = strlen(name);
+
+	if (len < 2 || (*name != '"' && *name != '\'') || name[len - 1] != *name)
+		return name;
+	name[len - 1] = '\0';
+	return name + 1;
+}
+
+/* Takes the value of a JAAS option, in quotes or not; NULL: it is malformed. */
+static char *
+take_option(char **rest)
+{
+	char	   *value = skip_blanks(*rest);
+	char		quote = *value;
+	char	   *end = value + strcspn(value, ";" BLANKS);
+
+	if (quote == '"' || quote == '\'')
+		for (end = ++value; *end != quote; end++)
+		{
+			if (*end == '\\')
+				end++;
+			if (*end == '\0')
+				return NULL;
+		}
+	*rest = end + (*end != '\0');
+	*end = '\0';
+	return unescape(value) ? value : NULL;
+}
+
+/* Parses sasl.jaas.config; false: it is not one PLAIN or SCRAM login with just a user and a password. */
+bool
+properties_jaas(char *value, char **user, char **password)
+{
+	const char *module = take_option(&value);
+
+	*user = *password = NULL;
+	/* the second word is a flag such as "required" */
+	if (module == NULL || (!strstr(module, ".PlainLoginModule") && !strstr(module, ".ScramLoginModule")) || !take_option(&value))
+		return false;
+	while (*(value += strspn(value, ";" BLANKS)) != '\0')
+	{
+		char	  **option = strncmp(value, "username", 8) == 0 ? user : strncmp(value, "password", 8) == 0 ? password : NULL;
+
+		if (option == NULL || *option != NULL)
+			return false;
+		value = skip_blanks(value + 8);
+		if (*value++ != '=')
+			return false;
+		*option = take_option(&value);
+		if (*option == NULL)
+			return false;
+	}
+	return *user != NULL && *password != NULL;
+}

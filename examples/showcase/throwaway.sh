@@ -1,0 +1,43 @@
+# Shell functions that examples/demo and examples/lab share.  Source it, from bash, after tools/lib.sh.
+#
+#	build_in_folder NAME [TARGET...]	builds idem, and targets of examples/Makefile, in a
+#										folder that goes with the script.  Sets "folder",
+#										"examples" (the examples in it) and STAGE_BIN
+#	run_program NAME [OPTION...]		runs the program in that folder of showcase/, and
+#										exits with its status
+
+# The function of tools/lib.sh that makes the server.
+stage_with=stage
+
+build_in_folder() {
+	local name=$1
+	shift
+
+	folder=$(mktemp -d "${TMPDIR:-/tmp}/idem-$name.XXXXXX")
+	trap 'rm -rf "$folder"' EXIT
+	# Signals reach the program as well, which stops what it started; the folder goes after that.
+	interrupted=''
+	trap 'interrupted=1' INT TERM HUP
+	examples=$folder/stage/build/examples
+
+	printf '%sBuilding idem ...%s\n' "$DIM" "$RESET"
+	if ! { "$stage_with" "$folder/stage" && { [ $# -eq 0 ] || make -s -C "$examples" "$@"; }; } >"$folder/build" 2>&1; then
+		[ -z "$interrupted" ] || exit 130
+		tail -n 30 "$folder/build" >&2
+		die "could not build idem"
+	fi
+}
+
+# From the build's folder, which stays when everything is kept.
+run_program() {
+	local name=$1 status=0
+	shift
+
+	PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=$examples/showcase:$examples/lib \
+		forward_signals /usr/bin/python3 "$examples/showcase/$name" --folder "$folder" --bin "$STAGE_BIN" "$@" || status=$?
+	# What was kept running lives in the folder, with a script that removes it.
+	if [ -e "$folder/stop" ]; then
+		trap - EXIT
+	fi
+	exit "$status"
+}

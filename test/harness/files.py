@@ -1,0 +1,131 @@
+"""The file readers of examples/, in-process: cases, a seeded property test and a short fuzz.  Run by tap:066."""
+
+import csv
+import io
+import os
+import random
+import re
+import sys
+import unittest
+from datetime import date
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+sys.path[:0] = str(ROOT / 'examples/books'), str(ROOT / 'examples/lib')
+import bankfile  # noqa: E402
+import csvfile  # noqa: E402
+
+ROUNDS = 20_000 if os.environ.get('IDEM_LONG') else 300
+COLUMNS = {name: [name] for name in ('student_id', 'amount')}
+SAMPLES = {name: (ROOT / f'test/data/settlement-{name}.csv').read_bytes() for name in ('stripe', 'adyen')}
+
+
+def rows(content):
+    return list(csvfile.Table(io.BytesIO(content), COLUMNS))
+
+
+class Files(unittest.TestCase):
+    def setUp(self):
+        self.random = random.Random(os.environ.get('IDEM_SEED', '1'))
+
+    def test_saving_changes_nothing(self):
+        pick = self.random.choice
+        for _ in range(ROUNDS):
+            wanted = [(f'00{n}', self.random.randrange(10 ** pick([2, 5, 11]))) for n in range(pick([1, 5, 5, 120]))]
+            group, mark = pick([('', '.'), ('', ','), (',', '.'), ('.', ','), ('\xa0', ','), ("'", '.')])
+            order, text = self.random.sample(range(3), 3), io.StringIO()
+            writer = csv.writer(text, delimiter=pick(',;\t|'), lineterminator='\r\n',
+                                quoting=pick([csv.QUOTE_ALL, csv.QUOTE_MINIMAL]))
+            writer.writerows(pick([[], [['Gebühren, März'], []]]))
+            table = [[pick(['student_id', ' Student ID']), pick(['amount', 'AMOUNT']), 'note']]
+            for name, cents in wanted:
+                number = f'{cents // 100:,}'.replace(',', group) + f'{mark}{cents % 100:02}'
+                table.append([name + pick(['', ' ']), number, pick(['', 'é;"', 'a\n1,2,3\nb'])])
+                table += pick([[], [[''] * 3]])
+            writer.writerows([row[place] for place in order] for row in table)
+            content = text.getvalue().replace('\r\n', pick(['\n', '\r', '\r\n'])).encode(
+                pick(['utf-8', 'utf-8-sig', 'utf-16', 'utf-16-be', 'utf-16-le', 'utf-32', 'cp1252']))
+            self.assertEqual([(row['student_id'], csvfile.amount(row['amount'], 2)) for _, row in rows(content)],
+                             wanted, content)
+
+    def test_amounts(self):
+        for text in '1.200', '1,200':
+            self.assertRaisesRegex(ValueError, '--decimal', csvfile.amount, text, 3)
+        for text in '', '1e3', 'NaN', '1,2,3', '12 34', '0.001', '١', '9' * 18:
+            self.assertRaises(ValueError, csvfile.amount, text, 2)
+        self.assertEqual([csvfile.amount('-1.200', 2, mark) for mark in ('point', 'comma')], [-120, -120_000])
+
+    def test_dates(self):
+        self.assertRaisesRegex(ValueError, '--date-order', csvfile.day, '12/01/2027')
+        for text in '30/11/26', '2026-13-01', '46000':
+            self.assertRaises(ValueError, csvfile.day, text)
+        self.assertEqual([csvfile.day('12/01/2027', 'dmy'), csvfile.day('12/01/2027', 'mdy'), csvfile.day('13.1.2027')],
+                         [date(2027, 1, 12), date(2027, 12, 1), date(2027, 1, 13)])
+
+    def test_bad_rows(self):
+        found = rows(b'student_id,amount,note\na,49,90,\n"b,1,\n\nc,1,\n')
+        self.assertEqual([(line, type(row)) for line, row in found], [(2, ValueError), (3, ValueError), (5, dict)])
+        self.assertRaisesRegex(ValueError, 'two columns', rows, b'student_id,amount,Amount\n')
+
+    def test_sorted_header_drops_no_rows(self):
+        self.assertRaisesRegex(ValueError, 'line 2: .*above the header', rows, b'Fees\ns-1;49,90\nstudent_id;amount\n')
+        self.assertEqual(len(rows(b'Fees,March\n,2027\nstudent_id,amount\ns-1,1\n')), 1)
+
+    def test_providers(self):
+        for name, content in SAMPLES.items():
+            entries = bankfile.layout(name).read(io.BytesIO(content), 'point')
+            self.assertEqual([(entry.kind, entry.amount_cents, entry.currency) for entry in entries],
+                             [('capture', 5000, 'JPY'), ('capture', 1200, 'KWD'), ('refund', -4990, 'EUR'),
+                              ('fee', -200, 'EUR'), ('payout', -10_000, 'EUR')])
+
+    def test_refund_is_no_capture(self):
+        columns = {name: [name] for name in ('payment', 'reference', 'amount', 'debit', 'date')}
+        layout = bankfile.Layout(columns, minor_units=True, other_payments=True)
+        file = io.BytesIO(b'payment,reference,amount,debit,date\np,r,,-4990,2026-12-01\n')
+        self.assertRaisesRegex(ValueError, 'line 2: .*negative debit', list, layout.read(file))
+        self.assertRaisesRegex(ValueError, 'needs kind', bankfile.Layout, columns, {'refund': ['R']})
+        self.assertRaisesRegex(ValueError, 'optional names kind', bankfile.Layout, columns, optional=['kind'])
+        file = io.BytesIO(b'payment_id,acquirer_ref,amount_cents,captured_on,Type\n,r,4990,2026-12-01,Refund\n')
+        self.assertEqual([entry.kind for entry in bankfile.layout('default').read(file)], ['refund'])
+
+    def test_unmapped_columns_are_not_ignored(self):
+        for extra in 'currency_code', 'Entry Type':
+            file = io.BytesIO(f'payment_id,acquirer_ref,amount_cents,captured_on,{extra}\n'.encode())
+            self.assertRaisesRegex(ValueError, f'line 1: .*{extra}', list, bankfile.layout('default').read(file))
+
+    def test_amount_and_currency_are_a_pair(self):
+        for heading in b'customer_facing_currency', b'customer_facing_amount':
+            file = io.BytesIO(SAMPLES['stripe'].replace(heading, b'note'))
+            self.assertRaisesRegex(ValueError, 'go together', list, bankfile.layout('stripe').read(file, 'point'))
+
+    def test_headings_in_a_code_page(self):
+        for page, currency, refund in ('cp1250', 'Měna', 'Vrácení peněz'), ('cp1251', 'Валюта', 'Возврат'):
+            columns = {name: [name] for name in ('payment', 'reference', 'amount', 'date', 'kind')}
+            layout = bankfile.Layout(columns | {'currency': [currency]}, {'refund': [refund]}, ['currency'], True)
+            text = f'payment;reference;amount;date;kind;{currency}\np;r;1;2026-12-01;{refund};CZK\n'
+            self.assertEqual([(entry.kind, entry.currency) for entry in layout.read(io.BytesIO(text.encode(page)))],
+                             [('refund', 'CZK')])
+
+    def test_total_row(self):
+        file = io.BytesIO(SAMPLES['stripe'] + b'Total' + b',' * SAMPLES['stripe'].splitlines()[0].count(b','))
+        self.assertRaisesRegex(ValueError, 'line 7: .*total', list, bankfile.layout('stripe').read(file, 'point'))
+
+    def test_fuzz(self):
+        """Damage ends in entries, or in a refusal that says where and has no formula."""
+        for name, sample in SAMPLES.items():
+            layout = bankfile.layout(name)
+            for _ in range(ROUNDS * 2):
+                content = bytearray(sample)
+                for _ in range(self.random.randint(1, 3)):
+                    at = self.random.randrange(len(content))
+                    content[at:at + self.random.randrange(3)] = self.random.choice(
+                        [self.random.randbytes(1), b'', b'"', b',', b'\r', b'\0', b';=1', b'9' * 30])
+                try:
+                    self.assertLessEqual(len(list(layout.read(io.BytesIO(content), 'point'))), 5)
+                except ValueError as error:
+                    self.assertRegex(str(error), r'^(line \d+: |found no header)')
+                    self.assertIsNone(re.search(r'[,;\t\n] *[-=+@]', str(error)))
+
+
+if __name__ == '__main__':
+    unittest.main()

@@ -1,0 +1,33 @@
+# The code in README.md, in docs/ and in the READMEs of examples/, so that tests run it as it
+# stands there.
+#
+#	my ($first, $second) = blocks('One transaction', 'sql');
+
+package Idem::Readme;
+
+use strict;
+use warnings FATAL => 'all';
+
+use Exporter 'import';
+use File::Basename qw(dirname);
+use PostgreSQL::Test::Utils;
+
+our @EXPORT = qw(blocks);
+
+# The blocks of a language below a heading, in their order; without a language the
+# commands, which are indented.  Only one page may have the heading.  (docs/design.md has
+# nothing to run.)
+sub blocks
+{
+	my ($heading, $language) = @_;
+	my $root = dirname(__FILE__) . '/../../../..';
+	my @sections = map { slurp_file($_) =~ /^#+ \Q$heading\E\n(.*?)(?=^##|\z)/msg } "$root/README.md", grep { !/design/ } glob "$root/docs/*.md $root/examples/*/README.md";
+	my $block = $language ? qr/^```$language\n(.*?)^```$/ms : qr/^\n((?:    .+\n)+)/m;
+	my @blocks = join('', @sections) =~ /$block/g;
+
+	die scalar(@sections) . " headings \"$heading\" in the documentation" unless @sections == 1;
+	die 'no ' . ($language // 'commands') . " below \"$heading\"" unless @blocks;
+	return @blocks;
+}
+
+1;
