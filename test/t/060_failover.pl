@@ -28,6 +28,13 @@ sub emit
 $primary->backup('b');
 $standby->init_from_backup($primary, 'b', has_streaming => 1);
 $standby->start;
+if ($primary->{plain})
+{
+	# idem-relay is given both servers, and finds the one that takes writes.
+	$primary->stop_relay('postgres');
+	$primary->start_relay('postgres', '--dbname',
+		$primary->connstr('postgres') . sprintf(" user='idem relay' host=%s,%s port=%d,%d", map({ $_->host } $primary, $standby), map { $_->port } $primary, $standby));
+}
 emit($primary);
 $primary->wait_published;
 $primary->wait_for_catchup($standby, 'replay', $primary->lsn('insert'));
@@ -43,7 +50,7 @@ $kafka->thaw;
 $standby->promote;
 emit($standby);
 $standby->wait_published;
-is($standby->relay_status->{state}, 'running', 'the relay runs where the standby was promoted');
+ok($standby->wait_state('running'), 'the relay runs where the standby was promoted');
 delivered_ok(compare($standby, $kafka, 't'), 'events of both servers', rows => $rows, published => $rows, repeats => 200);
 
 $standby->stop;

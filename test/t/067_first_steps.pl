@@ -22,6 +22,12 @@ my $node = Idem::Cluster->start_new('main', kafka => $kafka, databases => '*', e
 $node->value("CREATE DATABASE $_") foreach qw(shop wallet);
 
 my ($install, $look) = blocks('Install', 'sql');
+if ($node->{plain})
+{
+	$install =~ s/^CREATE EXTENSION idem;//m;
+	$node->install('shop');
+	$node->start_relay('shop');
+}
 like($node->value($install, 'shop'), qr/^[0-9a-f-]{36}$/, 'install: a test event is written');
 wait_until('the test event is published', sub {
 	my $seen = $node->without_true_silence($node->value($look, 'shop'), 'shop');
@@ -41,7 +47,8 @@ like($node->value($call, 'shop'), qr/^\n201\|/, 'a call to a bank is claimed, an
 
 # The consumer passes over the test event, which is of another type.  It is killed and starts anew at the beginning of
 # the topic, as after the loss of its offsets: nothing is applied again.
-$node->value('CREATE EXTENSION idem; CREATE TABLE points AS SELECT 0 AS balance', 'wallet');
+$node->install('wallet');
+$node->value('CREATE TABLE points AS SELECT 0 AS balance', 'wallet');
 my ($program) = blocks('The consumer', 'python');
 my $folder = PostgreSQL::Test::Utils::tempdir('consumer');
 foreach my $group (qw(wallet again))
