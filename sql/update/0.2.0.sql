@@ -1,5 +1,5 @@
 --
--- From 0.2.0 to today's tables
+-- From 0.2.0 to 0.3.0
 --
 
 ALTER TABLE idem.topic

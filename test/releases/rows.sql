@@ -1,8 +1,11 @@
--- Fills a database of any release with rows in every state.
+-- Fills a database of any release with rows in every state.  It gets the extension, unless it has the plain SQL install.
 
-CREATE EXTENSION idem CASCADE;
+SELECT to_regnamespace('idem') IS NULL AS empty \gset
+\if :empty
+	CREATE EXTENSION idem CASCADE;
+\endif
 CREATE EXTENSION citext;
-SELECT extversion = '0.1.0' AS first FROM pg_extension WHERE extname = 'idem' \gset
+SELECT to_regproc('idem.grant_rights') IS NULL AS first, to_regclass('idem.dead_letter') IS NOT NULL AS has_letters \gset
 \if :first
 	\set grant idem_grant
 	SELECT idem_hash_key_import('main', sha256('secret'));
@@ -68,3 +71,11 @@ INSERT INTO idem.outbox (topic, partition_key, event_type, payload, created_at, 
 
 SELECT inbox_apply('c', '0190aaaa-bbbb-4ccc-8ddd-eeeeffff0001'), inbox_apply('c', '016f5e66-e800-7000-8000-000000000001');
 UPDATE idem.inbox SET applied_at = '2020-01-01';
+
+-- Dead letters in each state that is open, and an attempt counter
+\if :has_letters
+	SELECT inbox_fail('c', 't', 0, 1, 'bad', value => '\x00ff', max_attempts => 1);
+	SELECT inbox_requeue('c', reason => 'fixed');
+	SELECT inbox_fail('c', 't', 0, n, 'bad', value => '\x00ff', max_attempts => n - 1) FROM generate_series(2, 3) AS n;
+	UPDATE idem.topic SET partitioner = 'crc32';
+\endif
