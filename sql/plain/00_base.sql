@@ -10,8 +10,11 @@ COMMENT ON FUNCTION idem.plain_version() IS 'version of the plain SQL install';
 CREATE OR REPLACE FUNCTION idem.routines() RETURNS SETOF oid
 	LANGUAGE SQL STABLE SET search_path = pg_catalog, pg_temp
 AS $$
-	SELECT p.oid FROM pg_proc AS p JOIN pg_namespace AS n ON n.nspname = 'idem' AND n.nspowner = p.proowner
-	WHERE p.pronamespace = n.oid OR (p.pronamespace = '@extschema@'::regnamespace AND p.proname = ANY ('{@public_names@}'))
+	SELECT p.oid
+	FROM pg_proc AS p
+		JOIN pg_namespace AS n ON n.nspname = 'idem' AND n.nspowner = p.proowner
+	WHERE p.pronamespace = n.oid
+		OR (p.pronamespace = '@extschema@'::regnamespace AND p.proname = ANY ('{@public_names@}'))
 $$;
 COMMENT ON FUNCTION idem.routines() IS 'internal: the functions and procedures of idem';
 
@@ -36,7 +39,9 @@ COMMENT ON FUNCTION idem.clock() IS 'internal: the time, which tests can shift';
 -- A SET clause of the caller restores only the setting that it names, so this one lasts until the commit.
 CREATE OR REPLACE FUNCTION idem.durable() RETURNS text
 	LANGUAGE SQL VOLATILE PARALLEL UNSAFE
-	RETURN CASE current_setting('synchronous_commit') WHEN 'off' THEN set_config('synchronous_commit', 'local', true) END;
+	RETURN CASE current_setting('synchronous_commit')
+		WHEN 'off' THEN set_config('synchronous_commit', 'local', true)
+	END;
 COMMENT ON FUNCTION idem.durable() IS 'internal: has the commit of this transaction flushed to disk';
 
 CREATE OR REPLACE FUNCTION idem.lock_key(class text, a text, b text) RETURNS bigint

@@ -39,12 +39,16 @@ BEGIN
 	IF definition IS NULL THEN
 		RAISE EXCEPTION 'the plain SQL install of idem has no setting "%"', name
 			USING ERRCODE = 'undefined_object',
-				HINT = format('It has %s.', (SELECT string_agg(n, ', ' ORDER BY n) FROM jsonb_object_keys(idem.setting_definitions()) AS n));
+				HINT = format('It has %s.', (
+					SELECT string_agg(n, ', ' ORDER BY n)
+					FROM jsonb_object_keys(idem.setting_definitions()) AS n));
 	ELSIF kind IN ('time', 'retention') AND value ~ '^(0|[0-9]{1,9}([.][0-9]{1,6})? ?(ms|s|min|h|d))$' THEN
 		IF value::interval BETWEEN low::interval AND high::interval THEN
 			RETURN extract(epoch FROM value::interval) || ' s';
 		END IF;
-	ELSIF (kind = 'size' AND value ~ '^[0-9]{1,9} ?[kMG]?B$') OR (kind IN ('size', 'number') AND value ~ '^[0-9]{1,10}$') THEN
+	ELSIF (kind = 'size' AND value ~ '^[0-9]{1,9} ?[kMG]?B$')
+		OR (kind IN ('size', 'number') AND value ~ '^[0-9]{1,10}$')
+	THEN
 		value := regexp_replace(value, '(?<![kMG])B', '');
 		IF pg_size_bytes(value) BETWEEN pg_size_bytes(low) AND pg_size_bytes(high) THEN
 			RETURN value;
@@ -57,23 +61,31 @@ BEGIN
 		RETURN value;
 	END IF;
 	RAISE EXCEPTION 'invalid value for setting "%": "%"', name, value
-		USING ERRCODE = 'invalid_parameter_value', HINT = format(CASE kind
-			WHEN 'time' THEN 'Give %s to %s, with a unit: ms, s, min, h or d.'
-			WHEN 'retention' THEN 'Give %s to %s, with a unit: min, h or d. With -1, rows never expire.'
-			WHEN 'status' THEN 'Give 409 or 422.'
-			WHEN 'URI reference' THEN 'Give a URI reference, such as /shop/orders.'
-			ELSE 'Give %s to %s.' END, low, high);
+		USING ERRCODE = 'invalid_parameter_value',
+			HINT = format(
+				CASE kind
+					WHEN 'time' THEN 'Give %s to %s, with a unit: ms, s, min, h or d.'
+					WHEN 'retention' THEN 'Give %s to %s, with a unit: min, h or d. With -1, rows never expire.'
+					WHEN 'status' THEN 'Give 409 or 422.'
+					WHEN 'URI reference' THEN 'Give a URI reference, such as /shop/orders.'
+					ELSE 'Give %s to %s.'
+				END,
+				low, high);
 END
 $$;
 COMMENT ON FUNCTION idem.setting_value(text, text) IS 'internal: checks the value of a setting';
 
-DO $$ BEGIN IF to_regclass('idem.settings') IS NULL THEN
-	CREATE TABLE idem.settings (
-		name	text PRIMARY KEY,
-		value	text NOT NULL,
-		CONSTRAINT settings_valid CHECK (idem.setting_value(name, value) IS NOT NULL)
-	);
-END IF; END $$;
+DO $$
+BEGIN
+	IF to_regclass('idem.settings') IS NULL THEN
+		CREATE TABLE idem.settings (
+			name	text PRIMARY KEY,
+			value	text NOT NULL,
+			CONSTRAINT settings_valid CHECK (idem.setting_value(name, value) IS NOT NULL)
+		);
+	END IF;
+END
+$$;
 COMMENT ON TABLE idem.settings IS 'settings of the plain SQL install; one without a row has its default';
 COMMENT ON COLUMN idem.settings.name IS 'name of the setting, without "idem."';
 COMMENT ON COLUMN idem.settings.value IS 'its value; a time needs a unit';
@@ -90,6 +102,9 @@ BEGIN
 		SELECT s.value INTO chosen FROM idem.settings AS s WHERE s.name = setting.name COLLATE "default";
 	END IF;
 	-- the last one raises the error for an unknown name
-	RETURN coalesce(idem.setting_value(name, chosen), idem.setting_definitions() -> name ->> 0, idem.setting_value(name, ''));
+	RETURN coalesce(
+		idem.setting_value(name, chosen),
+		idem.setting_definitions() -> name ->> 0,
+		idem.setting_value(name, ''));
 END
 $$;

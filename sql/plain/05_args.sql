@@ -9,9 +9,11 @@ CREATE OR REPLACE FUNCTION idem.arg_hint(argument text) RETURNS text
 	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
 	RETURN CASE argument
 		WHEN 'principal_id' THEN 'Give the id of whoever the key belongs to, such as a user or a tenant.'
-		WHEN 'idempotency_key' THEN 'Give one key of 1 to 255 characters. Answer a client that sent something else with idem_http_problem.'
+		WHEN 'idempotency_key'
+			THEN 'Give one key of 1 to 255 characters. Answer a client that sent something else with idem_http_problem.'
 		WHEN 'idempotency_keys' THEN 'Give a list of keys, such as ARRAY[''line-1'', ''line-2''].'
-		WHEN 'request_hash' THEN 'Give idem_hash(body), or idem_request_hash(method, path, NULL) for a request without a body.'
+		WHEN 'request_hash'
+			THEN 'Give idem_hash(body), or idem_request_hash(method, path, NULL) for a request without a body.'
 		WHEN 'request_hashes' THEN 'Give a list with one hash for each key.'
 		WHEN 'also_accept' THEN 'Give a list of hashes, or leave it out.'
 		WHEN 'attempt' THEN 'Give the attempt that idem_try_insert returned.'
@@ -37,7 +39,8 @@ CREATE OR REPLACE FUNCTION idem.arg_hint(argument text) RETURNS text
 		WHEN 'ordered' THEN 'Leave it out, or give true or false.'
 		WHEN 'once_key' THEN 'Give a name for the event, such as order-8812:placed.'
 		WHEN 'consumer' THEN 'Give the name of the consumer, such as wallet, and the same name for all events.'
-		WHEN 'event_id' THEN 'Give the id of the event: the value of its header ce_id, or a name such as order-8812:placed.'
+		WHEN 'event_id'
+			THEN 'Give the id of the event: the value of its header ce_id, or a name such as order-8812:placed.'
 		WHEN 'event_ids' THEN 'Give the ids of the events, in the order of the events.'
 		ELSE 'See the reference of the function.'
 	END;
@@ -47,7 +50,10 @@ CREATE OR REPLACE FUNCTION idem.refuse_arg(argument text, problem text, hint tex
 	LANGUAGE plpgsql VOLATILE PARALLEL SAFE
 AS $$
 BEGIN
-	RAISE invalid_parameter_value USING MESSAGE = argument || ' ' || problem, COLUMN = argument, HINT = coalesce(hint, idem.arg_hint(argument));
+	RAISE invalid_parameter_value
+		USING MESSAGE = argument || ' ' || problem,
+			COLUMN = argument,
+			HINT = coalesce(hint, idem.arg_hint(argument));
 END
 $$;
 COMMENT ON FUNCTION idem.refuse_arg(text, text, text) IS 'internal: raises 22023 for an argument';
@@ -97,10 +103,12 @@ BEGIN
 		WHEN length(idem.require_arg(value, argument)) = 0 THEN 'must not be empty'
 		WHEN idem.is_blank(value) THEN 'must not be blank'
 		WHEN length(value) > 255 THEN 'is too long'
-		ELSE 'must not contain control characters' END);
+		ELSE 'must not contain control characters'
+	END);
 END
 $$;
-COMMENT ON FUNCTION idem.check_name(text, text) IS 'internal: demands 1 to 255 characters, not all blank, without control characters';
+COMMENT ON FUNCTION idem.check_name(text, text)
+	IS 'internal: demands 1 to 255 characters, not all blank, without control characters';
 
 CREATE OR REPLACE FUNCTION idem.check_value(value text, argument text, also text DEFAULT NULL) RETURNS text
 	LANGUAGE plpgsql IMMUTABLE PARALLEL SAFE
@@ -115,33 +123,40 @@ $$;
 COMMENT ON FUNCTION idem.check_value(text, text, text) IS 'internal: refuses what programs write for a missing value';
 
 -- A day has 24 hours and a month 30 days, so that no length depends on the time zone.
+-- The epoch counts a year as 365.25 days, which is 5.25 more than 12 such months.
 CREATE OR REPLACE FUNCTION idem.in_hours(value interval) RETURNS interval
 	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
 	RETURN make_interval(secs => extract(epoch FROM value) - extract(year FROM value) * (5.25 * 86400));
 COMMENT ON FUNCTION idem.in_hours(interval) IS 'internal: an interval without days and months';
 
-CREATE OR REPLACE FUNCTION idem.interval_arg(value interval, argument text, may_be_zero boolean DEFAULT false, usual interval DEFAULT '3660 days')
+CREATE OR REPLACE FUNCTION idem.interval_arg(value interval, argument text,
+	may_be_zero boolean DEFAULT false, usual interval DEFAULT '3660 days')
 	RETURNS interval
 	LANGUAGE plpgsql STABLE STRICT PARALLEL SAFE
 AS $$
 BEGIN
 	IF value NOT BETWEEN '0' AND '3660 days' OR (value = '0' AND NOT may_be_zero) THEN
-		PERFORM idem.refuse_arg(argument, 'is out of range', 'Give a length of time such as interval ''30 s'', and at most 3660 days.');
+		PERFORM idem.refuse_arg(argument, 'is out of range',
+			'Give a length of time such as interval ''30 s'', and at most 3660 days.');
 	ELSIF value > usual THEN
 		RAISE WARNING '% is unusually long: % seconds', argument, trunc(extract(epoch FROM idem.in_hours(value)))
-			USING COLUMN = argument, HINT = 'A number without a unit is read as seconds, not milliseconds. Give a unit, such as ''10 s'' or ''24 h''.';
+			USING COLUMN = argument,
+				HINT = 'A number without a unit is read as seconds, not milliseconds. '
+					'Give a unit, such as ''10 s'' or ''24 h''.';
 	END IF;
 	RETURN idem.in_hours(value);
 END
 $$;
-COMMENT ON FUNCTION idem.interval_arg(interval, text, boolean, interval) IS 'internal: checks a length of time, and warns if it is longer than usual';
+COMMENT ON FUNCTION idem.interval_arg(interval, text, boolean, interval)
+	IS 'internal: checks a length of time, and warns if it is longer than usual';
 
 CREATE OR REPLACE FUNCTION idem.count_arg(value integer, argument text, most integer) RETURNS integer
 	LANGUAGE plpgsql IMMUTABLE PARALLEL SAFE
 AS $$
 BEGIN
 	IF idem.require_arg(value, argument) NOT BETWEEN 1 AND most THEN
-		PERFORM idem.refuse_arg(argument, 'is out of range', format('Give 1 to %s, and call the function again for more rows.', most));
+		PERFORM idem.refuse_arg(argument, 'is out of range',
+			format('Give 1 to %s, and call the function again for more rows.', most));
 	END IF;
 	RETURN value;
 END
@@ -155,8 +170,10 @@ BEGIN
 	IF octet_length(value) <= 65536 THEN	-- the lowest value of the setting
 		RETURN value;
 	ELSIF octet_length(value) > pg_size_bytes(idem.setting('max_input_bytes')) THEN
-		RAISE program_limit_exceeded USING MESSAGE = format('argument "%s" is too large', argument), COLUMN = argument,
-			HINT = 'Pass a smaller value, or raise max_input_bytes in idem.settings.';
+		RAISE program_limit_exceeded
+			USING MESSAGE = format('argument "%s" is too large', argument),
+				COLUMN = argument,
+				HINT = 'Pass a smaller value, or raise max_input_bytes in idem.settings.';
 	END IF;
 	RETURN value;
 END
@@ -170,11 +187,14 @@ BEGIN
 	IF jsonb_typeof(headers) <> 'object' THEN
 		RETURN headers;
 	END IF;
-	RETURN (SELECT coalesce(jsonb_agg(jsonb_build_array(h.key, v.value) ORDER BY h.ordinality, v.ordinality), '[]')
-		FROM jsonb_each(headers) WITH ORDINALITY AS h, jsonb_array_elements('[]' || h.value) WITH ORDINALITY AS v);
+	RETURN (
+		SELECT coalesce(jsonb_agg(jsonb_build_array(h.key, v.value) ORDER BY h.ordinality, v.ordinality), '[]')
+		FROM jsonb_each(headers) WITH ORDINALITY AS h,
+			jsonb_array_elements('[]' || h.value) WITH ORDINALITY AS v);
 END
 $$;
-COMMENT ON FUNCTION idem.header_pairs(jsonb) IS 'internal: turns {name: value} or {name: [value, ...]} into a list of pairs';
+COMMENT ON FUNCTION idem.header_pairs(jsonb)
+	IS 'internal: turns {name: value} or {name: [value, ...]} into a list of pairs';
 
 CREATE OR REPLACE FUNCTION idem.headers_ok(headers jsonb) RETURNS boolean
 	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
@@ -193,7 +213,8 @@ BEGIN
 	headers := idem.header_pairs(idem.require_arg(headers, 'headers'));
 	PERFORM idem.limit_size(headers::text, 'headers');
 	IF NOT idem.headers_ok(headers) OR headers @> '[[null]]' THEN
-		PERFORM idem.refuse_arg('headers', 'are not a list of pairs', 'Give [["name", "value"], ...], in which both are strings.');
+		PERFORM idem.refuse_arg('headers', 'are not a list of pairs',
+			'Give [["name", "value"], ...], in which both are strings.');
 	END IF;
 	FOR i IN 0 .. jsonb_array_length(headers) - 1 LOOP
 		IF headers -> i ->> 0 ~ '[^-a-zA-Z0-9!#$%&''*+.^_`|~]' THEN

@@ -18,8 +18,10 @@ DECLARE
 	exponent	CONSTANT integer := 4 * idem.numeric_word(words, 1) + length(digits) - 1;
 BEGIN
 	digits := digits || array_to_string(ARRAY(
-		SELECT lpad(idem.numeric_word(words, place)::text, 4, '0') FROM generate_series(5, length(words) / 2 - 1) AS place), '');
-	RETURN CASE WHEN number < 0 THEN '-' ELSE '' END || rtrim(left(digits, 1) || '.' || substr(digits, 2), '.0')
+		SELECT lpad(idem.numeric_word(words, place)::text, 4, '0')
+		FROM generate_series(5, length(words) / 2 - 1) AS place), '');
+	RETURN CASE WHEN number < 0 THEN '-' ELSE '' END
+		|| rtrim(left(digits, 1) || '.' || substr(digits, 2), '.0')
 		|| CASE WHEN exponent < 0 THEN 'e' ELSE 'e+' END || exponent::text;
 END
 $$;
@@ -32,9 +34,12 @@ DECLARE
 	unit	numeric;
 	shorter	numeric;
 BEGIN
+	-- The limits at which a number rounds to infinity and to zero.  The cast to float8 would fail for both.
 	IF abs(number) >= 2.0 ^ 1024 - 2.0 ^ 970 THEN
-		RAISE numeric_value_out_of_range USING MESSAGE = 'a number has no canonical form in mode "jcs"', COLUMN = 'body',
-			HINT = 'It is beyond the range of doubles. Use mode "exact", or send the number as a string.';
+		RAISE numeric_value_out_of_range
+			USING MESSAGE = 'a number has no canonical form in mode "jcs"',
+				COLUMN = 'body',
+				HINT = 'It is beyond the range of doubles. Use mode "exact", or send the number as a string.';
 	ELSIF abs(number) < 1e-323 AND abs(number) * trunc(2.0 ^ 1075) <= 1 THEN
 		RETURN 0;
 	END IF;
@@ -60,16 +65,23 @@ COMMENT ON FUNCTION idem.nearest_double(numeric) IS 'internal: the shortest deci
 -- In UTF-16, U+E000 to U+FFFF sort after all higher characters.  So they get the highest one as a prefix.
 CREATE OR REPLACE FUNCTION idem.utf16_order(name text) RETURNS text
 	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
-	RETURN CASE WHEN octet_length(name) = length(name) THEN name
-		ELSE regexp_replace(replace(name, chr(1114111), chr(1114111) || chr(1)), E'[\\uE000-\\uFFFF]', chr(1114111) || E'\\&', 'g') END;
-COMMENT ON FUNCTION idem.utf16_order(text) IS 'internal: a key that sorts in the collation "C" as the name does in UTF-16';
+	RETURN CASE
+		WHEN octet_length(name) = length(name) THEN name
+		ELSE regexp_replace(
+			replace(name, chr(1114111), chr(1114111) || chr(1)),
+			E'[\\uE000-\\uFFFF]', chr(1114111) || E'\\&', 'g')
+	END;
+COMMENT ON FUNCTION idem.utf16_order(text)
+	IS 'internal: a key that sorts in the collation "C" as the name does in UTF-16';
 
 CREATE OR REPLACE FUNCTION idem.refuse_depth() RETURNS void
 	LANGUAGE plpgsql VOLATILE PARALLEL SAFE
 AS $$
 BEGIN
-	RAISE statement_too_complex USING MESSAGE = 'JSON value is nested more than 1000 levels deep', COLUMN = 'body',
-		HINT = 'Hash only the part of the value that matters, or send one that is nested less deeply.';
+	RAISE statement_too_complex
+		USING MESSAGE = 'JSON value is nested more than 1000 levels deep',
+			COLUMN = 'body',
+			HINT = 'Hash only the part of the value that matters, or send one that is nested less deeply.';
 END
 $$;
 COMMENT ON FUNCTION idem.refuse_depth() IS 'internal: raises 54001';
@@ -94,8 +106,10 @@ BEGIN
 		kind := jsonb_typeof(item);
 		IF kind = 'number' THEN
 			number := CASE WHEN jcs THEN idem.nearest_double(item::numeric) ELSE item::numeric END;
-			prefix := prefix || CASE WHEN abs(number) >= 1e-6 AND abs(number) < 1e21 OR number = 0
-				THEN trim_scale(number)::text ELSE idem.scientific(number) END;
+			prefix := prefix || CASE
+				WHEN abs(number) >= 1e-6 AND abs(number) < 1e21 OR number = 0 THEN trim_scale(number)::text
+				ELSE idem.scientific(number)
+			END;
 		ELSIF kind IS NULL THEN
 			depth := depth - 1;
 		ELSIF kind NOT IN ('object', 'array') THEN
@@ -109,7 +123,11 @@ BEGIN
 			IF kind = 'object' THEN
 				prefix := prefix || '{';
 				prefixes[top] := '}';
-				FOR name, child IN SELECT key, value FROM jsonb_each(item) ORDER BY idem.utf16_order(key) COLLATE "C" DESC LOOP
+				FOR name, child IN
+					SELECT key, value
+					FROM jsonb_each(item)
+					ORDER BY idem.utf16_order(key) COLLATE "C" DESC
+				LOOP
 					top := top + 1;
 					prefixes[top] := ',' || to_json(name)::text || ':';
 					items[top] := child;
@@ -135,7 +153,8 @@ BEGIN
 	RETURN array_to_string(pieces, '');
 END
 $$;
-COMMENT ON FUNCTION idem.canonical_value(jsonb, boolean, integer) IS 'internal: the canonical text of a value that lies at some depth';
+COMMENT ON FUNCTION idem.canonical_value(jsonb, boolean, integer)
+	IS 'internal: the canonical text of a value that lies at some depth';
 
 CREATE OR REPLACE FUNCTION idem.count_quotes(document text) RETURNS integer
 	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
@@ -157,14 +176,19 @@ BEGIN
 		document := convert_from(body, 'UTF8');
 		parsed := document::jsonb;
 	EXCEPTION WHEN data_exception OR program_limit_exceeded THEN
-		RAISE USING ERRCODE = SQLSTATE, MESSAGE = 'cannot read the body as JSON: ' || SQLERRM, COLUMN = 'body',
-			HINT = 'Use mode "raw" for a body that is empty or not JSON. Pass NULL to idem_request_hash for a request without a body.';
+		RAISE USING ERRCODE = SQLSTATE,
+			MESSAGE = 'cannot read the body as JSON: ' || SQLERRM,
+			COLUMN = 'body',
+			HINT = 'Use mode "raw" for a body that is empty or not JSON. '
+				'Pass NULL to idem_request_hash for a request without a body.';
 	END;
 	canonical := idem.canonical_value(parsed, jcs);
 	-- jsonb drops one of two members with the same name, and with it at least one string.
 	IF idem.count_quotes(canonical) <> idem.count_quotes(document) THEN
-		RAISE duplicate_json_object_key_value USING MESSAGE = 'JSON object has a duplicate member name', COLUMN = 'body',
-			HINT = 'Refuse the request: parsers differ in which member they keep.';
+		RAISE duplicate_json_object_key_value
+			USING MESSAGE = 'JSON object has a duplicate member name',
+				COLUMN = 'body',
+				HINT = 'Refuse the request: parsers differ in which member they keep.';
 	END IF;
 	RETURN canonical;
 END

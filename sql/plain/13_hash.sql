@@ -38,8 +38,12 @@ CREATE OR REPLACE FUNCTION @extschema@.idem_hash(body text, mode text DEFAULT 'e
 	LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-	RETURN sha256(convert_to(CASE mode COLLATE "C" WHEN 'raw' THEN body
-		ELSE idem.canonical_utf8(convert_to(body, 'UTF8'), idem.is_jcs(mode)) END, 'UTF8'));
+	RETURN sha256(convert_to(
+		CASE mode COLLATE "C"
+			WHEN 'raw' THEN body
+			ELSE idem.canonical_utf8(convert_to(body, 'UTF8'), idem.is_jcs(mode))
+		END,
+		'UTF8'));
 END
 $$;
 
@@ -47,6 +51,9 @@ CREATE OR REPLACE FUNCTION @extschema@.idem_hash(body bytea, mode text DEFAULT '
 	LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-	RETURN sha256(CASE mode COLLATE "C" WHEN 'raw' THEN body ELSE convert_to(idem.canonical_utf8(body, idem.is_jcs(mode)), 'UTF8') END);
+	RETURN sha256(CASE mode COLLATE "C"
+		WHEN 'raw' THEN body
+		ELSE convert_to(idem.canonical_utf8(body, idem.is_jcs(mode)), 'UTF8')
+	END);
 END
 $$;

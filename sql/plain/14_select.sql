@@ -20,23 +20,29 @@ BEGIN
 	IF array_ndims(list) > 1 THEN
 		PERFORM idem.refuse_arg(argument, 'must be an array of one dimension');
 	ELSIF cardinality(list) > 1000 THEN
-		RAISE program_limit_exceeded USING MESSAGE = format('%s has too many pointers: %s', argument, cardinality(list)), COLUMN = argument,
-			HINT = 'Give at most 1000 pointers. A pointer with * selects all members of an object or all elements of an array.';
+		RAISE program_limit_exceeded
+			USING MESSAGE = format('%s has too many pointers: %s', argument, cardinality(list)),
+				COLUMN = argument,
+				HINT = 'Give at most 1000 pointers. '
+					'A pointer with * selects all members of an object or all elements of an array.';
 	END IF;
 	FOREACH pointer IN ARRAY list LOOP
 		IF left(idem.require_arg(pointer, argument), 1) NOT IN ('', '/') THEN
 			pointer := '/~m' || idem.pointer_token(pointer);
 		ELSIF pointer ~ '~([^01]|$)' THEN
-			PERFORM idem.refuse_arg(argument, format('has the invalid JSON pointer "%s"', pointer), 'In a pointer "~" is written ~0 and "/" is written ~1.');
+			PERFORM idem.refuse_arg(argument, format('has the invalid JSON pointer "%s"', pointer),
+				'In a pointer "~" is written ~0 and "/" is written ~1.');
 		END IF;
 		pointers := array_append(pointers, pointer);
 	END LOOP;
 	RETURN pointers;
 END
 $$;
-COMMENT ON FUNCTION idem.read_pointers(text[], text) IS 'internal: checks a list of pointers, and turns plain names into pointers';
+COMMENT ON FUNCTION idem.read_pointers(text[], text)
+	IS 'internal: checks a list of pointers, and turns plain names into pointers';
 
-CREATE OR REPLACE FUNCTION idem.json_children(parent jsonb) RETURNS TABLE (name text, place bigint, value jsonb, tokens text[])
+CREATE OR REPLACE FUNCTION idem.json_children(parent jsonb)
+	RETURNS TABLE (name text, place bigint, value jsonb, tokens text[])
 	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
 BEGIN ATOMIC
 	SELECT key, NULL, value, ARRAY['*', idem.pointer_token(key), '~m' || idem.pointer_token(key)]
@@ -55,7 +61,10 @@ DECLARE
 	reached	jsonb[] := ARRAY[body];
 BEGIN
 	FOREACH token IN ARRAY (string_to_array(pointer, '/'))[2:] LOOP
-		reached := ARRAY(SELECT c.value FROM unnest(reached) AS parent, idem.json_children(parent) AS c WHERE token = ANY (c.tokens));
+		reached := ARRAY(
+			SELECT c.value
+			FROM unnest(reached) AS parent, idem.json_children(parent) AS c
+			WHERE token = ANY (c.tokens));
 		EXIT WHEN cardinality(reached) = 0;
 	END LOOP;
 	RETURN cardinality(reached) > 0;
@@ -78,18 +87,23 @@ BEGIN
 	RETURN rests;
 END
 $$;
-COMMENT ON FUNCTION idem.pointers_into(text[], text[]) IS 'internal: what remains of the pointers that cover or lead into a child';
+COMMENT ON FUNCTION idem.pointers_into(text[], text[])
+	IS 'internal: what remains of the pointers that cover or lead into a child';
 
-DO $$ BEGIN IF to_regtype('idem.selection_step') IS NULL THEN
-	CREATE TYPE idem.selection_step AS (
-		name		text,		-- NULL for an element
-		value		jsonb,
-		include		text[],
-		exclude		text[],
-		kept		boolean,	-- an element of an array that * crosses
-		opened_at	integer		-- if set, the step closes the container that this piece of the output opens
-	);
-END IF; END $$;
+DO $$
+BEGIN
+	IF to_regtype('idem.selection_step') IS NULL THEN
+		CREATE TYPE idem.selection_step AS (
+			name		text,		-- NULL for an element
+			value		jsonb,
+			include		text[],
+			exclude		text[],
+			kept		boolean,	-- an element of an array that * crosses
+			opened_at	integer		-- if set, the step closes the container that this piece of the output opens
+		);
+	END IF;
+END
+$$;
 COMMENT ON TYPE idem.selection_step IS 'internal: what idem.canonical_part has yet to do';
 
 -- Works from a stack, like idem.canonical_value.  A container is written before its content is known, and is taken
@@ -133,14 +147,19 @@ BEGIN
 			written := step.opened_at - 1;
 		ELSIF '' = ANY (step.exclude) THEN
 			NULL;
-		ELSIF selected AND (step.exclude = '{}' OR step.value IN ('{}', '[]')) OR NOT is_container AND (selected OR step.kept) THEN
+		ELSIF selected AND (step.exclude = '{}' OR step.value IN ('{}', '[]'))
+			OR NOT is_container AND (selected OR step.kept)
+		THEN
 			piece := idem.canonical_value(step.value, jcs, depth);
 			last_needed := written + 1;
 			any_value := any_value OR selected;
 		ELSIF is_container AND (step.kept OR step.include <> '{}') THEN
 			piece := CASE jsonb_typeof(step.value) WHEN 'array' THEN '[' ELSE '{' END;
-			SELECT bool_or(token = '*') IS TRUE, bool_or(substring(token FROM '^(0|[1-9][0-9]{0,9})$')::bigint <= 2147483647) IS TRUE
-			INTO crossed, by_index FROM unnest(step.include) AS pointer, split_part(pointer, '/', 2) AS token WHERE piece = '[';
+			SELECT bool_or(token = '*') IS TRUE,
+				bool_or(substring(token FROM '^(0|[1-9][0-9]{0,9})$')::bigint <= 2147483647) IS TRUE
+			INTO crossed, by_index
+			FROM unnest(step.include) AS pointer, split_part(pointer, '/', 2) AS token
+			WHERE piece = '[';
 			IF selected OR step.kept OR crossed THEN
 				last_needed := written + 1;
 			END IF;
@@ -148,9 +167,13 @@ BEGIN
 			top := top + 1;
 			steps[top] := (step.name, NULL, NULL, NULL, NULL, written + 1)::idem.selection_step;
 			FOR child IN
-				SELECT c.name, c.value, idem.pointers_into(step.include, c.tokens), idem.pointers_into(step.exclude, c.tokens),
-					piece = '[' AND (crossed OR step.kept AND NOT by_index), NULL
-				FROM idem.json_children(step.value) AS c ORDER BY c.place DESC, idem.utf16_order(c.name) COLLATE "C" DESC
+				SELECT c.name, c.value,
+					idem.pointers_into(step.include, c.tokens),
+					idem.pointers_into(step.exclude, c.tokens),
+					piece = '[' AND (crossed OR step.kept AND NOT by_index),
+					NULL
+				FROM idem.json_children(step.value) AS c
+				ORDER BY c.place DESC, idem.utf16_order(c.name) COLLATE "C" DESC
 			LOOP
 				top := top + 1;
 				steps[top] := child;
@@ -159,16 +182,21 @@ BEGIN
 
 		-- An object loses a member, but an array keeps its length.
 		CONTINUE WHEN piece IS NULL AND step.name IS NOT NULL;
-		pieces[written + 1] := concat(CASE WHEN right(pieces[written], 1) NOT IN ('[', '{') THEN ',' END,
-			to_json(step.name)::text || ':', coalesce(piece, 'null'));
+		pieces[written + 1] := concat(
+			CASE WHEN right(pieces[written], 1) NOT IN ('[', '{') THEN ',' END,
+			to_json(step.name)::text || ':',
+			coalesce(piece, 'null'));
 		written := written + 1;
 	END LOOP;
 
 	IF NOT any_value THEN
-		RAISE no_sql_json_item USING MESSAGE = 'nothing in the body is selected', COLUMN = 'body',
-			HINT = 'Select at least one value: otherwise requests with different bodies have the same hash.';
+		RAISE no_sql_json_item
+			USING MESSAGE = 'nothing in the body is selected',
+				COLUMN = 'body',
+				HINT = 'Select at least one value: otherwise requests with different bodies have the same hash.';
 	END IF;
 	RETURN array_to_string(pieces[:written], '');
 END
 $$;
-COMMENT ON FUNCTION idem.canonical_part(jsonb, text[], text[], boolean) IS 'internal: the canonical text of what pointers select';
+COMMENT ON FUNCTION idem.canonical_part(jsonb, text[], text[], boolean)
+	IS 'internal: the canonical text of what pointers select';

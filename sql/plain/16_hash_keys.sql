@@ -8,10 +8,14 @@ CREATE OR REPLACE FUNCTION idem.store_hash_key(key_id text, secret bytea) RETURN
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE
 AS $$
 BEGIN
-	INSERT INTO idem.hash_key VALUES (key_id, coalesce(secret, idem.random_bytes(32)), clock_timestamp()) ON CONFLICT DO NOTHING;
+	INSERT INTO idem.hash_key
+	VALUES (key_id, coalesce(secret, idem.random_bytes(32)), clock_timestamp())
+	ON CONFLICT DO NOTHING;
 	IF NOT FOUND THEN
-		RAISE duplicate_object USING MESSAGE = format('hash key "%s" already exists', key_id), COLUMN = 'key_id',
-			HINT = 'A secret is never replaced. To rotate it, add a key with another name.';
+		RAISE duplicate_object
+			USING MESSAGE = format('hash key "%s" already exists', key_id),
+				COLUMN = 'key_id',
+				HINT = 'A secret is never replaced. To rotate it, add a key with another name.';
 	END IF;
 END
 $$;
@@ -41,7 +45,10 @@ DECLARE
 BEGIN
 	DELETE FROM idem.hash_key AS k WHERE k.key_id = name;
 	IF NOT FOUND THEN
-		RAISE undefined_object USING MESSAGE = format('hash key "%s" does not exist', name), COLUMN = 'key_id', HINT = 'See idem.hash_keys.';
+		RAISE undefined_object
+			USING MESSAGE = format('hash key "%s" does not exist', name),
+				COLUMN = 'key_id',
+				HINT = 'See idem.hash_keys.';
 	END IF;
 END
 $$;
@@ -53,10 +60,16 @@ DECLARE
 	name	CONSTANT text COLLATE "C" := idem.check_name(key_id, 'key_id');
 	digest	bytea;
 BEGIN
-	SELECT idem.hmac_sha256(k.secret, message) INTO digest FROM idem.hash_key AS k WHERE k.key_id = name;
+	SELECT idem.hmac_sha256(k.secret, message)
+	INTO digest
+	FROM idem.hash_key AS k
+	WHERE k.key_id = name;
 	IF NOT FOUND AND message IS NOT NULL THEN
-		RAISE undefined_object USING MESSAGE = format('hash key "%s" does not exist', name), COLUMN = 'key_id',
-			HINT = 'Add the key with idem.hash_key_add. But if this database is a copy, copy the table idem.hash_key from the original.';
+		RAISE undefined_object
+			USING MESSAGE = format('hash key "%s" does not exist', name),
+				COLUMN = 'key_id',
+				HINT = 'Add the key with idem.hash_key_add. '
+					'But if this database is a copy, copy the table idem.hash_key from the original.';
 	END IF;
 	RETURN digest;
 END

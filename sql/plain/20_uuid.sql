@@ -14,7 +14,10 @@ BEGIN
 	WHILE clock_timestamp() = made_at LOOP
 	END LOOP;
 	-- milliseconds, version and fraction; then the variant and the random bits of a version 4 UUID
-	RETURN encode(int8send((usec / 1000 << 16) + (7 << 12) + usec % 1000 * 4096 / 1000) || substr(uuid_send(gen_random_uuid()), 9), 'hex')::uuid;
+	RETURN encode(
+		int8send((usec / 1000 << 16) + (7 << 12) + usec % 1000 * 4096 / 1000)
+			|| substr(uuid_send(gen_random_uuid()), 9),
+		'hex')::uuid;
 END
 $$;
 
@@ -25,9 +28,15 @@ DECLARE
 	id	CONSTANT bytea := substr(idem.sha1(uuid_send(namespace) || convert_to(name, 'UTF8')), 1, 16);
 BEGIN
 	IF octet_length(name) = 0 THEN
-		PERFORM idem.refuse_arg('name', 'must not be empty', 'Give each event its own name, such as order-8812:placed.');
+		PERFORM idem.refuse_arg('name', 'must not be empty',
+			'Give each event its own name, such as order-8812:placed.');
 	END IF;
-	RETURN encode(set_byte(set_byte(id, 6, get_byte(id, 6) & 15 | (5 << 4)), 8, get_byte(id, 8) & 63 | (2 << 6)), 'hex')::uuid;
+	-- version 5 in byte 6, and the variant in byte 8
+	RETURN encode(
+		set_byte(
+			set_byte(id, 6, get_byte(id, 6) & 15 | (5 << 4)),
+			8, get_byte(id, 8) & 63 | (2 << 6)),
+		'hex')::uuid;
 END
 $$;
 
@@ -38,6 +47,8 @@ COMMENT ON FUNCTION idem.utc_day(timestamptz) IS 'internal: the UTC day of a tim
 
 CREATE OR REPLACE FUNCTION idem.uuid7_day(id uuid) RETURNS integer
 	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
-	RETURN CASE WHEN get_byte(uuid_send(id), 6) >> 4 = 7 AND get_byte(uuid_send(id), 8) >> 6 = 2
-		THEN ('x' || encode(uuid_send(id), 'hex'))::bit(48)::bigint / 86400000 END;
+	RETURN CASE
+		WHEN get_byte(uuid_send(id), 6) >> 4 = 7 AND get_byte(uuid_send(id), 8) >> 6 = 2
+			THEN ('x' || encode(uuid_send(id), 'hex'))::bit(48)::bigint / 86400000
+	END;
 COMMENT ON FUNCTION idem.uuid7_day(uuid) IS 'internal: the UTC day in a version 7 UUID; NULL for others';

@@ -11,17 +11,21 @@ AS $$
 DECLARE
 	r	ALIAS FOR $1;
 BEGIN
-	IF num_nulls(r.principal_id, r.idempotency_key, r.request_hash, r.state, r.attempt, r.tries, r.claim_xid, r.resource_id,
+	IF num_nulls(r.principal_id, r.idempotency_key, r.request_hash,
+			r.state, r.attempt, r.tries, r.claim_xid, r.resource_id,
 			r.created_at, r.claimed_at, r.lease_expires_at, r.yielded, r.sweep_at) > 0
-		OR length(r.request_hash) NOT BETWEEN 16 AND 64 OR num_nulls(r.call_started_at, r.call_deadline, r.call_xid) IN (1, 2)
+		OR length(r.request_hash) NOT BETWEEN 16 AND 64
+		OR num_nulls(r.call_started_at, r.call_deadline, r.call_xid) IN (1, 2)
 	THEN
 		RETURN false;
 	ELSIF r.state = 'COMPLETED' THEN
-		RETURN (r.completed_at, r.response_status, r.response_headers, r.response_size, r.response_expires_at) IS NOT NULL
+		RETURN (r.completed_at, r.response_status, r.response_headers,
+				r.response_size, r.response_expires_at) IS NOT NULL
 			AND (r.verdict IS NULL OR r.verdict IN ('completed', 'not_applied'));
 	END IF;
 	RETURN r.completed_at IS NULL AND r.verdict IS NULL
-		AND (r.state = 'IN_PROGRESS' OR (r.state = 'UNKNOWN' AND r.unknown_at IS NOT NULL AND r.expires_at IS NULL));
+		AND (r.state = 'IN_PROGRESS'
+			OR (r.state = 'UNKNOWN' AND r.unknown_at IS NOT NULL AND r.expires_at IS NULL));
 END
 $$;
 
@@ -39,19 +43,31 @@ END
 $$;
 COMMENT ON FUNCTION idem.commit_durably() IS 'internal: makes the commit wait for the disk';
 
-DO $$ BEGIN IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = 'idem.idempotency'::regclass AND tgname = 'commit_durably') THEN
-	CREATE CONSTRAINT TRIGGER commit_durably AFTER INSERT OR UPDATE OF state ON idem.idempotency
-		INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION idem.commit_durably();
-	ALTER TABLE idem.idempotency ENABLE ALWAYS TRIGGER commit_durably;
-END IF; END $$;
+DO $$
+BEGIN
+	IF NOT EXISTS (
+		SELECT FROM pg_trigger
+		WHERE tgrelid = 'idem.idempotency'::regclass AND tgname = 'commit_durably'
+	) THEN
+		CREATE CONSTRAINT TRIGGER commit_durably AFTER INSERT OR UPDATE OF state ON idem.idempotency
+			INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION idem.commit_durably();
+		ALTER TABLE idem.idempotency ENABLE ALWAYS TRIGGER commit_durably;
+	END IF;
+END
+$$;
 
 -- SQL can't flush idem.attempt before COMMIT, so a crash or a failover can set it back to numbers that callers
 -- already have.  Both also reset an unlogged sequence, which reveals them.
-DO $$ BEGIN IF to_regclass('idem.attempt_intact') IS NULL THEN
-	CREATE UNLOGGED SEQUENCE idem.attempt_intact;
-	PERFORM setval('idem.attempt_intact', 1);
-END IF; END $$;
-COMMENT ON SEQUENCE idem.attempt_intact IS 'internal: has no value after a crash or a failover, until idem.attempt was advanced';
+DO $$
+BEGIN
+	IF to_regclass('idem.attempt_intact') IS NULL THEN
+		CREATE UNLOGGED SEQUENCE idem.attempt_intact;
+		PERFORM setval('idem.attempt_intact', 1);
+	END IF;
+END
+$$;
+COMMENT ON SEQUENCE idem.attempt_intact
+	IS 'internal: has no value after a crash or a failover, until idem.attempt was advanced';
 
 -- After a crash, numbers continue from the clock in microseconds, which grows faster than they do.
 CREATE OR REPLACE FUNCTION idem.next_attempt(previous bigint) RETURNS bigint
@@ -65,7 +81,8 @@ BEGIN
 			-- only one session may set the sequence, or it could go back
 			PERFORM pg_advisory_xact_lock(idem.lock_key('attempt', '', ''));
 			IF pg_sequence_last_value('idem.attempt_intact') IS NULL THEN
-				PERFORM setval('idem.attempt', greatest(nextval('idem.attempt'), (extract(epoch FROM clock_timestamp()) * 1e6)::bigint));
+				PERFORM setval('idem.attempt',
+					greatest(nextval('idem.attempt'), (extract(epoch FROM clock_timestamp()) * 1e6)::bigint));
 				PERFORM setval('idem.attempt_intact', 1);
 			END IF;
 			RAISE raise_exception;
@@ -76,7 +93,8 @@ BEGIN
 	attempt := nextval('idem.attempt');
 	IF attempt <= previous THEN
 		RAISE EXCEPTION 'the next attempt has number %, and the record has attempt % already', attempt, previous
-			USING ERRCODE = 'object_not_in_prerequisite_state', DETAIL = 'The record comes from another server, whose sequences are not replicated.',
+			USING ERRCODE = 'object_not_in_prerequisite_state',
+				DETAIL = 'The record comes from another server, whose sequences are not replicated.',
 				HINT = 'When that server no longer writes, run SELECT idem_resume(), which sets the sequences.';
 	END IF;
 	RETURN attempt;
@@ -98,9 +116,15 @@ CREATE OR REPLACE FUNCTION idem.record_lock(principal text, key text, wait boole
 AS $$
 BEGIN
 	IF wait THEN
-		SELECT * INTO r FROM idem.idempotency WHERE principal_id = principal AND idempotency_key = key FOR NO KEY UPDATE;
+		SELECT * INTO r
+		FROM idem.idempotency
+		WHERE principal_id = principal AND idempotency_key = key
+		FOR NO KEY UPDATE;
 	ELSE
-		SELECT * INTO r FROM idem.idempotency WHERE principal_id = principal AND idempotency_key = key FOR NO KEY UPDATE SKIP LOCKED;
+		SELECT * INTO r
+		FROM idem.idempotency
+		WHERE principal_id = principal AND idempotency_key = key
+		FOR NO KEY UPDATE SKIP LOCKED;
 	END IF;
 	IF FOUND AND r.claim_xid IS DISTINCT FROM pg_current_xact_id_if_assigned() THEN
 		PERFORM pg_try_advisory_xact_lock_shared(idem.lock_key('record', principal, key));	-- see record_lock_new
@@ -113,8 +137,9 @@ CREATE OR REPLACE FUNCTION idem.refuse_snapshot() RETURNS void
 	LANGUAGE plpgsql VOLATILE
 AS $$
 BEGIN
-	RAISE serialization_failure USING MESSAGE = 'could not serialize access due to concurrent update',
-		HINT = 'Run the whole transaction again, or use READ COMMITTED.';
+	RAISE serialization_failure
+		USING MESSAGE = 'could not serialize access due to concurrent update',
+			HINT = 'Run the whole transaction again, or use READ COMMITTED.';
 END
 $$;
 COMMENT ON FUNCTION idem.refuse_snapshot() IS 'internal: raises 40001 for a record that is newer than the snapshot';
@@ -140,7 +165,8 @@ BEGIN
 	RETURN false;
 END
 $$;
-COMMENT ON FUNCTION idem.record_lock_new(text, text) IS 'internal: locks a key that has no visible record, without waiting';
+COMMENT ON FUNCTION idem.record_lock_new(text, text)
+	IS 'internal: locks a key that has no visible record, without waiting';
 
 -- The timeout is for writers without the advisory lock, such as the sweep.
 CREATE OR REPLACE FUNCTION idem.record_insert_unseen(r idem.idempotency) RETURNS boolean
@@ -153,15 +179,17 @@ EXCEPTION WHEN lock_not_available OR serialization_failure THEN
 	RETURN false;
 END
 $$;
-COMMENT ON FUNCTION idem.record_insert_unseen(idem.idempotency) IS 'internal: inserts a record; false if the snapshot hides one';
+COMMENT ON FUNCTION idem.record_insert_unseen(idem.idempotency)
+	IS 'internal: inserts a record; false if the snapshot hides one';
 
 -- A trigger that somebody added can skip a row.  Work must not run without its record.
 CREATE OR REPLACE FUNCTION idem.refuse_unwritten() RETURNS void
 	LANGUAGE plpgsql VOLATILE
 AS $$
 BEGIN
-	RAISE object_not_in_prerequisite_state USING MESSAGE = 'cannot write a record, since something was added to table idem.idempotency',
-		HINT = 'Drop the trigger, rule or policy.';
+	RAISE object_not_in_prerequisite_state
+		USING MESSAGE = 'cannot write a record, since something was added to table idem.idempotency',
+			HINT = 'Drop the trigger, rule or policy.';
 END
 $$;
 COMMENT ON FUNCTION idem.refuse_unwritten() IS 'internal: raises 55000 for a record that was not written';
@@ -170,10 +198,14 @@ CREATE OR REPLACE FUNCTION idem.record_update(r idem.idempotency) RETURNS void
 	LANGUAGE plpgsql VOLATILE SET enable_seqscan = off
 AS $$
 BEGIN
-	UPDATE idem.idempotency SET request_hash = r.request_hash, operation = r.operation, context = r.context, retention = r.retention,
-		resource_id = r.resource_id, created_at = r.created_at, state = r.state, attempt = r.attempt, tries = r.tries,
-		claim_xid = r.claim_xid, claimed_at = r.claimed_at, lease_expires_at = r.lease_expires_at, yielded = r.yielded,
-		call_xid = r.call_xid, call_started_at = r.call_started_at, call_deadline = r.call_deadline, dedup_until = r.dedup_until,
+	UPDATE idem.idempotency
+	SET request_hash = r.request_hash, operation = r.operation, context = r.context, retention = r.retention,
+		resource_id = r.resource_id, created_at = r.created_at,
+		state = r.state, attempt = r.attempt, tries = r.tries,
+		claim_xid = r.claim_xid, claimed_at = r.claimed_at,
+		lease_expires_at = r.lease_expires_at, yielded = r.yielded,
+		call_xid = r.call_xid, call_started_at = r.call_started_at,
+		call_deadline = r.call_deadline, dedup_until = r.dedup_until,
 		unknown_at = r.unknown_at, unknown_reason = r.unknown_reason, external_ref = r.external_ref,
 		response_status = r.response_status, expires_at = r.expires_at, sweep_at = r.sweep_at,
 		verdict = NULL, response_headers = NULL, response_body = NULL, response_size = NULL, response_digest = NULL,
@@ -184,4 +216,5 @@ BEGIN
 	END IF;
 END
 $$;
-COMMENT ON FUNCTION idem.record_update(idem.idempotency) IS 'internal: writes a locked record that is in progress or UNKNOWN';
+COMMENT ON FUNCTION idem.record_update(idem.idempotency)
+	IS 'internal: writes a locked record that is in progress or UNKNOWN';

@@ -7,17 +7,22 @@ CREATE OR REPLACE FUNCTION idem.trim_key(header text) RETURNS text
 	RETURN regexp_replace(btrim(header, E' \t'),
 		replace($re$^(STRING)(?:; *[a-z*][a-z0-9_.*-]*(?:=(?:STRING|%"[ !#-~]*"|[!#-+\--:<-~]+))?)+$$re$,
 			'STRING', $re$"(?:[ !#-\[\]-~]|\\["\\])*"$re$), $re$\1$re$);
-COMMENT ON FUNCTION idem.trim_key(text) IS 'internal: a header without outer blanks, and without the parameters of a quoted key (RFC 9651)';
+COMMENT ON FUNCTION idem.trim_key(text)
+	IS 'internal: a header without outer blanks, and without the parameters of a quoted key (RFC 9651)';
 
 CREATE OR REPLACE FUNCTION idem.unquote(string text) RETURNS text
 	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
-	RETURN CASE WHEN string ~ $re$^"(?:[ !#-\[\]-~]|\\["\\])*"$$re$ THEN regexp_replace(left(right(string, -1), -1), $re$\\(.)$re$, $re$\1$re$, 'g') END;
+	RETURN CASE
+		WHEN string ~ $re$^"(?:[ !#-\[\]-~]|\\["\\])*"$$re$
+			THEN regexp_replace(left(right(string, -1), -1), $re$\\(.)$re$, $re$\1$re$, 'g')
+	END;
 COMMENT ON FUNCTION idem.unquote(text) IS 'internal: the content of a string of RFC 9651; NULL if it is none';
 
 CREATE OR REPLACE FUNCTION idem.needs_quotes(key text) RETURNS boolean
 	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
 	RETURN key LIKE ANY (ARRAY['"%', ' %', '% ', '%,%']);
-COMMENT ON FUNCTION idem.needs_quotes(text) IS 'internal: whether a key would be read as another one without its quotes';
+COMMENT ON FUNCTION idem.needs_quotes(text)
+	IS 'internal: whether a key would be read as another one without its quotes';
 
 CREATE OR REPLACE FUNCTION @extschema@.idem_key(header text) RETURNS text
 	LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL SAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -35,30 +40,40 @@ BEGIN
 		PERFORM idem.refuse_arg('idempotency_key', 'has a comma outside of double quotes',
 			'Give one key. If the key itself has a comma, put the key into double quotes.');
 	END IF;
-	key := idem.check_value(idem.check_name(key, 'idempotency_key'), 'idempotency_key', '00000000-0000-0000-0000-000000000000');
+	key := idem.check_value(idem.check_name(key, 'idempotency_key'), 'idempotency_key',
+		'00000000-0000-0000-0000-000000000000');
 	RETURN CASE WHEN idem.needs_quotes(key) THEN given ELSE idem.id_read(key) END;
 END
 $$;
 
 CREATE OR REPLACE FUNCTION idem.is_odd(given text) RETURNS boolean
 	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
-	RETURN idem.is_blank(given) OR idem.needs_quotes(given) OR idem.is_no_value(given)
-		OR given = '00000000-0000-0000-0000-000000000000' OR given <> idem.id_read(given);
-COMMENT ON FUNCTION idem.is_odd(text) IS 'internal: whether a principal or key may be refused, or stored in another spelling';
+	RETURN idem.is_blank(given)
+		OR idem.needs_quotes(given)
+		OR idem.is_no_value(given)
+		OR given = '00000000-0000-0000-0000-000000000000'
+		OR given <> idem.id_read(given);
+COMMENT ON FUNCTION idem.is_odd(text)
+	IS 'internal: whether a principal or key may be refused, or stored in another spelling';
 
 -- No word for a missing value has a digit from 1 to 9.
 CREATE OR REPLACE FUNCTION idem.is_ordinary(given text) RETURNS boolean
 	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
 	RETURN octet_length(given) <= 255 AND given ~ '^[-a-z0_:.]*[1-9][-a-z0-9_:.]*$';
-COMMENT ON FUNCTION idem.is_ordinary(text) IS 'internal: a quick test that most principals and keys pass, and then need no other';
+COMMENT ON FUNCTION idem.is_ordinary(text)
+	IS 'internal: a quick test that most principals and keys pass, and then need no other';
 
 CREATE OR REPLACE FUNCTION idem.bare_key(header text) RETURNS text
 	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
 BEGIN ATOMIC
-	SELECT CASE WHEN given NOT LIKE '"%' THEN given WHEN nested IS NULL OR idem.is_blank(nested) OR NOT idem.needs_quotes(nested) THEN key END
+	SELECT CASE
+		WHEN given NOT LIKE '"%' THEN given
+		WHEN nested IS NULL OR idem.is_blank(nested) OR NOT idem.needs_quotes(nested) THEN key
+	END
 	FROM idem.trim_key(header) AS given, idem.unquote(given) AS key, idem.unquote(key) AS nested;
 END;
-COMMENT ON FUNCTION idem.bare_key(text) IS 'internal: the key that 0.1.0 made of a header; NULL if today that spells another key';
+COMMENT ON FUNCTION idem.bare_key(text)
+	IS 'internal: the key that 0.1.0 made of a header; NULL if today that spells another key';
 
 CREATE OR REPLACE FUNCTION idem.is_stored(principal text, key text) RETURNS boolean
 	LANGUAGE plpgsql VOLATILE SET enable_seqscan = off
@@ -70,14 +85,23 @@ END
 $$;
 COMMENT ON FUNCTION idem.is_stored(text, text) IS 'internal: whether a record has exactly this spelling';
 
-DO $$ BEGIN IF to_regtype('idem.record_id') IS NULL THEN
-	CREATE TYPE idem.record_id AS (principal text COLLATE "C", key text COLLATE "C", old_spelling boolean);
-END IF; END $$;
+DO $$
+BEGIN
+	IF to_regtype('idem.record_id') IS NULL THEN
+		CREATE TYPE idem.record_id AS (
+			principal		text COLLATE "C",
+			key				text COLLATE "C",
+			old_spelling	boolean
+		);
+	END IF;
+END
+$$;
 COMMENT ON TYPE idem.record_id IS 'internal: the primary key of a record';
 
 -- 0.1.0 stored principal and key as they were given, and its records may have been moved here.  They have to be
 -- found, or their requests would run again.
-CREATE OR REPLACE FUNCTION idem.record_key(principal_id text, idempotency_key text, claims boolean DEFAULT false) RETURNS idem.record_id
+CREATE OR REPLACE FUNCTION idem.record_key(principal_id text, idempotency_key text, claims boolean DEFAULT false)
+	RETURNS idem.record_id
 	LANGUAGE plpgsql VOLATILE
 AS $$
 DECLARE
@@ -111,7 +135,8 @@ BEGIN
 	RETURN (principal, key, false)::idem.record_id;
 END
 $$;
-COMMENT ON FUNCTION idem.record_key(text, text, boolean) IS 'internal: checks a principal and a key, and names their record';
+COMMENT ON FUNCTION idem.record_key(text, text, boolean)
+	IS 'internal: checks a principal and a key, and names their record';
 
 CREATE OR REPLACE FUNCTION idem.check_hash(hash bytea, argument text) RETURNS bytea
 	LANGUAGE plpgsql IMMUTABLE PARALLEL SAFE
@@ -126,7 +151,8 @@ END
 $$;
 COMMENT ON FUNCTION idem.check_hash(bytea, text) IS 'internal: refuses what cannot be a hash';
 
-CREATE OR REPLACE FUNCTION @extschema@.idem_call_key(namespace text, principal_id text, idempotency_key text, request_hash bytea) RETURNS uuid
+CREATE OR REPLACE FUNCTION @extschema@.idem_call_key(namespace text, principal_id text, idempotency_key text,
+	request_hash bytea) RETURNS uuid
 	LANGUAGE plpgsql IMMUTABLE PARALLEL SAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN

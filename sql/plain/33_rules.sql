@@ -24,20 +24,25 @@ COMMENT ON FUNCTION idem.is_mine(xid8) IS 'internal: whether this is the id of t
 CREATE OR REPLACE FUNCTION idem.ended_tries(r idem.idempotency) RETURNS integer
 	LANGUAGE SQL IMMUTABLE
 	RETURN r.tries + (NOT r.yielded)::integer;
-COMMENT ON FUNCTION idem.ended_tries(idem.idempotency) IS 'internal: attempts without an answer or a yield, once the present one has ended';
+COMMENT ON FUNCTION idem.ended_tries(idem.idempotency)
+	IS 'internal: attempts without an answer or a yield, once the present one has ended';
 
 CREATE OR REPLACE FUNCTION idem.may_call(r idem.idempotency, call_ends timestamptz) RETURNS boolean
 	LANGUAGE SQL IMMUTABLE
 	RETURN (r.call_started_at IS NULL OR r.dedup_until > call_ends) IS TRUE;
-COMMENT ON FUNCTION idem.may_call(idem.idempotency, timestamptz) IS 'internal: no call was marked, or the called service would recognise a repeat';
+COMMENT ON FUNCTION idem.may_call(idem.idempotency, timestamptz)
+	IS 'internal: no call was marked, or the called service would recognise a repeat';
 
 CREATE OR REPLACE FUNCTION idem.may_resume(r idem.idempotency, now timestamptz, call_timeout interval) RETURNS boolean
 	LANGUAGE SQL STABLE
-	RETURN idem.ended_tries(r) < idem.setting('max_tries')::integer AND idem.may_call(r, now + coalesce(call_timeout, '0'));
-COMMENT ON FUNCTION idem.may_resume(idem.idempotency, timestamptz, interval) IS 'internal: whether work may run again after its lease';
+	RETURN idem.ended_tries(r) < idem.setting('max_tries')::integer
+		AND idem.may_call(r, now + coalesce(call_timeout, '0'));
+COMMENT ON FUNCTION idem.may_resume(idem.idempotency, timestamptz, interval)
+	IS 'internal: whether work may run again after its lease';
 
 -- The record has to be written for STARTED, RESUMED and BECOMES_UNKNOWN.
-CREATE OR REPLACE FUNCTION idem.claim_outcome(r idem.idempotency, hashes bytea[], operation text, now timestamptz, call_timeout interval) RETURNS text
+CREATE OR REPLACE FUNCTION idem.claim_outcome(r idem.idempotency, hashes bytea[], operation text,
+	now timestamptz, call_timeout interval) RETURNS text
 	LANGUAGE plpgsql STABLE
 AS $$
 BEGIN
@@ -50,6 +55,7 @@ BEGIN
 	ELSIF r.state = 'UNKNOWN' THEN
 		RETURN 'UNKNOWN';
 	ELSIF idem.is_mine(r.claim_xid) AND (r.lease_expires_at > now OR NOT r.yielded) THEN
+		-- nobody else can see this claim yet, so it outlasts its lease unless it was given up
 		RETURN 'ALREADY_YOURS';
 	ELSIF r.lease_expires_at > now THEN
 		RETURN 'IN_PROGRESS';
@@ -57,11 +63,12 @@ BEGIN
 	RETURN CASE WHEN idem.may_resume(r, now, call_timeout) THEN 'RESUMED' ELSE 'BECOMES_UNKNOWN' END;
 END
 $$;
-COMMENT ON FUNCTION idem.claim_outcome(idem.idempotency, bytea[], text, timestamptz, interval) IS 'internal: decides a claim';
+COMMENT ON FUNCTION idem.claim_outcome(idem.idempotency, bytea[], text, timestamptz, interval)
+	IS 'internal: decides a claim';
 
 -- An earlier call mark stays, since that call may have been made.  A record with a mark does not expire.
-CREATE OR REPLACE FUNCTION idem.with_lease(INOUT r idem.idempotency, now timestamptz, lease interval, call_timeout interval, dedup_window interval,
-	retention interval)
+CREATE OR REPLACE FUNCTION idem.with_lease(INOUT r idem.idempotency, now timestamptz,
+	lease interval, call_timeout interval, dedup_window interval, retention interval)
 	LANGUAGE plpgsql VOLATILE
 AS $$
 BEGIN
@@ -79,9 +86,11 @@ BEGIN
 	r.expires_at := CASE WHEN r.call_started_at IS NULL THEN r.lease_expires_at + retention END;
 END
 $$;
-COMMENT ON FUNCTION idem.with_lease(idem.idempotency, timestamptz, interval, interval, interval, interval) IS 'internal: the record of an owner that begins or goes on';
+COMMENT ON FUNCTION idem.with_lease(idem.idempotency, timestamptz, interval, interval, interval, interval)
+	IS 'internal: the record of an owner that begins or goes on';
 
-CREATE OR REPLACE FUNCTION idem.as_unknown(INOUT r idem.idempotency, now timestamptz, reason text, status integer DEFAULT 202)
+CREATE OR REPLACE FUNCTION idem.as_unknown(INOUT r idem.idempotency, now timestamptz, reason text,
+	status integer DEFAULT 202)
 	LANGUAGE plpgsql IMMUTABLE
 AS $$
 BEGIN
@@ -92,4 +101,5 @@ BEGIN
 	r.expires_at := NULL;
 END
 $$;
-COMMENT ON FUNCTION idem.as_unknown(idem.idempotency, timestamptz, text, integer) IS 'internal: the record in the state UNKNOWN';
+COMMENT ON FUNCTION idem.as_unknown(idem.idempotency, timestamptz, text, integer)
+	IS 'internal: the record in the state UNKNOWN';

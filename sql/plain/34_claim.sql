@@ -2,10 +2,22 @@
 -- Claiming a key, as in src/record/idem_claim.c and record_claim.c
 --
 
-DO $$ BEGIN IF to_regtype('idem.claim_terms') IS NULL THEN
-	CREATE TYPE idem.claim_terms AS (now timestamptz, operation text, lease interval, call_timeout interval, dedup_window interval,
-		context jsonb, also_accept bytea[], retention interval);
-END IF; END $$;
+DO $$
+BEGIN
+	IF to_regtype('idem.claim_terms') IS NULL THEN
+		CREATE TYPE idem.claim_terms AS (
+			now				timestamptz,
+			operation		text,
+			lease			interval,
+			call_timeout	interval,
+			dedup_window	interval,
+			context			jsonb,
+			also_accept		bytea[],
+			retention		interval
+		);
+	END IF;
+END
+$$;
 COMMENT ON TYPE idem.claim_terms IS 'internal: the time and the checked options of a claim';
 
 CREATE OR REPLACE FUNCTION idem.claim_args(operation text, lease interval, call_timeout interval, dedup_window interval,
@@ -27,22 +39,26 @@ BEGIN
 	IF also_accept <> '{}' THEN
 		also_accept := ARRAY(SELECT idem.check_hash(unnest(also_accept), 'also_accept'));
 	END IF;
-	RETURN (idem.clock(), operation, lease, call_timeout, dedup_window, context, also_accept, retention)::idem.claim_terms;
+	RETURN (idem.clock(), operation, lease, call_timeout, dedup_window,
+		context, also_accept, retention)::idem.claim_terms;
 END
 $$;
-COMMENT ON FUNCTION idem.claim_args(text, interval, interval, interval, jsonb, bytea[], interval) IS 'internal: checks the options of a claim';
+COMMENT ON FUNCTION idem.claim_args(text, interval, interval, interval, jsonb, bytea[], interval)
+	IS 'internal: checks the options of a claim';
 
 CREATE OR REPLACE FUNCTION idem.refuse_read_only() RETURNS void
 	LANGUAGE plpgsql VOLATILE
 AS $$
 BEGIN
-	RAISE read_only_sql_transaction USING MESSAGE = 'cannot claim an idempotency key in a read-only transaction',
-		HINT = 'Use a read-write transaction on the primary server. To only read a record, call idem_lookup.';
+	RAISE read_only_sql_transaction
+		USING MESSAGE = 'cannot claim an idempotency key in a read-only transaction',
+			HINT = 'Use a read-write transaction on the primary server. To only read a record, call idem_lookup.';
 END
 $$;
 COMMENT ON FUNCTION idem.refuse_read_only() IS 'internal: raises 25006 for a claim';
 
-CREATE OR REPLACE FUNCTION idem.claim_won(outcome text, r idem.idempotency, id idem.record_id, hash bytea, terms idem.claim_terms)
+CREATE OR REPLACE FUNCTION idem.claim_won(outcome text, r idem.idempotency, id idem.record_id,
+	hash bytea, terms idem.claim_terms)
 	RETURNS idem.idem_claim
 	LANGUAGE plpgsql VOLATILE
 AS $$
@@ -82,29 +98,37 @@ BEGIN
 	ELSIF NOT idem.record_insert_unseen(r) THEN
 		PERFORM idem.refuse_snapshot();
 	END IF;
-	RETURN (outcome, true, true, r.attempt, r.resource_id, terms.now + terms.call_timeout, r.context, NULL, r.expires_at, NULL, NULL, NULL)::idem.idem_claim;
+	RETURN (outcome, true, true,
+		r.attempt, r.resource_id, terms.now + terms.call_timeout, r.context,
+		NULL, r.expires_at, NULL, NULL, NULL)::idem.idem_claim;
 END
 $$;
-COMMENT ON FUNCTION idem.claim_won(text, idem.idempotency, idem.record_id, bytea, idem.claim_terms) IS 'internal: gives a locked key or record its new owner';
+COMMENT ON FUNCTION idem.claim_won(text, idem.idempotency, idem.record_id, bytea, idem.claim_terms)
+	IS 'internal: gives a locked key or record its new owner';
 
 CREATE OR REPLACE FUNCTION idem.claim_gives_up(r idem.idempotency, now timestamptz, OUT answer idem.idem_claim)
 	LANGUAGE plpgsql VOLATILE
 AS $$
 BEGIN
 	r.tries := idem.ended_tries(r);
-	r := idem.as_unknown(r, now, CASE WHEN r.tries >= idem.setting('max_tries')::integer
-		THEN 'idem.max_tries attempts have ended without an answer' ELSE 'the lease was over, and the call cannot be repeated' END);
+	r := idem.as_unknown(r, now, CASE
+		WHEN r.tries >= idem.setting('max_tries')::integer
+			THEN 'idem.max_tries attempts have ended without an answer'
+		ELSE 'the lease was over, and the call cannot be repeated'
+	END);
 	PERFORM idem.record_update(r);
 	answer := idem.record_answer('UNKNOWN', r, now);
 	answer.changed := true;
 	answer.resource_id := r.resource_id;
 END
 $$;
-COMMENT ON FUNCTION idem.claim_gives_up(idem.idempotency, timestamptz) IS 'internal: makes a locked record UNKNOWN, whose work cannot be resumed';
+COMMENT ON FUNCTION idem.claim_gives_up(idem.idempotency, timestamptz)
+	IS 'internal: makes a locked record UNKNOWN, whose work cannot be resumed';
 
 -- Reads, tries a lock if there is something to write, and reads again: the last holder may have committed meanwhile.
 -- Each of the two locks is tried once, so there are at most three passes.
-CREATE OR REPLACE FUNCTION idem.record_claim(id idem.record_id, hash bytea, terms idem.claim_terms) RETURNS idem.idem_claim
+CREATE OR REPLACE FUNCTION idem.record_claim(id idem.record_id, hash bytea, terms idem.claim_terms)
+	RETURNS idem.idem_claim
 	LANGUAGE plpgsql VOLATILE
 AS $$
 DECLARE
@@ -149,25 +173,33 @@ BEGIN
 	RETURN idem.claim_won(outcome, r, id, hash, terms);
 END
 $$;
-COMMENT ON FUNCTION idem.record_claim(idem.record_id, bytea, idem.claim_terms) IS 'internal: claims a key without waiting';
+COMMENT ON FUNCTION idem.record_claim(idem.record_id, bytea, idem.claim_terms)
+	IS 'internal: claims a key without waiting';
 
 CREATE OR REPLACE FUNCTION @extschema@.idem_try_insert(principal_id text, idempotency_key text, request_hash bytea,
-	operation text DEFAULT NULL, lease interval DEFAULT NULL, call_timeout interval DEFAULT NULL, dedup_window interval DEFAULT NULL,
+	operation text DEFAULT NULL, lease interval DEFAULT NULL,
+	call_timeout interval DEFAULT NULL, dedup_window interval DEFAULT NULL,
 	context jsonb DEFAULT NULL, also_accept bytea[] DEFAULT '{}', retention interval DEFAULT NULL)
 	RETURNS idem.idem_claim
 	LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-	RETURN idem.record_claim(idem.record_key(principal_id, idempotency_key, claims => true), idem.check_hash(request_hash, 'request_hash'),
+	RETURN idem.record_claim(
+		idem.record_key(principal_id, idempotency_key, claims => true),
+		idem.check_hash(request_hash, 'request_hash'),
 		idem.claim_args(operation, lease, call_timeout, dedup_window, context, also_accept, retention));
 END
 $$;
 
-CREATE OR REPLACE FUNCTION @extschema@.idem_try_insert_many(principal_id text, idempotency_keys text[], request_hashes bytea[],
-	operation text DEFAULT NULL, lease interval DEFAULT NULL, call_timeout interval DEFAULT NULL, dedup_window interval DEFAULT NULL,
+CREATE OR REPLACE FUNCTION @extschema@.idem_try_insert_many(principal_id text,
+	idempotency_keys text[], request_hashes bytea[],
+	operation text DEFAULT NULL, lease interval DEFAULT NULL,
+	call_timeout interval DEFAULT NULL, dedup_window interval DEFAULT NULL,
 	context jsonb DEFAULT NULL, also_accept bytea[] DEFAULT '{}', retention interval DEFAULT NULL,
-	OUT ord integer, OUT idempotency_key text, OUT outcome text, OUT run boolean, OUT changed boolean, OUT attempt bigint,
-	OUT resource_id uuid, OUT call_deadline timestamptz, OUT claim_context jsonb, OUT retry_after integer, OUT expires_at timestamptz,
+	OUT ord integer, OUT idempotency_key text,
+	OUT outcome text, OUT run boolean, OUT changed boolean,
+	OUT attempt bigint, OUT resource_id uuid, OUT call_deadline timestamptz, OUT claim_context jsonb,
+	OUT retry_after integer, OUT expires_at timestamptz,
 	OUT status integer, OUT headers jsonb, OUT body bytea)
 	RETURNS SETOF record
 	LANGUAGE plpgsql VOLATILE ROWS 1000 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -176,12 +208,14 @@ DECLARE
 	ids		idem.record_id[];
 	terms	idem.claim_terms;
 BEGIN
-	PERFORM idem.require_arg(principal_id, 'principal_id'), idem.require_arg(idempotency_keys, 'idempotency_keys'),
+	PERFORM idem.require_arg(principal_id, 'principal_id'),
+		idem.require_arg(idempotency_keys, 'idempotency_keys'),
 		idem.require_arg(request_hashes, 'request_hashes');
 	PERFORM idem.require_arg(unnest(idempotency_keys), 'idempotency_keys');
 	PERFORM idem.require_arg(unnest(request_hashes), 'request_hashes');
 	IF cardinality(idempotency_keys) NOT BETWEEN 1 AND 1000 THEN
-		PERFORM idem.refuse_arg('idempotency_keys', format('has %s elements', cardinality(idempotency_keys)), 'Give 1 to 1000 keys in each call.');
+		PERFORM idem.refuse_arg('idempotency_keys', format('has %s elements', cardinality(idempotency_keys)),
+			'Give 1 to 1000 keys in each call.');
 	ELSIF cardinality(request_hashes) <> cardinality(idempotency_keys) THEN
 		PERFORM idem.refuse_arg('request_hashes', 'must have the same length as idempotency_keys');
 	END IF;
@@ -189,37 +223,52 @@ BEGIN
 	PERFORM idem.check_hash(unnest(request_hashes), 'request_hash');
 	terms := idem.claim_args(operation, lease, call_timeout, dedup_window, context, also_accept, retention);
 
-	RETURN QUERY SELECT line.n::integer, line.key, claim.*
+	RETURN QUERY
+		SELECT line.n::integer, line.key, claim.*
 		FROM unnest(ids, request_hashes) WITH ORDINALITY AS line (principal, key, old_spelling, hash, n),
 			idem.record_claim((line.principal, line.key, line.old_spelling), line.hash, terms) AS claim;
 END
 $$;
 
-CREATE OR REPLACE FUNCTION @extschema@.idem_claim_stale(operation text, max_rows integer DEFAULT 1, lease interval DEFAULT NULL,
-	OUT principal_id text, OUT idempotency_key text, OUT outcome text, OUT run boolean, OUT changed boolean, OUT attempt bigint,
-	OUT resource_id uuid, OUT call_deadline timestamptz, OUT context jsonb, OUT retry_after integer, OUT expires_at timestamptz,
+CREATE OR REPLACE FUNCTION @extschema@.idem_claim_stale(operation text,
+	max_rows integer DEFAULT 1, lease interval DEFAULT NULL,
+	OUT principal_id text, OUT idempotency_key text,
+	OUT outcome text, OUT run boolean, OUT changed boolean,
+	OUT attempt bigint, OUT resource_id uuid, OUT call_deadline timestamptz, OUT context jsonb,
+	OUT retry_after integer, OUT expires_at timestamptz,
 	OUT status integer, OUT headers jsonb, OUT body bytea)
 	RETURNS SETOF record
 	LANGUAGE plpgsql VOLATILE ROWS 1 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-	terms	CONSTANT idem.claim_terms := idem.claim_args(idem.require_arg(operation, 'operation'), lease, NULL, NULL, NULL, NULL, NULL);
+	terms	CONSTANT idem.claim_terms :=
+		idem.claim_args(idem.require_arg(operation, 'operation'), lease, NULL, NULL, NULL, NULL, NULL);
 BEGIN
 	max_rows := idem.count_arg(max_rows, 'max_rows', 1000);
 	IF current_setting('transaction_read_only') = 'on' THEN
 		PERFORM idem.refuse_read_only();
 	END IF;
-	RETURN QUERY WITH stale AS MATERIALIZED (
-		SELECT r.principal_id, r.idempotency_key, r.request_hash FROM idem.idempotency AS r
-		WHERE r.state = 'IN_PROGRESS' AND r.lease_expires_at <= terms.now AND r.operation = terms.operation
-			AND (r.expires_at IS NULL OR r.expires_at > terms.now) AND NOT idem.is_mine(r.claim_xid)
-		ORDER BY r.lease_expires_at LIMIT max_rows FOR NO KEY UPDATE SKIP LOCKED)
-	SELECT s.principal_id, s.idempotency_key, claim.*
-	FROM stale AS s, idem.record_claim((s.principal_id, s.idempotency_key, false), s.request_hash, terms) AS claim;
+	RETURN QUERY
+		WITH stale AS MATERIALIZED (
+			SELECT r.principal_id, r.idempotency_key, r.request_hash
+			FROM idem.idempotency AS r
+			WHERE r.state = 'IN_PROGRESS'
+				AND r.lease_expires_at <= terms.now
+				AND r.operation = terms.operation
+				AND (r.expires_at IS NULL OR r.expires_at > terms.now)
+				AND NOT idem.is_mine(r.claim_xid)
+			ORDER BY r.lease_expires_at
+			LIMIT max_rows
+			FOR NO KEY UPDATE SKIP LOCKED
+		)
+		SELECT s.principal_id, s.idempotency_key, claim.*
+		FROM stale AS s,
+			idem.record_claim((s.principal_id, s.idempotency_key, false), s.request_hash, terms) AS claim;
 END
 $$;
 
-CREATE OR REPLACE FUNCTION @extschema@.idem_lookup(principal_id text, idempotency_key text) RETURNS SETOF idem.idem_claim
+CREATE OR REPLACE FUNCTION @extschema@.idem_lookup(principal_id text, idempotency_key text)
+	RETURNS SETOF idem.idem_claim
 	LANGUAGE plpgsql VOLATILE ROWS 1 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE

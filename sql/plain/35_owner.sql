@@ -4,31 +4,41 @@
 -- Each function checks its arguments, locks the row, and only then reads the clock, since it may have waited.
 --
 
-CREATE OR REPLACE FUNCTION idem.refuse_state(message text, hint text DEFAULT 'Roll back, claim the key again, and do what the new claim says.') RETURNS void
+CREATE OR REPLACE FUNCTION idem.refuse_state(message text,
+	hint text DEFAULT 'Roll back, claim the key again, and do what the new claim says.')
+	RETURNS void
 	LANGUAGE plpgsql VOLATILE
 AS $$
 BEGIN
-	RAISE SQLSTATE 'ID002' USING MESSAGE = message, HINT = hint;
+	RAISE SQLSTATE 'ID002'
+		USING MESSAGE = message,
+			HINT = hint;
 END
 $$;
-COMMENT ON FUNCTION idem.refuse_state(text, text) IS 'internal: raises ID002 for what the state of a record does not allow';
+COMMENT ON FUNCTION idem.refuse_state(text, text)
+	IS 'internal: raises ID002 for what the state of a record does not allow';
 
 CREATE OR REPLACE FUNCTION idem.refuse_attempt(attempt bigint, absent boolean) RETURNS void
 	LANGUAGE plpgsql VOLATILE
 AS $$
 BEGIN
 	IF absent THEN
-		RAISE SQLSTATE 'ID001' USING MESSAGE = 'there is no idempotency record',
-			HINT = 'Claim the key first, with idem_try_insert, in a transaction that commits. If you did, a failover may have lost the claim, and its call may have been made.';
+		RAISE SQLSTATE 'ID001'
+			USING MESSAGE = 'there is no idempotency record',
+				HINT = 'Claim the key first, with idem_try_insert, in a transaction that commits. '
+					'If you did, a failover may have lost the claim, and its call may have been made.';
 	END IF;
-	RAISE SQLSTATE 'ID001' USING MESSAGE = format('attempt %s does not own the idempotency record', attempt),
-		DETAIL = 'Its lease was over and another attempt took the record over, or its claim was rolled back.',
-		HINT = 'Roll back, claim the key again, and do what the new claim says.';
+	RAISE SQLSTATE 'ID001'
+		USING MESSAGE = format('attempt %s does not own the idempotency record', attempt),
+			DETAIL = 'Its lease was over and another attempt took the record over, or its claim was rolled back.',
+			HINT = 'Roll back, claim the key again, and do what the new claim says.';
 END
 $$;
-COMMENT ON FUNCTION idem.refuse_attempt(bigint, boolean) IS 'internal: raises ID001 for an attempt that is not the owner';
+COMMENT ON FUNCTION idem.refuse_attempt(bigint, boolean)
+	IS 'internal: raises ID001 for an attempt that is not the owner';
 
-CREATE OR REPLACE FUNCTION idem.record_owned(id idem.record_id, attempt bigint, may_be_unknown boolean DEFAULT false, OUT r idem.idempotency)
+CREATE OR REPLACE FUNCTION idem.record_owned(id idem.record_id, attempt bigint, may_be_unknown boolean DEFAULT false,
+	OUT r idem.idempotency)
 	LANGUAGE plpgsql VOLATILE
 AS $$
 BEGIN
@@ -47,24 +57,31 @@ BEGIN
 	END IF;
 END
 $$;
-COMMENT ON FUNCTION idem.record_owned(idem.record_id, bigint, boolean) IS 'internal: locks an unfinished record for its owner, and fences all others';
+COMMENT ON FUNCTION idem.record_owned(idem.record_id, bigint, boolean)
+	IS 'internal: locks an unfinished record for its owner, and fences all others';
 
 CREATE OR REPLACE FUNCTION idem.check_lease(r idem.idempotency, now timestamptz, call_timeout interval) RETURNS void
 	LANGUAGE plpgsql VOLATILE
 AS $$
 DECLARE
-	hint	CONSTANT text := 'Do not make the call. If an earlier call had an answer, give it to idem_complete. Otherwise use idem_mark_unknown.';
+	hint	CONSTANT text :=
+		'Do not make the call. If an earlier call had an answer, give it to idem_complete. '
+		'Otherwise use idem_mark_unknown.';
 BEGIN
 	IF r.dedup_until <= now + call_timeout THEN
 		PERFORM idem.refuse_state('the call would end after the called service has forgotten its key', hint);
 	ELSIF (r.yielded OR r.lease_expires_at <= now) AND NOT idem.may_resume(r, now, call_timeout) THEN
-		PERFORM idem.refuse_state(format('the lease of attempt %s is over, and its work cannot be resumed', r.attempt), hint);
+		PERFORM idem.refuse_state(
+			format('the lease of attempt %s is over, and its work cannot be resumed', r.attempt),
+			hint);
 	END IF;
 END
 $$;
-COMMENT ON FUNCTION idem.check_lease(idem.idempotency, timestamptz, interval) IS 'internal: refuses an owner that may not go on';
+COMMENT ON FUNCTION idem.check_lease(idem.idempotency, timestamptz, interval)
+	IS 'internal: refuses an owner that may not go on';
 
-CREATE OR REPLACE FUNCTION idem.record_renew(id idem.record_id, attempt bigint, lease interval, call_timeout interval, dedup_window interval)
+CREATE OR REPLACE FUNCTION idem.record_renew(id idem.record_id, attempt bigint,
+	lease interval, call_timeout interval, dedup_window interval)
 	RETURNS idem.idempotency
 	LANGUAGE plpgsql VOLATILE
 AS $$
@@ -73,20 +90,24 @@ DECLARE
 	now	CONSTANT timestamptz := idem.clock();
 BEGIN
 	PERFORM idem.check_lease(r, now, call_timeout);
-	r := idem.with_lease(r, now, lease, call_timeout, dedup_window, coalesce(r.retention, idem.duration('record_retention')));
+	r := idem.with_lease(r, now, lease, call_timeout, dedup_window,
+		coalesce(r.retention, idem.duration('record_retention')));
 	PERFORM idem.record_update(r);
 	RETURN r;
 END
 $$;
-COMMENT ON FUNCTION idem.record_renew(idem.record_id, bigint, interval, interval, interval) IS 'internal: renews a lease, and marks a call if there is one';
+COMMENT ON FUNCTION idem.record_renew(idem.record_id, bigint, interval, interval, interval)
+	IS 'internal: renews a lease, and marks a call if there is one';
 
-CREATE OR REPLACE FUNCTION @extschema@.idem_renew(principal_id text, idempotency_key text, attempt bigint, lease interval DEFAULT NULL)
+CREATE OR REPLACE FUNCTION @extschema@.idem_renew(principal_id text, idempotency_key text, attempt bigint,
+	lease interval DEFAULT NULL)
 	RETURNS timestamptz
 	LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
 	lease := idem.interval_arg(lease, 'lease');
-	RETURN (idem.record_renew(idem.record_key(principal_id, idempotency_key), attempt, lease, NULL, NULL)).lease_expires_at;
+	RETURN (idem.record_renew(idem.record_key(principal_id, idempotency_key), attempt,
+		lease, NULL, NULL)).lease_expires_at;
 END
 $$;
 
@@ -97,12 +118,14 @@ AS $$
 BEGIN
 	timeout := idem.interval_arg(idem.require_arg(timeout, 'timeout'), 'timeout', usual => '1 hour');
 	dedup_window := idem.interval_arg(dedup_window, 'dedup_window', may_be_zero => true, usual => '90 days');
-	RETURN (idem.record_renew(idem.record_key(principal_id, idempotency_key), attempt, '0', timeout, dedup_window)).call_deadline;
+	RETURN (idem.record_renew(idem.record_key(principal_id, idempotency_key), attempt,
+		'0', timeout, dedup_window)).call_deadline;
 END
 $$;
 
 -- Checks only the attempt: SQL can't wait for a standby.
-CREATE OR REPLACE FUNCTION @extschema@.idem_confirm(principal_id text, idempotency_key text, attempt bigint) RETURNS void
+CREATE OR REPLACE FUNCTION @extschema@.idem_confirm(principal_id text, idempotency_key text, attempt bigint)
+	RETURNS void
 	LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
@@ -111,9 +134,12 @@ DECLARE
 BEGIN
 	IF r.attempt IS DISTINCT FROM idem.require_arg(attempt, 'attempt') THEN
 		PERFORM idem.refuse_attempt(attempt, absent => r.state IS NULL);
-	ELSIF idem.is_mine(r.claim_xid) OR idem.is_mine(r.call_xid) OR r.call_deadline IS NULL OR r.call_started_at < r.claimed_at THEN
-		RAISE SQLSTATE 'ID001' USING MESSAGE = format('attempt %s has no committed call mark', attempt),
-			HINT = 'Mark the call by call_timeout or idem_before_call, commit, and then call idem_confirm.';
+	ELSIF idem.is_mine(r.claim_xid) OR idem.is_mine(r.call_xid)
+		OR r.call_deadline IS NULL OR r.call_started_at < r.claimed_at
+	THEN
+		RAISE SQLSTATE 'ID001'
+			USING MESSAGE = format('attempt %s has no committed call mark', attempt),
+				HINT = 'Mark the call by call_timeout or idem_before_call, commit, and then call idem_confirm.';
 	ELSIF idem.keeps_snapshot() THEN
 		-- The snapshot may hide a takeover.  Locking the row then raises 40001.
 		BEGIN
@@ -143,7 +169,8 @@ CREATE OR REPLACE FUNCTION idem.response_args(status integer, body bytea, header
 	RETURN (idem.status_arg(status), idem.http_headers(headers), idem.require_arg(body, 'body'))::idem.idem_http;
 COMMENT ON FUNCTION idem.response_args(integer, bytea, jsonb) IS 'internal: checks a response';
 
-CREATE OR REPLACE FUNCTION idem.record_complete(r idem.idempotency, INOUT response idem.idem_http, now timestamptz, keep interval)
+CREATE OR REPLACE FUNCTION idem.record_complete(r idem.idempotency, INOUT response idem.idem_http,
+	now timestamptz, keep interval)
 	LANGUAGE plpgsql VOLATILE SET enable_seqscan = off
 AS $$
 DECLARE
@@ -162,19 +189,25 @@ BEGIN
 		digest := sha256(body);
 		body := NULL;
 	END IF;
-	UPDATE idem.idempotency SET state = 'COMPLETED', verdict = r.verdict, completed_at = now,
-		response_status = response.status, response_headers = response.headers, response_body = body, response_size = size,
-		response_digest = digest, response_expires_at = response_ends, expires_at = record_ends, sweep_at = least(sweep_at, response_ends)
+	UPDATE idem.idempotency
+	SET state = 'COMPLETED', verdict = r.verdict, completed_at = now,
+		response_status = response.status, response_headers = response.headers,
+		response_body = body, response_size = size, response_digest = digest,
+		response_expires_at = response_ends, expires_at = record_ends,
+		sweep_at = least(sweep_at, response_ends)
 	WHERE principal_id = r.principal_id AND idempotency_key = r.idempotency_key;
 	IF NOT FOUND THEN
 		PERFORM idem.refuse_unwritten();
 	END IF;
 END
 $$;
-COMMENT ON FUNCTION idem.record_complete(idem.idempotency, idem.idem_http, timestamptz, interval) IS 'internal: stores the response of a locked record';
+COMMENT ON FUNCTION idem.record_complete(idem.idempotency, idem.idem_http, timestamptz, interval)
+	IS 'internal: stores the response of a locked record';
 
-CREATE OR REPLACE FUNCTION @extschema@.idem_complete(principal_id text, idempotency_key text, attempt bigint, status integer, body bytea,
-	headers jsonb DEFAULT '[["content-type", "application/json"]]', retention interval DEFAULT NULL) RETURNS idem.idem_http
+CREATE OR REPLACE FUNCTION @extschema@.idem_complete(principal_id text, idempotency_key text, attempt bigint,
+	status integer, body bytea, headers jsonb DEFAULT '[["content-type", "application/json"]]',
+	retention interval DEFAULT NULL)
+	RETURNS idem.idem_http
 	LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
@@ -184,9 +217,13 @@ DECLARE
 	r			CONSTANT idem.idempotency := idem.record_owned(id, attempt, may_be_unknown => true);
 BEGIN
 	IF idem.is_mine(r.call_xid) THEN
-		RAISE SQLSTATE 'ID003' USING MESSAGE = 'the call was marked in this transaction, which had to commit before the call',
-			DETAIL = 'If the call was made, it may have taken effect. A retry would repeat it, with another resource_id.',
-			HINT = 'Ask the called service whether the call took effect. In the program, commit after the claim and before the call. If there is no call, leave call_timeout out.';
+		RAISE SQLSTATE 'ID003'
+			USING MESSAGE = 'the call was marked in this transaction, which had to commit before the call',
+				DETAIL = 'If the call was made, it may have taken effect. '
+					'A retry would repeat it, with another resource_id.',
+				HINT = 'Ask the called service whether the call took effect. '
+					'In the program, commit after the claim and before the call. '
+					'If there is no call, leave call_timeout out.';
 	ELSIF keep = '0' AND (r.state = 'UNKNOWN' OR r.call_started_at IS NOT NULL) THEN
 		PERFORM idem.refuse_state(format('attempt %s cannot be completed with a retention of 0', attempt),
 			'Its work may have been done. Give a retention greater than zero, or leave it out.');
@@ -195,8 +232,10 @@ BEGIN
 END
 $$;
 
-CREATE OR REPLACE FUNCTION @extschema@.idem_complete(principal_id text, idempotency_key text, attempt bigint, status integer, body jsonb,
-	headers jsonb DEFAULT '[["content-type", "application/json"]]', retention interval DEFAULT NULL) RETURNS idem.idem_http
+CREATE OR REPLACE FUNCTION @extschema@.idem_complete(principal_id text, idempotency_key text, attempt bigint,
+	status integer, body jsonb, headers jsonb DEFAULT '[["content-type", "application/json"]]',
+	retention interval DEFAULT NULL)
+	RETURNS idem.idem_http
 	LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
@@ -222,12 +261,14 @@ BEGIN
 END
 $$;
 
-CREATE OR REPLACE FUNCTION @extschema@.idem_yield(principal_id text, idempotency_key text, attempt bigint, delay interval) RETURNS idem.idem_http
+CREATE OR REPLACE FUNCTION @extschema@.idem_yield(principal_id text, idempotency_key text, attempt bigint,
+	delay interval) RETURNS idem.idem_http
 	LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
 	id		CONSTANT idem.record_id := idem.record_key(principal_id, idempotency_key);
-	pause	CONSTANT interval := coalesce(idem.interval_arg(delay, 'delay', may_be_zero => true, usual => '1 hour'), '0');
+	pause	CONSTANT interval :=
+		coalesce(idem.interval_arg(delay, 'delay', may_be_zero => true, usual => '1 hour'), '0');
 	r		idem.idempotency := idem.record_owned(id, attempt);
 	now		CONSTANT timestamptz := idem.clock();
 BEGIN
@@ -243,6 +284,7 @@ BEGIN
 END
 $$;
 
-CREATE OR REPLACE FUNCTION @extschema@.idem_yield(principal_id text, idempotency_key text, attempt bigint) RETURNS idem.idem_http
+CREATE OR REPLACE FUNCTION @extschema@.idem_yield(principal_id text, idempotency_key text, attempt bigint)
+	RETURNS idem.idem_http
 	LANGUAGE SQL VOLATILE
 	RETURN @extschema@.idem_yield(principal_id, idempotency_key, attempt, interval '0');

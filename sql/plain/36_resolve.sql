@@ -8,24 +8,34 @@ AS $$
 BEGIN
 	r := idem.record_lock(id.principal, id.key, wait => true);
 	IF r.state IS NULL OR r.expires_at <= idem.clock() THEN
-		RAISE SQLSTATE 'ID001' USING MESSAGE = 'there is no idempotency record',
-			HINT = 'Look for the principal and the key in idem.idempotency. An expired record counts as none.';
+		RAISE SQLSTATE 'ID001'
+			USING MESSAGE = 'there is no idempotency record',
+				HINT = 'Look for the principal and the key in idem.idempotency. An expired record counts as none.';
 	ELSIF r.state <> wanted_state THEN
-		PERFORM idem.refuse_state('the idempotency record ' ||
-			CASE WHEN wanted_state = 'COMPLETED' THEN 'has no answer to withdraw' WHEN r.state = 'COMPLETED' THEN 'is completed' ELSE 'is in progress' END,
-			'Roll back. idem_resolve is for UNKNOWN records, and idem_withdraw for completed ones. idem_lookup returns the present answer.');
+		PERFORM idem.refuse_state(
+			'the idempotency record ' || CASE
+				WHEN wanted_state = 'COMPLETED' THEN 'has no answer to withdraw'
+				WHEN r.state = 'COMPLETED' THEN 'is completed'
+				ELSE 'is in progress'
+			END,
+			'Roll back. idem_resolve is for UNKNOWN records, and idem_withdraw for completed ones. '
+			'idem_lookup returns the present answer.');
 	ELSIF r.verdict IS NOT NULL THEN
-		PERFORM idem.refuse_state('the answer was given by an operator, and is final', 'The table idem.resolution has the verdict.');
+		PERFORM idem.refuse_state('the answer was given by an operator, and is final',
+			'The table idem.resolution has the verdict.');
 	ELSIF r.call_deadline + idem.duration('call_grace') > idem.clock() THEN
 		PERFORM idem.refuse_state('the call of this record may still be on its way',
 			format('Try again after %s.', r.call_deadline + idem.duration('call_grace')));
 	END IF;
 END
 $$;
-COMMENT ON FUNCTION idem.record_to_settle(idem.record_id, text) IS 'internal: locks a record that an operator may change';
+COMMENT ON FUNCTION idem.record_to_settle(idem.record_id, text)
+	IS 'internal: locks a record that an operator may change';
 
-CREATE OR REPLACE FUNCTION @extschema@.idem_resolve(principal_id text, idempotency_key text, verdict text, evidence jsonb, status integer, body bytea,
-	headers jsonb DEFAULT '[["content-type", "application/json"]]') RETURNS idem.idem_http
+CREATE OR REPLACE FUNCTION @extschema@.idem_resolve(principal_id text, idempotency_key text,
+	verdict text, evidence jsonb,
+	status integer, body bytea, headers jsonb DEFAULT '[["content-type", "application/json"]]')
+	RETURNS idem.idem_http
 	LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
@@ -39,19 +49,25 @@ BEGIN
 	response := idem.response_args(status, body, headers);
 	r := idem.record_to_settle(id, 'UNKNOWN');
 	now := idem.clock();
-	INSERT INTO idem.resolution (principal_id, idempotency_key, attempt, verdict, evidence, response_status, resolved_by, resolved_at)
-		VALUES (id.principal, id.key, r.attempt, verdict, evidence, status, session_user, now);
+	INSERT INTO idem.resolution (principal_id, idempotency_key, attempt,
+		verdict, evidence, response_status, resolved_by, resolved_at)
+	VALUES (id.principal, id.key, r.attempt,
+		verdict, evidence, status, session_user, now);
 	r.verdict := verdict;
 	RETURN idem.record_complete(r, response, now, NULL);
 END
 $$;
 
-CREATE OR REPLACE FUNCTION @extschema@.idem_resolve(principal_id text, idempotency_key text, verdict text, evidence jsonb, status integer, body jsonb,
-	headers jsonb DEFAULT '[["content-type", "application/json"]]') RETURNS idem.idem_http
+CREATE OR REPLACE FUNCTION @extschema@.idem_resolve(principal_id text, idempotency_key text,
+	verdict text, evidence jsonb,
+	status integer, body jsonb, headers jsonb DEFAULT '[["content-type", "application/json"]]')
+	RETURNS idem.idem_http
 	LANGUAGE SQL VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-	RETURN @extschema@.idem_resolve(principal_id, idempotency_key, verdict, evidence, status, convert_to(idem.limit_size(body::text, 'body'), 'UTF8'), headers);
+	RETURN @extschema@.idem_resolve(principal_id, idempotency_key, verdict, evidence,
+		status, convert_to(idem.limit_size(body::text, 'body'), 'UTF8'), headers);
 
-CREATE OR REPLACE FUNCTION @extschema@.idem_withdraw(principal_id text, idempotency_key text, reason text, evidence jsonb DEFAULT NULL) RETURNS text
+CREATE OR REPLACE FUNCTION @extschema@.idem_withdraw(principal_id text, idempotency_key text,
+	reason text, evidence jsonb DEFAULT NULL) RETURNS text
 	LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
@@ -62,8 +78,10 @@ BEGIN
 	reason := idem.require_arg(reason, 'reason');
 	r := idem.record_to_settle(id, 'COMPLETED');
 	now := idem.clock();
-	INSERT INTO idem.resolution (principal_id, idempotency_key, attempt, verdict, evidence, response_status, resolved_by, resolved_at, reason)
-		VALUES (id.principal, id.key, r.attempt, 'withdrawn', coalesce(evidence, '{}'), r.response_status, session_user, now, reason);
+	INSERT INTO idem.resolution (principal_id, idempotency_key, attempt,
+		verdict, evidence, response_status, resolved_by, resolved_at, reason)
+	VALUES (id.principal, id.key, r.attempt,
+		'withdrawn', coalesce(evidence, '{}'), r.response_status, session_user, now, reason);
 
 	IF evidence IS NOT NULL THEN	-- the call did nothing
 		r.call_xid := NULL;
@@ -77,7 +95,9 @@ BEGIN
 	r.tries := 0;
 	r.yielded := true;
 	r.lease_expires_at := now;
-	r.expires_at := CASE WHEN r.call_started_at IS NULL THEN now + coalesce(r.retention, idem.duration('record_retention')) END;
+	r.expires_at := CASE
+		WHEN r.call_started_at IS NULL THEN now + coalesce(r.retention, idem.duration('record_retention'))
+	END;
 	r.response_status := NULL;
 	r.unknown_at := NULL;
 	r.unknown_reason := NULL;

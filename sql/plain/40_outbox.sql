@@ -25,7 +25,9 @@ CREATE OR REPLACE FUNCTION idem.kafka_topic_valid(topic text) RETURNS boolean
 	LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL SAFE SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-	RETURN octet_length(topic) <= 249 AND topic COLLATE "C" NOT IN ('', '.', '..') AND topic COLLATE "C" !~ '[^-a-zA-Z0-9._]';
+	RETURN octet_length(topic) <= 249
+		AND topic COLLATE "C" NOT IN ('', '.', '..')
+		AND topic COLLATE "C" !~ '[^-a-zA-Z0-9._]';
 END
 $$;
 
@@ -37,7 +39,8 @@ CREATE OR REPLACE FUNCTION idem.is_uri_reference(value text) RETURNS boolean
 		( //([-+.~a-zA-Z0-9:@]*@)? [[][0-9a-fA-F:.]*[]] [:0-9]* (?![^/?#])			# an IPv6 host
 		| //(?=[^?#]) | (?!//)(?=.) )												# another host, or none
 		[-+.~a-zA-Z0-9:@/?]* ([#][-+.~a-zA-Z0-9:@/?]*)?$';
-COMMENT ON FUNCTION idem.is_uri_reference(text) IS 'internal: whether a text is a URI reference (RFC 3986) that names something';
+COMMENT ON FUNCTION idem.is_uri_reference(text)
+	IS 'internal: whether a text is a URI reference (RFC 3986) that names something';
 
 CREATE OR REPLACE FUNCTION idem.check_event_headers(code text, headers jsonb) RETURNS void
 	LANGUAGE plpgsql IMMUTABLE PARALLEL SAFE
@@ -49,10 +52,14 @@ DECLARE
 	advice	text;
 BEGIN
 	IF idem.headers_ok(headers) IS NOT TRUE OR headers -> 1000 IS NOT NULL THEN
-		RAISE 'headers are not a list of at most 1000 pairs' USING ERRCODE = code, COLUMN = 'headers',
-			HINT = 'Give [["name", "value"], ...]. A name must not be empty, and a value must be a string or null.';
+		RAISE 'headers are not a list of at most 1000 pairs'
+			USING ERRCODE = code,
+				COLUMN = 'headers',
+				HINT = 'Give [["name", "value"], ...]. A name must not be empty, and a value must be a string or null.';
 	END IF;
-	FOR name, value IN SELECT pair ->> 0, pair ->> 1 FROM jsonb_array_elements(headers) AS pair LOOP
+	FOR name, value IN
+		SELECT pair ->> 0, pair ->> 1 FROM jsonb_array_elements(headers) AS pair
+	LOOP
 		CONTINUE WHEN name !~* '^(ce_|content-type$)';
 		advice := CASE
 			WHEN name IN ('ce_id', 'ce_specversion')
@@ -60,27 +67,34 @@ BEGIN
 			WHEN name IN ('ce_data', 'ce_datacontenttype')
 				THEN 'Give the data as payload or payload_bytes, and its media type as the header content-type.'
 			WHEN lower(name) <> 'content-type' AND name !~ '^ce_[a-z0-9]+$'
-				THEN 'After ce_, use only lower-case letters and digits. Or use a name that does not begin with ce_ or CE_.'
+				THEN 'After ce_, use only lower-case letters and digits. '
+					'Or use a name that does not begin with ce_ or CE_.'
 			WHEN lower(name) = ANY (seen)
 				THEN 'Give the header once.'
 			WHEN value IS NULL OR name IN ('ce_type', 'ce_subject') AND value = ''
 				THEN 'Give a text, or leave the header out.'
 			WHEN name IN ('ce_source', 'ce_dataschema') AND NOT idem.is_uri_reference(value)
 				THEN 'Give a URI reference, for example /shop/orders or https://example.com/order.json.'
-			WHEN name = 'ce_time' AND translate(value, '123456789', '000000000') !~ '^0000-00-00T00:00:00([.]0+)?(Z|[-+]00:00)$'
+			WHEN name = 'ce_time'
+				AND translate(value, '123456789', '000000000') !~ '^0000-00-00T00:00:00([.]0+)?(Z|[-+]00:00)$'
 				THEN 'Give a time in the form of RFC 3339, for example 2026-11-30T12:00:00Z.'
 			WHEN lower(name) = 'content-type'
-				AND value !~* '^(?!application/cloudevents)[-a-z0-9!#$%&''*+.^_`{|}~]+/[-a-z0-9!#$%&''*+.^_`{|}~]+([; ]|$)'
+				AND value !~*
+					'^(?!application/cloudevents)[-a-z0-9!#$%&''*+.^_`{|}~]+/[-a-z0-9!#$%&''*+.^_`{|}~]+([; ]|$)'
 				THEN 'Give the media type of the value, for example application/json, and not application/cloudevents.'
 		END;
 		IF advice IS NOT NULL THEN
-			RAISE 'header "%" is not a valid CloudEvents attribute', left(name, 64) USING ERRCODE = code, COLUMN = 'headers', HINT = advice;
+			RAISE 'header "%" is not a valid CloudEvents attribute', left(name, 64)
+				USING ERRCODE = code,
+					COLUMN = 'headers',
+					HINT = advice;
 		END IF;
 		seen := array_append(seen, lower(name));
 	END LOOP;
 END
 $$;
-COMMENT ON FUNCTION idem.check_event_headers(text, jsonb) IS 'internal: raises an SQLSTATE for headers that an event cannot have';
+COMMENT ON FUNCTION idem.check_event_headers(text, jsonb)
+	IS 'internal: raises an SQLSTATE for headers that an event cannot have';
 
 -- The operator undoes compression.
 CREATE OR REPLACE FUNCTION idem.jsonb_bytes(value jsonb) RETURNS integer
@@ -100,35 +114,55 @@ BEGIN
 		RETURN stored;
 	END IF;
 	-- Numbers such as 1e131071 could make a text of gigabytes, so their digits are estimated first, from below.
-	SELECT sum(4 * greatest(idem.numeric_word(numeric_send(n::numeric), 1), 0) + scale(n::numeric)) INTO size
-	FROM jsonb_array_elements(jsonb_path_query_array(payload, 'strict $.** ? (@.type() == "number")')) AS n WHERE stored <= most;
-	RETURN CASE WHEN stored > most THEN stored WHEN size > most THEN size ELSE octet_length(payload::text) END;
+	SELECT sum(4 * greatest(idem.numeric_word(numeric_send(n::numeric), 1), 0) + scale(n::numeric))
+	INTO size
+	FROM jsonb_array_elements(jsonb_path_query_array(payload, 'strict $.** ? (@.type() == "number")')) AS n
+	WHERE stored <= most;
+	RETURN CASE
+		WHEN stored > most THEN stored
+		WHEN size > most THEN size
+		ELSE octet_length(payload::text)
+	END;
 END
 $$;
-COMMENT ON FUNCTION idem.payload_size(jsonb, integer) IS 'internal: the size of a payload, as far as it matters for a limit';
+COMMENT ON FUNCTION idem.payload_size(jsonb, integer)
+	IS 'internal: the size of a payload, as far as it matters for a limit';
 
-CREATE OR REPLACE FUNCTION idem.check_event(code text, topic text, key text, event_type text, aggregate_type text, aggregate_id text,
+CREATE OR REPLACE FUNCTION idem.check_event(code text, topic text, key text,
+	event_type text, aggregate_type text, aggregate_id text,
 	payload jsonb, payload_bytes bytea, headers jsonb) RETURNS boolean
 	LANGUAGE plpgsql STABLE PARALLEL SAFE
 AS $$
 DECLARE
-	beside	CONSTANT bigint := octet_length(concat(key, event_type, aggregate_type, aggregate_id)) + idem.jsonb_bytes(headers);
+	beside	CONSTANT bigint :=
+		octet_length(concat(key, event_type, aggregate_type, aggregate_id)) + idem.jsonb_bytes(headers);
 BEGIN
 	IF NOT idem.kafka_topic_valid(topic) THEN
-		RAISE '"%" is not a valid name for a Kafka topic', topic USING ERRCODE = code, COLUMN = 'topic',
-			HINT = 'Use 1 to 249 characters of a-z, A-Z, 0-9, dot, underscore and hyphen.';
+		RAISE '"%" is not a valid name for a Kafka topic', topic
+			USING ERRCODE = code,
+				COLUMN = 'topic',
+				HINT = 'Use 1 to 249 characters of a-z, A-Z, 0-9, dot, underscore and hyphen.';
 	ELSIF payload IS NOT NULL AND payload_bytes IS NOT NULL THEN
-		RAISE 'payload and payload_bytes must not both be given' USING ERRCODE = code, COLUMN = 'payload_bytes',
-			HINT = 'Use payload for JSON and payload_bytes for everything else.';
+		RAISE 'payload and payload_bytes must not both be given'
+			USING ERRCODE = code,
+				COLUMN = 'payload_bytes',
+				HINT = 'Use payload for JSON and payload_bytes for everything else.';
 	ELSIF octet_length(key) > 1024 THEN
-		RAISE 'key of an event is too large: % bytes', octet_length(key) USING ERRCODE = code, COLUMN = 'key',
-			HINT = 'A key can have at most 1024 bytes. Use a hash of a longer key.';
+		RAISE 'key of an event is too large: % bytes', octet_length(key)
+			USING ERRCODE = code,
+				COLUMN = 'key',
+				HINT = 'A key can have at most 1024 bytes. Use a hash of a longer key.';
 	ELSIF beside > 65536 THEN
-		RAISE 'key, headers, type and aggregate of an event are too large: % bytes', beside USING ERRCODE = code, COLUMN = 'headers',
-			HINT = 'They can have at most 65536 bytes together. Put other data into the payload.';
+		RAISE 'key, headers, type and aggregate of an event are too large: % bytes', beside
+			USING ERRCODE = code,
+				COLUMN = 'headers',
+				HINT = 'They can have at most 65536 bytes together. Put other data into the payload.';
 	ELSIF beside + coalesce(length(payload_bytes), idem.payload_size(payload, 16777216)) > 16777216 THEN
-		RAISE 'event is too large to be sent' USING ERRCODE = code, COLUMN = CASE WHEN payload IS NULL THEN 'payload_bytes' ELSE 'payload' END,
-			HINT = 'An event can have at most 16777216 bytes. Store larger data elsewhere, and send a reference to it.';
+		RAISE 'event is too large to be sent'
+			USING ERRCODE = code,
+				COLUMN = CASE WHEN payload IS NULL THEN 'payload_bytes' ELSE 'payload' END,
+				HINT = 'An event can have at most 16777216 bytes. '
+					'Store larger data elsewhere, and send a reference to it.';
 	ELSIF headers IS NOT NULL THEN
 		PERFORM idem.check_event_headers(code, headers);
 	END IF;
@@ -149,17 +183,24 @@ BEGIN
 	END IF;
 	-- A restore turns row_security off, and must load every row.  Roles that can only add events are always checked.
 	IF current_setting('row_security') = 'off' THEN
-		IF has_any_column_privilege(coalesce(nullif(current_setting('role'), 'none'), session_user), 'idem.outbox', 'UPDATE') THEN
+		IF has_any_column_privilege(
+			coalesce(nullif(current_setting('role'), 'none'), session_user), 'idem.outbox', 'UPDATE')
+		THEN
 			RETURN true;
 		END IF;
 	END IF;
-	RETURN idem.check_event('23514', topic, partition_key, event_type, aggregate_type, aggregate_id, payload, payload_bytes, headers);
+	RETURN idem.check_event('23514', topic, partition_key, event_type, aggregate_type, aggregate_id,
+		payload, payload_bytes, headers);
 END
 $$;
 
 -- An asynchronous commit is visible before it is on disk: the relay could publish an event that a crash undoes.
-DO $$ BEGIN IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = 'idem.outbox'::regclass AND tgname = 'commit_durably') THEN
-	CREATE CONSTRAINT TRIGGER commit_durably AFTER INSERT ON idem.outbox
-		INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION idem.commit_durably();
-	ALTER TABLE idem.outbox ENABLE ALWAYS TRIGGER commit_durably;
-END IF; END $$;
+DO $$
+BEGIN
+	IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = 'idem.outbox'::regclass AND tgname = 'commit_durably') THEN
+		CREATE CONSTRAINT TRIGGER commit_durably AFTER INSERT ON idem.outbox
+			INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION idem.commit_durably();
+		ALTER TABLE idem.outbox ENABLE ALWAYS TRIGGER commit_durably;
+	END IF;
+END
+$$;

@@ -15,8 +15,10 @@ BEGIN
 	FOREACH part IN ARRAY content LOOP
 		framed := framed || coalesce(int8send(length(part)) || part, int8send(-1));
 	END LOOP;
-	INSERT INTO idem.outbox_once AS o (once_key, event_id, digest, expires_at) VALUES (name, new_id, sha256(framed), taken_at + 90 * interval '24 h')
-	ON CONFLICT (once_key) DO UPDATE SET event_id = excluded.event_id, digest = excluded.digest, expires_at = excluded.expires_at
+	INSERT INTO idem.outbox_once AS o (once_key, event_id, digest, expires_at)
+	VALUES (name, new_id, sha256(framed), taken_at + 90 * interval '24 h')
+	ON CONFLICT (once_key) DO UPDATE
+		SET event_id = excluded.event_id, digest = excluded.digest, expires_at = excluded.expires_at
 		WHERE o.expires_at <= taken_at;
 	IF FOUND THEN
 		RETURN NULL;
@@ -24,23 +26,32 @@ BEGIN
 
 	SELECT * INTO STRICT earlier FROM idem.outbox_once WHERE once_key = name COLLATE "C";
 	IF earlier.digest <> sha256(framed) THEN
-		RAISE 'once_key "%" was used with other content', name USING ERRCODE = 'ID005',
-			DETAIL = format('The first event has the id %s.', earlier.event_id), HINT = 'Use another once_key for another event.';
+		RAISE 'once_key "%" was used with other content', name
+			USING ERRCODE = 'ID005',
+				DETAIL = format('The first event has the id %s.', earlier.event_id),
+				HINT = 'Use another once_key for another event.';
 	END IF;
 	RETURN earlier.event_id;
 END
 $$;
-COMMENT ON FUNCTION idem.take_once_key(text, uuid, bytea[]) IS 'internal: takes a once_key, or returns the id of the event that has it';
+COMMENT ON FUNCTION idem.take_once_key(text, uuid, bytea[])
+	IS 'internal: takes a once_key, or returns the id of the event that has it';
 
-CREATE OR REPLACE FUNCTION @extschema@.outbox_emit(topic text, key text, event_type text, payload jsonb, headers jsonb DEFAULT NULL,
-	once_key text DEFAULT NULL, aggregate_type text DEFAULT NULL, aggregate_id text DEFAULT NULL, payload_bytes bytea DEFAULT NULL,
-	ordered boolean DEFAULT false) RETURNS uuid
+CREATE OR REPLACE FUNCTION @extschema@.outbox_emit(topic text, key text, event_type text, payload jsonb,
+	headers jsonb DEFAULT NULL, once_key text DEFAULT NULL,
+	aggregate_type text DEFAULT NULL, aggregate_id text DEFAULT NULL,
+	payload_bytes bytea DEFAULT NULL, ordered boolean DEFAULT false)
+	RETURNS uuid
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-	pairs		CONSTANT jsonb := CASE WHEN idem.jsonb_bytes(headers) <= 65536 THEN idem.header_pairs(headers) ELSE headers END;
-	checked		CONSTANT boolean := idem.check_event('22023', idem.require_arg(topic, 'topic'), key, event_type,
-					aggregate_type, aggregate_id, payload, payload_bytes, pairs);
+	-- Headers that are too large are not converted: idem.check_event refuses them.
+	pairs		CONSTANT jsonb := CASE
+		WHEN idem.jsonb_bytes(headers) <= 65536 THEN idem.header_pairs(headers)
+		ELSE headers
+	END;
+	checked		CONSTANT boolean := idem.check_event('22023', idem.require_arg(topic, 'topic'), key,
+					event_type, aggregate_type, aggregate_id, payload, payload_bytes, pairs);
 	id			CONSTANT uuid := @extschema@.idem_uuid7();
 	earlier_id	uuid;
 BEGIN
@@ -60,8 +71,10 @@ BEGIN
 	IF ordered THEN
 		PERFORM pg_advisory_xact_lock(idem.lock_key('order', topic, key));
 	END IF;
-	INSERT INTO idem.outbox (event_id, topic, partition_key, event_type, payload, headers, aggregate_type, aggregate_id, payload_bytes)
-	VALUES (id, topic, key, event_type, payload, pairs, aggregate_type, aggregate_id, payload_bytes);
+	INSERT INTO idem.outbox (event_id, topic, partition_key, event_type, payload, headers,
+		aggregate_type, aggregate_id, payload_bytes)
+	VALUES (id, topic, key, event_type, payload, pairs,
+		aggregate_type, aggregate_id, payload_bytes);
 	RETURN id;
 END
 $$;

@@ -3,12 +3,16 @@
 --
 
 -- A sweep inserts or updates the row of a leaf in each transaction that deletes ids from it.  Rows may be missing.
-DO $$ BEGIN IF to_regclass('idem.inbox_swept') IS NULL THEN
-	CREATE TABLE idem.inbox_swept (
-		slot	smallint PRIMARY KEY,
-		sweeps	bigint NOT NULL
-	);
-END IF; END $$;
+DO $$
+BEGIN
+	IF to_regclass('idem.inbox_swept') IS NULL THEN
+		CREATE TABLE idem.inbox_swept (
+			slot	smallint PRIMARY KEY,
+			sweeps	bigint NOT NULL
+		);
+	END IF;
+END
+$$;
 COMMENT ON TABLE idem.inbox_swept IS 'internal: lets inbox_apply notice a sweep that its snapshot does not show';
 COMMENT ON COLUMN idem.inbox_swept.slot IS 'number of the inbox partition';
 COMMENT ON COLUMN idem.inbox_swept.sweeps IS 'how many transactions have deleted ids from it';
@@ -35,9 +39,12 @@ BEGIN
 	ELSIF idem.check_name(given, 'event_id') !~* E'^[ "''[<{\\\\]|[] "''>]$|^(undefined|null|none|nil|nan)$' THEN
 		RETURN @extschema@.idem_event_id('611a84fb-79f6-4f5d-b435-9aa34e877022'::uuid, given);
 	END IF;
-	RAISE invalid_parameter_value USING MESSAGE = format('event_id must not be "%s"', given), COLUMN = 'event_id',
-		DETAIL = 'Programs write this text for a value that is missing or was not decoded.',
-		HINT = 'Give the text of the header ce_id. If this text really is the name of an event, give idem_event_id(namespace, name).';
+	RAISE invalid_parameter_value
+		USING MESSAGE = format('event_id must not be "%s"', given),
+			COLUMN = 'event_id',
+			DETAIL = 'Programs write this text for a value that is missing or was not decoded.',
+			HINT = 'Give the text of the header ce_id. '
+				'If this text really is the name of an event, give idem_event_id(namespace, name).';
 END
 $$;
 
@@ -47,7 +54,9 @@ AS $$
 DECLARE
 	leaf	CONSTANT smallint := idem.inbox_slot(id);
 BEGIN
-	INSERT INTO idem.inbox (consumer, event_id, slot) VALUES (name, id, leaf) ON CONFLICT (consumer, event_id, slot) DO NOTHING;
+	INSERT INTO idem.inbox (consumer, event_id, slot)
+	VALUES (name, id, leaf)
+	ON CONFLICT (consumer, event_id, slot) DO NOTHING;
 	-- Ids of yesterday and later, and those without a time, are never noted as forgotten.
 	IF NOT FOUND OR leaf = 64 OR idem.uuid7_day(id) >= idem.utc_day(idem.clock()) - 1 THEN
 		RETURN FOUND;
@@ -59,12 +68,18 @@ BEGIN
 		INSERT INTO idem.inbox_swept VALUES (leaf, 0) ON CONFLICT DO NOTHING;
 	END IF;
 	-- A letter that this transaction has from inbox_take was never applied.
-	IF EXISTS (SELECT FROM idem.inbox_forgotten WHERE consumer = name COLLATE "C" AND slot = leaf AND id BETWEEN first_id AND last_id)
-		AND NOT EXISTS (SELECT FROM idem.dead_letter WHERE consumer = name COLLATE "C" AND event_id = id AND state = 'applied' AND settled_at = now())
-	THEN
-		RAISE 'event % is too old to know whether consumer "%" has applied it', id, name USING ERRCODE = 'ID006',
-			DETAIL = 'The inbox no longer has the ids of the events that this consumer applied at that time.',
-			HINT = 'Roll back, and make the message a dead letter with inbox_fail. See "An event that is too old" in docs/consumers.md.';
+	IF EXISTS (
+		SELECT FROM idem.inbox_forgotten
+		WHERE consumer = name COLLATE "C" AND slot = leaf AND id BETWEEN first_id AND last_id
+	) AND NOT EXISTS (
+		SELECT FROM idem.dead_letter
+		WHERE consumer = name COLLATE "C" AND event_id = id AND state = 'applied' AND settled_at = now()
+	) THEN
+		RAISE 'event % is too old to know whether consumer "%" has applied it', id, name
+			USING ERRCODE = 'ID006',
+				DETAIL = 'The inbox no longer has the ids of the events that this consumer applied at that time.',
+				HINT = 'Roll back, and make the message a dead letter with inbox_fail. '
+					'See "An event that is too old" in docs/consumers.md.';
 	END IF;
 	RETURN true;
 END
@@ -75,7 +90,9 @@ CREATE OR REPLACE FUNCTION @extschema@.inbox_apply(consumer text, event_id text)
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-	RETURN idem.inbox_insert(idem.check_name(consumer, 'consumer'), idem.inbox_id(idem.require_arg(event_id, 'event_id')));
+	RETURN idem.inbox_insert(
+		idem.check_name(consumer, 'consumer'),
+		idem.inbox_id(idem.require_arg(event_id, 'event_id')));
 END
 $$;
 
@@ -89,10 +106,15 @@ DECLARE
 	place	integer;
 BEGIN
 	IF cardinality(event_ids) > 10000 THEN
-		PERFORM idem.refuse_arg('event_ids', format('has %s elements', cardinality(event_ids)), 'Apply at most 10000 in one call.');
+		PERFORM idem.refuse_arg('event_ids', format('has %s elements', cardinality(event_ids)),
+			'Apply at most 10000 in one call.');
 	END IF;
 	-- In the order of the ids, so that two calls with the same events do not deadlock.
-	FOR id, place IN SELECT idem.inbox_id(idem.require_arg(e, 'event_ids')), n FROM unnest(event_ids) WITH ORDINALITY AS u (e, n) ORDER BY 1, 2 LOOP
+	FOR id, place IN
+		SELECT idem.inbox_id(idem.require_arg(e, 'event_ids')), n
+		FROM unnest(event_ids) WITH ORDINALITY AS u (e, n)
+		ORDER BY 1, 2
+	LOOP
 		is_new[place] := idem.inbox_insert(name, id);
 	END LOOP;
 	RETURN is_new;

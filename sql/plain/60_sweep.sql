@@ -2,7 +2,8 @@
 -- The sweep, as in src/sweep
 --
 
-CREATE OR REPLACE FUNCTION idem.sweep_records(max_rows integer DEFAULT 1000, OUT records bigint, OUT responses bigint, OUT more boolean)
+CREATE OR REPLACE FUNCTION idem.sweep_records(max_rows integer DEFAULT 1000,
+	OUT records bigint, OUT responses bigint, OUT more boolean)
 	LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
@@ -10,21 +11,33 @@ DECLARE
 BEGIN
 	max_rows := idem.count_arg(max_rows, 'max_rows', 10000);
 	WITH due AS MATERIALIZED (
-		SELECT ctid AS place, expires_at <= now AS expired FROM idem.idempotency
-		WHERE sweep_at <= now AND (expires_at <= now OR (response_expires_at <= now AND num_nonnulls(response_body, response_digest) > 0))
-		ORDER BY sweep_at LIMIT max_rows FOR UPDATE SKIP LOCKED
+		SELECT ctid AS place, expires_at <= now AS expired
+		FROM idem.idempotency
+		WHERE sweep_at <= now
+			AND (expires_at <= now
+				OR (response_expires_at <= now AND num_nonnulls(response_body, response_digest) > 0))
+		ORDER BY sweep_at
+		LIMIT max_rows
+		FOR UPDATE SKIP LOCKED
 	), deleted AS (
-		DELETE FROM idem.idempotency WHERE ctid = ANY (ARRAY(SELECT place FROM due WHERE expired)) RETURNING 1
+		DELETE FROM idem.idempotency
+		WHERE ctid = ANY (ARRAY(SELECT place FROM due WHERE expired))
+		RETURNING 1
 	), dropped AS (
-		UPDATE idem.idempotency SET response_body = NULL, response_digest = NULL, response_headers = '[]', sweep_at = expires_at
-		WHERE ctid = ANY (ARRAY(SELECT place FROM due WHERE NOT expired)) RETURNING 1
+		UPDATE idem.idempotency
+		SET response_body = NULL, response_digest = NULL, response_headers = '[]', sweep_at = expires_at
+		WHERE ctid = ANY (ARRAY(SELECT place FROM due WHERE NOT expired))
+		RETURNING 1
 	)
-	SELECT (SELECT count(*) FROM deleted), (SELECT count(*) FROM dropped), count(*) = max_rows INTO records, responses, more FROM due;
+	SELECT (SELECT count(*) FROM deleted), (SELECT count(*) FROM dropped), count(*) = max_rows
+	INTO records, responses, more
+	FROM due;
 	more := more AND records + responses > 0;	-- a trigger may keep them all
 END
 $$;
 
-CREATE OR REPLACE FUNCTION @extschema@.idem_sweep(max_rows integer, OUT records bigint, OUT responses bigint, OUT more boolean)
+CREATE OR REPLACE FUNCTION @extschema@.idem_sweep(max_rows integer,
+	OUT records bigint, OUT responses bigint, OUT more boolean)
 	LANGUAGE SQL VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 BEGIN ATOMIC
 	SELECT * FROM idem.sweep_records(max_rows);
@@ -44,17 +57,20 @@ DECLARE
 	needed	boolean;
 BEGIN
 	-- a subscriber would truncate its own leaf, with rows from elsewhere
-	IF EXISTS (SELECT FROM pg_constraint WHERE confrelid = leaf) OR EXISTS (
-		SELECT FROM pg_publication_tables JOIN pg_publication USING (pubname)
-		WHERE pubtruncate AND format('%I.%I', schemaname, tablename) IN ('idem.outbox', leaf::text))
+	IF EXISTS (SELECT FROM pg_constraint WHERE confrelid = leaf)
+		OR EXISTS (
+			SELECT FROM pg_publication_tables JOIN pg_publication USING (pubname)
+			WHERE pubtruncate AND format('%I.%I', schemaname, tablename) IN ('idem.outbox', leaf::text))
 	THEN
 		RETURN;
 	END IF;
 	-- The first scan has no lock, so that a leaf with a backlog does not hold up the relay.
-	EXECUTE format('SELECT EXISTS (SELECT FROM %s WHERE (published_at < $1) IS NOT TRUE)', leaf) INTO needed USING cutoff;
+	EXECUTE format('SELECT EXISTS (SELECT FROM %s WHERE (published_at < $1) IS NOT TRUE)', leaf)
+		INTO needed USING cutoff;
 	IF NOT needed THEN
 		EXECUTE format('LOCK %s IN SHARE ROW EXCLUSIVE MODE', leaf);
-		EXECUTE format('SELECT count(*), bool_or((published_at < $1) IS NOT TRUE) FROM %s', leaf) INTO removed, needed USING cutoff;
+		EXECUTE format('SELECT count(*), bool_or((published_at < $1) IS NOT TRUE) FROM %s', leaf)
+			INTO removed, needed USING cutoff;
 	END IF;
 	IF needed THEN
 		removed := CASE WHEN first_day THEN 0 END;
@@ -63,50 +79,69 @@ BEGIN
 	END IF;
 END
 $$;
-COMMENT ON FUNCTION idem.sweep_truncate(regclass, timestamptz, boolean) IS 'internal: empties a leaf of the outbox if all of its events have expired';
+COMMENT ON FUNCTION idem.sweep_truncate(regclass, timestamptz, boolean)
+	IS 'internal: empties a leaf of the outbox if all of its events have expired';
 
 -- Ids from yesterday on only look as if they had a time, and are not noted: they would make new ids too old.
-CREATE OR REPLACE FUNCTION idem.sweep_inbox(leaf smallint, first_place tid, next_place tid, cutoff timestamptz, OUT removed bigint)
+CREATE OR REPLACE FUNCTION idem.sweep_inbox(leaf smallint, first_place tid, next_place tid, cutoff timestamptz,
+	OUT removed bigint)
 	LANGUAGE plpgsql VOLATILE SET plan_cache_mode = force_custom_plan
 AS $$
 BEGIN
 	WITH deleted AS (
-		DELETE FROM idem.inbox WHERE slot = leaf AND ctid = ANY (ARRAY(
-			SELECT ctid FROM idem.inbox AS i
-			WHERE slot = leaf AND ctid >= first_place AND ctid < next_place AND applied_at < cutoff AND NOT EXISTS (
-				SELECT FROM idem.dead_letter AS l WHERE l.consumer = i.consumer AND l.event_id = i.event_id AND l.settled_at IS NULL)
+		DELETE FROM idem.inbox
+		WHERE slot = leaf AND ctid = ANY (ARRAY(
+			SELECT ctid
+			FROM idem.inbox AS i
+			WHERE slot = leaf AND ctid >= first_place AND ctid < next_place
+				AND applied_at < cutoff
+				AND NOT EXISTS (
+					SELECT FROM idem.dead_letter AS l
+					WHERE l.consumer = i.consumer AND l.event_id = i.event_id AND l.settled_at IS NULL)
 			FOR UPDATE SKIP LOCKED))
 		RETURNING consumer, event_id AS id
 	), forgotten AS (
 		SELECT * FROM deleted WHERE idem.uuid7_day(id) < idem.utc_day(idem.clock()) - 1
 	), known AS (
-		DELETE FROM idem.inbox_forgotten WHERE ctid = ANY (ARRAY(
-			SELECT ctid FROM idem.inbox_forgotten WHERE slot = leaf AND consumer IN (SELECT consumer FROM forgotten) FOR UPDATE SKIP LOCKED))
+		DELETE FROM idem.inbox_forgotten
+		WHERE ctid = ANY (ARRAY(
+			SELECT ctid
+			FROM idem.inbox_forgotten
+			WHERE slot = leaf AND consumer IN (SELECT consumer FROM forgotten)
+			FOR UPDATE SKIP LOCKED))
 		RETURNING consumer, ARRAY[first_id, last_id] AS ends
 	), noted AS (
 		INSERT INTO idem.inbox_forgotten (consumer, slot, first_id, last_id)
 		SELECT consumer, leaf, (array_agg(id ORDER BY id))[1], (array_agg(id ORDER BY id DESC))[1]
-		FROM (TABLE forgotten UNION ALL SELECT consumer, unnest(ends) FROM known) AS ids GROUP BY consumer
+		FROM (TABLE forgotten UNION ALL SELECT consumer, unnest(ends) FROM known) AS ids
+		GROUP BY consumer
 	)
 	SELECT count(*) INTO removed FROM deleted;
 	IF removed > 0 THEN
-		INSERT INTO idem.inbox_swept AS s VALUES (leaf, 1) ON CONFLICT (slot) DO UPDATE SET sweeps = s.sweeps + 1;
+		INSERT INTO idem.inbox_swept AS s VALUES (leaf, 1)
+		ON CONFLICT (slot) DO UPDATE SET sweeps = s.sweeps + 1;
 	END IF;
 END
 $$;
-COMMENT ON FUNCTION idem.sweep_inbox(smallint, tid, tid, timestamptz) IS 'internal: deletes expired ids from some pages of a leaf, and notes their range';
+COMMENT ON FUNCTION idem.sweep_inbox(smallint, tid, tid, timestamptz)
+	IS 'internal: deletes expired ids from some pages of a leaf, and notes their range';
 
 -- No table has an index on the time of its rows, so each part reads the next 32 pages.  Operators can call this
 -- directly: no argument may make it remove what has not expired.
-CREATE OR REPLACE FUNCTION idem.sweep_part(name text, slot integer, part integer, OUT removed bigint, OUT responses bigint, OUT more boolean)
-	LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '500ms' SET row_security = off
+CREATE OR REPLACE FUNCTION idem.sweep_part(name text, slot integer, part integer,
+	OUT removed bigint, OUT responses bigint, OUT more boolean)
+	LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+	SET lock_timeout = '500ms' SET row_security = off
 AS $$
 DECLARE
 	target		CONSTANT regclass := format('idem.%I', concat(name, to_char(slot, 'FM_00')));
 	first_place	CONSTANT tid := format('(%s,0)', part * 32);
 	next_place	CONSTANT tid := format('(%s,0)', (part + 1) * 32);
-	cutoff		CONSTANT timestamptz := idem.clock() -
-		CASE name WHEN 'outbox' THEN idem.duration('event_retention') WHEN 'outbox_once' THEN '0' ELSE idem.duration('inbox_retention') END;
+	cutoff		CONSTANT timestamptz := idem.clock() - CASE name
+		WHEN 'outbox' THEN idem.duration('event_retention')
+		WHEN 'outbox_once' THEN '0'
+		ELSE idem.duration('inbox_retention')
+	END;
 BEGIN
 	-- an old snapshot could miss an unpublished event, which TRUNCATE would remove
 	PERFORM idem.require('transaction_isolation', NOT idem.keeps_snapshot(), 'Use CALL idem_sweep().');
@@ -115,7 +150,9 @@ BEGIN
 		RETURN;
 	END IF;
 	SELECT 0, 0, false INTO removed, responses, more;
-	IF (slot < 64 AND idem.leaf_day(slot) >= least(idem.utc_day(cutoff), idem.utc_day(idem.clock()) - 1)) OR pg_relation_size(target) = 0 THEN
+	IF (slot < 64 AND idem.leaf_day(slot) >= least(idem.utc_day(cutoff), idem.utc_day(idem.clock()) - 1))
+		OR pg_relation_size(target) = 0
+	THEN
 		RETURN;
 	ELSIF name = 'outbox' AND part = 0 THEN
 		removed := idem.sweep_truncate(target, cutoff, first_day => idem.leaf_day(slot) = idem.utc_day(cutoff) - 1);
@@ -128,9 +165,14 @@ BEGIN
 		removed := idem.sweep_inbox(slot::smallint, first_place, next_place, cutoff);
 	ELSE
 		EXECUTE format('DELETE FROM ONLY %1$s WHERE ctid = ANY (ARRAY(
-				SELECT ctid FROM ONLY %1$s WHERE ctid >= $1 AND ctid < $2 AND %2$I < $3 FOR UPDATE SKIP LOCKED))', target,
-			CASE name WHEN 'outbox' THEN 'published_at' WHEN 'outbox_once' THEN 'expires_at'
-				WHEN 'dead_letter' THEN 'settled_at' WHEN 'inbox_attempt' THEN 'retry_at' END)
+				SELECT ctid FROM ONLY %1$s WHERE ctid >= $1 AND ctid < $2 AND %2$I < $3 FOR UPDATE SKIP LOCKED))',
+			target,
+			CASE name
+				WHEN 'outbox' THEN 'published_at'
+				WHEN 'outbox_once' THEN 'expires_at'
+				WHEN 'dead_letter' THEN 'settled_at'
+				WHEN 'inbox_attempt' THEN 'retry_at'
+			END)
 			USING first_place, next_place, cutoff;
 		GET DIAGNOSTICS removed = ROW_COUNT;
 	END IF;
@@ -141,8 +183,10 @@ COMMENT ON FUNCTION idem.sweep_part(text, integer, integer) IS 'internal: one tr
 
 -- A procedure that commits can have neither SECURITY DEFINER nor a SET clause.  So this runs with the caller's
 -- rights, and sets the search_path in each transaction.
-CREATE OR REPLACE PROCEDURE @extschema@.idem_sweep(INOUT records bigint DEFAULT NULL, INOUT responses bigint DEFAULT NULL,
-	INOUT events bigint DEFAULT NULL, INOUT event_ids bigint DEFAULT NULL, INOUT once_keys bigint DEFAULT NULL, INOUT kept_leaves bigint DEFAULT NULL)
+CREATE OR REPLACE PROCEDURE @extschema@.idem_sweep(
+	INOUT records bigint DEFAULT NULL, INOUT responses bigint DEFAULT NULL,
+	INOUT events bigint DEFAULT NULL, INOUT event_ids bigint DEFAULT NULL,
+	INOUT once_keys bigint DEFAULT NULL, INOUT kept_leaves bigint DEFAULT NULL)
 	LANGUAGE plpgsql
 AS $$
 DECLARE
@@ -156,15 +200,19 @@ BEGIN
 		COMMIT;
 	EXCEPTION WHEN invalid_transaction_termination THEN
 		IF SQLERRM OPERATOR(pg_catalog.=) 'invalid transaction termination' THEN
-			RAISE active_sql_transaction USING MESSAGE = 'idem_sweep() cannot run inside a transaction block',
-				HINT = 'It commits after each part of its work. Call it by itself.';
+			RAISE active_sql_transaction
+				USING MESSAGE = 'idem_sweep() cannot run inside a transaction block',
+					HINT = 'It commits after each part of its work. Call it by itself.';
 		END IF;
 	END;
 	SELECT 0, 0, 0, 0, 0, 0 INTO records, responses, events, event_ids, once_keys, kept_leaves;
 
 	FOR name, slot IN
-		SELECT 'outbox', pg_catalog.generate_series(0, 63) UNION ALL SELECT 'inbox', pg_catalog.generate_series(0, 64)
-		UNION ALL SELECT pg_catalog.unnest(ARRAY['idempotency', 'outbox_once', 'dead_letter', 'inbox_attempt']), NULL
+		SELECT 'outbox', pg_catalog.generate_series(0, 63)
+		UNION ALL
+		SELECT 'inbox', pg_catalog.generate_series(0, 64)
+		UNION ALL
+		SELECT pg_catalog.unnest(ARRAY['idempotency', 'outbox_once', 'dead_letter', 'inbox_attempt']), NULL
 	LOOP
 		part := 0;
 		LOOP
@@ -179,7 +227,8 @@ BEGIN
 				WHEN invalid_schema_name THEN		-- idem was dropped
 					RAISE;
 				WHEN OTHERS THEN
-					RAISE WARNING '"idem.%" keeps expired rows until the next sweep: %', concat(name, to_char(slot, 'FM_00')), SQLERRM
+					RAISE WARNING '"idem.%" keeps expired rows until the next sweep: %',
+							concat(name, to_char(slot, 'FM_00')), SQLERRM
 						USING ERRCODE = SQLSTATE;
 					kept_leaves := kept_leaves + num_nonnulls(slot);
 					EXIT;
@@ -205,10 +254,20 @@ CREATE OR REPLACE FUNCTION idem.kept_leaves(OUT outbox integer, OUT inbox intege
 	LANGUAGE SQL VOLATILE PARALLEL SAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 BEGIN ATOMIC
 	SELECT count(*) FILTER (WHERE name = 'outbox'), count(*) FILTER (WHERE name = 'inbox')
-	FROM (VALUES ('outbox', idem.duration('event_retention'), 0), ('inbox', idem.duration('inbox_retention'), 1)) AS roots (name, retention, blocks),
-		generate_series(0, 63) AS slot, to_regclass('idem.' || name || to_char(slot, 'FM_00')) AS leaf
+	FROM (VALUES
+		('outbox', idem.duration('event_retention'), 0),
+		('inbox', idem.duration('inbox_retention'), 1)
+	) AS roots (name, retention, blocks),
+		generate_series(0, 63) AS slot,
+		to_regclass('idem.' || name || to_char(slot, 'FM_00')) AS leaf
 	WHERE idem.leaf_day(slot) < idem.utc_day(idem.clock() - retention) - 1
-		AND CASE WHEN leaf = ANY (ARRAY(SELECT relation FROM pg_locks JOIN pg_database AS d ON d.oid = database
-				WHERE mode = 'AccessExclusiveLock' AND datname = current_database())) THEN false
-			ELSE pg_relation_size(leaf) > blocks * current_setting('block_size')::integer END;
+		-- pg_relation_size would wait for a leaf that is locked exclusively
+		AND CASE
+			WHEN leaf = ANY (ARRAY(
+				SELECT relation
+				FROM pg_locks JOIN pg_database AS d ON d.oid = database
+				WHERE mode = 'AccessExclusiveLock' AND datname = current_database())
+			) THEN false
+			ELSE pg_relation_size(leaf) > blocks * current_setting('block_size')::integer
+		END;
 END;

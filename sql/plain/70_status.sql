@@ -30,41 +30,53 @@ COMMENT ON FUNCTION idem.last_report() IS 'internal: the last report, unless it 
 
 CREATE OR REPLACE FUNCTION idem.relay_pid() RETURNS integer
 	LANGUAGE SQL VOLATILE
-	RETURN (SELECT min(pid) FROM pg_locks WHERE locktype = 'advisory' AND granted AND objsubid = 1
-		AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
-		AND (classid::bigint << 32 | objid::bigint) = (SELECT idem.lock_key('relay', '', '')));
+	RETURN (
+		SELECT min(pid)
+		FROM pg_locks
+		WHERE locktype = 'advisory' AND granted AND objsubid = 1
+			AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
+			AND (classid::bigint << 32 | objid::bigint) = (SELECT idem.lock_key('relay', '', '')));
 COMMENT ON FUNCTION idem.relay_pid() IS 'internal: the backend that holds the lock of the relay';
 
 CREATE OR REPLACE FUNCTION idem.relay_state(
 	OUT pid integer, OUT state text, OUT hint text, OUT brokers text, OUT librdkafka text, OUT started_at timestamptz,
-	OUT in_flight bigint, OUT published bigint, OUT failed bigint, OUT last_published_at timestamptz, OUT last_error text,
-	OUT last_error_at timestamptz, OUT unmarked bigint, OUT window_rows bigint, OUT trying_keys bigint, OUT held_keys bigint,
+	OUT in_flight bigint, OUT published bigint, OUT failed bigint,
+	OUT last_published_at timestamptz, OUT last_error text, OUT last_error_at timestamptz,
+	OUT unmarked bigint, OUT window_rows bigint, OUT trying_keys bigint, OUT held_keys bigint,
 	OUT stopped_topics bigint, OUT parked bigint, OUT rebuilds bigint, OUT order_violations bigint)
 	LANGUAGE SQL VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 BEGIN ATOMIC
-	SELECT s.* FROM idem.last_report() AS r, jsonb_to_record(CASE
+	SELECT s.*
+	FROM idem.last_report() AS r, jsonb_to_record(CASE
 		WHEN pg_is_in_recovery() THEN '{"state": "standby", "hint": "idem-relay works on the primary server."}'
 		WHEN r.pid = idem.relay_pid() THEN r.report || jsonb_build_object('pid', r.pid)
 		WHEN idem.copy_reason() IS NOT NULL THEN
 			'{"state": "paused", "hint": "This database is a copy. Make sure that the original no longer publishes these events, or delete them here. After that, run SELECT idem_resume()."}'
 		ELSE coalesce(r.report, '{}') - '{brokers,librdkafka,started_at,in_flight}'::text[] ||
 			'{"state": "not running", "hint": "No relay is connected. Start idem-relay, or see its log."}'
-	END) AS s (pid integer, state text, hint text, brokers text, librdkafka text, started_at timestamptz,
-		in_flight bigint, published bigint, failed bigint, last_published_at timestamptz, last_error text,
-		last_error_at timestamptz, unmarked bigint, window_rows bigint, trying_keys bigint, held_keys bigint,
+	END) AS s (
+		pid integer, state text, hint text, brokers text, librdkafka text, started_at timestamptz,
+		in_flight bigint, published bigint, failed bigint,
+		last_published_at timestamptz, last_error text, last_error_at timestamptz,
+		unmarked bigint, window_rows bigint, trying_keys bigint, held_keys bigint,
 		stopped_topics bigint, parked bigint, rebuilds bigint, order_violations bigint);
 END;
 
-CREATE OR REPLACE FUNCTION idem.relay_figures(OUT name text, OUT label text, OUT value double precision) RETURNS SETOF record
+CREATE OR REPLACE FUNCTION idem.relay_figures(OUT name text, OUT label text, OUT value double precision)
+	RETURNS SETOF record
 	LANGUAGE SQL VOLATILE ROWS 25 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 BEGIN ATOMIC
-	SELECT f ->> 0, f ->> 1, (f ->> 2)::double precision FROM jsonb_array_elements((idem.last_report()).report -> 'figures') AS f;
+	SELECT f ->> 0, f ->> 1, (f ->> 2)::double precision
+	FROM jsonb_array_elements((idem.last_report()).report -> 'figures') AS f;
 END;
 
-CREATE OR REPLACE FUNCTION idem.relay_stopped(OUT topic text, OUT cause text, OUT since timestamptz, OUT next_try timestamptz) RETURNS SETOF record
+CREATE OR REPLACE FUNCTION idem.relay_stopped(OUT topic text, OUT cause text,
+	OUT since timestamptz, OUT next_try timestamptz) RETURNS SETOF record
 	LANGUAGE SQL VOLATILE ROWS 5 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 BEGIN ATOMIC
-	SELECT * FROM jsonb_to_recordset((idem.last_report()).report -> 'stopped') AS s (topic text, cause text, since timestamptz, next_try timestamptz);
+	SELECT *
+	FROM jsonb_to_recordset((idem.last_report()).report -> 'stopped')
+		AS s (topic text, cause text, since timestamptz, next_try timestamptz);
 END;
 
 -- The relay takes a topic off the list under the same lock, before it sends the first event.
@@ -72,13 +84,18 @@ CREATE OR REPLACE FUNCTION idem.unsent_topics(topic text, keep boolean) RETURNS 
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-	wanted	CONSTANT text[] := ARRAY(SELECT t FROM unnest((idem.last_report()).unsent) AS t WHERE t = coalesce(topic, t) ORDER BY t);
+	wanted	CONSTANT text[] := ARRAY(
+		SELECT t
+		FROM unnest((idem.last_report()).unsent) AS t
+		WHERE t = coalesce(topic, t)
+		ORDER BY t);
 BEGIN
 	IF NOT keep OR wanted = '{}' THEN
 		RETURN wanted;
 	ELSIF current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN
 		RAISE EXCEPTION 'events of a missing topic can be discarded only in a READ COMMITTED transaction'
-			USING ERRCODE = 'active_sql_transaction', HINT = 'Start with BEGIN ISOLATION LEVEL READ COMMITTED.';
+			USING ERRCODE = 'active_sql_transaction',
+				HINT = 'Start with BEGIN ISOLATION LEVEL READ COMMITTED.';
 	END IF;
 	PERFORM pg_advisory_xact_lock(idem.lock_key('topic', t, '')) FROM unnest(wanted) AS t;
 	INSERT INTO idem.relay_note (what) VALUES ('discarded');
@@ -94,11 +111,16 @@ DECLARE
 	relay	CONSTANT idem.relay_report := idem.last_report();
 	running	CONSTANT xid8[] := ARRAY(SELECT pg_snapshot_xip(relay.seen));
 BEGIN
-	RETURN least(coalesce(relay.oldest, -9223372036854775808),
+	RETURN least(
+		coalesce(relay.oldest, -9223372036854775808),
 		(SELECT min(seq) FROM idem.relay_note),
-		(SELECT min(seq) FROM (SELECT seq FROM idem.outbox WHERE xid = ANY (running) ORDER BY xid LIMIT 1000) AS late),
 		(SELECT min(seq) FROM (
-			SELECT seq FROM idem.outbox WHERE xid >= pg_snapshot_xmax(relay.seen) AND xid < pg_snapshot_xmax(pg_current_snapshot())
+			SELECT seq FROM idem.outbox
+			WHERE xid = ANY (running)
+			ORDER BY xid LIMIT 1000) AS late),
+		(SELECT min(seq) FROM (
+			SELECT seq FROM idem.outbox
+			WHERE xid >= pg_snapshot_xmax(relay.seen) AND xid < pg_snapshot_xmax(pg_current_snapshot())
 			ORDER BY xid LIMIT 1000) AS new));
 END
 $$;
@@ -117,13 +139,32 @@ BEGIN
 	IF pg_is_in_recovery() THEN
 		RETURN;
 	END IF;
-	SELECT seq INTO reached FROM idem.outbox
-	WHERE seq >= (SELECT idem.waiting_from()) AND published_at IS NULL AND parked_at IS NULL ORDER BY seq LIMIT 1;
-	SELECT count(*) FILTER (WHERE waits), min(created_at) FILTER (WHERE waits AND isfinite(created_at)), max(seq), count(*) INTO waiting, oldest, reached, counted
-	FROM (SELECT seq, created_at, published_at IS NULL AND parked_at IS NULL AS waits FROM idem.outbox WHERE seq >= reached ORDER BY seq LIMIT 10000) AS r;
+	SELECT seq INTO reached
+	FROM idem.outbox
+	WHERE seq >= (SELECT idem.waiting_from()) AND published_at IS NULL AND parked_at IS NULL
+	ORDER BY seq LIMIT 1;
+	SELECT count(*) FILTER (WHERE waits),
+		min(created_at) FILTER (WHERE waits AND isfinite(created_at)),
+		max(seq),
+		count(*)
+	INTO waiting, oldest, reached, counted
+	FROM (
+		SELECT seq, created_at, published_at IS NULL AND parked_at IS NULL AS waits
+		FROM idem.outbox
+		WHERE seq >= reached
+		ORDER BY seq LIMIT 10000
+	) AS r;
 	IF counted = 10000 THEN
-		SELECT waiting + coalesce(avg(waits::integer) * CASE WHEN count(*) < 1000 THEN count(*) ELSE max(seq)::numeric - reached END, 0) INTO waiting
-		FROM (SELECT seq, published_at IS NULL AND parked_at IS NULL AS waits FROM idem.outbox WHERE seq > reached ORDER BY seq DESC LIMIT 1000) AS r;
+		SELECT waiting + coalesce(
+			avg(waits::integer) * CASE WHEN count(*) < 1000 THEN count(*) ELSE max(seq)::numeric - reached END,
+			0)
+		INTO waiting
+		FROM (
+			SELECT seq, published_at IS NULL AND parked_at IS NULL AS waits
+			FROM idem.outbox
+			WHERE seq > reached
+			ORDER BY seq DESC LIMIT 1000
+		) AS r;
 	END IF;
 	oldest := CASE WHEN waiting > 0 THEN least(oldest, seen_at) END;
 EXCEPTION WHEN lock_not_available THEN
@@ -131,12 +172,21 @@ EXCEPTION WHEN lock_not_available THEN
 END
 $$;
 
-CREATE OR REPLACE FUNCTION idem.outbox_parked(OUT topic text, OUT events bigint, OUT since timestamptz) RETURNS SETOF record
-	LANGUAGE plpgsql VOLATILE ROWS 10 SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '1ms' SET enable_seqscan = off SET jit = off
+CREATE OR REPLACE FUNCTION idem.outbox_parked(OUT topic text, OUT events bigint, OUT since timestamptz)
+	RETURNS SETOF record
+	LANGUAGE plpgsql VOLATILE ROWS 10 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+	SET lock_timeout = '1ms' SET enable_seqscan = off SET jit = off
 AS $$
 BEGIN
-	RETURN QUERY SELECT p.topic, count(*), min(p.parked_at)
-	FROM (SELECT o.topic, o.parked_at FROM idem.outbox AS o WHERE o.parked_at IS NOT NULL AND o.published_at IS NULL LIMIT 10000) AS p GROUP BY p.topic;
+	RETURN QUERY
+		SELECT p.topic, count(*), min(p.parked_at)
+		FROM (
+			SELECT o.topic, o.parked_at
+			FROM idem.outbox AS o
+			WHERE o.parked_at IS NOT NULL AND o.published_at IS NULL
+			LIMIT 10000
+		) AS p
+		GROUP BY p.topic;
 EXCEPTION WHEN lock_not_available THEN
 	RETURN;		-- as in the extension, monitoring does not wait for a locked outbox
 END

@@ -4,22 +4,30 @@
 
 -- Takes the relay's lock for this session, if it is free, and returns who has it.  A new holder continues from the
 -- last report.  Its session ends when it falls silent, so that another instance can take over.
-CREATE OR REPLACE FUNCTION idem.relay_start(OUT holder integer, OUT backend integer, OUT outbox oid, OUT seen text, OUT oldest bigint, OUT source text)
+CREATE OR REPLACE FUNCTION idem.relay_start(OUT holder integer, OUT backend integer, OUT outbox oid,
+	OUT seen text, OUT oldest bigint, OUT source text)
 	LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = 0
 AS $$
 BEGIN
-	SELECT idem.relay_pid(), pg_backend_pid(), 'idem.outbox'::regclass, idem.setting('source') INTO holder, backend, outbox, source;
+	SELECT idem.relay_pid(), pg_backend_pid(), 'idem.outbox'::regclass, idem.setting('source')
+	INTO holder, backend, outbox, source;
 	IF holder = backend THEN
 		RAISE EXCEPTION 'this session is shared with another relay'
-			USING ERRCODE = 'object_in_use', HINT = 'Connect directly: a transaction pooler does not work.';
+			USING ERRCODE = 'object_in_use',
+				HINT = 'Connect directly: a transaction pooler does not work.';
 	ELSIF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = outbox AND tgname = 'event_loaded') THEN
 		RAISE EXCEPTION 'idem.outbox lacks its triggers'
-			USING ERRCODE = 'object_not_in_prerequisite_state', HINT = 'If the database is being restored, wait until that has finished.';
+			USING ERRCODE = 'object_not_in_prerequisite_state',
+				HINT = 'If the database is being restored, wait until that has finished.';
 	ELSIF pg_try_advisory_lock(idem.lock_key('relay', '', '')) THEN
-		PERFORM set_config('idle_session_timeout', '45s', false), set_config('idle_in_transaction_session_timeout', '45s', false);
-		DELETE FROM idem.relay_report AS r WHERE origin <> idem.origin()::text OR pg_snapshot_xmax(r.seen) > pg_snapshot_xmax(pg_current_snapshot());
+		PERFORM set_config('idle_session_timeout', '45s', false),
+			set_config('idle_in_transaction_session_timeout', '45s', false);
+		DELETE FROM idem.relay_report AS r
+		WHERE origin <> idem.origin()::text
+			OR pg_snapshot_xmax(r.seen) > pg_snapshot_xmax(pg_current_snapshot());
 		DELETE FROM idem.relay_note WHERE xid >= pg_snapshot_xmax(pg_current_snapshot());	-- of another server
-		SELECT backend, coalesce(r.seen, pg_current_snapshot()), coalesce(r.oldest, -9223372036854775808) INTO holder, seen, oldest
+		SELECT backend, coalesce(r.seen, pg_current_snapshot()), coalesce(r.oldest, -9223372036854775808)
+		INTO holder, seen, oldest
 		FROM idem.last_report() AS r;
 	END IF;
 END
@@ -29,7 +37,8 @@ COMMENT ON FUNCTION idem.relay_start() IS 'internal: makes this session the rela
 -- The current snapshot and day.  A transaction above the horizon began to write on that day, so its events are in
 -- today's leaf.  everywhere: one below it has ended since the last snapshot.
 CREATE OR REPLACE FUNCTION idem.relay_poll(last pg_snapshot, last_slot smallint, last_horizon xid8,
-	OUT backend integer, OUT outbox oid, OUT seen text, OUT slot smallint, OUT horizon text, OUT everywhere boolean, OUT last_seq bigint)
+	OUT backend integer, OUT outbox oid, OUT seen text,
+	OUT slot smallint, OUT horizon text, OUT everywhere boolean, OUT last_seq bigint)
 	LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
@@ -39,25 +48,31 @@ BEGIN
 	outbox := 'idem.outbox'::regclass;
 	seen := snapshot;
 	slot := idem.outbox_slot();
-	SELECT last_value - (NOT is_called)::integer INTO last_seq FROM idem.outbox_seq;	-- idem.last_seq() would be planned each time
+	-- idem.last_seq() would be planned each time
+	SELECT last_value - (NOT is_called)::integer INTO last_seq FROM idem.outbox_seq;
 	horizon := CASE WHEN slot = last_slot THEN last_horizon ELSE pg_current_xact_id() END;
 	everywhere := slot <> last_slot OR pg_snapshot_xmax(last) < last_horizon;
 	IF pg_snapshot_xmin(last) < last_horizon AND NOT everywhere THEN
-		everywhere := EXISTS (SELECT FROM pg_snapshot_xip(last) AS x WHERE x < last_horizon AND pg_visible_in_snapshot(x, snapshot));
+		everywhere := EXISTS (
+			SELECT FROM pg_snapshot_xip(last) AS x
+			WHERE x < last_horizon AND pg_visible_in_snapshot(x, snapshot));
 	END IF;
 END
 $$;
-COMMENT ON FUNCTION idem.relay_poll(pg_snapshot, smallint, xid8) IS 'internal: the snapshot that the relay compares with its last one';
+COMMENT ON FUNCTION idem.relay_poll(pg_snapshot, smallint, xid8)
+	IS 'internal: the snapshot that the relay compares with its last one';
 
 -- Locks a leaf, or idem.paused for NULL.  False: another session has it, and wait is not set.
--- After a rewrite, an older snapshot would see none of its rows.  The parent comes first, as in DDL, or the two could deadlock.
+-- After a rewrite, an older snapshot would see none of its rows.  The parent comes first, as in DDL,
+-- or the two could deadlock.
 CREATE OR REPLACE FUNCTION idem.relay_lock(slot integer, wait boolean) RETURNS boolean
 	LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
 	leaf	CONSTANT regclass := coalesce('idem.outbox_' || lpad(slot::text, 2, '0'), 'idem.paused');
 BEGIN
-	EXECUTE format('LOCK TABLE ONLY idem.outbox, %s IN ACCESS SHARE MODE %s', leaf, CASE WHEN NOT wait THEN 'NOWAIT' END);
+	EXECUTE format('LOCK TABLE ONLY idem.outbox, %s IN ACCESS SHARE MODE %s',
+		leaf, CASE WHEN NOT wait THEN 'NOWAIT' END);
 	IF pg_relation_filenode(leaf) <> (SELECT relfilenode FROM pg_class WHERE oid = leaf) THEN
 		RAISE EXCEPTION '% was rewritten, and is read again', leaf USING ERRCODE = 'serialization_failure';
 	END IF;
@@ -76,16 +91,24 @@ CREATE OR REPLACE FUNCTION idem.relay_look() RETURNS boolean
 	LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-	why		CONSTANT text := coalesce(idem.copy_reason(), CASE WHEN (SELECT max(seq) FROM idem.outbox) > idem.last_seq() THEN 'sequence behind' END);
+	why		CONSTANT text := coalesce(
+		idem.copy_reason(),
+		CASE WHEN (SELECT max(seq) FROM idem.outbox) > idem.last_seq() THEN 'sequence behind' END);
 BEGIN
 	IF why IS NOT NULL THEN
-		INSERT INTO idem.paused (reason) SELECT why
+		INSERT INTO idem.paused (reason)
+		SELECT why
 		WHERE NOT EXISTS (SELECT FROM idem.paused WHERE topic IS NULL AND why IN (reason, 'sequence behind'));
 		RETURN FOUND;
 	END IF;
 	-- after a restore of the schema alone, a pg_upgrade, or in a clone without events
-	INSERT INTO idem.installation (database, published) SELECT 0, true WHERE NOT EXISTS (SELECT FROM idem.installation);
-	UPDATE idem.installation SET database = o.database, recovery = to_jsonb(o) FROM idem.origin() AS o WHERE recovery IS DISTINCT FROM to_jsonb(o)::text;
+	INSERT INTO idem.installation (database, published)
+	SELECT 0, true
+	WHERE NOT EXISTS (SELECT FROM idem.installation);
+	UPDATE idem.installation
+	SET database = o.database, recovery = to_jsonb(o)
+	FROM idem.origin() AS o
+	WHERE recovery IS DISTINCT FROM to_jsonb(o)::text;
 	RETURN false;
 END
 $$;
@@ -133,11 +156,18 @@ BEGIN
 	VALUES (idem.origin()::text, pg_backend_pid(), report,
 		ARRAY(SELECT s ->> 'topic' FROM jsonb_array_elements(report -> 'stopped') AS s WHERE s -> 'unsent' = 'true'),
 		seen, least(oldest, idem.last_seq()))
-	ON CONFLICT (origin) DO UPDATE SET (pid, report, unsent, seen, oldest) = (excluded.pid, excluded.report, excluded.unsent, excluded.seen, excluded.oldest);
+	ON CONFLICT (origin) DO UPDATE
+		SET (pid, report, unsent, seen, oldest) =
+			(excluded.pid, excluded.report, excluded.unsent, excluded.seen, excluded.oldest);
 	DELETE FROM idem.relay_note WHERE xid < pg_snapshot_xmax(seen) AND pg_visible_in_snapshot(xid, seen);
 	-- Without waiting: idem_take_unresolved() locks the row until the end of an operator's transaction.
-	UPDATE idem.installation SET published = true
-	WHERE ctid IN (SELECT ctid FROM idem.installation WHERE NOT published AND report -> 'published' > '0' FOR NO KEY UPDATE SKIP LOCKED);
+	UPDATE idem.installation
+	SET published = true
+	WHERE ctid IN (
+		SELECT ctid
+		FROM idem.installation
+		WHERE NOT published AND report -> 'published' > '0'
+		FOR NO KEY UPDATE SKIP LOCKED);
 	RETURN true;
 END
 $$;
@@ -148,9 +178,12 @@ CREATE OR REPLACE FUNCTION idem.relay_sweep_due(done boolean) RETURNS text
 	LANGUAGE SQL VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 BEGIN ATOMIC
 	UPDATE idem.relay_report SET swept_at = now() WHERE done;
-	INSERT INTO idem.relay_note (what) SELECT 'all' WHERE done;		-- finds rows that were written with triggers disabled
+	-- finds rows that were written with triggers disabled
+	INSERT INTO idem.relay_note (what) SELECT 'all' WHERE done;
 	SELECT 'CALL @extschema@.idem_sweep()'
-	FROM idem.relay_report, current_setting('log_timezone') AS zone, CAST(idem.setting('retention_at') AS interval) AS daily
+	FROM idem.relay_report,
+		current_setting('log_timezone') AS zone,
+		CAST(idem.setting('retention_at') AS interval) AS daily
 	WHERE (timezone(zone, swept_at) - daily)::date < (timezone(zone, now()) - daily)::date;
 END;
 COMMENT ON FUNCTION idem.relay_sweep_due(boolean) IS 'internal: whether the relay is to start the daily sweep';
@@ -160,10 +193,14 @@ CREATE OR REPLACE FUNCTION idem.grant_relay_tables(grantee regrole) RETURNS void
 	LANGUAGE plpgsql VOLATILE SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-	-- idem.outbox_valid looks for UPDATE on the parent before it lets the relay count a refusal of a restored row.
 	EXECUTE format('GRANT SELECT ON idem.relay_note, idem.topic, idem.paused TO %s', grantee);
-	EXECUTE format('GRANT SELECT, UPDATE (published_at, kafka_partition, kafka_offset, attempts, parked_at, last_error) ON idem.outbox, %s TO %s',
-		(SELECT string_agg(inhrelid::regclass::text, ', ') FROM pg_inherits WHERE inhparent = 'idem.outbox'::regclass), grantee);
+	-- idem.outbox_valid looks for UPDATE on the parent before it lets the relay count a refusal of a restored row.
+	EXECUTE format(
+		'GRANT SELECT, UPDATE (published_at, kafka_partition, kafka_offset, attempts, parked_at, last_error) '
+			'ON idem.outbox, %s TO %s',
+		(SELECT string_agg(inhrelid::regclass::text, ', ') FROM pg_inherits WHERE inhparent = 'idem.outbox'::regclass),
+		grantee);
 END
 $$;
-COMMENT ON FUNCTION idem.grant_relay_tables(regrole) IS 'internal: the part of idem.grant_rights for the tables that idem-relay uses';
+COMMENT ON FUNCTION idem.grant_relay_tables(regrole)
+	IS 'internal: the part of idem.grant_rights for the tables that idem-relay uses';

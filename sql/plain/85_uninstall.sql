@@ -18,14 +18,24 @@ BEGIN
 		UNION ALL
 		SELECT tableoid, oid FROM pg_cast WHERE castfunc = ANY (routines)
 	), others AS MATERIALIZED (
-		SELECT * FROM pg_depend WHERE deptype = 'n' AND (refclassid, refobjid) IN (TABLE ours) AND (classid, objid) NOT IN (TABLE ours))
-	SELECT string_agg(DISTINCT pg_describe_object(classid, objid, objsubid), ', ') INTO dependents
-	FROM others WHERE (pg_identify_object_as_address(classid, objid, objsubid)).object_names[1] <> 'idem';
+		SELECT *
+		FROM pg_depend
+		WHERE deptype = 'n'
+			AND (refclassid, refobjid) IN (TABLE ours)
+			AND (classid, objid) NOT IN (TABLE ours)
+	)
+	SELECT string_agg(DISTINCT pg_describe_object(classid, objid, objsubid), ', ')
+	INTO dependents
+	FROM others
+	WHERE (pg_identify_object_as_address(classid, objid, objsubid)).object_names[1] <> 'idem';
 	IF dependents IS NOT NULL THEN
 		RAISE EXCEPTION 'cannot drop idem because other objects depend on it'
-			USING ERRCODE = 'dependent_objects_still_exist', DETAIL = dependents, HINT = 'Drop these objects first.';
+			USING ERRCODE = 'dependent_objects_still_exist',
+				DETAIL = dependents,
+				HINT = 'Drop these objects first.';
 	END IF;
-	EXECUTE format('DROP ROUTINE %s CASCADE; DROP SCHEMA idem CASCADE', array_to_string(routines::regprocedure[], ', '));
+	EXECUTE format('DROP ROUTINE %s CASCADE; DROP SCHEMA idem CASCADE',
+		array_to_string(routines::regprocedure[], ', '));
 END
 $$;
 COMMENT ON FUNCTION idem.uninstall() IS 'drops the plain SQL install with all its rows';
