@@ -7,6 +7,7 @@ RELAY_OBJS = \
 	core/publish.o \
 	core/reading.o \
 	core/relay.o \
+	core/statements.o \
 	core/status.o \
 	core/stopped.o \
 	core/topics.o \

@@ -1,22 +1,28 @@
 /*-------------------------------------------------------------------------
  *
  * core/statements.h
- *		The SQL that both hosts run.  %02d is the number of a leaf.
+ *		The SQL that both hosts run.
+ *
+ * Here and in the hosts' own statements, outbox_## stands for the leaf on which a statement runs.  No other
+ * character is special: a statement is never a format string.
  *
  *-------------------------------------------------------------------------
  */
 #ifndef RELAY_STATEMENTS_H
 #define RELAY_STATEMENTS_H
 
+/* statements.c */
+extern void relay_statement_set_leaf(char *sql, int leaf);
+
 /* Looks at the next $2 rows: the first unpublished one, and the last one if there may be more. */
 #define FIRST_ROW_NEAR \
 	"SELECT min(seq) FILTER (WHERE unpublished), CASE WHEN count(*) = $2 THEN max(seq) END" \
 	" FROM (SELECT seq, published_at IS NULL AND parked_at IS NULL AS unpublished" \
-	" FROM ONLY idem.outbox_%02d WHERE seq >= $1 ORDER BY seq LIMIT $2) AS rows"
+	" FROM ONLY idem.outbox_## WHERE seq >= $1 ORDER BY seq LIMIT $2) AS rows"
 
 /* Looks at all rows by a sequential scan, which takes a third of the time of an index scan. */
 #define FIRST_ROW \
-	"SELECT min(seq + 0), (SELECT max(seq) FROM ONLY idem.outbox_%1$02d) FROM ONLY idem.outbox_%1$02d" \
+	"SELECT min(seq + 0), (SELECT max(seq) FROM ONLY idem.outbox_##) FROM ONLY idem.outbox_##" \
 	" WHERE published_at IS NULL AND parked_at IS NULL"
 
 /*
@@ -29,21 +35,21 @@
 #define UNMARKED \
 	"o.seq = m.seq AND o.event_id IS NOT DISTINCT FROM m.event_id AND o.published_at IS NULL AND o.parked_at IS NULL"
 #define MARK(found_by) \
-	"UPDATE ONLY idem.outbox_%02d AS o SET published_at = clock_timestamp()," \
+	"UPDATE ONLY idem.outbox_## AS o SET published_at = clock_timestamp()," \
 	" kafka_partition = m.partition, kafka_offset = m.kafka_offset" \
 	" FROM " MARKS " WHERE " found_by UNMARKED
 
 #define MARK_ROWS		MARK("o.ctid = m.tid AND ")
 #define MARK_MOVED_ROWS	MARK("")
 #define FIND_UNMARKED \
-	"SELECT o.seq FROM ONLY idem.outbox_%02d AS o, " MARKS " WHERE " UNMARKED " LIMIT 1"
+	"SELECT o.seq FROM ONLY idem.outbox_## AS o, " MARKS " WHERE " UNMARKED " LIMIT 1"
 
 /* the error if FIND_UNMARKED finds a row: counted as marked, it would be sent again and again */
 #define NOT_MARKED		"could not mark events of \"idem.outbox_%02d\" as published"
 
 /* the row is found by seq, and not by the index of event_id: many rows may have one event id */
 #define NOTE_REFUSAL \
-	"UPDATE ONLY idem.outbox_%02d SET attempts = $3, last_error = $4," \
+	"UPDATE ONLY idem.outbox_## SET attempts = $3, last_error = $4," \
 	" parked_at = CASE WHEN $5 THEN clock_timestamp() END" \
 	" WHERE seq = $1 AND event_id IS NOT DISTINCT FROM $2 AND published_at IS NULL AND parked_at IS NULL"
 

@@ -122,8 +122,11 @@ relay_outbox_run(SPIPlanPtr *plans, const char *sql, int leaf, int nargs, Oid *t
 
 	if (plans[leaf] == NULL)
 	{
-		SPIPlanPtr	plan = SPI_prepare(psprintf(sql, leaf), nargs, types);
+		char	   *text = pstrdup(sql);
+		SPIPlanPtr	plan;
 
+		relay_statement_set_leaf(text, leaf);
+		plan = SPI_prepare(text, nargs, types);
 		if (plan == NULL)
 			elog(ERROR, "could not prepare a statement: %s", SPI_result_code_string(SPI_result));
 		SPI_keepplan(plan);

@@ -27,7 +27,7 @@
 
 /* by the index of parked rows: the rows of all topics after $1 */
 #define READ_PARKED \
-	"SELECT seq, event_id, topic, partition_key FROM ONLY idem.outbox_%02d" \
+	"SELECT seq, event_id, topic, partition_key FROM ONLY idem.outbox_##" \
 	" WHERE parked_at IS NOT NULL AND published_at IS NULL AND topic > $1 ORDER BY topic"
 
 /*

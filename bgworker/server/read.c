@@ -28,7 +28,7 @@
  * million published rows come first.
  */
 #define READ_ROWS \
-	"SELECT " RELAY_COLUMNS " FROM ONLY idem.outbox_%02d WHERE seq BETWEEN $1 AND $2 ORDER BY seq LIMIT $3"
+	"SELECT " RELAY_COLUMNS " FROM ONLY idem.outbox_## WHERE seq BETWEEN $1 AND $2 ORDER BY seq LIMIT $3"
 
 /* the part of a row that is prefetched: bytes before its event id, and bytes in all */
 #define HEADER_BYTES	64

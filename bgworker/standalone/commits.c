@@ -140,7 +140,7 @@ commits_poll(RelayWorker *w, bool in_transaction)
 		else
 			db_queue("SELECT idem.relay_lock(slot, true) FROM generate_series($1::integer, $2) AS slot", 0,
 					 DB_WITH(DB_NUMBER(everywhere ? 0 : today), DB_NUMBER(everywhere ? RELAY_LEAVES - 1 : today)));
-		db_queue(everywhere ? CHANGES("idem.outbox") : CHANGES("ONLY idem.outbox_%1$02d"), everywhere ? 0 : today,
+		db_queue(everywhere ? CHANGES("idem.outbox") : CHANGES("ONLY idem.outbox_##"), everywhere ? 0 : today,
 				 DB_WITH(DB_TEXT(commits_seen), DB_TEXT(seen)));
 		hear_changes(w, in_transaction ? db_sync() : db_commit(), db_int(poll, 0, 6));
 	}

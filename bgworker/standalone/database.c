@@ -8,9 +8,11 @@
  *
  *-------------------------------------------------------------------------
  */
+#include <assert.h>
 #include <setjmp.h>
 
 #include "standalone.h"
+#include "core/statements.h"
 
 #define MAX_STATEMENTS	(16 * RELAY_LEAVES)
 #define MAX_QUEUED		(2 * RELAY_LEAVES)
@@ -33,6 +35,7 @@ typedef struct Statement
 
 static PGconn *db;
 static Statement statements[MAX_STATEMENTS];
+static int	nstatements = 0;
 static Statement *queued[MAX_QUEUED];	/* what each queued command prepares; NULL: nothing */
 static int	nqueued = 0;
 static PGresult *last = NULL;
@@ -164,30 +167,55 @@ db_keep(void)
 	last = NULL;
 }
 
-/* sql is a constant, and a format for the number of the leaf. */
+/* The entry of a statement, which gets one at its first use. */
+static Statement *
+find_statement(const char *sql, int leaf)
+{
+	for (int i = 0; i < nstatements; i++)
+		if (statements[i].sql == sql && statements[i].leaf == leaf)
+			return &statements[i];
+
+	assert(nstatements < MAX_STATEMENTS);
+	statements[nstatements].sql = sql;
+	statements[nstatements].leaf = leaf;
+	return &statements[nstatements++];
+}
+
+/* The statement counts as prepared from now on, unless receive finds that this has failed. */
+static void
+queue_prepare(Statement *statement, const char *name)
+{
+	char	   *text = strdup(statement->sql);
+
+	/* not relay_allocated: core/worker.c calls this file */
+	if (text == NULL)
+	{
+		relay_host_log(RELAY_FATAL, "out of memory", NULL, NULL);
+		return;
+	}
+	relay_statement_set_leaf(text, statement->leaf);
+	require_connection(PQsendPrepare(db, name, text, 0, NULL));
+	free(text);
+	statement->prepared = true;
+	queued[nqueued++] = statement;
+}
+
+/* Queues a statement.  sql has to be a constant, since it is recognized by its address. */
 void
 db_queue(const char *sql, int leaf, int n, const RelayBytes *parameters)
 {
-	Statement  *statement = statements;
+	Statement  *statement = find_statement(sql, leaf);
 	char		name[32];
 	const char *values[MAX_PARAMETERS];
 	int			lengths[MAX_PARAMETERS];
 	int			binary[MAX_PARAMETERS];
 
-	if (nqueued + 2 > MAX_QUEUED)
+	assert(n <= MAX_PARAMETERS);
+	if (nqueued + 2 > MAX_QUEUED)	/* a prepare and an execute */
 		db_sync();
-	while (statement->sql != NULL && (statement->sql != sql || statement->leaf != leaf))
-		statement++;
 	snprintf(name, sizeof(name), "idem_%d", (int) (statement - statements));
 	if (!statement->prepared)
-	{
-		char		text[4096];
-
-		snprintf(text, sizeof(text), sql, leaf);
-		*statement = (Statement) {sql, leaf, true};
-		require_connection(PQsendPrepare(db, name, text, 0, NULL));
-		queued[nqueued++] = statement;
-	}
+		queue_prepare(statement, name);
 	for (int i = 0; i < n; i++)
 	{
 		values[i] = parameters[i].data;

@@ -35,7 +35,7 @@
 	" FROM (SELECT *, CASE WHEN waits AND stored <= $4::integer THEN " VALUE " END AS value" \
 	" FROM (SELECT ctid, *, published_at IS NULL AND parked_at IS NULL AS waits," \
 	" coalesce(pg_column_size(payload), length(payload_bytes)) AS stored" \
-	" FROM ONLY idem.outbox_%02d WHERE seq BETWEEN $1 AND $2) AS o ORDER BY seq LIMIT $3 OFFSET 0) AS o"
+	" FROM ONLY idem.outbox_## WHERE seq BETWEEN $1 AND $2) AS o ORDER BY seq LIMIT $3 OFFSET 0) AS o"
 
 enum
 {
@@ -43,7 +43,7 @@ enum
 	COL_CREATED_AT, COL_IS_JSON, COL_BYTES, COL_VALUE, COL_HEADERS, COL_HAS_HEADERS
 };
 
-#define READ_VALUE		"SELECT substr(" VALUE ", 1, $2) FROM ONLY idem.outbox_%02d WHERE seq = $1"
+#define READ_VALUE		"SELECT substr(" VALUE ", 1, $2) FROM ONLY idem.outbox_## WHERE seq = $1"
 
 #define READ_PARKED \
 	"DECLARE parked NO SCROLL CURSOR FOR SELECT topic, slot, seq, event_id, " KEY_HASH \
