@@ -136,8 +136,7 @@ static void
 lose_stream(RelayWorker *w, int64_t now)
 {
 	relay_client_close(&w->stream);
-	relay_rules_stream_failed(&w->rules, now);
-	w->rules.give_up_at = now;
+	relay_rules_stream_lost(&w->rules, now);
 }
 
 /* A program that is gone counts as two failed producers.  The next stream starts another one. */

@@ -239,8 +239,7 @@ look_at_leaf(RelayWorker *w, void *arg)
 {
 	const RelayRead *read = arg;
 
-	/* the position includes all hints so far: they must not set it back after this look */
-	w->rules.pass[RELAY_FRONT].leaf[read->leaf].lowered = false;
+	relay_rules_read_begins(&w->rules, read);
 	if (relay_begin(w, false) && relay_outbox_lock(read->leaf, true))
 		peek(w, read);
 	relay_outbox_end();

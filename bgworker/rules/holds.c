@@ -336,3 +336,10 @@ relay_rules_holds_end(RelayRules *rules, int64_t now)
 		if (rules->key[k].state == RELAY_KEY_HELD && !rules->key[k].seen)
 			relay_key_open(rules, k);
 }
+
+/* Has the parked rows read again before any other row, because they may have changed. */
+void
+relay_rules_holds_changed(RelayRules *rules)
+{
+	rules->holds_wanted = true;
+}

@@ -118,7 +118,7 @@ choose(RelayRules *rules, int n, RelayRead *read, int64_t now)
 		if (i != read->leaf && other->state != RELAY_LEAF_CLEAN && other->seq <= read->upto)
 			read->upto = other->seq > read->from ? other->seq - 1 : read->from;
 	}
-	pass->leaf[read->leaf].lowered = false;
+	relay_rules_read_begins(rules, read);
 	pass->awaited = NONE;
 	relay_turn_begin(rules, n != RELAY_FRONT, now);
 	return true;
@@ -242,4 +242,14 @@ relay_rules_read_failed(RelayRules *rules, int64_t now)
 	rules->read_failed = true;
 	rules->backlog_next = false;	/* new rows are next: the leaf of the backlog may be unreadable */
 	rules->read_not_before = now + DATABASE_PAUSE;
+}
+
+/*
+ * Begins a read.  Its position includes all hints so far, so they must not set it back afterwards.  The worker
+ * calls this for a read from relay_rules_next_unread; other reads have begun when it gets them.
+ */
+void
+relay_rules_read_begins(RelayRules *rules, const RelayRead *read)
+{
+	rules->pass[read->backlog].leaf[read->leaf].lowered = false;
 }

@@ -45,6 +45,28 @@ relay_rules_init(RelayRules *rules)
 	relay_rules_forget(rules);
 }
 
+/* Sets the size of the window.  Rows that are in flight stay, even if they exceed it. */
+void
+relay_rules_set_window(RelayRules *rules, int rows, int64_t bytes)
+{
+	rules->window_rows = rows;
+	rules->window_bytes = bytes;
+}
+
+/* Has fewer than RELAY_TOPICS topics remembered, for tests; to be called before the first row. */
+void
+relay_rules_limit_topics(RelayRules *rules, int topics)
+{
+	rules->max_topics = topics;
+}
+
+/* Starts a leaf at a seq below which no row is to be read.  Earlier hints for the leaf are lost. */
+void
+relay_rules_start_at(RelayRules *rules, int leaf, int64_t seq)
+{
+	rules->pass[RELAY_FRONT].leaf[leaf].seq = seq;
+}
+
 static void
 forget_topic(RelayRules *rules, int t)
 {

@@ -135,6 +135,9 @@ typedef enum RelayStreamAction
 
 /* rules/rules.c: the start, and what to do with a row */
 extern void relay_rules_init(RelayRules *rules);
+extern void relay_rules_set_window(RelayRules *rules, int rows, int64_t bytes);
+extern void relay_rules_limit_topics(RelayRules *rules, int topics);
+extern void relay_rules_start_at(RelayRules *rules, int leaf, int64_t seq);
 extern void relay_rules_forget(RelayRules *rules);
 extern void relay_rules_sweep(RelayRules *rules);
 extern void relay_rules_no_tables(RelayRules *rules);
@@ -151,6 +154,7 @@ extern void relay_rules_begin(RelayRules *rules);
 extern void relay_rules_end(RelayRules *rules);
 extern bool relay_rules_committing(RelayRules *rules, int leaf, int64_t seq, int64_t now);
 extern bool relay_rules_next_read(RelayRules *rules, RelayRead *read, int64_t now);
+extern void relay_rules_read_begins(RelayRules *rules, const RelayRead *read);
 extern void relay_rules_peeked(RelayRules *rules, const RelayRead *read, bool found, int64_t seq,
 							   int64_t looked_to);
 extern void relay_rules_read_done(RelayRules *rules, const RelayRead *read, bool complete, int64_t next);
@@ -181,6 +185,7 @@ extern void relay_rules_noted(RelayRules *rules, const RelayRefusal *refusal, bo
 extern void relay_rules_note_failed(RelayRules *rules, int64_t now);
 
 /* rules/holds.c: parked rows */
+extern void relay_rules_holds_changed(RelayRules *rules);
 extern void relay_rules_holds_begin(RelayRules *rules);
 extern bool relay_rules_hold(RelayRules *rules, const RelayRow *row);
 extern void relay_rules_holds_end(RelayRules *rules, int64_t now);
@@ -211,6 +216,7 @@ extern void relay_rules_no_topic(RelayRules *rules, int topic, RelayClass class,
 
 /* rules/stream.c: the end of the producers */
 extern void relay_rules_stream_failed(RelayRules *rules, int64_t now);
+extern void relay_rules_stream_lost(RelayRules *rules, int64_t now);
 extern void relay_rules_end_probe(RelayRules *rules);
 extern bool relay_rules_probe_ends(const RelayRules *rules, int64_t now);
 extern RelayStreamAction relay_rules_stream_action(RelayRules *rules, int64_t now);
@@ -229,5 +235,6 @@ extern bool relay_rules_wants_read(const RelayRules *rules, int64_t now);
 extern int64_t relay_rules_wake_at(const RelayRules *rules, int64_t now);
 extern bool relay_rules_retrying(const RelayRules *rules);
 extern void relay_rules_tick(RelayRules *rules, int64_t now);
+extern void relay_rules_not_stuck(RelayRules *rules, int64_t now);
 
 #endif							/* RELAY_RULES_H */

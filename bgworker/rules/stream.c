@@ -51,6 +51,14 @@ relay_rules_stream_failed(RelayRules *rules, int64_t now)
 	rules->give_up_at = now + GIVE_UP;
 }
 
+/* Like relay_rules_stream_failed, for a stream that is gone: no report is worth waiting for. */
+void
+relay_rules_stream_lost(RelayRules *rules, int64_t now)
+{
+	relay_rules_stream_failed(rules, now);
+	rules->give_up_at = now;
+}
+
 /*
  * Rebuilds a stream that did not fail, because a topic has another number of partitions: it takes
  * no more rows, and ends when all reports are in.

@@ -206,3 +206,10 @@ relay_rules_tick(RelayRules *rules, int64_t now)
 		look_for_stuck(rules, now);
 	look_at_probe(rules, now);
 }
+
+/* Puts off the search for stuck partitions, because rows in flight wait for something other than Kafka. */
+void
+relay_rules_not_stuck(RelayRules *rules, int64_t now)
+{
+	rules->stuck_check_at = now + rules->stuck_after;
+}

@@ -133,7 +133,7 @@ relay_commits_hear(RelayWorker *w)
 	/* a change of a parked row may open a key, or hold one */
 	if (pg_atomic_exchange_u32(&relay_slot->holds_changed, 0) != 0)
 	{
-		w->rules.holds_wanted = true;
+		relay_rules_holds_changed(&w->rules);
 		relay_stopped_look_again(w);
 		relay_look_at_pause_again(w);
 	}
@@ -190,7 +190,7 @@ pending_commits(RelayWorker *w, uint64 *lowest)
 			if (leaves & (UINT64CONST(1) << leaf))
 				lowest[leaf] = Min(lowest[leaf], hint);
 		if (pg_atomic_read_u32(&committing->holds) != 0)
-			w->rules.holds_wanted = true;
+			relay_rules_holds_changed(&w->rules);
 	}
 
 	/* a transaction lowers the hints first, and then removes its announcement */
@@ -250,6 +250,6 @@ relay_commits_take_over(RelayWorker *w)
 	if (!OidIsValid(w->outbox))
 		return;
 	for (int leaf = 0; leaf < IDEM_LEAVES; leaf++)
-		w->rules.pass[RELAY_FRONT].leaf[leaf].seq = idem_seq_from_hint(pg_atomic_read_u64(&relay_slot->position[leaf]));
+		relay_rules_start_at(&w->rules, leaf, idem_seq_from_hint(pg_atomic_read_u64(&relay_slot->position[leaf])));
 	relay_topics_changed();
 }

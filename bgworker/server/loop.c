@@ -21,8 +21,10 @@
 void
 relay_set_window(RelayWorker *w)
 {
-	w->rules.window_rows = relay_crashes_window(atoi(GetConfigOption("idem.relay_window_rows", false, false)));
-	w->rules.window_bytes = atoi(GetConfigOption("idem.relay_window_bytes", false, false)) * INT64CONST(1024);
+	int			rows = atoi(relay_host_setting("idem.relay_window_rows"));
+	int			kilobytes = atoi(relay_host_setting("idem.relay_window_bytes"));
+
+	relay_rules_set_window(&w->rules, relay_crashes_window(rows), kilobytes * INT64CONST(1024));
 }
 
 /* Each iteration starts with an empty memory context. */

@@ -155,7 +155,7 @@ relay_main(Datum arg)
 	relay_init(w);
 #ifdef IDEM_TEST
 	if (atoi(relay_host_setting("idem.test_topics")) > 0)
-		w->rules.max_topics = atoi(relay_host_setting("idem.test_topics"));
+		relay_rules_limit_topics(&w->rules, atoi(relay_host_setting("idem.test_topics")));
 #endif
 	relay_commits_take_over(w);
 	relay_slot_attach(w);

@@ -39,7 +39,6 @@ relay_standby_poll(RelayWorker *w)
 	w->has_standby = flushed != IDEM_NO_STANDBY;
 	w->standby_at = first != 0 ? now + idem_standby_pause(now - since) * 1000 : RELAY_NEVER;
 	w->waits_for_standby = first != 0 && now - since >= SHOWN_AFTER_USEC;
-	/* it is not Kafka that is stuck */
 	if (w->waits_for_standby)
-		w->rules.stuck_check_at = now + w->rules.stuck_after;
+		relay_rules_not_stuck(&w->rules, now);
 }

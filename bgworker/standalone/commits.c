@@ -46,7 +46,7 @@ commits_begin(RelayWorker *w, int32_t holder, const char *seen, int64_t oldest)
 	commits_seen = relay_allocated(strdup(seen));
 	w->oldest = oldest;
 	for (int leaf = 0; leaf < RELAY_LEAVES; leaf++)
-		w->rules.pass[RELAY_FRONT].leaf[leaf].seq = oldest;
+		relay_rules_start_at(&w->rules, leaf, oldest);
 }
 
 static void
@@ -71,7 +71,7 @@ hear_note(RelayWorker *w, const char *what)
 			w->stopped[n]->discarded = w->stopped[n]->unsent;
 		relay_stopped_look_again(w);
 	}
-	w->rules.holds_wanted = true;
+	relay_rules_holds_changed(&w->rules);
 	relay_look_at_pause_again(w);
 }
 

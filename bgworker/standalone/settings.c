@@ -15,8 +15,7 @@ relay_settings_read(RelayWorker *w, const int *topics, int n, RelaySettingsSink 
 	static DbArray names;
 	PGresult   *settings = db_run("SELECT window_rows, window_bytes FROM idem.relay_window()", 0, DB_NONE);
 
-	w->rules.window_rows = (int) db_int(settings, 0, 0);
-	w->rules.window_bytes = db_int(settings, 0, 1);
+	relay_rules_set_window(&w->rules, (int) db_int(settings, 0, 0), db_int(settings, 0, 1));
 
 	array_begin(&numbers, TYPE_INT4, n);
 	array_begin(&names, TYPE_TEXT, n);

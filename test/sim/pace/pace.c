@@ -446,7 +446,7 @@ turn(void)
 	ask();
 	relay_rules_tick(&world.rules, world.now);
 	if (world.shape->kind == WAITED && world.stored >= ROWS / 8 && world.rules.counts.held_keys > 0)
-		world.rules.holds_wanted = true;
+		relay_rules_holds_changed(&world.rules);
 	if (world.rules.holds_wanted)
 	{
 		int			parked = world.shape->kind == ALONE_MANY ? PARKED : world.shape->kind == WAITED && world.stored < ROWS / 8;
@@ -497,7 +497,7 @@ run(const Shape *shape)
 		world.live_left += shape->keys == 0 || is_live(partition_of_key(seq));
 	relay_rules_init(rules);
 	rules->max_keys = shape->kind == ALONE_MANY ? ROWS / 2 : RELAY_KEYS;
-	rules->max_topics = ROWS / 2;
+	relay_rules_limit_topics(rules, ROWS / 2);
 	rules->max_backlogs = shape->kind == WAITED ? 1 : RELAY_BACKLOGS;
 	world.published[ROWS - 1] = shape->kind == WAITED;
 	for (int name = 0; name <= ROWS; name++)
@@ -537,7 +537,7 @@ old_key_is_read_apart(void)
 	relay_rules_hold(rules, &(RelayRow) {.seq = -1,.key = 1});
 	relay_rules_holds_end(rules, START);
 	look_at(0, 1, 0);
-	rules->pass[RELAY_FRONT].leaf[0].seq = far_on;
+	relay_rules_start_at(rules, 0, far_on);
 	for (int i = 0; i < 2 * RELAY_FAR_ROWS; i++)
 		look_at(i % 2, 2, far_on + i);
 	if (rules->topic[0].backlog == RELAY_FRONT || rules->topic[0].backlog != rules->topic[1].backlog)

@@ -21,13 +21,13 @@ start(World *world)
 
 	TRACE(world, "a worker starts");
 	relay_rules_init(rules);
-	rules->window_rows = FAULT == FAULT_big_window ? world->config.window * 2 : world->config.window;
-	rules->window_bytes = world->config.window_bytes;
+	relay_rules_set_window(rules, FAULT == FAULT_big_window ? world->config.window * 2 : world->config.window,
+						   world->config.window_bytes);
 	rules->max_keys = world->config.max_keys;
 	rules->max_backlogs = world->config.backlogs;
 	rules->batch_bytes = world->config.batch_bytes;
 	rules->far = world->config.far;
-	rules->max_topics = world->config.max_topics;
+	relay_rules_limit_topics(rules, world->config.max_topics);
 	for (int t = 0; t < ALL_TOPICS; t++)
 	{
 		world->topic[t].number = RELAY_NONE;
@@ -118,7 +118,7 @@ hear_commits(World *world, Random *random)
 	}
 	world->sweep = false;
 	if (world->holds)
-		rules->holds_wanted = true;
+		relay_rules_holds_changed(rules);
 	for (int t = 0; t < ALL_TOPICS; t++)
 	{
 		if (world->topic[t].discarded && world->topic[t].number != RELAY_NONE)
@@ -185,8 +185,7 @@ hear_loss(World *world)
 	if (FAULT != FAULT_forget_loss)
 	{
 		relay_rules_end_probe(&world->rules);
-		relay_rules_stream_failed(&world->rules, world->now);
-		world->rules.give_up_at = world->now;
+		relay_rules_stream_lost(&world->rules, world->now);
 	}
 }
 
