@@ -25,6 +25,12 @@ extern void relay_statement_set_leaf(char *sql, int leaf);
 	"SELECT min(seq + 0), (SELECT max(seq) FROM ONLY idem.outbox_##) FROM ONLY idem.outbox_##" \
 	" WHERE published_at IS NULL AND parked_at IS NULL"
 
+/* the columns of both, from 0 */
+enum
+{
+	FIRST_SEQ, FIRST_LOOKED_TO
+};
+
 /*
  * the marks as a table, and the condition for a row to be marked: it is found by ctid, or only
  * by seq, and not by the index of event_id: many rows may have one event id
@@ -57,6 +63,12 @@ extern void relay_statement_set_leaf(char *sql, int leaf);
 #define READ_SETTINGS(paused, partitioner) \
 	"SELECT used.number, t.on_failure = 'skip', t.timestamp_type = 'send', " paused ", " partitioner \
 	" FROM unnest($1::integer[], $2::text[]) AS used (number, topic) LEFT JOIN idem.topic AS t ON t.topic = used.topic"
+
+/* its columns, from 0 */
+enum
+{
+	SETTING_TOPIC, SETTING_SKIP, SETTING_SEND_TIME, SETTING_PAUSED, SETTING_PARTITIONER
+};
 
 /* idem.paused came with version 0.2.0 of the extension */
 #define IS_PAUSED	"EXISTS (SELECT FROM idem.paused AS p WHERE p.topic = used.topic)"

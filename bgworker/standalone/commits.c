@@ -21,34 +21,50 @@
 #define RANGE			"1000"
 #define GAP				50
 
+#define POLL \
+	"SELECT backend, outbox, seen, slot, horizon, everywhere, last_seq FROM idem.relay_poll($1, $2, $3)"
+
+enum
+{
+	POLL_BACKEND, POLL_OUTBOX, POLL_SEEN, POLL_SLOT, POLL_HORIZON, POLL_EVERYWHERE, POLL_LAST_SEQ
+};
+
+#define LOCK_LEAVES		"SELECT idem.relay_lock(slot, true) FROM generate_series($1::integer, $2) AS slot"
+
 /* rows of the transactions that ended between snapshots $1 and $2 */
 #define ENDED(select) \
 	select " xid >= pg_snapshot_xmax($1) AND xid < pg_snapshot_xmax($2) UNION ALL " \
 	select " xid = ANY (ARRAY(SELECT x FROM pg_snapshot_xip($1) AS x WHERE pg_visible_in_snapshot(x, $2)))"
 
+/* their notes and events, by leaf and seq; a note that is not about a row has neither */
 #define CHANGES(events) \
 	"SELECT what, slot, min(seq), max(seq) FROM (" \
 	ENDED("SELECT what, slot, seq FROM idem.relay_note WHERE") " UNION ALL " \
 	ENDED("SELECT 'row', slot, seq FROM " events " WHERE published_at IS NULL AND") \
 	") AS changed GROUP BY what, slot, seq / " RANGE " ORDER BY 2, 3"
 
-char	   *commits_seen = NULL;
-int64_t		commits_poll_at = 0;
+#define CHANGES_EVERYWHERE	CHANGES("idem.outbox")
+#define CHANGES_OF_LEAF		CHANGES("ONLY idem.outbox_##")
 
-static int32_t backend;
-static int64_t changed_at = 0;
+enum
+{
+	CHANGE_WHAT, CHANGE_SLOT, CHANGE_FROM, CHANGE_UPTO
+};
+
+RelayCommits commits = {.today = RELAY_NONE, .horizon = "0"};
 
 /* Starts from a snapshot in which no row below oldest waits. */
 void
 commits_begin(RelayWorker *w, int32_t holder, const char *seen, int64_t oldest)
 {
-	backend = holder;
-	commits_seen = relay_allocated(strdup(seen));
+	commits.backend = holder;
+	commits.seen = relay_allocated(strdup(seen));
 	w->oldest = oldest;
 	for (int leaf = 0; leaf < RELAY_LEAVES; leaf++)
 		relay_rules_start_at(&w->rules, leaf, oldest);
 }
 
+/* Acts on idem.relay_note.what.  After any note but "row" and "settings", parked rows and pauses are read again. */
 static void
 hear_note(RelayWorker *w, const char *what)
 {
@@ -75,6 +91,7 @@ hear_note(RelayWorker *w, const char *what)
 	relay_look_at_pause_again(w);
 }
 
+/* Gives the rules a hint for a range of rows, if it has a leaf. */
 static void
 hear_rows(RelayWorker *w, const RelayOld *rows)
 {
@@ -90,6 +107,16 @@ hear_rows(RelayWorker *w, const RelayOld *rows)
 		relay_rules_hint(&w->rules, rows->leaf, rows->from);
 }
 
+/* Whether a range is near enough to be joined to the one before it. */
+static bool
+continues(const RelayOld *rows, const RelayOld *next)
+{
+	if (next->leaf != rows->leaf)
+		return false;
+	return next->from <= rows->upto || (uint64_t) next->from - (uint64_t) rows->upto <= GAP;
+}
+
+/* Takes the result of CHANGES.  last_seq is the highest seq that this server has given out. */
 static void
 hear_changes(RelayWorker *w, const PGresult *changes, int64_t last_seq)
 {
@@ -97,16 +124,20 @@ hear_changes(RelayWorker *w, const PGresult *changes, int64_t last_seq)
 
 	for (int i = 0; i < PQntuples(changes); i++)
 	{
-		RelayOld	next = {(int) db_int(changes, i, 1), db_int(changes, i, 2), db_int(changes, i, 3)};
+		RelayOld	next = {
+			.leaf = (int) db_int(changes, i, CHANGE_SLOT),
+			.from = db_int(changes, i, CHANGE_FROM),
+			.upto = db_int(changes, i, CHANGE_UPTO)
+		};
 
-		changed_at = relay_now_usec();
-		report_outdated = true;
-		hear_note(w, PQgetvalue(changes, i, 0));
-		if (PQgetisnull(changes, i, 1))
+		commits.changed_at = relay_now_usec();
+		commits.unreported = true;
+		hear_note(w, PQgetvalue(changes, i, CHANGE_WHAT));
+		if (PQgetisnull(changes, i, CHANGE_SLOT))
 			continue;
 		if (next.upto > last_seq)
 			hear_note(w, "holds");	/* a row of another server, which pauses the relay */
-		if (next.leaf == rows.leaf && (next.from <= rows.upto || (uint64_t) next.from - (uint64_t) rows.upto <= GAP))
+		if (continues(&rows, &next))
 			rows.upto = Max(rows.upto, next.upto);
 		else
 		{
@@ -117,41 +148,71 @@ hear_changes(RelayWorker *w, const PGresult *changes, int64_t last_seq)
 	hear_rows(w, &rows);
 }
 
+/* Returns the changes between the last snapshot and seen, in all leaves or in today's. */
+static PGresult *
+read_changes(const char *seen, bool everywhere, bool in_transaction)
+{
+	int			first_leaf = everywhere ? 0 : commits.today;
+	int			last_leaf = everywhere ? RELAY_LEAVES - 1 : commits.today;
+
+	/* the snapshot of an open transaction would show no rows of a leaf that was rewritten since */
+	if (in_transaction)
+		db_queue(LOCK_LEAVES, NO_LEAF, DB_WITH(DB_NUMBER(first_leaf), DB_NUMBER(last_leaf)));
+	else
+		db_begin(false);
+
+	if (everywhere)
+		db_queue(CHANGES_EVERYWHERE, NO_LEAF, DB_WITH(DB_TEXT(commits.seen), DB_TEXT(seen)));
+	else
+		db_queue(CHANGES_OF_LEAF, commits.today, DB_WITH(DB_TEXT(commits.seen), DB_TEXT(seen)));
+	return in_transaction ? db_sync() : db_commit();
+}
+
+static void
+remember_poll(const PGresult *poll)
+{
+	free(commits.seen);
+	commits.seen = relay_allocated(strdup(PQgetvalue(poll, 0, POLL_SEEN)));
+	commits.today = (int) db_int(poll, 0, POLL_SLOT);
+	snprintf(commits.horizon, sizeof(commits.horizon), "%s", PQgetvalue(poll, 0, POLL_HORIZON));
+}
+
+static void
+schedule_poll(void)
+{
+	int64_t		now = relay_now_usec();
+	int64_t		pause = (now - commits.changed_at) / POLL_FRACTION;
+
+	pause = Max(pause, POLL_MIN_USEC);
+	pause = Min(pause, POLL_MAX_USEC);
+	commits.poll_at = now + pause;
+}
+
 /* Gives the rules all that was committed up to now, or up to the snapshot of the open transaction. */
 void
 commits_poll(RelayWorker *w, bool in_transaction)
 {
-	static int	today = RELAY_NONE;
-	static char horizon[24] = "0";
-	PGresult   *poll = db_run("SELECT backend, outbox, seen, slot, horizon, everywhere, last_seq FROM idem.relay_poll($1, $2, $3)", 0,
-							  DB_WITH(DB_TEXT(commits_seen), DB_NUMBER(today), DB_TEXT(horizon)));
-	const char *seen = PQgetvalue(poll, 0, 2);
-	bool		everywhere = db_int(poll, 0, 5);
-	int64_t		now;
+	PGresult   *poll;
+	const char *seen;
 
+	poll = db_run(POLL, NO_LEAF, DB_WITH(DB_TEXT(commits.seen), DB_NUMBER(commits.today), DB_TEXT(commits.horizon)));
 	db_keep();
-	db_require_lock(db_int(poll, 0, 0) == backend);
-	if ((uint32_t) db_int(poll, 0, 1) != w->outbox)
+	db_require_lock(db_int(poll, 0, POLL_BACKEND) == commits.backend);
+	if ((uint32_t) db_int(poll, 0, POLL_OUTBOX) != w->outbox)
 		process_restart();		/* idem was dropped and installed again */
-	if (strcmp(seen, commits_seen) != 0)
+
+	seen = PQgetvalue(poll, 0, POLL_SEEN);
+	if (strcmp(seen, commits.seen) != 0)
 	{
-		if (!in_transaction)
-			db_begin(false);
-		else
-			db_queue("SELECT idem.relay_lock(slot, true) FROM generate_series($1::integer, $2) AS slot", 0,
-					 DB_WITH(DB_NUMBER(everywhere ? 0 : today), DB_NUMBER(everywhere ? RELAY_LEAVES - 1 : today)));
-		db_queue(everywhere ? CHANGES("idem.outbox") : CHANGES("ONLY idem.outbox_##"), everywhere ? 0 : today,
-				 DB_WITH(DB_TEXT(commits_seen), DB_TEXT(seen)));
-		hear_changes(w, in_transaction ? db_sync() : db_commit(), db_int(poll, 0, 6));
+		bool		everywhere = db_int(poll, 0, POLL_EVERYWHERE);
+		PGresult   *changes = read_changes(seen, everywhere, in_transaction);
+
+		hear_changes(w, changes, db_int(poll, 0, POLL_LAST_SEQ));
 	}
 
 	/* only now, so that a poll that failed is repeated */
-	free(commits_seen);
-	commits_seen = relay_allocated(strdup(seen));
-	today = (int) db_int(poll, 0, 3);
-	snprintf(horizon, sizeof(horizon), "%s", PQgetvalue(poll, 0, 4));
-	now = relay_now_usec();
-	commits_poll_at = now + Min(Max((now - changed_at) / POLL_FRACTION, POLL_MIN_USEC), POLL_MAX_USEC);
+	remember_poll(poll);
+	schedule_poll();
 }
 
 static void
@@ -164,17 +225,17 @@ poll_alone(RelayWorker *w, void *arg)
 void
 relay_commits_hear(RelayWorker *w)
 {
-	static int64_t holds_at = 0;
 	int64_t		now = relay_now_usec();
 
-	if (now >= holds_at)
+	if (now >= commits.holds_at)
 	{
 		w->look_at_parked = w->rules.counts.held_keys > 0;
-		holds_at = now + HOLDS_USEC;
+		commits.holds_at = now + HOLDS_USEC;
 	}
-	/* a read polls anyway */
-	if (now < commits_poll_at || (w->stream != 0 && !w->paused && relay_rules_wants_read(&w->rules, now)))
+	if (now < commits.poll_at)
 		return;
+	if (w->stream != 0 && !w->paused && relay_rules_wants_read(&w->rules, now))
+		return;					/* the read polls anyway */
 	if (!relay_attempt(w, poll_alone, NULL))
-		commits_poll_at = relay_now_usec() + RELAY_SECOND;
+		commits.poll_at = relay_now_usec() + RELAY_SECOND;
 }

@@ -14,18 +14,43 @@
 #include "standalone.h"
 #include "core/statements.h"
 
+/* Nine statements are prepared for each leaf, and about twenty name none. */
 #define MAX_STATEMENTS	(16 * RELAY_LEAVES)
 #define MAX_QUEUED		(2 * RELAY_LEAVES)
 #define MAX_PARAMETERS	8
 
+/* libpq's code for the format of results */
+#define BINARY_FORMAT	1
+
+#define SQLSTATE_NO_STATEMENT			"26000"
+#define SQLSTATE_NO_SCHEMA				"3F000"
+#define SQLSTATE_NO_PRIVILEGE			"42501"
+#define SQLSTATE_NO_FUNCTION			"42883"
+#define SQLSTATE_DUPLICATE_STATEMENT	"42P05"
+
 /* For one transaction each: behind a pooler, settings of the session would reach other clients. */
 #define PIN(name, value)	", pg_catalog.set_config('" name "', '" value "', true)"
 #define PIN_SETTINGS \
-	"SELECT NULL" PIN("search_path", "pg_catalog") PIN("idem_relay.writes", "on") PIN("row_security", "off") \
-	PIN("statement_timeout", "0") PIN("lock_timeout", "1s") PIN("synchronous_commit", "off") \
-	PIN("plan_cache_mode", "force_generic_plan") PIN("jit", "off") PIN("enable_seqscan", "off") PIN("enable_bitmapscan", "off") \
-	PIN("enable_sort", "off") PIN("enable_hashjoin", "off") PIN("enable_mergejoin", "off")
+	"SELECT NULL" \
+	PIN("search_path", "pg_catalog") \
+	PIN("idem_relay.writes", "on") \
+	PIN("row_security", "off") \
+	PIN("statement_timeout", "0") \
+	PIN("lock_timeout", "1s") \
+	PIN("synchronous_commit", "off") \
+	PIN("plan_cache_mode", "force_generic_plan") \
+	PIN("jit", "off") \
+	PIN("enable_seqscan", "off") \
+	PIN("enable_bitmapscan", "off") \
+	PIN("enable_sort", "off") \
+	PIN("enable_hashjoin", "off") \
+	PIN("enable_mergejoin", "off")
 
+/* As bytes, since the name in a file need not be valid UTF-8. */
+#define FIND_DATABASE \
+	"SELECT FROM pg_catalog.pg_database WHERE pg_catalog.namesend(datname) OPERATOR(pg_catalog.=) $1"
+
+/* a statement for one leaf; the server knows it by its index in Database.statements */
 typedef struct Statement
 {
 	const char *sql;
@@ -33,55 +58,100 @@ typedef struct Statement
 	bool		prepared;
 } Statement;
 
-static PGconn *db;
-static Statement statements[MAX_STATEMENTS];
-static int	nstatements = 0;
-static Statement *queued[MAX_QUEUED];	/* what each queued command prepares; NULL: nothing */
-static int	nqueued = 0;
-static PGresult *last = NULL;
+typedef struct Database
+{
+	PGconn	   *connection;
 
-static jmp_buf attempt;
-static RelayDbError *attempt_error = NULL;	/* NULL: no attempt is running */
+	Statement	statements[MAX_STATEMENTS];
+	int			nstatements;
+
+	/* commands whose results have not been received */
+	Statement  *queued[MAX_QUEUED]; /* what each one prepares; NULL: nothing */
+	int			nqueued;
+
+	PGresult   *last;			/* what db_sync returns */
+	PGresult   *kept;			/* see db_keep */
+
+	/* the running relay_host_try */
+	RelayDbError *attempt_error;	/* NULL: there is none */
+	jmp_buf		attempt;
+} Database;
+
+static Database db;
+
+/* ---- the connection ---- */
 
 /* Not the detail, which may quote a row. */
 static void
 log_notice(void *arg, const PGresult *notice)
 {
+	const char *message = PQresultErrorField(notice, PG_DIAG_MESSAGE_PRIMARY);
+	const char *hint = PQresultErrorField(notice, PG_DIAG_MESSAGE_HINT);
+
 	(void) arg;
-	relay_host_log(RELAY_WARNING, PQresultErrorField(notice, PG_DIAG_MESSAGE_PRIMARY), NULL, PQresultErrorField(notice, PG_DIAG_MESSAGE_HINT));
+	relay_host_log(RELAY_WARNING, message, NULL, hint);
+}
+
+/* A default of ours must not hide the user's environment variable. */
+static const char *
+unless_set(const char *variable, const char *value)
+{
+	return getenv(variable) == NULL ? value : NULL;
 }
 
 /* Connects; the caller checks the status.  What comes before dbname is a default that the user can override. */
 PGconn *
 db_open(const char *application)
 {
-	const char *const names[] = {"fallback_application_name", "keepalives_idle", "keepalives_interval", "tcp_user_timeout",
-	"connect_timeout", "target_session_attrs", "dbname", "client_encoding", NULL};
-	const char *const values[] = {application, "10", "5", "30000", getenv("PGCONNECT_TIMEOUT") ? NULL : "10",
-	getenv("PGTARGETSESSIONATTRS") ? NULL : "read-write", options.dbname, "UTF8", NULL};
-	PGconn	   *connection = PQconnectdbParams(names, values, true);
+	const struct
+	{
+		const char *name;
+		const char *value;
+	}			settings[] = {
+		{"fallback_application_name", application},
+		{"keepalives_idle", "10"},
+		{"keepalives_interval", "5"},
+		{"tcp_user_timeout", "30000"},
+		{"connect_timeout", unless_set("PGCONNECT_TIMEOUT", "10")},
+		{"target_session_attrs", unless_set("PGTARGETSESSIONATTRS", "read-write")},
+		{"dbname", options.dbname},
+		{"client_encoding", "UTF8"},
+		{NULL, NULL}
+	};
+	const char *names[lengthof(settings)];
+	const char *values[lengthof(settings)];
+	PGconn	   *connection;
 
+	for (size_t i = 0; i < lengthof(settings); i++)
+	{
+		names[i] = settings[i].name;
+		values[i] = settings[i].value;
+	}
+	connection = PQconnectdbParams(names, values, true);
 	PQsetErrorVerbosity(connection, PQERRORS_TERSE);
 	PQsetNoticeReceiver(connection, log_notice, NULL);
 	return connection;
 }
 
+/* Starts the process over if a call of libpq has failed, or the connection is lost. */
 static void
 require_connection(bool works)
 {
-	if (works && PQstatus(db) == CONNECTION_OK)
+	if (works && PQstatus(db.connection) == CONNECTION_OK)
 		return;
-	relay_host_log(RELAY_WARNING, "lost the connection to the database", PQerrorMessage(db), NULL);
+	relay_host_log(RELAY_WARNING, "lost the connection to the database", PQerrorMessage(db.connection), NULL);
 	process_restart();
 }
 
+/* Makes this the connection of all statements; to be called once. */
 void
 db_use(PGconn *connection)
 {
-	db = connection;
-	require_connection(PQenterPipelineMode(db));
+	db.connection = connection;
+	require_connection(PQenterPipelineMode(connection));
 }
 
+/* Ends the process unless the session is the one that took the relay's lock. */
 void
 db_require_lock(bool held)
 {
@@ -90,19 +160,39 @@ db_require_lock(bool held)
 					   "Connect directly or through a session pooler: a transaction pooler does not work.");
 }
 
+/* ---- errors ---- */
+
+/* A prepared statement is missing, or is there already, only if a pooler has changed the session. */
+static bool
+is_other_session(const char *sqlstate)
+{
+	return strcmp(sqlstate, SQLSTATE_NO_STATEMENT) == 0 || strcmp(sqlstate, SQLSTATE_DUPLICATE_STATEMENT) == 0;
+}
+
+/* Whether idem was dropped, or has become the extension. */
+static bool
+is_install_gone(const char *sqlstate, const char *message)
+{
+	if (strcmp(sqlstate, SQLSTATE_NO_SCHEMA) == 0)
+		return true;
+	return strcmp(sqlstate, SQLSTATE_NO_FUNCTION) == 0 && strstr(message, "idem.relay_poll") != NULL;
+}
+
+/* Logs an error and ends the running attempt.  Outside of one, it ends the process. */
 static void __attribute__((noreturn))
 raise_error(const char *sqlstate, const char *message, const char *hint)
 {
-	/* a prepared statement is missing, or is there already: this is another session */
-	db_require_lock(strcmp(sqlstate, "26000") != 0 && strcmp(sqlstate, "42P05") != 0);
-	if (hint == NULL && strcmp(sqlstate, "42501") == 0)
+	RelayDbError *error = db.attempt_error;
+
+	db_require_lock(!is_other_session(sqlstate));
+	if (hint == NULL && strcmp(sqlstate, SQLSTATE_NO_PRIVILEGE) == 0)
 		hint = "The owner of idem grants the privileges with SELECT idem.grant_rights('relay', 'ROLE').";
-	relay_host_log(attempt_error != NULL ? RELAY_WARNING : RELAY_FATAL, message, NULL, hint);
-	if (strcmp(sqlstate, "3F000") == 0 || (strcmp(sqlstate, "42883") == 0 && strstr(message, "idem.relay_poll") != NULL))
-		process_restart();		/* idem is gone, or has become the extension: the start says which */
-	relay_host_clip(attempt_error->sqlstate, sqlstate, sizeof(attempt_error->sqlstate));
-	relay_host_clip(attempt_error->message, message, sizeof(attempt_error->message));
-	longjmp(attempt, 1);
+	relay_host_log(error != NULL ? RELAY_WARNING : RELAY_FATAL, message, NULL, hint);
+	if (is_install_gone(sqlstate, message))
+		process_restart();		/* the checks at the start say what has happened */
+	relay_host_clip(error->sqlstate, sqlstate, sizeof(error->sqlstate));
+	relay_host_clip(error->message, message, sizeof(error->message));
+	longjmp(db.attempt, 1);
 }
 
 void
@@ -111,6 +201,8 @@ relay_host_raise(const char *sqlstate, const char *message)
 	raise_error(sqlstate, message, NULL);
 }
 
+/* ---- results ---- */
+
 /* Waits for all that is queued.  Keeps the first error, or else the last result before a COMMIT.  False: an error. */
 static bool
 receive(void)
@@ -118,67 +210,80 @@ receive(void)
 	bool		failed = false;
 	PGresult   *end;
 
-	require_connection(PQpipelineSync(db));
-	for (int i = 0; i < nqueued; i++)
+	require_connection(PQpipelineSync(db.connection));
+	for (int i = 0; i < db.nqueued; i++)
 	{
-		PGresult   *result = PQgetResult(db);
+		PGresult   *result = PQgetResult(db.connection);
 
-		require_connection(result != NULL && PQgetResult(db) == NULL);
-		if (queued[i] != NULL)
-			queued[i]->prepared = PQresultStatus(result) == PGRES_COMMAND_OK;
+		/* each command has one result, which a NULL follows */
+		require_connection(result != NULL);
+		require_connection(PQgetResult(db.connection) == NULL);
+		if (db.queued[i] != NULL)
+			db.queued[i]->prepared = PQresultStatus(result) == PGRES_COMMAND_OK;
 		if (failed || strcmp(PQcmdStatus(result), "COMMIT") == 0)
 			PQclear(result);
 		else
 		{
 			failed = PQresultStatus(result) == PGRES_FATAL_ERROR;
-			PQclear(last);
-			last = result;
+			PQclear(db.last);
+			db.last = result;
 		}
 	}
-	nqueued = 0;
-	end = PQgetResult(db);
+	db.nqueued = 0;
+	end = PQgetResult(db.connection);
 	require_connection(PQresultStatus(end) == PGRES_PIPELINE_SYNC);
 	PQclear(end);
 	return !failed;
 }
 
-/* The result is valid until the next one arrives, unless db_keep is called. */
+/*
+ * Runs what is queued, and returns the last result or raises the first error.  The result is valid until the
+ * next one arrives, unless db_keep is called.
+ */
 PGresult *
 db_sync(void)
 {
 	if (!receive())
 	{
-		const char *sqlstate = PQresultErrorField(last, PG_DIAG_SQLSTATE);
+		const char *sqlstate = PQresultErrorField(db.last, PG_DIAG_SQLSTATE);
+		const char *message = PQresultErrorField(db.last, PG_DIAG_MESSAGE_PRIMARY);
+		const char *hint = PQresultErrorField(db.last, PG_DIAG_MESSAGE_HINT);
 
-		require_connection(sqlstate != NULL);
-		raise_error(sqlstate, PQresultErrorField(last, PG_DIAG_MESSAGE_PRIMARY), PQresultErrorField(last, PG_DIAG_MESSAGE_HINT));
+		require_connection(sqlstate != NULL);	/* libpq's own errors have none */
+		raise_error(sqlstate, message, hint);
 	}
-	return last;
+	return db.last;
 }
 
 /* Keeps the last result until the next call. */
 void
 db_keep(void)
 {
-	static PGresult *kept = NULL;
-
-	PQclear(kept);
-	kept = last;
-	last = NULL;
+	PQclear(db.kept);
+	db.kept = db.last;
+	db.last = NULL;
 }
+
+/* ---- statements ---- */
 
 /* The entry of a statement, which gets one at its first use. */
 static Statement *
 find_statement(const char *sql, int leaf)
 {
-	for (int i = 0; i < nstatements; i++)
-		if (statements[i].sql == sql && statements[i].leaf == leaf)
-			return &statements[i];
+	Statement  *statement;
 
-	assert(nstatements < MAX_STATEMENTS);
-	statements[nstatements].sql = sql;
-	statements[nstatements].leaf = leaf;
-	return &statements[nstatements++];
+	for (int i = 0; i < db.nstatements; i++)
+	{
+		statement = &db.statements[i];
+		if (statement->sql == sql && statement->leaf == leaf)
+			return statement;
+	}
+
+	assert(db.nstatements < MAX_STATEMENTS);
+	statement = &db.statements[db.nstatements++];
+	statement->sql = sql;
+	statement->leaf = leaf;
+	return statement;
 }
 
 /* The statement counts as prepared from now on, unless receive finds that this has failed. */
@@ -194,10 +299,28 @@ queue_prepare(Statement *statement, const char *name)
 		return;
 	}
 	relay_statement_set_leaf(text, statement->leaf);
-	require_connection(PQsendPrepare(db, name, text, 0, NULL));
+	require_connection(PQsendPrepare(db.connection, name, text, 0, NULL));
 	free(text);
 	statement->prepared = true;
-	queued[nqueued++] = statement;
+	db.queued[db.nqueued++] = statement;
+}
+
+static void
+queue_execute(const char *name, int n, const RelayBytes *parameters)
+{
+	const char *values[MAX_PARAMETERS];
+	int			lengths[MAX_PARAMETERS];
+	int			binary[MAX_PARAMETERS];
+
+	assert(n <= MAX_PARAMETERS);
+	for (int i = 0; i < n; i++)
+	{
+		values[i] = parameters[i].data;
+		lengths[i] = parameters[i].len;
+		binary[i] = parameters[i].len >= 0;
+	}
+	require_connection(PQsendQueryPrepared(db.connection, name, n, values, lengths, binary, BINARY_FORMAT));
+	db.queued[db.nqueued++] = NULL;
 }
 
 /* Queues a statement.  sql has to be a constant, since it is recognized by its address. */
@@ -206,24 +329,13 @@ db_queue(const char *sql, int leaf, int n, const RelayBytes *parameters)
 {
 	Statement  *statement = find_statement(sql, leaf);
 	char		name[32];
-	const char *values[MAX_PARAMETERS];
-	int			lengths[MAX_PARAMETERS];
-	int			binary[MAX_PARAMETERS];
 
-	assert(n <= MAX_PARAMETERS);
-	if (nqueued + 2 > MAX_QUEUED)	/* a prepare and an execute */
+	if (db.nqueued + 2 > MAX_QUEUED)	/* a prepare and an execute */
 		db_sync();
-	snprintf(name, sizeof(name), "idem_%d", (int) (statement - statements));
+	snprintf(name, sizeof(name), "idem_%d", (int) (statement - db.statements));
 	if (!statement->prepared)
 		queue_prepare(statement, name);
-	for (int i = 0; i < n; i++)
-	{
-		values[i] = parameters[i].data;
-		lengths[i] = parameters[i].len;
-		binary[i] = parameters[i].len >= 0;
-	}
-	require_connection(PQsendQueryPrepared(db, name, n, values, lengths, binary, true));
-	queued[nqueued++] = NULL;
+	queue_execute(name, n, parameters);
 }
 
 PGresult *
@@ -233,21 +345,32 @@ db_run(const char *sql, int leaf, int n, const RelayBytes *parameters)
 	return db_sync();
 }
 
+bool
+relay_host_has_database(const char *name)
+{
+	PGresult   *found = db_run(FIND_DATABASE, NO_LEAF, DB_WITH(DB_BINARY(name, strlen(name))));
+
+	return PQntuples(found) > 0;
+}
+
+/* ---- transactions ---- */
+
 /* Not prepared: PostgreSQL takes a snapshot to revalidate a statement, and then refuses an isolation level. */
 static void
 queue_command(const char *command)
 {
-	if (nqueued == MAX_QUEUED)
+	if (db.nqueued == MAX_QUEUED)
 		db_sync();
-	require_connection(PQsendQueryParams(db, command, 0, NULL, NULL, NULL, NULL, true));
-	queued[nqueued++] = NULL;
+	require_connection(PQsendQueryParams(db.connection, command, 0, NULL, NULL, NULL, NULL, BINARY_FORMAT));
+	db.queued[db.nqueued++] = NULL;
 }
 
+/* Only queues the start of a transaction: it takes no round trip. */
 void
 db_begin(bool one_snapshot)
 {
 	queue_command(one_snapshot ? "BEGIN ISOLATION LEVEL REPEATABLE READ" : "BEGIN ISOLATION LEVEL READ COMMITTED");
-	db_queue(PIN_SETTINGS, 0, DB_NONE);
+	db_queue(PIN_SETTINGS, NO_LEAF, DB_NONE);
 }
 
 /* Returns the result of the last statement. */
@@ -258,30 +381,28 @@ db_commit(void)
 	return db_sync();
 }
 
-bool
-relay_host_try(RelayWorker *w, void (*work) (RelayWorker *, void *), void *arg, RelayDbError *error)
+static void
+roll_back(void)
 {
-	attempt_error = error;
-	if (setjmp(attempt) == 0)
-	{
-		work(w, arg);
-		attempt_error = NULL;
-		return true;
-	}
-	attempt_error = NULL;
 	(void) receive();			/* whatever was still queued is rolled back too */
-	if (PQtransactionStatus(db) != PQTRANS_IDLE)
+	if (PQtransactionStatus(db.connection) != PQTRANS_IDLE)
 	{
 		queue_command("ROLLBACK");
 		require_connection(receive());
 	}
-	return false;
 }
 
-/* As bytes, since the name in a file need not be valid UTF-8. */
 bool
-relay_host_has_database(const char *name)
+relay_host_try(RelayWorker *w, void (*work) (RelayWorker *, void *), void *arg, RelayDbError *error)
 {
-	return PQntuples(db_run("SELECT FROM pg_catalog.pg_database WHERE pg_catalog.namesend(datname) OPERATOR(pg_catalog.=) $1", 0,
-							DB_WITH({name, (int) strlen(name)}))) > 0;
+	db.attempt_error = error;
+	if (setjmp(db.attempt) == 0)
+	{
+		work(w, arg);
+		db.attempt_error = NULL;
+		return true;
+	}
+	db.attempt_error = NULL;
+	roll_back();
+	return false;
 }

@@ -9,8 +9,14 @@
 
 #include "standalone.h"
 
+typedef struct Equivalent
+{
+	const char *in_server;
+	const char *here;
+} Equivalent;
+
 /* The relay's messages name the server's settings and commands.  These are their equivalents here. */
-static const char *const equivalents[][2] = {
+static const Equivalent equivalents[] = {
 	{"idem.kafka_config_file", "the --kafka-config file"},
 	{"idem.kafka_brokers", "--brokers"},
 	{"run SELECT pg_reload_conf()", "send SIGHUP to idem-relay"},
@@ -20,9 +26,29 @@ static const char *const equivalents[][2] = {
 	{"runs the server", "runs idem-relay"},
 	{"The server that runs PostgreSQL", "The machine that runs idem-relay"},
 	{"Restart the server", "Restart idem-relay"},
-	{"beside its libraries", "beside idem-relay"},
-	{NULL, NULL}
+	{"beside its libraries", "beside idem-relay"}
 };
+
+static const char *const labels[] = {
+	[RELAY_DEBUG] = "DEBUG:  idem relay: ",
+	[RELAY_LOG] = "LOG:  idem relay: ",
+	[RELAY_WARNING] = "WARNING:  idem relay: ",
+	[RELAY_FATAL] = "FATAL:  idem relay: "
+};
+
+/* The equivalent of what a text begins with; NULL: it has none. */
+static const Equivalent *
+find_equivalent(const char *text)
+{
+	for (size_t i = 0; i < lengthof(equivalents); i++)
+	{
+		const char *phrase = equivalents[i].in_server;
+
+		if (strncmp(text, phrase, strlen(phrase)) == 0)
+			return &equivalents[i];
+	}
+	return NULL;
+}
 
 /* Writes a message on one line, or as the content of a JSON string. */
 void
@@ -30,14 +56,12 @@ put_message(FILE *to, const char *text, bool json)
 {
 	while (*text != '\0')
 	{
-		int			i = 0;
+		const Equivalent *equivalent = find_equivalent(text);
 
-		while (equivalents[i][0] != NULL && strncmp(text, equivalents[i][0], strlen(equivalents[i][0])) != 0)
-			i++;
-		if (equivalents[i][0] != NULL)
+		if (equivalent != NULL)
 		{
-			fputs(equivalents[i][1], to);
-			text += strlen(equivalents[i][0]);
+			fputs(equivalent->here, to);
+			text += strlen(equivalent->in_server);
 			continue;
 		}
 		if (json && (*text == '"' || *text == '\\'))
@@ -65,8 +89,6 @@ put_line(const char *label, const char *text)
 void
 relay_host_log(RelayLevel level, const char *message, const char *detail, const char *hint)
 {
-	static const char *const labels[] = {"DEBUG:  idem relay: ", "LOG:  idem relay: ", "WARNING:  idem relay: ", "FATAL:  idem relay: "};
-
 	if (level == RELAY_DEBUG && !options.verbose)
 		return;
 	put_line(labels[level], message);

@@ -17,9 +17,8 @@ relay_host_turn(RelayWorker *w)
 	if (w->figures.state == RELAY_MISCONFIGURED && !w->opened)
 		relay_host_log(RELAY_FATAL, "cannot publish with this configuration", w->figures.last_error, w->remedy);
 	retention_maintain(w);
-	if (!process_reloads)
+	if (!process_take_reload())
 		return false;
-	process_reloads = false;
 	relay_host_log(RELAY_LOG, "received SIGHUP, reloading the configuration", NULL, NULL);
 	return true;
 }
@@ -28,11 +27,23 @@ relay_host_turn(RelayWorker *w)
 void
 relay_host_sleep(RelayWorker *w, int64_t until, bool resting)
 {
-	struct pollfd program = {.fd = relay_program.socket,.events = wire_pending(&relay_program.output) > 0 ? POLLIN | POLLOUT : POLLIN};
-	int64_t		usec = (w->restart ? until : Min(until, commits_poll_at)) - relay_now_usec();
+	struct pollfd program = {.fd = relay_program.socket, .events = POLLIN};
+	struct timespec timeout;
+	int64_t		usec;
 
 	(void) resting;
-	if (usec > 0 && ppoll(&program, 1, &(struct timespec) {usec / RELAY_SECOND, usec % RELAY_SECOND * 1000}, NULL) < 0 && errno != EINTR)
+	if (wire_pending(&relay_program.output) > 0)
+		program.events |= POLLOUT;
+	/* a worker that is ending polls no more */
+	if (!w->restart)
+		until = Min(until, commits.poll_at);
+	usec = until - relay_now_usec();
+	if (usec <= 0)
+		return;
+
+	timeout.tv_sec = usec / RELAY_SECOND;
+	timeout.tv_nsec = usec % RELAY_SECOND * 1000;
+	if (ppoll(&program, 1, &timeout, NULL) < 0 && errno != EINTR)
 		relay_host_log(RELAY_FATAL, "could not wait for the Kafka program", strerror(errno), NULL);
 }
 

@@ -30,9 +30,32 @@
 	"Exit status: 0 after SIGTERM or SIGINT, 1 for a setup error, 2 for a usage error.\n"
 
 #define FIND_INSTALL \
-	"SELECT current_database(), EXISTS (SELECT FROM pg_extension WHERE extname = 'idem'), to_regnamespace('idem') IS NOT NULL"
+	"SELECT current_database(), EXISTS (SELECT FROM pg_extension WHERE extname = 'idem')," \
+	" to_regnamespace('idem') IS NOT NULL"
 
-/* The idle timeouts that idem.relay_start sets do not end a session whose client froze in the middle of a statement. */
+enum
+{
+	INSTALL_DATABASE, INSTALL_HAS_EXTENSION, INSTALL_HAS_SCHEMA
+};
+
+#define READ_VERSION	"SELECT idem.plain_version()"
+
+enum
+{
+	VERSION_TEXT
+};
+
+/* holder is the pid of the session that has the relay's lock, and backend that of this one */
+#define TAKE_LOCK		"SELECT holder, backend, outbox, seen, oldest, source FROM idem.relay_start()"
+
+enum
+{
+	START_HOLDER, START_BACKEND, START_OUTBOX, START_SEEN, START_OLDEST, START_SOURCE
+};
+
+#define RELEASE_LOCK	"SELECT pg_catalog.pg_advisory_unlock_all()"
+
+/* The idle timeouts of idem.relay_start do not end a session whose client froze in the middle of a statement. */
 #define END_FROZEN \
 	"SELECT pg_terminate_backend(pid) FROM pg_stat_get_activity($1) WHERE pg_get_userbyid(usesysid) = session_user" \
 	" AND wait_event_type = 'Client' AND state_change < clock_timestamp() - interval '50 s'"
@@ -42,6 +65,20 @@ refuse_usage(const char *mistake)
 {
 	fprintf(stderr, "idem-relay: %s\nTry \"idem-relay --help\".\n", mistake);
 	exit(2);
+}
+
+/* Whether the value of a connection option looks as if it had a password, or a part of one. */
+static bool
+may_hide_password(const char *keyword, const char *value)
+{
+	if (strcasestr(value, "password=") != NULL)
+		return true;
+	if (strcmp(keyword, "port") == 0)
+		return value[strspn(value, "0123456789, ")] != '\0';
+	/* a path may have an @ anywhere, and the name of an abstract socket begins with one */
+	if (strcmp(keyword, "host") == 0)
+		return value[0] != '/' && strchr(value + 1, '@') != NULL;
+	return false;
 }
 
 /* Refuses a connection string with a password in the wrong place: errors quote the host, port, user and database. */
@@ -54,14 +91,12 @@ check_conninfo(const char *conninfo)
 		refuse_usage("--dbname is not a valid libpq connection string or URI");
 	for (const PQconninfoOption *option = parsed; option->keyword != NULL; option++)
 	{
-		const char *value = option->val;
+		bool		is_set = option->val != NULL && option->val[0] != '\0';
+		bool		is_secret = option->dispchar[0] == '*';
 
-		if (value == NULL || value[0] == '\0' || option->dispchar[0] == '*')
-			continue;
-		if (strcasestr(value, "password=") != NULL ||
-			(strcmp(option->keyword, "port") == 0 && value[strspn(value, "0123456789, ")] != '\0') ||
-			(strcmp(option->keyword, "host") == 0 && value[0] != '/' && strchr(value + 1, '@') != NULL))
-			refuse_usage("--dbname is malformed: separate its options by spaces, or percent-encode the password in a URI");
+		if (is_set && !is_secret && may_hide_password(option->keyword, option->val))
+			refuse_usage("--dbname is malformed: separate its options by spaces, "
+						 "or percent-encode the password in a URI");
 	}
 	PQconninfoFree(parsed);
 }
@@ -71,15 +106,24 @@ static void
 read_options(int argc, char **argv)
 {
 	static const struct option known[] = {
-		{"dbname", required_argument, NULL, 'd'}, {"brokers", required_argument, NULL, 'b'}, {"kafka-config", required_argument, NULL, 'k'},
-		{"verbose", no_argument, NULL, 'v'}, {"version", no_argument, NULL, 'V'}, {"help", no_argument, NULL, 'h'}, {0}
+		{"dbname", required_argument, NULL, 'd'},
+		{"brokers", required_argument, NULL, 'b'},
+		{"kafka-config", required_argument, NULL, 'k'},
+		{"verbose", no_argument, NULL, 'v'},
+		{"version", no_argument, NULL, 'V'},
+		{"help", no_argument, NULL, 'h'},
+		{0}
 	};
-	int			option;
 
 	options.argv = argv;
 	options.dbname = getenv("PGDATABASE");	/* libpq would take a URI there for a name */
 	opterr = 0;
-	while ((option = getopt_long(argc, argv, "", known, NULL)) != -1)
+	for (;;)
+	{
+		int			option = getopt_long(argc, argv, "", known, NULL);
+
+		if (option == -1)
+			break;
 		switch (option)
 		{
 			case 'd':
@@ -95,12 +139,15 @@ read_options(int argc, char **argv)
 				options.verbose = true;
 				break;
 			case 'V':
+				fputs("idem-relay " IDEM_VERSION "\n", stdout);
+				exit(0);
 			case 'h':
-				fputs(option == 'h' ? USAGE : "idem-relay " IDEM_VERSION "\n", stdout);
+				fputs(USAGE, stdout);
 				exit(0);
 			default:
 				refuse_usage(relay_format("unknown option, or one without its value, near argument %d", optind - 1));
 		}
+	}
 	if (optind < argc)
 		refuse_usage("unexpected argument; put a connection string in quotes, after --dbname");
 	if (options.brokers[0] == '\0' && options.kafka_config[0] == '\0')
@@ -114,38 +161,45 @@ static PGconn *
 connect_database(void)
 {
 	char		logged[1024] = "";
-	PGconn	   *db;
+	PGconn	   *db = db_open("idem relay");
 
-	while (PQstatus(db = db_open("idem relay")) != CONNECTION_OK)
+	while (PQstatus(db) != CONNECTION_OK)
 	{
-		if (strncmp(logged, PQerrorMessage(db), sizeof(logged) - 1) != 0)
-			relay_host_log(RELAY_WARNING, "could not connect to the database; trying again", PQerrorMessage(db), NULL);
-		snprintf(logged, sizeof(logged), "%s", PQerrorMessage(db));
+		const char *error = PQerrorMessage(db);
+
+		if (strncmp(logged, error, sizeof(logged) - 1) != 0)
+			relay_host_log(RELAY_WARNING, "could not connect to the database; trying again", error, NULL);
+		snprintf(logged, sizeof(logged), "%s", error);
 		PQfinish(db);
 		sleep(1);
+		db = db_open("idem relay");
 	}
 	db_use(db);
 	return db;
 }
 
+/* Sets w->database, and ends the process unless that has the plain SQL install of this version. */
 static void
 check_install(RelayWorker *w)
 {
 	PGresult   *found;
+	const char *version;
 
 	db_begin(false);
-	found = db_run(FIND_INSTALL, 0, DB_NONE);
-	w->database = relay_allocated(strdup(PQgetvalue(found, 0, 0)));
-	if (db_int(found, 0, 1))
+	found = db_run(FIND_INSTALL, NO_LEAF, DB_NONE);
+	w->database = relay_allocated(strdup(PQgetvalue(found, 0, INSTALL_DATABASE)));
+	if (db_int(found, 0, INSTALL_HAS_EXTENSION))
 		relay_host_log(RELAY_FATAL, relay_format("database \"%s\" has the extension idem", w->database), NULL,
 					   "Its background worker publishes the outbox. idem-relay is for the plain SQL install.");
-	if (!db_int(found, 0, 2))
+	if (!db_int(found, 0, INSTALL_HAS_SCHEMA))
 		relay_host_log(RELAY_FATAL, relay_format("idem is not installed in database \"%s\"", w->database), NULL,
 					   "Check --dbname, or run idem-plain.sql there.");
-	db_queue("SELECT idem.plain_version()", 0, DB_NONE);
-	found = db_commit();
-	if (strcmp(PQgetvalue(found, 0, 0), IDEM_VERSION) != 0)
-		relay_host_log(RELAY_FATAL, relay_format("the database has idem %s, and this program is of " IDEM_VERSION, PQgetvalue(found, 0, 0)), NULL,
+
+	db_queue(READ_VERSION, NO_LEAF, DB_NONE);
+	version = PQgetvalue(db_commit(), 0, VERSION_TEXT);
+	if (strcmp(version, IDEM_VERSION) != 0)
+		relay_host_log(RELAY_FATAL,
+					   relay_format("the database has idem %s, and this program is of " IDEM_VERSION, version), NULL,
 					   "Use idem-plain.sql and idem-relay of the same version.");
 }
 
@@ -161,59 +215,83 @@ check_config(const RelayWorker *w)
 	relay_config_free(config);
 }
 
-/* Waits for the lock, and returns the row of idem.relay_start(). */
+/* Waits for the lock, and returns the result of TAKE_LOCK. */
 static PGresult *
 take_lock(void)
 {
-	for (bool first = true;; first = false)
+	bool		logged = false;
+
+	for (;;)
 	{
 		PGresult   *start;
 		int64_t		holder;
 
 		db_begin(false);
-		db_queue("SELECT holder, backend, outbox, seen, oldest, source FROM idem.relay_start()", 0, DB_NONE);
+		db_queue(TAKE_LOCK, NO_LEAF, DB_NONE);
 		start = db_commit();
-		holder = db_int(start, 0, 0);
-		if (holder == db_int(start, 0, 1))
+		holder = db_int(start, 0, START_HOLDER);
+		if (holder == db_int(start, 0, START_BACKEND))
 			return start;
-		if (first)
+
+		if (!logged)
 			relay_host_log(RELAY_LOG, "another instance is publishing; standing by", NULL, NULL);
+		logged = true;
 		sleep(1);
 		db_begin(false);
-		db_queue(END_FROZEN, 0, DB_WITH(DB_NUMBER(holder)));
+		db_queue(END_FROZEN, NO_LEAF, DB_WITH(DB_NUMBER(holder)));
 		db_commit();
 	}
+}
+
+/* Waits until this instance may publish, and prepares the worker to go on where the last one has stopped. */
+static void
+take_over(RelayWorker *w, const PGconn *db)
+{
+	PGresult   *start = take_lock();
+	int32_t		holder = (int32_t) db_int(start, 0, START_HOLDER);
+	const char *seen = db_bytes(start, 0, START_SEEN).data;
+	int64_t		oldest = db_int(start, 0, START_OLDEST);
+
+	db_keep();
+	relay_host_log(RELAY_LOG,
+				   relay_format("took over database \"%s\" on %s, port %s", w->database, PQhost(db), PQport(db)),
+				   NULL, NULL);
+
+	options.source = PQgetvalue(start, 0, START_SOURCE);
+	w->outbox = (uint32_t) db_int(start, 0, START_OUTBOX);
+	relay_init(w);
+	commits_begin(w, holder, seen, oldest);
+	report_inherit(w);
+}
+
+/* Leaves a last report for the next instance, and gives up the lock. */
+static void
+hand_over(RelayWorker *w)
+{
+	relay_program_stop();		/* before another instance can send */
+	(void) relay_attempt(w, report_write, NULL);
+	db_run(RELEASE_LOCK, NO_LEAF, DB_NONE);
 }
 
 int
 main(int argc, char **argv)
 {
-	static RelayWorker worker;	/* zeroed */
+	static RelayWorker worker;	/* zeroed, and too large for the stack */
 	RelayWorker *w = &worker;
 	PGconn	   *db;
-	PGresult   *start;
 
 	read_options(argc, argv);
 	process_begin();
 	db = connect_database();
 	check_install(w);
 	check_config(w);
-	start = take_lock();
-	db_keep();
-	relay_host_log(RELAY_LOG, relay_format("took over database \"%s\" on %s, port %s", w->database, PQhost(db), PQport(db)), NULL, NULL);
+	take_over(w, db);
 
-	options.source = PQgetvalue(start, 0, 5);
-	w->outbox = (uint32_t) db_int(start, 0, 2);
-	relay_init(w);
-	commits_begin(w, (int32_t) db_int(start, 0, 0), db_bytes(start, 0, 3).data, db_int(start, 0, 4));
-	report_inherit(w);
-	process_drains = true;
+	process_drain_on_signal();
 	relay_loop(w);
 	relay_drain(w, DRAIN_USEC);
 
-	relay_program_stop();		/* before another instance can send */
-	(void) relay_attempt(w, report_write, NULL);
-	db_run("SELECT pg_catalog.pg_advisory_unlock_all()", 0, DB_NONE);
+	hand_over(w);
 	PQfinish(db);
 	process_restart();
 }

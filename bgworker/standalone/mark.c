@@ -8,16 +8,55 @@
 #include "standalone.h"
 #include "core/statements.h"
 
-/* rows that were marked since the last flush */
-static int	unflushed = 0;
+#define FLUSH_MARKS		"SELECT idem.relay_flush()"
 
-static DbArray tids, seqs, ids, partitions, offsets;
+#define SQLSTATE_TRIGGERED_ACTION	"09000"
+
+typedef struct Marking
+{
+	/* the parameters of MARKS; their memory is reused */
+	DbArray		tids;
+	DbArray		seqs;
+	DbArray		ids;
+	DbArray		partitions;
+	DbArray		offsets;
+
+	int			unflushed;		/* rows that were marked since the last flush */
+} Marking;
+
+static Marking marking;
+
+static void
+fill_arrays(const RelayMark *marks, int n)
+{
+	array_begin(&marking.tids, TYPE_TID, n);
+	array_begin(&marking.seqs, TYPE_INT8, n);
+	array_begin(&marking.ids, TYPE_UUID, n);
+	array_begin(&marking.partitions, TYPE_INT4, n);
+	array_begin(&marking.offsets, TYPE_INT8, n);
+	for (int i = 0; i < n; i++)
+	{
+		const RelayMark *mark = &marks[i];
+		int64_t		tid = (int64_t) mark->block << TID_OFFSET_BITS | mark->offset;
+
+		array_add_int(&marking.tids, tid, TID_BYTES);
+		array_add_int(&marking.seqs, mark->seq, sizeof(int64_t));
+		array_add(&marking.ids, mark->event_id, sizeof(mark->event_id));
+		array_add_int(&marking.partitions, mark->partition, sizeof(int32_t));
+		array_add_int(&marking.offsets, mark->kafka_offset, sizeof(int64_t));
+	}
+}
 
 /* Returns the number of rows that the statement has updated or found. */
 static int
 run_mark(const char *sql, int leaf)
 {
-	PGresult   *result = db_run(sql, leaf, DB_WITH(DB_ARRAY(tids), DB_ARRAY(seqs), DB_ARRAY(ids), DB_ARRAY(partitions), DB_ARRAY(offsets)));
+	PGresult   *result = db_run(sql, leaf,
+								DB_WITH(DB_ARRAY(marking.tids),
+										DB_ARRAY(marking.seqs),
+										DB_ARRAY(marking.ids),
+										DB_ARRAY(marking.partitions),
+										DB_ARRAY(marking.offsets)));
 
 	return (int) strtol(PQcmdTuples(result), NULL, 10);
 }
@@ -28,24 +67,12 @@ relay_outbox_mark(RelayWorker *w, int leaf, RelayMark *marks, int n)
 	int			left;
 
 	(void) w;
-	array_begin(&tids, TYPE_TID, n);
-	array_begin(&seqs, TYPE_INT8, n);
-	array_begin(&ids, TYPE_UUID, n);
-	array_begin(&partitions, TYPE_INT4, n);
-	array_begin(&offsets, TYPE_INT8, n);
-	for (const RelayMark *mark = marks; mark < marks + n; mark++)
-	{
-		array_add_int(&tids, (int64_t) mark->block << 16 | mark->offset, 6);
-		array_add_int(&seqs, mark->seq, 8);
-		array_add(&ids, mark->event_id, sizeof(mark->event_id));
-		array_add_int(&partitions, mark->partition, 4);
-		array_add_int(&offsets, mark->kafka_offset, 8);
-	}
+	fill_arrays(marks, n);
 	left = n - run_mark(MARK_ROWS, leaf);
 	if (left > 0)
 		left -= run_mark(MARK_MOVED_ROWS, leaf);
 	if (left > 0 && run_mark(FIND_UNMARKED, leaf) > 0)
-		relay_host_raise("09000", relay_format(NOT_MARKED, leaf));
+		relay_host_raise(SQLSTATE_TRIGGERED_ACTION, relay_format(NOT_MARKED, leaf));
 	return left;
 }
 
@@ -53,7 +80,7 @@ void
 relay_outbox_marked(RelayWorker *w, int n)
 {
 	(void) w;
-	unflushed += n;
+	marking.unflushed += n;
 }
 
 static void
@@ -61,15 +88,15 @@ flush(RelayWorker *w, void *arg)
 {
 	(void) w;
 	(void) arg;
-	unflushed = 0;				/* a failure is logged, and not retried at once */
+	marking.unflushed = 0;		/* a failure is logged, and not retried at once */
 	db_begin(false);
-	db_queue("SELECT idem.relay_flush()", 0, DB_NONE);
+	db_queue(FLUSH_MARKS, NO_LEAF, DB_NONE);
 	db_commit();
 }
 
 void
 relay_outbox_limit_repeats(RelayWorker *w, int in_flight)
 {
-	if (unflushed > 0 && in_flight + unflushed > w->rules.window_rows)
+	if (marking.unflushed > 0 && in_flight + marking.unflushed > w->rules.window_rows)
 		(void) relay_attempt(w, flush, NULL);
 }

@@ -8,6 +8,11 @@
 #include "standalone.h"
 #include "core/statements.h"
 
+#define LOCK_LEAF		"SELECT idem.relay_lock($1, $2)"
+#define LOCK_PAUSES		"SELECT idem.relay_lock(NULL, true)"
+#define LOOK_FOR_PAUSE	"SELECT idem.relay_look()"
+
+/* The outbox is always the same table: a poll that finds another one starts the process over. */
 uint32_t
 relay_outbox_begin(RelayWorker *w, bool sends)
 {
@@ -26,50 +31,61 @@ relay_outbox_end(void)
 	db_commit();
 }
 
+/* A lock that is waited for takes no round trip: if it fails, the next result is its error. */
 bool
 relay_outbox_lock(int leaf, bool wait)
 {
-	db_queue("SELECT idem.relay_lock($1, $2)", 0, DB_WITH(DB_NUMBER(leaf), DB_NUMBER(wait)));
-	return wait || db_int(db_sync(), 0, 0);
+	db_queue(LOCK_LEAF, NO_LEAF, DB_WITH(DB_NUMBER(leaf), DB_NUMBER(wait)));
+	if (wait)
+		return true;
+	return db_single_bool(db_sync());
 }
 
 bool
 relay_outbox_first(const RelayRead *read, bool all, int64_t *seq, int64_t *looked_to)
 {
-	PGresult   *first = all ? db_run(FIRST_ROW, read->leaf, DB_NONE) :
-		db_run(FIRST_ROW_NEAR, read->leaf, DB_WITH(DB_NUMBER(read->from), DB_NUMBER(read->limit)));
+	PGresult   *first;
 
-	if (!PQgetisnull(first, 0, 1))
-		*looked_to = db_int(first, 0, 1);
-	if (PQgetisnull(first, 0, 0))
+	if (all)
+		first = db_run(FIRST_ROW, read->leaf, DB_NONE);
+	else
+		first = db_run(FIRST_ROW_NEAR, read->leaf, DB_WITH(DB_NUMBER(read->from), DB_NUMBER(read->limit)));
+
+	if (!PQgetisnull(first, 0, FIRST_LOOKED_TO))
+		*looked_to = db_int(first, 0, FIRST_LOOKED_TO);
+	if (PQgetisnull(first, 0, FIRST_SEQ))
 		return false;
-	*seq = db_int(first, 0, 0);
+	*seq = db_int(first, 0, FIRST_SEQ);
 	return true;
 }
 
 bool
 relay_parked_note(const RelayRefusal *refusal, const char *error)
 {
+	const RelayRow *row = &refusal->row;
 	char		text[sizeof(RelayDbError)];
 	PGresult   *noted;
 
 	relay_host_clip(text, error, sizeof(text));
-	noted = db_run(NOTE_REFUSAL, refusal->row.leaf,
-				   DB_WITH(DB_NUMBER(refusal->row.seq), {(const char *) refusal->row.event_id, sizeof(refusal->row.event_id)},
-						   DB_NUMBER(refusal->attempts), DB_TEXT(text), DB_NUMBER(refusal->park)));
+	noted = db_run(NOTE_REFUSAL, row->leaf,
+				   DB_WITH(DB_NUMBER(row->seq),
+						   DB_BINARY(row->event_id, sizeof(row->event_id)),
+						   DB_NUMBER(refusal->attempts),
+						   DB_TEXT(text),
+						   DB_NUMBER(refusal->park)));
 	return strcmp(PQcmdTuples(noted), "0") != 0;
 }
 
 bool
 relay_paused_look(void)
 {
-	return db_int(db_run("SELECT idem.relay_look()", 0, DB_NONE), 0, 0);
+	return db_single_bool(db_run(LOOK_FOR_PAUSE, NO_LEAF, DB_NONE));
 }
 
-/* To a snapshot from before a TRUNCATE, the table would look empty. */
 bool
 relay_paused(void)
 {
-	db_queue("SELECT idem.relay_lock(NULL, true)", 0, DB_NONE);
-	return PQntuples(db_run(FIND_PAUSE, 0, DB_NONE)) > 0;
+	/* to a snapshot from before a TRUNCATE, the table would look empty */
+	db_queue(LOCK_PAUSES, NO_LEAF, DB_NONE);
+	return PQntuples(db_run(FIND_PAUSE, NO_LEAF, DB_NONE)) > 0;
 }

@@ -14,19 +14,29 @@
 /* after SIGTERM, how long a database that does not answer can delay the exit */
 #define END_SEC		5
 
-RelayOptions options = {.brokers = "",.kafka_config = ""};
-volatile sig_atomic_t process_drains = false;
-volatile sig_atomic_t process_reloads = false;
+#define KAFKA_PROGRAM	"idem-kafka"
 
-static char path[PATH_MAX];
-static sigset_t handled;
+typedef struct Process
+{
+	/* shared with the signal handler */
+	volatile sig_atomic_t drains;	/* if not, SIGTERM ends the process at once */
+	volatile sig_atomic_t reloads;	/* a SIGHUP has not been acted on yet */
+
+	sigset_t	handled;
+	char		path[PATH_MAX]; /* of this program */
+	char		kafka_path[PATH_MAX + sizeof(KAFKA_PROGRAM)];
+} Process;
+
+RelayOptions options = {.brokers = "", .kafka_config = ""};
+
+static Process process;
 
 static void
 handle(int signo)
 {
 	if (signo == SIGHUP)
-		process_reloads = true;
-	else if (signo == SIGALRM || !process_drains)
+		process.reloads = true;
+	else if (signo == SIGALRM || !process.drains)
 		_exit(0);
 	else if (!relay_told_to_end)
 	{
@@ -38,21 +48,39 @@ handle(int signo)
 void
 process_begin(void)
 {
-	static const int signals[] = {SIGHUP, SIGINT, SIGTERM, SIGALRM, 0};
-	struct sigaction action = {.sa_handler = handle,.sa_flags = SA_RESTART};
+	static const int signals[] = {SIGHUP, SIGINT, SIGTERM, SIGALRM};
+	struct sigaction action = {.sa_handler = handle, .sa_flags = SA_RESTART};
 
 	setlinebuf(stderr);
-	if (readlink("/proc/self/exe", path, sizeof(path) - 1) < 0)
+	if (readlink("/proc/self/exe", process.path, sizeof(process.path) - 1) < 0)
 		relay_host_log(RELAY_FATAL, "could not read /proc/self/exe", strerror(errno), NULL);
-	sigemptyset(&handled);
-	for (int i = 0; signals[i] != 0; i++)
+	sigemptyset(&process.handled);
+	for (size_t i = 0; i < lengthof(signals); i++)
 	{
 		sigaction(signals[i], &action, NULL);
-		sigaddset(&handled, signals[i]);
+		sigaddset(&process.handled, signals[i]);
 	}
 	signal(SIGPIPE, SIG_IGN);
-	sigprocmask(SIG_UNBLOCK, &handled, NULL);
+	/* process_restart blocks them, so that none arrives before its handler is there */
+	sigprocmask(SIG_UNBLOCK, &process.handled, NULL);
 	atexit(relay_program_stop);
+}
+
+/* From now on, SIGTERM and SIGINT leave the loop END_SEC to mark the rows that are in flight. */
+void
+process_drain_on_signal(void)
+{
+	process.drains = true;
+}
+
+/* Whether a SIGHUP has arrived since the last call. */
+bool
+process_take_reload(void)
+{
+	if (!process.reloads)
+		return false;
+	process.reloads = false;
+	return true;
 }
 
 /* Starts over under the same pid, where the server would start another worker.  Exits after SIGTERM. */
@@ -60,23 +88,24 @@ void
 process_restart(void)
 {
 	relay_program_stop();
-	sigprocmask(SIG_BLOCK, &handled, NULL);
+	sigprocmask(SIG_BLOCK, &process.handled, NULL);
 	if (!relay_told_to_end)
 	{
-		execv(path, options.argv);
+		execv(process.path, options.argv);
 		relay_host_log(RELAY_FATAL, "could not restart", strerror(errno), NULL);
 	}
 	relay_host_log(RELAY_LOG, "stopped", NULL, NULL);
 	exit(0);
 }
 
+/* The Kafka program is beside this one. */
 const char *
 relay_host_program(void)
 {
-	static char program[PATH_MAX + sizeof("idem-kafka")];
+	int			folder_len = (int) (basename(process.path) - process.path);
 
-	snprintf(program, sizeof(program), "%.*sidem-kafka", (int) (basename(path) - path), path);
-	return program;
+	snprintf(process.kafka_path, sizeof(process.kafka_path), "%.*s" KAFKA_PROGRAM, folder_len, process.path);
+	return process.kafka_path;
 }
 
 const char *
@@ -84,5 +113,7 @@ relay_host_setting(const char *name)
 {
 	if (strcmp(name, "idem.source") == 0)
 		return options.source;
-	return strcmp(name, "idem.kafka_brokers") == 0 ? options.brokers : options.kafka_config;
+	if (strcmp(name, "idem.kafka_brokers") == 0)
+		return options.brokers;
+	return options.kafka_config;
 }

@@ -26,12 +26,17 @@
 #define ARE_PAIRS \
 	"NOT headers @? 'strict $[*] ? (@.type() != \"array\" || @.size() != 2 || @[0].type() != \"string\")'"
 
-/* OFFSET 0 has a value converted once.  Published rows count towards the limit, which bounds the time. */
+/*
+ * At most $3 rows from seq $1 to $2, with the values of up to $4 bytes.  OFFSET 0 has a value converted once.
+ * Published rows count towards the limit, which bounds the time.
+ */
 #define READ_ROWS \
-	"SELECT seq, CASE WHEN waits THEN topic END, ctid, event_id, attempts, partition_key, " KEY_HASH ", event_type, aggregate_id," \
-	" created_at, payload IS NOT NULL, coalesce(length(value), stored), CASE WHEN length(value) <= $4 THEN value END," \
+	"SELECT seq, CASE WHEN waits THEN topic END, ctid, event_id, attempts," \
+	" partition_key, " KEY_HASH ", event_type, aggregate_id, created_at," \
+	" payload IS NOT NULL, coalesce(length(value), stored), CASE WHEN length(value) <= $4 THEN value END," \
 	" CASE WHEN waits AND " ARE_PAIRS " THEN" \
-	" ARRAY(SELECT jsonb_array_elements_text(pair) FROM jsonb_array_elements(headers) AS pair) END, headers IS NOT NULL" \
+	" ARRAY(SELECT jsonb_array_elements_text(pair) FROM jsonb_array_elements(headers) AS pair) END," \
+	" headers IS NOT NULL" \
 	" FROM (SELECT *, CASE WHEN waits AND stored <= $4::integer THEN " VALUE " END AS value" \
 	" FROM (SELECT ctid, *, published_at IS NULL AND parked_at IS NULL AS waits," \
 	" coalesce(pg_column_size(payload), length(payload_bytes)) AS stored" \
@@ -39,64 +44,108 @@
 
 enum
 {
-	COL_SEQ, COL_TOPIC, COL_CTID, COL_EVENT_ID, COL_ATTEMPTS, COL_KEY, COL_KEY_HASH, COL_TYPE, COL_SUBJECT,
-	COL_CREATED_AT, COL_IS_JSON, COL_BYTES, COL_VALUE, COL_HEADERS, COL_HAS_HEADERS
+	COL_SEQ, COL_TOPIC, COL_CTID, COL_EVENT_ID, COL_ATTEMPTS,
+	COL_KEY, COL_KEY_HASH, COL_TYPE, COL_SUBJECT, COL_CREATED_AT,
+	COL_IS_JSON, COL_BYTES, COL_VALUE,
+	COL_HEADERS,
+	COL_HAS_HEADERS
 };
 
+/* the first $2 bytes of a value that READ_ROWS has left out */
 #define READ_VALUE		"SELECT substr(" VALUE ", 1, $2) FROM ONLY idem.outbox_## WHERE seq = $1"
 
-#define READ_PARKED \
+enum
+{
+	VALUE_START
+};
+
+#define DECLARE_PARKED \
 	"DECLARE parked NO SCROLL CURSOR FOR SELECT topic, slot, seq, event_id, " KEY_HASH \
 	" FROM idem.outbox WHERE parked_at IS NOT NULL AND published_at IS NULL"
+#define FETCH_PARKED	"FETCH 1000 FROM parked"
 
+enum
+{
+	PARKED_TOPIC, PARKED_SLOT, PARKED_SEQ, PARKED_EVENT_ID, PARKED_KEY_HASH
+};
+
+#define SQLSTATE_INVALID_VALUE	"22023"
+
+typedef struct Reader
+{
+	int64_t		batch_rows;		/* most rows of the next batch */
+	int64_t		suspects;		/* rows that are left of a failed batch */
+	RelayHeader *headers;		/* of the current row; the memory is reused */
+} Reader;
+
+static Reader reader = {.batch_rows = RELAY_READ_ROWS};
+
+/* Takes an element of a binary array: its length, which is negative for NULL, and its bytes. */
 static RelayBytes
 next_element(const char **at)
 {
-	int			len = (int) db_decode(*at, 4);
-	RelayBytes	element = bytes_of(len < 0 ? NULL : *at + 4, Max(len, 0));
+	int			len = (int) db_decode(*at, sizeof(int32_t));
+	const char *data = *at + sizeof(int32_t);
 
-	*at += 4 + element.len;
-	return element;
+	if (len < 0)
+	{
+		*at = data;
+		return bytes_of(NULL, 0);
+	}
+	*at = data + len;
+	return bytes_of(data, len);
 }
 
 /* Names and values alternate in the array. */
 static void
 list_headers(RelayBytes array, RelayEvent *event)
 {
-	static RelayHeader *headers = NULL;
 	const char *at;
 
 	if (array.len <= ARRAY_HEADER)
 		return;
 	at = array.data + ARRAY_HEADER;
-	event->nheaders = (int) db_decode(array.data + ARRAY_COUNT, 4) / 2;
-	event->headers = headers = relay_allocated(realloc(headers, sizeof(RelayHeader) * (event->nheaders + 1)));
+	event->nheaders = (int) db_decode(array.data + ARRAY_COUNT, sizeof(int32_t)) / 2;
+	reader.headers = relay_allocated(realloc(reader.headers, sizeof(RelayHeader) * (event->nheaders + 1)));
+	event->headers = reader.headers;
 	for (int i = 0; i < event->nheaders; i++)
 	{
-		headers[i].name = next_element(&at);
-		headers[i].value = next_element(&at);
+		event->headers[i].name = next_element(&at);
+		event->headers[i].value = next_element(&at);
 	}
+}
+
+/* Fetches the value of the current row.  One byte more than the limit shows that it is too large. */
+static RelayBytes
+fetch_value(const RelayReading *reading)
+{
+	const RelayRow *row = &reading->row;
+	PGresult   *value = db_run(READ_VALUE, row->leaf, DB_WITH(DB_NUMBER(row->seq), DB_NUMBER(reading->limit + 1)));
+
+	return db_bytes(value, 0, VALUE_START);
 }
 
 static void
 send_row(RelayReading *reading, const PGresult *rows, int i)
 {
-	RelayEvent	event = {.type = db_bytes(rows, i, COL_TYPE),.subject = db_bytes(rows, i, COL_SUBJECT),.value = db_bytes(rows, i, COL_VALUE),
-	.is_json = db_int(rows, i, COL_IS_JSON),.created_at = db_int(rows, i, COL_CREATED_AT)};
+	RelayEvent	event = {
+		.type = db_bytes(rows, i, COL_TYPE),
+		.subject = db_bytes(rows, i, COL_SUBJECT),
+		.value = db_bytes(rows, i, COL_VALUE),
+		.is_json = db_int(rows, i, COL_IS_JSON),
+		.created_at = db_int(rows, i, COL_CREATED_AT)
+	};
+	bool		has_value = !PQgetisnull(rows, i, COL_BYTES);
 
 	if (db_int(rows, i, COL_HAS_HEADERS) && PQgetisnull(rows, i, COL_HEADERS))
-		relay_host_raise("22023", "headers of an event are not [[name, value], ...]");
-	if (event.value.data == NULL && !PQgetisnull(rows, i, COL_BYTES))
-	{
-		PGresult   *value = db_run(READ_VALUE, reading->row.leaf, DB_WITH(DB_NUMBER(reading->row.seq), DB_NUMBER(reading->limit + 1)));
-
-		event.value = db_bytes(value, 0, 0);
-	}
+		relay_host_raise(SQLSTATE_INVALID_VALUE, "headers of an event are not [[name, value], ...]");
+	if (has_value && event.value.data == NULL)
+		event.value = fetch_value(reading);
 	list_headers(db_bytes(rows, i, COL_HEADERS), &event);
 	relay_reading_send(reading, event.value.len <= reading->limit ? &event : NULL);
 }
 
-/* Returns the bytes that the row needs in a batch. */
+/* Takes a row through the steps of core/reading.h.  Returns the bytes that it needs in a batch. */
 static int64_t
 read_row(RelayReading *reading, const PGresult *rows, int i)
 {
@@ -108,44 +157,82 @@ read_row(RelayReading *reading, const PGresult *rows, int i)
 	reading->in_row = true;
 	reading->record.key = db_bytes(rows, i, COL_KEY);
 	ctid = db_int(rows, i, COL_CTID);
-	row->block = (uint32_t) (ctid >> 16);
+	row->block = (uint32_t) (ctid >> TID_OFFSET_BITS);
 	row->offset = (uint16_t) ctid;
 	memcpy(row->event_id, PQgetvalue(rows, i, COL_EVENT_ID), sizeof(row->event_id));
 	row->attempts = (int32_t) db_int(rows, i, COL_ATTEMPTS);
 	row->key = db_int(rows, i, COL_KEY_HASH);
-	row->bytes = RELAY_ROW_OVERHEAD + db_int(rows, i, COL_BYTES) + reading->record.key.len + PQgetlength(rows, i, COL_HEADERS);
+	row->bytes = RELAY_ROW_OVERHEAD + db_int(rows, i, COL_BYTES) +
+		reading->record.key.len + PQgetlength(rows, i, COL_HEADERS);
 	if (relay_reading_look(reading))
 		send_row(reading, rows, i);
 	return row->bytes;
 }
 
+/* The result stays valid while values are fetched. */
+static PGresult *
+fetch_batch(const RelayRead *read, int64_t limit)
+{
+	int64_t		suspects = reader.suspects;
+	bool		without_values = read->probe || suspects > 0;
+	int64_t		share = without_values ? 0 : BATCH_BYTES / limit;
+	PGresult   *rows;
+
+	reader.suspects = limit;	/* stays if the statement raises an error */
+	rows = db_run(READ_ROWS, read->leaf,
+				  DB_WITH(DB_NUMBER(read->from), DB_NUMBER(read->upto), DB_NUMBER(limit), DB_NUMBER(share)));
+	reader.suspects = suspects;
+	db_keep();
+	return rows;
+}
+
+/* The next batch has twice the rows that this one could use, but no more than would fill half of BATCH_BYTES. */
+static void
+resize_batch(int64_t used, int64_t bytes, bool any_sent)
+{
+	int64_t		most = any_sent ? RELAY_READ_ROWS : RELAY_BACKLOG_ROWS;
+	int64_t		fitting = used * BATCH_BYTES / 2 / bytes;
+	int64_t		rows = Min(2 * used, most);
+
+	rows = Min(rows, fitting);
+	reader.batch_rows = Max(rows, BATCH_MIN_ROWS);
+}
+
 bool
 relay_outbox_read(RelayReading *reading)
 {
-	static int64_t batch = RELAY_READ_ROWS;
-	static int64_t suspects = 0;	/* rows that are left of a failed batch */
 	const RelayRead *read = reading->read;
-	int64_t		limit = Min(batch, read->limit);
-	int64_t		suspects_before = suspects;
-	int64_t		share = read->probe || suspects > 0 ? 0 : BATCH_BYTES / limit;
-	PGresult   *rows;
-	int64_t		bytes = 1;
-	int64_t		used = 0;
+	int64_t		limit = Min(reader.batch_rows, read->limit);
+	PGresult   *rows = fetch_batch(read, limit);
+	int64_t		bytes = 1;		/* not 0: it is a divisor */
+	int			used = 0;
 
-	suspects = limit;			/* stays if the statement raises an error */
-	rows = db_run(READ_ROWS, read->leaf, DB_WITH(DB_NUMBER(read->from), DB_NUMBER(read->upto), DB_NUMBER(limit), DB_NUMBER(share)));
-	suspects = suspects_before;
-	db_keep();
 	reading->now = relay_now_usec();	/* the round trip does not count towards READ_USEC */
-	for (; used < PQntuples(rows) && !reading->stopped; used++)
-		bytes += read_row(reading, rows, (int) used);
-	suspects = Max(suspects - used, 0);
-	if (!read->probe && (reading->stopped || used == limit))
+	while (used < PQntuples(rows) && !reading->stopped)
 	{
-		batch = Min(2 * used, reading->sent > 0 ? RELAY_READ_ROWS : RELAY_BACKLOG_ROWS);
-		batch = Max(Min(batch, used * BATCH_BYTES / 2 / bytes), BATCH_MIN_ROWS);
+		bytes += read_row(reading, rows, used);
+		used++;
 	}
+	reader.suspects = Max(reader.suspects - used, 0);
+
+	/* a read that ran out of rows says nothing about the right size */
+	if (!read->probe && (reading->stopped || used == limit))
+		resize_batch(used, bytes, reading->sent > 0);
 	return PQntuples(rows) < limit;
+}
+
+static void
+give_parked(const PGresult *rows, int i, RelayParkedSink sink, void *arg)
+{
+	RelayRow	row = {
+		.leaf = (int) db_int(rows, i, PARKED_SLOT),
+		.seq = db_int(rows, i, PARKED_SEQ),
+		.key = db_int(rows, i, PARKED_KEY_HASH)
+	};
+
+	memcpy(row.event_id, PQgetvalue(rows, i, PARKED_EVENT_ID), sizeof(row.event_id));
+	/* the rows are not in order of topic, so the rest of one can't be skipped */
+	(void) sink(arg, PQgetvalue(rows, i, PARKED_TOPIC), &row);
 }
 
 void
@@ -153,13 +240,11 @@ relay_parked_read(RelayParkedSink sink, void *arg)
 {
 	PGresult   *rows;
 
-	db_queue(READ_PARKED, 0, DB_NONE);
-	while (PQntuples(rows = db_run("FETCH 1000 FROM parked", 0, DB_NONE)) > 0)
+	db_queue(DECLARE_PARKED, NO_LEAF, DB_NONE);
+	do
+	{
+		rows = db_run(FETCH_PARKED, NO_LEAF, DB_NONE);
 		for (int i = 0; i < PQntuples(rows); i++)
-		{
-			RelayRow	row = {.leaf = (int) db_int(rows, i, 1),.seq = db_int(rows, i, 2),.key = db_int(rows, i, 4)};
-
-			memcpy(row.event_id, PQgetvalue(rows, i, 3), sizeof(row.event_id));
-			(void) sink(arg, PQgetvalue(rows, i, 0), &row);
-		}
+			give_parked(rows, i, sink, arg);
+	} while (PQntuples(rows) > 0);
 }

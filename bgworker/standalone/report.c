@@ -11,20 +11,48 @@
 
 #include "standalone.h"
 
-bool		report_outdated = false;
+#define READ_STOPPED	"SELECT topic, cause, since FROM idem.relay_stopped()"
 
-static IdemStoppedTopic stopped[IDEM_STOPPED_TOPICS];
+enum
+{
+	STOPPED_TOPIC, STOPPED_CAUSE, STOPPED_SINCE
+};
+
+#define BEGIN_TOPIC		"SELECT idem.relay_begin_topic($1)"
+
+/* returns whether this session holds the relay's lock */
+#define WRITE_REPORT	"SELECT idem.relay_tell($1, $2, $3)"
+
+typedef struct Report
+{
+	char	   *json;			/* as it was last made; NULL: never */
+	bool		unwritten;		/* the database does not have that yet */
+	int64_t		oldest;			/* w->oldest, as it was last written */
+
+	IdemRelayState shown;		/* the state at the last try to write */
+	int64_t		not_before;		/* of the next try, unless the state changes */
+
+	IdemStoppedTopic stopped[IDEM_STOPPED_TOPICS];	/* an entry is free if its database is 0 */
+} Report;
+
+static Report report = {.shown = RELAY_NOT_RUNNING};
+
+/* ---- stopped topics ---- */
 
 IdemStoppedTopic *
 relay_host_add_stopped(const IdemStoppedTopic *added)
 {
-	for (IdemStoppedTopic *entry = stopped; entry < stopped + IDEM_STOPPED_TOPICS; entry++)
+	for (int i = 0; i < IDEM_STOPPED_TOPICS; i++)
+	{
+		IdemStoppedTopic *entry = &report.stopped[i];
+
 		if (entry->database == 0)
 		{
 			*entry = *added;
-			entry->database = 1;
+			entry->database = 1;	/* any but 0: there is only one database */
 			return entry;
 		}
+	}
 	return NULL;
 }
 
@@ -32,14 +60,19 @@ relay_host_add_stopped(const IdemStoppedTopic *added)
 void
 report_inherit(RelayWorker *w)
 {
-	PGresult   *topics = db_run("SELECT topic, cause, since FROM idem.relay_stopped()", 0, DB_NONE);
+	PGresult   *topics = db_run(READ_STOPPED, NO_LEAF, DB_NONE);
+	int			n = Min(PQntuples(topics), IDEM_STOPPED_TOPICS);
 
-	for (int i = 0; i < Min(PQntuples(topics), IDEM_STOPPED_TOPICS); i++)
+	for (int i = 0; i < n; i++)
 	{
-		IdemStoppedTopic entry = {.partition = RELAY_NONE,.noted_at = relay_now_usec(),.since = db_int(topics, i, 2)};
+		IdemStoppedTopic entry = {
+			.partition = RELAY_NONE,
+			.noted_at = relay_now_usec(),
+			.since = db_int(topics, i, STOPPED_SINCE)
+		};
 
-		relay_host_clip(entry.name, PQgetvalue(topics, i, 0), sizeof(entry.name));
-		relay_host_clip(entry.cause, PQgetvalue(topics, i, 1), sizeof(entry.cause));
+		relay_host_clip(entry.name, PQgetvalue(topics, i, STOPPED_TOPIC), sizeof(entry.name));
+		relay_host_clip(entry.cause, PQgetvalue(topics, i, STOPPED_CAUSE), sizeof(entry.cause));
 		w->stopped[w->nstopped++] = relay_host_add_stopped(&entry);
 	}
 }
@@ -57,15 +90,17 @@ relay_host_begin_topic(RelayWorker *w, const char *name, IdemStoppedTopic *entry
 	(void) w;
 	db_begin(false);
 	RELAY_TEST_POINT("relay-begin-topic");
-	db_queue("SELECT idem.relay_begin_topic($1)", 0, DB_WITH(DB_TEXT(name)));
-	if (!db_int(db_commit(), 0, 0))
+	db_queue(BEGIN_TOPIC, NO_LEAF, DB_WITH(DB_TEXT(name)));
+	if (!db_single_bool(db_commit()))
 		return false;
 	if (entry != NULL)
 		entry->unsent = false;
 	return true;
 }
 
-/* These write a member and a comma, or nothing for an empty value. */
+/* ---- the report as JSON ---- */
+
+/* put_text and put_time write a member and a comma, or nothing for an empty value. */
 static void
 put_text(FILE *json, const char *name, const char *text)
 {
@@ -87,26 +122,49 @@ put_time(FILE *json, const char *name, int64_t timestamp)
 		fprintf(json, "\"%s\":\"%s.%06dZ\",", name, text, (int) (timestamp % RELAY_SECOND));
 }
 
-#define PUT_COUNT(name)		fprintf(json, "\"" #name "\":%" PRId64 ",", figures->name)
+static void
+put_count(FILE *json, const char *name, int64_t count)
+{
+	fprintf(json, "\"%s\":%" PRId64 ",", name, count);
+}
 
-typedef struct List
+typedef struct FigureList
 {
 	FILE	   *json;
-	int			n;
-} List;
+	int			n;				/* elements so far */
+} FigureList;
 
+/* Writes [name, label, value].  Names and labels are constants, which need no escapes. */
 static void
 put_figure(void *arg, const char *name, const char *label, double value)
 {
-	List	   *list = arg;
+	FigureList *list = arg;
 
-	fprintf(list->json, "%s[\"%s\",%s,%.17g]", list->n++ > 0 ? "," : "", name, label != NULL ? relay_format("\"%s\"", label) : "null", value);
+	if (list->n > 0)
+		fputc(',', list->json);
+	list->n++;
+	if (label != NULL)
+		fprintf(list->json, "[\"%s\",\"%s\",%.17g]", name, label, value);
+	else
+		fprintf(list->json, "[\"%s\",null,%.17g]", name, value);
+}
+
+static void
+put_stopped(FILE *json, const IdemStoppedTopic *topic)
+{
+	fputc('{', json);
+	put_text(json, "topic", topic->name);
+	put_text(json, "cause", topic->cause);
+	put_time(json, "since", topic->since);
+	put_time(json, "next_try", topic->next_try);
+	fprintf(json, "\"unsent\":%s}", topic->unsent ? "true" : "false");
 }
 
 static void
 put_report(FILE *json, const RelayWorker *w)
 {
 	const IdemRelayFigures *figures = &w->figures;
+	FigureList	list = {.json = json};
 	const char *hint;
 
 	fputc('{', json);
@@ -120,69 +178,79 @@ put_report(FILE *json, const RelayWorker *w)
 	put_time(json, "started_at", figures->started_at);
 	put_time(json, "last_published_at", figures->last_published_at);
 	put_time(json, "last_error_at", figures->last_error_at);
-	PUT_COUNT(in_flight);
-	PUT_COUNT(published);
-	PUT_COUNT(unmarked);
-	PUT_COUNT(window_rows);
-	PUT_COUNT(trying_keys);
-	PUT_COUNT(held_keys);
-	PUT_COUNT(stopped_topics);
-	PUT_COUNT(parked);
-	PUT_COUNT(rebuilds);
-	PUT_COUNT(order_violations);
-	fprintf(json, "\"failed\":%" PRId64 ",\"figures\":[", idem_all_failures(figures));
-	idem_list_figures(figures, put_figure, &(List) {json, 0});
+	put_count(json, "in_flight", figures->in_flight);
+	put_count(json, "published", figures->published);
+	put_count(json, "unmarked", figures->unmarked);
+	put_count(json, "window_rows", figures->window_rows);
+	put_count(json, "trying_keys", figures->trying_keys);
+	put_count(json, "held_keys", figures->held_keys);
+	put_count(json, "stopped_topics", figures->stopped_topics);
+	put_count(json, "parked", figures->parked);
+	put_count(json, "rebuilds", figures->rebuilds);
+	put_count(json, "order_violations", figures->order_violations);
+	put_count(json, "failed", idem_all_failures(figures));
+
+	fputs("\"figures\":[", json);
+	idem_list_figures(figures, put_figure, &list);
 	fputs("],\"stopped\":[", json);
 	for (int n = 0; n < w->nstopped; n++)
 	{
-		fputs(n > 0 ? ",{" : "{", json);
-		put_text(json, "topic", w->stopped[n]->name);
-		put_text(json, "cause", w->stopped[n]->cause);
-		put_time(json, "since", w->stopped[n]->since);
-		put_time(json, "next_try", w->stopped[n]->next_try);
-		fprintf(json, "\"unsent\":%s}", w->stopped[n]->unsent ? "true" : "false");
+		if (n > 0)
+			fputc(',', json);
+		put_stopped(json, w->stopped[n]);
 	}
 	fputs("]}", json);
 }
 
-/* Writes the report if it has changed, or if report_outdated is set. */
+/* The caller frees the result. */
+static char *
+make_json(const RelayWorker *w)
+{
+	char	   *text = NULL;
+	size_t		size;
+	FILE	   *json = relay_allocated(open_memstream(&text, &size));
+	bool		complete;
+
+	put_report(json, w);
+	complete = fclose(json) == 0;	/* a stream in memory fails only for lack of it */
+	return relay_allocated(complete ? text : NULL);
+}
+
+/* ---- writing ---- */
+
+/* Writes the report if it has changed, or if a poll has found changes.  To be called through relay_attempt. */
 void
 report_write(RelayWorker *w, void *arg)
 {
-	static char *report = NULL;
-	static int64_t oldest;
-	char	   *last = report;
-	size_t		size;
-	FILE	   *json = relay_allocated(open_memstream(&report, &size));
+	char	   *json = make_json(w);
 
 	(void) arg;
-	put_report(json, w);
-	relay_allocated(fclose(json) == 0 ? report : NULL);
-	report_outdated |= last == NULL || strcmp(last, report) != 0 || oldest != w->oldest;
-	free(last);
-	if (!report_outdated)
+	if (report.json == NULL || strcmp(report.json, json) != 0 || report.oldest != w->oldest)
+		report.unwritten = true;
+	free(report.json);
+	report.json = json;
+	if (!report.unwritten && !commits.unreported)
 		return;
+
 	db_begin(false);
-	db_queue("SELECT idem.relay_tell($1, $2, $3)", 0, DB_WITH(DB_TEXT(report), DB_TEXT(commits_seen), DB_NUMBER(w->oldest)));
-	db_require_lock(db_int(db_commit(), 0, 0));
-	oldest = w->oldest;
-	report_outdated = false;
+	db_queue(WRITE_REPORT, NO_LEAF, DB_WITH(DB_TEXT(json), DB_TEXT(commits.seen), DB_NUMBER(w->oldest)));
+	db_require_lock(db_single_bool(db_commit()));
+	report.oldest = w->oldest;
+	report.unwritten = false;
+	commits.unreported = false;
 }
 
 void
 relay_host_show(RelayWorker *w)
 {
-	static int64_t not_before = 0;
-	static IdemRelayState shown = RELAY_NOT_RUNNING;
-
-	if (relay_now_usec() < not_before && w->figures.state == shown)
+	if (relay_now_usec() < report.not_before && w->figures.state == report.shown)
 		return;
 	(void) relay_attempt(w, report_write, NULL);
-	shown = w->figures.state;
-	not_before = relay_now_usec() + RELAY_SECOND;
+	report.shown = w->figures.state;
+	report.not_before = relay_now_usec() + RELAY_SECOND;
 #ifdef IDEM_TEST
 	/* tests that run against both hosts expect figures as fresh as those in shared memory */
 	if (getenv("IDEM_TEST_POINTS") != NULL)
-		not_before = 0;
+		report.not_before = 0;
 #endif
 }

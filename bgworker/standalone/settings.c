@@ -8,25 +8,54 @@
 #include "standalone.h"
 #include "core/statements.h"
 
+#define READ_WINDOW		"SELECT window_rows, window_bytes FROM idem.relay_window()"
+
+enum
+{
+	WINDOW_ROWS, WINDOW_BYTES
+};
+
+/* the parameters of READ_SETTINGS; their memory is reused */
+typedef struct WantedTopics
+{
+	DbArray		numbers;
+	DbArray		names;
+} WantedTopics;
+
+static WantedTopics wanted;
+
+static void
+read_window(RelayWorker *w)
+{
+	PGresult   *window = db_run(READ_WINDOW, NO_LEAF, DB_NONE);
+
+	relay_rules_set_window(&w->rules, (int) db_int(window, 0, WINDOW_ROWS), db_int(window, 0, WINDOW_BYTES));
+}
+
+/* Also reads the window, since one kind of note tells of a change to either. */
 void
 relay_settings_read(RelayWorker *w, const int *topics, int n, RelaySettingsSink sink)
 {
-	static DbArray numbers;
-	static DbArray names;
-	PGresult   *settings = db_run("SELECT window_rows, window_bytes FROM idem.relay_window()", 0, DB_NONE);
+	PGresult   *settings;
 
-	relay_rules_set_window(&w->rules, (int) db_int(settings, 0, 0), db_int(settings, 0, 1));
+	read_window(w);
 
-	array_begin(&numbers, TYPE_INT4, n);
-	array_begin(&names, TYPE_TEXT, n);
+	array_begin(&wanted.numbers, TYPE_INT4, n);
+	array_begin(&wanted.names, TYPE_TEXT, n);
 	for (int i = 0; i < n; i++)
 	{
 		const char *name = w->rules.topic[topics[i]].name;
 
-		array_add_int(&numbers, topics[i], 4);
-		array_add(&names, name, (int) strlen(name));
+		array_add_int(&wanted.numbers, topics[i], sizeof(int32_t));
+		array_add(&wanted.names, name, (int) strlen(name));
 	}
-	settings = db_run(READ_SETTINGS(IS_PAUSED, PARTITIONER), 0, DB_WITH(DB_ARRAY(numbers), DB_ARRAY(names)));
+	settings = db_run(READ_SETTINGS(IS_PAUSED, PARTITIONER), NO_LEAF,
+					  DB_WITH(DB_ARRAY(wanted.numbers), DB_ARRAY(wanted.names)));
 	for (int i = 0; i < PQntuples(settings); i++)
-		sink(w, (int) db_int(settings, i, 0), db_int(settings, i, 1), db_int(settings, i, 2), db_int(settings, i, 3), (int) db_int(settings, i, 4));
+		sink(w,
+			 (int) db_int(settings, i, SETTING_TOPIC),
+			 db_int(settings, i, SETTING_SKIP),
+			 db_int(settings, i, SETTING_SEND_TIME),
+			 db_int(settings, i, SETTING_PAUSED),
+			 (int) db_int(settings, i, SETTING_PARTITIONER));
 }

@@ -12,28 +12,35 @@
 
 #include "core/host.h"
 
-/* standalone/process.c */
+#ifndef lengthof
+#define lengthof(array)		(sizeof(array) / sizeof((array)[0]))
+#endif
+
+/* ---- standalone/process.c ---- */
+
 typedef struct RelayOptions
 {
-	char	  **argv;
-	const char *dbname;
-	const char *brokers;
-	const char *kafka_config;
-	const char *source;			/* from idem.settings */
+	char	  **argv;			/* for a restart */
+	const char *dbname;			/* NULL: libpq's default */
+	const char *brokers;		/* empty: not given */
+	const char *kafka_config;	/* empty: not given */
+	const char *source;			/* from idem.settings; valid until the first poll */
 	bool		verbose;
 } RelayOptions;
 
 extern RelayOptions options;
-extern volatile sig_atomic_t process_drains;	/* if not, SIGTERM ends the process at once */
-extern volatile sig_atomic_t process_reloads;
 
 extern void process_begin(void);
+extern void process_drain_on_signal(void);
+extern bool process_take_reload(void);
 extern void process_restart(void) __attribute__((noreturn));
 
-/* standalone/log.c */
+/* ---- standalone/log.c ---- */
+
 extern void put_message(FILE *to, const char *text, bool json);
 
-/* standalone/database.c */
+/* ---- standalone/database.c ---- */
+
 extern PGconn *db_open(const char *application);
 extern void db_use(PGconn *connection);
 extern void db_require_lock(bool held);
@@ -44,18 +51,46 @@ extern void db_keep(void);
 extern void db_begin(bool one_snapshot);
 extern PGresult *db_commit(void);
 
-/* standalone/values.c */
+/* the argument leaf, for a statement that names none */
+#define NO_LEAF				0
+
+/* the arguments n and parameters, from a list of the values below */
+#define DB_LIST(...)		((RelayBytes[]) {__VA_ARGS__})
+#define DB_WITH(...)		(int) (sizeof(DB_LIST(__VA_ARGS__)) / sizeof(RelayBytes)), DB_LIST(__VA_ARGS__)
+#define DB_NONE				0, NULL
+
+/* A parameter with a length is in binary format.  The digits of a number last until the end of the block. */
+#define DB_BINARY(data, len) ((RelayBytes) {(const char *) (data), (int) (len)})
+#define DB_ARRAY(array)		DB_BINARY((array).data, (array).len)
+#define DB_TEXT(text)		((RelayBytes) {text, -1})
+#define DB_NUMBER(number)	db_number((char[DB_NUMBER_SIZE]) {0}, number)
+
+/* room for a 64-bit integer as text */
+#define DB_NUMBER_SIZE		24
+
+/* ---- standalone/values.c ---- */
+
+/* an array in binary format; all zero before its first use */
 typedef struct DbArray
 {
 	char	   *data;
 	int			len;
-	int			room;
+	int			room;			/* bytes allocated */
 } DbArray;
 
+/* OIDs of built-in types, which never change */
 enum
 {
-	TYPE_INT8 = 20, TYPE_INT4 = 23, TYPE_TEXT = 25, TYPE_TID = 27, TYPE_UUID = 2950
+	TYPE_INT8 = 20,
+	TYPE_INT4 = 23,
+	TYPE_TEXT = 25,
+	TYPE_TID = 27,
+	TYPE_UUID = 2950
 };
+
+/* a tid in binary format is a block number, and then an offset */
+#define TID_BYTES			6
+#define TID_OFFSET_BITS		16
 
 extern void array_begin(DbArray *array, Oid type, int n);
 extern void array_add(DbArray *array, const void *bytes, int len);
@@ -63,29 +98,40 @@ extern void array_add_int(DbArray *array, int64_t number, int len);
 extern RelayBytes db_bytes(const PGresult *result, int row, int column);
 extern int64_t db_decode(const char *bytes, int len);
 extern int64_t db_int(const PGresult *result, int row, int column);
+extern bool db_single_bool(const PGresult *result);
+extern const char *db_single_text(const PGresult *result);
 extern RelayBytes db_number(char *room, int64_t number);
 
-/* Parameters.  A RelayBytes with a length is in binary format. */
-#define DB_TEXT(text)		((RelayBytes) {text, -1})
-#define DB_NUMBER(number)	db_number((char[24]) {0}, number)
-#define DB_ARRAY(array)		((RelayBytes) {(array).data, (array).len})
-#define DB_WITH(...)		(int) (sizeof((RelayBytes[]) {__VA_ARGS__}) / sizeof(RelayBytes)), (RelayBytes[]) {__VA_ARGS__}
-#define DB_NONE				0, NULL
+/* ---- standalone/commits.c ---- */
 
-/* standalone/commits.c */
-extern char *commits_seen;		/* the snapshot up to which the rules have hints */
-extern int64_t commits_poll_at;
+/* Other files only read this, except that report.c clears unreported. */
+typedef struct RelayCommits
+{
+	int32_t		backend;		/* pid of the session that holds the relay's lock */
+
+	/* from the last poll that succeeded */
+	char	   *seen;			/* the snapshot up to which the rules have hints */
+	int			today;			/* the day's leaf; RELAY_NONE: no poll yet */
+	char		horizon[DB_NUMBER_SIZE];	/* transactions from this xid on write only to that leaf */
+
+	bool		unreported;		/* a poll has found changes, so the report needs the new snapshot */
+	int64_t		changed_at;		/* when a poll last found any */
+	int64_t		poll_at;		/* when to poll next */
+	int64_t		holds_at;		/* when to look at parked rows next */
+} RelayCommits;
+
+extern RelayCommits commits;
 
 extern void commits_begin(RelayWorker *w, int32_t holder, const char *seen, int64_t oldest);
 extern void commits_poll(RelayWorker *w, bool in_transaction);
 
-/* standalone/report.c */
-extern bool report_outdated;
+/* ---- standalone/report.c ---- */
 
 extern void report_inherit(RelayWorker *w);
 extern void report_write(RelayWorker *w, void *arg);
 
-/* standalone/retention.c */
+/* ---- standalone/retention.c ---- */
+
 extern void retention_maintain(RelayWorker *w);
 
 #endif							/* RELAY_STANDALONE_H */

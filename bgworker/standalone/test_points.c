@@ -11,44 +11,76 @@
 
 #include "standalone.h"
 
-/* The first value of a query with one parameter, valid until the next call; empty after an error. */
+#define READ_SETTING	"SELECT current_setting($1, true)"
+#define WAIT_AT_POINT	"SELECT pg_advisory_xact_lock_shared(7357, hashtext($1))"
+
+typedef struct TestPoints
+{
+	PGconn	   *connection;		/* NULL: not opened yet */
+	PGresult   *result;			/* of the last query */
+	char		setting[1024];	/* idem.test_points as it was last read: name=action, ... */
+} TestPoints;
+
+static TestPoints points;
+
+static bool
+starts_with(const char *text, const char *prefix)
+{
+	return strncmp(text, prefix, strlen(prefix)) == 0;
+}
+
+/* The only value of a query with one parameter, valid until the next call; empty after an error. */
 static const char *
 ask(const char *sql, const char *parameter)
 {
-	static PGconn *server = NULL;
-	static PGresult *result = NULL;
+	const char *value = NULL;
 
-	if (server == NULL)
-		server = db_open("idem test points");
-	PQclear(result);
-	result = PQexecParams(server, sql, 1, NULL, &parameter, NULL, NULL, false);
-	return PQntuples(result) > 0 ? PQgetvalue(result, 0, 0) : "";
+	if (points.connection == NULL)
+		points.connection = db_open("idem test points");
+	PQclear(points.result);
+	points.result = PQexecParams(points.connection, sql, 1, NULL, &parameter, NULL, NULL, false);
+	if (PQntuples(points.result) > 0)
+		value = db_single_text(points.result);
+	return value != NULL ? value : "";
+}
+
+/* The rest of the setting, from the action of a point on; NULL: the point is not set. */
+static const char *
+find_action(const char *name)
+{
+	char		wanted[300];
+	const char *found;
+
+	snprintf(wanted, sizeof(wanted), "%s=", name);
+	found = strstr(points.setting, wanted);
+	return found != NULL ? found + strlen(wanted) : NULL;
 }
 
 void
 relay_host_test_point(const char *name)
 {
-	static char points[1024];
-	char		wanted[300];
+	char		message[300];
 	const char *action;
 
 	if (getenv("IDEM_TEST_POINTS") == NULL)
 		return;
 	/* not for each row: relay-read comes before them */
-	if (strncmp(name, "relay-send-", strlen("relay-send-")) != 0)
-		snprintf(points, sizeof(points), "%s", ask("SELECT current_setting($1, true)", "idem.test_points"));
-	snprintf(wanted, sizeof(wanted), "%s=", name);
-	if ((action = strstr(points, wanted)) == NULL)
+	if (!starts_with(name, "relay-send-"))
+		snprintf(points.setting, sizeof(points.setting), "%s", ask(READ_SETTING, "idem.test_points"));
+	action = find_action(name);
+	if (action == NULL)
 		return;
-	action += strlen(wanted);
-	snprintf(wanted, sizeof(wanted), "test point %s: %.*s", name, (int) strcspn(action, " ,"), action);
-	relay_host_log(RELAY_LOG, wanted, NULL, NULL);
-	if (strncmp(action, "error", 5) == 0)
-		relay_host_raise("XX000", wanted);
-	else if (strncmp(action, "wait", 4) == 0)
-		(void) ask("SELECT pg_advisory_xact_lock_shared(7357, hashtext($1))", name);
-	else if (strncmp(action, "exit", 4) == 0)
+
+	snprintf(message, sizeof(message), "test point %s: %.*s", name, (int) strcspn(action, " ,"), action);
+	relay_host_log(RELAY_LOG, message, NULL, NULL);
+	if (starts_with(action, "error"))
+		relay_host_raise("XX000", message);
+	else if (starts_with(action, "wait"))
+		(void) ask(WAIT_AT_POINT, name);
+	else if (starts_with(action, "exit"))
 		exit(1);
+	else if (starts_with(action, "kill"))
+		raise(SIGKILL);
 	else
-		raise(strncmp(action, "kill", 4) == 0 ? SIGKILL : SIGABRT);
+		raise(SIGABRT);
 }

@@ -7,17 +7,26 @@
  */
 #include "standalone.h"
 
+/* A value, which points into the result; data is NULL for NULL.  libpq ends it with a zero byte. */
 RelayBytes
 db_bytes(const PGresult *result, int row, int column)
 {
-	return (RelayBytes) {PQgetisnull(result, row, column) ? NULL : PQgetvalue(result, row, column), PQgetlength(result, row, column)};
+	RelayBytes	value = {NULL, 0};
+
+	if (!PQgetisnull(result, row, column))
+	{
+		value.data = PQgetvalue(result, row, column);
+		value.len = PQgetlength(result, row, column);
+	}
+	return value;
 }
 
 /* A signed big-endian integer. */
 int64_t
 db_decode(const char *bytes, int len)
 {
-	uint64_t	number = len > 0 && (bytes[0] & 0x80) != 0 ? UINT64_MAX : 0;
+	bool		negative = len > 0 && (bytes[0] & 0x80) != 0;
+	uint64_t	number = negative ? UINT64_MAX : 0;
 
 	for (int i = 0; i < len; i++)
 		number = number << 8 | (unsigned char) bytes[i];
@@ -31,10 +40,25 @@ db_int(const PGresult *result, int row, int column)
 	return db_decode(PQgetvalue(result, row, column), PQgetlength(result, row, column));
 }
 
+/* The value of a result with one row and one column; false for NULL. */
+bool
+db_single_bool(const PGresult *result)
+{
+	return db_int(result, 0, 0) != 0;
+}
+
+/* The value of a result with one row and one column; NULL for NULL. */
+const char *
+db_single_text(const PGresult *result)
+{
+	return db_bytes(result, 0, 0).data;
+}
+
+/* A number as text, so that it suits a parameter of any integer type or boolean.  room has DB_NUMBER_SIZE bytes. */
 RelayBytes
 db_number(char *room, int64_t number)
 {
-	sprintf(room, "%" PRId64, number);
+	snprintf(room, DB_NUMBER_SIZE, "%" PRId64, number);
 	return DB_TEXT(room);
 }
 
@@ -51,13 +75,17 @@ extend(DbArray *array, int len)
 	return array->data + array->len - len;
 }
 
+/* Appends the low len bytes of a number, big-endian. */
 static void
 put_int(DbArray *array, uint64_t number, int len)
 {
 	char	   *to = extend(array, len);
 
-	for (int i = len - 1; i >= 0; i--, number >>= 8)
+	for (int i = len - 1; i >= 0; i--)
+	{
 		to[i] = (char) number;
+		number >>= 8;
+	}
 }
 
 /* Begins an array of n elements, in the memory of the last one. */
@@ -79,6 +107,7 @@ array_add(DbArray *array, const void *bytes, int len)
 	memcpy(extend(array, len), bytes, len);
 }
 
+/* len is the size of the array's element type. */
 void
 array_add_int(DbArray *array, int64_t number, int len)
 {
