@@ -34,11 +34,18 @@ extern Oid	idem_relation_by_name(IdemRelation which);
 extern Oid	idem_try_leaf(IdemRelation root, int slot, LOCKMODE mode);
 extern void idem_prepare(SPIPlanPtr *plan, IdemRelation which, const char *sql, int nargs, Oid *types);
 
-/* Whether the database has dead letters, and so the SQL of 0.3.0 or later. */
+/* Whether the database has dead letters. */
 static inline bool
 idem_has_letters(void)
 {
 	return OidIsValid(idem_relation_by_name(IDEM_DEAD_LETTER));
+}
+
+/* Whether the database has the SQL of 0.3.0 or later, which is the version that brought dead letters. */
+static inline bool
+idem_has_sql_0_3(void)
+{
+	return idem_has_letters();
 }
 
 #endif							/* IDEM_RELATION_H */

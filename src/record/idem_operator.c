@@ -21,7 +21,7 @@
 #include "idem_owner.h"
 #include "common/idem_retry.h"
 
-/* The same for an operator. */
+/* Raises the error for a verdict that refuses an operator's request. */
 static void
 refuse_operator(RecordVerdict verdict, const RecordRow *row)
 {
