@@ -32,6 +32,20 @@
 #define YEAR_1			(-730119 * RELAY_DAY)
 #define YEAR_10000		(2921940 * RELAY_DAY)
 
+#define TIME_PATTERN	"0000-00-00T00:00:00.000000Z"
+
+/* what the last record points to */
+typedef struct Scratch
+{
+	char		id[UUID_TEXT_LEN];
+	char		time[sizeof(TIME_PATTERN)];
+	int64_t		second;			/* the one that is written in time */
+	RelayHeader *headers;
+	int			room;			/* headers allocated */
+} Scratch;
+
+static Scratch scratch = {.time = TIME_PATTERN, .second = INT64_MIN};
+
 static void
 add_header(RelayRecord *record, const char *name, int name_len, RelayBytes value)
 {
@@ -47,8 +61,7 @@ static RelayBytes
 uuid_text(const uint8_t *uuid)
 {
 	static const char digits[] = "0123456789abcdef";
-	static char text[UUID_TEXT_LEN];
-	char	   *p = text;
+	char	   *p = scratch.id;
 
 	for (int i = 0; i < 16; i++)
 	{
@@ -57,7 +70,7 @@ uuid_text(const uint8_t *uuid)
 		*p++ = digits[uuid[i] >> 4];
 		*p++ = digits[uuid[i] & 0xf];
 	}
-	return bytes_of(text, UUID_TEXT_LEN);
+	return bytes_of(scratch.id, UUID_TEXT_LEN);
 }
 
 /* Writes a number with leading zeros. */
@@ -78,14 +91,13 @@ put_digits(char *to, int number, int ndigits)
 static RelayBytes
 rfc3339(int64_t time, int64_t now)
 {
-	static char text[] = "0000-00-00T00:00:00.000000Z";
-	static int64_t last_second = INT64_MIN;
+	char	   *text = scratch.time;
 	int64_t		second;
 
 	if (time < YEAR_1 || time >= YEAR_10000)
 		time = now;
 	second = time / RELAY_SECOND - (time % RELAY_SECOND < 0);
-	if (second != last_second)
+	if (second != scratch.second)
 	{
 		time_t		unix_time = second + RELAY_EPOCH_SEC;
 		struct tm	tm;
@@ -97,10 +109,10 @@ rfc3339(int64_t time, int64_t now)
 		put_digits(text + 11, tm.tm_hour, 2);
 		put_digits(text + 14, tm.tm_min, 2);
 		put_digits(text + 17, tm.tm_sec, 2);
-		last_second = second;
+		scratch.second = second;
 	}
 	put_digits(text + 20, (int) (time - second * RELAY_SECOND), 6);
-	return bytes_of(text, sizeof(text) - 1);
+	return bytes_of(text, sizeof(scratch.time) - 1);
 }
 
 /*
@@ -135,22 +147,23 @@ find_header(RelayRecord *record, int nours, RelayBytes name)
 static void
 make_headers(const RelayEvent *event, const uint8_t *id, const char *source, int64_t now, RelayRecord *record)
 {
-	static RelayHeader *headers = NULL;
-	static int	room = 0;
+	RelayBytes	type = event->type;
 	int			nours;
 
-	if (headers == NULL || room < CE_HEADERS + event->nheaders)
+	if (scratch.room < CE_HEADERS + event->nheaders)
 	{
-		room = CE_HEADERS + event->nheaders;
-		headers = relay_allocated(realloc(headers, sizeof(RelayHeader) * room));
+		scratch.room = CE_HEADERS + event->nheaders;
+		scratch.headers = relay_allocated(realloc(scratch.headers, sizeof(RelayHeader) * scratch.room));
 	}
 	record->nheaders = 0;
-	record->headers = headers;
+	record->headers = scratch.headers;
 	ADD_HEADER(record, "ce_specversion", bytes_of("1.0", 3));
 	ADD_HEADER(record, "ce_id", uuid_text(id));
 	ADD_HEADER(record, "ce_source", bytes_of(source, (int) strlen(source)));
 	/* CloudEvents requires a type: without one, it is the topic */
-	ADD_HEADER(record, "ce_type", event->type.len > 0 ? event->type : bytes_of(record->topic, (int) strlen(record->topic)));
+	if (type.len <= 0)
+		type = bytes_of(record->topic, (int) strlen(record->topic));
+	ADD_HEADER(record, "ce_type", type);
 	ADD_HEADER(record, "ce_time", rfc3339(event->created_at, now));
 	if (event->subject.len > 0)
 		ADD_HEADER(record, "ce_subject", event->subject);
@@ -181,7 +194,8 @@ relay_record_bytes(const RelayRecord *record)
 void
 relay_record_make(const RelayWorker *w, const RelayRow *row, const RelayEvent *event, int64_t now, RelayRecord *record)
 {
-	bool		send_time = w->rules.topic[row->topic].send_time || event->created_at > now || event->created_at < now - OLD_USEC;
+	bool		is_recent = event->created_at >= now - OLD_USEC && event->created_at <= now;
+	bool		send_time = w->rules.topic[row->topic].send_time || !is_recent;
 
 	record->value = event->value;
 	record->created_at = event->created_at;

@@ -32,7 +32,12 @@ relay_reading_wants(RelayReading *reading, int64_t seq, const char *topic)
 	if (!reading->any)
 		RELAY_TEST_POINT("relay-read");
 	reading->any = true;
-	reading->row = (RelayRow) {.seq = seq,.leaf = reading->read->leaf,.topic = number,.partition = RELAY_NONE};
+	reading->row = (RelayRow) {
+		.seq = seq,
+		.leaf = reading->read->leaf,
+		.topic = number,
+		.partition = RELAY_NONE
+	};
 	reading->record.topic = topic;
 	return true;
 }
@@ -46,7 +51,11 @@ relay_reading_look(RelayReading *reading)
 	RelayVerdict verdict;
 
 	if (row->topic == RELAY_NONE)
-		verdict = relay_rules_no_room(rules, reading->read, row, relay_topics_hash(reading->record.topic), reading->now);
+	{
+		uint64_t	name_hash = relay_topics_hash(reading->record.topic);
+
+		verdict = relay_rules_no_room(rules, reading->read, row, name_hash, reading->now);
+	}
 	else
 	{
 		const RelayTopic *topic = &rules->topic[row->topic];
@@ -96,6 +105,7 @@ relay_reading_send(RelayReading *reading, const RelayEvent *event)
 	if (verdict == RELAY_VERDICT_PRODUCE || verdict == RELAY_VERDICT_PROBE)
 		relay_producers_send(w, verdict == RELAY_VERDICT_PROBE ? RELAY_PRODUCER_PROBE : RELAY_PRODUCER_STREAM,
 							 &reading->record, &reading->row, ticket, &stop);
-	reading->sent += verdict == RELAY_VERDICT_PRODUCE;
+	if (verdict == RELAY_VERDICT_PRODUCE)
+		reading->sent++;
 	end_row(reading, !stop);
 }

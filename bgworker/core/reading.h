@@ -62,7 +62,8 @@ extern bool relay_reading_look(RelayReading *reading);
 extern void relay_reading_send(RelayReading *reading, const RelayEvent *event);
 
 /* event.c */
-extern void relay_record_make(const RelayWorker *w, const RelayRow *row, const RelayEvent *event, int64_t now, RelayRecord *record);
+extern void relay_record_make(const RelayWorker *w, const RelayRow *row, const RelayEvent *event, int64_t now,
+							  RelayRecord *record);
 extern int	relay_record_bytes(const RelayRecord *record);
 
 #endif							/* RELAY_READING_H */

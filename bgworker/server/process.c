@@ -21,7 +21,12 @@
 void
 relay_host_log(RelayLevel level, const char *message, const char *detail, const char *hint)
 {
-	static const int levels[] = {[RELAY_DEBUG] = DEBUG1,[RELAY_LOG] = LOG,[RELAY_WARNING] = WARNING,[RELAY_FATAL] = FATAL};
+	static const int levels[] = {
+		[RELAY_DEBUG] = DEBUG1,
+		[RELAY_LOG] = LOG,
+		[RELAY_WARNING] = WARNING,
+		[RELAY_FATAL] = FATAL
+	};
 
 	ereport(levels[level],
 			(errmsg("idem relay: %s", message),
@@ -60,14 +65,18 @@ relay_host_has_database(const char *name)
 	CommitTransactionCommand();
 	MemoryContextSwitchTo(context); /* some versions of the server leave it at a commit */
 	if (!found && relay_slot == &relay_shared->relay[0])
-		ereport(LOG, (errmsg("idem relay: idem.kafka_config_file has a section for database \"%s\", which does not exist", name)));
+		ereport(LOG,
+				(errmsg("idem relay: idem.kafka_config_file has a section for database \"%s\", which does not exist",
+						name)));
 	return found;
 }
 
 void
 relay_host_raise(const char *sqlstate, const char *message)
 {
-	ereport(ERROR, (errcode(MAKE_SQLSTATE(sqlstate[0], sqlstate[1], sqlstate[2], sqlstate[3], sqlstate[4])), errmsg("%s", message)));
+	ereport(ERROR,
+			(errcode(MAKE_SQLSTATE(sqlstate[0], sqlstate[1], sqlstate[2], sqlstate[3], sqlstate[4])),
+			 errmsg("%s", message)));
 }
 
 bool
@@ -93,7 +102,8 @@ relay_host_try(RelayWorker *w, void (*work) (RelayWorker *, void *), void *arg, 
 		RESUME_INTERRUPTS();
 		pgstat_report_activity(STATE_IDLE, NULL);
 		strlcpy(error->sqlstate, unpack_sql_state(raised->sqlerrcode), sizeof(error->sqlstate));
-		relay_host_clip(error->message, raised->message != NULL ? raised->message : "unknown error", sizeof(error->message));
+		relay_host_clip(error->message, raised->message != NULL ? raised->message : "unknown error",
+						sizeof(error->message));
 	}
 	PG_END_TRY();
 	HOLD_CANCEL_INTERRUPTS();	/* an error has let go of them as well */

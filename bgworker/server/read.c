@@ -87,11 +87,13 @@ read_row(void *arg, const Datum *values, const bool *nulls)
 	RelayReading *reading = arg;
 	RelayRow   *row = &reading->row;
 	ItemPointer tid = (ItemPointer) DatumGetPointer(values[COL_CTID]);
+	const char *topic = NULL;
 	RelayEvent	event;
 
 	prefetch_next(values);
-	if (!relay_reading_wants(reading, DatumGetInt64(values[COL_SEQ]),
-							 DatumGetBool(values[COL_TO_BE_SENT]) ? TextDatumGetCString(values[COL_TOPIC]) : NULL))
+	if (DatumGetBool(values[COL_TO_BE_SENT]))
+		topic = TextDatumGetCString(values[COL_TOPIC]);
+	if (!relay_reading_wants(reading, DatumGetInt64(values[COL_SEQ]), topic))
 		return true;
 	flush_commit(DatumGetTransactionId(values[COL_XMIN]));
 
@@ -118,7 +120,9 @@ relay_outbox_read(RelayReading *reading)
 	const RelayRead *read = reading->read;
 	Oid			types[3] = {INT8OID, INT8OID, INT4OID};
 	Datum		values[3] = {Int64GetDatum(read->from), Int64GetDatum(read->upto), Int32GetDatum(read->limit)};
+	int			rows;
 
 	relay_crashes_busy();
-	return relay_outbox_rows(plans, READ_ROWS, read->leaf, lengthof(types), types, values, read_row, reading) < read->limit;
+	rows = relay_outbox_rows(plans, READ_ROWS, read->leaf, lengthof(types), types, values, read_row, reading);
+	return rows < read->limit;
 }

@@ -18,12 +18,12 @@
 #include "server.h"
 #include "core/statements.h"
 
-/* A column of the result; 0 for NULL. */
+/* A column of the result, counted from 0; 0 for NULL. */
 static Datum
 column(uint64 row, int number)
 {
 	bool		isnull;
-	Datum		value = SPI_getbinval(SPI_tuptable->vals[row], SPI_tuptable->tupdesc, number, &isnull);
+	Datum		value = SPI_getbinval(SPI_tuptable->vals[row], SPI_tuptable->tupdesc, number + 1, &isnull);
 
 	return isnull ? (Datum) 0 : value;
 }
@@ -44,7 +44,11 @@ relay_settings_read(RelayWorker *w, const int *topics, int n, RelaySettingsSink 
 	pg_atomic_write_u32(&relay_slot->topic_table, table);
 	LockRelationOid(table, AccessShareLock);
 	if (get_attnum(table, "partitioner") == InvalidAttrNumber)
-		query = OidIsValid(get_relname_relid("paused", schema)) ? READ_SETTINGS(IS_PAUSED, "0") : READ_SETTINGS("false", "0");
+	{
+		bool		has_pauses = OidIsValid(get_relname_relid("paused", schema));
+
+		query = has_pauses ? READ_SETTINGS(IS_PAUSED, "0") : READ_SETTINGS("false", "0");
+	}
 
 	for (int i = 0; i < n; i++)
 	{
@@ -56,6 +60,10 @@ relay_settings_read(RelayWorker *w, const int *topics, int n, RelaySettingsSink 
 	if (SPI_execute_with_args(query, 2, types, arrays, NULL, true, 0) != SPI_OK_SELECT)
 		elog(ERROR, "could not read the settings of topics");
 	for (uint64 row = 0; row < SPI_processed; row++)
-		sink(w, DatumGetInt32(column(row, 1)), DatumGetBool(column(row, 2)), DatumGetBool(column(row, 3)),
-			 DatumGetBool(column(row, 4)), DatumGetInt32(column(row, 5)));
+		sink(w,
+			 DatumGetInt32(column(row, SETTING_TOPIC)),
+			 DatumGetBool(column(row, SETTING_SKIP)),
+			 DatumGetBool(column(row, SETTING_SEND_TIME)),
+			 DatumGetBool(column(row, SETTING_PAUSED)),
+			 DatumGetInt32(column(row, SETTING_PARTITIONER)));
 }

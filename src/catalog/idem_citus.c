@@ -100,7 +100,8 @@ join_transaction(void)
 					 errhint("Call idem on the coordinator, in a statement without distributed tables or functions. "
 							 "If this node is meant, set idem.allow_citus_worker.")));
 	}
-	else if (run(&has_workers, "SELECT FROM pg_catalog.pg_dist_node WHERE groupid > 0 LIMIT 1") && !force_two_phase_commit())
+	else if (run(&has_workers, "SELECT FROM pg_catalog.pg_dist_node WHERE groupid > 0 LIMIT 1") &&
+			 !force_two_phase_commit())
 		ereport(WARNING,
 				(errcode(ERRCODE_WARNING),
 				 errmsg("writes of idem do not commit atomically with those on Citus worker nodes"),
@@ -121,7 +122,8 @@ idem_citus_before_write(void)
 	{
 		int			level = NewGUCNestLevel();
 
-		(void) set_config_option("search_path", "pg_catalog, pg_temp", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
+		(void) set_config_option("search_path", "pg_catalog, pg_temp", PGC_USERSET, PGC_S_SESSION,
+								 GUC_ACTION_SAVE, true, 0, false);
 		SPI_connect();
 		join_transaction();
 		SPI_finish();

@@ -159,7 +159,8 @@ idem_all_failures(const IdemRelayFigures *figures)
 
 /* Calls add for each row of idem.relay_figures(). */
 static inline void
-idem_list_figures(const IdemRelayFigures *figures, void (*add) (void *arg, const char *name, const char *label, double value), void *arg)
+idem_list_figures(const IdemRelayFigures *figures,
+				  void (*add) (void *arg, const char *name, const char *label, double value), void *arg)
 {
 	/* in the order of RelayClass */
 	static const char *const classes[IDEM_ERROR_CLASSES] = {"transient", "target", "size", "row", "returned"};

@@ -28,7 +28,10 @@ idem_limit_size(const char *argument, int64 size)
 				 errhint("Pass a smaller value, or have a superuser raise idem.max_input_bytes.")));
 }
 
-/* The same for text that is about to become jsonb.  Counts elements by the punctuation before them, and validates nothing. */
+/*
+ * Raises 54000 if text that is about to become jsonb would be over the limit.  Counts elements by the punctuation
+ * before them, and validates nothing.
+ */
 void
 idem_limit_json_text(const char *argument, const char *json, size_t len)
 {

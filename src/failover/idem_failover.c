@@ -113,7 +113,10 @@ promoted_at(void)
 	if (known != 0 || GetWALInsertionTimeLine() == 1)
 		return known;
 	TLHistoryFilePath(path, GetWALInsertionTimeLine());
-	known = stat(path, &file) == 0 ? file.st_mtime * USECS_PER_SEC + file.st_mtim.tv_nsec / 1000 : unix_usec(PgStartTime);
+	if (stat(path, &file) == 0)
+		known = file.st_mtime * USECS_PER_SEC + file.st_mtim.tv_nsec / 1000;
+	else
+		known = unix_usec(PgStartTime);
 	return known;
 }
 

@@ -20,19 +20,19 @@ read_events(uint8_t choice, const uint8_t *data, size_t size, size_t piece)
 	bool		asked = choice & 2;
 	int			n = 0;
 
-	greeted = choice & 1;
+	child.greeted = choice & 1;
 	for (size_t at = 0; at < size; at += piece)
 	{
-		wire_put(&input, data + at, size - at < piece ? size - at : piece);
+		wire_put(&child.input, data + at, size - at < piece ? size - at : piece);
 		for (; relay_program_next(&event, asked); n++)
 		{
 			assert(memchr(event.text, '\0', sizeof(event.text)) != NULL);
 			if (event.kind == RELAY_KAFKA_LOST)
 			{
-				assert(input.data == NULL);
+				assert(child.input.data == NULL);
 				return -n - 1;
 			}
-			assert(greeted && (asked || event.kind != RELAY_KAFKA_ANSWER));
+			assert(child.greeted && (asked || event.kind != RELAY_KAFKA_ANSWER));
 			assert((uint32_t) event.ticket < RELAY_MAX_WINDOW && (unsigned) event.class <= RELAY_CLASS_RETURNED);
 			assert(event.partitions >= 0 && (!event.persisted || event.partition >= 0));
 		}

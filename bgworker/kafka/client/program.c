@@ -26,13 +26,19 @@
 
 RelayProgram relay_program = {.socket = -1};
 
-static pid_t pid = 0;
-static Wire input;
-static bool greeted;
-static bool congested;			/* the socket did not take all at the last try */
-static int64_t heard_at = 0;
-static int64_t deadline = RELAY_NEVER;	/* for a sign of life after a ping */
-static RelayKafkaEvent loss;	/* not told yet, if it has a text */
+/* what only this file knows of the program */
+typedef struct Child
+{
+	pid_t		pid;			/* 0: it is not running */
+	Wire		input;
+	bool		greeted;		/* it has said that it is of our version */
+	bool		congested;		/* the socket did not take all at the last try */
+	int64_t		heard_at;
+	int64_t		deadline;		/* for a sign of life after a ping */
+	RelayKafkaEvent loss;		/* not told yet, if it has a text */
+} Child;
+
+static Child child = {.deadline = RELAY_NEVER};
 
 /* Returns how the program ended. */
 static int
@@ -40,13 +46,13 @@ kill_and_reap(void)
 {
 	int			status = 0;
 
-	if (pid > 0)
+	if (child.pid > 0)
 	{
-		kill(pid, SIGKILL);
-		while (waitpid(pid, &status, 0) < 0 && errno == EINTR)
+		kill(child.pid, SIGKILL);
+		while (waitpid(child.pid, &status, 0) < 0 && errno == EINTR)
 			;
 	}
-	pid = 0;
+	child.pid = 0;
 	return status;
 }
 
@@ -58,17 +64,18 @@ relay_program_stop(void)
 		close(relay_program.socket);
 	relay_program.socket = -1;
 	wire_free(&relay_program.output);
-	wire_free(&input);
-	greeted = congested = false;
-	deadline = RELAY_NEVER;
+	wire_free(&child.input);
+	child.greeted = false;
+	child.congested = false;
+	child.deadline = RELAY_NEVER;
 }
 
 /* Gives the program up.  unusable: another one will do no better until somebody acts. */
 static void
 lose(bool unusable, const char *what, const char *detail)
 {
-	loss = (RelayKafkaEvent) {.kind = RELAY_KAFKA_LOST,.no_client = unusable};
-	snprintf(loss.text, sizeof(loss.text), "the Kafka program %s%s", what, detail);
+	child.loss = (RelayKafkaEvent) {.kind = RELAY_KAFKA_LOST,.no_client = unusable};
+	snprintf(child.loss.text, sizeof(child.loss.text), "the Kafka program %s%s", what, detail);
 	relay_program_stop();
 }
 
@@ -86,9 +93,9 @@ spawn(int socket)
 	posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETPGROUP);
 	error = posix_spawn_file_actions_adddup2(&files, socket, STDIN_FILENO);
 	if (error == 0)
-		error = posix_spawn(&pid, relay_program.path, &files, &attributes, arguments, environ);
+		error = posix_spawn(&child.pid, relay_program.path, &files, &attributes, arguments, environ);
 	if (error != 0)
-		pid = 0;
+		child.pid = 0;
 	posix_spawnattr_destroy(&attributes);
 	posix_spawn_file_actions_destroy(&files);
 	return error;
@@ -103,7 +110,7 @@ relay_program_start(void)
 	int			error;
 	char		detail[RELAY_KAFKA_TEXT];
 
-	if (pid > 0 || loss.text[0] != '\0')
+	if (child.pid > 0 || child.loss.text[0] != '\0')
 		return;
 	wire_free(&relay_program.output);
 	if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) != 0)
@@ -129,15 +136,15 @@ relay_program_send(void)
 	Wire	   *output = &relay_program.output;
 	ssize_t		sent;
 
-	if (pid == 0 || (wire_pending(output) == 0 && !output->failed))
+	if (child.pid == 0 || (wire_pending(output) == 0 && !output->failed))
 		return;
 	sent = wire_send(output, relay_program.socket, MSG_DONTWAIT);
 	if (sent < 0 && errno != EAGAIN && errno != EINTR && errno != EPIPE && errno != ECONNRESET)
 		lose(false, "could not be reached: ", strerror(errno));
 	/* it reads, and the ping may not have left yet */
-	if (sent > 0 && congested)
-		deadline = RELAY_NEVER;
-	congested = wire_pending(output) > 0;
+	if (sent > 0 && child.congested)
+		child.deadline = RELAY_NEVER;
+	child.congested = wire_pending(output) > 0;
 }
 
 /* Receives a bounded amount, so that a program that never stops talking does not hold the relay. */
@@ -147,13 +154,13 @@ relay_program_receive(int64_t now)
 	ssize_t		got;
 
 	relay_program_send();
-	if (pid == 0)
+	if (child.pid == 0)
 		return;
-	got = wire_receive(&input, relay_program.socket);
+	got = wire_receive(&child.input, relay_program.socket);
 	if (got > 0)
 	{
-		heard_at = now;
-		deadline = RELAY_NEVER;
+		child.heard_at = now;
+		child.deadline = RELAY_NEVER;
 	}
 	else if (got == 0 || errno == ECONNRESET)
 	{
@@ -165,7 +172,7 @@ relay_program_receive(int64_t now)
 	}
 	else if (errno != EAGAIN && errno != EINTR)
 		lose(false, "could not be reached: ", strerror(errno));
-	else if (now >= deadline)
+	else if (now >= child.deadline)
 		lose(false, "gave no heartbeat, and was killed", "");
 }
 
@@ -173,24 +180,25 @@ relay_program_receive(int64_t now)
 int64_t
 relay_program_watch(bool busy, int64_t now)
 {
-	busy &= pid > 0;
-	if (busy && deadline == RELAY_NEVER && now >= heard_at + PING_USEC)
+	busy &= child.pid > 0;
+	if (busy && child.deadline == RELAY_NEVER && now >= child.heard_at + PING_USEC)
 	{
 		wire_begin(&relay_program.output, RELAY_REQUEST_PING);
 		wire_end(&relay_program.output);
-		deadline = now + HEARTBEAT_SEC * INT64_C(1000000);
+		child.deadline = now + HEARTBEAT_SEC * INT64_C(1000000);
 	}
 	relay_program_send();
-	if (loss.text[0] != '\0')
+	if (child.loss.text[0] != '\0')
 		return now;
-	return busy && deadline == RELAY_NEVER ? heard_at + PING_USEC : deadline;
+	return busy && child.deadline == RELAY_NEVER ? child.heard_at + PING_USEC : child.deadline;
 }
 
 static void
 read_greeting(WireMessage *message)
 {
-	greeted = message->kind == RELAY_KAFKA_HELLO && strcmp(wire_take_text(message), RELAY_KAFKA_PROTOCOL) == 0;
-	if (!greeted)
+	child.greeted = message->kind == RELAY_KAFKA_HELLO &&
+		strcmp(wire_take_text(message), RELAY_KAFKA_PROTOCOL) == 0;
+	if (!child.greeted)
 	{
 		lose(true, "is of another version than the relay, which is of idem ", IDEM_VERSION);
 		return;
@@ -208,9 +216,13 @@ read_event(WireMessage *message, RelayKafkaEvent *event)
 	if (size <= offsetof(RelayKafkaEvent, text) || message->at[size - 1] != '\0')
 		return false;
 	wire_take(message, event, size);
-	return (int32_t) event->kind == message->kind && message->kind > RELAY_KAFKA_HELLO && message->kind < RELAY_KAFKA_LOST &&
-		(unsigned) event->class <= RELAY_CLASS_RETURNED && (uint32_t) event->ticket < RELAY_MAX_WINDOW &&
-		event->partitions >= 0 && (!event->persisted || event->partition >= 0);
+	if ((int32_t) event->kind != message->kind)
+		return false;
+	if (message->kind <= RELAY_KAFKA_HELLO || message->kind >= RELAY_KAFKA_LOST)
+		return false;
+	if ((unsigned) event->class > RELAY_CLASS_RETURNED || (uint32_t) event->ticket >= RELAY_MAX_WINDOW)
+		return false;
+	return event->partitions >= 0 && (!event->persisted || event->partition >= 0);
 }
 
 /* The next event of those that were received; false: there is none.  asked: an answer is expected. */
@@ -219,20 +231,20 @@ relay_program_next(RelayKafkaEvent *event, bool asked)
 {
 	WireMessage message;
 
-	while (wire_next(&input, offsetof(RelayKafkaEvent, text) + RELAY_KAFKA_TEXT, &message))
+	while (wire_next(&child.input, offsetof(RelayKafkaEvent, text) + RELAY_KAFKA_TEXT, &message))
 	{
-		if (!greeted)
+		if (!child.greeted)
 			read_greeting(&message);
 		else if (read_event(&message, event) && (asked || event->kind != RELAY_KAFKA_ANSWER))
 			return true;
 		else
-			input.failed = true;
+			child.input.failed = true;
 	}
-	if (input.failed)
+	if (child.input.failed)
 		lose(false, "sent a malformed message, and was killed", "");
-	if (loss.text[0] == '\0')
+	if (child.loss.text[0] == '\0')
 		return false;
-	*event = loss;
-	loss.text[0] = '\0';
+	*event = child.loss;
+	child.loss.text[0] = '\0';
 	return true;
 }

@@ -37,7 +37,11 @@ take_line(PropertyReader *reader)
 	char	   *text = reader->rest;
 	char	   *end = text + strcspn(text, "\r\n");
 
-	reader->rest = end + (end[0] == '\r' && end[1] == '\n' ? 2 : end[0] != '\0');
+	reader->rest = end;
+	if (*reader->rest == '\r')
+		reader->rest++;
+	if (*reader->rest == '\n')
+		reader->rest++;
 	reader->lines++;
 	*end = '\0';
 	/* a byte order mark; files that were joined have several */
@@ -59,11 +63,33 @@ join_lines(PropertyReader *reader, char *value)
 
 		value += len - 1;
 		len = strlen(next);
-		if ((next[0] == '[' && next[len - 1] == ']') || strncmp(next, "sasl.", 5) == 0 || strncmp(next, "ssl.", 4) == 0)
+		if (next[0] == '[' && next[len - 1] == ']')
+			return false;
+		if (strncmp(next, "sasl.", 5) == 0 || strncmp(next, "ssl.", 4) == 0)
 			return false;
 		memmove(value, next, len + 1);
 	}
 	return true;
+}
+
+/* Writes a code point below 0x10000 in UTF-8, and returns where it ends. */
+static char *
+put_utf8(char *to, long code)
+{
+	if (code < 0x80)
+		*to++ = (char) code;
+	else if (code < 0x800)
+	{
+		*to++ = (char) (0xC0 | code >> 6);
+		*to++ = (char) (0x80 | (code & 0x3F));
+	}
+	else
+	{
+		*to++ = (char) (0xE0 | code >> 12);
+		*to++ = (char) (0x80 | (code >> 6 & 0x3F));
+		*to++ = (char) (0x80 | (code & 0x3F));
+	}
+	return to;
 }
 
 /* Replaces Java's escapes.  False: one is malformed, or stands for a control character or a surrogate. */
@@ -87,18 +113,21 @@ unescape(char *text)
 		}
 		if (*text != 'u' || strspn(text + 1, "0123456789abcdefABCDEF") < 4)
 			return false;
-		code = strtol(memcpy(hex, text + 1, 4), NULL, 16);
+		memcpy(hex, text + 1, 4);
+		code = strtol(hex, NULL, 16);
 		text += 4;
 		if (code < ' ' || (code >= 0xD800 && code <= 0xDFFF))
 			return false;
-		if (code >= 0x800)
-			*to++ = (char) (0xE0 | code >> 12);
-		if (code >= 0x80)
-			*to++ = (char) ((code >= 0x800 ? 0x80 : 0xC0) | (code >> 6 & 0x3F));
-		*to++ = (char) (code >= 0x80 ? 0x80 | (code & 0x3F) : code);
+		to = put_utf8(to, code);
 	}
 	*to = '\0';
 	return true;
+}
+
+static bool
+is_credential(const char *name)
+{
+	return strstr(name, "username") != NULL || strstr(name, "password") != NULL || strstr(name, "secret") != NULL;
 }
 
 /* Returns what is wrong with a property, or NULL. */
@@ -113,7 +142,7 @@ take_property(PropertyReader *reader, char *name, PropertyLine *line)
 	if (*value == '=' || *value == ':')
 		value++;
 	*end = '\0';
-	if (!strstr(name, "username") && !strstr(name, "password") && !strstr(name, "secret") && !join_lines(reader, value))
+	if (!is_credential(name) && !join_lines(reader, value))
 		return "it ends with a backslash, but a property or section follows";
 	if ((strcmp(name, "bootstrap.servers") == 0 || strcmp(name, "sasl.jaas.config") == 0) && !unescape(value))
 		return "it has an unsupported escape sequence";
@@ -188,19 +217,32 @@ properties_jaas(char *value, char **user, char **password)
 {
 	const char *module = take_option(&value);
 
-	*user = *password = NULL;
-	/* the second word is a flag such as "required" */
-	if (module == NULL || (!strstr(module, ".PlainLoginModule") && !strstr(module, ".ScramLoginModule")) || !take_option(&value))
+	*user = NULL;
+	*password = NULL;
+	if (module == NULL)
 		return false;
-	while (*(value += strspn(value, ";" BLANKS)) != '\0')
+	if (strstr(module, ".PlainLoginModule") == NULL && strstr(module, ".ScramLoginModule") == NULL)
+		return false;
+	/* the second word is a flag such as "required" */
+	if (take_option(&value) == NULL)
+		return false;
+	for (;;)
 	{
-		char	  **option = strncmp(value, "username", 8) == 0 ? user : strncmp(value, "password", 8) == 0 ? password : NULL;
+		char	  **option = NULL;
 
+		value += strspn(value, ";" BLANKS);
+		if (*value == '\0')
+			break;
+		if (strncmp(value, "username", 8) == 0)
+			option = user;
+		else if (strncmp(value, "password", 8) == 0)
+			option = password;
 		if (option == NULL || *option != NULL)
 			return false;
 		value = skip_blanks(value + 8);
-		if (*value++ != '=')
+		if (*value != '=')
 			return false;
+		value++;
 		*option = take_option(&value);
 		if (*option == NULL)
 			return false;

@@ -24,9 +24,12 @@ static struct
 
 static Wire *const output = &relay_program.output;
 
-/* records that may not be sent yet: the kind of a message is the producer, and the position that it needs comes first */
+/*
+ * Records that may not be sent yet.  The kind of a message is the producer, and the position that it needs
+ * comes first.
+ */
 static Wire held;
-static uint64_t reached;
+static uint64_t reached;		/* the position of the last relay_client_release */
 
 static void
 copy(Wire *to, int32_t kind, const WireMessage *message)
@@ -91,16 +94,21 @@ relay_client_close(int32_t *producer)
  * The window bounds what waits here.
  */
 void
-relay_client_produce(int32_t producer, const RelayRecord *record, int topic, int32_t partition, uint64_t ticket, bool flush,
-					 uint64_t needs)
+relay_client_produce(int32_t producer, const RelayRecord *record, int topic, int32_t partition, uint64_t ticket,
+					 bool flush, uint64_t needs)
 {
 	RelayProduce head = {ticket, record->timestamp_ms, topic, partition, record->nheaders, flush};
-	Wire	   *wire = needs > reached || wire_pending(&held) > 0 ? &held : output;
+	bool		hold = needs > reached || wire_pending(&held) > 0;
+	Wire	   *wire = hold ? &held : output;
 	size_t		before = wire_pending(output);
 
-	wire_begin(wire, wire == &held ? producer : RELAY_REQUEST_PRODUCE);
-	if (wire == &held)
+	if (hold)
+	{
+		wire_begin(wire, producer);
 		wire_put(wire, &needs, sizeof(needs));
+	}
+	else
+		wire_begin(wire, RELAY_REQUEST_PRODUCE);
 	wire_put_int(wire, producer);
 	wire_put(wire, &head, sizeof(head));
 	wire_put_text(wire, record->topic);

@@ -20,10 +20,12 @@ hide_value(char *text, const char *value)
 	size_t		len = strlen(value);
 	size_t		dots = len < 3 ? len : 3;
 
-	for (; len > 0 && (text = strstr(text, value)) != NULL; text += dots)
+	if (len == 0)
+		return;
+	for (char *found = strstr(text, value); found != NULL; found = strstr(found + dots, value))
 	{
-		memmove(text + dots, text + len, strlen(text + len) + 1);
-		memset(text, '.', dots);
+		memmove(found + dots, found + len, strlen(found + len) + 1);
+		memset(found, '.', dots);
 	}
 }
 
@@ -39,7 +41,9 @@ set_property(rd_kafka_conf_t *conf, const char *name, const char *value, char *r
 	if ((strcmp(name, "compression.type") == 0 || strcmp(name, "compression.codec") == 0) &&
 		strcmp(value, "none") != 0 && rd_kafka_version() < COMPRESSION_VERSION)
 	{
-		snprintf(reason, size, "\"%s\" is refused: librdkafka %s can crash while it compresses; use 2.10.1 or later, or set compression.type of the topic in Kafka",
+		snprintf(reason, size,
+				 "\"%s\" is refused: librdkafka %s can crash while it compresses; "
+				 "use 2.10.1 or later, or set compression.type of the topic in Kafka",
 				 name, rd_kafka_version_str());
 		return false;
 	}
@@ -48,12 +52,15 @@ set_property(rd_kafka_conf_t *conf, const char *name, const char *value, char *r
 	hide_value(text, value);
 	if (result == RD_KAFKA_CONF_UNKNOWN)
 		snprintf(reason, size, "librdkafka %s does not know \"%s\"", rd_kafka_version_str(), name);
+	else if (strncmp(name, "sasl.oauthbearer.", 17) == 0)
+		snprintf(reason, size, "%s; use idem.kafka_token_file instead, which works with every librdkafka", text);
 	else
-		snprintf(reason, size, "%s%s", text, strncmp(name, "sasl.oauthbearer.", 17) != 0 ? "" :
-				 "; use idem.kafka_token_file instead, which works with every librdkafka");
+		snprintf(reason, size, "%s", text);
 	free(text);
 	/* versions without client.dns.lookup try all addresses anyway */
-	return result == RD_KAFKA_CONF_OK || (strcmp(name, "client.dns.lookup") == 0 && strcmp(value, "use_all_dns_ips") == 0);
+	if (strcmp(name, "client.dns.lookup") == 0 && strcmp(value, "use_all_dns_ips") == 0)
+		return true;
+	return result == RD_KAFKA_CONF_OK;
 }
 
 /*
@@ -61,7 +68,8 @@ set_property(rd_kafka_conf_t *conf, const char *name, const char *value, char *r
  * into the message.  NULL: error says what is wrong.
  */
 rd_kafka_conf_t *
-relay_kafka_conf(WireMessage *properties, const char **brokers, const char **token_file, char *error, size_t error_size)
+relay_kafka_conf(WireMessage *properties, const char **brokers, const char **token_file,
+				 char *error, size_t error_size)
 {
 	rd_kafka_conf_t *conf = rd_kafka_conf_new();
 
@@ -78,7 +86,10 @@ relay_kafka_conf(WireMessage *properties, const char **brokers, const char **tok
 		char		reason[RELAY_KAFKA_TEXT];
 		size_t		len = strlen(error);
 
-		/* librdkafka reads extensions for OIDC only.  relay_token_give finds them in the property for token handlers. */
+		/*
+		 * librdkafka reads extensions for OIDC only.  relay_token_give finds them in the property for token
+		 * handlers.
+		 */
 		if (*token_file != NULL && strcmp(name, "sasl.oauthbearer.config") == 0)
 			continue;
 		if (*token_file != NULL && strcmp(name, "sasl.oauthbearer.extensions") == 0)
@@ -88,7 +99,8 @@ relay_kafka_conf(WireMessage *properties, const char **brokers, const char **tok
 		else if (strcmp(name, "idem.kafka_token_file") == 0)
 			*token_file = value;
 		else if (!set_property(conf, name, value, reason, sizeof(reason)))
-			snprintf(error + len, error_size - len, "%s line %d: %s", len > 0 ? ";" : "idem.kafka_config_file,", line, reason);
+			snprintf(error + len, error_size - len, "%s line %d: %s",
+					 len > 0 ? ";" : "idem.kafka_config_file,", line, reason);
 	}
 	if (error[0] == '\0')
 		return conf;

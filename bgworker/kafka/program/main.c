@@ -68,9 +68,10 @@ open_producer(int32_t number, WireMessage *request)
 	bool		probe = wire_take_int(request) != 0;
 	int32_t		batch_bytes = wire_take_int(request);
 	RelayKafkaEvent event = {.producer = number};
+	RelayKafka *kafka = relay_kafka_open(request, probe, batch_bytes, event.text, sizeof(event.text));
 
-	producers[probe] = (Producer) {.number = number,.kafka = relay_kafka_open(request, probe, batch_bytes, event.text, sizeof(event.text))};
-	event.kind = producers[probe].kafka != NULL ? RELAY_KAFKA_OPENED : RELAY_KAFKA_NOT_OPENED;
+	producers[probe ? PROBE : STREAM] = (Producer) {.number = number, .kafka = kafka};
+	event.kind = kafka != NULL ? RELAY_KAFKA_OPENED : RELAY_KAFKA_NOT_OPENED;
 	tell(&event);
 }
 
@@ -85,7 +86,10 @@ produce(Producer *producer, WireMessage *request)
 
 	wire_take(request, &head, sizeof(head));
 	topic = wire_take_text(request);
-	err = producer->refused ? RD_KAFKA_RESP_ERR__FATAL : relay_kafka_produce(producer->kafka, &head, topic, request);
+	if (producer->refused)
+		err = RD_KAFKA_RESP_ERR__FATAL;
+	else
+		err = relay_kafka_produce(producer->kafka, &head, topic, request);
 	producer->to_flush |= head.flush != 0;
 	if (err == RD_KAFKA_RESP_ERR_NO_ERROR)
 		return;
@@ -150,10 +154,8 @@ handle_requests(void)
 static void
 tell_events(void)
 {
-	const RelayKafkaEvent *answer;
-
 	relay_kafka_clear_wakeup();
-	while ((answer = relay_kafka_answer()) != NULL)
+	for (const RelayKafkaEvent *answer = relay_kafka_answer(); answer != NULL; answer = relay_kafka_answer())
 		tell(answer);
 	for (int i = STREAM; i <= PROBE; i++)
 	{
@@ -191,7 +193,8 @@ main(int argc, char **argv)
 
 	if (argc != 2 || argv[1][0] == '-')
 	{
-		printf("idem-kafka %s, librdkafka %s\nThe relay of idem starts this program.\n", IDEM_VERSION, rd_kafka_version_str());
+		printf("idem-kafka %s, librdkafka %s\nThe relay of idem starts this program.\n",
+			   IDEM_VERSION, rd_kafka_version_str());
 		return 0;
 	}
 	signal(SIGPIPE, SIG_IGN);
