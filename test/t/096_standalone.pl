@@ -272,16 +272,21 @@ foreach my $copy ('clone', 'restored')
 
 # ---- the daily sweep, and SIGHUP ----
 
-# The second row stays, so the sweep deletes: a TRUNCATE would give way to a relay that holds the leaf for 100 ms.
-$node->value(q{INSERT INTO idem.outbox (topic, slot, created_at, published_at)
-	VALUES ('expired', (idem.outbox_slot() + 54) % 64, now() - interval '10 d', now() - interval '10 d'),
-		('t', (idem.outbox_slot() + 54) % 64, now() - interval '10 d', now());
+# The last row stays, so the sweep deletes: a TRUNCATE would give way to a relay that holds the leaf for 100 ms.
+$node->value(q{INSERT INTO idem.outbox (topic, partition_key, slot, created_at, published_at)
+	SELECT 'old', key, (idem.outbox_slot() + 54) % 64, now() - interval '10 d', now() - age::interval
+	FROM (VALUES ('expired', '10 d'), ('expired too', '9 d'), ('published late', '0')) AS old (key, age);
 	UPDATE idem.relay_report SET swept_at = now() - interval '1 d'});
 hide_event(3);
+my $old = q{SELECT string_agg(partition_key, ', ' ORDER BY partition_key) FROM idem.outbox WHERE topic = 'old'};
+my $recent = q{SELECT event_id FROM idem.outbox WHERE topic = 't' ORDER BY 1};
+my @recent = split /\n/, $node->value($recent);
+is($node->value($old), 'expired, expired too, published late', 'old events stay until the daily sweep');
 write_private($file, 'bootstrap.servers = ' . $kafka->brokers . "\n");
 $relay = Idem::Relay->start([ '--dbname', 'user=relay', '--kafka-config', $file ]);
 $relay->wait_logged(qr/the daily sweep has finished/);
-is($node->value('SELECT DISTINCT topic FROM idem.outbox'), 't', 'the daily sweep removes expired events, and no others');
+is($node->value($old), 'published late', 'it removes the expired events of a leaf, and not the one beside them');
+is_deeply([ split /\n/, $node->value($recent) ], \@recent, 'nor any of the ' . @recent . ' recent ones');
 wait_true('SELECT idem.relay_sweep_due(false) IS NULL');
 arrived('hidden', '1 2 3', 'and is followed by a full scan');
 
@@ -299,25 +304,40 @@ arrived('reload', '1 2', 'SIGHUP with a changed file: it is used');
 
 # ---- several instances ----
 
+sub lock_holders
+{
+	return $node->value(q{SELECT pid FROM pg_locks WHERE locktype = 'advisory' AND granted
+		AND (classid::bigint << 32 | objid::bigint) = idem.lock_key('relay', '', '')});
+}
+
 foreach my $signal (qw(TERM KILL), $ENV{IDEM_LONG} ? 'STOP' : ())
 {
 	my ($holder, $backend) = ($relay, $node->wait_new_worker(0));
 
 	$relay = relay();
 	$relay->wait_logged(qr/standing by/);
+	my $successor = wait_until('each instance has one backend', sub {
+		my @others = split /\n/, $node->value("SELECT pid FROM pg_stat_activity WHERE usename = 'relay' AND pid <> $backend");
+		return (@others == 1 && $others[0], "@others");
+	});
 	$node->value(event($signal, 1));
 	$node->wait_published;
 	is($node->relay_status->{pid}, $backend, "SIG$signal: a second instance stands by");
 	kill $signal, $holder->pid;
 	my $seconds = seconds_of(sub { $node->wait_new_worker($backend); $node->value(event($signal, 2)); $node->wait_published });
-	cmp_ok($seconds, '<', patience($signal eq 'STOP' ? 60 : 10), sprintf 'SIG%s: and takes over, after %.1f s', $signal, $seconds);
+	is(lock_holders(), $successor, "SIG$signal: and takes the lock over");
+	cmp_ok($seconds, '<', patience($signal eq 'STOP' ? 60 : 10), sprintf 'SIG%s: after %.1f s', $signal, $seconds) if $ENV{IDEM_LONG};
 	if ($signal eq 'STOP')
 	{
 		kill 'CONT', $holder->pid;
 		$holder->wait_logged(qr/lost the connection.*standing by/s);
 	}
 	$holder->end('TERM');
-	arrived($signal, '1 2', "SIG$signal: no event is lost");
+	$node->value(event($signal, 3));
+	arrived($signal, '1 2 3', "SIG$signal: no event is lost, and the successor publishes alone");
+	my %read_at = map { $_->{offset} => "$_->{key} $_->{value}" } read_topic($kafka, 't');
+	my @marks = split /\n/, $node->value("SELECT kafka_offset FROM idem.outbox WHERE partition_key = '$signal' ORDER BY seq");
+	is_deeply([ @read_at{@marks} ], [ map { "$signal $_" } 1 .. 3 ], "SIG$signal: the marks of both instances say where a consumer reads the events");
 }
 $relay->end('TERM');
 
