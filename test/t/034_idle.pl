@@ -72,12 +72,16 @@ sub blocks
 		FROM pg_statio_all_tables WHERE schemaname = 'idem' AND relname LIKE 'outbox%'});
 }
 
+sub marks { return $node->value(q{SELECT sum(n_tup_upd) FROM pg_stat_all_tables WHERE schemaname = 'idem' AND relname LIKE 'outbox%'}) }
+
 sub cost_of_50
 {
 	flush_statistics();
-	my $before = blocks();
+	my ($before, $marks) = (blocks(), marks());
 	emit_one() foreach 1 .. 50;
 	flush_statistics();
+	# The writer touches blocks too, but only the relay updates rows.
+	cmp_ok(marks(), '>', $marks, 'the statistics include the work of the relay');
 	return (blocks() - $before) / 50;
 }
 
@@ -122,6 +126,7 @@ cmp_ok($without, '<', 100, 'which are few');
 my $look = cost_of_prepared('SELECT 1', 0);
 cmp_ok($look, '<', 100, "a prepared transaction without events costs $look blocks");
 my $emits = cost_of_prepared(q{INSERT INTO idem.outbox (topic, payload) VALUES ('t', '1')}, 20);
+cmp_ok($emits, '>', 0, 'the blocks of prepared transactions are counted');
 cmp_ok($emits - $look, '<', $without * 2, "one with an event costs $emits");
 
 # Unpublished rows behind a parked one are passed once, and not with each event.

@@ -92,6 +92,7 @@ sub reads_little
 	}
 	wait_until("$name: the events are published", sub { return (is_published($last), $node->relay_status) });
 	my $read = rows_read() - $before;
+	cmp_ok($read, '>', 0, "$name: rows that are read are counted");
 	# A busy relay may do so now and then: "each time" is twenty times.
 	cmp_ok($read, '<', 10 * $published, "$name: the relay did not read all of the outbox each time ($read rows)");
 	return;
@@ -303,6 +304,7 @@ is($operator->try('SELECT idem_resume()')->{sqlstate}, '', 'and succeeds when th
 $_->quit foreach $operator, $changes;
 
 my $settings = $node->value(q{SELECT coalesce(idx_tup_fetch, 0) + seq_tup_read FROM pg_stat_all_tables WHERE schemaname = 'idem' AND relname = 'topic'});
+cmp_ok($settings, '>', 0, 'settings that are read are counted');
 cmp_ok($settings, '<', 2 * $published, "nor all settings each time ($settings rows)");
 
 # ---- event ids and settings ----
@@ -314,6 +316,7 @@ $hostile->query("INSERT INTO idem.outbox (event_id, topic, partition_key, payloa
 $hostile->query("INSERT INTO idem.outbox (event_id, topic, payload) SELECT '$id', 'compacted', '1' FROM generate_series(1, 100)");
 wait_until('they were refused', sub { my $n = $node->value(q{SELECT count(*) FROM idem.outbox WHERE topic = 'compacted' AND attempts > 0}); return ($n >= 100, $n) });
 $by_id = index_figure('idx_tup_read', 'event_id') - $by_id;
+cmp_ok($by_id, '>', 0, 'index entries that are read are counted');
 cmp_ok($by_id, '<', 50_000, "refusals read no other rows of the same event id ($by_id index entries)");
 $node->value(q{DELETE FROM idem.outbox WHERE topic IN ('compacted', 'hostile')});
 
@@ -328,7 +331,7 @@ my $took = seconds_of(sub {
 		$node->value("UPDATE idem.topic SET on_failure = '$policy' WHERE topic = 'hostile'");
 		emit('victim');
 	}
-	$scans = (index_figure('idx_scan', 'topic') - $scans) / 64;
+	$scans = wait_until('a read of the parked rows is counted', sub { return index_figure('idx_scan', 'topic') - $scans }) / 64;
 });
 cmp_ok($scans, '<=', $took + 2, "parked rows were read $scans times in $took seconds of changes");
 $node->value(q{DELETE FROM idem.outbox WHERE topic = 'hostile'});

@@ -48,10 +48,14 @@ sub without_worker
 
 $node->value(q{INSERT INTO idem.outbox (topic, partition_key, payload, published_at) SELECT 't', 'old' || i, '1', now() FROM generate_series(1, 30000) AS i; ANALYZE idem.outbox});
 publish($node, 'first');
-my $rows_read = q{SELECT sum(idx_tup_fetch + seq_tup_read) FROM pg_stat_all_tables WHERE relname ~ '^outbox_\d\d$'};
-my $before = without_worker($rows_read);
+my $counters = q{SELECT sum(idx_tup_fetch + seq_tup_read), sum(n_tup_upd) FROM pg_stat_all_tables WHERE relname ~ '^outbox_\d\d$'};
+my @before = split /\|/, without_worker($counters);
 publish($node, 'second');
-cmp_ok(without_worker($rows_read) - $before, '<', 3000, 'a successor skips published rows');
+my ($read, $marked) = map { $_ - shift @before } split /\|/, without_worker($counters);
+# The test reads rows too, but only the worker updates any.
+is($marked, 1, 'the statistics include the work of a successor');
+cmp_ok($read, '>', 0, 'and count the rows that are read');
+cmp_ok($read, '<', 3000, 'a successor skips published rows');
 like(slurp_file($node->logfile), qr/WARNING:  idem: database "post\*" of idem.databases/, 'a pattern gets a warning');
 
 without_worker(q{UPDATE idem.outbox SET published_at = NULL WHERE partition_key IN ('old5', 'old29990')});
