@@ -23,12 +23,44 @@ my $node = Idem::Cluster->start_new('main', kafka => $kafka, conf => "idem.relay
 my $worker = $node->wait_state('running')->{pid};
 my $session = $node->session;
 
-# One writer, so the order of seq is that of the commits.
+# One writer, so the order of seq is that of the commits.  The advisory lock holds it back.
 my $script = PostgreSQL::Test::Utils::tempdir() . '/load.sql';
-append_to_file($script, q{SELECT outbox_emit('t', 'k' || i % 5, 'e', to_jsonb(i)) FROM generate_series(1, 10) AS i});
+append_to_file($script, q{SELECT outbox_emit('t', 'k' || i % 5, 'e', to_jsonb(i)) FROM pg_advisory_xact_lock_shared(1), generate_series(1, 10) AS i});
 my $load = IPC::Run::start([ qw(pgbench -n -R 30 -T 7200 -f), $script, $node->connstr('postgres') ], '<', \undef, '>&', "$script.out");
 
 sub failures { return $session->query(q{SELECT value FROM idem.metrics WHERE name = 'idem_relay_program_failures_total'}) }
+
+sub published { return $session->query('SELECT count(published_at) FROM idem.outbox') }
+sub in_flight { return $node->relay_status->{in_flight} }
+sub burst { return $session->query(q{SELECT count(outbox_emit('t', 'burst' || i % 5, 'e', to_jsonb(i))) FROM generate_series(1, 200) AS i}) }
+
+# The signal comes wherever the program happens to be.
+sub hit_at_random
+{
+	my ($signal, $program) = @_;
+
+	burst();
+	return kill $signal, $program;
+}
+
+# The signal comes while the program has records that can't be acknowledged: all were sent after the broker froze.
+sub hit_in_flight
+{
+	my ($signal, $program) = @_;
+
+	$session->query('SELECT pg_advisory_lock(1)');
+	$node->wait_published;
+	wait_until('nothing is in flight', sub { my $seen = in_flight(); return ($seen eq '0', $seen) });
+	my $published = published();
+	$kafka->freeze;
+	burst();
+	$session->query('SELECT pg_advisory_unlock(1)');
+	my $records = wait_until('records are in flight', \&in_flight);
+	kill $signal, $program;
+	wait_until('the program has stopped or is gone', sub { return is_stopped($program) });
+	is(published(), $published, "SIG$signal hit $records records in flight, none of them acknowledged");
+	return $kafka->thaw;
+}
 
 my @expected;
 foreach my $fault (1 .. $faults)
@@ -39,8 +71,9 @@ foreach my $fault (1 .. $faults)
 	wait_until('the program publishes', sub { return $session->query("SELECT published_at FROM idem.outbox WHERE event_id = '$id'") });
 	my @programs = children_of($node->relay_process);
 	is(scalar @programs, 1, "fault $fault, SIG$signal: the worker has one program, and no zombie");
-	$session->query(q{SELECT count(outbox_emit('t', 'burst' || i % 5, 'e', to_jsonb(i))) FROM generate_series(1, 200) AS i});
-	kill $signal, @programs;
+	# The first three faults are one of each signal.
+	my $hit = ($fault - 1) % 5 < 3 ? \&hit_in_flight : \&hit_at_random;
+	$hit->($signal, $programs[0]);
 	push @expected, $cause{$signal};
 	wait_until('the failure is counted', sub { return failures() >= $fault });
 }

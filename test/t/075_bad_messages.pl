@@ -86,16 +86,35 @@ $program =~ s/'kafka1:9092'/'$brokers', 'group.instance.id': 'only'/;
 $program =~ s/'dbname=wallet'/"$database"/;
 $program =~ s/event_type=/max_attempts=2, event_type=/;
 
+# Advisory locks stop the consumer at an event: (1, n) in its effect, and (2, n) in its COMMIT.  The server completes
+# that COMMIT without its client, so the event has its effect, and Kafka delivers it again.
+$node->value(<<'END');
+CREATE FUNCTION hold() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_advisory_xact_lock_shared(TG_ARGV[0]::integer, NEW.n); RETURN NULL; END $$;
+CREATE TRIGGER in_effect AFTER INSERT ON effect FOR EACH ROW EXECUTE FUNCTION hold(1);
+CREATE CONSTRAINT TRIGGER in_commit AFTER INSERT ON effect INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION hold(2)
+END
+my $locker = $node->session;
 foreach my $kill (1 .. $kills)
 {
-	my $before = $node->value('SELECT count(*) FROM effect');
-	my $goal = $before + int($events / $kills / 2);
+	my $event = ($kill - 0.5) * $events / $kills + 1;
+	my ($lock, $place, $last) = $kill % 2 ? (1, 'effect', $event - 1) : (2, 'COMMIT', $event);
+	my $waiting = q{pg_locks WHERE locktype = 'advisory' AND NOT granted AND } . $locker->pid . ' = ANY (pg_blocking_pids(pid))';
 
+	$locker->query("SELECT pg_advisory_lock($lock, $event)");
 	start('-c', $program);
-	reach('effect', $goal < $events * 0.99 ? $goal : $before);
-	note "kill $kill after at least $goal effects";
+	# in steps, so that a slow consumer shows progress
+	reach('effect', scalar grep { $_ % 100 != 50 } 0 .. $event - 1);
+	reach($waiting, 1);
 	crash();
+	my $backend = $node->value("SELECT pid FROM $waiting");
+	is($node->value("SELECT backend_xid IS NOT NULL FROM pg_stat_activity WHERE pid = $backend"), 't', "kill $kill hit a transaction that has written");
+	$locker->query('SELECT pg_advisory_unlock_all()');
+	wait_until('its backend has ended', sub { return !$node->value("SELECT count(*) FROM pg_stat_activity WHERE pid = $backend") });
+	is_deeply([ split /\n/, $node->value('SELECT n FROM effect ORDER BY n') ], [ grep { $_ % 100 != 50 } 0 .. $last ],
+		"kill $kill, in the $place of event $event: the effects are those up to $last");
 }
+$locker->quit;
+$node->value('DROP FUNCTION hold CASCADE');
 
 # The second group replays from offset 0.  A last bad message tells when a group has read everything.
 my $letters = $events / 100;
