@@ -214,6 +214,61 @@ is(scalar(() = delivered($kafka, 't')), $sent, 'a paused relay sends nothing whe
 $primary->value('SELECT idem_resume()');
 released_ok(200, 'after the pause');
 
+# ---- two standbys: ANY and FIRST ----
+
+my $second = standby_of($primary, 'second');
+$second->start;
+# A standby that is behind stays connected, however long that takes.
+configure('wal_sender_timeout', '0');
+
+# Writes an event while one standby receives nothing, and the other has it.  Returns the stopped WAL receiver.
+sub emit_without
+{
+	my ($behind, $names) = @_;
+	my $states = $names =~ /^ANY/ ? 'quorum quorum' : 'sync potential';
+
+	configure('synchronous_standby_names', $names);
+	wait_until("the standbys are $states", sub {
+		my $seen = $primary->value(q{SELECT string_agg(sync_state, ' ' ORDER BY application_name) FROM pg_stat_replication WHERE state = 'streaming'});
+		return ($seen eq $states, $seen);
+	});
+	my $receiver = $behind->value('SELECT pid FROM pg_stat_wal_receiver');
+	kill 'STOP', $receiver;
+	wait_until('the WAL receiver has stopped', sub { return is_stopped($receiver) });
+	$primary->value($EMIT);
+	my $written = $primary->lsn('flush');
+	wait_until('the other standby has the event', sub { return $primary->value("SELECT count(*) FROM pg_stat_replication WHERE flush_lsn >= '$written'") });
+	return $receiver;
+}
+
+foreach my $case ([ 'ANY 1', $standby ], [ 'ANY 1', $second ], [ 'FIRST 1', $standby ])
+{
+	my ($method, $behind) = @$case;
+	my $name = "$method (second, standby) without " . $behind->name;
+	my $receiver = emit_without($behind, "$method (second, standby)");
+
+	released_ok(1, $name);
+	is($primary->value("SET synchronous_commit = on; $replay"), 'REPLAY', "$name: a replay is answered");
+	kill 'CONT', $receiver;
+}
+foreach my $method ('ANY 2', 'FIRST 1')
+{
+	my $name = "$method (second, standby) without second";
+	my $receiver = emit_without($second, "$method (second, standby)");
+	my $replaying = waiting($replay);
+
+	held_ok($name);
+	ok(!$replaying->answered, "$name: a replay is held back");
+	kill 'CONT', $receiver;
+	is($replaying->answer->{output}, 'REPLAY', "$method: and answered when second has caught up");
+	released_ok(1, "$method: second has caught up");
+	$replaying->quit;
+}
+$second->stop;
+$primary->value($EMIT);
+released_ok(1, 'FIRST 1: the next standby replaces one that has left');
+configure('synchronous_standby_names', '*');
+
 # ---- promotions ----
 
 # More claims than a sequence logs in advance.  Returns the last attempt number.
