@@ -26,6 +26,40 @@ BEGIN
 END
 $$;
 
+-- What the plain SQL install has no place for.
+DO $$
+DECLARE
+	retentions	text;
+	others		text;
+BEGIN
+	IF (SELECT target FROM move) <> 'plain' THEN
+		RETURN;
+	END IF;
+	IF EXISTS (SELECT FROM pg_extension WHERE extname = 'idem_compat') THEN
+		RAISE EXCEPTION 'the plain SQL install has no counterpart of the extension idem_compat'
+			USING ERRCODE = 'dependent_objects_still_exist',
+				HINT = 'Port the programs of 0.1.0 first, and then run DROP EXTENSION idem_compat and DROP SCHEMA idem_compat.';
+	END IF;
+
+	-- A SET still chooses the lease.
+	SELECT string_agg(described, ', ') FILTER (WHERE name LIKE '%retention'),
+		string_agg(described, ', ') FILTER (WHERE name NOT LIKE '%retention')
+	INTO retentions, others
+	FROM pg_db_role_setting, unnest(setconfig) AS setting, lower(split_part(setting, '=', 1)) AS name,
+		format('%s for role %s', setting, setrole::regrole) AS described
+	WHERE setrole <> 0 AND setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))
+		AND name LIKE 'idem.%' AND name <> 'idem.lease';
+	IF retentions IS NOT NULL THEN
+		RAISE EXCEPTION 'the plain SQL install would ignore the retention of a role: %', retentions
+			USING ERRCODE = 'object_not_in_prerequisite_state',
+				HINT = 'Set the longest retention with ALTER DATABASE ... SET, and remove the others with ALTER ROLE ... RESET.';
+	ELSIF others IS NOT NULL THEN
+		RAISE WARNING 'the plain SQL install will ignore settings of roles: %', others
+			USING HINT = 'It has one value for all roles, in idem.settings.';
+	END IF;
+END
+$$;
+
 -- Every table but those with the bookkeeping of one form.  One that the other form lacks is an error, as is such a column.
 CREATE TEMP TABLE moved ON COMMIT DROP AS
 	SELECT relname AS name, relkind = 'S' AS is_sequence, string_agg(quote_ident(attname), ', ') AS columns
@@ -42,10 +76,13 @@ SELECT target = 'plain' AS to_plain FROM move \gset
 	SELECT FROM idem.setting('lease') \gset
 	CREATE TEMP TABLE settings ON COMMIT DROP AS
 		SELECT substr(name, 6) AS name, current_setting(name) AS value, source FROM pg_settings WHERE name LIKE 'idem.%' AND setting <> boot_val;
+	SELECT extnamespace::regnamespace AS schema FROM pg_extension WHERE extname = 'idem' \gset
 	DROP EXTENSION idem;
 	SET LOCAL ROLE :"owner";
 	\i idem-plain.sql
 	RESET ROLE;
+	SELECT idem.require('the schema of idem-plain.sql', to_regprocedure(:'schema' || '.idem_uuid7()') IS NOT NULL,
+		format('The functions of idem are in schema %1$s, and must stay there: make idem-plain.sql IDEM_SCHEMA=%1$s.', :'schema')) \gset
 	SELECT idem.plain_version() AS version \gset
 	INSERT INTO idem.settings SELECT name, value FROM settings WHERE idem.setting_definitions() ? name;
 	SELECT format('ALTER DATABASE %I RESET idem.%I', current_database(), name) FROM settings WHERE source = 'database' \gexec

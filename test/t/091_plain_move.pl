@@ -86,6 +86,15 @@ sub refuses
 my ($to_plain, $to_extension) = split /\n/, (blocks('Move between the forms'))[0];
 refuses($to_extension, qr/cannot be moved as asked/);
 refuses($to_plain =~ s/shop_owner/shop_app/r, qr/permission denied/);
+shop('CREATE EXTENSION idem_compat');
+refuses($to_plain, qr/DROP EXTENSION idem_compat/);
+shop('DROP EXTENSION idem_compat; DROP SCHEMA idem_compat');
+foreach my $role ('shop_app', 'shop_app IN DATABASE shop')
+{
+	shop("ALTER ROLE $role SET idem.record_retention = '200d'");
+	refuses($to_plain, qr/ignore the retention of a role: idem.record_retention=200d for role shop_app/);
+	shop("ALTER ROLE $role RESET idem.record_retention");
+}
 keeps_all('to plain', $to_plain);
 is(shop(q{SELECT nspowner::regrole, EXISTS (SELECT FROM pg_extension WHERE extname = 'idem') FROM pg_namespace WHERE nspname = 'idem'}),
 	'shop_owner|f', 'the owner has it, and the extension is gone');
@@ -102,5 +111,19 @@ refuses($to_extension, qr/column "mine"/);
 shop('ALTER TABLE idem.topic DROP mine');
 keeps_all('to the extension', $to_extension);
 is(shop(q{SELECT to_regclass('idem.settings'), extname FROM pg_extension WHERE extname = 'idem'}), '|idem', 'the plain install is gone');
+
+# ---- an extension in another schema, and a role's setting that is no retention ----
+
+$node->value('CREATE DATABASE other OWNER shop_owner');
+$node->safe_psql('other', 'CREATE SCHEMA app AUTHORIZATION shop_owner; CREATE EXTENSION idem SCHEMA app; ALTER ROLE shop_app SET idem.max_tries = 3');
+my $move_other = $to_plain =~ s/-d shop/-d other/r;
+my $schemas = q{SELECT pronamespace::regnamespace, probin IS NULL FROM pg_proc WHERE proname = 'idem_uuid7'};
+like(failure($move_other), qr/make idem-plain.sql IDEM_SCHEMA=app/, 'refused: a file for another schema');
+is($node->safe_psql('other', $schemas), 'app|f', 'and the extension stays');
+unlink "$folder/idem-plain.sql";
+append_to_file("$folder/idem-plain.sql", $node->plain_sql('app'));
+is(failure("$move_other 2>warnings"), '', 'a file for its schema moves it');
+is($node->safe_psql('other', $schemas), 'app|t', 'and the functions stay there');
+like(slurp_file("$folder/warnings"), qr/WARNING: .* ignore settings of roles: idem.max_tries=3 for role shop_app/, "a role's setting gets a warning");
 
 done_testing();
