@@ -93,6 +93,7 @@ DO $$ BEGIN IF to_regclass('idem.outbox') IS NULL THEN
 		attempts		integer NOT NULL DEFAULT 0,
 		parked_at		timestamptz,
 		last_error		text,
+		-- plain: xid	xid8 NOT NULL DEFAULT pg_current_xact_id(),
 		PRIMARY KEY (seq, slot)
 	) PARTITION BY LIST (slot);
 

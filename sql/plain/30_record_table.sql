@@ -30,7 +30,8 @@ END
 $$;
 
 -- Callers act on a committed record, so it must survive a crash.  The trigger is deferred, because the caller may
--- turn synchronous_commit off after its last call.
+-- turn synchronous_commit off after its last call.  It does not fire for replicated rows: since PostgreSQL 16, an
+-- apply worker can't run deferred triggers.
 CREATE OR REPLACE FUNCTION idem.commit_durably() RETURNS trigger
 	LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -51,7 +52,6 @@ BEGIN
 	) THEN
 		CREATE CONSTRAINT TRIGGER commit_durably AFTER INSERT OR UPDATE OF state ON idem.idempotency
 			INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION idem.commit_durably();
-		ALTER TABLE idem.idempotency ENABLE ALWAYS TRIGGER commit_durably;
 	END IF;
 END
 $$;

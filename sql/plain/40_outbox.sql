@@ -200,7 +200,6 @@ BEGIN
 	IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = 'idem.outbox'::regclass AND tgname = 'commit_durably') THEN
 		CREATE CONSTRAINT TRIGGER commit_durably AFTER INSERT ON idem.outbox
 			INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION idem.commit_durably();
-		ALTER TABLE idem.outbox ENABLE ALWAYS TRIGGER commit_durably;
 	END IF;
 END
 $$;

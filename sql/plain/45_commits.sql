@@ -10,7 +10,6 @@ BEGIN
 	IF to_regclass('idem.relay_note') IS NULL THEN
 		-- The CHECK skips published rows without a call, which keeps marks cheap.
 		ALTER TABLE idem.outbox
-			ADD xid xid8 NOT NULL DEFAULT pg_current_xact_id(),
 			DROP CONSTRAINT outbox_valid,
 			ADD CONSTRAINT outbox_valid CHECK (
 				published_at IS NOT NULL
@@ -35,14 +34,27 @@ COMMENT ON COLUMN idem.relay_note.what
 	IS 'what to read again: row; holds (also parked rows and pauses); '
 		'discarded (also missing topics); settings; all';
 
+-- The triggers below also fire for replicated rows.  A subscriber that defaults to read-only applies those, but can
+-- write nothing else.  No relay runs there until idem_resume(), which has it read everything.
+CREATE OR REPLACE FUNCTION idem.note_change(what text, slot smallint DEFAULT NULL, seq bigint DEFAULT NULL) RETURNS void
+	LANGUAGE plpgsql VOLATILE
+AS $$
+BEGIN
+	IF NOT current_setting('transaction_read_only')::boolean THEN
+		INSERT INTO idem.relay_note (what, slot, seq) VALUES (what, slot, seq);
+	END IF;
+END
+$$;
+COMMENT ON FUNCTION idem.note_change(text, smallint, bigint) IS 'internal: tells the relay what a trigger has seen';
+
 CREATE OR REPLACE FUNCTION idem.event_changed() RETURNS trigger
 	LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
 	PERFORM idem.durable();
 	-- The relay knows which rows it parks.
-	INSERT INTO idem.relay_note (what, slot, seq)
-	VALUES (CASE current_setting('idem_relay.writes', true) WHEN 'on' THEN 'row' ELSE 'holds' END, NEW.slot, NEW.seq);
+	PERFORM idem.note_change(
+		CASE current_setting('idem_relay.writes', true) WHEN 'on' THEN 'row' ELSE 'holds' END, NEW.slot, NEW.seq);
 	RETURN NULL;
 END
 $$;
@@ -52,7 +64,7 @@ CREATE OR REPLACE FUNCTION idem.parked_deleted() RETURNS trigger
 	LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-	INSERT INTO idem.relay_note (what) VALUES ('holds');
+	PERFORM idem.note_change('holds');
 	RETURN NULL;
 END
 $$;
@@ -61,7 +73,7 @@ CREATE OR REPLACE FUNCTION idem.topic_changed() RETURNS trigger
 	LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-	INSERT INTO idem.relay_note (what) VALUES ('settings');
+	PERFORM idem.note_change('settings');
 	RETURN NULL;
 END
 $$;

@@ -141,7 +141,7 @@ BEGIN
 	END IF;
 	PERFORM setval('idem.resolution_resolution_id_seq', max(resolution_id))
 	FROM idem.resolution
-	HAVING max(resolution_id) > (SELECT last_value FROM idem.resolution_resolution_id_seq);
+	HAVING max(resolution_id) > (SELECT last_value - (NOT is_called)::integer FROM idem.resolution_resolution_id_seq);
 	DELETE FROM idem.installation
 	WHERE (installed_at, database) <> (
 		SELECT installed_at, database FROM idem.installation ORDER BY 1 DESC, 2 DESC LIMIT 1);
@@ -165,8 +165,8 @@ BEGIN
 			USING ERRCODE = 'object_not_in_prerequisite_state',
 				HINT = 'To remove the mark, the owner runs DELETE FROM idem.paused WHERE reason = ''tests''.';
 	END IF;
-	-- A restore may have loaded rows before it created the triggers.
-	INSERT INTO idem.relay_note (what) VALUES (CASE WHEN copied THEN 'all' ELSE 'holds' END);
+	-- Rows may have come without notes: in a restore before the triggers, or on a read-only subscriber.
+	INSERT INTO idem.relay_note (what) VALUES (CASE WHEN topic IS NULL THEN 'all' ELSE 'holds' END);
 	FOR ended IN
 		DELETE FROM idem.paused AS p WHERE p.topic IS NOT DISTINCT FROM idem_resume.topic RETURNING *
 	LOOP

@@ -7,6 +7,8 @@ DECLARE
 	callers_path	CONSTANT pg_catalog.text := pg_catalog.current_setting('search_path');
 	callers_strings	CONSTANT pg_catalog.text := pg_catalog.current_setting('standard_conforming_strings');
 	callers_level	CONSTANT pg_catalog.text := pg_catalog.current_setting('client_min_messages');
+	version			CONSTANT pg_catalog.int4[] := pg_catalog.string_to_array('@version@', '.');
+	installed		pg_catalog.int4[];		-- NULL: this is a first install
 	existing		pg_catalog.text[] := '{}';
 	statement		pg_catalog.text;
 	hint			pg_catalog.text;
@@ -27,7 +29,9 @@ BEGIN
 		IF (SELECT pg_get_userbyid(nspowner) FROM pg_namespace WHERE nspname = 'idem') <> current_user THEN
 			RAISE EXCEPTION 'only the owner of schema "idem" can update idem'
 				USING ERRCODE = 'insufficient_privilege', HINT = 'Log in as that role, or use SET ROLE.';
-		ELSIF string_to_array(idem.plain_version(), '.')::integer[] > string_to_array('@version@', '.')::integer[] THEN
+		END IF;
+		installed := string_to_array(idem.plain_version(), '.');
+		IF installed > version THEN
 			RAISE EXCEPTION 'this database has idem %, which is newer than @version@', idem.plain_version()
 				USING ERRCODE = 'object_not_in_prerequisite_state', HINT = 'Run the file of that version, or of a later one.';
 		ELSIF to_regprocedure('@extschema@.idem_uuid7()') IS NULL THEN
@@ -36,6 +40,12 @@ BEGIN
 					HINT = 'Make this file with the IDEM_SCHEMA of the first install. If that schema was dropped, start over with DROP SCHEMA idem CASCADE, which deletes all records and events.';
 		END IF;
 		existing := ARRAY(SELECT object FROM idem.objects());
+	END IF;
+
+	IF installed < version THEN
+@before_update@@migrations@
+		-- What a migration has dropped is new when the parts create it again.
+		existing := ARRAY(SELECT object FROM idem.objects() WHERE object = ANY (existing));
 	END IF;
 @files@
 	-- New objects lose what ALTER DEFAULT PRIVILEGES gave them.  The others keep their grants.
@@ -46,6 +56,9 @@ BEGIN
 	LOOP
 		EXECUTE statement;
 	END LOOP;
+	IF installed < version THEN
+@after_update@
+	END IF;
 @privileges@
 	PERFORM set_config('standard_conforming_strings', callers_strings, true), set_config('client_min_messages', callers_level, true),
 		set_config('search_path', callers_path, true);

@@ -12,8 +12,11 @@ BEGIN
 		SELECT DISTINCT format('GRANT EXECUTE ON ROUTINE %s TO %s%s', p.oid::regprocedure,
 			coalesce(nullif(a.grantee, 0)::regrole::text, 'PUBLIC'), CASE WHEN a.is_grantable THEN ' WITH GRANT OPTION' END)
 		FROM pg_proc AS p
+		-- extension only
 		JOIN pg_depend AS d ON d.classid = 'pg_proc'::regclass AND d.objid = p.oid AND d.deptype = 'e'
 		JOIN pg_extension AS e ON d.refclassid = 'pg_extension'::regclass AND d.refobjid = e.oid AND e.extname = 'idem'
+		-- end of extension only
+		-- plain: JOIN idem.routines() AS member (oid) USING (oid)
 		JOIN idem.routines_before AS b ON CASE WHEN p.oid IN (SELECT routine FROM idem.routines_before) THEN p.oid = b.routine
 			ELSE p.proname = b.name OR (b.name, p.proname) IN (
 				('idem_grant', 'grant_rights'),
@@ -21,7 +24,10 @@ BEGIN
 				('idem_hash_key_import', 'hash_key_import'),
 				('idem_hash_key_retire', 'hash_key_retire'),
 				('outbox_valid', 'outbox_next_seq'),
-				('relay_state', 'outbox_waiting'))
+				('relay_state', 'outbox_waiting'),
+				('relay_start', 'relay_accepts'),
+				('relay_start', 'relay_protocol'),
+				('idem_health', 'relay_mismatch'))
 			END,
 		aclexplode(b.acl) AS a
 		WHERE a.grantee <> b.owner
@@ -32,6 +38,7 @@ END
 $$;
 DROP TABLE idem.routines_before;
 
+-- extension only
 -- A GRANT or REVOKE in this script records the object's whole ACL as what CREATE EXTENSION gives, and pg_dump
 -- leaves that out.  So the entries of users' roles are taken out of the record, or the next dump would lose them.
 WITH members AS (
@@ -52,3 +59,4 @@ UPDATE pg_init_privs SET initprivs = ARRAY(
 	WHERE EXISTS (SELECT FROM aclexplode(ARRAY[item]) WHERE grantee IN (grantor, 'pg_monitor'::regrole) OR (grantee = 0 AND for_public)
 		OR item = makeaclitem('pg_database_owner'::regrole, grantor, for_owner, false)))
 FROM members WHERE classoid = classid AND objoid = objid AND objsubid = 0;
+-- end of extension only

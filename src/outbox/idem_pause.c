@@ -62,7 +62,7 @@
 #define SET_ATTEMPT		"SELECT setval('idem.attempt', $1) WHERE $1 > " LAST_ATTEMPT
 #define SET_RESOLUTION \
 	"SELECT setval('idem.resolution_resolution_id_seq', max(resolution_id)) FROM idem.resolution" \
-	" HAVING max(resolution_id) > (SELECT last_value FROM idem.resolution_resolution_id_seq)"
+	" HAVING max(resolution_id) > (SELECT last_value - (NOT is_called)::integer FROM idem.resolution_resolution_id_seq)"
 
 /* Runs a statement with parameters of type bigint.  Returns the bigint of its first row, or 0. */
 static int64

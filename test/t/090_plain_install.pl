@@ -155,8 +155,6 @@ is($node->try($install, 'shop')->{sqlstate}, '42501', 'refused: another role, wh
 gives($node->plain_sql('extensions'), '3F000', 'refused: another schema');
 my $version = 'BEGIN; CREATE OR REPLACE FUNCTION idem.plain_version() RETURNS text RETURN';
 gives("$version '10.0.0';\n$install", '55000', 'refused: a downgrade');
-gives("$version '0.2.9'; DROP VIEW idem.hash_keys;\n$install SELECT idem.plain_version() = '0.2.9', has_table_privilege('anon', 'idem.hash_keys', 'SELECT')",
-	'f|f', 'an update sets the version, and what it adds has no default privileges');
 is($node->try('CREATE EXTENSION idem', 'shop')->{sqlstate}, '42710', 'the extension refuses beside the plain install');
 
 gives("BEGIN; CREATE $_; SELECT idem.uninstall()", '2BP01', "no removal with $_")

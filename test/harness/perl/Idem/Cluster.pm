@@ -45,11 +45,12 @@ INIT
 #	plain => 1			the plain SQL install instead of the extension, and nothing preloaded; IDEM_PLAIN is the default.
 #						With kafka, idem-relay serves the database postgres, and logs to the server's log.
 #	tells_waits => 1	its log tells who waits for a lock: waits_told()
+#	installation => $dir	the folder with another server's bin, in place of that in PATH
 #	conf => 'lines'		more of postgresql.conf, wins over ours
 sub start_new
 {
 	my ($class, $name, %options) = @_;
-	my $node = $class->new($name);
+	my $node = $class->new($name, install_path => $options{installation});
 
 	$node->{plain} = $options{plain} // $ENV{IDEM_PLAIN};
 	$options{preload} = 0 if $node->{plain};
