@@ -22,11 +22,12 @@
 #define GAP				50
 
 #define POLL \
-	"SELECT backend, outbox, seen, slot, horizon, everywhere, last_seq FROM idem.relay_poll($1, $2, $3)"
+	"SELECT backend, outbox, seen, slot, horizon, everywhere, last_seq, idem.relay_protocol()" \
+	" FROM idem.relay_poll($1, $2, $3)"
 
 enum
 {
-	POLL_BACKEND, POLL_OUTBOX, POLL_SEEN, POLL_SLOT, POLL_HORIZON, POLL_EVERYWHERE, POLL_LAST_SEQ
+	POLL_BACKEND, POLL_OUTBOX, POLL_SEEN, POLL_SLOT, POLL_HORIZON, POLL_EVERYWHERE, POLL_LAST_SEQ, POLL_PROTOCOL
 };
 
 #define LOCK_LEAVES		"SELECT idem.relay_lock(slot, true) FROM generate_series($1::integer, $2) AS slot"
@@ -200,6 +201,8 @@ commits_poll(RelayWorker *w, bool in_transaction)
 	db_require_lock(db_int(poll, 0, POLL_BACKEND) == commits.backend);
 	if ((uint32_t) db_int(poll, 0, POLL_OUTBOX) != w->outbox)
 		process_restart();		/* idem was dropped and installed again */
+	if (db_int(poll, 0, POLL_PROTOCOL) != RELAY_PROTOCOL)
+		process_restart();		/* idem was updated: the start says so, and exits */
 
 	seen = PQgetvalue(poll, 0, POLL_SEEN);
 	if (strcmp(seen, commits.seen) != 0)

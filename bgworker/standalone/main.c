@@ -38,11 +38,19 @@ enum
 	INSTALL_DATABASE, INSTALL_HAS_EXTENSION, INSTALL_HAS_SCHEMA
 };
 
-#define READ_VERSION	"SELECT idem.plain_version()"
+/* release 0.3.0 has no protocol */
+#define READ_VERSION	"SELECT idem.plain_version(), to_regprocedure('idem.relay_accepts(integer)') IS NOT NULL"
 
 enum
 {
-	VERSION_TEXT
+	VERSION_TEXT, VERSION_HAS_PROTOCOL
+};
+
+#define OFFER_PROTOCOL	"SELECT idem.relay_accepts($1)"
+
+enum
+{
+	OFFER_ACCEPTED
 };
 
 /* holder is the pid of the session that has the relay's lock, and backend that of this one */
@@ -183,7 +191,6 @@ static void
 check_install(RelayWorker *w)
 {
 	PGresult   *found;
-	const char *version;
 
 	db_begin(false);
 	found = db_run(FIND_INSTALL, NO_LEAF, DB_NONE);
@@ -194,13 +201,27 @@ check_install(RelayWorker *w)
 	if (!db_int(found, 0, INSTALL_HAS_SCHEMA))
 		relay_host_log(RELAY_FATAL, relay_format("idem is not installed in database \"%s\"", w->database), NULL,
 					   "Check --dbname, or run idem-plain.sql there.");
+	db_commit();
+}
 
-	db_queue(READ_VERSION, NO_LEAF, DB_NONE);
-	version = PQgetvalue(db_commit(), 0, VERSION_TEXT);
-	if (strcmp(version, IDEM_VERSION) != 0)
+/* Exits if the SQL has another protocol.  The database then shows the mismatch in its status. */
+static void
+check_protocol(void)
+{
+	PGresult   *found;
+	char		version[32];
+	bool		accepted = false;
+
+	db_begin(false);
+	found = db_run(READ_VERSION, NO_LEAF, DB_NONE);
+	relay_host_clip(version, PQgetvalue(found, 0, VERSION_TEXT), sizeof(version));
+	if (db_int(found, 0, VERSION_HAS_PROTOCOL))
+		accepted = db_int(db_run(OFFER_PROTOCOL, NO_LEAF, DB_WITH(DB_NUMBER(RELAY_PROTOCOL))), 0, OFFER_ACCEPTED);
+	db_commit();
+	if (!accepted)
 		relay_host_log(RELAY_FATAL,
-					   relay_format("the database has idem %s, and this program is of " IDEM_VERSION, version), NULL,
-					   "Use idem-plain.sql and idem-relay of the same version.");
+					   relay_format("the database has idem %s, and this program is of " IDEM_VERSION, version),
+					   "Their protocols differ.", "Use idem-plain.sql and idem-relay of the same release.");
 }
 
 /* Early, so that an instance that stands by does not fail only when it is needed. */
@@ -226,6 +247,7 @@ take_lock(void)
 		PGresult   *start;
 		int64_t		holder;
 
+		check_protocol();		/* each time, so that an update is noticed before this instance is needed */
 		db_begin(false);
 		db_queue(TAKE_LOCK, NO_LEAF, DB_NONE);
 		start = db_commit();

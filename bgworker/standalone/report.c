@@ -178,6 +178,7 @@ put_report(FILE *json, const RelayWorker *w)
 	put_time(json, "started_at", figures->started_at);
 	put_time(json, "last_published_at", figures->last_published_at);
 	put_time(json, "last_error_at", figures->last_error_at);
+	put_count(json, "protocol", RELAY_PROTOCOL);
 	put_count(json, "in_flight", figures->in_flight);
 	put_count(json, "published", figures->published);
 	put_count(json, "unmarked", figures->unmarked);

@@ -16,6 +16,9 @@
 #define lengthof(array)		(sizeof(array) / sizeof((array)[0]))
 #endif
 
+/* the version of the interface with the SQL: see idem.relay_protocol in sql/plain/70_status.sql */
+#define RELAY_PROTOCOL		1
+
 /* ---- standalone/process.c ---- */
 
 typedef struct RelayOptions

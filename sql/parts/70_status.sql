@@ -102,7 +102,16 @@ COMMENT ON COLUMN idem.stopped_topics.next_try IS 'when the relay tries the topi
 CREATE OR REPLACE VIEW idem.relay_status AS
 	SELECT current_database() AS database, r.pid,
 		CASE WHEN p.reason IS NULL THEN r.state ELSE 'paused' END AS state,
-		coalesce(p.hint, r.hint, (
+		coalesce(
+			-- extension only
+			-- An older library may not know that it is.  Those before 0.4.0 lack the setting.
+			(SELECT format('This database has idem %s, and this server has loaded an older library. Install the new files here, and restart the server.', extversion COLLATE "default")
+			FROM pg_extension
+			WHERE extname = 'idem' AND string_to_array(extversion, '.')::integer[] >
+				string_to_array(coalesce(current_setting('idem.library_version', true), '0'), '.')::integer[]),
+			-- end of extension only
+			-- plain: CASE r.state WHEN 'misconfigured' THEN r.hint END,
+			p.hint, r.hint, (
 			SELECT format('Paused by idem_pause: topic %s. SELECT idem_resume(topic => ...) ends the pause.', string_agg(DISTINCT topic, ', '))
 			FROM idem.paused HAVING count(topic) > 0)) AS hint,
 		r.brokers, r.librdkafka, r.started_at, r.in_flight, r.published, r.failed, r.last_published_at,
@@ -152,7 +161,8 @@ COMMENT ON COLUMN idem.relay_status.stalled IS 'for how long events have waited 
 
 -- idem_health(max_age, each_topic) -> void
 --
--- For scripts: raises an error if events wait and none is published, or if Citus manages a table of idem.
+-- For scripts: raises an error if events wait and none is published, if Citus manages a table of idem, or if the
+-- library or idem-relay does not match this SQL.
 --
 --	max_age		for how long that is no error, 0 or more.  It is an error at once if the relay is paused,
 --				misconfigured, not enabled, not preloaded or without brokers: then somebody has to act
@@ -160,7 +170,7 @@ COMMENT ON COLUMN idem.relay_status.stalled IS 'for how long events have waited 
 --				a load balancer: one event with a misspelt topic would take the database out of service
 --
 -- Raises ID007, with the reason and what to do; 22004, 22023.  On a standby there is nothing to
--- publish, and no error.
+-- publish, so no event counts as waiting.
 CREATE OR REPLACE FUNCTION @extschema@.idem_health(max_age interval DEFAULT '1 minute', each_topic boolean DEFAULT false) RETURNS void
 	LANGUAGE plpgsql VOLATILE PARALLEL SAFE SET search_path = pg_catalog, pg_temp
 AS $$
@@ -187,6 +197,18 @@ BEGIN
 		END IF;
 	END IF;
 	SELECT * INTO relay FROM idem.relay_status;
+	-- extension only
+	-- As in the view.  A new function for both would be denied to the roles of an earlier release's dump.
+	IF (SELECT string_to_array(extversion, '.')::integer[] >
+			string_to_array(coalesce(current_setting('idem.library_version', true), '0'), '.')::integer[]
+		FROM pg_extension WHERE extname = 'idem')
+	THEN
+		RAISE EXCEPTION 'the library of idem is older than its SQL' USING ERRCODE = 'ID007', HINT = relay.hint;
+	END IF;
+	-- end of extension only
+	-- plain: IF idem.relay_mismatch() IS NOT NULL THEN
+	-- plain: 	RAISE EXCEPTION 'idem-relay and the SQL of idem do not match' USING ERRCODE = 'ID007', HINT = relay.hint;
+	-- plain: END IF;
 	IF relay.waiting > 0 AND (relay.stalled > max_age OR
 		-- plain: relay.state = 'not running' OR
 		relay.state IN ('paused', 'misconfigured', 'no brokers', 'not enabled', 'not preloaded')) THEN

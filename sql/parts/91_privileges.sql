@@ -40,6 +40,7 @@ GRANT EXECUTE ON FUNCTION idem.id_in(cstring), idem.id_from_bytes(bytea), idem.i
 GRANT USAGE ON SCHEMA idem TO pg_monitor;
 GRANT SELECT ON idem.relay_status, idem.stopped_topics, idem.metrics, idem.paused TO pg_monitor;
 GRANT EXECUTE ON FUNCTION idem.relay_state(), idem.relay_figures(), idem.relay_stopped(), idem.outbox_waiting(), idem.outbox_parked(), idem.kept_leaves(), @extschema@.idem_health(interval, boolean) TO pg_monitor;
+-- plain: GRANT EXECUTE ON FUNCTION idem.relay_mismatch() TO pg_monitor;
 
 -- pg_dump reads these sequences even with --schema-only, which the owner of the database must be able to run.
 GRANT USAGE ON SCHEMA idem TO pg_database_owner;

@@ -38,6 +38,25 @@ CREATE OR REPLACE FUNCTION idem.relay_pid() RETURNS integer
 			AND (classid::bigint << 32 | objid::bigint) = (SELECT idem.lock_key('relay', '', '')));
 COMMENT ON FUNCTION idem.relay_pid() IS 'internal: the backend that holds the lock of the relay';
 
+-- Raise this number, and RELAY_PROTOCOL in bgworker/standalone, when a relay of the last release would not work with
+-- this SQL, or this relay not with that SQL.
+CREATE OR REPLACE FUNCTION idem.relay_protocol() RETURNS integer
+	LANGUAGE SQL STABLE PARALLEL SAFE
+	RETURN 1;
+COMMENT ON FUNCTION idem.relay_protocol() IS 'internal: the version of the interface between idem-relay and this SQL';
+
+-- The report outlasts its relay, so this also tells of one that has exited because of the mismatch.
+-- The relay of 0.3.0 reports no protocol.
+CREATE OR REPLACE FUNCTION idem.relay_mismatch() RETURNS text
+	LANGUAGE SQL VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+BEGIN ATOMIC
+	SELECT format('The last idem-relay that connected has protocol %s, and idem %s in this database has protocol %s. '
+		'Use idem-relay and idem-plain.sql of the same release.', protocol, idem.plain_version(), idem.relay_protocol())
+	FROM idem.last_report() AS r, coalesce((r.report -> 'protocol')::integer, 0) AS protocol
+	WHERE r.report IS NOT NULL AND protocol <> idem.relay_protocol();
+END;
+COMMENT ON FUNCTION idem.relay_mismatch() IS 'internal: a hint if the relay has another protocol; NULL: it has not';
+
 CREATE OR REPLACE FUNCTION idem.relay_state(
 	OUT pid integer, OUT state text, OUT hint text, OUT brokers text, OUT librdkafka text, OUT started_at timestamptz,
 	OUT in_flight bigint, OUT published bigint, OUT failed bigint,
@@ -47,13 +66,16 @@ CREATE OR REPLACE FUNCTION idem.relay_state(
 	LANGUAGE SQL VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 BEGIN ATOMIC
 	SELECT s.*
-	FROM idem.last_report() AS r, jsonb_to_record(CASE
+	FROM idem.last_report() AS r, idem.relay_mismatch() AS mismatch, jsonb_to_record(CASE
 		WHEN pg_is_in_recovery() THEN '{"state": "standby", "hint": "idem-relay works on the primary server."}'
 		WHEN r.pid = idem.relay_pid() THEN r.report || jsonb_build_object('pid', r.pid)
 		WHEN idem.copy_reason() IS NOT NULL THEN
 			'{"state": "paused", "hint": "This database is a copy. Make sure that the original no longer publishes these events, or delete them here. After that, run SELECT idem_resume()."}'
 		ELSE coalesce(r.report, '{}') - '{brokers,librdkafka,started_at,in_flight}'::text[] ||
 			'{"state": "not running", "hint": "No relay is connected. Start idem-relay, or see its log."}'
+	END || CASE
+		WHEN mismatch IS NULL THEN '{}'
+		ELSE jsonb_build_object('state', 'misconfigured', 'hint', mismatch)
 	END) AS s (
 		pid integer, state text, hint text, brokers text, librdkafka text, started_at timestamptz,
 		in_flight bigint, published bigint, failed bigint,

@@ -2,6 +2,25 @@
 -- What idem-relay calls
 --
 
+-- Whether a relay with this protocol can work here.  If not, and no other relay is at work, the status says so.
+-- Relays of all later versions call this first, so it never changes.
+CREATE OR REPLACE FUNCTION idem.relay_accepts(protocol integer) RETURNS boolean
+	LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	IF protocol = idem.relay_protocol() THEN
+		RETURN true;
+	END IF;
+	IF idem.relay_pid() IS NULL THEN
+		INSERT INTO idem.relay_report AS r (origin, report)
+		VALUES (idem.origin()::text, jsonb_build_object('protocol', protocol))
+		ON CONFLICT (origin) DO UPDATE SET report = r.report || excluded.report;
+	END IF;
+	RETURN false;
+END
+$$;
+COMMENT ON FUNCTION idem.relay_accepts(integer) IS 'internal: compares the protocol of a relay with that of this SQL';
+
 -- Takes the relay's lock for this session, if it is free, and returns who has it.  A new holder continues from the
 -- last report.  Its session ends when it falls silent, so that another instance can take over.
 CREATE OR REPLACE FUNCTION idem.relay_start(OUT holder integer, OUT backend integer, OUT outbox oid,

@@ -493,6 +493,16 @@ idem_setting(PG_FUNCTION_ARGS)
 void
 idem_guc_init(void)
 {
+	static char *library_version;
+
+	DefineCustomStringVariable("idem.library_version",
+							   "Shows the version of the library of idem that is loaded.",
+							   NULL,
+							   &library_version,
+							   IDEM_VERSION,
+							   PGC_INTERNAL,
+							   GUC_NOT_IN_SAMPLE | GUC_DISALLOW_IN_FILE,
+							   NULL, NULL, NULL);
 	define_launcher_settings();
 	define_relay_settings();
 	define_record_settings();

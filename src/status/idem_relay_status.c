@@ -86,20 +86,18 @@ state_without_relay(const char **hint)
 }
 
 /*
- * What to do when the library and the SQL of this database are of different versions;
- * NULL: they are not.  It is said here, so that a new library says it to whoever looks
- * through the view of an old release.
+ * What to do when the SQL of this database is older than the library; NULL: it is not.  It is said
+ * here, so that a new library says it to whoever looks through the view of an old release.  The view
+ * says the opposite case, for the same reason.
  */
 static const char *
 version_hint(void)
 {
 	const char *installed = idem_installed_version();
-	int64		newer = installed == NULL ? 0 : idem_version_number(IDEM_VERSION) - idem_version_number(installed);
 
-	if (newer == 0)
+	if (installed == NULL || idem_version_number(installed) >= idem_version_number(IDEM_VERSION))
 		return NULL;
-	return psprintf(newer > 0 ? "This database has idem %s and the server %s: run ALTER EXTENSION idem UPDATE." :
-					"This database has idem %s and the server still %s: restart the server.", installed, IDEM_VERSION);
+	return psprintf("This database has idem %s and the server %s: run ALTER EXTENSION idem UPDATE.", installed, IDEM_VERSION);
 }
 
 static void

@@ -9,7 +9,7 @@ use Test::More;
 use Idem::Cluster;
 use Idem::Consumer;
 use Idem::Kafka;
-use Idem::Release qw(releases dump_of events_ok upgrade_ok);
+use Idem::Release qw(releases release_source dump_of events_ok upgrade_ok);
 
 my $kafka = Idem::Kafka->new;
 $kafka->create_topic('t', 1);
@@ -22,11 +22,9 @@ local $ENV{PATH} = $ENV{PATH} =~ s/^\Q$staged\E/$copy/r;
 
 foreach my $version (releases())
 {
-	my $source = PostgreSQL::Test::Utils::tempdir();
+	my $source = release_source($version);
 	my $skip = () = read_topic($kafka, 't');
 
-	chomp(my $commit = slurp_file("test/releases/$version/commit"));
-	system_or_bail('tar', '-xf', "$ENV{IDEM_RELEASES}/$commit.tar", '-C', $source);
 	install($source, 'COPT=-O0', 'PG_CFLAGS=', 'with_llvm=no');
 	my $node = Idem::Cluster->start_new("release_$version", databases => 'shop', extension => 0, conf => "timezone = UTC\n");
 	$node->value('CREATE DATABASE shop');

@@ -7,7 +7,7 @@ RESET client_min_messages;
 LOAD 'idem';
 
 -- defaults, and who may set them when
-SELECT name, setting, unit, context, vartype, short_desc <> '' AS described FROM pg_settings WHERE name LIKE 'idem.%' ORDER BY name COLLATE "C";
+SELECT name, setting, unit, context, vartype, short_desc <> '' AS described FROM pg_settings WHERE name LIKE 'idem.%' AND context <> 'internal' ORDER BY name COLLATE "C";
 SHOW idem.databases;
 SHOW idem.kafka_brokers;
 SHOW idem.lease;

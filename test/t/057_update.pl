@@ -9,7 +9,7 @@ use Test::More;
 
 use Idem::Cluster;
 use Idem::Kafka;
-use Idem::Release qw(install_release);
+use Idem::Release qw(install_release differences);
 use Idem::Wait;
 
 my $kafka = Idem::Kafka->new;
@@ -37,18 +37,6 @@ sub definition
 	return join "\n", $node->value(q{SELECT r::regclass || ' ' || c FROM pg_extension, unnest(extconfig, extcondition) AS u (r, c) WHERE extname = 'idem' ORDER BY 1}, $database),
 	  map { s/\bWHERE oid = '\d+'//r }
 	  grep { !/binary_upgrade|setval|^SET |relfrozenxid|^\\(?:un)?restrict|^(?:--.*|\s*)$/ } split /\n/, $dump;
-}
-
-# Lines that only one of two texts has.
-sub differences
-{
-	my ($updated, $new) = @_;
-	my %more;
-
-	$more{$_}++ foreach split /\n/, $updated;
-	$more{$_}-- foreach split /\n/, $new;
-	my @lines = map { ($more{$_} > 0 ? 'after the update: ' : 'when new: ') . $_ } sort grep { $more{$_} } keys %more;
-	return @lines || $updated eq $new ? join "\n", @lines : 'the same lines in another order';
 }
 
 # The release 0.1.0 had another script than the one that is installed under that version.  Its update moves a

@@ -11,7 +11,7 @@ use Idem::Cluster;
 use Idem::Consumer;
 use Idem::Kafka;
 use Idem::Readme;
-use Idem::Release qw(releases install_release dump_of set_up_compat answers_ok rows_ok events_ok upgrade_ok);
+use Idem::Release qw(releases install_release dump_of set_up_compat answers_ok last_answers_ok rows_ok events_ok upgrade_ok);
 
 my $secret = q{INSERT INTO idem.hash_key VALUES ('main', sha256('secret'), now())};
 my $kafka = Idem::Kafka->new;
@@ -28,6 +28,8 @@ foreach my $version (releases())
 	from_dump($version, $dump);
 }
 never();
+command_ok([ qw(env PYTHONPATH=clients/python PYTHONDONTWRITEBYTECODE=1 test/releases/python-names), $_ ], "the Python package keeps the names of $_")
+  foreach glob 'test/releases/*/python.json';
 unlike(slurp_file($node->logfile), qr/terminated by signal/, 'nothing has crashed');
 $node->stop;
 done_testing;
@@ -80,7 +82,7 @@ sub dumped_again
 	$node->value("ALTER ROLE shop_$_ IN DATABASE shop SET search_path = idem_compat, public")
 	  foreach $version eq '0.1.0' ? qw(app consumer operator admin) : ();
 	answers_ok($node, $version, 'updated, dumped and restored');
-	keeps_old_rows(0) if $version eq '0.1.0';
+	$version eq '0.1.0' ? keeps_old_rows(0) : last_answers_ok($node, $version, 'updated, dumped and restored');
 	return;
 }
 
@@ -104,7 +106,7 @@ sub from_dump
 	$node->value('SELECT idem_resume()', 'shop');
 	answers_ok($node, $version, 'from a dump');
 	events_ok($node, $kafka, $dump, $skip, "$version, from a dump");
-	keeps_old_rows(1) if $version eq '0.1.0';
+	$version eq '0.1.0' ? keeps_old_rows(1) : last_answers_ok($node, $version, 'from a dump');
 	return;
 }
 

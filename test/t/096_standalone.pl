@@ -103,10 +103,6 @@ $node->value('CREATE DATABASE other');
 refuses('dbname=other', qr/idem is not installed/, 'an empty database');
 $node->safe_psql('other', 'CREATE EXTENSION idem');
 refuses('dbname=other', qr/has the extension/, 'the extension');
-my $set_version = 'CREATE OR REPLACE FUNCTION idem.plain_version() RETURNS text LANGUAGE SQL RETURN';
-$node->value("$set_version '9.9.9'");
-refuses('', qr/the database has idem 9\.9\.9/, 'another version');
-$node->value("$set_version '$version'");
 $node->value('CREATE ROLE stranger LOGIN');
 refuses('user=stranger', qr/permission denied.*grant_rights\('relay'/s, 'a role without privileges');
 

@@ -16,11 +16,26 @@ use Idem::Consumer;
 use Idem::Readme;
 use Idem::Wait;
 
-our @EXPORT_OK = qw(releases install_release dump_of set_up_compat answers_ok rows_ok events_ok upgrade_ok);
+our @EXPORT_OK = qw(releases plain_releases release_source install_release dump_of differences set_up_compat
+  answers_ok last_answers_ok rows_ok events_ok upgrade_ok);
 
 my $folder = 'test/releases';
 
 sub releases { return map { m{([^/]+)/commit$} } glob "$folder/*/commit" }
+
+sub plain_releases { return grep { -e "sql/frozen/idem-plain--$_.sql" } releases() }
+
+# A new folder with the source of a release.  test/run takes it from the git history; a tree without one skips the test.
+sub release_source
+{
+	my ($version) = @_;
+	my $archive = "$ENV{IDEM_RELEASES}/" . slurp_file("$folder/$version/commit") =~ s/\n//r . '.tar';
+	my $source = PostgreSQL::Test::Utils::tempdir();
+
+	plan skip_all => "the git history lacks release $version" unless -e $archive || $ENV{CI};
+	system_or_bail('tar', '-xf', $archive, '-C', $source);
+	return $source;
+}
 
 # Runs the install script of a release under today's library.
 sub install_release
@@ -44,6 +59,18 @@ sub dump_of
 	return $dump;
 }
 
+# Lines that only one of two texts has.
+sub differences
+{
+	my ($updated, $new) = @_;
+	my %more;
+
+	$more{$_}++ foreach split /\n/, $updated;
+	$more{$_}-- foreach split /\n/, $new;
+	my @lines = map { ($more{$_} > 0 ? 'after the update: ' : 'when new: ') . $_ } sort grep { $more{$_} } keys %more;
+	return @lines || $updated eq $new ? join "\n", @lines : 'the same lines in another order';
+}
+
 # call => result, from the output of test/releases/ask
 sub _results
 {
@@ -54,29 +81,40 @@ sub _results
 
 sub _ask
 {
-	my ($node, $version) = @_;
+	my ($node, $version, $file) = @_;
 	local @ENV{qw(PGHOST PGPORT PGDATABASE)} = ($node->host, $node->port, 'shop');
 
-	IPC::Run::run([ "$folder/ask", "$folder/$version/recorded" ], '>', \my $output) or croak 'the calls did not run to their end';
+	IPC::Run::run([ "$folder/ask", "$folder/$version/" . ($file // 'recorded') ], '>', \my $output) or croak 'the calls did not run to their end';
 	return _results($output);
 }
 
 sub _expected
 {
-	my ($version) = @_;
+	my ($version, $plain) = @_;
 
-	return map { _results(slurp_file($_)) } grep { -e } "$folder/$version/recorded", "$folder/$version/corrected";
+	return map { _results(slurp_file($_)) } grep { -e } map { "$folder/$version/$_" } 'recorded', $plain ? 'plain' : (), 'corrected';
 }
 
 sub answers_ok
 {
 	my ($node, $version, $when) = @_;
-	my %expected = _expected($version);
+	my %expected = _expected($version, $node->{plain});
 	my %got = _ask($node, $version);
 
 	croak "$version has no calls" unless %expected;
 	is($got{$_}, $expected{$_}, "$version, $when: $_") foreach sort keys %expected;
 	return;
+}
+
+# The calls that commit, and so change the results of the others.
+sub last_answers_ok
+{
+	my ($node, $version, $when) = @_;
+
+	return is_deeply(
+		{ _ask($node, $version, 'recorded-last') },
+		{ _results(slurp_file("$folder/$version/recorded-last")) },
+		"$version, $when: the calls that commit");
 }
 
 # Every row of a dump is in the database.  The columns that the relay writes are not compared.
@@ -152,17 +190,38 @@ WHERE relnamespace = 'idem'::regnamespace AND relkind IN ('r', 'p', 'v') AND NOT
 EOF_SQL
 }
 
+# The functions in C, each with its symbol.
+sub _symbols
+{
+	my ($node) = @_;
+
+	return map { split /\|/ } split /\n/, $node->value(q{SELECT oid::regprocedure, prosrc FROM pg_proc WHERE probin = '$libdir/idem'}, 'shop');
+}
+
+# Under an older library, a new function with an old symbol would silently ignore what is new about it.
+sub _symbols_ok
+{
+	my ($version, $before, $after) = @_;
+	my %released = reverse %$before;
+
+	is_deeply([ grep { ($after->{$_} // '') ne $before->{$_} } sort keys %$before ], [], "$version: functions keep their symbols");
+	is_deeply([ grep { !$before->{$_} && $released{ $after->{$_} } } sort keys %$after ], [], "$version: new functions have new symbols");
+	return;
+}
+
 # Updates a database of a release, with the rows of $dump, on a server that has today's library.
 sub upgrade_ok
 {
 	my ($node, $version, $dump) = @_;
 	my @before = _columns($node, $version);
+	my %symbols = _symbols($node);
 
 	$version eq '0.1.0' ? _refuses_ok($node) : answers_ok($node, $version, 'before the update');
 	$node->safe_psql('shop', (blocks('In place', 'sql'))[0]);
 	$node->leave('shop');
 	my %after = map { $_ => 1 } _columns($node, $version);
 	is_deeply([ grep { !$after{$_} } @before ], [], "$version: tables and views keep their columns");
+	_symbols_ok($version, \%symbols, { _symbols($node) }) if $version eq (releases())[-1];
 	is($node->value(q{SELECT current_setting('idem.event_retention') = '-1', current_setting('idem.inbox_retention') = '-1'}, 'shop'),
 		$version eq '0.1.0' ? 't|t' : 'f|f', "$version: events and ids are kept as before");
 	if ($version eq '0.1.0')
