@@ -89,7 +89,7 @@ sub dumped_again
 sub from_dump
 {
 	my ($version, $dump) = @_;
-	my ($retentions, $rights) = blocks('From a dump', 'sql');
+	my ($retentions, $rights) = blocks('From a dump of 0.1.0', 'sql');
 	my $skip = new_shop();
 
 	$node->value($retentions) if $version eq '0.1.0';
