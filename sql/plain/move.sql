@@ -46,13 +46,14 @@ BEGIN
 		string_agg(described, ', ') FILTER (WHERE name NOT LIKE '%retention')
 	INTO retentions, others
 	FROM pg_db_role_setting, unnest(setconfig) AS setting, lower(split_part(setting, '=', 1)) AS name,
-		format('%s for role %s', setting, setrole::regrole) AS described
+		format('%s for role %s%s', setting, setrole::regrole, CASE setdatabase WHEN 0 THEN ' (in all databases)' END) AS described
 	WHERE setrole <> 0 AND setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))
 		AND name LIKE 'idem.%' AND name <> 'idem.lease';
 	IF retentions IS NOT NULL THEN
 		RAISE EXCEPTION 'the plain SQL install would ignore the retention of a role: %', retentions
 			USING ERRCODE = 'object_not_in_prerequisite_state',
-				HINT = 'Set the longest retention with ALTER DATABASE ... SET, and remove the others with ALTER ROLE ... RESET.';
+				HINT = 'Set the longest retention with ALTER DATABASE ... SET, and remove the others with ALTER ROLE ... RESET. '
+					'If other databases need one that holds in all, first repeat it there with ALTER ROLE ... IN DATABASE.';
 	ELSIF others IS NOT NULL THEN
 		RAISE WARNING 'the plain SQL install will ignore settings of roles: %', others
 			USING HINT = 'It has one value for all roles, in idem.settings.';
