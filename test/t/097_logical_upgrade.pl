@@ -56,6 +56,7 @@ sub upgrade
 	$old->safe_psql('postgres', $publish);
 
 	my $new = $replicate->($old, $name);
+	cmp_ok($old->pg_version->major, $ENV{IDEM_OLD_SERVER} ? '<' : '==', $new->pg_version->major, "$name: the major versions are those asked for");
 	my $load = start_load($old, $name);
 	wait_until("$name: all tables are copied", sub {
 		my $left = $new->value(q{SELECT count(*) FROM pg_subscription_rel WHERE srsubstate <> 'r'});
