@@ -79,6 +79,8 @@ sub dumped_again
 	new_shop();
 	$node->safe_psql('shop', $dump);
 	copy_secrets();
+	$node->wait_state('paused', 'shop');
+	$node->value('SELECT idem_resume()', 'shop');
 	$node->value("ALTER ROLE shop_$_ IN DATABASE shop SET search_path = idem_compat, public")
 	  foreach $version eq '0.1.0' ? qw(app consumer operator admin) : ();
 	answers_ok($node, $version, 'updated, dumped and restored');
