@@ -3,28 +3,43 @@
 Start it with "uvicorn service:app".  PGHOST, PGUSER and so on name the database.
 """
 
-import json
 import logging
 from contextlib import asynccontextmanager
+from uuid import UUID
 
 import idem
-import psycopg
 from fastapi import FastAPI, Request, Response
-from fastapi.concurrency import run_in_threadpool
 from fastapi.responses import JSONResponse
-from psycopg_pool import ConnectionPool
+from idem.sqlalchemy import AsyncDatabase
+from sqlalchemy import BigInteger, func
+from sqlalchemy.dialects.postgresql import JSONB
+from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
+from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
 CUSTOMERS = {'Bearer token-of-asha': 42}        # in place of your own sign-in
 MAX_BODY_BYTES = 100 * 1024
 
 # A request waits 2 seconds for a connection, then it is answered with 503.
-pool = ConnectionPool(timeout=2, open=False, check=ConnectionPool.check_connection)
+engine = create_async_engine('postgresql+psycopg://', pool_timeout=2, pool_pre_ping=True)
+database = AsyncDatabase(async_sessionmaker(engine))
+
+
+class Base(DeclarativeBase):
+    pass
+
+
+class Order(Base):
+    __tablename__ = 'orders'
+
+    order_id: Mapped[UUID] = mapped_column(primary_key=True)
+    customer_id: Mapped[int] = mapped_column(BigInteger)
+    details: Mapped[object] = mapped_column(JSONB)
 
 
 @asynccontextmanager
 async def lifespan(app):
-    with pool:
-        yield
+    yield
+    await engine.dispose()
 
 app = FastAPI(lifespan=lifespan)
 
@@ -42,32 +57,34 @@ async def place_order(request: Request):
         if len(body) > MAX_BODY_BYTES:
             return problem(413, 'request_too_large')
 
-    def work(db, order):                # One transaction.  Call no bank, SMS or mail in it.
-        if not body.lstrip().startswith(b'{'):          # Check the order here: an exception undoes the claim.
+    async def work(session, order_id):  # One transaction.  Call no bank, SMS or mail in it.
+        if not body:                    # Check the order here: an exception undoes the claim.
             raise idem.BadRequest('request_malformed')
-        placed = json.dumps({'order': str(order)})
-        db.execute('INSERT INTO orders (order_id, customer_id, details) VALUES (%s, %s, %s::jsonb)',
-                   (order, customer, body.decode()))
-        db.execute("SELECT outbox_emit('shop.orders', %s, 'order-placed', %s::jsonb)", (order, placed))
-        return idem.Response(201, placed.encode())
+        details = func.convert_from(body, 'UTF8').cast(JSONB)       # json.loads would round long numbers
+        session.add(Order(order_id=order_id, customer_id=customer, details=details))
+        placed = {'order': str(order_id)}
+        await idem.aio.emit(session, 'shop.orders', order_id, 'order-placed', placed)
+        return idem.Response.json(201, placed)
 
-    answer = await run_in_threadpool(idem.once, idem.Database(pool.connection), 'order', str(customer), key, body, work)
-    # Committed, so it can be sent.
-    response = Response(answer.body, answer.status)
-    for name, value in answer.headers:
-        response.headers.append(name, value)
-    return response
+    return send(await idem.aio.once(database, 'order', customer, key, body, work))
 
 
 @app.exception_handler(idem.BadRequest)
 async def malformed(request, error):
-    return problem(400, error.code)
+    return send(error.response)
 
 
-@app.exception_handler(psycopg.OperationalError)
+@app.exception_handler(idem.Unavailable)
 async def away(request, error):
     logging.error('%s', error)
     return problem(503, 'try_again', {'Retry-After': '1'})      # with the same key: that is safe
+
+
+def send(answer):
+    response = Response(answer.body, answer.status)
+    for name, value in answer.headers:
+        response.headers.append(name, value)
+    return response
 
 
 def problem(status, code, headers=None):

@@ -1,32 +1,41 @@
 """The two transactions around an external call, and the recovery of calls that were left open."""
 
 import logging
+import random
+import re
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import timedelta
-from typing import Any, Generic, TypeVar
+from typing import Any, ClassVar, Generic, NamedTuple, TypeVar
 from uuid import UUID
 
-import psycopg
-from psycopg.types.json import Jsonb
-
-from .record import Connection, Database, Response, claim, complete, query, response_of, sendable
+from .faults import Fault, Misuse, fault_of, name_of, sqlstate_of
+from .link import Lender, Link, borrow, transaction
+from .record import OWNER, Id, Mode, Request, claim, complete
+from .response import TRY_AGAIN, Response, response_of
+from .runtime import ASYNCIO, BLOCKING, Runtime, run_blocking
 
 log = logging.getLogger('idem')
 Result = TypeVar('Result')
 
+PATIENCE = 60       # seconds for which transaction two is repeated
 SUPERSEDED = ('ID001', 'ID002')
-CLAIM = """
-SELECT claim.*
-FROM (SELECT %s::text, %s::text, %s::text, idem_hash(%s)) AS request (namespace, principal, key, hash),
-    idem_try_insert(principal, key, hash, %s, call_timeout => %s, dedup_window => %s,
-        context => %s || CASE WHEN namespace IS NULL THEN '{}'
-            ELSE jsonb_build_object('call_key', idem_call_key(namespace, principal, key, hash)) END) AS claim"""
+UUID_TEXT = re.compile('[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}', re.IGNORECASE)
+
+RECORD = 'principal_id, idempotency_key, attempt, CAST(resource_id AS text), context'
+CLAIM_STALE = f'SELECT run, {RECORD} FROM idem_claim_stale(CAST(:operation AS text), 1)'
+LIST_UNKNOWN = f'SELECT {RECORD} FROM idem_list_unknown(CAST(:operation AS text))'
+MARK_CALL = f'SELECT FROM idem_before_call({OWNER}, CAST(:timeout AS interval), CAST(:dedup_window AS interval))'
+CONFIRM = f'SELECT FROM idem_confirm({OWNER})'
+YIELD = f'SELECT * FROM idem_yield({OWNER}, CAST(:backoff AS interval))'
+MARK_UNKNOWN = f'SELECT * FROM idem_mark_unknown({OWNER}, CAST(:reason AS text))'
 
 
 @dataclass(frozen=True)
 class Attempt:
+    """principal and key are as the record has them, so they are the same in every attempt."""
+
     principal: str
     key: str
     number: int
@@ -39,148 +48,282 @@ class Attempt:
         return str(self.context.get('call_key') or self.resource_id)
 
 
-def attempt_of(principal: str, key: str, row: Any) -> Attempt:
-    return Attempt(principal, key, row.attempt, row.resource_id, row.context or {})
+class Answer(NamedTuple):
+    """The bank's definite result, or None and the reason."""
+
+    result: Any
+    reason: str = ''
+
+
+def attempt_of(row: Any) -> Attempt:
+    principal = row.principal_id.lower() if UUID_TEXT.fullmatch(row.principal_id) else row.principal_id
+    return Attempt(principal, row.idempotency_key, row.attempt, UUID(row.resource_id), row.context or {})
+
+
+def owner(attempt: Attempt) -> dict[str, Any]:
+    return {'principal': attempt.principal, 'key': attempt.key, 'attempt': attempt.number}
 
 
 @dataclass(frozen=True)
-class Call(Generic[Result]):
+class CallFlow(Generic[Result]):
     """One kind of external call.  The package's README describes the callbacks."""
 
-    database: Database
+    database: Lender[Any]
     operation: str
     _: KW_ONLY
     namespace: str | None
     timeout: timedelta
     dedup_window: timedelta = timedelta(0)
     backoff: timedelta = timedelta(seconds=5)
-    prepare: Callable[[Connection, Attempt], object]
-    send: Callable[[Attempt, float], Result | None]
+    mode: Mode = 'exact'
+    retention: timedelta | None = None
+    prepare: Callable[[Any, Attempt], object]
+    send: Callable[[Attempt, float], object]
     respond: Callable[[Attempt, Result], Response]
-    settle: Callable[[Connection, Attempt, Result], object]
-    unknown: Callable[[Connection, UUID], object]
+    settle: Callable[[Any, Attempt, Result], object]
+    unknown: Callable[[Any, UUID], object]
 
-    def run(self, principal: str, key: str | None, request: bytes,
-            context: Mapping[str, Any] | None = None) -> Response:
-        """Handles one request, with at most one call."""
-        deadline = self._deadline()
-        attempt = self._begin(principal, key, request, context)
-        if isinstance(attempt, Response):
-            return attempt
-        result, reason = self._send(attempt, deadline)
-        try:
-            return self._finish(attempt, result, reason)
-        except psycopg.Error as error:
-            if error.sqlstate not in SUPERSEDED:
-                raise
-        # Another attempt took over, or the claim was lost.  What the bank said still holds.
-        attempt = self._begin(principal, key, request, context)
-        return attempt if isinstance(attempt, Response) else self._finish(attempt, result, reason)
+    _runtime: ClassVar[Runtime]
 
-    def sweep(self, limit: int = 100) -> None:
-        """Resumes abandoned records.  It claims one at a time, so that no lease runs out in a queue."""
-        for _ in range(limit):
-            deadline = self._deadline()
-            with self.database.transaction() as db:
-                rows = query(db, 'SELECT * FROM idem_claim_stale(%s, 1)', self.operation)
-                if not rows:
-                    return
-                attempt = attempt_of(rows[0].principal_id, rows[0].idempotency_key, rows[0])
-                if not rows[0].run:
-                    self.unknown(db, attempt.resource_id)
-                    continue
-                if not self._mark_call(db, attempt):
-                    self._mark_unknown(db, attempt, 'the call would end after dedup_window')
-                    continue
-            self._finish_if_ours(attempt, *self._send(attempt, deadline))
+    def __post_init__(self) -> None:
+        self._runtime.require_database(self.database)
+        self._runtime.require_callbacks(prepare=self.prepare, send=self.send, settle=self.settle, unknown=self.unknown)
+        BLOCKING.require_callbacks(respond=self.respond)
 
-    def reconcile(self, ask: Callable[[Attempt], Result | None]) -> None:
-        """Settles the UNKNOWN records for which ask, the bank's status query, has a definite result."""
-        with self.database.transaction() as db:
-            rows = query(db, 'SELECT * FROM idem_list_unknown(%s)', self.operation)
-        errors = []
-        for row in rows:
-            attempt = attempt_of(row.principal_id, row.idempotency_key, row)
-            try:
-                if (result := ask(attempt)) is not None:
-                    self._finish_if_ours(attempt, result, '')
-            except Exception as error:      # the oldest record must not block the others for ever
-                error.add_note(f'resource {attempt.resource_id}')
-                errors.append(error)
-        if errors:
-            raise ExceptionGroup('some UNKNOWN records could not be settled', errors)
+    # A request
 
-    def _deadline(self) -> float:
-        """Taken before the claim, so it is never after call_deadline, whatever the two clocks show."""
-        return time.monotonic() + self.timeout.total_seconds()
-
-    def _begin(self, principal: str, key: str | None, request: bytes,
-               context: Mapping[str, Any] | None) -> Attempt | Response:
+    async def _run(self, principal: Id, key: Id | None, body: bytes | None, context: Mapping[str, Any] | None,
+                   request_hash: bytes | None) -> Response:
         if context and 'call_key' in context:
             raise ValueError('call_key is reserved in context')
-        with self.database.transaction() as db:
-            row = claim(db, CLAIM, self.namespace, principal, sendable(key), request, self.operation,
-                        self.timeout, self.dedup_window, Jsonb(dict(context or {})))
+        request = Request(self.operation, principal, key, body, self.mode, request_hash, self.retention)
+        async with borrow(self.database) as link:
+            deadline = self._deadline()
+            attempt = await self._claim(link, request, context)
+            if isinstance(attempt, Response):
+                return attempt
+            confirmed = await self._confirm(link, attempt)
+        answer = await self._send(attempt, confirmed, deadline)
+        if response := await self._finish(attempt, answer):
+            return response
+
+        # Another attempt took over, the claim was lost, or a COMMIT that seemed lost was not.  The answer still holds.
+        async def claim_again() -> Attempt | Response:
+            async with borrow(self.database) as link:
+                return await self._claim(link, request, context)
+
+        again: Attempt | Response = await self._insist(claim_again, attempt, answer)
+        if isinstance(again, Response):
+            return again
+        return await self._finish(again, answer) or TRY_AGAIN
+
+    def _deadline(self) -> float:
+        """Taken just before the claim, so it is never after call_deadline, whatever the two clocks show."""
+        return time.monotonic() + self.timeout.total_seconds()
+
+    async def _claim(self, link: Link, request: Request, context: Mapping[str, Any] | None) -> Attempt | Response:
+        async with link.transaction():
+            row = await claim(link, request, namespace=self.namespace, call_timeout=self.timeout,
+                              dedup_window=self.dedup_window, context=context or {})
             if not row.run:
                 if row.outcome == 'UNKNOWN' and row.changed:
-                    self.unknown(db, row.resource_id)
+                    await link.call(self.unknown, UUID(row.resource_id))
                 return response_of(row)
-            assert key is not None      # the claim refuses that
-            attempt = attempt_of(principal, key, row)
+            attempt = attempt_of(row)
             if row.outcome == 'STARTED':
-                self.prepare(db, attempt)
+                await link.call(self.prepare, attempt)
             return attempt
 
-    def _mark_call(self, db: Connection, attempt: Attempt) -> bool:
+    # From the claim's COMMIT to the bank, and back
+
+    async def _confirm(self, link: Link, attempt: Attempt) -> bool:
         try:
-            with db.transaction():
-                query(db, 'SELECT idem_before_call(%s, %s, %s, %s, %s)',
-                      attempt.principal, attempt.key, attempt.number, self.timeout, self.dedup_window)
-        except psycopg.Error as error:
-            if error.sqlstate != 'ID002':
+            async with link.transaction():
+                await link.query(CONFIRM, **owner(attempt))
+        except Exception as error:
+            if sqlstate_of(error) not in ('ID001', '57014'):
                 raise
             return False
         return True
 
-    def _send(self, attempt: Attempt, deadline: float) -> tuple[Result | None, str]:
-        """The only way from COMMIT to the bank.  Returns the result, or None and the reason."""
-        try:
-            with self.database.transaction() as db:
-                query(db, 'SELECT idem_confirm(%s, %s, %s)', attempt.principal, attempt.key, attempt.number)
-        except psycopg.Error as error:
-            if error.sqlstate not in ('ID001', '57014'):
-                raise
-            return None, 'the claim was not confirmed before the call'
+    async def _send(self, attempt: Attempt, confirmed: bool, deadline: float) -> Answer:
+        """The only way to the bank."""
+        if not confirmed:
+            return Answer(None, 'the claim was not confirmed before the call')
         remaining = deadline - time.monotonic()
         if remaining <= 0:
-            return None, 'the deadline passed before the call'
+            return Answer(None, 'the deadline passed before the call')
         try:
-            return self.send(attempt, remaining), 'no definite answer'
+            return Answer(await self._runtime.call(self.send, attempt, remaining), 'no definite answer')
+        except Misuse:
+            raise
         except Exception as error:      # even after a refused connection: an earlier attempt may have charged
-            return None, type(error).__name__   # its message may quote the request
+            return Answer(None, type(error).__name__)   # its message may quote the request
 
-    def _finish(self, attempt: Attempt, result: Result | None, reason: str) -> Response:
-        owner = attempt.principal, attempt.key, attempt.number
-        with self.database.transaction() as db:
-            if result is not None:
-                response = complete(db, *owner, self.respond(attempt, result))  # first: it fences stale attempts
-                self.settle(db, attempt, result)
-                return response
-            log.warning('%s %s: %s', self.operation, attempt.resource_id, reason)
-            if self.dedup_window:
-                return response_of(query(db, 'SELECT * FROM idem_yield(%s, %s, %s, %s)', *owner, self.backoff)[0])
-            return self._mark_unknown(db, attempt, reason)
+    async def _finish(self, attempt: Attempt, answer: Answer) -> Response | None:
+        """Transaction two.  None: the attempt no longer owns the record, or is completed."""
+        async def store() -> Response | None:
+            try:
+                async with transaction(self.database) as link:
+                    if answer.result is None:
+                        return await self._leave_open(link, attempt, answer.reason)
+                    response = await BLOCKING.call(self.respond, attempt, answer.result)
+                    stored = await complete(link, response, **owner(attempt))   # first: it fences stale attempts
+                    await link.call(self.settle, attempt, answer.result)
+                    return stored
+            except Exception as error:
+                if sqlstate_of(error) not in SUPERSEDED:
+                    raise
+                log.warning('%s %s: the attempt was superseded', self.operation, attempt.resource_id)
+                return None
 
-    def _finish_if_ours(self, attempt: Attempt, result: Result | None, reason: str) -> None:
+        response: Response | None = await self._insist(store, attempt, answer)
+        return response
+
+    async def _insist(self, step: Callable[[], Awaitable[Any]], attempt: Attempt, answer: Answer) -> Any:
+        """Repeats a transaction after passing faults, if it carries a result that only this process has."""
+        if answer.result is None:
+            return await step()
+        give_up = time.monotonic() + PATIENCE
         try:
-            self._finish(attempt, result, reason)
-        except psycopg.Error as error:
-            if error.sqlstate not in SUPERSEDED:
-                raise
-            log.warning('%s %s: the attempt was superseded', self.operation, attempt.resource_id)
+            while True:
+                try:
+                    return await step()
+                except Exception as error:
+                    if fault_of(error) not in (Fault.PASSING, Fault.DOUBTFUL) or time.monotonic() > give_up:
+                        raise
+                    log.warning('%s %s: %s; trying again', self.operation, attempt.resource_id, name_of(error))
+                await self._runtime.sleep(random.uniform(0.05, 0.5))
+        except BaseException as error:
+            log.error('%s %s: %s; the call had a definite result, which may be lost',
+                      self.operation, attempt.resource_id, name_of(error))
+            raise
 
-    def _mark_unknown(self, db: Connection, attempt: Attempt, reason: str) -> Response:
-        row, = query(db, 'SELECT * FROM idem_mark_unknown(%s, %s, %s, %s)',
-                     attempt.principal, attempt.key, attempt.number, reason)
-        self.unknown(db, attempt.resource_id)
+    async def _leave_open(self, link: Link, attempt: Attempt, reason: str) -> Response:
+        log.warning('%s %s: %s', self.operation, attempt.resource_id, reason)
+        if not self.dedup_window:
+            return await self._mark_unknown(link, attempt, reason)
+        row, = await link.query(YIELD, **owner(attempt), backoff=self.backoff)
         return response_of(row)
+
+    async def _mark_unknown(self, link: Link, attempt: Attempt, reason: str, tell: bool = True) -> Response:
+        row, = await link.query(MARK_UNKNOWN, **owner(attempt), reason=reason)
+        if tell:
+            await link.call(self.unknown, attempt.resource_id)
+        return response_of(row)
+
+    # Recovery
+
+    async def _recover(self, limit: int) -> None:
+        """It claims one record at a time, so that no lease runs out in a queue."""
+        errors: list[Exception] = []
+        failed: set[UUID] = set()
+        for _ in range(limit):
+            attempt = None
+            try:
+                async with borrow(self.database) as link:
+                    deadline = self._deadline()
+                    async with link.transaction():
+                        rows = await link.query(CLAIM_STALE, operation=self.operation)
+                        if not rows:
+                            break
+                        attempt = attempt_of(rows[0])
+                        # A record whose callback fails is the oldest again.  The second time it goes without.
+                        if not await self._resume(link, attempt, rows[0].run, tell=attempt.resource_id not in failed):
+                            continue
+                    confirmed = await self._confirm(link, attempt)
+                await self._finish(attempt, await self._send(attempt, confirmed, deadline))
+            except Exception as error:
+                errors.append(error)
+                if attempt is None or fault_of(error) in (Fault.PASSING, Fault.DEPLOYMENT):
+                    break
+                error.add_note(f'resource {attempt.resource_id}')
+                failed.add(attempt.resource_id)
+        if errors:
+            raise ExceptionGroup('some records could not be recovered', errors)
+
+    async def _resume(self, link: Link, attempt: Attempt, run: bool, tell: bool) -> bool:
+        """Whether the call may be repeated.  If not, the record is UNKNOWN."""
+        if not run:
+            if tell:
+                await link.call(self.unknown, attempt.resource_id)
+            return False
+        await link.query('SAVEPOINT mark_call')
+        try:
+            await link.query(MARK_CALL, **owner(attempt), timeout=self.timeout, dedup_window=self.dedup_window)
+        except Exception as error:
+            if sqlstate_of(error) != 'ID002':
+                raise
+            await link.query('ROLLBACK TO mark_call')
+            await self._mark_unknown(link, attempt, 'the call would end after dedup_window', tell)
+            return False
+        return True
+
+    async def _reconcile(self, ask: Callable[[Attempt], object]) -> None:
+        self._runtime.require_callbacks(ask=ask)
+        async with transaction(self.database) as link:
+            rows = await link.query(LIST_UNKNOWN, operation=self.operation)
+        errors = []
+        for attempt in map(attempt_of, rows):
+            try:
+                if (result := await self._runtime.call(ask, attempt)) is not None:
+                    await self._finish(attempt, Answer(result))
+            except Exception as error:      # the oldest record must not block the others for ever
+                error.add_note(f'resource {attempt.resource_id}')
+                errors.append(error)
+                if fault_of(error) is Fault.PASSING:
+                    break                   # the database is away, and each record would wait for it
+        if errors:
+            raise ExceptionGroup('some UNKNOWN records could not be settled', errors)
+
+
+@dataclass(frozen=True)
+class Call(CallFlow[Result]):
+    """One kind of external call, with plain functions as callbacks."""
+
+    send: Callable[[Attempt, float], Result | None] = field(kw_only=True)
+
+    _runtime = BLOCKING
+
+    def run(self, principal: Id, key: Id | None, request: bytes | None, context: Mapping[str, Any] | None = None, *,
+            request_hash: bytes | None = None) -> Response:
+        """Handles one request, with at most one call."""
+        return run_blocking(self._run(principal, key, request, context, request_hash))
+
+    def recover(self, limit: int = 100) -> None:
+        """Resumes abandoned records."""
+        run_blocking(self._recover(limit))
+
+    def reconcile(self, ask: Callable[[Attempt], Result | None]) -> None:
+        """Settles the UNKNOWN records for which ask, the bank's status query, has a definite result."""
+        run_blocking(self._reconcile(ask))
+
+    def sweep(self, limit: int = 100) -> None:
+        """The name of recover in 0.3.0.  It raises only the first failure, and not in a group."""
+        try:
+            return self.recover(limit)
+        except ExceptionGroup as errors:
+            first = errors.exceptions[0]
+        raise first
+
+
+@dataclass(frozen=True)
+class AsyncCall(CallFlow[Result]):
+    """One kind of external call.  All callbacks but respond are coroutine functions."""
+
+    send: Callable[[Attempt, float], Awaitable[Result | None]] = field(kw_only=True)
+
+    _runtime = ASYNCIO
+
+    async def run(self, principal: Id, key: Id | None, request: bytes | None, context: Mapping[str, Any] | None = None,
+                  *, request_hash: bytes | None = None) -> Response:
+        """Handles one request, with at most one call."""
+        return await self._run(principal, key, request, context, request_hash)
+
+    async def recover(self, limit: int = 100) -> None:
+        """Resumes abandoned records."""
+        await self._recover(limit)
+
+    async def reconcile(self, ask: Callable[[Attempt], Awaitable[Result | None]]) -> None:
+        """Settles the UNKNOWN records for which ask, the bank's status query, has a definite result."""
+        await self._reconcile(ask)

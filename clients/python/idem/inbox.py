@@ -3,148 +3,181 @@
 import logging
 import random
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager
 from dataclasses import KW_ONLY, dataclass, field
-from operator import methodcaller
-from typing import Any, NamedTuple
+from typing import Any, ClassVar, NamedTuple
 
 import psycopg
-from psycopg.rows import args_row, tuple_row
 
-from .record import replicated
+from .database import Connection, Database, KeptConnection
+from .faults import SHUTDOWN, Fault, fault_of, name_of, sqlstate_of
+from .link import Lender, Link, borrow
+from .message import Message
+from .runtime import ASYNCIO, BLOCKING, Runtime, run_blocking
+from .watchdog import Watchdog
 
 log = logging.getLogger('idem')
 
-TRANSIENT = ('40001', '40P01', '55P03', '08', '53', '58', '57P', '25006')
-DEPLOYMENT = ('42', '28', '3D', '3F', '55000', 'XX')
-FAIL = 'SELECT dead, retry_after FROM inbox_fail(%s, %s, %s, %s, %s, %b, %b, %b, %b::bytea[], %s, %s::text[])'
+DOUBTFUL_ATTEMPTS = 20      # about 15 minutes of backoff
+APPLY = 'SELECT inbox_apply(CAST(:consumer AS text), CAST(:event_id AS bytea)), pg_backend_pid()'
+TAKE = 'SELECT * FROM inbox_take(CAST(:consumer AS text))'
+FAIL = """
+SELECT CAST(extract(epoch FROM retry_after) AS integer) FROM inbox_fail(
+    CAST(:consumer AS text), CAST(:topic AS text), CAST(:partition AS integer), CAST(:offset AS bigint),
+    CAST(:error AS text), CAST(:event_id AS bytea), CAST(:key AS bytea), CAST(:value AS bytea),
+    CAST(:headers AS bytea[]), CAST(:max_attempts AS integer), CAST(:mask AS text[]))"""
 
 
-class Message(NamedTuple):
-    topic: str
-    partition: int
-    offset: int
-    event_id: bytes | None
-    key: bytes | None
-    value: bytes | None
-    headers: list[bytes | None]     # name, value, name, value, ...
-
-    @classmethod
-    def from_confluent(cls, record: Any) -> 'Message':
-        try:
-            # With a name that is not UTF-8, the client returns a broken list; an indirect call always detects that.
-            pairs = methodcaller('headers')(record) or []
-        except (SystemError, UnicodeError):
-            pairs = []              # no id, so it becomes a letter
-        return cls(record.topic(), record.partition(), record.offset(), dict(pairs).get('ce_id'),
-                   record.key(), record.value(), [part for name, value in pairs for part in (name.encode(), value)])
-
-    def header(self, name: str) -> bytes | None:
-        return dict(zip(self.headers[::2], self.headers[1::2], strict=True)).get(name.encode())
-
-    def __repr__(self) -> str:
-        """Safe to log: it has no payload."""
-        return f'event {repr((self.event_id or b"")[:80])[1:]} from {self.topic}/{self.partition}/{self.offset}'
+class Outcome(NamedTuple):
+    message: Message | None             # None: no letter is requeued
+    retry_after: float | None = None    # None: the message is applied, skipped or dead
 
 
 @dataclass
-class Inbox:
-    """Runs effect once per event, in a transaction on a connection of its own.  Not thread-safe."""
-
+class InboxFlow:
     consumer: str
-    connect: Callable[[], psycopg.Connection[Any]]
-    effect: Callable[[psycopg.Connection[Any], Message], object]
+    connect: Lender[Any] | Callable[[], Connection]
+    effect: Callable[[Any, Message], object]
     _: KW_ONLY
     event_type: str | None = None
     max_attempts: int = 5
     mask: Sequence[str] = ()
-    _db: psycopg.Connection[Any] | None = field(default=None, init=False)
-    _next_take: float = field(default=0, init=False)
+    _database: Lender[Any] = field(init=False, repr=False)
+    _spare: Lender[Any] = field(init=False, repr=False)
+    _next_take: float = field(default=0, init=False, repr=False)
 
-    def handle(self, message: Message) -> None:
-        """Returns when the message's offset may be committed."""
+    _runtime: ClassVar[Runtime]
+
+    def __post_init__(self) -> None:
+        if isinstance(self.connect, Lender):
+            self._database = self._spare = self.connect
+        else:
+            BLOCKING.require_callbacks(connect=self.connect)
+            self._database = Database(KeptConnection(self.connect))
+            self._spare = Database(self.connect)
+        self._runtime.require_database(self._database)
+        self._runtime.require_callbacks(effect=self.effect)
+        if isinstance(self.mask, str):
+            raise TypeError(f'mask is a list of names: write mask=[{self.mask!r}]')
+
+    async def _handle(self, message: Message) -> None:
         try:
-            while (pause := self._persist(message)) is not None:
-                time.sleep(pause)
+            while (pause := (await self._persist(message)).retry_after) is not None:
+                await self._runtime.sleep(pause)
         except Exception as error:
             log.error('%s: %s; giving up', message, type(error).__name__)
             raise
 
-    def handle_requeued(self) -> None:
-        """Call it before each poll.  It works for up to a second, and then rests for one."""
+    async def _handle_requeued(self) -> None:
         start = time.monotonic()
         if start >= self._next_take:
-            while self._persist(None) is not None and time.monotonic() < start + 1:
+            while (await self._persist(None)).message and time.monotonic() < start + 1:
                 pass
             self._next_take = time.monotonic() + 1
 
-    def _persist(self, message: Message | None) -> float | None:
-        """One attempt, however long the database is unavailable."""
+    async def _persist(self, message: Message | None) -> Outcome:
+        """One attempt that counts, however long the database is unavailable."""
         while True:
             try:
-                if self._db is None:
-                    db = self.connect()
-                    db.autocommit = True    # raises in an open transaction, where ours would be mere savepoints
-                    self._db = db
-                with replicated(self._db):
-                    return self._attempt(self._db, message)
-            except psycopg.Error as error:
-                if not self._is_transient(error):
+                return await self._attempt(message)
+            except Exception as error:
+                if fault_of(error) is not Fault.PASSING:
                     raise
-                cause = type(error).__name__ if self._db else error     # only an error of connecting can't quote data
+                # Only an error of connecting can't quote data.
+                cause = error if str(error).startswith(('connection ', 'could not connect')) else type(error).__name__
                 log.warning('%s: %s; trying again', message or 'requeued letters', cause)
-            if self._db:
-                self._db.close()            # the server may be a standby by now
-                self._db = None
-            time.sleep(random.uniform(0.1, 1))
+            await self._runtime.sleep(random.uniform(0.1, 1))
 
-    def _is_transient(self, error: Exception) -> bool:
-        if self._db and self._db.closed:
-            return True
-        state = getattr(error, 'sqlstate', None)
-        return bool(state.startswith(TRANSIENT)) if state else isinstance(error, psycopg.OperationalError)
+    async def _attempt(self, delivered: Message | None) -> Outcome:
+        """Tries that message, or else a requeued letter.  Raises the faults that don't count."""
+        message, effect_began = delivered, False
+        async with self._borrow() as (link, watchdog):
+            try:
+                async with link.transaction():
+                    message = delivered or await self._take(link)
+                    if message and await self._is_new(link, watchdog, message, requeued=not delivered):
+                        effect_began = True
+                        await link.call(self.effect, message)
+                return Outcome(message)
+            except Exception as error:
+                failure, fault = error, fault_of(error)
+                if link.is_lost():
+                    if not effect_began or link.committing or sqlstate_of(error) in SHUTDOWN:
+                        raise psycopg.OperationalError('the session was lost') from None
+                    fault = Fault.DOUBTFUL
+                if message is None or fault in (Fault.PASSING, Fault.DEPLOYMENT):
+                    raise
+        return Outcome(message, await self._count(message, failure, fault))
 
-    def _attempt(self, db: psycopg.Connection[Any], delivered: Message | None) -> float | None:
-        """Tries that message, or else a requeued letter.  Returns seconds until the next try; None: nothing is left."""
-        message, done = delivered, None if delivered else 0
-        try:
-            with db.transaction(), db.cursor(row_factory=args_row(Message)) as letters:
-                message = message or letters.execute('SELECT * FROM inbox_take(%s)', [self.consumer]).fetchone()
-                if message is None:
-                    return None
-                self._apply(db, message, requeued=not delivered)
-                if db.info.transaction_status != psycopg.pq.TransactionStatus.INTRANS:
-                    raise psycopg.errors.ObjectNotInPrerequisiteState('the effect hid the failure of its transaction')
-            return done
-        except (OSError, MemoryError, ImportError, NameError):
-            raise
-        except Exception as error:
-            cause = error.__cause__ if isinstance(error.__cause__, psycopg.Error) else error    # ORMs wrap errors
-            state = getattr(cause, 'sqlstate', None) or ''
-            if state.startswith(TRANSIENT):
-                raise cause from None
-            if message is None or self._is_transient(cause) or state.startswith(DEPLOYMENT):
-                raise
-            kind = state or type(error).__name__
-            reason = f'{kind}: {error}'[:2000].encode('unicode_escape').decode()
-            attempts = 1 if isinstance(error, ValueError) or state.startswith(('22', 'ID006')) else self.max_attempts
-        (dead, retry_after), = db.cursor(row_factory=tuple_row).execute(
-            FAIL, [self.consumer, *message[:3], reason, *message[3:], attempts, list(self.mask)])
-        log.warning('%s: %s; %s', message, kind, 'dead letter' if dead else 'trying again')
-        return done if dead else float(retry_after.total_seconds())
+    @asynccontextmanager
+    async def _borrow(self) -> AsyncIterator[tuple[Link, Watchdog]]:
+        async with borrow(self._database) as link:
+            with Watchdog(link, self._spare) as watchdog:
+                yield link, watchdog
 
-    def _apply(self, db: psycopg.Connection[Any], message: Message, *, requeued: bool) -> None:
+    async def _take(self, link: Link) -> Message | None:
+        for topic, partition, offset, *parts, headers in await link.query(TAKE, consumer=self.consumer):
+            event_id, key, value = map(copied, parts)
+            return Message(topic, partition, offset, event_id, key, value, [copied(part) for part in headers or ()])
+        return None
+
+    async def _is_new(self, link: Link, watchdog: Watchdog, message: Message, requeued: bool) -> bool:
         if self.event_type is not None:
             if not message.header('ce_type'):
                 raise ValueError('no ce_type header')
             if message.header('ce_type') != self.event_type.encode():
                 if requeued:                # skipping would settle it as applied
                     raise ValueError('the letter has another ce_type')
-                return
-        if db.execute('SELECT WHERE inbox_apply(%s, %b::bytea)', [self.consumer, message.event_id]).rowcount:
-            try:
-                self.effect(db, message)
-            except psycopg.Rollback as error:   # db.transaction() would swallow it
-                raise RuntimeError('the effect rolled back') from error
-        else:
+                return False
+        # Behind a pooler, the driver does not know the backend's pid.
+        (is_new, watchdog.pid), = await link.query(APPLY, consumer=self.consumer, event_id=message.event_id)
+        if not is_new:
             log.info('%s: applied before, nothing to do', message)
+        return bool(is_new)
+
+    async def _count(self, message: Message, error: Exception, fault: Fault) -> float | None:
+        """Returns the seconds until the next attempt, or None for a dead letter."""
+        limits = {Fault.MALFORMED: 1, Fault.DOUBTFUL: max(self.max_attempts, DOUBTFUL_ATTEMPTS)}
+        reason = f'{name_of(error)}: {error}'[:2000].encode('unicode_escape').decode()
+        async with self._borrow() as (link, _), link.transaction():
+            (retry_after,), = await link.query(FAIL, consumer=self.consumer, **message._asdict(), error=reason,
+                                               max_attempts=limits.get(fault, self.max_attempts), mask=list(self.mask))
+        log.warning('%s: %s; %s', message, name_of(error), 'dead letter' if retry_after is None else 'trying again')
+        return None if retry_after is None else float(retry_after)
+
+
+def copied(part: bytes | memoryview | None) -> bytes | None:
+    """psycopg2 returns a memoryview."""
+    return None if part is None else bytes(part)
+
+
+class Inbox(InboxFlow):
+    """Runs effect once per event.  connect is a Database, or opens a connection that the inbox keeps.
+
+    Not thread-safe.
+    """
+
+    _runtime = BLOCKING
+
+    def handle(self, message: Message) -> None:
+        """Returns when the message's offset may be committed."""
+        run_blocking(self._handle(message))
+
+    def handle_requeued(self) -> None:
+        """Call it before each poll.  It works for up to a second, and then rests for one."""
+        run_blocking(self._handle_requeued())
+
+
+class AsyncInbox(InboxFlow):
+    """Awaits effect once per event.  connect is an asynchronous Database."""
+
+    _runtime = ASYNCIO
+
+    async def handle(self, message: Message) -> None:
+        """Returns when the message's offset may be committed."""
+        await self._handle(message)
+
+    async def handle_requeued(self) -> None:
+        """Call it before each poll.  It works for up to a second, and then rests for one."""
+        await self._handle_requeued()

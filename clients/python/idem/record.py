@@ -1,118 +1,134 @@
-"""Claiming a key and storing its response, in transactions that really commit."""
+"""Claiming a key and storing its response."""
 
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractContextManager, contextmanager
+import hashlib
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
-from typing import Any, NamedTuple
+from datetime import timedelta
+from typing import Any, Literal
 from uuid import UUID
 
-import psycopg
-from psycopg.rows import namedtuple_row
-from psycopg.types.json import Jsonb, JsonbLoader
+from psycopg.types.json import Jsonb
 
-Connection = psycopg.Connection[Any]
+from .faults import column_of, sqlstate_of
+from .link import Handle, Lender, Link, transaction
+from .response import BadRequest, Response, response_of
+from .runtime import ASYNCIO, BLOCKING, Runtime, run_blocking
 
+Id = str | int | UUID
+Mode = Literal['exact', 'jcs', 'raw']
 
-class Response(NamedTuple):
-    status: int
-    body: bytes
-    headers: Sequence[Sequence[str]] = (('content-type', 'application/json'),)
-
-
-class BadRequest(Exception):
-    """The client's key or body is at fault: answer 400."""
-
-    def __init__(self, code: str) -> None:
-        super().__init__(code)
-        self.code = code
+# No statement returns a time or an interval, whose text depends on the settings of the session.
+CLAIM = """
+SELECT outcome, run, changed, attempt, CAST(resource_id AS text), context, status, headers, body,
+    principal AS principal_id, idem_key(key) AS idempotency_key
+FROM (
+    SELECT CAST(:principal AS text), CAST(:key AS text), CAST(:namespace AS text),
+        coalesce(CAST(:hash AS bytea), idem_hash(CAST(:body AS bytea), CAST(:mode AS text)))
+) AS request (principal, key, namespace, hash), idem_try_insert(
+    principal, key, hash, CAST(:operation AS text), retention => CAST(:retention AS interval),
+    call_timeout => CAST(:call_timeout AS interval), dedup_window => CAST(:dedup_window AS interval),
+    context => CAST(:context AS jsonb) || CASE WHEN namespace IS NULL THEN '{}'
+        ELSE jsonb_build_object('call_key', idem_call_key(namespace, principal, key, hash)) END)"""
+OWNER = 'CAST(:principal AS text), CAST(:key AS text), CAST(:attempt AS bigint)'
+COMPLETE = f"""
+SELECT * FROM idem_complete({OWNER}, CAST(:status AS integer), CAST(:body AS bytea), CAST(:headers AS jsonb))"""
 
 
 @dataclass(frozen=True)
-class Database:
-    """connect lends a connection for one transaction; atomic is an ORM's own way to open that transaction."""
-
-    connect: Callable[[], AbstractContextManager[Connection]]
-    atomic: Callable[[], AbstractContextManager[object]] | None = None
-
-    @contextmanager
-    def transaction(self) -> Iterator[Connection]:
-        with self.connect() as db:
-            require_idle(db)
-            with replicated(db), (self.atomic or db.transaction)():
-                yield db
-                # Raises if a callback hid an error, after which COMMIT would silently roll back.
-                (xid,), = query(db, 'SELECT pg_current_xact_id_if_assigned()::text')
-            require_idle(db)    # an ORM begins lazily: its outer transaction may show only now
-            if self.atomic and xid:
-                with db.transaction():
-                    if query(db, 'SELECT pg_xact_status(%s::xid8) AS state', xid)[0].state != 'committed':
-                        raise RuntimeError('the ORM rolled the transaction back: do not hide errors in a callback')
+class Request:
+    operation: str
+    principal: Id
+    key: Id | None
+    body: bytes | None
+    mode: Mode
+    hash: bytes | None
+    retention: timedelta | None
 
 
-@contextmanager
-def replicated(db: Connection) -> Iterator[None]:
-    """Raises after a COMMIT whose wait for the standby was cancelled, which the server reports by a mere warning."""
-    sources = []
+class NotFinal(Exception):
+    """Rolls back the work, whose response tells the client to come back with the same key."""
 
-    def note(notice: psycopg.errors.Diagnostic) -> None:
-        sources.append(notice.source_function)
+    def __init__(self, response: Response) -> None:
+        self.response = response
 
-    db.add_notice_handler(note)
+
+def once(database: Lender[Handle], operation: str, principal: Id, key: Id | None, request: bytes | None,
+         work: Callable[[Handle, UUID], Response], *,
+         mode: Mode = 'exact', request_hash: bytes | None = None, retention: timedelta | None = None) -> Response:
+    """Runs work(db, resource_id) once per key, in one transaction.  An exception leaves the key unused."""
+    return run_blocking(run_once(
+        BLOCKING, database, Request(operation, principal, key, request, mode, request_hash, retention), work))
+
+
+async def async_once(database: Lender[Handle], operation: str, principal: Id, key: Id | None, request: bytes | None,
+                     work: Callable[[Handle, UUID], Awaitable[Response]], *, mode: Mode = 'exact',
+                     request_hash: bytes | None = None, retention: timedelta | None = None) -> Response:
+    """Awaits work(db, resource_id) once per key, in one transaction.  An exception leaves the key unused."""
+    return await run_once(
+        ASYNCIO, database, Request(operation, principal, key, request, mode, request_hash, retention), work)
+
+
+async def run_once(runtime: Runtime, database: Lender[Any], request: Request, work: Callable[..., object]) -> Response:
+    runtime.require_database(database)
+    runtime.require_callbacks(work=work)
     try:
-        yield
-    finally:
-        db.remove_notice_handler(note)
-    if 'SyncRepWaitForLSN' in sources:
-        raise psycopg.OperationalError('the standby may lack this commit: try again')
+        async with transaction(database) as link:
+            row = await claim(link, request)
+            if not row.run:
+                return response_of(row)
+            response = await link.call(work, UUID(row.resource_id))
+            if response.status == 429 or response.code in ('operation_in_progress', 'operation_uncertain'):
+                raise NotFinal(response)
+            return await complete(link, response, row.principal_id, row.idempotency_key, row.attempt)
+    except NotFinal as interim:
+        return interim.response
 
 
-def require_idle(db: Connection) -> None:
-    if db.info.transaction_status in (psycopg.pq.TransactionStatus.INTRANS, psycopg.pq.TransactionStatus.INERROR):
-        raise RuntimeError('idem has to commit, but a transaction is already open; '
-                           'in Django, use non_atomic_requests and TransactionTestCase')
-
-
-def query(db: Connection, sql: str, *values: object) -> list[Any]:
-    with psycopg.Cursor(db, row_factory=namedtuple_row) as cursor:
-        cursor.adapters.register_loader('jsonb', JsonbLoader)   # Django's connections return it as a string
-        return cursor.execute(sql, values).fetchall()
-
-
-def claim(db: Connection, sql: str, *values: object) -> Any:
+async def claim(link: Link, request: Request, *, namespace: str | None = None, call_timeout: timedelta | None = None,
+                dedup_window: timedelta | None = None, context: Mapping[str, Any] | None = None) -> Any:
     """Only in this statement do errors about a key or a body concern the client's."""
+    if request.hash is not None and request.body is not None:
+        raise ValueError('give either a request or a request_hash')
+    request_hash = request.hash
+    if request_hash is None and not request.body:
+        request_hash = hashlib.sha256().digest()    # that of no bytes in mode raw
     try:
-        return query(db, sql, *values)[0]
-    except psycopg.Error as error:
-        if error.diag.column_name == 'body':
+        row, = await link.query(
+            CLAIM, principal=text_of(request.principal), key=sendable(text_of(request.key)), hash=request_hash,
+            body=bytes_of(request.body) or None, mode=request.mode, operation=request.operation,
+            retention=request.retention, namespace=namespace, call_timeout=call_timeout, dedup_window=dedup_window,
+            context=None if context is None else Jsonb(dict(context)))
+    except Exception as error:
+        if column_of(error) == 'body':
             raise BadRequest('request_malformed') from error
-        if error.diag.column_name == 'idempotency_key':
-            missing = error.sqlstate == '22004'
+        if column_of(error) == 'idempotency_key':
+            missing = sqlstate_of(error) == '22004'
             raise BadRequest('idempotency_key_missing' if missing else 'idempotency_key_malformed') from error
         raise
+    return row
+
+
+async def complete(link: Link, response: Response, principal: str, key: str, attempt: int) -> Response:
+    if response.status >= 500:
+        raise ValueError('a stored 5xx would be replayed to every retry: raise an exception instead')
+    row, = await link.query(COMPLETE, principal=principal, key=key, attempt=attempt, status=int(response.status),
+                            body=bytes_of(response.body), headers=Jsonb(response.headers))
+    return response_of(row)
+
+
+def text_of(value: Id | bytes | None) -> str | None:
+    """An id as idem's functions read it."""
+    if isinstance(value, bytes):
+        return value.decode()
+    return str(value) if isinstance(value, int | UUID) else value
+
+
+def bytes_of(body: bytes | str | None) -> bytes | None:
+    return body.encode() if isinstance(body, str) else body
 
 
 def sendable(key: str | None) -> str | None:
-    """A key with a NUL can't reach the server, which checks everything else."""
-    if key and '\0' in key:
+    """A NUL or half of a surrogate pair can't reach the server, which checks everything else."""
+    if key and any(character == '\0' or '\ud800' <= character <= '\udfff' for character in key):
         raise BadRequest('idempotency_key_malformed')
     return key
-
-
-def response_of(row: Any) -> Response:
-    return Response(row.status, row.body or b'', row.headers)
-
-
-def complete(db: Connection, principal: str, key: str | None, attempt: int, response: Response) -> Response:
-    if response.status >= 500:
-        raise ValueError('a stored 5xx would be replayed to every retry: raise an exception instead')
-    return response_of(query(db, 'SELECT * FROM idem_complete(%s, %s, %s, %s, %s, %s)',
-                             principal, key, attempt, response.status, response.body, Jsonb(response.headers))[0])
-
-
-def once(database: Database, operation: str, principal: str, key: str | None, request: bytes,
-         work: Callable[[Connection, UUID], Response]) -> Response:
-    """Runs work(db, resource_id) once per key, in one transaction.  An exception leaves the key unused."""
-    with database.transaction() as db:
-        row = claim(db, 'SELECT * FROM idem_try_insert(%s, %s, idem_hash(%s), %s)',
-                    principal, sendable(key), request, operation)
-        return complete(db, principal, key, row.attempt, work(db, row.resource_id)) if row.run else response_of(row)

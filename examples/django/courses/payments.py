@@ -1,19 +1,20 @@
-"""What a payment writes.  The view, the sweeper and the status query all go through PAYMENT."""
+"""What a payment writes.  The view, recovery and the status query all go through PAYMENT."""
 
-import json
 from contextlib import AbstractContextManager, nullcontext
 from datetime import timedelta
 from uuid import UUID
 
 from django.conf import settings
 from django.db import connection, transaction
-from idem import Attempt, Call, Connection, Database, Response
+from idem import Attempt, Call, Connection, Database, Response, emit
 
 from . import bank
 from .models import Payment
 
 
 def connect() -> AbstractContextManager[Connection]:
+    if connection.connection is not None and connection.connection.closed:
+        connection.close()      # Django then opens another
     connection.ensure_connection()
     return nullcontext(connection.connection)
 
@@ -29,15 +30,13 @@ def prepare(db: Connection, attempt: Attempt) -> None:
 
 
 def respond(attempt: Attempt, verdict: bank.Verdict) -> Response:
-    body = json.dumps({**describe(attempt), 'state': verdict.state})
-    return Response(201 if verdict.state == 'AUTHORIZED' else 402, body.encode())
+    return Response.json(201 if verdict.state == 'AUTHORIZED' else 402, {**describe(attempt), 'state': verdict.state})
 
 
 def settle(db: Connection, attempt: Attempt, verdict: bank.Verdict) -> None:
     Payment.objects.filter(pk=attempt.resource_id).update(state=verdict.state, acquirer_ref=verdict.reference)
     topic = f'payments.payment-{verdict.state.lower()}'
-    db.execute('SELECT outbox_emit(%s, %s, %s, %s::jsonb, once_key => %s)',
-               [topic, attempt.resource_id, topic, json.dumps(describe(attempt)), f'{topic}:{attempt.resource_id}'])
+    emit(db, topic, attempt.resource_id, topic, describe(attempt), once_key=f'{topic}:{attempt.resource_id}')
 
 
 def unknown(db: Connection, payment_id: UUID) -> None:

@@ -31,7 +31,7 @@ def pay(request: HttpRequest) -> HttpResponse:
     except RequestDataTooBig:
         return problem(413, 'request_too_large')
     except BadRequest as error:
-        return problem(400, error.code)
+        answer = error.response
     except (OperationalError, psycopg.OperationalError) as error:
         logging.error('the database is unavailable: %s', error)
         return problem(503, 'try_again', {'Retry-After': '1'})

@@ -8,5 +8,7 @@ class Command(BaseCommand):
     help = 'Resumes abandoned payments, and asks the bank about UNKNOWN ones.  Run it every minute.'
 
     def handle(self, *args: object, **options: object) -> None:
-        PAYMENT.sweep()
-        PAYMENT.reconcile(bank.status)
+        try:
+            PAYMENT.recover()
+        finally:
+            PAYMENT.reconcile(bank.status)

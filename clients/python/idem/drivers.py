@@ -1,0 +1,69 @@
+"""What SQL can't tell or do, for a connection of psycopg, psycopg2 or asyncpg."""
+
+import os
+import socket
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from typing import Any
+
+import psycopg
+
+STANDBY_WAIT = 'SyncRepWaitForLSN'      # the server's function that warns; its text depends on the locale
+
+
+def is_asyncpg(driver: Any) -> bool:
+    return hasattr(driver, 'add_log_listener')
+
+
+def is_closed(driver: Any) -> bool:
+    return bool(driver.is_closed() if is_asyncpg(driver) else driver.closed)
+
+
+def backend_pid(driver: Any) -> int:
+    return int(driver.get_server_pid() if is_asyncpg(driver) else driver.info.backend_pid)
+
+
+def sever(driver: Any) -> None:
+    """Makes a wait for the server fail, without a word to the server."""
+    if is_closed(driver):
+        return
+    if is_asyncpg(driver):
+        driver.terminate()
+        return
+    with socket.socket(fileno=os.dup(driver.fileno())) as duplicate, suppress(OSError):     # reset meanwhile
+        duplicate.shutdown(socket.SHUT_RDWR)
+
+
+@contextmanager
+def replicated(driver: Any) -> Iterator[None]:
+    """Raises after a COMMIT whose wait for the standby was cancelled, which the server reports by a mere warning."""
+    sources: list[str] = []
+    with notices(driver, sources.append):
+        yield
+    if STANDBY_WAIT in sources:
+        raise psycopg.OperationalError('the standby may lack this commit: try again')
+
+
+@contextmanager
+def notices(driver: Any, note: Callable[[Any], None]) -> Iterator[None]:
+    """Passes the source function of each notice to note."""
+    if is_asyncpg(driver):
+        add, remove = driver.add_log_listener, driver.remove_log_listener
+    elif hasattr(driver, 'add_notice_handler'):
+        add, remove = driver.add_notice_handler, driver.remove_notice_handler
+    else:       # psycopg2 keeps only the text, so any notice has to count
+        driver.notices.clear()
+        yield
+        if driver.notices:
+            note(STANDBY_WAIT)
+        return
+
+    def listener(*arguments: Any) -> None:
+        notice = arguments[-1]
+        note(notice.server_source_function if is_asyncpg(driver) else notice.source_function)
+
+    add(listener)
+    try:
+        yield
+    finally:
+        remove(listener)

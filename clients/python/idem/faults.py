@@ -1,0 +1,76 @@
+"""Whose fault an exception is, as in the table of docs/consumers.md, whichever driver and ORM it came through."""
+
+import re
+from collections.abc import Iterator
+from enum import Enum, auto
+from urllib.error import HTTPError
+
+import psycopg
+
+CONTENTION = ('40001', '40P01', '55P03')
+ENVIRONMENT = ('08', '53', '58', '57P', '25006')
+SHUTDOWN = ('57P01', '57P02', '57P03')
+TIMEOUTS = ('57014', '25P03', '25P04')
+DEPLOYMENT = ('42', '28', '3D', '3F', '55000', 'XX')
+MALFORMED = ('22', 'ID006')
+# libpq reports no SQLSTATE for an error of connecting.
+REFUSED_LOGIN = re.compile('authentication failed|no password supplied|pg_hba.conf|does not exist'
+                           '|not permitted to log in|permission denied for database|no such (user|database)')
+
+
+class Fault(Enum):
+    PASSING = auto()        # contention or the environment
+    DOUBTFUL = auto()       # may be either the environment's or the input's
+    DEPLOYMENT = auto()     # every input would fail
+    INPUT = auto()
+    MALFORMED = auto()      # the input's, and no retry can help
+
+
+class Misuse(RuntimeError):
+    """The application uses the package in a way that could lose work."""
+
+
+def causes(error: BaseException) -> Iterator[BaseException]:
+    """The error, and those that it wraps."""
+    seen: list[BaseException] = []
+    cause: BaseException | None = error
+    while cause is not None and cause not in seen:
+        yield cause
+        seen.append(cause)
+        cause = cause.__cause__
+
+
+def sqlstate_of(error: BaseException) -> str:
+    """That of the innermost error that has one, or else ''."""
+    states = [getattr(cause, 'sqlstate', None) or getattr(cause, 'pgcode', None) for cause in causes(error)]
+    return next((state for state in reversed(states) if state), '')
+
+
+def column_of(error: BaseException) -> str:
+    """The argument that one of idem's functions has refused, or else ''."""
+    columns = [getattr(getattr(cause, 'diag', cause), 'column_name', None) for cause in causes(error)]
+    return next((column for column in columns if column), '')
+
+
+def fault_of(error: BaseException) -> Fault:
+    state = sqlstate_of(error)
+    if isinstance(error, Misuse | MemoryError | ImportError | NameError) or state.startswith(DEPLOYMENT):
+        return Fault.DEPLOYMENT
+    if state.startswith(CONTENTION + ENVIRONMENT):
+        return Fault.PASSING
+    for cause in causes(error):
+        if isinstance(cause, psycopg.OperationalError) and not cause.sqlstate:
+            return Fault.DEPLOYMENT if REFUSED_LOGIN.search(str(cause)) else Fault.PASSING
+    if state in TIMEOUTS:
+        return Fault.DOUBTFUL
+    if isinstance(error, OSError):      # urllib and requests raise one for an HTTP status too
+        answered = isinstance(error, HTTPError) or getattr(error, 'response', None) is not None
+        return Fault.DOUBTFUL if answered else Fault.DEPLOYMENT
+    if isinstance(error, ValueError) or state.startswith(MALFORMED):
+        return Fault.MALFORMED
+    return Fault.INPUT
+
+
+def name_of(error: BaseException) -> str:
+    """Safe to log, unlike the message, which may quote data."""
+    return sqlstate_of(error) or type(error).__name__

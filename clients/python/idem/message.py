@@ -1,0 +1,31 @@
+"""A message, as the inbox takes it from any Kafka client."""
+
+from operator import methodcaller
+from typing import Any, NamedTuple
+
+
+class Message(NamedTuple):
+    topic: str
+    partition: int
+    offset: int
+    event_id: bytes | None
+    key: bytes | None
+    value: bytes | None
+    headers: list[bytes | None]     # name, value, name, value, ...
+
+    @classmethod
+    def from_confluent(cls, record: Any) -> 'Message':
+        try:
+            # With a name that is not UTF-8, the client returns a broken list; an indirect call always detects that.
+            pairs = methodcaller('headers')(record) or []
+        except (SystemError, UnicodeError):
+            pairs = []              # no id, so it becomes a letter
+        return cls(record.topic(), record.partition(), record.offset(), dict(pairs).get('ce_id'),
+                   record.key(), record.value(), [part for name, value in pairs for part in (name.encode(), value)])
+
+    def header(self, name: str) -> bytes | None:
+        return dict(zip(self.headers[::2], self.headers[1::2], strict=True)).get(name.encode())
+
+    def __repr__(self) -> str:
+        """Safe to log: it has no payload."""
+        return f'event {repr((self.event_id or b"")[:80])[1:]} from {self.topic}/{self.partition}/{self.offset}'

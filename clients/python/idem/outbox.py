@@ -1,0 +1,64 @@
+"""Writing an event in the caller's transaction."""
+
+from collections.abc import Mapping
+from typing import Any, TypedDict, Unpack
+from uuid import UUID
+
+import psycopg
+from psycopg.pq import TransactionStatus
+from psycopg.types.json import Jsonb
+
+from . import database
+from .faults import Misuse
+from .record import Id, text_of
+from .runtime import ASYNCIO, BLOCKING, Runtime, run_blocking
+
+EMIT = """
+SELECT CAST(outbox_emit(
+    CAST(:topic AS text), CAST(:key AS text), CAST(:event_type AS text), CAST(:payload AS jsonb),
+    CAST(:headers AS jsonb), CAST(:once_key AS text), CAST(:aggregate_type AS text), CAST(:aggregate_id AS text),
+    CAST(:payload_bytes AS bytea), CAST(:ordered AS boolean)) AS text)"""
+
+
+class Options(TypedDict, total=False):
+    """The further arguments of outbox_emit."""
+
+    headers: Mapping[str, str | None]
+    once_key: str
+    aggregate_type: str
+    aggregate_id: Id
+    ordered: bool
+
+
+def emit(db: Any, topic: str, key: Id | None, event_type: str, payload: object, **options: Unpack[Options]) -> UUID:
+    """Writes an event through a connection or a session.  Bytes are sent as they are, anything else as JSON."""
+    return run_blocking(write(BLOCKING, db, topic, key, event_type, payload, **options))
+
+
+async def async_emit(db: Any, topic: str, key: Id | None, event_type: str, payload: object,
+                     **options: Unpack[Options]) -> UUID:
+    """Writes an event through a connection or a session.  Bytes are sent as they are, anything else as JSON."""
+    return await write(ASYNCIO, db, topic, key, event_type, payload, **options)
+
+
+async def write(runtime: Runtime, db: Any, topic: str, key: Id | None, event_type: str, payload: object, *,
+                headers: Mapping[str, str | None] | None = None, once_key: str | None = None,
+                aggregate_type: str | None = None, aggregate_id: Id | None = None, ordered: bool = False) -> UUID:
+    is_json = payload is not None and not isinstance(payload, bytes)
+    values: dict[str, object] = {
+        'topic': topic, 'key': text_of(key), 'event_type': event_type,
+        'payload': Jsonb(payload) if is_json else None, 'payload_bytes': None if is_json else payload,
+        'headers': Jsonb(dict(headers)) if headers else None, 'once_key': once_key,
+        'aggregate_type': aggregate_type, 'aggregate_id': text_of(aggregate_id), 'ordered': ordered,
+    }
+    if isinstance(db, psycopg.Connection | psycopg.AsyncConnection):
+        database.require_connection(runtime, db)
+        if db.autocommit and db.info.transaction_status == TransactionStatus.IDLE:
+            raise Misuse('an event belongs in the transaction of its cause, but this connection has none')
+        rows = await database.query(runtime, db, EMIT, values)
+    elif hasattr(db, 'get_bind'):
+        from . import sqlalchemy  # an optional dependency
+        rows = await sqlalchemy.query(runtime, db, EMIT, values)
+    else:
+        raise Misuse(f'emit needs a psycopg connection or a SQLAlchemy session, not a {type(db).__name__}')
+    return UUID(rows[0][0])

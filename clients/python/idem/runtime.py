@@ -1,0 +1,127 @@
+"""How the control flow waits and calls back: by blocking, or in asyncio.
+
+The flow is written once, as coroutines.  With blocking I/O they never suspend, so they run without an event loop.
+"""
+
+import asyncio
+import inspect
+import threading
+import time
+from abc import ABC, abstractmethod
+from collections.abc import AsyncIterator, Callable, Coroutine
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from typing import Any, Protocol, TypeVar
+
+from .faults import Misuse
+
+Value = TypeVar('Value')
+Job = Callable[[], Coroutine[Any, Any, None]]
+
+
+class WrongKind(Misuse, TypeError):
+    """Something synchronous was given where something asynchronous is needed, or the reverse."""
+
+
+class Timer(Protocol):
+    def cancel(self) -> object: ...
+
+
+class Runtime(ABC):
+    @abstractmethod
+    async def wait(self, outcome: Any) -> Any:
+        """The result of a driver's method, which only an asynchronous driver makes us await."""
+
+    @abstractmethod
+    def enter(self, manager: Any) -> AbstractAsyncContextManager[Any]:
+        """A driver's context manager, for "async with"."""
+
+    @abstractmethod
+    async def sleep(self, seconds: float) -> None: ...
+
+    @abstractmethod
+    def later(self, seconds: float, job: Job) -> Timer:
+        """Runs the job beside the caller."""
+
+    @abstractmethod
+    def require_callbacks(self, **callbacks: Callable[..., object]) -> None: ...
+
+    def require_database(self, database: object) -> None:
+        if getattr(database, '_runtime', None) is not self:
+            raise WrongKind('idem needs a synchronous Database, and idem.aio an asynchronous one')
+
+    async def call(self, callback: Callable[..., object], *arguments: object) -> Any:
+        result = await self.wait(callback(*arguments))
+        if inspect.isawaitable(result):
+            if inspect.iscoroutine(result):
+                result.close()
+            raise WrongKind('a callback returned an awaitable, which would never run: await it, with idem.aio')
+        return result
+
+
+class Blocking(Runtime):
+    async def wait(self, outcome: Any) -> Any:
+        return outcome
+
+    @asynccontextmanager
+    async def enter(self, manager: Any) -> AsyncIterator[Any]:
+        with manager as entered:
+            yield entered
+
+    async def sleep(self, seconds: float) -> None:
+        time.sleep(seconds)
+
+    def later(self, seconds: float, job: Job) -> Timer:
+        timer = threading.Timer(seconds, lambda: run_blocking(job()))
+        timer.daemon = True
+        timer.start()
+        return timer
+
+    def require_callbacks(self, **callbacks: Callable[..., object]) -> None:
+        for name, callback in callbacks.items():
+            if is_async(callback) or inspect.isgeneratorfunction(callback) or inspect.isasyncgenfunction(callback):
+                raise WrongKind(f'{name} must be a plain function: not "async def", and without "yield"')
+
+
+class Asyncio(Runtime):
+    async def wait(self, outcome: Any) -> Any:
+        return await outcome
+
+    @asynccontextmanager
+    async def enter(self, manager: Any) -> AsyncIterator[Any]:
+        if inspect.iscoroutine(manager):    # as from AsyncConnection.connect
+            manager = await manager
+        async with manager as entered:
+            yield entered
+
+    async def sleep(self, seconds: float) -> None:
+        await asyncio.sleep(seconds)
+
+    def later(self, seconds: float, job: Job) -> Timer:
+        async def delayed() -> None:
+            await asyncio.sleep(seconds)
+            await job()
+
+        return asyncio.create_task(delayed())
+
+    def require_callbacks(self, **callbacks: Callable[..., object]) -> None:
+        for name, callback in callbacks.items():
+            if not is_async(callback):
+                raise WrongKind(f'with idem.aio, {name} must be an "async def"')
+
+
+BLOCKING = Blocking()
+ASYNCIO = Asyncio()
+
+
+def is_async(callback: Callable[..., object]) -> bool:
+    return inspect.iscoroutinefunction(callback) or inspect.iscoroutinefunction(type(callback).__call__)
+
+
+def run_blocking(flow: Coroutine[Any, Any, Value]) -> Value:
+    try:
+        flow.send(None)
+    except StopIteration as end:
+        result: Value = end.value
+        return result
+    flow.close()
+    raise WrongKind('a blocking call met asynchronous I/O: use idem.aio')

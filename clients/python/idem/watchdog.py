@@ -1,0 +1,64 @@
+"""Ends the wait for a server that has gone silent.  TCP keepalives don't, since a proxy answers them."""
+
+import logging
+import threading
+
+from . import drivers
+from .faults import name_of
+from .link import Lender, Link, transaction
+from .runtime import Job, Timer
+
+log = logging.getLogger('idem')
+
+PERIOD = 20.0   # seconds between two looks, and for the answer of the second connection
+IS_BUSY = """
+SELECT count(*) > 0 FROM pg_stat_activity
+WHERE pid = :pid AND (state = 'active' OR state_change > clock_timestamp() - make_interval(secs => :period))"""
+
+
+class Watchdog:
+    """A long statement is not silence: another connection asks whether the link's backend is still at work."""
+
+    def __init__(self, link: Link, spare: Lender[object]) -> None:
+        self.link = link
+        self.spare = spare
+        self.pid = drivers.backend_pid(link.driver)
+        self.lock = threading.Lock()    # with blocking I/O, timers are threads
+        self.watching = True
+        self.busy = False
+        self.timers: list[Timer] = []
+
+    def __enter__(self) -> 'Watchdog':
+        self.start(PERIOD, self.look)
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        with self.lock:
+            self.watching = False
+            for timer in self.timers:
+                timer.cancel()
+
+    def start(self, seconds: float, job: Job) -> None:
+        with self.lock:
+            if self.watching:
+                self.timers.append(self.link.runtime.later(seconds, job))
+
+    async def look(self) -> None:
+        self.busy = not self.link.is_waiting()
+        self.start(PERIOD, self.judge)
+        if self.busy:
+            return
+        try:
+            async with transaction(self.spare) as other:
+                (self.busy,), = await other.query(IS_BUSY, pid=self.pid, period=PERIOD / 2)
+        except Exception as error:
+            log.warning('could not ask whether the database is still at work: %s', name_of(error))
+
+    async def judge(self) -> None:
+        if self.busy or not self.link.is_waiting():
+            await self.look()
+            return
+        with self.lock:
+            if self.watching:
+                log.warning('the database is silent; closing the connection')
+                drivers.sever(self.link.driver)

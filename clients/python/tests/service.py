@@ -1,0 +1,199 @@
+"""The package's service for test/conformance.
+
+Usage: service.py STACK, one of those in stacks.py
+
+Routes and callbacks are coroutines.  On a synchronous stack they never suspend, and run in the request's thread.
+"""
+
+import asyncio
+import inspect
+import json
+import logging
+import os
+import sys
+import threading
+import urllib.error
+import urllib.request
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AsyncExitStack, suppress
+from datetime import timedelta
+from functools import cache
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import idem
+from idem.runtime import run_blocking
+from stacks import STACKS
+
+IS_ASYNC = sys.argv[1].startswith('async')
+loop = asyncio.new_event_loop()
+loop.set_default_executor(ThreadPoolExecutor(32))
+
+
+def run(coroutine):
+    return asyncio.run_coroutine_threadsafe(coroutine, loop).result() if IS_ASYNC else run_blocking(coroutine)
+
+
+def callback(function):
+    return function if IS_ASYNC else lambda *arguments: run_blocking(function(*arguments))
+
+
+async def done(result):
+    return await result if inspect.isawaitable(result) else result
+
+
+async def consult(name, **facts):
+    def ask():
+        with urllib.request.urlopen(f'{os.environ["RUNNER_URL"]}/{name}', json.dumps(facts).encode()) as reply:
+            return json.load(reply)
+
+    action = await asyncio.to_thread(ask) if IS_ASYNC else ask()
+    match action.get('do'):
+        case 'throw':
+            raise RuntimeError('scripted')
+        case 'throw_http':
+            raise urllib.error.HTTPError('', 404, 'scripted', None, None)
+        case 'exit':
+            os._exit(1)
+    return action
+
+
+async def play(name, db, ref, key=None):
+    if name in ('work', 'settle', 'effect'):
+        await done(stack.api.emit(db, 't', 'k', 'done', {'ref': ref}))
+    await done(stack.write(db, name, ref))
+    action = await consult(name, ref=ref, key=key)
+    match action.get('do'):
+        case 'sql':
+            await done(stack.execute(db, action['sql']))
+        case 'hide':
+            with suppress(Exception):
+                await done(stack.execute(db, action['sql']))
+        case 'write_invalid':
+            await done(stack.write(db, name, 'invalid'))
+        case 'rollback':
+            await done(stack.roll_back(db))
+    return action
+
+
+def reference(status, resource_id):
+    return idem.Response(status, json.dumps({'ref': str(resource_id)}).encode())
+
+
+def encoded(text):
+    return None if text is None else text.encode()
+
+
+async def once(request):
+    async def work(db, resource_id):
+        action = await play('work', db, str(resource_id), request['key'])
+        if action.get('do') == 'respond_in_progress':
+            with ThreadPoolExecutor() as other:     # in Django, only another thread has another connection
+                return await once(request) if IS_ASYNC else other.submit(run, once(request)).result()
+        return reference(action.get('status', 201), resource_id)
+
+    return await done(stack.api.once(
+        stack.database, 'order', request['principal'], request['key'], encoded(request['body']), callback(work),
+        mode=request.get('mode', 'exact'), request_hash=bytes.fromhex(request.get('hash', '')) or None,
+        retention=timedelta(seconds=request.get('retention', 0)) or None))
+
+
+async def bank(name, attempt):
+    action = await consult(name, ref=str(attempt.resource_id), call_key=attempt.call_key,
+                           principal=attempt.principal, key=attempt.key)
+    return action['result']
+
+
+def payment(request):
+    async def prepare(db, attempt):
+        await play('prepare', db, str(attempt.resource_id))
+
+    async def send(attempt, seconds):
+        return await bank('send', attempt)
+
+    async def settle(db, attempt, result):
+        await play('settle', db, str(attempt.resource_id))
+
+    async def unknown(db, resource_id):
+        await play('unknown', db, str(resource_id))
+
+    return stack.api.Call(
+        stack.database, 'payment', namespace='conformance', timeout=timedelta(seconds=request['timeout']),
+        dedup_window=timedelta(seconds=request['dedup_window']),
+        prepare=callback(prepare), send=callback(send), settle=callback(settle), unknown=callback(unknown),
+        respond=lambda attempt, result: reference(201 if result == 'approved' else 402, attempt.resource_id))
+
+
+async def call(request):
+    return await done(payment(request).run(request['principal'], request['key'], encoded(request['body'])))
+
+
+async def recover(request):
+    await done(payment(request).recover())
+
+
+async def reconcile(request):
+    async def ask(attempt):
+        return await bank('ask', attempt)
+
+    await done(payment(request).reconcile(callback(ask)))
+
+
+@cache
+def inbox(event_type, max_attempts, *mask):
+    async def effect(db, message):
+        await play('effect', db, (message.value or b'').decode())
+
+    return stack.api.Inbox('wallet', stack.inbox_database, callback(effect),
+                           event_type=event_type, max_attempts=max_attempts, mask=mask)
+
+
+def inbox_for(request):
+    return inbox(request.get('event_type'), request['max_attempts'], *request['mask'])
+
+
+async def message(request):
+    await done(inbox_for(request).handle(idem.Message(
+        request['topic'], request['partition'], request['offset'], encoded(request['event_id']),
+        encoded(request['key']), encoded(request['value']), [encoded(part) for part in request['headers']])))
+
+
+async def requeued(request):
+    await done(inbox_for(request).handle_requeued())
+
+
+ROUTES = {f'/{route.__name__}': route for route in (once, call, recover, reconcile, message, requeued)}
+
+
+async def respond(path, request):
+    try:
+        async with AsyncExitStack() as outer:
+            if request.get('outer'):
+                await done((outer.enter_async_context if IS_ASYNC else outer.enter_context)(stack.outer()))
+            return await ROUTES[path](request) or idem.Response(200, b'')
+    except idem.BadRequest as error:
+        return error.response
+    except Exception as error:
+        logging.exception('%s failed', path)
+        may_retry = isinstance(error, stack.unavailable) and path in ('/once', '/call')
+        return idem.Response(503 if may_retry else 500, b'')
+
+
+class Handler(BaseHTTPRequestHandler):
+    def do_POST(self):
+        response = run(respond(self.path, json.loads(self.rfile.read(int(self.headers['Content-Length'])))))
+        self.send_response(response.status)
+        for name, value in response.headers:
+            self.send_header(name, value)
+        self.end_headers()
+        self.wfile.write(response.body)
+
+
+async def open_stack():
+    return STACKS[sys.argv[1]]()
+
+
+if IS_ASYNC:
+    threading.Thread(target=loop.run_forever, daemon=True).start()
+stack = run(open_stack())
+ThreadingHTTPServer.request_queue_size = 128
+ThreadingHTTPServer(('127.0.0.1', int(os.environ['PORT'])), Handler).serve_forever()

@@ -1,0 +1,69 @@
+"""The listings of the package's README, and the webhook recipe."""
+
+import asyncio
+import re
+from pathlib import Path
+from types import SimpleNamespace
+from uuid import UUID
+
+import psycopg
+from sqlalchemy.dialects.postgresql import JSONB
+from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
+from test_package import DATABASE, Case, sql
+
+ROOT = Path(__file__).parents[3]
+
+
+class Base(DeclarativeBase):
+    pass
+
+
+class Order(Base):
+    __tablename__ = 'orders'
+
+    order_id: Mapped[UUID] = mapped_column(primary_key=True)
+    customer_id: Mapped[int]
+    details: Mapped[object] = mapped_column(JSONB)
+
+
+def run_listing(page, heading, tables, **names):
+    with psycopg.connect() as db:
+        db.execute(tables)
+    listing = re.search(f'^## {heading}$.*?^```python$(.*?)^```$', (ROOT / page).read_text(), re.M | re.S)[1]
+    exec(listing, names)
+    return SimpleNamespace(**names)
+
+
+class Listings(Case):
+    def test_one_transaction(self):
+        async def twice():
+            answers = [await listing.place_order(42, 'k', b'{}') for _ in range(2)]
+            await listing.database.sessions.kw['bind'].dispose()
+            return answers
+
+        listing = run_listing('clients/python/README.md', 'One transaction',
+                              'CREATE TABLE orders (order_id uuid, customer_id bigint, details jsonb)', Order=Order)
+        first, second = asyncio.run(twice())
+        self.assertEqual(first[:2], second[:2])
+        self.assertEqual(sql('SELECT customer_id FROM orders JOIN idem.outbox ON partition_key = order_id::text'),
+                         [(42,)])
+
+    def test_call(self):
+        bank = SimpleNamespace(charge=lambda *_, timeout: SimpleNamespace(state='AUTHORIZED'))
+        listing = run_listing('clients/python/README.md', 'A call to a bank',
+                              'CREATE TABLE payment (payment_id uuid, state text)', bank=bank)
+        self.assertEqual(listing.response.status, 201)
+        self.assertEqual(sql('SELECT state, event_type FROM payment, idem.outbox'), [('AUTHORIZED', 'payment-settled')])
+
+    def test_webhook(self):
+        listing = run_listing('docs/recipes.md', 'Receive a webhook', 'CREATE TABLE points AS SELECT 0 AS balance')
+        self.assertEqual([listing.receive(DATABASE, 'evt_1') for _ in range(2)], [200, 200])
+        sql("UPDATE idem.idempotency SET response_expires_at = now() - interval '1 s' RETURNING 1")
+        self.assertEqual(sql("SELECT outcome, expires_at > now() + '34 days'"
+                             " FROM idem_try_insert('webhook:stripe', 'evt_1', sha256('evt_1'), 'webhook')"),
+                         [('RESULT_GONE', True)])
+        self.assertEqual(listing.receive(DATABASE, 'evt_1'), 200)
+        with psycopg.connect() as db:
+            db.execute("SELECT idem_try_insert('webhook:stripe', 'evt_2', sha256('evt_2'), 'webhook')")
+            self.assertEqual(listing.receive(DATABASE, 'evt_2'), 503)
+        self.assertEqual(sql('TABLE points'), [(1,)])

@@ -1,0 +1,24 @@
+-- The database of the service, after idem is installed.
+
+SELECT idem.mark_for_tests();
+
+-- Each callback writes a row.  Nothing but idem keeps it from writing two.
+CREATE TABLE effect (
+	id			uuid PRIMARY KEY,
+	callback	text NOT NULL,
+	ref			text NOT NULL CHECK (ref <> 'invalid')
+);
+
+CREATE FUNCTION fail(state text) RETURNS void LANGUAGE plpgsql
+AS $$ BEGIN RAISE EXCEPTION 'scripted' USING ERRCODE = state; END $$;
+
+CREATE ROLE service LOGIN;
+SELECT idem.grant_rights(kind, 'service') FROM unnest(ARRAY['application', 'consumer']) AS kind;
+GRANT SELECT, INSERT ON effect TO service;
+
+-- No result may depend on these.
+ALTER ROLE service SET IntervalStyle = iso_8601;
+ALTER ROLE service SET DateStyle = 'ISO, DMY';
+ALTER ROLE service SET TimeZone = 'Pacific/Chatham';
+ALTER ROLE service SET bytea_output = escape;
+ALTER ROLE service SET client_min_messages = error;

@@ -1,0 +1,43 @@
+# The Python package: its own tests, and its installation.  The suite conformance has what every package must do.
+
+use strict;
+use warnings FATAL => 'all';
+
+use IPC::Run ();
+use PostgreSQL::Test::Utils;
+use Test::More;
+
+use Idem::Cluster;
+use Idem::Shop ();
+
+my $python = (Idem::Shop::library('python') // die 'no Python libraries') . '/bin/python';
+my $node = Idem::Cluster->start_new('main', conf => "listen_addresses = '127.0.0.1'\nfsync = off\n");
+$node->value(slurp_file('test/conformance/schema.sql'));
+
+my $said;
+{
+	local @ENV{qw(PGHOST PGPORT PGDATABASE PYTHONPATH)} = ('127.0.0.1', $node->port, 'postgres', 'clients/python:test/conformance');
+	ok(IPC::Run::run([ $python, qw(-m unittest discover clients/python/tests) ], '>&', \$said), 'its tests pass') or diag $said;
+	like($said, qr/^Ran \d\d tests/m, 'and are found');
+}
+
+my $folder = PostgreSQL::Test::Utils::tempdir;
+my @pip = ($python, qw(-m pip --quiet --no-cache-dir --disable-pip-version-check));
+my @offline = qw(--no-index --no-deps --no-build-isolation);
+my @git = ('git', '-C', "$folder/repository", qw(-c user.name=test -c user.email=test@localhost));
+system_or_bail('mkdir', '-p', "$folder/repository/clients");
+system_or_bail(qw(cp -R clients/python), "$folder/repository/clients");
+system_or_bail(@git, @$_) foreach [qw(init --quiet)], [qw(add .)], [qw(commit --quiet -m package)];
+command_ok([ @pip, 'wheel', @offline, '--wheel-dir', $folder, "$folder/repository/clients/python" ], 'a wheel is built');
+
+my %sources = (wheel => glob("$folder/pg_idem-*.whl"), git => "git+file://$folder/repository#subdirectory=clients/python");
+foreach my $kind (sort keys %sources)
+{
+	command_ok([ @pip, 'install', @offline, '--target', "$folder/$kind", $sources{$kind} ], "$kind: it installs");
+	command_like([ 'env', "PYTHONPATH=$folder/$kind", $python, '-c', 'import idem.sqlalchemy; print(idem.aio.__file__)' ],
+		qr{/$kind/idem/aio\.py$}, "$kind: it can be imported");
+	is(slurp_file((glob "$folder/$kind/pg_idem-*.dist-info/licenses/LICENSE")[0]), slurp_file('LICENSE'), "$kind: with the project's licence");
+	ok(-e "$folder/$kind/idem/py.typed", "$kind: and its types");
+}
+
+done_testing();
