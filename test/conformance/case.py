@@ -1,10 +1,11 @@
 """Runs one case of cases.toml, and judges it."""
 
 import json
+import time
 from concurrent.futures import ThreadPoolExecutor
 
-from server import Failure, wait_until
 from service import PASSWORD
+from waiting import Failure, wait_until
 
 EVENT_ID = '5f0c2a52-7d1e-4b6a-9c33-0e8a41d7b600'
 PAYMENT = {'timeout': 30, 'dedup_window': 3600}
@@ -73,9 +74,12 @@ class Case:
     def post(self, step):
         request = DEFAULTS[step['post']] | step.get('with', {}) | dict.fromkeys(step.get('without', ()))
         requests = [request | {'key': f'k{n % step["keys"]}'} for n in range(step.get('times', 0))] or [request]
+        start = time.monotonic()
         with ThreadPoolExecutor(len(requests)) as pool:
             seconds = 2 * self.director.patience
             answers = list(pool.map(lambda one: self.service.post(step['post'], one, seconds), requests))
+        if time.monotonic() - start < step.get('at_least', 0):
+            raise Failure('the answer came before the backoff was over')
         self.recover_from_faults()
         for one, answer in zip(requests, answers, strict=True):
             self.check_answer(step, one, answer)
@@ -139,5 +143,6 @@ class Case:
         if 'calls' in wanted:
             calls = self.director.calls
             expect('calls to the bank', len(calls), wanted['calls'])
+            expect('calls with more time than timeout', [call for call in calls if call['seconds'] > 30], [])
             different = {(call['call_key'], call['principal'], call['key']) for call in calls}
             expect('calls with different parameters', len(different), wanted.get('charges', min(len(calls), 1)))

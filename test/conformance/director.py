@@ -2,12 +2,11 @@
 
 import json
 import threading
-import time
 import traceback
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-from server import PATIENCE, Failure, wait_until
 from service import POOL_SIZE
+from waiting import PATIENCE, Failure, pause, wait_until
 
 OCCUPANT = 'occupant'
 
@@ -90,7 +89,7 @@ class Director:
     # The faults of cases.toml
 
     def cause_hang(self, seconds):
-        time.sleep(seconds)
+        pause(seconds)
 
     def cause_gather(self, calls):
         """The bank answers only when that many calls are under way."""
@@ -125,27 +124,25 @@ class Director:
     def cause_restart(self):
         self.disrupted = True
         self.server.stop()
-        self.beside(lambda: (time.sleep(0.5), self.server.start()))
+        self.beside(lambda: (pause(0.5), self.server.start()))
 
     def cause_new_password(self):
         self.disrupted = True
         self.server.rows("ALTER ROLE service PASSWORD 'rotated'")
         self.proxy.cut_all()
 
-    def cause_busy_pool(self, free=0, seconds=None):
-        """Requests take all connections but the free ones, and queue for those.  They stay until vacate."""
+    def cause_busy_pool(self, seconds=None):
+        """Requests take all connections, for so long or until the next step is over."""
         self.vacate.clear()
         self.occupants.clear()
         for number in range(POOL_SIZE):
             self.beside(self.occupy, f'{OCCUPANT}-{number}')
-        wait_until('the pool is busy', lambda: len(self.occupants) >= POOL_SIZE - free)
-        if free:
-            time.sleep(0.3)     # nothing shows that a request has joined the queue
+        wait_until('the pool is busy', lambda: len(self.occupants) == POOL_SIZE)
         if seconds:
-            self.beside(lambda: (time.sleep(seconds), self.vacate.set()))
+            self.beside(lambda: (pause(seconds), self.vacate.set()))
 
-    def cause_idle_pool(self):
-        self.vacate.set()
+    def cause_mended(self):
+        self.lasting.clear()
 
     def occupy(self, key):
         while key not in self.occupants and not self.vacate.is_set():   # its connection may be a dead one

@@ -4,7 +4,6 @@ import json
 import os
 import threading
 import time
-import urllib.error
 import urllib.request
 import uuid
 from contextlib import contextmanager, suppress
@@ -32,8 +31,6 @@ def consult(name, **facts):
     match action.get('do'):
         case 'throw':
             raise RuntimeError('scripted')
-        case 'throw_http':
-            raise urllib.error.HTTPError('', 404, 'scripted', None, None)
         case 'rollback':
             raise psycopg.Rollback
         case 'exit':
@@ -92,7 +89,7 @@ def charge(request, claim):
     try:
         with pool:      # as with a session that lasts as long as the request
             result = consult('send', ref=str(claim.resource_id), call_key=str(claim.resource_id),
-                             principal=request['principal'], key=request['key'])['result']
+                             principal=request['principal'], key=request['key'], seconds=1)['result']
     except RuntimeError:
         return 503, [], b''
     with transaction(request) as db:

@@ -1,25 +1,10 @@
 """The throwaway PostgreSQL server of a run."""
 
 import subprocess
-import time
 from pathlib import Path
 
 import psycopg
-
-PATIENCE = 60       # seconds; only a failure waits that long
-
-
-class Failure(Exception):
-    """The case has failed."""
-
-
-def wait_until(what, condition, seconds=PATIENCE):
-    deadline = time.monotonic() + seconds
-    while not (result := condition()):
-        if time.monotonic() > deadline:
-            raise Failure(f'gave up waiting until {what}')
-        time.sleep(0.01)
-    return result
+from waiting import wait_until
 
 
 class Server:

@@ -7,7 +7,7 @@ import socket
 import subprocess
 from typing import NamedTuple
 
-from server import Failure, wait_until
+from waiting import Failure, wait_until
 
 POOL_SIZE = 4
 PASSWORD = 'conformance'

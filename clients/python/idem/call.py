@@ -4,7 +4,8 @@ import logging
 import random
 import re
 import time
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import timedelta
 from typing import Any, ClassVar, Generic, NamedTuple, TypeVar
@@ -24,7 +25,7 @@ SUPERSEDED = ('ID001', 'ID002')
 UUID_TEXT = re.compile('[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}', re.IGNORECASE)
 
 RECORD = 'principal_id, idempotency_key, attempt, CAST(resource_id AS text), context'
-CLAIM_STALE = f'SELECT run, {RECORD} FROM idem_claim_stale(CAST(:operation AS text), 1)'
+CLAIM_STALE = f'SELECT run, {RECORD} FROM idem_claim_stale(CAST(:operation AS text), CAST(:records AS integer))'
 LIST_UNKNOWN = f'SELECT {RECORD} FROM idem_list_unknown(CAST(:operation AS text))'
 MARK_CALL = f'SELECT FROM idem_before_call({OWNER}, CAST(:timeout AS interval), CAST(:dedup_window AS interval))'
 CONFIRM = f'SELECT FROM idem_confirm({OWNER})'
@@ -113,9 +114,12 @@ class CallFlow(Generic[Result]):
                 return await self._claim(link, request, context)
 
         again: Attempt | Response = await self._insist(claim_again, attempt, answer)
-        if isinstance(again, Response):
-            return again
-        return await self._finish(again, answer) or TRY_AGAIN
+        if isinstance(again, Attempt) and (response := await self._finish(again, answer)):
+            return response
+        response = again if isinstance(again, Response) else TRY_AGAIN
+        if answer.result is not None and response.code is not None:     # it is no replay
+            self._log_loss(attempt, response.code)
+        return response
 
     def _deadline(self) -> float:
         """Taken just before the claim, so it is never after call_deadline, whatever the two clocks show."""
@@ -195,9 +199,12 @@ class CallFlow(Generic[Result]):
                     log.warning('%s %s: %s; trying again', self.operation, attempt.resource_id, name_of(error))
                 await self._runtime.sleep(random.uniform(0.05, 0.5))
         except BaseException as error:
-            log.error('%s %s: %s; the call had a definite result, which may be lost',
-                      self.operation, attempt.resource_id, name_of(error))
+            self._log_loss(attempt, name_of(error))
             raise
+
+    def _log_loss(self, attempt: Attempt, cause: str) -> None:
+        log.error('%s %s: %s; the call had a definite result, which may be lost',
+                  self.operation, attempt.resource_id, cause)
 
     async def _leave_open(self, link: Link, attempt: Attempt, reason: str) -> Response:
         log.warning('%s %s: %s', self.operation, attempt.resource_id, reason)
@@ -206,10 +213,9 @@ class CallFlow(Generic[Result]):
         row, = await link.query(YIELD, **owner(attempt), backoff=self.backoff)
         return response_of(row)
 
-    async def _mark_unknown(self, link: Link, attempt: Attempt, reason: str, tell: bool = True) -> Response:
+    async def _mark_unknown(self, link: Link, attempt: Attempt, reason: str) -> Response:
         row, = await link.query(MARK_UNKNOWN, **owner(attempt), reason=reason)
-        if tell:
-            await link.call(self.unknown, attempt.resource_id)
+        await link.call(self.unknown, attempt.resource_id)
         return response_of(row)
 
     # Recovery
@@ -217,36 +223,47 @@ class CallFlow(Generic[Result]):
     async def _recover(self, limit: int) -> None:
         """It claims one record at a time, so that no lease runs out in a queue."""
         errors: list[Exception] = []
-        failed: set[UUID] = set()
+        left_stale = 0
         for _ in range(limit):
-            attempt = None
+            attempt, claimed = None, False
             try:
-                async with borrow(self.database) as link:
+                async with self._passing_over(left_stale), borrow(self.database) as link:
                     deadline = self._deadline()
                     async with link.transaction():
-                        rows = await link.query(CLAIM_STALE, operation=self.operation)
+                        rows = await link.query(CLAIM_STALE, operation=self.operation, records=1)
                         if not rows:
                             break
                         attempt = attempt_of(rows[0])
-                        # A record whose callback fails is the oldest again.  The second time it goes without.
-                        if not await self._resume(link, attempt, rows[0].run, tell=attempt.resource_id not in failed):
-                            continue
-                    confirmed = await self._confirm(link, attempt)
-                await self._finish(attempt, await self._send(attempt, confirmed, deadline))
+                        may_call = await self._resume(link, attempt, rows[0].run)
+                    claimed = True
+                    confirmed = may_call and await self._confirm(link, attempt)
+                if may_call:
+                    await self._runtime.shielded(self._call_again(attempt, confirmed, deadline))
             except Exception as error:
                 errors.append(error)
-                if attempt is None or fault_of(error) in (Fault.PASSING, Fault.DEPLOYMENT):
+                if attempt is None:
                     break
                 error.add_note(f'resource {attempt.resource_id}')
-                failed.add(attempt.resource_id)
+                left_stale += not claimed
         if errors:
             raise ExceptionGroup('some records could not be recovered', errors)
 
-    async def _resume(self, link: Link, attempt: Attempt, run: bool, tell: bool) -> bool:
+    def _passing_over(self, records: int) -> AbstractAsyncContextManager[None]:
+        """A record whose claim was rolled back is the oldest again.  While another session locks it, it is skipped."""
+        @asynccontextmanager
+        async def locked() -> AsyncIterator[None]:
+            async with transaction(self.database) as link:
+                await link.query('SAVEPOINT passing_over')
+                await link.query(CLAIM_STALE, operation=self.operation, records=records)
+                yield
+                await link.query('ROLLBACK TO passing_over')
+
+        return self._runtime.aside(locked()) if records else nullcontext()
+
+    async def _resume(self, link: Link, attempt: Attempt, run: bool) -> bool:
         """Whether the call may be repeated.  If not, the record is UNKNOWN."""
         if not run:
-            if tell:
-                await link.call(self.unknown, attempt.resource_id)
+            await link.call(self.unknown, attempt.resource_id)
             return False
         await link.query('SAVEPOINT mark_call')
         try:
@@ -255,9 +272,12 @@ class CallFlow(Generic[Result]):
             if sqlstate_of(error) != 'ID002':
                 raise
             await link.query('ROLLBACK TO mark_call')
-            await self._mark_unknown(link, attempt, 'the call would end after dedup_window', tell)
+            await self._mark_unknown(link, attempt, 'the call would end after dedup_window')
             return False
         return True
+
+    async def _call_again(self, attempt: Attempt, confirmed: bool, deadline: float) -> None:
+        await self._finish(attempt, await self._send(attempt, confirmed, deadline))
 
     async def _reconcile(self, ask: Callable[[Attempt], object]) -> None:
         self._runtime.require_callbacks(ask=ask)
@@ -317,8 +337,8 @@ class AsyncCall(CallFlow[Result]):
 
     async def run(self, principal: Id, key: Id | None, request: bytes | None, context: Mapping[str, Any] | None = None,
                   *, request_hash: bytes | None = None) -> Response:
-        """Handles one request, with at most one call."""
-        return await self._run(principal, key, request, context, request_hash)
+        """Handles one request, with at most one call.  If the caller is cancelled, it goes on in the background."""
+        return await ASYNCIO.shielded(self._run(principal, key, request, context, request_hash))
 
     async def recover(self, limit: int = 100) -> None:
         """Resumes abandoned records."""

@@ -74,7 +74,8 @@ class KeptConnection:
     def __call__(self) -> Iterator[Connection]:
         if self.db is None or self.db.closed:
             db = self.connect()
-            db.autocommit = True    # raises in an open transaction, where ours would be mere savepoints
+            if not db.autocommit:
+                db.autocommit = True    # raises in an open transaction, where ours would be mere savepoints
             self.db = db
         yield self.db
 
@@ -105,7 +106,8 @@ class PsycopgLink(Link):
                 raise RuntimeError('the ORM rolled the transaction back: do not hide errors in a callback')
 
     async def discard(self) -> None:
-        await self.runtime.wait(self.driver.close())
+        if not self.atomic:     # an ORM would not notice, and lend the closed connection
+            await self.runtime.wait(self.driver.close())
 
     def is_waiting(self) -> bool:
         return bool(self.driver.pgconn.transaction_status == TransactionStatus.ACTIVE)

@@ -61,14 +61,21 @@ def fault_of(error: BaseException) -> Fault:
     for cause in causes(error):
         if isinstance(cause, psycopg.OperationalError) and not cause.sqlstate:
             return Fault.DEPLOYMENT if REFUSED_LOGIN.search(str(cause)) else Fault.PASSING
-    if state in TIMEOUTS:
+    if state in TIMEOUTS or is_of_service(error):
         return Fault.DOUBTFUL
-    if isinstance(error, OSError):      # urllib and requests raise one for an HTTP status too
-        answered = isinstance(error, HTTPError) or getattr(error, 'response', None) is not None
-        return Fault.DOUBTFUL if answered else Fault.DEPLOYMENT
+    if isinstance(error, OSError):
+        return Fault.DEPLOYMENT
     if isinstance(error, ValueError) or state.startswith(MALFORMED):
         return Fault.MALFORMED
     return Fault.INPUT
+
+
+def is_of_service(error: BaseException) -> bool:
+    """Whether another service has answered with an error, or too late."""
+    if isinstance(error, OSError) and getattr(error, 'response', None) is not None:     # as in requests
+        return True
+    library = type(error).__module__.partition('.')[0]
+    return isinstance(error, HTTPError | TimeoutError) or library in ('httpx', 'aiohttp')
 
 
 def name_of(error: BaseException) -> str:

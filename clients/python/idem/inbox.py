@@ -3,7 +3,7 @@
 import logging
 import random
 import time
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import KW_ONLY, dataclass, field
 from typing import Any, ClassVar, NamedTuple
@@ -55,7 +55,7 @@ class InboxFlow:
         else:
             BLOCKING.require_callbacks(connect=self.connect)
             self._database = Database(KeptConnection(self.connect))
-            self._spare = Database(self.connect)
+            self._spare = Database(KeptConnection(self.connect))
         self._runtime.require_database(self._database)
         self._runtime.require_callbacks(effect=self.effect)
         if isinstance(self.mask, str):
@@ -63,7 +63,7 @@ class InboxFlow:
 
     async def _handle(self, message: Message) -> None:
         try:
-            while (pause := (await self._persist(message)).retry_after) is not None:
+            while (pause := (await self._persist(self._attempt, message)).retry_after) is not None:
                 await self._runtime.sleep(pause)
         except Exception as error:
             log.error('%s: %s; giving up', message, type(error).__name__)
@@ -72,15 +72,16 @@ class InboxFlow:
     async def _handle_requeued(self) -> None:
         start = time.monotonic()
         if start >= self._next_take:
-            while (await self._persist(None)).message and time.monotonic() < start + 1:
+            while (await self._persist(self._attempt, None)).message and time.monotonic() < start + 1:
                 pass
             self._next_take = time.monotonic() + 1
 
-    async def _persist(self, message: Message | None) -> Outcome:
-        """One attempt that counts, however long the database is unavailable."""
+    async def _persist(self, step: Callable[..., Awaitable[Outcome]], message: Message | None,
+                       *more: object) -> Outcome:
+        """Repeats a step for as long as the database is unavailable."""
         while True:
             try:
-                return await self._attempt(message)
+                return await step(message, *more)
             except Exception as error:
                 if fault_of(error) is not Fault.PASSING:
                     raise
@@ -108,7 +109,7 @@ class InboxFlow:
                     fault = Fault.DOUBTFUL
                 if message is None or fault in (Fault.PASSING, Fault.DEPLOYMENT):
                     raise
-        return Outcome(message, await self._count(message, failure, fault))
+        return await self._persist(self._count, message, failure, fault)
 
     @asynccontextmanager
     async def _borrow(self) -> AsyncIterator[tuple[Link, Watchdog]]:
@@ -136,15 +137,14 @@ class InboxFlow:
             log.info('%s: applied before, nothing to do', message)
         return bool(is_new)
 
-    async def _count(self, message: Message, error: Exception, fault: Fault) -> float | None:
-        """Returns the seconds until the next attempt, or None for a dead letter."""
+    async def _count(self, message: Message, error: Exception, fault: Fault) -> Outcome:
         limits = {Fault.MALFORMED: 1, Fault.DOUBTFUL: max(self.max_attempts, DOUBTFUL_ATTEMPTS)}
         reason = f'{name_of(error)}: {error}'[:2000].encode('unicode_escape').decode()
         async with self._borrow() as (link, _), link.transaction():
             (retry_after,), = await link.query(FAIL, consumer=self.consumer, **message._asdict(), error=reason,
                                                max_attempts=limits.get(fault, self.max_attempts), mask=list(self.mask))
         log.warning('%s: %s; %s', message, name_of(error), 'dead letter' if retry_after is None else 'trying again')
-        return None if retry_after is None else float(retry_after)
+        return Outcome(message, retry_after)
 
 
 def copied(part: bytes | memoryview | None) -> bytes | None:

@@ -9,6 +9,7 @@ import threading
 import time
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable, Coroutine
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import Any, Protocol, TypeVar
 
@@ -41,6 +42,14 @@ class Runtime(ABC):
     @abstractmethod
     def later(self, seconds: float, job: Job) -> Timer:
         """Runs the job beside the caller."""
+
+    @abstractmethod
+    def aside(self, manager: AbstractAsyncContextManager[None]) -> AbstractAsyncContextManager[None]:
+        """Enters the manager where it gets a connection of its own, even from an ORM that has one per thread."""
+
+    @abstractmethod
+    async def shielded(self, flow: Coroutine[Any, Any, Value]) -> Value:
+        """Runs the flow to its end, even if the caller is cancelled."""
 
     @abstractmethod
     def require_callbacks(self, **callbacks: Callable[..., object]) -> None: ...
@@ -76,6 +85,18 @@ class Blocking(Runtime):
         timer.start()
         return timer
 
+    @asynccontextmanager
+    async def aside(self, manager: AbstractAsyncContextManager[None]) -> AsyncIterator[None]:
+        with ThreadPoolExecutor(1) as thread:
+            thread.submit(run_blocking, manager.__aenter__()).result()
+            try:
+                yield
+            finally:
+                thread.submit(run_blocking, manager.__aexit__(None, None, None)).result()
+
+    async def shielded(self, flow: Coroutine[Any, Any, Value]) -> Value:
+        return await flow
+
     def require_callbacks(self, **callbacks: Callable[..., object]) -> None:
         for name, callback in callbacks.items():
             if is_async(callback) or inspect.isgeneratorfunction(callback) or inspect.isasyncgenfunction(callback):
@@ -83,6 +104,9 @@ class Blocking(Runtime):
 
 
 class Asyncio(Runtime):
+    def __init__(self) -> None:
+        self.tasks: set[asyncio.Task[Any]] = set()      # the event loop keeps only weak references
+
     async def wait(self, outcome: Any) -> Any:
         return await outcome
 
@@ -102,6 +126,15 @@ class Asyncio(Runtime):
             await job()
 
         return asyncio.create_task(delayed())
+
+    def aside(self, manager: AbstractAsyncContextManager[None]) -> AbstractAsyncContextManager[None]:
+        return manager
+
+    async def shielded(self, flow: Coroutine[Any, Any, Value]) -> Value:
+        task = asyncio.create_task(flow)
+        self.tasks.add(task)
+        task.add_done_callback(self.tasks.discard)
+        return await asyncio.shield(task)
 
     def require_callbacks(self, **callbacks: Callable[..., object]) -> None:
         for name, callback in callbacks.items():

@@ -11,7 +11,7 @@ from psycopg.types.json import Jsonb
 from sqlalchemy import Engine, event, exc, text
 from sqlalchemy.orm import Session, sessionmaker
 
-from .faults import Fault, Misuse, fault_of, name_of, sqlstate_of
+from .faults import Fault, Misuse, fault_of, name_of
 from .link import Lender, Link
 from .runtime import ASYNCIO, BLOCKING, Runtime, WrongKind
 
@@ -52,10 +52,10 @@ async def session_link(runtime: Runtime, sessions: Any) -> AsyncIterator[Link]:
     async with AsyncExitStack() as stack:
         try:
             connection = await stack.enter_async_context(runtime.enter(engine.connect()))
-        except Exception as error:
-            if isinstance(error, exc.OperationalError | exc.TimeoutError | OSError) or sqlstate_of(error):
-                raise psycopg.OperationalError(f'could not connect: {error}') from error
+        except (TypeError, ValueError, exc.ProgrammingError):   # a wrong option
             raise
+        except Exception as error:      # each driver has classes of its own
+            raise psycopg.OperationalError(f'could not connect: {error}') from error
         session = await stack.enter_async_context(
             runtime.enter(sessions(bind=connection, join_transaction_mode='control_fully')))
         link = SessionLink(runtime, session, connection)
@@ -122,5 +122,9 @@ async def query(runtime: Runtime, session: Any, sql: str, values: dict[str, obje
     if not isinstance(getattr(session, 'sync_session', None) if runtime is ASYNCIO else session, Session):
         raise WrongKind(f'idem needs a Session, and idem.aio an AsyncSession, not a {type(session).__name__}')
     plain = {name: json.dumps(value.obj) if isinstance(value, Jsonb) else value for name, value in values.items()}
-    result = await runtime.wait(session.execute(text(sql), plain))
+    try:
+        result = await runtime.wait(session.execute(text(sql), plain))
+    except exc.StatementError as error:
+        error.hide_parameters = True    # its message would quote a body
+        raise
     return list(result) if result.returns_rows else []

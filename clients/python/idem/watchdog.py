@@ -2,10 +2,12 @@
 
 import logging
 import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 from . import drivers
 from .faults import name_of
-from .link import Lender, Link, transaction
+from .link import Lender, Link, borrow
 from .runtime import Job, Timer
 
 log = logging.getLogger('idem')
@@ -21,6 +23,7 @@ class Watchdog:
 
     def __init__(self, link: Link, spare: Lender[object]) -> None:
         self.link = link
+        self.links = [link]             # those that wait for the server
         self.spare = spare
         self.pid = drivers.backend_pid(link.driver)
         self.lock = threading.Lock()    # with blocking I/O, timers are threads
@@ -46,13 +49,31 @@ class Watchdog:
     async def look(self) -> None:
         self.busy = not self.link.is_waiting()
         self.start(PERIOD, self.judge)
-        if self.busy:
-            return
+        for _ in range(2):      # a connection that was idle may have ended
+            if not self.busy and self.watching:
+                await self.ask()
+
+    async def ask(self) -> None:
         try:
-            async with transaction(self.spare) as other:
-                (self.busy,), = await other.query(IS_BUSY, pid=self.pid, period=PERIOD / 2)
+            async with borrow(self.spare) as other:
+                if other.driver is self.link.driver:    # there is only one connection, so nothing can tell
+                    self.busy = True
+                    return
+                with self.asking(other):
+                    async with other.transaction():
+                        (self.busy,), = await other.query(IS_BUSY, pid=self.pid, period=PERIOD / 2)
         except Exception as error:
             log.warning('could not ask whether the database is still at work: %s', name_of(error))
+
+    @contextmanager
+    def asking(self, other: Link) -> Iterator[None]:
+        with self.lock:
+            self.links.append(other)
+        try:
+            yield
+        finally:
+            with self.lock:
+                self.links.remove(other)
 
     async def judge(self) -> None:
         if self.busy or not self.link.is_waiting():
@@ -61,4 +82,5 @@ class Watchdog:
         with self.lock:
             if self.watching:
                 log.warning('the database is silent; closing the connection')
-                drivers.sever(self.link.driver)
+                for link in self.links:
+                    drivers.sever(link.driver)

@@ -12,7 +12,6 @@ import logging
 import os
 import sys
 import threading
-import urllib.error
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack, suppress
@@ -50,8 +49,6 @@ async def consult(name, **facts):
     match action.get('do'):
         case 'throw':
             raise RuntimeError('scripted')
-        case 'throw_http':
-            raise urllib.error.HTTPError('', 404, 'scripted', None, None)
         case 'exit':
             os._exit(1)
     return action
@@ -97,9 +94,9 @@ async def once(request):
         retention=timedelta(seconds=request.get('retention', 0)) or None))
 
 
-async def bank(name, attempt):
+async def bank(name, attempt, **more):
     action = await consult(name, ref=str(attempt.resource_id), call_key=attempt.call_key,
-                           principal=attempt.principal, key=attempt.key)
+                           principal=attempt.principal, key=attempt.key, **more)
     return action['result']
 
 
@@ -108,7 +105,7 @@ def payment(request):
         await play('prepare', db, str(attempt.resource_id))
 
     async def send(attempt, seconds):
-        return await bank('send', attempt)
+        return await bank('send', attempt, seconds=seconds)
 
     async def settle(db, attempt, result):
         await play('settle', db, str(attempt.resource_id))

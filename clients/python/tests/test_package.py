@@ -5,16 +5,19 @@ import json
 import socket
 import unittest
 import uuid
+from contextlib import nullcontext
 from dataclasses import replace
 from datetime import timedelta
 from functools import partial
-from unittest.mock import patch
+from unittest.mock import Mock, patch
+from urllib.error import HTTPError
 
+import httpx
 import idem
 import idem.sqlalchemy
 import psycopg
 from sqlalchemy import create_engine, orm
-from sqlalchemy.exc import IntegrityError, InvalidRequestError
+from sqlalchemy.exc import DataError, IntegrityError, InvalidRequestError
 from stacks import AsyncSQLAlchemy, SQLAlchemy
 
 DATABASE = idem.Database(psycopg.connect)
@@ -141,6 +144,11 @@ class Sessions(Case):
             self.assertRaises(RuntimeError, self.once, nothing, idem.sqlalchemy.Database(sessions))
         self.assert_nothing_stored()
 
+    def test_error_quotes_no_body(self):
+        with self.assertRaises(DataError) as raised:
+            idem.once(self.stack.database, 'o', '', 'k', b'{"card": 4111}', nothing)
+        self.assertNotIn('4111', str(raised.exception))
+
     def test_no_server_is_unavailable(self):
         with socket.socket() as unused:
             unused.bind(('127.0.0.1', 0))
@@ -167,6 +175,52 @@ class Requests(Case):
             self.assertRaises(psycopg.errors.DeadlockDetected, payment(settle=deadlock).run, 'p', 'k', None)
         (resource_id,), = sql('SELECT resource_id FROM idem.idempotency')
         self.assertRegex(logs.output[0], f'{resource_id}.*definite result')
+
+    def test_claim_and_confirm_share_a_connection(self):
+        borrowed = []
+        database = idem.Database(lambda: borrowed.append(1) or psycopg.connect())
+        payment(database=database, send=lambda *_: self.assertEqual(borrowed, [1]) or 'yes').run('p', 'k', None)
+        self.assertEqual(sql('SELECT state FROM idem.idempotency'), [('COMPLETED',)])
+
+    def test_cancelled_request_keeps_the_result(self):
+        async def cancel_during_call():
+            async def send(*_):
+                request.cancel()
+                await asyncio.sleep(0)
+                return 'yes'
+
+            call = payment(idem.aio.Call, ASYNC_DATABASE, async_nothing, send=send)
+            request = asyncio.create_task(call.run('p', 'k', None))
+            while others := asyncio.all_tasks() - {asyncio.current_task()}:
+                await asyncio.wait(others)
+            self.assertTrue(request.cancelled())
+
+        asyncio.run(cancel_during_call())
+        self.assertEqual(sql('SELECT state FROM idem.idempotency'), [('COMPLETED',)])
+
+    def test_connection_of_an_orm_stays_open(self):
+        with psycopg.connect(autocommit=True) as db:
+            database = idem.Database(lambda: nullcontext(db), db.transaction)
+            with self.assertRaises(psycopg.errors.DiskFull):
+                idem.once(database, 'o', 'p', 'k', None, lambda db, _: db.execute("SELECT fail('53100')"))
+            self.assertEqual(idem.once(database, 'o', 'p', 'k', None, nothing).status, 201)
+
+    def test_failure_of_a_service_has_twenty_attempts(self):
+        for number, error in enumerate([HTTPError('', 404, '', None, None), httpx.ConnectError(''), TimeoutError()]):
+            sql(f"SELECT inbox_fail('c{number}', 't', 0, 0, '', 'id', max_attempts => 1), inbox_requeue('c{number}')")
+            idem.Inbox(f'c{number}', DATABASE, Mock(side_effect=error), max_attempts=1).handle_requeued()
+        self.assertEqual(sql('SELECT state, a.attempts FROM idem.dead_letter JOIN idem.inbox_attempt AS a'
+                             ' USING (consumer)'), [('requeued', 1)] * 3)
+
+    def test_failure_is_counted_once_the_database_is_back(self):
+        def crash(db, _):
+            db.close()
+
+        connect = Mock(side_effect=[psycopg.connect(), psycopg.OperationalError(), psycopg.connect()])
+        sql("INSERT INTO idem.inbox_attempt VALUES ('c', idem.inbox_id('id'), 19, now()) RETURNING 1")
+        effect = Mock(side_effect=crash)
+        idem.Inbox('c', idem.Database(connect), effect).handle(MESSAGE)
+        self.assertEqual((effect.call_count, sql('SELECT attempts FROM idem.dead_letter')), (1, [(20,)]))
 
     def test_sweep_raises_no_group(self):
         call = payment(settle=lambda *_: 1 / 0, dedup_window=timedelta(days=1))

@@ -8,9 +8,10 @@ from concurrent.futures import ThreadPoolExecutor
 from unittest.mock import patch
 
 import idem
+import psycopg
 from proxy import Proxy
 from stacks import AsyncPsycopg, AsyncSQLAlchemy, SQLAlchemy
-from test_package import Case, sql
+from test_package import MESSAGE, Case, sql
 
 STACKS = {'psycopg2': lambda: SQLAlchemy('psycopg2'), 'asyncpg': lambda: AsyncSQLAlchemy('asyncpg'),
           'psycopg': AsyncPsycopg}
@@ -59,6 +60,10 @@ class Watchdog(Case):
                     handle(name, effect)
                     self.assertIn('the database is silent', str(logs.output))
         self.assertEqual(sql('SELECT count(*) FROM effect'), [(len(STACKS),)])
+
+    def test_single_connection_is_left_alone(self):
+        with psycopg.connect() as db, patch('idem.watchdog.PERIOD', 0.5), self.assertNoLogs('idem', 'WARNING'):
+            idem.Inbox('c', lambda: db, lambda *_: db.execute('SELECT pg_sleep(1.2)')).handle(MESSAGE)
 
     def test_work_is_no_silence(self):
         def long_statement(stack, db, run):
