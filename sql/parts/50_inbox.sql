@@ -85,7 +85,8 @@ COMMENT ON FUNCTION idem.inbox_has(text, uuid) IS 'internal: whether the inbox h
 --
 -- Returns true the first time that this consumer sees this event, and false for a repeat.  Call it in the
 -- transaction that does the work for the event, and skip the work if it returns false.  If that
--- transaction rolls back, the event is new again.
+-- transaction rolls back, the event is new again.  The commit of a new id is flushed, also with
+-- synchronous_commit = off.
 --
 --	consumer	name of the subscriber, 1 to 255 characters, no control characters
 --	event_id	id of the event (ce_id): a UUID in any usual form, or another text with 1 to 255

@@ -57,9 +57,16 @@ BEGIN
 	INSERT INTO idem.inbox (consumer, event_id, slot)
 	VALUES (name, id, leaf)
 	ON CONFLICT (consumer, event_id, slot) DO NOTHING;
+	IF NOT FOUND THEN
+		RETURN false;
+	END IF;
+	-- The caller will commit its offset.  The condition spares the usual case a query.
+	IF current_setting('synchronous_commit') = 'off' THEN
+		PERFORM idem.durable();
+	END IF;
 	-- Ids of yesterday and later, and those without a time, are never noted as forgotten.
-	IF NOT FOUND OR leaf = 64 OR idem.uuid7_day(id) >= idem.utc_day(idem.clock()) - 1 THEN
-		RETURN FOUND;
+	IF leaf = 64 OR idem.uuid7_day(id) >= idem.utc_day(idem.clock()) - 1 THEN
+		RETURN true;
 	END IF;
 
 	-- A sweep that deleted this id has committed by now, but an older snapshot does not show what it noted.  A conflict

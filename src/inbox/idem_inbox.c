@@ -7,6 +7,7 @@
  */
 #include "postgres.h"
 
+#include "access/xact.h"
 #include "catalog/pg_type.h"
 #include "fmgr.h"
 #include "miscadmin.h"
@@ -232,7 +233,10 @@ apply(text *consumer, Delivery *deliveries, int n, Datum *is_new)
 		CHECK_FOR_INTERRUPTS();
 		inserted = insert_row(consumer, event_id);
 		if (inserted)
+		{
 			check_forgotten(consumer, event_id);
+			ForceSyncCommit();	/* the caller will commit its offset */
+		}
 		else
 			idem_note_answer();
 		is_new[deliveries[i].place] = BoolGetDatum(inserted);

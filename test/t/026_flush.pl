@@ -90,10 +90,16 @@ $session->query('SET idem.test_clock = 10800000');
 is(flushed("SELECT outcome FROM idem_try_insert('p', 'call', $hash, call_timeout => '1 h')"), 't', 'UNKNOWN, found out by a claim, is flushed');
 is($session->query("SELECT state FROM idem.idempotency WHERE idempotency_key = 'call'"), 'UNKNOWN', 'it was that');
 
+# A consumer commits its offset next.
+is(flushed("SELECT inbox_apply('c', 'one')"), 't', 'a new inbox id is flushed');
+is(flushed("SELECT inbox_apply_many('c', '{one,two}')"), 't', 'so is one among repeats');
+is(flushed("SAVEPOINT s; SELECT inbox_apply('c', 3); RELEASE SAVEPOINT s"), 't', 'and one in a savepoint');
+
 # What says nothing that others could rely on does not flush, and the setting is
 # left as it was.
 ok(can_wait('INSERT INTO plain VALUES (2)'), 'the next insert is not flushed');
 ok(can_wait("SELECT outcome FROM idem_try_insert('p', 'marked', $hash); INSERT INTO plain VALUES (3)"), 'nor one with a replay in its transaction');
+ok(can_wait("SELECT inbox_apply('c', 'one'); INSERT INTO plain VALUES (4)"), 'nor one with a repeated event');
 is($session->query('SHOW synchronous_commit'), 'off', 'the setting is as it was');
 
 $session->quit;

@@ -83,6 +83,12 @@ foreach my $state ('IN_PROGRESS', 'COMPLETED')
 	fenced_ok($node, "crash $state", $lost);
 }
 
+stop_wal_writer();
+$node->value("SET synchronous_commit = off; SELECT inbox_apply('c', 'durable')");
+$node->crash;
+$node->start;
+is($node->value("SELECT inbox_apply('c', 'durable')"), 'f', 'an inbox id survives a crash');
+
 $node->backup('b');
 my $lost = $node->value(claim('failover'));
 my $standby = Idem::Cluster->new('standby');
