@@ -36,6 +36,11 @@ DO $$ BEGIN IF to_regclass('idem.dead_letter') IS NULL THEN
 	);
 	PERFORM pg_extension_config_dump('idem.inbox_attempt', '');
 END IF; END $$;
+-- It has a digest, because a key can be too large for an index.
+DO $$ BEGIN IF to_regclass('idem.dead_letter_requeued') IS NULL THEN
+	CREATE INDEX dead_letter_requeued ON idem.dead_letter (consumer, topic, kafka_partition, sha256(key), kafka_offset)
+		WHERE state = 'requeued' AND key IS NOT NULL;
+END IF; END $$;
 COMMENT ON TABLE idem.dead_letter IS 'messages that a consumer has given up';
 COMMENT ON COLUMN idem.dead_letter.consumer IS 'name of the consumer';
 COMMENT ON COLUMN idem.dead_letter.event_id IS 'id of the event as in idem.inbox; without a valid id, derived from position and content';
@@ -54,6 +59,7 @@ COMMENT ON COLUMN idem.dead_letter.key IS 'key of the message';
 COMMENT ON COLUMN idem.dead_letter.value IS 'value of the message';
 COMMENT ON COLUMN idem.dead_letter.headers IS 'headers of the message: name, value, name, value, ...';
 COMMENT ON INDEX idem.dead_letter_open IS 'finds open letters in the order of their offsets';
+COMMENT ON INDEX idem.dead_letter_requeued IS 'finds the requeued letters of a key';
 COMMENT ON TABLE idem.inbox_attempt IS 'internal: attempt counters of inbox_fail';
 COMMENT ON COLUMN idem.inbox_attempt.consumer IS 'name of the consumer';
 COMMENT ON COLUMN idem.inbox_attempt.event_id IS 'as in idem.dead_letter';
@@ -99,11 +105,30 @@ END
 $$;
 COMMENT ON FUNCTION idem.mask_json(bytea, text[]) IS 'internal: replaces the values of JSON members, for inbox_fail';
 
+-- idem.is_own_row(row_xmin) -> boolean
+--
+-- Whether this transaction wrote a row that it sees, in a savepoint or not: of all others it sees only committed rows.
+CREATE OR REPLACE FUNCTION idem.is_own_row(row_xmin xid) RETURNS boolean
+	LANGUAGE plpgsql VOLATILE STRICT PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	-- xmin has only the low 32 bits of an id.  The ids of savepoints follow that of their transaction.
+	own_id		CONSTANT bigint := pg_current_xact_id()::text::bigint;
+	distance	CONSTANT bigint := (row_xmin::text::bigint - own_id) & x'FFFFFFFF'::bigint;
+BEGIN
+	RETURN pg_xact_status((own_id + distance)::text::xid8) = 'in progress';
+EXCEPTION WHEN invalid_parameter_value THEN
+	-- That id is in the future, so the row is from an earlier transaction.
+	RETURN false;
+END
+$$;
+COMMENT ON FUNCTION idem.is_own_row(xid) IS 'internal: whether this transaction wrote a row, for inbox_fail';
+
 -- inbox_fail(consumer, topic, kafka_partition, kafka_offset, error, ...) -> dead, retry_after
 --
 -- Counts a failed attempt at a message.  Call it after the rollback, and commit.  dead: the message is a row of
 -- idem.dead_letter, and its offset may be committed.  Otherwise try again after retry_after, which doubles from
--- one second to one minute.
+-- one second to one minute.  A rollback to a savepoint is enough, if it undoes inbox_apply.
 --
 --	error			why it failed; the first 2,000 characters are kept
 --	event_id, key, value	the bytes of the message, whatever they are; NULL: it has none
@@ -111,7 +136,8 @@ COMMENT ON FUNCTION idem.mask_json(bytea, text[]) IS 'internal: replaces the val
 --	max_attempts	1 or more
 --	mask			names of JSON members and of headers whose values must not be stored
 --
--- Raises 22004, 22023 (never because of the message), 25006, 40001, 55P03.
+-- Raises 22004, 22023 (never because of the message), 25006, 40001, 55P03, 55000 (this transaction has applied
+-- the event).
 CREATE OR REPLACE FUNCTION @extschema@.inbox_fail(
 	consumer text,
 	topic text,
@@ -170,6 +196,20 @@ BEGIN
 	id := coalesce(id, idem.inbox_id(encode(sha256(
 		record_send(ROW(convert_to(topic, 'UTF8'), kafka_partition, kafka_offset, event_id, key, value, headers))), 'hex')));
 
+	-- The id would commit without its effect, and every later attempt would look like a repeat.
+	IF EXISTS (
+		SELECT FROM idem.inbox AS i
+		WHERE i.consumer = consumer AND i.event_id = id AND i.slot = idem.inbox_slot(id) AND idem.is_own_row(i.xmin)
+	) THEN
+		RAISE EXCEPTION 'this transaction has applied event % for consumer "%"', id, consumer
+			USING ERRCODE = 'object_not_in_prerequisite_state',
+				DETAIL = 'The event would count as applied without its effect.',
+				HINT = 'Before inbox_fail, roll back the transaction, or to a savepoint before inbox_apply or inbox_apply_many.';
+	END IF;
+	-- Undo this transaction's inbox_take, which a rollback to a later savepoint has left in place.
+	UPDATE idem.dead_letter AS l SET state = 'requeued', settled_at = NULL
+	WHERE l.consumer = consumer AND l.event_id = id AND l.state = 'applied' AND idem.is_own_row(l.xmin);
+
 	-- The offset is committed on the word of this.
 	IF current_setting('synchronous_commit') = 'off' THEN
 		SET LOCAL synchronous_commit = local;
@@ -209,7 +249,8 @@ COMMENT ON FUNCTION @extschema@.inbox_fail(text, text, integer, bigint, text, by
 --
 -- The consumer's next requeued letter, which is settled when this transaction commits.  Handle it in the same
 -- transaction like a message from Kafka, inbox_apply included; after a failure, roll back and call inbox_fail.
--- Skips letters that are in their backoff, or that another instance has taken.
+-- Skips letters that are in their backoff, or that another instance has taken, and the later letters of their
+-- topic, partition and key.
 CREATE OR REPLACE FUNCTION @extschema@.inbox_take(consumer text)
 	RETURNS TABLE (topic text, kafka_partition integer, kafka_offset bigint, event_id bytea, key bytea, value bytea, headers bytea[])
 	LANGUAGE SQL VOLATILE PARALLEL UNSAFE ROWS 1 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -219,8 +260,16 @@ BEGIN ATOMIC
 	UPDATE idem.dead_letter AS l SET state = 'applied', settled_at = now()
 	WHERE l.consumer = inbox_take.consumer AND l.event_id = (
 		SELECT n.event_id FROM idem.dead_letter AS n
-		WHERE n.consumer = inbox_take.consumer AND n.state = 'requeued' AND n.settled_at IS NULL AND NOT EXISTS (
-			SELECT FROM idem.inbox_attempt AS a WHERE a.consumer = n.consumer AND a.event_id = n.event_id AND a.retry_at > clock_timestamp())
+		WHERE n.consumer = inbox_take.consumer AND n.state = 'requeued' AND n.settled_at IS NULL
+			AND NOT EXISTS (
+				SELECT FROM idem.inbox_attempt AS a WHERE a.consumer = n.consumer AND a.event_id = n.event_id AND a.retry_at > clock_timestamp())
+			-- A letter that another instance has taken is requeued until that one commits.  OFFSET 0 keeps this a lookup
+			-- for each letter: right after a requeue, the statistics know of none, and a join would compare all pairs.
+			AND NOT EXISTS (
+				SELECT FROM idem.dead_letter AS earlier
+				WHERE earlier.consumer = n.consumer AND earlier.topic = n.topic AND earlier.kafka_partition = n.kafka_partition
+					AND sha256(earlier.key) = sha256(n.key) AND earlier.kafka_offset < n.kafka_offset AND earlier.state = 'requeued'
+				OFFSET 0)
 		ORDER BY n.topic, n.kafka_partition, n.kafka_offset LIMIT 1 FOR UPDATE SKIP LOCKED)
 	RETURNING l.topic, l.kafka_partition, l.kafka_offset, convert_to(l.event_id::text, 'UTF8'), l.key, l.value, l.headers;
 END;

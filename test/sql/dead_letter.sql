@@ -113,6 +113,75 @@ SELECT kafka_offset, inbox_apply('old', event_id) FROM inbox_take('old');
 DELETE FROM idem.inbox WHERE consumer = 'old';
 :apply_4;
 
+-- An id that this transaction has applied can't fail: in a released savepoint, in an open one, or outside of any.
+SET ROLE regress_idem_consumer;
+BEGIN;
+SELECT inbox_apply_many('own', '{top,other}');
+SAVEPOINT message;
+SELECT inbox_apply('own', 'released');
+RELEASE message;
+SAVEPOINT message;
+SELECT inbox_apply('own', 'open');
+SELECT pg_temp.refused(format($$SELECT inbox_fail('own', 't', 0, 1, 'e', %L)$$, id)) FROM unnest('{top,released,open}'::text[]) AS id;
+-- It can after a rollback to the savepoint.  Other ids and other consumers always can.
+ROLLBACK TO message;
+SELECT dead FROM inbox_fail('own', 't', 0, 1, 'e', 'open', max_attempts => 1);
+SELECT dead FROM inbox_fail('not own', 't', 0, 1, 'e', 'top');
+COMMIT;
+-- So can a repeat of what an earlier transaction has applied.
+BEGIN;
+SELECT inbox_apply('own', 'top');
+SELECT dead FROM inbox_fail('own', 't', 0, 2, 'e', 'top', max_attempts => 1);
+COMMIT;
+RESET ROLE;
+
+-- A letter that this transaction has taken fails as if inbox_take had been rolled back, whether the inbox has its id or not.
+SELECT inbox_requeue('own');
+\set letters 'SELECT message_id, state, attempts, error FROM idem.dead_letter WHERE consumer = ''own'' ORDER BY kafka_offset'
+BEGIN;
+SELECT kafka_offset FROM inbox_take('own');
+SAVEPOINT message;
+SELECT inbox_apply('own', 'open');
+SELECT left(pg_temp.refused($$SELECT inbox_fail('own', 't', 0, 1, 'e', 'open')$$), 5);
+ROLLBACK TO message;
+SELECT dead FROM inbox_fail('own', 't', 0, 1, 'first', 'open');
+UPDATE idem.inbox_attempt SET retry_at = retry_at + '1 h' WHERE consumer = 'own';
+SAVEPOINT message;
+SELECT kafka_offset FROM inbox_take('own');
+RELEASE message;
+SELECT dead FROM inbox_fail('own', 't', 0, 2, 'last', 'top', max_attempts => 1);
+COMMIT;
+:letters;
+DELETE FROM idem.inbox WHERE consumer = 'own';
+
+-- A requeued letter holds back the later ones of its topic, partition and key, however long that is.  1 is dead, and
+-- 2 to 4 are in their backoff: only 5 and 6 wait.
+CREATE TEMP TABLE long AS SELECT string_agg(sha256(int4send(n)), '') AS key FROM generate_series(1, 1000) AS n;
+SELECT bool_and(dead) FROM long, LATERAL (VALUES
+	(1, 't', 0, 'dead'), (2, 't', 0, 'k'), (3, 't', 0, long.key), (4, 't', 0, NULL),
+	(5, 't', 0, 'k'), (6, 't', 0, long.key),
+	(7, 't', 0, 'dead'), (8, 't', 0, long.key || 'x'), (9, 't', 0, NULL), (10, 't', 1, 'k'), (11, 'u', 0, 'k')) AS m (n, topic, part, key),
+	inbox_fail('order', topic, part, n, 'e', n::text::bytea, m.key, max_attempts => 1);
+SELECT dead FROM inbox_fail('not order', 't', 0, 0, 'e', key => 'dead', max_attempts => 1);
+SELECT inbox_requeue('not order'), sum(inbox_requeue('order', n)) FROM generate_series(2, 11) AS n;
+INSERT INTO idem.inbox_attempt SELECT consumer, event_id, 1, 'infinity' FROM idem.dead_letter WHERE consumer = 'order' AND kafka_offset <= 4;
+\set take_all 'SELECT array_agg(taken) FROM (SELECT (inbox_take(''order'')).kafka_offset FROM generate_series(1, 11)) AS t (taken)'
+:take_all;
+DELETE FROM idem.inbox_attempt WHERE consumer = 'order';
+:take_all;
+
+-- 500 keys have a letter in its backoff, and one behind it.  To pass them takes a few reads for each.
+SELECT bool_and(dead) FROM generate_series(1, 1001) AS n, inbox_fail('many', 't', 0, n, 'e', key => int4send(n % 500 + n / 1001 * 500), max_attempts => 1);
+ANALYZE idem.dead_letter;
+SELECT inbox_requeue('many');
+INSERT INTO idem.inbox_attempt SELECT consumer, event_id, 1, 'infinity' FROM idem.dead_letter WHERE consumer = 'many' AND kafka_offset <= 500;
+\set reads 'pg_stat_get_xact_tuples_returned(''idem.dead_letter''::regclass) + (SELECT sum(pg_stat_get_xact_tuples_returned(indexrelid)) FROM pg_index WHERE indrelid = ''idem.dead_letter''::regclass)'
+BEGIN;
+SELECT :reads AS before \gset
+SELECT kafka_offset FROM inbox_take('many');
+SELECT :reads - :before BETWEEN 1000 AND 10000;
+COMMIT;
+
 -- releasing old events warns
 INSERT INTO idem.outbox (topic, created_at, parked_at) VALUES ('old', now() - interval '10 days', now()), ('young', now(), now());
 \set VERBOSITY terse

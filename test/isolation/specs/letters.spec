@@ -22,6 +22,10 @@ step f_begin	{ BEGIN; }
 step f_fail		{ SELECT dead FROM inbox_fail('letters', 't', 0, 1, 'e', 'id', max_attempts => 2); }
 step f_reject	{ SELECT dead FROM inbox_fail('letters', 't', 0, 1, 'e', 'id', max_attempts => 1); }
 step f_take		{ INSERT INTO effect SELECT 'first' FROM inbox_take('letters') WHERE inbox_apply('letters', event_id); }
+step f_three	{ SELECT dead FROM unnest(ARRAY['k', 'k', 'other']::bytea[]) WITH ORDINALITY AS m (key, n), inbox_fail('letters', 't', 0, n, 'e', n::text::bytea, key, max_attempts => 1); }
+step f_next		{ SELECT kafka_offset, inbox_apply('letters', event_id) FROM inbox_take('letters'); }
+step f_give_up	{ SELECT dead FROM inbox_fail('letters', 't', 0, 1, 'e', '1', max_attempts => 1); }
+step f_other	{ SELECT inbox_apply('letters', 'other'); }
 step f_commit	{ COMMIT; }
 step f_rollback	{ ROLLBACK; }
 
@@ -32,6 +36,7 @@ step s_resent	{ SELECT dead FROM inbox_fail('letters', 't', 0, 2, 'e', 'id', max
 step s_reject	{ SELECT dead FROM inbox_fail('letters', 't', 0, 1, 'e', 'id', max_attempts => 1); }
 step s_take		{ INSERT INTO effect SELECT 'second' FROM inbox_take('letters') WHERE inbox_apply('letters', event_id); }
 step s_deliver	{ INSERT INTO effect SELECT 'second' WHERE inbox_apply('letters', 'id'); }
+step s_next		{ SELECT kafka_offset, inbox_apply('letters', event_id) FROM inbox_take('letters'); }
 step s_commit	{ COMMIT; }
 
 session operator
@@ -68,3 +73,12 @@ permutation f_reject requeue s_rr discard s_take s_commit look
 # A replay leaves a settled letter alone.  An event that is meant to be applied again starts over.
 permutation f_reject discard s_fail look s_resent s_resent look
 permutation f_reject requeue f_take s_resent look forget s_fail s_fail look
+
+# What another transaction has applied since this one began may fail here, and an applied letter stays so.
+permutation f_begin f_other s_deliver f_reject f_commit look
+permutation s_reject requeue f_begin f_other s_take f_reject f_commit look
+
+# Letters 1 and 2 have the same key: 2 waits until 1 is applied or dead.
+permutation f_three requeue f_begin f_next s_next s_next f_commit s_next
+permutation f_three requeue f_begin f_next s_next f_rollback s_next s_next
+permutation f_three requeue f_begin f_next s_next f_rollback f_give_up s_next
