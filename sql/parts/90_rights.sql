@@ -59,6 +59,12 @@ BEGIN
 	LOOP
 		EXECUTE format('GRANT EXECUTE ON ROUTINE %s TO %s', member, grantee);
 	END LOOP;
+	-- extension only
+	-- A view, a CHECK or a SQL-standard body that passes an id depends on this type, so its creator needs the right.
+	IF kind <> 'backup' THEN
+		EXECUTE format('GRANT USAGE ON TYPE idem.id TO %s', grantee);
+	END IF;
+	-- end of extension only
 	IF kind = 'application' THEN
 		-- the columns with the content of an event, but not those that the relay writes
 		EXECUTE format('GRANT INSERT (event_id, topic, partition_key, aggregate_type, aggregate_id, event_type, payload, payload_bytes, headers, created_at) ON idem.outbox TO %s', grantee);

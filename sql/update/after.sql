@@ -39,6 +39,24 @@ $$;
 DROP TABLE idem.routines_before;
 
 -- extension only
+-- A role that may call a function with an id may use its type, as idem.grant_rights has it since 0.4.0.
+DO $$
+DECLARE
+	caller regrole;
+BEGIN
+	FOR caller IN
+		SELECT DISTINCT a.grantee
+		FROM pg_proc AS p
+		JOIN pg_depend AS d ON d.classid = 'pg_proc'::regclass AND d.objid = p.oid AND d.deptype = 'e'
+		JOIN pg_extension AS e ON d.refclassid = 'pg_extension'::regclass AND d.refobjid = e.oid AND e.extname = 'idem',
+		aclexplode(p.proacl) AS a
+		WHERE 'idem.id'::regtype = ANY (p.proargtypes) AND a.grantee NOT IN (0, p.proowner)
+	LOOP
+		EXECUTE format('GRANT USAGE ON TYPE idem.id TO %s', caller);
+	END LOOP;
+END
+$$;
+
 -- A GRANT or REVOKE in this script records the object's whole ACL as what CREATE EXTENSION gives, and pg_dump
 -- leaves that out.  So the entries of users' roles are taken out of the record, or the next dump would lose them.
 WITH members AS (

@@ -70,8 +70,14 @@ SELECT status FROM idem_mark_unknown('grants', :'key', :two, 'no answer');
 SELECT outcome FROM idem_lookup('grants', :'key');
 SELECT status FROM idem_http_problem('idempotency_key_missing');
 SELECT idem_key('"k"'), length(idem_step_key('saga', 'step')) AS step_key, idem_canonical('{"b": 1.0, "a": []}'), idem_uuid7() IS NOT NULL AS uuid7;
--- columns of its own of a type of idem would keep that from being changed
+-- columns of its own of a type of idem would keep that from being changed; but what follows needs idem.id
 SELECT t AS type, has_type_privilege(t, 'USAGE') AS usable FROM unnest('{idem.id,idem.idem_claim}'::regtype[]) AS t;
+-- stored expressions that pass ids
+CREATE TEMP TABLE saga (n integer CHECK (idem_key(n) <> '0'), u uuid, b bytea CHECK (idem_key(b) <> '0'), key text GENERATED ALWAYS AS (idem_key(n) || ' ' || idem_key(u)) STORED);
+CREATE TEMP VIEW saga_keys AS SELECT key, idem_key(b), idem_step_key(1, 'x') = idem_step_key('1', 'x') AS same FROM saga;
+CREATE FUNCTION pg_temp.known(n bigint) RETURNS bigint BEGIN ATOMIC SELECT count(outcome) FROM idem_lookup(n, '00000000-0000-4000-8000-000000000001'::uuid); END;
+INSERT INTO saga VALUES (7, '00000000-0000-4000-8000-000000000001', 'bytes');
+SELECT *, pg_temp.known(42) FROM saga_keys;
 -- and nothing else: not a table, not the operator's and the consumer's part
 \set denied 'SELECT pg_temp.refused(s) FROM unnest(ARRAY'
 :denied[
@@ -87,6 +93,8 @@ RESET ROLE;
 --
 SET ROLE regress_idem_consumer;
 SELECT inbox_apply('grants', '919108f7-52d1-4320-9bac-f847db4148a8'), inbox_apply('grants', '919108f7-52d1-4320-9bac-f847db4148a8');
+CREATE FUNCTION pg_temp.apply(id uuid) RETURNS boolean[] RETURN inbox_apply('grants', id) || inbox_apply_many('grants', ARRAY[id]);
+SELECT pg_temp.apply('919108f7-52d1-4320-9bac-f847db4148a8');
 :denied[
 	'SELECT * FROM idem.inbox', 'DELETE FROM idem.inbox', 'SELECT * FROM idem.idempotency', 'SELECT idem_try_insert(''p'', ''k'', sha256(''one''))', 'SELECT idem_complete(''p'', ''k'', 1, 201, ''{}'')',
 	'SELECT outbox_emit(''t'', ''k'', ''e'', ''{}'')', 'INSERT INTO idem.outbox (topic) VALUES (''t'')', 'SELECT idem_lookup(''p'', ''k'')', 'CALL idem_sweep()', 'SELECT idem.grant_rights(''operator'', ''regress_idem_consumer'')']) AS s \g (format=unaligned tuples_only=on)
@@ -99,6 +107,7 @@ UPDATE idem.idempotency SET call_deadline = call_deadline - interval '1 h', call
 SET ROLE regress_idem_operator;
 SELECT idempotency_key = :'key' AS key, state FROM idem.unresolved WHERE state = 'UNKNOWN';
 SELECT count(*) FROM idem_lookup(42, '00000000-0000-4000-8000-000000000001'::uuid);
+CREATE TEMP VIEW looked_up AS SELECT outcome FROM idem_lookup(42, 7);
 SELECT status FROM idem_resolve('grants', :'key', 'not_applied', '{"asked": "acquirer"}', 402, '{}'::text);
 SELECT left(pg_temp.refused(format('SELECT idem_resolve(''grants'', %L, ''not_applied'', ''{}'', 402, ''{}''::bytea)', :'key')), 5) AS again;
 SELECT verdict, resolved_by = session_user AS who_logged_in FROM idem.resolution WHERE principal_id = 'grants';

@@ -49,6 +49,16 @@ sub copy_secrets
 	return command_ok([ 'sh', '-c', blocks('From a dump', 'sh') ], 'the secrets are copied');
 }
 
+# Views and the like that pass an id need this right, which no release before 0.4.0 gave.
+sub type_rights_ok
+{
+	my ($when) = @_;
+	my $users = q{SELECT role FROM unnest('{public,pg_monitor,shop_app,shop_consumer,shop_operator}'::name[]) AS role
+		WHERE has_type_privilege(role, 'idem.id', 'USAGE')};
+
+	return is($node->value($users, 'shop'), "shop_app\nshop_consumer\nshop_operator", "$when: who may pass an id may use its type");
+}
+
 sub in_place
 {
 	my ($version, $dump) = @_;
@@ -60,6 +70,7 @@ sub in_place
 	$node->restart;
 	stops_update() if $version eq '0.1.0';
 	upgrade_ok($node, $version, $dump);
+	type_rights_ok("$version, in place");
 	events_ok($node, $kafka, $dump, $skip, "$version, in place");
 	if ($version eq '0.1.0')
 	{
@@ -78,6 +89,7 @@ sub dumped_again
 
 	new_shop();
 	$node->safe_psql('shop', $dump);
+	type_rights_ok("$version, updated, dumped and restored");
 	copy_secrets();
 	$node->wait_state('paused', 'shop');
 	$node->value('SELECT idem_resume()', 'shop');
