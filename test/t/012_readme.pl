@@ -322,6 +322,11 @@ is($node->try("SELECT inbox_apply('wallet', '$old')")->{sqlstate}, 'ID006', 'an 
 $node->value($fail =~ s/order-8812:placed/$old/r);
 $node->value("SET ROLE shop_operator;\n$evidence");
 is($node->value("SET ROLE shop_consumer; SELECT inbox_apply('wallet', event_id) FROM inbox_take('wallet')"), 't', 'with evidence, it is applied');
+my ($batch) = blocks('Apply a batch', 'sql');
+$node->value('UPDATE points SET balance = 0');
+$node->value("SET ROLE shop_consumer;\n$batch") foreach 1, 2;
+is($node->value(q{SELECT balance, kafka_offset, maybe_applied FROM points, idem.dead_letter WHERE state = 'dead'}),
+	'12|8814|f', 'of a batch that comes twice, the good messages take effect once, and the bad one is a letter');
 
 # The bank charges and its answer is lost; then it refuses the connection; then it is back ("+").  It charges once
 # for each key that it sees.  One record is resumed, one loses its first claim, and one was claimed without a call key.
