@@ -2,6 +2,7 @@
 
 import dataclasses
 import json
+import logging
 import multiprocessing
 import os
 import pathlib
@@ -10,7 +11,7 @@ import sys
 import threading
 
 import psycopg
-from confluent_kafka import OFFSET_STORED, Consumer, KafkaException, TopicPartition
+from confluent_kafka import OFFSET_STORED, Consumer, KafkaError, KafkaException, TopicPartition
 from psycopg.rows import namedtuple_row
 
 from guards import PAIRS
@@ -125,6 +126,13 @@ class SwitchedInbox(Inbox):
         self.effect(db, message)
 
 
+def report(error):
+    """Kafka's client recovers from all errors but _FATAL, for which fatal() is false when it comes from poll."""
+    if error.code() == KafkaError._FATAL:
+        raise KafkaException(error)
+    logging.warning('%s', error)
+
+
 def run_wallet(orders, partition):
     """Applies the events of a partition, and moves the bookmark (the offset) behind each."""
     begin(orders.folder / 'wallet.log')
@@ -147,8 +155,12 @@ def run_wallet(orders, partition):
         if message is None:
             continue
         if message.error():
-            raise KafkaException(message.error())
+            report(message.error())
+            continue
         inbox.handle(Message.from_confluent(message))
         if orders.fails('wallet', (message.key() or b'').decode(errors='replace')):
             die()
-        consumer.commit(message=message, asynchronous=False)
+        try:
+            consumer.commit(message=message, asynchronous=False)
+        except KafkaException as failure:   # as after a rebalance: the event comes again
+            report(failure.args[0])
