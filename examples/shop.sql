@@ -17,6 +17,8 @@ CREATE TABLE parcel (
 
 -- For the service and its consumer.  Where they are two programs, give each a role of its own.
 CREATE ROLE shop_app LOGIN PASSWORD 'shop';
+-- A session whose client has vanished would hold its locks, and so block the retry.
+ALTER ROLE shop_app SET idle_in_transaction_session_timeout = '1 min';
 SELECT idem.grant_rights('application', 'shop_app');
 SELECT idem.grant_rights('consumer', 'shop_app');
 GRANT SELECT, INSERT ON orders, parcel TO shop_app;

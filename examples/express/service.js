@@ -7,8 +7,8 @@ import pg from 'pg';
 
 const customers = new Map([['Bearer token-of-asha', 42]]);      // in place of your own sign-in
 
-// A request waits 2 seconds for a connection, then it is answered with 503.
-const pool = new pg.Pool({ connectionTimeoutMillis: 2000 });
+// A request waits 2 seconds for a connection and a minute for a silent server, then it is answered with 503.
+const pool = new pg.Pool({ connectionTimeoutMillis: 2000, query_timeout: 60000 });
 // Without these two, a connection that is lost ends the program.
 pool.on('error', (error) => console.error(error.message));
 pool.on('connect', (db) => db.on('error', () => {}));
@@ -20,11 +20,12 @@ async function inTransaction(work) {
   try {
     await db.query('BEGIN');
     const result = await work(db);
-    await db.query('COMMIT');
+    const { command } = await db.query('COMMIT');       // rolls back without an error if the work caught one
+    if (command !== 'COMMIT') throw new Error('the work hid the failure of its transaction');
     db.release();
     return result;
   } catch (error) {
-    const lost = await db.query('ROLLBACK').then(() => null, (broken) => broken);
+    const lost = error.message === 'Query read timeout' || await db.query('ROLLBACK').then(() => false, () => true);
     db.release(lost);                                   // a lost connection leaves the pool
     throw lost ? away(error) : error;
   }
