@@ -25,7 +25,7 @@ class Orders {
      * Places one order for a key, however often it is called, and gives the answer to send: status,
      * headers and body.  All of it is one transaction, so call no bank, SMS or mail here.
      */
-    @Transactional
+    @Transactional(rollbackFor = Exception.class)       // by default, a checked exception commits
     public Map<String, Object> place(long customer, String key, byte[] body) {
         Map<String, Object> claim;
         try {
@@ -41,6 +41,7 @@ class Orders {
         String placed = "{\"order\": \"" + order + "\"}";
         db.update(ORDER, order, customer, body);
         db.queryForMap(EVENT, order.toString(), placed);
+        // Keep this last: it fails if a database error was caught above, where COMMIT would roll back silently.
         return db.queryForMap(ANSWER, customer, key, claim.get("attempt"), placed);
     }
 }
