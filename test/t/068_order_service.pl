@@ -1,10 +1,11 @@
 # The examples that people copy: a service that takes orders, its consumer, and a client that asks
-# until it knows.  Here with Express; with IDEM_LONG also with FastAPI and Spring.
+# until it knows.  Here with Express; with IDEM_LONG also with FastAPI and Spring, and behind a silent proxy.
 
 use strict;
 use warnings FATAL => 'all';
 
 use IPC::Run ();
+use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
@@ -46,6 +47,135 @@ sub parcels
 	return;
 }
 
+# Gives the copy of an example a mistake that its readers make.
+sub edit
+{
+	my ($file, $pattern, $replace) = @_;
+	my $text = slurp_file("$folder/$file");
+
+	$text =~ s/($pattern)/$replace->($1)/e or die "$file has no $pattern";
+	unlink "$folder/$file" or die "$file: $!";
+	append_to_file("$folder/$file", $text);
+	return;
+}
+
+sub exit_status
+{
+	my ($process) = @_;
+
+	local $SIG{ALRM} = sub { die 'the consumer does not exit' };
+	alarm $Idem::Wait::deadline;
+	$process->finish;
+	alarm 0;
+	return $process->result(0);
+}
+
+# Each event is named after the fault that the effect of its order meets.  Those with a sequence meet it once.
+my $faults = <<'END';
+CREATE SEQUENCE shutdown; CREATE SEQUENCE commit; CREATE SEQUENCE wrapped; CREATE SEQUENCE silence; CREATE SEQUENCE delivered;
+CREATE FUNCTION strikes(id uuid, fault text) RETURNS boolean
+	RETURN CASE WHEN id <> md5(fault)::uuid THEN false WHEN to_regclass(fault) IS NULL THEN true ELSE nextval(fault::regclass) = 1 END;
+CREATE FUNCTION fault() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$
+BEGIN
+	IF TG_NAME = 'in_commit' THEN
+		IF strikes(NEW.order_id, 'commit') THEN RAISE NOTICE 'wire: cut'; RAISE 'rolled back'; END IF;
+	ELSIF strikes(NEW.order_id, 'hidden') THEN RAISE unique_violation;
+	ELSIF strikes(NEW.order_id, 'timeout') THEN RAISE query_canceled;
+	ELSIF strikes(NEW.order_id, 'wrapped') THEN RAISE disk_full;
+	ELSIF strikes(NEW.order_id, 'shutdown') THEN PERFORM pg_terminate_backend(pg_backend_pid()), pg_sleep(600);
+	ELSIF strikes(NEW.order_id, 'lost') OR strikes(NEW.order_id, 'delivered') THEN RAISE NOTICE 'wire: cut';
+	ELSIF strikes(NEW.order_id, 'silence') THEN RAISE NOTICE 'wire: silence';
+	END IF;
+	RETURN NULL;
+END $$;
+CREATE TRIGGER in_effect AFTER INSERT ON parcel FOR EACH ROW EXECUTE FUNCTION fault();
+CREATE CONSTRAINT TRIGGER in_commit AFTER INSERT ON parcel INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION fault();
+CREATE TABLE event (name text, id uuid GENERATED ALWAYS AS (md5(name)::uuid) STORED);
+END
+
+# Sends events to the consumer: through $kafka, or else as requeued letters.  Each has failed so many times before.
+sub send_events
+{
+	my ($node, $kafka, %attempts) = @_;
+
+	foreach my $event (sort keys %attempts)
+	{
+		my $id = $node->value("INSERT INTO event VALUES ('$event') RETURNING id", 'shop');
+		my $value = qq({"order": "$id"});
+		my $letter = $kafka ? '' : "SELECT inbox_fail('warehouse', 'faults', 0, 0, 'bug', '$id', '$event', '$value', '{ce_type,order-placed}', 1);
+			SELECT inbox_requeue('warehouse', '$id', reason => 'fixed');";
+
+		$node->value("BEGIN; $letter INSERT INTO idem.inbox_attempt VALUES ('warehouse', '$id', $attempts{$event}, now()); COMMIT", 'shop');
+		next unless $kafka;
+		IPC::Run::run([ qw(kcat -P -t shop.orders -H ce_type=order-placed -H), "ce_id=$id", '-b', $kafka->brokers ], '<', \"$value\n") or die 'kcat failed';
+	}
+	return;
+}
+
+# Waits until an event is packed, is settled otherwise, or has a long pause before its next attempt.
+sub fate
+{
+	my ($node, $event) = @_;
+
+	return wait_until("the fate of the event \"$event\"", sub { return $node->value(<<"END", 'shop') });
+SELECT coalesce(
+	(SELECT 'packed ' || count(*) FROM parcel WHERE order_id = id HAVING count(*) > 0),
+	(SELECT state FROM idem.dead_letter WHERE event_id = id AND state <> 'requeued'),
+	(SELECT 'failed ' || attempts FROM idem.inbox_attempt WHERE event_id = id AND retry_at > now() + interval '2 s'))
+FROM event WHERE name = '$event'
+END
+}
+
+# Which faults count as attempts, and up to how many.  After 19 attempts, any fault that counts makes a dead letter.
+sub check_faults
+{
+	my ($name, $node, $kafka, $shop, $wire) = @_;
+
+	$node->value($faults, 'shop');
+	send_events($node, undef, hidden => 4, timeout => 18, lost => 18, shutdown => 19, commit => 19, wrapped => 19);
+	is(fate($node, 'hidden'), 'dead', "$name: an effect that catches a database error is not done");
+	is(fate($node, 'timeout'), 'failed 19', "$name: a statement timeout counts, and the 19th is not the last");
+	is(fate($node, 'lost'), 'failed 19', "$name: so does a session that is lost in the effect");
+	is(fate($node, 'shutdown'), 'packed 1', "$name: 57P01 does not count");
+	is(fate($node, 'commit'), 'packed 1', "$name: nor does a lost COMMIT");
+	is(fate($node, 'wrapped'), 'packed 1', "$name: nor a full disk, however the error is wrapped");
+	$node->value('UPDATE idem.inbox_attempt SET retry_at = now()', 'shop');
+	is(fate($node, $_), 'dead', "$name: $_ for the 20th time makes a dead letter") foreach qw(timeout lost);
+
+	my $session = $node->session('shop');
+	$session->query('BEGIN; LOCK idem.inbox IN SHARE MODE');
+	send_events($node, $kafka, before => 19);
+	wait_until('inbox_apply waits', sub { return $node->value(q{SELECT count(*) FROM pg_locks WHERE relation = 'idem.inbox'::regclass AND NOT granted}, 'shop') });
+	$wire->{process}->signal('USR2');
+	wait_to_hear($wire, 'all cut');
+	$session->quit;
+	is(fate($node, 'before'), 'packed 1', "$name: a connection that is lost before the effect does not count");
+	send_events($node, $kafka, delivered => 0);
+	is(fate($node, 'delivered'), 'packed 1', "$name: an event from Kafka is tried again after its pause");
+
+	# The pool may still have connections that were cut.
+	my $failed = wait_until('the service has a connection', sub { my $seen = $shop->answer_to(key('mistake')); return ($seen !~ /^503/ && $seen, $seen) });
+	like($failed, qr/^500 /, "$name: a request that catches a database error, or throws a checked exception, fails");
+	is($node->value(q{SELECT count(*) FROM idem.idempotency WHERE idempotency_key = 'mistake'}, 'shop'), 0, "$name: and commits nothing");
+
+	if ($ENV{IDEM_LONG})
+	{
+		$node->value(<<'END', 'shop');
+CREATE FUNCTION silence() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE NOTICE 'wire: silence'; RETURN NULL; END $$;
+CREATE TRIGGER silence AFTER INSERT ON orders EXECUTE FUNCTION silence()
+END
+		my $seconds = seconds_of(sub {
+			send_events($node, $kafka, silence => 0);
+			like($shop->answer_to(key('silence')), qr/^503 /, "$name: the service notices a silent server");
+			is(fate($node, 'silence'), 'packed 1', "$name: so does the consumer, which goes on");
+		});
+		cmp_ok($seconds, '<', patience(100), "$name: after about a minute");
+	}
+	$node->value(q{SET client_min_messages = warning; DROP FUNCTION IF EXISTS fault, silence CASCADE;
+		DELETE FROM idem.dead_letter WHERE topic = 'faults'; DELETE FROM idem.inbox_attempt USING event WHERE event_id = id}, 'shop');
+	return;
+}
+
 # What is said of the service, the consumer and the client of a folder; each is a function that gives its
 # command.
 sub try_example
@@ -62,8 +192,12 @@ sub try_example
 	$node->wait_published('shop');
 	$node->value('TRUNCATE idem.outbox', 'shop');
 
-	my $shop = Idem::Shop->new($name, $node, $command{service}->($node, $kafka));
-	my $consumer = $command{consumer} && background($node, $command{consumer}->($kafka));
+	# An example with fault rules of its own reaches the database through a proxy.
+	my $port = $command{faults} ? PostgreSQL::Test::Cluster::get_free_port() : $node->port;
+	my $wire = $command{faults} && background($node, 'node', 'test/harness/wire.mjs', $port, $node->port);
+	wait_to_hear($wire, 'listening') if $wire;
+	my $shop = Idem::Shop->new($name, $node, "PGPORT=$port", $command{service}->($port, $kafka));
+	my $consumer = $command{consumer} && background($node, "PGPORT=$port", $command{consumer}->($kafka));
 	$shop->check_readme("examples/\L$name\E/README.md");
 	$shop->check;
 
@@ -111,21 +245,30 @@ sub try_example
 		'dead', "$name: a letter of a skipped type does not count as applied");
 	$node->value(q{DELETE FROM idem.dead_letter WHERE topic = 'other'}, 'shop');
 
+	check_faults($name, $node, $kafka, $shop, $wire) if $wire;
+
 	$node->value('REVOKE INSERT ON parcel FROM shop_app', 'shop');
 	answer($shop->ask(key('denied')));
 	if ($consumer)
 	{
-		local $SIG{ALRM} = sub { die 'the consumer does not exit' };
-		alarm $Idem::Wait::deadline;
-		$consumer->{process}->finish;
-		alarm 0;
-		is($consumer->{process}->result(0), 1, "$name: a missing privilege ends the consumer");
+		is(exit_status($consumer->{process}), 1, "$name: a missing privilege ends the consumer");
 	}
 	else
 	{
 		wait_until('the consumer retries', sub { return scalar slurp_file($node->logfile) =~ /(?:denied for table parcel.*){2}/s });
 	}
 	is($node->value('SELECT count(*), (SELECT count(*) FROM idem.inbox_attempt) FROM idem.dead_letter', 'shop'), '2|0', "$name: it costs no attempt");
+
+	if ($wire)
+	{
+		unlink $node->data_dir . '/pg_hba.conf';
+		$node->append_conf('pg_hba.conf', "local all all trust\nhost all all 127.0.0.1/32 scram-sha-256");
+		$node->value(q{ALTER ROLE shop_app PASSWORD 'rotated'; GRANT INSERT ON parcel TO shop_app}, 'shop');
+		$node->restart;
+		my @refused = $consumer ? map { background($node, "PGPASSWORD=$_", $command{consumer}->($kafka)) } 'shop', '' : $shop;
+		is(exit_status($_->{process}), 1, "$name: a refused login ends the consumer") foreach @refused;
+		$wire->{process}->kill_kill;
+	}
 
 	$shop->stop;
 	$node->stop;
@@ -135,7 +278,11 @@ sub try_example
 # As "npm install" leaves it.
 system_or_bail('cp', '-R', 'examples/express', $folder);
 symlink "$ENV{IDEM_NODE}/node_modules", "$folder/express/node_modules" or die "symlink: $!";
+edit('express/consumer.js', qr/JSON\.parse\(message\.value\)\.order\]\)/, sub { return "$_[0].catch((error) => { if (error.code !== '23505') throw error; })" });
+edit('express/service.js', qr/return one\('SELECT \* FROM idem_complete.*\)/,
+	sub { return "$_[0].finally(() => key === 'mistake' && db.query('SELECT 1 / 0').catch(() => {}))" });
 try_example('Express',
+	faults => 1,
 	service => sub { return ('PORT=' . PORT, 'node', "$folder/express/service.js") },
 	consumer => sub { return ('node', "$folder/express/consumer.js", $_[0]->brokers) },
 	client => sub { return ('node', "$folder/express/client.js", @_) });
@@ -158,12 +305,20 @@ SKIP:
 	my $maven = library('maven') // skip 'Spring can\'t be had here', 1;
 
 	system_or_bail('cp', '-R', 'examples/spring', $folder);
+	edit('spring/src/main/java/shop/Parcels.java', qr/db\.update\("INSERT INTO parcel.*/, sub { return <<"END" });
+try { $_[0] }
+catch (org.springframework.dao.DuplicateKeyException ignored) {}
+catch (RuntimeException error) { throw new RuntimeException("as JPA wraps it", error); }
+END
+	edit('spring/src/main/java/shop/Orders.java', qr/byte\[\] body\)/, sub { return "$_[0] throws java.io.IOException" });
+	edit('spring/src/main/java/shop/Orders.java', qr/db\.update\(ORDER.*/, sub { return qq($_[0] if (key.equals("mistake")) throw new java.io.IOException();) });
 	system_or_bail('mvn', '-o', '-q', '-B', '-f', "$folder/spring/pom.xml", "-Dmaven.repo.local=$maven/repository", 'package');
 	try_example('Spring',
+		faults => 1,
 		service => sub {
-			my ($node, $kafka) = @_;
+			my ($port, $kafka) = @_;
 			return ('java', '-jar', "$folder/spring/target/shop-1.jar", '--server.port=' . PORT,
-				'--spring.datasource.url=jdbc:postgresql://127.0.0.1:' . $node->port . '/shop', '--spring.kafka.bootstrap-servers=' . $kafka->brokers);
+				"--spring.datasource.url=jdbc:postgresql://127.0.0.1:$port/shop", '--spring.kafka.bootstrap-servers=' . $kafka->brokers);
 		},
 		client => sub { return ('node', "$folder/express/client.js", @_) });
 }
