@@ -73,6 +73,7 @@ sub readme_consumer
 	$program =~ s/'kafka1:9092', 'group.id': 'wallet'/'$brokers', 'group.id': '$name', $settings/ or die 'no brokers';
 	$program =~ s/'dbname=wallet'/"$database"/ or die 'no database';
 	$program =~ s/'shop.orders'/'$topic'/ or die 'no topic';
+	$program =~ s/Inbox\('wallet'/Inbox('$topic'/ if $topic ne 'shop.orders';    # or it would take the wallet's letters
 	return start('-c', "import os\n$program");
 }
 
