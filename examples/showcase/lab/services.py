@@ -9,6 +9,7 @@ import pathlib
 import signal
 import sys
 import threading
+import uuid
 
 import psycopg
 from confluent_kafka import OFFSET_STORED, Consumer, KafkaError, KafkaException, TopicPartition
@@ -119,13 +120,6 @@ def run_shop(orders, listener):
             outbox.after_the_answer(kafka, request.event)
 
 
-class SwitchedInbox(Inbox):
-    """Retries and dead letters only: in the lab, deduplication is a guard that can be off."""
-
-    def _apply(self, db, message, requeued):
-        self.effect(db, message)
-
-
 def report(error):
     """Kafka's client recovers from all errors but _FATAL, for which fatal() is false when it comes from poll."""
     if error.code() == KafkaError._FATAL:
@@ -141,9 +135,9 @@ def run_wallet(orders, partition):
     def pay(db, message):
         event = json.loads(message.value)
         event = {name: str(event[name]) for name in ('order', 'customer')}
-        once(db, message.event_id, lambda: credit(db, event))
+        once(db, message.header('ce_id'), lambda: credit(db, event))
 
-    inbox = SwitchedInbox('wallet', lambda: connect(orders.wallet), pay)
+    inbox = Inbox('wallet', lambda: connect(orders.wallet), pay)
     consumer = Consumer({'bootstrap.servers': orders.brokers, 'group.id': 'wallet',
                          'enable.auto.commit': False, 'auto.offset.reset': 'earliest',
                          'fetch.wait.max.ms': 10, 'reconnect.backoff.ms': 20,
@@ -157,7 +151,8 @@ def run_wallet(orders, partition):
         if message.error():
             report(message.error())
             continue
-        inbox.handle(Message.from_confluent(message))
+        # An id for each delivery: here, deduplication is a guard that can be off.
+        inbox.handle(Message.from_confluent(message)._replace(event_id=str(uuid.uuid4()).encode()))
         if orders.fails('wallet', (message.key() or b'').decode(errors='replace')):
             die()
         try:
