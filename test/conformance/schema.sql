@@ -12,6 +12,10 @@ CREATE TABLE effect (
 CREATE FUNCTION fail(state text) RETURNS void LANGUAGE plpgsql
 AS $$ BEGIN RAISE EXCEPTION 'scripted' USING ERRCODE = state; END $$;
 
+-- Raises 57P01 within the statement.
+CREATE FUNCTION shut_down() RETURNS void LANGUAGE plpgsql
+AS $$ BEGIN LOOP PERFORM pg_terminate_backend(pg_backend_pid()); END LOOP; END $$;
+
 CREATE ROLE service LOGIN;
 SELECT idem.grant_rights(kind, 'service') FROM unnest(ARRAY['application', 'consumer']) AS kind;
 GRANT SELECT, INSERT ON effect TO service;

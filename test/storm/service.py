@@ -18,7 +18,7 @@ def handle(order: str, bank: str) -> tuple[int, str]:
         response = CALLS[bank].run('customer', order, b'{}', {'bank': bank})
     except psycopg.Error as error:
         # A request can be superseded twice.
-        if not isinstance(error, psycopg.OperationalError) and error.sqlstate not in ('ID001', 'ID002'):
+        if not isinstance(error, psycopg.OperationalError):
             raise
         logging.warning('%s: %r', order, error)
         return 503, ''
