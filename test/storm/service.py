@@ -16,10 +16,7 @@ def handle(order: str, bank: str) -> tuple[int, str]:
         return 503, ''
     try:
         response = CALLS[bank].run('customer', order, b'{}', {'bank': bank})
-    except psycopg.Error as error:
-        # A request can be superseded twice.
-        if not isinstance(error, psycopg.OperationalError):
-            raise
+    except psycopg.OperationalError as error:
         logging.warning('%s: %r', order, error)
         return 503, ''
     finally:
