@@ -13,7 +13,7 @@ import psycopg
 from .database import Connection, Database, KeptConnection
 from .faults import SHUTDOWN, Fault, fault_of, name_of, sqlstate_of
 from .link import Lender, Link, borrow
-from .message import Message
+from .message import Message, encoded, flat
 from .runtime import ASYNCIO, BLOCKING, Runtime, run_blocking
 from .watchdog import Watchdog
 
@@ -107,6 +107,8 @@ class InboxFlow:
                     if not effect_began or link.committing or sqlstate_of(error) in SHUTDOWN:
                         raise psycopg.OperationalError('the session was lost') from None
                     fault = Fault.DOUBTFUL
+                if message and not delivered and fault is Fault.DEPLOYMENT:
+                    log.error('requeued %s: %s; giving up', message, type(error).__name__)
                 if message is None or fault in (Fault.PASSING, Fault.DEPLOYMENT):
                     raise
         return await self._persist(self._count, message, failure, fault)
@@ -119,8 +121,8 @@ class InboxFlow:
 
     async def _take(self, link: Link) -> Message | None:
         for topic, partition, offset, *parts, headers in await link.query(TAKE, consumer=self.consumer):
-            event_id, key, value = map(copied, parts)
-            return Message(topic, partition, offset, event_id, key, value, [copied(part) for part in headers or ()])
+            event_id, key, value = map(encoded, parts)
+            return Message(topic, partition, offset, event_id, key, value, flat(headers))
         return None
 
     async def _is_new(self, link: Link, watchdog: Watchdog, message: Message, requeued: bool) -> bool:
@@ -132,7 +134,7 @@ class InboxFlow:
                     raise ValueError('the letter has another ce_type')
                 return False
         # Behind a pooler, the driver does not know the backend's pid.
-        (is_new, watchdog.pid), = await link.query(APPLY, consumer=self.consumer, event_id=message.event_id)
+        (is_new, watchdog.pid), = await link.query(APPLY, consumer=self.consumer, event_id=encoded(message.event_id))
         if not is_new:
             log.info('%s: applied before, nothing to do', message)
         return bool(is_new)
@@ -141,15 +143,13 @@ class InboxFlow:
         limits = {Fault.MALFORMED: 1, Fault.DOUBTFUL: max(self.max_attempts, DOUBTFUL_ATTEMPTS)}
         reason = f'{name_of(error)}: {error}'[:2000].encode('unicode_escape').decode()
         async with self._borrow() as (link, _), link.transaction():
-            (retry_after,), = await link.query(FAIL, consumer=self.consumer, **message._asdict(), error=reason,
-                                               max_attempts=limits.get(fault, self.max_attempts), mask=list(self.mask))
+            (retry_after,), = await link.query(
+                FAIL, consumer=self.consumer, topic=message.topic, partition=message.partition, offset=message.offset,
+                error=reason, event_id=encoded(message.event_id), key=encoded(message.key),
+                value=encoded(message.value), headers=flat(message.headers),
+                max_attempts=limits.get(fault, self.max_attempts), mask=list(self.mask))
         log.warning('%s: %s; %s', message, name_of(error), 'dead letter' if retry_after is None else 'trying again')
         return Outcome(message, retry_after)
-
-
-def copied(part: bytes | memoryview | None) -> bytes | None:
-    """psycopg2 returns a memoryview."""
-    return None if part is None else bytes(part)
 
 
 class Inbox(InboxFlow):

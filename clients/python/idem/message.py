@@ -1,5 +1,6 @@
 """A message, as the inbox takes it from any Kafka client."""
 
+from collections.abc import Mapping
 from operator import methodcaller
 from typing import Any, NamedTuple
 
@@ -24,8 +25,21 @@ class Message(NamedTuple):
                    record.key(), record.value(), [part for name, value in pairs for part in (name.encode(), value)])
 
     def header(self, name: str) -> bytes | None:
-        return dict(zip(self.headers[::2], self.headers[1::2], strict=True)).get(name.encode())
+        parts = flat(self.headers)
+        return dict(zip(parts[::2], parts[1::2], strict=True)).get(name.encode())
 
     def __repr__(self) -> str:
         """Safe to log: it has no payload."""
-        return f'event {repr((self.event_id or b"")[:80])[1:]} from {self.topic}/{self.partition}/{self.offset}'
+        return f'event {repr((encoded(self.event_id) or b"")[:80])[1:]} from {self.topic}/{self.partition}/{self.offset}'
+
+
+def flat(headers: Any) -> list[bytes | None]:
+    """Name, value, name, value, also from the pairs, the mapping or the None that Kafka's clients give."""
+    parts = headers.items() if isinstance(headers, Mapping) else headers or ()
+    return [encoded(one) for part in parts for one in (part if isinstance(part, tuple | list) else [part])]
+
+
+def encoded(part: bytes | memoryview | str | None) -> bytes | None:
+    if isinstance(part, str):
+        return part.encode()
+    return None if part is None else bytes(part)

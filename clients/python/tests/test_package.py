@@ -222,6 +222,19 @@ class Requests(Case):
         idem.Inbox('c', idem.Database(connect), effect).handle(MESSAGE)
         self.assertEqual((effect.call_count, sql('SELECT attempts FROM idem.dead_letter')), (1, [(20,)]))
 
+    def test_headers_as_clients_give_them(self):
+        for offset, headers in enumerate([[('ce_type', b'paid')], {'ce_type': 'paid'}, [b'ce_type', b'paid'], None]):
+            message = idem.Message('t', 0, offset, f'id-{offset}', 'key', 'value', headers)
+            idem.Inbox('c', DATABASE, Mock(side_effect=ValueError('bad')), event_type='paid').handle(message)
+        self.assertEqual(sql('SELECT error, headers FROM idem.dead_letter ORDER BY kafka_offset'),
+                         [('ValueError: bad', [b'ce_type', b'paid'])] * 3 + [('ValueError: no ce_type header', [])])
+
+    def test_letter_that_ends_the_consumer_is_logged(self):
+        sql("SELECT inbox_fail('c', 't', 0, 7, '', 'id', max_attempts => 1), inbox_requeue('c')")
+        with self.assertLogs('idem', 'ERROR') as logs, self.assertRaises(ImportError):
+            idem.Inbox('c', DATABASE, Mock(side_effect=ImportError)).handle_requeued()
+        self.assertIn('t/0/7', logs.output[0])
+
     def test_sweep_raises_no_group(self):
         call = payment(settle=lambda *_: 1 / 0, dedup_window=timedelta(days=1))
         self.assertRaises(ZeroDivisionError, call.run, 'p', 'k', None)
