@@ -30,7 +30,8 @@ class Message(NamedTuple):
 
     def __repr__(self) -> str:
         """Safe to log: it has no payload."""
-        return f'event {repr((encoded(self.event_id) or b"")[:80])[1:]} from {self.topic}/{self.partition}/{self.offset}'
+        event_id = encoded(self.event_id) or b''
+        return f'event {repr(event_id[:80])[1:]} from {self.topic}/{self.partition}/{self.offset}'
 
 
 def flat(headers: Any) -> list[bytes | None]:
