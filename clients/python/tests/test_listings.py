@@ -1,17 +1,20 @@
-"""The listings of the package's README, and the webhook recipe."""
+"""The listings of the package's README, the webhook recipe, and the FastAPI example."""
 
 import asyncio
 import re
+import runpy
 from pathlib import Path
 from types import SimpleNamespace
 from uuid import UUID
 
 import psycopg
+from fastapi.testclient import TestClient
 from sqlalchemy.dialects.postgresql import JSONB
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 from test_package import DATABASE, Case, sql
 
 ROOT = Path(__file__).parents[3]
+ORDERS = 'DROP TABLE IF EXISTS orders; CREATE TABLE orders (order_id uuid, customer_id bigint, details jsonb)'
 
 
 class Base(DeclarativeBase):
@@ -41,12 +44,22 @@ class Listings(Case):
             await listing.database.sessions.kw['bind'].dispose()
             return answers
 
-        listing = run_listing('clients/python/README.md', 'One transaction',
-                              'CREATE TABLE orders (order_id uuid, customer_id bigint, details jsonb)', Order=Order)
+        listing = run_listing('clients/python/README.md', 'One transaction', ORDERS, Order=Order)
         first, second = asyncio.run(twice())
         self.assertEqual(first[:2], second[:2])
         self.assertEqual(sql('SELECT customer_id FROM orders JOIN idem.outbox ON partition_key = order_id::text'),
                          [(42,)])
+
+    def test_fastapi_example_takes_any_json(self):
+        def post(key, body):
+            headers = {'Authorization': 'Bearer token-of-asha', 'Idempotency-Key': key}
+            return client.post('/orders', content=body, headers=headers).status_code
+
+        sql(ORDERS)
+        with TestClient(runpy.run_path(str(ROOT / 'examples/fastapi/service.py'))['app']) as client:
+            self.assertEqual([post('a', '[1.10]'), post('a', '[1.1]'), post('b', ''), post('c', '[')],
+                             [201, 201, 400, 400])
+        self.assertEqual(sql('SELECT details::text, event_type FROM orders, idem.outbox'), [('[1.10]', 'order-placed')])
 
     def test_call(self):
         bank = SimpleNamespace(charge=lambda *_, timeout: SimpleNamespace(state='AUTHORIZED'))
@@ -58,7 +71,7 @@ class Listings(Case):
     def test_webhook(self):
         listing = run_listing('docs/recipes.md', 'Receive a webhook', 'CREATE TABLE points AS SELECT 0 AS balance')
         self.assertEqual([listing.receive(DATABASE, 'evt_1') for _ in range(2)], [200, 200])
-        sql("UPDATE idem.idempotency SET response_expires_at = now() - interval '1 s' RETURNING 1")
+        sql("UPDATE idem.idempotency SET response_expires_at = now() - interval '1 s'")
         self.assertEqual(sql("SELECT outcome, expires_at > now() + '34 days'"
                              " FROM idem_try_insert('webhook:stripe', 'evt_1', sha256('evt_1'), 'webhook')"),
                          [('RESULT_GONE', True)])

@@ -28,7 +28,8 @@ CREATED = idem.Response(201, b'{}')
 
 def sql(statement):
     with psycopg.connect() as db:
-        return db.execute(statement).fetchall()
+        cursor = db.execute(statement)
+        return cursor.fetchall() if cursor.description else []
 
 
 def nothing(*_):
@@ -217,7 +218,7 @@ class Requests(Case):
             db.close()
 
         connect = Mock(side_effect=[psycopg.connect(), psycopg.OperationalError(), psycopg.connect()])
-        sql("INSERT INTO idem.inbox_attempt VALUES ('c', idem.inbox_id('id'), 19, now()) RETURNING 1")
+        sql("INSERT INTO idem.inbox_attempt VALUES ('c', idem.inbox_id('id'), 19, now())")
         effect = Mock(side_effect=crash)
         idem.Inbox('c', idem.Database(connect), effect).handle(MESSAGE)
         self.assertEqual((effect.call_count, sql('SELECT attempts FROM idem.dead_letter')), (1, [(20,)]))
