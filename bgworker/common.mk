@@ -1,6 +1,7 @@
 # What the builds of both hosts share.  RELAY_TOP is the path to this folder.
 
 RELAY_OBJS = \
+	core/basics.o \
 	core/connection.o \
 	core/event.o \
 	core/producers.o \

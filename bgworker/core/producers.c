@@ -76,7 +76,7 @@ hear_report(RelayWorker *w, const RelayKafkaEvent *event, int64_t now)
 	{
 		if (w->outage || w->explained)
 			w->remedy = NULL;
-		w->outage = w->explained = false;
+		w->outage = w->explained = w->login_refused = false;
 		relay_count_stored(w, heard_at - created_at[event->ticket & UINT32_MAX]);
 		relay_rules_persisted(&w->rules, event->ticket, event->partition, event->offset, now);
 		return;

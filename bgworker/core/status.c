@@ -33,7 +33,7 @@ current_state(RelayWorker *w)
 		return RELAY_WAITING_FOR_STANDBY;
 	if (relay_now_usec() >= w->outage_at)
 		return RELAY_WAITING_FOR_BROKER;
-	if (relay_rules_retrying(&w->rules))
+	if (relay_rules_retrying(&w->rules) || w->deaf)
 		return RELAY_RETRYING;
 	return relay_waits_for_kafka(w) ? RELAY_WAITING_FOR_BROKER : RELAY_RUNNING;
 }

@@ -1,52 +1,13 @@
 /*-------------------------------------------------------------------------
  *
  * core/worker.c
- *		What all files of the worker need: the time, transactions, the last error.
+ *		What all files of the worker need: transactions, and the last error.
  *
  *-------------------------------------------------------------------------
  */
-#include <stdarg.h>
-#include <time.h>
-
 #include "host.h"
 
 volatile sig_atomic_t relay_told_to_end = false;
-
-static int64_t
-read_clock(clockid_t clock)
-{
-	struct timespec now;
-
-	clock_gettime(clock, &now);
-	return now.tv_sec * RELAY_SECOND + now.tv_nsec / 1000;
-}
-
-/* The time of a monotonic clock, in microseconds. */
-int64_t
-relay_now_usec(void)
-{
-	return read_clock(CLOCK_MONOTONIC);
-}
-
-/* The time of day, as a timestamptz. */
-int64_t
-relay_timestamp(void)
-{
-	return read_clock(CLOCK_REALTIME) - RELAY_EPOCH_SEC * RELAY_SECOND;
-}
-
-/* A formatted message, valid until the next call. */
-const char *
-relay_format(const char *format,...)
-{
-	static char text[RELAY_CONFIG_ERROR];
-	va_list		arguments;
-
-	va_start(arguments, format);
-	vsnprintf(text, sizeof(text), format, arguments);
-	va_end(arguments);
-	return text;
-}
 
 /* Passes on the result of an allocation, or ends the worker if it has failed. */
 void *
@@ -72,6 +33,7 @@ relay_note_cause(RelayWorker *w, const RelayConfig *config, const char *text)
 {
 	relay_note_error(w, text);
 	w->remedy = relay_config_hint(config, text);
+	w->login_refused |= relay_is_refused_login(text);
 }
 
 /* Whether an error only says that SIGTERM has cancelled the statement. */

@@ -70,6 +70,8 @@ typedef struct RelayWorker
 	int64_t		outage_at;		/* when idem.relay_status shows it; RELAY_NEVER: nothing waits */
 	bool		explained;		/* the last error says why no broker answers */
 	const char *remedy;			/* how to correct the last error; NULL: not known */
+	bool		login_refused;	/* by Kafka, and no event was stored since */
+	bool		deaf;			/* the host could not look for commits */
 	bool		refused_config; /* the changed configuration does not work */
 	bool		has_standby;	/* records wait for one */
 	bool		waits_for_standby;	/* and the first has done so for a while */
@@ -91,10 +93,12 @@ extern bool relay_is_idle(RelayWorker *w);
 extern bool relay_is_resting(RelayWorker *w, int64_t usec);
 extern void relay_drain(RelayWorker *w, int64_t usec);
 
-/* worker.c */
+/* basics.c */
 extern int64_t relay_now_usec(void);
 extern int64_t relay_timestamp(void);
 extern const char *relay_format(const char *format,...) __attribute__((format(printf, 1, 2)));
+
+/* worker.c */
 extern void *relay_allocated(void *memory);
 extern void relay_note_error(RelayWorker *w, const char *text);
 extern void relay_note_cause(RelayWorker *w, const RelayConfig *config, const char *text);

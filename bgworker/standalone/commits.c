@@ -22,12 +22,14 @@
 #define GAP				50
 
 #define POLL \
-	"SELECT backend, outbox, seen, slot, horizon, everywhere, last_seq, idem.relay_protocol()" \
+	"SELECT backend, outbox, seen, slot, horizon, everywhere, last_seq, idem.relay_protocol()," \
+	" idem.has_standby(), pg_catalog.current_setting('transaction_read_only')::boolean" \
 	" FROM idem.relay_poll($1, $2, $3)"
 
 enum
 {
-	POLL_BACKEND, POLL_OUTBOX, POLL_SEEN, POLL_SLOT, POLL_HORIZON, POLL_EVERYWHERE, POLL_LAST_SEQ, POLL_PROTOCOL
+	POLL_BACKEND, POLL_OUTBOX, POLL_SEEN, POLL_SLOT, POLL_HORIZON, POLL_EVERYWHERE, POLL_LAST_SEQ, POLL_PROTOCOL,
+	POLL_HAS_STANDBY, POLL_READ_ONLY
 };
 
 #define LOCK_LEAVES		"SELECT idem.relay_lock(slot, true) FROM generate_series($1::integer, $2) AS slot"
@@ -203,6 +205,9 @@ commits_poll(RelayWorker *w, bool in_transaction)
 		process_restart();		/* idem was dropped and installed again */
 	if (db_int(poll, 0, POLL_PROTOCOL) != RELAY_PROTOCOL)
 		process_restart();		/* idem was updated: the start says so, and exits */
+	if (db_int(poll, 0, POLL_READ_ONLY))
+		db_give_up(IS_READ_ONLY);
+	w->has_standby = db_int(poll, 0, POLL_HAS_STANDBY);
 
 	seen = PQgetvalue(poll, 0, POLL_SEEN);
 	if (strcmp(seen, commits.seen) != 0)
@@ -216,6 +221,8 @@ commits_poll(RelayWorker *w, bool in_transaction)
 	/* only now, so that a poll that failed is repeated */
 	remember_poll(poll);
 	schedule_poll();
+	w->deaf = false;
+	commits.failing_since = 0;
 }
 
 static void
@@ -239,6 +246,9 @@ relay_commits_hear(RelayWorker *w)
 		return;
 	if (w->stream != 0 && !w->paused && relay_rules_wants_read(&w->rules, now))
 		return;					/* the read polls anyway */
-	if (!relay_attempt(w, poll_alone, NULL))
-		commits.poll_at = relay_now_usec() + RELAY_SECOND;
+	if (relay_attempt(w, poll_alone, NULL))
+		return;
+	w->deaf = true;
+	commits.poll_at = relay_now_usec() + RELAY_SECOND;
+	db_note_vital(w->error, &commits.failing_since);
 }

@@ -22,11 +22,13 @@
 /* libpq's code for the format of results */
 #define BINARY_FORMAT	1
 
+#define SQLSTATE_READ_ONLY				"25006"
 #define SQLSTATE_NO_STATEMENT			"26000"
 #define SQLSTATE_NO_SCHEMA				"3F000"
 #define SQLSTATE_NO_PRIVILEGE			"42501"
 #define SQLSTATE_NO_FUNCTION			"42883"
 #define SQLSTATE_DUPLICATE_STATEMENT	"42P05"
+#define SQLSTATE_LOCKED					"55P03"
 
 /* For one transaction each: behind a pooler, settings of the session would reach other clients. */
 #define PIN(name, value)	", pg_catalog.set_config('" name "', '" value "', true)"
@@ -35,6 +37,7 @@
 	PIN("search_path", "pg_catalog") \
 	PIN("idem_relay.writes", "on") \
 	PIN("row_security", "off") \
+	PIN("client_min_messages", "warning") \
 	PIN("statement_timeout", "0") \
 	PIN("lock_timeout", "1s") \
 	PIN("synchronous_commit", "off") \
@@ -61,6 +64,8 @@ typedef struct Statement
 typedef struct Database
 {
 	PGconn	   *connection;
+	char		backend[BACKEND_SIZE];	/* its result of NAME_BACKEND */
+	bool		warned;			/* since db_begin */
 
 	Statement	statements[MAX_STATEMENTS];
 	int			nstatements;
@@ -81,58 +86,6 @@ static Database db;
 
 /* ---- the connection ---- */
 
-/* Not the detail, which may quote a row. */
-static void
-log_notice(void *arg, const PGresult *notice)
-{
-	const char *message = PQresultErrorField(notice, PG_DIAG_MESSAGE_PRIMARY);
-	const char *hint = PQresultErrorField(notice, PG_DIAG_MESSAGE_HINT);
-
-	(void) arg;
-	relay_host_log(RELAY_WARNING, message, NULL, hint);
-}
-
-/* A default of ours must not hide the user's environment variable. */
-static const char *
-unless_set(const char *variable, const char *value)
-{
-	return getenv(variable) == NULL ? value : NULL;
-}
-
-/* Connects; the caller checks the status.  What comes before dbname is a default that the user can override. */
-PGconn *
-db_open(const char *application)
-{
-	const struct
-	{
-		const char *name;
-		const char *value;
-	}			settings[] = {
-		{"fallback_application_name", application},
-		{"keepalives_idle", "10"},
-		{"keepalives_interval", "5"},
-		{"tcp_user_timeout", "30000"},
-		{"connect_timeout", unless_set("PGCONNECT_TIMEOUT", "10")},
-		{"target_session_attrs", unless_set("PGTARGETSESSIONATTRS", "read-write")},
-		{"dbname", options.dbname},
-		{"client_encoding", "UTF8"},
-		{NULL, NULL}
-	};
-	const char *names[lengthof(settings)];
-	const char *values[lengthof(settings)];
-	PGconn	   *connection;
-
-	for (size_t i = 0; i < lengthof(settings); i++)
-	{
-		names[i] = settings[i].name;
-		values[i] = settings[i].value;
-	}
-	connection = PQconnectdbParams(names, values, true);
-	PQsetErrorVerbosity(connection, PQERRORS_TERSE);
-	PQsetNoticeReceiver(connection, log_notice, NULL);
-	return connection;
-}
-
 /* Starts the process over if a call of libpq has failed, or the connection is lost. */
 static void
 require_connection(bool works)
@@ -143,12 +96,18 @@ require_connection(bool works)
 	process_restart();
 }
 
-/* Makes this the connection of all statements; to be called once. */
+/* Gives up the lock, and looks for a server on which the relay can work. */
 void
-db_use(PGconn *connection)
+db_give_up(const char *reason)
 {
-	db.connection = connection;
-	require_connection(PQenterPipelineMode(connection));
+	relay_host_log(RELAY_WARNING, "giving up the connection to the database", reason, NULL);
+	process_restart();
+}
+
+const PGconn *
+db_connection(void)
+{
+	return db.connection;
 }
 
 /* Ends the process unless the session is the one that took the relay's lock. */
@@ -190,9 +149,26 @@ raise_error(const char *sqlstate, const char *message, const char *hint)
 	relay_host_log(error != NULL ? RELAY_WARNING : RELAY_FATAL, message, NULL, hint);
 	if (is_install_gone(sqlstate, message))
 		process_restart();		/* the checks at the start say what has happened */
+	if (strcmp(sqlstate, SQLSTATE_READ_ONLY) == 0)
+		db_give_up(IS_READ_ONLY);
 	relay_host_clip(error->sqlstate, sqlstate, sizeof(error->sqlstate));
 	relay_host_clip(error->message, message, sizeof(error->message));
 	longjmp(db.attempt, 1);
+}
+
+/*
+ * Takes note of how an attempt has ended without which the relay is of no use; error is NULL after success.  If it
+ * keeps failing, another instance or server may do better.  A locked table would stop those too.
+ */
+void
+db_note_vital(const RelayDbError *error, int64_t *failing_since)
+{
+	if (error == NULL || strcmp(error->sqlstate, SQLSTATE_LOCKED) == 0)
+		*failing_since = 0;
+	else if (*failing_since == 0)
+		*failing_since = relay_now_usec();
+	else if (relay_now_usec() - *failing_since >= process_minute() / 6)
+		db_give_up(error->message);
 }
 
 void
@@ -202,6 +178,15 @@ relay_host_raise(const char *sqlstate, const char *message)
 }
 
 /* ---- results ---- */
+
+static PGresult *
+next_result(void)
+{
+	if (!silence_await_result(db.connection, db.backend))
+		db_give_up("It has been silent for a minute.");
+	require_connection(true);
+	return PQgetResult(db.connection);
+}
 
 /* Waits for all that is queued.  Keeps the first error, or else the last result before a COMMIT.  False: an error. */
 static bool
@@ -213,11 +198,11 @@ receive(void)
 	require_connection(PQpipelineSync(db.connection));
 	for (int i = 0; i < db.nqueued; i++)
 	{
-		PGresult   *result = PQgetResult(db.connection);
+		PGresult   *result = next_result();
 
 		/* each command has one result, which a NULL follows */
 		require_connection(result != NULL);
-		require_connection(PQgetResult(db.connection) == NULL);
+		require_connection(next_result() == NULL);
 		if (db.queued[i] != NULL)
 			db.queued[i]->prepared = PQresultStatus(result) == PGRES_COMMAND_OK;
 		if (failed || strcmp(PQcmdStatus(result), "COMMIT") == 0)
@@ -230,7 +215,7 @@ receive(void)
 		}
 	}
 	db.nqueued = 0;
-	end = PQgetResult(db.connection);
+	end = next_result();
 	require_connection(PQresultStatus(end) == PGRES_PIPELINE_SYNC);
 	PQclear(end);
 	return !failed;
@@ -365,10 +350,22 @@ queue_command(const char *command)
 	db.queued[db.nqueued++] = NULL;
 }
 
+/* Makes this the connection of all statements; to be called once. */
+void
+db_use(PGconn *connection)
+{
+	db.connection = connection;
+	PQsetNoticeReceiver(connection, connect_log_notice, &db.warned);
+	require_connection(PQsetnonblocking(connection, true) == 0 && PQenterPipelineMode(connection));
+	queue_command(NAME_BACKEND);
+	snprintf(db.backend, sizeof(db.backend), "%s", PQgetvalue(db_sync(), 0, 0));
+}
+
 /* Only queues the start of a transaction: it takes no round trip. */
 void
 db_begin(bool one_snapshot)
 {
+	db.warned = false;
 	queue_command(one_snapshot ? "BEGIN ISOLATION LEVEL REPEATABLE READ" : "BEGIN ISOLATION LEVEL READ COMMITTED");
 	db_queue(PIN_SETTINGS, NO_LEAF, DB_NONE);
 }
@@ -379,6 +376,13 @@ db_commit(void)
 {
 	queue_command("COMMIT");
 	return db_sync();
+}
+
+/* Whether the server has sent a warning since db_begin. */
+bool
+db_warned(void)
+{
+	return db.warned;
 }
 
 static void

@@ -9,6 +9,14 @@
 
 #include "standalone.h"
 
+#define REMEMBER_USEC	(60 * RELAY_SECOND)
+
+typedef struct Recent
+{
+	char		text[1024];
+	int64_t		forget_at;
+} Recent;
+
 typedef struct Equivalent
 {
 	const char *in_server;
@@ -26,6 +34,7 @@ static const Equivalent equivalents[] = {
 	{"runs the server", "runs idem-relay"},
 	{"The server that runs PostgreSQL", "The machine that runs idem-relay"},
 	{"Restart the server", "Restart idem-relay"},
+	{", synchronous_standby_names and idem.standby_slots", " and synchronous_standby_names"},
 	{"beside its libraries", "beside idem-relay"}
 };
 
@@ -86,10 +95,35 @@ put_line(const char *label, const char *text)
 	fputc('\n', stderr);
 }
 
+/* Whether a warning has also occurred within the last minute.  So a lasting fault is logged once. */
+static bool
+is_repeat(const char *message, const char *detail)
+{
+	static Recent recent[8];
+	Recent		warning = {.forget_at = relay_now_usec() + REMEMBER_USEC};
+	Recent	   *oldest = &recent[0];
+
+	snprintf(warning.text, sizeof(warning.text), "%s %s", message, detail != NULL ? detail : "");
+	for (size_t i = 0; i < lengthof(recent); i++)
+	{
+		if (relay_now_usec() < recent[i].forget_at && strcmp(recent[i].text, warning.text) == 0)
+		{
+			recent[i] = warning;
+			return true;
+		}
+		if (recent[i].forget_at < oldest->forget_at)
+			oldest = &recent[i];
+	}
+	*oldest = warning;
+	return false;
+}
+
 void
 relay_host_log(RelayLevel level, const char *message, const char *detail, const char *hint)
 {
 	if (level == RELAY_DEBUG && !options.verbose)
+		return;
+	if (level == RELAY_WARNING && is_repeat(message, detail))
 		return;
 	put_line(labels[level], message);
 	put_line("DETAIL:  ", detail);

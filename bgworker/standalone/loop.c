@@ -10,6 +10,21 @@
 
 #include "standalone.h"
 
+/* how often the Kafka file is read while the login is refused */
+#define REREAD_USEC		(5 * RELAY_SECOND)
+
+/* Nothing tells the relay that a secret has changed.  Not while a change is tested, which would then be outdated. */
+static bool
+should_reread(const RelayWorker *w)
+{
+	static int64_t not_before = 0;
+
+	if (!w->login_refused || w->trying || relay_now_usec() < not_before)
+		return false;
+	not_before = relay_now_usec() + REREAD_USEC;
+	return true;
+}
+
 bool
 relay_host_turn(RelayWorker *w)
 {
@@ -18,7 +33,7 @@ relay_host_turn(RelayWorker *w)
 		relay_host_log(RELAY_FATAL, "cannot publish with this configuration", w->figures.last_error, w->remedy);
 	retention_maintain(w);
 	if (!process_take_reload())
-		return false;
+		return should_reread(w);
 	relay_host_log(RELAY_LOG, "received SIGHUP, reloading the configuration", NULL, NULL);
 	return true;
 }
@@ -45,18 +60,4 @@ relay_host_sleep(RelayWorker *w, int64_t until, bool resting)
 	timeout.tv_nsec = usec % RELAY_SECOND * 1000;
 	if (ppoll(&program, 1, &timeout, NULL) < 0 && errno != EINTR)
 		relay_host_log(RELAY_FATAL, "could not wait for the Kafka program", strerror(errno), NULL);
-}
-
-/* This host does not wait for standbys: an ordinary role can't see their positions. */
-uint64_t
-relay_standby_needs(const RelayWorker *w)
-{
-	(void) w;
-	return 0;
-}
-
-void
-relay_standby_poll(RelayWorker *w)
-{
-	w->standby_at = RELAY_NEVER;
 }

@@ -66,6 +66,19 @@ process_begin(void)
 	atexit(relay_program_stop);
 }
 
+/* How long the relay bears with a fault, in microseconds. */
+int64_t
+process_minute(void)
+{
+#ifdef IDEM_TEST
+	const char *seconds = getenv("IDEM_TEST_MINUTE");
+
+	if (seconds != NULL)
+		return strtol(seconds, NULL, 10) * RELAY_SECOND;
+#endif
+	return 60 * RELAY_SECOND;
+}
+
 /* From now on, SIGTERM and SIGINT leave the loop END_SEC to mark the rows that are in flight. */
 void
 process_drain_on_signal(void)

@@ -31,6 +31,7 @@ typedef struct Report
 
 	IdemRelayState shown;		/* the state at the last try to write */
 	int64_t		not_before;		/* of the next try, unless the state changes */
+	int64_t		failing_since;	/* 0: the last try has succeeded */
 
 	IdemStoppedTopic stopped[IDEM_STOPPED_TOPICS];	/* an entry is free if its database is 0 */
 } Report;
@@ -171,6 +172,8 @@ put_report(FILE *json, const RelayWorker *w)
 	put_text(json, "state", idem_state_name(figures->state, &hint));
 	if (hint == NULL && figures->held_keys > 0)
 		hint = IDEM_HELD_KEYS_HINT;
+	if (hint == NULL)
+		hint = retention_failure();
 	put_text(json, "hint", figures->hint[0] != '\0' ? figures->hint : hint);
 	put_text(json, "brokers", figures->brokers);
 	put_text(json, "librdkafka", figures->librdkafka);
@@ -247,6 +250,7 @@ relay_host_show(RelayWorker *w)
 	if (relay_now_usec() < report.not_before && w->figures.state == report.shown)
 		return;
 	(void) relay_attempt(w, report_write, NULL);
+	db_note_vital(w->error, &report.failing_since);
 	report.shown = w->figures.state;
 	report.not_before = relay_now_usec() + RELAY_SECOND;
 #ifdef IDEM_TEST

@@ -34,18 +34,53 @@ typedef struct RelayOptions
 extern RelayOptions options;
 
 extern void process_begin(void);
+extern int64_t process_minute(void);
 extern void process_drain_on_signal(void);
 extern bool process_take_reload(void);
 extern void process_restart(void) __attribute__((noreturn));
+
+/* ---- standalone/options.c ---- */
+
+extern void options_read(int argc, char **argv);
+
+/* ---- standalone/check.c ---- */
+
+extern void check_install(RelayWorker *w);
+extern void check_protocol(void);
+extern void check_config(const RelayWorker *w);
 
 /* ---- standalone/log.c ---- */
 
 extern void put_message(FILE *to, const char *text, bool json);
 
+/* ---- standalone/connect.c ---- */
+
+extern PGconn *connect_now(const char *application);
+extern PGconn *connect_beside(const PGconn *other, const char *application);
+extern PGconn *connect_patiently(void);
+extern void connect_note_login(const PGconn *connection);
+extern void connect_log_notice(void *warned, const PGresult *notice);
+
+/* ---- standalone/silence.c ---- */
+
+/* A backend's name has its start, since another server may have the same pid. */
+#define BACKEND_NAME		"pg_catalog.format('%s %s', pid, extract(epoch FROM backend_start))"
+#define BACKEND_SIZE		64
+#define NAME_BACKEND		"SELECT " BACKEND_NAME " FROM pg_catalog.pg_stat_get_activity(pg_catalog.pg_backend_pid())"
+#define FIND_BUSY_BACKEND \
+	"SELECT wait_event FROM pg_catalog.pg_stat_get_activity(NULL)" \
+	" WHERE " BACKEND_NAME " = $1 AND wait_event_type IS DISTINCT FROM 'Client'"
+
+extern bool silence_await_socket(const PGconn *connection, short events, int64_t until);
+extern bool silence_await_result(PGconn *connection, const char *backend);
+
 /* ---- standalone/database.c ---- */
 
-extern PGconn *db_open(const char *application);
+#define IS_READ_ONLY		"It is read-only."
+
 extern void db_use(PGconn *connection);
+extern const PGconn *db_connection(void);
+extern void db_give_up(const char *reason) __attribute__((noreturn));
 extern void db_require_lock(bool held);
 extern void db_queue(const char *sql, int leaf, int n, const RelayBytes *parameters);
 extern PGresult *db_sync(void);
@@ -53,6 +88,8 @@ extern PGresult *db_run(const char *sql, int leaf, int n, const RelayBytes *para
 extern void db_keep(void);
 extern void db_begin(bool one_snapshot);
 extern PGresult *db_commit(void);
+extern bool db_warned(void);
+extern void db_note_vital(const RelayDbError *error, int64_t *failing_since);
 
 /* the argument leaf, for a statement that names none */
 #define NO_LEAF				0
@@ -120,6 +157,7 @@ typedef struct RelayCommits
 	bool		unreported;		/* a poll has found changes, so the report needs the new snapshot */
 	int64_t		changed_at;		/* when a poll last found any */
 	int64_t		poll_at;		/* when to poll next */
+	int64_t		failing_since;	/* 0: the last one has succeeded */
 	int64_t		holds_at;		/* when to look at parked rows next */
 } RelayCommits;
 
@@ -136,5 +174,6 @@ extern void report_write(RelayWorker *w, void *arg);
 /* ---- standalone/retention.c ---- */
 
 extern void retention_maintain(RelayWorker *w);
+extern const char *retention_failure(void);
 
 #endif							/* RELAY_STANDALONE_H */

@@ -36,7 +36,7 @@ ask(const char *sql, const char *parameter)
 	const char *value = NULL;
 
 	if (points.connection == NULL)
-		points.connection = db_open("idem test points");
+		points.connection = connect_now("idem test points");
 	PQclear(points.result);
 	points.result = PQexecParams(points.connection, sql, 1, NULL, &parameter, NULL, NULL, false);
 	if (PQntuples(points.result) > 0)

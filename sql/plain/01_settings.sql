@@ -21,6 +21,7 @@ CREATE OR REPLACE FUNCTION idem.setting_definitions() RETURNS jsonb
 		"relay_window_rows":	["5000", "number", "1", "10000"],
 		"max_tries":			["10", "number", "1", "1000000"],
 		"mismatch_status":		["409", "status"],
+		"wait_for_standby":		["on", "switch"],
 		"retention_at":			["03:00", "time of day", "00:00", "23:59"],
 		"source":				["", "URI reference"]}';
 COMMENT ON FUNCTION idem.setting_definitions() IS 'internal: defaults and limits of the settings';
@@ -55,6 +56,7 @@ BEGIN
 		END IF;
 	ELSIF (kind = 'retention' AND value = '-1')
 		OR (kind = 'status' AND value IN ('409', '422'))
+		OR (kind = 'switch' AND value IN ('on', 'off'))
 		OR (kind = 'time of day' AND value ~ '^([01][0-9]|2[0-3]):[0-5][0-9]$')
 		OR (kind = 'URI reference' AND value ~ '^([][A-Za-z0-9._~:/?#@!$&''()*+,;=-]|%[0-9A-Fa-f]{2})*$')
 	THEN
@@ -66,6 +68,7 @@ BEGIN
 				CASE kind
 					WHEN 'time' THEN 'Give %s to %s, with a unit: ms, s, min, h or d.'
 					WHEN 'retention' THEN 'Give %s to %s, with a unit: min, h or d. With -1, rows never expire.'
+					WHEN 'switch' THEN 'Give on or off.'
 					WHEN 'status' THEN 'Give 409 or 422.'
 					WHEN 'URI reference' THEN 'Give a URI reference, such as /shop/orders.'
 					ELSE 'Give %s to %s.'

@@ -147,6 +147,9 @@ BEGIN
 			outcome := idem.claim_outcome(r, hash || terms.also_accept, terms.operation, terms.now, terms.call_timeout);
 			locked := row_locked;
 			IF outcome NOT IN ('STARTED', 'RESUMED', 'BECOMES_UNKNOWN') THEN
+				IF outcome IN ('REPLAY', 'RESULT_GONE') THEN
+					PERFORM idem.barrier(insist => false);
+				END IF;
 				RETURN idem.record_answer(outcome, r, terms.now);
 			END IF;
 		END IF;
@@ -280,6 +283,9 @@ BEGIN
 	IF outcome IN ('RESUMED', 'BECOMES_UNKNOWN', 'ALREADY_YOURS') THEN
 		RETURN NEXT idem.record_answer('IN_PROGRESS', r, NULL);
 	ELSIF outcome <> 'STARTED' THEN
+		IF outcome IN ('REPLAY', 'RESULT_GONE') THEN
+			PERFORM idem.barrier(insist => false);
+		END IF;
 		RETURN NEXT idem.record_answer(outcome, r, now);
 	END IF;
 END

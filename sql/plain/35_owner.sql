@@ -149,6 +149,7 @@ BEGIN
 			NULL;	-- the rollback releases the lock before the call
 		END;
 	END IF;
+	PERFORM idem.barrier(insist => true);
 END
 $$;
 

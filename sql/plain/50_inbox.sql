@@ -58,6 +58,7 @@ BEGIN
 	VALUES (name, id, leaf)
 	ON CONFLICT (consumer, event_id, slot) DO NOTHING;
 	IF NOT FOUND THEN
+		PERFORM idem.barrier(insist => false);
 		RETURN false;
 	END IF;
 	-- The caller will commit its offset.  The condition spares the usual case a query.

@@ -68,11 +68,20 @@ BEGIN ATOMIC
 	SELECT s.*
 	FROM idem.last_report() AS r, idem.relay_mismatch() AS mismatch, jsonb_to_record(CASE
 		WHEN pg_is_in_recovery() THEN '{"state": "standby", "hint": "idem-relay works on the primary server."}'
+		WHEN EXISTS (
+			SELECT FROM pg_locks AS l
+			WHERE l.pid = (SELECT idem.relay_pid()) AND l.locktype = 'advisory' AND l.objsubid = 2
+				AND l.classid = idem.barrier_lock_class()::oid AND l.objid::bigint < idem.barrier_clock() - 1
+		) THEN coalesce(r.report, '{}') || jsonb_build_object('pid', idem.relay_pid(), 'state', 'waiting for standby',
+			'hint', 'Events are sent when the standby has them: see pg_stat_replication and synchronous_standby_names.')
 		WHEN r.pid = idem.relay_pid() THEN r.report || jsonb_build_object('pid', r.pid)
 		WHEN idem.copy_reason() IS NOT NULL THEN
 			'{"state": "paused", "hint": "This database is a copy. Make sure that the original no longer publishes these events, or delete them here. After that, run SELECT idem_resume()."}'
 		ELSE coalesce(r.report, '{}') - '{brokers,librdkafka,started_at,in_flight}'::text[] ||
-			'{"state": "not running", "hint": "No relay is connected. Start idem-relay, or see its log."}'
+			jsonb_build_object('state', 'not running', 'hint', CASE current_setting('default_transaction_read_only')
+				WHEN 'on' THEN 'No relay is connected. If the database is read-only, idem-relay waits for that to end.'
+				ELSE 'No relay is connected. Start idem-relay, or see its log.'
+			END)
 	END || CASE
 		WHEN mismatch IS NULL THEN '{}'
 		ELSE jsonb_build_object('state', 'misconfigured', 'hint', mismatch)

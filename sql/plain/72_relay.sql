@@ -163,6 +163,16 @@ BEGIN ATOMIC
 END;
 COMMENT ON FUNCTION idem.relay_flush() IS 'internal: flushes the marks of the relay';
 
+-- The relay sends what it has read only after this transaction has committed without a warning.  Returns the pid.
+CREATE OR REPLACE FUNCTION idem.relay_barrier() RETURNS integer
+	LANGUAGE SQL VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+BEGIN ATOMIC
+	SELECT pg_try_advisory_xact_lock_shared(idem.barrier_lock_class(), idem.barrier_clock());
+	SELECT idem.barrier(insist => true);
+	SELECT pg_backend_pid();
+END;
+COMMENT ON FUNCTION idem.relay_barrier() IS 'internal: the barrier between reading events and sending them';
+
 -- False: this session does not hold the relay's lock.
 CREATE OR REPLACE FUNCTION idem.relay_tell(report jsonb, seen pg_snapshot, oldest bigint) RETURNS boolean
 	LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp

@@ -27,6 +27,8 @@ BEGIN
 				('relay_state', 'outbox_waiting'),
 				('relay_start', 'relay_accepts'),
 				('relay_start', 'relay_protocol'),
+				('relay_start', 'relay_barrier'),
+				('relay_start', 'has_standby'),
 				('idem_health', 'relay_mismatch'))
 			END,
 		aclexplode(b.acl) AS a

@@ -95,3 +95,10 @@ relay_config_hint(const RelayConfig *config, const char *error)
 			return causes[i][1];
 	return closed_at_once(error) ? WANTS_LOGIN : NULL;
 }
+
+/* Whether other credentials may cure an error: a password, a token or a certificate. */
+bool
+relay_is_refused_login(const char *error)
+{
+	return strstr(error, "uthentication") != NULL || strstr(error, "certificate") != NULL;
+}

@@ -1,0 +1,91 @@
+/*-------------------------------------------------------------------------
+ *
+ * standalone/silence.c
+ *		Waiting for the database, but not for ever.
+ *
+ * A proxy answers keepalives even if its server is gone.  A long statement or a wait for the standby looks the same from
+ * here, so a second connection asks whether the backend is at work.  That one may reach another server, and does
+ * nothing else.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include <poll.h>
+
+#include "standalone.h"
+
+/* how many times it asks before it gives up */
+#define LOOKS		3
+
+/* Waits for the socket until a time.  False: it was not ready by then. */
+bool
+silence_await_socket(const PGconn *connection, short events, int64_t until)
+{
+	struct pollfd socket = {.fd = PQsocket(connection), .events = events};
+	int64_t		left = until - relay_now_usec();
+
+	while (poll(&socket, 1, (int) (Max(left, 0) / 1000)) <= 0)
+	{
+		left = until - relay_now_usec();
+		if (left < 1000)
+			return false;
+	}
+	return true;
+}
+
+/*
+ * Sends and receives until PQgetResult would not block, which includes a connection that has failed.  False: nothing
+ * has moved for usec.
+ */
+static bool
+await_result(PGconn *connection, int64_t usec)
+{
+	for (;;)
+	{
+		int			unsent = PQflush(connection);
+
+		if (!PQisBusy(connection) || PQstatus(connection) != CONNECTION_OK)
+			return true;
+		if (!silence_await_socket(connection, unsent > 0 ? POLLIN | POLLOUT : POLLIN, relay_now_usec() + usec))
+			return false;
+		if (!PQconsumeInput(connection))
+			return true;
+	}
+}
+
+/* False also if that can't be found out. */
+static bool
+is_at_work(const char *backend)
+{
+	PGconn	   *other = connect_now("idem relay probe");
+	PGresult   *found = NULL;
+	bool		at_work;
+
+	if (PQstatus(other) == CONNECTION_OK &&
+		PQsendQueryParams(other, FIND_BUSY_BACKEND, 1, NULL, &backend, NULL, NULL, 0) &&
+		await_result(other, process_minute() / LOOKS / 2))
+		found = PQgetResult(other);
+	at_work = PQntuples(found) > 0;
+	if (at_work)
+		relay_host_log(RELAY_WARNING, "the database is still at work on a statement of the relay",
+					   PQgetisnull(found, 0, 0) ? NULL : relay_format("Its wait event is %s.", PQgetvalue(found, 0, 0)),
+					   NULL);
+	PQclear(found);
+	PQfinish(other);
+	return at_work;
+}
+
+/* Waits until PQgetResult would not block.  False: the database has been silent for a minute. */
+bool
+silence_await_result(PGconn *connection, const char *backend)
+{
+	int64_t		give_up_at = relay_now_usec() + process_minute();
+
+	while (!await_result(connection, process_minute() / LOOKS))
+	{
+		if (relay_now_usec() >= give_up_at)
+			return false;
+		if (is_at_work(backend))
+			give_up_at = relay_now_usec() + process_minute();
+	}
+	return true;
+}
