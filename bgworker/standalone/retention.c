@@ -190,6 +190,6 @@ retention_maintain(RelayWorker *w)
 	if (sweep.phase == SWEEP_NONE)
 		(void) relay_attempt(w, start_if_due, NULL);
 	else if (relay_now_usec() >= sweep.give_up_at)
-		end_sweep(w, "its connection has been silent for a minute; a pooler needs room for one more session");
+		end_sweep(w, "its connection has been silent for a minute (a pooler needs room for one more session)");
 	sweep.ask_at = relay_now_usec() + process_minute() / 6;
 }

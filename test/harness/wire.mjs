@@ -3,7 +3,7 @@
 //   RAISE NOTICE 'wire: cut'        both ends are closed
 //   RAISE NOTICE 'wire: silence'    both ends stay open, and nothing passes any more
 //
-// SIGUSR2 cuts all connections.
+// SIGUSR2 cuts all connections.  SIGHUP closes only their ends at the server, and leaves the clients in silence.
 //
 // Usage: node wire.mjs PORT SERVER_PORT, both on 127.0.0.1
 
@@ -11,6 +11,7 @@ import net from 'node:net';
 
 const [port, serverPort] = process.argv.slice(2).map(Number);
 const cuts = new Set();
+const desertions = new Set();
 
 net.createServer({ noDelay: true }, (client) => {
   const server = net.connect({ host: '127.0.0.1', port: serverPort, noDelay: true });
@@ -22,6 +23,10 @@ net.createServer({ noDelay: true }, (client) => {
   };
 
   cuts.add(cut);
+  desertions.add(() => {
+    silent = true;
+    server.destroy();
+  });
   for (const [from, to] of [[client, server], [server, client]]) {
     from.on('data', (data) => {
       silent ||= data.includes('wire: silence');
@@ -34,6 +39,11 @@ net.createServer({ noDelay: true }, (client) => {
     });
   }
 }).listen(port, '127.0.0.1', () => console.log('listening'));
+
+process.on('SIGHUP', () => {
+  desertions.forEach((desert) => desert());
+  desertions.clear();
+});
 
 process.on('SIGUSR2', () => {
   cuts.forEach((cut) => cut());

@@ -28,21 +28,34 @@ $kafka->create_topic('t', 1, 'max.message.bytes' => 2000);
 
 my ($address, $ca_file) = ($kafka->at('SECURE'), $ca->file);
 my $file = PostgreSQL::Test::Utils::tempdir() . '/kafka.conf';
-append_to_file($file, <<"END");
+my $properties = <<"END";
 bootstrap.servers = $address
 security.protocol = SASL_SSL
 ssl.ca.location = $ca_file
 sasl.mechanism = PLAIN
 sasl.username = shop
-sasl.password = secret
 END
-chmod 0600, $file or die "$file: $!";
+
+sub write_password
+{
+	append_to_file("$file.new", "${properties}sasl.password = $_[0]\n");
+	chmod 0600, "$file.new" or die "$file.new: $!";
+	return rename "$file.new", $file;
+}
+
+write_password($ENV{IDEM_PLAIN} ? 'outdated' : 'secret');
 my $node = Idem::Cluster->start_new('main', conf => "idem.kafka_config_file = '$file'\n");
 $node->start_relay('postgres');
 
 sub values_read { return join ' ', map { length $_->{value} > 999 ? 'large' : $_->{value} } read_topic($kafka, 't') }
 
 $node->emit('t', key => 'k', payload => 1);
+# idem-relay needs no signal to find a rotated password.
+if ($ENV{IDEM_PLAIN})
+{
+	wait_until('Kafka refuses the login', sub { return scalar $node->relay_status->{hint} =~ /refuses the login/ });
+	write_password('secret');
+}
 $node->wait_published;
 is($node->relay_status->{brokers}, $address, 'the relay uses the listener with TLS and SASL');
 is(values_read(), '1', 'and publishes there');

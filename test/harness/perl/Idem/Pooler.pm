@@ -2,6 +2,7 @@
 # 127.0.0.1, with its files in a temporary folder.
 #
 #	my $pooler = Idem::Pooler->new($node, 3);	three sessions with each database
+#	Idem::Pooler->new($node, 3, 'session')		in session mode
 #	$pooler->connstr('postgres')
 #
 # The sessions take turns: transactions that follow each other, of one client
@@ -25,10 +26,11 @@ my @all;
 
 sub new
 {
-	my ($class, $node, $sessions) = @_;
+	my ($class, $node, $sessions, $mode) = @_;
 	my $self = bless {
 		port => PostgreSQL::Test::Cluster::get_free_port(),
 		sessions => $sessions,
+		mode => $mode // 'transaction',
 		folder => PostgreSQL::Test::Utils::tempdir('pgbouncer'),
 		log => $PostgreSQL::Test::Utils::log_path . '/'
 		  . basename($0, '.pl') . '_pgbouncer_' . scalar(@all) . '.log',
@@ -64,7 +66,7 @@ listen_port = $self->{port}
 unix_socket_dir =
 auth_type = any
 logfile = $self->{log}
-pool_mode = transaction
+pool_mode = $self->{mode}
 default_pool_size = $self->{sessions}
 min_pool_size = $self->{sessions}
 server_round_robin = 1
