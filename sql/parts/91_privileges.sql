@@ -45,3 +45,4 @@ GRANT EXECUTE ON FUNCTION idem.relay_state(), idem.relay_figures(), idem.relay_s
 -- pg_dump reads these sequences even with --schema-only, which the owner of the database must be able to run.
 GRANT USAGE ON SCHEMA idem TO pg_database_owner;
 GRANT SELECT ON SEQUENCE idem.attempt, idem.outbox_seq, idem.resolution_resolution_id_seq TO pg_database_owner;
+-- plain: GRANT SELECT ON SEQUENCE idem.barrier_seq TO pg_database_owner;

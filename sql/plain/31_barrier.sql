@@ -6,19 +6,9 @@
 --
 
 DO $$
-DECLARE
-	reader regrole;
 BEGIN
 	IF to_regclass('idem.barrier_seq') IS NULL THEN
 		CREATE SEQUENCE idem.barrier_seq;
-		-- pg_dump reads every sequence, so the backup roles of an earlier version need this one too
-		FOR reader IN
-			SELECT a.grantee
-			FROM pg_class AS c, aclexplode(c.relacl) AS a
-			WHERE c.oid = 'idem.attempt'::regclass AND a.privilege_type = 'SELECT' AND a.grantee NOT IN (0, c.relowner)
-		LOOP
-			EXECUTE format('GRANT SELECT ON SEQUENCE idem.barrier_seq TO %s', reader);
-		END LOOP;
 	END IF;
 END
 $$;

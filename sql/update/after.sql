@@ -40,6 +40,21 @@ END
 $$;
 DROP TABLE idem.routines_before;
 
+-- plain: -- pg_dump reads every sequence, so backup roles need the one that came with 0.4.0.
+-- plain: DO $$
+-- plain: DECLARE
+-- plain: 	reader regrole;
+-- plain: BEGIN
+-- plain: 	FOR reader IN
+-- plain: 		SELECT a.grantee
+-- plain: 		FROM pg_class AS c, aclexplode(c.relacl) AS a
+-- plain: 		WHERE c.oid = 'idem.attempt'::regclass AND a.privilege_type = 'SELECT' AND a.grantee NOT IN (0, c.relowner)
+-- plain: 	LOOP
+-- plain: 		EXECUTE format('GRANT SELECT ON SEQUENCE idem.barrier_seq TO %s', reader);
+-- plain: 	END LOOP;
+-- plain: END
+-- plain: $$;
+
 -- extension only
 -- A role that may call a function with an id may use its type, as idem.grant_rights has it since 0.4.0.
 DO $$

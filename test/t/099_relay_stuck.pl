@@ -84,7 +84,7 @@ my $locker = $node->session;
 $locker->query('SELECT pg_advisory_lock(1)');
 $node->value(q{CREATE FUNCTION slow() RETURNS void LANGUAGE plpgsql
 	AS $$ BEGIN PERFORM pg_advisory_lock(1); RAISE WARNING 'wire: silence'; END $$});
-$node->value($sweep_due =~ s/CALL public\.idem_sweep\(\)/SELECT public.slow()/r);
+$node->value($sweep_due =~ s/CALL [^']+/SELECT public.slow()/r);
 $node->wait_state('running');
 make_sweep_due();
 wait_until('the sweep has been at work for more than a minute', sub {
