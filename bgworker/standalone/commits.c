@@ -21,9 +21,10 @@
 #define RANGE			"1000"
 #define GAP				50
 
+/* $4: rows will be read.  Only then does a lock on idem.settings have a timeout. */
 #define POLL \
 	"SELECT backend, outbox, seen, slot, horizon, everywhere, last_seq, idem.relay_protocol()," \
-	" idem.has_standby(), pg_catalog.current_setting('transaction_read_only')::boolean" \
+	" CASE WHEN $4 THEN idem.has_standby() END, pg_catalog.current_setting('transaction_read_only')::boolean" \
 	" FROM idem.relay_poll($1, $2, $3)"
 
 enum
@@ -198,7 +199,8 @@ commits_poll(RelayWorker *w, bool in_transaction)
 	PGresult   *poll;
 	const char *seen;
 
-	poll = db_run(POLL, NO_LEAF, DB_WITH(DB_TEXT(commits.seen), DB_NUMBER(commits.today), DB_TEXT(commits.horizon)));
+	poll = db_run(POLL, NO_LEAF,
+				  DB_WITH(DB_TEXT(commits.seen), DB_NUMBER(commits.today), DB_TEXT(commits.horizon), DB_NUMBER(in_transaction)));
 	db_keep();
 	db_require_lock(db_int(poll, 0, POLL_BACKEND) == commits.backend);
 	if ((uint32_t) db_int(poll, 0, POLL_OUTBOX) != w->outbox)
@@ -207,7 +209,8 @@ commits_poll(RelayWorker *w, bool in_transaction)
 		process_restart();		/* idem was updated: the start says so, and exits */
 	if (db_int(poll, 0, POLL_READ_ONLY))
 		db_give_up(IS_READ_ONLY);
-	w->has_standby = db_int(poll, 0, POLL_HAS_STANDBY);
+	if (in_transaction)
+		w->has_standby = db_int(poll, 0, POLL_HAS_STANDBY);
 
 	seen = PQgetvalue(poll, 0, POLL_SEEN);
 	if (strcmp(seen, commits.seen) != 0)

@@ -16,6 +16,7 @@
 #define PAUSE_FRACTION	8
 
 #define MAX_SETTINGS	12
+#define DEFAULT_PORT	"5432"
 
 /* the arguments of PQconnectdbParams */
 typedef struct Settings
@@ -96,7 +97,8 @@ connect_beside(const PGconn *other, const char *application)
 
 	add(&settings, "host", PQhost(other));
 	add(&settings, "hostaddr", PQhostaddr(other));
-	add(&settings, "port", PQport(other));
+	/* libpq would ignore an empty value, and keep the list that dbname has */
+	add(&settings, "port", PQport(other)[0] != '\0' ? PQport(other) : DEFAULT_PORT);
 	return quietened(PQconnectStartParams(settings.names, settings.values, true));
 }
 

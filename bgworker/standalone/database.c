@@ -10,6 +10,7 @@
  */
 #include <assert.h>
 #include <setjmp.h>
+#include <unistd.h>
 
 #include "standalone.h"
 #include "core/statements.h"
@@ -18,6 +19,9 @@
 #define MAX_STATEMENTS	(16 * RELAY_LEAVES)
 #define MAX_QUEUED		(2 * RELAY_LEAVES)
 #define MAX_PARAMETERS	8
+
+/* an instance that stands by asks for the lock once a second */
+#define GIVE_WAY_SEC	3
 
 /* libpq's code for the format of results */
 #define BINARY_FORMAT	1
@@ -96,11 +100,15 @@ require_connection(bool works)
 	process_restart();
 }
 
-/* Gives up the lock, and looks for a server on which the relay can work. */
+/* Gives up the lock, and looks for a server on which the relay can work.  The pause lets another instance go first. */
 void
 db_give_up(const char *reason)
 {
 	relay_host_log(RELAY_WARNING, "giving up the connection to the database", reason, NULL);
+	relay_program_stop();
+	PQfinish(db.connection);
+	if (!relay_told_to_end)
+		sleep(GIVE_WAY_SEC);
 	process_restart();
 }
 
@@ -144,13 +152,13 @@ raise_error(const char *sqlstate, const char *message, const char *hint)
 	RelayDbError *error = db.attempt_error;
 
 	db_require_lock(!is_other_session(sqlstate));
+	if (strcmp(sqlstate, SQLSTATE_READ_ONLY) == 0)
+		db_give_up(IS_READ_ONLY);
 	if (hint == NULL && strcmp(sqlstate, SQLSTATE_NO_PRIVILEGE) == 0)
 		hint = "The owner of idem grants the privileges with SELECT idem.grant_rights('relay', 'ROLE').";
 	relay_host_log(error != NULL ? RELAY_WARNING : RELAY_FATAL, message, NULL, hint);
 	if (is_install_gone(sqlstate, message))
 		process_restart();		/* the checks at the start say what has happened */
-	if (strcmp(sqlstate, SQLSTATE_READ_ONLY) == 0)
-		db_give_up(IS_READ_ONLY);
 	relay_host_clip(error->sqlstate, sqlstate, sizeof(error->sqlstate));
 	relay_host_clip(error->message, message, sizeof(error->message));
 	longjmp(db.attempt, 1);

@@ -17,6 +17,8 @@ typedef struct Recent
 	int64_t		forget_at;
 } Recent;
 
+static Recent recent[8];
+
 typedef struct Equivalent
 {
 	const char *in_server;
@@ -99,7 +101,6 @@ put_line(const char *label, const char *text)
 static bool
 is_repeat(const char *message, const char *detail)
 {
-	static Recent recent[8];
 	Recent		warning = {.forget_at = relay_now_usec() + REMEMBER_USEC};
 	Recent	   *oldest = &recent[0];
 
@@ -116,6 +117,13 @@ is_repeat(const char *message, const char *detail)
 	}
 	*oldest = warning;
 	return false;
+}
+
+/* A fault that comes back after this is a new one. */
+void
+log_forget_warnings(void)
+{
+	memset(recent, 0, sizeof(recent));
 }
 
 void

@@ -251,6 +251,8 @@ relay_host_show(RelayWorker *w)
 		return;
 	(void) relay_attempt(w, report_write, NULL);
 	db_note_vital(w->error, &report.failing_since);
+	if (w->figures.state == RELAY_RUNNING && report.shown != RELAY_RUNNING)
+		log_forget_warnings();
 	report.shown = w->figures.state;
 	report.not_before = relay_now_usec() + RELAY_SECOND;
 #ifdef IDEM_TEST

@@ -16,20 +16,16 @@
 /* how many times it asks before it gives up */
 #define LOOKS		3
 
-/* Waits for the socket until a time.  False: it was not ready by then. */
+/* PQconsumeInput can leave the end of a TLS record in a buffer, of which poll knows nothing. */
+#define SLICE_MS	10
+
+/* Waits for the socket.  False: it has not become ready. */
 bool
-silence_await_socket(const PGconn *connection, short events, int64_t until)
+silence_await_socket(const PGconn *connection, short events, int ms)
 {
 	struct pollfd socket = {.fd = PQsocket(connection), .events = events};
-	int64_t		left = until - relay_now_usec();
 
-	while (poll(&socket, 1, (int) (Max(left, 0) / 1000)) <= 0)
-	{
-		left = until - relay_now_usec();
-		if (left < 1000)
-			return false;
-	}
-	return true;
+	return poll(&socket, 1, ms) > 0;
 }
 
 /*
@@ -39,13 +35,17 @@ silence_await_socket(const PGconn *connection, short events, int64_t until)
 static bool
 await_result(PGconn *connection, int64_t usec)
 {
+	int64_t		moved_at = relay_now_usec();
+
 	for (;;)
 	{
 		int			unsent = PQflush(connection);
 
 		if (!PQisBusy(connection) || PQstatus(connection) != CONNECTION_OK)
 			return true;
-		if (!silence_await_socket(connection, unsent > 0 ? POLLIN | POLLOUT : POLLIN, relay_now_usec() + usec))
+		if (silence_await_socket(connection, unsent > 0 ? POLLIN | POLLOUT : POLLIN, SLICE_MS))
+			moved_at = relay_now_usec();
+		else if (relay_now_usec() - moved_at >= usec)
 			return false;
 		if (!PQconsumeInput(connection))
 			return true;

@@ -52,6 +52,7 @@ extern void check_config(const RelayWorker *w);
 /* ---- standalone/log.c ---- */
 
 extern void put_message(FILE *to, const char *text, bool json);
+extern void log_forget_warnings(void);
 
 /* ---- standalone/connect.c ---- */
 
@@ -71,7 +72,7 @@ extern void connect_log_notice(void *warned, const PGresult *notice);
 	"SELECT wait_event FROM pg_catalog.pg_stat_get_activity(NULL)" \
 	" WHERE " BACKEND_NAME " = $1 AND wait_event_type IS DISTINCT FROM 'Client'"
 
-extern bool silence_await_socket(const PGconn *connection, short events, int64_t until);
+extern bool silence_await_socket(const PGconn *connection, short events, int ms);
 extern bool silence_await_result(PGconn *connection, const char *backend);
 
 /* ---- standalone/database.c ---- */

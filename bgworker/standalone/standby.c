@@ -38,6 +38,7 @@ void
 relay_standby_poll(RelayWorker *w)
 {
 	int64_t		begun;
+	int64_t		now;
 
 	if (w->restart || relay_client_release(barriers) == 0)
 	{
@@ -50,9 +51,22 @@ relay_standby_poll(RelayWorker *w)
 
 	begun = relay_now_usec();
 	w->waits_for_standby = !relay_attempt(w, commit_barrier, NULL);
-	w->standby_at = w->waits_for_standby ? relay_now_usec() + RELAY_SECOND : RELAY_NEVER;
-	if (w->waits_for_standby || relay_now_usec() - begun >= RELAY_SECOND)
-		relay_rules_not_stuck(&w->rules, relay_now_usec());
-	if (!w->waits_for_standby)
-		(void) relay_client_release(++barriers);
+	now = relay_now_usec();
+	if (w->waits_for_standby)
+	{
+		relay_rules_not_stuck(&w->rules, now);
+		w->standby_at = now + RELAY_SECOND;
+		return;
+	}
+
+	barriers++;
+	if (now - begun < RELAY_SECOND)
+	{
+		(void) relay_client_release(barriers);
+		w->standby_at = RELAY_NEVER;
+		return;
+	}
+	/* the next iteration releases them, after it has heard of a pause that began during the wait */
+	relay_rules_not_stuck(&w->rules, now);
+	w->standby_at = now;
 }

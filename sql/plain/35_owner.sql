@@ -123,7 +123,7 @@ BEGIN
 END
 $$;
 
--- Checks only the attempt: SQL can't wait for a standby.
+-- The wait for the standby is that of the caller's COMMIT.
 CREATE OR REPLACE FUNCTION @extschema@.idem_confirm(principal_id text, idempotency_key text, attempt bigint)
 	RETURNS void
 	LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp

@@ -169,6 +169,7 @@ CREATE OR REPLACE FUNCTION idem.relay_barrier() RETURNS integer
 BEGIN ATOMIC
 	SELECT pg_try_advisory_xact_lock_shared(idem.barrier_lock_class(), idem.barrier_clock());
 	SELECT idem.barrier(insist => true);
+	SELECT setval('idem.barrier_seq', 1);	-- fails in a read-only transaction, which idem.barrier lets pass
 	SELECT pg_backend_pid();
 END;
 COMMENT ON FUNCTION idem.relay_barrier() IS 'internal: the barrier between reading events and sending them';

@@ -127,6 +127,20 @@ $primary->wait_state('running');
 is(values_read(), '1 2', 'and the event is sent');
 is($standby->value('SET synchronous_commit = on;' . claim('done')), 'REPLAY', 'a standby replays too');
 
+# ---- a pause, and a read-only server, while records are held ----
+
+$standby->stop;
+emit('"paused"');
+$primary->wait_state('waiting for standby');
+$primary->value('SELECT idem_pause()');
+$standby->start;
+$relay->wait_logged(qr/publishing is paused/);
+is(values_read(), '1 2', 'a pause that begins during the wait holds the event back');
+$primary->value(q{DELETE FROM idem.outbox WHERE published_at IS NULL; SELECT idem_resume()});
+$backend = $primary->wait_state('running')->{pid};
+
+is($primary->try('SET ROLE relay; BEGIN READ ONLY; SELECT idem.relay_barrier()')->{sqlstate}, '25006', 'a barrier that cannot write fails');
+
 # ---- switched off ----
 
 $standby->stop;

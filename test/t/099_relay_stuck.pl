@@ -118,12 +118,14 @@ $relay->wait_logged(qr/sweep has finished/);
 publishes($node, 'with a session, the sweep is made up for');
 is($node->relay_status->{hint}, '', 'and no longer shows');
 
-$backend = $node->relay_status->{pid};
 $node->value('REVOKE EXECUTE ON FUNCTION idem.relay_poll FROM relay');
-wait_until('it has given up twice', sub { return times_logged($relay, 'giving up') >= 2 });
-isnt($node->relay_status->{state}, 'running', 'a relay that cannot poll is not "running"');
-isnt($node->relay_status->{pid}, $backend, 'and gives up the lock');
+$relay->wait_logged(qr/could not publish.*giving up the connection/s);
+$node->value(q{CREATE ROLE spare LOGIN; SELECT idem.grant_rights('relay', 'spare')});
+$other = relay("$direct user=spare");
+publishes($node, 'a relay that cannot poll says so, and gives way to one that can');
+$relay->wait_logged(qr/standing by/);
 $node->value('GRANT EXECUTE ON FUNCTION idem.relay_poll TO relay');
+$other->end('TERM');
 publishes($node, 'until it has the right again');
 
 $node->value(q{CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE disk_full USING MESSAGE = 'no room'; END $$;
@@ -139,11 +141,17 @@ end($relay);
 # ---- a server that is made read-only ----
 
 my $next = server('next');
-$relay = relay(sprintf 'host=127.0.0.1,127.0.0.1 port=%d,%d', $node->port, $next->port);
+my $both = sprintf 'host=127.0.0.1,127.0.0.1 port=%d,%d', $node->port, $next->port;
+$relay = relay($both);
 publishes($node, 'it publishes from the first host');
+$other = relay($both);
+$other->wait_logged(qr/standing by/);
 $node->set(default_transaction_read_only => 'on');
 publishes($next, 'and from the second, once the first is read-only');
 like(wait_status(state => qr/not running/)->{hint}, qr/read-only/, 'the first says why it has no relay');
+$other->wait_logged(qr/read-only/);
+is($other->end('TERM'), 0, 'an instance that stood by has followed too');
+$relay->wait_logged(qr/took over.*port ${\ $next->port}/);
 $next->stop;
 $relay->wait_logged(qr/could not connect/);
 $node->set(default_transaction_read_only => 'off');
