@@ -82,7 +82,7 @@ BEGIN
 	ELSIF strikes(NEW.order_id, 'hidden') THEN RAISE unique_violation;
 	ELSIF strikes(NEW.order_id, 'timeout') THEN RAISE query_canceled;
 	ELSIF strikes(NEW.order_id, 'wrapped') THEN RAISE disk_full;
-	ELSIF strikes(NEW.order_id, 'shutdown') THEN PERFORM pg_terminate_backend(pg_backend_pid()), pg_sleep(600);
+	ELSIF strikes(NEW.order_id, 'shutdown') THEN LOOP PERFORM pg_terminate_backend(pg_backend_pid()); END LOOP;
 	ELSIF strikes(NEW.order_id, 'lost') OR strikes(NEW.order_id, 'delivered') THEN RAISE NOTICE 'wire: cut';
 	ELSIF strikes(NEW.order_id, 'silence') THEN RAISE NOTICE 'wire: silence';
 	END IF;
