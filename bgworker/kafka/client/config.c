@@ -220,7 +220,7 @@ add_stamp(RelayConfig *config, const Property *p)
 }
 
 static void
-add_property(RelayConfig *config, const char *name, const char *value, int line, Mistakes *m)
+add_property(RelayConfig *config, const char *name, char *value, int line, Mistakes *m)
 {
 	bool		in_section = config->nsections > 0;
 	Property   *p = config->properties;
@@ -228,8 +228,12 @@ add_property(RelayConfig *config, const char *name, const char *value, int line,
 	char		pair[64];
 
 	snprintf(pair, sizeof(pair), "%s=%s", name, value);
+	properties_lower(pair + strcspn(pair, "="));
 	if (is_listed(name, ignored) || is_listed(pair, agreed))
 		return;
+	/* of the values from a fixed set, librdkafka compares only this one exactly */
+	if (strcmp(name, "sasl.mechanism") == 0 || strcmp(name, "sasl.mechanisms") == 0)
+		properties_upper(value);
 	while (p < end && (p->in_section != in_section || strcmp(p->name, name) != 0))
 		p++;
 	if (!is_known(name))

@@ -177,6 +177,23 @@ properties_next(PropertyReader *reader, PropertyLine *line)
 	return false;
 }
 
+/* Not toupper and tolower: in the server, they follow the database's locale. */
+void
+properties_upper(char *text)
+{
+	for (; *text != '\0'; text++)
+		if (*text >= 'a' && *text <= 'z')
+			*text += 'A' - 'a';
+}
+
+void
+properties_lower(char *text)
+{
+	for (; *text != '\0'; text++)
+		if (*text >= 'A' && *text <= 'Z')
+			*text += 'a' - 'A';
+}
+
 /* The name of a section without blanks and quotes around it. */
 char *
 properties_bare(char *section)

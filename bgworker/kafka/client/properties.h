@@ -27,6 +27,8 @@ typedef struct PropertyLine
 } PropertyLine;
 
 extern bool properties_next(PropertyReader *reader, PropertyLine *line);
+extern void properties_upper(char *text);
+extern void properties_lower(char *text);
 extern char *properties_bare(char *section);
 extern bool properties_jaas(char *value, char **user, char **password);
 

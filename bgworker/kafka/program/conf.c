@@ -8,6 +8,8 @@
  *
  *-------------------------------------------------------------------------
  */
+#include <strings.h>
+
 #include "private.h"
 
 /* librdkafka 2.5.0 */
@@ -39,7 +41,7 @@ set_property(rd_kafka_conf_t *conf, const char *name, const char *value, char *r
 	rd_kafka_conf_res_t result;
 
 	if ((strcmp(name, "compression.type") == 0 || strcmp(name, "compression.codec") == 0) &&
-		strcmp(value, "none") != 0 && rd_kafka_version() < COMPRESSION_VERSION)
+		strcasecmp(value, "none") != 0 && rd_kafka_version() < COMPRESSION_VERSION)
 	{
 		snprintf(reason, size,
 				 "\"%s\" is refused: librdkafka %s can crash while it compresses; "
@@ -58,7 +60,7 @@ set_property(rd_kafka_conf_t *conf, const char *name, const char *value, char *r
 		snprintf(reason, size, "%s", text);
 	free(text);
 	/* versions without client.dns.lookup try all addresses anyway */
-	if (strcmp(name, "client.dns.lookup") == 0 && strcmp(value, "use_all_dns_ips") == 0)
+	if (strcmp(name, "client.dns.lookup") == 0 && strcasecmp(value, "use_all_dns_ips") == 0)
 		return true;
 	return result == RD_KAFKA_CONF_OK;
 }
