@@ -39,19 +39,27 @@ check_sections(const RelayWorker *w, const RelayConfig *config, char *error, siz
 	return ok;
 }
 
+/* Reads the configuration of the host; NULL: error says what is wrong. */
+RelayConfig *
+relay_connection_read(const RelayWorker *w, char *error, size_t error_size)
+{
+	RelayConfig *config = relay_config_read(relay_host_setting("idem.kafka_config_file"), w->database,
+											relay_host_setting("idem.kafka_brokers"), relay_host_is_standalone(),
+											error, error_size);
+
+	if (config == NULL || check_sections(w, config, error, error_size))
+		return config;
+	relay_config_free(config);
+	return NULL;
+}
+
 /* Reads the configuration; NULL: it has a mistake, which is noted and logged. */
 static RelayConfig *
 read_config(RelayWorker *w)
 {
 	char		error[RELAY_CONFIG_ERROR];
-	RelayConfig *config = relay_config_read(relay_host_setting("idem.kafka_config_file"), w->database,
-											relay_host_setting("idem.kafka_brokers"), error, sizeof(error));
+	RelayConfig *config = relay_connection_read(w, error, sizeof(error));
 
-	if (config != NULL && !check_sections(w, config, error, sizeof(error)))
-	{
-		relay_config_free(config);
-		config = NULL;
-	}
 	w->refused_config = config == NULL;
 	if (config != NULL)
 		return config;

@@ -29,6 +29,9 @@ extern void relay_host_clip(char *to, const char *text, size_t size);
 /* idem.kafka_brokers, idem.kafka_config_file or idem.source; empty: not set */
 extern const char *relay_host_setting(const char *name);
 
+/* idem-relay has rules of its own for the Kafka configuration. */
+extern bool relay_host_is_standalone(void);
+
 /* Called once, before the Kafka program first starts.  Returns its path. */
 extern const char *relay_host_program(void);
 extern bool relay_host_has_database(const char *name);

@@ -126,6 +126,7 @@ extern void relay_topics_refresh(RelayWorker *w);
 extern void relay_write(RelayWorker *w);
 
 /* connection.c */
+extern RelayConfig *relay_connection_read(const RelayWorker *w, char *error, size_t error_size);
 extern void relay_connection_begin(RelayWorker *w);
 extern void relay_connection_reload(RelayWorker *w);
 extern void relay_connection_maintain(RelayWorker *w);

@@ -46,6 +46,12 @@ relay_host_setting(const char *name)
 	return GetConfigOption(name, false, false);
 }
 
+bool
+relay_host_is_standalone(void)
+{
+	return false;
+}
+
 const char *
 relay_host_program(void)
 {

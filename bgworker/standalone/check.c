@@ -69,14 +69,26 @@ check_protocol(void)
 					   "Their protocols differ.", "Use idem-plain.sql and idem-relay of the same release.");
 }
 
+/* Ends the process unless the configuration can be used. */
+static RelayConfig *
+require_config(const RelayWorker *w)
+{
+	char		error[RELAY_CONFIG_ERROR];
+	RelayConfig *config = relay_connection_read(w, error, sizeof(error));
+
+	if (config == NULL)
+		relay_host_log(RELAY_FATAL, error, NULL, NULL);
+	if (relay_config_brokers(config)[0] == '\0')
+		relay_host_log(RELAY_FATAL, "the --kafka-config file has no bootstrap.servers for this database", NULL, NULL);
+	if (relay_config_exposes_secret(config))
+		relay_host_log(RELAY_WARNING, "others can read a secret in the --kafka-config file", NULL,
+					   "Give it mode 0640 and the group of idem-relay; on Kubernetes, set defaultMode and fsGroup.");
+	return config;
+}
+
 /* Early, so that an instance that stands by does not fail only when it is needed. */
 void
 check_config(const RelayWorker *w)
 {
-	char		error[RELAY_CONFIG_ERROR] = "the --kafka-config file has no bootstrap.servers for this database";
-	RelayConfig *config = relay_config_read(options.kafka_config, w->database, options.brokers, error, sizeof(error));
-
-	if (config == NULL || relay_config_brokers(config)[0] == '\0')
-		relay_host_log(RELAY_FATAL, error, NULL, NULL);
-	relay_config_free(config);
+	relay_config_free(require_config(w));
 }

@@ -130,3 +130,9 @@ relay_host_setting(const char *name)
 		return options.brokers;
 	return options.kafka_config;
 }
+
+bool
+relay_host_is_standalone(void)
+{
+	return true;
+}

@@ -31,7 +31,7 @@ static void
 check_config(const char *path)
 {
 	char		error[RELAY_CONFIG_ERROR];
-	RelayConfig *config = relay_config_read(path, "shop", "", error, sizeof(error));
+	RelayConfig *config = relay_config_read(path, "shop", "", false, error, sizeof(error));
 	Wire		wire = {0};
 
 	assert(config != NULL || strstr(error, "idem.kafka_config_file") != NULL);

@@ -18,7 +18,7 @@ typedef struct RelayConfig RelayConfig;
 
 #define RELAY_CONFIG_ERROR	2048	/* room for the mistakes of a file */
 
-extern RelayConfig *relay_config_read(const char *path, const char *database, const char *brokers,
+extern RelayConfig *relay_config_read(const char *path, const char *database, const char *brokers, bool standalone,
 									  char *error, size_t error_size);
 extern void relay_config_free(RelayConfig *config);
 extern bool relay_config_equal(const RelayConfig *one, const RelayConfig *other);
@@ -26,6 +26,7 @@ extern const char *relay_config_brokers(const RelayConfig *config);
 extern const char *relay_config_section(const RelayConfig *config, int n);
 extern bool relay_config_allows(const RelayConfig *config, const char *topic);
 extern bool relay_config_logs_in_by(const RelayConfig *config, const char *mechanism);
+extern bool relay_config_exposes_secret(const RelayConfig *config);
 extern void relay_config_put(const RelayConfig *config, Wire *wire);
 
 /* kafka/client/causes.c */

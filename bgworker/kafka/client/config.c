@@ -49,6 +49,9 @@ struct RelayConfig
 	const char *brokers;		/* empty: none are set */
 	const char *topics;			/* patterns of the topics that may be written; NULL: all */
 	const char *token_file;		/* NULL: it logs in without a token */
+	bool		standalone;		/* it is for idem-relay */
+	bool		others_may_read;
+	bool		has_secret;		/* in any section of the file */
 	Wire		stamp;			/* equal in equal configurations: see add_stamp */
 	char		default_brokers[];
 };
@@ -262,6 +265,8 @@ take_lines(RelayConfig *config, const char *database, Mistakes *m)
 
 	while (properties_next(&reader, &line))
 	{
+		if (line.name != NULL && line.value[0] != '\0' && properties_is_secret(line.name))
+			config->has_secret = true;
 		if (line.mistake != NULL)
 			refuse(m, line.number, "%s", line.mistake);
 		else if (line.section != NULL)
@@ -282,7 +287,8 @@ take_lines(RelayConfig *config, const char *database, Mistakes *m)
 
 /*
  * Reads the text of the file; returns why it can't, or NULL.  The server's rules for its private key
- * apply: only its own user may read the file, or root and the server's group.
+ * apply: only its own user may read the file, or root and the server's group.  idem-relay also takes
+ * a file of root that all may read, since Kubernetes mounts it so.
  */
 static const char *
 read_text(RelayConfig *config, int fd)
@@ -297,8 +303,14 @@ read_text(RelayConfig *config, int fd)
 		return "it is not a regular file";
 	if (st.st_uid != 0 && st.st_uid != geteuid())
 		return "it must belong to the user that runs the server, or to root";
-	if (st.st_mode & (st.st_uid == 0 ? S_IWGRP | S_IXGRP | S_IRWXO : S_IRWXG | S_IRWXO))
+	if (config->standalone && st.st_uid == 0)
+	{
+		if (st.st_mode & (S_IWGRP | S_IWOTH))
+			return "its group or others may write it; its mode must be 0644 or less";
+	}
+	else if (st.st_mode & (st.st_uid == 0 ? S_IWGRP | S_IXGRP | S_IRWXO : S_IRWXG | S_IRWXO))
 		return "others may read it; its mode must be 0600, or 0640 if it belongs to root";
+	config->others_may_read = (st.st_mode & S_IROTH) != 0;
 	if (st.st_size > MAX_FILE_BYTES)
 		return "it is larger than 16 MB";
 	if ((config->text = calloc(1, st.st_size + 1)) == NULL || (size = read(fd, config->text, st.st_size + 1)) < 0)
@@ -364,16 +376,17 @@ fill(RelayConfig *config, const char *path, const char *database, char *error, s
 
 /*
  * Reads the configuration for a database. path: of the file, or empty; brokers: used if the file
- * names none.  NULL: error says what is wrong.
+ * names none; standalone: it is for idem-relay.  NULL: error says what is wrong.
  */
 RelayConfig *
-relay_config_read(const char *path, const char *database, const char *brokers, char *error, size_t error_size)
+relay_config_read(const char *path, const char *database, const char *brokers, bool standalone, char *error, size_t error_size)
 {
 	RelayConfig *config = calloc(1, sizeof(RelayConfig) + strlen(brokers) + 1);
 
 	snprintf(error, error_size, "could not read the configuration of Kafka: out of memory");
 	if (config == NULL)
 		return NULL;
+	config->standalone = standalone;
 	snprintf(config->client_id, sizeof(config->client_id), "idem-%s", database);
 	config->brokers = memcpy(config->default_brokers, brokers, strlen(brokers) + 1);
 	if (path[0] == '\0' || fill(config, path, database, error, error_size))
@@ -416,6 +429,13 @@ bool
 relay_config_logs_in_by(const RelayConfig *config, const char *mechanism)
 {
 	return is_set(config, "sasl.mechanism", mechanism);
+}
+
+/* Whether every user of the machine can read a secret in the file. */
+bool
+relay_config_exposes_secret(const RelayConfig *config)
+{
+	return config->others_may_read && config->has_secret;
 }
 
 /* The database of the nth section of the file; NULL: it has no more. */

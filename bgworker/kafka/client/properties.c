@@ -130,6 +130,20 @@ is_credential(const char *name)
 	return strstr(name, "username") != NULL || strstr(name, "password") != NULL || strstr(name, "secret") != NULL;
 }
 
+/* Also for properties that idem ignores, such as the login of a schema registry. */
+bool
+properties_is_secret(const char *name)
+{
+	static const char *const parts[] = {
+		"password", "passphrase", "secret", "key.pem", "jaas.config", "oauthbearer.config", "user.info"
+	};
+
+	for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++)
+		if (strstr(name, parts[i]) != NULL)
+			return true;
+	return false;
+}
+
 /* Returns what is wrong with a property, or NULL. */
 static const char *
 take_property(PropertyReader *reader, char *name, PropertyLine *line)

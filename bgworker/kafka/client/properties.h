@@ -27,6 +27,7 @@ typedef struct PropertyLine
 } PropertyLine;
 
 extern bool properties_next(PropertyReader *reader, PropertyLine *line);
+extern bool properties_is_secret(const char *name);
 extern void properties_upper(char *text);
 extern void properties_lower(char *text);
 extern char *properties_bare(char *section);
