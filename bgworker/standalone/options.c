@@ -1,13 +1,19 @@
 /*-------------------------------------------------------------------------
  *
  * standalone/options.c
- *		The command line of idem-relay.
+ *		The command line of idem-relay, and its environment variables.
  *
  *-------------------------------------------------------------------------
  */
 #include <getopt.h>
+#include <strings.h>
+#include <unistd.h>
 
 #include "standalone.h"
+#include "kafka/client/properties.h"
+
+/* Two underscores: no variable that Kubernetes makes for a Service named idem-relay has them. */
+#define PREFIX	"IDEM_RELAY__"
 
 #define USAGE \
 	"idem-relay publishes the outbox of idem's plain SQL install to Kafka.\n" \
@@ -21,6 +27,12 @@
 	"  --verbose            also log the messages of librdkafka\n" \
 	"  --version            print the version\n" \
 	"  --help               print this help\n" \
+	"\n" \
+	"Environment:\n" \
+	"  IDEM_RELAY__DBNAME, IDEM_RELAY__BROKERS, IDEM_RELAY__KAFKA_CONFIG, IDEM_RELAY__VERBOSE\n" \
+	"                       defaults of the options\n" \
+	"  IDEM_KAFKA__*        Kafka properties, which override the file:\n" \
+	"                       IDEM_KAFKA__SASL_PASSWORD sets sasl.password\n" \
 	"\n" \
 	"Logs go to standard error. Of several instances, one publishes and the others stand by.\n" \
 	"Exit status: 0 after SIGTERM or SIGINT, 1 for a setup error, 2 for a usage error.\n"
@@ -48,22 +60,70 @@ may_hide_password(const char *keyword, const char *value)
 
 /* Refuses a connection string with a password in the wrong place: errors quote the host, port, user and database. */
 static void
-check_conninfo(const char *conninfo)
+check_conninfo(const char *conninfo, const char *origin)
 {
 	PQconninfoOption *parsed = PQconninfoParse(conninfo, NULL);
 
 	if (parsed == NULL)
-		refuse_usage("--dbname is not a valid libpq connection string or URI");
+		refuse_usage(relay_format("%s is not a valid libpq connection string or URI", origin));
 	for (const PQconninfoOption *option = parsed; option->keyword != NULL; option++)
 	{
 		bool		is_set = option->val != NULL && option->val[0] != '\0';
 		bool		is_secret = option->dispchar[0] == '*';
 
 		if (is_set && !is_secret && may_hide_password(option->keyword, option->val))
-			refuse_usage("--dbname is malformed: separate its options by spaces, "
-						 "or percent-encode the password in a URI");
+			refuse_usage(relay_format("%s is malformed: separate its options by spaces, "
+									  "or percent-encode the password in a URI", origin));
 	}
 	PQconninfoFree(parsed);
+}
+
+/* The value of a variable, or otherwise if it is unset or empty. */
+static const char *
+variable(const char *name, const char *otherwise)
+{
+	const char *value = getenv(name);
+	size_t		len = value != NULL ? properties_value_length(value) : 0;
+
+	return len > 0 ? relay_allocated(strndup(value, len)) : otherwise;
+}
+
+static bool
+is_among(const char *word, const char *const *words, int (*compare) (const char *, const char *))
+{
+	for (; *words != NULL; words++)
+		if (compare(word, *words) == 0)
+			return true;
+	return false;
+}
+
+static bool
+boolean_variable(const char *name)
+{
+	static const char *const yes[] = {"1", "true", "on", "yes", NULL};
+	static const char *const no[] = {"0", "false", "off", "no", NULL};
+	const char *value = variable(name, "false");
+
+	if (!is_among(value, yes, strcasecmp) && !is_among(value, no, strcasecmp))
+		refuse_usage(relay_format("%s must be true or false", name));
+	return is_among(value, yes, strcasecmp);
+}
+
+static void
+refuse_unknown_variables(void)
+{
+	static const char *const known[] = {
+		PREFIX "DBNAME", PREFIX "BROKERS", PREFIX "KAFKA_CONFIG", PREFIX "VERBOSE", NULL
+	};
+
+	for (char **entry = environ; *entry != NULL; entry++)
+	{
+		char		name[128];
+
+		snprintf(name, sizeof(name), "%.*s", (int) strcspn(*entry, "="), *entry);
+		if (strncmp(name, PREFIX, strlen(PREFIX)) == 0 && !is_among(name, known, strcmp) && variable(name, NULL) != NULL)
+			refuse_usage(relay_format("unknown environment variable %s", name));
+	}
 }
 
 /* Messages quote no value, which may have a password. */
@@ -79,9 +139,17 @@ options_read(int argc, char **argv)
 		{"help", no_argument, NULL, 'h'},
 		{0}
 	};
+	const char *dbname_origin = PREFIX "DBNAME";
 
 	options.argv = argv;
-	options.dbname = getenv("PGDATABASE");	/* libpq would take a URI there for a name */
+	options.dbname = variable(PREFIX "DBNAME", NULL);
+	if (options.dbname == NULL)
+	{
+		dbname_origin = "PGDATABASE";
+		options.dbname = getenv("PGDATABASE");	/* libpq would take a URI there for a name */
+	}
+	options.brokers = variable(PREFIX "BROKERS", "");
+	options.kafka_config = variable(PREFIX "KAFKA_CONFIG", "");
 	opterr = 0;
 	for (;;)
 	{
@@ -92,6 +160,7 @@ options_read(int argc, char **argv)
 		switch (option)
 		{
 			case 'd':
+				dbname_origin = "--dbname";
 				options.dbname = optarg;
 				break;
 			case 'b':
@@ -115,8 +184,11 @@ options_read(int argc, char **argv)
 	}
 	if (optind < argc)
 		refuse_usage("unexpected argument; put a connection string in quotes, after --dbname");
-	if (options.brokers[0] == '\0' && options.kafka_config[0] == '\0')
-		refuse_usage("--brokers or --kafka-config is required");
+	refuse_unknown_variables();
+	options.verbose = options.verbose || boolean_variable(PREFIX "VERBOSE");
+	if (options.brokers[0] == '\0' && options.kafka_config[0] == '\0' &&
+		variable(PROPERTIES_PREFIX "BOOTSTRAP_SERVERS", NULL) == NULL)
+		refuse_usage("--brokers or --kafka-config is required, or a variable that names the brokers");
 	if (options.dbname != NULL && (strchr(options.dbname, '=') != NULL || strstr(options.dbname, "://") != NULL))
-		check_conninfo(options.dbname);
+		check_conninfo(options.dbname, dbname_origin);
 }

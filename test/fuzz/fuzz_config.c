@@ -1,10 +1,11 @@
 /*
- * Reads each input as idem.kafka_config_file, as a password in such a file, as a token file, and as
- * the claims of a JWT.
+ * Reads each input as idem.kafka_config_file, as a password in such a file, as environment variables,
+ * as a token file, and as the claims of a JWT.
  */
 #include <assert.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "kafka/client/client.h"
 #include "kafka/client/properties.h"
@@ -28,13 +29,14 @@ file_of(const void *data, size_t size)
 
 /* Nothing that weakens delivery reaches librdkafka. */
 static void
-check_config(const char *path)
+check_config(const char *path, bool standalone)
 {
 	char		error[RELAY_CONFIG_ERROR];
-	RelayConfig *config = relay_config_read(path, "shop", "", false, error, sizeof(error));
+	RelayConfig *config = relay_config_read(path, "shop", "", standalone, error, sizeof(error));
 	Wire		wire = {0};
 
-	assert(config != NULL || strstr(error, "idem.kafka_config_file") != NULL);
+	assert(config != NULL || strstr(error, "idem.kafka_config_file") != NULL ||
+		   (standalone && (strstr(error, PROPERTIES_PREFIX) != NULL || strstr(error, "the Kafka configuration") != NULL)));
 	if (config == NULL)
 		return;
 	(void) relay_config_allows(config, "shop.orders");
@@ -42,13 +44,35 @@ check_config(const char *path)
 	for (WireMessage sent = {.at = wire.data, .left = wire.end}; sent.left > 0;)
 	{
 		const char *name = wire_take_text(&sent);
+		const char *value = wire_take_text(&sent);
 
-		(void) wire_take_text(&sent);
 		(void) wire_take_int(&sent);
+		(void) wire_take_text(&sent);
+		assert(strncmp(name, "sasl.kerberos.", 14) != 0 || strpbrk(value, ";\n") == NULL);
 		assert(!sent.failed && strcmp(name, "acks") != 0 && strcmp(name, "enable.idempotence") != 0);
 	}
 	wire_free(&wire);
 	relay_config_free(config);
+}
+
+/* Zero bytes separate the variables, which get the prefix.  They are read alone, and over a file. */
+static void
+check_variables(const char *text, size_t size)
+{
+	static const char file[] = "sasl.mechanisms=PLAIN\n[shop]\nsasl.password=a\nssl.ca.location=/none\n";
+	char	   *entries[MAX_INPUT + 1] = {0};
+	char	  **original = environ;
+	int			n = 0;
+
+	for (size_t at = 0; at < size; at += strlen(text + at) + 1)
+		if (asprintf(&entries[n++], PROPERTIES_PREFIX "%s", text + at) < 0)
+			abort();
+	environ = entries;
+	check_config("", true);
+	check_config(file_of(file, strlen(file)), true);
+	environ = original;
+	while (n > 0)
+		free(entries[--n]);
 }
 
 /* A password is taken as it is written, also with a backslash at its end. */
@@ -99,9 +123,10 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 
 	if (size > MAX_INPUT)
 		return 0;
-	check_config(file_of(data, size));
+	check_config(file_of(data, size), false);
 	check_token(file_of(data, size));
 	check_password(memcpy(text, data, size), size);
+	check_variables(text, size);
 	check_claims(data, size);
 	return 0;
 }

@@ -5,7 +5,7 @@
  *
  * A line of the file is name=value, with the names of librdkafka.  The line [shop] begins the
  * section of the database "shop".  A property there wins over the same one above the first
- * section, which is for all databases.
+ * section, which is for all databases.  In idem-relay, an environment variable wins over both.
  *
  * The file has passwords and keys in it.  So messages about it have no values, except the paths
  * of other files.
@@ -28,7 +28,7 @@
 #define MAX_FILE_BYTES	(16 * 1024 * 1024)
 #define MAX_PROPERTIES	256
 
-/* a line of the file that applies to this database */
+/* a line of the file that applies to this database, or a variable */
 typedef struct Property
 {
 	const char *name;
@@ -36,6 +36,7 @@ typedef struct Property
 	int			line;
 	bool		in_section;
 	bool		for_library;
+	const char *variable;		/* NULL: it is from the file */
 } Property;
 
 struct RelayConfig
@@ -43,6 +44,8 @@ struct RelayConfig
 	char	   *text;			/* of the file; names and values point into it */
 	Property	properties[MAX_PROPERTIES];
 	int			nproperties;
+	PropertyVariable variables[MAX_PROPERTIES];
+	int			nvariables;
 	const char **sections;		/* names of databases */
 	int			nsections;
 	char		client_id[128];
@@ -59,6 +62,7 @@ struct RelayConfig
 /* the lines that are refused */
 typedef struct Mistakes
 {
+	const char *variable;		/* the one that is being taken, in place of a line; NULL: none */
 	int			count;
 	char		numbers[RELAY_KAFKA_TEXT];
 	char		reasons[RELAY_CONFIG_ERROR];
@@ -107,6 +111,11 @@ static const char *const agreed[] = {
 	"request.required.acks=-1", NULL
 };
 
+/* properties whose values have several lines */
+static const char *const pem[] = {
+	"https.ca.pem", "sasl.oauthbearer.assertion.private.key.pem", "ssl.ca.pem", "ssl.certificate.pem", "ssl.key.pem", NULL
+};
+
 /* Whether a name is in a list of patterns. */
 static bool
 is_listed(const char *name, const char *const *patterns)
@@ -140,7 +149,10 @@ refuse(Mistakes *m, int line, const char *format, ...)
 
 	snprintf(m->numbers + len, sizeof(m->numbers) - len, "%s%d", len > 0 ? ", " : "", line);
 	len = strlen(m->reasons);
-	snprintf(m->reasons + len, sizeof(m->reasons) - len, "%sline %d: ", len > 0 ? "; " : "", line);
+	if (m->variable != NULL)
+		snprintf(m->reasons + len, sizeof(m->reasons) - len, "%s%s: ", len > 0 ? "; " : "", m->variable);
+	else
+		snprintf(m->reasons + len, sizeof(m->reasons) - len, "%sline %d: ", len > 0 ? "; " : "", line);
 	len = strlen(m->reasons);
 	va_start(args, format);
 	vsnprintf(m->reasons + len, sizeof(m->reasons) - len, format, args);
@@ -156,14 +168,15 @@ static void
 check_location(const Property *p, Mistakes *m)
 {
 	size_t		len = strlen(p->name);
+	const char *shown = p->variable != NULL ? p->name : p->value;
 	struct stat st;
 
 	if (len < 9 || strcmp(p->name + len - 9, ".location") != 0 || p->value[0] != '/')
 		return;
 	if (access(p->value, R_OK) != 0 || stat(p->value, &st) != 0)
-		refuse(m, p->line, "could not read \"%s\": %s", p->value, strerror(errno));
+		refuse(m, p->line, "could not read \"%s\": %s", shown, strerror(errno));
 	else if (!S_ISREG(st.st_mode) && !S_ISDIR(st.st_mode))
-		refuse(m, p->line, "\"%s\" is not a regular file", p->value);
+		refuse(m, p->line, "\"%s\" is not a regular file", shown);
 }
 
 static void
@@ -194,7 +207,8 @@ set_property(RelayConfig *config, Property *p, Mistakes *m)
 	else if (is_listed(p->name, runs_code) || (strncmp(p->name, "sasl.kerberos.", 14) == 0 && strpbrk(p->value, ";&|`()<>") != NULL))
 		refuse(m, p->line, "\"%s\" is refused, because it can run other programs in the server", p->name);
 	else if (!is_listed(p->name, connection))
-		refuse(m, p->line, "\"%s\" is refused: the file can only set properties of the connection", p->name);
+		refuse(m, p->line, "\"%s\" is refused: %s can only set properties of the connection", p->name,
+			   p->variable != NULL ? "variables" : "the file");
 	else
 	{
 		p->for_library = true;
@@ -237,10 +251,15 @@ add_property(RelayConfig *config, const char *name, char *value, int line, Mista
 	/* of the values from a fixed set, librdkafka compares only this one exactly */
 	if (strcmp(name, "sasl.mechanism") == 0 || strcmp(name, "sasl.mechanisms") == 0)
 		properties_upper(value);
+	/* a variable may repeat a line */
+	while (p < end && m->variable != NULL && p->variable == NULL)
+		p++;
 	while (p < end && (p->in_section != in_section || strcmp(p->name, name) != 0))
 		p++;
 	if (!is_known(name))
-		refuse(m, line, "it is not a property of the connection, or not in lower case");
+		refuse(m, line, "it is not a property of the connection%s", m->variable != NULL ? "" : ", or not in lower case");
+	else if (p < end && p->variable != NULL)
+		refuse(m, line, "\"%s\" is already set by %s", name, p->variable);
 	else if (p < end)
 		refuse(m, line, "\"%s\" is already set in line %d", name, p->line);
 	else if (config->nproperties == MAX_PROPERTIES)
@@ -248,10 +267,38 @@ add_property(RelayConfig *config, const char *name, char *value, int line, Mista
 	else
 	{
 		config->nproperties++;
-		*p = (Property) {name, value, line, in_section, false};
+		*p = (Property) {name, value, line, in_section, false, m->variable};
 		add_stamp(config, p);
 		set_property(config, p, m);
 	}
+}
+
+/* Adds a property, or the two of a JAAS login. */
+static void
+take_property(RelayConfig *config, const char *name, char *value, int line, Mistakes *m)
+{
+	char	   *user;
+	char	   *password;
+
+	if (strcmp(name, "sasl.jaas.config") != 0)
+		add_property(config, name, value, line, m);
+	else if (properties_jaas(value, &user, &password))
+	{
+		add_property(config, "sasl.username", user, line, m);
+		add_property(config, "sasl.password", password, line, m);
+	}
+	else
+		refuse(m, line, "\"%s\" must be a PLAIN or SCRAM login; or set sasl.username and sasl.password, or idem.kafka_token_file", name);
+}
+
+/* The line of such a property is not checked: it may name a file that only another machine has. */
+static bool
+has_variable(const RelayConfig *config, const char *name)
+{
+	for (int i = 0; i < config->nvariables; i++)
+		if (strcmp(config->variables[i].name, name) == 0)
+			return true;
+	return false;
 }
 
 /* Takes the lines that apply to a database. */
@@ -260,8 +307,6 @@ take_lines(RelayConfig *config, const char *database, Mistakes *m)
 {
 	PropertyReader reader = {config->text, 0};
 	PropertyLine line;
-	char	   *user;
-	char	   *password;
 
 	while (properties_next(&reader, &line))
 	{
@@ -273,15 +318,8 @@ take_lines(RelayConfig *config, const char *database, Mistakes *m)
 			config->sections[config->nsections++] = strcmp(line.section, database) == 0 ? line.section : properties_bare(line.section);
 		else if (config->nsections > 0 && strcmp(config->sections[config->nsections - 1], database) != 0)
 			continue;
-		else if (strcmp(line.name, "sasl.jaas.config") != 0)
-			add_property(config, line.name, line.value, line.number, m);
-		else if (properties_jaas(line.value, &user, &password))
-		{
-			add_property(config, "sasl.username", user, line.number, m);
-			add_property(config, "sasl.password", password, line.number, m);
-		}
-		else
-			refuse(m, line.number, "\"%s\" must be a PLAIN or SCRAM login; or set sasl.username and sasl.password, or idem.kafka_token_file", line.name);
+		else if (!has_variable(config, line.name))
+			take_property(config, line.name, line.value, line.number, m);
 	}
 }
 
@@ -349,7 +387,7 @@ check_login(const RelayConfig *config)
 }
 
 static bool
-fill(RelayConfig *config, const char *path, const char *database, char *error, size_t error_size)
+take_file(RelayConfig *config, const char *path, const char *database, char *error, size_t error_size)
 {
 	/* without O_NONBLOCK, a pipe would keep the worker waiting, and the server could not stop */
 	int			fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
@@ -369,9 +407,63 @@ fill(RelayConfig *config, const char *path, const char *database, char *error, s
 		snprintf(error, error_size, "idem.kafka_config_file, lines %s; %s", m.numbers, m.reasons);
 	else if (m.count == 1)
 		snprintf(error, error_size, "idem.kafka_config_file, %s", m.reasons);
-	else if ((reason = check_login(config)) != NULL)
-		snprintf(error, error_size, "idem.kafka_config_file: %s", reason);
-	return m.count == 0 && reason == NULL;
+	return m.count == 0;
+}
+
+/* Copies the variables that set properties; returns why it can't, or NULL. */
+static const char *
+read_variables(RelayConfig *config)
+{
+	for (char **entry = environ; *entry != NULL; entry++)
+	{
+		if (!properties_is_variable(*entry))
+			continue;
+		if (config->nvariables == MAX_PROPERTIES)
+			return "there are too many";
+		if (!properties_variable(*entry, &config->variables[config->nvariables]))
+			return "out of memory";
+		config->nvariables++;
+	}
+	return NULL;
+}
+
+/* After the file, so that a variable also wins over another name of its property. */
+static bool
+take_variables(RelayConfig *config, char *error, size_t error_size)
+{
+	Mistakes	m = {0};
+
+	for (const PropertyVariable *v = config->variables; v < config->variables + config->nvariables; v++)
+	{
+		m.variable = v->variable;
+		/* no line has one, and it would end the shell command of Kerberos */
+		if (strpbrk(v->value, "\r\n") != NULL && !is_listed(v->name, pem))
+			refuse(&m, 0, "it has a line break, which only a key or certificate in PEM may have");
+		else
+			take_property(config, v->name, v->value, 0, &m);
+	}
+	if (m.count > 0)
+		snprintf(error, error_size, "%s", m.reasons);
+	return m.count == 0;
+}
+
+static bool
+fill(RelayConfig *config, const char *path, const char *database, char *error, size_t error_size)
+{
+	const char *reason = config->standalone ? read_variables(config) : NULL;
+
+	if (reason != NULL)
+	{
+		snprintf(error, error_size, "could not use the " PROPERTIES_PREFIX " variables: %s", reason);
+		return false;
+	}
+	if (path[0] != '\0' && !take_file(config, path, database, error, error_size))
+		return false;
+	if (!take_variables(config, error, error_size))
+		return false;
+	if ((reason = check_login(config)) != NULL)
+		snprintf(error, error_size, "%s: %s", config->nvariables > 0 ? "the Kafka configuration" : "idem.kafka_config_file", reason);
+	return reason == NULL;
 }
 
 /*
@@ -389,7 +481,7 @@ relay_config_read(const char *path, const char *database, const char *brokers, b
 	config->standalone = standalone;
 	snprintf(config->client_id, sizeof(config->client_id), "idem-%s", database);
 	config->brokers = memcpy(config->default_brokers, brokers, strlen(brokers) + 1);
-	if (path[0] == '\0' || fill(config, path, database, error, error_size))
+	if (fill(config, path, database, error, error_size))
 	{
 		wire_put_text(&config->stamp, config->brokers);
 		if (!config->stamp.failed)
@@ -405,6 +497,8 @@ relay_config_free(RelayConfig *config)
 	if (config == NULL)
 		return;
 	wire_free(&config->stamp);
+	for (int i = 0; i < config->nvariables; i++)
+		free(config->variables[i].variable);
 	free(config->sections);
 	free(config->text);
 	free(config);
@@ -468,11 +562,12 @@ relay_config_allows(const RelayConfig *config, const char *topic)
 }
 
 static void
-put_property(Wire *wire, const char *name, const char *value, int line)
+put_property(Wire *wire, const char *name, const char *value, int line, const char *variable)
 {
 	wire_put_text(wire, name);
 	wire_put_text(wire, value);
 	wire_put_int(wire, line);
+	wire_put_text(wire, variable != NULL ? variable : "");
 }
 
 /* Writes the properties into a request to the Kafka program.  Of two with one name, the later one counts. */
@@ -480,12 +575,12 @@ void
 relay_config_put(const RelayConfig *config, Wire *wire)
 {
 	for (size_t i = 0; i < sizeof(defaults) / sizeof(defaults[0]); i++)
-		put_property(wire, defaults[i][0], defaults[i][1], 0);
-	put_property(wire, "client.id", config->client_id, 0);
-	put_property(wire, "bootstrap.servers", config->brokers, 0);
+		put_property(wire, defaults[i][0], defaults[i][1], 0, NULL);
+	put_property(wire, "client.id", config->client_id, 0, NULL);
+	put_property(wire, "bootstrap.servers", config->brokers, 0, NULL);
 	if (config->token_file != NULL && relay_config_logs_in_by(config, "OAUTHBEARER"))
-		put_property(wire, "idem.kafka_token_file", config->token_file, 0);
+		put_property(wire, "idem.kafka_token_file", config->token_file, 0, NULL);
 	for (const Property *p = config->properties; p < config->properties + config->nproperties; p++)
 		if (p->for_library)
-			put_property(wire, p->name, p->value, p->line);
+			put_property(wire, p->name, p->value, p->line, p->variable);
 }

@@ -8,6 +8,7 @@
  *
  *-------------------------------------------------------------------------
  */
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -279,4 +280,51 @@ properties_jaas(char *value, char **user, char **password)
 			return false;
 	}
 	return *user != NULL && *password != NULL;
+}
+
+/* The length of a variable's value, without the line end that echo leaves in a Secret.  0: it counts as unset. */
+size_t
+properties_value_length(const char *value)
+{
+	size_t		len = strlen(value);
+
+	while (len > 0 && (value[len - 1] == '\n' || value[len - 1] == '\r'))
+		len--;
+	return len;
+}
+
+/* Whether an entry of the environment sets a property. */
+bool
+properties_is_variable(const char *entry)
+{
+	const char *equals = strchr(entry, '=');
+
+	return strncmp(entry, PROPERTIES_PREFIX, strlen(PROPERTIES_PREFIX)) == 0 &&
+		equals != NULL && properties_value_length(equals + 1) > 0;
+}
+
+/* Copies and splits such an entry: IDEM_KAFKA__SASL_PASSWORD sets sasl.password.  False: out of memory. */
+bool
+properties_variable(const char *entry, PropertyVariable *result)
+{
+	size_t		size = strlen(entry) + 1;
+	size_t		equals = strcspn(entry, "=");
+	char	   *text = malloc(2 * size);
+
+	if (text == NULL)
+		return false;
+	memcpy(text, entry, size);
+	text[equals] = '\0';
+	*result = (PropertyVariable) {.variable = text, .value = text + equals + 1, .name = text + size};
+	result->value[properties_value_length(result->value)] = '\0';
+
+	snprintf(result->name, size, "%.*s", (int) (equals - strlen(PROPERTIES_PREFIX)), entry + strlen(PROPERTIES_PREFIX));
+	properties_lower(result->name);
+	/* the only property with underscores in its name */
+	if (strcmp(result->name, "idem_kafka_token_file") == 0)
+		result->name[strlen("idem")] = '.';
+	else
+		for (char *c = strchr(result->name, '_'); c != NULL; c = strchr(c, '_'))
+			*c = '.';
+	return true;
 }

@@ -85,6 +85,7 @@ relay_kafka_conf(WireMessage *properties, const char **brokers, const char **tok
 		const char *name = wire_take_text(properties);
 		const char *value = wire_take_text(properties);
 		int32_t		line = wire_take_int(properties);
+		const char *variable = wire_take_text(properties);
 		char		reason[RELAY_KAFKA_TEXT];
 		size_t		len = strlen(error);
 
@@ -100,7 +101,11 @@ relay_kafka_conf(WireMessage *properties, const char **brokers, const char **tok
 			*brokers = value;
 		else if (strcmp(name, "idem.kafka_token_file") == 0)
 			*token_file = value;
-		else if (!set_property(conf, name, value, reason, sizeof(reason)))
+		else if (set_property(conf, name, value, reason, sizeof(reason)))
+			continue;
+		else if (variable[0] != '\0')
+			snprintf(error + len, error_size - len, "%s%s: %s", len > 0 ? "; " : "", variable, reason);
+		else
 			snprintf(error + len, error_size - len, "%s line %d: %s",
 					 len > 0 ? ";" : "idem.kafka_config_file,", line, reason);
 	}

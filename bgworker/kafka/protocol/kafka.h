@@ -15,7 +15,7 @@
 #include "wire.h"
 
 /* The program's argument, and the text of its greeting.  The number changes with this file. */
-#define RELAY_KAFKA_PROTOCOL	IDEM_VERSION "/1"
+#define RELAY_KAFKA_PROTOCOL	IDEM_VERSION "/2"
 
 #define RELAY_KAFKA_TEXT	256
 
@@ -26,8 +26,8 @@
 #define RELAY_ASK_TOPICS	300
 
 /*
- * To the program.  PROPERTIES are name, value and line of the file (0: none), up to the end of the
- * message.  A producer is known by a number that is never used again.
+ * To the program.  PROPERTIES are name, value, line of the file (0: none) and variable (empty: none),
+ * up to the end of the message.  A producer is known by a number that is never used again.
  */
 typedef enum RelayRequest
 {
