@@ -95,6 +95,11 @@ main(int argc, char **argv)
 
 	options_read(argc, argv);
 	process_begin();
+	if (options.check)
+	{
+		check_all(w);
+		return 0;
+	}
 	db = connect_patiently();
 	db_use(db);
 	check_install(w);

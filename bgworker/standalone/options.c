@@ -18,13 +18,15 @@
 #define USAGE \
 	"idem-relay publishes the outbox of idem's plain SQL install to Kafka.\n" \
 	"\n" \
-	"Usage: idem-relay [--dbname CONNINFO] {--brokers LIST | --kafka-config FILE}\n" \
+	"Usage: idem-relay [--check] [--dbname CONNINFO] {--brokers LIST | --kafka-config FILE}\n" \
 	"\n" \
 	"  --dbname CONNINFO    database name, connection string or URI; libpq's environment\n" \
 	"                       variables and password file apply\n" \
 	"  --brokers LIST       bootstrap brokers: host:port,...\n" \
 	"  --kafka-config FILE  Kafka properties, for TLS and SASL; reread on SIGHUP\n" \
 	"  --verbose            also log the messages of librdkafka\n" \
+	"  --check              try the database, the role's rights and Kafka, and exit;\n" \
+	"                       takes no lock and writes nothing\n" \
 	"  --version            print the version\n" \
 	"  --help               print this help\n" \
 	"\n" \
@@ -35,7 +37,8 @@
 	"                       IDEM_KAFKA__SASL_PASSWORD sets sasl.password\n" \
 	"\n" \
 	"Logs go to standard error. Of several instances, one publishes and the others stand by.\n" \
-	"Exit status: 0 after SIGTERM or SIGINT, 1 for a setup error, 2 for a usage error.\n"
+	"Exit status: 0 after SIGTERM or SIGINT, 1 for a setup error, 2 for a usage error.\n" \
+	"With --check: 0 if it passes, 1 if it fails.\n"
 
 static void
 refuse_usage(const char *mistake)
@@ -135,6 +138,7 @@ options_read(int argc, char **argv)
 		{"brokers", required_argument, NULL, 'b'},
 		{"kafka-config", required_argument, NULL, 'k'},
 		{"verbose", no_argument, NULL, 'v'},
+		{"check", no_argument, NULL, 'c'},
 		{"version", no_argument, NULL, 'V'},
 		{"help", no_argument, NULL, 'h'},
 		{0}
@@ -171,6 +175,9 @@ options_read(int argc, char **argv)
 				break;
 			case 'v':
 				options.verbose = true;
+				break;
+			case 'c':
+				options.check = true;
 				break;
 			case 'V':
 				fputs("idem-relay " IDEM_VERSION "\n", stdout);

@@ -21,6 +21,7 @@ typedef struct Process
 	/* shared with the signal handler */
 	volatile sig_atomic_t drains;	/* if not, SIGTERM ends the process at once */
 	volatile sig_atomic_t reloads;	/* a SIGHUP has not been acted on yet */
+	const char *volatile overdue;	/* what --check says when its time is up */
 
 	sigset_t	handled;
 	char		path[PATH_MAX]; /* of this program */
@@ -31,11 +32,23 @@ RelayOptions options = {.brokers = "", .kafka_config = ""};
 
 static Process process;
 
+/* A check that is cut short has not passed. */
+static void
+fail_check(const char *line)
+{
+	ssize_t		written = write(STDERR_FILENO, line, strlen(line));
+
+	(void) written;
+	_exit(1);
+}
+
 static void
 handle(int signo)
 {
 	if (signo == SIGHUP)
 		process.reloads = true;
+	else if (options.check)
+		fail_check(signo == SIGALRM && process.overdue != NULL ? process.overdue : "idem-relay: the check was interrupted\n");
 	else if (signo == SIGALRM || !process.drains)
 		_exit(0);
 	else if (!relay_told_to_end)
@@ -79,6 +92,15 @@ process_minute(void)
 	return 60 * RELAY_SECOND;
 }
 
+/* A minute after the first call, --check fails with the line of the last one.  That also ends a name lookup. */
+void
+process_limit_check(const char *failure)
+{
+	if (process.overdue == NULL)
+		alarm((unsigned) (process_minute() / RELAY_SECOND));
+	process.overdue = failure;
+}
+
 /* From now on, SIGTERM and SIGINT leave the loop END_SEC to mark the rows that are in flight. */
 void
 process_drain_on_signal(void)
@@ -100,6 +122,8 @@ process_take_reload(void)
 void
 process_restart(void)
 {
+	if (options.check)
+		exit(1);				/* it tries once, and the cause is logged */
 	relay_program_stop();
 	sigprocmask(SIG_BLOCK, &process.handled, NULL);
 	if (!relay_told_to_end)

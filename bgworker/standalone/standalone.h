@@ -29,12 +29,14 @@ typedef struct RelayOptions
 	const char *kafka_config;	/* empty: not given */
 	const char *source;			/* from idem.settings; valid until the first poll */
 	bool		verbose;
+	bool		check;
 } RelayOptions;
 
 extern RelayOptions options;
 
 extern void process_begin(void);
 extern int64_t process_minute(void);
+extern void process_limit_check(const char *failure);
 extern void process_drain_on_signal(void);
 extern bool process_take_reload(void);
 extern void process_restart(void) __attribute__((noreturn));
@@ -48,6 +50,7 @@ extern void options_read(int argc, char **argv);
 extern void check_install(RelayWorker *w);
 extern void check_protocol(void);
 extern void check_config(const RelayWorker *w);
+extern void check_all(RelayWorker *w);
 
 /* ---- standalone/log.c ---- */
 
