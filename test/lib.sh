@@ -4,7 +4,7 @@
 #	debezium_jars			prints the folder with the jars of Debezium and Kafka Connect
 #	cloudevents_jars		the same of the CloudEvents library for Kafka
 #	hash_peers all|rust		prints the folder with other makers of canonical JSON
-#	libraries python|node|go|maven|lint
+#	libraries python|node|go|maven|lint|kubernetes
 #							prints the folder with what clients and examples in that language need
 #	free_port				prints a TCP port that is free on 127.0.0.1
 
@@ -12,6 +12,7 @@
 
 DEBEZIUM_VERSION=3.6.1.Final
 CLOUDEVENTS_VERSION=4.0.1
+KUBERNETES_VALIDATE=kubernetes-validate==1.37.0
 # Clients for PostgreSQL, beside those that examples name.  This pgx is the last one that Debian 12's Go compiles.
 PYTHON_CLIENTS=(Django==5.2.8 asyncpg==0.32.0 psycopg-pool==3.3.4 psycopg2-binary==2.9.13 flit_core==3.12.0)
 GO_CLIENTS=(github.com/jackc/pgx/v5@v5.5.5)
@@ -134,6 +135,7 @@ library_versions() {
 		node) cat "$IDEM_ROOT/examples/express/package.json" ;;
 		go) printf '%s\n' "${GO_CLIENTS[@]}" ;;
 		maven) cat "$IDEM_ROOT/examples/spring/pom.xml" ;;
+		kubernetes) echo "$KUBERNETES_VALIDATE" ;;
 		lint) cat "$IDEM_ROOT"/test/checks/lint/{requirements.txt,package.json} ;;
 	esac
 }
@@ -169,6 +171,10 @@ install_for_node() {
 install_for_lint() {
 	/usr/bin/python3 -m venv "$1" && "$1/bin/pip" install --quiet -r "$IDEM_ROOT/test/checks/lint/requirements.txt" &&
 		cp "$IDEM_ROOT/test/checks/lint/package.json" "$1" && npm install --silent --no-audit --no-fund --prefix "$1"
+}
+
+install_for_kubernetes() {
+	/usr/bin/python3 -m venv "$1" && "$1/bin/pip" install --quiet "$KUBERNETES_VALIDATE"
 }
 
 install_for_go() {
