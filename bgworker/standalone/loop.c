@@ -25,12 +25,32 @@ should_reread(const RelayWorker *w)
 	return true;
 }
 
+static bool
+is_set(const char *variable)
+{
+	const char *value = getenv(variable);
+
+	return value != NULL && value[0] != '\0';
+}
+
+/* Exits when events have waited a minute for a password that can't be read again: a supervisor may have the new one. */
+static void
+require_usable_password(const RelayWorker *w)
+{
+	if (!w->login_refused || w->outage_at == RELAY_NEVER || relay_now_usec() - w->outage_at < process_minute())
+		return;
+	if (is_set("IDEM_KAFKA__SASL_PASSWORD") || is_set("IDEM_KAFKA__SASL_JAAS_CONFIG"))
+		relay_host_log(RELAY_FATAL, "Kafka keeps refusing the password", w->figures.last_error,
+					   "Start idem-relay with the new password, or keep it in the --kafka-config file.");
+}
+
 bool
 relay_host_turn(RelayWorker *w)
 {
 	/* An instance that has never had a producer must not keep the lock from one that could publish. */
 	if (w->figures.state == RELAY_MISCONFIGURED && !w->opened)
 		relay_host_log(RELAY_FATAL, "cannot publish with this configuration", w->figures.last_error, w->remedy);
+	require_usable_password(w);
 	retention_maintain(w);
 	if (!process_take_reload())
 		return should_reread(w);

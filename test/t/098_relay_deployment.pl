@@ -223,6 +223,15 @@ check('a read-only database', { PGTARGETSESSIONATTRS => 'any', PGOPTIONS => '-c 
 check('a misspelt section', {}, [ '--kafka-config', file_with("$good\[Shop]\n") ], 1, qr/must be spelt/);
 check('a refused login to Kafka', properties(%login, SASL_PASSWORD => 'wrong-sesame'), [], 1, qr/Kafka refuses the login/);
 
+$node->value(q{SELECT outbox_emit('t', 'k', 'e', '{}')}, 'shop');
+my $outdated = { %{ properties(%login, SASL_PASSWORD => 'wrong-sesame') }, IDEM_TEST_MINUTE => 2 };
+my $refused = do {
+	local @ENV{ keys %$outdated } = values %$outdated;
+	Idem::Relay->start([ '--dbname', $conninfo ]);
+};
+is($refused->end, 1 << 8, 'a relay exits when Kafka keeps refusing the password of its environment');
+like($refused->logged, qr/\A(?!.*sesame).*Kafka keeps refusing the password/s, 'and says why');
+
 # It takes connections, and never answers.
 my $silent = IO::Socket::INET->new(Listen => 9, LocalAddr => '127.0.0.1') or die "listen: $!";
 my $to_silent = { IDEM_RELAY__DBNAME => 'host=127.0.0.1 connect_timeout=0 port=' . $silent->sockport };
