@@ -1,31 +1,31 @@
-"""The fault test on the plain SQL install: one server without idem's files, and two instances of idem-relay."""
+"""The fault test on the plain SQL install: servers without idem's files, and two instances of idem-relay."""
 
 import random
-import subprocess
-from collections.abc import Callable
+import time
 from functools import partial
 from pathlib import Path
 
 import psycopg
-from network import HOST
 from pace import pause, wait_until
-from schedule import KINDS, Schedule
-from stack import HERE, SETTINGS, Stack, dsn
+from parts import Part
+from schedule import KINDS, Schedule, log
+from stack import HERE, SETTINGS, Stack
+
+# A relay bears with a minute of silence.  It looks at the clock every 20 s, and its probe may take 14 s more.
+SILENCE_SECONDS = 100
 
 
 class ManagedStack(Stack):
-    nodes = ('postgres',)
     relays = ('relay1', 'relay2')
 
     def __init__(self, folder: Path, built: Path) -> None:
         super().__init__(folder)
         self.built = built
 
+    def server_settings(self) -> dict[str, str]:
+        return {}
+
     def start_idem(self) -> None:
-        subprocess.run(['initdb', '-D', self.folder / 'postgres', '-A', 'trust', '-N', '-E', 'UTF8'], check=True)
-        self.add('postgres', 'postgres', '-D', 'postgres', '-h', HOST, '-p', str(self.ports['postgres']), '-k', '',
-                 '--fsync=off', '--jit=off', '--max_connections=300')
-        self.wait_for_database()
         with psycopg.connect(self.dsn) as db:
             db.execute('CREATE ROLE relay LOGIN; CREATE ROLE owner LOGIN; ALTER DATABASE postgres OWNER TO owner')
         with psycopg.connect(self.dsn, user='owner', autocommit=True) as db:
@@ -37,42 +37,58 @@ class ManagedStack(Stack):
             self.add(name, str(self.built / 'idem-relay'), '--brokers', self.bootstrap[name],
                      '--dbname', f'{self.dsn_of(name)} user=relay application_name={name}')
 
-    def dsn_of(self, client: str) -> str:
-        return dsn([self.network.link(self.ports['postgres'], client, 'postgres')])
-
-    def wait_for_database(self) -> None:
-        def answers() -> bool:
-            self.parts['postgres'].require_running()
-            return self.query('SELECT true')
-        wait_until('the database answers', answers, psycopg.OperationalError)
-
-    def wait_for_publisher(self, besides: str = '') -> str:
+    def wait_for_publisher(self, besides: str = '') -> Part:
         """Returns the instance that holds the lock, once it has published something."""
-        return wait_until('a relay publishes', partial(self.query, f"""
+        return self.parts[wait_until('a relay publishes', partial(self.query, f"""
             SELECT min(application_name) FROM idem.relay_state() JOIN pg_stat_activity USING (pid)
-            WHERE published > 0 AND application_name <> '{besides}'"""), psycopg.OperationalError)
+            WHERE published > 0 AND application_name <> '{besides}'"""), psycopg.OperationalError)]
+
+    def other_relay(self, relay: Part) -> Part:
+        name, = set(self.relays) - {relay.name}
+        return self.parts[name]
 
 
 class ManagedSchedule(Schedule):
     stack: ManagedStack
-    switch = 'takeovers'
+    crashing = 'primary'
 
-    def idem_lanes(self) -> dict[str, Callable[[random.Random], None]]:
-        return {'relays': self.relays}
-
-    def relays(self, dice: random.Random) -> None:
+    def relay(self, dice: random.Random) -> None:
         """Alternates a round of short faults with one that lasts until the other instance publishes."""
-        short = [(role, kind) for role in ('publisher', 'publisher', 'waiting', 'database') for kind in KINDS]
-        for fatal in self.deal(dice, list(KINDS)):
+        short = [(role, kind) for role in ('publisher', 'publisher', 'waiting') for kind in KINDS]
+        roles = self.deal(dice, ['publisher', 'waiting'])
+        for fatal in self.deal(dice, [*KINDS, 'silence']):
+            if fatal == 'silence':
+                self.silence(self.instance(next(roles, 'publisher')), dice)
+                continue
             for role, kind in dice.sample(short, len(short)):
-                pause(dice.uniform(0.2, 1.5))
-                publisher = self.stack.wait_for_publisher()
-                waiting, = set(self.stack.relays) - {publisher}
-                name = {'publisher': publisher, 'waiting': waiting, 'database': 'postgres'}[role]
-                with self.fault(self.stack.parts[name], kind):
-                    pause(dice.uniform(0.2, 0.8))
-            self.wait_for_payments()
-            publisher = self.stack.wait_for_publisher()
-            with self.fault(self.stack.parts[publisher], fatal):
-                self.stack.wait_for_publisher(besides=publisher)
-            self.switches += 1
+                self.short_fault(self.instance(role), kind, dice)
+            self.hand_over(self.instance('publisher'), fatal)
+
+    def instance(self, role: str) -> Part:
+        publisher = self.stack.wait_for_publisher()
+        return publisher if role == 'publisher' else self.stack.other_relay(publisher)
+
+    def short_fault(self, relay: Part, kind: str, dice: random.Random) -> None:
+        with self.fault(relay, kind):
+            pause(dice.uniform(0.2, 0.8))
+        pause(dice.uniform(0.2, 1.5))
+
+    def hand_over(self, relay: Part, kind: str) -> None:
+        with self.fault(relay, kind):
+            successor = self.stack.wait_for_publisher(besides=relay.name)
+        log(f'{successor.name} has taken over')
+
+    def silence(self, relay: Part, dice: random.Random) -> None:
+        """The instance gets no other fault, so it has to hang up by itself.  After that it has to publish."""
+        other = self.stack.other_relay(relay)
+        begun = time.monotonic()
+        hung_up = self.stack.network.silence(relay.name, 'database')
+        self.count(relay, 'silence')
+        while not hung_up.done():
+            if time.monotonic() - begun > SILENCE_SECONDS:
+                raise TimeoutError(f'{relay.name} still waits for a silent connection')
+            self.short_fault(other, dice.choice(KINDS), dice)
+            pause(2)
+        log(f'{relay.name} has hung up within {time.monotonic() - begun:.0f} s')
+        relay.require_running()
+        self.hand_over(other, 'kill')

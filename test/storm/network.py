@@ -5,7 +5,8 @@ import os
 import socket
 import threading
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from concurrent.futures import Future
+from contextlib import closing, contextmanager, suppress
 
 HOST = '127.0.0.1'
 # Below the ephemeral range, so that a port stays free while its server is down.
@@ -24,7 +25,7 @@ class Network:
         self.isolated: set[str] = set()
         self.loop = asyncio.new_event_loop()
         self.changed = asyncio.Condition()
-        self.connections: set[object] = set()
+        self.connections: dict[asyncio.Task[None], tuple[str, ...]] = {}   # with their ends
         threading.Thread(target=self.loop.run_forever, daemon=True).start()
 
     def link(self, target: int, *ends: str) -> int:
@@ -41,13 +42,21 @@ class Network:
                 await self.changed.wait_for(is_up)
             writer.close()
 
-        async def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-            self.connections.add(asyncio.current_task())    # the loop keeps only a weak reference
-            with suppress(OSError):
-                far_reader, far_writer = await asyncio.open_connection(HOST, target)
+        async def forward(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+            far_reader, far_writer = await asyncio.open_connection(HOST, target)
+            with closing(far_writer):
                 await asyncio.gather(copy(reader, far_writer), copy(far_reader, writer))
+
+        async def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+            self.connections[asyncio.current_task()] = ends
+            with suppress(OSError):
+                try:
+                    await forward(reader, writer)
+                except asyncio.CancelledError:      # by silence()
+                    while await reader.read(1 << 18):
+                        pass
             writer.close()
-            self.connections.remove(asyncio.current_task())
+            del self.connections[asyncio.current_task()]
 
         port = free_port()
         asyncio.run_coroutine_threadsafe(asyncio.start_server(accept, HOST, port), self.loop).result()
@@ -64,3 +73,16 @@ class Network:
         self.isolated.add(name)
         yield
         asyncio.run_coroutine_threadsafe(heal(), self.loop).result()
+
+    def silence(self, *ends: str) -> Future[None]:
+        """Open connections between these ends lose their server for good, and their client is not told.
+
+        New connections work.  The result is done when the client has closed all the silent ones.
+        """
+        async def until_closed() -> None:
+            silent = [task for task, its_ends in self.connections.items() if its_ends == ends]
+            for task in silent:
+                task.cancel()
+            await asyncio.gather(*silent, return_exceptions=True)
+
+        return asyncio.run_coroutine_threadsafe(until_closed(), self.loop)

@@ -83,6 +83,26 @@ class Node(Part):
     def roots(self) -> list[psutil.Process]:
         return [self.process, *self.postmaster()]
 
+    @contextmanager
+    def crash(self) -> Iterator[None]:
+        """Kills the checkpointer, which takes the server through crash recovery."""
+        def kill_checkpointer() -> list[psutil.Process]:
+            return send([child for server in self.postmaster() for child in server.children()
+                         if 'checkpointer' in ' '.join(child.cmdline())], signal.SIGKILL)
+
+        wait_until('the server runs', kill_checkpointer, psutil.Error)
+        yield
+
+    @contextmanager
+    def strand(self) -> Iterator[None]:
+        """Cuts the node off and freezes Patroni, so that a primary outlives its role.  In the end it is restarted."""
+        self.require_running()
+        with self.cut():
+            send([self.process], signal.SIGSTOP)
+            yield
+            self.stop()
+        self.start()
+
 
 class WorkerRelay:
     """The relay as a background worker.  It has the faults of a Part, which can take its place."""

@@ -20,7 +20,8 @@ from parts import Node, Part, WorkerRelay
 
 HERE = Path(__file__).resolve().parent
 BANKS = ('remembering', 'forgetful')
-SETTINGS = {'lease': '3s', 'call_margin': '1s', 'call_grace': '1s'}
+SETTINGS = {'lease': '3s', 'call_margin': '1s', 'call_grace': '1s',
+            'wait_for_standby': os.environ.get('IDEM_STORM_WAIT', 'on')}
 
 
 def dsn(ports: list[int]) -> str:
@@ -29,7 +30,7 @@ def dsn(ports: list[int]) -> str:
 
 
 class Stack:
-    nodes: tuple[str, ...] = ('pg1', 'pg2')
+    nodes = ('pg1', 'pg2')
     relays: tuple[str, ...] = ('relay',)
 
     def __init__(self, folder: Path) -> None:
@@ -45,28 +46,28 @@ class Stack:
 
     def start(self) -> None:
         self.start_kafka()
+        self.start_etcd()
+        self.start_database()
         self.start_idem()
         self.create_topics()
         self.start_applications()
 
+    def server_settings(self) -> dict[str, str]:
+        return {'shared_preload_libraries': 'idem', 'idem.kafka_brokers': self.bootstrap['relay'],
+                **{f'idem.{key}': value for key, value in SETTINGS.items()}}
+
     def start_idem(self) -> None:
-        self.start_etcd()
-        self.start_database(self.worker_settings())
-        self.relay = WorkerRelay([self.parts[name] for name in self.ports], self.network)
+        with psycopg.connect(self.dsn) as db:
+            db.execute('CREATE EXTENSION idem')
+            db.execute((HERE / 'schema.sql').read_text())
+        self.relay = WorkerRelay([self.parts[name] for name in self.nodes], self.network)
 
     def dsn_of(self, client: str) -> str:
-        return dsn([self.network.link(port, client) for port in self.ports.values()])
-
-    def wait_for_database(self) -> None:
-        self.wait_for_pair()
+        return dsn([self.network.link(port, client, 'database') for port in self.ports.values()])
 
     def stop(self) -> None:
         for part in reversed(self.parts.values()):
             part.stop()
-
-    def worker_settings(self) -> dict[str, str]:
-        return {'shared_preload_libraries': 'idem', 'idem.kafka_brokers': self.bootstrap['relay'],
-                'idem.wait_for_standby': os.environ.get('IDEM_STORM_WAIT', 'on')}
 
     def start_kafka(self) -> None:
         """Each relay and the consumer have listeners of their own, so that each can be cut off alone."""
@@ -124,17 +125,14 @@ class Stack:
                  f'--listen-client-urls={clients}', f'--advertise-client-urls={clients}', f'--listen-peer-urls={peers}',
                  f'--initial-advertise-peer-urls={peers}', f'--initial-cluster=default={peers}')
 
-    def start_database(self, settings: dict[str, str]) -> None:
+    def start_database(self) -> None:
         subprocess.run(['initdb', '-D', self.folder / 'pg1', '-A', 'trust', '-N', '-E', 'UTF8'], check=True)
-        self.start_node('pg1', settings)
+        self.start_node('pg1')
         wait_until('there is a primary', lambda: self.query('SELECT 1'), psycopg.OperationalError)
-        self.start_node('pg2', settings)
+        self.start_node('pg2')
         self.wait_for_pair()
-        with psycopg.connect(self.dsn) as db:
-            db.execute('CREATE EXTENSION idem')
-            db.execute((HERE / 'schema.sql').read_text())
 
-    def start_node(self, name: str, settings: dict[str, str]) -> None:
+    def start_node(self, name: str) -> None:
         """A node that is cut off loses etcd and the other node, and still reaches its clients and Kafka."""
         def addresses(port: int) -> dict[str, str]:
             return {'listen': f'{HOST}:{port}', 'connect_address': f'{HOST}:{self.network.link(port, *self.ports)}'}
@@ -155,7 +153,7 @@ class Stack:
                 'parameters': {
                     'unix_socket_directories': '', 'wal_retrieve_retry_interval': '500ms', 'jit': 'off',
                     'fsync': 'off',     # killing processes loses nothing that the kernel has
-                    **{f'idem.{key}': value for key, value in SETTINGS.items()}, **settings}}}))
+                    **self.server_settings()}}}))
         self.add(name, 'patroni', f'{name}.yml', kind=Node)
 
     def query(self, sql: str, node: Node | None = None) -> Any:
