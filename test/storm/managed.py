@@ -43,6 +43,13 @@ class ManagedStack(Stack):
             SELECT min(application_name) FROM idem.relay_state() JOIN pg_stat_activity USING (pid)
             WHERE published > 0 AND application_name <> '{besides}'"""), psycopg.OperationalError)]
 
+    def wait_for_backlog(self) -> None:
+        """A relay that is far behind sends only what the standby has long had, so it could leave no phantom."""
+        wait_until('the relay has caught up', partial(self.query, """
+            SELECT count(published_at)
+            FROM (SELECT published_at FROM idem.outbox ORDER BY seq DESC LIMIT 2000) AS newest"""),
+            psycopg.OperationalError)
+
     def other_relay(self, relay: Part) -> Part:
         name, = set(self.relays) - {relay.name}
         return self.parts[name]
@@ -65,6 +72,7 @@ class ManagedSchedule(Schedule):
             self.hand_over(self.instance('publisher'), fatal)
 
     def instance(self, role: str) -> Part:
+        self.stack.wait_for_backlog()
         publisher = self.stack.wait_for_publisher()
         return publisher if role == 'publisher' else self.stack.other_relay(publisher)
 
@@ -81,14 +89,15 @@ class ManagedSchedule(Schedule):
     def silence(self, relay: Part, dice: random.Random) -> None:
         """The instance gets no other fault, so it has to hang up by itself.  After that it has to publish."""
         other = self.stack.other_relay(relay)
-        begun = time.monotonic()
         hung_up = self.stack.network.silence(relay.name, 'database')
+        deadline = time.monotonic() + SILENCE_SECONDS
         self.count(relay, 'silence')
-        while not hung_up.done():
-            if time.monotonic() - begun > SILENCE_SECONDS:
-                raise TimeoutError(f'{relay.name} still waits for a silent connection')
+        while not hung_up.done() and time.monotonic() < deadline:
             self.short_fault(other, dice.choice(KINDS), dice)
-            pause(2)
-        log(f'{relay.name} has hung up within {time.monotonic() - begun:.0f} s')
+            pause(3)
+            self.stack.wait_for_backlog()
+        if not hung_up.done() or hung_up.result() > SILENCE_SECONDS:
+            raise TimeoutError(f'{relay.name} has not hung up within {SILENCE_SECONDS} s of silence')
+        log(f'{relay.name} has hung up after {hung_up.result():.0f} s')
         relay.require_running()
         self.hand_over(other, 'kill')

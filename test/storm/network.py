@@ -74,15 +74,17 @@ class Network:
         yield
         asyncio.run_coroutine_threadsafe(heal(), self.loop).result()
 
-    def silence(self, *ends: str) -> Future[None]:
+    def silence(self, *ends: str) -> Future[float]:
         """Open connections between these ends lose their server for good, and their client is not told.
 
-        New connections work.  The result is done when the client has closed all the silent ones.
+        New connections work.  The result is the seconds that the client takes to close all the silent ones.
         """
-        async def until_closed() -> None:
+        async def until_closed() -> float:
+            begun = self.loop.time()
             silent = [task for task, its_ends in self.connections.items() if its_ends == ends]
             for task in silent:
                 task.cancel()
             await asyncio.gather(*silent, return_exceptions=True)
+            return self.loop.time() - begun
 
         return asyncio.run_coroutine_threadsafe(until_closed(), self.loop)
