@@ -37,7 +37,7 @@ my $relay = Idem::Relay->start([ '--dbname', "$hosts dbname=postgres user=relay"
 
 sub emit { return $primary->value("SELECT outbox_emit('t', 'k', 'e', '$_[0]')") }
 sub values_read { return join ' ', uniq map { $_->{value} } read_topic($kafka, 't') }
-sub claim { return "SELECT outcome FROM idem_try_insert('p', '$_[0]', sha256('')" . ($_[1] // '') . ')' }
+sub claim { return "SELECT outcome FROM idem_try_insert('p', '$_[0]', sha256(''))" }
 
 sub is_waiting
 {

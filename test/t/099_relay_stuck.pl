@@ -37,9 +37,21 @@ my $direct = 'host=127.0.0.1 port=' . $node->port;
 my $emitted = 0;
 
 sub relay { return Idem::Relay->start([ '--dbname', "dbname=postgres user=relay $_[0]", '--brokers', $kafka->brokers ]) }
-sub emit { return $_[0]->value(sprintf q{SELECT outbox_emit('t', 'k', 'e', '%d')}, ++$emitted) }
-sub times_logged { return scalar(() = $_[0]->logged =~ /$_[1]/g) }
 sub make_sweep_due { return $node->value(q{UPDATE idem.relay_report SET swept_at = now() - interval '1 d'}) }
+
+sub emit
+{
+	my ($server) = @_;
+
+	return $server->value(sprintf q{SELECT outbox_emit('t', 'k', 'e', '%d')}, ++$emitted);
+}
+
+sub times_logged
+{
+	my ($instance, $words) = @_;
+
+	return scalar(() = $instance->logged =~ /$words/g);
+}
 
 sub publishes
 {
