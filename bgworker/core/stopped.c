@@ -13,11 +13,11 @@
 /* rows that are in flight for longer count as an outage */
 #define LONG_USEC		INT64_C(10000000)
 
-/* Whether a row has been in flight for longer than LONG_USEC. */
+/* Whether a row has been in flight for longer than LONG_USEC, without its wait for a standby. */
 bool
 relay_waits_for_kafka(const RelayWorker *w)
 {
-	return w->rules.in_flight > 0 && relay_now_usec() - w->rules.oldest_since > LONG_USEC;
+	return w->rules.in_flight > 0 && relay_now_usec() - Max(w->rules.oldest_since, w->waited_until) > LONG_USEC;
 }
 
 /* The entry of a topic; NULL: it has none. */

@@ -75,6 +75,14 @@ relay_attempt(RelayWorker *w, void (*work) (RelayWorker *, void *), void *arg)
 	return w->error == NULL;
 }
 
+/* Records have waited for a standby until now, which says nothing about Kafka. */
+void
+relay_note_standby_wait(RelayWorker *w, int64_t now)
+{
+	w->waited_until = now;
+	relay_rules_not_stuck(&w->rules, now);
+}
+
 /* idem.paused may have changed: it is read again before a row is sent, or a Kafka client is made. */
 void
 relay_look_at_pause_again(RelayWorker *w)

@@ -75,6 +75,7 @@ typedef struct RelayWorker
 	bool		refused_config; /* the changed configuration does not work */
 	bool		has_standby;	/* records wait for one */
 	bool		waits_for_standby;	/* and the first has done so for a while */
+	int64_t		waited_until;	/* when a record last did so; that time is not Kafka's */
 	int64_t		standby_at;		/* when to poll it next; RELAY_NEVER: no record waits */
 	bool		restart;		/* the worker ends, and the launcher starts another one */
 	bool		paused;			/* idem.paused had a row when it was last read */
@@ -105,6 +106,7 @@ extern void relay_note_cause(RelayWorker *w, const RelayConfig *config, const ch
 extern bool relay_cancelled(const RelayDbError *error);
 extern bool relay_rows_at_fault(const RelayDbError *error);
 extern bool relay_attempt(RelayWorker *w, void (*work) (RelayWorker *, void *), void *arg);
+extern void relay_note_standby_wait(RelayWorker *w, int64_t now);
 extern void relay_look_at_pause_again(RelayWorker *w);
 
 /* transaction.c */

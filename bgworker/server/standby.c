@@ -53,5 +53,5 @@ relay_standby_poll(RelayWorker *w)
 	w->standby_at = first != 0 ? now + idem_standby_pause(now - waiting.since) * 1000 : RELAY_NEVER;
 	w->waits_for_standby = first != 0 && now - waiting.since >= SHOWN_AFTER_USEC;
 	if (w->waits_for_standby)
-		relay_rules_not_stuck(&w->rules, now);
+		relay_note_standby_wait(w, now);
 }

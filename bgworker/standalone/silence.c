@@ -52,6 +52,17 @@ await_result(PGconn *connection, int64_t usec)
 	}
 }
 
+static void
+log_work(const char *wait_event)
+{
+	if (strcmp(wait_event, "SyncRep") == 0)
+		relay_host_log(RELAY_WARNING, "events wait for a standby", NULL,
+					   "See pg_stat_replication and synchronous_standby_names.");
+	else
+		relay_host_log(RELAY_WARNING, "the database is still at work on a statement of the relay",
+					   wait_event[0] != '\0' ? relay_format("Its wait event is %s.", wait_event) : NULL, NULL);
+}
+
 /* False also if that can't be found out. */
 static bool
 is_at_work(const char *backend)
@@ -66,9 +77,7 @@ is_at_work(const char *backend)
 		found = PQgetResult(other);
 	at_work = PQntuples(found) > 0;
 	if (at_work)
-		relay_host_log(RELAY_WARNING, "the database is still at work on a statement of the relay",
-					   PQgetisnull(found, 0, 0) ? NULL : relay_format("Its wait event is %s.", PQgetvalue(found, 0, 0)),
-					   NULL);
+		log_work(PQgetvalue(found, 0, 0));
 	PQclear(found);
 	PQfinish(other);
 	return at_work;

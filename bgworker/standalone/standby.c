@@ -30,7 +30,7 @@ commit_barrier(RelayWorker *w, void *arg)
 	db_queue(BARRIER, NO_LEAF, DB_NONE);
 	db_require_lock(db_int(db_commit(), 0, 0) == commits.backend);
 	if (db_warned())
-		relay_host_raise("57014", "the wait for the standby was cancelled, so the events keep waiting");
+		relay_host_raise("57014", "the wait for the standby was cancelled; trying again");
 }
 
 /* A worker that ends, for a pause perhaps, releases no record. */
@@ -54,7 +54,7 @@ relay_standby_poll(RelayWorker *w)
 	now = relay_now_usec();
 	if (w->waits_for_standby)
 	{
-		relay_rules_not_stuck(&w->rules, now);
+		relay_note_standby_wait(w, now);
 		w->standby_at = now + RELAY_SECOND;
 		return;
 	}
@@ -67,6 +67,6 @@ relay_standby_poll(RelayWorker *w)
 		return;
 	}
 	/* the next iteration releases them, after it has heard of a pause that began during the wait */
-	relay_rules_not_stuck(&w->rules, now);
+	relay_note_standby_wait(w, now);
 	w->standby_at = now;
 }

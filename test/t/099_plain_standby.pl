@@ -110,12 +110,12 @@ foreach my $level (qw(off local))
 is(application('on')->query("BEGIN READ ONLY; $_; COMMIT"), $answers{$_}, "read-only: $_") foreach grep { !/inbox/ } sort keys %answers;
 is(application('on')->query(claim('call')), 'IN_PROGRESS', 'an answer that promises nothing does not wait');
 
-$relay->wait_logged(qr/still at work.*SyncRep/s);
+$relay->wait_logged(qr/WARNING.*events wait for a standby/);
 $primary->value("SELECT pg_cancel_backend($backend)");
 $relay->wait_logged(qr/wait for the standby was cancelled/);
 wait_until('the relay waits again', sub { return is_waiting($backend) });
 my $again = $primary->value('SELECT clock_timestamp()');
-wait_until('for longer than it bears silence', sub { return $primary->value("SELECT clock_timestamp() > '$again'::timestamptz + '9 s'") eq 't' });
+wait_until('for longer than it bears silence', sub { return $primary->value("SELECT clock_timestamp() > '$again'::timestamptz + '11 s'") eq 't' });
 is($primary->relay_status->{pid}, $backend, 'the wait is no silence: the relay keeps its session and its lock');
 is(values_read(), '1', 'and has sent nothing');
 
@@ -125,6 +125,7 @@ is_deeply([ @{ $sessions{$_}->answer }{qw(output error)} ], [ $answers{$_}, '' ]
 $primary->wait_published;
 $primary->wait_state('running');
 is(values_read(), '1 2', 'and the event is sent');
+unlike($relay->logged, qr/Kafka does not acknowledge/, 'the wait is not blamed on Kafka');
 is($standby->value('SET synchronous_commit = on;' . claim('done')), 'REPLAY', 'a standby replays too');
 
 # ---- a pause, and a read-only server, while records are held ----

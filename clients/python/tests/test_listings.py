@@ -29,10 +29,11 @@ class Order(Base):
     details: Mapped[object] = mapped_column(JSONB)
 
 
-def run_listing(page, heading, tables, **names):
+def run_listing(page, heading, tables, nth=0, **names):
     with psycopg.connect() as db:
         db.execute(tables)
-    listing = re.search(f'^## {heading}$.*?^```python$(.*?)^```$', (ROOT / page).read_text(), re.M | re.S)[1]
+    section = (ROOT / page).read_text().partition(f'\n## {heading}\n')[2]
+    listing = re.findall('^```python$(.*?)^```$', section, re.M | re.S)[nth]
     exec(listing, names)
     return SimpleNamespace(**names)
 
@@ -44,7 +45,7 @@ class Listings(Case):
             await listing.database.sessions.kw['bind'].dispose()
             return answers
 
-        listing = run_listing('clients/python/README.md', 'One transaction', ORDERS, Order=Order)
+        listing = run_listing('clients/python/README.md', 'One transaction', ORDERS, nth=1, Order=Order)
         first, second = asyncio.run(twice())
         self.assertEqual(first[:2], second[:2])
         self.assertEqual(sql('SELECT customer_id FROM orders JOIN idem.outbox ON partition_key = order_id::text'),

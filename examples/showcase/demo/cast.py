@@ -33,9 +33,9 @@ class Cast:
         else:
             self.broker = MockBroker(self.programs, self.options.broker, *topics)
         self.cluster = Cluster(self.programs, self.options.bin)
+        self.start_cluster()  # first: a consumer ends if its role does not exist
         # A broker and a consumer group need some seconds to start; use them.
         consumer = Background(self.start_consumer)
-        self.start_cluster()
         self.start_services()
         consumer.result()
 
