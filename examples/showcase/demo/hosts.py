@@ -7,8 +7,8 @@ import psycopg
 from parts import EXAMPLES, Cluster
 
 DATABASES = ('payments', 'enrollment')
-# Short, so that the story does not take minutes.
-SETTINGS = {'lease': '2s', 'call_margin': '1s', 'call_grace': '1s'}
+# Short, so that the story does not take minutes.  The standby that the server names never comes.
+SETTINGS = {'lease': '2s', 'call_margin': '1s', 'call_grace': '1s', 'wait_for_standby': 'off'}
 
 
 class Extension:
@@ -18,7 +18,7 @@ class Extension:
         self.cluster, self.brokers = cluster, brokers
 
     def configuration(self) -> str:
-        settings = {**SETTINGS, 'databases': 'payments', 'kafka_brokers': self.brokers, 'wait_for_standby': 'off'}
+        settings = {**SETTINGS, 'databases': 'payments', 'kafka_brokers': self.brokers}
         return ''.join(f"idem.{name} = '{value}'\n" for name, value in settings.items())
 
     def install(self) -> None:
