@@ -64,7 +64,7 @@ sub regress
 	$node->safe_psql('postgres', "CREATE DATABASE $file");
 	$node->safe_psql('postgres', "ALTER DATABASE $file SET $_")
 	  foreach "timezone = 'PST8PDT'", "datestyle = 'Postgres, MDY'", "intervalstyle = 'postgres_verbose'";
-	$node->safe_psql($file, 'CREATE SCHEMA pooled; GRANT USAGE ON SCHEMA pooled TO PUBLIC');
+	$node->safe_psql($file, 'CREATE SCHEMA pooled; GRANT USAGE, CREATE ON SCHEMA pooled, public TO PUBLIC');
 	$script =~ s/^((?:SET|RESET) .*\n)/$1 x SESSIONS/gem;
 
 	my $client = client($file);
@@ -83,7 +83,7 @@ sub portable
 {
 	my ($text) = @_;
 
-	return $text =~ s/\bpg_temp\./pooled./gr =~ s/\bCREATE TEMP TABLE\b/CREATE TABLE/gr;
+	return $text =~ s/\bpg_temp\./pooled./gr =~ s/\bCREATE TEMP (TABLE|VIEW)\b/CREATE $1/gr;
 }
 
 # What the files include, in a folder as they expect it.

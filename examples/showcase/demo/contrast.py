@@ -166,10 +166,13 @@ def database_killed(cast, sides, offering):
     """kill -9 of the database server, after the charge"""
     connections = take_money(sides, offering)
     cast.cluster.kill()
+    let_bank_answer(sides)
+    # The service with idem keeps the bank's answer until the server is back.
+    wait_for('the usual service to fail', lambda: all(side.has_answered() for side in sides if isinstance(side, Usual)))
+    cast.cluster.start()
     finish_requests(sides)
     for connection in connections:
         connection.close()
-    cast.cluster.start()
     on_each(sides, Side.buy, offering)
 
 

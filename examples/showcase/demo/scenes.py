@@ -305,33 +305,20 @@ def server_killed(cast):
     children = cast.cluster.kill()
     terminal.event(f'kill -9: the postmaster and its {children} processes')
     cast.acquirer.tell(reply='at once')
+    wait_for('the service to miss its database', lambda: 'trying again' in cast.payments.log.read_text())
+    terminal.line()
+    terminal.say("""The service has the acquirer's yes, and no database to store it in. It repeats transaction
+        two, for up to a minute. The server comes back, with all that transaction one had committed.""")
+    cast.cluster.start()
     answer = request.result()
     show_answer(answer)
-    expect('without its database, the service can only ask for another try', answer.status, 503)
-
-    cast.cluster.start()
-    terminal.line()
-    terminal.say("""The server is back. What transaction one had committed is there: who owns the work,
-        and a payment that nobody can call paid or unpaid.""")
-    show_record(cast, 'chen-1')
-    show_payments(cast)
-    wait_for('the lease of the dead attempt to be over', lambda: count(cast, 'payments', """
-        idem.idempotency WHERE idempotency_key = 'chen-1' AND lease_expires_at <= clock_timestamp()"""))
-    terminal.line()
-    terminal.say("""The lease of the dead attempt is over, and Chen's phone tries again. The claim is
-        RESUMED: a new attempt for the same payment. It asks the acquirer under the same key. The
-        acquirer knows the key and takes no money.""")
-    show_request(chen, 'chen-1', 'databases', 9900, '(again)')
-    answer = chen.pay('chen-1', 'databases', 9900)
-    show_answer(answer)
     wait_until_enrolled(cast)
-    record = show_record(cast, 'chen-1')
+    show_record(cast, 'chen-1')
     show_payments(cast)
     calls = show_acquirer(cast, 'chen-1')
     terminal.line()
     expect('he was answered 201', answer.status, 201)
-    expect('one attempt before this one ended without an answer', record.tries, 1)
-    expect('two calls, and only the first took money', [call['repeated'] for call in calls], [False, True])
+    expect('one call', [call['repeated'] for call in calls], [False])
     expect('one payment of his', count(cast, 'payments', "payments.payment WHERE principal_id = 'chen'"), 1)
     expect('one event', count(cast, 'payments', "idem.outbox WHERE payload->>'principal_id' = 'chen'"), 1)
 
