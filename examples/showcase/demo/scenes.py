@@ -19,9 +19,9 @@ import terminal
 
 # What the ledger must find after all scenes, and why.
 EXPECTED = [
-    ('requests', 18, 'a double click, replays, misuses, retries'),
-    ('acquirer calls', 9, 'one for each payment, and two retries'),
-    ('captures', 6, 'both retries met a key that was known'),
+    ('requests', 17, 'a double click, replays, misuses, retries'),
+    ('acquirer calls', 8, 'one for each payment, and one retry'),
+    ('captures', 6, 'the retry met a key that was known'),
     ('payments AUTHORIZED', 6, 'one for each thing that was paid for'),
     ('payments DECLINED', 1, 'an answer like any other'),
     ('payments PENDING or UNKNOWN', 0, 'an operator settled the one there was'),
