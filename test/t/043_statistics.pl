@@ -60,6 +60,7 @@ sub parked_read
 	return $node->value(q{SELECT coalesce(sum(idx_tup_read), 0) FROM pg_stat_all_indexes WHERE schemaname = 'idem' AND indexrelname LIKE 'outbox_%_topic_idx'});
 }
 $node->value(q{INSERT INTO idem.topic (topic, on_failure) VALUES ('t1', 'skip')});
+publish(3);    # by then the worker knows that setting
 $node->value('SELECT pg_stat_force_next_flush()');
 my ($rows, $scanned) = (parked_read(), statistics('seq_tup_read'));
 $node->value(q{INSERT INTO idem.outbox (topic, partition_key, payload, parked_at) SELECT 't1', i, '1', now() FROM generate_series(1, 1000) AS i});
