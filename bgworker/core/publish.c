@@ -155,22 +155,32 @@ read_rows(RelayWorker *w, int64_t now)
 	}
 }
 
+typedef struct Turn
+{
+	int64_t		now;
+	bool		wanted;			/* the rules want to read at that time */
+} Turn;
+
 /* Reads the parked rows if the rules want them.  If not, reads the next rows, and sends them. */
 static void
 read_and_produce(RelayWorker *w, void *arg)
 {
-	const int64_t *now = arg;		/* the time that relay_rules_wants_read was given */
+	Turn	   *turn = arg;
+	bool		begun;
 
 	last_read.probe = false;
-	if (relay_begin(w, true) && !w->restart)
+	begun = relay_begin(w, true);
+	turn->wanted |= relay_rules_wants_read(&w->rules, turn->now);	/* the host may just have heard of rows */
+	if (begun && turn->wanted && !w->restart)
 	{
 		if (w->rules.holds_wanted || w->look_at_parked)
 			read_parked(w);
 		else
-			read_rows(w, *now);
+			read_rows(w, turn->now);
 	}
 	relay_outbox_end();
-	RELAY_TEST_POINT("relay-produced");
+	if (turn->wanted)
+		RELAY_TEST_POINT("relay-produced");
 }
 
 /* Reads the rows that are due for the probe, and sends them. */
@@ -266,6 +276,7 @@ relay_produce(RelayWorker *w)
 {
 	bool		any = false;
 	int64_t		now = relay_now_usec();
+	Turn		turn;
 
 	if (!w->looked && now >= w->rules.read_not_before)
 	{
@@ -277,7 +288,7 @@ relay_produce(RelayWorker *w)
 		return look_only(w);
 	if (w->stream == 0)
 		return false;
-	relay_outbox_limit_repeats(w, w->rules.in_flight + w->rules.acknowledged + RELAY_READ_ROWS);
+	relay_outbox_limit_repeats(w, w->rules.in_flight + w->rules.acknowledged);
 
 	/*
 	 * Nothing is sent while parked rows are to be read, since idem.paused is read with them.  After
@@ -285,10 +296,11 @@ relay_produce(RelayWorker *w)
 	 */
 	if (!w->rules.holds_wanted && relay_rules_wants_probe(&w->rules, relay_now_usec()) && !relay_attempt(w, read_probes, &any))
 		reading_failed(w);
-	now = relay_now_usec();
-	if (!relay_rules_wants_read(&w->rules, now))
+	turn.now = relay_now_usec();
+	turn.wanted = relay_rules_wants_read(&w->rules, turn.now);
+	if (!turn.wanted && !w->poll_due)
 		return any;
-	if (!relay_attempt(w, read_and_produce, &now))
+	if (!relay_attempt(w, read_and_produce, &turn) && turn.wanted)
 		reading_failed(w);
 	return true;
 }

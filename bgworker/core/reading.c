@@ -7,12 +7,11 @@
  */
 #include "reading.h"
 
-/* Ends the current row.  A read also stops after RELAY_READ_ROWS rows that were sent, or after READ_USEC. */
 static void
 end_row(RelayReading *reading, bool handled)
 {
 	reading->in_row = false;
-	reading->stopped = !handled || reading->sent >= RELAY_READ_ROWS || relay_now_usec() - reading->now >= READ_USEC;
+	reading->stopped = !handled;
 	if (!handled)
 		reading->next = reading->row.seq;
 }

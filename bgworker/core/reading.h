@@ -10,7 +10,7 @@
  *	relay_reading_look		has reading->row and the key, which the host fills in
  *	relay_reading_send		has the event
  *
- * The host stops when reading->stopped is set.
+ * The host stops when reading->stopped is set, and may set it to keep a read short.
  *
  *-------------------------------------------------------------------------
  */

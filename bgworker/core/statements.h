@@ -32,21 +32,19 @@ enum
 };
 
 /*
- * the marks as a table, and the condition for a row to be marked: it is found by ctid, or only
- * by seq, and not by the index of event_id: many rows may have one event id
+ * The marks as a table, and the condition for a row to be marked.  A plan may be made while its leaf is empty, so
+ * the planner must have only one way to find a row.  Hence no "=" for seq, which would allow a scan of the whole
+ * index in order, and none for event_id, which many rows may share.
  */
 #define MARKS \
-	"unnest($1::tid[], $2::bigint[], $3::uuid[], $4::integer[], $5::bigint[])" \
-	" AS m (tid, seq, event_id, partition, kafka_offset)"
+	"unnest($1::bigint[], $2::uuid[], $3::integer[], $4::bigint[]) AS m (seq, event_id, partition, kafka_offset)"
 #define UNMARKED \
-	"o.seq = m.seq AND o.event_id IS NOT DISTINCT FROM m.event_id AND o.published_at IS NULL AND o.parked_at IS NULL"
-#define MARK(found_by) \
+	"o.seq BETWEEN m.seq AND m.seq AND o.event_id IS NOT DISTINCT FROM m.event_id" \
+	" AND o.published_at IS NULL AND o.parked_at IS NULL"
+#define MARK_ROWS \
 	"UPDATE ONLY idem.outbox_## AS o SET published_at = clock_timestamp()," \
 	" kafka_partition = m.partition, kafka_offset = m.kafka_offset" \
-	" FROM " MARKS " WHERE " found_by UNMARKED
-
-#define MARK_ROWS		MARK("o.ctid = m.tid AND ")
-#define MARK_MOVED_ROWS	MARK("")
+	" FROM " MARKS " WHERE " UNMARKED
 #define FIND_UNMARKED \
 	"SELECT o.seq FROM ONLY idem.outbox_## AS o, " MARKS " WHERE " UNMARKED " LIMIT 1"
 
@@ -59,10 +57,14 @@ enum
 	" parked_at = CASE WHEN $5 THEN clock_timestamp() END" \
 	" WHERE seq = $1 AND event_id IS NOT DISTINCT FROM $2 AND published_at IS NULL AND parked_at IS NULL"
 
-/* for topics given by number and name; NULL: the topic has no row, and so the defaults */
+/*
+ * for topics given by number and name; NULL: the topic has no row, and so the defaults.  OFFSET 0 has each one
+ * looked up.
+ */
 #define READ_SETTINGS(paused, partitioner) \
 	"SELECT used.number, t.on_failure = 'skip', t.timestamp_type = 'send', " paused ", " partitioner \
-	" FROM unnest($1::integer[], $2::text[]) AS used (number, topic) LEFT JOIN idem.topic AS t ON t.topic = used.topic"
+	" FROM unnest($1::integer[], $2::text[]) AS used (number, topic)" \
+	" LEFT JOIN LATERAL (SELECT * FROM idem.topic WHERE topic = used.topic OFFSET 0) AS t ON true"
 
 /* its columns, from 0 */
 enum

@@ -71,6 +71,7 @@ typedef struct RelayWorker
 	bool		explained;		/* the last error says why no broker answers */
 	const char *remedy;			/* how to correct the last error; NULL: not known */
 	bool		login_refused;	/* by Kafka, and no event was stored since */
+	bool		poll_due;		/* the host looks for commits when a read begins, and wants to now */
 	bool		deaf;			/* the host could not look for commits */
 	bool		refused_config; /* the changed configuration does not work */
 	bool		has_standby;	/* records wait for one */

@@ -43,8 +43,8 @@
 
 /*
  * Limits of one read, so that other rows don't wait for long.  It reads at most RELAY_LOOK_ROWS
- * rows, published ones included, or RELAY_BACKLOG_ROWS of the backlog, which may be on disk.  It
- * sends at most RELAY_READ_ROWS of them.
+ * rows, published ones included, or RELAY_BACKLOG_ROWS of the backlog, which may be on disk.  In
+ * the server, it sends at most RELAY_READ_ROWS of them.
  */
 #define RELAY_LOOK_ROWS		10000
 #define RELAY_BACKLOG_ROWS	2000
@@ -64,7 +64,7 @@
 #define RELAY_MARK_USEC		5000
 
 /* most marks of one transaction */
-#define RELAY_MARKS_MAX		1000
+#define RELAY_MARKS_MAX		2500
 
 /* a row is parked when Kafka has refused it for its own fault this number of times */
 #define RELAY_ATTEMPTS		5

@@ -3,7 +3,7 @@
  * server/mark.c
  *		Marking rows of the outbox as published.
  *
- * A row is marked only if it is the one that was sent, and still unpublished: ctid, seq and
+ * A row is marked only if it is the one that was sent, and still unpublished: seq and
  * event id are compared.  A row that is still at its ctid is updated through the table's access
  * method, as the apply worker of logical replication does.  This checks CHECKs and updates
  * indexes like an UPDATE, in less than half of the time.  An UPDATE marks the other rows: those
@@ -41,8 +41,6 @@
 static void
 mark_arrays(const RelayMark *marks, int n, Datum *arrays)
 {
-	ItemPointerData *tids = palloc(sizeof(ItemPointerData) * n);
-	Datum	   *tid = palloc(sizeof(Datum) * n);
 	Datum	   *seq = palloc(sizeof(Datum) * n);
 	Datum	   *event_id = palloc(sizeof(Datum) * n);
 	Datum	   *partition = palloc(sizeof(Datum) * n);
@@ -52,26 +50,23 @@ mark_arrays(const RelayMark *marks, int n, Datum *arrays)
 	{
 		const RelayMark *mark = &marks[i];
 
-		ItemPointerSet(&tids[i], mark->block, mark->offset);
-		tid[i] = PointerGetDatum(&tids[i]);
 		seq[i] = Int64GetDatum(mark->seq);
 		event_id[i] = PointerGetDatum(mark->event_id);
 		partition[i] = Int32GetDatum(mark->partition);
 		offset[i] = Int64GetDatum(mark->kafka_offset);
 	}
-	arrays[0] = PointerGetDatum(construct_array(tid, n, TIDOID, sizeof(ItemPointerData), false, TYPALIGN_SHORT));
-	arrays[1] = PointerGetDatum(construct_array(seq, n, INT8OID, sizeof(int64), FLOAT8PASSBYVAL, TYPALIGN_DOUBLE));
-	arrays[2] = PointerGetDatum(construct_array(event_id, n, UUIDOID, UUID_LEN, false, TYPALIGN_CHAR));
-	arrays[3] = PointerGetDatum(construct_array(partition, n, INT4OID, sizeof(int32), true, TYPALIGN_INT));
-	arrays[4] = PointerGetDatum(construct_array(offset, n, INT8OID, sizeof(int64), FLOAT8PASSBYVAL, TYPALIGN_DOUBLE));
+	arrays[0] = PointerGetDatum(construct_array(seq, n, INT8OID, sizeof(int64), FLOAT8PASSBYVAL, TYPALIGN_DOUBLE));
+	arrays[1] = PointerGetDatum(construct_array(event_id, n, UUIDOID, UUID_LEN, false, TYPALIGN_CHAR));
+	arrays[2] = PointerGetDatum(construct_array(partition, n, INT4OID, sizeof(int32), true, TYPALIGN_INT));
+	arrays[3] = PointerGetDatum(construct_array(offset, n, INT8OID, sizeof(int64), FLOAT8PASSBYVAL, TYPALIGN_DOUBLE));
 }
 
 /* Runs a statement for marks, with a snapshot of its own; returns the number of rows. */
 static int
 run_mark(SPIPlanPtr *plans, const char *sql, int expected, int leaf, const RelayMark *marks, int n)
 {
-	Oid			types[5] = {TIDARRAYOID, INT8ARRAYOID, UUIDARRAYOID, INT4ARRAYOID, INT8ARRAYOID};
-	Datum		arrays[5];
+	Oid			types[4] = {INT8ARRAYOID, UUIDARRAYOID, INT4ARRAYOID, INT8ARRAYOID};
+	Datum		arrays[4];
 
 	if (n == 0)
 		return 0;
@@ -278,11 +273,10 @@ is_plain(Relation rel)
 int
 relay_outbox_mark(RelayWorker *w, int leaf, RelayMark *marks, int n)
 {
-	static SPIPlanPtr by_ctid[IDEM_LEAVES];
 	static SPIPlanPtr by_seq[IDEM_LEAVES];
 	static bool failed = false; /* the last mark by ctid raised an error */
 	Relation	rel = open_leaf(leaf);
-	int			marked;
+	int			marked = 0;
 	int			left;			/* marks at the front, whose rows are to be found by seq */
 
 	if (is_plain(rel) && !failed)
@@ -290,16 +284,11 @@ relay_outbox_mark(RelayWorker *w, int leaf, RelayMark *marks, int n)
 		/* this raises an error if another session changes a row meanwhile */
 		failed = true;
 		marked = mark_by_ctid(rel, marks, n);
-		left = n - marked;
 	}
-	else
-	{
-		marked = run_mark(by_ctid, MARK_ROWS, SPI_OK_UPDATE, leaf, marks, n);
-		left = marked < n ? n : 0;
-	}
+	left = n - marked;
 	failed = false;
 	table_close(rel, NoLock);
-	marked += run_mark(by_seq, MARK_MOVED_ROWS, SPI_OK_UPDATE, leaf, marks, left);
+	marked += run_mark(by_seq, MARK_ROWS, SPI_OK_UPDATE, leaf, marks, left);
 	if (marked < n)
 		check_missing(leaf, marks, left);
 	relay_paused_published(w->outbox);
@@ -361,10 +350,10 @@ count_unflushed(void)
 	return rows;
 }
 
-/* Flushes the marks if a crash could otherwise repeat more rows than the window has. */
+/* Flushes the marks if a crash after the next read could otherwise repeat more rows than the window has. */
 void
 relay_outbox_limit_repeats(RelayWorker *w, int in_flight)
 {
-	if (nunflushed > 0 && in_flight + count_unflushed() > w->rules.window_rows)
+	if (nunflushed > 0 && in_flight + RELAY_READ_ROWS + count_unflushed() > w->rules.window_rows)
 		XLogFlush(unflushed[nunflushed - 1].end);
 }

@@ -40,7 +40,7 @@
 	"SELECT CASE WHEN count(*) > 1 THEN 'restored copy' WHEN min(database) <> $1 THEN 'clone' END" \
 	" FROM idem.installation" \
 	" UNION ALL SELECT 'sequence behind' FROM idem.outbox_seq AS s" \
-	" WHERE (SELECT max(seq) FROM idem.outbox) > s.last_value - (NOT s.is_called)::integer" \
+	" WHERE (SELECT seq FROM idem.outbox ORDER BY seq DESC LIMIT 1) > s.last_value - (NOT s.is_called)::integer" \
 	") AS found (reason)" \
 	" WHERE found.reason IS NOT NULL AND NOT EXISTS (" \
 	"SELECT FROM idem.paused WHERE topic IS NULL AND (reason = found.reason OR found.reason = 'sequence behind')) LIMIT 1"

@@ -110,6 +110,8 @@ read_row(void *arg, const Datum *values, const bool *nulls)
 		relay_crashes_row(row);
 		relay_reading_send(reading, relay_convert(values, nulls, reading->limit, &event) ? &event : NULL);
 	}
+	if (reading->sent >= RELAY_READ_ROWS || relay_now_usec() - reading->now >= READ_USEC)
+		reading->stopped = true;
 	return !reading->stopped;
 }
 

@@ -9,8 +9,11 @@
  */
 #include "standalone.h"
 
-/* the pause between polls is a fraction of the time since the last event */
-#define POLL_MIN_USEC	1000
+/*
+ * The time from one poll to the next is a fraction of that since the last event.  A poll and its read and marks
+ * cost the backend about a millisecond, however few the rows, so the shortest time bounds that share of a core.
+ */
+#define POLL_MIN_USEC	10000
 #define POLL_MAX_USEC	250000
 #define POLL_FRACTION	16
 
@@ -21,10 +24,9 @@
 #define RANGE			"1000"
 #define GAP				50
 
-/* $4: rows will be read.  Only then does a lock on idem.settings have a timeout. */
 #define POLL \
 	"SELECT backend, outbox, seen, slot, horizon, everywhere, last_seq, idem.relay_protocol()," \
-	" CASE WHEN $4 THEN idem.has_standby() END, pg_catalog.current_setting('transaction_read_only')::boolean" \
+	" idem.has_standby(), pg_catalog.current_setting('transaction_read_only')::boolean" \
 	" FROM idem.relay_poll($1, $2, $3)"
 
 enum
@@ -33,12 +35,11 @@ enum
 	POLL_HAS_STANDBY, POLL_READ_ONLY
 };
 
-#define LOCK_LEAVES		"SELECT idem.relay_lock(slot, true) FROM generate_series($1::integer, $2) AS slot"
-
-/* rows of the transactions that ended between snapshots $1 and $2 */
+/* rows of the transactions that ended between snapshot $1 and that of this transaction */
 #define ENDED(select) \
-	select " xid >= pg_snapshot_xmax($1) AND xid < pg_snapshot_xmax($2) UNION ALL " \
-	select " xid = ANY (ARRAY(SELECT x FROM pg_snapshot_xip($1) AS x WHERE pg_visible_in_snapshot(x, $2)))"
+	select " xid >= pg_snapshot_xmax($1) AND xid < pg_snapshot_xmax(pg_current_snapshot()) UNION ALL " \
+	select " xid = ANY (ARRAY(" \
+	"SELECT x FROM pg_snapshot_xip($1) AS x WHERE pg_visible_in_snapshot(x, pg_current_snapshot())))"
 
 /* their notes and events, by leaf and seq; a note that is not about a row has neither */
 #define CHANGES(events) \
@@ -152,24 +153,16 @@ hear_changes(RelayWorker *w, const PGresult *changes, int64_t last_seq)
 	hear_rows(w, &rows);
 }
 
-/* Returns the changes between the last snapshot and seen, in all leaves or in today's. */
+/* The locks come first: the snapshot would show no rows of a leaf that was rewritten since it was taken. */
 static PGresult *
-read_changes(const char *seen, bool everywhere, bool in_transaction)
+read_changes(bool everywhere)
 {
-	int			first_leaf = everywhere ? 0 : commits.today;
-	int			last_leaf = everywhere ? RELAY_LEAVES - 1 : commits.today;
-
-	/* the snapshot of an open transaction would show no rows of a leaf that was rewritten since */
-	if (in_transaction)
-		db_queue(LOCK_LEAVES, NO_LEAF, DB_WITH(DB_NUMBER(first_leaf), DB_NUMBER(last_leaf)));
-	else
-		db_begin(false);
-
+	for (int leaf = 0; leaf < RELAY_LEAVES; leaf++)
+		if (everywhere || leaf == commits.today)
+			(void) db_lock_leaf(leaf, true);
 	if (everywhere)
-		db_queue(CHANGES_EVERYWHERE, NO_LEAF, DB_WITH(DB_TEXT(commits.seen), DB_TEXT(seen)));
-	else
-		db_queue(CHANGES_OF_LEAF, commits.today, DB_WITH(DB_TEXT(commits.seen), DB_TEXT(seen)));
-	return in_transaction ? db_sync() : db_commit();
+		return db_run(CHANGES_EVERYWHERE, NO_LEAF, DB_WITH(DB_TEXT(commits.seen)));
+	return db_run(CHANGES_OF_LEAF, commits.today, DB_WITH(DB_TEXT(commits.seen)));
 }
 
 static void
@@ -182,26 +175,18 @@ remember_poll(const PGresult *poll)
 }
 
 static void
-schedule_poll(void)
+schedule_poll(int64_t begun)
 {
-	int64_t		now = relay_now_usec();
-	int64_t		pause = (now - commits.changed_at) / POLL_FRACTION;
+	int64_t		pause = (begun - commits.changed_at) / POLL_FRACTION;
 
 	pause = Max(pause, POLL_MIN_USEC);
 	pause = Min(pause, POLL_MAX_USEC);
-	commits.poll_at = now + pause;
+	commits.poll_at = begun + pause;
 }
 
-/* Gives the rules all that was committed up to now, or up to the snapshot of the open transaction. */
-void
-commits_poll(RelayWorker *w, bool in_transaction)
+static void
+check_session(const RelayWorker *w, const PGresult *poll)
 {
-	PGresult   *poll;
-	const char *seen;
-
-	poll = db_run(POLL, NO_LEAF,
-				  DB_WITH(DB_TEXT(commits.seen), DB_NUMBER(commits.today), DB_TEXT(commits.horizon), DB_NUMBER(in_transaction)));
-	db_keep();
 	db_require_lock(db_int(poll, 0, POLL_BACKEND) == commits.backend);
 	if ((uint32_t) db_int(poll, 0, POLL_OUTBOX) != w->outbox)
 		process_restart();		/* idem was dropped and installed again */
@@ -209,21 +194,33 @@ commits_poll(RelayWorker *w, bool in_transaction)
 		process_restart();		/* idem was updated: the start says so, and exits */
 	if (db_int(poll, 0, POLL_READ_ONLY))
 		db_give_up(IS_READ_ONLY);
-	if (in_transaction)
-		w->has_standby = db_int(poll, 0, POLL_HAS_STANDBY);
+}
 
-	seen = PQgetvalue(poll, 0, POLL_SEEN);
-	if (strcmp(seen, commits.seen) != 0)
-	{
-		bool		everywhere = db_int(poll, 0, POLL_EVERYWHERE);
-		PGresult   *changes = read_changes(seen, everywhere, in_transaction);
+/*
+ * Gives the rules all that was committed up to the snapshot of the open transaction.  Today's changes are asked
+ * for in the same round trip, since they are nearly always enough.
+ */
+void
+commits_poll(RelayWorker *w)
+{
+	int64_t		begun = relay_now_usec();
+	const PGresult *poll;
+	const PGresult *changes;
 
-		hear_changes(w, changes, db_int(poll, 0, POLL_LAST_SEQ));
-	}
+	w->deaf = true;				/* stays if a statement raises an error */
+	db_queue(POLL, NO_LEAF, DB_WITH(DB_TEXT(commits.seen), DB_NUMBER(commits.today), DB_TEXT(commits.horizon)));
+	db_keep();
+	changes = commits.today != RELAY_NONE ? read_changes(false) : db_sync();
+	poll = db_kept();
+	check_session(w, poll);
+	w->has_standby = db_int(poll, 0, POLL_HAS_STANDBY);
+	if (db_int(poll, 0, POLL_EVERYWHERE))
+		changes = read_changes(true);
+	hear_changes(w, changes, db_int(poll, 0, POLL_LAST_SEQ));
 
 	/* only now, so that a poll that failed is repeated */
 	remember_poll(poll);
-	schedule_poll();
+	schedule_poll(begun);
 	w->deaf = false;
 	commits.failing_since = 0;
 }
@@ -232,7 +229,9 @@ static void
 poll_alone(RelayWorker *w, void *arg)
 {
 	(void) arg;
-	commits_poll(w, false);
+	db_begin(true);
+	commits_poll(w);
+	db_commit_unawaited();
 }
 
 void
@@ -245,13 +244,9 @@ relay_commits_hear(RelayWorker *w)
 		w->look_at_parked = w->rules.counts.held_keys > 0;
 		commits.holds_at = now + HOLDS_USEC;
 	}
-	if (now < commits.poll_at)
+	w->poll_due = now >= commits.poll_at && w->stream != 0 && !w->paused && !w->deaf;
+	if (now < commits.poll_at || w->poll_due || relay_attempt(w, poll_alone, NULL))
 		return;
-	if (w->stream != 0 && !w->paused && relay_rules_wants_read(&w->rules, now))
-		return;					/* the read polls anyway */
-	if (relay_attempt(w, poll_alone, NULL))
-		return;
-	w->deaf = true;
 	commits.poll_at = relay_now_usec() + RELAY_SECOND;
 	db_note_vital(w->error, &commits.failing_since);
 }

@@ -57,6 +57,8 @@
 #define FIND_DATABASE \
 	"SELECT FROM pg_catalog.pg_database WHERE pg_catalog.namesend(datname) OPERATOR(pg_catalog.=) $1"
 
+#define LOCK_LEAF		"SELECT idem.relay_lock($1, $2)"
+
 /* a statement for one leaf; the server knows it by its index in Database.statements */
 typedef struct Statement
 {
@@ -70,6 +72,7 @@ typedef struct Database
 	PGconn	   *connection;
 	char		backend[BACKEND_SIZE];	/* its result of NAME_BACKEND */
 	bool		warned;			/* since db_begin */
+	uint64_t	locked;			/* leaves, since db_begin: a bit for each */
 
 	Statement	statements[MAX_STATEMENTS];
 	int			nstatements;
@@ -77,9 +80,11 @@ typedef struct Database
 	/* commands whose results have not been received */
 	Statement  *queued[MAX_QUEUED]; /* what each one prepares; NULL: nothing */
 	int			nqueued;
+	int			to_keep;		/* see db_keep: how many were queued then; 0: it was not called */
+	bool		committing;		/* an unawaited COMMIT comes before them */
 
 	PGresult   *last;			/* what db_sync returns */
-	PGresult   *kept;			/* see db_keep */
+	PGresult   *kept;			/* what db_kept returns */
 
 	/* the running relay_host_try */
 	RelayDbError *attempt_error;	/* NULL: there is none */
@@ -196,42 +201,79 @@ next_result(void)
 	return PQgetResult(db.connection);
 }
 
+/* Each command has one result, which a NULL follows. */
+static PGresult *
+command_result(void)
+{
+	PGresult   *result = next_result();
+
+	require_connection(result != NULL);
+	require_connection(next_result() == NULL);
+	return result;
+}
+
+static void
+receive_sync(void)
+{
+	PGresult   *end = next_result();
+
+	require_connection(PQresultStatus(end) == PGRES_PIPELINE_SYNC);
+	PQclear(end);
+}
+
+/* Waits for an unawaited COMMIT.  The rules count on it, so if it has failed, the process starts over. */
+void
+db_await_commit(void)
+{
+	PGresult   *result;
+
+	if (!db.committing)
+		return;
+	db.committing = false;
+	result = command_result();
+	if (PQresultStatus(result) != PGRES_COMMAND_OK)
+	{
+		relay_host_log(RELAY_WARNING, "could not commit", PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY), NULL);
+		process_restart();
+	}
+	PQclear(result);
+	receive_sync();
+}
+
 /* Waits for all that is queued.  Keeps the first error, or else the last result before a COMMIT.  False: an error. */
 static bool
 receive(void)
 {
 	bool		failed = false;
-	PGresult   *end;
 
 	require_connection(PQpipelineSync(db.connection));
+	db_await_commit();
 	for (int i = 0; i < db.nqueued; i++)
 	{
-		PGresult   *result = next_result();
+		PGresult   *result = command_result();
+		PGresult  **place = &db.last;
 
-		/* each command has one result, which a NULL follows */
-		require_connection(result != NULL);
-		require_connection(next_result() == NULL);
 		if (db.queued[i] != NULL)
 			db.queued[i]->prepared = PQresultStatus(result) == PGRES_COMMAND_OK;
 		if (failed || strcmp(PQcmdStatus(result), "COMMIT") == 0)
-			PQclear(result);
-		else
 		{
-			failed = PQresultStatus(result) == PGRES_FATAL_ERROR;
-			PQclear(db.last);
-			db.last = result;
+			PQclear(result);
+			continue;
 		}
+		failed = PQresultStatus(result) == PGRES_FATAL_ERROR;
+		if (!failed && i + 1 == db.to_keep)
+			place = &db.kept;
+		PQclear(*place);
+		*place = result;
 	}
-	db.nqueued = 0;
-	end = next_result();
-	require_connection(PQresultStatus(end) == PGRES_PIPELINE_SYNC);
-	PQclear(end);
+	db.nqueued = db.to_keep = 0;
+	receive_sync();
 	return !failed;
 }
 
 /*
  * Runs what is queued, and returns the last result or raises the first error.  The result is valid until the
- * next one arrives, unless db_keep is called.
+ * next one arrives.
  */
 PGresult *
 db_sync(void)
@@ -248,13 +290,18 @@ db_sync(void)
 	return db.last;
 }
 
-/* Keeps the last result until the next call. */
+/* Sets the result of the statement that was queued last aside, for db_kept. */
 void
 db_keep(void)
 {
-	PQclear(db.kept);
-	db.kept = db.last;
-	db.last = NULL;
+	db.to_keep = db.nqueued;
+}
+
+/* Valid after db_sync, and until the next one that follows a db_keep. */
+PGresult *
+db_kept(void)
+{
+	return db.kept;
 }
 
 /* ---- statements ---- */
@@ -374,6 +421,7 @@ void
 db_begin(bool one_snapshot)
 {
 	db.warned = false;
+	db.locked = 0;
 	queue_command(one_snapshot ? "BEGIN ISOLATION LEVEL REPEATABLE READ" : "BEGIN ISOLATION LEVEL READ COMMITTED");
 	db_queue(PIN_SETTINGS, NO_LEAF, DB_NONE);
 }
@@ -384,6 +432,36 @@ db_commit(void)
 {
 	queue_command("COMMIT");
 	return db_sync();
+}
+
+/* Saves a round trip, unless statements are still queued, whose errors are the caller's. */
+void
+db_commit_unawaited(void)
+{
+	if (db.nqueued > 0)
+	{
+		db_commit();
+		return;
+	}
+	queue_command("COMMIT");
+	require_connection(PQpipelineSync(db.connection));
+	db.nqueued = 0;
+	db.committing = true;
+}
+
+/* A lock that is waited for takes no round trip: if it fails, the next result is its error. */
+bool
+db_lock_leaf(int leaf, bool wait)
+{
+	uint64_t	bit = UINT64_C(1) << leaf;
+
+	if (db.locked & bit)
+		return true;
+	db_queue(LOCK_LEAF, NO_LEAF, DB_WITH(DB_NUMBER(leaf), DB_NUMBER(wait)));
+	if (!wait && !db_single_bool(db_sync()))
+		return false;
+	db.locked |= bit;
+	return true;
 }
 
 /* Whether the server has sent a warning since db_begin. */

@@ -41,7 +41,9 @@ take_lock(void)
 		check_protocol();		/* each time, so that an update is noticed before this instance is needed */
 		db_begin(false);
 		db_queue(TAKE_LOCK, NO_LEAF, DB_NONE);
-		start = db_commit();
+		db_keep();
+		db_commit();
+		start = db_kept();
 		holder = db_int(start, 0, START_HOLDER);
 		if (holder == db_int(start, 0, START_BACKEND))
 			return start;
@@ -65,7 +67,6 @@ take_over(RelayWorker *w, const PGconn *db)
 	const char *seen = db_bytes(start, 0, START_SEEN).data;
 	int64_t		oldest = db_int(start, 0, START_OLDEST);
 
-	db_keep();
 	relay_host_log(RELAY_LOG,
 				   relay_format("took over database \"%s\" on %s, port %s", w->database, PQhost(db), PQport(db)),
 				   NULL, NULL);

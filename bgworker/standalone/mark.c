@@ -15,7 +15,6 @@
 typedef struct Marking
 {
 	/* the parameters of MARKS; their memory is reused */
-	DbArray		tids;
 	DbArray		seqs;
 	DbArray		ids;
 	DbArray		partitions;
@@ -29,7 +28,6 @@ static Marking marking;
 static void
 fill_arrays(const RelayMark *marks, int n)
 {
-	array_begin(&marking.tids, TYPE_TID, n);
 	array_begin(&marking.seqs, TYPE_INT8, n);
 	array_begin(&marking.ids, TYPE_UUID, n);
 	array_begin(&marking.partitions, TYPE_INT4, n);
@@ -37,9 +35,7 @@ fill_arrays(const RelayMark *marks, int n)
 	for (int i = 0; i < n; i++)
 	{
 		const RelayMark *mark = &marks[i];
-		int64_t		tid = (int64_t) mark->block << TID_OFFSET_BITS | mark->offset;
 
-		array_add_int(&marking.tids, tid, TID_BYTES);
 		array_add_int(&marking.seqs, mark->seq, sizeof(int64_t));
 		array_add(&marking.ids, mark->event_id, sizeof(mark->event_id));
 		array_add_int(&marking.partitions, mark->partition, sizeof(int32_t));
@@ -52,8 +48,7 @@ static int
 run_mark(const char *sql, int leaf)
 {
 	PGresult   *result = db_run(sql, leaf,
-								DB_WITH(DB_ARRAY(marking.tids),
-										DB_ARRAY(marking.seqs),
+								DB_WITH(DB_ARRAY(marking.seqs),
 										DB_ARRAY(marking.ids),
 										DB_ARRAY(marking.partitions),
 										DB_ARRAY(marking.offsets)));
@@ -69,8 +64,6 @@ relay_outbox_mark(RelayWorker *w, int leaf, RelayMark *marks, int n)
 	(void) w;
 	fill_arrays(marks, n);
 	left = n - run_mark(MARK_ROWS, leaf);
-	if (left > 0)
-		left -= run_mark(MARK_MOVED_ROWS, leaf);
 	if (left > 0 && run_mark(FIND_UNMARKED, leaf) > 0)
 		relay_host_raise(SQLSTATE_TRIGGERED_ACTION, relay_format(NOT_MARKED, leaf));
 	return left;
@@ -83,20 +76,14 @@ relay_outbox_marked(RelayWorker *w, int n)
 	marking.unflushed += n;
 }
 
-static void
-flush(RelayWorker *w, void *arg)
-{
-	(void) w;
-	(void) arg;
-	marking.unflushed = 0;		/* a failure is logged, and not retried at once */
-	db_begin(false);
-	db_queue(FLUSH_MARKS, NO_LEAF, DB_NONE);
-	db_commit();
-}
-
+/* The flush goes with the next round trip, so before any row is sent.  If it fails, so does that transaction. */
 void
 relay_outbox_limit_repeats(RelayWorker *w, int in_flight)
 {
-	if (marking.unflushed > 0 && in_flight + marking.unflushed > w->rules.window_rows)
-		(void) relay_attempt(w, flush, NULL);
+	if (marking.unflushed == 0 || in_flight + batch_most_sent(&w->rules) + marking.unflushed <= w->rules.window_rows)
+		return;
+	marking.unflushed = 0;
+	db_begin(false);
+	db_queue(FLUSH_MARKS, NO_LEAF, DB_NONE);
+	db_queue("COMMIT", NO_LEAF, DB_NONE);
 }

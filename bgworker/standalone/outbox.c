@@ -8,7 +8,9 @@
 #include "standalone.h"
 #include "core/statements.h"
 
-#define LOCK_LEAF		"SELECT idem.relay_lock($1, $2)"
+/* a user's deferred trigger fails the statement then, and not the COMMIT */
+#define NOTHING_DEFERRED "SET CONSTRAINTS ALL IMMEDIATE"
+
 #define LOCK_PAUSES		"SELECT idem.relay_lock(NULL, true)"
 #define LOOK_FOR_PAUSE	"SELECT idem.relay_look()"
 
@@ -19,26 +21,24 @@ relay_outbox_begin(RelayWorker *w, bool sends)
 	db_begin(sends);
 	if (sends)
 	{
-		commits_poll(w, true);
+		commits_poll(w);
 		relay_rules_begin(&w->rules);	/* the snapshot shows the rows of these hints */
 	}
+	else
+		db_queue(NOTHING_DEFERRED, NO_LEAF, DB_NONE);
 	return w->outbox;
 }
 
 void
 relay_outbox_end(void)
 {
-	db_commit();
+	db_commit_unawaited();
 }
 
-/* A lock that is waited for takes no round trip: if it fails, the next result is its error. */
 bool
 relay_outbox_lock(int leaf, bool wait)
 {
-	db_queue(LOCK_LEAF, NO_LEAF, DB_WITH(DB_NUMBER(leaf), DB_NUMBER(wait)));
-	if (wait)
-		return true;
-	return db_single_bool(db_sync());
+	return db_lock_leaf(leaf, wait);
 }
 
 bool

@@ -3,17 +3,17 @@
  * standalone/read.c
  *		Reading rows of the outbox, over libpq.
  *
- * A read fetches one batch, whose size follows how many rows the last one could use.  A value that exceeds
- * its share of BATCH_BYTES is left out, and fetched alone if its row can be sent.  So are all values of a batch that
- * has failed: the error of an unreadable value then hits its own row only.
+ * A read fetches one batch, whose size batch.c chooses.  A value is left out if it exceeds its share of BATCH_BYTES,
+ * or if another pass reads its topic; it is fetched alone if its row can be sent after all.  So are all values of a
+ * batch that has failed: the error of an unreadable value then hits its own row only.
  *
  *-------------------------------------------------------------------------
  */
 #include "core/reading.h"
 #include "standalone.h"
 
-#define BATCH_BYTES		4000000
-#define BATCH_MIN_ROWS	16
+/* comparing each row with more topics would cost as much as its value */
+#define MAX_PASSED_OVER	100
 
 /* the bytes of a binary array before its elements, and where their number is */
 #define ARRAY_HEADER	20
@@ -27,24 +27,24 @@
 	"NOT headers @? 'strict $[*] ? (@.type() != \"array\" || @.size() != 2 || @[0].type() != \"string\")'"
 
 /*
- * At most $3 rows from seq $1 to $2, with the values of up to $4 bytes.  OFFSET 0 has a value converted once.
- * Published rows count towards the limit, which bounds the time.
+ * At most $3 rows from seq $1 to $2, with the values of up to $4 bytes, except those of the topics $5.
+ * OFFSET 0 has a value converted once.  Published rows count towards the limit, which bounds the time.
  */
 #define READ_ROWS \
-	"SELECT seq, CASE WHEN waits THEN topic END, ctid, event_id, attempts," \
+	"SELECT seq, CASE WHEN waits THEN topic END, event_id, attempts," \
 	" partition_key, " KEY_HASH ", event_type, aggregate_id, created_at," \
 	" payload IS NOT NULL, coalesce(length(value), stored), CASE WHEN length(value) <= $4 THEN value END," \
 	" CASE WHEN waits AND " ARE_PAIRS " THEN" \
 	" ARRAY(SELECT jsonb_array_elements_text(pair) FROM jsonb_array_elements(headers) AS pair) END," \
 	" headers IS NOT NULL" \
-	" FROM (SELECT *, CASE WHEN waits AND stored <= $4::integer THEN " VALUE " END AS value" \
-	" FROM (SELECT ctid, *, published_at IS NULL AND parked_at IS NULL AS waits," \
+	" FROM (SELECT *, CASE WHEN waits AND stored <= $4::integer AND topic <> ALL ($5) THEN " VALUE " END AS value" \
+	" FROM (SELECT *, published_at IS NULL AND parked_at IS NULL AS waits," \
 	" coalesce(pg_column_size(payload), length(payload_bytes)) AS stored" \
 	" FROM ONLY idem.outbox_## WHERE seq BETWEEN $1 AND $2) AS o ORDER BY seq LIMIT $3 OFFSET 0) AS o"
 
 enum
 {
-	COL_SEQ, COL_TOPIC, COL_CTID, COL_EVENT_ID, COL_ATTEMPTS,
+	COL_SEQ, COL_TOPIC, COL_EVENT_ID, COL_ATTEMPTS,
 	COL_KEY, COL_KEY_HASH, COL_TYPE, COL_SUBJECT, COL_CREATED_AT,
 	COL_IS_JSON, COL_BYTES, COL_VALUE,
 	COL_HEADERS,
@@ -73,12 +73,12 @@ enum
 
 typedef struct Reader
 {
-	int64_t		batch_rows;		/* most rows of the next batch */
 	int64_t		suspects;		/* rows that are left of a failed batch */
+	DbArray		passed_over;	/* $5 of READ_ROWS; the memory is reused */
 	RelayHeader *headers;		/* of the current row; the memory is reused */
 } Reader;
 
-static Reader reader = {.batch_rows = RELAY_READ_ROWS};
+static Reader reader;
 
 /* Takes an element of a binary array: its length, which is negative for NULL, and its bytes. */
 static RelayBytes
@@ -135,14 +135,16 @@ send_row(RelayReading *reading, const PGresult *rows, int i)
 		.is_json = db_int(rows, i, COL_IS_JSON),
 		.created_at = db_int(rows, i, COL_CREATED_AT)
 	};
-	bool		has_value = !PQgetisnull(rows, i, COL_BYTES);
+	bool		left_out = event.value.data == NULL && !PQgetisnull(rows, i, COL_BYTES);
 
 	if (db_int(rows, i, COL_HAS_HEADERS) && PQgetisnull(rows, i, COL_HEADERS))
 		relay_host_raise(SQLSTATE_INVALID_VALUE, "headers of an event are not [[name, value], ...]");
-	if (has_value && event.value.data == NULL)
+	if (left_out)
 		event.value = fetch_value(reading);
 	list_headers(db_bytes(rows, i, COL_HEADERS), &event);
 	relay_reading_send(reading, event.value.len <= reading->limit ? &event : NULL);
+	if (left_out && relay_now_usec() - reading->now >= READ_USEC)
+		reading->stopped = true;
 }
 
 /* Takes a row through the steps of core/reading.h.  Returns the bytes that it needs in a batch. */
@@ -150,15 +152,11 @@ static int64_t
 read_row(RelayReading *reading, const PGresult *rows, int i)
 {
 	RelayRow   *row = &reading->row;
-	int64_t		ctid;
 
 	if (!relay_reading_wants(reading, db_int(rows, i, COL_SEQ), db_bytes(rows, i, COL_TOPIC).data))
 		return 0;
 	reading->in_row = true;
 	reading->record.key = db_bytes(rows, i, COL_KEY);
-	ctid = db_int(rows, i, COL_CTID);
-	row->block = (uint32_t) (ctid >> TID_OFFSET_BITS);
-	row->offset = (uint16_t) ctid;
 	memcpy(row->event_id, PQgetvalue(rows, i, COL_EVENT_ID), sizeof(row->event_id));
 	row->attempts = (int32_t) db_int(rows, i, COL_ATTEMPTS);
 	row->key = db_int(rows, i, COL_KEY_HASH);
@@ -169,42 +167,47 @@ read_row(RelayReading *reading, const PGresult *rows, int i)
 	return row->bytes;
 }
 
+/* The topics whose rows this read will most likely leave to a backlog. */
+static RelayBytes
+list_passed_over(const RelayRules *rules, const RelayRead *read)
+{
+	const char *names[MAX_PASSED_OVER];
+	int			n = 0;
+
+	for (int t = 0; rules->any_backlog && t < rules->ntopics && n < MAX_PASSED_OVER; t++)
+		if (rules->topic[t].deferred.backlog && rules->topic[t].backlog != read->backlog)
+			names[n++] = rules->topic[t].name;
+	array_begin(&reader.passed_over, TYPE_TEXT, n);
+	for (int i = 0; i < n; i++)
+		array_add(&reader.passed_over, names[i], (int) strlen(names[i]));
+	return DB_ARRAY(reader.passed_over);
+}
+
 /* The result stays valid while values are fetched. */
 static PGresult *
-fetch_batch(const RelayRead *read, int64_t limit)
+fetch_batch(const RelayRules *rules, const RelayRead *read, int limit)
 {
 	int64_t		suspects = reader.suspects;
 	bool		without_values = read->probe || suspects > 0;
 	int64_t		share = without_values ? 0 : BATCH_BYTES / limit;
-	PGresult   *rows;
 
 	reader.suspects = limit;	/* stays if the statement raises an error */
-	rows = db_run(READ_ROWS, read->leaf,
-				  DB_WITH(DB_NUMBER(read->from), DB_NUMBER(read->upto), DB_NUMBER(limit), DB_NUMBER(share)));
-	reader.suspects = suspects;
+	db_queue(READ_ROWS, read->leaf,
+			 DB_WITH(DB_NUMBER(read->from), DB_NUMBER(read->upto), DB_NUMBER(limit), DB_NUMBER(share),
+					 list_passed_over(rules, read)));
 	db_keep();
-	return rows;
-}
-
-/* The next batch has twice the rows that this one could use, but no more than would fill half of BATCH_BYTES. */
-static void
-resize_batch(int64_t used, int64_t bytes, bool any_sent)
-{
-	int64_t		most = any_sent ? RELAY_READ_ROWS : RELAY_BACKLOG_ROWS;
-	int64_t		fitting = used * BATCH_BYTES / 2 / bytes;
-	int64_t		rows = Min(2 * used, most);
-
-	rows = Min(rows, fitting);
-	reader.batch_rows = Max(rows, BATCH_MIN_ROWS);
+	db_sync();
+	reader.suspects = suspects;
+	return db_kept();
 }
 
 bool
 relay_outbox_read(RelayReading *reading)
 {
-	const RelayRead *read = reading->read;
-	int64_t		limit = Min(reader.batch_rows, read->limit);
-	PGresult   *rows = fetch_batch(read, limit);
-	int64_t		bytes = 1;		/* not 0: it is a divisor */
+	const RelayRules *rules = &reading->w->rules;
+	int			limit = batch_rows(rules, reading->read);
+	PGresult   *rows = fetch_batch(rules, reading->read, limit);
+	int64_t		bytes = 0;
 	int			used = 0;
 
 	reading->now = relay_now_usec();	/* the round trip does not count towards READ_USEC */
@@ -212,12 +215,12 @@ relay_outbox_read(RelayReading *reading)
 	{
 		bytes += read_row(reading, rows, used);
 		used++;
+		if (reading->sent >= batch_most_sent(rules))
+			reading->stopped = true;
 	}
 	reader.suspects = Max(reader.suspects - used, 0);
-
-	/* a read that ran out of rows says nothing about the right size */
-	if (!read->probe && (reading->stopped || used == limit))
-		resize_batch(used, bytes, reading->sent > 0);
+	if (!reading->read->probe && used > 0)
+		batch_learn(reading, limit, used, bytes);
 	return PQntuples(rows) < limit;
 }
 

@@ -28,6 +28,24 @@ silence_await_socket(const PGconn *connection, short events, int ms)
 	return poll(&socket, 1, ms) > 0;
 }
 
+/* Like silence_await_socket.  Meanwhile the Kafka program gets the records for which its socket had no room. */
+static bool
+await_slice(const PGconn *connection, short events)
+{
+	struct pollfd sockets[2] = {
+		{.fd = PQsocket(connection), .events = events},
+		{.fd = wire_pending(&relay_program.output) > 0 ? relay_program.socket : -1, .events = POLLOUT}
+	};
+
+	if (poll(sockets, lengthof(sockets), SLICE_MS) <= 0)
+		return false;
+	if (sockets[1].revents == POLLOUT)
+		relay_program_send();
+	else if (sockets[1].revents != 0)	/* the program is gone, which the loop will hear */
+		return silence_await_socket(connection, events, SLICE_MS);
+	return sockets[0].revents != 0;
+}
+
 /*
  * Sends and receives until PQgetResult would not block, which includes a connection that has failed.  False: nothing
  * has moved for usec.
@@ -43,7 +61,7 @@ await_result(PGconn *connection, int64_t usec)
 
 		if (!PQisBusy(connection) || PQstatus(connection) != CONNECTION_OK)
 			return true;
-		if (silence_await_socket(connection, unsent > 0 ? POLLIN | POLLOUT : POLLIN, SLICE_MS))
+		if (await_slice(connection, unsent > 0 ? POLLIN | POLLOUT : POLLIN))
 			moved_at = relay_now_usec();
 		else if (relay_now_usec() - moved_at >= usec)
 			return false;

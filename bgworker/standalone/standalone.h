@@ -90,8 +90,12 @@ extern void db_queue(const char *sql, int leaf, int n, const RelayBytes *paramet
 extern PGresult *db_sync(void);
 extern PGresult *db_run(const char *sql, int leaf, int n, const RelayBytes *parameters);
 extern void db_keep(void);
+extern PGresult *db_kept(void);
 extern void db_begin(bool one_snapshot);
 extern PGresult *db_commit(void);
+extern void db_commit_unawaited(void);
+extern void db_await_commit(void);
+extern bool db_lock_leaf(int leaf, bool wait);
 extern bool db_warned(void);
 extern void db_note_vital(const RelayDbError *error, int64_t *failing_since);
 
@@ -128,13 +132,8 @@ enum
 	TYPE_INT8 = 20,
 	TYPE_INT4 = 23,
 	TYPE_TEXT = 25,
-	TYPE_TID = 27,
 	TYPE_UUID = 2950
 };
-
-/* a tid in binary format is a block number, and then an offset */
-#define TID_BYTES			6
-#define TID_OFFSET_BITS		16
 
 extern void array_begin(DbArray *array, Oid type, int n);
 extern void array_add(DbArray *array, const void *bytes, int len);
@@ -168,7 +167,18 @@ typedef struct RelayCommits
 extern RelayCommits commits;
 
 extern void commits_begin(RelayWorker *w, int32_t holder, const char *seen, int64_t oldest);
-extern void commits_poll(RelayWorker *w, bool in_transaction);
+extern void commits_poll(RelayWorker *w);
+
+/* ---- standalone/batch.c ---- */
+
+/* the bytes of all values that a read fetches at once */
+#define BATCH_BYTES			4000000
+
+struct RelayReading;
+
+extern int	batch_most_sent(const RelayRules *rules);
+extern int	batch_rows(const RelayRules *rules, const RelayRead *read);
+extern void batch_learn(const struct RelayReading *reading, int limit, int used, int64_t bytes);
 
 /* ---- standalone/report.c ---- */
 

@@ -112,7 +112,7 @@ AS $$
 DECLARE
 	why		CONSTANT text := coalesce(
 		idem.copy_reason(),
-		CASE WHEN (SELECT max(seq) FROM idem.outbox) > idem.last_seq() THEN 'sequence behind' END);
+		CASE WHEN (SELECT seq FROM idem.outbox ORDER BY seq DESC LIMIT 1) > idem.last_seq() THEN 'sequence behind' END);
 BEGIN
 	IF why IS NOT NULL THEN
 		INSERT INTO idem.paused (reason)

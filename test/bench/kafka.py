@@ -9,6 +9,7 @@ import os
 import signal
 import socket
 import subprocess
+import tempfile
 
 from confluent_kafka import Consumer, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
@@ -184,8 +185,7 @@ class Debezium:
         """database: host, port, user and name.  Reads a table that has the columns of
         Debezium's outbox, and writes to topic outbox.event.<aggregatetype>."""
         self.name = 'tuned' if tuned else 'default'
-        home = os.path.join(folder, f'debezium-{self.name}')
-        os.makedirs(home)
+        home = tempfile.mkdtemp(prefix=f'debezium-{self.name}-', dir=folder)
         self.slot = f'debezium_{self.name}'
         worker = {
             'bootstrap.servers': kafka.brokers,

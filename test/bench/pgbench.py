@@ -42,6 +42,7 @@ class Load:
         failed = re.search(r'^number of failed transactions: (\d+)', output, re.M)
         if self.process.returncode != 0 or not speed or not failed or failed[1] != '0':
             raise Failed(f'pgbench: {output}{errors}')
+        self.transactions = int(re.search(r'^number of transactions actually processed: (\d+)', output, re.M)[1])
         return float(speed[1])
 
     def stop(self):

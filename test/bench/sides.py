@@ -209,7 +209,7 @@ class Sides(Turns):
         result = bare('producer', self.kafka.brokers, topic or self.topic(), int(headers), rows, bytes, KEYS, in_flight)
         return Drain(rows, result['seconds'], result['cpu_usec_per_row'])
 
-    def start_debezium(self, tuned):
+    def start_debezium(self, tuned, port=LOGICAL['port']):
         if not self.logical:
             server = {'host': LOGICAL['host'], 'port': LOGICAL['port'], 'autocommit': True}
             with psycopg.connect(dbname='postgres', **server) as db:
@@ -219,7 +219,7 @@ class Sides(Turns):
             self.logical.execute('SET synchronous_commit = off')
         say(f'starting Debezium {"tuned" if tuned else "default"} ...')
         jars = [os.environ['BENCH_DEBEZIUM_JARS'], os.environ['BENCH_KAFKA_JARS']]
-        connector = Debezium(FOLDER, jars, self.kafka, LOGICAL, 'public.outbox', tuned)
+        connector = Debezium(FOLDER, jars, self.kafka, dict(LOGICAL, port=port), 'public.outbox', tuned)
 
         def streams():
             connector.java.check()

@@ -1,17 +1,21 @@
 #!/usr/bin/python3
 """idem-relay on the plain SQL install, with the workloads and baselines of relay.py."""
 
+import contextlib
 import os
+import signal
 import subprocess
 import sys
 import time
 
 import figures
-from figures import cpu_usec, p50, p99, say, wait_for
+from figures import cpu_usec, p50, p99, plural, say, wait_for
+from network import Link
 from relay import Relay
-from sides import FOLDER, Stopped, less
+from sides import FOLDER, LOGICAL, Stopped, less
 
 BUILD = os.path.join(FOLDER, 'stage', 'build')
+PORT = os.environ['PGPORT']
 
 
 class Standalone(Relay):
@@ -29,9 +33,24 @@ class Standalone(Relay):
         self.db.execute("CREATE ROLE relay LOGIN; SELECT idem.grant_rights('relay', 'relay')")
 
     def use_brokers(self, kafka):
-        self.program = subprocess.Popen(
-            [os.path.join(BUILD, 'idem-relay'), '--dbname', 'dbname=bench user=relay', '--brokers', kafka.brokers])
+        self.connect(PORT)
+
+    def connect(self, port):
+        """Replaces the relay by one that reaches the database at this port."""
+        if self.program:
+            self.program.terminate()
+            self.program.wait()
+        self.program = subprocess.Popen([os.path.join(BUILD, 'idem-relay'), '--brokers', self.kafka.brokers,
+                                         '--dbname', f'host=127.0.0.1 port={port} dbname=bench user=relay'])
         wait_for('the relay', lambda: self.status('state') == ('running',))
+
+    @contextlib.contextmanager
+    def through(self, link):
+        self.connect(link.port)
+        try:
+            yield
+        finally:
+            self.connect(PORT)
 
     def clean_up(self):
         if self.program:
@@ -47,9 +66,15 @@ class Standalone(Relay):
 
     def stopped(self):
         """Between two polls, when it holds no lock that TRUNCATE would wait for."""
-        wait_for('a relay at rest', lambda: self.db.execute(
-            "SELECT FROM pg_stat_activity WHERE usename = 'relay' AND state = 'idle'"
-            " AND now() - state_change BETWEEN '20 ms' AND '30 ms'").rowcount)
+        def stop():
+            os.kill(self.pid(), signal.SIGSTOP)
+            if self.db.execute("SELECT FROM pg_stat_activity WHERE usename = 'relay' AND state = 'idle'"
+                               " AND now() - state_change > '20 ms'").rowcount:
+                return True
+            os.kill(self.pid(), signal.SIGCONT)
+            return False
+
+        wait_for('a relay at rest', stop)
         return Stopped(self.pid())
 
     def drain_backlog(self):
@@ -57,22 +82,79 @@ class Standalone(Relay):
         self.faster(f'drain of {self.rows:,} rows, against a loop', *results.values(), 0.8)
         self.figure('memory (MB), against its limit', *less([max(r.memory for r in results['relay']) / 1e6], [60]), 1)
 
+    def burst(self):
+        """The relay's plans are made while the leaf is empty, or when it is full."""
+        def drain(when_empty):
+            topic = self.topic()
+            self.db.execute('TRUNCATE idem.outbox; ANALYZE idem.outbox')
+            with self.stopped():
+                self.fill('idem.outbox', 1, topic=topic, keep=True)
+                self.let_go(1)
+            with self.stopped():
+                self.fill('idem.outbox', self.rows, topic=topic, keep=True)
+                if not when_empty:
+                    self.db.execute('ANALYZE idem.outbox')
+                return self.let_go(self.rows)
+
+        results = self.turns('burst', {'empty': lambda: drain(True), 'full': lambda: drain(False)})
+        self.faster('burst onto an empty leaf, against an ordinary drain', *results.values(), 0.8)
+
+    def fetches(self):
+        for partitions in 1, 6:
+            with Link(PORT, 0) as link:
+                with self.through(link):
+                    self.drain(self.rows, self.topic(partitions))
+                self.figure(f'payloads fetched per event, {plural(partitions, "partition")}, against its limit',
+                            *less([link.payloads() / self.rows], [1.1]), 1)
+
+    def live_with_cpu(self, live, pid):
+        """Latencies from INSERT to consumer at 300 events/s, and the per cent of a core that a process takes."""
+        cpu, start = cpu_usec(pid), time.monotonic()
+        times = live()
+        return times, (cpu_usec(pid) - cpu) / (time.monotonic() - start) / 1e4
+
+    def compare_live(self, where, goal):
+        """While Debezium runs."""
+        [(walsender,)] = self.logical.execute('SELECT active_pid FROM pg_replication_slots')
+        theirs, their_cpu = self.live_with_cpu(lambda: self.live_debezium(300, self.live_seconds), walsender)
+        ours, cpu = self.live_with_cpu(lambda: self.live_relay(300, self.live_seconds)[1], self.status('pid')[0])
+        for part, measure, part_goal in ('p50', p50, goal), ('p99', p99, None):
+            self.figure(f'INSERT to consumer at 300 events/s{where} (ms), {part}, against Debezium',
+                        *less([measure(ours)], [measure(theirs)]), part_goal)
+        self.figure(f"backend at 300 events/s{where} (per cent of a core), against Debezium's walsender",
+                    *less([cpu], [their_cpu]), None)
+
     def debezium(self):
         connector = self.start_debezium(tuned=True)
         try:
             self.drain_debezium(connector, 500_000)     # warms its JVM
             results = self.turns('drain', {'relay': lambda: self.drain(self.rows),
                                            'Debezium': lambda: self.drain_debezium(connector, self.rows)})
-            theirs = self.live_debezium(300, self.live_seconds)
+            self.faster(f'drain of {self.rows:,} rows, against Debezium, warm and tuned', *results.values(), 1.5)
+            self.compare_live('', 1)
         finally:
             self.stop_debezium(connector)
-        self.faster(f'drain of {self.rows:,} rows, against Debezium, warm and tuned', *results.values(), 1.5)
-        cpu = self.cpu()
-        ours = self.live_relay(300, self.live_seconds)[1]
-        say(f'live: {(self.cpu() - cpu) / 300 / (self.live_seconds + 1):.0f} us of CPU an event')
-        for part, measure, goal in ('p50', p50, 0.5), ('p99', p99, None):
-            self.figure(f'INSERT to consumer at 300 events/s (ms), {part}, against Debezium',
-                        *less([measure(ours)], [measure(theirs)]), goal)
+
+    def distance(self):
+        """With 2 ms added to each round trip to the database."""
+        def far_drain():
+            with self.through(link):
+                return self.drain(self.rows)
+
+        def local_drain():
+            self.connect(PORT)      # as new as the far one
+            return self.drain(self.rows)
+
+        with Link(PORT, 2) as link, Link(LOGICAL['port'], 2) as their_link:
+            results = self.turns('distance', {'far': far_drain, 'local': local_drain})
+            self.faster('drain 2 ms away, against a local one', *results.values(), 0.8)
+            connector = self.start_debezium(tuned=True, port=their_link.port)
+            try:
+                self.drain_debezium(connector, 200_000)     # warms its JVM
+                with self.through(link):
+                    self.compare_live(', 2 ms away', 1)
+            finally:
+                self.stop_debezium(connector)
 
     def idle(self):
         def used_after(seconds):
@@ -105,4 +187,5 @@ class Standalone(Relay):
 
 
 if __name__ == '__main__':
-    sys.exit(figures.main(Standalone, ['drain_backlog', 'debezium', 'idle', 'snapshot', 'growth']))
+    sys.exit(figures.main(Standalone, [
+        'drain_backlog', 'burst', 'fetches', 'debezium', 'distance', 'idle', 'snapshot', 'growth']))

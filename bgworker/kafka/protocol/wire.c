@@ -13,7 +13,7 @@
 #include "wire.h"
 
 #define HEAD_BYTES		(2 * sizeof(int32_t))
-#define RECEIVE_BYTES	(128 * 1024)
+#define RECEIVE_BYTES	(256 * 1024)
 
 /* a larger buffer is freed when it is empty */
 #define KEPT_BYTES		(2 * 1024 * 1024)

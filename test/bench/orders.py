@@ -1,0 +1,174 @@
+#!/usr/bin/python3
+"""The README's order at full load, until its event is in Kafka: by hand with Debezium, and with both forms of idem."""
+
+import os
+import statistics
+import subprocess
+import sys
+import time
+from dataclasses import dataclass
+
+import figures
+from figures import Failed, cpu_usec, family, psql, say, wait_for
+from kafka import Progress
+from pgbench import Load
+from sides import DEBEZIUM_PREFIX, FOLDER, LOGICAL, Sides, less, more, script
+
+BUILD = os.path.join(FOLDER, 'stage', 'build')
+CLIENTS = 4
+
+SHOP = """
+    CREATE ROLE shop LOGIN;
+    CREATE TABLE orders (order_id uuid PRIMARY KEY, customer_id bigint NOT NULL, details jsonb NOT NULL);
+    GRANT INSERT ON orders TO shop;"""
+
+# pgbench has only numbers as variables, so on all sides the server makes the key and the body of them.
+REQUEST = r"""
+\set n random(1, 9000000000000000000)
+\set customer random(1, 10000)
+BEGIN;
+"""
+KEY = 'md5(:n)::uuid::text'
+BODY = """format('{"item": "tea", "price": 4.90, "table": %s}', :customer::text)"""
+BUSINESS = f'INSERT INTO orders (order_id, customer_id, details) VALUES (:id, :customer, {BODY}::jsonb);'
+
+WITH_IDEM = REQUEST + rf"""
+SELECT outcome, run, attempt, resource_id AS id
+FROM idem_try_insert(:customer::text, {KEY}, idem_hash({BODY}), 'order') \gset
+{BUSINESS}
+SELECT outbox_emit('TOPIC', key => :id::text, event_type => 'order-placed',
+    payload => jsonb_build_object('order', :id::text));
+SELECT status, headers, body
+FROM idem_complete(:customer::text, {KEY}, :attempt, 201, jsonb_build_object('order', :id::text));
+COMMIT;
+"""
+
+BY_HAND = REQUEST + rf"""
+INSERT INTO request (principal_id, idempotency_key, request_hash)
+VALUES (:customer::text, {KEY}, sha256(convert_to({BODY}::jsonb::text, 'UTF8')))
+ON CONFLICT DO NOTHING RETURNING resource_id AS id \gset
+{BUSINESS}
+INSERT INTO outbox (aggregatetype, aggregateid, type, payload)
+VALUES ('TOPIC', :id::text, 'order-placed', jsonb_build_object('order', :id::text));
+UPDATE request SET status = 201, body = convert_to(jsonb_build_object('order', :id::text)::text, 'UTF8')
+WHERE principal_id = :customer::text AND idempotency_key = {KEY} RETURNING status, body;
+COMMIT;
+"""
+
+
+@dataclass
+class Shop:
+    """One side: a server, and how orders are placed on it."""
+
+    name: str
+    home: str
+    database: str
+    script: str
+    topic_prefix: str = ''
+
+    def number(self, sql: str) -> float:
+        return float(psql(self.database, sql))
+
+    def server_cpu(self) -> float:
+        """Microseconds of all its processes, also of those that have ended, and of the extension's Kafka program."""
+        with open(os.path.join(self.home, 'data', 'postmaster.pid')) as file:
+            postmaster = int(file.readline())
+        wait_for('the end of the sessions', lambda: self.number(
+            "SELECT count(*) FROM pg_stat_activity WHERE usename = 'shop'") == 0)
+        with open(f'/proc/{postmaster}/stat') as file:
+            ended = sum(map(int, file.read().rsplit(')', 1)[1].split()[13:15]))     # cutime and cstime
+        used = ended * 1e6 / os.sysconf('SC_CLK_TCK')
+        for child in family(postmaster)[1:]:
+            try:
+                used += cpu_usec(child)
+            except OSError:
+                say(f'process {child} has just ended, and is not counted')
+        return used
+
+
+@dataclass
+class Round:
+    speed: float    # orders a second, until the last event is in Kafka
+    cpu: float      # microseconds an order
+    wal: float      # bytes an order
+    lag: float      # milliseconds from the end of the load until Kafka has all events
+
+
+class Orders(Sides):
+    def __init__(self, quick: bool) -> None:
+        super().__init__(quick)
+        self.rounds, self.seconds = (1, 10) if quick else (3, 60)
+
+    def place(self, shop: Shop, seconds: int) -> Round:
+        topic = self.topic(prefix=shop.topic_prefix)
+        progress = Progress(self.kafka, topic)
+        psql(shop.database, 'TRUNCATE orders; CHECKPOINT')
+        position = "SELECT pg_current_wal_insert_lsn() - '0/0'"
+        cpu, wal = shop.server_cpu(), shop.number(position)
+
+        start = time.monotonic()
+        load = Load(shop.database, [shop.script.replace('TOPIC', topic.removeprefix(shop.topic_prefix))],
+                    CLIENTS, seconds=seconds)
+        load.finish()
+        placed_at = time.monotonic()
+        wait_for('the events', lambda: progress.records() >= load.transactions)
+        end = time.monotonic()
+
+        orders = shop.number('SELECT count(*) FROM orders')
+        if progress.records() != orders:
+            raise Failed(f'{shop.name}: {progress.records()} events of {orders} orders')
+        progress.close()
+        result = Round(orders / (end - start), (shop.server_cpu() - cpu) / orders,
+                       (shop.number(position) - wal) / orders, (end - placed_at) * 1000)
+        say(f'{shop.name}, {seconds} s: {result}')
+        return result
+
+    def open_shops(self) -> tuple[Shop, Shop, Shop]:
+        hand = Shop('by hand', f'{FOLDER}/logical', f'host=127.0.0.1 port={LOGICAL["port"]} dbname=bench', BY_HAND,
+                    DEBEZIUM_PREFIX)
+        extension = Shop('extension', FOLDER, 'dbname=bench', WITH_IDEM)
+        plain = Shop('plain install', f'{FOLDER}/plain', f"host='{FOLDER}/plain' dbname=postgres", WITH_IDEM)
+        psql(hand.database, SHOP + script('orders.sql'))
+        psql(plain.database, '', '-f', os.path.join(BUILD, 'idem-plain.sql'))
+        psql(plain.database, "CREATE ROLE relay LOGIN; SELECT idem.grant_rights('relay', 'relay')")
+        for shop in extension, plain:
+            psql(shop.database, SHOP + "SELECT idem.grant_rights('application', 'shop')")
+        return hand, extension, plain
+
+    def compare_shops(self, hand: Shop, extension: Shop, plain: Shop) -> None:
+        shops = [hand, extension, plain]
+        rounds: dict[str, list[Round]] = {shop.name: [] for shop in shops}
+        for shop in shops:
+            self.place(shop, 5)     # warms up
+        for number in range(self.rounds):
+            for shop in shops[number:] + shops[:number]:
+                rounds[shop.name].append(self.place(shop, self.seconds))
+
+        theirs = rounds[hand.name]
+        for shop, goal in (extension, 1), (plain, 0.7):
+            ours = rounds[shop.name]
+            speed, baseline, _ = more([r.speed for r in ours], [r.speed for r in theirs])
+            self.figure(f'{shop.name}: orders a second', speed, baseline,
+                        statistics.median(a.speed / b.speed for a, b in zip(ours, theirs, strict=True)), goal)
+            for field, what in ('cpu', 'server CPU an order (µs)'), ('wal', 'WAL an order (bytes)'), ('lag', 'lag (ms)'):
+                self.figure(f'{shop.name}: {what}',
+                            *less([getattr(r, field) for r in ours], [getattr(r, field) for r in theirs]), None)
+
+    def orders(self) -> None:
+        connector = self.start_debezium(tuned=True)
+        try:
+            self.drain_debezium(connector, 500_000)     # warms its JVM
+            hand, extension, plain = self.open_shops()
+            assert self.kafka
+            with subprocess.Popen([os.path.join(BUILD, 'idem-relay'), '--brokers', self.kafka.brokers,
+                                   '--dbname', f'{plain.database} user=relay']) as relay:
+                try:
+                    self.compare_shops(hand, extension, plain)
+                finally:
+                    relay.terminate()
+        finally:
+            self.stop_debezium(connector)
+
+
+if __name__ == '__main__':
+    sys.exit(figures.main(Orders, ['orders']))
