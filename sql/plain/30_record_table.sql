@@ -102,31 +102,32 @@ END
 $$;
 COMMENT ON FUNCTION idem.next_attempt(bigint) IS 'internal: an attempt number that was never given before';
 
+-- A row is selected as one value, because the executor would set up each of its columns for each call.
 CREATE OR REPLACE FUNCTION idem.record_read(principal text, key text, OUT r idem.idempotency)
 	LANGUAGE plpgsql VOLATILE SET enable_seqscan = off
 AS $$
 BEGIN
-	SELECT * INTO r FROM idem.idempotency WHERE principal_id = principal AND idempotency_key = key;
+	r := stored FROM idem.idempotency AS stored WHERE principal_id = principal AND idempotency_key = key;
 END
 $$;
-COMMENT ON FUNCTION idem.record_read(text, text) IS 'internal: a record; all columns are NULL if there is none';
+COMMENT ON FUNCTION idem.record_read(text, text) IS 'internal: a record; NULL if there is none';
 
 CREATE OR REPLACE FUNCTION idem.record_lock(principal text, key text, wait boolean, OUT r idem.idempotency)
 	LANGUAGE plpgsql VOLATILE SET enable_seqscan = off
 AS $$
 BEGIN
 	IF wait THEN
-		SELECT * INTO r
-		FROM idem.idempotency
+		r := stored
+		FROM idem.idempotency AS stored
 		WHERE principal_id = principal AND idempotency_key = key
 		FOR NO KEY UPDATE;
 	ELSE
-		SELECT * INTO r
-		FROM idem.idempotency
+		r := stored
+		FROM idem.idempotency AS stored
 		WHERE principal_id = principal AND idempotency_key = key
 		FOR NO KEY UPDATE SKIP LOCKED;
 	END IF;
-	IF FOUND AND r.claim_xid IS DISTINCT FROM pg_current_xact_id_if_assigned() THEN
+	IF r.state IS NOT NULL AND r.claim_xid IS DISTINCT FROM pg_current_xact_id_if_assigned() THEN
 		PERFORM pg_try_advisory_xact_lock_shared(idem.lock_key('record', principal, key));	-- see record_lock_new
 	END IF;
 END
