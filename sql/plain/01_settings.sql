@@ -4,7 +4,7 @@
 -- They are in a table: without the library every session could SET them, and only a superuser could store them.
 --
 
--- For each name: default, kind, lowest and highest value.
+-- For each name: default, kind, lowest and highest value.  A default is used as it stands, so it must not be in days.
 CREATE OR REPLACE FUNCTION idem.setting_definitions() RETURNS jsonb
 	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
 	RETURN jsonb '{

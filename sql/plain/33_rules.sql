@@ -2,18 +2,10 @@
 -- The rules that claims, owners and operators share, as in src/record/record_rules.c.  They write nothing.
 --
 
+-- No setting is in days, whose length would depend on the time zone: see setting_value.
 CREATE OR REPLACE FUNCTION idem.duration(setting text) RETURNS interval
-	LANGUAGE plpgsql STABLE PARALLEL SAFE
-AS $$
-DECLARE
-	value	CONSTANT interval := coalesce(nullif(idem.setting(setting), '-1'), '366000 days');
-BEGIN
-	IF date_trunc('day', value) = '0' THEN
-		RETURN value;
-	END IF;
-	RETURN idem.in_hours(value);
-END
-$$;
+	LANGUAGE SQL STABLE PARALLEL SAFE
+	RETURN coalesce(nullif(idem.setting(setting), '-1'), '8784000 h')::interval;
 COMMENT ON FUNCTION idem.duration(text) IS 'internal: a setting as a length of time; for ever is 1,000 years';
 
 CREATE OR REPLACE FUNCTION idem.is_mine(xid xid8) RETURNS boolean
