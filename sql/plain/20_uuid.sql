@@ -3,12 +3,12 @@
 --
 
 -- PARALLEL UNSAFE: volatile PL/pgSQL fails in a parallel CREATE TABLE AS, even in the leader.
-CREATE OR REPLACE FUNCTION @extschema@.idem_uuid7() RETURNS uuid
-	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+CREATE OR REPLACE FUNCTION idem.uuid7() RETURNS uuid
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE
 AS $$
 DECLARE
 	made_at	CONSTANT timestamptz := clock_timestamp();
-	usec	CONSTANT bigint := extract(epoch FROM made_at) * 1000000;
+	usec	CONSTANT bigint := (date_part('epoch', made_at) * 1000000)::bigint;	-- exact until 2106
 BEGIN
 	-- The session's next id must get a later microsecond.
 	WHILE clock_timestamp() = made_at LOOP
@@ -18,6 +18,15 @@ BEGIN
 		int8send((usec / 1000 << 16) + (7 << 12) + usec % 1000 * 4096 / 1000)
 			|| substr(uuid_send(gen_random_uuid()), 9),
 		'hex')::uuid;
+END
+$$;
+COMMENT ON FUNCTION idem.uuid7() IS 'internal: a new version 7 UUID';
+
+CREATE OR REPLACE FUNCTION @extschema@.idem_uuid7() RETURNS uuid
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	RETURN idem.uuid7();
 END
 $$;
 

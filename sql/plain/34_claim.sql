@@ -74,7 +74,7 @@ BEGIN
 		r.operation := terms.operation;
 		r.context := terms.context;
 		r.retention := terms.retention;
-		r.resource_id := @extschema@.idem_uuid7();
+		r.resource_id := idem.uuid7();
 		r.created_at := terms.now;
 		r.state := 'IN_PROGRESS';
 		r.tries := 0;

@@ -21,13 +21,18 @@ BEGIN
 END
 $$;
 
-CREATE OR REPLACE FUNCTION idem.kafka_topic_valid(topic text) RETURNS boolean
-	LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL SAFE SET search_path = pg_catalog, pg_temp
-AS $$
-BEGIN
+CREATE OR REPLACE FUNCTION idem.is_topic(topic text) RETURNS boolean
+	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
 	RETURN octet_length(topic) <= 249
 		AND topic COLLATE "C" NOT IN ('', '.', '..')
 		AND topic COLLATE "C" !~ '[^-a-zA-Z0-9._]';
+COMMENT ON FUNCTION idem.is_topic(text) IS 'internal: whether Kafka allows this name for a topic';
+
+CREATE OR REPLACE FUNCTION idem.kafka_topic_valid(topic text) RETURNS boolean
+	LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL SAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	RETURN idem.is_topic(topic);
 END
 $$;
 
@@ -137,7 +142,7 @@ DECLARE
 	beside	CONSTANT bigint :=
 		octet_length(concat(key, event_type, aggregate_type, aggregate_id)) + idem.jsonb_bytes(headers);
 BEGIN
-	IF NOT idem.kafka_topic_valid(topic) THEN
+	IF NOT idem.is_topic(topic) THEN
 		RAISE '"%" is not a valid name for a Kafka topic', topic
 			USING ERRCODE = code,
 				COLUMN = 'topic',

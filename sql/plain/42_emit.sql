@@ -37,12 +37,13 @@ $$;
 COMMENT ON FUNCTION idem.take_once_key(text, uuid, bytea[])
 	IS 'internal: takes a once_key, or returns the id of the event that has it';
 
+-- sql/plain/build makes this function internal.  Its public overload has the owner's rights and pins search_path.
 CREATE OR REPLACE FUNCTION @extschema@.outbox_emit(topic text, key text, event_type text, payload jsonb,
 	headers jsonb DEFAULT NULL, once_key text DEFAULT NULL,
 	aggregate_type text DEFAULT NULL, aggregate_id text DEFAULT NULL,
 	payload_bytes bytea DEFAULT NULL, ordered boolean DEFAULT false)
 	RETURNS uuid
-	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE
 AS $$
 DECLARE
 	-- Headers that are too large are not converted: idem.check_event refuses them.
@@ -52,7 +53,7 @@ DECLARE
 	END;
 	checked		CONSTANT boolean := idem.check_event('22023', idem.require_arg(topic, 'topic'), key,
 					event_type, aggregate_type, aggregate_id, payload, payload_bytes, pairs);
-	id			CONSTANT uuid := @extschema@.idem_uuid7();
+	id			CONSTANT uuid := idem.uuid7();
 	earlier_id	uuid;
 BEGIN
 	IF idem.require_arg(ordered, 'ordered') AND key IS NULL THEN
@@ -71,9 +72,9 @@ BEGIN
 	IF ordered THEN
 		PERFORM pg_advisory_xact_lock(idem.lock_key('order', topic, key));
 	END IF;
-	INSERT INTO idem.outbox (event_id, topic, partition_key, event_type, payload, headers,
+	INSERT INTO idem.outbox (seq, event_id, topic, partition_key, event_type, payload, headers,
 		aggregate_type, aggregate_id, payload_bytes)
-	VALUES (id, topic, key, event_type, payload, pairs,
+	VALUES (nextval('idem.outbox_seq'), id, topic, key, event_type, payload, pairs,
 		aggregate_type, aggregate_id, payload_bytes);
 	RETURN id;
 END
