@@ -98,7 +98,6 @@ DECLARE
 	prefix		text := '';
 	kind		text;
 	name		text;
-	child		jsonb;
 	number		numeric;
 	pieces		text[];
 BEGIN
@@ -117,25 +116,23 @@ BEGIN
 		ELSIF depth >= 1000 THEN
 			PERFORM idem.refuse_depth();
 		ELSE
+			item := item #> '{}';		-- detoasts it once
 			depth := depth + 1;
 			top := top + 1;
 			items[top] := NULL;
 			IF kind = 'object' THEN
 				prefix := prefix || '{';
 				prefixes[top] := '}';
-				FOR name, child IN
-					SELECT key, value
-					FROM jsonb_each(item)
-					ORDER BY idem.utf16_order(key) COLLATE "C" DESC
+				FOREACH name IN ARRAY ARRAY(
+					SELECT key FROM jsonb_object_keys(item) AS key ORDER BY idem.utf16_order(key) COLLATE "C" DESC)
 				LOOP
 					top := top + 1;
 					prefixes[top] := ',' || to_json(name)::text || ':';
-					items[top] := child;
+					items[top] := item -> name;
 				END LOOP;
 			ELSE
 				prefix := prefix || '[';
 				prefixes[top] := ']';
-				item := item #> '{}';		-- detoasts it once
 				FOR place IN REVERSE jsonb_array_length(item) - 1 .. 0 LOOP
 					top := top + 1;
 					prefixes[top] := ',';
