@@ -17,6 +17,7 @@
 
 #include "catalog/namespace.h"
 #include "storage/lmgr.h"
+#include "utils/guc.h"
 #include "utils/inval.h"
 #include "utils/lsyscache.h"
 
@@ -156,4 +157,21 @@ idem_prepare(SPIPlanPtr *plan, IdemRelation which, const char *sql, int nargs, O
 		elog(ERROR, "could not prepare a statement: %s", SPI_result_code_string(SPI_result));
 	SPI_keepplan(prepared);
 	*plan = prepared;
+}
+
+/*
+ * Has statements find and order their rows by an index, whatever the statistics say: a plan that is
+ * made for an empty table stays while the table grows.  A statement is planned when it runs, so this
+ * has to last until it has run.  Gives the level to end it by, with AtEOXact_GUC; an error ends it by itself.
+ */
+int
+idem_pin_plans(void)
+{
+	/* jit: a plan that can't avoid the other two looks expensive enough to compile */
+	static const char *const turned_off[] = {"enable_seqscan", "enable_sort", "jit"};
+	int			guc_level = NewGUCNestLevel();
+
+	for (size_t i = 0; i < lengthof(turned_off); i++)
+		(void) set_config_option(turned_off[i], "off", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
+	return guc_level;
 }

@@ -13,6 +13,7 @@
 #include "miscadmin.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
+#include "utils/guc.h"
 #include "utils/snapmgr.h"
 
 #include "common/compat.h"
@@ -191,6 +192,8 @@ check_forgotten(text *consumer, const pg_uuid_t *event_id)
 	Oid			types[3] = {TEXTOID, INT2OID, UUIDOID};
 	Datum		values[3] = {PointerGetDatum(consumer), Int16GetDatum(slot_of(event_id)), UUIDPGetDatum(event_id)};
 	int64		day;
+	int			guc_level;
+	bool		forgotten;
 
 	if (!idem_uuid7_day(event_id, &day) || !idem_day_forgotten(day))
 		return;
@@ -201,9 +204,12 @@ check_forgotten(text *consumer, const pg_uuid_t *event_id)
 				 "SELECT FROM idem.inbox_forgotten WHERE consumer OPERATOR(pg_catalog.=) $1"
 				 " AND slot OPERATOR(pg_catalog.=) $2 AND first_id OPERATOR(pg_catalog.<=) $3"
 				 " AND last_id OPERATOR(pg_catalog.>=) $3", 3, types);
+	guc_level = idem_pin_plans();
 	if (SPI_execute_snapshot(plan, values, NULL, GetLatestSnapshot(), InvalidSnapshot, true, false, 1) != SPI_OK_SELECT)
 		elog(ERROR, "could not read what the inbox has forgotten");
-	if (SPI_processed > 0 && !is_taken(consumer, event_id))
+	forgotten = SPI_processed > 0 && !is_taken(consumer, event_id);
+	AtEOXact_GUC(true, guc_level);
+	if (forgotten)
 		ereport(ERROR,
 				(errcode(ERRCODE_IDEM_EVENT_TOO_OLD),
 				 errmsg("event %s is too old to know whether consumer \"%s\" has applied it",

@@ -16,6 +16,7 @@
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "utils/builtins.h"
+#include "utils/guc.h"
 #include "utils/jsonb.h"
 #include "utils/rls.h"
 #include "utils/timestamp.h"
@@ -378,6 +379,7 @@ take_once_key(text *once_key, bytea *digest, pg_uuid_t *event_id)
 	Datum		values[5];
 	bytea	   *first;
 	bool		isnull;
+	int			guc_level;
 
 	idem_prepare(&take, IDEM_OUTBOX_ONCE,
 				 "INSERT INTO idem.outbox_once AS o (once_key, event_id, digest, expires_at)"
@@ -399,8 +401,10 @@ take_once_key(text *once_key, bytea *digest, pg_uuid_t *event_id)
 	if (SPI_processed == 1)
 		return true;
 
+	guc_level = idem_pin_plans();
 	if (SPI_execute_plan(look, values, NULL, false, 0) != SPI_OK_SELECT || SPI_processed != 1)
 		elog(ERROR, "could not read the first event of a once_key");
+	AtEOXact_GUC(true, guc_level);
 	*event_id = *DatumGetUUIDP(SPI_getbinval(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 1, &isnull));
 	first = DatumGetByteaPP(SPI_getbinval(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 2, &isnull));
 	if (VARSIZE_ANY_EXHDR(first) != VARSIZE_ANY_EXHDR(digest) ||

@@ -78,11 +78,13 @@ record_run(SPIPlanPtr *plan, const char *sql, int nargs, Oid *types, Datum *valu
 {
 	RecordRights rights;
 	int			guc_level = record_path_pin();
+	int			plans_level = idem_pin_plans();
 	int			rc;
 
 	record_rights_take(&rights, owner_of_records());
 	idem_prepare(plan, IDEM_IDEMPOTENCY, sql, nargs, types);
 	rc = SPI_execute_plan(*plan, values, nulls, false, 0);
+	AtEOXact_GUC(true, plans_level);
 	AtEOXact_GUC(true, guc_level);
 	record_rights_give_back(&rights);
 	if (rc != expected)

@@ -15,6 +15,7 @@
 #include "executor/spi.h"
 #include "storage/bufmgr.h"
 #include "storage/itemptr.h"
+#include "utils/guc.h"
 #include "utils/rel.h"
 
 #include "common/compat.h"
@@ -61,9 +62,14 @@
 	" UNION ALL SELECT consumer, first_id FROM known" \
 	" UNION ALL SELECT consumer, last_id FROM known) AS i (consumer, id) GROUP BY consumer)"
 
-/* An open letter keeps its id: if it is requeued, the inbox has to know whether the event was applied. */
+/*
+ * An open letter keeps its id: if it is requeued, the inbox has to know whether the event was applied.
+ * Each id is looked up by the primary key: OFFSET 0 prevents a join, and a test of settled_at would let
+ * the planner choose the index of all open letters.
+ */
 #define NO_OPEN_LETTER \
-	"NOT EXISTS (SELECT FROM idem.dead_letter AS l WHERE l.consumer = t.consumer AND l.event_id = t.event_id AND l.settled_at IS NULL) AND "
+	"NOT EXISTS (SELECT FROM idem.dead_letter AS l WHERE l.consumer = t.consumer AND l.event_id = t.event_id" \
+	" AND l.state IN ('dead', 'requeued') OFFSET 0) AND "
 
 /* the work on a table */
 typedef struct Pages
@@ -120,6 +126,7 @@ delete_from_pages(void *arg)
 	Oid			types[4] = {UUIDOID, TIDOID, TIDOID, TIMESTAMPTZOID};
 	Datum		values[4] = {UUIDPGetDatum(&not_noted), PointerGetDatum(&from), PointerGetDatum(&upto), TimestampTzGetDatum(pages->before)};
 	RecordRights rights;
+	int			guc_level = idem_pin_plans();
 
 	first_not_noted(pages->slot, &not_noted);
 	ItemPointerSet(&from, pages->next, 0);
@@ -130,6 +137,7 @@ delete_from_pages(void *arg)
 	if (SPI_execute_with_args(pages->sql, 4, types, values, NULL, false, 0) != SPI_OK_DELETE)
 		elog(ERROR, "unexpected result of a statement of the sweep");
 	*pages->deleted += SPI_processed;
+	AtEOXact_GUC(true, guc_level);
 	record_rights_give_back(&rights);
 	table_close(rel, NoLock);
 	return pages->next < end;
