@@ -153,6 +153,7 @@ CREATE OR REPLACE FUNCTION @extschema@.inbox_fail(
 	OUT dead boolean,
 	OUT retry_after interval)
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+	SET enable_seqscan = off SET jit = off
 AS $$
 #variable_conflict use_variable
 DECLARE
@@ -254,6 +255,7 @@ COMMENT ON FUNCTION @extschema@.inbox_fail(text, text, integer, bigint, text, by
 CREATE OR REPLACE FUNCTION @extschema@.inbox_take(consumer text)
 	RETURNS TABLE (topic text, kafka_partition integer, kafka_offset bigint, event_id bytea, key bytea, value bytea, headers bytea[])
 	LANGUAGE SQL VOLATILE PARALLEL UNSAFE ROWS 1 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+	SET enable_seqscan = off SET enable_sort = off SET jit = off
 BEGIN ATOMIC
 	SELECT idem.require('consumer', consumer <> '', 'Give the same name as to inbox_apply.');
 	-- now(): by it, inbox_apply knows the letter of this transaction
@@ -265,11 +267,12 @@ BEGIN ATOMIC
 				SELECT FROM idem.inbox_attempt AS a WHERE a.consumer = n.consumer AND a.event_id = n.event_id AND a.retry_at > clock_timestamp())
 			-- A letter that another instance has taken is requeued until that one commits.  OFFSET 0 keeps this a lookup
 			-- for each letter: right after a requeue, the statistics know of none, and a join would compare all pairs.
+			-- ORDER BY makes it a lookup in dead_letter_requeued.
 			AND NOT EXISTS (
 				SELECT FROM idem.dead_letter AS earlier
 				WHERE earlier.consumer = n.consumer AND earlier.topic = n.topic AND earlier.kafka_partition = n.kafka_partition
 					AND sha256(earlier.key) = sha256(n.key) AND earlier.kafka_offset < n.kafka_offset AND earlier.state = 'requeued'
-				OFFSET 0)
+				ORDER BY earlier.kafka_offset OFFSET 0)
 		ORDER BY n.topic, n.kafka_partition, n.kafka_offset LIMIT 1 FOR UPDATE SKIP LOCKED)
 	RETURNING l.topic, l.kafka_partition, l.kafka_offset, convert_to(l.event_id::text, 'UTF8'), l.key, l.value, l.headers;
 END;

@@ -8,12 +8,15 @@ CREATE OR REPLACE FUNCTION idem.change_letters(
 	verdict text, consumer text, event_id uuid, topic text, reason text, evidence jsonb, dry_run boolean, expected bigint)
 	RETURNS bigint
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+	SET enable_seqscan = off SET enable_sort = off SET jit = off
 AS $$
 #variable_conflict use_variable
 DECLARE
 	requeues	CONSTANT boolean := verdict = 'requeued';
 	has_evidence CONSTANT boolean := coalesce(evidence NOT IN ('null', '{}', '[]', '""'), false);
 	ids			uuid[];
+	id			uuid;
+	changed		uuid[] := '{}';
 	left_out	text;
 BEGIN
 	PERFORM idem.require('consumer', consumer <> '', 'Give the name of the consumer, as in idem.dead_letter.'),
@@ -27,9 +30,12 @@ BEGIN
 			WHEN l.maybe_applied AND NOT has_evidence AND NOT idem.inbox_has(l.consumer, l.event_id) THEN
 				'The inbox no longer knows whether an old event was applied: if its effect is missing, say how you know in evidence.'
 			END
-		FROM idem.dead_letter AS l
-		WHERE l.consumer = consumer AND l.settled_at IS NULL AND l.state <> verdict
-			AND (event_id IS NULL OR l.event_id = event_id) AND (topic IS NULL OR l.topic = topic)) AS c (id, obstacle);
+		-- One letter by the primary key, or all by dead_letter_open: OFFSET 0 and ORDER BY leave the planner no other index.
+		FROM (
+			(SELECT * FROM idem.dead_letter AS d WHERE d.consumer = consumer AND d.event_id = event_id OFFSET 0)
+			UNION ALL
+			(SELECT * FROM idem.dead_letter AS d WHERE event_id IS NULL AND d.consumer = consumer AND d.settled_at IS NULL ORDER BY d.state)) AS l
+		WHERE l.settled_at IS NULL AND l.state <> verdict AND (topic IS NULL OR l.topic = topic)) AS c (id, obstacle);
 
 	IF left_out IS NOT NULL AND ids = '{}' AND dry_run IS NOT TRUE THEN
 		RAISE EXCEPTION 'none of these letters can be requeued' USING ERRCODE = 'ID002', HINT = left_out;
@@ -45,15 +51,18 @@ BEGIN
 	PERFORM idem.require('expected', cardinality(ids) = coalesce(expected, least(cardinality(ids), 10000)),
 		format('It must be the number of letters that would change. To change all of them, add expected => %s.', cardinality(ids)));
 
-	WITH changed AS (
+	-- Each by its whole key: for a list of ids, or a test of settled_at, the planner could read all letters of the consumer.
+	FOR id IN SELECT unnest(ids) ORDER BY 1 LOOP
 		UPDATE idem.dead_letter AS l SET state = verdict, settled_at = CASE WHEN NOT requeues THEN clock_timestamp() END
-		WHERE l.consumer = consumer AND l.event_id = ANY (ids) AND l.settled_at IS NULL AND l.state <> verdict AND NOT (requeues AND l.masked)
-		RETURNING l.event_id)
-	SELECT ARRAY(SELECT c.event_id FROM changed AS c ORDER BY 1) INTO ids;
+		WHERE l.consumer = consumer AND l.event_id = id AND l.state IN ('dead', 'requeued') AND l.state <> verdict AND NOT (requeues AND l.masked);
+		IF FOUND THEN
+			changed := array_append(changed, id);
+		END IF;
+	END LOOP;
 	INSERT INTO idem.resolution (verdict, evidence, reason, resolved_by, resolved_at)
-	VALUES (verdict, jsonb_strip_nulls(jsonb_build_object('consumer', consumer, 'topic', topic, 'letters', ids, 'never_applied', evidence)),
+	VALUES (verdict, jsonb_strip_nulls(jsonb_build_object('consumer', consumer, 'topic', topic, 'letters', changed, 'never_applied', evidence)),
 		reason, session_user, clock_timestamp());
-	RETURN cardinality(ids);
+	RETURN cardinality(changed);
 END
 $$;
 COMMENT ON FUNCTION idem.change_letters(text, text, uuid, text, text, jsonb, boolean, bigint) IS 'internal: use inbox_requeue or inbox_discard';
