@@ -173,6 +173,7 @@ CREATE OR REPLACE FUNCTION @extschema@.idem_take_unresolved(
 	RETURNS TABLE (principal_id text, idempotency_key text, operation text, resource_id uuid, since timestamptz,
 		call_started_at timestamptz, unknown_reason text, external_ref text, context jsonb)
 	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+	SET enable_seqscan = off SET jit = off
 BEGIN ATOMIC
 	-- Two callers must not take the same record: the second one waits here for the first.  The UPDATE changes
 	-- nothing, but it is an error if the second one is REPEATABLE READ and can't see what the first has taken.

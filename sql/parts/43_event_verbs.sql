@@ -41,6 +41,7 @@ CREATE OR REPLACE FUNCTION idem.change_events(
 	reason text, dry_run boolean, expected bigint)
 	RETURNS bigint
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+	SET enable_seqscan = off SET jit = off
 AS $$
 DECLARE
 	change	CONSTANT text := CASE verdict
@@ -84,6 +85,8 @@ BEGIN
 	chosen := ' WHERE ($1 IS NULL OR event_id = $1) AND ($2 IS NULL OR topic = $2) AND ($3 IS NULL OR partition_key = $3) AND '
 		|| CASE
 			WHEN verdict = 'resent' THEN 'published_at >= coalesce($4, ''-infinity'') AND published_at < coalesce($5, ''infinity'')'
+			-- With IS NOT NULL, the planner could look for the id among all parked events.
+			WHEN event_id IS NOT NULL THEN 'published_at IS NULL AND (num_nonnulls(parked_at) = 1 OR topic = ANY ($7))'
 			-- no index has the events that wait, so this reads the whole table
 			WHEN unsent <> '{}' THEN 'published_at IS NULL AND (parked_at IS NOT NULL OR topic = ANY ($7))'
 			ELSE 'published_at IS NULL AND parked_at IS NOT NULL'

@@ -62,7 +62,8 @@ CREATE OR REPLACE VIEW idem.metrics AS
 		FROM (
 			SELECT count(unknown_at) AS unknown, min(unknown_at) AS oldest,
 				count(*) FILTER (WHERE unknown_at IS NULL AND lease_expires_at <= clock_timestamp()) AS stale
-			FROM (SELECT unknown_at, lease_expires_at FROM idem.idempotency WHERE state <> 'COMPLETED' ORDER BY lease_expires_at LIMIT 10000) AS r
+			-- A view can't turn scans off.  With a limit that it does not know, the planner prefers the index that has the order.
+			FROM (SELECT unknown_at, lease_expires_at FROM idem.idempotency WHERE state <> 'COMPLETED' ORDER BY lease_expires_at LIMIT (SELECT 10000)) AS r
 		) AS r, LATERAL (VALUES
 			('idem_records_unknown', '{}'::jsonb, r.unknown, 'gauge', 'records whose outcome is UNKNOWN, up to 10,000'),
 			('idem_records_oldest_unknown_seconds', '{}', coalesce(extract(epoch FROM clock_timestamp() - r.oldest), 0), 'gauge',
@@ -73,7 +74,8 @@ CREATE OR REPLACE VIEW idem.metrics AS
 		SELECT CASE WHEN consumer IS NULL THEN 'idem_inbox_dead_letters' ELSE 'idem_consumer_dead_letters' END,
 			jsonb_strip_nulls(jsonb_build_object('consumer', consumer)), count(*), 'gauge',
 			CASE WHEN consumer IS NULL THEN 'open dead letters, up to 10,000' ELSE 'open dead letters of a consumer' END
-		FROM (SELECT consumer FROM idem.dead_letter WHERE settled_at IS NULL LIMIT 10000) AS l GROUP BY GROUPING SETS ((), (consumer))
+		FROM (SELECT consumer FROM idem.dead_letter WHERE settled_at IS NULL ORDER BY consumer, state LIMIT (SELECT 10000)) AS l
+		GROUP BY GROUPING SETS ((), (consumer))
 		UNION ALL
 		SELECT 'idem_retention_kept_leaves', jsonb_build_object('table', f.name), f.leaves, 'gauge',
 			'partitions of the table with rows that expired more than a day ago, and that a sweep should have removed'
