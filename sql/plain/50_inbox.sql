@@ -48,6 +48,22 @@ BEGIN
 END
 $$;
 
+-- A letter that this transaction has from inbox_take was never applied.
+CREATE OR REPLACE FUNCTION idem.inbox_forgot(name text, id uuid, leaf smallint) RETURNS boolean
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET enable_seqscan = off
+AS $$
+BEGIN
+	RETURN EXISTS (
+		SELECT FROM idem.inbox_forgotten
+		WHERE consumer = name COLLATE "C" AND slot = leaf AND id BETWEEN first_id AND last_id
+	) AND NOT EXISTS (
+		SELECT FROM idem.dead_letter
+		WHERE consumer = name COLLATE "C" AND event_id = id AND state = 'applied' AND settled_at = now());
+END
+$$;
+COMMENT ON FUNCTION idem.inbox_forgot(text, uuid, smallint)
+	IS 'internal: whether the consumer may have applied an id that the inbox has deleted';
+
 CREATE OR REPLACE FUNCTION idem.inbox_insert(name text, id uuid) RETURNS boolean
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE
 AS $$
@@ -75,14 +91,7 @@ BEGIN
 	IF current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN
 		INSERT INTO idem.inbox_swept VALUES (leaf, 0) ON CONFLICT DO NOTHING;
 	END IF;
-	-- A letter that this transaction has from inbox_take was never applied.
-	IF EXISTS (
-		SELECT FROM idem.inbox_forgotten
-		WHERE consumer = name COLLATE "C" AND slot = leaf AND id BETWEEN first_id AND last_id
-	) AND NOT EXISTS (
-		SELECT FROM idem.dead_letter
-		WHERE consumer = name COLLATE "C" AND event_id = id AND state = 'applied' AND settled_at = now()
-	) THEN
+	IF idem.inbox_forgot(name, id, leaf) THEN
 		RAISE 'event % is too old to know whether consumer "%" has applied it', id, name
 			USING ERRCODE = 'ID006',
 				DETAIL = 'The inbox no longer has the ids of the events that this consumer applied at that time.',

@@ -5,6 +5,7 @@
 CREATE OR REPLACE FUNCTION idem.sweep_records(max_rows integer DEFAULT 1000,
 	OUT records bigint, OUT responses bigint, OUT more boolean)
 	LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+	SET enable_seqscan = off SET enable_sort = off SET jit = off
 AS $$
 DECLARE
 	now	CONSTANT timestamptz := idem.clock();
@@ -85,38 +86,44 @@ COMMENT ON FUNCTION idem.sweep_truncate(regclass, timestamptz, boolean)
 -- Ids from yesterday on only look as if they had a time, and are not noted: they would make new ids too old.
 CREATE OR REPLACE FUNCTION idem.sweep_inbox(leaf smallint, first_place tid, next_place tid, cutoff timestamptz,
 	OUT removed bigint)
-	LANGUAGE plpgsql VOLATILE SET plan_cache_mode = force_custom_plan
+	LANGUAGE plpgsql VOLATILE
 AS $$
 BEGIN
-	WITH deleted AS (
-		DELETE FROM idem.inbox
-		WHERE slot = leaf AND ctid = ANY (ARRAY(
-			SELECT ctid
-			FROM idem.inbox AS i
-			WHERE slot = leaf AND ctid >= first_place AND ctid < next_place
-				AND applied_at < cutoff
-				AND NOT EXISTS (
-					SELECT FROM idem.dead_letter AS l
-					WHERE l.consumer = i.consumer AND l.event_id = i.event_id AND l.settled_at IS NULL)
-			FOR UPDATE SKIP LOCKED))
-		RETURNING consumer, event_id AS id
-	), forgotten AS (
-		SELECT * FROM deleted WHERE idem.uuid7_day(id) < idem.utc_day(idem.clock()) - 1
-	), known AS (
-		DELETE FROM idem.inbox_forgotten
-		WHERE ctid = ANY (ARRAY(
-			SELECT ctid
-			FROM idem.inbox_forgotten
-			WHERE slot = leaf AND consumer IN (SELECT consumer FROM forgotten)
-			FOR UPDATE SKIP LOCKED))
-		RETURNING consumer, ARRAY[first_id, last_id] AS ends
-	), noted AS (
-		INSERT INTO idem.inbox_forgotten (consumer, slot, first_id, last_id)
-		SELECT consumer, leaf, (array_agg(id ORDER BY id))[1], (array_agg(id ORDER BY id DESC))[1]
-		FROM (TABLE forgotten UNION ALL SELECT consumer, unnest(ends) FROM known) AS ids
-		GROUP BY consumer
-	)
-	SELECT count(*) INTO removed FROM deleted;
+	-- The leaf is named: with a condition on slot, the planner could read its whole primary key.
+	EXECUTE format($sql$
+		WITH deleted AS (
+			DELETE FROM ONLY idem.%1$I
+			WHERE ctid = ANY (ARRAY(
+				SELECT ctid
+				FROM ONLY idem.%1$I AS i
+				WHERE ctid >= $2 AND ctid < $3
+					AND applied_at < $4
+					-- by the primary key: OFFSET 0 prevents a join, and settled_at would allow the index of open letters
+					AND NOT EXISTS (
+						SELECT FROM idem.dead_letter AS l
+						WHERE l.consumer = i.consumer AND l.event_id = i.event_id AND l.state IN ('dead', 'requeued')
+						OFFSET 0)
+				FOR UPDATE SKIP LOCKED))
+			RETURNING consumer, event_id AS id
+		), forgotten AS (
+			SELECT * FROM deleted WHERE idem.uuid7_day(id) < idem.utc_day(idem.clock()) - 1
+		), known AS (
+			DELETE FROM idem.inbox_forgotten
+			WHERE ctid = ANY (ARRAY(
+				SELECT ctid
+				FROM idem.inbox_forgotten
+				WHERE slot = $1 AND consumer IN (SELECT consumer FROM forgotten)
+				FOR UPDATE SKIP LOCKED))
+			RETURNING consumer, ARRAY[first_id, last_id] AS ends
+		), noted AS (
+			INSERT INTO idem.inbox_forgotten (consumer, slot, first_id, last_id)
+			SELECT consumer, $1, (array_agg(id ORDER BY id))[1], (array_agg(id ORDER BY id DESC))[1]
+			FROM (TABLE forgotten UNION ALL SELECT consumer, unnest(ends) FROM known) AS ids
+			GROUP BY consumer
+		)
+		SELECT count(*) FROM deleted
+		$sql$, 'inbox' || to_char(leaf, 'FM_00'))
+		INTO removed USING leaf, first_place, next_place, cutoff;
 	IF removed > 0 THEN
 		INSERT INTO idem.inbox_swept AS s VALUES (leaf, 1)
 		ON CONFLICT (slot) DO UPDATE SET sweeps = s.sweeps + 1;
@@ -131,7 +138,7 @@ COMMENT ON FUNCTION idem.sweep_inbox(smallint, tid, tid, timestamptz)
 CREATE OR REPLACE FUNCTION idem.sweep_part(name text, slot integer, part integer,
 	OUT removed bigint, OUT responses bigint, OUT more boolean)
 	LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-	SET lock_timeout = '500ms' SET row_security = off
+	SET lock_timeout = '500ms' SET row_security = off SET enable_seqscan = off SET jit = off
 AS $$
 DECLARE
 	target		CONSTANT regclass := format('idem.%I', concat(name, to_char(slot, 'FM_00')));
