@@ -242,6 +242,7 @@ CREATE OR REPLACE FUNCTION @extschema@.idem_claim_stale(operation text,
 	OUT status integer, OUT headers jsonb, OUT body bytea)
 	RETURNS SETOF record
 	LANGUAGE plpgsql VOLATILE ROWS 1 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+	SET enable_seqscan = off SET enable_sort = off SET jit = off
 AS $$
 DECLARE
 	terms	CONSTANT idem.claim_terms :=
