@@ -1,4 +1,4 @@
-# The code of the documentation, run as it stands there: the two transactions in SQL, Python
+# The code of the documentation, run as it stands there: the two transactions in SQL
 # and Java, what operators do, and the rights.  055_one_transaction has the README's first
 # example.
 
@@ -69,11 +69,6 @@ sub again
 
 $node->value('CREATE TABLE balance AS SELECT 0 AS amount');
 
-# Events with names, one and many.
-my @sql = blocks('Events that are applied once', 'sql');
-is($node->value($sql[0]), 't', 'an event with a name is applied');
-is($node->value($sql[1]), "order-8813:placed|t\norder-8812:placed|f\norder-8813:placed|f", 'of many, those are new that were not applied');
-
 # Hashes of requests, plain and keyed.
 my (undef, $hashes) = blocks('The hash of a request', 'sql');
 is($node->value($hashes), "STARTED|t\nIN_PROGRESS|f", 'the hash of a request leaves out what changes from one retry to the next');
@@ -83,7 +78,19 @@ is($node->value($rotation), "\nIN_PROGRESS\nIN_PROGRESS\n", 'a key is rotated, a
 is($node->value('SELECT key_id FROM idem.hash_keys'), '2027-01', 'the old key is gone');
 
 # The two transactions, in SQL.
-$node->safe_psql('postgres', $_) foreach blocks('Calls to a bank', 'sql');
+my ($table, $one, $two) = blocks('In SQL', 'sql');
+my ($recovery) = blocks('When no client comes back', 'sql');
+$node->safe_psql('postgres', $table);
+
+# Transaction one or recovery, and what follows it.  The bank's verdict is approved, declined or none.
+sub in_sql
+{
+	my ($first, $verdict, $bank_ref) = @_;
+	my $bank = sprintf "\\set approved %d\n\\set declined %d\n\\set bank_ref %s\n", $verdict eq 'approved', $verdict eq 'declined', $bank_ref // 'none';
+
+	return $node->value("SET ROLE shop_app;\n$first\\if :run\n$bank$two\\endif\n");
+}
+
 
 # Rights: what follows runs in the roles of the documentation.
 $node->safe_psql('postgres', $_) foreach blocks('Rights', 'sql');
@@ -92,8 +99,7 @@ GRANT SELECT, INSERT, UPDATE ON payment TO shop_app;
 CREATE FUNCTION charge() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$ BEGIN UPDATE balance SET amount = amount + 1; RETURN NULL; END $$;
 CREATE TRIGGER charge AFTER UPDATE ON payment FOR EACH ROW WHEN (NEW.state = 'AUTHORIZED') EXECUTE FUNCTION charge()
 END
-my ($two) = blocks('In SQL', 'sql');
-like($node->value("SET ROLE shop_app;\n$two"), qr/^\n201\|\[\["content-type", "application\/json"\]\]\|\\x7b[0-9a-f]+\n[0-9a-f-]{36}$/, 'In SQL: completed, with an event');
+like(in_sql($one, 'approved', 'ch_1'), qr/^\n201\|\[\["content-type", "application\/json"\]\]\|\\x7b[0-9a-f]+\n[0-9a-f-]{36}$/, 'In SQL: completed, with an event');
 is( $node->value(<<'END'), 'AUTHORIZED|COMPLETED|t', 'In SQL: payment, record and event belong together');
 SELECT p.state, r.state, e.payload = jsonb_build_object('payment', p.payment_id)
 FROM payment AS p JOIN idem.idempotency AS r ON r.resource_id = p.payment_id
@@ -102,31 +108,30 @@ WHERE r.principal_id = 'asha' AND r.idempotency_key = 'key-2'
 END
 again('In SQL', 'shop_app', 1);
 
-# The same in two languages, each with a program around it that pays: approved,
-# the same again, declined, no answer, and that once more.  What they print is
+# The same with JDBC, with a program around it that pays: approved,
+# the same again, declined, no answer, and that once more.  What it prints is
 # "status replayed body", and the calls of the bank.
-my %program = (Python => \&python, Java => \&java);
-foreach my $language (sort keys %program)
+my $jdbc = slurp_file('examples/jdbc/Payments.java');
 {
-	my $principal = lc $language;
+	my $principal = 'java';
 	my $events = $node->value('SELECT count(*) FROM idem.outbox');
-	my ($out, $err) = $program{$language}->((blocks("In $language", $principal))[0] =~ s/delay => '5 s'/delay => '0'/r, $principal);
+	my ($out, $err) = java($jdbc =~ s/delay => '5 s'/delay => '0'/r, $principal);
 	my @lines = split /\n/, $out;
 	my @calls = split / /, (pop @lines) // '';
 	my @keys = map { $node->value("SELECT idem_call_key('payments/live', '$principal', 'k-$_', idem_hash('{}'))") } 1, 2, 3, 3;
 
-	is(scalar(() = $err =~ /no answer from the bank/g), 1, "In $language: the call without an answer is logged");
-	like($lines[0], qr/^201 no \{"state": "AUTHORIZED", "payment": "[0-9a-f-]{36}"\}$/, "In $language: approved");
-	is($lines[1], $lines[0] =~ s/no/yes/r, "In $language: the same bytes again, as a replay");
-	like($lines[2], qr/^402 no \{"state": "DECLINED", "payment": "[0-9a-f-]{36}"\}$/, "In $language: declined");
-	like($lines[3], qr/^503 no .*"code":"operation_in_progress"/, "In $language: no answer");
-	like($lines[4], qr/^201 no .*"AUTHORIZED"/, "In $language: without a delay, the retry resumes at once");
-	is(scalar @lines, 5, "In $language: five answers");
-	is_deeply(\@calls, \@keys, "In $language: the bank was called with the call keys, twice with the last");
-	is($node->value('SELECT count(*) FROM idem.outbox') - $events, 2, "In $language: an event for each that was approved");
+	is(scalar(() = $err =~ /no answer from the bank/g), 1, "In Java: the call without an answer is logged");
+	like($lines[0], qr/^201 no \{"state": "AUTHORIZED", "payment": "[0-9a-f-]{36}"\}$/, "In Java: approved");
+	is($lines[1], $lines[0] =~ s/no/yes/r, "In Java: the same bytes again, as a replay");
+	like($lines[2], qr/^402 no \{"state": "DECLINED", "payment": "[0-9a-f-]{36}"\}$/, "In Java: declined");
+	like($lines[3], qr/^503 no .*"code":"operation_in_progress"/, "In Java: no answer");
+	like($lines[4], qr/^201 no .*"AUTHORIZED"/, "In Java: without a delay, the retry resumes at once");
+	is(scalar @lines, 5, "In Java: five answers");
+	is_deeply(\@calls, \@keys, "In Java: the bank was called with the call keys, twice with the last");
+	is($node->value('SELECT count(*) FROM idem.outbox') - $events, 2, "In Java: an event for each that was approved");
 	is($node->value("SELECT string_agg(p.state, ' ' ORDER BY idempotency_key) FROM payment AS p JOIN idem.idempotency ON payment_id = resource_id WHERE principal_id = '$principal'"),
-		'AUTHORIZED DECLINED AUTHORIZED', "In $language: and the payments say so");
-	again("In $language", 'shop_app', 3);
+		'AUTHORIZED DECLINED AUTHORIZED', "In Java: and the payments say so");
+	again("In Java", 'shop_app', 3);
 
 	# A lease that is over, and a bank that has forgotten the key by now.
 	$node->safe_psql('postgres', <<"END");
@@ -135,73 +140,25 @@ UPDATE idem.idempotency SET lease_expires_at = '2000-01-01' WHERE principal_id =
 INSERT INTO payment SELECT resource_id, 'PENDING'
 FROM idem.idempotency WHERE principal_id = '$principal' AND idempotency_key = 'k-4'
 END
-	($out) = $program{$language}->(blocks("In $language", $principal), $principal, 'k-4');
-	like($out, qr/^202 no .*"code":"operation_uncertain".*\n$/, "In $language: the outcome is not known");
+	($out) = java($jdbc, $principal, 'k-4');
+	like($out, qr/^202 no .*"code":"operation_uncertain".*\n$/, "In Java: the outcome is not known");
 	is($node->value("SELECT p.state FROM payment AS p JOIN idem.idempotency ON payment_id = resource_id WHERE principal_id = '$principal' AND idempotency_key = 'k-4'"),
-		'UNKNOWN', "In $language: and the payment is marked");
+		'UNKNOWN', "In Java: and the payment is marked");
 }
 
 # Ids of other types, as ORMs have them.
-my %heard = (Python => "201 1\n201 2\n", Java => "STARTED\nIN_PROGRESS\n");
-foreach my $language (sort keys %program)
 {
-	my ($out, $err) = $program{$language}->(blocks("In $language", lc $language), 'none', 'ids');
+	my ($out, $err) = java($jdbc, 'none', 'ids');
 
-	is($err, '', "In $language: integers and UUIDs are no error");
-	like($out, qr/^$heard{$language}/, "In $language: and are the same ids as their text");
+	is($err, '', 'In Java: integers and UUIDs are no error');
+	like($out, qr/^STARTED\nIN_PROGRESS\n/, 'In Java: and are the same ids as their text');
 }
-again('ids of other types', 'shop_app', 1);
-
-sub python
-{
-	my ($block, @arguments) = @_;
-	my $program = $block . <<'END';
-
-
-import sys
-from uuid import UUID
-
-dsn, principal, *keys = sys.argv[1:]
-calls = []
-
-
-class NoResponse(Exception):
-    """As libraries for HTTP have their own."""
-
-
-def bank(verdict):
-    def call(key, request, timeout):
-        calls.append(key)
-        if verdict is None:
-            raise NoResponse
-        return key if verdict else None
-    return call
-
-
-def show(key, verdict=None):
-    status, headers, body = pay(dsn, principal, key, '{}', bank(verdict))
-    replayed = ['idempotent-replayed', 'true'] in headers
-    print(status, 'yes' if replayed else 'no', body.decode())
-
-
-if keys == ['ids']:
-    for claim in ((7, UUID(int=255)), ('7', '"00000000-0000-0000-0000-0000000000ff"')):
-        status, headers, body = pay(dsn, *claim, '{}', bank(True))
-        print(status, len(headers))
-elif keys:
-    for key in keys:
-        show(key.rstrip('+'), key.endswith('+') or None)
-else:
-    show('k-1', True)
-    show('k-1', True)
-    show('k-2', False)
-    show('k-3')
-    show('k-3', True)
-print(*calls)
+$node->command_like([ '/usr/bin/python3', '-c', <<'END', $node->connstr('postgres') . ' user=shop_app' ], qr/^STARTED\nIN_PROGRESS$/, 'with psycopg too');
+import sys, uuid, psycopg
+with psycopg.connect(sys.argv[1], autocommit=True) as db:
+    for ids in ((7, uuid.UUID(int=255)), ('7', '"00000000-0000-0000-0000-0000000000ff"')):
+        print(*db.execute("SELECT outcome FROM idem_try_insert(%s, %s, idem_hash('{}'))", ids).fetchone())
 END
-
-	return run_command([ '/usr/bin/python3', '-c', $program, $node->connstr('postgres') . ' user=shop_app', @arguments ]);
-}
 
 sub java
 {
@@ -282,21 +239,22 @@ DELETE FROM idem.idempotency WHERE idempotency_key = 'k-4';
 DELETE FROM idem.idempotency WHERE principal_id = 'asha' AND idempotency_key IN ('key-3', 'key-4');
 SELECT idem_try_insert('emil', 'key-1', idem_hash('{}'), 'payment', lease => '1 ms', context => '{"order": 7}');
 UPDATE idem.idempotency SET lease_expires_at = '2000-01-01' WHERE principal_id = 'emil';
-UPDATE idem.idempotency SET expires_at = '2000-01-01', response_expires_at = '2000-01-01', sweep_at = '2000-01-01' WHERE principal_id = 'python';
+UPDATE idem.idempotency SET expires_at = '2000-01-01', response_expires_at = '2000-01-01', sweep_at = '2000-01-01' WHERE principal_id = 'java';
 END
-my ($list, undef, $resolve, $stale) = map { "SET ROLE shop_operator;\n$_" } blocks('Settle UNKNOWN records', 'sql'), blocks('When no client comes back', 'sql');
+my ($list, undef, $resolve) = map { "SET ROLE shop_operator;\n$_" } blocks('Settle UNKNOWN records', 'sql');
 like($node->value($list), qr/^emil\|key-1\|IN_PROGRESS\|.*\n(?:asha\|.*\n)*dana\|key-9\|UNKNOWN\|.*\|sent-key\|no answer$/, 'unresolved: the list');
 my $before = $node->value('SELECT count(*) FROM idem.outbox');
 like($node->value($resolve), qr/^201\n[0-9a-f-]{36}$/, 'unresolved: settled, with an event');
 is($node->value("SELECT p.state FROM payment AS p JOIN idem.idempotency ON payment_id = resource_id WHERE principal_id = 'dana'"), 'AUTHORIZED', 'unresolved: and the payment');
 is($node->value('SELECT count(*) FROM idem.outbox') - $before, 1, 'unresolved: one event');
 again('unresolved', 'shop_operator', 1);
-is($node->value('SELECT amount FROM balance'), 7, 'one change of the balance for each payment that was authorized');
+is($node->value('SELECT amount FROM balance'), 4, 'one change of the balance for each payment that was authorized');
 like($node->value("SELECT outcome, status, convert_from(body, 'UTF8') FROM idem_try_insert('dana', 'key-9', idem_hash('{}'))"),
 	qr/^REPLAY\|201\|\{"state": "AUTHORIZED", "payment": "[0-9a-f-]{36}"\}$/, 'unresolved: the next retry gets the answer');
 is($node->value('SELECT resolved_by, evidence FROM idem.resolution') =~ s/^.*?\|//r, '{"said": "charged", "phone": "support desk, 00:05"}', 'unresolved: the evidence is kept');
 unlike($node->value($list), qr/UNKNOWN/, 'unresolved: nothing is left');
-like($node->value($stale), qr/^emil\|key-1\|RESUMED\|t\|\d+\|[0-9a-f-]{36}\|\{"order": 7\}$/, 'what a crash left behind is claimed');
+like($node->value("SET ROLE shop_operator; SELECT principal_id, idempotency_key, outcome, run, attempt, resource_id, context FROM idem_claim_stale('payment', 10)"),
+	qr/^emil\|key-1\|RESUMED\|t\|\d+\|[0-9a-f-]{36}\|\{"order": 7\}$/, 'what a crash left behind is claimed');
 
 # An event that did not arrive.
 my ($event, $waiting) = blocks('An event did not arrive', 'sql');
@@ -306,7 +264,7 @@ like($node->value("SET ROLE shop_operator;\n$waiting"), qr/^payments\.payment-au
 
 # Retention: an operator removes what has expired.
 like($node->value("SET ROLE shop_operator;\nCALL idem_sweep()"), qr/^3\|\d+\|0\|0\|0\|0$/, 'sweeping: what has expired is deleted');
-is($node->value("SELECT count(*) FROM idem.idempotency WHERE principal_id = 'python'"), '0', 'sweeping: and is gone');
+is($node->value("SELECT count(*) FROM idem.idempotency WHERE principal_id = 'java'"), '0', 'sweeping: and is gone');
 
 # The listings of docs/consumers.md.
 my ($apply, $fail, $verbs, $discard, $evidence) = map { blocks($_, 'sql') } 'Apply a message', 'When a message fails', 'List, requeue and discard', 'An event that is too old';
@@ -330,38 +288,62 @@ is($node->value(q{SELECT balance, kafka_offset, maybe_applied FROM points, idem.
 
 # The bank charges and its answer is lost; then it refuses the connection; then it is back ("+").  It charges once
 # for each key that it sees.  One record is resumed, one loses its first claim, and one was claimed without a call key.
-foreach my $language (sort keys %program)
 {
-	my ($block) = blocks("In $language", lc $language);
-	my $mine = "principal_id = 'twice-$language'";
+	my $block = $jdbc;
+	my $mine = "principal_id = 'twice-Java'";
 	my $pay = sub {
 		$node->value("UPDATE idem.idempotency SET lease_expires_at = '2000-01-01' WHERE $mine");
-		my ($out) = $program{$language}->($block, "twice-$language", @_);
+		my ($out) = java($block, "twice-Java", @_);
 		return [ join(' ', $out =~ /^(\d{3}) /mg), $out =~ /^([0-9a-f -]{36,})$/m ];
 	};
-	my $resource = $node->value("SELECT resource_id FROM idem_try_insert('twice-$language', 'old', idem_hash('{}'), 'payment')");
+	my $resource = $node->value("SELECT resource_id FROM idem_try_insert('twice-Java', 'old', idem_hash('{}'), 'payment')");
 	my $charges = $pay->(qw(resumed lost old))->[1];
 
-	like($charges, qr/^\S{36} \S{36} $resource$/, "$language: three charges; a record without a call key keeps resource_id");
-	is($node->value("SELECT count(*) FROM idem.idempotency WHERE $mine AND yielded AND lease_expires_at >= call_started_at + '5 s'"), 3, "$language: backs off");
+	like($charges, qr/^\S{36} \S{36} $resource$/, "Java: three charges; a record without a call key keeps resource_id");
+	is($node->value("SELECT count(*) FROM idem.idempotency WHERE $mine AND yielded AND lease_expires_at >= call_started_at + '5 s'"), 3, "Java: backs off");
 	$node->value("WITH lost AS (DELETE FROM idem.idempotency WHERE $mine AND idempotency_key = 'lost' RETURNING resource_id) DELETE FROM payment WHERE payment_id IN (TABLE lost)");
-	is_deeply($pay->(qw(resumed lost old)), [ '503 503 503', $charges ], "$language: a refused connection is not final");
-	is_deeply($pay->(qw(resumed+ lost+ old+)), [ '201 201 201', $charges ], "$language: the bank sees no new key");
+	is_deeply($pay->(qw(resumed lost old)), [ '503 503 503', $charges ], "Java: a refused connection is not final");
+	is_deeply($pay->(qw(resumed+ lost+ old+)), [ '201 201 201', $charges ], "Java: the bank sees no new key");
 	is($node->value("SELECT string_agg(bank_ref, ' ' ORDER BY completed_at) FROM payment JOIN idem.idempotency ON payment_id = resource_id WHERE $mine"),
-		$charges, "$language: each payment has its first charge");
+		$charges, "Java: each payment has its first charge");
 	$block =~ s/'10 s'/'1 us'/;
-	is_deeply($pay->('late+'), ['503'], "$language: nothing is sent after call_deadline");
+	is_deeply($pay->('late+'), ['503'], "Java: nothing is sent after call_deadline");
 }
 
-# The README's call; a second one becomes UNKNOWN, and the application settles it.
-my ($one, $rest) = split /^-- now call.*/m, (blocks('If you call a bank', 'sql'))[0];
-is($node->value("SET ROLE shop_app;\n$one\nSELECT :'call_key' = idem_call_key('shop/live', 42, 'key-2', idem_hash('{\"amount\": 49.9}'))::text;$rest") =~ s/\|.*//r,
-	"\nt\n201", 'the README calls with the call key');
-$node->value($one =~ s/key-2/ask/gr);
-$node->value(<<'END');
-UPDATE idem.idempotency SET lease_expires_at = '2000-01-01', call_deadline = '2000-01-01', dedup_until = '2000-01-01' WHERE idempotency_key = 'ask';
-INSERT INTO payment SELECT resource_id, outcome FROM idem_try_insert(42, 'ask', idem_hash('{"amount": 49.9}'))
-END
+# The other branches of the listing in SQL, and recovery.
+$node->value("DELETE FROM idem.idempotency WHERE state = 'IN_PROGRESS'");
+sub request { return $one =~ s/key-2/$_[0]/r }
+sub states_of { return $node->value("SELECT r.state, p.state FROM payment AS p JOIN idem.idempotency AS r ON payment_id = resource_id WHERE idempotency_key = '$_[0]'") }
+
+sub expire
+{
+	my ($key, @columns) = @_;
+
+	return $node->value('UPDATE idem.idempotency SET ' . join(', ', map { "$_ = '2000-01-01'" } @columns) . " WHERE idempotency_key = '$key'");
+}
+
+like(in_sql(request('no'), 'declined'), qr/^\n402\|[^\n]*$/, 'In SQL: declined, without an event');
+is(states_of('no'), 'COMPLETED|DECLINED', 'In SQL: and the payment says so');
+is(in_sql(request('no'), 'approved'), '', 'In SQL: its retry makes no call');
+
+my $sent = "\\echo :call_key :amount\n";
+my $call = $node->value(q{SELECT idem_call_key('payments/live', 'asha', 'slow', idem_hash('{"amount": 4990}'))}) . ' 4990';
+like(in_sql(request('slow') . $sent, 'none'), qr/^$call\n\n503\|/, 'In SQL: a call with the call key, and no answer');
+expire('slow', 'lease_expires_at');
+like(in_sql(request('slow') . $sent, 'none'), qr/^$call\n\n503\|/, 'In SQL: the retry makes the same call');
+expire('slow', 'lease_expires_at');
+like(in_sql($recovery . $sent, 'approved', 'ch_3'), qr/^$call\n\n201\|/, 'recovery: so does it, and completes');
+is(states_of('slow'), 'COMPLETED|AUTHORIZED', 'recovery: with the payment');
+
+# Crashes after transaction one, of which nobody hears until the bank has forgotten the key.  The application settles one.
+$node->value(request($_)) foreach qw(retried ask);
+expire('ask', 'lease_expires_at');
+$node->value("UPDATE idem.idempotency SET dedup_until = now() + '40 min' WHERE idempotency_key = 'ask'");
+is($node->try("SET ROLE shop_app;\n" . ($recovery =~ s/'10 s'/'50 min'/r))->{sqlstate}, 'ID002', 'recovery: no call that would end after dedup_window');
+expire($_, qw(lease_expires_at call_deadline dedup_until)) foreach qw(retried ask);
+is(in_sql(request('retried'), 'approved') . states_of('retried'), 'UNKNOWN|UNKNOWN', 'In SQL: a late retry makes no call, and both rows UNKNOWN');
+$node->value("DELETE FROM idem.idempotency WHERE idempotency_key = 'retried'");
+is(in_sql($recovery, 'approved') . states_of('ask'), 'UNKNOWN|UNKNOWN', 'recovery: the same');
 second_transactions();
 $node->value("SET ROLE shop_app;\n$_") foreach blocks('Ask the bank about UNKNOWN records', 'sql');
 is($node->value("SELECT p.state, bank_ref, response_status FROM payment AS p JOIN idem.idempotency ON payment_id = resource_id WHERE idempotency_key = 'ask'"),
