@@ -1,4 +1,4 @@
-# The order of README.md, which is one transaction, by the clients that docs/reference.md names,
+# The order of README.md, which is one transaction, by the clients that docs/other-languages.md names,
 # each a program of test/clients: here JDBC and node-postgres, the others with IDEM_LONG.
 
 use strict;

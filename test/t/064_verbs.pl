@@ -192,7 +192,7 @@ is($node->value('SELECT order_violations FROM idem.relay_status'), 0, 'no event 
 
 $node->value(q{SELECT idem_try_insert('asha', k, sha256('x'), call_timeout => '1 ms') FROM unnest('{key-5,key-6}'::text[]) AS k});
 $node->value(q{SELECT idem_complete('asha', idempotency_key, attempt, 500, 'oops'::text) FROM idem.idempotency});
-is(join(' ', map { $operator->query($_) } commands('Withdraw an answer')), 'UNKNOWN IN_PROGRESS', 'answers are withdrawn');
+is(join(' ', map { $operator->query($_) } commands('Withdraw a response')), 'UNKNOWN IN_PROGRESS', 'answers are withdrawn');
 is($node->value(q{SELECT string_agg((idem_try_insert('asha', k, sha256('x'))).outcome, ' ') FROM unnest('{key-5,key-6}'::text[]) AS k}), 'UNKNOWN RESUMED', 'and the clients hear so');
 
 # ---- several people at the list ----
