@@ -1,5 +1,5 @@
 # What somebody does who reads the README from top to bottom, with a real Kafka: install,
-# the first order in SQL, a retry, the consumer in Python.  All code is the README's.
+# the first order in SQL, a retry, and the consumer of docs/consumers.md.  076_tutorial starts from nothing.
 
 use strict;
 use warnings FATAL => 'all';
@@ -24,7 +24,7 @@ $node->value("CREATE DATABASE $_") foreach qw(shop wallet);
 my ($install, $look) = blocks('Install', 'sql');
 if ($node->{plain})
 {
-	$install =~ s/^CREATE EXTENSION idem;//m;
+	$install =~ s/^CREATE EXTENSION IF NOT EXISTS idem;//m;
 	$node->install('shop');
 	$node->start_relay('shop');
 }
@@ -36,20 +36,19 @@ wait_until('the test event is published', sub {
 });
 pass('install: the event is published, and the relay says that all is well');
 
-my ($table, $order, $again) = blocks('One transaction', 'sql');
-$node->value($table, 'shop');
-like($node->value($order, 'shop'), qr/^[0-9a-f-]{36}\n201\|/, 'the first order is placed');
-like($node->value($again, 'shop'), qr/^REPLAY\|f\|201\|\{"order": "[0-9a-f-]{36}"\}\nMISMATCH\|f\|409$/, 'a retry gets the answer, and another request is refused');
+my ($order) = blocks('One transaction', 'sql');
+my ($response) = $node->value($order, 'shop') =~ /^[0-9a-f-]{36}\nSTARTED\|201\|(\{"order": "[0-9a-f-]{36}"\})$/;
+ok($response, 'the first order is placed');
+is($node->value($order, 'shop'), "REPLAY|201|$response", 'a retry gets its response');
+is($node->value($order =~ s/4\.90/4.9/r, 'shop'), "REPLAY|201|$response", 'also if it is written in another way');
+like($node->value($order =~ s/4\.90/99/r, 'shop'), qr/^MISMATCH\|409\|/, 'another request is refused');
 is($node->value('SELECT count(*) FROM orders', 'shop'), 1, 'there is one order');
-
-my ($call) = blocks('If you call a bank', 'sql');
-like($node->value($call, 'shop'), qr/^\n201\|/, 'a call to a bank is claimed, and completed');
 
 # The consumer passes over the test event, which is of another type.  It is killed and starts anew at the beginning of
 # the topic, as after the loss of its offsets: nothing is applied again.
 $node->install('wallet');
 $node->value('CREATE TABLE points AS SELECT 0 AS balance', 'wallet');
-my ($program) = blocks('The consumer', 'python');
+my ($program) = blocks('A consumer in Python', 'python');
 my $folder = PostgreSQL::Test::Utils::tempdir('consumer');
 foreach my $group (qw(wallet again))
 {

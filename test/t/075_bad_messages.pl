@@ -1,4 +1,4 @@
-# The README's consumer among bad messages, kills and a replay: effects equal good events, letters equal bad ones.
+# The consumer of docs/consumers.md among bad messages, kills and a replay: effects equal good events, letters equal bad ones.
 # And examples/enrollment, which keeps secrets out of its letters.
 
 use strict;
@@ -79,7 +79,7 @@ sys.exit(producer.flush(120))
 END
 
 # The effect names its event.  A static member takes over from its killed predecessor at once.
-my ($program) = blocks('The consumer', 'python');
+my ($program) = blocks('A consumer in Python', 'python');
 my $database = $node->connstr('postgres');
 $program =~ s/'UPDATE points[^']*'/'INSERT INTO effect VALUES (%s)', [int(message.value or b'')]/ or die 'no effect';
 $program =~ s/'kafka1:9092'/'$brokers', 'group.instance.id': 'only'/;

@@ -63,11 +63,11 @@ sub reach
 	return is($node->value($query), $wanted, $name) || diag said($program);
 }
 
-# The README's consumer, with another effect and more settings.
+# The consumer of docs/consumers.md, with another effect and more settings.
 sub readme_consumer
 {
 	my ($topic, $name, $effect, $settings) = @_;
-	my ($program) = blocks('The consumer', 'python');
+	my ($program) = blocks('A consumer in Python', 'python');
 
 	$program =~ s/db\.execute\('UPDATE points.*/$effect/ or die 'no effect';
 	$program =~ s/'kafka1:9092', 'group.id': 'wallet'/'$brokers', 'group.id': '$name', $settings/ or die 'no brokers';
@@ -88,7 +88,7 @@ sub produce
 }
 
 # Two consumers hang in their first effect until Kafka has given their partitions away, which takes as long as the next
-# section.  The README's commits its offsets in the background, and examples/enrollment waits for each commit.
+# section.  That of docs/consumers.md commits its offsets in the background, and examples/enrollment waits for each commit.
 sub pay { my ($n) = @_; return produce('payments.payment-authorized', "paid-$n", qq({"offering_id": "sql", "principal_id": "$n", "payment_id": "0f6c1d2e-0000-4000-8000-00000000000$n"})) }
 my $locker = $node->session;
 $locker->query('BEGIN; LOCK slow, enrollment.seat');
