@@ -32,7 +32,7 @@ produce_read(RelayWorker *w, const RelayRead *read, int64_t *next)
 	bool		complete;
 
 	reading = (RelayReading) {.w = w,.read = read,.now = relay_now_usec(),.timestamp = relay_timestamp(),
-		.limit = read->probe ? IDEM_EVENT_MAX_BYTES : RELAY_BATCH_BYTES,.next = read->from};
+		.limit = read->probe ? IDEM_EVENT_MAX_BYTES : RELAY_BATCH_BYTES,.next = read->from,.sent = reading.sent};
 	complete = relay_outbox_read(&reading);
 	relay_program_send();
 	*next = reading.next;
@@ -169,6 +169,7 @@ read_and_produce(RelayWorker *w, void *arg)
 	bool		begun;
 
 	last_read.probe = false;
+	reading.sent = 0;
 	begun = relay_begin(w, true);
 	turn->wanted |= relay_rules_wants_read(&w->rules, turn->now);	/* the host may just have heard of rows */
 	if (begun && turn->wanted && !w->restart)
@@ -194,6 +195,7 @@ read_probes(RelayWorker *w, void *arg)
 	int64_t		now = begun;
 
 	last_read.probe = false;
+	reading.sent = 0;
 	if (relay_begin(w, true) && !w->restart)
 	{
 		while (!w->rules.holds_wanted && now - begun < PROBE_USEC && relay_rules_next_probe(&w->rules, &read, now))

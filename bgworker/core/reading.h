@@ -42,7 +42,7 @@ typedef struct RelayReading
 	int64_t		timestamp;
 	int			limit;			/* most bytes of a JSON value */
 	int64_t		next;			/* the first seq that was not handled */
-	int			sent;
+	int			sent;			/* by all reads of the transaction */
 	bool		any;			/* some row was wanted */
 	bool		stopped;
 	bool		in_row;			/* set by the host: until the row is handled, an error is its fault */

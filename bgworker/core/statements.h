@@ -34,13 +34,13 @@ enum
 /*
  * The marks as a table, and the condition for a row to be marked.  A plan may be made while its leaf is empty, so
  * the planner must have only one way to find a row.  Hence no "=" for seq, which would allow a scan of the whole
- * index in order, and none for event_id, which many rows may share.
+ * index in order, and no other condition that an index could serve.
  */
 #define MARKS \
 	"unnest($1::bigint[], $2::uuid[], $3::integer[], $4::bigint[]) AS m (seq, event_id, partition, kafka_offset)"
 #define UNMARKED \
 	"o.seq BETWEEN m.seq AND m.seq AND o.event_id IS NOT DISTINCT FROM m.event_id" \
-	" AND o.published_at IS NULL AND o.parked_at IS NULL"
+	" AND coalesce(o.published_at, o.parked_at) IS NULL"
 #define MARK_ROWS \
 	"UPDATE ONLY idem.outbox_## AS o SET published_at = clock_timestamp()," \
 	" kafka_partition = m.partition, kafka_offset = m.kafka_offset" \
@@ -51,11 +51,11 @@ enum
 /* the error if FIND_UNMARKED finds a row: counted as marked, it would be sent again and again */
 #define NOT_MARKED		"could not mark events of \"idem.outbox_%02d\" as published"
 
-/* the row is found by seq, and not by the index of event_id: many rows may have one event id */
+/* as for marks, the row can only be found by seq */
 #define NOTE_REFUSAL \
 	"UPDATE ONLY idem.outbox_## SET attempts = $3, last_error = $4," \
 	" parked_at = CASE WHEN $5 THEN clock_timestamp() END" \
-	" WHERE seq = $1 AND event_id IS NOT DISTINCT FROM $2 AND published_at IS NULL AND parked_at IS NULL"
+	" WHERE seq = $1 AND event_id IS NOT DISTINCT FROM $2 AND coalesce(published_at, parked_at) IS NULL"
 
 /*
  * for topics given by number and name; NULL: the topic has no row, and so the defaults.  OFFSET 0 has each one

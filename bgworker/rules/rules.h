@@ -48,7 +48,7 @@
  */
 #define RELAY_LOOK_ROWS		10000
 #define RELAY_BACKLOG_ROWS	2000
-#define RELAY_READ_ROWS		500
+#define RELAY_READ_ROWS		1500
 
 /*
  * A row is far behind if its seq is more than this below the position of its leaf.  The worker
@@ -61,7 +61,7 @@
  * RELAY_MARK_USEC
  */
 #define RELAY_MARK_ROWS		500
-#define RELAY_MARK_USEC		5000
+#define RELAY_MARK_USEC		1000
 
 /* most marks of one transaction */
 #define RELAY_MARKS_MAX		2500

@@ -14,12 +14,17 @@
 
 #define MIN_ROWS		16
 
+/* the bytes of all values of a batch, and the least share of one in a batch that is to be sent */
+#define BATCH_BYTES		4000000
+#define MIN_SHARE		8000
+
 /* what the last reads of a pass have shown */
 typedef struct Experience
 {
 	int			taken;			/* rows that were in flight when the rules last stopped a read */
 	int			more;			/* rows to try beyond those; doubles until they stop one again */
 	int			fitting;		/* rows of the last size that fill half of BATCH_BYTES */
+	int			record_bytes;	/* of the last row */
 	bool		skips;			/* the last batch was full, and none of its rows was sent */
 } Experience;
 
@@ -32,15 +37,23 @@ batch_most_sent(const RelayRules *rules)
 	return Max(rules->window_rows * 3 / 8, 1);
 }
 
-/* The rows that a pass may still add to the window; compare relay_share_used. */
+/* What is left of the window's rows or bytes for a pass; compare relay_share_used. */
+static int64_t
+room(const RelayRules *rules, int pass, int64_t window, int64_t used, int64_t by_backlogs)
+{
+	int64_t		own = pass == RELAY_FRONT ? used - by_backlogs : by_backlogs;
+
+	return rules->any_backlog ? Min(window - used, window * 3 / 4 - own) : window - used;
+}
+
 static int
-window_room(const RelayRules *rules, int pass)
+rows_that_fit(const RelayRules *rules, int pass, int record_bytes)
 {
 	int			used = rules->in_flight + rules->acknowledged + rules->refused;
-	int			own = pass == RELAY_FRONT ? used - rules->backlog_rows : rules->backlog_rows;
-	int			room = rules->window_rows - used;
+	int64_t		rows = room(rules, pass, rules->window_rows, used, rules->backlog_rows);
+	int64_t		bytes = room(rules, pass, rules->window_bytes, rules->bytes, rules->backlog_bytes);
 
-	return rules->any_backlog ? Min(room, rules->window_rows * 3 / 4 - own) : room;
+	return (int) Min(rows, bytes / Max(record_bytes, 1));
 }
 
 int
@@ -53,10 +66,17 @@ batch_rows(const RelayRules *rules, const RelayRead *read)
 	if (!last->skips)
 	{
 		rows = Min(rows, batch_most_sent(rules));
-		rows = Min(rows, window_room(rules, read->backlog));
+		rows = Min(rows, rows_that_fit(rules, read->backlog, last->record_bytes));
 	}
 	rows = Max(rows, MIN_ROWS);
 	return Min(rows, read->limit);
+}
+
+/* The largest value that comes with a batch of so many rows.  Larger ones take a round trip each. */
+int
+batch_value_bytes(const RelayRules *rules, int rows)
+{
+	return Max(BATCH_BYTES / rows, rows <= batch_most_sent(rules) ? MIN_SHARE : 0);
 }
 
 /* Of a batch of up to limit rows, a read has used some, which had so many bytes. */
@@ -67,6 +87,7 @@ batch_learn(const RelayReading *reading, int limit, int used, int64_t bytes)
 	int64_t		fitting = (int64_t) used * BATCH_BYTES / 2 / Max(bytes, 1);
 
 	last->fitting = (int) Min(fitting, RELAY_LOOK_ROWS);
+	last->record_bytes = reading->row.bytes;
 	last->skips = used == limit && reading->sent == 0;
 	if (used == limit)
 		last->more = Min(Max(2 * last->more, MIN_ROWS), RELAY_LOOK_ROWS);

@@ -13,7 +13,7 @@
  * The time from one poll to the next is a fraction of that since the last event.  A poll and its read and marks
  * cost the backend about a millisecond, however few the rows, so the shortest time bounds that share of a core.
  */
-#define POLL_MIN_USEC	10000
+#define POLL_MIN_USEC	14000
 #define POLL_MAX_USEC	250000
 #define POLL_FRACTION	16
 
@@ -41,11 +41,14 @@ enum
 	select " xid = ANY (ARRAY(" \
 	"SELECT x FROM pg_snapshot_xip($1) AS x WHERE pg_visible_in_snapshot(x, pg_current_snapshot())))"
 
-/* their notes and events, by leaf and seq; a note that is not about a row has neither */
+/*
+ * their notes and events, by leaf and seq; a note that is not about a row has neither.  "IS NULL" would let the
+ * planner choose an operator's index of published_at.
+ */
 #define CHANGES(events) \
 	"SELECT what, slot, min(seq), max(seq) FROM (" \
 	ENDED("SELECT what, slot, seq FROM idem.relay_note WHERE") " UNION ALL " \
-	ENDED("SELECT 'row', slot, seq FROM " events " WHERE published_at IS NULL AND") \
+	ENDED("SELECT 'row', slot, seq FROM " events " WHERE num_nulls(published_at) = 1 AND") \
 	") AS changed GROUP BY what, slot, seq / " RANGE " ORDER BY 2, 3"
 
 #define CHANGES_EVERYWHERE	CHANGES("idem.outbox")
@@ -159,7 +162,7 @@ read_changes(bool everywhere)
 {
 	for (int leaf = 0; leaf < RELAY_LEAVES; leaf++)
 		if (everywhere || leaf == commits.today)
-			(void) db_lock_leaf(leaf, true);
+			db_queue(LOCK_LEAF, NO_LEAF, DB_WITH(DB_NUMBER(leaf), DB_NUMBER(true)));
 	if (everywhere)
 		return db_run(CHANGES_EVERYWHERE, NO_LEAF, DB_WITH(DB_TEXT(commits.seen)));
 	return db_run(CHANGES_OF_LEAF, commits.today, DB_WITH(DB_TEXT(commits.seen)));
@@ -244,7 +247,8 @@ relay_commits_hear(RelayWorker *w)
 		w->look_at_parked = w->rules.counts.held_keys > 0;
 		commits.holds_at = now + HOLDS_USEC;
 	}
-	w->poll_due = now >= commits.poll_at && w->stream != 0 && !w->paused && !w->deaf;
+	w->poll_due = now >= commits.poll_at && w->stream != 0 && !w->paused && !w->deaf &&
+		now >= w->rules.read_not_before;
 	if (now < commits.poll_at || w->poll_due || relay_attempt(w, poll_alone, NULL))
 		return;
 	commits.poll_at = relay_now_usec() + RELAY_SECOND;

@@ -57,8 +57,6 @@
 #define FIND_DATABASE \
 	"SELECT FROM pg_catalog.pg_database WHERE pg_catalog.namesend(datname) OPERATOR(pg_catalog.=) $1"
 
-#define LOCK_LEAF		"SELECT idem.relay_lock($1, $2)"
-
 /* a statement for one leaf; the server knows it by its index in Database.statements */
 typedef struct Statement
 {
@@ -72,7 +70,6 @@ typedef struct Database
 	PGconn	   *connection;
 	char		backend[BACKEND_SIZE];	/* its result of NAME_BACKEND */
 	bool		warned;			/* since db_begin */
-	uint64_t	locked;			/* leaves, since db_begin: a bit for each */
 
 	Statement	statements[MAX_STATEMENTS];
 	int			nstatements;
@@ -221,9 +218,9 @@ receive_sync(void)
 	PQclear(end);
 }
 
-/* Waits for an unawaited COMMIT.  The rules count on it, so if it has failed, the process starts over. */
-void
-db_await_commit(void)
+/* Receives the result of an unawaited COMMIT.  No attempt is left that could fail, so the process starts over. */
+static void
+receive_commit(void)
 {
 	PGresult   *result;
 
@@ -232,10 +229,7 @@ db_await_commit(void)
 	db.committing = false;
 	result = command_result();
 	if (PQresultStatus(result) != PGRES_COMMAND_OK)
-	{
-		relay_host_log(RELAY_WARNING, "could not commit", PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY), NULL);
-		process_restart();
-	}
+		db_give_up(PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY));
 	PQclear(result);
 	receive_sync();
 }
@@ -247,7 +241,7 @@ receive(void)
 	bool		failed = false;
 
 	require_connection(PQpipelineSync(db.connection));
-	db_await_commit();
+	receive_commit();
 	for (int i = 0; i < db.nqueued; i++)
 	{
 		PGresult   *result = command_result();
@@ -421,7 +415,6 @@ void
 db_begin(bool one_snapshot)
 {
 	db.warned = false;
-	db.locked = 0;
 	queue_command(one_snapshot ? "BEGIN ISOLATION LEVEL REPEATABLE READ" : "BEGIN ISOLATION LEVEL READ COMMITTED");
 	db_queue(PIN_SETTINGS, NO_LEAF, DB_NONE);
 }
@@ -434,7 +427,10 @@ db_commit(void)
 	return db_sync();
 }
 
-/* Saves a round trip, unless statements are still queued, whose errors are the caller's. */
+/*
+ * For a transaction on whose writes nothing counts.  It saves a round trip, unless statements are still queued, whose
+ * errors are the caller's.
+ */
 void
 db_commit_unawaited(void)
 {
@@ -447,21 +443,6 @@ db_commit_unawaited(void)
 	require_connection(PQpipelineSync(db.connection));
 	db.nqueued = 0;
 	db.committing = true;
-}
-
-/* A lock that is waited for takes no round trip: if it fails, the next result is its error. */
-bool
-db_lock_leaf(int leaf, bool wait)
-{
-	uint64_t	bit = UINT64_C(1) << leaf;
-
-	if (db.locked & bit)
-		return true;
-	db_queue(LOCK_LEAF, NO_LEAF, DB_WITH(DB_NUMBER(leaf), DB_NUMBER(wait)));
-	if (!wait && !db_single_bool(db_sync()))
-		return false;
-	db.locked |= bit;
-	return true;
 }
 
 /* Whether the server has sent a warning since db_begin. */

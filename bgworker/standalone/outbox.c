@@ -8,37 +8,45 @@
 #include "standalone.h"
 #include "core/statements.h"
 
-/* a user's deferred trigger fails the statement then, and not the COMMIT */
-#define NOTHING_DEFERRED "SET CONSTRAINTS ALL IMMEDIATE"
-
 #define LOCK_PAUSES		"SELECT idem.relay_lock(NULL, true)"
 #define LOOK_FOR_PAUSE	"SELECT idem.relay_look()"
+
+/* the open transaction is one that sends; its poll has locked today's leaf */
+static bool sending;
 
 /* The outbox is always the same table: a poll that finds another one starts the process over. */
 uint32_t
 relay_outbox_begin(RelayWorker *w, bool sends)
 {
+	sending = sends;
 	db_begin(sends);
 	if (sends)
 	{
 		commits_poll(w);
 		relay_rules_begin(&w->rules);	/* the snapshot shows the rows of these hints */
 	}
-	else
-		db_queue(NOTHING_DEFERRED, NO_LEAF, DB_NONE);
 	return w->outbox;
 }
 
 void
 relay_outbox_end(void)
 {
-	db_commit_unawaited();
+	if (sending)
+		db_commit_unawaited();
+	else
+		db_commit();
 }
 
+/* A lock that is waited for takes no round trip: if it fails, the next result is its error. */
 bool
 relay_outbox_lock(int leaf, bool wait)
 {
-	return db_lock_leaf(leaf, wait);
+	if (sending && leaf == commits.today)
+		return true;
+	db_queue(LOCK_LEAF, NO_LEAF, DB_WITH(DB_NUMBER(leaf), DB_NUMBER(wait)));
+	if (wait)
+		return true;
+	return db_single_bool(db_sync());
 }
 
 bool

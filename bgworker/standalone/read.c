@@ -3,7 +3,7 @@
  * standalone/read.c
  *		Reading rows of the outbox, over libpq.
  *
- * A read fetches one batch, whose size batch.c chooses.  A value is left out if it exceeds its share of BATCH_BYTES,
+ * A read fetches one batch, whose size batch.c chooses.  A value is left out if it exceeds its share of the batch,
  * or if another pass reads its topic; it is fetched alone if its row can be sent after all.  So are all values of a
  * batch that has failed: the error of an unreadable value then hits its own row only.
  *
@@ -14,6 +14,9 @@
 
 /* comparing each row with more topics would cost as much as its value */
 #define MAX_PASSED_OVER	100
+
+/* if the unreadable value is further on, another batch fails */
+#define MAX_SUSPECTS	500
 
 /* the bytes of a binary array before its elements, and where their number is */
 #define ARRAY_HEADER	20
@@ -189,9 +192,9 @@ fetch_batch(const RelayRules *rules, const RelayRead *read, int limit)
 {
 	int64_t		suspects = reader.suspects;
 	bool		without_values = read->probe || suspects > 0;
-	int64_t		share = without_values ? 0 : BATCH_BYTES / limit;
+	int64_t		share = without_values ? 0 : batch_value_bytes(rules, limit);
 
-	reader.suspects = limit;	/* stays if the statement raises an error */
+	reader.suspects = Min(limit, MAX_SUSPECTS);	/* stays if the statement raises an error */
 	db_queue(READ_ROWS, read->leaf,
 			 DB_WITH(DB_NUMBER(read->from), DB_NUMBER(read->upto), DB_NUMBER(limit), DB_NUMBER(share),
 					 list_passed_over(rules, read)));

@@ -236,7 +236,6 @@ report_write(RelayWorker *w, void *arg)
 	if (!report.unwritten && !commits.unreported)
 		return;
 
-	db_await_commit();			/* a successor won't look below w->oldest for marks that have failed */
 	db_begin(false);
 	db_queue(WRITE_REPORT, NO_LEAF, DB_WITH(DB_TEXT(json), DB_TEXT(commits.seen), DB_NUMBER(w->oldest)));
 	db_require_lock(db_single_bool(db_commit()));

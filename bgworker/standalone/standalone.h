@@ -94,8 +94,6 @@ extern PGresult *db_kept(void);
 extern void db_begin(bool one_snapshot);
 extern PGresult *db_commit(void);
 extern void db_commit_unawaited(void);
-extern void db_await_commit(void);
-extern bool db_lock_leaf(int leaf, bool wait);
 extern bool db_warned(void);
 extern void db_note_vital(const RelayDbError *error, int64_t *failing_since);
 
@@ -147,6 +145,9 @@ extern RelayBytes db_number(char *room, int64_t number);
 
 /* ---- standalone/commits.c ---- */
 
+/* $2: wait for the lock */
+#define LOCK_LEAF			"SELECT idem.relay_lock($1, $2)"
+
 /* Other files only read this, except that report.c clears unreported. */
 typedef struct RelayCommits
 {
@@ -171,13 +172,11 @@ extern void commits_poll(RelayWorker *w);
 
 /* ---- standalone/batch.c ---- */
 
-/* the bytes of all values that a read fetches at once */
-#define BATCH_BYTES			4000000
-
 struct RelayReading;
 
 extern int	batch_most_sent(const RelayRules *rules);
 extern int	batch_rows(const RelayRules *rules, const RelayRead *read);
+extern int	batch_value_bytes(const RelayRules *rules, int rows);
 extern void batch_learn(const struct RelayReading *reading, int limit, int used, int64_t bytes);
 
 /* ---- standalone/report.c ---- */

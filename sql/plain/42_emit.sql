@@ -4,7 +4,7 @@
 
 -- The digest is the extension's, byte for byte: each part follows its length, which is -1 for NULL.
 CREATE OR REPLACE FUNCTION idem.take_once_key(name text, new_id uuid, VARIADIC content bytea[]) RETURNS uuid
-	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET enable_seqscan = off
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET enable_seqscan = off SET jit = off
 AS $$
 DECLARE
 	taken_at	CONSTANT timestamptz := clock_timestamp();

@@ -150,7 +150,7 @@ class Orders(Sides):
             speed, baseline, _ = more([r.speed for r in ours], [r.speed for r in theirs])
             self.figure(f'{shop.name}: orders a second', speed, baseline,
                         statistics.median(a.speed / b.speed for a, b in zip(ours, theirs, strict=True)), goal)
-            for field, what in ('cpu', 'server CPU an order (µs)'), ('wal', 'WAL an order (bytes)'), ('lag', 'lag (ms)'):
+            for field, what in ('cpu', 'CPU an order (µs)'), ('wal', 'WAL an order (bytes)'), ('lag', 'lag (ms)'):
                 self.figure(f'{shop.name}: {what}',
                             *less([getattr(r, field) for r in ours], [getattr(r, field) for r in theirs]), None)
 

@@ -133,5 +133,17 @@ $node->alter('ALTER TABLE idem.outbox DROP CONSTRAINT never');
 $node->wait_published;
 pass('and the row is marked when it no longer does');
 
+my $worker = $node->relay_status->{pid};
+$node->alter(<<'EOF_SQL');
+CREATE FUNCTION object() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'not at the commit'; END $$;
+CREATE CONSTRAINT TRIGGER object AFTER UPDATE ON idem.outbox INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION object();
+EOF_SQL
+$id = $node->emit('t', key => 'late', payload => '1');
+wait_until('a deferred trigger refuses a mark', sub { my $seen = $node->relay_status->{last_error}; return ($seen eq 'not at the commit', $seen) });
+$node->value('DROP TRIGGER object ON idem.outbox');
+$node->wait_published;
+is(scalar(grep { header($_, 'ce_id') eq $id } read_topic($kafka, 't')), 1, 'its event is not sent again');
+is($node->relay_status->{pid}, $worker, 'and the relay goes on');
+
 $node->stop;
 done_testing;

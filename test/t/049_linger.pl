@@ -1,4 +1,4 @@
-# Under load the relay gathers rows into larger batches (linger.ms is 3): a lone
+# Under load the relay gathers rows into larger batches (linger.ms is 1): a lone
 # event right after it takes that long.  When the load is over, events are sent at once.
 # None is lost or overtaken by that.  The long form (IDEM_LONG) measures the times.
 
@@ -55,9 +55,9 @@ sub load
 	return;
 }
 
-# The relay gathers for 3 ms; an event that is sent at once takes a fraction of one, or
+# The relay gathers for 1 ms; an event that is sent at once takes a fraction of one, or
 # what it takes on this machine.
-my $gathered_ms = quickest(50) + 1.5;
+my $gathered_ms = quickest(50) + 0.5;
 
 foreach my $name ('under load', 'under another load')
 {

@@ -30,7 +30,7 @@ static const char *const settings[][2] = {
 /* of the stream: a record that is refused for good ends it, before a later one can overtake */
 static const char *const stream_settings[][2] = {
 	{"enable.gapless.guarantee", "true"},
-	{"linger.ms", "3"}			/* longer than most reports take; see relay_kafka_flush */
+	{"linger.ms", "1"}			/* see relay_kafka_flush */
 };
 
 /* of the probe: each record is a batch of its own */

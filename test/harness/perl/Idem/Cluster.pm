@@ -381,7 +381,8 @@ sub wait_blocked
 	return;
 }
 
-# Waits until the worker is idle, and has run no transaction between so many looks at it.  idem-relay only polls then.
+# Waits until the worker is idle, and has run no transaction between so many looks at it.  idem-relay goes on polling,
+# but only a relay at rest makes long pauses.
 sub wait_rest
 {
 	my ($self, $looks) = @_;
@@ -390,9 +391,11 @@ sub wait_rest
 	wait_until(
 		"the worker is at rest at $looks looks",
 		sub {
-			my $now = $self->value($self->{plain}
-				? q{SELECT state, query FROM pg_stat_activity WHERE application_name = 'idem relay' AND query LIKE '%relay_poll%'}
-				: q{SELECT state, query_start, xact_start, backend_xid, backend_xmin, wait_event FROM pg_stat_activity WHERE backend_type = 'idem relay'});
+			return $self->value(q{SELECT count(*) FROM pg_stat_activity
+				WHERE application_name = 'idem relay' AND state = 'idle' AND state_change < now() - interval '100 ms'}) if $self->{plain};
+
+			my $now = $self->value(
+				q{SELECT state, query_start, xact_start, backend_xid, backend_xmin, wait_event FROM pg_stat_activity WHERE backend_type = 'idem relay'});
 
 			$same = $now eq $last && $now =~ /^idle\|/ ? $same + 1 : 0;
 			$last = $now;
