@@ -64,6 +64,7 @@ class Shop:
     home: str
     database: str
     script: str
+    tables: str     # besides orders; each round begins with empty ones
     topic_prefix: str = ''
 
     def number(self, sql: str) -> float:
@@ -102,7 +103,7 @@ class Orders(Sides):
     def place(self, shop: Shop, seconds: int) -> Round:
         topic = self.topic(prefix=shop.topic_prefix)
         progress = Progress(self.kafka, topic)
-        psql(shop.database, 'TRUNCATE orders; CHECKPOINT')
+        psql(shop.database, f'TRUNCATE orders, {shop.tables}; CHECKPOINT')
         position = "SELECT pg_current_wal_insert_lsn() - '0/0'"
         cpu, wal = shop.server_cpu(), shop.number(position)
 
@@ -124,10 +125,12 @@ class Orders(Sides):
         return result
 
     def open_shops(self) -> tuple[Shop, Shop, Shop]:
-        hand = Shop('by hand', f'{FOLDER}/logical', f'host=127.0.0.1 port={LOGICAL["port"]} dbname=bench', BY_HAND,
-                    DEBEZIUM_PREFIX)
-        extension = Shop('extension', FOLDER, 'dbname=bench', WITH_IDEM)
-        plain = Shop('plain install', f'{FOLDER}/plain', f"host='{FOLDER}/plain' dbname=postgres", WITH_IDEM)
+        hand = Shop('by hand', f'{FOLDER}/logical', f"host='{FOLDER}/logical' port={LOGICAL['port']} dbname=bench",
+                    BY_HAND, 'request, outbox', DEBEZIUM_PREFIX)
+        of_idem = 'idem.idempotency, idem.outbox'
+        extension = Shop('extension', FOLDER, 'dbname=bench', WITH_IDEM, of_idem)
+        plain = Shop('plain install', f'{FOLDER}/plain', f"host='{FOLDER}/plain' dbname=postgres", WITH_IDEM, of_idem)
+        psql(extension.database, 'TRUNCATE hand.outbox')    # or its vacuum would count
         psql(hand.database, SHOP + script('orders.sql'))
         psql(plain.database, '', '-f', os.path.join(BUILD, 'idem-plain.sql'))
         psql(plain.database, "CREATE ROLE relay LOGIN; SELECT idem.grant_rights('relay', 'relay')")
