@@ -71,7 +71,7 @@ class Relay(Sides):
         results = self.turns('drain', sides)
         self.relay_drains = results['relay']
         what = f'drain of {self.rows:,} rows'
-        for side, goal in zip(sides, (None, 1.5, 0.6, None, None)):
+        for side, goal in zip(sides, (None, 1.5, 0.7, None, None)):
             if side != 'relay':
                 self.faster(f'{what}, against a {side}', results['relay'], results[side], goal)
         memory = max(r.memory for r in results['relay']) / 1e6

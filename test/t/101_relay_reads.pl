@@ -72,7 +72,8 @@ $writer->query('COMMIT');
 $node->wait_published;
 my $fetches = (payloads_fetched() - $before - $by_writer) / $ROWS;
 note("$fetches fetches a payload");
-ok($fetches >= 1 && $fetches < 1.4, 'a payload is fetched about once') or diag($fetches);
+# The rest of a batch is lost a few times while idem-relay learns its size, which weighs in so short a burst.
+ok($fetches >= 1 && $fetches < 1.7, 'a payload is fetched about once') or diag($fetches);
 
 delivered_ok(compare($node, $kafka, 't'), 'both bursts', repeats => 0);
 
