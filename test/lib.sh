@@ -3,8 +3,9 @@
 #	kafka_prepared			prints the folder with what brokers would make anew each time
 #	debezium_jars			prints the folder with the jars of Debezium and Kafka Connect
 #	cloudevents_jars		the same of the CloudEvents library for Kafka
+#	checkstyle_jars, pmd_jars	the same of the linters for Java
 #	hash_peers all|rust		prints the folder with other makers of canonical JSON
-#	libraries python|node|go|maven|lint|kubernetes
+#	libraries python|node|go|java|maven|lint|kubernetes
 #							prints the folder with what clients and examples in that language need
 #	free_port				prints a TCP port that is free on 127.0.0.1
 
@@ -12,6 +13,10 @@
 
 DEBEZIUM_VERSION=3.6.1.Final
 CLOUDEVENTS_VERSION=4.0.1
+# The Java package is built with the Spring Boot of its pom.xml, and also run with this one.
+BOOT_4_VERSION=4.2.0
+CHECKSTYLE_VERSION=12.3.1
+PMD_VERSION=7.28.0
 KUBERNETES_VALIDATE=kubernetes-validate==1.37.0
 # Clients for PostgreSQL, beside those that examples name.  This pgx is the last one that Debian 12's Go compiles.
 PYTHON_CLIENTS=(Django==5.2.8 asyncpg==0.32.0 psycopg-pool==3.3.4 psycopg2-binary==2.9.13 flit_core==3.12.0)
@@ -33,7 +38,9 @@ BROWSER_PACKAGES=(chromium chromium-driver)
 # What it takes to compare hashes with a second writer.
 HASH_PACKAGES=(python3-psycopg)
 # Linters that Debian has; test/checks/lint names the others.
-LINT_PACKAGES=(clang-tidy shellcheck libperl-critic-perl python3-venv)
+JAVA_PACKAGES=(maven)
+type -P javac >/dev/null || JAVA_PACKAGES+=(default-jdk-headless)
+LINT_PACKAGES=(clang-tidy shellcheck libperl-critic-perl python3-venv "${JAVA_PACKAGES[@]}")
 # What it takes to fuzz: the clang of Debian 12, of 13, or a later one.
 case $(sed -n 's/^VERSION_ID="\([0-9]*\).*/\1/p' /etc/os-release 2>/dev/null) in
 	12) FUZZ_PACKAGES=(clang-14 libclang-rt-14-dev) ;;
@@ -116,6 +123,20 @@ cloudevents_jars() {
 		"io.cloudevents:cloudevents-kafka:$CLOUDEVENTS_VERSION"
 }
 
+checkstyle_jars() {
+	local folder
+
+	folder=$(cache_folder "checkstyle-$CHECKSTYLE_VERSION" complete)
+	cached "$folder" complete fetch_jars "$folder" Checkstyle "com.puppycrawl.tools:checkstyle:$CHECKSTYLE_VERSION"
+}
+
+pmd_jars() {
+	local folder
+
+	folder=$(cache_folder "pmd-$PMD_VERSION" complete)
+	cached "$folder" complete fetch_jars "$folder" PMD "net.sourceforge.pmd:pmd-"{cli,java}":$PMD_VERSION"
+}
+
 # PL/Proxy for the server of the tests; Debian has no package of it without a version.
 plproxy_package() {
 	need "${PG_PACKAGES[@]}"
@@ -134,7 +155,8 @@ library_versions() {
 		python) printf '%s\n' "${PYTHON_CLIENTS[@]}" && cat "$IDEM_ROOT/examples/fastapi/requirements.txt" ;;
 		node) cat "$IDEM_ROOT/examples/express/package.json" ;;
 		go) printf '%s\n' "${GO_CLIENTS[@]}" ;;
-		maven) cat "$IDEM_ROOT/examples/spring/pom.xml" ;;
+		java) cat "$IDEM_ROOT/clients/java/pom.xml" && echo "$BOOT_4_VERSION" ;;
+		maven) cat "$IDEM_ROOT"/{examples/spring,clients/java,test/clients/spring}/pom.xml ;;
 		kubernetes) echo "$KUBERNETES_VALIDATE" ;;
 		lint) cat "$IDEM_ROOT"/test/checks/lint/{requirements.txt,package.json} ;;
 	esac
@@ -181,11 +203,29 @@ install_for_go() {
 	rm -f "$1/go.mod" && go_in "$1" mod init clients && go_in "$1" get "${GO_CLIENTS[@]}"
 }
 
-# A repository with all that a build without a network needs: building a smallest program fetches it.
+# fetch_by_maven FOLDER POM ARGUMENT...	has FOLDER/repository get all that a build without a network needs,
+#										by building a smallest program and its test
+fetch_by_maven() {
+	local project=$1/project/a/b
+
+	rm -rf "$1/project" && mkdir -p "$project"/src/{main,test}/java && cp "$IDEM_ROOT/$2/pom.xml" "$project" &&
+		echo 'class Main { public static void main(String[] arguments) {} }' >"$project/src/main/java/Main.java" &&
+		echo 'class MainTest { @org.junit.jupiter.api.Test void runs() {} }' >"$project/src/test/java/MainTest.java" &&
+		mvn -q -B -f "$project/pom.xml" "-Dmaven.repo.local=$1/repository" "${@:3}"
+}
+
+# For the Java package, with the class path of its tests for each Spring Boot.
+install_for_java() {
+	fetch_by_maven "$1" clients/java package dependency:build-classpath "-Dmdep.outputFile=$1/boot3" &&
+		fetch_by_maven "$1" clients/java package dependency:build-classpath "-Dmdep.outputFile=$1/boot4" "-Dboot.version=$BOOT_4_VERSION"
+}
+
+# For the Spring example, and for a project that depends on the installed package.
 install_for_maven() {
-	library_versions maven >"$1/pom.xml" && mkdir -p "$1/src/main/java" &&
-		echo 'class Main { public static void main(String[] arguments) {} }' >"$1/src/main/java/Main.java" &&
-		mvn -q -B -f "$1/pom.xml" "-Dmaven.repo.local=$1/repository" package
+	fetch_by_maven "$1" examples/spring package && fetch_by_maven "$1" clients/java install &&
+		fetch_by_maven "$1" test/clients/spring package -Dmaven.test.skip &&
+		fetch_by_maven "$1" test/clients/spring package -Dmaven.test.skip "-Dboot.version=$BOOT_4_VERSION" &&
+		rm -r "$1/repository/idem"
 }
 
 # go_in FOLDER ARGUMENT...	runs Go in the module there, which keeps all that Go leaves

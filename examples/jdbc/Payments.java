@@ -24,7 +24,8 @@ class Payments {
         SELECT claim.*, coalesce(context ->> 'call_key', resource_id::text) AS call_key
         FROM (SELECT ? AS principal, ? AS key, idem_hash(?) AS hash) AS request,
             idem_try_insert(principal, key, hash, 'payment', call_timeout => '10 s', dedup_window => '24 h',
-                context => jsonb_build_object('call_key', idem_call_key('payments/live', principal, key, hash))) AS claim""";
+                context => jsonb_build_object('call_key', idem_call_key('payments/live', principal, key, hash)))
+            AS claim""";
     private static final String PENDING = """
         INSERT INTO payment VALUES (?, 'PENDING') ON CONFLICT (payment_id) DO NOTHING""";
     private static final String UNKNOWN = "UPDATE payment SET state = 'UNKNOWN' WHERE payment_id = ?";

@@ -1,0 +1,197 @@
+package idem;
+
+import java.time.Duration;
+import java.util.Map;
+import java.util.UUID;
+
+/**
+ * One kind of external call, such as a payment at a bank. It holds no connection while the bank works.
+ *
+ * @param <C> the context, which the record keeps as a JSON object
+ * @param <R> the bank's definite result
+ */
+public final class Call<C, R> {
+    /** Inserts your PENDING row, in transaction one of the first attempt. */
+    @FunctionalInterface
+    public interface Prepare<C> {
+        void prepare(Attempt<C> attempt) throws Exception;
+    }
+
+    /** Calls the bank within the time that is left. Returns a result only for a definite yes or no. */
+    @FunctionalInterface
+    public interface Send<C, R> {
+        R send(Attempt<C> attempt, Duration left) throws Exception;
+    }
+
+    /** Builds the response. It may run more than once. */
+    @FunctionalInterface
+    public interface Respond<C, R> {
+        Response respond(Attempt<C> attempt, R result) throws Exception;
+    }
+
+    /** Updates your row and emits events, in transaction two. It may run more than once. */
+    @FunctionalInterface
+    public interface Settle<C, R> {
+        void settle(Attempt<C> attempt, R result) throws Exception;
+    }
+
+    /** Sets your row to UNKNOWN. */
+    @FunctionalInterface
+    public interface Unknown {
+        void unknown(UUID resourceId) throws Exception;
+    }
+
+    /** The bank's status query. Returns null unless the bank has a definite result. */
+    @FunctionalInterface
+    public interface Ask<C, R> {
+        R ask(Attempt<C> attempt) throws Exception;
+    }
+
+    private static final int RECOVER_LIMIT = 100;
+
+    private final Database database;
+    private final CallFlow<C, R> flow;
+    private final Recovery<C, R> recovery;
+
+    private Call(Database database, CallPlan<C, R> plan) {
+        this.database = database;
+        flow = new CallFlow<>(database, plan);
+        recovery = new Recovery<>(database, plan, flow);
+    }
+
+    /** Like {@link #run(Request, Object)}, for {@link Request#of}. */
+    public Response run(Object principal, Object key, byte[] body, C context) {
+        return run(Request.of(principal, key, body), context);
+    }
+
+    /**
+     * Handles one request, with at most one call. Put what the callbacks need in the context; operators can read it.
+     *
+     * @throws BadRequest if the client's key or body is at fault
+     * @throws Unavailable if a retry with the same key may help
+     */
+    public Response run(Request request, C context) {
+        database.requireNoConnection();
+        String json = context == null ? "{}" : Json.text(context);
+        if (!json.startsWith("{") || Json.read(json, Map.class).containsKey("call_key")) {
+            throw new IllegalArgumentException("the context must be a JSON object without the member call_key");
+        }
+        try {
+            return flow.run(request, json);
+        } catch (Exception error) {
+            throw Fault.unchecked(Fault.forRequest(error));
+        }
+    }
+
+    /** Resumes up to 100 records whose client did not come back. */
+    public void recover() {
+        recover(RECOVER_LIMIT);
+    }
+
+    /** It goes on after a record's failure, and throws at the end, with each failure as a suppressed exception. */
+    public void recover(int limit) {
+        database.requireNoConnection();
+        recovery.recover(limit);
+    }
+
+    /** Settles the UNKNOWN records for which the status query has a result. It fails like {@link #recover(int)}. */
+    public void reconcile(Ask<C, ? extends R> ask) {
+        database.requireNoConnection();
+        recovery.reconcile(ask);
+    }
+
+    /** All but dedupWindow and backoff must be given, and send before respond and settle. */
+    public static final class Builder<C, R> {
+        private static final Duration BACKOFF = Duration.ofSeconds(5);
+
+        private final Database database;
+        private final String operation;
+        private final Class<C> contextType;
+        private boolean hasNamespace;
+        private String namespace;
+        private Duration timeout;
+        private Duration dedupWindow = Duration.ZERO;
+        private Duration backoff = BACKOFF;
+        private Prepare<C> prepare;
+        private Send<C, R> send;
+        private Respond<C, R> respond;
+        private Settle<C, R> settle;
+        private Unknown unknown;
+
+        Builder(Database database, String operation, Class<C> contextType) {
+            this.database = database;
+            this.operation = operation;
+            this.contextType = contextType;
+        }
+
+        /** Service and environment, for idem_call_key. With null, the bank's key is the resource id. */
+        public Builder<C, R> namespace(String value) {
+            hasNamespace = true;
+            namespace = value;
+            return this;
+        }
+
+        /** How long a call may take. It starts just before the claim, after the wait for a connection. */
+        public Builder<C, R> timeout(Duration value) {
+            timeout = value;
+            return this;
+        }
+
+        /** How long the bank remembers keys. By default it does not, and no call is repeated. */
+        public Builder<C, R> dedupWindow(Duration value) {
+            dedupWindow = value;
+            return this;
+        }
+
+        /** The delay before the next attempt after no answer; by default 5 seconds. */
+        public Builder<C, R> backoff(Duration value) {
+            backoff = value;
+            return this;
+        }
+
+        public Builder<C, R> prepare(Prepare<C> callback) {
+            prepare = callback;
+            return this;
+        }
+
+        /** Its result gives the call its type. */
+        @SuppressWarnings("unchecked")
+        public <T extends R> Builder<C, T> send(Send<C, T> callback) {
+            var narrowed = (Builder<C, T>) this;
+            narrowed.send = callback;
+            return narrowed;
+        }
+
+        public Builder<C, R> respond(Respond<C, R> callback) {
+            respond = callback;
+            return this;
+        }
+
+        public Builder<C, R> settle(Settle<C, R> callback) {
+            settle = callback;
+            return this;
+        }
+
+        public Builder<C, R> unknown(Unknown callback) {
+            unknown = callback;
+            return this;
+        }
+
+        public Call<C, R> build() {
+            if (!hasNamespace) {
+                throw new IllegalStateException("a call needs namespace(...), such as \"payments/live\"");
+            }
+            return new Call<>(database, new CallPlan<>(operation, contextType, namespace,
+                given(timeout, "timeout"), given(dedupWindow, "dedupWindow"), given(backoff, "backoff"),
+                given(prepare, "prepare"), given(send, "send"), given(respond, "respond"), given(settle, "settle"),
+                given(unknown, "unknown")));
+        }
+
+        private static <T> T given(T value, String name) {
+            if (value == null) {
+                throw new IllegalStateException("a call needs " + name + "(...)");
+            }
+            return value;
+        }
+    }
+}

@@ -1,0 +1,209 @@
+package idem;
+
+import java.time.Duration;
+import java.util.Optional;
+import java.util.Set;
+import java.util.concurrent.Callable;
+import java.util.concurrent.CompletionStage;
+import java.util.concurrent.Future;
+import org.apache.commons.logging.Log;
+import org.apache.commons.logging.LogFactory;
+import org.springframework.core.ReactiveAdapterRegistry;
+import org.springframework.dao.DataAccessException;
+
+/** The two transactions around an external call, as docs/calls.md describes them. */
+final class CallFlow<C, R> {
+    private static final Log LOG = LogFactory.getLog("idem");
+
+    /** For how long transaction two is repeated. */
+    private static final Duration PATIENCE = Duration.ofMinutes(1);
+    private static final Set<String> SUPERSEDED = Set.of("ID001", "ID002");
+    private static final Set<String> NOT_CONFIRMED = Set.of("ID001", "57014");
+
+    /** The bank's definite result, or null and the reason. */
+    record Answer<R>(R result, String reason) { }
+
+    /** Whether a call may start, and until when it may last. */
+    static final class Permit {
+        private long deadline;      // of System.nanoTime
+        private boolean confirmed;
+    }
+
+    /** Transaction one gives either an attempt or a response. */
+    private record Start<C>(Attempt<C> attempt, Response response) { }
+
+    private final Database database;
+    private final CallPlan<C, R> plan;
+
+    CallFlow(Database database, CallPlan<C, R> plan) {
+        this.database = database;
+        this.plan = plan;
+    }
+
+    Response run(Request request, String context) throws Exception {
+        var permit = new Permit();
+        Start<C> start = database.transaction().run(transaction -> {
+            startClock(permit);
+            Start<C> claimed = claim(transaction, request, context);
+            if (claimed.attempt() != null) {
+                confirmAfterCommit(transaction, claimed.attempt(), permit);
+            }
+            return claimed;
+        });
+        if (start.attempt() == null) {
+            return start.response();
+        }
+        Answer<R> answer = send(start.attempt(), permit);
+        Optional<Response> response = finish(start.attempt(), answer);
+        return response.isPresent() ? response.get() : claimAgain(request, context, start.attempt(), answer);
+    }
+
+    /** Just before the claim, so that the deadline is never after call_deadline, whatever the two clocks show. */
+    void startClock(Permit permit) {
+        permit.deadline = System.nanoTime() + plan.timeout().toNanos();
+    }
+
+    void confirmAfterCommit(Transaction transaction, Attempt<C> attempt, Permit permit) {
+        transaction.afterCommit(() -> {
+            try {
+                transaction.again(() -> attempt.owner().confirm(transaction));
+                permit.confirmed = true;
+            } catch (DataAccessException error) {
+                if (!NOT_CONFIRMED.contains(Fault.sqlState(error))) {
+                    throw error;
+                }
+            }
+        });
+    }
+
+    /** The only way to the bank. */
+    Answer<R> send(Attempt<C> attempt, Permit permit) {
+        if (!permit.confirmed) {
+            return new Answer<>(null, "the claim was not confirmed before the call");
+        }
+        Duration left = Duration.ofNanos(permit.deadline - System.nanoTime());
+        if (left.toMillis() <= 0) {     // to many HTTP clients, 0 means no limit
+            return new Answer<>(null, "the deadline passed before the call");
+        }
+        try {
+            return new Answer<>(definite(plan.send().send(attempt, left)), "no definite answer");
+        } catch (Misuse error) {
+            throw error;
+        } catch (Exception error) {     // even after a refused connection: an earlier attempt may have charged
+            if (error instanceof InterruptedException) {
+                Thread.currentThread().interrupt();
+            }
+            return new Answer<>(null, error.getClass().getSimpleName());    // its message may quote the request
+        }
+    }
+
+    /** Null, unless what the bank's client has returned is a result. */
+    static <R> R definite(R result) {
+        if (result != null && (result instanceof Future || result instanceof CompletionStage
+                || ReactiveAdapterRegistry.getSharedInstance().getAdapter(result.getClass()) != null)) {
+            throw new Misuse("wait for the bank's answer, and return that, not a " + result.getClass().getName());
+        }
+        return result instanceof Optional<?> optional && optional.isEmpty() ? null : result;
+    }
+
+    /** Transaction two. Empty: the attempt no longer owns the record, or is completed. */
+    Optional<Response> finish(Attempt<C> attempt, Answer<R> answer) throws Exception {
+        return insist(attempt, answer, () -> {
+            try {
+                return Optional.of(database.transaction().run(transaction -> store(transaction, attempt, answer)));
+            } catch (DataAccessException error) {
+                if (!SUPERSEDED.contains(Fault.sqlState(error))) {
+                    throw error;
+                }
+                LOG.warn(about(attempt, "the attempt was superseded"));
+                return Optional.empty();
+            }
+        });
+    }
+
+    Response markUnknown(Transaction transaction, Owner owner, String reason) throws Exception {
+        Response response = owner.markUnknown(transaction, reason);
+        transaction.perform(() -> plan.unknown().unknown(owner.resourceId()));
+        return response;
+    }
+
+    private Start<C> claim(Transaction transaction, Request request, String context) throws Exception {
+        var terms = new Claim.Terms(plan.namespace(), plan.timeout(), plan.dedupWindow(), context);
+        Claim claim = Claim.take(transaction, plan.operation(), request, terms);
+        if (!claim.run()) {
+            if ("UNKNOWN".equals(claim.outcome()) && claim.changed()) {
+                transaction.perform(() -> plan.unknown().unknown(claim.resourceId()));
+            }
+            return new Start<>(null, claim.response());
+        }
+        var attempt = new Attempt<>(claim.owner(), plan.contextType());
+        if ("STARTED".equals(claim.outcome())) {
+            transaction.perform(() -> plan.prepare().prepare(attempt));
+        }
+        return new Start<>(attempt, null);
+    }
+
+    /** Another attempt took over, the claim was lost, or a COMMIT that seemed lost was not. The answer still holds. */
+    private Response claimAgain(Request request, String context, Attempt<C> first, Answer<R> answer) throws Exception {
+        Start<C> again = insist(first, answer,
+            () -> database.transaction().run(transaction -> claim(transaction, request, context)));
+        Response response = again.attempt() == null
+            ? again.response()
+            : finish(again.attempt(), answer).orElseGet(Response::tryAgain);
+        if (answer.result() != null && response.code() != null) {   // it is neither stored nor a replay
+            logLoss(first, response.code());
+        }
+        return response;
+    }
+
+    private Response store(Transaction transaction, Attempt<C> attempt, Answer<R> answer) throws Exception {
+        Owner owner = attempt.owner();
+        if (answer.result() == null) {
+            LOG.warn(about(attempt, answer.reason()));
+            return plan.dedupWindow().isZero()
+                ? markUnknown(transaction, owner, answer.reason())
+                : owner.yieldFor(transaction, plan.backoff());
+        }
+        // Before settle, since it fences stale attempts.
+        Response stored = owner.complete(transaction, plan.respond().respond(attempt, answer.result()));
+        transaction.perform(() -> plan.settle().settle(attempt, answer.result()));
+        return stored;
+    }
+
+    /** Repeats a transaction after passing faults, if it carries a result that only this process has. */
+    private <T> T insist(Attempt<C> attempt, Answer<R> answer, Callable<T> step) throws Exception {
+        if (answer.result() == null) {
+            return step.call();
+        }
+        try {
+            return repeat(attempt, step);
+        } catch (Exception | Error error) {
+            logLoss(attempt, Fault.nameOf(error));
+            throw error;
+        }
+    }
+
+    private <T> T repeat(Attempt<C> attempt, Callable<T> step) throws Exception {
+        long giveUp = System.nanoTime() + PATIENCE.toNanos();
+        while (true) {
+            try {
+                return step.call();
+            } catch (Exception error) {
+                Fault fault = Fault.of(error);
+                if ((fault != Fault.PASSING && fault != Fault.DOUBTFUL) || System.nanoTime() - giveUp > 0) {
+                    throw error;
+                }
+                LOG.warn(about(attempt, Fault.nameOf(error) + "; trying again"));
+            }
+            database.callPauses().pauseBriefly();
+        }
+    }
+
+    private void logLoss(Attempt<C> attempt, String cause) {
+        LOG.error(about(attempt, cause + "; the call had a definite result, which may be lost"));
+    }
+
+    private String about(Attempt<C> attempt, String text) {
+        return plan.operation() + " " + attempt.resourceId() + ": " + text;
+    }
+}

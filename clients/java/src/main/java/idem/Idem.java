@@ -1,0 +1,101 @@
+package idem;
+
+import java.util.UUID;
+import javax.sql.DataSource;
+import org.springframework.transaction.PlatformTransactionManager;
+
+/** The entry to the package, for one database. Spring Boot makes it a bean. It is thread-safe. */
+public final class Idem implements AutoCloseable {
+    /** What a request does, in the transaction of its claim. */
+    @FunctionalInterface
+    public interface Work<E extends Exception> {
+        Response run(UUID resourceId) throws E;
+    }
+
+    private final Database database;
+
+    /** The transaction manager must be that of this data source, such as JDBC's or JPA's. */
+    public Idem(DataSource dataSource, PlatformTransactionManager transactionManager) {
+        database = new Database(dataSource, transactionManager);
+    }
+
+    /** Like {@link #once(String, Request, Work)}, for {@link Request#of}. */
+    public <E extends Exception> Response once(String operation, Object principal, Object key, byte[] body,
+            Work<E> work) throws E {
+        return once(operation, Request.of(principal, key, body), work);
+    }
+
+    /**
+     * Runs the work once per key, in one transaction with its response. Any exception leaves the key unused.
+     *
+     * @throws BadRequest if the client's key or body is at fault
+     * @throws Unavailable if a retry with the same key may help
+     */
+    @SuppressWarnings("unchecked")      // only the work throws a checked exception
+    public <E extends Exception> Response once(String operation, Request request, Work<E> work) throws E {
+        try {
+            return database.transaction().run(transaction -> {
+                Claim claim = Claim.take(transaction, operation, request, Claim.Terms.NONE);
+                if (!claim.run()) {
+                    return claim.response();
+                }
+                Response response = transaction.call(() -> work.run(claim.resourceId()));
+                if (response.asksForRetry()) {
+                    throw new NotFinal(response);
+                }
+                return claim.owner().complete(transaction, response);
+            });
+        } catch (NotFinal interim) {
+            return interim.response;
+        } catch (Exception error) {
+            throw (E) Fault.forRequest(error);
+        }
+    }
+
+    /** Begins to describe one kind of external call, whose records keep a context of this type. */
+    public <C> Call.Builder<C, Object> call(String operation, Class<C> contextType) {
+        return new Call.Builder<>(database, operation, contextType);
+    }
+
+    /** An inbox that runs the effect once per event. */
+    public Inbox inbox(String consumer, Inbox.Effect effect) {
+        return new Inbox(database, consumer, effect);
+    }
+
+    /** Like {@link #emit(Event)}, for {@link Event#of}. */
+    public UUID emit(String topic, Object key, String eventType, Object payload) {
+        return emit(Event.of(topic, key, eventType, payload));
+    }
+
+    /** Writes an event in the open transaction, which may also be one of your own. Returns its id. */
+    public UUID emit(Event event) {
+        if (!database.hasTransaction()) {
+            throw new Misuse("an event belongs in the transaction of its cause, but none is open on this data source; "
+                + "a method that is called from its own class ignores @Transactional, "
+                + "and a @TransactionalEventListener needs phase = BEFORE_COMMIT");
+        }
+        return event.write(database.jdbc());
+    }
+
+    /** Ends the retries that are under way. */
+    @Override
+    public void close() {
+        database.close();
+    }
+
+    Database database() {
+        return database;
+    }
+
+    /** Rolls back the work, whose response tells the client to come back with the same key. */
+    private static final class NotFinal extends RuntimeException {
+        private static final long serialVersionUID = 1;
+
+        private final transient Response response;
+
+        NotFinal(Response response) {
+            super(null, null, false, false);
+            this.response = response;
+        }
+    }
+}

@@ -1,0 +1,106 @@
+package idem;
+
+import javax.sql.DataSource;
+import org.apache.commons.logging.LogFactory;
+import org.springframework.beans.factory.ObjectProvider;
+import org.springframework.boot.autoconfigure.AutoConfiguration;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
+import org.springframework.context.SmartLifecycle;
+import org.springframework.context.annotation.Bean;
+import org.springframework.context.annotation.Configuration;
+import org.springframework.http.ResponseEntity;
+import org.springframework.kafka.listener.AfterRollbackProcessor;
+import org.springframework.kafka.listener.CommonErrorHandler;
+import org.springframework.kafka.listener.DefaultAfterRollbackProcessor;
+import org.springframework.kafka.listener.DefaultErrorHandler;
+import org.springframework.kafka.listener.FailedRecordProcessor;
+import org.springframework.transaction.PlatformTransactionManager;
+import org.springframework.util.backoff.BackOff;
+import org.springframework.util.backoff.FixedBackOff;
+import org.springframework.web.bind.annotation.ExceptionHandler;
+import org.springframework.web.bind.annotation.RestControllerAdvice;
+
+/** Makes the {@link Idem} bean, and tells Spring MVC and spring-kafka what to do with the package's exceptions. */
+@AutoConfiguration
+public class IdemAutoConfiguration {
+    @Bean
+    @ConditionalOnMissingBean
+    Idem idem(DataSource dataSource, PlatformTransactionManager transactionManager) {
+        return new Idem(dataSource, transactionManager);
+    }
+
+    @Bean
+    InboxLifecycle idemInboxLifecycle(ObjectProvider<Idem> beans) {
+        return new InboxLifecycle(beans);
+    }
+
+    /** It comes after the application's own advice. */
+    @RestControllerAdvice
+    @ConditionalOnClass(ResponseEntity.class)
+    static class Responses {
+        @ExceptionHandler
+        ResponseEntity<byte[]> badRequest(BadRequest error) {
+            return error.response().toEntity();
+        }
+
+        @ExceptionHandler
+        ResponseEntity<byte[]> unavailable(Unavailable error) {
+            LogFactory.getLog("idem").warn(error.getMessage());
+            return error.response().toEntity();
+        }
+    }
+
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnClass(CommonErrorHandler.class)
+    static class Redelivery {
+        private static final BackOff FOR_EVER = new FixedBackOff(1000, FixedBackOff.UNLIMITED_ATTEMPTS);
+
+        @Bean
+        @ConditionalOnMissingBean
+        CommonErrorHandler idemErrorHandler() {
+            return neverSkippingUnhandled(new DefaultErrorHandler());
+        }
+
+        /** With Kafka transactions, this one has the last word. */
+        @Bean
+        @ConditionalOnMissingBean(AfterRollbackProcessor.class)
+        AfterRollbackProcessor<Object, Object> idemAfterRollbackProcessor() {
+            return neverSkippingUnhandled(new DefaultAfterRollbackProcessor<>());
+        }
+
+        /** By default, spring-kafka skips a record after ten failures, and for some causes at once. */
+        private static <T extends FailedRecordProcessor> T neverSkippingUnhandled(T processor) {
+            processor.addRetryableExceptions(Unhandled.class);
+            processor.setBackOffFunction((record, error) -> Fault.has(error, Unhandled.class) ? FOR_EVER : null);
+            return processor;
+        }
+    }
+
+    /** Its phase stops first. An inbox in its backoff would hold up the listeners, and the web server after them. */
+    static class InboxLifecycle implements SmartLifecycle {
+        private final ObjectProvider<Idem> beans;
+        private volatile boolean running;
+
+        InboxLifecycle(ObjectProvider<Idem> beans) {
+            this.beans = beans;
+        }
+
+        @Override
+        public void start() {
+            running = true;
+            beans.forEach(idem -> idem.database().inboxPauses().allow());
+        }
+
+        @Override
+        public void stop() {
+            running = false;
+            beans.forEach(idem -> idem.database().inboxPauses().end());
+        }
+
+        @Override
+        public boolean isRunning() {
+            return running;
+        }
+    }
+}

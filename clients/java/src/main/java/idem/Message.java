@@ -1,0 +1,104 @@
+package idem;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.net.URLEncoder;
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.Collections;
+import java.util.List;
+import org.apache.kafka.clients.consumer.ConsumerRecord;
+import org.apache.kafka.common.header.Header;
+
+/** A message as it was received. The id, the key, the value and a header's value may be null. */
+public final class Message {
+    private static final int LOGGED_ID_BYTES = 80;
+
+    private final String topic;
+    private final int partition;
+    private final long offset;
+    private final byte[] eventId;
+    private final byte[] key;
+    private final byte[] value;
+    private final List<byte[]> headers;
+
+    /** The headers are name, value, name, value, and so on. */
+    public Message(String topic, int partition, long offset, byte[] eventId, byte[] key, byte[] value,
+            List<byte[]> headers) {
+        this.topic = topic;
+        this.partition = partition;
+        this.offset = offset;
+        this.eventId = eventId;
+        this.key = key;
+        this.value = value;
+        this.headers = Collections.unmodifiableList(new ArrayList<>(headers));
+    }
+
+    /** Converts a record whose key and value are bytes. Only this method needs Kafka's client. */
+    public static Message from(ConsumerRecord<?, ?> record) {
+        List<byte[]> headers = new ArrayList<>();
+        for (Header header : record.headers()) {
+            headers.add(header.key().getBytes(UTF_8));
+            headers.add(header.value());
+        }
+        return new Message(record.topic(), record.partition(), record.offset(), find(headers, "ce_id"),
+            bytes(record.key()), bytes(record.value()), headers);
+    }
+
+    public String topic() {
+        return topic;
+    }
+
+    public int partition() {
+        return partition;
+    }
+
+    public long offset() {
+        return offset;
+    }
+
+    public byte[] eventId() {
+        return eventId;
+    }
+
+    public byte[] key() {
+        return key;
+    }
+
+    public byte[] value() {
+        return value;
+    }
+
+    public List<byte[]> headers() {
+        return headers;
+    }
+
+    /** The last value of that header, or null. */
+    public byte[] header(String name) {
+        return find(headers, name);
+    }
+
+    /** Safe to log: it has no payload. */
+    @Override
+    public String toString() {
+        String id = eventId == null ? "" : new String(eventId, 0, Math.min(eventId.length, LOGGED_ID_BYTES), UTF_8);
+        return "event '%s' from %s/%d/%d".formatted(URLEncoder.encode(id, UTF_8), topic, partition, offset);
+    }
+
+    private static byte[] find(List<byte[]> headers, String name) {
+        for (int i = headers.size() - 2; i >= 0; i -= 2) {
+            if (Arrays.equals(headers.get(i), name.getBytes(UTF_8))) {
+                return headers.get(i + 1);
+            }
+        }
+        return null;
+    }
+
+    private static byte[] bytes(Object part) {
+        if (part == null || part instanceof byte[]) {
+            return (byte[]) part;
+        }
+        throw new Unhandled("a dead letter needs the record's bytes, not a " + part.getClass().getName()
+            + "; consume with ByteArrayDeserializer, and parse in the effect", null);
+    }
+}

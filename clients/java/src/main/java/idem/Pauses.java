@@ -1,0 +1,33 @@
+package idem;
+
+import java.time.Duration;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.ThreadLocalRandom;
+import java.util.concurrent.TimeUnit;
+
+/** Waits before retries, which the end of the application cuts short. */
+final class Pauses {
+    private volatile CountDownLatch ended = new CountDownLatch(1);
+
+    void pause(Duration time) throws InterruptedException {
+        if (ended.await(time.toMillis(), TimeUnit.MILLISECONDS)) {
+            throw new InterruptedException("the application is stopping");
+        }
+    }
+
+    void pauseBriefly() throws InterruptedException {
+        pause(Duration.ofMillis(ThreadLocalRandom.current().nextLong(50, 500)));
+    }
+
+    /** Makes present and later pauses throw. */
+    void end() {
+        ended.countDown();
+    }
+
+    /** Undoes {@link #end}, for an application context that is started again. */
+    void allow() {
+        if (ended.getCount() == 0) {
+            ended = new CountDownLatch(1);
+        }
+    }
+}

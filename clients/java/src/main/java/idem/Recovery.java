@@ -1,0 +1,145 @@
+package idem;
+
+import java.sql.Connection;
+import java.sql.PreparedStatement;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.Callable;
+import org.springframework.dao.DataAccessException;
+
+/** Finishing the calls that were left open. */
+final class Recovery<C, R> {
+    private static final String CLAIM_STALE = "SELECT * FROM idem_claim_stale(?::text, ?::integer)";
+    private static final String LIST_UNKNOWN = "SELECT * FROM idem_list_unknown(?::text)";
+
+    /** What became of one stale record, also if its transaction has failed. */
+    private static final class Stale<C> {
+        private final CallFlow.Permit permit = new CallFlow.Permit();
+        private Owner owner;            // null: no record was found
+        private boolean run;
+        private Attempt<C> attempt;     // null: the call may not be repeated
+    }
+
+    private final Database database;
+    private final CallPlan<C, R> plan;
+    private final CallFlow<C, R> flow;
+
+    Recovery(Database database, CallPlan<C, R> plan, CallFlow<C, R> flow) {
+        this.database = database;
+        this.plan = plan;
+        this.flow = flow;
+    }
+
+    /** It claims one record at a time, so that no lease runs out in a queue. */
+    void recover(int limit) {
+        List<Exception> errors = new ArrayList<>();
+        int leftStale = 0;
+        for (int n = 0; n < limit; n++) {
+            var stale = new Stale<C>();
+            Transaction transaction = database.transaction();
+            try {
+                passingOver(leftStale, () -> transaction.run(same -> claim(transaction, stale)));
+                if (stale.attempt != null) {
+                    flow.finish(stale.attempt, flow.send(stale.attempt, stale.permit));
+                }
+            } catch (Exception error) {
+                errors.add(stale.owner == null ? error : about(stale.owner, error));
+                leftStale += transaction.isCommitted() ? 0 : 1;
+            }
+            if (stale.owner == null) {
+                break;
+            }
+        }
+        report("some records could not be recovered", errors);
+    }
+
+    void reconcile(Call.Ask<C, ? extends R> ask) {
+        List<Exception> errors = new ArrayList<>();
+        for (Owner owner : database.jdbc().query(LIST_UNKNOWN, (row, n) -> Owner.of(row), plan.operation())) {
+            try {
+                var attempt = new Attempt<>(owner, plan.contextType());
+                R result = CallFlow.definite(ask.ask(attempt));
+                if (result != null) {
+                    flow.finish(attempt, new CallFlow.Answer<>(result, null));
+                }
+            } catch (Exception error) {     // the oldest record must not block the others for ever
+                errors.add(about(owner, error));
+                if (Fault.of(error) == Fault.PASSING) {
+                    break;                  // the database is away, and each record would wait for it
+                }
+            }
+        }
+        report("some UNKNOWN records could not be settled", errors);
+    }
+
+    private Void claim(Transaction transaction, Stale<C> stale) throws Exception {
+        flow.startClock(stale.permit);
+        transaction.jdbc().query(CLAIM_STALE, row -> {
+            stale.owner = Owner.of(row);
+            stale.run = row.getBoolean("run");
+        }, plan.operation(), 1);
+        if (stale.owner == null) {
+            return null;
+        }
+        if (!stale.run) {
+            transaction.perform(() -> plan.unknown().unknown(stale.owner.resourceId()));
+        } else if (markCall(transaction, stale.owner)) {
+            stale.attempt = new Attempt<>(stale.owner, plan.contextType());
+            flow.confirmAfterCommit(transaction, stale.attempt, stale.permit);
+        } else {
+            flow.markUnknown(transaction, stale.owner, "the call would end after dedup_window");
+        }
+        return null;
+    }
+
+    /** Whether the call may be repeated. */
+    private boolean markCall(Transaction transaction, Owner owner) {
+        transaction.jdbc().execute("SAVEPOINT mark_call");
+        try {
+            owner.markCall(transaction, plan.timeout(), plan.dedupWindow());
+            return true;
+        } catch (DataAccessException error) {
+            if (!"ID002".equals(Fault.sqlState(error))) {
+                throw error;
+            }
+            transaction.jdbc().execute("ROLLBACK TO mark_call");
+            return false;
+        }
+    }
+
+    /** A record whose claim was rolled back is the oldest again. While another session locks it, it is skipped. */
+    private void passingOver(int records, Callable<Void> step) throws Exception {
+        if (records == 0) {
+            step.call();
+            return;
+        }
+        try (Connection other = database.dataSource().getConnection()) {
+            boolean autoCommit = other.getAutoCommit();
+            other.setAutoCommit(false);
+            try (PreparedStatement lock = other.prepareStatement(CLAIM_STALE)) {
+                lock.setString(1, plan.operation());
+                lock.setInt(2, records);
+                lock.execute();
+                step.call();
+            } finally {
+                other.rollback();
+                other.setAutoCommit(autoCommit);
+            }
+        }
+    }
+
+    private static Exception about(Owner owner, Exception error) {
+        if (error instanceof InterruptedException) {
+            Thread.currentThread().interrupt();
+        }
+        return new IllegalStateException("resource " + owner.resourceId(), error);
+    }
+
+    private static void report(String message, List<Exception> errors) {
+        if (!errors.isEmpty()) {
+            var all = new IllegalStateException(message);
+            errors.forEach(all::addSuppressed);
+            throw all;
+        }
+    }
+}

@@ -1,0 +1,96 @@
+package idem;
+
+import java.sql.Connection;
+import java.sql.PreparedStatement;
+import java.sql.ResultSet;
+import java.sql.SQLException;
+import java.util.Arrays;
+import java.util.concurrent.Future;
+import java.util.concurrent.TimeUnit;
+import org.apache.commons.logging.Log;
+import org.apache.commons.logging.LogFactory;
+
+/**
+ * Ends the wait for a server that has gone silent. TCP keepalives don't, since a proxy answers them. A socket timeout
+ * would also end a long statement or a wait for the standby, and each time leave its session behind.
+ */
+final class Watchdog {
+    private static final Log LOG = LogFactory.getLog("idem");
+
+    /** Between two looks. */
+    private static final int PERIOD_MILLIS = 20_000;
+    private static final int ANSWER_MILLIS = 5_000;
+    private static final String IS_BUSY = """
+        SELECT FROM pg_stat_activity
+        WHERE pid = ? AND (state = 'active' OR state_change > clock_timestamp() - interval '10 s')""";
+
+    private final Database database;
+    private final Transaction transaction;
+    private final Thread thread = Thread.currentThread();
+    private boolean suspect;
+    private boolean watching = true;
+
+    private Watchdog(Database database, Transaction transaction) {
+        this.database = database;
+        this.transaction = transaction;
+    }
+
+    /** Runs a transaction, and watches it from when it has a connection. */
+    static <T> T run(Database database, Transaction transaction, Transaction.Body<T> body) throws Exception {
+        var watchdog = new Watchdog(database, transaction);
+        Future<?> looks = database.timers().scheduleWithFixedDelay(watchdog::look, PERIOD_MILLIS, PERIOD_MILLIS,
+            TimeUnit.MILLISECONDS);
+        try {
+            return transaction.run(body);
+        } finally {
+            watchdog.stop();
+            looks.cancel(false);
+        }
+    }
+
+    private synchronized void stop() {
+        watching = false;
+    }
+
+    private void look() {
+        boolean silent = transaction.pid() != 0 && isInDriver() && !isServerBusy();
+        if (silent && suspect) {
+            disconnect();
+        }
+        suspect = silent;
+    }
+
+    /** JDBC does not tell whether a statement awaits its answer, or the effect does something else. */
+    private boolean isInDriver() {
+        return Arrays.stream(thread.getStackTrace()).anyMatch(at -> at.getClassName().startsWith("org.postgresql."));
+    }
+
+    /** Asks through a second connection. False also if that fails. */
+    private boolean isServerBusy() {
+        try (Connection other = database.dataSource().getConnection();
+                PreparedStatement statement = other.prepareStatement(IS_BUSY)) {
+            int usual = other.getNetworkTimeout();
+            other.setNetworkTimeout(Runnable::run, ANSWER_MILLIS);
+            statement.setInt(1, transaction.pid());
+            try (ResultSet rows = statement.executeQuery()) {
+                other.setNetworkTimeout(Runnable::run, usual);
+                return rows.next();
+            }
+        } catch (SQLException error) {
+            LOG.warn("could not ask whether the database is still at work: " + Fault.nameOf(error));
+            return false;
+        }
+    }
+
+    private synchronized void disconnect() {
+        if (!watching) {
+            return;
+        }
+        LOG.warn("the database is silent; closing the connection");
+        try {
+            transaction.abort();
+        } catch (SQLException error) {
+            LOG.warn("could not close it: " + Fault.nameOf(error));
+        }
+    }
+}

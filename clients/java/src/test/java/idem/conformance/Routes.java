@@ -1,0 +1,167 @@
+package idem.conformance;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import com.fasterxml.jackson.databind.JsonNode;
+import com.fasterxml.jackson.databind.ObjectMapper;
+import com.fasterxml.jackson.databind.node.ObjectNode;
+import idem.Attempt;
+import idem.Call;
+import idem.Idem;
+import idem.Inbox;
+import idem.Message;
+import idem.Request;
+import idem.Response;
+import java.io.OutputStream;
+import java.net.URI;
+import java.net.URLConnection;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.HexFormat;
+import java.util.List;
+import java.util.Locale;
+import java.util.Map;
+import java.util.UUID;
+import java.util.concurrent.FutureTask;
+import org.apache.commons.logging.LogFactory;
+import org.springframework.transaction.PlatformTransactionManager;
+import org.springframework.transaction.TransactionStatus;
+import org.springframework.transaction.support.TransactionTemplate;
+
+/** The routes and callbacks of test/conformance/README.md. */
+record Routes(Idem idem, Stack stack, PlatformTransactionManager transactions) {
+    private static final ObjectMapper JSON = new ObjectMapper();
+
+    Response handle(String path, JsonNode request) throws Exception {
+        switch (path) {
+            case "/once":
+                return once(request);
+            case "/call":
+                return payment(request).run(requestOf(request), null);
+            case "/recover":
+                payment(request).recover();
+                break;
+            case "/reconcile":
+                payment(request).reconcile(attempt -> bank("ask", attempt, Duration.ZERO));
+                break;
+            case "/message":
+                inbox(request).handle(messageOf(request));
+                break;
+            default:
+                inbox(request).handleRequeued();
+        }
+        return Response.json(200, "{}");
+    }
+
+    private Response once(JsonNode request) throws Exception {
+        return idem.once("order", requestOf(request), id -> {
+            JsonNode action = play("work", id.toString(), request.get("key"));
+            if ("respond_in_progress".equals(action.path("do").asText())) {
+                var other = new FutureTask<>(() -> once(request));
+                new Thread(other).start();
+                return other.get();
+            }
+            return reference(action.path("status").asInt(201), id);
+        });
+    }
+
+    private Call<Object, String> payment(JsonNode request) {
+        return idem.call("payment", Object.class)
+            .namespace("conformance")
+            .timeout(seconds(request.get("timeout")))
+            .dedupWindow(seconds(request.get("dedup_window")))
+            .prepare(attempt -> play("prepare", attempt.resourceId().toString(), null))
+            .send((attempt, left) -> bank("send", attempt, left))
+            .respond((attempt, result) -> reference("approved".equals(result) ? 201 : 402, attempt.resourceId()))
+            .settle((attempt, result) -> play("settle", attempt.resourceId().toString(), null))
+            .unknown(id -> play("unknown", id.toString(), null))
+            .build();
+    }
+
+    private Inbox inbox(JsonNode request) {
+        return idem.inbox("wallet", message -> play("effect", text(message.value()), null))
+            .eventType(request.path("event_type").textValue())
+            .maxAttempts(request.get("max_attempts").asInt())
+            .mask(JSON.convertValue(request.get("mask"), String[].class));
+    }
+
+    private JsonNode play(String name, String ref, JsonNode key) throws Exception {
+        if (List.of("work", "settle", "effect").contains(name)) {
+            idem.emit("t", "k", "done", Map.of("ref", ref));
+        }
+        stack.write(name, ref);
+        JsonNode action = consult(name, JSON.createObjectNode().put("ref", ref).set("key", key));
+        switch (action.path("do").asText()) {
+            case "sql" -> stack.execute(action.get("sql").asText());
+            case "hide" -> hide(action.get("sql").asText());
+            case "write_invalid" -> stack.write(name, "invalid");
+            case "rollback" ->
+                new TransactionTemplate(transactions).executeWithoutResult(TransactionStatus::setRollbackOnly);
+            default -> { }
+        }
+        return action;
+    }
+
+    private void hide(String sql) {
+        try {
+            stack.execute(sql);
+        } catch (RuntimeException error) {
+            LogFactory.getLog(Routes.class).info("hidden", error);
+        }
+    }
+
+    private static String bank(String name, Attempt<Object> attempt, Duration left) throws Exception {
+        ObjectNode facts = JSON.createObjectNode().put("ref", attempt.resourceId().toString())
+            .put("call_key", attempt.callKey()).put("principal", attempt.principal()).put("key", attempt.key())
+            .put("seconds", left.toMillis() / 1000.0);
+        return consult(name, facts).get("result").textValue();
+    }
+
+    private static JsonNode consult(String name, JsonNode facts) throws Exception {
+        URLConnection runner = URI.create(System.getenv("RUNNER_URL") + "/" + name).toURL().openConnection();
+        runner.setDoOutput(true);
+        try (OutputStream body = runner.getOutputStream()) {
+            JSON.writeValue(body, facts);
+        }
+        JsonNode action = JSON.readTree(runner.getInputStream());
+        switch (action.path("do").asText()) {
+            case "throw" -> throw new Exception("scripted");
+            case "exit" -> Runtime.getRuntime().halt(1);
+            default -> { }
+        }
+        return action;
+    }
+
+    private static Request requestOf(JsonNode given) {
+        Request request = Request.of(JSON.convertValue(given.get("principal"), Object.class),
+                JSON.convertValue(given.get("key"), Object.class), bytes(given.get("body")))
+            .mode(Request.Mode.valueOf(given.path("mode").asText("exact").toUpperCase(Locale.ROOT)));
+        if (given.has("hash")) {
+            request.requestHash(HexFormat.of().parseHex(given.get("hash").asText()));
+        }
+        return given.has("retention") ? request.retention(seconds(given.get("retention"))) : request;
+    }
+
+    private static Message messageOf(JsonNode given) {
+        List<byte[]> headers = new ArrayList<>();
+        given.get("headers").forEach(part -> headers.add(bytes(part)));
+        return new Message(given.get("topic").asText(), given.get("partition").asInt(), given.get("offset").asLong(),
+            bytes(given.get("event_id")), bytes(given.get("key")), bytes(given.get("value")), headers);
+    }
+
+    private static Response reference(int status, UUID id) {
+        return Response.json(status, Map.of("ref", id));
+    }
+
+    private static String text(byte[] value) {
+        return value == null ? "" : new String(value, UTF_8);
+    }
+
+    private static byte[] bytes(JsonNode text) {
+        return text.isNull() ? null : text.asText().getBytes(UTF_8);
+    }
+
+    private static Duration seconds(JsonNode number) {
+        return Duration.ofMillis(Math.round(1000 * number.asDouble()));
+    }
+}
