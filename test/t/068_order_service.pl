@@ -304,20 +304,20 @@ SKIP:
 	skip 'Spring only with IDEM_LONG', 1 unless $ENV{IDEM_LONG};
 	my $maven = library('maven') // skip 'Spring can\'t be had here', 1;
 
-	system_or_bail('cp', '-R', 'examples/spring', $folder);
-	edit('spring/src/main/java/shop/Parcels.java', qr/db\.update\("INSERT INTO parcel.*/, sub { return <<"END" });
+	system_or_bail('cp', '-R', '--parents', 'examples/spring', 'clients/java', $folder);
+	edit('examples/spring/src/main/java/shop/Parcels.java', qr/db\.update\("INSERT INTO parcel.*/, sub { return <<"END" });
 try { $_[0] }
 catch (org.springframework.dao.DuplicateKeyException ignored) {}
 catch (RuntimeException error) { throw new RuntimeException("as JPA wraps it", error); }
 END
-	edit('spring/src/main/java/shop/Orders.java', qr/byte\[\] body\)/, sub { return "$_[0] throws java.io.IOException" });
-	edit('spring/src/main/java/shop/Orders.java', qr/db\.update\(ORDER.*/, sub { return qq($_[0] if (key.equals("mistake")) throw new java.io.IOException();) });
-	system_or_bail('mvn', '-o', '-q', '-B', '-f', "$folder/spring/pom.xml", "-Dmaven.repo.local=$maven/repository", 'package');
+	edit('examples/spring/src/main/java/shop/Orders.java', qr/byte\[\] body\)/, sub { return "$_[0] throws java.io.IOException" });
+	edit('examples/spring/src/main/java/shop/Orders.java', qr/db\.update\(ORDER.*/, sub { return qq($_[0] if (key.equals("mistake")) throw new java.io.IOException();) });
+	system_or_bail('mvn', '-o', '-q', '-B', '-f', "$folder/examples/spring/pom.xml", "-Dmaven.repo.local=$maven/repository", 'package');
 	try_example('Spring',
 		faults => 1,
 		service => sub {
 			my ($port, $kafka) = @_;
-			return ('java', '-jar', "$folder/spring/target/shop-1.jar", '--server.port=' . PORT,
+			return ('java', '-jar', "$folder/examples/spring/target/shop-1.jar", '--server.port=' . PORT,
 				"--spring.datasource.url=jdbc:postgresql://127.0.0.1:$port/shop", '--spring.kafka.bootstrap-servers=' . $kafka->brokers);
 		},
 		client => sub { return ('node', "$folder/express/client.js", @_) });

@@ -3,25 +3,25 @@ package shop;
 import java.io.IOException;
 import java.io.InputStream;
 import java.util.Map;
+import org.springframework.context.annotation.Profile;
 import org.springframework.http.MediaType;
+import org.springframework.http.ProblemDetail;
 import org.springframework.http.ResponseEntity;
 import org.springframework.web.bind.annotation.PostMapping;
 import org.springframework.web.bind.annotation.RequestHeader;
 import org.springframework.web.bind.annotation.RestController;
-import tools.jackson.databind.json.JsonMapper;
 
 @RestController
+@Profile("!payments & !enrollment")
 class OrderController {
     /** In place of your own sign-in. */
     private static final Map<String, Long> CUSTOMERS = Map.of("Bearer token-of-asha", 42L);
     private static final int MAX_BODY = 100 * 1024;
 
     private final Orders orders;
-    private final JsonMapper json;
 
-    OrderController(Orders orders, JsonMapper json) {
+    OrderController(Orders orders) {
         this.orders = orders;
-        this.json = json;
     }
 
     /** The body stays as it was received, for the hash. */
@@ -34,13 +34,10 @@ class OrderController {
         }
         byte[] body = request.readNBytes(MAX_BODY + 1);
         if (body.length > MAX_BODY) {
-            return Problems.problem(413, "request_too_large");
+            ProblemDetail problem = ProblemDetail.forStatus(413);
+            problem.setProperty("code", "request_too_large");
+            return ResponseEntity.status(413).body(problem);
         }
-        Map<String, Object> answer = orders.place(customer, key, body);
-        var response = ResponseEntity.status((int) answer.get("status"));
-        for (String[] header : json.readValue(answer.get("headers").toString(), String[][].class)) {
-            response.header(header[0], header[1]);
-        }
-        return response.body(answer.get("body"));
+        return orders.place(customer, key, body).toEntity();
     }
 }

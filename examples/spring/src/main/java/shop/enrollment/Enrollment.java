@@ -1,0 +1,59 @@
+package shop.enrollment;
+
+import idem.Idem;
+import idem.Inbox;
+import idem.Message;
+import jakarta.persistence.EntityManager;
+import java.util.UUID;
+import org.apache.kafka.clients.consumer.ConsumerRecord;
+import org.springframework.context.annotation.Profile;
+import org.springframework.kafka.annotation.KafkaListener;
+import org.springframework.scheduling.annotation.Scheduled;
+import org.springframework.stereotype.Component;
+import tools.jackson.databind.JsonNode;
+import tools.jackson.databind.json.JsonMapper;
+
+/** One seat per learner and offering. */
+@Component
+@Profile("enrollment")
+public class Enrollment {
+    private static final String NAME = "enrollment";    // of the consumer group, and in the inbox
+    private static final String[] SECRETS =
+        {"payment_method_token", "card_number", "pan", "security_code", "cvc", "cvv"};
+
+    private final EntityManager rows;
+    private final JsonMapper json;
+    private final Inbox inbox;
+
+    Enrollment(Idem idem, EntityManager rows, JsonMapper json) {
+        this.rows = rows;
+        this.json = json;
+        inbox = idem.inbox(NAME, this::giveSeat).mask(SECRETS);
+    }
+
+    @KafkaListener(id = NAME, topics = "payments.payment-authorized")
+    public void handle(ConsumerRecord<byte[], byte[]> event) {
+        inbox.handle(Message.from(event));
+    }
+
+    @Scheduled(fixedDelay = 1000)
+    public void handleRequeued() {
+        inbox.handleRequeued();
+    }
+
+    /** If two instances give the same seat at once, the constraint fails one, whose next attempt is a refund. */
+    private void giveSeat(Message message) {
+        JsonNode event = json.readTree(message.value());
+        for (String secret : SECRETS) {
+            if (event.findValue(secret) != null || message.header(secret) != null) {
+                throw new IllegalArgumentException("the event carries a payment token or card data");
+            }
+        }
+        UUID payment = UUID.fromString(event.required("payment_id").stringValue());
+        String learner = event.required("principal_id").stringValue();
+        String offering = event.required("offering_id").stringValue();
+        boolean taken = !rows.createQuery("FROM Seat WHERE principalId = ?1 AND offeringId = ?2", Seat.class)
+            .setParameter(1, learner).setParameter(2, offering).getResultList().isEmpty();
+        rows.persist((taken ? new Refund() : new Seat()).by(payment, learner, offering));
+    }
+}

@@ -1,0 +1,7 @@
+package shop.enrollment;
+
+import jakarta.persistence.Entity;
+
+@Entity
+public class Seat extends Paid {
+}

@@ -1,0 +1,161 @@
+package shop;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
+import static org.mockito.ArgumentMatchers.any;
+import static org.mockito.Mockito.times;
+import static org.mockito.Mockito.verify;
+import static org.mockito.Mockito.verifyNoInteractions;
+import static org.mockito.Mockito.when;
+import static org.springframework.test.web.servlet.request.MockMvcRequestBuilders.post;
+
+import java.util.List;
+import java.util.UUID;
+import java.util.concurrent.TimeoutException;
+import org.apache.kafka.clients.consumer.ConsumerRecord;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.condition.EnabledIfEnvironmentVariable;
+import org.springframework.beans.factory.annotation.Autowired;
+import org.springframework.boot.test.context.SpringBootTest;
+import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.mock.web.MockHttpServletResponse;
+import org.springframework.test.context.ActiveProfiles;
+import org.springframework.test.context.bean.override.mockito.MockitoBean;
+import org.springframework.test.web.servlet.MockMvc;
+import org.springframework.test.web.servlet.setup.MockMvcBuilders;
+import org.springframework.web.context.WebApplicationContext;
+import shop.enrollment.Enrollment;
+import shop.payments.Bank;
+import shop.payments.Payment;
+import shop.payments.Payments;
+
+/** Both services on one database, without Kafka or a bank. No test is @Transactional: a call has to commit. */
+@EnabledIfEnvironmentVariable(named = "TEST_DATABASE_URL", matches = ".+")
+@ActiveProfiles({"enrollment", "payments"})
+@SpringBootTest(properties = {
+    "spring.main.web-application-type=servlet",
+    "spring.datasource.url=${TEST_DATABASE_URL}", "spring.datasource.username=school_test",
+    "spring.flyway.user=school_test", "spring.flyway.locations=classpath:db",
+    "spring.kafka.listener.auto-startup=false", "bank.recover-every=1d"})
+class SchoolTest {
+    private static final String PURCHASE = """
+        {"offering_id": "sql-101", "amount_cents": 4990, "currency": "EUR", "payment_method_token": "tok_1"}""";
+
+    @MockitoBean
+    private Bank bank;
+    @Autowired
+    private Payments payments;
+    @Autowired
+    private Enrollment enrollment;
+    @Autowired
+    private JdbcTemplate db;
+    private MockMvc web;
+
+    @BeforeEach
+    void empty(WebApplicationContext context) {
+        web = MockMvcBuilders.webAppContextSetup(context).build();
+        db.execute("SELECT idem.test_reset(); TRUNCATE payment, seat, refund");
+    }
+
+    @Test
+    void aRetryGetsTheSameBytesAndIsNotCharged() throws Exception {
+        when(bank.capture(any(), any())).thenReturn(approved("a"));
+        MockHttpServletResponse first = pay("k", PURCHASE);
+        MockHttpServletResponse retry = pay("k", PURCHASE.replace("{", "{\"sent_at\": 2, "));
+
+        assertThat(first.getStatus()).isEqualTo(201);
+        assertThat(retry.getContentAsByteArray()).isEqualTo(first.getContentAsByteArray());
+        assertThat(pay("k", PURCHASE.replace("4990", "1")).getStatus()).isEqualTo(409);
+        verify(bank, times(1)).capture(any(), any());
+        assertThat(column("SELECT state FROM payment")).containsExactly("AUTHORIZED");
+        assertThat(events()).singleElement().asString().doesNotContain("tok_1");
+    }
+
+    @Test
+    void aDeclineIsStored() throws Exception {
+        when(bank.capture(any(), any())).thenReturn(new Bank.Verdict(Payment.State.DECLINED, "d"));
+
+        assertThat(List.of(pay("k", PURCHASE).getStatus(), pay("k", PURCHASE).getStatus())).containsOnly(402);
+        assertThat(column("SELECT topic FROM idem.test_events()")).containsExactly("payments.payment-declined");
+    }
+
+    @Test
+    void aBadRequestReachesNoBank() throws Exception {
+        for (String body : List.of("", "null", "{}", PURCHASE.replace("4990", "49.9"), PURCHASE.replace("4990", "0"),
+                PURCHASE.replace("{", "{\"amount_cents\": 1, "))) {
+            assertThat(pay("k", body).getContentAsString()).as(body).contains("request_malformed");
+        }
+        assertThat(pay("undefined", PURCHASE).getContentAsString()).contains("idempotency_key_malformed");
+        verifyNoInteractions(bank);
+    }
+
+    @Test
+    void recoveryFinishesAPaymentWhoseProcessHasDied() throws Exception {
+        when(bank.capture(any(), any())).thenThrow(new InternalError("killed")).thenReturn(approved("a"));
+        assertThatThrownBy(() -> pay("k", PURCHASE)).hasRootCauseMessage("killed");
+        assertThat(pay("k", PURCHASE).getStatus()).isEqualTo(409);
+
+        db.execute("SELECT idem.test_end_lease('asha', 'k')");
+        payments.recover();
+
+        assertThat(pay("k", PURCHASE).getStatus()).isEqualTo(201);
+        assertThat(events()).hasSize(1);
+    }
+
+    @Test
+    void aBankThatDoesNotAnswerLeavesThePaymentPending() throws Exception {
+        when(bank.capture(any(), any())).thenThrow(new TimeoutException());
+
+        assertThat(pay("k", PURCHASE).getStatus()).isEqualTo(503);
+        assertThat(column("SELECT state FROM payment")).containsExactly("PENDING");
+        assertThat(events()).isEmpty();
+    }
+
+    @Test
+    void anEventGivesOneSeatAndASecondPaymentARefund() throws Exception {
+        when(bank.capture(any(), any())).thenReturn(approved("a"), approved("b"));
+        pay("one", PURCHASE);
+        pay("two", PURCHASE);
+        for (String event : events()) {
+            deliver(event);
+            deliver(event);
+        }
+
+        assertThat(column("SELECT offering_id FROM seat")).containsExactly("sql-101");
+        assertThat(column("SELECT principal_id FROM refund")).containsExactly("asha");
+    }
+
+    @Test
+    void anEventWithCardDataBecomesAMaskedLetter() {
+        deliver("{\"card\": {\"pan\": \"4111\"}}");
+
+        assertThat(column("SELECT convert_from(value, 'UTF8') FROM idem.dead_letter WHERE masked"))
+            .containsExactly("{\"card\": {\"pan\": \"***\"}}");
+    }
+
+    private MockHttpServletResponse pay(String key, String body) throws Exception {
+        return web.perform(post("/payments").header("Authorization", "Bearer token-of-asha")
+            .header("Idempotency-Key", key).content(body)).andReturn().getResponse();
+    }
+
+    private void deliver(String event) {
+        byte[] value = event.getBytes(UTF_8);
+        var record = new ConsumerRecord<byte[], byte[]>("payments.payment-authorized", 0, 0, null, value);
+        record.headers().add("ce_id", UUID.nameUUIDFromBytes(value).toString().getBytes(UTF_8));
+        enrollment.handle(record);
+    }
+
+    private List<String> events() {
+        return column("SELECT payload::text FROM idem.test_events()");
+    }
+
+    private List<String> column(String query) {
+        return db.queryForList(query, String.class);
+    }
+
+    private static Bank.Verdict approved(String reference) {
+        return new Bank.Verdict(Payment.State.AUTHORIZED, reference);
+    }
+}

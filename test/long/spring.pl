@@ -1,0 +1,187 @@
+# The Java package as its users meet it: its README's first example in a project of its own, and the payment story of
+# examples/spring, whose services are killed during calls and during messages.
+
+use strict;
+use warnings FATAL => 'all';
+
+use HTTP::Tiny;
+use IPC::Run ();
+use JSON::PP qw(decode_json);
+use List::Util qw(uniq);
+use PostgreSQL::Test::Cluster;
+use PostgreSQL::Test::Utils;
+use Test::More;
+
+use Idem::Cluster;
+use Idem::Consumer;
+use Idem::Kafka;
+use Idem::Shop qw(answer key library PORT);
+use Idem::Wait;
+
+my $TOPIC = 'payments.payment-authorized';
+my $AT_ONCE = 14;	# more than the pool has connections
+my $ROUNDS = 2;
+
+local $ENV{JAVA_TOOL_OPTIONS} = '-XX:TieredStopAtLevel=1 -XX:+UseSerialGC';
+my $folder = PostgreSQL::Test::Utils::tempdir('spring');
+my $kafka = Idem::Kafka->new;
+$kafka->create_topic($_, 3) foreach $TOPIC, 'shop.orders';
+my $node = Idem::Cluster->start_new('main', kafka => $kafka, databases => '*', extension => 0,
+	conf => "listen_addresses = '127.0.0.1'\nidem.lease = '1s'\n");
+my $server = 'jdbc:postgresql://127.0.0.1:' . $node->port;
+
+# The repository has the libraries, but not the package.
+system_or_bail('cp', '-R', (library('maven') // die 'no Java libraries') . '/repository', $folder);
+system_or_bail('cp', '-R', '--parents', 'LICENSE', 'examples/spring', 'clients/java', $folder);
+
+sub maven
+{
+	my ($project, @arguments) = @_;
+	my $said;
+
+	ok(IPC::Run::run([ qw(mvn -o -B -f), "$folder/$project/pom.xml", "-Dmaven.repo.local=$folder/repository", @arguments ], '>&', \$said),
+		"$project: mvn @arguments") or diag $said;
+	return $said;
+}
+
+# ---- the example's own tests ----
+
+$node->set_up('postgres', 'examples/spring/setup.sql');
+{
+	local $ENV{TEST_DATABASE_URL} = "$server/school_test";
+	like(maven('examples/spring', 'package'), qr/Tests run: [1-9]\d*, Failures: 0, Errors: 0, Skipped: 0$/m, 'its tests have run');
+}
+
+# ---- the first example ----
+
+$node->value('CREATE DATABASE shop');
+$node->value(q{CREATE EXTENSION idem; CREATE TABLE orders (order_id uuid PRIMARY KEY); CREATE ROLE shop_app LOGIN;
+	GRANT INSERT ON orders TO shop_app; SELECT idem.grant_rights('application', 'shop_app')}, 'shop');
+maven('clients/java', 'install');
+system_or_bail('cp', '-R', 'test/clients/spring', "$folder/first");
+system_or_bail('mkdir', '-p', "$folder/first/src/main/java/shop");
+append_to_file("$folder/first/src/main/java/shop/Shop.java", (slurp_file('clients/java/README.md') =~ /^```java\n(.*?)^```/ms)[0]);
+foreach my $boot (slurp_file('clients/java/pom.xml') =~ /<boot.version>(.*)</, slurp_file('test/lib.sh') =~ /^BOOT_4_VERSION=(\S+)/m)
+{
+	system_or_bail('rm', '-rf', "$folder/first/target");
+	maven('first', "-Dboot.version=$boot", '-Dmaven.test.skip', 'package');
+	my $shop = Idem::Shop->new("boot$boot", $node, 'java', '-jar', "$folder/first/target/first-1.jar", '--server.address=127.0.0.1',
+		'--server.port=' . PORT, "--spring.datasource.url=$server/shop", '--spring.datasource.username=shop_app');
+	my $first = $shop->answer_to(key("key-$boot"));
+	like($first, qr/^201 no \{"order":"[-0-9a-f]{36}"\}$/, "Spring Boot $boot: an order is placed");
+	is($shop->answer_to(key("key-$boot")), $first =~ s/no/yes/r, "Spring Boot $boot: and replayed");
+	like($shop->answer_to(key(undef)), qr/^400 no .*"idempotency_key_missing"/, "Spring Boot $boot: a missing key is a 400");
+	$shop->stop;
+}
+is($node->value('SELECT (SELECT count(*) FROM orders), count(*) FROM idem.outbox', 'shop'), '2|2', 'each has one row and one event');
+
+# ---- payments and seats ----
+
+my ($bank, $port) = map { PostgreSQL::Test::Cluster::get_free_port() } 1, 2;
+my $http = HTTP::Tiny->new(no_proxy => '127.0.0.1');
+
+sub start
+{
+	my ($name, @command) = @_;
+
+	return IPC::Run::start([ qw(setpriv --pdeathsig KILL), @command ], '<', \undef, '>>', "$PostgreSQL::Test::Utils::log_path/spring_$name.log", '2>&1');
+}
+
+sub service
+{
+	my ($name) = @_;
+
+	return start($name, 'java', '-jar', "$folder/examples/spring/target/shop-1.jar", "--spring.profiles.active=$name", "--server.port=$port",
+		"--spring.datasource.url=$server/school_$name", '--spring.kafka.bootstrap-servers=' . $kafka->brokers,
+		"--spring.kafka.consumer.properties.group.instance.id=$name", "--bank.url=http://127.0.0.1:$bank", '--bank.recover-every=1s');
+}
+
+sub kill_hard
+{
+	my ($program) = @_;
+
+	$program->signal('KILL');
+	return $program->finish;
+}
+
+sub bank { return decode_json($http->get("http://127.0.0.1:$bank/control")->{content}) }
+sub bank_replies { return $http->put("http://127.0.0.1:$bank/control", { content => qq({"reply": "$_[0]"}) })->{success} }
+
+sub payment
+{
+	my ($offering) = @_;
+
+	return [ qw(curl -s --noproxy * -w), ' %{http_code}', "http://127.0.0.1:$port/payments", '-H', 'Authorization: Bearer token-of-asha',
+		'-H', "Idempotency-Key: $offering", '-H', 'Content-Type: application/json',
+		'-d', qq({"offering_id": "$offering", "amount_cents": 4990, "currency": "EUR", "payment_method_token": "tok_1"}) ];
+}
+
+sub pay_until_done
+{
+	my ($offering) = @_;
+
+	return wait_until("$offering is paid", sub { IPC::Run::run(payment($offering), '>', \my $said); return (scalar($said =~ / 201$/), $said) });
+}
+
+sub wait_count
+{
+	my ($database, $rows, $count) = @_;
+
+	return wait_until("$count of $rows", sub { my $seen = $node->value("SELECT count(*) FROM $rows", "school_$database"); return ($seen == $count, $seen) });
+}
+
+my $acquirer = start('bank', 'python3', 'examples/acquirer', '--port', $bank);
+my ($payments, $enrollment) = map { service($_) } qw(payments enrollment);
+my $paid = 1;
+pay_until_done('first');
+wait_until('enrollment has its tables', sub { return $node->value(q{SELECT to_regclass('refund')}, 'school_enrollment') });
+wait_count('enrollment', 'seat', $paid);
+
+my $locker = $node->session('school_enrollment');
+foreach my $round (1 .. $ROUNDS)
+{
+	my @offerings = map { "course-$round-$_" } 1 .. $AT_ONCE;
+
+	$locker->query('BEGIN; LOCK seat IN SHARE MODE');
+	bank_replies('hold');
+	my @clients = map { start('clients', @{ payment($_) }) } @offerings;
+	$paid += $AT_ONCE;
+	wait_until('the bank has charged them all, and answered none', sub { my $seen = bank()->{captures}; return ($seen == $paid, $seen) });
+	kill_hard($payments);
+	$_->finish foreach @clients;
+	bank_replies('at once');
+	$payments = service('payments');
+
+	# Half of the clients never come back.
+	pay_until_done($_) foreach @offerings[ 0 .. $AT_ONCE / 2 - 1 ];
+	wait_count('payments', q{payment WHERE state = 'AUTHORIZED'}, $paid);
+
+	wait_count('enrollment', q{pg_locks WHERE relation = 'seat'::regclass AND NOT granted}, 1);
+	kill_hard($enrollment);
+	$locker->query('COMMIT');
+	$enrollment = service('enrollment');
+	wait_count('enrollment', 'seat', $paid);
+}
+
+$node->value("SELECT idem_resend(topic => '$TOPIC', since => '-infinity')", 'school_payments');
+$node->wait_published('school_payments');
+foreach my $partition (0 .. 2)
+{
+	IPC::Run::run([ qw(kcat -P -t), $TOPIC, '-p', $partition, '-H', "ce_id=card-$partition", '-b', $kafka->brokers ], '<', \qq({"pan": "4111"}\n))
+	  or die 'kcat failed';
+}
+wait_count('enrollment', 'idem.dead_letter', 3);
+
+my $ids = 'SELECT string_agg(payment_id::text, \' \' ORDER BY payment_id) FROM';
+my @events = grep { !/^card/ } map { scalar header($_, 'ce_id') } read_topic($kafka, $TOPIC);
+is(bank()->{captures}, $paid, 'one charge for each payment');
+cmp_ok(bank()->{calls}, '>=', 2 * $paid - 1, 'though the interrupted calls were repeated');
+is(scalar(uniq @events), $paid, 'one event');
+is($node->value("$ids seat", 'school_enrollment'), $node->value("$ids payment", 'school_payments'), 'and one seat');
+is($node->value('SELECT count(*) FROM refund', 'school_enrollment'), 0, 'a duplicate event is no second payment');
+is($node->value(q{SELECT DISTINCT convert_from(value, 'UTF8') FROM idem.dead_letter}, 'school_enrollment'), '{"pan": "***"}', 'letters keep no card data');
+
+kill_hard($_) foreach $payments, $enrollment, $acquirer;
+$locker->quit;
+$node->stop;
+done_testing;
