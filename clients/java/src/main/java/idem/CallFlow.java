@@ -177,9 +177,18 @@ final class CallFlow<C, R> {
         }
         try {
             return repeat(attempt, step);
-        } catch (Exception | Error error) {
+        } catch (Error | InterruptedException error) {
             logLoss(attempt, Fault.nameOf(error));
             throw error;
+        } catch (Exception error) {
+            logLoss(attempt, Fault.nameOf(error));
+            if (Fault.mayPass(error)) {
+                throw error;
+            }
+            // Not as its cause: Spring MVC would pass that to a handler, whose 4xx denies a charge that was made.
+            var notStored = new IllegalStateException(about(attempt, "the call's result could not be stored"));
+            notStored.addSuppressed(error);
+            throw notStored;
         }
     }
 

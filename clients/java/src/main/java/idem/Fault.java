@@ -82,11 +82,15 @@ enum Fault {
         if (error instanceof InterruptedException) {
             Thread.currentThread().interrupt();
         }
-        boolean mayPass = of(error) == PASSING || TIMEOUT_STATES.matcher(sqlState(error)).matches();
-        if (mayPass && !(error instanceof Unavailable)) {
+        if (mayPass(error) && !(error instanceof Unavailable)) {
             return new Unavailable("the database is unavailable: " + nameOf(error), error);
         }
         return error;
+    }
+
+    /** Whether it is the database's, and a retry may help. */
+    static boolean mayPass(Throwable error) {
+        return of(error) == PASSING || TIMEOUT_STATES.matcher(sqlState(error)).matches();
     }
 
     static RuntimeException unchecked(Exception error) {

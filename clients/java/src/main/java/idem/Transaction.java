@@ -30,9 +30,10 @@ final class Transaction {
 
     private static final String IDENTIFY = "SELECT pg_current_xact_id()::text, pg_backend_pid()";
 
-    /** It fails if a callback hid an error, after which COMMIT would silently roll back. */
-    private static final String BEFORE_COMMIT =
-        "SELECT pg_current_xact_id_if_assigned()::text, set_config('client_min_messages', 'warning', true)";
+    /** It fails if a callback hid an error, after which COMMIT would silently roll back. And it lets warnings pass. */
+    private static final String BEFORE_COMMIT = """
+        SELECT pg_current_xact_id_if_assigned()::text, CASE current_setting('client_min_messages')
+            WHEN 'error' THEN set_config('client_min_messages', 'warning', true) END""";
 
     private final Database database;
     private final PlatformTransactionManager manager;

@@ -2,6 +2,7 @@ package idem;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
@@ -203,6 +204,24 @@ class SpringTest {
         assertRefused("wait for the bank",
             () -> payment(idem, (attempt, left) -> new CompletableFuture<>()).run(1, "b", BODY, null));
         assertEquals(0, count("idem.idempotency WHERE state = 'COMPLETED'"));
+    }
+
+    @Test
+    void noRefusalReachesAHandlerAfterTheBankHasAnswered() {
+        var refusal = new BadRequest("sold_out");
+        Call<Order, String> call = idem.call("payment", Order.class).namespace("test").timeout(Duration.ofMinutes(5))
+            .prepare(attempt -> { })
+            .send((attempt, left) -> "approved")
+            .respond((attempt, result) -> CREATED)
+            .settle((attempt, result) -> {
+                throw refusal;
+            })
+            .unknown(id -> { })
+            .build();
+
+        var error = assertThrows(IllegalStateException.class, () -> call.run(1, "k", BODY, null));
+        assertNull(error.getCause());
+        assertSame(refusal, error.getSuppressed()[0]);
     }
 
     @Test
