@@ -140,16 +140,29 @@ pass('after a reload all are published');
 
 # ---- statements that need a database for themselves ----
 
-# Runs one while the worker has events in flight that Kafka does not acknowledge.
-sub alone
+# Leaves Kafka frozen, unless the worker has just given its place to another database: its successor can send nothing.
+sub put_in_flight
 {
-	my ($name, $database, $sql) = @_;
+	my ($name, $database) = @_;
 
 	$node->emit('t', payload => '"before"', database => $database);
 	$node->wait_published($database);
 	$kafka->freeze;
 	$node->emit('t', payload => qq{"$name"}, database => $database);
-	wait_until("$name: an event is in flight", sub { my $seen = $node->relay_status($database); return ($seen->{in_flight} && $seen->{in_flight} > 0, $seen) });
+	my $status = wait_until("$name: the worker has tried to send", sub {
+		my $seen = $node->relay_status($database);
+		return (($seen->{in_flight} || $seen->{state} eq 'waiting for broker') && $seen, $seen);
+	});
+	$kafka->thaw unless $status->{in_flight};
+	return ($status->{in_flight}, $status);
+}
+
+# Runs one while the worker has events in flight that Kafka does not acknowledge.
+sub alone
+{
+	my ($name, $database, $sql) = @_;
+
+	wait_until("$name: an event is in flight", sub { return put_in_flight($name, $database) });
 	$node->leave($database);
 	$node->value('CHECKPOINT') if $ENV{IDEM_LONG};	# so that little is left to write
 	my $answer;
