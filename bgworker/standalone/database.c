@@ -15,7 +15,7 @@
 #include "standalone.h"
 #include "core/statements.h"
 
-/* Nine statements are prepared for each leaf, and about twenty name none. */
+/* Eight statements are prepared for each leaf, and about twenty name none. */
 #define MAX_STATEMENTS	(16 * RELAY_LEAVES)
 #define MAX_QUEUED		(2 * RELAY_LEAVES)
 #define MAX_PARAMETERS	8
