@@ -2,7 +2,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>idem</groupId>
   <artifactId>pg-idem</artifactId>
-  <version>0.4.0</version>
+  <version>0.5.0</version>
   <description>Idempotent requests, calls to a bank, an outbox and an inbox on PostgreSQL, for Spring</description>
 
   <properties>

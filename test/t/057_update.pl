@@ -9,8 +9,11 @@ use Test::More;
 
 use Idem::Cluster;
 use Idem::Kafka;
-use Idem::Release qw(install_release differences);
+use Idem::Release qw(releases release_source install_release run_install_script differences);
 use Idem::Wait;
+
+# Of these releases, sql/frozen has only the update from the release before.
+my %chained = map { $_ => release_source($_) } grep { !-e "sql/frozen/idem--$_.sql" } releases();
 
 my $kafka = Idem::Kafka->new;
 $kafka->create_topic('t', 1);
@@ -24,6 +27,7 @@ like($new, $_, 'a dump has the members of the extension') foreach qr/^CREATE TAB
 refuses_altered('0.1.0');
 works_and_updates($_) foreach @earlier;
 first_release();
+chains_to($_) foreach sort keys %chained;
 $node->stop;
 done_testing;
 
@@ -50,6 +54,32 @@ sub first_release
 	$updated =~ s/^CREATE TABLE idem\.topic \(\n.*\n.*\n\K.*pg\.dropped\.3.*\n//m;
 	$updated =~ s/^UPDATE pg_catalog\.pg_attribute\n[^;]*pg\.dropped\.3[^;]*;\nALTER TABLE ONLY idem\.topic DROP COLUMN .*\n//m;
 	is(differences($updated, $new), '', 'release 0.1.0: the database has what a new one has');
+	return;
+}
+
+# PostgreSQL chains the frozen scripts, and each way gives what the release's own install script gave.
+sub chains_to
+{
+	my ($version) = @_;
+	my @ways = (
+		"CREATE EXTENSION idem VERSION '$version'",
+		map { "CREATE EXTENSION idem VERSION '$_'; ALTER EXTENSION idem UPDATE TO '$version'" } grep { $_ lt $version } releases());
+
+	system_or_bail('make', '-s', '-C', $chained{$version}, "sql/idem--$version.sql");
+	$node->value('CREATE DATABASE released');
+	run_install_script($node, $version, 'released', slurp_file("$chained{$version}/sql/idem--$version.sql"));
+	my $released = definition('released');
+	foreach my $way (@ways)
+	{
+		$node->value('CREATE DATABASE chained');
+		$node->safe_psql('chained', $way);
+		is($node->value(q{SELECT extversion FROM pg_extension WHERE extname = 'idem'}, 'chained'), $version, "$way: the version");
+		is(differences(definition('chained'), $released), '', "$way: the database has what the release installed");
+		$node->leave('chained');
+		$node->value('DROP DATABASE chained WITH (FORCE)');
+	}
+	$node->leave('released');
+	$node->value('DROP DATABASE released WITH (FORCE)');
 	return;
 }
 

@@ -28,8 +28,6 @@ foreach my $version (releases())
 	from_dump($version, $dump);
 }
 never();
-command_ok([ qw(env PYTHONPATH=clients/python PYTHONDONTWRITEBYTECODE=1 test/releases/python-names), $_ ], "the Python package keeps the names of $_")
-  foreach glob 'test/releases/*/python.json';
 unlike(slurp_file($node->logfile), qr/terminated by signal/, 'nothing has crashed');
 $node->stop;
 done_testing;

@@ -21,6 +21,9 @@ my $said;
 	like($said, qr/^Ran \d\d tests/m, 'and are found');
 }
 
+command_ok([ qw(env PYTHONPATH=clients/python), $python, 'test/releases/python-names', $_ ], "it keeps the names of $_")
+  foreach glob 'test/releases/*/python.json';
+
 my $folder = PostgreSQL::Test::Utils::tempdir;
 my @pip = ($python, qw(-m pip --quiet --no-cache-dir --disable-pip-version-check));
 my @offline = qw(--no-index --no-deps --no-build-isolation);

@@ -12,8 +12,11 @@ use Idem::Cluster;
 use Idem::Consumer;
 use Idem::Kafka;
 use Idem::Relay;
-use Idem::Release qw(plain_releases dump_of differences answers_ok last_answers_ok rows_ok events_ok);
+use Idem::Release qw(plain_releases plain_file dump_of differences answers_ok last_answers_ok rows_ok events_ok);
 use Idem::Wait;
+
+my @releases = plain_releases();
+my %file = map { $_ => plain_file($_) } @releases;
 
 my $kafka = Idem::Kafka->new;
 $kafka->create_topic('t', 1);
@@ -32,19 +35,18 @@ ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO anon;
 ALTER DEFAULT PRIVILEGES GRANT ALL ON FUNCTIONS TO anon;
 END
 
-my @releases = plain_releases();
 cmp_ok(scalar @releases, '>', 0, "there are releases: @releases");
 my $new = definition_after($today . $rights);
 like($new, qr/^GRANT .* ON FUNCTION idem\.relay_start\(.* TO shop_relay;/m, 'a definition has the rights');
 foreach my $version (@releases)
 {
-	my $release = slurp_file("sql/frozen/idem-plain--$version.sql");
+	my $release = $file{$version};
 
 	is(differences(definition_after($release . $rights . $today), $new), '', "$version: an update gives what a new install has");
 	keeps_rows_and_programs($version, $release);
 	keeps_relay_commands($version);
 }
-later_migration(slurp_file("sql/frozen/idem-plain--$releases[0].sql"));
+later_migration($file{ $releases[0] });
 $node->stop;
 done_testing;
 

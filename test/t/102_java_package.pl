@@ -8,6 +8,7 @@ use PostgreSQL::Test::Utils;
 use Test::More;
 
 use Idem::Cluster;
+use Idem::Release qw(names_ok);
 use Idem::Shop qw(library);
 
 my $libraries = library('java') // die 'no Java libraries';
@@ -29,6 +30,7 @@ foreach my $options ([], $ENV{IDEM_LONG} ? ["-Dboot.version=$boot4"] : ())
 	ok(IPC::Run::run([ qw(mvn -o -B -Dmaven.compiler.failOnWarning -f), "$folder/clients/java/pom.xml",
 		"-Dmaven.repo.local=$libraries/repository", @$options, 'test' ], '>&', \$said), "mvn test @$options") or diag $said;
 	like($said, qr/Tests run: \d\d, Failures: 0, Errors: 0, Skipped: 0$/m, 'none is skipped');
+	names_ok('java.txt', 'test/releases/java-names', "$folder/clients/java/target/classes");
 }
 
 $node->stop;

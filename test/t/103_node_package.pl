@@ -10,6 +10,7 @@ use Test::More;
 
 use Idem::Cluster;
 use Idem::Kafka;
+use Idem::Release qw(names_ok);
 use Idem::Wait;
 
 # Runs a shell command in a folder, connected to a server, and returns what it prints.
@@ -37,6 +38,7 @@ $node->value(q{CREATE TABLE orders (order_id uuid); CREATE TABLE payment (id uui
 like(succeeds($node, $ENV{IDEM_NODE_PACKAGE}, 'node --test --test-concurrency=1 --test-reporter=tap test/*.test.js'),
 	qr/^# pass \d\d\n# fail 0\n# cancelled 0\n# skipped 0$/m, 'none is skipped');
 $node->stop;
+names_ok('typescript.txt', 'node', 'test/releases/typescript-names.cjs', $ENV{IDEM_NODE_PACKAGE});
 
 my $kafka = Idem::Kafka->new;
 $kafka->create_topic('shop.orders');

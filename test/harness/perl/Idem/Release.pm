@@ -6,6 +6,7 @@ use strict;
 use warnings FATAL => 'all';
 
 use Carp qw(croak);
+use Cwd qw(abs_path);
 use Exporter qw(import);
 use IPC::Run ();
 use List::Util qw(uniq);
@@ -16,14 +17,14 @@ use Idem::Consumer;
 use Idem::Readme;
 use Idem::Wait;
 
-our @EXPORT_OK = qw(releases plain_releases release_source install_release dump_of differences set_up_compat
-  answers_ok last_answers_ok rows_ok events_ok upgrade_ok);
+our @EXPORT_OK = qw(releases plain_releases release_source plain_file install_release run_install_script dump_of differences
+  set_up_compat names_ok answers_ok last_answers_ok rows_ok events_ok upgrade_ok);
 
 my $folder = 'test/releases';
 
 sub releases { return map { m{([^/]+)/commit$} } glob "$folder/*/commit" }
 
-sub plain_releases { return grep { -e "sql/frozen/idem-plain--$_.sql" } releases() }
+sub plain_releases { return grep { -e "$folder/$_/plain" } releases() }
 
 # A new folder with the source of a release.  test/run takes it from the git history; a tree without one skips the test.
 sub release_source
@@ -37,17 +38,49 @@ sub release_source
 	return $source;
 }
 
-# Runs the install script of a release under today's library.
+# The text of a release's idem-plain.sql.
+sub plain_file
+{
+	my ($version) = @_;
+
+	return slurp_file("sql/frozen/idem-plain--$version.sql") if -e "sql/frozen/idem-plain--$version.sql";
+
+	my $source = release_source($version);
+	system_or_bail('make', '-s', '-C', $source, 'idem-plain.sql');
+	system_or_bail('env', '--chdir', $source, qw(sha256sum --check --quiet), abs_path("$folder/$version/plain.sha256"));
+	return slurp_file("$source/idem-plain.sql");
+}
+
+# Installs the SQL of a release under today's library.
 sub install_release
 {
 	my ($node, $version, $database) = @_;
 
 	return $node->value("CREATE EXTENSION idem VERSION '$version'", $database) unless -e "$folder/$version/install.sql";
+	return run_install_script($node, $version, $database, slurp_file("$folder/$version/install.sql"));
+}
 
+# The same from a script that today's files don't include.
+sub run_install_script
+{
+	my ($node, $version, $database, $sql) = @_;
 	my $script = $node->value(q{SELECT setting FROM pg_config WHERE name = 'SHAREDIR'}) . "/extension/idem--release$$.sql";
-	append_to_file($script, slurp_file("$folder/$version/install.sql"));
+
+	append_to_file($script, $sql);
 	$node->value("CREATE EXTENSION idem VERSION 'release$$'; UPDATE pg_extension SET extversion = '$version' WHERE extname = 'idem'", $database);
 	unlink $script or croak "$script: $!";
+	return;
+}
+
+# A command prints every line that a release has recorded in this file.
+sub names_ok
+{
+	my ($file, @command) = @_;
+
+	IPC::Run::run(\@command, '>', \my $printed) or croak "@command failed";
+	my %today = map { $_ => 1 } split /\n/, $printed;
+	my @recorded = glob "$folder/*/$file" or croak "no release has $file";
+	is_deeply([ grep { !$today{$_} } split /\n/, slurp_file($_) ], [], "the package keeps the names of $_") foreach @recorded;
 	return;
 }
 

@@ -1,0 +1,5 @@
+--
+-- From 0.4.0 to 0.5.0
+--
+
+-- No table changes.
