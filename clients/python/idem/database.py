@@ -32,8 +32,8 @@ class Database(Lender[Connection]):
 
     @contextmanager
     def transaction(self) -> Iterator[Connection]:
-        """A transaction with the checks that the package's own ones have."""
-        manager = transaction(self)
+        """A transaction with the package's checks.  If a subclass overrides this, the package uses that for its own."""
+        manager = transaction(Database(self.connect, self.atomic))
         link = run_blocking(manager.__aenter__())
         try:
             yield link.handle
@@ -45,6 +45,9 @@ class Database(Lender[Connection]):
 
     @asynccontextmanager
     async def _link(self) -> AsyncIterator[Link]:
+        if type(self).transaction is not Database.transaction:
+            yield SubclassLink(self)
+            return
         with self.connect() as db:
             yield PsycopgLink(BLOCKING, db, self.atomic)
 
@@ -116,6 +119,40 @@ class PsycopgLink(Link):
         if self.driver.info.transaction_status in (TransactionStatus.INTRANS, TransactionStatus.INERROR):
             raise Misuse('idem has to commit, but a transaction is already open; '
                          'in Django, use non_atomic_requests and TransactionTestCase')
+
+
+class SubclassLink(Link):
+    """Gets each transaction from a subclass of Database, and has a connection only for as long as that lasts."""
+
+    def __init__(self, database: Database) -> None:
+        super().__init__(BLOCKING, None, None)
+        self.database = database
+        self.lost = False
+
+    async def query(self, sql: str, **values: object) -> list[Any]:
+        return await query(BLOCKING, self.driver, sql, values)
+
+    @asynccontextmanager
+    async def begin(self) -> AsyncIterator[None]:
+        try:
+            with self.database.transaction() as db:
+                self.handle = self.driver = db
+                try:
+                    yield
+                finally:
+                    self.lost = db.closed       # afterwards, a healthy one may be closed too
+        finally:
+            self.handle = self.driver = None
+
+    async def discard(self) -> None:
+        """The connection is the subclass's again."""
+
+    def is_waiting(self) -> bool:
+        db = self.driver
+        return db is not None and db.pgconn.transaction_status == TransactionStatus.ACTIVE
+
+    def is_lost(self) -> bool:
+        return self.lost
 
 
 def require_connection(runtime: Runtime, db: object) -> None:

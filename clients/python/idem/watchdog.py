@@ -25,7 +25,7 @@ class Watchdog:
         self.link = link
         self.links = [link]             # those that wait for the server
         self.spare = spare
-        self.pid = drivers.backend_pid(link.driver)
+        self.pid = drivers.backend_pid(link.driver) if link.driver else None
         self.lock = threading.Lock()    # with blocking I/O, timers are threads
         self.watching = True
         self.busy = False

@@ -157,6 +157,7 @@ sub check
 	like($self->answer_to(key(undef)), qr/^400 no .*"idempotency_key_missing"/, "$name: a key is missing");
 	like($self->answer_to(key('undefined')), qr/^400 no .*"idempotency_key_malformed"/, "$name: a key is malformed");
 	like($self->answer_to(key('new'), body => '{"item": "tea", "item": "coffee"}'), qr/^400 no .*"request_malformed"/, "$name: a body is malformed");
+	like($self->answer_to(key('new'), body => ''), qr/^400 no .*"request_malformed"/, "$name: a body is empty");
 	like($self->answer_to(key('new'), body => '[' x 1001 . ']' x 1001), qr/^400 no .*"request_malformed"/, "$name: a body is too deep");
 	like($self->answer_to(key('new'), body => '"' . 'x' x 2**20 . '"'), qr/^413 /, "$name: a body is too large");
 

@@ -1,5 +1,6 @@
 package shop;
 
+import idem.BadRequest;
 import idem.Idem;
 import idem.Response;
 import org.springframework.jdbc.core.JdbcTemplate;
@@ -22,6 +23,9 @@ class Orders {
     Response place(long customer, String key, byte[] body) {
         return idem.once("order", customer, key, body, order -> {
             // Check the order here: an exception undoes the claim.
+            if (body.length == 0) {
+                throw new BadRequest("request_malformed");
+            }
             String placed = "{\"order\": \"" + order + "\"}";
             db.update(ORDER, order, customer, body);
             idem.emit("shop.orders", order, "order-placed", placed);

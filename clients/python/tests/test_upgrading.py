@@ -1,0 +1,88 @@
+"""What programs of 0.3.0 rely on, and the listings of docs/upgrading-programs.md."""
+
+from contextlib import contextmanager
+from datetime import timedelta
+from unittest.mock import Mock
+from urllib.error import HTTPError
+
+import idem
+import psycopg
+from test_listings import run_listing
+from test_package import CREATED, DATABASE, MESSAGE, Case, nothing, payment, sql
+
+PAGE = 'docs/upgrading-programs.md'
+
+
+class TenantDatabase(idem.Database):
+    @contextmanager
+    def transaction(self):
+        with super().transaction() as db:
+            db.execute("SET LOCAL app.tenant = 'asha'")
+            yield db
+
+
+class OwnDatabase(idem.Database):
+    @contextmanager
+    def transaction(self):
+        with psycopg.connect(options='-c app.tenant=asha') as db:
+            yield db
+
+
+def note_tenant(db, *_):
+    db.execute("INSERT INTO effect VALUES (gen_random_uuid(), 'tenant', current_setting('app.tenant', true))")
+    return CREATED
+
+
+class Subclasses(Case):
+    def test_every_callback_runs_in_the_overridden_transaction(self):
+        for database in TenantDatabase(psycopg.connect), OwnDatabase(None):
+            with self.subTest(type(database).__name__):
+                self.setUp()
+                for _ in range(2):
+                    idem.once(database, 'o', 'p', 'order', None, note_tenant)
+                    payment(database=database, prepare=note_tenant, settle=note_tenant).run('p', 'payment', None)
+                    idem.Inbox('c', database, note_tenant).handle(MESSAGE)
+                self.assertEqual(sql('SELECT ref FROM effect'), [('asha',)] * 4)
+
+    def test_recovery(self):
+        call = payment(database=TenantDatabase(psycopg.connect), settle=note_tenant, send=Mock(side_effect=[None, 'yes']),
+                       dedup_window=timedelta(days=1), backoff=timedelta(0))
+        self.assertEqual(call.run('p', 'k', None).status, 503)
+        call.sweep()
+        self.assertEqual(sql('SELECT ref FROM effect'), [('asha',)])
+
+    def test_failure_rolls_back_and_counts_as_usual(self):
+        def failing(db, _):
+            note_tenant(db)
+            raise KeyError
+
+        database = TenantDatabase(psycopg.connect)
+        self.assertRaises(KeyError, idem.once, database, 'o', 'p', 'k', None, failing)
+        self.assert_nothing_stored()
+        idem.Inbox('c', database, failing, max_attempts=1).handle(MESSAGE)
+        self.assertEqual(sql('SELECT attempts, (SELECT count(*) FROM effect) FROM idem.dead_letter'), [(1, 0)])
+
+
+class OldResults(Case):
+    def test_empty_body(self):
+        self.assertEqual(idem.once(DATABASE, 'o', 'p', 'k', b'', nothing).status, 201)
+        with self.assertRaises(idem.BadRequest) as raised:
+            run_listing(PAGE, 'An empty body runs the work', 'SELECT', idem=idem, request=b'')
+        self.assertEqual(raised.exception.response.status, 400)
+
+    def test_timeout_stops_the_consumer(self):
+        for error in TimeoutError(), HTTPError('', 503, '', None, None):
+            listing = run_listing(PAGE, 'A timeout in a consumer ends in a dead letter', 'SELECT',
+                                  effect=Mock(side_effect=[error, None]))
+            self.assertRaises(OSError, idem.Inbox('c', DATABASE, listing.stopping_effect).handle, MESSAGE)
+            self.assert_nothing_stored()
+
+    def test_timeout_has_max_attempts(self):
+        def effect(db, _):
+            try:
+                db.execute("SELECT fail('57014')")
+            except psycopg.errors.QueryCanceled:
+                raise RuntimeError('timed out') from None
+
+        idem.Inbox('c', DATABASE, effect, max_attempts=1).handle(MESSAGE)
+        self.assertEqual(sql('SELECT attempts FROM idem.dead_letter'), [(1,)])
