@@ -41,8 +41,8 @@ if ($ENV{IDEM_LONG})
 }
 else
 {
-	is(model('states', 'cases', @clock, '--sample', 4000, '--seed', $seed), 4000, 'a sample of the state table');
-	cmp_ok(model('interleave', 'orders', '--orders', 4, '--lots', 20, '--seed', $seed), '>', 2_000, 'some orders of each race');
+	is(model('states', 'cases', @clock, '--sample', 1500, '--seed', $seed), 1500, 'a sample of the state table');
+	cmp_ok(model('interleave', 'orders', '--orders', 2, '--lots', 10, '--seed', $seed), '>', 1_000, 'some orders of each race');
 }
 
 # Each program notices when the rules are not what the model says.

@@ -2,6 +2,7 @@
 # PgBouncer in transaction mode, where each transaction of a client runs in
 # another session than the one before.
 #
+# Only the long form (IDEM_LONG) runs the regression files, which the suite regress has too.
 # The files have session state of their own, which is not what is tested here.
 # It is replaced, in the script and in the output that is expected of it:
 #
@@ -38,7 +39,7 @@ foreach my $needed (qw(record inbox outbox))
 {
 	ok((grep { $_ eq $needed } @files), "$needed is one of the files");
 }
-regress($_) foreach @files;
+regress($_) foreach $ENV{IDEM_LONG} ? @files : ();
 
 my @clients = map { client('postgres') } 1 .. 6;
 my %sessions = map { $clients[0]->query('SELECT pg_backend_pid()') => 1 } 1 .. SESSIONS;

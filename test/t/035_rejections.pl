@@ -17,7 +17,7 @@ use Idem::Events;
 use Idem::Kafka;
 use Idem::Wait;
 
-my ($rows, $bad) = $ENV{IDEM_LONG} ? (400_000, 50) : (40_000, 5);
+my ($rows, $bad) = $ENV{IDEM_LONG} ? (400_000, 50) : (20_000, 5);
 my $keys = 1000;
 my $window = 5000;
 my %old_is_bad = ('message.timestamp.before.max.ms' => 600_000, 'retention.ms' => -1);

@@ -2,7 +2,8 @@
 # time and the others little, and nothing is lost or overtaken; too few replicas
 # in sync are waited for.
 #
-# The long form (IDEM_LONG) measures the pace of the others.
+# Only the long form (IDEM_LONG) has a rolling restart, a leader that stands still, and a topic without replicas, and
+# it measures the pace of the others.
 
 use strict;
 use warnings FATAL => 'all';
@@ -62,16 +63,6 @@ all_arrived('a dead leader', $window);
 isnt($kafka->leader('t', 0), $leader, 'another node leads its partition');
 $kafka->start($leader);
 
-# One after another is stopped and started, as for an upgrade.
-foreach my $id (1 .. 3)
-{
-	$kafka->stop($id);
-	write_rows(1000);
-	$kafka->start($id);
-	write_rows(1000);
-}
-all_arrived('a rolling restart', 2 * $window);
-
 # Two of three are needed; with one, rows wait.
 my @down = grep { $_ != $kafka->leader('t', 0) } 1 .. 3;
 $kafka->configure_topic('t', 'min.insync.replicas' => 3);
@@ -84,9 +75,21 @@ like($node->value('SELECT topic, cause FROM idem.stopped_topics'), qr/^t\|Kafka 
 is($node->value(q{SELECT count(*) FROM idem.outbox WHERE partition_key = 'waits' AND published_at IS NULL}), 1, 'too few replicas in sync: rows wait');
 is(count('attempts > 0 OR parked_at IS NOT NULL'), 0, 'too few replicas in sync: no attempt is used, nothing is parked');
 $kafka->start($down[0]);
-all_arrived('enough replicas again', 3 * $window);
+all_arrived('enough replicas again', 2 * $window);
 wait_until('the topic is named no more', sub { my $left = $node->value('SELECT topic, cause FROM idem.stopped_topics'); return ($left eq '', $left) });
 $kafka->configure_topic('t', 'min.insync.replicas' => 2);
+
+finish() unless $ENV{IDEM_LONG};
+
+# One after another is stopped and started, as for an upgrade.
+foreach my $id (1 .. 3)
+{
+	$kafka->stop($id);
+	write_rows(1000);
+	$kafka->start($id);
+	write_rows(1000);
+}
+all_arrived('a rolling restart', 3 * $window);
 
 # A leader that stands still: the rows of the others' partitions go on.
 $leader = $kafka->leader('t', 0);
@@ -167,7 +170,7 @@ foreach my $case ([ frozen => 'freeze' ], [ killed => 'kill9' ])
 {
 	my ($name, $go) = @$case;
 
-	my $usual = $ENV{IDEM_LONG} && pace("before $name", 0);
+	my $usual = pace("before $name", 0);
 	$node->wait_published;
 	$kafka->$go($gone);
 	write_single("$name, its rows", 2 * $window, "'$stands'");
@@ -177,11 +180,10 @@ foreach my $case ([ frozen => 'freeze' ], [ killed => 'kill9' ])
 	cmp_ok($node->relay_status->{in_flight}, '<=', $window * 3 / 4, "$name: what stands leaves a quarter of the window");
 	# a broker that stands still costs more than one that is dead
 	my $least = $name eq 'killed' ? 0.8 : 0.4;
-	my $pace = $ENV{IDEM_LONG} && pace($name, $least * $usual);
+	my $pace = pace($name, $least * $usual);
 	write_and_wait("$name, many rows", 10_000);
 	$name eq 'frozen' ? $kafka->thaw($gone) : $kafka->start($gone);
 	$node->wait_published;
-	next unless $ENV{IDEM_LONG};
 	# the machine may have become slower meanwhile
 	$usual = min($usual, pace("after $name", 0)) if $pace < $least * $usual;
 	cmp_ok($pace, '>=', $least * $usual, sprintf '%s: the others keep their pace (%.0f rows/s, %.0f usually)', $name, $pace, $usual);
@@ -189,8 +191,14 @@ foreach my $case ([ frozen => 'freeze' ], [ killed => 'kill9' ])
 my $single = compare($node, $kafka, 'single');
 delivered_ok($single, 'a topic without replicas', published => $single->{rows}, repeats => 4 * $window);
 
-is($node->relay_status->{pid}, $worker, 'one worker did it all');
-is($node->value('SELECT order_violations FROM idem.relay_status'), 0, 'no violation of the order');
-$writer->quit;
-$node->stop;
-done_testing;
+finish();
+
+sub finish
+{
+	is($node->relay_status->{pid}, $worker, 'one worker did it all');
+	is($node->value('SELECT order_violations FROM idem.relay_status'), 0, 'no violation of the order');
+	$writer->quit;
+	$node->stop;
+	done_testing;
+	exit;
+}

@@ -1,6 +1,6 @@
 # What no real broker can be made to do when a test wants it, from librdkafka's mock
 # broker: a request is refused and those after it are not, one that is slow is waited for;
-# topics by the thousand.
+# a hundred topics, and in the long form (IDEM_LONG) over a thousand.
 #
 # (test/long/injected.pl has each error of the table in docs/kafka.md.)
 
@@ -96,15 +96,16 @@ $mock->say('rtt 0');
 in_order('a slow broker', 4 * $window);
 
 # Many topics, by turns with other numbers of partitions.
-$mock->say("topic topic-$_ " . (1 + $_ % 3)) foreach 1 .. 1100;
-$node->value(q{INSERT INTO idem.outbox (topic, partition_key, payload) SELECT 'topic-' || t, 'key-' || i % 2, to_jsonb(i) FROM generate_series(1, 6) AS i, generate_series(1, 1100) AS t ORDER BY t, i});
+my $topics = $ENV{IDEM_LONG} ? 1100 : 100;
+$mock->say("topic topic-$_ " . (1 + $_ % 3)) foreach 1 .. $topics;
+$node->value(qq{INSERT INTO idem.outbox (topic, partition_key, payload) SELECT 'topic-' || t, 'key-' || i % 2, to_jsonb(i) FROM generate_series(1, 6) AS i, generate_series(1, $topics) AS t ORDER BY t, i});
 $node->wait_published;
-is($node->value(<<'EOF_SQL'), '0', '1,100 topics: each key is in one partition and in order');
+is($node->value(<<'EOF_SQL'), '0', "$topics topics: each key is in one partition and in order");
 SELECT count(*) FROM (SELECT seq, kafka_partition AS p, lag(seq) OVER w AS seq_before, lag(kafka_partition) OVER w AS p_before
 	FROM idem.outbox WHERE topic LIKE 'topic-%' WINDOW w AS (PARTITION BY topic, partition_key ORDER BY kafka_offset)) AS x
 WHERE seq < seq_before OR p <> p_before
 EOF_SQL
-foreach my $topic ('topic-1', 'topic-1100')
+foreach my $topic ('topic-1', "topic-$topics")
 {
 	delivered_ok(compare($node, $mock, $topic), $topic, rows => 6, published => 6, repeats => 0);
 }
