@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * idem_failover.c
- *		What sessions do so that their answers survive a failover.
+ *		What sessions do so that their answers survive a crash or a failover.
  *
  *-------------------------------------------------------------------------
  */
@@ -18,12 +18,41 @@
 #include "storage/latch.h"
 #include "storage/lmgr.h"
 #include "utils/fmgrprotos.h"
+#include "utils/guc.h"
 #include "utils/wait_event.h"
 
 #include "common/compat.h"
 #include "common/idem_clock.h"
 #include "idem_failover.h"
 #include "idem_standby.h"
+
+/* ---- flushing the commit ---- */
+
+static bool commits_durably = false;
+
+/*
+ * Has the commit of this transaction flushed, even with synchronous_commit = off.  ForceSyncCommit would do that too,
+ * but it marks the commit record, and a standby then fsyncs pg_control when it replays each of them.
+ */
+void
+idem_commit_durably(void)
+{
+	commits_durably = true;
+}
+
+/*
+ * The setting is raised last, when no savepoint, function or SET can undo that.  A prepared transaction is always
+ * flushed.
+ */
+static void
+flush_at_commit(XactEvent event, void *arg)
+{
+	(void) arg;
+	if (commits_durably && event == XACT_EVENT_PRE_COMMIT && synchronous_commit == SYNCHRONOUS_COMMIT_OFF)
+		(void) set_config_option("synchronous_commit", "local", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_LOCAL,
+								 true, ERROR, false);
+	commits_durably = false;
+}
 
 /* ---- waiting for the standby ---- */
 
@@ -87,10 +116,11 @@ at_transaction_end(XactEvent event, void *arg)
 		wait_for(position, false, DT_NOEND);
 }
 
-/* Called after the other callbacks are registered, so that this one runs before them. */
+/* Called after the other callbacks are registered, so that the wait for the standby runs before them. */
 void
 idem_failover_init(void)
 {
+	RegisterXactCallback(flush_at_commit, NULL);
 	RegisterXactCallback(at_transaction_end, NULL);
 }
 

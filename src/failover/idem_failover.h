@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * idem_failover.h
- *		What sessions do so that their answers survive a failover.
+ *		What sessions do so that their answers survive a crash or a failover.
  *
  *-------------------------------------------------------------------------
  */
@@ -11,6 +11,7 @@
 #include "datatype/timestamp.h"
 
 extern void idem_failover_init(void);
+extern void idem_commit_durably(void);
 extern void idem_note_answer(void);
 extern void idem_wait_for_standby(TimestampTz deadline);
 extern int64 idem_next_attempt(Oid sequence);

@@ -241,7 +241,7 @@ apply(text *consumer, Delivery *deliveries, int n, Datum *is_new)
 		if (inserted)
 		{
 			check_forgotten(consumer, event_id);
-			ForceSyncCommit();	/* the caller will commit its offset */
+			idem_commit_durably();	/* the caller will commit its offset */
 		}
 		else
 			idem_note_answer();

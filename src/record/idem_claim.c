@@ -26,6 +26,7 @@
 #include "common/idem_clock.h"
 #include "common/idem_errors.h"
 #include "common/idem_guc.h"
+#include "failover/idem_failover.h"
 #include "idem_key.h"
 #include "common/idem_retry.h"
 #include "record_claim.h"
@@ -240,7 +241,7 @@ claim_stale(Claim *claim)
 		elog(ERROR, "a locked idempotency record is not stale");
 	claim->request_hash = claim->row.request_hash;
 	record_claim_locked(claim);
-	ForceSyncCommit();
+	idem_commit_durably();
 }
 
 /*

@@ -17,6 +17,7 @@
 #include "common/idem_clock.h"
 #include "common/idem_errors.h"
 #include "common/idem_guc.h"
+#include "failover/idem_failover.h"
 #include "idem_key.h"
 #include "idem_owner.h"
 #include "common/idem_retry.h"
@@ -164,7 +165,7 @@ idem_withdraw(PG_FUNCTION_ARGS)
 		CommandCounterIncrement();	/* the row is written once more */
 		record_set_unknown(&row, &unknown);
 	}
-	ForceSyncCommit();			/* the client may be told to try again */
+	idem_commit_durably();		/* the client may be told to try again */
 	idem_retry_hint_pop(&hint);
 	SPI_finish();
 

@@ -187,7 +187,7 @@ renew(FunctionCallInfo fcinfo, RecordClaim *claim)
 	if (verdict != RECORD_OK)
 		refuse(verdict, attempt);
 	record_renew(&row, &decision);
-	ForceSyncCommit();
+	idem_commit_durably();
 	idem_retry_hint_pop(&hint);
 	SPI_finish();
 	return decision;
@@ -293,7 +293,7 @@ record_store_response(RecordRow *row, const RecordResponse *response, int64 rete
 	record_complete(row, &stored);
 
 	/* the caller will send it */
-	ForceSyncCommit();
+	idem_commit_durably();
 }
 
 /*
@@ -379,7 +379,7 @@ idem_mark_unknown(PG_FUNCTION_ARGS)
 		refuse(verdict, attempt);
 	unknown.tries = row.facts.tries + 1;
 	record_set_unknown(&row, &unknown);
-	ForceSyncCommit();			/* the caller will send it */
+	idem_commit_durably();		/* the caller will send it */
 	answer = record_answer(RECORD_OUTCOME_UNKNOWN, 1, &row);
 	result = record_http_answer(fcinfo, &answer);
 	idem_retry_hint_pop(&hint);

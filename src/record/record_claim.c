@@ -270,7 +270,7 @@ record_claim_run(Claim *claim)
 	}
 
 	/* the caller will act on it: it must survive a crash */
-	ForceSyncCommit();
+	idem_commit_durably();
 	IDEM_TEST_POINT("claim-inserted");
 }
 

@@ -2,11 +2,16 @@
 """The README's order at full load, until its event is in Kafka: by hand with Debezium, and with both forms of idem."""
 
 import os
+import shutil
 import statistics
 import subprocess
 import sys
 import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import cached_property
 
 import figures
 from figures import Failed, cpu_usec, family, psql, say, wait_for
@@ -16,6 +21,7 @@ from sides import DEBEZIUM_PREFIX, FOLDER, LOGICAL, Sides, less, more, script
 
 BUILD = os.path.join(FOLDER, 'stage', 'build')
 CLIENTS = 4
+STANDBYS = "pg_stat_replication WHERE application_name = 'walreceiver'"     # not Debezium
 
 SHOP = """
     CREATE ROLE shop LOGIN;
@@ -70,6 +76,27 @@ class Shop:
     def number(self, sql: str) -> float:
         return float(psql(self.database, sql))
 
+    @contextmanager
+    def streaming_standby(self) -> Iterator[None]:
+        """An asynchronous one, on the same disk."""
+        data = os.path.join(FOLDER, 'standby')
+        subprocess.run(['pg_basebackup', '-d', self.database, '-D', data, '-R', '-c', 'fast'], check=True)
+        subprocess.run(['pg_ctl', '-D', data, '-w', '-l', f'{data}.log', '-o', f'-k {data} -c listen_addresses=',
+                        'start'], check=True, stdout=subprocess.DEVNULL)
+        try:
+            wait_for('the standby', lambda: self.number(f'SELECT count(*) FROM {STANDBYS}') == 1)
+            yield
+        finally:
+            subprocess.run(['pg_ctl', '-D', data, '-m', 'immediate', 'stop'], check=True, stdout=subprocess.DEVNULL)
+            shutil.rmtree(data)
+
+    def await_replay(self) -> float:
+        """Returns the time at which a standby, if there is one, has replayed all that is committed now."""
+        position = psql(self.database, 'SELECT pg_current_wal_flush_lsn()')
+        behind = f"SELECT count(*) FROM {STANDBYS} AND (replay_lsn >= '{position}') IS NOT TRUE"
+        wait_for('the replay', lambda: self.number(behind) == 0, patience=3600)
+        return time.monotonic()
+
     def server_cpu(self) -> float:
         """Microseconds of all its processes, also of those that have ended, and of the extension's Kafka program."""
         with open(os.path.join(self.home, 'data', 'postmaster.pid')) as file:
@@ -93,6 +120,7 @@ class Round:
     cpu: float      # microseconds an order
     wal: float      # bytes an order
     lag: float      # milliseconds from the end of the load until Kafka has all events
+    replay: float   # and until a standby has replayed all orders
 
 
 class Orders(Sides):
@@ -104,6 +132,7 @@ class Orders(Sides):
         topic = self.topic(prefix=shop.topic_prefix)
         progress = Progress(self.kafka, topic)
         psql(shop.database, f'TRUNCATE orders, {shop.tables}; CHECKPOINT')
+        shop.await_replay()
         position = "SELECT pg_current_wal_insert_lsn() - '0/0'"
         cpu, wal = shop.server_cpu(), shop.number(position)
 
@@ -112,19 +141,23 @@ class Orders(Sides):
                     CLIENTS, seconds=seconds)
         load.finish()
         placed_at = time.monotonic()
-        wait_for('the events', lambda: progress.records() >= load.transactions)
-        end = time.monotonic()
+        with ThreadPoolExecutor() as threads:
+            replayed_at = threads.submit(shop.await_replay)
+            wait_for('the events', lambda: progress.records() >= load.transactions)
+            end = time.monotonic()
 
         orders = shop.number('SELECT count(*) FROM orders')
         if progress.records() != orders:
             raise Failed(f'{shop.name}: {progress.records()} events of {orders} orders')
         progress.close()
         result = Round(orders / (end - start), (shop.server_cpu() - cpu) / orders,
-                       (shop.number(position) - wal) / orders, (end - placed_at) * 1000)
+                       (shop.number(position) - wal) / orders, (end - placed_at) * 1000,
+                       (replayed_at.result() - placed_at) * 1000)
         say(f'{shop.name}, {seconds} s: {result}')
         return result
 
-    def open_shops(self) -> tuple[Shop, Shop, Shop]:
+    @cached_property
+    def shops(self) -> tuple[Shop, Shop, Shop]:
         hand = Shop('by hand', f'{FOLDER}/logical', f"host='{FOLDER}/logical' port={LOGICAL['port']} dbname=bench",
                     BY_HAND, 'request, outbox', DEBEZIUM_PREFIX)
         of_idem = 'idem.idempotency, idem.outbox'
@@ -157,21 +190,42 @@ class Orders(Sides):
                 self.figure(f'{shop.name}: {what}',
                             *less([getattr(r, field) for r in ours], [getattr(r, field) for r in theirs]), None)
 
-    def orders(self) -> None:
+    def compare_standbys(self, hand: Shop, extension: Shop, plain: Shop) -> None:
+        """The goal is the handwritten side's lag, plus a second."""
+        rounds = {}
+        for shop in hand, extension, plain:
+            psql(shop.database, f'TRUNCATE orders, {shop.tables}')      # so that there is little to copy
+            with shop.streaming_standby():
+                rounds[shop.name] = self.place(shop, self.seconds)
+
+        theirs = rounds[hand.name]
+        for shop in extension, plain:
+            ours = rounds[shop.name]
+            self.figure(f'{shop.name}: orders a second with a standby', *more([ours.speed], [theirs.speed]), None)
+            self.figure(f'{shop.name}: replay lag (ms)', ours.replay, theirs.replay,
+                        (theirs.replay + 1000) / ours.replay, 1)
+
+    def measure(self, compare: Callable[[Shop, Shop, Shop], None]) -> None:
         connector = self.start_debezium(tuned=True)
         try:
             self.drain_debezium(connector, 500_000)     # warms its JVM
-            hand, extension, plain = self.open_shops()
+            hand, extension, plain = self.shops
             assert self.kafka
             with subprocess.Popen([os.path.join(BUILD, 'idem-relay'), '--brokers', self.kafka.brokers,
                                    '--dbname', f'{plain.database} user=relay']) as relay:
                 try:
-                    self.compare_shops(hand, extension, plain)
+                    compare(hand, extension, plain)
                 finally:
                     relay.terminate()
         finally:
             self.stop_debezium(connector)
 
+    def orders(self) -> None:
+        self.measure(self.compare_shops)
+
+    def standby(self) -> None:
+        self.measure(self.compare_standbys)
+
 
 if __name__ == '__main__':
-    sys.exit(figures.main(Orders, ['orders']))
+    sys.exit(figures.main(Orders, ['orders', 'standby']))

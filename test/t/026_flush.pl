@@ -1,5 +1,5 @@
 # On disk before the client hears of it: the commit of everything that permits a
-# call or a reply is flushed, with synchronous_commit = off too.
+# call or a reply is flushed, with synchronous_commit = off too.  And to a standby it is an ordinary commit.
 
 use strict;
 use warnings FATAL => 'all';
@@ -22,6 +22,8 @@ my $session = $node->session;
 my $hash = "decode(repeat('01', 32), 'hex')";
 
 $node->value('CREATE EXTENSION pg_walinspect; CREATE TABLE plain (n int)');
+
+my $begun = $session->query('SELECT pg_current_wal_insert_lsn()');
 
 # Runs a statement in a transaction of its own and says whether its commit record
 # was on disk at the moment when the client had heard of the commit.
@@ -95,12 +97,41 @@ is(flushed("SELECT inbox_apply('c', 'one')"), 't', 'a new inbox id is flushed');
 is(flushed("SELECT inbox_apply_many('c', '{one,two}')"), 't', 'so is one among repeats');
 is(flushed("SAVEPOINT s; SELECT inbox_apply('c', 3); RELEASE SAVEPOINT s"), 't', 'and one in a savepoint');
 
+# Nothing that follows the call takes that back.
+$session->query(q{CREATE FUNCTION claim_without_waiting(key text) RETURNS text LANGUAGE plpgsql SET synchronous_commit = off
+	AS $$ BEGIN RETURN (SELECT outcome FROM idem_try_insert('p', key, sha256(''))); END $$});
+is(flushed("SELECT claim_without_waiting('in a function')"), 't', 'the end of a function with settings of its own does not');
+is(flushed("SELECT outcome FROM idem_try_insert('p', 'undone', $hash); SAVEPOINT s; SELECT inbox_apply('c', 'undone'); ROLLBACK TO s"), 't',
+	'nor does a savepoint that is rolled back later');
+is(flushed("SELECT outcome FROM idem_try_insert('p', 'set', $hash); SET LOCAL synchronous_commit = off"), 't', 'nor does a SET');
+my $prepared = $session->query("BEGIN; SELECT FROM idem_try_insert('p', 'prepared', $hash) \\gset\nSELECT pg_current_wal_insert_lsn(); PREPARE TRANSACTION 'p'");
+is($session->query("SELECT pg_current_wal_flush_lsn() > '$prepared'"), 't', 'a prepared claim is flushed');
+$prepared = $session->query('SELECT pg_current_wal_insert_lsn()');
+is($session->query("COMMIT PREPARED 'p'; SELECT pg_current_wal_flush_lsn() > '$prepared'"), 't', 'and so is its commit');
+
 # What says nothing that others could rely on does not flush, and the setting is
 # left as it was.
 ok(can_wait('INSERT INTO plain VALUES (2)'), 'the next insert is not flushed');
 ok(can_wait("SELECT outcome FROM idem_try_insert('p', 'marked', $hash); INSERT INTO plain VALUES (3)"), 'nor one with a replay in its transaction');
 ok(can_wait("SELECT inbox_apply('c', 'one'); INSERT INTO plain VALUES (4)"), 'nor one with a repeated event');
 is($session->query('SHOW synchronous_commit'), 'off', 'the setting is as it was');
+
+# A standby fsyncs pg_control for each commit record that is marked "sync".
+sub commits
+{
+	$session->query('SET synchronous_commit = on; INSERT INTO plain VALUES (0)');
+	return split /\|/, $session->query(<<"END");
+SELECT count(*), count(*) FILTER (WHERE description ~ '; sync') FROM pg_get_wal_records_info('$begun', pg_current_wal_flush_lsn())
+WHERE resource_manager = 'Transaction' AND record_type LIKE 'COMMIT%'
+END
+}
+
+is(flushed("SELECT idem_withdraw('p', 'marked', 'a test')"), 't', 'a withdrawal is flushed');
+my ($commits, $marked_sync) = commits();
+cmp_ok($commits, '>', 40, 'the WAL has these commits');
+is($marked_sync, 0, 'and none costs a standby an fsync');
+$session->query('CREATE DATABASE control');
+is((commits())[1], 1, 'as that of CREATE DATABASE does');
 
 $session->quit;
 $node->stop;
