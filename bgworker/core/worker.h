@@ -34,6 +34,8 @@
 /* after this time, an unanswered question to Kafka about topics counts as an outage */
 #define SILENT_SEC		2
 
+#define SQLSTATE_LOCKED "55P03"
+
 typedef struct RelayDbError
 {
 	char		sqlstate[6];

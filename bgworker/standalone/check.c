@@ -35,8 +35,6 @@ enum
 	OFFER_ACCEPTED
 };
 
-#define SERVER_IS_READ_ONLY	"SELECT current_setting('transaction_read_only')::boolean"
-
 /* What the role lacks of idem.grant_rights('relay', ...), or NULL.  It reads only catalogs. */
 #define FIND_MISSING_RIGHTS \
 	"WITH routines AS (" \
@@ -134,8 +132,6 @@ check_rights(void)
 	const char *missing;
 
 	db_begin(false);
-	if (db_single_bool(db_run(SERVER_IS_READ_ONLY, NO_LEAF, DB_NONE)))
-		relay_host_log(RELAY_FATAL, "the database is read-only", NULL, NULL);
 	missing = db_single_text(db_run(FIND_MISSING_RIGHTS, NO_LEAF, DB_NONE));
 	if (missing != NULL)
 		relay_host_log(RELAY_FATAL, relay_format("the role lacks privileges, such as %s", missing), NULL,
@@ -182,9 +178,7 @@ check_all(RelayWorker *w)
 	RelayConfig *config;
 
 	process_limit_check("idem-relay: the check has timed out while it waited for the database\n");
-	db = connect_now("idem relay check");
-	if (PQstatus(db) != CONNECTION_OK)
-		relay_host_log(RELAY_FATAL, "could not connect to the database", PQerrorMessage(db), NULL);
+	db = primary_connect("idem relay check");
 	db_use(db);
 	check_install(w);
 	check_protocol();

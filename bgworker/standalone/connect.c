@@ -7,15 +7,9 @@
  *
  *-------------------------------------------------------------------------
  */
-#include <unistd.h>
-
 #include "standalone.h"
 
-/* the pause between two tries is a fraction of the time since the first */
-#define PAUSE_MAX_SEC	5
-#define PAUSE_FRACTION	8
-
-#define MAX_SETTINGS	12
+#define MAX_SETTINGS	16
 #define DEFAULT_PORT	"5432"
 
 /* the arguments of PQconnectdbParams */
@@ -60,15 +54,41 @@ settings_for(const char *application)
 	return settings;
 }
 
-/* Not the detail, which may quote a row.  warned, if it is given, is set by each notice. */
+/* For one host, whatever it says of its role: a pooler may say what is no longer true. */
+static Settings
+settings_for_host(const char *application, const DbHost *host)
+{
+	Settings	settings = settings_for(application);
+
+	/* libpq would ignore an empty value, and keep the list that dbname has */
+	add(&settings, "host", host->name[0] != '\0' ? host->name : host->address);
+	add(&settings, "hostaddr", host->address);
+	add(&settings, "port", host->port[0] != '\0' ? host->port : DEFAULT_PORT);
+	add(&settings, "target_session_attrs", "any");
+	return settings;
+}
+
+/*
+ * Whether a notice may say that the wait for the standby was cancelled.  Its text depends on the server's language, so
+ * this goes by the function that has raised it.  A proxy may leave that out.
+ */
+static bool
+is_cancelled_wait(const PGresult *notice)
+{
+	const char *function = PQresultErrorField(notice, PG_DIAG_SOURCE_FUNCTION);
+
+	return function == NULL || strcmp(function, "SyncRepWaitForLSN") == 0;
+}
+
+/* Not the detail, which may quote a row.  cancelled, if it is given, is set by the warning of a cancelled wait. */
 void
-connect_log_notice(void *warned, const PGresult *notice)
+connect_log_notice(void *cancelled, const PGresult *notice)
 {
 	const char *message = PQresultErrorField(notice, PG_DIAG_MESSAGE_PRIMARY);
 	const char *hint = PQresultErrorField(notice, PG_DIAG_MESSAGE_HINT);
 
-	if (warned != NULL)
-		*(bool *) warned = true;
+	if (cancelled != NULL && is_cancelled_wait(notice))
+		*(bool *) cancelled = true;
 	relay_host_log(RELAY_WARNING, message, NULL, hint);
 }
 
@@ -80,7 +100,7 @@ quietened(PGconn *connection)
 	return connection;
 }
 
-/* Waits up to connect_timeout for each host.  The caller checks the status. */
+/* Lets libpq choose a host, and waits up to connect_timeout for each.  The caller checks the status. */
 PGconn *
 connect_now(const char *application)
 {
@@ -89,16 +109,29 @@ connect_now(const char *application)
 	return quietened(PQconnectdbParams(settings.names, settings.values, true));
 }
 
-/* Begins a connection for PQconnectPoll.  It goes to the address of another one, so no name lookup can block. */
+/* The same for one host. */
+PGconn *
+connect_to(const DbHost *host, const char *application)
+{
+	Settings	settings = settings_for_host(application, host);
+
+	return quietened(PQconnectdbParams(settings.names, settings.values, true));
+}
+
+/* Where a connection has gone.  It has an address, so no name lookup can block. */
+DbHost
+connect_host_of(const PGconn *connection)
+{
+	return (DbHost) {.name = PQhost(connection), .address = PQhostaddr(connection), .port = PQport(connection)};
+}
+
+/* Begins a connection for PQconnectPoll, to the host of another one. */
 PGconn *
 connect_beside(const PGconn *other, const char *application)
 {
-	Settings	settings = settings_for(application);
+	DbHost		host = connect_host_of(other);
+	Settings	settings = settings_for_host(application, &host);
 
-	add(&settings, "host", PQhost(other));
-	add(&settings, "hostaddr", PQhostaddr(other));
-	/* libpq would ignore an empty value, and keep the list that dbname has */
-	add(&settings, "port", PQport(other)[0] != '\0' ? PQport(other) : DEFAULT_PORT);
 	return quietened(PQconnectStartParams(settings.names, settings.values, true));
 }
 
@@ -126,33 +159,12 @@ connect_note_login(const PGconn *connection)
 {
 	bool		refused = strstr(PQerrorMessage(connection), "authentication failed") != NULL;
 
-	if (PQstatus(connection) == CONNECTION_OK || !refused || !is_fixed(PQpass(connection)))
-	{
+	if (PQstatus(connection) == CONNECTION_OK)
 		refused_since = RELAY_NEVER;
+	if (!refused || !is_fixed(PQpass(connection)))
 		return;
-	}
 	refused_since = Min(refused_since, relay_now_usec());
 	if (relay_now_usec() - refused_since >= process_minute())
 		relay_host_log(RELAY_FATAL, "the database keeps refusing the password", PQerrorMessage(connection),
 					   "Start idem-relay with the new password, or keep it in a password file or a service file.");
-}
-
-/* Tries until a connection works. */
-PGconn *
-connect_patiently(void)
-{
-	int64_t		begun = relay_now_usec();
-
-	for (;;)
-	{
-		PGconn	   *connection = connect_now("idem relay");
-		int64_t		pause = (relay_now_usec() - begun) / RELAY_SECOND / PAUSE_FRACTION;
-
-		connect_note_login(connection);
-		if (PQstatus(connection) == CONNECTION_OK)
-			return connection;
-		relay_host_log(RELAY_WARNING, "could not connect to the database; trying again", PQerrorMessage(connection), NULL);
-		PQfinish(connection);
-		sleep((unsigned) Min(Max(pause, 1), PAUSE_MAX_SEC));
-	}
 }

@@ -32,7 +32,6 @@
 #define SQLSTATE_NO_PRIVILEGE			"42501"
 #define SQLSTATE_NO_FUNCTION			"42883"
 #define SQLSTATE_DUPLICATE_STATEMENT	"42P05"
-#define SQLSTATE_LOCKED					"55P03"
 
 /* For one transaction each: behind a pooler, settings of the session would reach other clients. */
 #define PIN(name, value)	", pg_catalog.set_config('" name "', '" value "', true)"
@@ -69,7 +68,7 @@ typedef struct Database
 {
 	PGconn	   *connection;
 	char		backend[BACKEND_SIZE];	/* its result of NAME_BACKEND */
-	bool		warned;			/* since db_begin */
+	bool		wait_cancelled; /* since db_begin */
 
 	Statement	statements[MAX_STATEMENTS];
 	int			nstatements;
@@ -404,7 +403,7 @@ void
 db_use(PGconn *connection)
 {
 	db.connection = connection;
-	PQsetNoticeReceiver(connection, connect_log_notice, &db.warned);
+	PQsetNoticeReceiver(connection, connect_log_notice, &db.wait_cancelled);
 	require_connection(PQsetnonblocking(connection, true) == 0 && PQenterPipelineMode(connection));
 	queue_command(NAME_BACKEND);
 	snprintf(db.backend, sizeof(db.backend), "%s", PQgetvalue(db_sync(), 0, 0));
@@ -414,7 +413,7 @@ db_use(PGconn *connection)
 void
 db_begin(bool one_snapshot)
 {
-	db.warned = false;
+	db.wait_cancelled = false;
 	queue_command(one_snapshot ? "BEGIN ISOLATION LEVEL REPEATABLE READ" : "BEGIN ISOLATION LEVEL READ COMMITTED");
 	db_queue(PIN_SETTINGS, NO_LEAF, DB_NONE);
 }
@@ -445,11 +444,11 @@ db_commit_unawaited(void)
 	db.committing = true;
 }
 
-/* Whether the server has sent a warning since db_begin. */
+/* Whether a wait for the standby was cancelled since db_begin.  The server only warns of that. */
 bool
-db_warned(void)
+db_wait_was_cancelled(void)
 {
-	return db.warned;
+	return db.wait_cancelled;
 }
 
 static void

@@ -101,7 +101,7 @@ main(int argc, char **argv)
 		check_all(w);
 		return 0;
 	}
-	db = connect_patiently();
+	db = primary_connect("idem relay");
 	db_use(db);
 	check_install(w);
 	check_config(w);

@@ -23,6 +23,7 @@ typedef struct Process
 	volatile sig_atomic_t reloads;	/* a SIGHUP has not been acted on yet */
 	const char *volatile overdue;	/* what --check says when its time is up */
 
+	int64_t		begun;			/* since the last start or restart */
 	sigset_t	handled;
 	char		path[PATH_MAX]; /* of this program */
 	char		kafka_path[PATH_MAX + sizeof(KAFKA_PROGRAM)];
@@ -64,6 +65,7 @@ process_begin(void)
 	static const int signals[] = {SIGHUP, SIGINT, SIGTERM, SIGALRM};
 	struct sigaction action = {.sa_handler = handle, .sa_flags = SA_RESTART};
 
+	process.begun = relay_now_usec();
 	setlinebuf(stderr);
 	if (readlink("/proc/self/exe", process.path, sizeof(process.path) - 1) < 0)
 		relay_host_log(RELAY_FATAL, "could not read /proc/self/exe", strerror(errno), NULL);
@@ -118,13 +120,18 @@ process_take_reload(void)
 	return true;
 }
 
-/* Starts over under the same pid, where the server would start another worker.  Exits after SIGTERM. */
+/*
+ * Starts over under the same pid, where the server would start another worker, but at most once a second.  Exits after
+ * SIGTERM.
+ */
 void
 process_restart(void)
 {
 	if (options.check)
 		exit(1);				/* it tries once, and the cause is logged */
 	relay_program_stop();
+	if (!relay_told_to_end && relay_now_usec() - process.begun < RELAY_SECOND)
+		sleep(1);
 	sigprocmask(SIG_BLOCK, &process.handled, NULL);
 	if (!relay_told_to_end)
 	{

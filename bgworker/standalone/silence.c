@@ -4,8 +4,8 @@
  *		Waiting for the database, but not for ever.
  *
  * A proxy answers keepalives even if its server is gone.  A long statement or a wait for the standby looks the same from
- * here, so a second connection asks whether the backend is at work.  That one may reach another server, and does
- * nothing else.
+ * here, so a second connection asks whether the backend is at work.  Behind a proxy, that one may reach another
+ * server, so it does nothing else.
  *
  *-------------------------------------------------------------------------
  */
@@ -50,8 +50,8 @@ await_slice(const PGconn *connection, short events)
  * Sends and receives until PQgetResult would not block, which includes a connection that has failed.  False: nothing
  * has moved for usec.
  */
-static bool
-await_result(PGconn *connection, int64_t usec)
+bool
+silence_await_answer(PGconn *connection, int64_t usec)
 {
 	int64_t		moved_at = relay_now_usec();
 
@@ -83,15 +83,16 @@ log_work(const char *wait_event)
 
 /* False also if that can't be found out. */
 static bool
-is_at_work(const char *backend)
+is_at_work(const PGconn *connection, const char *backend)
 {
-	PGconn	   *other = connect_now("idem relay probe");
+	DbHost		host = connect_host_of(connection);
+	PGconn	   *other = connect_to(&host, "idem relay probe");
 	PGresult   *found = NULL;
 	bool		at_work;
 
 	if (PQstatus(other) == CONNECTION_OK &&
 		PQsendQueryParams(other, FIND_BUSY_BACKEND, 1, NULL, &backend, NULL, NULL, 0) &&
-		await_result(other, process_minute() / LOOKS / 2))
+		silence_await_answer(other, process_minute() / LOOKS / 2))
 		found = PQgetResult(other);
 	at_work = PQntuples(found) > 0;
 	if (at_work)
@@ -107,11 +108,11 @@ silence_await_result(PGconn *connection, const char *backend)
 {
 	int64_t		give_up_at = relay_now_usec() + process_minute();
 
-	while (!await_result(connection, process_minute() / LOOKS))
+	while (!silence_await_answer(connection, process_minute() / LOOKS))
 	{
 		if (relay_now_usec() >= give_up_at)
 			return false;
-		if (is_at_work(backend))
+		if (is_at_work(connection, backend))
 			give_up_at = relay_now_usec() + process_minute();
 	}
 	return true;

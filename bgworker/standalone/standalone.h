@@ -59,11 +59,24 @@ extern void log_forget_warnings(void);
 
 /* ---- standalone/connect.c ---- */
 
+/* as libpq's settings host, hostaddr and port; each may be empty */
+typedef struct DbHost
+{
+	const char *name;
+	const char *address;
+	const char *port;
+} DbHost;
+
 extern PGconn *connect_now(const char *application);
+extern PGconn *connect_to(const DbHost *host, const char *application);
+extern DbHost connect_host_of(const PGconn *connection);
 extern PGconn *connect_beside(const PGconn *other, const char *application);
-extern PGconn *connect_patiently(void);
 extern void connect_note_login(const PGconn *connection);
-extern void connect_log_notice(void *warned, const PGresult *notice);
+extern void connect_log_notice(void *cancelled, const PGresult *notice);
+
+/* ---- standalone/primary.c ---- */
+
+extern PGconn *primary_connect(const char *application);
 
 /* ---- standalone/silence.c ---- */
 
@@ -76,6 +89,7 @@ extern void connect_log_notice(void *warned, const PGresult *notice);
 	" WHERE " BACKEND_NAME " = $1 AND wait_event_type IS DISTINCT FROM 'Client'"
 
 extern bool silence_await_socket(const PGconn *connection, short events, int ms);
+extern bool silence_await_answer(PGconn *connection, int64_t usec);
 extern bool silence_await_result(PGconn *connection, const char *backend);
 
 /* ---- standalone/database.c ---- */
@@ -94,7 +108,7 @@ extern PGresult *db_kept(void);
 extern void db_begin(bool one_snapshot);
 extern PGresult *db_commit(void);
 extern void db_commit_unawaited(void);
-extern bool db_warned(void);
+extern bool db_wait_was_cancelled(void);
 extern void db_note_vital(const RelayDbError *error, int64_t *failing_since);
 
 /* the argument leaf, for a statement that names none */

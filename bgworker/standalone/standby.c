@@ -29,7 +29,7 @@ commit_barrier(RelayWorker *w, void *arg)
 	db_begin(false);
 	db_queue(BARRIER, NO_LEAF, DB_NONE);
 	db_require_lock(db_int(db_commit(), 0, 0) == commits.backend);
-	if (db_warned())
+	if (db_wait_was_cancelled())
 		relay_host_raise("57014", "the wait for the standby was cancelled; trying again");
 }
 

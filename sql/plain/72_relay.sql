@@ -163,7 +163,8 @@ BEGIN ATOMIC
 END;
 COMMENT ON FUNCTION idem.relay_flush() IS 'internal: flushes the marks of the relay';
 
--- The relay sends what it has read only after this transaction has committed without a warning.  Returns the pid.
+-- The relay sends what it has read only after this transaction has committed, and its wait was not cancelled.
+-- Returns the pid.
 CREATE OR REPLACE FUNCTION idem.relay_barrier() RETURNS integer
 	LANGUAGE SQL VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 BEGIN ATOMIC

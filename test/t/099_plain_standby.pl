@@ -128,6 +128,15 @@ is(values_read(), '1 2', 'and the event is sent');
 unlike($relay->logged, qr/Kafka does not acknowledge/, 'the wait is not blamed on Kafka');
 is($standby->value('SET synchronous_commit = on;' . claim('done')), 'REPLAY', 'a standby replays too');
 
+# A server near wraparound warns in each transaction that writes.
+my $barrier = $primary->value(q{SELECT pg_get_functiondef('idem.barrier'::regproc)});
+$primary->value($barrier =~ s/^BEGIN$/BEGIN RAISE WARNING 'time to vacuum';/mr);
+emit(2);
+$relay->wait_logged(qr/time to vacuum/);
+$primary->wait_published;
+is(scalar(() = read_topic($kafka, 't')), 3, 'another warning is no cancelled wait');
+$primary->value($barrier);
+
 # ---- a pause, and a read-only server, while records are held ----
 
 $standby->stop;

@@ -123,6 +123,17 @@ is("@$status{qw(state pid)}", "running $backend", 'and shows in the status of th
 $relay->end('TERM');
 $pooler->stop;
 
+# ---- a pooler that ends each session at its first transaction ----
+
+$pooler = Idem::Pooler->new($node, 1, 'statement');
+my $seconds = seconds_of(sub {
+	$relay = relay($pooler->connstr('postgres'));
+	wait_until('it has started over four times', sub { return times_logged($relay, 'lost the connection') >= 4 });
+});
+cmp_ok(times_logged($relay, 'lost the connection'), '<=', $seconds + 2, 'it starts over at most once a second');
+is($relay->end('TERM'), 0, 'and can be stopped meanwhile');
+$pooler->stop;
+
 # ---- rights ----
 
 $relay = relay($direct);
