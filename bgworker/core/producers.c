@@ -77,7 +77,10 @@ hear_report(RelayWorker *w, const RelayKafkaEvent *event, int64_t now)
 		if (w->outage || w->explained)
 			w->remedy = NULL;
 		w->outage = w->explained = w->login_refused = false;
-		relay_count_stored(w, heard_at - created_at[event->ticket & UINT32_MAX]);
+		if (event->offset < 0)
+			relay_note_error(w, "Kafka acknowledged an event without its offset, so it is sent again");
+		else
+			relay_count_stored(w, heard_at - created_at[event->ticket & UINT32_MAX]);
 		relay_rules_persisted(&w->rules, event->ticket, event->partition, event->offset, now);
 		return;
 	}
@@ -223,7 +226,10 @@ hear_answer(RelayWorker *w, const RelayKafkaEvent *answer, int64_t now)
 	if (answer->partitions > 0 && w->rules.topic[answer->topic].partitions == 0)
 		kept = relay_stopped_keeps(w, answer->topic);
 	if (kept != NULL)
+	{
+		relay_note_error(w, kept);
 		no_topic(w, answer->topic, RELAY_CLASS_TRANSIENT, false, kept, now);
+	}
 	else if (answer->partitions > 0)
 	{
 		relay_rules_partitions(&w->rules, answer->topic, answer->partitions, now);
@@ -343,6 +349,7 @@ void
 relay_producers_maintain(RelayWorker *w)
 {
 	RelayStreamAction action;
+	bool		had_failed = w->rules.stream == RELAY_STREAM_PURGING;
 
 	relay_rules_tick(&w->rules, relay_now_usec());
 	while ((action = relay_rules_stream_action(&w->rules, relay_now_usec())) != RELAY_STREAM_LEAVE)
@@ -352,6 +359,9 @@ relay_producers_maintain(RelayWorker *w)
 			rebuild_stream(w);
 			break;
 		}
+		/* the rules have given up waiting; in an outage, the last error has the better reason */
+		if (!had_failed && !w->outage)
+			relay_note_error(w, "Kafka has not acknowledged some events for a long time, so they are sent again");
 		if (w->stream != 0)
 			relay_client_purge(w->stream, action == RELAY_STREAM_PURGE_ALL);
 	}

@@ -125,6 +125,8 @@ read_parked(RelayWorker *w)
 	relay_rules_holds_begin(&w->rules);
 	relay_parked_read(hold_row, w);
 	relay_rules_holds_end(&w->rules, relay_now_usec());
+	if (w->rules.held_topics > w->rules.paused_topics)
+		relay_note_error(w, "too many keys have parked events, so all events of their topic wait: see idem.stopped_topics");
 }
 
 /* Reads the next rows, and sends them. */

@@ -51,6 +51,8 @@ current_hint(const RelayWorker *w, IdemRelayState state)
 						w->remedy != NULL ? w->remedy : "See last_error, correct the file, and run SELECT pg_reload_conf().");
 	if (state == RELAY_RUNNING && w->next_config != NULL)
 		return "The changed configuration of Kafka is being tested.";
+	if (state == RELAY_NOT_RUNNING)	/* it is starting */
+		return w->remedy;
 	if (state == RELAY_RETRYING || (state == RELAY_WAITING_FOR_BROKER && w->outage) || (state == RELAY_MISCONFIGURED && w->config != NULL))
 		return w->remedy;
 	return NULL;
@@ -188,7 +190,7 @@ relay_count_marks(RelayWorker *w, int marked, int missing)
 
 /*
  * Counts a row that Kafka refused, or of which no record could be made.  One that a failed producer
- * has returned is no error of its own.
+ * has returned is no error of its own, unless it is the first sign of that failure.
  */
 void
 relay_count_failure(RelayWorker *w, int topic, RelayClass class, const char *text)
@@ -198,5 +200,7 @@ relay_count_failure(RelayWorker *w, int topic, RelayClass class, const char *tex
 		relay_note_error(w, text);
 		relay_stopped_note(w, topic, text, false);
 	}
+	else if (w->figures.last_error[0] == '\0')
+		relay_note_error(w, text);
 	w->figures.failed[class]++;
 }

@@ -7,6 +7,9 @@
  */
 #include "host.h"
 
+#define LOCKED_HINT \
+	"The relay waits for a lock on a table of idem. Find the transaction that holds it in pg_locks, and let it end."
+
 volatile sig_atomic_t relay_told_to_end = false;
 
 /* Passes on the result of an allocation, or ends the worker if it has failed. */
@@ -70,7 +73,11 @@ relay_attempt(RelayWorker *w, void (*work) (RelayWorker *, void *), void *arg)
 
 	w->error = relay_host_try(w, work, arg, &error) ? NULL : &error;
 	if (w->error != NULL && !relay_cancelled(w->error))
+	{
 		relay_note_error(w, error.message);
+		if (strcmp(error.sqlstate, SQLSTATE_LOCKED) == 0)
+			w->remedy = LOCKED_HINT;
+	}
 	relay_rules_end(&w->rules);
 	return w->error == NULL;
 }

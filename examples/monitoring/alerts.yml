@@ -16,6 +16,18 @@ groups:
           summary: Nobody knows whether events are published
           action: Look whether PostgreSQL and postgres_exporter run. The log of the exporter has the errors of its queries. After a restore, look at idem.extra_rights().
 
+      - alert: IdemLagUnknown
+        # Only NaN differs from itself. A standby never knows the lag, and a relay that publishes is not stalled.
+        expr: >
+          (idem_relay_stalled_seconds != idem_relay_stalled_seconds)
+          unless ignoring (state) idem_relay_info{state="standby"}
+          unless increase(idem_outbox_published_total[2m]) > 0
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: Nobody knows whether events wait in database {{ $labels.database }}, and none is published
+          action: Look in pg_locks for a transaction that has locked a partition of idem.outbox or one of its indexes, and let it end. Then SELECT state, hint FROM idem.relay_status.
+
       - alert: IdemStalled
         expr: idem_relay_stalled_seconds > 60
         for: 1m

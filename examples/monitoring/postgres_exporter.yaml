@@ -43,9 +43,11 @@ idem:
     - records_oldest_unknown_seconds: {usage: GAUGE, description: For how long the oldest UNKNOWN record has been UNKNOWN}
     - records_stale: {usage: GAUGE, description: Records in progress whose lease is over}
 
+# The alerts tell a standby by its state, so it has that one even while its primary is paused.
 idem_relay:
   query: |
-    SELECT labels->>'database' AS "database", labels->>'state' AS "state", value AS info
+    SELECT labels->>'database' AS "database",
+      CASE WHEN pg_is_in_recovery() THEN 'standby' ELSE labels->>'state' END AS "state", value AS info
     FROM idem.metrics WHERE name = 'idem_relay_info'
   metrics:
     - database: {usage: LABEL, description: Database}

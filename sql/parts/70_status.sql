@@ -161,8 +161,8 @@ COMMENT ON COLUMN idem.relay_status.stalled IS 'for how long events have waited 
 
 -- idem_health(max_age, each_topic) -> void
 --
--- For scripts: raises an error if events wait and none is published, if Citus manages a table of idem, or if the
--- library or idem-relay does not match this SQL.
+-- For scripts: raises an error if events wait and none is published, if that can't be told, if Citus manages a table
+-- of idem, or if the library or idem-relay does not match this SQL.
 --
 --	max_age		for how long that is no error, 0 or more.  It is an error at once if the relay is paused,
 --				misconfigured, not enabled, not preloaded or without brokers: then somebody has to act
@@ -178,6 +178,8 @@ DECLARE
 	relay	record;
 	stopped	text;
 	spread	text;
+	halted	boolean;	-- the relay won't publish until somebody acts
+	excused	boolean;	-- an unknown lag is no cause for alarm
 BEGIN
 	IF max_age IS NULL OR each_topic IS NULL THEN
 		RAISE EXCEPTION '% must not be null', CASE WHEN max_age IS NULL THEN 'max_age' ELSE 'each_topic' END
@@ -209,9 +211,29 @@ BEGIN
 	-- plain: IF idem.relay_mismatch() IS NOT NULL THEN
 	-- plain: 	RAISE EXCEPTION 'idem-relay and the SQL of idem do not match' USING ERRCODE = 'ID007', HINT = relay.hint;
 	-- plain: END IF;
-	IF relay.waiting > 0 AND (relay.stalled > max_age OR
-		-- plain: relay.state = 'not running' OR
-		relay.state IN ('paused', 'misconfigured', 'no brokers', 'not enabled', 'not preloaded')) THEN
+	halted := relay.state IN ('paused', 'misconfigured', 'no brokers', 'not enabled', 'not preloaded');
+	-- plain: halted := halted OR relay.state = 'not running';
+	IF relay.waiting IS NULL AND NOT pg_is_in_recovery() THEN
+		excused := clock_timestamp() - relay.last_published_at <= max_age;
+		-- plain: excused := excused OR (relay.state = 'running' AND relay.hint IS NULL);	-- it polls, and holds nothing back
+		IF excused IS NOT TRUE AND relay.state IN ('running', 'retrying', 'starting', 'not running') THEN
+			-- A lock that is younger than max_age.  Only members of pg_monitor see the age of other roles' transactions.
+			-- Without any lock, the relay has yet to finish its first scan of the outbox.
+			SELECT coalesce(bool_and((clock_timestamp() - a.xact_start <= max_age) IS TRUE), relay.state IN ('running', 'starting'))
+			INTO excused
+			FROM pg_locks AS l
+			JOIN pg_database AS d ON d.oid = l.database AND d.datname = current_database()
+			JOIN pg_class AS c ON c.oid = l.relation AND c.relnamespace = 'idem'::regnamespace
+			LEFT JOIN pg_stat_activity AS a USING (pid)
+			WHERE l.mode = 'AccessExclusiveLock';
+		END IF;
+		IF halted OR excused IS NOT TRUE THEN
+			RAISE EXCEPTION 'it is not known whether events wait, and the relay is in state "%"', relay.state
+				USING ERRCODE = 'ID007', DETAIL = 'Another session has locked a part of idem.outbox, or no relay has read it yet.',
+					HINT = concat_ws(' ', relay.hint, 'pg_locks shows who has locked idem.outbox, a partition of it, or one of their indexes.');
+		END IF;
+	END IF;
+	IF relay.waiting > 0 AND (relay.stalled > max_age OR halted) THEN
 		RAISE EXCEPTION 'events wait to be published, and the relay is in state "%"', relay.state
 			USING ERRCODE = 'ID007',
 				DETAIL = format('Events that wait: %s. None was published for %s seconds.', relay.waiting, trunc(extract(epoch FROM relay.stalled)))

@@ -22,6 +22,7 @@
 #include "common/idem_guc.h"
 #include "outbox/idem_shmem.h"
 #include "catalog/idem_version.h"
+#include "idem_stopped.h"
 
 #define NCOLUMNS	20
 
@@ -184,6 +185,13 @@ relay_state(PG_FUNCTION_ARGS)
 		if (hint == NULL && copy.held_keys > 0)
 			hint = IDEM_HELD_KEYS_HINT;
 		worker_columns(&copy, values, nulls);
+	}
+	/* the last worker's error went with its figures, when another database took its place */
+	if (nulls[0] && nulls[10] && strcmp(state, "retrying") == 0)
+	{
+		const char *cause = idem_stopped_cause();
+
+		set_text(&values[10], &nulls[10], cause != NULL ? cause : "the last worker has written its error to the server's log");
 	}
 	if (hint == NULL)
 		hint = version_hint();

@@ -19,6 +19,7 @@
 #include "outbox/idem_note.h"
 #include "catalog/idem_relation.h"
 #include "outbox/idem_shmem.h"
+#include "idem_stopped.h"
 
 /* Copies the stopped topics of this database, IDEM_STOPPED_TOPICS at most, and returns how many there are. */
 static int
@@ -40,6 +41,15 @@ copy_stopped(IdemStoppedTopic *topics)
 			n++;				/* else the worker has removed it meanwhile */
 	}
 	return n;
+}
+
+/* Why the first of them takes no events; NULL: there is none. */
+const char *
+idem_stopped_cause(void)
+{
+	IdemStoppedTopic *topics = palloc(IDEM_STOPPED_TOPICS * sizeof(IdemStoppedTopic));
+
+	return copy_stopped(topics) > 0 ? topics[0].cause : NULL;
 }
 
 /*

@@ -27,6 +27,23 @@ tests:
         exp_samples: [{labels: '{alertname="IdemFiguresMissing", instance="b", database="shop"}', value: 1}]
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 140m, exp_samples: []}
 
+  - name: the lag is unknown, for long or briefly, with or without a relay that publishes, and on a standby
+    interval: 1m
+    input_series:
+      - {series: 'idem_relay_stalled_seconds{instance="a", database="blind"}', values: &long '0x2 NaN NaN NaN NaN NaN NaN NaN NaN NaN 0x9'}
+      - {series: 'idem_relay_info{instance="a", database="blind", state="not running"}', values: '1x20'}
+      - {series: 'idem_outbox_published_total{instance="a", database="blind"}', values: '7x20'}
+      - {series: 'idem_relay_stalled_seconds{instance="a", database="reindexed"}', values: '0x2 NaN NaN NaN NaN 0x14'}
+      - {series: 'idem_relay_stalled_seconds{instance="a", database="busy"}', values: *long}
+      - {series: 'idem_outbox_published_total{instance="a", database="busy"}', values: '0+1x20'}
+      - {series: 'idem_relay_stalled_seconds{instance="b", database="blind"}', values: *long}
+      - {series: 'idem_relay_info{instance="b", database="blind", state="standby"}', values: '1x20'}
+    promql_expr_test:
+      - expr: 'count by (alertname, instance, database) (count_over_time(ALERTS{alertstate="firing"}[20m]))'
+        eval_time: 19m
+        exp_samples: [{labels: '{alertname="IdemLagUnknown", instance="a", database="blind"}', value: 1}]
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 15m, exp_samples: []}
+
   - name: each fault for a while
     interval: 1m
     input_series:

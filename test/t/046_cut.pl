@@ -39,6 +39,13 @@ is($node->value('SELECT count(*) FROM idem.outbox WHERE attempts > 0 OR parked_a
 is($node->relay_status->{pid}, $worker, 'one worker did it all');
 is($node->value('SELECT order_violations FROM idem.relay_status'), 0, 'no violation of the order');
 
+# A broker that answers with no error and no offset may not have stored the event.
+$kafka->{proxy}->refuse(0);
+$node->emit('t', key => 'k', payload => 1);
+$node->wait_published;
+delivered_ok(compare($node, $kafka, 't'), 'no offset', rows => $rows + 1, published => $rows + 1, repeats => $cuts * 5000);
+like($node->relay_status->{last_error}, qr/without its offset/, 'no offset: the status has the reason for the retry');
+
 $writer->quit;
 $node->stop;
 done_testing;

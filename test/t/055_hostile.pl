@@ -183,6 +183,7 @@ $node->value("SELECT pg_terminate_backend($worker)");
 $worker = $node->wait_new_worker($worker);
 others_go_on('a full table of held keys, after a restart', 100);
 is($node->value('SELECT stopped_topics FROM idem.relay_status'), 1, 'the topic that filled it waits as a whole');
+like($node->relay_status->{last_error}, qr/too many keys have parked events/, 'and the status says why');
 $node->value(q{DELETE FROM idem.outbox WHERE topic = 'hostile' AND parked_at IS NOT NULL});
 wait_until('the others of the topic are published when it has room', sub { my $n = left(); return ($n == 0, $n) });
 

@@ -245,6 +245,7 @@ my $called = wait_until('a database waits without a worker, and without asking f
 	my ($found) = grep { $seen{$_}{state} eq 'retrying' && $seen{$_}{pid} eq '' } @refused;
 	return ($found, join ' ', map { $_->{state} } values %seen);
 });
+like($node->relay_status($called)->{last_error}, qr/absent/, 'and still has the reason');
 like($node->value(q{SELECT outbox_emit('t', 'new', 'e', '"new"'); SELECT hint IS NULL OR hint !~ 'tries again in about a minute' FROM idem.relay_status}, $called), qr/\nt$/, 'a new event asks for one at once');
 wait_until('which publishes it', sub { return $node->value(q{SELECT count(*) FROM idem.outbox WHERE partition_key = 'new' AND published_at IS NOT NULL}, $called) });
 

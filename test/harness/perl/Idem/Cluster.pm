@@ -15,6 +15,7 @@ use JSON::PP ();
 use PostgreSQL::Test::Cluster;
 # Nothing imported: its functions would hide the methods of the same names.
 use PostgreSQL::Test::Utils ();
+use Test::More ();
 
 use Idem::Relay;
 use Idem::Session;
@@ -340,7 +341,7 @@ sub outbox_rows_read
 	return $figure->('coalesce(idx_tup_fetch, 0) + seq_tup_read');
 }
 
-# idem.relay_status as a hash.
+# idem.relay_status as a hash.  Whichever test asks, a relay that retries has to say why.
 sub relay_status
 {
 	my ($self, $database) = @_;
@@ -351,6 +352,7 @@ sub relay_status
 	my %status;
 
 	@status{@status_columns} = split /\|/, $line, -1;
+	Test::More::fail('the state "retrying" has a reason') if $status{state} eq 'retrying' && $status{last_error} eq '';
 	return \%status;
 }
 
