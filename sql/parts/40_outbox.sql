@@ -119,6 +119,7 @@ END IF; END $$;
 DO $$
 DECLARE
 	leaf text;
+	remark text;
 BEGIN
 	FOR slot IN 0 .. 63 LOOP
 		leaf := 'outbox_' || lpad(slot::text, 2, '0');
@@ -126,7 +127,10 @@ BEGIN
 			EXECUTE format('CREATE TABLE idem.%I PARTITION OF idem.outbox FOR VALUES IN (%s) WITH (fillfactor = 46)', leaf, slot);
 			PERFORM pg_extension_config_dump(('idem.' || leaf)::regclass, '');
 		END IF;
-		EXECUTE format('COMMENT ON TABLE idem.%I IS %L', leaf, 'partition of idem.outbox for events of the UTC days whose number since 1970, modulo 64, is ' || slot);
+		remark := 'partition of idem.outbox for events of the UTC days whose number since 1970, modulo 64, is ' || slot;
+		IF obj_description(('idem.' || leaf)::regclass, 'pg_class') IS DISTINCT FROM remark THEN	-- COMMENT takes a lock
+			EXECUTE format('COMMENT ON TABLE idem.%I IS %L', leaf, remark);
+		END IF;
 	END LOOP;
 END
 $$;

@@ -34,6 +34,7 @@ COMMENT ON COLUMN idem.inbox.applied_at IS 'when the consumer applied the event'
 DO $$
 DECLARE
 	leaf text;
+	remark text;
 BEGIN
 	FOR slot IN 0 .. 64 LOOP
 		leaf := 'inbox_' || lpad(slot::text, 2, '0');
@@ -41,9 +42,11 @@ BEGIN
 			EXECUTE format('CREATE TABLE idem.%I PARTITION OF idem.inbox FOR VALUES IN (%s)', leaf, slot);
 			PERFORM pg_extension_config_dump(('idem.' || leaf)::regclass, '');
 		END IF;
-		EXECUTE format('COMMENT ON TABLE idem.%I IS %L', leaf,
-			CASE slot WHEN 64 THEN 'partition of idem.inbox for event ids that have no time'
-			ELSE 'partition of idem.inbox for event ids of the UTC days whose number since 1970, modulo 64, is ' || slot END);
+		remark := CASE slot WHEN 64 THEN 'partition of idem.inbox for event ids that have no time'
+			ELSE 'partition of idem.inbox for event ids of the UTC days whose number since 1970, modulo 64, is ' || slot END;
+		IF obj_description(('idem.' || leaf)::regclass, 'pg_class') IS DISTINCT FROM remark THEN	-- COMMENT takes a lock
+			EXECUTE format('COMMENT ON TABLE idem.%I IS %L', leaf, remark);
+		END IF;
 	END LOOP;
 END
 $$;

@@ -7,6 +7,7 @@ DECLARE
 	callers_path	CONSTANT pg_catalog.text := pg_catalog.current_setting('search_path');
 	callers_strings	CONSTANT pg_catalog.text := pg_catalog.current_setting('standard_conforming_strings');
 	callers_level	CONSTANT pg_catalog.text := pg_catalog.current_setting('client_min_messages');
+	callers_timeout	CONSTANT pg_catalog.text := pg_catalog.current_setting('lock_timeout');
 	version			CONSTANT pg_catalog.int4[] := pg_catalog.string_to_array('@version@', '.');
 	installed		pg_catalog.int4[];		-- NULL: this is a first install
 	existing		pg_catalog.text[] := '{}';
@@ -16,6 +17,10 @@ BEGIN
 	SET LOCAL search_path = pg_catalog, pg_temp;
 	SET LOCAL standard_conforming_strings = on;
 	SET LOCAL client_min_messages = warning;
+	-- An application that waits for this transaction checks for a deadlock after deadlock_timeout, and would be its
+	-- victim.  By then, this one has given up.
+	PERFORM set_config('lock_timeout', ceil(1000 * extract(epoch FROM least(
+		current_setting('deadlock_timeout')::interval / 5, nullif(callers_timeout::interval, '0'))))::text, true);
 
 	IF current_setting('server_version_num')::integer < 150000 OR getdatabaseencoding() <> 'UTF8' THEN
 		RAISE EXCEPTION 'the plain SQL install of idem needs PostgreSQL 15 or newer, and a database in UTF8'
@@ -43,7 +48,8 @@ BEGIN
 	END IF;
 
 	IF installed < version THEN
-@before_update@@migrations@
+@before_update@@lock_tables@@migrations@
+		DROP FUNCTION idem.lock_tables;
 		-- What a migration has dropped is new when the parts create it again.
 		existing := ARRAY(SELECT object FROM idem.objects() WHERE object = ANY (existing));
 	END IF;
@@ -67,8 +73,11 @@ BEGIN
 	END LOOP;
 @privileges@
 	PERFORM set_config('standard_conforming_strings', callers_strings, true), set_config('client_min_messages', callers_level, true),
-		set_config('search_path', callers_path, true);
-EXCEPTION WHEN duplicate_schema OR duplicate_function OR invalid_schema_name OR insufficient_privilege OR feature_not_supported THEN
+		set_config('lock_timeout', callers_timeout, true), set_config('search_path', callers_path, true);
+EXCEPTION WHEN lock_not_available THEN
+	RAISE USING ERRCODE = SQLSTATE, MESSAGE = SQLERRM, DETAIL = 'Another transaction uses a table or view that this file changes.',
+		HINT = 'Nothing has changed. Run the file again; if it keeps failing, see "The plain SQL install" in docs/upgrading.md.';
+WHEN duplicate_schema OR duplicate_function OR invalid_schema_name OR insufficient_privilege OR feature_not_supported THEN
 	-- The same error without its context, which is the text of a whole file.
 	GET STACKED DIAGNOSTICS hint = PG_EXCEPTION_HINT;
 	RAISE USING ERRCODE = SQLSTATE, MESSAGE = SQLERRM,

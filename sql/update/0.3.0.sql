@@ -2,9 +2,21 @@
 -- From 0.3.0 to 0.4.0
 --
 
--- These deferred triggers of the plain SQL install no longer fire for replicated rows.  The tables are locked in the
--- order in which a request writes them.
--- plain: ALTER TABLE idem.idempotency ENABLE TRIGGER commit_durably;
--- plain: ALTER TABLE idem.outbox ENABLE TRIGGER commit_durably;
+-- These deferred triggers of the plain SQL install no longer fire for replicated rows.  One that was changed
+-- beforehand, as docs/upgrading.md describes, takes no lock here.  idem.dead_letter gets an index in its part.
+-- plain: DO $$
+-- plain: DECLARE
+-- plain: 	tables	CONSTANT regclass[] := ARRAY(
+-- plain: 		SELECT tgrelid FROM pg_trigger
+-- plain: 		WHERE tgname = 'commit_durably' AND tgenabled <> 'O'
+-- plain: 			AND tgrelid IN ('idem.idempotency'::regclass, 'idem.outbox'::regclass));
+-- plain: 	changed	regclass;
+-- plain: BEGIN
+-- plain: 	PERFORM idem.lock_tables(tables || 'idem.dead_letter'::regclass);
+-- plain: 	FOREACH changed IN ARRAY tables LOOP
+-- plain: 		EXECUTE format('ALTER TABLE %s ENABLE TRIGGER commit_durably', changed);
+-- plain: 	END LOOP;
+-- plain: END
+-- plain: $$;
 
 -- plain: DROP FUNCTION IF EXISTS idem.grant_relay_tables(regrole);

@@ -79,16 +79,11 @@ my $old = relay("$source/idem-relay");
 my $writers = IPC::Run::start([ qw(setpriv --pdeathsig KILL pgbench -n -c 3 -R 200 -T 1800 -f), $script ], '>&', \my $said);
 wait_more_published();
 
-# One transaction is open when the file begins, and makes it wait with the writers queued behind it.
-my ($open, $update) = map { $node->session } 1, 2;
-$open->query(q{BEGIN; SELECT outbox_emit('t', 'open', 'e', '1')});
-append_to_file("$script.update", $node->plain_sql);
-$update->send("SET ROLE idem_owner;\nBEGIN;\n\\i $script.update");
-$node->wait_blocked($update, 'the file waits for the open transaction');
-$open->query('COMMIT');
-is($update->answer->{error}, '', 'the file runs under the relay of 0.3.0');
-$update->query('COMMIT');
-$_->quit foreach $open, $update;
+wait_until('the file runs under the relay of 0.3.0', sub {
+	my $error = $node->try("SET ROLE idem_owner;\n" . $node->plain_sql)->{error};
+
+	return ($error eq '', $error);
+});
 mismatch_shows(0, 1, 'a running relay of 0.3.0');
 
 wait_more_published();

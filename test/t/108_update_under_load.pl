@@ -1,0 +1,213 @@
+# The steps of docs/upgrading.md while applications write, whether their transactions emit or claim first.  No
+# application fails, publishing goes on, and the plain file locks only the tables that it changes.
+# The long form (IDEM_LONG) also updates the extension.
+
+use strict;
+use warnings FATAL => 'all';
+
+use IPC::Run ();
+use PostgreSQL::Test::Utils;
+use Test::More;
+
+use Idem::Cluster;
+use Idem::Events;
+use Idem::Kafka;
+use Idem::Readme;
+use Idem::Relay;
+use Idem::Release qw(plain_releases plain_file release_source);
+use Idem::Wait;
+
+my %changed_tables = ('0.3.0' => 'dead_letter idempotency outbox', '0.4.0' => '');
+my %file = map { $_ => plain_file($_) } plain_releases();
+
+my $kafka = Idem::Kafka->new;
+my $node = Idem::Cluster->start_new('main', plain => 1, extension => 0, conf => "fsync = off\n");
+$node->value('CREATE ROLE shop_owner LOGIN; CREATE ROLE relay LOGIN; ALTER DATABASE postgres OWNER TO shop_owner');
+local @ENV{qw(PGHOST PGPORT PGDATABASE)} = ($node->host, $node->port, 'postgres');
+my $folder = PostgreSQL::Test::Utils::tempdir();
+append_to_file("$folder/idem-plain.sql", $node->plain_sql);
+my ($run_file, $one_by_one) = map { s/-d shop/-d postgres/gr } blocks('The plain SQL install', 'sh');
+
+my $emit = "SELECT outbox_emit(:topic, pg_backend_pid()::text, 'e', '1');\n";
+my $claim = "SELECT idem_try_insert('p', gen_random_uuid()::text, sha256(''));\n";
+append_to_file("$folder/emit-first", "BEGIN;\n$emit\\sleep 30 ms\n${claim}COMMIT;\n");
+append_to_file("$folder/claim-first", "BEGIN;\n$claim\\sleep 30 ms\n${emit}COMMIT;\n");
+
+foreach my $version (plain_releases())
+{
+	install($version);
+	is(locked_tables(), $changed_tables{$version}, "$version: the file locks only the tables that it changes");
+	keeps_publishing($version);
+	updates_extension($version) if $ENV{IDEM_LONG};
+}
+updates_at_once('0.3.0', $_) foreach 'emit-first', $ENV{IDEM_LONG} ? 'claim-first' : ();
+install('0.3.0');
+gives_way();
+displaces_autovacuum();
+$node->stop;
+done_testing;
+
+sub as_owner { my ($sql) = @_; return $node->safe_psql('postgres', $sql, extra_params => [qw(-U shop_owner)]) }
+
+sub install
+{
+	my ($version) = @_;
+
+	as_owner('SELECT idem.uninstall()') if $node->value(q{SELECT to_regnamespace('idem')});
+	return as_owner($file{$version} . <<'END');
+SELECT idem.grant_rights('relay', 'relay');
+INSERT INTO idem.settings VALUES ('retention_at', to_char(now() + interval '12 h', 'HH24:00'));
+END
+}
+
+# What a listing has printed as errors.
+sub errors_of
+{
+	my ($commands) = @_;
+
+	IPC::Run::run([ 'env', '--chdir', $folder, 'sh', '-ec', $commands ], '>', \my $output, '2>', \my $errors);
+	return $errors;
+}
+
+# Those that it holds against writes or VACUUM.
+sub locked_tables
+{
+	my $locked = as_owner(<<"END");
+BEGIN;
+SET LOCAL lock_timeout = '7s';
+\\i $folder/idem-plain.sql
+SELECT current_setting('lock_timeout'), string_agg(DISTINCT relname, ' ')
+FROM pg_locks JOIN pg_class ON oid = coalesce(pg_partition_root(relation), relation)
+WHERE pid = pg_backend_pid() AND relnamespace = 'idem'::regnamespace AND relkind IN ('r', 'p')
+	AND mode NOT IN ('AccessShareLock', 'RowShareLock', 'RowExclusiveLock');
+ROLLBACK;
+END
+
+	ok($locked =~ s/^7s\|//, "the caller's lock_timeout is restored");
+	return $locked;
+}
+
+# Runs something while four clients for each script write without a break.
+sub under_load
+{
+	my ($name, $topic, $scripts, $work) = @_;
+	my @loads = map { start_load($topic, $_) } @$scripts;
+
+	wait_for_more('seq');
+	$work->();
+	wait_for_more('seq');
+	foreach my $load (@loads)
+	{
+		$load->{pgbench}->pump_nb;
+		is($load->{errors}, '', "$name: no transaction has failed");
+		$load->{pgbench}->kill_kill;
+	}
+	wait_until('the clients are gone', sub { return !$node->value(q{SELECT count(*) FROM pg_stat_activity WHERE application_name = 'load'}) });
+	return;
+}
+
+# pgbench would only count a deadlock, without --verbose-errors.
+sub start_load
+{
+	my ($topic, $script) = @_;
+	my %load = (errors => '');
+
+	$load{pgbench} = IPC::Run::start(
+		[ qw(setpriv --pdeathsig KILL env PGAPPNAME=load pgbench -n -c 4 -T 1800 --verbose-errors), "-Dtopic='$topic'", '-f', "$folder/$script" ],
+		'>', \my $output, '2>', \$load{errors});
+	return \%load;
+}
+
+sub wait_for_more
+{
+	my ($column) = @_;
+	my $query = "SELECT count($column) FROM idem.outbox";
+	my $before = $node->value($query);
+
+	return wait_until("more events have a $column", sub { return $node->value($query) > $before + 20 });
+}
+
+# On a busy machine, a transaction may outlast the file's patience.  The page says to run it again.
+sub run_file
+{
+	wait_until('the file has run', sub { my $errors = errors_of($run_file); return ($errors eq '', $errors) });
+	return;
+}
+
+sub updates_at_once
+{
+	my ($version, $script) = @_;
+
+	install($version);
+	under_load("$version, $script", 't', [$script], \&run_file);
+	return isnt($node->value('SELECT idem.plain_version()'), $version, "$version, $script: the file alone updates");
+}
+
+# The file, the new relay, and then the old one goes.
+sub keeps_publishing
+{
+	my ($version) = @_;
+	my $topic = 'from-' . $version =~ tr/./-/r;
+	my $source = release_source($version);
+	my @arguments = ('--dbname', 'user=relay', '--brokers', $kafka->brokers);
+
+	system_or_bail('make', '-s', '-C', $source, 'CFLAGS=-O0', 'idem-relay');
+	$kafka->create_topic($topic, 3);
+	install($version);
+	my $old = do { local $ENV{IDEM_RELAY} = "$source/idem-relay"; Idem::Relay->start(\@arguments) };
+	my $new;
+	under_load("$version, both orders", $topic, [qw(emit-first claim-first)], sub {
+		wait_for_more('published_at');
+		is(errors_of($one_by_one), '', "$version: the tables are changed one by one") if $changed_tables{$version};
+		run_file();
+		wait_for_more('published_at');
+		$new = Idem::Relay->start(\@arguments);
+		$new->wait_logged(qr/standing by/);
+		is($old->end('TERM'), 0, "$version: the old relay has published until the new one was ready");
+		wait_for_more('published_at');
+	});
+	$node->wait_published;
+	delivered_ok(compare($node, $kafka, $topic), $version, waiting => 0, parked => 0, repeats => 5000);
+	is($node->try('SELECT idem_health()')->{error}, '', "$version: healthy at the end");
+	$new->end('TERM');
+	return;
+}
+
+sub updates_extension
+{
+	my ($version) = @_;
+
+	as_owner('SELECT idem.uninstall()');
+	$node->value("CREATE EXTENSION idem VERSION '$version'");
+	under_load("$version, the extension", 't', [qw(emit-first claim-first)], sub { $node->value((blocks('In place', 'sql'))[0]) });
+	$node->value('DROP EXTENSION idem');
+	return;
+}
+
+# A transaction keeps one of the tables, while others wait for the file in both orders.
+sub gives_way
+{
+	under_load('both orders, without the first step', 't', [qw(emit-first claim-first)], sub {
+		my $open = $node->session;
+
+		$open->query("BEGIN; SELECT outbox_emit('t', 'k', 'e', '1')");
+		like(errors_of($run_file), qr/could not lock.*HINT:  Nothing has changed/s, 'the file gives up, and says what to do');
+		$open->query("$claim COMMIT");
+		$open->quit;
+	});
+	return is($node->value('SELECT idem.plain_version()'), '0.3.0', 'and has changed nothing');
+}
+
+# PostgreSQL cancels an autovacuum only for a session that has waited for deadlock_timeout.
+sub displaces_autovacuum
+{
+	$node->set(autovacuum_naptime => '1s');
+	as_owner(<<'END');
+ALTER TABLE idem.idempotency SET (autovacuum_vacuum_cost_delay = 100, autovacuum_vacuum_cost_limit = 1);
+SELECT count(idem_try_insert('p', n::text, sha256(''), context => to_jsonb(repeat('x', 1000)))) FROM generate_series(1, 2000) AS n;
+END
+	my $vacuums = q{SELECT count(*) FROM pg_stat_activity WHERE query ~ '^autovacuum: .* idem.idempotency$'};
+	wait_until('autovacuum works on the records, slowly', sub { return $node->value($vacuums) });
+	is(errors_of($run_file), '', 'the file does not wait for the end of an autovacuum');
+	return;
+}
