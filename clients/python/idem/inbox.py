@@ -50,7 +50,9 @@ class InboxFlow:
     _runtime: ClassVar[Runtime]
 
     def __post_init__(self) -> None:
-        if isinstance(self.connect, Lender):
+        if isinstance(self.connect, Database):      # the watchdog does without a subclass's transaction()
+            self._database, self._spare = self.connect, Database(self.connect.connect, self.connect.atomic)
+        elif isinstance(self.connect, Lender):
             self._database = self._spare = self.connect
         else:
             BLOCKING.require_callbacks(connect=self.connect)

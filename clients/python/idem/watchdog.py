@@ -25,7 +25,7 @@ class Watchdog:
         self.link = link
         self.links = [link]             # those that wait for the server
         self.spare = spare
-        self.pid = drivers.backend_pid(link.driver) if link.driver else None
+        self.pid: int | None = None     # set by whoever knows better than the driver
         self.lock = threading.Lock()    # with blocking I/O, timers are threads
         self.watching = True
         self.busy = False
@@ -59,9 +59,10 @@ class Watchdog:
                 if other.driver is self.link.driver:    # there is only one connection, so nothing can tell
                     self.busy = True
                     return
+                pid = self.pid or drivers.backend_pid(self.link.driver)
                 with self.asking(other):
                     async with other.transaction():
-                        (self.busy,), = await other.query(IS_BUSY, pid=self.pid, period=PERIOD / 2)
+                        (self.busy,), = await other.query(IS_BUSY, pid=pid, period=PERIOD / 2)
         except Exception as error:
             log.warning('could not ask whether the database is still at work: %s', name_of(error))
 

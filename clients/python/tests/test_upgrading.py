@@ -2,7 +2,8 @@
 
 from contextlib import contextmanager
 from datetime import timedelta
-from unittest.mock import Mock
+from threading import Timer
+from unittest.mock import Mock, patch
 from urllib.error import HTTPError
 
 import idem
@@ -45,8 +46,8 @@ class Subclasses(Case):
                 self.assertEqual(sql('SELECT ref FROM effect'), [('asha',)] * 4)
 
     def test_recovery(self):
-        call = payment(database=TenantDatabase(psycopg.connect), settle=note_tenant, send=Mock(side_effect=[None, 'yes']),
-                       dedup_window=timedelta(days=1), backoff=timedelta(0))
+        call = payment(database=TenantDatabase(psycopg.connect), settle=note_tenant,
+                       send=Mock(side_effect=[None, 'yes']), dedup_window=timedelta(days=1), backoff=timedelta(0))
         self.assertEqual(call.run('p', 'k', None).status, 503)
         call.sweep()
         self.assertEqual(sql('SELECT ref FROM effect'), [('asha',)])
@@ -61,6 +62,13 @@ class Subclasses(Case):
         self.assert_nothing_stored()
         idem.Inbox('c', database, failing, max_attempts=1).handle(MESSAGE)
         self.assertEqual(sql('SELECT attempts, (SELECT count(*) FROM effect) FROM idem.dead_letter'), [(1, 0)])
+
+    def test_wait_for_a_lock_is_no_silence(self):
+        with psycopg.connect() as other, patch('idem.watchdog.PERIOD', 2), self.assertNoLogs('idem', 'WARNING'):
+            other.execute("SELECT inbox_apply('c', 'id')")
+            Timer(5, other.rollback).start()
+            idem.Inbox('c', TenantDatabase(psycopg.connect), note_tenant).handle(MESSAGE)
+        self.assertEqual(sql('SELECT ref FROM effect'), [('asha',)])
 
 
 class OldResults(Case):
