@@ -34,9 +34,18 @@ EOF_SQL
 	system_or_bail('pgbench', '--no-vacuum', '--client', 12, '--jobs', 2, '--transactions', 100, '--file', $script, $node->connstr('postgres'));
 	$node->wait_published;
 }
+
+# Chance may not bring that about without "ordered", so here one transaction does overtake another.
+my $slow = $node->session;
+$slow->query(q{BEGIN; SELECT outbox_emit('unordered', 'key-1', 'e', '1')});
+$node->emit('unordered', key => 'key-1', payload => 1);
+$node->wait_published;
+$slow->query('COMMIT');
+$node->wait_published;
+
 delivered_ok(compare($node, $kafka, 'ordered'), 'ordered', rows => 1200, published => 1200, repeats => 0);
 my $overtaken = @{ compare($node, $kafka, 'unordered')->{overtaken} };
-cmp_ok($overtaken, '>', 0, "without it, $overtaken of 1,200 came behind a higher seq of their key: the transactions committed so");
+cmp_ok($overtaken, '>', 0, "without it, $overtaken came behind a higher seq of their key: the transactions committed so");
 is($node->value('SELECT order_violations FROM idem.relay_status'), 0,
 	'which are no violations of what the relay promises');
 

@@ -14,7 +14,7 @@ use Idem::Kafka;
 use Idem::Readme;
 use Idem::Wait;
 
-my ($events, $kills, $large) = $ENV{IDEM_LONG} ? (20_000, 20, 16 << 20) : (500, 2, 1 << 20);
+my ($events, $kills, $large) = $ENV{IDEM_LONG} ? (20_000, 20, 16 << 20) : (1000, 2, 1 << 20);
 my $kafka = Idem::Kafka->new;
 my $brokers = $kafka->brokers;
 $kafka->create_topic($_, 1, 'max.message.bytes' => 20_000_000) foreach qw(shop.orders payments.payment-authorized);
