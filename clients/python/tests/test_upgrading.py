@@ -13,13 +13,8 @@ from test_package import CREATED, DATABASE, MESSAGE, Case, nothing, payment, sql
 
 PAGE = 'docs/upgrading-programs.md'
 
-
-class TenantDatabase(idem.Database):
-    @contextmanager
-    def transaction(self):
-        with super().transaction() as db:
-            db.execute("SET LOCAL app.tenant = 'asha'")
-            yield db
+TenantDatabase = run_listing('clients/python/README.md', 'Databases', 'SELECT', idem=idem,
+                             current_tenant=lambda: 'asha').TenantDatabase
 
 
 class OwnDatabase(idem.Database):
