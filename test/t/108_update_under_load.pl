@@ -65,7 +65,8 @@ sub errors_of
 {
 	my ($commands) = @_;
 
-	IPC::Run::run([ 'env', '--chdir', $folder, 'sh', '-ec', $commands ], '>', \my $output, '2>', \my $errors);
+	IPC::Run::run([ 'env', '--chdir', $folder, 'sh', '-ec', $commands ], '>', \my $output, '2>', \my $errors,
+		IPC::Run::timeout($Idem::Wait::deadline));
 	return $errors;
 }
 
