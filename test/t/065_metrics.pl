@@ -90,6 +90,7 @@ figures_are_true('the broker is away');
 cmp_ok(metric('idem_relay_stalled_seconds'), '>', 0, 'the broker is away: nothing is published');
 is(health('1 h')->{sqlstate}, '', 'not for long enough');
 is(health('0 s')->{sqlstate}, 'ID007', 'long enough: an error');
+wait_until('the relay has sent them', sub { return $node->relay_status->{in_flight} });
 cmp_ok(metric('idem_outbox_in_flight_bytes'), '>', 0, 'they are in flight, with bytes');
 my $stored = stored_within('+Inf');
 # as if the events had waited for longer
