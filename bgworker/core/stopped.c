@@ -87,13 +87,16 @@ note_silent(RelayWorker *w)
 void
 relay_stopped_tell(RelayWorker *w)
 {
+	/* the scan only finds where rows wait; their topics are known once they have been read */
+	bool		read_all = w->nstopped > 0 && w->scanned && !relay_rules_wants_read(&w->rules, relay_now_usec());
+
 	note_silent(w);
 	for (int n = w->nstopped - 1; n >= 0; n--)
 	{
 		IdemStoppedTopic *entry = w->stopped[n];
 		int64_t		until;
 		bool		stops = relay_rules_stops(&w->rules, relay_topics_find(entry->name), entry->partition, entry->noted_at,
-											  w->scanned, &until);
+											  read_all, &until);
 		int64_t		now = relay_now_usec();
 		int64_t		time = relay_timestamp();
 

@@ -187,7 +187,7 @@ relay_state(PG_FUNCTION_ARGS)
 		worker_columns(&copy, values, nulls);
 	}
 	/* the last worker's error went with its figures, when another database took its place */
-	if (nulls[0] && nulls[10] && strcmp(state, "retrying") == 0)
+	if (nulls[10] && strcmp(state, "retrying") == 0)
 	{
 		const char *cause = idem_stopped_cause();
 
