@@ -190,7 +190,7 @@ relay_count_marks(RelayWorker *w, int marked, int missing)
 
 /*
  * Counts a row that Kafka refused, or of which no record could be made.  One that a failed producer
- * has returned is no error of its own, unless it is the first sign of that failure.
+ * has returned is no error of its own, and is noted only if the status would otherwise have no reason.
  */
 void
 relay_count_failure(RelayWorker *w, int topic, RelayClass class, const char *text)
