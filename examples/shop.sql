@@ -8,6 +8,13 @@ CREATE TABLE orders (
 	details			jsonb NOT NULL
 );
 
+-- In place of your own accounts.
+CREATE TABLE customer (
+	customer_id		bigint PRIMARY KEY,
+	token			text NOT NULL UNIQUE
+);
+INSERT INTO customer VALUES (42, 'token-of-asha');
+
 -- An order may take several parcels, so no constraint can keep one from being packed twice.
 -- The inbox does.
 CREATE TABLE parcel (
@@ -21,4 +28,5 @@ CREATE ROLE shop_app LOGIN PASSWORD 'shop';
 ALTER ROLE shop_app SET idle_in_transaction_session_timeout = '1 min';
 SELECT idem.grant_rights('application', 'shop_app');
 SELECT idem.grant_rights('consumer', 'shop_app');
+GRANT SELECT ON customer TO shop_app;
 GRANT SELECT, INSERT ON orders, parcel TO shop_app;

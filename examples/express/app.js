@@ -2,40 +2,45 @@
 
 import express from 'express';
 import { BadRequest, Unavailable } from 'pg-idem';
+import { Orders } from './orders.js';
 
-const customers = new Map([['Bearer token-of-asha', '42']]);    // in place of your own sign-in
-
-export function createApp(idem, payments) {
+export function createApp(idem, payments, pool) {
   const app = express();
-  const rawBody = express.raw({ type: () => true, limit: '100kb' });    // as it was received, for the hash
+  const orders = new Orders(idem);
 
-  app.post('/orders', rawBody, signIn, async (request, response) => {
-    const { customer } = response.locals;
-    const key = request.get('Idempotency-Key');
-    if (!request.body?.length) return problem(response, 400, 'request_malformed');
+  app.use(['/orders', '/payments'], signIn(pool));
+  // The hash needs the body as it was received.
+  app.use(express.json({ type: () => true, strict: false, verify: (request, response, bytes) => { request.rawBody = bytes; } }));
 
-    // One transaction, which an error undoes with its claim.  Call no bank, SMS or mail in it.
-    const answer = await idem.once('order', customer, key, request.body, async (db, order) => {
-      await db.query("INSERT INTO orders (order_id, customer_id, details) VALUES ($1, $2, convert_from($3, 'UTF8')::jsonb)",
-        [order, customer, request.body]);
-      await idem.emit(db, 'shop.orders', order, 'order-placed', { order });
-      return { status: 201, headers: [['content-type', 'application/json']], body: `{"order": "${order}"}` };
-    });
-    send(response, answer);
+  app.post('/orders', async (request, response) => {
+    if (!request.rawBody?.length) return problem(response, 400, 'request_malformed');
+    send(response, await orders.place(response.locals.customer, request.get('Idempotency-Key'), request.rawBody));
   });
 
-  app.post('/payments', rawBody, signIn, async (request, response) => {
-    send(response, await payments.pay(response.locals.customer, request.get('Idempotency-Key'), request.body));
+  app.post('/payments', async (request, response) => {
+    send(response, await payments.pay(response.locals.customer, request.get('Idempotency-Key'), request.rawBody));
   });
 
   app.use(answerError);
   return app;
 }
 
-function signIn(request, response, next) {
-  response.locals.customer = customers.get(request.get('Authorization'));
-  if (!response.locals.customer) return problem(response, 401, 'credentials_missing', { 'WWW-Authenticate': 'Bearer' });
-  next();
+function signIn(pool) {
+  return async (request, response, next) => {
+    const [, token] = /^Bearer (.+)$/.exec(request.get('Authorization') ?? '') ?? [];
+    response.locals.customer = token && await findCustomer(pool, token);
+    if (!response.locals.customer) return problem(response, 401, 'credentials_missing', { 'WWW-Authenticate': 'Bearer' });
+    next();
+  };
+}
+
+async function findCustomer(pool, token) {
+  try {
+    const { rows } = await pool.query({ text: 'SELECT customer_id FROM customer WHERE token = $1', values: [token], query_timeout: 30_000 });
+    return rows[0]?.customer_id;
+  } catch (cause) {
+    throw Object.assign(new Unavailable('the sign-in failed', { cause }), { code: cause.code });
+  }
 }
 
 function answerError(error, request, response, next) {
@@ -57,7 +62,8 @@ function isRefusedLogin(error) {
 }
 
 function send(response, answer) {
-  response.writeHead(answer.status, answer.headers.flat()).end(answer.body);
+  for (const [name, value] of answer.headers) response.appendHeader(name, value);
+  response.status(answer.status).end(answer.body);
 }
 
 function problem(response, status, code, headers) {

@@ -10,7 +10,7 @@ import { createInbox } from './parcels.js';
 import './snappy.js';
 
 const topic = 'shop.orders';
-const inbox = createInbox(createIdem(fromPg(new pg.Pool({ max: 2, connectionTimeoutMillis: 10000 }))));
+const inbox = createInbox(createIdem(fromPg(new pg.Pool({ max: 2, connectionTimeoutMillis: 10000 })), { strict: true }));
 
 function createConsumer() {
   return new Consumer({

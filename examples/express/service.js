@@ -9,7 +9,8 @@ import { createApp } from './app.js';
 import { createPayments } from './payments.js';
 
 // A request waits 2 seconds for a connection, then it is answered with 503.
-const idem = createIdem(fromPg(new pg.Pool({ connectionTimeoutMillis: 2000 })));
+const pool = new pg.Pool({ connectionTimeoutMillis: 2000 });
+const idem = createIdem(fromPg(pool), { strict: true });
 const payments = createPayments(idem, { url: process.env.BANK_URL ?? 'http://127.0.0.1:8001', dedupWindow: '24h' });
 
 async function repeat(name, work) {
@@ -27,7 +28,7 @@ async function repeat(name, work) {
   }
 }
 
-createApp(idem, payments).listen(process.env.PORT ?? 3000, '127.0.0.1', (error) => {
+createApp(idem, payments, pool).listen(process.env.PORT ?? 3000, '127.0.0.1', (error) => {
   if (error) throw error;
   repeat('recovery', payments.recover);
   repeat('status query', payments.reconcile);

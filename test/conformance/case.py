@@ -25,6 +25,7 @@ STATE = {
     'attempts': 'SELECT max(attempts) FROM idem.inbox_attempt',
     'letters': "SELECT ARRAY(SELECT state || ' ' || attempts FROM idem.dead_letter ORDER BY kafka_offset)",
 }
+SAMPLES = 6     # more than the pool's connections
 EMITTING = ('work', 'settle', 'effect')
 
 
@@ -38,6 +39,7 @@ class Case:
         self.data, self.director = data, director
         self.server, self.service = director.server, director.service
         self.responses = {}     # the final response for each key
+        self.last_status = None
 
     def run(self):
         self.server.forget()
@@ -59,6 +61,10 @@ class Case:
             self.server.rows(step['sql'].replace('EVENT_ID', EVENT_ID))
         elif 'check' in step:
             expect(step['check'], self.server.value(step['check']), True)
+        elif 'until' in step:
+            wait_until(step['until'], lambda: self.server.value(step['until']), self.director.patience)
+        elif 'round_trips' in step:
+            self.count_round_trips(step)
         elif 'end_leases' in step:
             self.server.end_leases()
         elif step['post'] == 'requeued':    # a package may rest between two looks
@@ -70,6 +76,16 @@ class Case:
         else:
             self.post(step)
             self.check_state(step)
+
+    def count_round_trips(self, step):
+        """The least of several requests, since a driver prepares statements, and a pool pings, now and then."""
+        counts = []
+        for number in range(SAMPLES):
+            before = self.director.proxy.round_trips
+            self.post(step | {'with': {'key': f'k{number}', 'event_id': f'event-{number}'}})
+            counts.append(self.director.proxy.round_trips - before)
+        if min(counts) > step['round_trips']:
+            raise Failure(f'/{step["post"]}: expected at most {step["round_trips"]} round trips, found {counts}')
 
     def post(self, step):
         request = DEFAULTS[step['post']] | step.get('with', {}) | dict.fromkeys(step.get('without', ()))
@@ -103,12 +119,13 @@ class Case:
         """The last request again, after every lease has ended.  It must change nothing."""
         self.server.end_leases()
         again = {name: value for name, value in step.items() if name in ('post', 'with', 'without', 'times', 'keys')}
-        self.post(again | {'status': step['status'], 'replayed': step['status'] in (201, 402)})
+        self.post(again | {'status': self.last_status, 'replayed': self.last_status in (201, 402)})
 
     def check_answer(self, step, request, answer):
         allowed = step['status'] if isinstance(step['status'], list) else [step['status']]
         if answer.status not in allowed:
             raise Failure(f'/{step["post"]}: expected {step["status"]}, found {answer.status} {answer.body[:200]!r}')
+        self.last_status = answer.status
         if 'replayed' in step:
             expect('idempotent-replayed', 'idempotent-replayed' in answer.headers, step['replayed'])
         if 'code' in step:

@@ -46,11 +46,15 @@ def callback(name, db, ref, key=None):
     match action.get('do'):
         case 'sql':
             db.execute(action['sql'])
+        case 'start_over':
+            db.execute('ROLLBACK')
         case 'hide':
             with suppress(psycopg.Error):
                 db.execute(action['sql'])
         case 'write_invalid':
             db.execute("INSERT INTO effect VALUES (%s, %s, 'invalid')", [uuid.uuid4(), name])
+    if action.get('then') == 'throw':
+        raise RuntimeError('scripted')
     return action
 
 

@@ -5,6 +5,7 @@ import threading
 from contextlib import suppress
 
 COMMITTED = b'C\0\0\0\x0bCOMMIT\0'      # the server's CommandComplete
+READY = b'Z\0\0\0\x05'                  # its ReadyForQuery, which ends a round trip
 
 
 class Proxy:
@@ -15,6 +16,7 @@ class Proxy:
         self.pairs = {}         # by the port that the server sees
         self.on_commit = {}     # by that port: called before the next COMMIT's answer is passed on
         self.silenced = []
+        self.round_trips = 0
         threading.Thread(target=self.accept, daemon=True).start()
 
     def accept(self):
@@ -33,10 +35,13 @@ class Proxy:
                                  daemon=True).start()
 
     def forward(self, port, source, target, from_server):
+        is_set_up = False       # the round trips before a session's first transaction don't count
         with suppress(OSError):
             while data := source.recv(65536):
                 if from_server and COMMITTED in data and port in self.on_commit:
                     self.on_commit.pop(port)()
+                is_set_up |= from_server and READY + b'T' in data
+                self.round_trips += is_set_up and READY in data
                 target.sendall(data)
         self.cut(port)
         if source not in self.silenced:

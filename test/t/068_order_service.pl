@@ -334,6 +334,8 @@ sub try_example
 	my $node = Idem::Cluster->start_new(lc $name, kafka => $kafka, databases => 'shop', extension => 0, conf => "listen_addresses = '127.0.0.1'\n");
 	$node->value('CREATE DATABASE shop');
 	$node->value(slurp_file('examples/shop.sql'), 'shop');
+	# As a database of 0.4.0 is upgraded.
+	$node->value('DROP TABLE customer;' . (slurp_file('docs/upgrading-programs.md') =~ /^```sql\n(.*?)^```/ms)[0], 'shop') if $name eq 'Express';
 	# The topic may have events that are not for the consumer, such as the first one of the README.
 	$node->value(q{SELECT outbox_emit('shop.orders', key => 'test', event_type => 'test', payload => '{}')}, 'shop');
 	$node->wait_published('shop');
@@ -443,7 +445,7 @@ foreach my $copy (qw(express unchanged))
 	symlink "$ENV{IDEM_NODE}/node_modules", "$folder/$copy/node_modules" or die "symlink: $!";
 }
 edit('express/parcels.js', qr/\[order\]\)/, sub { return "$_[0].catch((error) => { if (error.code !== '23505') throw error; })" });
-edit('express/app.js', qr/await idem\.emit\(.*/, sub { return "$_[0] if (key === 'mistake') await db.query('SELECT 1 / 0').catch(() => {});" });
+edit('express/orders.js', qr/await this\.idem\.emit\(.*/, sub { return "$_[0] if (key === 'mistake') await db.query('SELECT 1 / 0').catch(() => {});" });
 my $bank_port = PostgreSQL::Test::Cluster::get_free_port();
 my $bank = "http://127.0.0.1:$bank_port";
 my $acquirer = IPC::Run::start([ qw(setpriv --pdeathsig KILL examples/acquirer --port), $bank_port ], '<', \undef, '>&', \my $bank_log);

@@ -4,11 +4,11 @@ import { randomInt } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Duration, intervalOf, millisecondsOf } from './duration.js';
 import { Misuse, nameOf, sqlstateOf } from './faults.js';
-import { complete, type OnceOptions, type Owner, type RecordRow } from './record.js';
+import { complete, markUnknown, type OnceOptions, type Owner, type RecordRow } from './record.js';
 import { checked, type NewResponse, type Response, responseOf, type ResponseRow, Unavailable } from './response.js';
 import { only, type Transaction, type Transactions } from './transaction.js';
 
-const PATIENCE_MS = 60_000;   // for which transaction two is repeated
+const RETRY_MS = 60_000;   // for which transaction two is repeated
 const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
 
 export interface Attempt<Context> {
@@ -156,7 +156,7 @@ export class Attempts<Tx, Context, Result> {
 
   /** Transaction two.  Undefined: the attempt no longer owns the record, or is completed. */
   finish(attempt: Attempt<Context>, answer: Answer<Result>): Promise<Response | undefined> {
-    return this.insist(attempt, answer, async () => {
+    return this.retrying(attempt, answer, async () => {
       try {
         return await this.transactions.run((tx) =>
           'result' in answer ? this.#settle(tx, attempt, answer.result) : this.#leaveOpen(tx, attempt, answer.reason));
@@ -170,12 +170,12 @@ export class Attempts<Tx, Context, Result> {
     });
   }
 
-  /** Repeats a transaction after passing faults, if it carries a result that only this process has. */
-  async insist<T>(attempt: Attempt<Context>, answer: Answer<Result>, step: () => Promise<T>): Promise<T> {
+  /** Repeats a transaction after transient faults, if it carries a result that only this process has. */
+  async retrying<T>(attempt: Attempt<Context>, answer: Answer<Result>, step: () => Promise<T>): Promise<T> {
     if (!('result' in answer)) {
       return step();
     }
-    const giveUp = performance.now() + PATIENCE_MS;
+    const giveUp = performance.now() + RETRY_MS;
     for (;;) {
       try {
         return await step();
@@ -192,13 +192,9 @@ export class Attempts<Tx, Context, Result> {
   }
 
   async markUnknown(tx: Transaction<Tx>, attempt: Attempt<Context>, reason: string): Promise<Response> {
-    const owner = ownerOf(attempt);
-    const row = only(await tx.sql<ResponseRow>`
-      SELECT status::text, headers::text, encode(body, 'base64') AS body
-      FROM idem_mark_unknown(${owner.principal}::text, ${owner.key}::text, ${owner.attempt}::text::bigint,
-        ${reason}::text)`);
+    const response = await markUnknown(tx.sql, ownerOf(attempt), reason);
     await tx.call(this.options.unknown, attempt.resourceId);
-    return responseOf(row);
+    return response;
   }
 
   logLoss({ resourceId }: Attempt<Context>, cause: string): void {

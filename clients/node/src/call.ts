@@ -1,11 +1,11 @@
 /** The two transactions around an external call, as docs/calls.md describes them. */
 
 import { type Attempt, attemptOf, Attempts, type CallOptions, type MaybeResult } from './attempt.js';
-import { type Body, claim, type Key, type OnceOptions, type Request } from './record.js';
+import { type Body, claim, type Key, type OnceOptions, type Request, requireBody } from './record.js';
 import { reconcile, recover } from './recovery.js';
 import { codeOf, type Response, responseOf, tryAgain } from './response.js';
 import type { Transaction, Transactions } from './transaction.js';
-import { type Id, jsonOf } from './values.js';
+import { hasGetters, type Id, jsonOf } from './values.js';
 
 type RunOptions = Pick<OnceOptions, 'requestHash'>;
 
@@ -47,6 +47,10 @@ async function run<Tx, Context, Result>(
   if (!terms.context.startsWith('{') || 'call_key' in context) {
     throw new TypeError('context must be an object, without the member call_key');
   }
+  if (terms.context === '{}' && hasGetters(context)) {
+    throw new TypeError('context would be stored empty, since JSON leaves out getters: pass a plain object');
+  }
+  requireBody(request, transactions.policy);
 
   async function claimAndPrepare(tx: Transaction<Tx>): Promise<{ attempt: Attempt<Context> } | { other: Response }> {
     const row = await claim(tx.sql, request, terms);
@@ -74,7 +78,7 @@ async function run<Tx, Context, Result>(
   }
 
   // Another attempt took over, the claim was lost, or a COMMIT that seemed lost was not.  The answer still holds.
-  const again = await attempts.insist(first.attempt, answer, () => transactions.run(claimAndPrepare));
+  const again = await attempts.retrying(first.attempt, answer, () => transactions.run(claimAndPrepare));
   const response = 'other' in again ? again.other : await attempts.finish(again.attempt, answer) ?? tryAgain();
   const code = codeOf(response);
   if ('result' in answer && code !== undefined) {   // it is neither stored nor a replay

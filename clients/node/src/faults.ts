@@ -3,7 +3,7 @@
 import { Unavailable } from './response.js';
 
 export type Fault =
-  | 'passing'       // contention or the environment
+  | 'transient'     // contention or the environment
   | 'doubtful'      // may be either the environment's or the input's
   | 'deployment'    // every input would fail
   | 'input'
@@ -12,6 +12,28 @@ export type Fault =
 export interface Logger {
   warn(line: string): void;
   error(line: string): void;
+}
+
+/** How the package treats code that is probably a mistake. */
+export class Policy {
+  readonly #warned = new Set<string>();
+
+  constructor(readonly logger: Logger, readonly strict: boolean) {}
+
+  warnOnce(advice: string): void {
+    if (!this.#warned.has(advice)) {
+      this.#warned.add(advice);
+      this.logger.warn(`idem: ${advice}`);
+    }
+  }
+
+  /** For what a program may do on purpose, unless it is strict. */
+  objectTo(advice: string): void {
+    if (this.strict) {
+      throw new Misuse(advice);
+    }
+    this.warnOnce(`${advice}. The option strict refuses this`);
+  }
 }
 
 /** The application uses the package in a way that could lose work. */
@@ -24,6 +46,8 @@ export const CONTENTION = /^(40001|40P01|55P03)/;
 export const ENVIRONMENT = /^(08|53|58|57P|25006)/;
 export const SHUTDOWN = /^57P0[123]/;
 export const TIMEOUT = /^(57014|25P03|25P04)/;
+/** Prepared before a migration, or on another connection of a pooler. */
+export const STALE_STATEMENT = /^(0A000|26000)/;
 const DEPLOYMENT = /^(42|28|3D|3F|55000|XX)/;
 const MALFORMED = /^(22|ID006)/;
 
@@ -80,11 +104,11 @@ export function faultOf(error: unknown): Fault {
     || nameOf(error).endsWith('MODULE_NOT_FOUND')) {
     return 'deployment';
   }
-  if (error instanceof LostInCallback || TIMEOUT.test(state)) {
+  if (error instanceof LostInCallback || TIMEOUT.test(state) || STALE_STATEMENT.test(state)) {
     return 'doubtful';
   }
   if (error instanceof Unavailable) {
-    return 'passing';
+    return 'transient';
   }
   if (causesOf(error).some(isOfService)) {
     return 'doubtful';

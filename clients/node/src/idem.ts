@@ -1,7 +1,7 @@
 import type { CallOptions } from './attempt.js';
 import { type Call, defineCall } from './call.js';
 import type { Database } from './database.js';
-import { type Logger, Misuse } from './faults.js';
+import { type Logger, Misuse, Policy } from './faults.js';
 import { defineInbox, type Inbox, type InboxOptions } from './inbox.js';
 import type { Message } from './message.js';
 import { emit, type EmitOptions } from './outbox.js';
@@ -10,6 +10,11 @@ import type { Response } from './response.js';
 import { Transactions } from './transaction.js';
 import type { Id } from './values.js';
 
+/* eslint-disable @typescript-eslint/no-invalid-void-type -- it is about that type */
+type UnlessVoid<Result, Type> = unknown extends Result ? Type
+  : [Result, void] extends [void, Result] ? never : Type;
+/* eslint-enable @typescript-eslint/no-invalid-void-type */
+
 /** idem on one database.  Tx is the type of the transaction that callbacks get. */
 export interface Idem<Tx> {
   /** Runs work once per key, in one transaction.  An exception leaves the key unused. */
@@ -17,10 +22,10 @@ export interface Idem<Tx> {
     operation: string, principal: Id, key: Key, request: Body, work: Work<Tx>, options?: OnceOptions,
   ): Promise<Response>;
 
-  /** Defines one kind of external call. */
+  /** Defines one kind of external call.  Its type is never if send returns nothing, which would mean no answer. */
   call<Context extends object, Result>(
     operation: string, options: CallOptions<Tx, Context, Result>,
-  ): Call<Context, Result>;
+  ): UnlessVoid<Result, Call<Context, Result>>;
 
   /** Defines a consumer that runs effect once per event. */
   inbox(consumer: string, effect: (tx: Tx, message: Message) => unknown, options?: InboxOptions): Inbox;
@@ -31,18 +36,25 @@ export interface Idem<Tx> {
   ): Promise<string>;
 }
 
-export function createIdem<Tx>(database: Database<Tx>, { logger = console }: { logger?: Logger } = {}): Idem<Tx> {
-  const transactions = new Transactions(database, logger);
+interface IdemOptions {
+  /** Default: the console. */
+  logger?: Logger;
+  /** Refuses what is otherwise logged once, such as a callback that takes a second connection from the pool. */
+  strict?: boolean;
+}
+
+export function createIdem<Tx>(database: Database<Tx>, { logger = console, strict = false }: IdemOptions = {}): Idem<Tx> {
+  const transactions = new Transactions(database, new Policy(logger, strict));
   return {
     async once(operation, principal, key, body, work, options = {}) {
       requireKnown(options, 'mode', 'requestHash', 'retention');
       return once(transactions, { ...options, operation, principal, key, body }, work);
     },
 
-    call(operation, options) {
+    call<Context extends object, Result>(operation: string, options: CallOptions<Tx, Context, Result>) {
       requireKnown(options, 'namespace', 'timeout', 'dedupWindow', 'backoff', 'mode', 'retention',
         'prepare', 'send', 'respond', 'settle', 'unknown');
-      return defineCall(transactions, operation, options);
+      return defineCall(transactions, operation, options) as UnlessVoid<Result, Call<Context, Result>>;
     },
 
     inbox(consumer, effect, options = {}) {

@@ -9,6 +9,7 @@ import { only, type Sql, type Transactions } from './transaction.js';
 import { base64Of } from './values.js';
 
 const DOUBTFUL_ATTEMPTS = 20;   // about 15 minutes of backoff
+const LAZY_QUERY = 'a query of Prisma or Drizzle runs only if it is awaited or returned';
 
 export interface InboxOptions {
   /** Events of another ce_type are skipped; one without any becomes a dead letter. */
@@ -59,7 +60,7 @@ export function defineInbox<Tx>(
   async function handle(record: KafkaRecord): Promise<void> {
     const message = new Message(record);
     for (;;) {
-      const { retryAfterMs } = await persist(message, () => attempt(message));
+      const { retryAfterMs } = await retry(message, () => attempt(message));
       if (retryAfterMs === undefined) {
         return;
       }
@@ -70,17 +71,17 @@ export function defineInbox<Tx>(
   async function handleRequeued(): Promise<void> {
     let outcome: Outcome;
     do {
-      outcome = await persist('requeued letters', () => attempt());
+      outcome = await retry('requeued letters', () => attempt());
     } while (outcome.message);
   }
 
   /** Repeats a step for as long as the database is unavailable. */
-  async function persist(subject: Message | string, step: () => Promise<Outcome>): Promise<Outcome> {
+  async function retry(subject: Message | string, step: () => Promise<Outcome>): Promise<Outcome> {
     for (;;) {
       try {
         return await step();
       } catch (error) {
-        if (faultOf(error) !== 'passing' && faultOf(error) !== 'doubtful') {
+        if (faultOf(error) !== 'transient' && faultOf(error) !== 'doubtful') {
           logger.error(`idem: ${String(subject)}: ${nameOf(error)}; giving up`);
           throw error;
         }
@@ -100,6 +101,9 @@ export function defineInbox<Tx>(
         message = delivered ?? await take(tx.sql, consumer);
         if (message && isWanted(message, !delivered) && await apply(tx.sql, consumer, message)) {
           await tx.call(effect, message);
+          if (tx.guard.statements === 0) {
+            transactions.policy.warnOnce(`the effect of ${consumer} sent no statement: ${LAZY_QUERY}`);
+          }
         }
         return { message };
       });
@@ -109,11 +113,11 @@ export function defineInbox<Tx>(
       if (failed && !delivered && fault === 'deployment') {
         logger.error(`idem: requeued ${String(failed)}: ${nameOf(error)}`);
       }
-      if (!failed || fault === 'passing' || fault === 'deployment') {
+      if (!failed || fault === 'transient' || fault === 'deployment') {
         throw error;
       }
       const limits = { malformed: 1, input: maxAttempts, doubtful: Math.max(maxAttempts, DOUBTFUL_ATTEMPTS) };
-      return persist(failed, () => count(failed, error, limits[fault]));
+      return retry(failed, () => count(failed, error, limits[fault]));
     }
   }
 

@@ -36,14 +36,14 @@ export async function emit<Tx>(transactions: Transactions<Tx>, tx: Tx, event: Ev
   return id;
 }
 
+/** LOCK fails outside a transaction, and this one blocks nobody. */
 async function requireTransaction(sql: Sql): Promise<void> {
   try {
-    await sql`SAVEPOINT idem_emit`;
+    await sql`LOCK pg_catalog.pg_am IN ACCESS SHARE MODE`;
   } catch (cause) {
     if (sqlstateOf(cause) === '25P01') {
       throw new Misuse('an event belongs in the transaction of its cause, but emit was given none', { cause });
     }
     throw cause;
   }
-  await sql`RELEASE idem_emit`;
 }

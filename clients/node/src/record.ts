@@ -1,17 +1,17 @@
 /** Claiming a key and storing its response. */
 
 import { type Duration, intervalOf } from './duration.js';
-import { columnOf, sqlstateOf } from './faults.js';
+import { columnOf, type Policy, sqlstateOf } from './faults.js';
 import {
   BadRequest, checked, codeOf, type NewResponse, type Response, responseOf, type ResponseRow,
 } from './response.js';
-import { only, type Sql, type Transactions } from './transaction.js';
+import { only, type Sql, type Transaction, type Transactions } from './transaction.js';
 import { base64Of, type Id, textOf } from './values.js';
 
 /** The Idempotency-Key header, as frameworks give it. */
 export type Key = Id | string[] | null | undefined;
 
-/** The request's body as it was received. */
+/** The request's body as it was received, or null for none.  Undefined is for use with requestHash. */
 export type Body = Uint8Array | string | null | undefined;
 
 export type Work<Tx> = (tx: Tx, resourceId: string) => NewResponse | PromiseLike<NewResponse>;
@@ -58,6 +58,7 @@ interface ClaimRow extends RecordRow, ResponseRow {
   changed: 'true' | 'false';
 }
 
+const RAW_BODY = "keep the raw bytes, with express.json({ verify }) or NestJS's rawBody";
 const NO_CALL: CallTerms = { namespace: null, timeout: null, dedupWindow: null, context: null };
 
 /** Rolls back the work, whose response tells the client to come back with the same key. */
@@ -68,12 +69,15 @@ class NotFinal extends Error {
 }
 
 export async function once<Tx>(transactions: Transactions<Tx>, request: Request, work: Work<Tx>): Promise<Response> {
+  requireBody(request, transactions.policy);
+  let started: { tx: Transaction<Tx>; owner: Owner } | undefined;
   try {
     return await transactions.run(async (tx) => {
       const row = await claim(tx.sql, request, NO_CALL);
       if (row.run !== 'true') {
         return responseOf(row);
       }
+      started = { tx, owner: row };
       const response = checked(await tx.call(work, row.resource));
       const code = codeOf(response);
       if (response.status === 429 || code === 'operation_in_progress' || code === 'operation_uncertain') {
@@ -85,7 +89,18 @@ export async function once<Tx>(transactions: Transactions<Tx>, request: Request,
     if (error instanceof NotFinal) {
       return error.response;
     }
+    if (started?.tx.committedEarly) {   // with the claim: after its lease, a retry would write the rows again
+      const { owner } = started;
+      await transactions.run(({ sql }) => markUnknown(sql, owner, 'work ran COMMIT'));
+    }
     throw error;
+  }
+}
+
+/** An undefined body is most often a missing parser, with which all requests look alike. */
+export function requireBody({ body, requestHash }: Request, policy: Policy): void {
+  if (body === undefined && !requestHash) {
+    policy.objectTo(`the request's body is undefined, so a reused key goes unnoticed: ${RAW_BODY}, or pass null for none`);
   }
 }
 
@@ -127,6 +142,13 @@ export async function complete(sql: Sql, owner: Owner, { status, body, headers }
       ${JSON.stringify(headers)}::text::jsonb)`));
 }
 
+export async function markUnknown(sql: Sql, owner: Owner, reason: string): Promise<Response> {
+  return responseOf(only(await sql<ResponseRow>`
+    SELECT status::text, headers::text, encode(body, 'base64') AS body
+    FROM idem_mark_unknown(${owner.principal}::text, ${owner.key}::text, ${owner.attempt}::text::bigint,
+      ${reason}::text)`));
+}
+
 /** A NUL or half of a surrogate pair can't reach the server, which checks everything else. */
 function keyOf(key: Key): string | null {
   const [first, ...others] = [key].flat();
@@ -142,7 +164,7 @@ function bodyOf({ body, requestHash }: Request): string | null {
     return null;
   }
   if (typeof body !== 'string' && !(body instanceof Uint8Array)) {
-    throw new TypeError('give the request as it was received, as bytes or a string, not parsed');
+    throw new TypeError(`give the request as it was received, as bytes or a string, not parsed: ${RAW_BODY}`);
   }
   if (requestHash) {
     throw new TypeError('give either a request or a requestHash');

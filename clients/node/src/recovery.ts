@@ -18,7 +18,7 @@ export async function recover<Tx, Context, Result>(
   for (let count = 0; count < limit; count += 1) {
     const progress: { resourceId?: string; claimed?: true } = {};
     try {
-      const outcome = await passingOver(attempts, leftStale, () => attempts.begin(async (tx) => {
+      const outcome = await skipping(attempts, leftStale, () => attempts.begin(async (tx) => {
         const [row] = await claimStale(tx.sql, attempts.operation, 1);
         if (!row) {
           return { other: 'none left' };
@@ -63,7 +63,7 @@ export async function reconcile<Tx, Context, Result>(
       }
     } catch (cause) {   // the oldest record must not block the others for ever
       errors.push(new Error(`resource ${attempt.resourceId}`, { cause }));
-      if (faultOf(cause) === 'passing') {
+      if (faultOf(cause) === 'transient') {
         break;          // the database is away, and each record would wait for it
       }
     }
@@ -81,17 +81,17 @@ function claimStale(sql: Sql, operation: string, records: number): Promise<Stale
 }
 
 /** A record whose claim was rolled back is the oldest again.  While another session locks it, it is skipped. */
-function passingOver<Tx, Context, Result, T>(
+function skipping<Tx, Context, Result, T>(
   { transactions, operation }: Attempts<Tx, Context, Result>, records: number, step: () => Promise<T>,
 ): Promise<T> {
   if (records === 0) {
     return step();
   }
   return transactions.run(async ({ sql }) => {
-    await sql`SAVEPOINT passing_over`;
+    await sql`SAVEPOINT skipping`;
     await claimStale(sql, operation, records);
     const outcome = await step();
-    await sql`ROLLBACK TO passing_over`;
+    await sql`ROLLBACK TO skipping`;
     return outcome;
   });
 }

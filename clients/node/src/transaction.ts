@@ -1,15 +1,27 @@
 /** Transactions that really commit, on top of an adapter's. */
 
+import { Checkout } from './checkout.js';
 import type { Database } from './database.js';
 import {
-  CONTENTION, ENVIRONMENT, isRefusedLogin, type Logger, LostInCallback, messageOf, Misuse, nameOf, SHUTDOWN,
-  sqlstateOf, TIMEOUT,
+  CONTENTION, ENVIRONMENT, isRefusedLogin, type Logger, LostInCallback, messageOf, Misuse, type Policy, SHUTDOWN,
+  sqlstateOf, STALE_STATEMENT, TIMEOUT,
 } from './faults.js';
-import { borrowing, Lease, observe } from './lease.js';
+import { Guard } from './guard.js';
+import { observe, type Scope, scopes } from './pool.js';
 import { Unavailable } from './response.js';
 
 const ABORTED = '25P02';
-const EXPIRED_IN_PRISMA = 'P2028';
+const SECOND_CONNECTION = "a callback took a second connection from the pool, and so works outside idem's transaction: "
+  + 'pass tx to the code that it calls, or use another pool for a separate transaction';
+
+/** Read along with the first statement, which saves a round trip.  It also lets the warnings of COMMIT through. */
+const IDENTITY = `pg_current_xact_id_if_assigned()::text AS xid, pg_backend_pid()::text AS pid,
+  CASE current_setting('client_min_messages') WHEN 'error' THEN set_config('client_min_messages', 'warning', true) END`;
+
+interface Identity {
+  xid: string | null;
+  pid: string;
+}
 
 /** Runs a tagged template.  Every value and every result column is text, so no setting or type parser changes it. */
 export type Sql = <Row>(strings: TemplateStringsArray, ...values: (string | null)[]) => Promise<Row[]>;
@@ -23,52 +35,62 @@ export function only<Row>(rows: Row[]): Row {
 }
 
 export class Transactions<Tx> {
+  readonly policy: Policy;
   readonly logger: Logger;
   readonly #database: Database<Tx>;
   readonly #open = new Set<Tx>();
 
-  constructor(database: Database<Tx>, logger: Logger) {
+  constructor(database: Database<Tx>, policy: Policy) {
     if (typeof database.transaction !== 'function' || typeof database.pool?.totalCount !== 'number') {
       throw new Misuse('createIdem needs fromPg(pool), fromPrisma(prisma, pool) or a Database of your own');
     }
-    this.logger = logger;
+    this.policy = policy;
+    this.logger = policy.logger;
     this.#database = database;
-    observe(database.pool, logger);
+    observe(database.pool, policy.logger);
   }
 
   /** Resolves only after a COMMIT that has succeeded.  A fault that a retry may cure becomes Unavailable. */
-  async run<T>(body: (tx: Transaction<Tx>) => Promise<T>): Promise<T> {
-    let lease: Lease | undefined;
+  async run<T>(body: (tx: Transaction<Tx>) => Promise<T>, policy = this.policy): Promise<T> {
+    let checkout: Checkout | undefined;
     let tx: Transaction<Tx> | undefined;
+    const scope: Scope = {
+      borrow: async (pool, connect) => {
+        if (pool !== this.#database.pool) {
+          return connect();
+        }
+        if (!tx) {
+          checkout = new Checkout(pool, await connect(), this.logger);
+          return checkout.client;
+        }
+        if (tx.running) {
+          tx.guard.objectTo(SECOND_CONNECTION);
+        }
+        return connect();
+      },
+    };
     try {
-      const result = await borrowing(
-        (pool, client) => {
-          if (!tx && pool === this.#database.pool) {
-            lease = new Lease(pool, client, this.logger);
-          }
-        },
-        () => this.#database.transaction(async (handle) => {
-          if (!lease) {
-            throw new Misuse("the transaction is nested in another, or its connection is not from the Database's pool");
-          }
-          tx = new Transaction(handle, this.sqlIn(handle), lease);
-          this.#open.add(handle);
-          try {
-            return await tx.run(body);
-          } finally {
-            this.#open.delete(handle);
-          }
-        }),
-      );
+      const result = await scopes.run(scope, () => this.#database.transaction(async (handle) => {
+        if (!checkout) {
+          throw new Misuse("the transaction is nested in another, or its connection is not from the Database's pool");
+        }
+        tx = new Transaction(handle, this.sqlIn(handle), checkout, scope, new Guard(checkout, policy));
+        this.#open.add(handle);
+        try {
+          return await tx.run(body);
+        } finally {
+          this.#open.delete(handle);
+        }
+      }));
       tx?.requireCommitted();
       return result;
     } catch (error) {
-      lease?.release();   // Drizzle does not if BEGIN fails
+      checkout?.release();   // Drizzle does not if BEGIN fails
       if (this.#database.pool.ending) {
         throw new Misuse('the pool was ended', { cause: error });
       }
       // After a failure of the body, an ORM may report that of its ROLLBACK.
-      throw tx?.failure ? tx.failure.error : ofDriver(error);
+      throw tx?.failure ? tx.failure.error : tx?.guard.misuse ?? ofDriver(error);
     }
   }
 
@@ -84,101 +106,129 @@ export class Transactions<Tx> {
 }
 
 export class Transaction<Tx> {
-  readonly sql: Sql;
+  running = true;
   failure: { error: unknown } | undefined;
+  /** Whether a callback has committed, in a way that could not be refused. */
+  committedEarly = false;
 
-  readonly #handle: Tx;
-  readonly #lease: Lease;
+  #xid: string | null = null;
+  readonly #commitsBefore: number;
 
-  constructor(handle: Tx, sql: Sql, lease: Lease) {
-    this.#handle = handle;
-    this.sql = sql;
-    this.#lease = lease;
+  constructor(
+    private readonly handle: Tx,
+    private readonly send: Sql,
+    private readonly checkout: Checkout,
+    private readonly scope: Scope,
+    readonly guard: Guard,
+  ) {
+    this.#commitsBefore = checkout.commits;
   }
+
+  readonly sql: Sql = async <Row>(strings: TemplateStringsArray, ...values: (string | null)[]) => {
+    if (this.#xid !== null || !strings[0]?.trimStart().startsWith('SELECT')) {
+      return this.send<Row>(strings, ...values);
+    }
+    const rows = await this.send<Row & Identity>(identified(strings), ...values);
+    if (rows[0]) {
+      this.#xid = rows[0].xid;
+      this.checkout.watchdog.pid = Number(rows[0].pid);
+    }
+    return rows;
+  };
 
   async run<T>(body: (tx: this) => Promise<T>): Promise<T> {
     try {
-      const { pid } = only(await this.sql<{ pid: string }>`SELECT pg_backend_pid()::text AS pid`);
-      this.#lease.watchdog.pid = Number(pid);
-      const result = await body(this);
-      await this.#beforeCommit();
-      return result;
+      return await body(this);
     } catch (error) {
+      this.running = false;
       this.failure = { error: await this.#explain(error) };
       throw this.failure.error;
+    } finally {
+      this.running = false;
     }
   }
 
-  /** Runs one of the application's callbacks. */
+  /** Runs one of the application's callbacks, which must leave the transaction open. */
   async call<Rest extends unknown[], T>(callback: (tx: Tx, ...rest: Rest) => T, ...rest: Rest): Promise<Awaited<T>> {
-    this.#lease.guarded = true;
-    const result = await callback(this.#handle, ...rest);
+    const result = await this.guard.run(this.scope, () => callback(this.handle, ...rest));
     if (typeof (result as { execute?: unknown } | null | undefined)?.execute === 'function') {
       throw new Misuse('a callback returned a query that it did not execute');
     }
+    // It fails if the callback hid an error, or lost the session.
+    const { xid } = only(await this.send<Identity>(identified(['SELECT'])));
+    if (xid !== this.#xid) {
+      throw new Error('a callback rolled back');
+    }
+    this.guard.active = false;
     return result;
   }
 
   /** Commits, and begins another transaction without a new wait for the pool. */
   async commitAndChain(): Promise<void> {
-    await this.#beforeCommit();
-    await this.sql`COMMIT AND CHAIN`;
+    await this.send`COMMIT AND CHAIN`;
     this.requireCommitted();
+    this.#xid = null;
   }
 
   requireCommitted(): void {
-    if (this.#lease.missedStandby) {
+    if (this.checkout.missedStandby) {
       throw new Unavailable('the standby may lack this commit');
     }
-    if (this.#lease.lastCommand !== 'COMMIT') {
+    if (this.checkout.lastCommand !== 'COMMIT') {
       throw new NotCommitted('the transaction did not commit: await every statement of a callback');
     }
   }
 
-  /** Fails if a callback hid an error, or lost the session.  Lets the warnings of COMMIT through. */
-  async #beforeCommit(): Promise<void> {
-    await this.sql`
-      SELECT set_config('client_min_messages', 'warning', true) WHERE current_setting('client_min_messages') = 'error'`;
-    this.#lease.guarded = false;
-  }
-
   /** What to throw for an error within the transaction. */
   async #explain(cause: unknown): Promise<unknown> {
-    const lease = this.#lease;
+    const { checkout, guard } = this;
     const state = sqlstateOf(cause);
-    if (lease.interruptedBy && lease.interruptedBy !== 'ROLLBACK') {
-      return new Misuse(`a callback ran ${lease.interruptedBy}: use a savepoint`, { cause });
+    this.committedEarly = guard.active && checkout.commits > this.#commitsBefore;
+    if (this.committedEarly) {
+      return new Misuse('a callback ran COMMIT, so a part of its work is stored: use a savepoint', { cause });
+    }
+    if (guard.misuse) {
+      return guard.misuse;
     }
     if (state === ABORTED) {
       return new Error('a callback caught a database error: use ON CONFLICT or a savepoint', { cause });
     }
     if (state) {
-      lease.reusable &&= !ENVIRONMENT.test(state);   // the server may be a standby by now
+      // After an error of the environment, the server may be a standby.
+      checkout.reusable &&= !ENVIRONMENT.test(state) && !STALE_STATEMENT.test(state);
       return ofServer(cause);
     }
     if (messageOf(cause) === 'Query read timeout') {
-      lease.close();   // every further statement would wait as long
+      checkout.close();   // every further statement would wait as long
     }
-
-    // No error of the server: is it the callback's own, or is the transaction gone?
-    const probed = await this.sql`SELECT 1`.then(() => '', nameOf);
-    if (probed === '' || probed === ABORTED) {
+    if (guard.endedBy === 'callback' || await this.#isOpen()) {
       return cause;
     }
-    if (lease.interruptedBy && probed !== EXPIRED_IN_PRISMA) {
-      return new Error('a callback rolled back', { cause });
-    }
-    const blameless = !lease.guarded || SHUTDOWN.test(sqlstateOf(lease.endedBy));
+    const blameless = !guard.active || SHUTDOWN.test(sqlstateOf(checkout.lostBy));
     return new (blameless ? Unavailable : LostInCallback)('the transaction was lost', { cause });
+  }
+
+  /** The client may not have noticed yet that its session has ended. */
+  #isOpen(): Promise<boolean> {
+    return this.send`SELECT 1`.then(() => true, (error: unknown) => sqlstateOf(error) === ABORTED);
   }
 }
 
 class NotCommitted extends Error {}
 
+function identified(strings: readonly string[]): TemplateStringsArray {
+  const parts = strings.map((part, index) => [
+    index === 0 ? `SELECT statement.*, ${IDENTITY} FROM (` : '',
+    part,
+    index === strings.length - 1 ? ') AS statement' : '',
+  ].join(''));
+  return Object.assign(parts, { raw: parts });
+}
+
 function ofServer(error: unknown): unknown {
   const state = sqlstateOf(error);
-  const passes = [CONTENTION, ENVIRONMENT, TIMEOUT].some((states) => states.test(state));
-  return passes && !(error instanceof Unavailable) ? new Unavailable(`SQLSTATE ${state}`, { cause: error }) : error;
+  const isTransient = [CONTENTION, ENVIRONMENT, TIMEOUT, STALE_STATEMENT].some((states) => states.test(state));
+  return isTransient && !(error instanceof Unavailable) ? new Unavailable(`SQLSTATE ${state}`, { cause: error }) : error;
 }
 
 /** What to throw for an error of connecting, BEGIN or COMMIT. */

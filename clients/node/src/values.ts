@@ -30,6 +30,16 @@ export function jsonOf(name: string, document: unknown): string {
   });
 }
 
+/** Whether it is an instance of a class that has any. */
+export function hasGetters(instance: object): boolean {
+  const prototype = Object.getPrototypeOf(instance) as object | null;
+  if (prototype === null || prototype === Object.prototype) {
+    return false;
+  }
+  const members = Object.entries(Object.getOwnPropertyDescriptors(prototype));
+  return members.some(([name, member]) => name !== '__proto__' && 'get' in member) || hasGetters(prototype);
+}
+
 function isInexpressible(value: unknown): boolean {
   if (typeof value === 'number') {
     return !Number.isFinite(value);

@@ -23,16 +23,16 @@ export class Watchdog {
   readonly #client: Inspected;
   readonly #timer: NodeJS.Timeout;
   #answers = 0;
-  #answersAtLastLook = -1;
+  #answersAtLastCheck = -1;
 
   constructor(pool: Pool, client: Inspected, onSilence: () => void) {
     this.pid = client.processID;
     this.#pool = pool;
     this.#client = client;
-    this.#timer = setInterval(() => void this.#look(onSilence), PERIOD_MS).unref();
+    this.#timer = setInterval(() => void this.#check(onSilence), PERIOD_MS).unref();
   }
 
-  heard(): void {
+  answered(): void {
     this.#answers += 1;
   }
 
@@ -40,11 +40,11 @@ export class Watchdog {
     clearInterval(this.#timer);
   }
 
-  async #look(onSilence: () => void): Promise<void> {
+  async #check(onSilence: () => void): Promise<void> {
     const answers = this.#answers;
     const stillWaits = (): boolean => this.#answers === answers && this.#client.readyForQuery === false;
-    const quiet = answers === this.#answersAtLastLook;
-    this.#answersAtLastLook = answers;
+    const quiet = answers === this.#answersAtLastCheck;
+    this.#answersAtLastCheck = answers;
     if (quiet && stillWaits() && !await this.#isServerBusy() && stillWaits()) {
       onSilence();
     }

@@ -41,6 +41,8 @@ const MISTAKES = `
 () => idem.once('order', 1, 'k', null, () => json(201, {}), { retention: 3000 });
 // @ts-expect-error: another context
 () => pay.run(1, 'k', null, { amount: '5' });
+// @ts-expect-error: send returns nothing
+() => idem.call('sms', { namespace: null, timeout: '1s', prepare() {}, async send() {}, respond: () => json(201, {}), settle() {}, unknown() {} }).recover();
 // @ts-expect-error: no context
 () => pay.run(1, 'k', null);
 `;

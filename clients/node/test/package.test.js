@@ -3,44 +3,17 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createRequire } from 'node:module';
-import { after, beforeEach, describe, it } from 'node:test';
+import { it } from 'node:test';
 import pg from 'pg';
 import { millisecondsOf } from '../dist/duration.js';
 import { createIdem, fromPg, json, Unavailable } from '../dist/index.js';
 import { stacks } from './stacks.js';
-import { reset, rows, until, value } from './support.js';
+import { created, logged, logger, newPool, nothing, payment, reset, rows, suite, until, value } from './support.js';
 
-const logged = [];
-const logger = { warn: (line) => logged.push(line), error: (line) => logged.push(line) };
-const created = () => json(201, {});
-const nothing = () => {};
 const id = '5f0c2a52-7d1e-4b6a-9c33-0e8a41d7b600';
 const record = { topic: 't', partition: 0, offset: 2n ** 60n + 1n, value: 'secret', headers: { ce_id: id } };
 const stored = () => rows('SELECT (SELECT count(*) FROM idem.idempotency), (SELECT count(*) FROM idem.outbox), count(*) FROM effect');
 const NONE = [['0', '0', '0']];
-
-function newPool(options) {
-  const pool = new pg.Pool(options);
-  after(() => pool.end());
-  return pool;
-}
-
-function payment(idem, options) {
-  return idem.call('payment', {
-    namespace: 'test', timeout: '10min', prepare: nothing, send: () => 'yes', respond: created, settle: nothing,
-    unknown: nothing, ...options,
-  });
-}
-
-function suite(name, tests) {
-  describe(name, () => {
-    beforeEach(() => {
-      logged.length = 0;
-      return reset();
-    });
-    return tests();
-  });
-}
 
 for (const [name, open] of Object.entries(stacks)) {
   suite(name, async () => {

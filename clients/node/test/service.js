@@ -9,7 +9,7 @@ import { BadRequest, createIdem, json, Unavailable } from '../dist/index.js';
 import { stacks } from './stacks.js';
 
 const stack = await stacks[process.argv[2]](new pg.Pool({ max: Number(process.env.POOL_SIZE) }));
-const idem = createIdem(stack.database);
+const idem = createIdem(stack.database, { strict: true });
 
 const seconds = (number) => (number === undefined ? undefined : `${number}s`);
 
@@ -28,7 +28,9 @@ async function play(name, tx, ref, key) {
   if (action.do === 'sql') await stack.execute(tx, action.sql);
   if (action.do === 'hide') await stack.execute(tx, action.sql).catch(() => {});
   if (action.do === 'write_invalid') await stack.write(tx, name, 'invalid');
-  if (action.do === 'rollback') await stack.execute(tx, 'ROLLBACK');
+  if (['rollback', 'start_over'].includes(action.do)) await stack.execute(tx, 'ROLLBACK');
+  if (action.do === 'start_over') await stack.write(tx, name, ref);
+  if (action.then === 'throw') throw new Error('scripted');
   return action;
 }
 

@@ -1,6 +1,13 @@
 // The tests use the database that PGHOST and so on name, with test/conformance/schema.sql.
 
+import { after, beforeEach, describe } from 'node:test';
 import pg from 'pg';
+import { json } from '../dist/index.js';
+
+export const logged = [];
+export const logger = { warn: (line) => logged.push(line), error: (line) => logged.push(line) };
+export const created = () => json(201, {});
+export const nothing = () => {};
 
 export async function rows(text, ...values) {
   const client = new pg.Client();
@@ -22,4 +29,27 @@ export async function until(holds) {
     if (Date.now() > deadline) throw new Error(`it never held: ${holds}`);
     await new Promise(setImmediate);
   }
+}
+
+export function newPool(options) {
+  const pool = new pg.Pool(options);
+  after(() => pool.end());
+  return pool;
+}
+
+export function payment(idem, options) {
+  return idem.call('payment', {
+    namespace: 'test', timeout: '10min', prepare: nothing, send: () => 'yes', respond: created, settle: nothing,
+    unknown: nothing, ...options,
+  });
+}
+
+export function suite(name, tests) {
+  describe(name, () => {
+    beforeEach(() => {
+      logged.length = 0;
+      return reset();
+    });
+    return tests();
+  });
 }

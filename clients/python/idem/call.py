@@ -6,21 +6,24 @@ import re
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
+from copy import copy
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import timedelta
-from typing import Any, ClassVar, Generic, NamedTuple, TypeVar
+from functools import partial
+from typing import Any, ClassVar, Generic, NamedTuple, Self, TypeVar
 from uuid import UUID
 
 from .faults import Fault, Misuse, fault_of, name_of, sqlstate_of
-from .link import Lender, Link, borrow, transaction
-from .record import OWNER, Id, Mode, Request, claim, complete
+from .link import AnySession, BaseDatabase, Link, borrow, database_of
+from .record import MARK_UNKNOWN, OWNER, Id, Mode, Request, claim, complete
 from .response import TRY_AGAIN, Response, response_of
 from .runtime import ASYNCIO, BLOCKING, Runtime, run_blocking
+from .transaction import Transaction, query_alone, transact
 
 log = logging.getLogger('idem')
 Result = TypeVar('Result')
 
-PATIENCE = 60       # seconds for which transaction two is repeated
+RETRY_SECONDS = 60      # for which transaction two is repeated
 SUPERSEDED = ('ID001', 'ID002')
 UUID_TEXT = re.compile('[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}', re.IGNORECASE)
 
@@ -30,7 +33,6 @@ LIST_UNKNOWN = f'SELECT {RECORD} FROM idem_list_unknown(CAST(:operation AS text)
 MARK_CALL = f'SELECT FROM idem_before_call({OWNER}, CAST(:timeout AS interval), CAST(:dedup_window AS interval))'
 CONFIRM = f'SELECT FROM idem_confirm({OWNER})'
 YIELD = f'SELECT * FROM idem_yield({OWNER}, CAST(:backoff AS interval))'
-MARK_UNKNOWN = f'SELECT * FROM idem_mark_unknown({OWNER}, CAST(:reason AS text))'
 
 
 @dataclass(frozen=True)
@@ -56,6 +58,16 @@ class Answer(NamedTuple):
     reason: str = ''
 
 
+@dataclass
+class Stale:
+    """How far the recovery of one record has come."""
+
+    attempt: Attempt | None = None      # None: no record was found
+    deadline: float = 0
+    may_call: bool = False
+    claimed: bool = False
+
+
 def attempt_of(row: Any) -> Attempt:
     principal = row.principal_id.lower() if UUID_TEXT.fullmatch(row.principal_id) else row.principal_id
     return Attempt(principal, row.idempotency_key, row.attempt, UUID(row.resource_id), row.context or {})
@@ -69,7 +81,7 @@ def owner(attempt: Attempt) -> dict[str, Any]:
 class CallFlow(Generic[Result]):
     """One kind of external call.  The package's README describes the callbacks."""
 
-    database: Lender[Any]
+    database: BaseDatabase[Any] | AnySession
     operation: str
     _: KW_ONLY
     namespace: str | None
@@ -87,9 +99,19 @@ class CallFlow(Generic[Result]):
     _runtime: ClassVar[Runtime]
 
     def __post_init__(self) -> None:
-        self._runtime.require_database(self.database)
+        database_of(self._runtime, self.database)
         self._runtime.require_callbacks(prepare=self.prepare, send=self.send, settle=self.settle, unknown=self.unknown)
         BLOCKING.require_callbacks(respond=self.respond)
+
+    @property
+    def _database(self) -> BaseDatabase[Any]:
+        return database_of(self._runtime, self.database)
+
+    def _on(self, database: BaseDatabase[Any] | AnySession | None) -> Self:
+        """This call in the caller's session, which a task of the package could not look up."""
+        call = copy(self)
+        object.__setattr__(call, 'database', database_of(self._runtime, database or self.database)._current())
+        return call
 
     # A request
 
@@ -98,9 +120,15 @@ class CallFlow(Generic[Result]):
         if context and 'call_key' in context:
             raise ValueError('call_key is reserved in context')
         request = Request(self.operation, principal, key, body, self.mode, request_hash, self.retention)
-        async with borrow(self.database) as link:
+        deadline = 0.0
+
+        async def claim_and_prepare(transaction: Transaction) -> Attempt | Response:
+            nonlocal deadline
             deadline = self._deadline()
-            attempt = await self._claim(link, request, context)
+            return await self._claim(transaction, request, context)
+
+        async with borrow(self._database) as link:
+            attempt = await Transaction(link).run(claim_and_prepare)
             if isinstance(attempt, Response):
                 return attempt
             confirmed = await self._confirm(link, attempt)
@@ -109,11 +137,7 @@ class CallFlow(Generic[Result]):
             return response
 
         # Another attempt took over, the claim was lost, or a COMMIT that seemed lost was not.  The answer still holds.
-        async def claim_again() -> Attempt | Response:
-            async with borrow(self.database) as link:
-                return await self._claim(link, request, context)
-
-        again: Attempt | Response = await self._insist(claim_again, attempt, answer)
+        again: Attempt | Response = await self._store(claim_and_prepare, attempt, answer)
         if isinstance(again, Attempt) and (response := await self._finish(again, answer)):
             return response
         response = again if isinstance(again, Response) else TRY_AGAIN
@@ -125,25 +149,25 @@ class CallFlow(Generic[Result]):
         """Taken just before the claim, so it is never after call_deadline, whatever the two clocks show."""
         return time.monotonic() + self.timeout.total_seconds()
 
-    async def _claim(self, link: Link, request: Request, context: Mapping[str, Any] | None) -> Attempt | Response:
-        async with link.transaction():
-            row = await claim(link, request, namespace=self.namespace, call_timeout=self.timeout,
-                              dedup_window=self.dedup_window, context=context or {})
-            if not row.run:
-                if row.outcome == 'UNKNOWN' and row.changed:
-                    await link.call(self.unknown, UUID(row.resource_id))
-                return response_of(row)
-            attempt = attempt_of(row)
-            if row.outcome == 'STARTED':
-                await link.call(self.prepare, attempt)
-            return attempt
+    async def _claim(self, transaction: Transaction, request: Request,
+                     context: Mapping[str, Any] | None) -> Attempt | Response:
+        row = await claim(transaction, request, namespace=self.namespace, call_timeout=self.timeout,
+                          dedup_window=self.dedup_window, context=context or {})
+        if not row.run:
+            if row.outcome == 'UNKNOWN' and row.changed:
+                await transaction.call(self.unknown, UUID(row.resource_id))
+            return response_of(row)
+        attempt = attempt_of(row)
+        if row.outcome == 'STARTED':
+            transaction.adopt_changes()
+            await transaction.call(self.prepare, attempt)
+        return attempt
 
     # From the claim's COMMIT to the bank, and back
 
     async def _confirm(self, link: Link, attempt: Attempt) -> bool:
         try:
-            async with link.transaction():
-                await link.query(CONFIRM, **owner(attempt))
+            await query_alone(link, CONFIRM, **owner(attempt))
         except Exception as error:
             if sqlstate_of(error) not in ('ID001', '57014'):
                 raise
@@ -166,56 +190,60 @@ class CallFlow(Generic[Result]):
 
     async def _finish(self, attempt: Attempt, answer: Answer) -> Response | None:
         """Transaction two.  None: the attempt no longer owns the record, or is completed."""
-        async def store() -> Response | None:
-            try:
-                async with transaction(self.database) as link:
-                    if answer.result is None:
-                        return await self._leave_open(link, attempt, answer.reason)
-                    response = await BLOCKING.call(self.respond, attempt, answer.result)
-                    stored = await complete(link, response, **owner(attempt))   # first: it fences stale attempts
-                    await link.call(self.settle, attempt, answer.result)
-                    return stored
-            except Exception as error:
-                if sqlstate_of(error) not in SUPERSEDED:
-                    raise
-                log.warning('%s %s: the attempt was superseded', self.operation, attempt.resource_id)
-                return None
+        async def settle(transaction: Transaction) -> Response:
+            if answer.result is None:
+                return await self._leave_open(transaction, attempt, answer.reason)
+            response = await BLOCKING.call(self.respond, attempt, answer.result)
+            stored = await complete(transaction, response, **owner(attempt))    # first: it fences stale attempts
+            transaction.adopt_changes()
+            await transaction.call(self.settle, attempt, answer.result)
+            return stored
 
-        response: Response | None = await self._insist(store, attempt, answer)
-        return response
+        try:
+            response: Response = await self._store(settle, attempt, answer)
+            return response
+        except Exception as error:
+            if sqlstate_of(error) not in SUPERSEDED:
+                raise
+            log.warning('%s %s: the attempt was superseded', self.operation, attempt.resource_id)
+            return None
 
-    async def _insist(self, step: Callable[[], Awaitable[Any]], attempt: Attempt, answer: Answer) -> Any:
-        """Repeats a transaction after passing faults, if it carries a result that only this process has."""
+    async def _store(self, body: Callable[[Transaction], Awaitable[Any]], attempt: Attempt, answer: Answer) -> Any:
+        """Repeats a transaction after transient faults, if it carries a result that only this process has."""
         if answer.result is None:
-            return await step()
-        give_up = time.monotonic() + PATIENCE
+            return await transact(self._database, body)
+        give_up = time.monotonic() + RETRY_SECONDS
+        transaction = None
         try:
             while True:
                 try:
-                    return await step()
+                    async with borrow(self._database) as link:
+                        transaction = Transaction(link)
+                        return await transaction.run(body)
                 except Exception as error:
-                    if fault_of(error) not in (Fault.PASSING, Fault.DOUBTFUL) or time.monotonic() > give_up:
+                    if fault_of(error) not in (Fault.TRANSIENT, Fault.DOUBTFUL) or time.monotonic() > give_up:
                         raise
                     log.warning('%s %s: %s; trying again', self.operation, attempt.resource_id, name_of(error))
                 await self._runtime.sleep(random.uniform(0.05, 0.5))
         except BaseException as error:
-            self._log_loss(attempt, name_of(error))
+            if sqlstate_of(error) not in SUPERSEDED and not (transaction and transaction.committed):
+                self._log_loss(attempt, name_of(error))
             raise
 
     def _log_loss(self, attempt: Attempt, cause: str) -> None:
         log.error('%s %s: %s; the call had a definite result, which may be lost',
                   self.operation, attempt.resource_id, cause)
 
-    async def _leave_open(self, link: Link, attempt: Attempt, reason: str) -> Response:
+    async def _leave_open(self, transaction: Transaction, attempt: Attempt, reason: str) -> Response:
         log.warning('%s %s: %s', self.operation, attempt.resource_id, reason)
         if not self.dedup_window:
-            return await self._mark_unknown(link, attempt, reason)
-        row, = await link.query(YIELD, **owner(attempt), backoff=self.backoff)
+            return await self._mark_unknown(transaction, attempt, reason)
+        row, = await transaction.query(YIELD, **owner(attempt), backoff=self.backoff)
         return response_of(row)
 
-    async def _mark_unknown(self, link: Link, attempt: Attempt, reason: str) -> Response:
-        row, = await link.query(MARK_UNKNOWN, **owner(attempt), reason=reason)
-        await link.call(self.unknown, attempt.resource_id)
+    async def _mark_unknown(self, transaction: Transaction, attempt: Attempt, reason: str) -> Response:
+        row, = await transaction.query(MARK_UNKNOWN, **owner(attempt), reason=reason)
+        await transaction.call(self.unknown, attempt.resource_id)
         return response_of(row)
 
     # Recovery
@@ -225,54 +253,56 @@ class CallFlow(Generic[Result]):
         errors: list[Exception] = []
         left_stale = 0
         for _ in range(limit):
-            attempt, claimed = None, False
+            stale = Stale()
             try:
-                async with self._passing_over(left_stale), borrow(self.database) as link:
-                    deadline = self._deadline()
-                    async with link.transaction():
-                        rows = await link.query(CLAIM_STALE, operation=self.operation, records=1)
-                        if not rows:
-                            break
-                        attempt = attempt_of(rows[0])
-                        may_call = await self._resume(link, attempt, rows[0].run)
-                    claimed = True
-                    confirmed = may_call and await self._confirm(link, attempt)
-                if may_call:
-                    await self._runtime.shielded(self._call_again(attempt, confirmed, deadline))
+                async with self._skipping(left_stale), borrow(self._database) as link:
+                    await Transaction(link).run(partial(self._claim_stale, stale))
+                    stale.claimed = True
+                    if stale.attempt is None:
+                        break
+                    confirmed = stale.may_call and await self._confirm(link, stale.attempt)
+                if stale.may_call:
+                    await self._runtime.shielded(self._call_again(stale.attempt, confirmed, stale.deadline))
             except Exception as error:
                 errors.append(error)
-                if attempt is None:
+                if stale.attempt is None:
                     break
-                error.add_note(f'resource {attempt.resource_id}')
-                left_stale += not claimed
+                error.add_note(f'resource {stale.attempt.resource_id}')
+                left_stale += not stale.claimed
         if errors:
             raise ExceptionGroup('some records could not be recovered', errors)
 
-    def _passing_over(self, records: int) -> AbstractAsyncContextManager[None]:
+    def _skipping(self, records: int) -> AbstractAsyncContextManager[None]:
         """A record whose claim was rolled back is the oldest again.  While another session locks it, it is skipped."""
         @asynccontextmanager
-        async def locked() -> AsyncIterator[None]:
-            async with transaction(self.database) as link:
-                await link.query('SAVEPOINT passing_over')
-                await link.query(CLAIM_STALE, operation=self.operation, records=records)
+        async def locked(database: BaseDatabase[Any]) -> AsyncIterator[None]:
+            async with borrow(database) as link, (transaction := Transaction(link)).open():
+                await transaction.execute('SAVEPOINT skipping')
+                await transaction.query(CLAIM_STALE, operation=self.operation, records=records)
                 yield
-                await link.query('ROLLBACK TO passing_over')
+                await transaction.execute('ROLLBACK TO skipping')
 
-        return self._runtime.aside(locked()) if records else nullcontext()
+        return self._runtime.aside(locked(self._database._spare())) if records else nullcontext()
 
-    async def _resume(self, link: Link, attempt: Attempt, run: bool) -> bool:
+    async def _claim_stale(self, stale: Stale, transaction: Transaction) -> None:
+        stale.deadline = self._deadline()
+        for row in await transaction.query(CLAIM_STALE, operation=self.operation, records=1):
+            stale.attempt = attempt_of(row)
+            stale.may_call = await self._resume(transaction, stale.attempt, row.run)
+
+    async def _resume(self, transaction: Transaction, attempt: Attempt, run: bool) -> bool:
         """Whether the call may be repeated.  If not, the record is UNKNOWN."""
         if not run:
-            await link.call(self.unknown, attempt.resource_id)
+            await transaction.call(self.unknown, attempt.resource_id)
             return False
-        await link.query('SAVEPOINT mark_call')
+        await transaction.execute('SAVEPOINT mark_call')
         try:
-            await link.query(MARK_CALL, **owner(attempt), timeout=self.timeout, dedup_window=self.dedup_window)
+            await transaction.query(MARK_CALL, **owner(attempt), timeout=self.timeout, dedup_window=self.dedup_window)
         except Exception as error:
             if sqlstate_of(error) != 'ID002':
                 raise
-            await link.query('ROLLBACK TO mark_call')
-            await self._mark_unknown(link, attempt, 'the call would end after dedup_window')
+            await transaction.execute('ROLLBACK TO mark_call')
+            await self._mark_unknown(transaction, attempt, 'the call would end after dedup_window')
             return False
         return True
 
@@ -281,8 +311,8 @@ class CallFlow(Generic[Result]):
 
     async def _reconcile(self, ask: Callable[[Attempt], object]) -> None:
         self._runtime.require_callbacks(ask=ask)
-        async with transaction(self.database) as link:
-            rows = await link.query(LIST_UNKNOWN, operation=self.operation)
+        rows = await transact(
+            self._database, lambda transaction: transaction.query(LIST_UNKNOWN, operation=self.operation))
         errors = []
         for attempt in map(attempt_of, rows):
             try:
@@ -291,7 +321,7 @@ class CallFlow(Generic[Result]):
             except Exception as error:      # the oldest record must not block the others for ever
                 error.add_note(f'resource {attempt.resource_id}')
                 errors.append(error)
-                if fault_of(error) is Fault.PASSING:
+                if fault_of(error) is Fault.TRANSIENT:
                     break                   # the database is away, and each record would wait for it
         if errors:
             raise ExceptionGroup('some UNKNOWN records could not be settled', errors)
@@ -306,9 +336,9 @@ class Call(CallFlow[Result]):
     _runtime = BLOCKING
 
     def run(self, principal: Id, key: Id | None, request: bytes | None, context: Mapping[str, Any] | None = None, *,
-            request_hash: bytes | None = None) -> Response:
-        """Handles one request, with at most one call."""
-        return run_blocking(self._run(principal, key, request, context, request_hash))
+            request_hash: bytes | None = None, database: BaseDatabase[Any] | AnySession | None = None) -> Response:
+        """Handles one request, with at most one call.  database may be the request's own session."""
+        return run_blocking(self._on(database)._run(principal, key, request, context, request_hash))
 
     def recover(self, limit: int = 100) -> None:
         """Resumes abandoned records."""
@@ -336,13 +366,17 @@ class AsyncCall(CallFlow[Result]):
     _runtime = ASYNCIO
 
     async def run(self, principal: Id, key: Id | None, request: bytes | None, context: Mapping[str, Any] | None = None,
-                  *, request_hash: bytes | None = None) -> Response:
-        """Handles one request, with at most one call.  If the caller is cancelled, it goes on in the background."""
-        return await ASYNCIO.shielded(self._run(principal, key, request, context, request_hash))
+                  *, request_hash: bytes | None = None,
+                  database: BaseDatabase[Any] | AnySession | None = None) -> Response:
+        """Handles one request, with at most one call.  database may be the request's own session.
+
+        If the caller is cancelled, it goes on in the background.
+        """
+        return await ASYNCIO.shielded(self._on(database)._run(principal, key, request, context, request_hash))
 
     async def recover(self, limit: int = 100) -> None:
         """Resumes abandoned records."""
-        await self._recover(limit)
+        await self._on(None)._recover(limit)
 
     async def reconcile(self, ask: Callable[[Attempt], Awaitable[Result | None]]) -> None:
         """Settles the UNKNOWN records for which ask, the bank's status query, has a definite result."""

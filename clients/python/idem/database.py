@@ -1,4 +1,4 @@
-"""The adapter for psycopg 3, and for an ORM that lends its psycopg connection, as Django does."""
+"""The adapter for psycopg 3, and for an ORM that lends its psycopg connection."""
 
 import re
 import sys
@@ -13,8 +13,10 @@ from psycopg.rows import namedtuple_row
 from psycopg.types.json import JsonbLoader
 
 from .faults import Misuse
-from .link import Lender, Link, transaction
+from .handle import handle_for
+from .link import BaseDatabase, Link, borrow
 from .runtime import ASYNCIO, BLOCKING, Runtime, WrongKind, run_blocking
+from .transaction import Transaction
 
 Connection = psycopg.Connection[Any]
 AsyncConnection = psycopg.AsyncConnection[Any]
@@ -22,7 +24,7 @@ Atomic = Callable[[], AbstractContextManager[object]]
 
 
 @dataclass(frozen=True)
-class Database(Lender[Connection]):
+class Database(BaseDatabase[Connection]):
     """connect lends a connection; atomic is an ORM's own way to open a transaction on it."""
 
     connect: Callable[[], AbstractContextManager[Connection]]
@@ -33,10 +35,10 @@ class Database(Lender[Connection]):
     @contextmanager
     def transaction(self) -> Iterator[Connection]:
         """A transaction with the package's checks.  If a subclass overrides this, the package uses that for its own."""
-        manager = transaction(Database(self.connect, self.atomic))
-        link = run_blocking(manager.__aenter__())
+        manager = verified(Database(self.connect, self.atomic))
+        db = run_blocking(manager.__aenter__())
         try:
-            yield link.handle
+            yield db
         except BaseException:
             if not run_blocking(manager.__aexit__(*sys.exc_info())):
                 raise
@@ -53,7 +55,7 @@ class Database(Lender[Connection]):
 
 
 @dataclass(frozen=True)
-class AsyncDatabase(Lender[AsyncConnection]):
+class AsyncDatabase(BaseDatabase[AsyncConnection]):
     """connect lends a connection, like the method connection of a pool, or opens one."""
 
     connect: Callable[[], AbstractAsyncContextManager[AsyncConnection] | Awaitable[AsyncConnection]]
@@ -64,6 +66,17 @@ class AsyncDatabase(Lender[AsyncConnection]):
     async def _link(self) -> AsyncIterator[Link]:
         async with ASYNCIO.enter(self.connect()) as db:
             yield PsycopgLink(ASYNCIO, db)
+
+
+@asynccontextmanager
+async def verified(database: Database) -> AsyncIterator[Connection]:
+    async with borrow(database) as link:
+        transaction = Transaction(link)
+        async with transaction.open():
+            yield link.driver
+            await transaction.verify()
+            if link.driver.info.transaction_status != TransactionStatus.INTRANS:
+                raise Misuse('a callback ended the transaction')
 
 
 class KeptConnection:
@@ -86,34 +99,48 @@ class KeptConnection:
 class PsycopgLink(Link):
     def __init__(self, runtime: Runtime, db: Any, atomic: Atomic | None = None) -> None:
         require_connection(runtime, db)
-        super().__init__(runtime, db, db)
+        super().__init__(runtime, db)
         self.atomic = atomic
-
-    async def query(self, sql: str, **values: object) -> list[Any]:
-        return await query(self.runtime, self.driver, sql, values)
+        self.may_roll_back_silently = atomic is not None
 
     @asynccontextmanager
-    async def begin(self) -> AsyncIterator[None]:
+    async def begin(self, transaction: Transaction) -> AsyncIterator[None]:
         self.require_idle()
         async with self.runtime.enter((self.atomic or self.driver.transaction)()):
             yield
-            if self.driver.info.transaction_status != TransactionStatus.INTRANS:
-                raise Misuse('a callback ended the transaction')
         self.require_idle()     # an ORM begins lazily: its outer transaction may show only now
 
-    async def require_committed(self, xid: str) -> None:
-        if self.atomic:
-            with self.driver.transaction():
-                (state,), = await self.query('SELECT pg_xact_status(CAST(:xid AS xid8))', xid=xid)
-            if state != 'committed':
-                raise RuntimeError('the ORM rolled the transaction back: do not hide errors in a callback')
+    def has_own_begin(self) -> bool:
+        return self.atomic is not None
+
+    @asynccontextmanager
+    async def autocommit(self) -> AsyncIterator[None]:
+        before = self.driver.autocommit
+        await self.set_autocommit(True)
+        try:
+            yield
+        finally:
+            if not self.driver.closed:
+                await self.set_autocommit(before)
+
+    async def set_autocommit(self, value: bool) -> None:
+        if self.runtime is ASYNCIO:
+            await self.driver.set_autocommit(value)
+        else:
+            self.driver.autocommit = value
+
+    async def query(self, sql: str, values: dict[str, object]) -> list[Any]:
+        return await query(self.runtime, self.driver, sql, values)
+
+    def handle(self, transaction: Transaction) -> Any:
+        return handle_for(self.driver, transaction)
 
     async def discard(self) -> None:
         if not self.atomic:     # an ORM would not notice, and lend the closed connection
             await self.runtime.wait(self.driver.close())
 
     def is_waiting(self) -> bool:
-        return bool(self.driver.pgconn.transaction_status == TransactionStatus.ACTIVE)
+        return is_waiting(self.driver)
 
     def require_idle(self) -> None:
         if self.driver.info.transaction_status in (TransactionStatus.INTRANS, TransactionStatus.INERROR):
@@ -125,34 +152,46 @@ class SubclassLink(Link):
     """Gets each transaction from a subclass of Database, and has a connection only for as long as that lasts."""
 
     def __init__(self, database: Database) -> None:
-        super().__init__(BLOCKING, None, None)
+        super().__init__(BLOCKING, None)
         self.database = database
         self.lost = False
 
-    async def query(self, sql: str, **values: object) -> list[Any]:
-        return await query(BLOCKING, self.driver, sql, values)
-
     @asynccontextmanager
-    async def begin(self) -> AsyncIterator[None]:
+    async def begin(self, transaction: Transaction) -> AsyncIterator[None]:
         try:
             with self.database.transaction() as db:
-                self.handle = self.driver = db
+                self.driver = db
                 try:
                     yield
                 finally:
                     self.lost = db.closed       # afterwards, a healthy one may be closed too
         finally:
-            self.handle = self.driver = None
+            self.driver = None
+
+    def has_own_begin(self) -> bool:
+        return True
+
+    def autocommit(self) -> AbstractAsyncContextManager[None]:
+        return self.begin(Transaction(self))
+
+    async def query(self, sql: str, values: dict[str, object]) -> list[Any]:
+        return await query(BLOCKING, self.driver, sql, values)
+
+    def handle(self, transaction: Transaction) -> Any:
+        return handle_for(self.driver, transaction)
 
     async def discard(self) -> None:
         """The connection is the subclass's again."""
 
     def is_waiting(self) -> bool:
-        db = self.driver
-        return db is not None and db.pgconn.transaction_status == TransactionStatus.ACTIVE
+        return is_waiting(self.driver)
 
     def is_lost(self) -> bool:
         return self.lost
+
+
+def is_waiting(db: Any) -> bool:
+    return db is not None and db.pgconn.transaction_status == TransactionStatus.ACTIVE
 
 
 def require_connection(runtime: Runtime, db: object) -> None:

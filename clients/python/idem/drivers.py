@@ -6,7 +6,9 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Any
 
-import psycopg
+from psycopg.pq import TransactionStatus
+
+from .faults import Unavailable
 
 STANDBY_WAIT = 'SyncRepWaitForLSN'      # the server's function that warns; its text depends on the locale
 
@@ -21,6 +23,13 @@ def is_closed(driver: Any) -> bool:
 
 def backend_pid(driver: Any) -> int:
     return int(driver.get_server_pid() if is_asyncpg(driver) else driver.info.backend_pid)
+
+
+def is_idle(driver: Any) -> bool:
+    """Whether the session is outside a transaction."""
+    if is_asyncpg(driver):
+        return not driver.is_in_transaction()
+    return bool(driver.info.transaction_status == TransactionStatus.IDLE)
 
 
 def sever(driver: Any) -> None:
@@ -41,7 +50,7 @@ def replicated(driver: Any) -> Iterator[None]:
     with notices(driver, sources.append):
         yield
     if STANDBY_WAIT in sources:
-        raise psycopg.OperationalError('the standby may lack this commit: try again')
+        raise Unavailable('the standby may lack this commit: try again')
 
 
 @contextmanager

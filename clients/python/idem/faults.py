@@ -11,15 +11,18 @@ CONTENTION = ('40001', '40P01', '55P03')
 ENVIRONMENT = ('08', '53', '58', '57P', '25006')
 SHUTDOWN = ('57P01', '57P02', '57P03')
 TIMEOUTS = ('57014', '25P03', '25P04')
+STALE_STATEMENT = ('0A000', '26000')    # prepared before a migration, or on another connection of a pooler
 DEPLOYMENT = ('42', '28', '3D', '3F', '55000', 'XX')
 MALFORMED = ('22', 'ID006')
 # libpq reports no SQLSTATE for an error of connecting.
 REFUSED_LOGIN = re.compile('authentication failed|no password supplied|pg_hba.conf|does not exist'
                            '|not permitted to log in|permission denied for database|no such (user|database)')
 
+Unavailable = psycopg.OperationalError
+
 
 class Fault(Enum):
-    PASSING = auto()        # contention or the environment
+    TRANSIENT = auto()      # contention or the environment
     DOUBTFUL = auto()       # may be either the environment's or the input's
     DEPLOYMENT = auto()     # every input would fail
     INPUT = auto()
@@ -28,6 +31,13 @@ class Fault(Enum):
 
 class Misuse(RuntimeError):
     """The application uses the package in a way that could lose work."""
+
+
+class CommitRefused(Misuse, psycopg.ProgrammingError):
+    """psycopg's own refusal is a ProgrammingError."""
+
+    def __init__(self) -> None:
+        super().__init__('a callback must not commit: idem does that when it has returned')
 
 
 def causes(error: BaseException) -> Iterator[BaseException]:
@@ -57,17 +67,25 @@ def fault_of(error: BaseException) -> Fault:
     if isinstance(error, Misuse | MemoryError | ImportError | NameError) or state.startswith(DEPLOYMENT):
         return Fault.DEPLOYMENT
     if state.startswith(CONTENTION + ENVIRONMENT):
-        return Fault.PASSING
+        return Fault.TRANSIENT
+    if state in TIMEOUTS + STALE_STATEMENT:
+        return Fault.DOUBTFUL
     for cause in causes(error):
         if isinstance(cause, psycopg.OperationalError) and not cause.sqlstate:
-            return Fault.DEPLOYMENT if REFUSED_LOGIN.search(str(cause)) else Fault.PASSING
-    if state in TIMEOUTS or is_of_service(error):
+            return Fault.DEPLOYMENT if REFUSED_LOGIN.search(str(cause)) else Fault.TRANSIENT
+    if is_of_service(error):
         return Fault.DOUBTFUL
     if isinstance(error, OSError):
         return Fault.DEPLOYMENT
     if isinstance(error, ValueError) or state.startswith(MALFORMED):
         return Fault.MALFORMED
     return Fault.INPUT
+
+
+def needs_new_connection(error: BaseException) -> bool:
+    """After an error of the environment, the server may be a standby."""
+    state = sqlstate_of(error)
+    return state in STALE_STATEMENT or (fault_of(error) is Fault.TRANSIENT and state not in CONTENTION)
 
 
 def is_of_service(error: BaseException) -> bool:

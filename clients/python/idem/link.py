@@ -1,37 +1,56 @@
-"""A borrowed connection, and its transactions that really commit.  An adapter supplies the abstract methods."""
+"""What the package needs of a database library.  An adapter supplies a Database, and its Link."""
 
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Callable
-from contextlib import AbstractAsyncContextManager, ExitStack, asynccontextmanager
-from typing import Any, Generic, TypeVar
-
-import psycopg
+from collections.abc import AsyncIterator
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, TypeAlias, TypeVar, Union
 
 from . import drivers
-from .faults import CONTENTION, Fault, fault_of, sqlstate_of
-from .runtime import Runtime
+from .faults import STALE_STATEMENT, Unavailable, needs_new_connection, sqlstate_of
+from .runtime import Runtime, WrongKind
+
+if TYPE_CHECKING:
+    from sqlalchemy.ext.asyncio import AsyncSession, async_scoped_session
+    from sqlalchemy.orm import Session, scoped_session
+
+    from .transaction import Transaction
 
 Handle = TypeVar('Handle', covariant=True)
-
-# It fails if a callback hid an error, after which COMMIT would silently roll back.
-BEFORE_COMMIT = """
-SELECT CAST(pg_current_xact_id_if_assigned() AS text) AS xid, set_config('client_min_messages', 'warning', true)"""
+AnySession: TypeAlias = Union['Session', 'scoped_session[Any]', 'AsyncSession', 'async_scoped_session[Any]']
 
 
 class Link(ABC):
-    def __init__(self, runtime: Runtime, handle: Any, driver: Any) -> None:
+    """A borrowed connection."""
+
+    may_roll_back_silently = False      # as an ORM does after a hidden error
+
+    def __init__(self, runtime: Runtime, driver: Any) -> None:
         self.runtime = runtime
-        self.handle = handle        # what callbacks get: a connection or a session
         self.driver = driver
-        self.committing = False
+        self.pool: object = None        # if the adapter can watch it
 
     @abstractmethod
-    async def query(self, sql: str, **values: object) -> list[Any]:
+    def begin(self, transaction: 'Transaction') -> AbstractAsyncContextManager[None]:
+        """The library's own transaction."""
+
+    @abstractmethod
+    def has_own_begin(self) -> bool:
+        """Whether the application adds to the beginning of each transaction, as for SET LOCAL ROLE."""
+
+    @abstractmethod
+    def autocommit(self) -> AbstractAsyncContextManager[None]:
+        """Saves a single statement its BEGIN and COMMIT.  Only after a transaction of this link."""
+
+    @abstractmethod
+    async def query(self, sql: str, values: dict[str, object]) -> list[Any]:
         """Parameters are written as :name, and JSON is given as Jsonb.  The rows are named tuples."""
 
     @abstractmethod
-    def begin(self) -> AbstractAsyncContextManager[None]:
-        """The adapter's own transaction."""
+    def handle(self, transaction: 'Transaction') -> Any:
+        """What a callback gets: a connection or a session."""
+
+    async def flush(self) -> None:      # noqa: B027
+        """Sends the writes that an ORM has deferred."""
 
     @abstractmethod
     async def discard(self) -> None:
@@ -41,51 +60,47 @@ class Link(ABC):
     def is_waiting(self) -> bool:
         """Whether a statement awaits the server's answer."""
 
-    async def require_committed(self, xid: str) -> None:     # noqa: B027
-        """For an ORM that may roll back without an exception."""
-
     def is_lost(self) -> bool:
-        return drivers.is_closed(self.driver)
-
-    @asynccontextmanager
-    async def transaction(self) -> AsyncIterator[None]:
-        self.committing = False
-        xid = None
-        with ExitStack() as commit:
-            async with self.begin():
-                yield
-                (xid, _), = await self.query(BEFORE_COMMIT)
-                commit.enter_context(drivers.replicated(self.driver))
-                self.committing = True
-        if xid:
-            await self.require_committed(xid)
-
-    async def call(self, callback: Callable[..., object], *arguments: object) -> Any:
-        try:
-            return await self.runtime.call(callback, self.handle, *arguments)
-        except psycopg.Rollback as error:   # psycopg's transaction would swallow it
-            raise RuntimeError('a callback rolled back') from error
+        return self.driver is not None and drivers.is_closed(self.driver)
 
 
-class Lender(ABC, Generic[Handle]):
-    """The base of every Database."""
+class BaseDatabase(ABC, Generic[Handle]):
+    _runtime: ClassVar[Runtime]
 
     @abstractmethod
     def _link(self) -> AbstractAsyncContextManager[Link]: ...
 
+    def _current(self) -> 'BaseDatabase[Handle]':
+        """With the session of the current request in place of a scoped one, which other tasks would not share."""
+        return self
+
+    def _spare(self) -> 'BaseDatabase[Handle]':
+        """For a second connection, which a single session can't give."""
+        return self
+
+
+def is_session(given: object) -> bool:
+    """Whether it is one of SQLAlchemy, which may be absent."""
+    return hasattr(given, 'get_bind')
+
+
+def database_of(runtime: Runtime, given: object) -> BaseDatabase[Any]:
+    if is_session(given):
+        from . import sqlalchemy  # an optional dependency
+        given = sqlalchemy.database_of(given)
+    if not isinstance(given, BaseDatabase) or given._runtime is not runtime:
+        raise WrongKind('idem needs a synchronous Database or a Session, and idem.aio an asynchronous one')
+    return given
+
 
 @asynccontextmanager
-async def borrow(database: Lender[Any]) -> AsyncIterator[Link]:
+async def borrow(database: BaseDatabase[Any]) -> AsyncIterator[Link]:
     async with database._link() as link:
         try:
             yield link
         except Exception as error:
-            if fault_of(error) is Fault.PASSING and sqlstate_of(error) not in CONTENTION:
-                await link.discard()        # the server may be a standby by now
+            if needs_new_connection(error):
+                await link.discard()
+            if sqlstate_of(error) in STALE_STATEMENT:
+                raise Unavailable('a prepared statement was out of date: try again') from error
             raise
-
-
-@asynccontextmanager
-async def transaction(database: Lender[Any]) -> AsyncIterator[Link]:
-    async with borrow(database) as link, link.transaction():
-        yield link

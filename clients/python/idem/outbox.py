@@ -5,11 +5,12 @@ from typing import Any, TypedDict, Unpack
 from uuid import UUID
 
 import psycopg
-from psycopg.pq import TransactionStatus
 from psycopg.types.json import Jsonb
 
 from . import database
+from .drivers import is_idle
 from .faults import Misuse
+from .link import is_session
 from .record import Id, text_of
 from .runtime import ASYNCIO, BLOCKING, Runtime, run_blocking
 
@@ -53,10 +54,10 @@ async def write(runtime: Runtime, db: Any, topic: str, key: Id | None, event_typ
     }
     if isinstance(db, psycopg.Connection | psycopg.AsyncConnection):
         database.require_connection(runtime, db)
-        if db.autocommit and db.info.transaction_status == TransactionStatus.IDLE:
+        if db.autocommit and is_idle(db):
             raise Misuse('an event belongs in the transaction of its cause, but this connection has none')
         rows = await database.query(runtime, db, EMIT, values)
-    elif hasattr(db, 'get_bind'):
+    elif is_session(db):
         from . import sqlalchemy  # an optional dependency
         rows = await sqlalchemy.query(runtime, db, EMIT, values)
     else:

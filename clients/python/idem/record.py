@@ -9,10 +9,11 @@ from uuid import UUID
 
 from psycopg.types.json import Jsonb
 
-from .faults import column_of, sqlstate_of
-from .link import Handle, Lender, Link, transaction
+from .faults import Misuse, column_of, sqlstate_of
+from .link import AnySession, BaseDatabase, Handle, borrow, database_of
 from .response import BadRequest, Response, response_of
 from .runtime import ASYNCIO, BLOCKING, Runtime, run_blocking
+from .transaction import Transaction, query_alone
 
 Id = str | int | UUID
 Mode = Literal['exact', 'jcs', 'raw']
@@ -32,6 +33,7 @@ FROM (
 OWNER = 'CAST(:principal AS text), CAST(:key AS text), CAST(:attempt AS bigint)'
 COMPLETE = f"""
 SELECT * FROM idem_complete({OWNER}, CAST(:status AS integer), CAST(:body AS bytea), CAST(:headers AS jsonb))"""
+MARK_UNKNOWN = f'SELECT * FROM idem_mark_unknown({OWNER}, CAST(:reason AS text))'
 
 
 @dataclass(frozen=True)
@@ -52,40 +54,54 @@ class NotFinal(Exception):
         self.response = response
 
 
-def once(database: Lender[Handle], operation: str, principal: Id, key: Id | None, request: bytes | None,
-         work: Callable[[Handle, UUID], Response], *,
+def once(database: BaseDatabase[Handle] | AnySession, operation: str, principal: Id, key: Id | None,
+         request: bytes | None, work: Callable[[Handle, UUID], Response], *,
          mode: Mode = 'exact', request_hash: bytes | None = None, retention: timedelta | None = None) -> Response:
     """Runs work(db, resource_id) once per key, in one transaction.  An exception leaves the key unused."""
     return run_blocking(run_once(
         BLOCKING, database, Request(operation, principal, key, request, mode, request_hash, retention), work))
 
 
-async def async_once(database: Lender[Handle], operation: str, principal: Id, key: Id | None, request: bytes | None,
-                     work: Callable[[Handle, UUID], Awaitable[Response]], *, mode: Mode = 'exact',
-                     request_hash: bytes | None = None, retention: timedelta | None = None) -> Response:
+async def async_once(database: BaseDatabase[Handle] | AnySession, operation: str, principal: Id, key: Id | None,
+                     request: bytes | None, work: Callable[[Handle, UUID], Awaitable[Response]], *,
+                     mode: Mode = 'exact', request_hash: bytes | None = None,
+                     retention: timedelta | None = None) -> Response:
     """Awaits work(db, resource_id) once per key, in one transaction.  An exception leaves the key unused."""
     return await run_once(
         ASYNCIO, database, Request(operation, principal, key, request, mode, request_hash, retention), work)
 
 
-async def run_once(runtime: Runtime, database: Lender[Any], request: Request, work: Callable[..., object]) -> Response:
-    runtime.require_database(database)
+async def run_once(runtime: Runtime, given: object, request: Request, work: Callable[..., object]) -> Response:
+    database = database_of(runtime, given)
     runtime.require_callbacks(work=work)
-    try:
-        async with transaction(database) as link:
-            row = await claim(link, request)
-            if not row.run:
-                return response_of(row)
-            response = await link.call(work, UUID(row.resource_id))
-            if response.status == 429 or response.code in ('operation_in_progress', 'operation_uncertain'):
-                raise NotFinal(response)
-            return await complete(link, response, row.principal_id, row.idempotency_key, row.attempt)
-    except NotFinal as interim:
-        return interim.response
+    owner: dict[str, Any] = {}
+
+    async def claim_and_work(transaction: Transaction) -> Response:
+        row = await claim(transaction, request)
+        if not row.run:
+            return response_of(row)
+        transaction.adopt_changes()
+        owner.update(principal=row.principal_id, key=row.idempotency_key, attempt=row.attempt)
+        response = await transaction.call(work, UUID(row.resource_id))
+        if response.status == 429 or response.code in ('operation_in_progress', 'operation_uncertain'):
+            raise NotFinal(response)
+        return await complete(transaction, response, **owner)
+
+    async with borrow(database) as link:
+        transaction = Transaction(link)
+        try:
+            return await transaction.run(claim_and_work)
+        except NotFinal as interim:
+            return interim.response
+        except Misuse:
+            if transaction.committed_early:     # with the claim: after its lease, a retry would write the rows again
+                await query_alone(link, MARK_UNKNOWN, **owner, reason='work ran COMMIT')
+            raise
 
 
-async def claim(link: Link, request: Request, *, namespace: str | None = None, call_timeout: timedelta | None = None,
-                dedup_window: timedelta | None = None, context: Mapping[str, Any] | None = None) -> Any:
+async def claim(transaction: Transaction, request: Request, *, namespace: str | None = None,
+                call_timeout: timedelta | None = None, dedup_window: timedelta | None = None,
+                context: Mapping[str, Any] | None = None) -> Any:
     """Only in this statement do errors about a key or a body concern the client's."""
     if request.hash is not None and request.body is not None:
         raise ValueError('give either a request or a request_hash')
@@ -93,7 +109,7 @@ async def claim(link: Link, request: Request, *, namespace: str | None = None, c
     if request_hash is None and not request.body:
         request_hash = hashlib.sha256().digest()    # that of no bytes in mode raw
     try:
-        row, = await link.query(
+        row, = await transaction.query(
             CLAIM, principal=text_of(request.principal), key=sendable(text_of(request.key)), hash=request_hash,
             body=bytes_of(request.body) or None, mode=request.mode, operation=request.operation,
             retention=request.retention, namespace=namespace, call_timeout=call_timeout, dedup_window=dedup_window,
@@ -108,11 +124,12 @@ async def claim(link: Link, request: Request, *, namespace: str | None = None, c
     return row
 
 
-async def complete(link: Link, response: Response, principal: str, key: str, attempt: int) -> Response:
+async def complete(transaction: Transaction, response: Response, principal: str, key: str, attempt: int) -> Response:
     if response.status >= 500:
         raise ValueError('a stored 5xx would be replayed to every retry: raise an exception instead')
-    row, = await link.query(COMPLETE, principal=principal, key=key, attempt=attempt, status=int(response.status),
-                            body=bytes_of(response.body), headers=Jsonb(response.headers))
+    row, = await transaction.query(
+        COMPLETE, principal=principal, key=key, attempt=attempt, status=int(response.status),
+        body=bytes_of(response.body), headers=Jsonb(response.headers))
     return response_of(row)
 
 

@@ -4,8 +4,6 @@ import json
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-import psycopg
-
 PROBLEM = ('content-type', 'application/problem+json')
 # Those about the key are as in idem_http_problem.
 BAD_REQUESTS = {
@@ -19,8 +17,6 @@ BAD_REQUESTS = {
     ),
     'request_malformed': ('Request malformed', 'The body of the request is not valid.'),
 }
-
-Unavailable = psycopg.OperationalError
 
 
 class Response(NamedTuple):

@@ -5,6 +5,7 @@ The flow is written once, as coroutines.  With blocking I/O they never suspend, 
 
 import asyncio
 import inspect
+import sys
 import threading
 import time
 from abc import ABC, abstractmethod
@@ -54,10 +55,6 @@ class Runtime(ABC):
     @abstractmethod
     def require_callbacks(self, **callbacks: Callable[..., object]) -> None: ...
 
-    def require_database(self, database: object) -> None:
-        if getattr(database, '_runtime', None) is not self:
-            raise WrongKind('idem needs a synchronous Database, and idem.aio an asynchronous one')
-
     async def call(self, callback: Callable[..., object], *arguments: object) -> Any:
         result = await self.wait(callback(*arguments))
         if inspect.isawaitable(result):
@@ -80,7 +77,7 @@ class Blocking(Runtime):
         time.sleep(seconds)
 
     def later(self, seconds: float, job: Job) -> Timer:
-        timer = threading.Timer(seconds, lambda: run_blocking(job()))
+        timer = threading.Timer(seconds, lambda: run_last(job()))
         timer.daemon = True
         timer.start()
         return timer
@@ -88,11 +85,14 @@ class Blocking(Runtime):
     @asynccontextmanager
     async def aside(self, manager: AbstractAsyncContextManager[None]) -> AsyncIterator[None]:
         with ThreadPoolExecutor(1) as thread:
-            thread.submit(run_blocking, manager.__aenter__()).result()
             try:
-                yield
+                thread.submit(run_blocking, manager.__aenter__()).result()
+                try:
+                    yield
+                finally:
+                    thread.submit(run_blocking, manager.__aexit__(None, None, None)).result()
             finally:
-                thread.submit(run_blocking, manager.__aexit__(None, None, None)).result()
+                thread.submit(close_django_connections).result()
 
     async def shielded(self, flow: Coroutine[Any, Any, Value]) -> Value:
         return await flow
@@ -158,3 +158,17 @@ def run_blocking(flow: Coroutine[Any, Any, Value]) -> Value:
         return result
     flow.close()
     raise WrongKind('a blocking call met asynchronous I/O: use idem.aio')
+
+
+def run_last(flow: Coroutine[Any, Any, None]) -> None:
+    """The work of one of the package's threads."""
+    try:
+        run_blocking(flow)
+    finally:
+        close_django_connections()
+
+
+def close_django_connections() -> None:
+    """Django opens connections for each thread, and gives them back to its pool only when it is told to."""
+    if 'django.db' in sys.modules and sys.modules['django.conf'].settings.configured:
+        sys.modules['django.db'].connections.close_all()

@@ -7,12 +7,13 @@ from contextlib import contextmanager
 
 from . import drivers
 from .faults import name_of
-from .link import Lender, Link, borrow
+from .link import BaseDatabase, Link, borrow
 from .runtime import Job, Timer
+from .transaction import Transaction
 
 log = logging.getLogger('idem')
 
-PERIOD = 20.0   # seconds between two looks, and for the answer of the second connection
+PERIOD = 20.0   # seconds between two checks, and for the answer of the second connection
 IS_BUSY = """
 SELECT count(*) > 0 FROM pg_stat_activity
 WHERE pid = :pid AND (state = 'active' OR state_change > clock_timestamp() - make_interval(secs => :period))"""
@@ -21,18 +22,18 @@ WHERE pid = :pid AND (state = 'active' OR state_change > clock_timestamp() - mak
 class Watchdog:
     """A long statement is not silence: another connection asks whether the link's backend is still at work."""
 
-    def __init__(self, link: Link, spare: Lender[object]) -> None:
-        self.link = link
-        self.links = [link]             # those that wait for the server
+    def __init__(self, transaction: Transaction, spare: BaseDatabase[object]) -> None:
+        self.transaction = transaction
+        self.link = transaction.link
+        self.links = [self.link]        # those that wait for the server
         self.spare = spare
-        self.pid: int | None = None     # set by whoever knows better than the driver
         self.lock = threading.Lock()    # with blocking I/O, timers are threads
         self.watching = True
         self.busy = False
         self.timers: list[Timer] = []
 
     def __enter__(self) -> 'Watchdog':
-        self.start(PERIOD, self.look)
+        self.start(PERIOD, self.check)
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -46,7 +47,7 @@ class Watchdog:
             if self.watching:
                 self.timers.append(self.link.runtime.later(seconds, job))
 
-    async def look(self) -> None:
+    async def check(self) -> None:
         self.busy = not self.link.is_waiting()
         self.start(PERIOD, self.judge)
         for _ in range(2):      # a connection that was idle may have ended
@@ -59,10 +60,10 @@ class Watchdog:
                 if other.driver is self.link.driver:    # there is only one connection, so nothing can tell
                     self.busy = True
                     return
-                pid = self.pid or drivers.backend_pid(self.link.driver)
+                pid = self.transaction.pid or drivers.backend_pid(self.link.driver)
                 with self.asking(other):
-                    async with other.transaction():
-                        (self.busy,), = await other.query(IS_BUSY, pid=pid, period=PERIOD / 2)
+                    async with Transaction(other).open():
+                        (self.busy,), = await other.query(IS_BUSY, {'pid': pid, 'period': PERIOD / 2})
         except Exception as error:
             log.warning('could not ask whether the database is still at work: %s', name_of(error))
 
@@ -78,10 +79,11 @@ class Watchdog:
 
     async def judge(self) -> None:
         if self.busy or not self.link.is_waiting():
-            await self.look()
+            await self.check()
             return
         with self.lock:
             if self.watching:
                 log.warning('the database is silent; closing the connection')
                 for link in self.links:
-                    drivers.sever(link.driver)
+                    if link.driver is not None:
+                        drivers.sever(link.driver)

@@ -69,6 +69,11 @@ async def play(name, db, ref, key=None):
             await done(stack.write(db, name, 'invalid'))
         case 'rollback':
             await done(stack.roll_back(db))
+        case 'start_over':
+            await done(stack.execute(db, 'ROLLBACK'))
+            await done(stack.write(db, name, ref))
+    if action.get('then') == 'throw':
+        raise RuntimeError('scripted')
     return action
 
 
@@ -80,16 +85,17 @@ def encoded(text):
     return None if text is None else text.encode()
 
 
-async def once(request):
+async def once(request, database):
     async def work(db, resource_id):
         action = await play('work', db, str(resource_id), request['key'])
         if action.get('do') == 'respond_in_progress':
             with ThreadPoolExecutor() as other:     # in Django, only another thread has another connection
-                return await once(request) if IS_ASYNC else other.submit(run, once(request)).result()
+                again = route('/once', request)
+                return await again if IS_ASYNC else other.submit(run, again).result()
         return reference(action.get('status', 201), resource_id)
 
     return await done(stack.api.once(
-        stack.database, 'order', request['principal'], request['key'], encoded(request['body']), callback(work),
+        database, 'order', request['principal'], request['key'], encoded(request['body']), callback(work),
         mode=request.get('mode', 'exact'), request_hash=bytes.fromhex(request.get('hash', '')) or None,
         retention=timedelta(seconds=request.get('retention', 0)) or None))
 
@@ -120,15 +126,16 @@ def payment(request):
         respond=lambda attempt, result: reference(201 if result == 'approved' else 402, attempt.resource_id))
 
 
-async def call(request):
-    return await done(payment(request).run(request['principal'], request['key'], encoded(request['body'])))
+async def call(request, database):
+    return await done(
+        payment(request).run(request['principal'], request['key'], encoded(request['body']), database=database))
 
 
-async def recover(request):
+async def recover(request, _):
     await done(payment(request).recover())
 
 
-async def reconcile(request):
+async def reconcile(request, _):
     async def ask(attempt):
         return await bank('ask', attempt)
 
@@ -148,30 +155,37 @@ def inbox_for(request):
     return inbox(request.get('event_type'), request['max_attempts'], *request['mask'])
 
 
-async def message(request):
+async def message(request, _):
     await done(inbox_for(request).handle(idem.Message(
         request['topic'], request['partition'], request['offset'], encoded(request['event_id']),
         encoded(request['key']), encoded(request['value']), [encoded(part) for part in request['headers']])))
 
 
-async def requeued(request):
+async def requeued(request, _):
     await done(inbox_for(request).handle_requeued())
 
 
-ROUTES = {f'/{route.__name__}': route for route in (once, call, recover, reconcile, message, requeued)}
+ROUTES = {f'/{one.__name__}': one for one in (once, call, recover, reconcile, message, requeued)}
+
+
+async def route(path, request):
+    async with AsyncExitStack() as contexts:
+        enter = contexts.enter_async_context if IS_ASYNC else contexts.enter_context
+        is_request = path in ('/once', '/call') or not IS_ASYNC     # Flask's session always needs its context
+        database = await done(enter(stack.request())) if is_request else None
+        if request.get('outer'):
+            await done(enter(stack.outer()))
+        return await ROUTES[path](request, database)
 
 
 async def respond(path, request):
     try:
-        async with AsyncExitStack() as outer:
-            if request.get('outer'):
-                await done((outer.enter_async_context if IS_ASYNC else outer.enter_context)(stack.outer()))
-            return await ROUTES[path](request) or idem.Response(200, b'')
+        return await route(path, request) or idem.Response(200, b'')
     except idem.BadRequest as error:
         return error.response
     except Exception as error:
         logging.exception('%s failed', path)
-        may_retry = isinstance(error, stack.unavailable) and path in ('/once', '/call')
+        may_retry = isinstance(error, idem.Unavailable) and path in ('/once', '/call')
         return idem.Response(503 if may_retry else 500, b'')
 
 

@@ -2,7 +2,7 @@
 
 import os
 import uuid
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import asynccontextmanager, contextmanager, nullcontext, suppress
 
 import idem
 import psycopg
@@ -11,10 +11,15 @@ POOL_SIZE = int(os.environ.get('POOL_SIZE', 4))
 INSERT = 'INSERT INTO effect VALUES (%s, %s, %s)'
 
 
-class Psycopg:
+class Stack:
     api = idem
-    unavailable = idem.Unavailable
 
+    def request(self):
+        """Gives the database for one request."""
+        return nullcontext(self.database)
+
+
+class Psycopg(Stack):
     def __init__(self):
         from psycopg_pool import ConnectionPool
 
@@ -61,10 +66,7 @@ class AsyncPsycopg(Psycopg):
             yield
 
 
-class SQLAlchemy:
-    api = idem
-    unavailable = idem.Unavailable
-
+class SQLAlchemy(Stack):
     def __init__(self, driver, **options):
         from sqlalchemy import orm
 
@@ -86,7 +88,7 @@ class SQLAlchemy:
         from sqlalchemy import create_engine, orm
 
         self.engine = create_engine(url, **options)
-        self.database = idem.sqlalchemy.Database(orm.sessionmaker(self.engine))
+        self.database = idem.sqlalchemy.Database(orm.sessionmaker(self.engine), strict=True)
 
     def write(self, session, callback, ref):
         session.add(self.model(callback=callback, ref=ref))
@@ -111,22 +113,57 @@ class AsyncSQLAlchemy(SQLAlchemy):
         from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 
         self.engine = create_async_engine(url, **options)
-        self.database = idem.sqlalchemy.AsyncDatabase(async_sessionmaker(self.engine))
+        self.database = idem.sqlalchemy.AsyncDatabase(async_sessionmaker(self.engine), strict=True)
 
     async def close(self):
         await self.engine.dispose()
 
 
-class Django:
-    api = idem
+class FastAPI(AsyncSQLAlchemy):
+    """Each request brings a session that has a connection already, as after Depends(current_user)."""
 
-    def __init__(self):
+    @asynccontextmanager
+    async def request(self):
+        async with self.database.sessions() as session:
+            with suppress(Exception):       # the package is to meet a database that is away
+                await session.connection()
+            yield session
+
+
+class Flask(SQLAlchemy):
+    def open(self, url, **options):
+        import flask
+        import flask_sqlalchemy
+
+        self.app = flask.Flask(__name__)
+        self.app.config.update(SQLALCHEMY_DATABASE_URI=url, SQLALCHEMY_ENGINE_OPTIONS=options)
+        self.db = flask_sqlalchemy.SQLAlchemy(self.app)
+        self.database = self.db.session
+        with self.app.app_context():
+            self.engine = self.db.engine
+
+    @contextmanager
+    def request(self):
+        with self.app.app_context():
+            yield self.database
+
+    def write(self, _, callback, ref):
+        super().write(self.db.session, callback, ref)
+
+    def outer(self):
+        return self.db.session.begin()
+
+
+class Django(Stack):
+    def __init__(self, **options):
         import django
+        import idem.django
         from django.conf import settings
 
-        settings.configure(DATABASES={'default': {'ENGINE': 'django.db.backends.postgresql', 'NAME': 'postgres'}})
+        settings.configure(DATABASES={
+            'default': {'ENGINE': 'django.db.backends.postgresql', 'NAME': 'postgres', 'OPTIONS': options}})
         django.setup()
-        from django.db import OperationalError, connection, models, transaction
+        from django.db import connection, models, transaction
 
         class Effect(models.Model):
             id = models.UUIDField(primary_key=True, default=uuid.uuid4)
@@ -136,16 +173,8 @@ class Django:
             class Meta:
                 app_label, db_table = 'conformance', 'effect'
 
-        @contextmanager
-        def connect():
-            if connection.connection is not None and connection.connection.closed:
-                connection.close()
-            connection.ensure_connection()
-            yield connection.connection
-
         self.model, self.connection, self.transaction = Effect, connection, transaction
-        self.database = self.inbox_database = idem.Database(connect, transaction.atomic)
-        self.unavailable = idem.Unavailable, OperationalError
+        self.database = self.inbox_database = idem.django.Database()
 
     def write(self, db, callback, ref):
         self.model.objects.create(callback=callback, ref=ref)
@@ -171,4 +200,6 @@ STACKS = {
     'sqlalchemy-psycopg2': lambda: SQLAlchemy('psycopg2'),
     'async-sqlalchemy-psycopg': lambda: AsyncSQLAlchemy('psycopg'),
     'async-sqlalchemy-asyncpg': lambda: AsyncSQLAlchemy('asyncpg'),
+    'flask': lambda: Flask('psycopg'),
+    'async-fastapi': lambda: FastAPI('asyncpg'),
 }

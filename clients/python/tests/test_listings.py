@@ -12,6 +12,7 @@ import idem
 import psycopg
 from fastapi.testclient import TestClient
 from sqlalchemy.dialects.postgresql import JSONB
+from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 from test_package import DATABASE, Case, sql
 
@@ -43,8 +44,11 @@ def run_listing(page, heading, tables, nth=0, **names):
 class Listings(Case):
     def test_one_transaction(self):
         async def twice():
-            answers = [await listing.place_order(42, 'k', b'{}') for _ in range(2)]
-            await listing.database.sessions.kw['bind'].dispose()
+            engine = create_async_engine('postgresql+asyncpg://')
+            async with AsyncSession(engine) as session:
+                answers = [await listing.place_order(session, SimpleNamespace(customer_id=42), 'k', b'{}')
+                           for _ in range(2)]
+            await engine.dispose()
             return answers
 
         listing = run_listing('clients/python/README.md', 'One transaction', ORDERS, nth=1, Order=Order)
@@ -59,6 +63,7 @@ class Listings(Case):
             return client.post('/orders', content=body, headers=headers).status_code
 
         sql(ORDERS)
+        sql("DROP TABLE IF EXISTS customer; CREATE TABLE customer AS SELECT 42 AS customer_id, 'token-of-asha' AS token")
         with TestClient(runpy.run_path(str(ROOT / 'examples/fastapi/service.py'))['app']) as client:
             self.assertEqual([post('a', '[1.10]'), post('a', '[1.1]'), post('b', ''), post('c', '[')],
                              [201, 201, 400, 400])

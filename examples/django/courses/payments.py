@@ -1,22 +1,14 @@
 """What a payment writes.  The view, recovery and the status query all go through PAYMENT."""
 
-from contextlib import AbstractContextManager, nullcontext
 from datetime import timedelta
 from uuid import UUID
 
 from django.conf import settings
-from django.db import connection, transaction
-from idem import Attempt, Call, Connection, Database, Response, emit
+from idem import Attempt, Call, Connection, Response, emit
+from idem.django import Database
 
 from . import bank
 from .models import Payment
-
-
-def connect() -> AbstractContextManager[Connection]:
-    if connection.connection is not None and connection.connection.closed:
-        connection.close()      # Django then opens another
-    connection.ensure_connection()
-    return nullcontext(connection.connection)
 
 
 def describe(attempt: Attempt) -> dict[str, object]:
@@ -44,6 +36,6 @@ def unknown(db: Connection, payment_id: UUID) -> None:
 
 
 PAYMENT: Call[bank.Verdict] = Call(
-    Database(connect, transaction.atomic), 'payment', namespace=settings.BANK_NAMESPACE,
+    Database(), 'payment', namespace=settings.BANK_NAMESPACE,
     timeout=timedelta(seconds=10), dedup_window=timedelta(hours=settings.BANK_DEDUP_HOURS),
     prepare=prepare, send=bank.capture, respond=respond, settle=settle, unknown=unknown)

@@ -4,13 +4,12 @@ import json
 import logging
 import re
 
-import psycopg
 from django.core.exceptions import RequestDataTooBig
-from django.db import OperationalError, transaction
+from django.db import transaction
 from django.http import HttpRequest, HttpResponse, JsonResponse
 from django.urls import path
 from django.views.decorators.http import require_POST
-from idem import BadRequest
+from idem import BadRequest, Unavailable
 
 from .payments import PAYMENT
 
@@ -32,7 +31,7 @@ def pay(request: HttpRequest) -> HttpResponse:
         return problem(413, 'request_too_large')
     except BadRequest as error:
         answer = error.response
-    except (OperationalError, psycopg.OperationalError) as error:
+    except Unavailable as error:
         logging.error('the database is unavailable: %s', error)
         return problem(503, 'try_again', {'Retry-After': '1'})
     return HttpResponse(answer.body, status=answer.status, headers={name: value for name, value in answer.headers})

@@ -23,10 +23,10 @@ bank.post('/captures', (request, response) => {
 bank.get('/captures/:key', (request, response) => response.json({ status: bankSays, acquirer_ref: 'acq_1' }));
 
 const pool = new pg.Pool({ database: 'shop_test' });
-const idem = createIdem(fromPg(pool));
+const idem = createIdem(fromPg(pool), { strict: true });
 const bankUrl = await serve(bank);
 const payments = createPayments(idem, { url: bankUrl, dedupWindow: '24h' });
-const shop = await serve(createApp(idem, payments));
+const shop = await serve(createApp(idem, payments, pool));
 
 async function serve(app) {
   const server = app.listen(0, '127.0.0.1').unref();

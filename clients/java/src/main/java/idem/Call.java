@@ -72,7 +72,7 @@ public final class Call<C, R> {
      */
     public Response run(Request request, C context) {
         database.requireNoConnection();
-        String json = context == null ? "{}" : Json.text(context);
+        String json = context == null ? "{}" : Json.context(context);
         if (!json.startsWith("{") || Json.read(json, Map.class).containsKey("call_key")) {
             throw new IllegalArgumentException("the context must be a JSON object without the member call_key");
         }

@@ -3,7 +3,6 @@ package idem;
 import java.time.Duration;
 import java.util.Optional;
 import java.util.Set;
-import java.util.concurrent.Callable;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.Future;
 import org.apache.commons.logging.Log;
@@ -16,7 +15,7 @@ final class CallFlow<C, R> {
     private static final Log LOG = LogFactory.getLog("idem");
 
     /** For how long transaction two is repeated. */
-    private static final Duration PATIENCE = Duration.ofMinutes(1);
+    private static final Duration RETRY_FOR = Duration.ofMinutes(1);
     private static final Set<String> SUPERSEDED = Set.of("ID001", "ID002");
     private static final Set<String> NOT_CONFIRMED = Set.of("ID001", "57014");
 
@@ -108,17 +107,15 @@ final class CallFlow<C, R> {
 
     /** Transaction two. Empty: the attempt no longer owns the record, or is completed. */
     Optional<Response> finish(Attempt<C> attempt, Answer<R> answer) throws Exception {
-        return insist(attempt, answer, () -> {
-            try {
-                return Optional.of(database.transaction().run(transaction -> store(transaction, attempt, answer)));
-            } catch (DataAccessException error) {
-                if (!SUPERSEDED.contains(Fault.sqlState(error))) {
-                    throw error;
-                }
-                LOG.warn(about(attempt, "the attempt was superseded"));
-                return Optional.empty();
+        try {
+            return Optional.of(retrying(attempt, answer, transaction -> store(transaction, attempt, answer)));
+        } catch (DataAccessException error) {
+            if (!isSuperseded(error)) {
+                throw error;
             }
-        });
+            LOG.warn(about(attempt, "the attempt was superseded"));
+            return Optional.empty();
+        }
     }
 
     Response markUnknown(Transaction transaction, Owner owner, String reason) throws Exception {
@@ -145,8 +142,7 @@ final class CallFlow<C, R> {
 
     /** Another attempt took over, the claim was lost, or a COMMIT that seemed lost was not. The answer still holds. */
     private Response claimAgain(Request request, String context, Attempt<C> first, Answer<R> answer) throws Exception {
-        Start<C> again = insist(first, answer,
-            () -> database.transaction().run(transaction -> claim(transaction, request, context)));
+        Start<C> again = retrying(first, answer, transaction -> claim(transaction, request, context));
         Response response = again.attempt() == null
             ? again.response()
             : finish(again.attempt(), answer).orElseGet(Response::tryAgain);
@@ -170,42 +166,53 @@ final class CallFlow<C, R> {
         return stored;
     }
 
-    /** Repeats a transaction after passing faults, if it carries a result that only this process has. */
-    private <T> T insist(Attempt<C> attempt, Answer<R> answer, Callable<T> step) throws Exception {
+    /** Repeats a transaction after transient faults, if it carries a result that only this process has. */
+    private <T> T retrying(Attempt<C> attempt, Answer<R> answer, Transaction.Body<T> body) throws Exception {
         if (answer.result() == null) {
-            return step.call();
+            return database.transaction().run(body);
         }
+        long giveUp = System.nanoTime() + RETRY_FOR.toNanos();
+        Transaction transaction = database.transaction();
         try {
-            return repeat(attempt, step);
+            while (true) {
+                try {
+                    return transaction.run(body);
+                } catch (Exception error) {
+                    Fault fault = Fault.of(error);
+                    if ((fault != Fault.TRANSIENT && fault != Fault.DOUBTFUL) || System.nanoTime() - giveUp > 0) {
+                        throw error;
+                    }
+                    LOG.warn(about(attempt, Fault.nameOf(error) + "; trying again"));
+                }
+                database.callPauses().pauseBriefly();
+                transaction = database.transaction();
+            }
         } catch (Error | InterruptedException error) {
             logLoss(attempt, Fault.nameOf(error));
             throw error;
         } catch (Exception error) {
-            logLoss(attempt, Fault.nameOf(error));
-            if (Fault.mayPass(error)) {
-                throw error;
-            }
-            // Not as its cause: Spring MVC would pass that to a handler, whose 4xx denies a charge that was made.
-            var notStored = new IllegalStateException(about(attempt, "the call's result could not be stored"));
-            notStored.addSuppressed(error);
-            throw notStored;
+            throw isSuperseded(error) ? error : afterAnswer(attempt, error, transaction.isCommitted());
         }
     }
 
-    private <T> T repeat(Attempt<C> attempt, Callable<T> step) throws Exception {
-        long giveUp = System.nanoTime() + PATIENCE.toNanos();
-        while (true) {
-            try {
-                return step.call();
-            } catch (Exception error) {
-                Fault fault = Fault.of(error);
-                if ((fault != Fault.PASSING && fault != Fault.DOUBTFUL) || System.nanoTime() - giveUp > 0) {
-                    throw error;
-                }
-                LOG.warn(about(attempt, Fault.nameOf(error) + "; trying again"));
-            }
-            database.callPauses().pauseBriefly();
+    /** What to throw for a failure when the bank has acted. */
+    private Exception afterAnswer(Attempt<C> attempt, Exception error, boolean stored) {
+        if (!stored) {
+            logLoss(attempt, Fault.nameOf(error));
         }
+        if (Fault.isRetryable(error)) {
+            return error;
+        }
+        // Not as its cause: Spring MVC would pass that to a handler, whose 4xx denies a charge that was made.
+        var failure = new IllegalStateException(about(attempt,
+            stored ? "the call's result is stored, but a hook of its commit failed"
+                : "the call's result could not be stored"));
+        failure.addSuppressed(error);
+        return failure;
+    }
+
+    private static boolean isSuperseded(Exception error) {
+        return error instanceof DataAccessException && SUPERSEDED.contains(Fault.sqlState(error));
     }
 
     private void logLoss(Attempt<C> attempt, String cause) {

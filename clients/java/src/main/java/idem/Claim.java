@@ -32,7 +32,7 @@ record Claim(String outcome, boolean run, boolean changed, Owner owner, Response
         boolean empty = request.body == null || request.body.length == 0;
         Request.Mode mode = empty ? Request.Mode.RAW : request.mode;
         try {
-            return transaction.jdbc().queryForObject(CLAIM, (row, n) -> of(row),
+            return transaction.queryOne(CLAIM, (row, n) -> of(row),
                 request.principal, request.key, terms.namespace(),
                 request.hash, empty ? new byte[0] : request.body, mode.name().toLowerCase(Locale.ROOT),
                 operation, Values.interval(request.retention), Values.interval(terms.timeout()),

@@ -7,15 +7,13 @@ import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.scheduling.concurrent.CustomizableThreadFactory;
 import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
-import org.springframework.util.ClassUtils;
 
 /** What all operations on one database share. */
 final class Database {
-    private static final String JPA_FACTORY = "jakarta.persistence.EntityManagerFactory";
-
     private final DataSource dataSource;
     private final PlatformTransactionManager manager;
     private final JdbcTemplate jdbc;
+    private final CurrentTransaction current;
     private final ScheduledThreadPoolExecutor timers;
     private final Pauses inboxPauses = new Pauses();
     private final Pauses callPauses = new Pauses();
@@ -24,6 +22,7 @@ final class Database {
         this.dataSource = dataSource;
         this.manager = manager;
         jdbc = new JdbcTemplate(dataSource);
+        current = CurrentTransaction.of(dataSource, manager);
 
         var threads = new CustomizableThreadFactory("idem-watchdog-");
         threads.setDaemon(true);
@@ -49,9 +48,7 @@ final class Database {
 
     /** Whether this thread has a transaction in which statements on the data source take part. */
     boolean hasTransaction() {
-        return TransactionSynchronizationManager.isActualTransactionActive()
-            && TransactionSynchronizationManager.isSynchronizationActive()      // not so after the commit
-            && TransactionSynchronizationManager.hasResource(dataSource);
+        return current.isOpen();
     }
 
     /** Calls that each keep a connection starve the pool, and then none can store its result. */
@@ -60,19 +57,10 @@ final class Database {
             throw new Misuse("a call commits its own transactions, and must hold no connection in between; "
                 + "remove @Transactional, whatever its propagation, from the methods and tests that lead here");
         }
-        for (Object resource : TransactionSynchronizationManager.getResourceMap().keySet()) {
-            if (isJpaFactory(resource)) {
-                throw new Misuse("an open EntityManager would hold its connection through the call; "
-                    + "set spring.jpa.open-in-view=false");
-            }
+        if (OpenInView.isActive()) {
+            throw new Misuse("an open EntityManager would hold its connection through the call; "
+                + "set spring.jpa.open-in-view=false");
         }
-    }
-
-    /** JPA may be absent. */
-    private static boolean isJpaFactory(Object resource) {
-        ClassLoader loader = resource.getClass().getClassLoader();
-        return ClassUtils.isPresent(JPA_FACTORY, loader)
-            && ClassUtils.resolveClassName(JPA_FACTORY, loader).isInstance(resource);
     }
 
     Pauses inboxPauses() {

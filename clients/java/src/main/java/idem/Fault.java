@@ -14,11 +14,12 @@ import org.postgresql.util.PSQLWarning;
 import org.springframework.dao.OptimisticLockingFailureException;
 import org.springframework.jdbc.CannotGetJdbcConnectionException;
 import org.springframework.transaction.CannotCreateTransactionException;
+import org.springframework.transaction.NestedTransactionNotSupportedException;
 
 /** Whose fault an exception is, as in the table of docs/consumers.md, however deeply a framework has wrapped it. */
 enum Fault {
     /** Contention or the environment. */
-    PASSING,
+    TRANSIENT,
     /** May be either the environment's or the input's. */
     DOUBTFUL,
     /** Every input would fail. */
@@ -28,12 +29,14 @@ enum Fault {
     /** The input's, and no retry can help. */
     MALFORMED;
 
-    static final String READ_ONLY = "25006";
+    private static final String READ_ONLY = "25006";
 
     /** The driver gives 08004 to a login that it cannot complete. */
     private static final Pattern DEPLOYMENT_STATES = Pattern.compile("(42|28|3D|3F|55000|XX|08004).*");
-    private static final Pattern PASSING_STATES = Pattern.compile("(40001|40P01|55P03|08|53|58|57P|25006).*");
+    private static final Pattern TRANSIENT_STATES = Pattern.compile("(40001|40P01|55P03|08|53|58|57P|25006).*");
     private static final Pattern TIMEOUT_STATES = Pattern.compile("57014|25P03|25P04");
+    /** A statement was prepared before a migration, or on another connection of a pooler. */
+    private static final Pattern STALE_STATES = Pattern.compile("0A000|26000");
     private static final Pattern MALFORMED_STATES = Pattern.compile("(22|ID006).*");
 
     /** PgBouncer has one SQLSTATE for all its errors. */
@@ -55,15 +58,16 @@ enum Fault {
     static Fault of(Throwable error) {
         String state = sqlState(error);
         if (DEPLOYMENT_STATES.matcher(state).matches() || isRefusedByPooler(error)
-                || has(error, Misuse.class) || hasAny(error, PROGRAM_ERRORS)) {
+                || has(error, Misuse.class) || has(error, NestedTransactionNotSupportedException.class)
+                || hasAny(error, PROGRAM_ERRORS)) {
             return DEPLOYMENT;
         }
-        if (PASSING_STATES.matcher(state).matches() || error instanceof Unavailable
+        if (TRANSIENT_STATES.matcher(state).matches() || error instanceof Unavailable
                 || has(error, CannotCreateTransactionException.class)
                 || has(error, CannotGetJdbcConnectionException.class)) {
-            return PASSING;
+            return TRANSIENT;
         }
-        if (TIMEOUT_STATES.matcher(state).matches() || hasAny(error, HTTP_ERRORS)) {
+        if (isLikeTimeout(state) || hasAny(error, HTTP_ERRORS)) {
             return DOUBTFUL;
         }
         if (MALFORMED_STATES.matcher(state).matches() || hasAny(error, JSON_ERRORS)
@@ -82,15 +86,21 @@ enum Fault {
         if (error instanceof InterruptedException) {
             Thread.currentThread().interrupt();
         }
-        if (mayPass(error) && !(error instanceof Unavailable)) {
+        if (isRetryable(error) && !(error instanceof Unavailable)) {
             return new Unavailable("the database is unavailable: " + nameOf(error), error);
         }
         return error;
     }
 
     /** Whether it is the database's, and a retry may help. */
-    static boolean mayPass(Throwable error) {
-        return of(error) == PASSING || TIMEOUT_STATES.matcher(sqlState(error)).matches();
+    static boolean isRetryable(Throwable error) {
+        return of(error) == TRANSIENT || isLikeTimeout(sqlState(error));
+    }
+
+    /** A server that refuses writes may have become a standby. */
+    static boolean needsNewConnection(Throwable error) {
+        String state = sqlState(error);
+        return READ_ONLY.equals(state) || STALE_STATES.matcher(state).matches();
     }
 
     static RuntimeException unchecked(Exception error) {
@@ -128,6 +138,10 @@ enum Fault {
     static boolean isFromStandbyWait(SQLWarning warning) {
         return warning instanceof PSQLWarning server
             && "SyncRepWaitForLSN".equals(server.getServerErrorMessage().getRoutine());
+    }
+
+    private static boolean isLikeTimeout(String state) {
+        return TIMEOUT_STATES.matcher(state).matches() || STALE_STATES.matcher(state).matches();
     }
 
     private static boolean isRefusedByPooler(Throwable error) {

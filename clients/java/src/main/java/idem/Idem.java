@@ -1,6 +1,7 @@
 package idem;
 
 import java.util.UUID;
+import java.util.concurrent.atomic.AtomicReference;
 import javax.sql.DataSource;
 import org.springframework.transaction.PlatformTransactionManager;
 
@@ -33,12 +34,15 @@ public final class Idem implements AutoCloseable {
      */
     @SuppressWarnings("unchecked")      // only the work throws a checked exception
     public <E extends Exception> Response once(String operation, Request request, Work<E> work) throws E {
+        Transaction transaction = database.transaction();
+        var owner = new AtomicReference<Owner>();
         try {
-            return database.transaction().run(transaction -> {
+            return transaction.run(same -> {
                 Claim claim = Claim.take(transaction, operation, request, Claim.Terms.NONE);
                 if (!claim.run()) {
                     return claim.response();
                 }
+                owner.set(claim.owner());
                 Response response = transaction.call(() -> work.run(claim.resourceId()));
                 if (response.asksForRetry()) {
                     throw new NotFinal(response);
@@ -48,6 +52,9 @@ public final class Idem implements AutoCloseable {
         } catch (NotFinal interim) {
             return interim.response;
         } catch (Exception error) {
+            if (transaction.isCommittedEarly()) {
+                preventRetry(owner.get(), error);
+            }
             throw (E) Fault.forRequest(error);
         }
     }
@@ -72,7 +79,7 @@ public final class Idem implements AutoCloseable {
         if (!database.hasTransaction()) {
             throw new Misuse("an event belongs in the transaction of its cause, but none is open on this data source; "
                 + "a method that is called from its own class ignores @Transactional, "
-                + "and a @TransactionalEventListener needs phase = BEFORE_COMMIT");
+                + "and a listener must be a plain @EventListener, not a @TransactionalEventListener");
         }
         return event.write(database.jdbc());
     }
@@ -85,6 +92,15 @@ public final class Idem implements AutoCloseable {
 
     Database database() {
         return database;
+    }
+
+    /** The work has committed its claim, so a retry after the lease would write the same rows again. */
+    private void preventRetry(Owner owner, Exception error) {
+        try {
+            database.transaction().run(transaction -> owner.markUnknown(transaction, "work ran COMMIT"));
+        } catch (Exception another) {
+            error.addSuppressed(another);
+        }
     }
 
     /** Rolls back the work, whose response tells the client to come back with the same key. */

@@ -79,10 +79,10 @@ public final class Inbox {
      */
     public void handle(Message message) {
         try {
-            Duration pause = persist(message, () -> attempt(message)).retryAfter();
+            Duration pause = retry(message, () -> attempt(message)).retryAfter();
             while (pause != null) {
                 database.inboxPauses().pause(pause);
-                pause = persist(message, () -> attempt(message)).retryAfter();
+                pause = retry(message, () -> attempt(message)).retryAfter();
             }
         } catch (Exception error) {
             throw giveUp(message, error);
@@ -95,7 +95,7 @@ public final class Inbox {
         try {
             Outcome outcome;
             do {
-                outcome = persist(null, () -> attempt(null));
+                outcome = retry(null, () -> attempt(null));
             } while (outcome.message() != null && System.nanoTime() - end < 0);
         } catch (Exception error) {
             throw giveUp(null, error);
@@ -103,12 +103,12 @@ public final class Inbox {
     }
 
     /** Repeats a step for as long as the database is unavailable. */
-    private Outcome persist(Message message, Callable<Outcome> step) throws Exception {
+    private Outcome retry(Message message, Callable<Outcome> step) throws Exception {
         while (true) {
             try {
                 return step.call();
             } catch (Exception error) {
-                if (Fault.of(error) != Fault.PASSING) {
+                if (!Fault.isRetryable(error)) {
                     throw error;
                 }
                 LOG.warn(about(message, error) + "; trying again");
@@ -133,22 +133,26 @@ public final class Inbox {
                 return new Outcome(message, null);
             });
         } catch (Exception error) {
+            if (transaction.isCommitted()) {
+                LOG.error(about(current.get(), error) + " in a hook of its commit; it is applied");
+                return new Outcome(current.get(), null);
+            }
             boolean isShutdown = Fault.sqlState(error).startsWith("57P");
             Fault fault = transaction.isLostInCallback() && !isShutdown ? Fault.DOUBTFUL : Fault.of(error);
             Message message = current.get();
-            if (message == null || fault == Fault.PASSING || fault == Fault.DEPLOYMENT
+            if (message == null || fault == Fault.TRANSIENT || fault == Fault.DEPLOYMENT
                     || error instanceof InterruptedException) {
                 if (message != null && delivered == null) {
                     LOG.warn("requeued " + about(message, error));      // the caller does not know which one it is
                 }
                 throw error;
             }
-            return persist(message, () -> count(message, error, fault));
+            return retry(message, () -> count(message, error, fault));
         }
     }
 
     private Message take(Transaction transaction) {
-        return DataAccessUtils.singleResult(transaction.jdbc().query(TAKE, (row, n) -> letterOf(row), consumer));
+        return DataAccessUtils.singleResult(transaction.query(TAKE, (row, n) -> letterOf(row), consumer));
     }
 
     private static Message letterOf(ResultSet row) throws SQLException {
@@ -173,7 +177,7 @@ public final class Inbox {
     }
 
     private boolean isNew(Transaction transaction, Message message) {
-        Boolean isNew = transaction.jdbc().queryForObject(APPLY, Boolean.class, consumer, message.eventId());
+        boolean isNew = transaction.queryOne(APPLY, (row, n) -> row.getBoolean(1), consumer, message.eventId());
         if (!isNew) {
             LOG.info(message + ": applied before, nothing to do");
         }
@@ -187,10 +191,10 @@ public final class Inbox {
             default -> maxAttempts;
         };
         String reason = Fault.nameOf(error) + ": " + String.valueOf(error.getMessage()).replace("\0", "");
-        Long millis = Watchdog.run(database, database.transaction(), transaction -> transaction.jdbc().queryForObject(
-            FAIL, Long.class, consumer, message.topic(), message.partition(), message.offset(), reason,
-            message.eventId(), message.key(), message.value(), message.headers().toArray(byte[][]::new), limit,
-            mask.toArray(String[]::new)));
+        Long millis = Watchdog.run(database, database.transaction(), transaction -> transaction.queryOne(
+            FAIL, (row, n) -> row.getObject(1, Long.class), consumer, message.topic(), message.partition(),
+            message.offset(), reason, message.eventId(), message.key(), message.value(),
+            message.headers().toArray(byte[][]::new), limit, mask.toArray(String[]::new)));
         LOG.warn(about(message, error) + (millis == null ? "; dead letter" : "; trying again"));
         return new Outcome(message, millis == null ? null : Duration.ofMillis(millis));
     }

@@ -13,6 +13,9 @@ final class Json {
     private interface Mapper {
         String write(Object value) throws IOException;
 
+        /** Fails for an object of which nothing would be written. */
+        String writeStrictly(Object value) throws IOException;
+
         <T> T read(String text, Class<T> type) throws IOException;
     }
 
@@ -24,6 +27,15 @@ final class Json {
     static String text(Object value) {
         try {
             return value instanceof String text ? text : mapper().write(value);
+        } catch (IOException error) {
+            throw new UncheckedIOException(error);
+        }
+    }
+
+    /** For a call's context, which the bank must not get with defaults in place of its values. */
+    static String context(Object value) {
+        try {
+            return value instanceof String text ? text : mapper().writeStrictly(value);
         } catch (IOException error) {
             throw new UncheckedIOException(error);
         }
@@ -69,6 +81,11 @@ final class Json {
         }
 
         @Override
+        public String writeStrictly(Object value) throws IOException {
+            return write(value);
+        }
+
+        @Override
         public <T> T read(String text, Class<T> type) throws IOException {
             return mapper.readValue(text, type);
         }
@@ -77,12 +94,19 @@ final class Json {
     private static final class Jackson3 implements Mapper {
         private final tools.jackson.databind.ObjectMapper mapper = tools.jackson.databind.json.JsonMapper.builder()
             .findAndAddModules()
+            .disable(tools.jackson.databind.DeserializationFeature.FAIL_ON_NULL_FOR_PRIMITIVES)
             .enable(tools.jackson.databind.DeserializationFeature.USE_BIG_DECIMAL_FOR_FLOATS)
             .build();
 
         @Override
         public String write(Object value) {
             return mapper.writeValueAsString(value);
+        }
+
+        @Override
+        public String writeStrictly(Object value) {
+            return mapper.writer(tools.jackson.databind.SerializationFeature.FAIL_ON_EMPTY_BEANS)
+                .writeValueAsString(value);
         }
 
         @Override

@@ -7,4 +7,8 @@ final class Misuse extends IllegalStateException {
     Misuse(String message) {
         super(message);
     }
+
+    Misuse(String message, Throwable cause) {
+        super(message, cause);
+    }
 }

@@ -29,11 +29,11 @@ record Owner(String principal, String key, long attempt, UUID resourceId, String
     }
 
     void markCall(Transaction transaction, Duration timeout, Duration dedupWindow) {
-        transaction.jdbc().queryForList(MARK_CALL, with(Values.interval(timeout), Values.interval(dedupWindow)));
+        transaction.query(MARK_CALL, (row, n) -> n, with(Values.interval(timeout), Values.interval(dedupWindow)));
     }
 
     void confirm(Transaction transaction) {
-        transaction.jdbc().queryForList(CONFIRM, with());
+        transaction.query(CONFIRM, (row, n) -> n, with());
     }
 
     Response yieldFor(Transaction transaction, Duration backoff) {
@@ -45,7 +45,7 @@ record Owner(String principal, String key, long attempt, UUID resourceId, String
     }
 
     private Response respond(Transaction transaction, String sql, Object... more) {
-        return transaction.jdbc().queryForObject(sql, (row, n) -> Response.of(row), with(more));
+        return transaction.queryOne(sql, (row, n) -> Response.of(row), with(more));
     }
 
     private Object[] with(Object... more) {

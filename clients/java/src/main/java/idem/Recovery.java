@@ -38,7 +38,7 @@ final class Recovery<C, R> {
             var stale = new Stale<C>();
             Transaction transaction = database.transaction();
             try {
-                passingOver(leftStale, () -> transaction.run(same -> claim(transaction, stale)));
+                skipping(leftStale, () -> transaction.run(same -> claim(transaction, stale)));
                 if (stale.attempt != null) {
                     flow.finish(stale.attempt, flow.send(stale.attempt, stale.permit));
                 }
@@ -64,7 +64,7 @@ final class Recovery<C, R> {
                 }
             } catch (Exception error) {     // the oldest record must not block the others for ever
                 errors.add(about(owner, error));
-                if (Fault.of(error) == Fault.PASSING) {
+                if (Fault.of(error) == Fault.TRANSIENT) {
                     break;                  // the database is away, and each record would wait for it
                 }
             }
@@ -74,9 +74,10 @@ final class Recovery<C, R> {
 
     private Void claim(Transaction transaction, Stale<C> stale) throws Exception {
         flow.startClock(stale.permit);
-        transaction.jdbc().query(CLAIM_STALE, row -> {
+        transaction.query(CLAIM_STALE, (row, n) -> {
             stale.owner = Owner.of(row);
             stale.run = row.getBoolean("run");
+            return stale;
         }, plan.operation(), 1);
         if (stale.owner == null) {
             return null;
@@ -94,7 +95,7 @@ final class Recovery<C, R> {
 
     /** Whether the call may be repeated. */
     private boolean markCall(Transaction transaction, Owner owner) {
-        transaction.jdbc().execute("SAVEPOINT mark_call");
+        transaction.execute("SAVEPOINT mark_call");
         try {
             owner.markCall(transaction, plan.timeout(), plan.dedupWindow());
             return true;
@@ -102,13 +103,13 @@ final class Recovery<C, R> {
             if (!"ID002".equals(Fault.sqlState(error))) {
                 throw error;
             }
-            transaction.jdbc().execute("ROLLBACK TO mark_call");
+            transaction.execute("ROLLBACK TO mark_call");
             return false;
         }
     }
 
     /** A record whose claim was rolled back is the oldest again. While another session locks it, it is skipped. */
-    private void passingOver(int records, Callable<Void> step) throws Exception {
+    private void skipping(int records, Callable<Void> step) throws Exception {
         if (records == 0) {
             step.call();
             return;

@@ -1,12 +1,16 @@
 package idem;
 
 import java.sql.Connection;
+import java.sql.PreparedStatement;
+import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.SQLWarning;
+import java.util.List;
 import java.util.concurrent.Callable;
 import org.postgresql.PGConnection;
+import org.springframework.dao.support.DataAccessUtils;
 import org.springframework.jdbc.UncategorizedSQLException;
-import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.jdbc.core.RowMapper;
 import org.springframework.jdbc.datasource.DataSourceUtils;
 import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.TransactionDefinition;
@@ -28,12 +32,20 @@ final class Transaction {
         void run() throws SQLException;
     }
 
-    private static final String IDENTIFY = "SELECT pg_current_xact_id()::text, pg_backend_pid()";
-
-    /** It fails if a callback hid an error, after which COMMIT would silently roll back. And it lets warnings pass. */
-    private static final String BEFORE_COMMIT = """
-        SELECT pg_current_xact_id_if_assigned()::text, CASE current_setting('client_min_messages')
+    /** Lets the warnings of COMMIT through. */
+    private static final String SHOW_WARNINGS = """
+        CASE current_setting('client_min_messages')
             WHEN 'error' THEN set_config('client_min_messages', 'warning', true) END""";
+
+    /** Read along with the first statement, which saves a round trip. */
+    private static final String IDENTITY =
+        "pg_current_xact_id_if_assigned()::text AS xid, pg_backend_pid() AS pid, " + SHOW_WARNINGS;
+
+    /** It fails if a callback hid an error, after which COMMIT would silently roll back. */
+    private static final String VERIFY = "SELECT pg_current_xact_id_if_assigned()::text, " + SHOW_WARNINGS;
+
+    /** It takes the round trip of the manager's ROLLBACK, which the driver then leaves out. */
+    private static final String ROLL_BACK_AND_ASK = "ROLLBACK; SELECT pg_xact_status(?::text::xid8) = 'committed'";
 
     private final Database database;
     private final PlatformTransactionManager manager;
@@ -41,10 +53,13 @@ final class Transaction {
     private Connection connection;      // as the pool lends it
     private volatile Connection driver; // the one behind it
     private volatile int pid;
-    private String xid;                 // in which the first callback began
+    private String xid;
     private Runnable afterCommit = () -> { };
+    private boolean calledBack;
+    private boolean committedEarly;
     private boolean committing;
     private boolean committed;
+    private RuntimeException failureAfterCommit;
     private boolean lost;
 
     Transaction(Database database, PlatformTransactionManager manager) {
@@ -66,6 +81,9 @@ final class Transaction {
             return result;
         } catch (Exception error) {
             rollBack(status, error);
+            if (committedEarly) {
+                throw new Misuse("a callback ran COMMIT, so a part of its work is stored; leave that to idem", error);
+            }
             throw lost ? new Unavailable("the database session was lost", error) : error;
         } catch (Error error) {
             rollBack(status, error);
@@ -73,18 +91,29 @@ final class Transaction {
         }
     }
 
-    JdbcTemplate jdbc() {
-        return database.jdbc();
+    <T> List<T> query(String sql, RowMapper<T> mapper, Object... values) {
+        if (xid != null) {
+            return database.jdbc().query(sql, mapper, values);
+        }
+        return database.jdbc().query("SELECT statement.*, " + IDENTITY + " FROM (" + sql + ") AS statement", (row, n) -> {
+            xid = row.getString("xid");
+            pid = row.getInt("pid");    // behind a pooler, the driver does not know it
+            return mapper.mapRow(row, n);
+        }, values);
+    }
+
+    /** For a statement that returns exactly one row. */
+    <T> T queryOne(String sql, RowMapper<T> mapper, Object... values) {
+        return DataAccessUtils.nullableSingleResult(query(sql, mapper, values));
+    }
+
+    void execute(String command) {
+        database.jdbc().execute(command);
     }
 
     /** Runs the application's code, which must leave the transaction open. */
     <T> T call(Callable<T> callback) throws Exception {
-        if (xid == null) {
-            jdbc().query(IDENTIFY, row -> {
-                xid = row.getString(1);
-                pid = row.getInt(2);    // behind a pooler, the driver does not know it
-            });
-        }
+        calledBack = true;
         return callback.call();
     }
 
@@ -100,18 +129,19 @@ final class Transaction {
         afterCommit = action;
     }
 
-    /** Runs statements in another transaction on the same connection. Only for the action of {@link #afterCommit}. */
-    void again(Runnable statements) {
+    /** Runs a statement in another transaction on the same connection. Only for the action of {@link #afterCommit}. */
+    void again(Runnable statement) {
         onDriver(() -> {
             boolean autoCommit = connection.getAutoCommit();
             connection.setAutoCommit(false);
             try {
-                statements.run();
-                prepareCommit();
+                xid = null;
+                statement.run();
+                connection.clearWarnings();
                 connection.commit();
                 requireReplicated();
             } finally {
-                if (!driver.isClosed()) {
+                if (!connection.isClosed() && !driver.isClosed()) {
                     connection.rollback();
                     connection.setAutoCommit(autoCommit);
                 }
@@ -119,13 +149,19 @@ final class Transaction {
         });
     }
 
+    /** Also if one of the application's afterCommit hooks has failed. */
     boolean isCommitted() {
         return committed;
     }
 
+    /** Whether a callback has committed, which JDBC has no way to prevent. */
+    boolean isCommittedEarly() {
+        return committedEarly;
+    }
+
     /** Whether the session was lost after a callback had begun, and before COMMIT was sent. */
     boolean isLostInCallback() {
-        return lost && xid != null && !committing;
+        return lost && calledBack && !committing;
     }
 
     /** That of the backend; 0 until there is a connection. */
@@ -139,11 +175,16 @@ final class Transaction {
     }
 
     private void connect() {
-        if (!database.hasTransaction()) {
+        if (!TransactionSynchronizationManager.hasResource(database.dataSource())) {
             throw new Misuse("the transaction manager does not manage idem's data source; "
                 + "declare an Idem bean with the two that belong together");
         }
-        connection = DataSourceUtils.getConnection(database.dataSource());
+        try {
+            connection = DataSourceUtils.getConnection(database.dataSource());
+            onDriver(connection::getMetaData);      // a lazy proxy asks its pool only now
+        } catch (RuntimeException error) {
+            throw Fault.of(error) == Fault.DEPLOYMENT ? error : new Unavailable("no connection could be had", error);
+        }
         onDriver(() -> {
             PGConnection postgres = connection.unwrap(PGConnection.class);
             driver = (Connection) postgres;
@@ -155,9 +196,22 @@ final class Transaction {
         if (status.isRollbackOnly()) {
             throw new IllegalStateException("a callback has asked for a rollback, or has hidden an error");
         }
+        if (!calledBack) {
+            OpenInView.discardChanges();
+        }
         status.flush();
         TransactionSynchronizationManager.registerSynchronization(new CommitCheck());   // last, after the application's
-        manager.commit(status);
+        try {
+            manager.commit(status);
+        } catch (RuntimeException error) {
+            if (failureAfterCommit == null) {
+                throw error;
+            }
+            failureAfterCommit.addSuppressed(error);
+        }
+        if (failureAfterCommit != null) {
+            throw failureAfterCommit;
+        }
         if (!committed) {
             throw new IllegalStateException("the transaction manager has rolled back");
         }
@@ -165,11 +219,14 @@ final class Transaction {
 
     private void rollBack(TransactionStatus status, Throwable error) {
         try {
-            lost = driver != null && driver.isClosed();
-            if (!status.isCompleted() && Fault.READ_ONLY.equals(Fault.sqlState(error))) {
-                abort();    // the server may have become a standby, and the pool would keep lending this connection
+            if (!status.isCompleted()) {
+                examine(error);
             }
-        } catch (SQLException another) {
+            lost |= driver != null && driver.isClosed();
+            if (!status.isCompleted() && !lost && driver != null && Fault.needsNewConnection(error)) {
+                abort();    // or the pool would lend it again
+            }
+        } catch (SQLException | UncategorizedSQLException another) {
             error.addSuppressed(another);
         }
         try {
@@ -181,11 +238,36 @@ final class Transaction {
         }
     }
 
-    /** Returns the transaction's id, if it has one. */
-    private String prepareCommit() {
-        String current = jdbc().queryForObject(BEFORE_COMMIT, (row, n) -> row.getString(1));
-        onDriver(connection::clearWarnings);
-        return current;
+    /** Finds out what has become of a transaction that has failed, while the connection is still ours. */
+    private void examine(Throwable error) {
+        if (driver == null) {
+            return;
+        }
+        if (calledBack) {
+            try (PreparedStatement statement = connection.prepareStatement(ROLL_BACK_AND_ASK)) {
+                statement.setString(1, xid);
+                statement.execute();
+                committedEarly = statement.getMoreResults() && isTrue(statement.getResultSet());
+            } catch (SQLException another) {
+                error.addSuppressed(another);
+            }
+        }
+        onDriver(() -> lost = connection.isClosed());   // a pool evicts at once, and closes the driver's later
+    }
+
+    private static boolean isTrue(ResultSet row) throws SQLException {
+        return row.next() && row.getBoolean(1);
+    }
+
+    private void verify() {
+        try {
+            if (!xid.equals(database.jdbc().queryForObject(VERIFY, (row, n) -> row.getString(1)))) {
+                throw new IllegalStateException("a callback rolled back");
+            }
+        } catch (RuntimeException error) {
+            examine(error);
+            throw error;
+        }
     }
 
     /** A cancelled wait for the standby is a mere warning. */
@@ -213,18 +295,25 @@ final class Transaction {
     private final class CommitCheck implements TransactionSynchronization {
         @Override
         public void beforeCommit(boolean readOnly) {
-            String current = prepareCommit();
-            if (xid != null && !xid.equals(current)) {
-                throw new IllegalStateException("a callback has ended the transaction");
+            if (calledBack) {
+                verify();
             }
+            onDriver(connection::clearWarnings);
             committing = true;
         }
 
+        /** Spring skips afterCommit if an earlier hook has failed, and merely logs what this method throws. */
         @Override
-        public void afterCommit() {
-            onDriver(Transaction.this::requireReplicated);
-            committed = true;
-            afterCommit.run();
+        public void afterCompletion(int outcome) {
+            try {
+                if (outcome == STATUS_COMMITTED) {
+                    onDriver(Transaction.this::requireReplicated);
+                    committed = true;
+                    afterCommit.run();
+                }
+            } catch (RuntimeException error) {
+                failureAfterCommit = error;
+            }
         }
     }
 }

@@ -17,7 +17,7 @@ import org.apache.commons.logging.LogFactory;
 final class Watchdog {
     private static final Log LOG = LogFactory.getLog("idem");
 
-    /** Between two looks. */
+    /** Between two checks. */
     private static final int PERIOD_MILLIS = 20_000;
     private static final int ANSWER_MILLIS = 5_000;
     private static final String IS_BUSY = """
@@ -38,13 +38,13 @@ final class Watchdog {
     /** Runs a transaction, and watches it from when it has a connection. */
     static <T> T run(Database database, Transaction transaction, Transaction.Body<T> body) throws Exception {
         var watchdog = new Watchdog(database, transaction);
-        Future<?> looks = database.timers().scheduleWithFixedDelay(watchdog::look, PERIOD_MILLIS, PERIOD_MILLIS,
+        Future<?> checks = database.timers().scheduleWithFixedDelay(watchdog::check, PERIOD_MILLIS, PERIOD_MILLIS,
             TimeUnit.MILLISECONDS);
         try {
             return transaction.run(body);
         } finally {
             watchdog.stop();
-            looks.cancel(false);
+            checks.cancel(false);
         }
     }
 
@@ -52,7 +52,7 @@ final class Watchdog {
         watching = false;
     }
 
-    private void look() {
+    private void check() {
         boolean silent = transaction.pid() != 0 && isInDriver() && !isServerBusy();
         if (silent && suspect) {
             disconnect();

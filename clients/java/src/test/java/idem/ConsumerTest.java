@@ -71,8 +71,8 @@ class ConsumerTest {
     @Test
     void aFaultIsJudgedByItsInnermostCause() {
         assertEquals(Fault.DEPLOYMENT, Fault.of(wrapped(new SQLException("", "42P01"))));
-        assertEquals(Fault.PASSING, Fault.of(wrapped(new SQLException("", "53100"))));
-        assertEquals(Fault.PASSING, Fault.of(wrapped(new SQLException("no more connections allowed", "08P01"))));
+        assertEquals(Fault.TRANSIENT, Fault.of(wrapped(new SQLException("", "53100"))));
+        assertEquals(Fault.TRANSIENT, Fault.of(wrapped(new SQLException("no more connections allowed", "08P01"))));
         assertEquals(Fault.DEPLOYMENT, Fault.of(wrapped(new SQLException("SASL authentication failed", "08P01"))));
         assertEquals(Fault.MALFORMED, Fault.of(wrapped(new SQLException("", "22P02"))));
         assertEquals(Fault.MALFORMED, Fault.of(assertThrows(RuntimeException.class, () -> Json.read("{", Map.class))));

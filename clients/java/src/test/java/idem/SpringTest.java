@@ -8,7 +8,6 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import idem.conformance.Effect;
-import idem.conformance.Service;
 import jakarta.persistence.EntityManager;
 import jakarta.persistence.EntityManagerFactory;
 import java.io.IOException;
@@ -27,54 +26,18 @@ import java.util.concurrent.atomic.AtomicInteger;
 import javax.sql.DataSource;
 import org.jooq.SQLDialect;
 import org.jooq.impl.DSL;
-import org.junit.jupiter.api.AfterAll;
-import org.junit.jupiter.api.BeforeAll;
-import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.condition.EnabledIfEnvironmentVariable;
-import org.junit.jupiter.api.function.Executable;
-import org.springframework.boot.SpringApplication;
-import org.springframework.context.ConfigurableApplicationContext;
-import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DelegatingDataSource;
 import org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy;
 import org.springframework.jdbc.support.JdbcTransactionManager;
 import org.springframework.orm.jpa.EntityManagerHolder;
-import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.TransactionDefinition;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
-import org.springframework.transaction.support.TransactionTemplate;
 
-/** What only Spring can get wrong. It empties the database, which must have test/conformance/schema.sql. */
-@EnabledIfEnvironmentVariable(named = "IDEM_JAVA_TESTS", matches = "on")
-class SpringTest {
-    private static final byte[] BODY = "{}".getBytes(UTF_8);
-    private static final Message MESSAGE = new Message("t", 0, 1, "id".getBytes(UTF_8), null, BODY, List.of());
-    private static final Response CREATED = Response.json(201, "{}");
-
-    private static ConfigurableApplicationContext spring;
-    private static Idem idem;
-    private static JdbcTemplate jdbc;
-
+/** What only Spring can get wrong. */
+class SpringTest extends DatabaseCase {
     record Order(BigDecimal amount, LocalDate day) { }
-
-    @BeforeAll
-    static void start() {
-        spring = SpringApplication.run(Service.class);
-        idem = spring.getBean(Idem.class);
-        jdbc = spring.getBean(JdbcTemplate.class);
-    }
-
-    @AfterAll
-    static void stop() {
-        spring.close();
-    }
-
-    @BeforeEach
-    void empty() {
-        jdbc.execute("SELECT idem.test_reset(); TRUNCATE effect");
-    }
 
     @Test
     void jdbcJpaAndJooqShareTheTransactionAndACheckedExceptionUndoesIt() {
@@ -274,20 +237,5 @@ class SpringTest {
             .execute("INSERT INTO effect VALUES (gen_random_uuid(), 'jooq', '')");
         spring.getBean(EntityManager.class).persist(new Effect("jpa", ""));
         return CREATED;
-    }
-
-    private static TransactionTemplate transactions(int propagation) {
-        var template = new TransactionTemplate(spring.getBean(PlatformTransactionManager.class));
-        template.setPropagationBehavior(propagation);
-        return template;
-    }
-
-    private static int count(String table) {
-        return jdbc.queryForObject("SELECT count(*) FROM " + table, Integer.class);
-    }
-
-    private static void assertRefused(String advice, Executable action) {
-        String message = assertThrows(IllegalStateException.class, action).getMessage();
-        assertTrue(message.contains(advice), message);
     }
 }

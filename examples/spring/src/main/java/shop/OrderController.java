@@ -2,11 +2,13 @@ package shop;
 
 import java.io.IOException;
 import java.io.InputStream;
-import java.util.Map;
+import org.apache.commons.logging.LogFactory;
 import org.springframework.context.annotation.Profile;
+import org.springframework.dao.DataAccessException;
 import org.springframework.http.MediaType;
 import org.springframework.http.ProblemDetail;
 import org.springframework.http.ResponseEntity;
+import org.springframework.transaction.TransactionException;
 import org.springframework.web.bind.annotation.PostMapping;
 import org.springframework.web.bind.annotation.RequestHeader;
 import org.springframework.web.bind.annotation.RestController;
@@ -14,13 +16,14 @@ import org.springframework.web.bind.annotation.RestController;
 @RestController
 @Profile("!payments & !enrollment")
 class OrderController {
-    /** In place of your own sign-in. */
-    private static final Map<String, Long> CUSTOMERS = Map.of("Bearer token-of-asha", 42L);
+    private static final String BEARER = "Bearer ";
     private static final int MAX_BODY = 100 * 1024;
 
+    private final Customers customers;
     private final Orders orders;
 
-    OrderController(Orders orders) {
+    OrderController(Customers customers, Orders orders) {
+        this.customers = customers;
         this.orders = orders;
     }
 
@@ -28,16 +31,26 @@ class OrderController {
     @PostMapping(path = "/orders", consumes = MediaType.APPLICATION_JSON_VALUE)
     ResponseEntity<?> place(@RequestHeader(name = "Authorization", defaultValue = "") String credentials,
             @RequestHeader(name = "Idempotency-Key", required = false) String key, InputStream request) throws IOException {
-        Long customer = CUSTOMERS.get(credentials);
+        Customer customer;
+        try {
+            customer = credentials.startsWith(BEARER) ? customers.findByToken(credentials.substring(BEARER.length())).orElse(null) : null;
+        } catch (DataAccessException | TransactionException error) {
+            LogFactory.getLog(OrderController.class).warn("the sign-in failed: " + error.getClass().getSimpleName());
+            return ResponseEntity.status(503).header("Retry-After", "1").body(problem(503, "try_again"));
+        }
         if (customer == null) {
             return ResponseEntity.status(401).header("WWW-Authenticate", "Bearer").build();
         }
         byte[] body = request.readNBytes(MAX_BODY + 1);
         if (body.length > MAX_BODY) {
-            ProblemDetail problem = ProblemDetail.forStatus(413);
-            problem.setProperty("code", "request_too_large");
-            return ResponseEntity.status(413).body(problem);
+            return ResponseEntity.status(413).body(problem(413, "request_too_large"));
         }
-        return orders.place(customer, key, body).toEntity();
+        return orders.place(customer.id(), key, body).toEntity();
+    }
+
+    private static ProblemDetail problem(int status, String code) {
+        ProblemDetail problem = ProblemDetail.forStatus(status);
+        problem.setProperty("code", code);
+        return problem;
     }
 }

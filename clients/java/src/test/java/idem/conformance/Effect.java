@@ -18,4 +18,8 @@ public class Effect {
         this.callback = callback;
         this.ref = ref;
     }
+
+    public void append(String more) {
+        ref += more;
+    }
 }

@@ -97,7 +97,14 @@ record Routes(Idem idem, Stack stack, PlatformTransactionManager transactions) {
             case "write_invalid" -> stack.write(name, "invalid");
             case "rollback" ->
                 new TransactionTemplate(transactions).executeWithoutResult(TransactionStatus::setRollbackOnly);
+            case "start_over" -> {
+                stack.execute("ROLLBACK");
+                stack.write(name, ref);
+            }
             default -> { }
+        }
+        if ("throw".equals(action.path("then").asText())) {
+            throw new Exception("scripted");
         }
         return action;
     }

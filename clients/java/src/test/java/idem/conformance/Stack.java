@@ -1,6 +1,8 @@
 package idem.conformance;
 
 import jakarta.persistence.EntityManager;
+import jakarta.persistence.Query;
+import java.util.List;
 import java.util.UUID;
 import org.springframework.jdbc.core.JdbcTemplate;
 
@@ -30,7 +32,12 @@ interface Stack {
 
         @Override
         public void execute(String sql) {
-            entities.createNativeQuery(sql).getResultList();
+            Query query = entities.createNativeQuery(sql);
+            if (List.of("COMMIT", "ROLLBACK").contains(sql)) {
+                query.executeUpdate();
+            } else {
+                query.getResultList();
+            }
         }
     }
 }

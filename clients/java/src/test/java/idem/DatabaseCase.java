@@ -1,0 +1,58 @@
+package idem;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+import static org.junit.jupiter.api.Assumptions.assumeTrue;
+
+import idem.conformance.Service;
+import java.util.List;
+import org.junit.jupiter.api.BeforeAll;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.function.Executable;
+import org.springframework.boot.SpringApplication;
+import org.springframework.context.ConfigurableApplicationContext;
+import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.transaction.PlatformTransactionManager;
+import org.springframework.transaction.support.TransactionTemplate;
+
+/** Tests on one Spring application. They empty the database, which must have test/conformance/schema.sql. */
+abstract class DatabaseCase {
+    static final byte[] BODY = "{}".getBytes(UTF_8);
+    static final Message MESSAGE = new Message("t", 0, 1, "id".getBytes(UTF_8), null, BODY, List.of());
+    static final Response CREATED = Response.json(201, "{}");
+
+    static ConfigurableApplicationContext spring;
+    static Idem idem;
+    static JdbcTemplate jdbc;
+
+    @BeforeAll
+    static void start() {
+        assumeTrue("on".equals(System.getenv("IDEM_JAVA_TESTS")));
+        if (spring == null) {
+            spring = SpringApplication.run(Service.class);
+            idem = spring.getBean(Idem.class);
+            jdbc = spring.getBean(JdbcTemplate.class);
+        }
+    }
+
+    @BeforeEach
+    void empty() {
+        jdbc.execute("SELECT idem.test_reset(); TRUNCATE effect");
+    }
+
+    static TransactionTemplate transactions(int propagation) {
+        var template = new TransactionTemplate(spring.getBean(PlatformTransactionManager.class));
+        template.setPropagationBehavior(propagation);
+        return template;
+    }
+
+    static int count(String table) {
+        return jdbc.queryForObject("SELECT count(*) FROM " + table, Integer.class);
+    }
+
+    static void assertRefused(String advice, Executable action) {
+        String message = assertThrows(IllegalStateException.class, action).getMessage();
+        assertTrue(message.contains(advice), message);
+    }
+}

@@ -1,0 +1,118 @@
+/**
+ * The node-postgres connection under a transaction.  An ORM hides what happens on it: its statements, the server's
+ * warnings, whether COMMIT committed, and silence.
+ */
+
+import type { EventEmitter } from 'node:events';
+import type { Pool, PoolClient } from 'pg';
+import type { Logger } from './faults.js';
+import { Watchdog } from './watchdog.js';
+
+/** One use of a client, until its release. */
+export class Checkout {
+  /** Stands in for the pool's client, so that a reference to it is of no use to whoever borrows that next. */
+  readonly client: PoolClient;
+  readonly watchdog: Watchdog;
+  /** Sees each statement before it is sent, and throws to refuse it. */
+  admit: ((text: string) => void) | undefined;
+  /** Is told when the server has left the transaction, before the next statement is sent. */
+  onIdle: (() => void) | undefined;
+
+  /** The tag of the last statement that completed.  A COMMIT that rolls back has the tag ROLLBACK. */
+  lastCommand = '';
+  commits = 0;
+  /** Whether a wait for the standby was cancelled, which the server reports by a mere warning. */
+  missedStandby = false;
+  /** The first error that the client has emitted: why its session ended. */
+  lostBy: unknown;
+  reusable = true;
+  released = false;
+
+  readonly #pooled: PoolClient;
+  #inTransaction = true;
+
+  constructor(pool: Pool, pooled: PoolClient, logger: Logger) {
+    this.#pooled = pooled;
+    this.client = withMembers(pooled, {
+      query: (...parameters: unknown[]) => this.#query(parameters),
+      release: (error?: Error | boolean) => { this.release(error); },
+    });
+    this.watchdog = new Watchdog(pool, pooled, () => {
+      logger.warn('idem: the database is silent; closing the connection');
+      this.close();
+    });
+    this.#listen('prependListener');   // before the client, which would send its next statement
+  }
+
+  release(error?: Error | boolean): void {
+    if (!this.released) {
+      this.released = true;
+      this.watchdog.stop();
+      this.#listen('off');
+      this.#pooled.release(error || !this.reusable || this.#inTransaction);   // true closes the connection
+    }
+  }
+
+  /** Makes the pending statement, and all later ones, fail at once. */
+  close(): void {
+    if (!this.released) {
+      this.reusable = false;
+      this.#pooled.connection.stream.destroy();
+    }
+  }
+
+  #query(parameters: unknown[]): unknown {
+    const [statement] = parameters as [string | { text?: string; submit?: unknown }];
+    try {
+      this.admit?.(typeof statement === 'string' ? statement : statement.text ?? '');
+    } catch (error) {
+      const callback = parameters.at(-1);
+      if (typeof callback === 'function') {
+        process.nextTick(callback, error);
+        return undefined;
+      }
+      if (typeof statement === 'object' && statement.submit) {   // a cursor or a stream, which is no promise
+        throw error;
+      }
+      return Promise.reject(error as Error);
+    }
+    return (this.#pooled.query as (...parameters: unknown[]) => unknown)(...parameters);
+  }
+
+  #listen(method: 'prependListener' | 'off'): void {
+    (this.#pooled as EventEmitter)[method]('error', this.#onError);
+    this.#pooled.connection[method]('notice', this.#onNotice);
+    this.#pooled.connection[method]('commandComplete', this.#onCommand);
+    this.#pooled.connection[method]('readyForQuery', this.#onReady);
+  }
+
+  readonly #onError = (error: unknown): void => {
+    this.lostBy ??= error;
+  };
+
+  readonly #onNotice = ({ routine }: { routine?: string }): void => {
+    this.missedStandby ||= routine === 'SyncRepWaitForLSN';
+  };
+
+  readonly #onCommand = ({ text }: { text: string }): void => {
+    this.lastCommand = text;
+    this.commits += text === 'COMMIT' ? 1 : 0;
+  };
+
+  readonly #onReady = ({ status }: { status: string }): void => {
+    this.#inTransaction = status !== 'I';
+    this.watchdog.answered();
+    if (!this.#inTransaction) {
+      this.onIdle?.();
+    }
+  };
+}
+
+/** The target, but with these members in place of its own. */
+function withMembers<Target extends object>(target: Target, members: object): Target {
+  const owner = (name: string | symbol): object => Object.hasOwn(members, name) ? members : target;
+  return new Proxy(target, {
+    get: (_, name): unknown => Reflect.get(owner(name), name),
+    set: (_, name, value) => Reflect.set(owner(name), name, value),
+  });
+}

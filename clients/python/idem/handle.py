@@ -1,0 +1,45 @@
+"""The psycopg connection that a callback gets.  It works only within the callback's transaction."""
+
+from functools import cache
+from typing import Any
+
+from .drivers import is_idle
+from .faults import CommitRefused, Misuse
+from .transaction import ENDED, Transaction
+
+
+def handle_for(connection: Any, transaction: Transaction) -> Any:
+    """A second object with the connection's state.  Unlike a proxy, it is also the connection of its cursors."""
+    handle: Any = object.__new__(guarded(connection.__class__))
+    handle.__dict__ = connection.__dict__
+    handle._idem_transaction = transaction
+    return handle
+
+
+@cache
+def guarded(connection_class: Any) -> type:
+    class Connection(connection_class):     # type: ignore[misc]
+        __slots__ = ('_idem_transaction',)
+        _idem_transaction: Transaction
+
+        @property
+        def lock(self) -> Any:
+            """psycopg takes it for every statement."""
+            if not self._idem_transaction.in_callback:
+                self._idem_transaction.refuse(Misuse(
+                    'a connection was used after its callback had ended: await every statement, and keep no connection'))
+            if is_idle(self):
+                raise RuntimeError(ENDED)
+            return self.__dict__['lock']
+
+        def execute(self, query: object, *arguments: object, **options: object) -> Any:
+            self._idem_transaction.admit(query)
+            return super().execute(query, *arguments, **options)
+
+        def commit(self) -> None:
+            self._idem_transaction.refuse(CommitRefused())
+
+        def __del__(self) -> None:
+            """The connection lives on."""
+
+    return Connection

@@ -1,0 +1,191 @@
+"""The package's transactions in a SQLAlchemy session, which may be a request's own, and have been used before."""
+
+import json
+import sys
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, ExitStack, asynccontextmanager, contextmanager
+from typing import Any
+
+from psycopg.types.json import Jsonb
+from sqlalchemy import Connection, event, exc, text
+from sqlalchemy.orm import Session, SessionTransactionOrigin
+
+from . import drivers, session_pool
+from .faults import Misuse
+from .link import Link
+from .runtime import ASYNCIO, Runtime, WrongKind
+from .transaction import ENDED, Transaction
+
+IN_USE = 'idem.in_use'      # in session.info
+
+
+class SessionLink(Link):
+    """It works on the synchronous session, also behind an AsyncSession."""
+
+    def __init__(self, runtime: Runtime, session: Any, strict: bool) -> None:
+        super().__init__(runtime, None)
+        self.given = session
+        self.session = sync_session_of(runtime, session)
+        self.strict = strict
+        self.connection: Any = None
+        self.held = ExitStack()
+        self.executing = False
+
+    def begin(self, transaction: Transaction) -> AbstractAsyncContextManager[None]:
+        return self.enter(self.session_transaction(transaction))
+
+    def has_own_begin(self) -> bool:
+        return bool(self.session.dispatch.after_begin or self.connection.dispatch.begin)
+
+    def autocommit(self) -> AbstractAsyncContextManager[None]:
+        return self.enter(self.driver_autocommit())
+
+    async def query(self, sql: str, values: dict[str, object]) -> list[Any]:
+        rows: list[Any] = await self.run(self.send, sql, values)
+        return rows
+
+    def handle(self, transaction: Transaction) -> Any:
+        return self.given
+
+    async def flush(self) -> None:
+        await self.run(self.session.flush)
+
+    async def discard(self) -> None:
+        if self.connection is not None and not self.connection.closed:
+            await self.run(self.connection.invalidate)
+
+    async def release(self) -> None:
+        await self.run(self.held.close)
+
+    def is_waiting(self) -> bool:
+        return self.executing
+
+    def send(self, sql: str, values: dict[str, object]) -> list[Any]:
+        if IN_USE in self.session.info:
+            with self.session.no_autoflush:     # not before the claim has decided that the request runs
+                return execute(self.session, sql, values)
+        with self.connection.begin():           # in autocommit
+            return execute(self.connection, sql, values)
+
+    @contextmanager
+    def session_transaction(self, transaction: Transaction) -> Iterator[None]:
+        session, earlier = self.session, self.session.get_transaction()
+        is_explicit = earlier and earlier.origin is not SessionTransactionOrigin.AUTOBEGIN
+        if is_explicit or session.in_nested_transaction() or IN_USE in session.info:
+            raise Misuse('idem has to commit, but a transaction is already open: call it outside session.begin()')
+        transaction.strict |= self.strict
+        with ExitStack() as stack:
+            stack.enter_context(self.in_use())
+            with earlier or session.begin():    # within it, a callback can't roll back and go on
+                self.connect()
+                self.guard(transaction, stack)
+                transaction.began_earlier = earlier is not None
+                transaction.earlier_changes = bool(session.new or session.dirty or session.deleted)
+                yield
+                self.executing = True
+        if self.connection.in_transaction():
+            raise Misuse("idem has to commit, but the session has joined its connection's transaction")
+
+    @contextmanager
+    def in_use(self) -> Iterator[None]:
+        self.session.info[IN_USE] = True
+        try:
+            yield
+        finally:
+            del self.session.info[IN_USE]
+            self.executing = False
+            if left_open := self.session.get_transaction():     # by an after_commit listener that has failed
+                left_open.close()
+
+    def connect(self) -> None:
+        self.held.close()
+        if isinstance(self.session.bind, Connection):
+            self.connection = self.session.connection()
+        else:
+            with session_pool.connecting():
+                self.connection = self.session.connection()
+            self.held.enter_context(close_deferred(self.connection))
+        pooled = self.connection.connection
+        if pooled.dbapi_connection.autocommit:
+            raise Misuse('idem needs transactions: give it an engine without isolation_level="AUTOCOMMIT"')
+        self.driver, self.pool = pooled.driver_connection, self.connection.engine.pool
+        session_pool.watch(self.pool)
+
+    def guard(self, transaction: Transaction, listeners: ExitStack) -> None:
+        def refuse_commit(session: Session) -> None:
+            if not transaction.committing and not session.in_nested_transaction():
+                transaction.refuse(Misuse('a callback must not commit: call session.flush() instead'))
+
+        def refuse_other_bind(session: Session, _: object, connection: Connection) -> None:
+            if connection is not self.connection:
+                transaction.refuse(
+                    Misuse("the session used a second connection, outside idem's transaction: remove its binds"))
+
+        def before_statement(connection: Connection, cursor: object, statement: str, *_: object) -> None:
+            transaction.admit(statement)
+            if transaction.in_callback and drivers.is_idle(self.driver):
+                raise RuntimeError(ENDED)
+            self.executing = True
+
+        def after_statement(*_: object) -> None:
+            self.executing = transaction.committing
+
+        for listener in ((self.session, 'before_commit', refuse_commit),
+                         (self.session, 'after_begin', refuse_other_bind),
+                         (self.connection, 'before_cursor_execute', before_statement),
+                         (self.connection, 'after_cursor_execute', after_statement)):
+            event.listen(*listener)
+            listeners.callback(event.remove, *listener)
+
+    @contextmanager
+    def driver_autocommit(self) -> Iterator[None]:
+        dbapi = self.connection.connection.dbapi_connection
+        dbapi.autocommit = True
+        try:
+            yield
+        finally:
+            if not self.connection.invalidated:
+                dbapi.autocommit = False
+
+    async def run(self, function: Callable[..., Any], *arguments: object) -> Any:
+        if self.runtime is ASYNCIO:
+            return await self.given.run_sync(lambda _: function(*arguments))
+        return function(*arguments)
+
+    @asynccontextmanager
+    async def enter(self, manager: AbstractContextManager[None]) -> AsyncIterator[None]:
+        await self.run(manager.__enter__)
+        try:
+            yield
+        except BaseException:
+            await self.run(manager.__exit__, *sys.exc_info())
+            raise
+        await self.run(manager.__exit__, None, None, None)
+
+
+@contextmanager
+def close_deferred(connection: Any) -> Iterator[None]:
+    """A session gives its connection back with the commit.  We still need it for COMMIT's warnings and idem_confirm."""
+    connection.close = lambda: None
+    try:
+        yield
+    finally:
+        del connection.close
+        connection.close()
+
+
+def sync_session_of(runtime: Runtime, session: Any) -> Session:
+    sync_session = getattr(session, 'sync_session', None) if runtime is ASYNCIO else session
+    if not isinstance(sync_session, Session):
+        raise WrongKind(f'idem needs a Session, and idem.aio an AsyncSession, not a {type(session).__name__}')
+    return sync_session
+
+
+def execute(target: Session | Connection, sql: str, values: dict[str, object]) -> list[Any]:
+    plain = {name: json.dumps(value.obj) if isinstance(value, Jsonb) else value for name, value in values.items()}
+    try:
+        result: Any = target.execute(text(sql), plain)
+    except exc.StatementError as error:
+        error.hide_parameters = True    # its message would quote a body
+        raise
+    return list(result) if result.returns_rows else []

@@ -1,0 +1,54 @@
+"""Notices a callback that takes a second connection from SQLAlchemy's pool, and so works beside its transaction."""
+
+import logging
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
+
+from sqlalchemy import exc
+
+from .faults import Misuse, Unavailable
+from .transaction import enclosing
+
+log = logging.getLogger('idem')
+
+SECOND_CONNECTION = ("a callback took a second connection from the pool, and so works outside idem's transaction: "
+                     'use the session that the callback is given, or another engine for a separate transaction')
+
+
+class WatchedConnect:
+    """Replaces a pool's connect, since the pool's events come only after a wait that may never end."""
+
+    def __init__(self, pool: Any) -> None:
+        self.pool = pool
+        self.connect = pool.connect
+        self.warned = False
+
+    def __call__(self) -> Any:
+        transaction = enclosing.get()
+        if transaction and transaction.running and transaction.link.pool is self.pool:
+            if transaction.strict:
+                transaction.refuse(Misuse(SECOND_CONNECTION))
+            if not self.warned:
+                self.warned = True
+                log.warning('%s. strict=True refuses this', SECOND_CONNECTION)
+        return self.connect()
+
+
+def watch(pool: Any) -> None:
+    if not isinstance(pool.connect, WatchedConnect):
+        pool.connect = WatchedConnect(pool)
+
+
+@contextmanager
+def connecting() -> Iterator[None]:
+    """Around the package's own request for a connection, which may be nested in a callback."""
+    outer = enclosing.set(None)
+    try:
+        yield
+    except (TypeError, ValueError, exc.ProgrammingError, exc.InvalidRequestError):      # a wrong option or session
+        raise
+    except Exception as error:      # each driver has classes of its own
+        raise Unavailable(f'could not connect: {error}') from error
+    finally:
+        enclosing.reset(outer)

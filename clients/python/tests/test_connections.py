@@ -1,0 +1,151 @@
+"""The psycopg connection that a callback gets, from a pool or from Django."""
+
+import asyncio
+from contextlib import nullcontext, suppress
+from functools import cache
+from unittest.mock import Mock, patch
+
+import idem
+import psycopg
+from stacks import Django
+from test_package import ASYNC_DATABASE, CREATED, DATABASE, MESSAGE, Case, nothing, payment, sql
+
+WRITE = "INSERT INTO effect VALUES (gen_random_uuid(), 'work', '')"
+
+
+@cache
+def django():
+    return Django(pool={'min_size': 2, 'max_size': 2, 'timeout': 60})
+
+
+class Handles(Case):
+    def databases(self):
+        """Each on a connection that stays open."""
+        stack = django()
+        self.addCleanup(stack.connection.close)
+        stack.connection.ensure_connection()
+        kept = self.enterContext(psycopg.connect(autocommit=True))
+        return [idem.Database(lambda: nullcontext(kept)), stack.database,
+                idem.Database(lambda: nullcontext(stack.connection.connection), stack.transaction.atomic)]
+
+    def test_it_is_a_connection_that_refuses_statements_afterwards(self):
+        def work(db, _):
+            self.assertIsInstance(db, psycopg.Connection)
+            with db.transaction():
+                kept.extend([db, db.execute('SELECT 1')])
+            return CREATED
+
+        for number, database in enumerate(self.databases()):
+            kept = []
+            idem.once(database, 'o', 'p', number, None, work)
+            for late in kept:
+                self.assertRaisesRegex(RuntimeError, 'after its callback had ended', late.execute, WRITE)
+        self.assertEqual(sql('TABLE effect'), [])
+
+    def test_statement_that_is_not_awaited_fails_the_transaction(self):
+        async def effect(db, _):
+            tasks.append(asyncio.create_task(db.execute(WRITE)))
+
+        async def handle():
+            try:
+                await idem.aio.Inbox('c', ASYNC_DATABASE, effect).handle(MESSAGE)
+            finally:
+                await asyncio.gather(*tasks, return_exceptions=True)
+
+        tasks = []
+        self.assertRaisesRegex(RuntimeError, 'await every statement', asyncio.run, handle())
+        self.assert_nothing_stored()
+
+    def test_commit_is_refused_even_if_the_callback_goes_on(self):
+        def work(db, _):
+            db.execute(WRITE)
+            with suppress(psycopg.ProgrammingError):
+                db.commit()
+            return CREATED
+
+        for database in self.databases():
+            self.assertRaisesRegex(RuntimeError, 'must not commit', idem.once, database, 'o', 'p', 'k', None, work)
+            self.assertRaisesRegex(RuntimeError, 'must not commit', idem.Inbox('c', database, work).handle, MESSAGE)
+        self.assert_nothing_stored()
+
+    def test_commit_that_cannot_be_refused_is_not_repeated(self):
+        def work(db, _):
+            db.execute(f'{WRITE}; COMMIT')
+            return CREATED
+
+        for number, database in enumerate(self.databases()):
+            self.assertRaisesRegex(RuntimeError, 'ran COMMIT', idem.once, database, 'o', 'p', number, None, work)
+            sql(f"SELECT idem.test_end_lease('p', '{number}')")
+            self.assertEqual(idem.once(database, 'o', 'p', number, None, work).code, 'operation_uncertain')
+        self.assertEqual(sql('SELECT count(*) FROM effect'), [(3,)])
+
+    def test_rollback_is_a_failed_attempt(self):
+        def effect(db, _):
+            db.rollback()
+            db.execute(WRITE)
+
+        for number, database in enumerate(self.databases()):
+            idem.Inbox(f'c{number}', database, effect, max_attempts=1).handle(MESSAGE)
+        self.assertEqual(sql('SELECT count(*), (SELECT count(*) FROM effect) FROM idem.dead_letter'), [(3, 0)])
+
+    def test_refusal_keeps_the_connection(self):
+        def refuse(db, _):
+            backends.append(db.info.backend_pid)
+            raise LookupError
+
+        for database in self.databases():
+            backends = []
+            for _ in range(2):
+                self.assertRaises(LookupError, idem.once, database, 'o', 'p', 'k', None, refuse)
+            self.assertEqual(len(set(backends)), 1)
+
+
+class DjangoAdapter(Case):
+    def setUp(self):
+        super().setUp()
+        self.stack = django()
+        self.addCleanup(self.stack.connection.close)
+
+    def assert_pool_is_full(self):
+        self.stack.connection.close()
+        self.assertEqual(self.stack.connection.pool.get_stats()['pool_available'], 2)
+
+    def test_recovery_gives_its_second_connection_back(self):
+        for key in 'a', 'b', 'c':
+            self.assertRaises(KeyError, payment(database=DATABASE, settle=Mock(side_effect=KeyError)).run, 1, key, None)
+            sql(f"SELECT idem.test_end_lease('1', '{key}')")
+        call = payment(database=self.stack.database, unknown=Mock(side_effect=[KeyError, None, None]))
+        self.assertRaises(ExceptionGroup, call.recover)
+        self.assertEqual(sql("SELECT count(*) FROM idem.idempotency WHERE state = 'UNKNOWN'"), [(2,)])
+        self.assert_pool_is_full()
+
+    def test_so_does_the_watchdog(self):
+        def effect(db, _):
+            db.execute('SELECT pg_advisory_xact_lock(1)')
+
+        def give_back(connection):
+            put(connection)
+            if not other.closed:
+                other.close()
+
+        self.stack.connection.ensure_connection()
+        pool = self.stack.connection.pool
+        put = pool.putconn
+        with psycopg.connect() as other, patch('idem.watchdog.PERIOD', 1), patch.object(pool, 'putconn', give_back):
+            other.execute("SELECT pg_advisory_xact_lock(1), set_config('idle_in_transaction_session_timeout', '30s', true)")
+            idem.Inbox('c', self.stack.database, effect).handle(MESSAGE)
+            self.assertTrue(other.closed, 'the watchdog has given a connection back during the wait')
+
+    def test_hook_that_fails_after_the_commit(self):
+        def effect(db, _):
+            self.stack.write(db, 'effect', '')
+            self.stack.transaction.on_commit(lambda: int('no number'))
+
+        with self.assertLogs('idem', 'ERROR'):
+            idem.Inbox('c', self.stack.database, effect).handle(MESSAGE)
+        self.assertEqual(sql('SELECT count(*), (SELECT count(*) FROM idem.dead_letter) FROM effect'), [(1, 0)])
+
+    def test_atomic_block_is_refused(self):
+        with self.stack.transaction.atomic():
+            self.assertRaisesRegex(RuntimeError, 'non_atomic_requests',
+                                   idem.once, self.stack.database, 'o', 'p', 'k', None, nothing)
