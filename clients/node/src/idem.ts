@@ -43,7 +43,9 @@ interface IdemOptions {
   strict?: boolean;
 }
 
-export function createIdem<Tx>(database: Database<Tx>, { logger = console, strict = false }: IdemOptions = {}): Idem<Tx> {
+export function createIdem<Tx>(
+  database: Database<Tx>, { logger = console, strict = false }: IdemOptions = {},
+): Idem<Tx> {
   const transactions = new Transactions(database, new Policy(logger, strict));
   return {
     async once(operation, principal, key, body, work, options = {}) {

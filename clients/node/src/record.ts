@@ -100,7 +100,7 @@ export async function once<Tx>(transactions: Transactions<Tx>, request: Request,
 /** An undefined body is most often a missing parser, with which all requests look alike. */
 export function requireBody({ body, requestHash }: Request, policy: Policy): void {
   if (body === undefined && !requestHash) {
-    policy.objectTo(`the request's body is undefined, so a reused key goes unnoticed: ${RAW_BODY}, or pass null for none`);
+    policy.objectTo(`the body is undefined, so a reused key goes unnoticed: ${RAW_BODY}, or pass null for none`);
   }
 }
 

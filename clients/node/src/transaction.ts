@@ -227,8 +227,8 @@ function identified(strings: readonly string[]): TemplateStringsArray {
 
 function ofServer(error: unknown): unknown {
   const state = sqlstateOf(error);
-  const isTransient = [CONTENTION, ENVIRONMENT, TIMEOUT, STALE_STATEMENT].some((states) => states.test(state));
-  return isTransient && !(error instanceof Unavailable) ? new Unavailable(`SQLSTATE ${state}`, { cause: error }) : error;
+  const mayPass = [CONTENTION, ENVIRONMENT, TIMEOUT, STALE_STATEMENT].some((states) => states.test(state));
+  return mayPass && !(error instanceof Unavailable) ? new Unavailable(`SQLSTATE ${state}`, { cause: error }) : error;
 }
 
 /** What to throw for an error of connecting, BEGIN or COMMIT. */

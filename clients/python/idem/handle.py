@@ -27,7 +27,7 @@ def guarded(connection_class: Any) -> type:
             """psycopg takes it for every statement."""
             if not self._idem_transaction.in_callback:
                 self._idem_transaction.refuse(Misuse(
-                    'a connection was used after its callback had ended: await every statement, and keep no connection'))
+                    'a connection was used after its callback had ended: await every statement'))
             if is_idle(self):
                 raise RuntimeError(ENDED)
             return self.__dict__['lock']

@@ -63,7 +63,8 @@ class Listings(Case):
             return client.post('/orders', content=body, headers=headers).status_code
 
         sql(ORDERS)
-        sql("DROP TABLE IF EXISTS customer; CREATE TABLE customer AS SELECT 42 AS customer_id, 'token-of-asha' AS token")
+        sql('DROP TABLE IF EXISTS customer')
+        sql("CREATE TABLE customer AS SELECT 42 AS customer_id, 'token-of-asha' AS token")
         with TestClient(runpy.run_path(str(ROOT / 'examples/fastapi/service.py'))['app']) as client:
             self.assertEqual([post('a', '[1.10]'), post('a', '[1.1]'), post('b', ''), post('c', '[')],
                              [201, 201, 400, 400])

@@ -95,7 +95,8 @@ final class Transaction {
         if (xid != null) {
             return database.jdbc().query(sql, mapper, values);
         }
-        return database.jdbc().query("SELECT statement.*, " + IDENTITY + " FROM (" + sql + ") AS statement", (row, n) -> {
+        String identified = "SELECT statement.*, " + IDENTITY + " FROM (" + sql + ") AS statement";
+        return database.jdbc().query(identified, (row, n) -> {
             xid = row.getString("xid");
             pid = row.getInt("pid");    // behind a pooler, the driver does not know it
             return mapper.mapRow(row, n);

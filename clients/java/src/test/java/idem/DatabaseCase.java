@@ -27,7 +27,7 @@ abstract class DatabaseCase {
     static JdbcTemplate jdbc;
 
     @BeforeAll
-    static void start() {
+    static synchronized void start() {
         assumeTrue("on".equals(System.getenv("IDEM_JAVA_TESTS")));
         if (spring == null) {
             spring = SpringApplication.run(Service.class);
