@@ -14,7 +14,7 @@ use Idem::Shop qw(library);
 my $libraries = library('java') // die 'no Java libraries';
 my $node = Idem::Cluster->start_new('main', conf => "listen_addresses = '127.0.0.1'\nfsync = off\n");
 $node->safe_psql('postgres', slurp_file('test/conformance/schema.sql'));
-$node->value(q{SELECT idem.grant_rights('operator', 'service'); ALTER TABLE effect OWNER TO service;
+$node->value(q{SELECT idem.grant_rights('operator', 'service'); ALTER TABLE effect OWNER TO service; GRANT CREATE ON SCHEMA public TO service;
 	GRANT SELECT ON idem.idempotency, idem.outbox TO service});
 
 local @ENV{qw(IDEM_JAVA_TESTS PGHOST PGPORT PGDATABASE PGUSER)} = ('on', '127.0.0.1', $node->port, 'postgres', 'service');

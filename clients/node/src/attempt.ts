@@ -158,8 +158,9 @@ export class Attempts<Tx, Context, Result> {
   finish(attempt: Attempt<Context>, answer: Answer<Result>): Promise<Response | undefined> {
     return this.retrying(attempt, answer, async () => {
       try {
-        return await this.transactions.run((tx) =>
-          'result' in answer ? this.#settle(tx, attempt, answer.result) : this.#leaveOpen(tx, attempt, answer.reason));
+        return await ('result' in answer
+          ? this.#settle(attempt, answer.result)
+          : this.transactions.run((tx) => this.#leaveOpen(tx, attempt, answer.reason)));
       } catch (error) {
         if (!['ID001', 'ID002'].includes(sqlstateOf(error))) {
           throw error;
@@ -202,11 +203,13 @@ export class Attempts<Tx, Context, Result> {
       `idem: ${this.operation} ${resourceId}: ${cause}; the call had a definite result, which may be lost`);
   }
 
-  async #settle(tx: Transaction<Tx>, attempt: Attempt<Context>, result: Result): Promise<Response> {
-    const response = checked(await this.options.respond(attempt, result));
-    const stored = await complete(tx.sql, ownerOf(attempt), response);   // first: it fences stale attempts
-    await tx.call(this.options.settle, attempt, result);
-    return stored;
+  async #settle(attempt: Attempt<Context>, result: Result): Promise<Response> {
+    const response = checked(await this.options.respond(attempt, result));   // it may read through the pool
+    return this.transactions.run(async (tx) => {
+      const stored = await complete(tx.sql, ownerOf(attempt), response);   // first: it fences stale attempts
+      await tx.call(this.options.settle, attempt, result);
+      return stored;
+    });
   }
 
   async #leaveOpen(tx: Transaction<Tx>, attempt: Attempt<Context>, reason: string): Promise<Response> {

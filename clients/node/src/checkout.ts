@@ -10,8 +10,6 @@ import { Watchdog } from './watchdog.js';
 
 /** One use of a client, until its release. */
 export class Checkout {
-  /** Stands in for the pool's client, so that a reference to it is of no use to whoever borrows that next. */
-  readonly client: PoolClient;
   readonly watchdog: Watchdog;
   /** Sees each statement before it is sent, and throws to refuse it. */
   admit: ((text: string) => void) | undefined;
@@ -29,14 +27,18 @@ export class Checkout {
   released = false;
 
   readonly #pooled: PoolClient;
+  readonly #own: Pick<PoolClient, 'query' | 'release'>;
+  readonly #guarded: object;
   #inTransaction = true;
 
   constructor(pool: Pool, pooled: PoolClient, logger: Logger) {
     this.#pooled = pooled;
-    this.client = withMembers(pooled, {
+    this.#own = { query: Reflect.get(pooled, 'query'), release: Reflect.get(pooled, 'release') };
+    this.#guarded = {
       query: (...parameters: unknown[]) => this.#query(parameters),
       release: (error?: Error | boolean) => { this.release(error); },
-    });
+    };
+    Object.assign(pooled, this.#guarded);
     this.watchdog = new Watchdog(pool, pooled, () => {
       logger.warn('idem: the database is silent; closing the connection');
       this.close();
@@ -44,11 +46,25 @@ export class Checkout {
     this.#listen('prependListener');   // before the client, which would send its next statement
   }
 
+  /**
+   * The handle, such that it is of no use once the client is back in the pool.  Prisma, Kysely and TypeORM see to that
+   * themselves, but node-postgres and Drizzle would send a late statement in another request's transaction.
+   */
+  confine<Tx>(handle: Tx): Tx {
+    const client = withMembers(this.#pooled, { ...this.#guarded });
+    const { session } = (handle ?? {}) as { session?: { client?: unknown } };
+    if (session?.client === this.#pooled) {
+      session.client = client;
+    }
+    return handle === this.#pooled ? client as Tx : handle;
+  }
+
   release(error?: Error | boolean): void {
     if (!this.released) {
       this.released = true;
       this.watchdog.stop();
       this.#listen('off');
+      Object.assign(this.#pooled, this.#own);
       this.#pooled.release(error || !this.reusable || this.#inTransaction);   // true closes the connection
     }
   }
@@ -76,7 +92,7 @@ export class Checkout {
       }
       return Promise.reject(error as Error);
     }
-    return (this.#pooled.query as (...parameters: unknown[]) => unknown)(...parameters);
+    return Reflect.apply(this.#own.query, this.#pooled, parameters);
   }
 
   #listen(method: 'prependListener' | 'off'): void {

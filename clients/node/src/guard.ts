@@ -70,7 +70,7 @@ export class Guard {
     }
     const [, command] = BEGIN_OR_COMMIT.exec(text) ?? [];
     if (command && (this.active || isOfCallback)) {
-      this.#refuse(new Misuse(`a callback ran ${command.toUpperCase()}, but idem does that: use a savepoint`));
+      this.#refuse(new Misuse(`a callback ran ${command.toUpperCase()}: leave that to idem, or use a savepoint`));
     }
     if (command) {
       if (this.misuse) {

@@ -60,8 +60,9 @@ export class Transactions<Tx> {
           return connect();
         }
         if (!tx) {
-          checkout = new Checkout(pool, await connect(), this.logger);
-          return checkout.client;
+          const client = await connect();
+          checkout = new Checkout(pool, client, this.logger);
+          return client;
         }
         if (tx.running) {
           tx.guard.objectTo(SECOND_CONNECTION);
@@ -70,10 +71,11 @@ export class Transactions<Tx> {
       },
     };
     try {
-      const result = await scopes.run(scope, () => this.#database.transaction(async (handle) => {
+      const result = await scopes.run(scope, () => this.#database.transaction(async (given) => {
         if (!checkout) {
           throw new Misuse("the transaction is nested in another, or its connection is not from the Database's pool");
         }
+        const handle = checkout.confine(given);
         tx = new Transaction(handle, this.sqlIn(handle), checkout, scope, new Guard(checkout, policy));
         this.#open.add(handle);
         try {

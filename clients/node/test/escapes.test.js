@@ -27,8 +27,6 @@ for (const [name, open] of Object.entries(stacks)) {
         await assert.rejects(strict.inbox('c', callback).handle(record), /second connection/);
       }
       assert.deepEqual(await counts(), NONE);
-      await assert.rejects(payment(strict, { respond: () => service(stack) }).run(1, 'k', null),
-        ({ cause }) => /second connection/.test(cause.message));
     });
 
     it('logs it once otherwise', async () => {
@@ -38,12 +36,12 @@ for (const [name, open] of Object.entries(stacks)) {
       assert.match(logged.join('\n'), /^idem: a callback took a second connection.*strict refuses this$/);
     });
 
-    it('allows another pool, a nested call, and the pool in send', async () => {
+    it('allows another pool, a nested call, and the pool in send and respond', async () => {
       const idem = createIdem(roomy.database, { logger, strict: true });
       await idem.once('order', 1, 'a', null, () => service(stack));
       await idem.once('order', 1, 'b', null, () => idem.once('order', 1, 'c', null, created));
-      assert.equal((await payment(idem, { send: () => service(roomy) }).run(1, 'd', null)).status, 201);
-      assert.deepEqual([await value('SELECT count(*) FROM effect'), logged], ['2', []]);
+      assert.equal((await payment(strict, { send: () => service(stack), respond: () => service(stack) }).run(1, 'd', null)).status, 201);
+      assert.deepEqual([await value('SELECT count(*) FROM effect'), logged], ['3', []]);
     });
 
     it('runs no statement of a finished callback in the next transaction', async () => {
@@ -141,6 +139,16 @@ suite('any adapter', () => {
     const effect = (tx) => tx.query('SELECT; ROLLBACK; BEGIN').then(() => write(tx));
     await strict.inbox('c', effect, { maxAttempts: 1 }).handle(record);
     assert.deepEqual([await counts(), await value('SELECT state FROM idem.dead_letter')], [NONE, 'dead']);
+  });
+
+  it('lets Kysely set a connection up once', async () => {
+    const { Kysely, PostgresDialect } = await import('kysely');
+    let setUps = 0;
+    const db = new Kysely({ dialect: new PostgresDialect({ pool, onCreateConnection: () => { setUps += 1; } }) });
+    const idem = createIdem({ ...(await stacks.kysely(pool)).database, transaction: (body) => db.transaction().execute(body) });
+    await db.selectFrom('effect').execute();
+    for (const key of ['a', 'b']) await idem.once('order', 1, key, null, created);
+    assert.equal(setUps, 1);
   });
 
   it('notices an undefined body', async () => {

@@ -4,7 +4,7 @@ import logging
 import random
 import re
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
 from copy import copy
 from dataclasses import KW_ONLY, dataclass, field
@@ -17,7 +17,7 @@ from .faults import Fault, Misuse, fault_of, name_of, sqlstate_of
 from .link import AnySession, BaseDatabase, Link, borrow, database_of
 from .record import MARK_UNKNOWN, OWNER, Id, Mode, Request, claim, complete
 from .response import TRY_AGAIN, Response, response_of
-from .runtime import ASYNCIO, BLOCKING, Runtime, run_blocking
+from .runtime import ASYNCIO, BLOCKING, Runtime, Value, run_blocking
 from .transaction import Transaction, query_alone, transact
 
 log = logging.getLogger('idem')
@@ -113,6 +113,9 @@ class CallFlow(Generic[Result]):
         object.__setattr__(call, 'database', database_of(self._runtime, database or self.database)._current())
         return call
 
+    async def _shielded(self, flow: Coroutine[Any, Any, Value]) -> Value:
+        return await self._runtime.shielded(flow, wait=self._database._belongs_to_caller())
+
     # A request
 
     async def _run(self, principal: Id, key: Id | None, body: bytes | None, context: Mapping[str, Any] | None,
@@ -196,6 +199,7 @@ class CallFlow(Generic[Result]):
             response = await BLOCKING.call(self.respond, attempt, answer.result)
             stored = await complete(transaction, response, **owner(attempt))    # first: it fences stale attempts
             transaction.adopt_changes()
+            await transaction.link.expire()     # what was loaded before the call is out of date
             await transaction.call(self.settle, attempt, answer.result)
             return stored
 
@@ -262,7 +266,7 @@ class CallFlow(Generic[Result]):
                         break
                     confirmed = stale.may_call and await self._confirm(link, stale.attempt)
                 if stale.may_call:
-                    await self._runtime.shielded(self._call_again(stale.attempt, confirmed, stale.deadline))
+                    await self._shielded(self._call_again(stale.attempt, confirmed, stale.deadline))
             except Exception as error:
                 errors.append(error)
                 if stale.attempt is None:
@@ -370,9 +374,10 @@ class AsyncCall(CallFlow[Result]):
                   database: BaseDatabase[Any] | AnySession | None = None) -> Response:
         """Handles one request, with at most one call.  database may be the request's own session.
 
-        If the caller is cancelled, it goes on in the background.
+        If the caller is cancelled, it goes on: in the background, or in a session before the cancellation arrives.
         """
-        return await ASYNCIO.shielded(self._on(database)._run(principal, key, request, context, request_hash))
+        call = self._on(database)
+        return await call._shielded(call._run(principal, key, request, context, request_hash))
 
     async def recover(self, limit: int = 100) -> None:
         """Resumes abandoned records."""

@@ -32,9 +32,13 @@ def guarded(connection_class: Any) -> type:
                 raise RuntimeError(ENDED)
             return self.__dict__['lock']
 
-        def execute(self, query: object, *arguments: object, **options: object) -> Any:
-            self._idem_transaction.admit(query)
-            return super().execute(query, *arguments, **options)
+        @property
+        def cursor_factory(self) -> type:
+            return guarded_cursor(self.__dict__['cursor_factory'])
+
+        @cursor_factory.setter
+        def cursor_factory(self, cursor_class: type) -> None:
+            self.__dict__['cursor_factory'] = cursor_class
 
         def commit(self) -> None:
             self._idem_transaction.refuse(CommitRefused())
@@ -43,3 +47,16 @@ def guarded(connection_class: Any) -> type:
             """The connection lives on."""
 
     return Connection
+
+
+@cache
+def guarded_cursor(cursor_class: Any) -> type:
+    class Cursor(cursor_class):     # type: ignore[misc]
+        __slots__ = ()
+
+        def execute(self, query: object, *arguments: object, **options: object) -> Any:
+            if transaction := getattr(self.connection, '_idem_transaction', None):
+                transaction.admit(query)
+            return super().execute(query, *arguments, **options)
+
+    return Cursor

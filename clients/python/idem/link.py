@@ -52,6 +52,9 @@ class Link(ABC):
     async def flush(self) -> None:      # noqa: B027
         """Sends the writes that an ORM has deferred."""
 
+    async def expire(self) -> None:     # noqa: B027
+        """Has an ORM load its objects again, as a new session would."""
+
     @abstractmethod
     async def discard(self) -> None:
         """Keeps the connection from being lent again."""
@@ -73,6 +76,10 @@ class BaseDatabase(ABC, Generic[Handle]):
     def _current(self) -> 'BaseDatabase[Handle]':
         """With the session of the current request in place of a scoped one, which other tasks would not share."""
         return self
+
+    def _belongs_to_caller(self) -> bool:
+        """Whether it is a session, which the caller will close."""
+        return False
 
     def _spare(self) -> 'BaseDatabase[Handle]':
         """For a second connection, which a single session can't give."""

@@ -11,7 +11,7 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from typing import Any, Protocol, TypeVar
 
 from .faults import Misuse
@@ -49,8 +49,8 @@ class Runtime(ABC):
         """Enters the manager where it gets a connection of its own, even from an ORM that has one per thread."""
 
     @abstractmethod
-    async def shielded(self, flow: Coroutine[Any, Any, Value]) -> Value:
-        """Runs the flow to its end, even if the caller is cancelled."""
+    async def shielded(self, flow: Coroutine[Any, Any, Value], wait: bool) -> Value:
+        """Runs the flow to its end, even if the caller is cancelled.  With wait, the caller learns of it then."""
 
     @abstractmethod
     def require_callbacks(self, **callbacks: Callable[..., object]) -> None: ...
@@ -94,7 +94,7 @@ class Blocking(Runtime):
             finally:
                 thread.submit(close_django_connections).result()
 
-    async def shielded(self, flow: Coroutine[Any, Any, Value]) -> Value:
+    async def shielded(self, flow: Coroutine[Any, Any, Value], wait: bool) -> Value:
         return await flow
 
     def require_callbacks(self, **callbacks: Callable[..., object]) -> None:
@@ -130,11 +130,16 @@ class Asyncio(Runtime):
     def aside(self, manager: AbstractAsyncContextManager[None]) -> AbstractAsyncContextManager[None]:
         return manager
 
-    async def shielded(self, flow: Coroutine[Any, Any, Value]) -> Value:
+    async def shielded(self, flow: Coroutine[Any, Any, Value], wait: bool) -> Value:
         task = asyncio.create_task(flow)
         self.tasks.add(task)
         task.add_done_callback(self.tasks.discard)
-        return await asyncio.shield(task)
+        try:
+            return await asyncio.shield(task)
+        finally:
+            while wait and not task.done():
+                with suppress(asyncio.CancelledError):      # anyio cancels again and again
+                    await asyncio.wait([task])
 
     def require_callbacks(self, **callbacks: Callable[..., object]) -> None:
         for name, callback in callbacks.items():

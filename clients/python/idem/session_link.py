@@ -23,6 +23,7 @@ from .runtime import ASYNCIO, Runtime, WrongKind
 from .transaction import ENDED, Transaction
 
 IN_USE = 'idem.in_use'      # in session.info
+OTHER_BIND = "the session used a second connection, outside idem's transaction"
 
 
 class SessionLink(Link):
@@ -56,6 +57,10 @@ class SessionLink(Link):
     async def flush(self) -> None:
         await self.run(self.session.flush)
 
+    async def expire(self) -> None:
+        await self.flush()
+        self.session.expire_all()
+
     async def discard(self) -> None:
         if self.connection is not None and not self.connection.closed:
             await self.run(self.connection.invalidate)
@@ -85,6 +90,8 @@ class SessionLink(Link):
             with earlier or session.begin():    # within it, a callback can't roll back and go on
                 self.connect()
                 self.guard(transaction, stack)
+                if earlier and any(held[0] is not self.connection for held in earlier._connections.values()):
+                    raise Misuse(f'{OTHER_BIND}: commit the session before you call idem')
                 transaction.began_earlier = earlier is not None
                 transaction.earlier_changes = bool(session.new or session.dirty or session.deleted)
                 yield
@@ -124,8 +131,7 @@ class SessionLink(Link):
 
         def refuse_other_bind(session: Session, _: object, connection: Connection) -> None:
             if connection is not self.connection:
-                transaction.refuse(
-                    Misuse("the session used a second connection, outside idem's transaction: remove its binds"))
+                transaction.refuse(Misuse(f'{OTHER_BIND}: remove its binds'))
 
         def before_statement(connection: Connection, cursor: object, statement: str, *_: object) -> None:
             transaction.admit(statement)

@@ -26,7 +26,7 @@ class WatchedConnect:
 
     def __call__(self) -> Any:
         transaction = enclosing.get()
-        if transaction and transaction.running and transaction.link.pool is self.pool:
+        if transaction and transaction.in_callback and transaction.link.pool is self.pool:
             if transaction.strict:
                 transaction.refuse(Misuse(SECOND_CONNECTION))
             if not self.warned:

@@ -51,6 +51,9 @@ class SessionDatabase(BaseDatabase[Handle]):
         session = self.sessions(bind=connection, join_transaction_mode='control_fully')
         return await stack.enter_async_context(self._runtime.enter(session))
 
+    def _belongs_to_caller(self) -> bool:
+        return is_session(self.sessions)
+
     def _current(self) -> Self:
         return replace(self, sessions=current(self.sessions))
 

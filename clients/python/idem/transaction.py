@@ -31,7 +31,7 @@ COMMIT = re.compile(r'\s*(COMMIT|END)\b', re.IGNORECASE)
 ENDED = 'a callback has ended the transaction, so this statement would run outside it'
 COMMITTED_EARLY = 'a callback ran COMMIT, so a part of its work is stored: remove it, or use a savepoint'
 
-# The transaction that has started the current code, which may outlive it in a task.
+# The transaction whose callback has started the current code, which may outlive it in a task.
 enclosing: ContextVar['Transaction | None'] = ContextVar('idem.enclosing', default=None)
 
 
@@ -48,7 +48,6 @@ class Transaction:
         self.began_earlier = False          # in a request's session
         self.earlier_changes = False        # they commit only with the callback that does the request
         self.dropped_changes = False
-        self.running = False
         self.called_back = False
         self.in_callback = False
         self.misuse: Misuse | None = None   # it fails the transaction, even if the callback catches it
@@ -58,11 +57,13 @@ class Transaction:
 
     async def run(self, body: Callable[['Transaction'], Awaitable[Value]]) -> Value:
         try:
-            return await self._run(body)
+            async with self.open():
+                return await body(self)
         except UnclaimedChanges:
             # A replay has to commit too, since it waits for the standby then.  So repeat it without them.
             self.xid, self.dropped_changes = None, True
-        return await self._run(body)
+        async with self.open():
+            return await body(self)
 
     @asynccontextmanager
     async def open(self) -> AsyncIterator[None]:
@@ -136,23 +137,16 @@ class Transaction:
         self.misuse = self.misuse or misuse
         raise misuse
 
-    async def _run(self, body: Callable[['Transaction'], Awaitable[Value]]) -> Value:
-        async with self.open():
-            outer, self.running = enclosing.set(self), True
-            try:
-                return await body(self)
-            finally:
-                self.running = False
-                enclosing.reset(outer)
-
     async def _call(self, callback: Callable[..., object], *arguments: object) -> Any:
         self.called_back = self.in_callback = True
+        outer = enclosing.set(self)
         try:
             result = await self.link.runtime.call(callback, self.link.handle(self), *arguments)
             await self.link.flush()
             return result
         finally:
             self.in_callback = False
+            enclosing.reset(outer)
 
     async def _has_committed_despite(self, error: Exception) -> bool:
         if not self.xid or self.link.is_lost():

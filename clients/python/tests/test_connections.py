@@ -3,6 +3,7 @@
 import asyncio
 from contextlib import nullcontext, suppress
 from functools import cache
+from itertools import product
 from unittest.mock import Mock, patch
 
 import idem
@@ -60,10 +61,11 @@ class Handles(Case):
         def work(db, _):
             db.execute(WRITE)
             with suppress(psycopg.ProgrammingError):
-                db.commit()
+                commit(db)
             return CREATED
 
-        for database in self.databases():
+        ways = [lambda db: db.commit(), lambda db: db.cursor().execute('END')]
+        for database, commit in product(self.databases(), ways):     # noqa: B007
             self.assertRaisesRegex(RuntimeError, 'must not commit', idem.once, database, 'o', 'p', 'k', None, work)
             self.assertRaisesRegex(RuntimeError, 'must not commit', idem.Inbox('c', database, work).handle, MESSAGE)
         self.assert_nothing_stored()

@@ -117,11 +117,52 @@ class OwnSession(CustomerCase):
             for _ in range(2):
                 customer = await session.get(Customer, 1)
                 self.assertEqual((await call.run(customer.id, 'k', None)).body, b'"0 connections"')
-                self.assertEqual(customer.credit, 100)      # a replay without changes has not expired it
                 await session.remove()
+            self.assertEqual(customer.credit, 100)      # a replay without changes has not expired it
             await engine.dispose()
 
         asyncio.run(pay())
+
+    def test_settle_sees_what_others_have_written_during_the_call(self):
+        def settle(session, *_):
+            session.get(Customer, 1, with_for_update=True).credit -= 10
+
+        call = payment(send=lambda *_: sql('UPDATE customer SET credit = 50') or 'yes', settle=settle)
+        with orm.Session(self.engine, expire_on_commit=False) as session:
+            customer = session.get(Customer, 1)
+            call.run(customer.id, 'k', None, database=session)
+        self.assertEqual(credit(), 40)
+
+    def test_cancelled_request_keeps_its_session_until_the_answer_is_stored(self):
+        async def pay():
+            async def send(*_):
+                request.cancel()
+                await asyncio.sleep(0)
+                request.cancel()
+                return 'yes'
+
+            async def handle():
+                try:
+                    async with async_sessionmaker(engine)() as session:
+                        await payment(idem.aio.Call, session, async_nothing, send=send).run(1, 'k', None)
+                finally:
+                    states.extend(sql('SELECT state FROM idem.idempotency'))
+
+            engine = create_async_engine('postgresql+asyncpg://')
+            request = asyncio.create_task(handle())
+            await asyncio.wait([request])
+            await engine.dispose()
+            return request.cancelled()
+
+        states = []
+        self.assertEqual((asyncio.run(pay()), states), (True, [('COMPLETED',)]))
+
+    def test_session_that_has_used_another_bind(self):
+        with orm.Session(self.engine, binds={Customer: self.new_engine()}) as session:
+            debit_and_flush(session)
+            self.assertRaisesRegex(RuntimeError, 'second connection', idem.once, session, 'o', 1, 'k', None, nothing)
+            session.commit()
+        self.assertEqual(credit(), 100)
 
     def test_flask(self):
         def work(*_):
@@ -180,8 +221,6 @@ class SecondConnection(CustomerCase):
             with orm.Session(self.engine) as session:
                 self.assertRaisesRegex(RuntimeError, 'second', idem.once, session, 'o', 1, 'k', None, callback)
         self.assert_nothing_stored()
-        call = payment(database=database, respond=self.service(self.engine))
-        self.assertRaisesRegex(RuntimeError, 'second connection', call.run, 1, 'k', None)
         self.assertEqual(credit(), 100)
 
     def test_also_in_asyncio(self):

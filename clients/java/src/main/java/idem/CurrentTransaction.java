@@ -1,5 +1,6 @@
 package idem;
 
+import java.util.ArrayList;
 import javax.sql.DataSource;
 import org.springframework.core.Ordered;
 import org.springframework.jdbc.datasource.ConnectionHolder;
@@ -34,6 +35,14 @@ final class CurrentTransaction implements TransactionExecutionListener {
             configurable.addListener(current);
         }
         return current;
+    }
+
+    void close() {
+        if (manager instanceof ConfigurableTransactionManager configurable) {
+            var others = new ArrayList<>(configurable.getTransactionExecutionListeners());
+            others.remove(this);
+            configurable.setTransactionExecutionListeners(others);
+        }
     }
 
     /** Spring also binds a connection that was merely used during a transaction of another data source. */

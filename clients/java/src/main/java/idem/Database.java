@@ -76,5 +76,6 @@ final class Database {
         inboxPauses.end();
         callPauses.end();
         timers.shutdown();
+        current.close();
     }
 }

@@ -1,7 +1,9 @@
 package idem;
 
 import jakarta.persistence.EntityManager;
+import jakarta.persistence.PersistenceException;
 import java.util.List;
+import org.hibernate.FlushMode;
 import org.hibernate.Session;
 import org.springframework.orm.jpa.EntityManagerHolder;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
@@ -19,10 +21,12 @@ final class OpenInView {
         return HAS_JPA && !Jpa.holders().isEmpty();
     }
 
-    /** As a rollback would. Otherwise the commit of a replay writes what the request has changed before its claim. */
-    static void discardChanges() {
+    /** Commits without what the request has changed before its claim, and drops that, as a rollback would. */
+    static void commitWithoutChanges(Runnable commit) {
         if (HAS_JPA) {
-            Jpa.discardChanges();
+            Jpa.commitWithoutChanges(commit);
+        } else {
+            commit.run();
         }
     }
 
@@ -37,17 +41,42 @@ final class OpenInView {
                 .filter(EntityManagerHolder.class::isInstance).map(EntityManagerHolder.class::cast).toList();
         }
 
-        static void discardChanges() {
-            for (EntityManagerHolder holder : holders()) {
-                if (holder.isSynchronizedWithTransaction() && mayHaveChanges(holder.getEntityManager())) {
-                    holder.getEntityManager().clear();
+        static void commitWithoutChanges(Runnable commit) {
+            EntityManager entities = holders().stream().filter(EntityManagerHolder::isSynchronizedWithTransaction)
+                .map(EntityManagerHolder::getEntityManager).findAny().orElse(null);
+            if (entities != null && HAS_HIBERNATE && entities.getDelegate() instanceof Session session) {
+                commitWithoutFlush(session, commit);
+                return;
+            }
+            if (entities != null) {
+                entities.clear();
+            }
+            commit.run();
+        }
+
+        /** Without changes, the entities stay attached, so that the request can go on loading lazily. */
+        private static void commitWithoutFlush(Session session, Runnable commit) {
+            FlushMode usual = session.getHibernateFlushMode();
+            session.setHibernateFlushMode(FlushMode.MANUAL);
+            try {
+                commit.run();
+            } finally {
+                if (session.isOpen()) {
+                    session.setHibernateFlushMode(usual);
+                    if (mayHaveChanges(session)) {
+                        session.clear();
+                    }
                 }
             }
         }
 
-        /** Without changes, the entities stay attached, so that the request can go on loading lazily. */
-        private static boolean mayHaveChanges(EntityManager entities) {
-            return !(HAS_HIBERNATE && entities.getDelegate() instanceof Session session) || session.isDirty();
+        /** Only outside a transaction: within one, Hibernate 6 inserts new children to find out. */
+        private static boolean mayHaveChanges(Session session) {
+            try {
+                return session.isDirty();
+            } catch (PersistenceException | IllegalStateException incomplete) {     // they could not be flushed yet
+                return true;
+            }
         }
     }
 }

@@ -197,13 +197,16 @@ final class Transaction {
         if (status.isRollbackOnly()) {
             throw new IllegalStateException("a callback has asked for a rollback, or has hidden an error");
         }
-        if (!calledBack) {
-            OpenInView.discardChanges();
+        if (calledBack) {
+            status.flush();
         }
-        status.flush();
         TransactionSynchronizationManager.registerSynchronization(new CommitCheck());   // last, after the application's
         try {
-            manager.commit(status);
+            if (calledBack) {
+                manager.commit(status);
+            } else {
+                OpenInView.commitWithoutChanges(() -> manager.commit(status));
+            }
         } catch (RuntimeException error) {
             if (failureAfterCommit == null) {
                 throw error;
