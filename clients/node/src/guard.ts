@@ -40,7 +40,7 @@ export class Guard {
   async run<T>(scope: Scope, callback: () => T): Promise<Awaited<T>> {
     this.active = true;
     this.#returned = false;
-    this.#callbackScope = { ...scope };
+    this.#callbackScope ??= { ...scope };
     const result = await scopes.run(this.#callbackScope, async () => await callback());
     this.#returned = true;
     return result as Awaited<T>;

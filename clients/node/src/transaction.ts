@@ -3,7 +3,7 @@
 import { Checkout } from './checkout.js';
 import type { Database } from './database.js';
 import {
-  CONTENTION, ENVIRONMENT, isRefusedLogin, type Logger, LostInCallback, messageOf, Misuse, type Policy, SHUTDOWN,
+  CONTENTION, ENVIRONMENT, isRefusedLogin, type Logger, LostInCallback, messageOf, Misuse, Policy, SHUTDOWN,
   sqlstateOf, STALE_STATEMENT, TIMEOUT,
 } from './faults.js';
 import { Guard } from './guard.js';
@@ -38,7 +38,8 @@ export class Transactions<Tx> {
   readonly policy: Policy;
   readonly logger: Logger;
   readonly #database: Database<Tx>;
-  readonly #open = new Set<Tx>();
+  readonly #checkouts = new Set<Checkout>();
+  #open = new Set<Tx>();
 
   constructor(database: Database<Tx>, policy: Policy) {
     if (typeof database.transaction !== 'function' || typeof database.pool?.totalCount !== 'number') {
@@ -51,7 +52,7 @@ export class Transactions<Tx> {
   }
 
   /** Resolves only after a COMMIT that has succeeded.  A fault that a retry may cure becomes Unavailable. */
-  async run<T>(body: (tx: Transaction<Tx>) => Promise<T>, policy = this.policy): Promise<T> {
+  async run<T>(body: (tx: Transaction<Tx>) => Promise<T>): Promise<T> {
     let checkout: Checkout | undefined;
     let tx: Transaction<Tx> | undefined;
     const scope: Scope = {
@@ -62,6 +63,7 @@ export class Transactions<Tx> {
         if (!tx) {
           const client = await connect();
           checkout = new Checkout(pool, client, this.logger);
+          this.#checkouts.add(checkout);
           return client;
         }
         if (tx.running) {
@@ -76,7 +78,7 @@ export class Transactions<Tx> {
           throw new Misuse("the transaction is nested in another, or its connection is not from the Database's pool");
         }
         const handle = checkout.confine(given);
-        tx = new Transaction(handle, this.sqlIn(handle), checkout, scope, new Guard(checkout, policy));
+        tx = new Transaction(handle, this.sqlIn(handle), checkout, scope, new Guard(checkout, this.policy));
         this.#open.add(handle);
         try {
           return await tx.run(body);
@@ -93,7 +95,22 @@ export class Transactions<Tx> {
       }
       // After a failure of the body, an ORM may report that of its ROLLBACK.
       throw tx?.failure ? tx.failure.error : tx?.guard.misuse ?? ofDriver(error);
+    } finally {
+      if (checkout) {
+        this.#checkouts.delete(checkout);
+      }
     }
+  }
+
+  strictCopy(): Transactions<Tx> {
+    const copy = new Transactions(this.#database, new Policy(this.logger, true));
+    copy.#open = this.#open;
+    return copy;
+  }
+
+  /** Makes the transactions that are under way fail. */
+  abandon(): void {
+    this.#checkouts.forEach((checkout) => { checkout.close(); });
   }
 
   sqlIn(handle: Tx): Sql {
@@ -152,17 +169,33 @@ export class Transaction<Tx> {
 
   /** Runs one of the application's callbacks, which must leave the transaction open. */
   async call<Rest extends unknown[], T>(callback: (tx: Tx, ...rest: Rest) => T, ...rest: Rest): Promise<Awaited<T>> {
+    const result = await this.#call(callback, ...rest);
+    await this.#verify();
+    return result;
+  }
+
+  async callEach<Item>(callback: (tx: Tx, item: Item) => unknown, items: Item[]): Promise<void> {
+    for (const item of items) {
+      await this.#call(callback, item);
+    }
+    await this.#verify();
+  }
+
+  async #call<Rest extends unknown[], T>(callback: (tx: Tx, ...rest: Rest) => T, ...rest: Rest): Promise<Awaited<T>> {
     const result = await this.guard.run(this.scope, () => callback(this.handle, ...rest));
     if (typeof (result as { execute?: unknown } | null | undefined)?.execute === 'function') {
       throw new Misuse('a callback returned a query that it did not execute');
     }
+    return result;
+  }
+
+  async #verify(): Promise<void> {
     // It fails if the callback hid an error, or lost the session.
     const { xid } = only(await this.send<Identity>(identified(['SELECT'])));
     if (xid !== this.#xid) {
       throw new Error('a callback rolled back');
     }
     this.guard.active = false;
-    return result;
   }
 
   /** Commits, and begins another transaction without a new wait for the pool. */

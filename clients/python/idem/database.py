@@ -5,6 +5,7 @@ import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, contextmanager
 from dataclasses import dataclass
+from functools import cache
 from typing import Any
 
 import psycopg
@@ -205,5 +206,10 @@ async def query(runtime: Runtime, db: Any, sql: str, values: dict[str, object]) 
     kind: Any = psycopg.AsyncCursor if runtime is ASYNCIO else psycopg.Cursor
     async with runtime.enter(kind(db, row_factory=namedtuple_row)) as cursor:
         cursor.adapters.register_loader('jsonb', JsonbLoader)   # Django's connections return it as a string
-        await runtime.wait(cursor.execute(re.sub(r':(\w+)', r'%(\1)s', sql), values))
+        await runtime.wait(cursor.execute(with_placeholders(sql), values))
         return list(await runtime.wait(cursor.fetchall())) if cursor.description else []
+
+
+@cache
+def with_placeholders(sql: str) -> str:
+    return re.sub(r':(\w+)', r'%(\1)s', sql)

@@ -1,36 +1,17 @@
-"""A consumer's handling of messages and requeued letters, as docs/consumers.md describes it."""
+"""A consumer that runs its effect once per event."""
 
-import logging
-import random
+import threading
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
-from typing import Any, ClassVar, NamedTuple
+from typing import Any, ClassVar
 
+from .consumer import ConsumerLoop, exit_on_sigterm
 from .database import Connection, Database, KeptConnection
-from .faults import SHUTDOWN, Fault, Unavailable, fault_of, name_of, needs_new_connection, sqlstate_of
-from .link import AnySession, BaseDatabase, borrow, database_of, is_session
-from .message import Message, encoded, flat
+from .inbox_steps import InboxSteps, Outcome, Queue
+from .link import AnySession, BaseDatabase, database_of, is_session
+from .message import Message
 from .runtime import ASYNCIO, BLOCKING, Runtime, run_blocking
-from .transaction import Transaction
-from .watchdog import Watchdog
-
-log = logging.getLogger('idem')
-
-DOUBTFUL_ATTEMPTS = 20      # about 15 minutes of backoff
-APPLY = 'SELECT inbox_apply(CAST(:consumer AS text), CAST(:event_id AS bytea)) AS is_new'
-TAKE = 'SELECT * FROM inbox_take(CAST(:consumer AS text))'
-FAIL = """
-SELECT CAST(extract(epoch FROM retry_after) AS integer) AS seconds FROM inbox_fail(
-    CAST(:consumer AS text), CAST(:topic AS text), CAST(:partition AS integer), CAST(:offset AS bigint),
-    CAST(:error AS text), CAST(:event_id AS bytea), CAST(:key AS bytea), CAST(:value AS bytea),
-    CAST(:headers AS bytea[]), CAST(:max_attempts AS integer), CAST(:mask AS text[]))"""
-
-
-class Outcome(NamedTuple):
-    message: Message | None             # None: no letter is requeued
-    retry_after: float | None = None    # None: the message is applied, skipped or dead
 
 
 @dataclass
@@ -62,104 +43,31 @@ class InboxFlow:
         if isinstance(self.mask, str):
             raise TypeError(f'mask is a list of names: write mask=[{self.mask!r}]')
 
-    async def _handle(self, message: Message) -> None:
-        try:
-            while (pause := (await self._retry(self._attempt, message)).retry_after) is not None:
-                await self._runtime.sleep(pause)
-        except Exception as error:
-            log.error('%s: %s; giving up', message, type(error).__name__)
-            raise
+    def _steps(self, strict: bool = False) -> InboxSteps:
+        return InboxSteps(self.consumer, self._database, self._spare._spare(), self.effect, self.event_type,
+                          self.max_attempts, self.mask, strict)
+
+    async def _handle(self, messages: Iterable[Message]) -> list[Outcome]:
+        steps, queue, outcomes = self._steps(), Queue(messages), list[Outcome]()
+        while queue.messages:
+            step = await steps.take(queue, len(queue.messages))
+            outcomes += [outcome for _, outcome in step.done]
+            if step.wait:
+                await self._runtime.sleep(step.wait)
+        return outcomes
 
     async def _handle_requeued(self) -> None:
         start = time.monotonic()
-        if start >= self._next_take:
-            while (await self._retry(self._attempt, None)).message and time.monotonic() < start + 1:
-                pass
-            self._next_take = time.monotonic() + 1
-
-    async def _retry(self, step: Callable[..., Awaitable[Outcome]], message: Message | None,
-                       *more: object) -> Outcome:
-        """Repeats a step for as long as the database is unavailable."""
+        if start < self._next_take:
+            return
+        steps, queue = self._steps(), Queue()
         while True:
-            try:
-                return await step(message, *more)
-            except Exception as error:
-                if fault_of(error) not in (Fault.TRANSIENT, Fault.DOUBTFUL):
-                    raise
-                # Only an error of connecting can't quote data.
-                cause = error if str(error).startswith(('connection ', 'could not connect')) else type(error).__name__
-                log.warning('%s: %s; trying again', message or 'requeued letters', cause)
-            await self._runtime.sleep(random.uniform(0.1, 1))
-
-    async def _attempt(self, delivered: Message | None) -> Outcome:
-        """Tries that message, or else a requeued letter.  Raises the faults that don't count."""
-        message = delivered
-
-        async def apply(transaction: Transaction) -> None:
-            nonlocal message
-            message = delivered or await self._take(transaction)
-            if message and await self._is_new(transaction, message, requeued=not delivered):
-                transaction.adopt_changes()
-                await transaction.call(self.effect, message)
-
-        async with self._watched() as transaction:
-            try:
-                await transaction.run(apply)
-                return Outcome(message)
-            except Exception as error:
-                if transaction.committed:
-                    log.error('%s: applied, but a hook of its commit raised %s', message, name_of(error))
-                    return Outcome(message)
-                failure, fault = error, fault_of(error)
-                if transaction.link.is_lost():
-                    if not transaction.called_back or transaction.committing or sqlstate_of(error) in SHUTDOWN:
-                        raise Unavailable('the session was lost') from None
-                    fault = Fault.DOUBTFUL
-                if message and not delivered and fault is Fault.DEPLOYMENT:
-                    log.error('requeued %s: %s; giving up', message, type(error).__name__)
-                if message is None or fault in (Fault.TRANSIENT, Fault.DEPLOYMENT):
-                    raise
-                if needs_new_connection(error):
-                    await transaction.link.discard()
-        return await self._retry(self._count, message, failure, fault)
-
-    @asynccontextmanager
-    async def _watched(self) -> AsyncIterator[Transaction]:
-        async with borrow(self._database) as link:
-            transaction = Transaction(link)
-            with Watchdog(transaction, self._spare._spare()):
-                yield transaction
-
-    async def _take(self, transaction: Transaction) -> Message | None:
-        for row in await transaction.query(TAKE, consumer=self.consumer):
-            return Message(row.topic, row.kafka_partition, row.kafka_offset, encoded(row.event_id), encoded(row.key),
-                           encoded(row.value), flat(row.headers))
-        return None
-
-    async def _is_new(self, transaction: Transaction, message: Message, requeued: bool) -> bool:
-        if self.event_type is not None:
-            if not message.header('ce_type'):
-                raise ValueError('no ce_type header')
-            if message.header('ce_type') != self.event_type.encode():
-                if requeued:                # skipping would settle it as applied
-                    raise ValueError('the letter has another ce_type')
-                return False
-        row, = await transaction.query(APPLY, consumer=self.consumer, event_id=encoded(message.event_id))
-        if not row.is_new:
-            log.info('%s: applied before, nothing to do', message)
-        return bool(row.is_new)
-
-    async def _count(self, message: Message, error: Exception, fault: Fault) -> Outcome:
-        limits = {Fault.MALFORMED: 1, Fault.DOUBTFUL: max(self.max_attempts, DOUBTFUL_ATTEMPTS)}
-        reason = f'{name_of(error)}: {error}'[:2000].encode('unicode_escape').decode()
-        async with self._watched() as transaction, transaction.open():
-            row, = await transaction.query(
-                FAIL, consumer=self.consumer, topic=message.topic, partition=message.partition, offset=message.offset,
-                error=reason, event_id=encoded(message.event_id), key=encoded(message.key),
-                value=encoded(message.value), headers=flat(message.headers),
-                max_attempts=limits.get(fault, self.max_attempts), mask=list(self.mask))
-        log.warning('%s: %s; %s', message, name_of(error), 'dead letter' if row.seconds is None else 'trying again')
-        return Outcome(message, row.seconds)
+            step = await steps.take(queue, 1)
+            if step.is_outage:
+                await self._runtime.sleep(step.wait)
+            elif not queue.uncounted and (not (step.done or step.wait) or time.monotonic() > start + 1):
+                break
+        self._next_take = time.monotonic() + 1
 
 
 class Inbox(InboxFlow):
@@ -170,9 +78,26 @@ class Inbox(InboxFlow):
 
     _runtime = BLOCKING
 
+    def consume(self, config: Mapping[str, Any], topics: Sequence[str], *, batch_size: int = 1,
+                stop: threading.Event | None = None) -> None:
+        """Reads the topics with confluent-kafka, until stop is set, the program is ended, or the deployment is at fault.
+
+        config is that of its Consumer.  The group is named like this inbox, unless it has a group.id.
+        """
+        from .kafka_confluent import ConfluentClient  # an optional dependency
+
+        stop = stop or threading.Event()
+        loop = ConsumerLoop(self._steps(strict=True), topics, batch_size)
+        with exit_on_sigterm(stop):
+            run_blocking(loop.run(ConfluentClient({'group.id': self.consumer, **config}, loop), stop))
+
     def handle(self, message: Message) -> None:
         """Returns when the message's offset may be committed."""
-        run_blocking(self._handle(message))
+        run_blocking(self._handle([message]))
+
+    def handle_batch(self, messages: Iterable[Message]) -> list[Outcome]:
+        """Like handle for each message, but in one transaction unless that fails."""
+        return run_blocking(self._handle(messages))
 
     def handle_requeued(self) -> None:
         """Call it before each poll.  It works for up to a second, and then rests for one."""
@@ -184,9 +109,25 @@ class AsyncInbox(InboxFlow):
 
     _runtime = ASYNCIO
 
+    async def consume(self, config: Mapping[str, Any], topics: Sequence[str], *, batch_size: int = 1) -> None:
+        """Reads the topics with aiokafka, until it is cancelled, the program is ended, or the deployment is at fault.
+
+        config has the keywords of AIOKafkaConsumer.  The group is named like this inbox, unless it has a group_id.
+        """
+        from .kafka_aio import AioClient  # an optional dependency
+
+        stop = threading.Event()
+        loop = ConsumerLoop(self._steps(strict=True), topics, batch_size)
+        with exit_on_sigterm(stop):
+            await loop.run(AioClient({'group_id': self.consumer, **config}, loop), stop)
+
     async def handle(self, message: Message) -> None:
         """Returns when the message's offset may be committed."""
-        await self._handle(message)
+        await self._handle([message])
+
+    async def handle_batch(self, messages: Iterable[Message]) -> list[Outcome]:
+        """Like handle for each message, but in one transaction unless that fails."""
+        return await self._handle(messages)
 
     async def handle_requeued(self) -> None:
         """Call it before each poll.  It works for up to a second, and then rests for one."""

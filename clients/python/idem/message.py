@@ -21,8 +21,8 @@ class Message(NamedTuple):
             pairs = methodcaller('headers')(record) or []
         except (SystemError, UnicodeError):
             pairs = []              # no id, so it becomes a letter
-        return cls(record.topic(), record.partition(), record.offset(), dict(pairs).get('ce_id'),
-                   record.key(), record.value(), [part for name, value in pairs for part in (name.encode(), value)])
+        event_id, headers = id_and_headers(pairs)
+        return cls(record.topic(), record.partition(), record.offset(), event_id, record.key(), record.value(), headers)
 
     def header(self, name: str) -> bytes | None:
         parts = flat(self.headers)
@@ -32,6 +32,10 @@ class Message(NamedTuple):
         """Safe to log: it has no payload."""
         event_id = encoded(self.event_id) or b''
         return f'event {repr(event_id[:80])[1:]} from {self.topic}/{self.partition}/{self.offset}'
+
+
+def id_and_headers(pairs: Any) -> tuple[bytes | None, list[bytes | None]]:
+    return dict(pairs).get('ce_id'), [part for name, value in pairs for part in (name.encode(), value)]
 
 
 def flat(headers: Any) -> list[bytes | None]:

@@ -6,7 +6,6 @@ The flow is written once, as coroutines.  With blocking I/O they never suspend, 
 import asyncio
 import inspect
 import sys
-import threading
 import time
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable, Coroutine
@@ -15,6 +14,7 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppres
 from typing import Any, Protocol, TypeVar
 
 from .faults import Misuse
+from .timers import Timers
 
 Value = TypeVar('Value')
 Job = Callable[[], Coroutine[Any, Any, None]]
@@ -65,6 +65,9 @@ class Runtime(ABC):
 
 
 class Blocking(Runtime):
+    def __init__(self) -> None:
+        self.timers = Timers()
+
     async def wait(self, outcome: Any) -> Any:
         return outcome
 
@@ -77,10 +80,7 @@ class Blocking(Runtime):
         time.sleep(seconds)
 
     def later(self, seconds: float, job: Job) -> Timer:
-        timer = threading.Timer(seconds, lambda: run_last(job()))
-        timer.daemon = True
-        timer.start()
-        return timer
+        return self.timers.start(seconds, lambda: run_last(job()))
 
     @asynccontextmanager
     async def aside(self, manager: AbstractAsyncContextManager[None]) -> AsyncIterator[None]:

@@ -1,7 +1,7 @@
 """A transaction that is reported as done only if it has committed, with all that its callback wrote."""
 
 import re
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import ExitStack, asynccontextmanager
 from contextvars import ContextVar
 from typing import Any, NoReturn, TypeVar
@@ -111,16 +111,17 @@ class Transaction:
 
     async def call(self, callback: Callable[..., object], *arguments: object) -> Any:
         """Runs the application's code, which must leave the transaction open."""
-        try:
-            result = await self._call(callback, *arguments)
-        except psycopg.Rollback as error:   # psycopg's transaction would swallow it
-            raise RuntimeError('a callback rolled back') from error
-        except Exception as error:
-            if self.misuse and self.misuse is not error:
-                raise self.misuse from error
-            raise
+        result = await self._call(callback, *arguments)
         await self.verify()
         return result
+
+    async def call_each(self, callback: Callable[..., object], arguments: Sequence[object]) -> None:
+        """Each call finds the ORM as it would in a transaction of its own."""
+        for number, argument in enumerate(arguments):
+            if number > 0:
+                await self.link.expire()
+            await self._call(callback, argument)
+        await self.verify()
 
     async def verify(self) -> None:
         (current, _), = await self.link.query(VERIFY, {})
@@ -144,6 +145,12 @@ class Transaction:
             result = await self.link.runtime.call(callback, self.link.handle(self), *arguments)
             await self.link.flush()
             return result
+        except psycopg.Rollback as error:   # psycopg's transaction would swallow it
+            raise RuntimeError('a callback rolled back') from error
+        except Exception as error:
+            if self.misuse and self.misuse is not error:
+                raise self.misuse from error
+            raise
         finally:
             self.in_callback = False
             enclosing.reset(outer)

@@ -17,6 +17,7 @@ final class Database {
     private final ScheduledThreadPoolExecutor timers;
     private final Pauses inboxPauses = new Pauses();
     private final Pauses callPauses = new Pauses();
+    private final RequeuedLetters requeuedLetters = new RequeuedLetters(inboxPauses);
 
     Database(DataSource dataSource, PlatformTransactionManager manager) {
         this.dataSource = dataSource;
@@ -61,6 +62,10 @@ final class Database {
             throw new Misuse("an open EntityManager would hold its connection through the call; "
                 + "set spring.jpa.open-in-view=false");
         }
+    }
+
+    RequeuedLetters requeuedLetters() {
+        return requeuedLetters;
     }
 
     Pauses inboxPauses() {

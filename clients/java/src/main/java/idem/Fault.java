@@ -134,6 +134,19 @@ enum Fault {
         return state.isEmpty() ? error.getClass().getSimpleName() : state;
     }
 
+    /** What to repair after a fault of the deployment. These texts name objects and settings, and quote no data. */
+    static String adviceOf(Throwable error) {
+        for (Throwable cause : causes(error)) {
+            if (cause instanceof Misuse) {
+                return cause.getMessage();
+            }
+            if (cause instanceof PSQLException sql && sql.getServerErrorMessage() != null) {
+                return sql.getServerErrorMessage().getMessage();
+            }
+        }
+        return "";
+    }
+
     /** By the server's function, since the text may be translated. */
     static boolean isFromStandbyWait(SQLWarning warning) {
         return warning instanceof PSQLWarning server

@@ -66,7 +66,9 @@ public final class Idem implements AutoCloseable {
 
     /** An inbox that runs the effect once per event. */
     public Inbox inbox(String consumer, Inbox.Effect effect) {
-        return new Inbox(database, consumer, effect);
+        var inbox = new Inbox(database, consumer, effect);
+        database.requeuedLetters().expect(consumer, inbox);
+        return inbox;
     }
 
     /** Like {@link #emit(Event)}, for {@link Event#of}. */

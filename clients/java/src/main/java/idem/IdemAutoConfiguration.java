@@ -6,10 +6,13 @@ import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
+import org.springframework.context.ApplicationListener;
 import org.springframework.context.SmartLifecycle;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.http.ResponseEntity;
+import org.springframework.kafka.event.ConsumerStartedEvent;
+import org.springframework.kafka.event.ConsumerStoppingEvent;
 import org.springframework.kafka.listener.AfterRollbackProcessor;
 import org.springframework.kafka.listener.CommonErrorHandler;
 import org.springframework.kafka.listener.DefaultAfterRollbackProcessor;
@@ -71,9 +74,29 @@ public class IdemAutoConfiguration {
 
         /** By default, spring-kafka skips a record after ten failures, and for some causes at once. */
         private static <T extends FailedRecordProcessor> T neverSkippingUnhandled(T processor) {
-            processor.addRetryableExceptions(Unhandled.class);
-            processor.setBackOffFunction((record, error) -> Fault.has(error, Unhandled.class) ? FOR_EVER : null);
+            processor.addRetryableExceptions(Unhandled.class, Unavailable.class);
+            processor.setBackOffFunction((record, error) ->
+                Fault.has(error, Unhandled.class) || Fault.has(error, Unavailable.class) ? FOR_EVER : null);
             return processor;
+        }
+    }
+
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnClass(CommonErrorHandler.class)
+    static class Containers {
+        @Bean
+        ApplicationListener<ConsumerStartedEvent> idemConsumerStarted(ObjectProvider<Idem> beans) {
+            return event -> beans.forEach(idem -> idem.database().requeuedLetters().takeForExpected());
+        }
+
+        /** With enable.auto.commit, closing the consumer would commit the records that it has polled. */
+        @Bean
+        ApplicationListener<ConsumerStoppingEvent> idemConsumerStopping() {
+            return event -> {
+                if (Listeners.hasAbandonedRecords()) {
+                    event.getConsumer().unsubscribe();
+                }
+            };
         }
     }
 

@@ -6,12 +6,16 @@ import java.sql.Array;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.Arrays;
+import java.util.Iterator;
 import java.util.List;
 import java.util.concurrent.Callable;
 import java.util.concurrent.atomic.AtomicReference;
+import java.util.stream.IntStream;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
+import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.springframework.dao.support.DataAccessUtils;
 
 /**
@@ -25,6 +29,9 @@ public final class Inbox {
         void apply(Message message) throws Exception;
     }
 
+    /** What has become of a message. */
+    public enum Outcome { APPLIED, DUPLICATE, SKIPPED, DEAD }
+
     private static final Log LOG = LogFactory.getLog("idem");
 
     private static final int ATTEMPTS = 5;
@@ -32,14 +39,15 @@ public final class Inbox {
     private static final Duration REQUEUED_FOR = Duration.ofSeconds(1);
 
     private static final String APPLY = "SELECT inbox_apply(?::text, ?::bytea)";
+    private static final String APPLY_MANY = "SELECT inbox_apply_many(?::text, ?::bytea[])";
     private static final String TAKE = "SELECT * FROM inbox_take(?::text)";
     private static final String FAIL = """
         SELECT (1000 * extract(epoch FROM retry_after))::bigint
         FROM inbox_fail(?::text, ?::text, ?::integer, ?::bigint, ?::text, ?::bytea, ?::bytea, ?::bytea, ?::bytea[],
             ?::integer, ?::text[])""";
 
-    /** Without a message, no letter was requeued. Without retryAfter, the message is applied, skipped or dead. */
-    private record Outcome(Message message, Duration retryAfter) { }
+    /** Without a message, no letter was requeued. Without an outcome, the message is tried again after that time. */
+    private record Step(Message message, Outcome outcome, Duration retryAfter) { }
 
     private final Database database;
     private final String consumer;
@@ -73,37 +81,103 @@ public final class Inbox {
     }
 
     /**
+     * For a listener: returns only when the record's offset may be committed, and waits out every fault until then.
+     * So no error handler can skip the record. If the application stops meanwhile, an Error stops the container.
+     * The package takes this inbox's requeued letters on a thread of its own.
+     */
+    public void consume(ConsumerRecord<?, ?> record) {
+        consume(List.of(record));
+    }
+
+    /** Like {@link #consume(ConsumerRecord)}, for a batch listener. It applies the records like {@link #handleBatch}. */
+    public void consume(List<? extends ConsumerRecord<?, ?>> records) {
+        database.requeuedLetters().takeFor(consumer, this);
+        Listeners.waitOutFaults(database, () -> applyAll(records.stream().map(Message::from).toList()));
+    }
+
+    /**
      * Returns when the message's offset may be committed. It waits for a database that is away.
      *
      * @throws Unhandled for a fault of the deployment, or if the application ends
      */
     public void handle(Message message) {
+        handleBatch(List.of(message));
+    }
+
+    /** Like {@link #handle} for each message, but in one transaction unless that fails. */
+    public List<Outcome> handleBatch(List<Message> messages) {
+        database.requeuedLetters().leaveToApplication(consumer);
         try {
-            Duration pause = retry(message, () -> attempt(message)).retryAfter();
-            while (pause != null) {
-                database.inboxPauses().pause(pause);
-                pause = retry(message, () -> attempt(message)).retryAfter();
-            }
-        } catch (Exception error) {
-            throw giveUp(message, error);
+            return applyAll(messages);
+        } catch (Unhandled error) {
+            throw giveUp(error);
         }
     }
 
     /** Applies requeued letters, for up to a second. Schedule it every second. It fails like {@link #handle}. */
     public void handleRequeued() {
+        database.requeuedLetters().leaveToApplication(consumer);
+        try {
+            applyRequeued();
+        } catch (Unhandled error) {
+            throw giveUp(error);
+        }
+    }
+
+    void applyRequeued() {
         long end = System.nanoTime() + REQUEUED_FOR.toNanos();
         try {
-            Outcome outcome;
+            Step step;
             do {
-                outcome = retry(null, () -> attempt(null));
-            } while (outcome.message() != null && System.nanoTime() - end < 0);
+                step = retry(null, () -> attempt(null));
+            } while (step.message() != null && System.nanoTime() - end < 0);
         } catch (Exception error) {
-            throw giveUp(null, error);
+            throw new Unhandled(about(null, error), error);
+        }
+    }
+
+    private List<Outcome> applyAll(List<Message> messages) {
+        List<Outcome> together = messages.size() > 1 ? applyTogether(messages) : List.of();
+        return together.isEmpty() ? messages.stream().map(this::applyAlone).toList() : together;
+    }
+
+    /** Empty if the batch has failed. */
+    private List<Outcome> applyTogether(List<Message> messages) {
+        List<Outcome> outcomes = new ArrayList<>();
+        Transaction transaction = database.transaction();
+        try {
+            return Watchdog.run(database, transaction, same -> apply(transaction, messages, outcomes));
+        } catch (Exception error) {
+            if (transaction.isCommitted()) {
+                LOG.error(about(messages.get(0), error) + " in a hook of its commit; its batch is applied");
+                return outcomes;
+            }
+            if (transaction.isCommittedEarly()) {
+                keepLetters(messages, outcomes, error);
+            }
+            if (transaction.isCommittedEarly() || error instanceof InterruptedException) {
+                throw new Unhandled(about(messages.get(0), error), error);
+            }
+            LOG.warn(about(messages.get(0), error) + " in its batch; going on one by one");
+            return List.of();
+        }
+    }
+
+    private Outcome applyAlone(Message message) {
+        try {
+            Step step = retry(message, () -> attempt(message));
+            while (step.outcome() == null) {
+                database.inboxPauses().pause(step.retryAfter());
+                step = retry(message, () -> attempt(message));
+            }
+            return step.outcome();
+        } catch (Exception error) {
+            throw new Unhandled(about(message, error), error);
         }
     }
 
     /** Repeats a step for as long as the database is unavailable. */
-    private Outcome retry(Message message, Callable<Outcome> step) throws Exception {
+    private Step retry(Message message, Callable<Step> step) throws Exception {
         while (true) {
             try {
                 return step.call();
@@ -118,8 +192,9 @@ public final class Inbox {
     }
 
     /** Tries that message, or else a requeued letter. Throws the faults that don't count. */
-    private Outcome attempt(Message delivered) throws Exception {
+    private Step attempt(Message delivered) throws Exception {
         var current = new AtomicReference<>(delivered);
+        List<Outcome> outcomes = new ArrayList<>();
         Transaction transaction = database.transaction();
         try {
             return Watchdog.run(database, transaction, same -> {
@@ -127,19 +202,25 @@ public final class Inbox {
                     current.set(take(transaction));
                 }
                 Message message = current.get();
-                if (message != null && isWanted(message, delivered == null) && isNew(transaction, message)) {
-                    transaction.perform(() -> effect.apply(message));
+                if (message == null) {
+                    return new Step(null, null, null);
                 }
-                return new Outcome(message, null);
+                if (delivered == null && !isWanted(message)) {      // skipping would settle it as applied
+                    throw new IllegalArgumentException("the letter has another ce_type");
+                }
+                return new Step(message, apply(transaction, List.of(message), outcomes).get(0), null);
             });
         } catch (Exception error) {
+            Message message = current.get();
             if (transaction.isCommitted()) {
-                LOG.error(about(current.get(), error) + " in a hook of its commit; it is applied");
-                return new Outcome(current.get(), null);
+                LOG.error(about(message, error) + " in a hook of its commit; it is applied");
+                return new Step(message, Outcome.APPLIED, null);
+            }
+            if (transaction.isCommittedEarly()) {
+                keepLetters(List.of(message), outcomes, error);
             }
             boolean isShutdown = Fault.sqlState(error).startsWith("57P");
             Fault fault = transaction.isLostInCallback() && !isShutdown ? Fault.DOUBTFUL : Fault.of(error);
-            Message message = current.get();
             if (message == null || fault == Fault.TRANSIENT || fault == Fault.DEPLOYMENT
                     || error instanceof InterruptedException) {
                 if (message != null && delivered == null) {
@@ -148,6 +229,42 @@ public final class Inbox {
                 throw error;
             }
             return retry(message, () -> count(message, error, fault));
+        }
+    }
+
+    /** Stores the ids, adds the outcomes to that list, and runs the effects. */
+    private List<Outcome> apply(Transaction transaction, List<Message> messages, List<Outcome> outcomes)
+            throws Exception {
+        Iterator<Boolean> areNew = record(transaction, messages.stream().filter(this::isWanted).toList()).iterator();
+        for (Message message : messages) {
+            if (!isWanted(message)) {
+                outcomes.add(Outcome.SKIPPED);
+            } else if (areNew.next()) {
+                outcomes.add(Outcome.APPLIED);
+            } else {
+                LOG.info(message + ": applied before, nothing to do");
+                outcomes.add(Outcome.DUPLICATE);
+            }
+        }
+        for (Message message : applied(messages, outcomes)) {
+            transaction.performAfresh(() -> effect.apply(message));
+        }
+        return outcomes;
+    }
+
+    private static List<Message> applied(List<Message> messages, List<Outcome> outcomes) {
+        return IntStream.range(0, outcomes.size()).filter(n -> outcomes.get(n) == Outcome.APPLIED)
+            .mapToObj(messages::get).toList();
+    }
+
+    /** An effect has committed their ids, so no redelivery would show that effects are missing. */
+    private void keepLetters(List<Message> messages, List<Outcome> outcomes, Exception error) {
+        try {
+            for (Message message : applied(messages, outcomes)) {
+                retry(message, () -> count(message, error, Fault.MALFORMED));
+            }
+        } catch (Exception another) {
+            error.addSuppressed(another);
         }
     }
 
@@ -161,7 +278,7 @@ public final class Inbox {
             row.getBytes(6), headers == null ? List.of() : Arrays.asList((byte[][]) headers.getArray()));
     }
 
-    private boolean isWanted(Message message, boolean requeued) {
+    private boolean isWanted(Message message) {
         if (eventType == null) {
             return true;
         }
@@ -169,22 +286,20 @@ public final class Inbox {
         if (type == null || type.length == 0) {
             throw new IllegalArgumentException("no ce_type header");
         }
-        boolean wanted = Arrays.equals(type, eventType.getBytes(UTF_8));
-        if (requeued && !wanted) {      // skipping would settle it as applied
-            throw new IllegalArgumentException("the letter has another ce_type");
-        }
-        return wanted;
+        return Arrays.equals(type, eventType.getBytes(UTF_8));
     }
 
-    private boolean isNew(Transaction transaction, Message message) {
-        boolean isNew = transaction.queryOne(APPLY, (row, n) -> row.getBoolean(1), consumer, message.eventId());
-        if (!isNew) {
-            LOG.info(message + ": applied before, nothing to do");
-        }
-        return isNew;
+    /** Stores their ids, and tells which are new. */
+    private List<Boolean> record(Transaction transaction, List<Message> messages) {
+        return switch (messages.size()) {
+            case 0 -> List.of();
+            case 1 -> transaction.query(APPLY, (row, n) -> row.getBoolean(1), consumer, messages.get(0).eventId());
+            default -> transaction.queryOne(APPLY_MANY, (row, n) -> List.of((Boolean[]) row.getArray(1).getArray()),
+                consumer, messages.stream().map(Message::eventId).toArray(byte[][]::new));
+        };
     }
 
-    private Outcome count(Message message, Exception error, Fault fault) throws Exception {
+    private Step count(Message message, Exception error, Fault fault) throws Exception {
         int limit = switch (fault) {
             case MALFORMED -> 1;
             case DOUBTFUL -> Math.max(maxAttempts, DOUBTFUL_ATTEMPTS);
@@ -196,15 +311,17 @@ public final class Inbox {
             message.offset(), reason, message.eventId(), message.key(), message.value(),
             message.headers().toArray(byte[][]::new), limit, mask.toArray(String[]::new)));
         LOG.warn(about(message, error) + (millis == null ? "; dead letter" : "; trying again"));
-        return new Outcome(message, millis == null ? null : Duration.ofMillis(millis));
+        return millis == null
+            ? new Step(message, Outcome.DEAD, null)
+            : new Step(message, null, Duration.ofMillis(millis));
     }
 
-    private static Unhandled giveUp(Message message, Exception error) {
-        if (error instanceof InterruptedException) {
+    private static Unhandled giveUp(Unhandled error) {
+        if (error.getCause() instanceof InterruptedException) {
             Thread.currentThread().interrupt();
         }
-        LOG.error(about(message, error) + "; giving up");
-        return new Unhandled(about(message, error), error);
+        LOG.error(error.getMessage() + "; giving up");
+        return error;
     }
 
     private static String about(Message message, Exception error) {

@@ -30,6 +30,12 @@ final class OpenInView {
         }
     }
 
+    static void flushAndClear() {
+        if (HAS_JPA) {
+            Jpa.flushAndClear();
+        }
+    }
+
     private static boolean isPresent(String name) {
         return ClassUtils.isPresent(name, OpenInView.class.getClassLoader());
     }
@@ -41,9 +47,22 @@ final class OpenInView {
                 .filter(EntityManagerHolder.class::isInstance).map(EntityManagerHolder.class::cast).toList();
         }
 
-        static void commitWithoutChanges(Runnable commit) {
-            EntityManager entities = holders().stream().filter(EntityManagerHolder::isSynchronizedWithTransaction)
+        /** The one that takes part in the transaction, or null. */
+        static EntityManager current() {
+            return holders().stream().filter(EntityManagerHolder::isSynchronizedWithTransaction)
                 .map(EntityManagerHolder::getEntityManager).findAny().orElse(null);
+        }
+
+        static void flushAndClear() {
+            EntityManager entities = current();
+            if (entities != null) {
+                entities.flush();
+                entities.clear();
+            }
+        }
+
+        static void commitWithoutChanges(Runnable commit) {
+            EntityManager entities = current();
             if (entities != null && HAS_HIBERNATE && entities.getDelegate() instanceof Session session) {
                 commitWithoutFlush(session, commit);
                 return;

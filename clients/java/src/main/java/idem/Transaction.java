@@ -125,6 +125,14 @@ final class Transaction {
         });
     }
 
+    /** For the effects of a batch: each finds JPA as it would in a transaction of its own. */
+    void performAfresh(Step callback) throws Exception {
+        if (calledBack) {
+            OpenInView.flushAndClear();
+        }
+        perform(callback);
+    }
+
     /** Has an action run after the commit, while the connection is still ours: the pool's queue may be long. */
     void afterCommit(Runnable action) {
         afterCommit = action;

@@ -1,0 +1,61 @@
+package idem;
+
+import java.time.Duration;
+import java.util.concurrent.locks.LockSupport;
+import org.apache.commons.logging.Log;
+import org.apache.commons.logging.LogFactory;
+import org.springframework.kafka.support.KafkaUtils;
+
+/** Keeps a listener from returning or throwing, after either of which a container may commit its records' offsets. */
+final class Listeners {
+    private static final Log LOG = LogFactory.getLog("idem");
+    private static final Duration BETWEEN_TRIES = Duration.ofSeconds(2);
+    private static final ThreadLocal<Boolean> ABANDONED = new ThreadLocal<>();
+
+    private Listeners() { }
+
+    static void waitOutFaults(Database database, Runnable work) {
+        while (true) {
+            try {
+                work.run();
+                return;
+            } catch (Unhandled fault) {
+                if (fault.getCause() instanceof InterruptedException) {
+                    throw abandon();
+                }
+                LOG.error((fault.getMessage() + " " + Fault.adviceOf(fault)).strip() + "; waiting for a repair");
+            }
+            try {
+                database.inboxPauses().pause(BETWEEN_TRIES);
+            } catch (InterruptedException stopping) {
+                throw abandon();
+            }
+        }
+    }
+
+    /** Whether this container's thread is ending with records that were not handled. It answers once. */
+    static boolean hasAbandonedRecords() {
+        boolean abandoned = ABANDONED.get() != null;
+        ABANDONED.remove();
+        return abandoned;
+    }
+
+    private static Error abandon() {
+        // An asynchronous listener's container would take even an Error for a failed record.
+        while (KafkaUtils.getConsumerGroupId() == null) {
+            LockSupport.park();
+            Thread.interrupted();
+        }
+        ABANDONED.set(true);
+        return new Stopping();
+    }
+
+    /** An Error is all that spring-kafka passes to no error handler. */
+    private static final class Stopping extends Error {
+        private static final long serialVersionUID = 1;
+
+        Stopping() {
+            super("the application is stopping; the record's offset stays uncommitted", null, false, false);
+        }
+    }
+}

@@ -1,0 +1,71 @@
+/** The statements of an inbox. */
+
+import { messageOf, nameOf } from './faults.js';
+import { Message } from './message.js';
+import { only, type Sql } from './transaction.js';
+import { base64Of } from './values.js';
+
+export interface Failure {
+  message: Message;
+  error: unknown;
+  maxAttempts: number;
+}
+
+interface LetterRow {
+  topic: string;
+  partition: string;
+  offset: string;
+  /** A JSON array of the id, the key, the value and the headers' names and values, in base64. */
+  parts: string;
+}
+
+/** Stores the ids, and tells which are new. */
+export async function apply(sql: Sql, consumer: string, messages: Message[]): Promise<boolean[]> {
+  const ids = messages.map(({ eventId }) => base64Of(eventId));
+  const { fresh } = only(ids.length === 1
+    ? await sql<{ fresh: string }>`
+      SELECT json_build_array(inbox_apply(${consumer}::text, decode(${ids[0] ?? null}, 'base64')))::text AS fresh`
+    : await sql<{ fresh: string }>`
+      SELECT to_json(inbox_apply_many(${consumer}::text,
+        ARRAY(SELECT decode(jsonb_array_elements_text(${JSON.stringify(ids)}::text::jsonb), 'base64'))
+      ))::text AS fresh`);
+  return JSON.parse(fresh) as boolean[];
+}
+
+/** Counts an attempt.  Gives the milliseconds until the next, or undefined for a dead letter. */
+export async function fail(
+  sql: Sql, consumer: string, { message, error, maxAttempts }: Failure, mask: readonly string[],
+): Promise<number | undefined> {
+  const headers = JSON.stringify(message.headers.flat().map(base64Of));
+  const { seconds } = only(await sql<{ seconds: string | null }>`
+    SELECT extract(epoch FROM retry_after)::text AS seconds FROM inbox_fail(
+      ${consumer}::text, ${message.topic}::text, ${String(message.partition)}::text::integer,
+      ${String(message.offset)}::text::bigint, ${reasonOf(error)}::text,
+      decode(${base64Of(message.eventId)}, 'base64'), decode(${base64Of(message.key)}, 'base64'),
+      decode(${base64Of(message.value)}, 'base64'),
+      ARRAY(SELECT decode(jsonb_array_elements_text(${headers}::text::jsonb), 'base64')),
+      ${String(maxAttempts)}::text::integer,
+      ARRAY(SELECT jsonb_array_elements_text(${JSON.stringify(mask)}::text::jsonb)))`);
+  return seconds === null ? undefined : 1000 * Number(seconds);
+}
+
+export async function take(sql: Sql, consumer: string): Promise<Message | undefined> {
+  const [row] = await sql<LetterRow>`
+    SELECT topic, kafka_partition::text AS partition, kafka_offset::text AS offset,
+      to_json(ARRAY(SELECT encode(unnest(ARRAY[event_id, key, value] || headers), 'base64')))::text AS parts
+    FROM inbox_take(${consumer}::text)`;
+  if (!row) {
+    return undefined;
+  }
+  const [eventId, key, value, ...flat] = (JSON.parse(row.parts) as (string | null)[])
+    .map((part) => part === null ? null : Buffer.from(part, 'base64'));
+  const headers = flat.flatMap((name, index) => index % 2 === 0 ? [[name, flat[index + 1]] as const] : []);
+  const { topic, partition, offset } = row;
+  return new Message({ topic, partition: Number(partition), offset, eventId, key, value, headers });
+}
+
+/** In ASCII, which every database can store. */
+function reasonOf(error: unknown): string {
+  const escape = (character: string): string => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`;
+  return `${nameOf(error)}: ${messageOf(error)}`.slice(0, 2000).replace(/[^ -~]/g, escape);
+}

@@ -1,0 +1,98 @@
+/** @platformatic/kafka under Inbox.consume. */
+
+import type { EventEmitter } from 'node:events';
+import type { Readable } from 'node:stream';
+import type { Offset } from './backlog.js';
+import type { Client } from './consumer.js';
+import type { KafkaRecord } from './message.js';
+
+const EARLIEST = -2n;
+const OFFSET_OUT_OF_RANGE = 1;
+const WAIT_MS = 500;
+const PERMANENT = /^PLT_KFK_(UNSUPPORTED_COMPRESSION|AUTHENTICATION)$|AUTHORIZATION_FAILED$/;
+
+export interface PlatformaticConsumer extends EventEmitter {
+  assignments: { topic: string; partitions: number[] }[] | null;
+  consume(options: { topics: string[]; mode: string; fallbackMode: string; autocommit: boolean }): Promise<Readable>;
+  commit(options: { offsets: (Offset & { leaderEpoch: number })[] }): Promise<void>;
+  listOffsets(options: { topics: string[]; timestamp: bigint }): Promise<Map<string, bigint[]>>;
+  metadata(options: { topics: string[] }): Promise<{ topics: Map<string, { id: string }> }>;
+  close(force: boolean): Promise<void>;
+}
+
+/** The client wraps its errors in layers. */
+interface Layer {
+  code?: string;
+  apiId?: string;
+  errors?: Layer[];
+  cause?: Layer;
+  response?: { responses?: { topicId: string; partitions: { partitionIndex: number; errorCode: number }[] }[] };
+}
+
+export function onPlatformatic(consumer: PlatformaticConsumer): Client {
+  let closed = false;
+  const isOpen = (): boolean => !closed;
+  return {
+    // The backlog outlasts a rebalance, since this client does not always go back to the committed offsets.
+    async read(topics, backlog) {
+      const stream = await consumer.consume({ topics, mode: 'committed', fallbackMode: 'earliest', autocommit: false });
+      // After either of these, the client sends no more heartbeats.
+      consumer.on('error', (error: Error) => stream.destroy(error));
+      consumer.on('consumer:heartbeat:error', ({ error }: { error: Error }) => stream.destroy(error));
+      try {
+        for await (const record of stream as AsyncIterable<KafkaRecord>) {
+          while (isOpen() && !stream.destroyed && backlog.isFull()) {
+            await backlog.changed(WAIT_MS);
+          }
+          if (!isOpen()) {
+            return;
+          }
+          backlog.add(record);
+        }
+      } catch (error) {
+        await resetLostOffsets(consumer, topics, error as Layer);
+        throw error;
+      }
+    },
+
+    async commit(offsets) {
+      const own = offsets.filter(({ topic, partition }) =>
+        consumer.assignments?.some((one) => one.topic === topic && one.partitions.includes(partition)));
+      if (own.length > 0) {
+        await commit(consumer, own);
+      }
+    },
+
+    async close() {
+      closed = true;
+      // A join that is still under way would take partitions that nobody reads.
+      consumer.once('consumer:group:join', () => { consumer.close(true).catch((error: unknown) => error); });
+      await consumer.close(true);
+    },
+
+    isPermanent: (error) => layersOf(error as Layer).some(({ code, apiId }) => PERMANENT.test(apiId ?? code ?? '')),
+  };
+}
+
+function commit(consumer: PlatformaticConsumer, offsets: Offset[]): Promise<void> {
+  return consumer.commit({ offsets: offsets.map((one) => ({ ...one, leaderEpoch: -1 })) });
+}
+
+/** If Kafka no longer has a partition's committed offset, the next client goes on at the oldest that it has. */
+async function resetLostOffsets(consumer: PlatformaticConsumer, topics: string[], error: Layer): Promise<void> {
+  const lost = layersOf(error).flatMap(({ response }) => response?.responses ?? []).flatMap(({ topicId, partitions }) =>
+    partitions.filter(({ errorCode }) => errorCode === OFFSET_OUT_OF_RANGE)
+      .map(({ partitionIndex }) => ({ topicId, partition: partitionIndex })));
+  if (lost.length === 0) {
+    return;
+  }
+  const metadata = await consumer.metadata({ topics });
+  const oldest = await consumer.listOffsets({ topics, timestamp: EARLIEST });
+  await commit(consumer, topics.flatMap((topic) => lost
+    .filter(({ topicId }) => topicId === metadata.topics.get(topic)?.id)
+    .map(({ partition }) => ({ topic, partition, offset: oldest.get(topic)?.[partition] ?? 0n }))));
+}
+
+function layersOf(error: Layer): Layer[] {
+  return [error, ...(error.errors ?? (error.cause ? [error.cause] : [])).flatMap(layersOf)];
+}

@@ -1,0 +1,195 @@
+"""An inbox's transactions, as docs/consumers.md describes them.  No step sleeps: it says how long to wait."""
+
+import logging
+import random
+from collections import deque
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
+from itertools import islice
+from typing import Any, Literal, NamedTuple
+
+from .faults import SHUTDOWN, Fault, Unavailable, fault_of, name_of, needs_new_connection, sqlstate_of
+from .link import BaseDatabase, borrow
+from .message import Message, encoded, flat
+from .transaction import Transaction
+from .watchdog import Watchdog
+
+log = logging.getLogger('idem')
+
+Outcome = Literal['applied', 'duplicate', 'skipped', 'dead']
+
+DOUBTFUL_ATTEMPTS = 20      # about 15 minutes of backoff
+APPLY = 'SELECT ARRAY[inbox_apply(CAST(:consumer AS text), CAST(:event_id AS bytea))] AS are_new'
+APPLY_MANY = 'SELECT inbox_apply_many(CAST(:consumer AS text), CAST(:event_ids AS bytea[])) AS are_new'
+TAKE = 'SELECT * FROM inbox_take(CAST(:consumer AS text))'
+FAIL = """
+SELECT CAST(extract(epoch FROM retry_after) AS integer) AS seconds FROM inbox_fail(
+    CAST(:consumer AS text), CAST(:topic AS text), CAST(:partition AS integer), CAST(:offset AS bigint),
+    CAST(:error AS text), CAST(:event_id AS bytea), CAST(:key AS bytea), CAST(:value AS bytea),
+    CAST(:headers AS bytea[]), CAST(:max_attempts AS integer), CAST(:mask AS text[]))"""
+
+
+class Failure(NamedTuple):
+    message: Message
+    error: Exception
+    max_attempts: int
+
+
+class Queue:
+    """Messages that are handled in order.  An empty queue stands for the requeued letters."""
+
+    def __init__(self, messages: Iterable[Message] = ()) -> None:
+        self.messages = deque(messages)
+        self.one_by_one = 0                     # so many messages are of a batch that has failed
+        self.uncounted: Failure | None = None   # the database may be away by then
+
+
+class Step(NamedTuple):
+    done: Sequence[tuple[Message, Outcome]] = ()
+    wait: float = 0             # seconds before this queue's next step
+    is_outage: bool = False     # other queues need not try either
+
+
+@dataclass
+class InboxSteps:
+    consumer: str
+    database: BaseDatabase[Any]
+    spare: BaseDatabase[Any]
+    effect: Callable[[Any, Message], object]
+    event_type: str | None
+    max_attempts: int
+    mask: Sequence[str]
+    strict: bool
+
+    async def take(self, queue: Queue, batch_size: int) -> Step:
+        """Handles the head of the queue, and removes what is done.  Raises the faults of the deployment."""
+        batch = list(islice(queue.messages, 1 if queue.one_by_one else batch_size))
+        try:
+            step = await (self._count(queue) if queue.uncounted else self._attempt(queue, batch))
+        except Exception as error:
+            subject = batch[0] if batch else 'requeued letters'
+            if fault_of(error) not in (Fault.TRANSIENT, Fault.DOUBTFUL):
+                log.error('%s: %s; giving up', subject, type(error).__name__)
+                raise
+            # Only an error of connecting can't quote data.
+            cause = error if str(error).startswith(('connection ', 'could not connect')) else type(error).__name__
+            log.warning('%s: %s; trying again', subject, cause)
+            return Step(wait=random.uniform(0.1, 1), is_outage=True)
+        for _ in step.done if batch else ():
+            queue.messages.popleft()
+            queue.one_by_one = max(queue.one_by_one - 1, 0)
+        return step
+
+    async def _attempt(self, queue: Queue, delivered: list[Message]) -> Step:
+        if delivered and all(map(self._is_of_other_type, delivered)):
+            return Step([(message, 'skipped') for message in delivered])
+        messages, outcomes = list(delivered), list[Outcome]()
+
+        async def apply(transaction: Transaction) -> None:
+            messages[:] = delivered or await self._take_letter(transaction)
+            outcomes[:] = await self._record(transaction, messages, is_requeued=not delivered)
+            if new := applied(messages, outcomes):
+                transaction.adopt_changes()
+                await transaction.call_each(self.effect, new)
+
+        async with borrow(self.database) as link:
+            transaction = Transaction(link, self.strict)
+            with Watchdog(transaction, self.spare):
+                try:
+                    await transaction.run(apply)
+                except Exception as error:
+                    if transaction.committed_early:
+                        await self._keep_letters(transaction, applied(messages, outcomes), error)
+                        raise
+                    if not transaction.committed:
+                        await self._note_failure(queue, messages, transaction, error)
+                        return Step()
+                    log.error('%s: applied, but a hook of its commit raised %s', messages[0], name_of(error))
+        return Step(list(zip(messages, outcomes, strict=True)))
+
+    async def _note_failure(self, queue: Queue, messages: list[Message], transaction: Transaction,
+                            error: Exception) -> None:
+        """Leaves the next step something to do, or raises a fault that does not count."""
+        fault = fault_of(error)
+        if len(messages) > 1:
+            log.warning('%s: %s in its batch of %d; going on one by one', messages[0], name_of(error), len(messages))
+            queue.one_by_one = len(messages)
+        else:
+            if transaction.link.is_lost():
+                if not transaction.called_back or transaction.committing or sqlstate_of(error) in SHUTDOWN:
+                    raise Unavailable('the session was lost') from None
+                fault = Fault.DOUBTFUL
+            if messages and not queue.messages and fault is Fault.DEPLOYMENT:
+                log.error('requeued %s: %s; giving up', messages[0], type(error).__name__)
+            if not messages or fault in (Fault.TRANSIENT, Fault.DEPLOYMENT):
+                raise error
+            limits = {Fault.MALFORMED: 1, Fault.DOUBTFUL: max(self.max_attempts, DOUBTFUL_ATTEMPTS)}
+            queue.uncounted = Failure(messages[0], error, limits.get(fault, self.max_attempts))
+        if needs_new_connection(error):
+            await transaction.link.discard()
+
+    async def _take_letter(self, transaction: Transaction) -> list[Message]:
+        return [Message(row.topic, row.kafka_partition, row.kafka_offset, encoded(row.event_id), encoded(row.key),
+                        encoded(row.value), flat(row.headers))
+                for row in await transaction.query(TAKE, consumer=self.consumer)]
+
+    def _is_of_other_type(self, message: Message) -> bool:
+        if self.event_type is None:
+            return False
+        return message.header('ce_type') not in (None, b'', self.event_type.encode())
+
+    async def _record(self, transaction: Transaction, messages: list[Message], is_requeued: bool) -> list[Outcome]:
+        """Stores the ids, and tells which messages are to be applied."""
+        if self.event_type is not None and not all(message.header('ce_type') for message in messages):
+            raise ValueError('no ce_type header')
+        ids = [encoded(message.event_id) for message in messages if not self._is_of_other_type(message)]
+        if is_requeued and len(ids) < len(messages):    # skipping would settle it as applied
+            raise ValueError('the letter has another ce_type')
+        if not ids:
+            return []
+        row, = await (transaction.query(APPLY, consumer=self.consumer, event_id=ids[0]) if len(ids) == 1
+                      else transaction.query(APPLY_MANY, consumer=self.consumer, event_ids=ids))
+        are_new = iter(row.are_new)
+        return [self._outcome(message, are_new.__next__) for message in messages]
+
+    def _outcome(self, message: Message, is_new: Callable[[], bool]) -> Outcome:
+        if self._is_of_other_type(message):
+            return 'skipped'
+        if is_new():
+            return 'applied'
+        log.info('%s: applied before, nothing to do', message)
+        return 'duplicate'
+
+    async def _count(self, queue: Queue) -> Step:
+        assert queue.uncounted
+        failure = queue.uncounted
+        async with borrow(self.database) as link:
+            transaction = Transaction(link)
+            with Watchdog(transaction, self.spare):
+                async with transaction.open():
+                    backoff = await self._fail(transaction, failure)
+        queue.uncounted = None
+        return Step([(failure.message, 'dead')]) if backoff is None else Step(wait=backoff)
+
+    async def _keep_letters(self, failed: Transaction, messages: list[Message], error: Exception) -> None:
+        """An effect has committed their ids, so no redelivery would show that effects are missing."""
+        transaction = Transaction(failed.link)
+        async with transaction.open():
+            for message in messages:
+                await self._fail(transaction, Failure(message, error, max_attempts=1))
+
+    async def _fail(self, transaction: Transaction, failure: Failure) -> float | None:
+        """The seconds until the next attempt, or None for a dead letter."""
+        message, error, max_attempts = failure
+        row, = await transaction.query(
+            FAIL, consumer=self.consumer, topic=message.topic, partition=message.partition, offset=message.offset,
+            error=f'{name_of(error)}: {error}'[:2000].encode('unicode_escape').decode(),
+            event_id=encoded(message.event_id), key=encoded(message.key), value=encoded(message.value),
+            headers=flat(message.headers), max_attempts=max_attempts, mask=list(self.mask))
+        log.warning('%s: %s; %s', message, name_of(error), 'dead letter' if row.seconds is None else 'trying again')
+        seconds: float | None = row.seconds
+        return seconds
+
+
+def applied(messages: list[Message], outcomes: list[Outcome]) -> list[Message]:
+    return [message for message, outcome in zip(messages, outcomes, strict=True) if outcome == 'applied']
