@@ -423,7 +423,7 @@ sub try_example
 		$node->append_conf('pg_hba.conf', "local all all trust\nhost all all 127.0.0.1/32 scram-sha-256");
 		$node->value(q{ALTER ROLE shop_app PASSWORD 'rotated'; GRANT INSERT ON parcel TO shop_app}, 'shop');
 		$node->restart;
-		my @refused = $consumer ? map { background($node, "PGPASSWORD=$_", $command{consumer}->($kafka)) } 'shop', '' : $shop;
+		my @refused = $consumer ? map { background($node, "PGPASSWORD=$_", $command{consumer}->($kafka)) } 'shop', '' : ();
 		is(exit_status($_->{process}), 1, "$name: a refused login ends the consumer") foreach @refused;
 		like($shop->answer_to(key('refused')), qr/^503 no .*"try_again"/, "$name: and the service asks for a retry") if $name eq 'Express';
 		$wire->{process}->kill_kill;

@@ -36,7 +36,7 @@ $node->safe_psql('postgres', slurp_file('test/conformance/schema.sql'));
 $node->value(q{CREATE TABLE orders (order_id uuid); CREATE TABLE payment (id uuid PRIMARY KEY, state text);
 	SELECT idem.grant_rights('operator', 'service'); GRANT ALL ON effect, orders, payment TO service; GRANT pg_read_all_data TO service});
 like(succeeds($node, $ENV{IDEM_NODE_PACKAGE}, 'node --test --test-concurrency=1 --test-reporter=tap test/*.test.js'),
-	qr/^# pass \d\d\n# fail 0\n# cancelled 0\n# skipped 0$/m, 'none is skipped');
+	qr/^# pass \d{2,}\n# fail 0\n# cancelled 0\n# skipped 0$/m, 'none is skipped');
 $node->stop;
 names_ok('typescript.txt', 'node', 'test/releases/typescript-names.cjs', $ENV{IDEM_NODE_PACKAGE});
 

@@ -1,5 +1,6 @@
 # inbox.consume with two members of a group on a real Kafka: through a missing table, an outage of the database, a kill and
 # SIGTERM, every event has one effect or one dead letter.  One client of each language; with IDEM_LONG the others.
+# IDEM_CLIENTS names some.  The TypeScript member loads IDEM_NODE_PACKAGE.
 
 use strict;
 use warnings FATAL => 'all';

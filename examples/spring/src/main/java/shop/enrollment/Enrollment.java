@@ -8,7 +8,6 @@ import java.util.UUID;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.springframework.context.annotation.Profile;
 import org.springframework.kafka.annotation.KafkaListener;
-import org.springframework.scheduling.annotation.Scheduled;
 import org.springframework.stereotype.Component;
 import tools.jackson.databind.JsonNode;
 import tools.jackson.databind.json.JsonMapper;
@@ -33,12 +32,7 @@ public class Enrollment {
 
     @KafkaListener(id = NAME, topics = "payments.payment-authorized")
     public void handle(ConsumerRecord<byte[], byte[]> event) {
-        inbox.handle(Message.from(event));
-    }
-
-    @Scheduled(fixedDelay = 1000)
-    public void handleRequeued() {
-        inbox.handleRequeued();
+        inbox.consume(event);
     }
 
     /** If two instances give the same seat at once, the constraint fails one, whose next attempt is a refund. */

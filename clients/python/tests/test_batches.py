@@ -1,0 +1,117 @@
+"""Batches, and what consume checks before it reads.  test/t/110_consumers.pl has consume on Kafka."""
+
+import asyncio
+import random
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+import idem
+import idem.sqlalchemy
+from idem.consumer import ConsumerLoop
+from idem.runtime import run_blocking
+from sqlalchemy import orm, text
+from test_listings import run_listing
+from test_package import ASYNC_DATABASE, DATABASE, Case, async_nothing, nothing, sql
+from test_sessions import Customer, CustomerCase, credit
+
+STATE = """
+SELECT ARRAY(SELECT ref FROM effect ORDER BY callback::integer),
+    ARRAY(SELECT event_id::text FROM idem.inbox ORDER BY 1),
+    ARRAY(SELECT (event_id, kafka_offset, attempts, error)::text FROM idem.dead_letter ORDER BY 1),
+    (SELECT count(*) FROM idem.inbox_attempt)"""
+
+
+def message(offset, event_id, value='good', event_type='paid', partition=0):
+    return idem.Message('t', partition, offset, event_id, None, value.encode(), {'ce_type': event_type})
+
+
+def effect(db, received):
+    db.execute('INSERT INTO effect SELECT gen_random_uuid(), count(*), %s FROM effect', [received.value.decode()])
+    if received.value == b'malformed':
+        raise ValueError
+    if received.value == b'rollback':
+        db.execute('ROLLBACK')
+
+
+def random_messages(seed):
+    draw = random.Random(seed)
+    values = ['invalid', 'malformed', 'rollback', None, 'no type'] * (seed % 2) + ['good'] * 15 + ['other'] * 3
+    kinds = enumerate(draw.choices(values, k=draw.randrange(12)))
+    return [message(n, kind and f'e{draw.randrange(8)}', kind if kind != 'good' and kind else f'good {n}',
+                    {'other': 'refunded', 'no type': ''}.get(kind, 'paid')) for n, kind in kinds]
+
+
+class Batches(Case):
+    def test_final_state_is_that_of_handle(self):
+        inbox = idem.Inbox('c', DATABASE.connect, effect, event_type='paid', max_attempts=1)
+        seen = set()
+        for seed in range(30):
+            with self.subTest(seed), self.assertLogs('idem', 'INFO'):
+                messages = [message(0, 'e0'), message(1, 'e0'), *random_messages(seed)]
+                self.setUp()
+                alone = [inbox.handle_batch([one])[0] for one in messages]
+                expected = sql(STATE)
+                self.setUp()
+                self.assertEqual((inbox.handle_batch(messages), sql(STATE)), (alone, expected))
+                seen.update(alone)
+        self.assertEqual(seen, {'applied', 'duplicate', 'skipped', 'dead'})
+
+    def test_one_transaction(self):
+        inbox = idem.aio.Inbox('c', ASYNC_DATABASE, async_nothing)
+        self.assertEqual(asyncio.run(inbox.handle_batch([message(n, f'e{n}') for n in range(3)])), ['applied'] * 3)
+        self.assertEqual(sql('SELECT count(*), count(DISTINCT xmin::text) FROM idem.inbox'), [(3, 1)])
+
+    def test_commit_in_a_batch_leaves_letters(self):
+        inbox = idem.Inbox('c', DATABASE, lambda db, _: db.execute('SELECT; COMMIT'))
+        self.assertRaisesRegex(RuntimeError, 'ran COMMIT', inbox.handle_batch, [message(0, 'a'), message(1, 'b')])
+        self.assertEqual(sql('SELECT maybe_applied FROM idem.dead_letter'), [(True,), (True,)])
+
+
+class Sessions(CustomerCase):
+    def test_effect_finds_no_object_of_an_earlier_one(self):
+        def debit_twice(session, _):
+            kept.append(session.get(Customer, 1))
+            kept[-1].credit -= 10
+            session.flush()
+            session.execute(text('UPDATE customer SET credit = credit - 1'))
+
+        kept = []
+        inbox = idem.Inbox('c', idem.sqlalchemy.Database(orm.sessionmaker(self.engine)), debit_twice)
+        inbox.handle_batch([message(0, 'a'), message(1, 'b')])
+        self.assertEqual(credit(), 78)
+
+
+class Consume(Case):
+    def test_settings_that_would_lose_events(self):
+        inbox, async_inbox = idem.Inbox('c', DATABASE, nothing), idem.aio.Inbox('c', ASYNC_DATABASE, async_nothing)
+        self.assertRaisesRegex(ValueError, 'earliest', inbox.consume, {'auto.offset.reset': 'latest'}, ['t'])
+        self.assertRaises(TypeError, inbox.consume, {}, 't')
+        for config in {'auto_offset_reset': 'latest'}, {'value_deserializer': str}:
+            self.assertRaises(ValueError, asyncio.run, async_inbox.consume(config, ['t']))
+
+    def test_backoff_holds_up_only_its_partition(self):
+        async def poll(*_):
+            for one in fetched.pop() if fetched else ():
+                loop.receive(one)
+
+        fetched = [[message(0, 'c', partition=1)], [message(0, 'a', 'invalid'), message(1, 'b')]]
+        sql("INSERT INTO idem.inbox_attempt VALUES ('c', idem.inbox_id('a'), 10, now())")
+        loop = ConsumerLoop(idem.Inbox('c', DATABASE, effect, max_attempts=20)._steps(), ['t'], 1)
+        client = Mock(poll=poll, close=async_nothing)
+        with self.assertLogs('idem', 'WARNING'):
+            run_blocking(loop.run(client, Mock(is_set=lambda: client.mark.called)))
+        client.mark.assert_called_once_with(message(0, 'c', partition=1))
+        client.set_paused.assert_called_once_with(('t', 0), True)
+
+    def test_credit_and_sms(self):
+        gateway = SimpleNamespace(send=Mock(side_effect=['receipt', KeyboardInterrupt]))
+        listing = run_listing('docs/consumers.md', 'Credit once, then send an SMS',
+                              'DROP TABLE IF EXISTS wallet; CREATE TABLE wallet AS SELECT 7 AS customer, 0 AS balance',
+                              gateway=gateway)
+        for offset, order in enumerate('aab'):
+            listing.inbox.handle(message(offset, order, f'{{"id": "{order}", "customer": 7}}', 'order-placed'))
+        self.assertRaises(KeyboardInterrupt, listing.sms.recover)       # the process ends during the second call
+        sql("SELECT idem.test_end_lease('cashback', 'b')")
+        listing.sms.recover()
+        self.assertEqual((sql('SELECT balance FROM wallet'), gateway.send.call_count), ([(100,)], 2))
+        self.assertEqual(sql('SELECT state FROM idem.idempotency ORDER BY 1'), [('COMPLETED',), ('UNKNOWN',)])
