@@ -1,6 +1,7 @@
 """The packages' inboxes against a handwritten one on the same driver.  The programs are in consumers/."""
 
 import os
+import re
 import statistics
 import subprocess
 import sys
@@ -43,7 +44,7 @@ def rate(command, way, seconds):
                           env=os.environ | {'PYTHONPATH': 'clients/python', 'PGHOST': '127.0.0.1'})
     if done.returncode != 0:
         raise Failed(done.stderr.strip())
-    return round(float(done.stdout.splitlines()[-1]))
+    return round(float(re.search(r'^[\d.]+$', done.stdout, re.MULTILINE)[0]))
 
 
 sys.exit(main(Inboxes, ['python', 'typescript', 'java']))

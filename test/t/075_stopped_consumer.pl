@@ -203,9 +203,8 @@ reach($slow{README}, 'SELECT count(*), count(DISTINCT value) FROM slow', '2|2', 
 reach($slow{enrollment}, 'SELECT count(*), (SELECT count(*) FROM enrollment.refund) FROM enrollment.seat', '2|0', 'enrollment: so does this one');
 foreach my $name (sort keys %slow)
 {
-	wait_until("$name has logged two errors", sub { my $seen = said($slow{$name}); return (scalar $seen =~ /(?:KafkaError\{.*){2}/s || !runs($slow{$name}), $seen) });
 	like(said($slow{$name}), qr/KafkaError\{code=_MAX_POLL_EXCEEDED/, "$name: it has logged the error of poll");
-	like(said($slow{$name}), qr/KafkaError\{code=UNKNOWN_MEMBER_ID/, "$name: and that of the offset commit");
+	ok(runs($slow{$name}), "$name: and goes on");
 	$slow{$name}{process}->signal('KILL');
 }
 

@@ -130,6 +130,7 @@ sub try_client
 	wait_until('the member is in an effect', sub { return $node->value('SELECT count(*) FROM pg_locks WHERE NOT granted') }) unless $in_container;
 	kill 'TERM', $members[0]{pid};
 	is(exit_status($members[0]), $in_container ? 143 : 0, "$client: SIGTERM ends a member");
+	unlike(slurp_file($members[0]{log}), qr/Unclosed|could not leave/, "$client: which closes its client");
 	$locker->quit;
 
 	# Without the ids, each event that is read again is credited again.

@@ -36,7 +36,7 @@ export async function consume<Tx>(
   steps: InboxSteps<Tx>, create: CreateConsumer, { topics, batchSize = 1, signal }: ConsumeOptions,
 ): Promise<void> {
   if (typeof create !== 'function' || !Array.isArray(topics) || topics.length === 0 || !(batchSize >= 1)) {
-    throw new Misuse('consume needs a function that makes a consumer, an array of topics, and a batchSize of 1 or more');
+    throw new Misuse('consume needs a function that makes a consumer, an array of topics, and a batchSize above 0');
   }
   const failed = new AbortController();
   const ending = AbortSignal.any(signal ? [failed.signal, signal] : [failed.signal]);
@@ -51,7 +51,9 @@ export async function consume<Tx>(
   failed.signal.throwIfAborted();
 }
 
-async function apply<Tx>(steps: InboxSteps<Tx>, backlog: Backlog, batchSize: number, ending: AbortSignal): Promise<void> {
+async function apply<Tx>(
+  steps: InboxSteps<Tx>, backlog: Backlog, batchSize: number, ending: AbortSignal,
+): Promise<void> {
   const letters = new Partition();
   let outageUntil = 0;
   while (!ending.aborted) {
@@ -93,8 +95,7 @@ async function read(
         throw error;
       }
       if (client.isPermanent(error)) {
-        // eslint-disable-next-line preserve-caught-error -- the error itself can hold records
-        throw new Error(`Kafka: ${describe(error)}`);
+        throw new Error(`Kafka: ${describe(error)}`);   // the error itself can hold records
       }
       report(error);
     } finally {

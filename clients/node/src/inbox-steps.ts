@@ -90,7 +90,10 @@ export class InboxSteps<Tx> {
     } catch (error) {
       if (started?.tx.committedEarly) {   // with their ids, so no redelivery would show that effects are missing
         for (const message of started.fresh) {
-          await this.#fail({ message, error, maxAttempts: 1 });
+          // As a transient fault, its failure would have the batch repeated, as duplicates.
+          await this.#fail({ message, error, maxAttempts: 1 }).catch((another: unknown) => {
+            this.transactions.logger.error(`idem: check ${String(message)}, which got no letter: ${nameOf(another)}`);
+          });
         }
         throw error;
       }

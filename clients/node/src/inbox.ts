@@ -63,7 +63,8 @@ export function defineInbox<Tx>(
   }
 
   return {
-    consume: (create, how) => consume(new InboxSteps(transactions.strictCopy(), consumer, effect, options), create, how),
+    consume: (create, how) =>
+      consume(new InboxSteps(transactions.strictCopy(), consumer, effect, options), create, how),
     handle: async (record) => { await handleBatch([record]); },
     handleBatch,
     handleRequeued,

@@ -25,6 +25,7 @@ export interface KafkaJsConsumer {
 
 export function onKafkaJs(consumer: KafkaJsConsumer): Client {
   let closed = false;
+  let joining: Promise<void> | undefined;
   const isOpen = (): boolean => !closed;
   return {
     async read(topics, backlog) {
@@ -38,7 +39,10 @@ export function onKafkaJs(consumer: KafkaJsConsumer): Client {
       });
       await consumer.connect();
       await consumer.subscribe({ topics, fromBeginning: true });
-      await consumer.run({
+      if (!isOpen()) {
+        return consumer.disconnect();
+      }
+      joining = consumer.run({
         autoCommit: false,
         async eachBatch({ batch: { topic, partition, messages }, heartbeat, isRunning }) {
           for (const message of isOpen() ? messages : []) {
@@ -50,17 +54,16 @@ export function onKafkaJs(consumer: KafkaJsConsumer): Client {
           }
         },
       });
-      if (!isOpen()) {   // while it was joining
-        await consumer.disconnect();
-      }
+      await joining;
       throw await crashed ?? new Error('the consumer has crashed');
     },
 
     commit: (offsets) => consumer.commitOffsets(offsets.map((one) => ({ ...one, offset: String(one.offset) }))),
 
-    close() {
+    async close() {
       closed = true;
-      return consumer.disconnect();
+      await Promise.allSettled([joining]);   // during a join, disconnect would leave a member that nothing can stop
+      await consumer.disconnect();
     },
 
     isPermanent: (error) =>

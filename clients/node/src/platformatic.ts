@@ -39,10 +39,19 @@ export function onPlatformatic(consumer: PlatformaticConsumer): Client {
       // After either of these, the client sends no more heartbeats.
       consumer.on('error', (error: Error) => stream.destroy(error));
       consumer.on('consumer:heartbeat:error', ({ error }: { error: Error }) => stream.destroy(error));
+      let paused = false;
       try {
         for await (const record of stream as AsyncIterable<KafkaRecord>) {
-          while (isOpen() && !stream.destroyed && backlog.isFull()) {
-            await backlog.changed(WAIT_MS);
+          if (backlog.isFull()) {
+            paused = true;
+            stream.pause();   // or each answer of an idle broker would make it fetch from the others too
+            while (isOpen() && !stream.destroyed && backlog.isFull()) {
+              await backlog.changed(WAIT_MS);
+            }
+          }
+          if (paused && stream.readableLength === 0) {   // not earlier, since it fetches at once
+            stream.resume();
+            paused = false;
           }
           if (!isOpen()) {
             return;

@@ -9,7 +9,7 @@ import signal
 import sys
 import threading
 import time
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Protocol
 
@@ -103,21 +103,25 @@ class ConsumerLoop:
 
 
 @contextmanager
-def exit_on_sigterm(stop: threading.Event) -> Iterator[None]:
-    """Unless the program handles SIGTERM, it ends it like sys.exit(), so that the consumer can leave its group."""
+def exit_on_sigterm(interrupt: Callable[[], object]) -> Iterator[None]:
+    """Unless the program handles SIGTERM, that interrupts the block, and then ends the program like sys.exit()."""
     if threading.current_thread() is not threading.main_thread() or signal.getsignal(signal.SIGTERM) != signal.SIG_DFL:
         yield
         return
+    terminated = False
 
     def terminate(*_: object) -> None:
-        stop.set()      # Python drops an exception that meets a finalizer
-        try:
-            asyncio.get_running_loop().call_soon_threadsafe(sys.exit)     # asyncio.run then cancels all tasks
-        except RuntimeError:
-            sys.exit()
+        nonlocal terminated
+        terminated = True
+        interrupt()
 
     signal.signal(signal.SIGTERM, terminate)
     try:
         yield
+    except asyncio.CancelledError:
+        if not terminated:
+            raise
     finally:
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
+    if terminated:
+        sys.exit()

@@ -1,5 +1,7 @@
 """A consumer that runs its effect once per event."""
 
+import asyncio
+import sys
 import threading
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -32,7 +34,7 @@ class InboxFlow:
     def __post_init__(self) -> None:
         if isinstance(self.connect, Database):      # the watchdog does without a subclass's transaction()
             self._database, self._spare = self.connect, Database(self.connect.connect, self.connect.atomic)
-        elif isinstance(self.connect, BaseDatabase) or is_session(self.connect):
+        elif isinstance(self.connect, BaseDatabase) or is_session(self.connect) or self._runtime is ASYNCIO:
             self._database = self._spare = database_of(self._runtime, self.connect)
         else:
             connect: Any = self.connect
@@ -80,16 +82,20 @@ class Inbox(InboxFlow):
 
     def consume(self, config: Mapping[str, Any], topics: Sequence[str], *, batch_size: int = 1,
                 stop: threading.Event | None = None) -> None:
-        """Reads the topics with confluent-kafka, until stop is set, the program is ended, or the deployment is at fault.
+        """Reads the topics with confluent-kafka, until stop is set, the program ends, or the deployment is at fault.
 
         config is that of its Consumer.  The group is named like this inbox, unless it has a group.id.
         """
         from .kafka_confluent import ConfluentClient  # an optional dependency
 
-        stop = stop or threading.Event()
+        def interrupt() -> None:
+            ending.set()        # Python drops an exception that meets a finalizer
+            sys.exit()
+
+        ending = stop or threading.Event()
         loop = ConsumerLoop(self._steps(strict=True), topics, batch_size)
-        with exit_on_sigterm(stop):
-            run_blocking(loop.run(ConfluentClient({'group.id': self.consumer, **config}, loop), stop))
+        with exit_on_sigterm(interrupt):
+            run_blocking(loop.run(ConfluentClient({'group.id': self.consumer, **config}, loop), ending))
 
     def handle(self, message: Message) -> None:
         """Returns when the message's offset may be committed."""
@@ -116,10 +122,12 @@ class AsyncInbox(InboxFlow):
         """
         from .kafka_aio import AioClient  # an optional dependency
 
-        stop = threading.Event()
+        task = asyncio.current_task()
+        assert task
         loop = ConsumerLoop(self._steps(strict=True), topics, batch_size)
-        with exit_on_sigterm(stop):
-            await loop.run(AioClient({'group_id': self.consumer, **config}, loop), stop)
+        # Only this task at first: the client needs its own to commit and to leave the group.
+        with exit_on_sigterm(lambda: task.get_loop().call_soon_threadsafe(task.cancel)):
+            await loop.run(AioClient({'group_id': self.consumer, **config}, loop), threading.Event())
 
     async def handle(self, message: Message) -> None:
         """Returns when the message's offset may be committed."""

@@ -174,9 +174,12 @@ class InboxSteps:
     async def _keep_letters(self, failed: Transaction, messages: list[Message], error: Exception) -> None:
         """An effect has committed their ids, so no redelivery would show that effects are missing."""
         transaction = Transaction(failed.link)
-        async with transaction.open():
-            for message in messages:
-                await self._fail(transaction, Failure(message, error, max_attempts=1))
+        try:
+            async with transaction.open():
+                for message in messages:
+                    await self._fail(transaction, Failure(message, error, max_attempts=1))
+        except Exception as another:    # as a transient fault, it would have the batch repeated, as duplicates
+            error.add_note(f'Check {messages}, which got no dead letters: {name_of(another)}')
 
     async def _fail(self, transaction: Transaction, failure: Failure) -> float | None:
         """The seconds until the next attempt, or None for a dead letter."""

@@ -88,9 +88,9 @@ class AioClient(ConsumerRebalanceListener):     # type: ignore[misc]
     async def close(self) -> None:
         if self.consumer is None:
             return
+        await self.commit()
         try:
             async with asyncio.timeout(CLOSE_SECONDS):
-                await self.commit()
                 await self.consumer.stop()
         except TimeoutError:
             log.warning('Kafka: could not leave the group in time')

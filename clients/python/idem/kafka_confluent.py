@@ -43,7 +43,7 @@ class ConfluentClient:
             elif error.code() in FATAL:
                 raise KafkaException(error)
             elif error.code() != KafkaError._PARTITION_EOF:
-                log.warning('Kafka: %s', error.str())       # the client recovers by itself
+                log.warning('Kafka: %s', error)     # the client recovers by itself
 
     def mark(self, message: Message) -> None:
         try:

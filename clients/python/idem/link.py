@@ -96,7 +96,7 @@ def database_of(runtime: Runtime, given: object) -> BaseDatabase[Any]:
         from . import sqlalchemy  # an optional dependency
         given = sqlalchemy.database_of(given)
     if not isinstance(given, BaseDatabase) or given._runtime is not runtime:
-        raise WrongKind('idem needs a synchronous Database or a Session, and idem.aio an asynchronous one')
+        raise WrongKind('idem needs a synchronous Database or a Session, and idem.aio an idem.aio.Database or the like')
     return given
 
 

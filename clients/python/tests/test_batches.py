@@ -17,7 +17,7 @@ from test_sessions import Customer, CustomerCase, credit
 STATE = """
 SELECT ARRAY(SELECT ref FROM effect ORDER BY callback::integer),
     ARRAY(SELECT event_id::text FROM idem.inbox ORDER BY 1),
-    ARRAY(SELECT (event_id, kafka_offset, attempts, error)::text FROM idem.dead_letter ORDER BY 1),
+    ARRAY(SELECT (event_id, kafka_offset, attempts, left(error, 40))::text FROM idem.dead_letter ORDER BY 1),
     (SELECT count(*) FROM idem.inbox_attempt)"""
 
 

@@ -89,7 +89,7 @@ public final class Inbox {
         consume(List.of(record));
     }
 
-    /** Like {@link #consume(ConsumerRecord)}, for a batch listener. It applies the records like {@link #handleBatch}. */
+    /** Like {@link #consume(ConsumerRecord)}, for a batch listener. It applies them like {@link #handleBatch}. */
     public void consume(List<? extends ConsumerRecord<?, ?>> records) {
         database.requeuedLetters().takeFor(consumer, this);
         Listeners.waitOutFaults(database, () -> applyAll(records.stream().map(Message::from).toList()));
@@ -264,7 +264,7 @@ public final class Inbox {
                 retry(message, () -> count(message, error, Fault.MALFORMED));
             }
         } catch (Exception another) {
-            error.addSuppressed(another);
+            LOG.error("check " + applied(messages, outcomes) + ", which got no letters: " + Fault.nameOf(another));
         }
     }
 

@@ -74,6 +74,8 @@ final class RequeuedLetters {
             inbox.applyRequeued();
         } catch (Unhandled fault) {
             LOG.error((fault.getMessage() + " " + Fault.adviceOf(fault)).strip() + "; trying again");
+        } catch (LinkageError | StackOverflowError | AssertionError error) {    // the other inboxes go on
+            LOG.error("requeued letters: " + Fault.nameOf(error) + "; trying again");
         }
     }
 }

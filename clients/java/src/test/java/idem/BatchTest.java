@@ -12,7 +12,6 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.EnumSet;
 import java.util.List;
-import java.util.Map;
 import java.util.Random;
 import java.util.Set;
 import java.util.UUID;
@@ -26,6 +25,8 @@ class BatchTest extends DatabaseCase {
         SELECT (ARRAY(SELECT ref FROM effect ORDER BY callback::integer),
             ARRAY(SELECT event_id FROM idem.inbox ORDER BY 1),
             ARRAY(SELECT (event_id, kafka_offset, attempts) FROM idem.dead_letter ORDER BY 1))::text""";
+
+    record Refund(int cents) { }
 
     @Test
     void aBatchEndsAsHandleOnEachMessageDoes() {
@@ -61,9 +62,9 @@ class BatchTest extends DatabaseCase {
         String due = Files.readString(Path.of("README.md")).split("\"\"\"")[1];
         Inbox inbox = idem.inbox("refunds", message -> jdbc.queryForList(due, message.eventId(), message.value()));
         List<Object> sent = new ArrayList<>();
-        var refunds = idem.call("refund", Map.class).namespace("test").timeout(Duration.ofMinutes(5))
+        var refunds = idem.call("refund", Refund.class).namespace("test").timeout(Duration.ofMinutes(5))
             .prepare(attempt -> { })
-            .send((attempt, left) -> sent.add(attempt.context().get("cents")))
+            .send((attempt, left) -> sent.add(attempt.context().cents()))
             .respond((attempt, result) -> CREATED)
             .settle((attempt, result) -> { })
             .unknown(id -> { })
