@@ -57,7 +57,7 @@ sub exit_status
 	return $? & 127 ? 128 + ($? & 127) : $? >> 8;
 }
 
-# Events FIRST to LAST, over all partitions and each twice.  Every 25th can't be applied.
+# Events FIRST to LAST, over all partitions.  Every 25th can't be applied.  Only every tenth comes twice, since a copy hides a loss.
 sub produce
 {
 	my ($topic, $first, $last) = @_;
@@ -68,7 +68,7 @@ from confluent_kafka import Producer
 
 first, last, partitions = map(int, sys.argv[3:])
 producer = Producer({'bootstrap.servers': sys.argv[1], 'enable.idempotence': True})
-for n in 2 * list(range(first, last + 1)):
+for n in [*range(first, last + 1), *range(first + 9, last + 1, 10)]:
     producer.produce(sys.argv[2], str(n) if n % 25 else 'bad', headers={'ce_id': f'event-{n}'}, partition=n % partitions)
 sys.exit(producer.flush(120))
 END
