@@ -45,6 +45,9 @@ extern bool relay_host_turn(RelayWorker *w);
  */
 extern void relay_host_sleep(RelayWorker *w, int64_t until, bool resting);
 
+/* Lets new rows gather for some milliseconds. */
+extern void relay_host_gather(int64_t usec);
+
 #ifdef IDEM_TEST
 extern void relay_host_test_point(const char *name);
 #define RELAY_TEST_POINT(name)	relay_host_test_point(name)

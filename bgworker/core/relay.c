@@ -38,6 +38,19 @@ sleep_until(RelayWorker *w, int64_t wake_at, bool resting)
 	relay_host_sleep(w, Min(wake_at, Min(watch_at, w->standby_at)), resting);
 }
 
+/*
+ * Under load, lets new rows gather, so that they share a read, its requests and a mark.  Neither a commit nor a
+ * report ends this pause.  There is none while records have yet to reach the Kafka program or a standby.
+ */
+static void
+gather(RelayWorker *w)
+{
+	int64_t		usec = Min(relay_rules_gather_until(&w->rules), w->standby_at) - relay_now_usec();
+
+	if (usec > 0 && wire_pending(&relay_program.output) == 0)
+		relay_host_gather(usec);
+}
+
 /* When the worker has to wake up if nothing wakes it before. */
 static int64_t
 wake_at(RelayWorker *w)
@@ -181,6 +194,7 @@ relay_loop(RelayWorker *w)
 		relay_write(w);
 		note_look(w, busy);
 		relay_publish_state(w);
+		gather(w);
 		if (!busy && !relay_told_to_end && !w->restart)
 			sleep_until(w, Min(wake_at(w), w->oldest_at), relay_is_resting(w, REST_USEC));
 		else

@@ -1,72 +1,64 @@
 /*-------------------------------------------------------------------------
  *
  * rules/linger.c
- *		The relay's rules: whether the stream sends each row at once, or lingers.
+ *		The relay's rules: whether rows are sent at once, or gathered.
  *
- * To send at once is fastest while there is little to send.  Under load it is slow: librdkafka
- * sends nothing more to a partition that has five records in flight, and its thread spins while
- * other records wait.  The batches are small, and each costs the broker as much as a large one.
- * A stream that lingers (linger.ms) gathers rows into larger batches.  That delays no row, since
- * under load rows wait anyway.
+ * To send at once is fastest while there is little to send.  Under load it is slow: each read
+ * makes a request for each of its partitions, and a small request costs the broker as much as a
+ * large one.  Besides, librdkafka's thread spins while a partition has five records in flight and
+ * others wait.
+ *
+ * The load is measured by a token bucket.  Each request and each row takes some time from it, and
+ * it refills as time passes.  When it runs low, the stream lingers (linger.ms), so that the rows
+ * of a read share their batches.  When it is empty, the worker also pauses between reads.
  *
  *-------------------------------------------------------------------------
  */
 #include "state.h"
 
-/* how often the load is checked */
-#define LOOK_EVERY			(USEC_PER_SEC / 10)
+/* what a request and a row take from the bucket: it refills by 400 requests or 4,000 rows a second */
+#define REQUEST_USEC		2500
+#define ROW_USEC			250
 
-/* rows sent in LOOK_EVERY that count as load; half of them if the stream lingers already */
-#define LOAD_ROWS			100
+/* what the bucket holds, for a burst of light traffic */
+#define BUCKET_USEC			100000
 
-/* how long the stream lingers after the last load */
-#define CALM				(2 * USEC_PER_SEC)
+/* the longest pause between two reads */
+#define GATHER_USEC			15000
 
-/* librdkafka sends to a partition only if it has fewer records in flight */
-#define SENDABLE			5
+/* Whether the read that began at this time has sent a row to a partition before. */
+static bool
+shares_request(const RelayRules *rules, int place, int64_t read_at)
+{
+	const RelayPartition *partition = &rules->partition[place];
+
+	return partition->in_flight > 0 && rules->entry[partition->flight.last].since == read_at;
+}
 
 /*
- * Counts a row that is about to be sent to a partition.  The stream's first row there is sent at
- * once, since others wait for it: the stream stops lingering.
+ * Counts a row that is about to be sent to a partition, and decides whether it lingers.  The stream's
+ * first row there does not, since others wait for it.
  */
 void
 relay_linger_sends(RelayRules *rules, int place, int64_t now)
 {
-	rules->load.sent++;
-	if (rules->partition[place].in_flight >= SENDABLE)
-		rules->load.queued++;
-	if (relay_confirmed(rules, place, now))
-		return;
-	rules->load.waited = true;
-	rules->lingers = false;
+	if (rules->empty_until < now - BUCKET_USEC)
+		rules->empty_until = now - BUCKET_USEC;
+	rules->empty_until += ROW_USEC + (shares_request(rules, place, now) ? 0 : REQUEST_USEC);
+	if (rules->empty_until > now + GATHER_USEC)
+		rules->empty_until = now + GATHER_USEC;
+	rules->lingers = rules->empty_until > now - BUCKET_USEC / 2 && relay_confirmed(rules, place, now);
 }
 
-/* Whether there was load since the last check. */
-static bool
-is_loaded(const RelayRules *rules, int64_t now)
+/*
+ * Until when the worker may let new rows gather; that time has passed unless there is load.  It
+ * must not while known rows wait to be read or probed, so a drain is never paced.
+ */
+int64_t
+relay_rules_gather_until(const RelayRules *rules)
 {
-	const RelayLoad *load = &rules->load;
-	int64_t		sent = load->sent * LOOK_EVERY / (now - load->since);
+	bool		drains = relay_unread(rules).any || rules->any_backlog || rules->ndeferring > 0 ||
+		rules->in_flight > rules->stream_in_flight;
 
-	if (rules->lingers)
-		return sent * 2 >= LOAD_ROWS;
-	return sent >= LOAD_ROWS && load->queued * 2 >= load->sent;
-}
-
-/* Decides whether the stream lingers; to be called in each iteration of the main loop. */
-void
-relay_linger_tick(RelayRules *rules, int64_t now)
-{
-	RelayLoad  *load = &rules->load;
-
-	if (now - load->since < LOOK_EVERY)
-		return;
-	if (load->waited)
-		load->calm_at = now;
-	else if (is_loaded(rules, now))
-		load->calm_at = load->since + LOOK_EVERY + CALM;	/* the worker may have slept since */
-	rules->lingers = now < load->calm_at;
-	load->since = now;
-	load->sent = load->queued = 0;
-	load->waited = false;
+	return drains ? 0 : rules->empty_until;
 }

@@ -276,16 +276,6 @@ typedef struct RelayLeaf
 	int			chunk;			/* most marks of the next transaction */
 } RelayLeaf;
 
-/* the load of the stream: see rules/linger.c */
-typedef struct RelayLoad
-{
-	int64_t		since;			/* when the load was last checked */
-	int64_t		sent;			/* rows sent since then */
-	int64_t		queued;			/* of these: rows that waited behind others of their partition */
-	bool		waited;			/* since then, the stream sent its first row to a partition */
-	int64_t		calm_at;		/* the stream lingers until then */
-} RelayLoad;
-
 typedef enum RelayStreamState
 {
 	RELAY_STREAM_OPEN,
@@ -409,7 +399,7 @@ typedef struct RelayRules
 	int64_t		rebuild_backoff;
 	bool		made_progress;	/* a row was stored or refused: the next stream is made at once */
 	bool		lingers;		/* the stream gathers rows into batches: see rules/linger.c */
-	RelayLoad	load;
+	int64_t		empty_until;	/* of the token bucket that measures the load */
 	int64_t		stored_at;		/* when the stream last stored a row */
 	int			stored_place;	/* the partition of that row */
 	int64_t		stuck_wait;		/* stuck_after, doubled after each stuck partition */

@@ -229,6 +229,9 @@ extern void relay_rules_marked(RelayRules *rules, int leaf, const RelayMark *mar
 extern void relay_rules_mark_failed(RelayRules *rules, int leaf, const RelayMark *marks, int n,
 									bool rows_at_fault, int64_t now);
 
+/* rules/linger.c: pacing */
+extern int64_t relay_rules_gather_until(const RelayRules *rules);
+
 /* rules/timers.c: what is due */
 extern bool relay_rules_wants_probe(const RelayRules *rules, int64_t now);
 extern bool relay_rules_wants_read(const RelayRules *rules, int64_t now);

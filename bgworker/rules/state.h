@@ -127,7 +127,6 @@ extern void relay_stream_renew(RelayRules *rules, int64_t now);
 
 /* rules/linger.c: whether the stream lingers */
 extern void relay_linger_sends(RelayRules *rules, int place, int64_t now);
-extern void relay_linger_tick(RelayRules *rules, int64_t now);
 
 /* rules/keys.c */
 extern void relay_defer_returned(RelayRules *rules, const RelayRow *row);

@@ -196,7 +196,6 @@ relay_rules_tick(RelayRules *rules, int64_t now)
 {
 	relay_partitions_tick(rules, now);
 	relay_topics_tick(rules, now);
-	relay_linger_tick(rules, now);
 	if (rules->in_flight == 0)
 		rules->oldest_since = now;
 	if (rules->in_flight == 0 || rules->stuck_check_at > now)

@@ -57,18 +57,34 @@ was_called(void)
 	return pg_atomic_read_u32(&relay_slot->woken) != 0 || relay_told_to_end || ConfigReloadPending;
 }
 
+static uint32
+wait_event(void)
+{
+	static uint32 event = 0;
+
+	if (event == 0)
+		event = WaitEventExtensionNew("IdemRelay");
+	return event;
+}
+
+/* It does not wait for the latch, so a commit sends no signal. */
+void
+relay_host_gather(int64 usec)
+{
+	pgstat_report_wait_start(wait_event());
+	pg_usleep(usec);
+	pgstat_report_wait_end();
+}
+
 void
 relay_host_sleep(RelayWorker *w, int64 until, bool resting)
 {
-	static uint32 wait_event = 0;
 	int			events = WL_LATCH_SET | WL_EXIT_ON_PM_DEATH;
 	long		timeout = -1;
 	long		untold;
 
 	if (!w->restart && was_called())
 		return;
-	if (wait_event == 0)
-		wait_event = WaitEventExtensionNew("IdemRelay");
 	if (until != RELAY_NEVER)
 		timeout = (long) Max((until - relay_now_usec() + 999) / 1000, 0);
 
@@ -89,7 +105,7 @@ relay_host_sleep(RelayWorker *w, int64 until, bool resting)
 
 	/* the main loop checks everything, whichever event it was */
 	relay_slot->run.resting = resting;
-	if (WaitLatchOrSocket(MyLatch, events, relay_program.socket, timeout, wait_event) == WL_TIMEOUT && untold > 0)
+	if (WaitLatchOrSocket(MyLatch, events, relay_program.socket, timeout, wait_event()) == WL_TIMEOUT && untold > 0)
 		pgstat_report_stat(true);
 	relay_slot->run.resting = false;
 	ResetLatch(MyLatch);

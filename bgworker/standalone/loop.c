@@ -58,6 +58,13 @@ relay_host_turn(RelayWorker *w)
 	return true;
 }
 
+/* Rows gather between two polls anyway. */
+void
+relay_host_gather(int64_t usec)
+{
+	(void) usec;
+}
+
 /* A signal just before the wait is seen at the next poll. */
 void
 relay_host_sleep(RelayWorker *w, int64_t until, bool resting)

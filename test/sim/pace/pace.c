@@ -10,7 +10,7 @@
  *
  *-------------------------------------------------------------------------
  */
-#include "../../../bgworker/rules/rules.h"
+#include "load.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -120,6 +120,7 @@ typedef struct World
 	int			stored;
 	int			marked;
 	int64_t		reads;
+	int			pauses;			/* to gather rows, while some were still to be sent */
 
 	/* of partitions that are not led by the last one */
 	int			live_left;
@@ -468,6 +469,7 @@ turn(void)
 		mark_rows();
 		busy = true;
 	}
+	world.pauses += world.shape->kind == PLAIN && world.sent < ROWS && relay_rules_gather_until(&world.rules) > world.now;
 	if (!busy)
 	{
 		int64_t		wake_at = relay_rules_wake_at(&world.rules, world.now);
@@ -553,6 +555,7 @@ main(void)
 	int			failed = !old_key_is_read_apart();
 
 	printf("%-40s %s\n", "an old key of a topic with a backlog", failed ? "is NOT read apart" : "is read apart");
+	failed += check_loads(&world.rules);
 
 	for (size_t n = 0; n < sizeof(shapes) / sizeof(shapes[0]); n++)
 	{
@@ -569,7 +572,8 @@ main(void)
 		usec = run(shape);
 		reads = (double) world.reads / ROWS;
 		pace = (double) with_all / (double) usec;
-		ok = (world.live_left <= 0 || world.stored == ROWS || shape->kind != PLAIN) && reads <= shape->reads && pace >= shape->pace && (shape->gap == 0 || world.gap <= shape->gap) &&
+		ok = world.pauses == 0 &&
+			(world.live_left <= 0 || world.stored == ROWS || shape->kind != PLAIN) && reads <= shape->reads && pace >= shape->pace && (shape->gap == 0 || world.gap <= shape->gap) &&
 			(shape->other == 0 || (world.other_at > 0 && world.other_at - START <= shape->other));
 		failed += !ok;
 		printf("%-40s %4.2f reads of a row, %6.0f rows/s, pace %4.2f, longest gap %4" PRId64 " ms%s\n", shape->name, reads,
