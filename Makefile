@@ -27,6 +27,7 @@ OBJS = \
 	src/catalog/idem_guard.o \
 	src/catalog/idem_relation.o \
 	src/catalog/idem_version.o \
+	src/catalog/idem_writer.o \
 	src/common/idem_args.o \
 	src/common/idem_formats.o \
 	src/common/idem_guc.o \
@@ -59,6 +60,7 @@ OBJS = \
 	src/outbox/idem_prepared.o \
 	src/outbox/idem_shmem.o \
 	src/outbox/idem_topic.o \
+	src/outbox/outbox_write.o \
 	src/record/idem_claim.o \
 	src/record/idem_key.o \
 	src/record/idem_operator.o \

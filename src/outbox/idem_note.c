@@ -4,7 +4,8 @@
  *		Telling the relay, at commit, which rows of the outbox are new.
  *
  * The CHECK of the outbox calls outbox_valid for each row that is written.  That notes the row in
- * the memory of this process, if it is unpublished.
+ * the memory of this process, if it is unpublished.  outbox_write.c notes the rows that it writes
+ * without the CHECK.
  *
  * After the commit, a callback lowers the hints in shared memory, and wakes the relay.  If a hint
  * is lost, an event is late, but not lost: after a server start, the relay reads the whole outbox.

@@ -37,6 +37,7 @@
 #include "common/idem_utf8.h"
 #include "common/idem_uuid.h"
 #include "catalog/idem_version.h"
+#include "outbox_write.h"
 
 /* Kafka's limit */
 #define TOPIC_MAX_BYTES		249
@@ -437,27 +438,19 @@ lock_order(const text *topic, const text *key)
 static void
 insert_event(FunctionCallInfo fcinfo, pg_uuid_t *event_id)
 {
-	static SPIPlanPtr plan = NULL;
-	static const int args[] = {ARG_TOPIC, ARG_KEY, ARG_EVENT_TYPE, ARG_PAYLOAD,
-	ARG_HEADERS, ARG_AGGREGATE_TYPE, ARG_AGGREGATE_ID, ARG_PAYLOAD_BYTES};
-	Oid			types[] = {UUIDOID, TEXTOID, TEXTOID, TEXTOID, JSONBOID, JSONBOID, TEXTOID, TEXTOID, BYTEAOID};
-	Datum		values[1 + lengthof(args)];
-	char		nulls[1 + lengthof(args)];
+	NullableDatum event[EVENT_COLUMNS] = {
+		[EVENT_ID] = {.value = UUIDPGetDatum(event_id)},
+		[EVENT_TOPIC] = fcinfo->args[ARG_TOPIC],
+		[EVENT_KEY] = fcinfo->args[ARG_KEY],
+		[EVENT_AGGREGATE_TYPE] = fcinfo->args[ARG_AGGREGATE_TYPE],
+		[EVENT_AGGREGATE_ID] = fcinfo->args[ARG_AGGREGATE_ID],
+		[EVENT_TYPE] = fcinfo->args[ARG_EVENT_TYPE],
+		[EVENT_PAYLOAD] = fcinfo->args[ARG_PAYLOAD],
+		[EVENT_PAYLOAD_BYTES] = fcinfo->args[ARG_PAYLOAD_BYTES],
+		[EVENT_HEADERS] = fcinfo->args[ARG_HEADERS]
+	};
 
-	idem_prepare(&plan, IDEM_OUTBOX,
-				 "INSERT INTO idem.outbox (event_id, topic, partition_key, event_type, payload,"
-				 " headers, aggregate_type, aggregate_id, payload_bytes)"
-				 " VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9)", lengthof(types), types);
-
-	values[0] = UUIDPGetDatum(event_id);
-	nulls[0] = ' ';
-	for (int i = 0; i < (int) lengthof(args); i++)
-	{
-		values[i + 1] = PG_GETARG_DATUM(args[i]);
-		nulls[i + 1] = PG_ARGISNULL(args[i]) ? 'n' : ' ';
-	}
-	if (SPI_execute_plan(plan, values, nulls, false, 0) != SPI_OK_INSERT)
-		elog(ERROR, "unexpected result of an insert into the outbox");
+	outbox_write(event);
 }
 
 /*

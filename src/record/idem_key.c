@@ -157,7 +157,7 @@ in_capitals(text *key)
 }
 
 static bool
-is_stored(const RecordKey *key)
+is_stored(RecordKey *key)
 {
 	RecordRow	row;
 
@@ -173,7 +173,7 @@ is_stored(const RecordKey *key)
 RecordKey
 record_key_read(text *principal, text *given, bool claims)
 {
-	RecordKey	stored = {principal, given, true};
+	RecordKey	stored = {.principal_id = principal,.idempotency_key = given,.as_stored = true};
 	RecordKey	key = {0};
 
 	if (is_odd(principal) || is_odd(given))
@@ -192,8 +192,8 @@ record_key_read(text *principal, text *given, bool claims)
 	key.idempotency_key = idem_key_read(given);
 
 	/* the caller may have passed it through idem_key, which lowers a UUID */
-	stored.idempotency_key = in_capitals(key.idempotency_key);
-	return is_stored(&stored) && !is_stored(&key) ? stored : key;
+	key.in_capitals = in_capitals(key.idempotency_key);
+	return key;
 }
 
 /* The same for the first two arguments of a function. */

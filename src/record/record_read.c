@@ -13,6 +13,7 @@
 #include "postgres.h"
 
 #include "access/genam.h"
+#include "access/htup_details.h"
 #include "access/table.h"
 #include "access/tableam.h"
 #include "access/xact.h"
@@ -42,24 +43,38 @@ record_same_bytes(const bytea *a, const bytea *b)
 
 /* ---- the row ---- */
 
+/* Both columns of the primary key have collation "C", as the scan keys say. */
+static bool
+find_spelling(IndexScanDesc scan, text *principal, text *key, TupleTableSlot *slot)
+{
+	ScanKeyData keys[2];
+
+	ScanKeyInit(&keys[0], 1, BTEqualStrategyNumber, F_TEXTEQ, PointerGetDatum(principal));
+	ScanKeyInit(&keys[1], 2, BTEqualStrategyNumber, F_TEXTEQ, PointerGetDatum(key));
+	index_rescan(scan, keys, 2, NULL, 0);
+	return index_getnext_slot(scan, ForwardScanDirection, slot);
+}
+
 /*
  * Finds the version of a record that a snapshot shows, by the primary key; false:
- * none.  Both of its columns have collation "C", as the scan keys say.  The lock
- * on the index is not kept: REINDEX, which has one on the table, would wait for it
- * while the write that comes next waits for REINDEX.
+ * none.  If the first search for a key finds its record only in capitals, the key
+ * takes that spelling.  The lock on the index is not kept: REINDEX, which has one on
+ * the table, would wait for it while the write that comes next waits for REINDEX.
  */
 static bool
-find_version(Relation table, const RecordKey *key, Snapshot snapshot, TupleTableSlot *slot)
+find_version(Relation table, RecordKey *key, Snapshot snapshot, TupleTableSlot *slot)
 {
 	Relation	index = index_open(RelationGetPrimaryKeyIndex(table, false), AccessShareLock);
 	IndexScanDesc scan = index_beginscan(table, index, snapshot, NULL, 2, 0, SO_NONE);
-	ScanKeyData keys[2];
-	bool		found;
+	bool		found = find_spelling(scan, key->principal_id, key->idempotency_key, slot);
 
-	ScanKeyInit(&keys[0], 1, BTEqualStrategyNumber, F_TEXTEQ, PointerGetDatum(key->principal_id));
-	ScanKeyInit(&keys[1], 2, BTEqualStrategyNumber, F_TEXTEQ, PointerGetDatum(key->idempotency_key));
-	index_rescan(scan, keys, 2, NULL, 0);
-	found = index_getnext_slot(scan, ForwardScanDirection, slot);
+	if (!found && key->in_capitals != NULL && find_spelling(scan, key->principal_id, key->in_capitals, slot))
+	{
+		key->idempotency_key = key->in_capitals;
+		key->as_stored = true;
+		found = true;
+	}
+	key->in_capitals = NULL;
 	index_endscan(scan);
 	index_close(index, AccessShareLock);
 	return found;
@@ -78,7 +93,7 @@ read_slot(TupleTableSlot *slot, RecordRow *row)
  * ALTER TABLE has written anew in the meantime.
  */
 static bool
-look(const RecordKey *key, Snapshot (*take_snapshot) (void), RecordRow *row)
+look(RecordKey *key, Snapshot (*take_snapshot) (void), RecordRow *row)
 {
 	Relation	table = table_open(idem_relation(IDEM_IDEMPOTENCY), NoLock);
 	TupleTableSlot *slot = table_slot_create(table, NULL);
@@ -97,7 +112,7 @@ look(const RecordKey *key, Snapshot (*take_snapshot) (void), RecordRow *row)
 
 /* Reads a record without a lock; false when no row is visible. */
 bool
-record_look(const RecordKey *key, RecordRow *row)
+record_look(RecordKey *key, RecordRow *row)
 {
 	return look(key, GetTransactionSnapshot, row);
 }
@@ -107,7 +122,7 @@ record_look(const RecordKey *key, RecordRow *row)
  * transaction has.
  */
 bool
-record_look_latest(const RecordKey *key, RecordRow *row)
+record_look_latest(RecordKey *key, RecordRow *row)
 {
 	return look(key, GetLatestSnapshot, row);
 }
@@ -120,12 +135,19 @@ typedef enum RowLock
 	ROW_BUSY					/* another transaction is, or was, at it */
 } RowLock;
 
+/* Whether this transaction has written a version.  No other can see it then, so it needs no lock. */
+static bool
+is_own_version(TupleTableSlot *slot)
+{
+	return TransactionIdIsCurrentTransactionId(HeapTupleHeaderGetXmin(ExecFetchSlotHeapTuple(slot, false, NULL)->t_data));
+}
+
 /*
  * Locks and reads the version of a record that the transaction's snapshot shows,
  * if it is the last one and nobody else holds it.
  */
 static RowLock
-lock_version(const RecordKey *key, RecordRow *row)
+lock_version(RecordKey *key, RecordRow *row)
 {
 	Relation	table = table_open(idem_relation(IDEM_IDEMPOTENCY), RowShareLock);
 	TupleTableSlot *slot = table_slot_create(table, NULL);
@@ -140,7 +162,8 @@ lock_version(const RecordKey *key, RecordRow *row)
 		ItemPointerData tid = slot->tts_tid;
 
 		result = ROW_BUSY;
-		if (table_tuple_lock(table, &tid, GetActiveSnapshot(), slot, GetCurrentCommandId(false),
+		if (is_own_version(slot) ||
+			table_tuple_lock(table, &tid, GetActiveSnapshot(), slot, GetCurrentCommandId(false),
 							 LockTupleNoKeyExclusive, LockWaitSkip, 0, &failure) == TM_Ok)
 		{
 			result = ROW_LOCKED;
@@ -159,7 +182,7 @@ lock_version(const RecordKey *key, RecordRow *row)
  * statement has locked it, which waits or not as it says.
  */
 static bool
-lock_row(SPIPlanPtr *plan, const char *sql, const RecordKey *key, RecordRow *row)
+lock_row(SPIPlanPtr *plan, const char *sql, RecordKey *key, RecordRow *row)
 {
 	Oid			types[2] = {TEXTOID, TEXTOID};
 	Datum		values[2];
@@ -180,7 +203,7 @@ lock_row(SPIPlanPtr *plan, const char *sql, const RecordKey *key, RecordRow *row
 
 /* Locks and reads a record's row, if no other transaction holds it. */
 bool
-record_try_lock_row(const RecordKey *key, RecordRow *row)
+record_try_lock_row(RecordKey *key, RecordRow *row)
 {
 	static SPIPlanPtr plan = NULL;
 
@@ -189,7 +212,7 @@ record_try_lock_row(const RecordKey *key, RecordRow *row)
 
 /* Locks and reads a record's row, waiting for whoever holds it. */
 bool
-record_lock_row(const RecordKey *key, RecordRow *row)
+record_lock_row(RecordKey *key, RecordRow *row)
 {
 	static SPIPlanPtr plan = NULL;
 

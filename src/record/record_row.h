@@ -122,4 +122,7 @@ record_set_time(RecordRow *row, RecordColumn column, int64 time)
 	row->nulls[column] = time == RECORD_TIME_UNSET;
 }
 
+/* record_valid.c */
+extern bool record_columns_valid(const Datum *values, const bool *nulls);
+
 #endif							/* RECORD_ROW_H */

@@ -20,6 +20,7 @@ typedef struct RecordKey
 	text	   *principal_id;
 	text	   *idempotency_key;
 	bool		as_stored;		/* spelt as in a record of 0.1.0; no row is inserted under it */
+	text	   *in_capitals;	/* how 0.1.0 may have spelt the key; NULL once the record was looked for */
 } RecordKey;
 
 /* How long a key is remembered, where that may be left to the setting. */
@@ -63,10 +64,10 @@ typedef struct RecordSwept
 
 /* record_read.c */
 extern bool record_same_bytes(const bytea *a, const bytea *b);
-extern bool record_look(const RecordKey *key, RecordRow *row);
-extern bool record_look_latest(const RecordKey *key, RecordRow *row);
-extern bool record_try_lock_row(const RecordKey *key, RecordRow *row);
-extern bool record_lock_row(const RecordKey *key, RecordRow *row);
+extern bool record_look(RecordKey *key, RecordRow *row);
+extern bool record_look_latest(RecordKey *key, RecordRow *row);
+extern bool record_try_lock_row(RecordKey *key, RecordRow *row);
+extern bool record_lock_row(RecordKey *key, RecordRow *row);
 extern bool record_try_lock_key(const RecordKey *key);
 extern void record_unlock_key(const RecordKey *key);
 

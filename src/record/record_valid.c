@@ -53,6 +53,16 @@ state_valid(const Datum *values, const bool *nulls)
 	return record_text_is(values[COL_STATE], "IN_PROGRESS");
 }
 
+/* What the CHECK says of a row with these columns. */
+bool
+record_columns_valid(const Datum *values, const bool *nulls)
+{
+	return required_columns(nulls) && hash_valid(values[COL_REQUEST_HASH]) &&
+		nulls[COL_CALL_STARTED_AT] == nulls[COL_CALL_DEADLINE] &&
+		nulls[COL_CALL_STARTED_AT] == nulls[COL_CALL_XID] &&
+		state_valid(values, nulls);
+}
+
 /*
  * record_valid(record idem.idempotency) -> boolean
  *
@@ -69,7 +79,6 @@ record_valid(PG_FUNCTION_ARGS)
 	HeapTupleData tuple = {0};
 	Datum	   *values = palloc(sizeof(Datum) * tupdesc->natts);
 	bool	   *nulls = palloc(sizeof(bool) * tupdesc->natts);
-	bool		valid;
 
 	record_row_check_columns(tupdesc);
 	tuple.t_len = HeapTupleHeaderGetDatumLength(record);
@@ -77,9 +86,5 @@ record_valid(PG_FUNCTION_ARGS)
 	heap_deform_tuple(&tuple, tupdesc, values, nulls);
 	ReleaseTupleDesc(tupdesc);
 
-	valid = required_columns(nulls) && hash_valid(values[COL_REQUEST_HASH]) &&
-		nulls[COL_CALL_STARTED_AT] == nulls[COL_CALL_DEADLINE] &&
-		nulls[COL_CALL_STARTED_AT] == nulls[COL_CALL_XID] &&
-		state_valid(values, nulls);
-	PG_RETURN_BOOL(valid);
+	PG_RETURN_BOOL(record_columns_valid(values, nulls));
 }

@@ -3,9 +3,9 @@
  * record_write.c
  *		Idempotency records: writing one.
  *
- * A record is written as a whole row, through the table's access method, as the apply worker of
- * logical replication does.  Constraints are checked and indexes updated, also those that somebody
- * has added.  But it is an error if somebody has added a column, a trigger or a rule.
+ * A record is written as a whole row, without a statement (catalog/idem_writer.c).  Constraints are
+ * checked and indexes updated, also those that somebody has added.  But it is an error if somebody
+ * has added a column, a trigger or a rule.
  *
  *-------------------------------------------------------------------------
  */
@@ -21,7 +21,6 @@
 #include "catalog/pg_type.h"
 #include "commands/trigger.h"
 #include "executor/executor.h"
-#include "nodes/makefuncs.h"
 #include "storage/bufmgr.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
@@ -35,6 +34,7 @@
 #include "catalog/idem_citus.h"
 #include "failover/idem_failover.h"
 #include "catalog/idem_version.h"
+#include "catalog/idem_writer.h"
 #include "record_statement.h"
 #include "record_store.h"
 
@@ -117,49 +117,29 @@ check_table(Relation table)
 static bool
 is_as_made(const ResultRelInfo *target)
 {
-	const TupleConstr *constraints = RelationGetDescr(target->ri_RelationDesc)->constr;
 	int			known = 0;
 
 	for (int i = 0; i < target->ri_NumIndices; i++)
 		for (int j = 0; j < (int) lengthof(table_indexes); j++)
 			known += strcmp(RelationGetRelationName(target->ri_IndexRelationDescs[i]), table_indexes[j]) == 0;
 	return known == (int) lengthof(table_indexes) && known == target->ri_NumIndices &&
-		constraints != NULL && constraints->num_check == 1 &&
-		strcmp(constraints->check[0].ccname, TABLE_CHECK) == 0;
+		idem_only_check_is(target->ri_RelationDesc, TABLE_CHECK);
 }
 
 /* ---- writing ---- */
 
-/* a row on its way into the table, and what its indexes and constraints need */
+/* a row on its way into the table, with the rights of the table's owner */
 typedef struct Writer
 {
 	Relation	table;
-	EState	   *estate;
-	ResultRelInfo *target;
-	TupleTableSlot *slot;		/* the row as it is to be */
+	IdemWriter	row;
 	RecordRights rights;
 	int			guc_level;		/* of the pinned search_path; 0: it was left alone */
 } Writer;
 
-/* A row as it is to be, with NULL for columns that were dropped. */
-static TupleTableSlot *
-make_slot(Relation table, const RecordRow *row)
-{
-	TupleTableSlot *slot = MakeSingleTupleTableSlot(RelationGetDescr(table), &TTSOpsVirtual);
-
-	slot->tts_tableOid = RelationGetRelid(table);
-	memset(slot->tts_isnull, true, slot->tts_tupleDescriptor->natts * sizeof(bool));
-	memcpy(slot->tts_values, row->values, RECORD_NCOLUMNS * sizeof(Datum));
-	memcpy(slot->tts_isnull, row->nulls, RECORD_NCOLUMNS * sizeof(bool));
-	return ExecStoreVirtualTuple(slot);
-}
-
 static void
 begin_writing(Writer *writer, const RecordRow *row)
 {
-	RangeTblEntry *rte;
-	List	   *permissions = NIL;
-
 	writer->table = table_open(idem_relation(IDEM_IDEMPOTENCY), RowExclusiveLock);
 	check_table(writer->table);
 	idem_citus_before_write();
@@ -167,22 +147,16 @@ begin_writing(Writer *writer, const RecordRow *row)
 	/* the function of the constraint is not everyone's to call */
 	record_rights_take(&writer->rights, writer->table->rd_rel->relowner);
 
-	rte = makeNode(RangeTblEntry);
-	rte->rtekind = RTE_RELATION;
-	rte->relid = RelationGetRelid(writer->table);
-	rte->relkind = writer->table->rd_rel->relkind;
-	rte->rellockmode = RowExclusiveLock;
-	writer->estate = CreateExecutorState();
-	addRTEPermissionInfo(&permissions, rte);
-	ExecInitRangeTable(writer->estate, list_make1(rte), permissions, bms_make_singleton(1));
-	writer->target = makeNode(ResultRelInfo);
-	InitResultRelInfo(writer->target, writer->table, 1, NULL, 0);
-	writer->target->ri_TrigDesc = NULL; /* see add_drop_trigger */
-	ExecOpenIndices(writer->target, false);
-	writer->slot = make_slot(writer->table, row);
+	/* columns that were dropped stay NULL */
+	idem_writer_begin(&writer->row, writer->table);
+	memcpy(writer->row.slot->tts_values, row->values, RECORD_NCOLUMNS * sizeof(Datum));
+	memcpy(writer->row.slot->tts_isnull, row->nulls, RECORD_NCOLUMNS * sizeof(bool));
 
-	/* functions in others' constraints and indexes */
-	writer->guc_level = is_as_made(writer->target) ? 0 : record_path_pin();
+	writer->guc_level = 0;
+	if (!is_as_made(writer->row.target))
+		writer->guc_level = record_path_pin();	/* for functions in others' constraints and indexes */
+	else if (record_columns_valid(row->values, row->nulls))
+		idem_writer_skip_check(&writer->row);
 }
 
 static void
@@ -190,9 +164,7 @@ end_writing(Writer *writer)
 {
 	if (writer->guc_level != 0)
 		AtEOXact_GUC(true, writer->guc_level);
-	ExecCloseIndices(writer->target);
-	ExecDropSingleTupleTableSlot(writer->slot);
-	FreeExecutorState(writer->estate);
+	idem_writer_end(&writer->row);
 	record_rights_give_back(&writer->rights);
 	table_close(writer->table, NoLock);
 }
@@ -207,7 +179,7 @@ insert_row(const RecordRow *row)
 	Writer		writer;
 
 	begin_writing(&writer, row);
-	ExecSimpleRelationInsert(writer.target, writer.estate, writer.slot);
+	ExecSimpleRelationInsert(writer.row.target, writer.row.estate, writer.row.slot);
 	end_writing(&writer);
 }
 
@@ -224,8 +196,8 @@ update_row(RecordRow *row)
 		elog(ERROR, "a locked idempotency record is not there");
 
 	/* no triggers, so no EPQState */
-	ExecSimpleRelationUpdate(writer.target, writer.estate, NULL, locked, writer.slot);
-	row->tid = writer.slot->tts_tid;
+	ExecSimpleRelationUpdate(writer.row.target, writer.row.estate, NULL, locked, writer.row.slot);
+	row->tid = writer.row.slot->tts_tid;
 	ExecDropSingleTupleTableSlot(locked);
 	end_writing(&writer);
 }
