@@ -77,9 +77,14 @@ class Bench:
     def clean_up(self):
         """After the last one."""
 
-    def figure(self, name, ours, baseline, ratio, goal):
+    def figure_of_rounds(self, name, ours, baseline, goal, less_is_better=False):
+        """A figure of rounds that were measured in pairs: the median of their ratios, and the range."""
+        ratios = [b / a if less_is_better else a / b for a, b in zip(ours, baseline, strict=True)]
+        self.figure(name, p50(ours), p50(baseline), p50(ratios), goal, range=[round(f(ratios), 3) for f in (min, max)])
+
+    def figure(self, name, ours, baseline, ratio, goal, **details):
         figure = {'name': name, 'ours': round(ours, 3), 'baseline': round(baseline, 3),
-                  'ratio': round(ratio, 3), 'goal': goal}
+                  'ratio': round(ratio, 3), 'goal': goal, **details}
         print(json.dumps(figure), flush=True)
         self.figures.append(figure)
 

@@ -181,12 +181,11 @@ class Progress:
 class Debezium:
     """The outbox connector of Debezium, in a Connect worker of its own."""
 
-    def __init__(self, folder, jars, kafka, database, table, tuned):
+    def __init__(self, folder, jars, kafka, database, table):
         """database: host, port, user and name.  Reads a table that has the columns of
         Debezium's outbox, and writes to topic outbox.event.<aggregatetype>."""
-        self.name = 'tuned' if tuned else 'default'
-        home = tempfile.mkdtemp(prefix=f'debezium-{self.name}-', dir=folder)
-        self.slot = f'debezium_{self.name}'
+        home = tempfile.mkdtemp(prefix='debezium-', dir=folder)
+        self.slot = 'debezium'
         worker = {
             'bootstrap.servers': kafka.brokers,
             'key.converter': 'org.apache.kafka.connect.storage.StringConverter',
@@ -197,7 +196,7 @@ class Debezium:
             'listeners': f'HTTP://127.0.0.1:{free_ports(1)[0]}',
         }
         connector = {
-            'name': f'outbox-{self.name}',
+            'name': 'outbox',
             'connector.class': 'io.debezium.connector.postgresql.PostgresConnector',
             'tasks.max': '1',
             'plugin.name': 'pgoutput',
@@ -215,10 +214,12 @@ class Debezium:
             'tombstones.on.delete': 'false',
             'transforms': 'outbox',
             'transforms.outbox.type': 'io.debezium.transforms.outbox.EventRouter',
+            # tuned
+            'max.batch.size': '8192',
+            'max.queue.size': '32768',
+            'poll.interval.ms': '10',
+            'producer.override.linger.ms': '5',
         }
-        if tuned:
-            connector.update({'max.batch.size': '8192', 'max.queue.size': '32768',
-                              'poll.interval.ms': '10', 'producer.override.linger.ms': '5'})
         files = []
         for name, settings in ('worker', worker), ('connector', connector):
             files.append(os.path.join(home, f'{name}.properties'))

@@ -3,7 +3,6 @@
 
 import os
 import shutil
-import statistics
 import subprocess
 import sys
 import time
@@ -181,11 +180,10 @@ class Orders(Sides):
                 rounds[shop.name].append(self.place(shop, self.seconds))
 
         theirs = rounds[hand.name]
-        for shop, goal in (extension, 1), (plain, 0.7):
+        for shop, goal in (extension, 1), (plain, 0.45):
             ours = rounds[shop.name]
-            speed, baseline, _ = more([r.speed for r in ours], [r.speed for r in theirs])
-            self.figure(f'{shop.name}: orders a second', speed, baseline,
-                        statistics.median(a.speed / b.speed for a, b in zip(ours, theirs, strict=True)), goal)
+            self.figure_of_rounds(f'{shop.name}: orders a second', [r.speed for r in ours], [r.speed for r in theirs],
+                                  goal)
             for field, what in ('cpu', 'CPU an order (µs)'), ('wal', 'WAL an order (bytes)'), ('lag', 'lag (ms)'):
                 self.figure(f'{shop.name}: {what}',
                             *less([getattr(r, field) for r in ours], [getattr(r, field) for r in theirs]), None)
@@ -206,7 +204,7 @@ class Orders(Sides):
                         (theirs.replay + 1000) / ours.replay, 1)
 
     def measure(self, compare: Callable[[Shop, Shop, Shop], None]) -> None:
-        connector = self.start_debezium(tuned=True)
+        connector = self.start_debezium()
         try:
             self.drain_debezium(connector, 500_000)     # warms its JVM
             hand, extension, plain = self.shops

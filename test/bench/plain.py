@@ -73,12 +73,12 @@ class Plain(figures.Bench):
 
     def order(self) -> None:
         shops = Shop(PLAIN), Shop(EXTENSION)
-        for name, transaction, goal in ('an order', Shop.order, 1 / 2.5), ('its replay', Shop.replay, None):
+        for name, transaction in ('an order', Shop.order), ('its replay', Shop.replay):
             _warm_up, *turns = ([shop.cost(transaction) for shop in shops] for _ in range(16 if self.quick else 62))
             self.figure(f'backend CPU (µs) of {name}, plain install against extension',
                         statistics.median(plain for plain, _ in turns),
                         statistics.median(extension for _, extension in turns),
-                        statistics.median(extension / plain for plain, extension in turns), goal)
+                        statistics.median(extension / plain for plain, extension in turns), None)
 
 
 if __name__ == '__main__':

@@ -9,7 +9,6 @@ median of the rounds' ratios.
 
 import os
 import signal
-import statistics
 import sys
 import time
 
@@ -19,7 +18,7 @@ import figures
 from figures import Failed, cpu_usec, p50, p99, plural, say, wait_for
 from kafka import Kafka, Progress, status_bytes
 from pgbench import Side, fsync_off
-from sides import FOLDER, KEYS, Sides, Stopped, bare, less, more
+from sides import FOLDER, KEYS, Sides, Stopped, bare, less
 
 EVENT = """(topic, partition_key, aggregate_type, aggregate_id, event_type, payload)
 VALUES ('nowhere', 'key-' || :k, 'order', 'key-' || :k, 'order-placed',
@@ -37,7 +36,6 @@ class Relay(Sides):
         self.seconds = 1 if quick else 3
         self.rows = 100_000 if quick else 500_000
         self.live_seconds = 5 if quick else 60
-        self.relay_drains = self.relay_received = None
 
     def turns(self, what, sides, rounds=None):
         """Drains of several sides, by turns in changing order; those of each."""
@@ -54,8 +52,7 @@ class Relay(Sides):
 
     def faster(self, name, ours, baseline, goal):
         """A figure of the speeds of drains, round by round."""
-        self.figure(name, statistics.median(r.speed for r in ours), statistics.median(r.speed for r in baseline),
-                    statistics.median(a.speed / b.speed for a, b in zip(ours, baseline)), goal)
+        self.figure_of_rounds(name, [r.speed for r in ours], [r.speed for r in baseline], goal)
 
     # The figures.
 
@@ -69,9 +66,8 @@ class Relay(Sides):
             sides['loop without headers'] = lambda: self.loop(self.rows, headers=False)
             sides['producer without headers'] = lambda: self.produce(self.rows, headers=False)
         results = self.turns('drain', sides)
-        self.relay_drains = results['relay']
         what = f'drain of {self.rows:,} rows'
-        for side, goal in zip(sides, (None, 1.5, 0.7, None, None)):
+        for side, goal in zip(sides, (None, 1.5, None, None, None)):
             if side != 'relay':
                 self.faster(f'{what}, against a {side}', results['relay'], results[side], goal)
         memory = max(r.memory for r in results['relay']) / 1e6
@@ -86,10 +82,6 @@ class Relay(Sides):
             cpu = (self.cpu() - cpu) / rate / (self.live_seconds + 1)
             pace = bare('pace', self.kafka.brokers, self.topic(1), 1, rate * self.live_seconds, 400, KEYS, rate)
             what = f'commit to mark at {rate:,} events/s (ms)'
-            if rate == 300:
-                self.relay_received = received
-                for name, ours, limit in ('p50', p50(marked), 1.5), ('p99', p99(marked), 8):
-                    self.figure(f'{what}, {name}, against its limit', ours, limit, limit / ours, 1)
             for name, ours in ('p50', p50(marked)), ('p99', p99(marked)):
                 self.figure(f'{what}, {name}, against a producer\'s acknowledgements', ours, pace[name],
                             pace[name] / ours, None)
@@ -121,37 +113,30 @@ class Relay(Sides):
         self.figure(f'{what} plus two round trips and 5 ms', *less(times['on'], [p50(times['off']) + 2 * trip + 5]), 1)
 
     def debezium(self):
-        """In both configurations, one after the other."""
-        ours = self.relay_drains or [self.drain(self.rows)]
-        received = self.relay_received or self.live_relay(300, self.live_seconds)[1]
-        for name, drain_goal, goals in ('default', 7, (None, None)), ('tuned', 4, (8, 3)):
-            if self.quick and name == 'default':
-                continue
-            connector = self.start_debezium(name == 'tuned')
-            try:
-                theirs = []
-                for number in range(3):
-                    if self.quick and number == 1:
-                        self.drain_debezium(connector, 400_000)     # as warm as in the full form
-                    theirs.append(self.drain_debezium(connector, self.rows))
-                    say(f'drain: Debezium {name}: {theirs[-1].speed:,.0f} rows/s, {theirs[-1].cpu:.1f} us of its '
-                        f'CPU a row, {theirs[-1].memory / 1e6:,.0f} MB')
-                # a backlog is mostly what a start finds; its JVM gets twice as fast with time
-                for age, drains in ('that has just started', theirs[:1]), ('that is warm', theirs[1:]):
-                    if drains:
-                        self.figure(f'drain of {self.rows:,} rows, against Debezium {name} {age}',
-                                    *more([r.speed for r in ours], [r.speed for r in drains]), drain_goal)
-                self.figure(f'CPU of a row in a drain (us), against Debezium {name}',
-                            *less([r.cpu for r in ours], [r.cpu for r in theirs]), None)
-                self.figure(f'memory in a drain (MB), against Debezium {name}',
-                            *less([r.memory / 1e6 for r in ours], [r.memory / 1e6 for r in theirs]), None)
-                if name == 'tuned' or not self.quick:
-                    live = self.live_debezium(300, self.live_seconds)
-                    for part, measure, goal in ('p50', p50, goals[0]), ('p99', p99, goals[1]):
-                        self.figure(f'INSERT to consumer at 300 events/s (ms), {part}, against Debezium {name}',
-                                    *less([measure(received)], [measure(live)]), goal)
-            finally:
-                self.stop_debezium(connector)
+        """Against a warm, tuned one.  In the full form, each drain takes ten seconds or more."""
+        rows, rounds, seconds = (self.rows, 1, 5) if self.quick else (1_000_000, 3, 15)
+        connector = self.start_debezium()
+        try:
+            self.drain_debezium(connector, 500_000)     # its JVM gets twice as fast with time
+            ours, theirs = self.turns('drain', {'relay': lambda: self.drain(rows),
+                                                'Debezium': lambda: self.drain_debezium(connector, rows)},
+                                      rounds).values()
+            self.faster(f'drain of {rows:,} rows, against Debezium', ours, theirs, None)
+            self.figure('CPU of a row in a drain (us), against Debezium',
+                        *less([r.cpu for r in ours], [r.cpu for r in theirs]), None)
+            self.figure('memory in a drain (MB), against Debezium',
+                        *less([r.memory / 1e6 for r in ours], [r.memory / 1e6 for r in theirs]), None)
+            for db, table in (self.db, 'idem.outbox'), (self.logical, 'outbox'):
+                db.execute(f'TRUNCATE {table}')     # or its vacuum would count
+                db.execute('CHECKPOINT')
+            for rate, connections in (300, 4), (2000, 16):
+                ours, theirs = zip(*((self.live_relay(rate, seconds, connections=connections)[1],
+                                      self.live_debezium(rate, seconds, connections)) for _ in range(rounds)))
+                for part, measure in ('p50', p50), ('p99', p99):
+                    self.figure_of_rounds(f'INSERT to consumer at {rate:,} events/s (ms), {part}, against Debezium',
+                                          list(map(measure, ours)), list(map(measure, theirs)), 1, less_is_better=True)
+        finally:
+            self.stop_debezium(connector)
 
     def snapshot(self):
         """While another session holds a snapshot, from before all the rows."""

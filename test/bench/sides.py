@@ -209,7 +209,7 @@ class Sides(Turns):
         result = bare('producer', self.kafka.brokers, topic or self.topic(), int(headers), rows, bytes, KEYS, in_flight)
         return Drain(rows, result['seconds'], result['cpu_usec_per_row'])
 
-    def start_debezium(self, tuned, port=LOGICAL['port']):
+    def start_debezium(self, port=LOGICAL['port']):
         if not self.logical:
             server = {'host': LOGICAL['host'], 'port': LOGICAL['port'], 'autocommit': True}
             with psycopg.connect(dbname='postgres', **server) as db:
@@ -217,9 +217,9 @@ class Sides(Turns):
             self.logical = psycopg.connect(dbname='bench', **server)
             self.logical.execute(script('debezium.sql'))
             self.logical.execute('SET synchronous_commit = off')
-        say(f'starting Debezium {"tuned" if tuned else "default"} ...')
+        say('starting Debezium ...')
         jars = [os.environ['BENCH_DEBEZIUM_JARS'], os.environ['BENCH_KAFKA_JARS']]
-        connector = Debezium(FOLDER, jars, self.kafka, dict(LOGICAL, port=port), 'public.outbox', tuned)
+        connector = Debezium(FOLDER, jars, self.kafka, dict(LOGICAL, port=port), 'public.outbox')
 
         def streams():
             connector.java.check()
@@ -284,8 +284,9 @@ class Sides(Turns):
         return ([(marked[n] - committed) * 1000 for n, _, committed, _ in times],
                 [(received - written) * 1000 for _, written, _, received in times])
 
-    def live_debezium(self, rate, seconds):
+    def live_debezium(self, rate, seconds, connections=4):
         times = self.live(rate, self.topic(partitions=1, prefix=DEBEZIUM_PREFIX), seconds, emit=DEBEZIUM_EMIT,
+                          connections=connections,
                           conninfo=(f'host={LOGICAL["host"]} port={LOGICAL["port"]} dbname={LOGICAL["name"]} '
                                     f'user={LOGICAL["user"]}'))
         return [(received - written) * 1000 for _, written, _, received in times]

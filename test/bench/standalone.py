@@ -125,7 +125,7 @@ class Standalone(Relay):
                     *less([cpu], [their_cpu]), None)
 
     def debezium(self):
-        connector = self.start_debezium(tuned=True)
+        connector = self.start_debezium()
         try:
             self.drain_debezium(connector, 500_000)     # warms its JVM
             results = self.turns('drain', {'relay': lambda: self.drain(self.rows),
@@ -148,7 +148,7 @@ class Standalone(Relay):
         with Link(PORT, 2) as link, Link(LOGICAL['port'], 2) as their_link:
             results = self.turns('distance', {'far': far_drain, 'local': local_drain})
             self.faster('drain 2 ms away, against a local one', *results.values(), 0.8)
-            connector = self.start_debezium(tuned=True, port=their_link.port)
+            connector = self.start_debezium(port=their_link.port)
             try:
                 self.drain_debezium(connector, 200_000)     # warms its JVM
                 with self.through(link):
