@@ -20,6 +20,7 @@ my $holder = $node->session;
 my @tables = map { "idem.$_" } qw(idempotency resolution outbox outbox_once inbox inbox_forgotten inbox_attempt dead_letter);
 my $hash = "sha256('')";
 my $old = '016f0000-0000-7000-8000-';	# how ids of a day in 2019 begin
+my $ordinary = 'c1';	# a principal for which the plain SQL install has fast paths, unlike c
 
 $session->query('SET client_min_messages = error');
 
@@ -81,8 +82,24 @@ sub claim { my ($key, $more) = @_; return "idem_try_insert('c', '$key', $hash" .
 sub attempt { my ($key) = @_; return "'c', '$key', :attempt" }
 sub fail_message { my ($id, $attempts) = @_; return "inbox_fail('c', 'first', 0, 1, 'no', '$id', 'key', max_attempts => $attempts)" }
 
+# An order in one transaction, its replay, and a claim with a call.  The keys are UUIDs, which have a second spelling.
+sub order_calls
+{
+	my ($principal) = @_;
+	my ($order, $call) = map { "'$principal', '$_-0000-4000-8000-#'" } qw(aaaaaaaa bbbbbbbb);
+
+	return (
+		[ "an order of $principal", 'BEGIN', "SELECT attempt FROM idem_try_insert($order, $hash)",
+			"SELECT idem_complete($order, :attempt, 200, 'done'::text)", 'COMMIT' ],
+		[ "a replay for $principal", "SELECT idem_try_insert($order, $hash)" ],
+		[ "a call for $principal", "SELECT attempt FROM idem_try_insert($call, $hash, call_timeout => '1 min')",
+			'BEGIN', 'SELECT pg_current_xact_id()', "SELECT idem_complete($call, :attempt, 200, 'done'::text)", 'COMMIT' ]);
+}
+
 # The name of a call, and its statements.  In them, # is a number that differs in each round.
 my @calls = (
+	order_calls('c'),
+	order_calls($ordinary),
 	[ 'claim, renew and confirm', 'SELECT attempt FROM ' . claim('a#', "call_timeout => '1 min'"),
 		'SELECT idem_renew(' . attempt('a#') . ')', 'SELECT idem_confirm(' . attempt('a#') . ')',
 		'SELECT idem_complete(' . attempt('a#') . ", 200, 'done'::text)" ],
@@ -158,6 +175,11 @@ sub reads_at_most
 	return;
 }
 
+if ($ENV{IDEM_PLAIN})
+{
+	is($session->query("SELECT idem.is_ordinary('c'), idem.is_ordinary('$ordinary')"), 'f|t', 'control: the principals take different paths');
+}
+
 # What the tables hold when they are analyzed.  The empty ones come first, since ANALYZE leaves them their old statistics.
 foreach my $case (
 	[ 'empty', sub { } ],
@@ -183,6 +205,7 @@ foreach my $case (
 	}
 
 	add_settled('c', $ROWS, $IDS);
+	add_completed($ordinary, 'kept', $ROWS, '1 day');
 	reads_at_most($FEW, '.', "$name, then settled rows", @calls, @lists, @event_calls, $event_list);
 	# Without a relay, nothing says where the waiting events begin.
 	reads_at_most($FEW, 'idempotency|dead_letter', "$name, then settled rows", [ 'idem.metrics', 'TABLE idem.metrics' ]);
