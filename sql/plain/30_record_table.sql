@@ -4,42 +4,46 @@
 -- Statements on one record run with enable_seqscan off: their plans are cached, perhaps while the table is empty.
 --
 
--- A CHECK runs as the role that writes, so this uses no other function of idem.
+-- A CHECK runs as the role that writes, so this uses no other function of idem.  It also runs with that role's
+-- search_path, since a SET clause would cost as much as the check: each function and operator must name its schema.
 CREATE OR REPLACE FUNCTION idem.record_valid(record idem.idempotency) RETURNS boolean
-	LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL SAFE SET search_path = pg_catalog, pg_temp
+	LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL SAFE
 AS $$
 DECLARE
 	r	ALIAS FOR $1;
 BEGIN
-	IF num_nulls(r.principal_id, r.idempotency_key, r.request_hash,
+	IF NOT (r.principal_id, r.idempotency_key, r.request_hash,
 			r.state, r.attempt, r.tries, r.claim_xid, r.resource_id,
-			r.created_at, r.claimed_at, r.lease_expires_at, r.yielded, r.sweep_at) > 0
-		OR length(r.request_hash) NOT BETWEEN 16 AND 64
-		OR num_nulls(r.call_started_at, r.call_deadline, r.call_xid) IN (1, 2)
+			r.created_at, r.claimed_at, r.lease_expires_at, r.yielded, r.sweep_at) IS NOT NULL
+		OR NOT pg_catalog.length(r.request_hash) OPERATOR(pg_catalog.<@) pg_catalog.int4range '[16,64]'
+		OR NOT ((r.call_started_at, r.call_deadline, r.call_xid) IS NULL
+			OR (r.call_started_at, r.call_deadline, r.call_xid) IS NOT NULL)
 	THEN
 		RETURN false;
-	ELSIF r.state = 'COMPLETED' THEN
+	ELSIF r.state OPERATOR(pg_catalog.=) 'COMPLETED' THEN
 		RETURN (r.completed_at, r.response_status, r.response_headers,
 				r.response_size, r.response_expires_at) IS NOT NULL
-			AND (r.verdict IS NULL OR r.verdict IN ('completed', 'not_applied'));
+			AND (r.verdict IS NULL OR r.verdict OPERATOR(pg_catalog.=) ANY ('{completed,not_applied}'));
 	END IF;
 	RETURN r.completed_at IS NULL AND r.verdict IS NULL
-		AND (r.state = 'IN_PROGRESS'
-			OR (r.state = 'UNKNOWN' AND r.unknown_at IS NOT NULL AND r.expires_at IS NULL));
+		AND (r.state OPERATOR(pg_catalog.=) 'IN_PROGRESS'
+			OR (r.state OPERATOR(pg_catalog.=) 'UNKNOWN' AND r.unknown_at IS NOT NULL AND r.expires_at IS NULL));
 END
 $$;
 
 -- Callers act on a committed record, so it must survive a crash.  The trigger is deferred, because the caller may
 -- turn synchronous_commit off after its last call.  It does not fire for replicated rows: since PostgreSQL 16, an
 -- apply worker can't run deferred triggers.
+--
+-- Like idem.record_valid, it runs with the rights and the search_path of the writer.
 CREATE OR REPLACE FUNCTION idem.commit_durably() RETURNS trigger
-	LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+	LANGUAGE plpgsql VOLATILE
 AS $$
 BEGIN
-	IF current_setting('synchronous_commit') = 'off' THEN
-		PERFORM idem.durable();
+	IF pg_catalog.current_setting('synchronous_commit') OPERATOR(pg_catalog.=) 'off' THEN
+		SET LOCAL synchronous_commit = local;
 	END IF;
-	RETURN NULL;
+	RETURN NEW;		-- is ignored, and cheaper than an expression
 END
 $$;
 COMMENT ON FUNCTION idem.commit_durably() IS 'internal: makes the commit wait for the disk';
