@@ -28,9 +28,14 @@ CREATE OR REPLACE FUNCTION @extschema@.idem_key(header text) RETURNS text
 	LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL SAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-	given	CONSTANT text COLLATE "C" := idem.trim_key(header);
-	key		text COLLATE "C" := given;
+	given	text COLLATE "C";
+	key		text COLLATE "C";
 BEGIN
+	IF idem.is_ordinary(header COLLATE "C") THEN
+		RETURN header;
+	END IF;
+	given := idem.trim_key(header);
+	key := given;
 	IF given LIKE '"%' THEN
 		key := idem.unquote(given);
 		IF key IS NULL THEN
@@ -56,10 +61,17 @@ CREATE OR REPLACE FUNCTION idem.is_odd(given text) RETURNS boolean
 COMMENT ON FUNCTION idem.is_odd(text)
 	IS 'internal: whether a principal or key may be refused, or stored in another spelling';
 
--- No word for a missing value has a digit from 1 to 9.
+-- An ordinary id is printable ASCII without blanks, quotes and commas, and has a character which shows that it is
+-- neither a word for a missing value, nor the nil UUID, nor a UUID in capitals:
+--
+--	a digit from 1 to 9, among lower-case letters, digits and hyphens, as in 4711 or a UUID; or
+--	a letter or mark that none of those has, as in cus_Ab or a ULID.
+--
+-- It is one regular expression, because each transaction sets up each operator anew.
 CREATE OR REPLACE FUNCTION idem.is_ordinary(given text) RETURNS boolean
 	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
-	RETURN octet_length(given) <= 255 AND given ~ '^[-a-z0_:.]*[1-9][-a-z0-9_:.]*$';
+	RETURN octet_length(given) <= 255
+		AND given ~ '^(?:[-a-z0]*[1-9][-a-z0-9]*|[-!#-+.-~]*[ghjkmp-tv-zG-MO-Z_:.@][-!#-+.-~]*)$';
 COMMENT ON FUNCTION idem.is_ordinary(text)
 	IS 'internal: a quick test that most principals and keys pass, and then need no other';
 
