@@ -62,10 +62,11 @@ BEGIN
 				COLUMN = 'headers',
 				HINT = 'Give [["name", "value"], ...]. A name must not be empty, and a value must be a string or null.';
 	END IF;
-	FOR name, value IN
-		SELECT pair ->> 0, pair ->> 1 FROM jsonb_array_elements(headers) AS pair
-	LOOP
+	headers := headers #> '{}';		-- detoasts it once
+	FOR i IN 0 .. jsonb_array_length(headers) - 1 LOOP
+		name := headers -> i ->> 0;
 		CONTINUE WHEN name !~* '^(ce_|content-type$)';
+		value := headers -> i ->> 1;
 		advice := CASE
 			WHEN name IN ('ce_id', 'ce_specversion')
 				THEN 'The relay writes this header. Leave it out, also when you copy the headers of another event.'
@@ -112,22 +113,24 @@ CREATE OR REPLACE FUNCTION idem.payload_size(payload jsonb, most integer) RETURN
 AS $$
 DECLARE
 	stored	CONSTANT integer := idem.jsonb_bytes(payload);
+	numbers	jsonb;
 	size	bigint;
 BEGIN
 	-- No text is 10,000 times as long as its jsonb.
-	IF stored <= most / 10000 THEN
+	IF stored <= most / 10000 OR stored > most THEN
+		RETURN stored;
+	END IF;
+	-- No number has 150,000 characters, and no other byte becomes more than 6.  A tenth of the limit is left for the
+	-- rest of the event.
+	numbers := jsonb_path_query_array(payload, 'strict $.** ? (@.type() == "number")');
+	IF 150000::bigint * jsonb_array_length(numbers) + 6 * stored <= most - most / 10 THEN
 		RETURN stored;
 	END IF;
 	-- Numbers such as 1e131071 could make a text of gigabytes, so their digits are estimated first, from below.
 	SELECT sum(4 * greatest(idem.numeric_word(numeric_send(n::numeric), 1), 0) + scale(n::numeric))
 	INTO size
-	FROM jsonb_array_elements(jsonb_path_query_array(payload, 'strict $.** ? (@.type() == "number")')) AS n
-	WHERE stored <= most;
-	RETURN CASE
-		WHEN stored > most THEN stored
-		WHEN size > most THEN size
-		ELSE octet_length(payload::text)
-	END;
+	FROM jsonb_array_elements(numbers) AS n;
+	RETURN CASE WHEN size > most THEN size ELSE octet_length(payload::text) END;
 END
 $$;
 COMMENT ON FUNCTION idem.payload_size(jsonb, integer)
@@ -139,9 +142,21 @@ CREATE OR REPLACE FUNCTION idem.check_event(code text, topic text, key text,
 	LANGUAGE plpgsql STABLE PARALLEL SAFE
 AS $$
 DECLARE
-	beside	CONSTANT bigint :=
-		octet_length(concat(key, event_type, aggregate_type, aggregate_id)) + idem.jsonb_bytes(headers);
+	beside	bigint;
 BEGIN
+	-- Most events are far below all limits.  1677 bytes are a 10,000th of the largest event: see idem.payload_size.
+	IF idem.is_topic(topic) AND payload_bytes IS NULL AND idem.jsonb_bytes(payload) <= 1677
+		AND octet_length(concat(key, event_type, aggregate_type, aggregate_id)) <= 1024
+	THEN
+		IF headers IS NULL THEN
+			RETURN true;
+		ELSIF idem.jsonb_bytes(headers) <= 1024 THEN
+			PERFORM idem.check_event_headers(code, headers);
+			RETURN true;
+		END IF;
+	END IF;
+
+	beside := octet_length(concat(key, event_type, aggregate_type, aggregate_id)) + idem.jsonb_bytes(headers);
 	IF NOT idem.is_topic(topic) THEN
 		RAISE '"%" is not a valid name for a Kafka topic', topic
 			USING ERRCODE = code,

@@ -46,17 +46,21 @@ CREATE OR REPLACE FUNCTION @extschema@.outbox_emit(topic text, key text, event_t
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE
 AS $$
 DECLARE
-	-- Headers that are too large are not converted: idem.check_event refuses them.
-	pairs		CONSTANT jsonb := CASE
-		WHEN idem.jsonb_bytes(headers) <= 65536 THEN idem.header_pairs(headers)
-		ELSE headers
-	END;
-	checked		CONSTANT boolean := idem.check_event('22023', idem.require_arg(topic, 'topic'), key,
-					event_type, aggregate_type, aggregate_id, payload, payload_bytes, pairs);
+	pairs		jsonb;
+	checked		boolean;
 	id			CONSTANT uuid := idem.uuid7();
 	earlier_id	uuid;
 BEGIN
-	IF idem.require_arg(ordered, 'ordered') AND key IS NULL THEN
+	IF topic IS NULL THEN
+		PERFORM idem.require_arg(topic, 'topic');
+	ELSIF headers IS NOT NULL THEN
+		-- Headers that are too large are not converted: idem.check_event refuses them.
+		pairs := CASE WHEN idem.jsonb_bytes(headers) <= 65536 THEN idem.header_pairs(headers) ELSE headers END;
+	END IF;
+	checked := idem.check_event('22023', topic, key, event_type, aggregate_type, aggregate_id,
+		payload, payload_bytes, pairs);
+	IF ordered IS NULL OR (ordered AND key IS NULL) THEN
+		PERFORM idem.require_arg(ordered, 'ordered');
 		PERFORM idem.refuse_arg('key', 'is needed for an ordered event', 'Give a key, or leave ordered out.');
 	END IF;
 	IF once_key IS NOT NULL THEN

@@ -79,6 +79,9 @@ same_answers('headers', q{outbox_emit('t', 'k', 'e', '1', $1) IS NOT NULL}, map 
 same_answers('event ids', '(idem.inbox_id($1 ->> 0), idem.inbox_slot(idem.inbox_id($1 ->> 0)))',
 	map { mutated('018f0000-0000-7000-8000-00000000000A', '{ffff-ffffffff7000b000000000000001}', '0' x 32, 'None', 'a', 'a' x 255) } 1 .. $rounds);
 same_answers('sizes', q{outbox_emit('t', repeat('k', ($1 -> 0)::int), NULL, jsonb_build_array(repeat(chr(1), 2796200))) IS NOT NULL}, [12], [13]);
+same_answers('sizes of numbers',
+	q{outbox_emit('t', 'k', NULL, (SELECT jsonb_agg(1e131071) FROM generate_series(1, $1::int))) IS NOT NULL}, 100, 110, 127, 129, 200);
+same_answers('sizes of keys', q{outbox_emit('t', repeat('k', $1::int), NULL, '1') IS NOT NULL}, 1024, 1025);
 same_answers('sizes of headers', q{outbox_emit('t', 'k', NULL, NULL, jsonb_build_object('h', repeat('v', $1::int))) IS NOT NULL}, 65_500 .. 65_540);
 same_answers(
 	'events',
