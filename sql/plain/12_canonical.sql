@@ -106,7 +106,7 @@ BEGIN
 		IF kind = 'number' THEN
 			number := CASE WHEN jcs THEN idem.nearest_double(item::numeric) ELSE item::numeric END;
 			prefix := prefix || CASE
-				WHEN abs(number) >= 1e-6 AND abs(number) < 1e21 OR number = 0 THEN trim_scale(number)::text
+				WHEN number <@ nummultirange '{(-1e21,-1e-6], [0,0], [1e-6,1e21)}' THEN trim_scale(number)::text
 				ELSE idem.scientific(number)
 			END;
 		ELSIF kind IS NULL THEN
@@ -153,6 +153,11 @@ $$;
 COMMENT ON FUNCTION idem.canonical_value(jsonb, boolean, integer)
 	IS 'internal: the canonical text of a value that lies at some depth';
 
+CREATE OR REPLACE FUNCTION idem.count_all_quotes(document text) RETURNS integer
+	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
+	RETURN octet_length(document) - octet_length(replace(document, '"', ''));
+COMMENT ON FUNCTION idem.count_all_quotes(text) IS 'internal: the number of quotation marks in a text';
+
 CREATE OR REPLACE FUNCTION idem.count_quotes(document text) RETURNS integer
 	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
 	RETURN octet_length(replace(replace(document, E'\\\\', ''), E'\\"', ''))
@@ -181,7 +186,10 @@ BEGIN
 	END;
 	canonical := idem.canonical_value(parsed, jcs);
 	-- jsonb drops one of two members with the same name, and with it at least one string.
-	IF idem.count_quotes(canonical) <> idem.count_quotes(document) THEN
+	-- Without a backslash in the document, neither text has an escaped quotation mark.
+	IF document NOT LIKE E'%\\\\%' AND idem.count_all_quotes(canonical) = idem.count_all_quotes(document) THEN
+		RETURN canonical;
+	ELSIF idem.count_quotes(canonical) <> idem.count_quotes(document) THEN
 		RAISE duplicate_json_object_key_value
 			USING MESSAGE = 'JSON object has a duplicate member name',
 				COLUMN = 'body',

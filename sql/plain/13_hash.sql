@@ -38,6 +38,9 @@ CREATE OR REPLACE FUNCTION @extschema@.idem_hash(body text, mode text DEFAULT 'e
 	LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
+	IF mode COLLATE "C" = 'exact' THEN
+		RETURN sha256(convert_to(idem.canonical_utf8(convert_to(body, 'UTF8'), jcs => false), 'UTF8'));
+	END IF;
 	RETURN sha256(convert_to(
 		CASE mode COLLATE "C"
 			WHEN 'raw' THEN body
@@ -51,6 +54,9 @@ CREATE OR REPLACE FUNCTION @extschema@.idem_hash(body bytea, mode text DEFAULT '
 	LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
+	IF mode COLLATE "C" = 'exact' THEN
+		RETURN sha256(convert_to(idem.canonical_utf8(body, jcs => false), 'UTF8'));
+	END IF;
 	RETURN sha256(CASE mode COLLATE "C"
 		WHEN 'raw' THEN body
 		ELSE convert_to(idem.canonical_utf8(body, idem.is_jcs(mode)), 'UTF8')
