@@ -3,10 +3,16 @@
 --
 
 -- No setting is in days, whose length would depend on the time zone: see setting_value.
+CREATE OR REPLACE FUNCTION idem.as_duration(value text) RETURNS interval
+	LANGUAGE SQL STABLE PARALLEL SAFE
+	RETURN coalesce(nullif(value, '-1'), '8784000 h')::interval;
+COMMENT ON FUNCTION idem.as_duration(text)
+	IS 'internal: the value of a setting as a length of time; for ever is 1,000 years';
+
 CREATE OR REPLACE FUNCTION idem.duration(setting text) RETURNS interval
 	LANGUAGE SQL STABLE PARALLEL SAFE
-	RETURN coalesce(nullif(idem.setting(setting), '-1'), '8784000 h')::interval;
-COMMENT ON FUNCTION idem.duration(text) IS 'internal: a setting as a length of time; for ever is 1,000 years';
+	RETURN idem.as_duration(idem.setting(setting));
+COMMENT ON FUNCTION idem.duration(text) IS 'internal: a setting as a length of time';
 
 CREATE OR REPLACE FUNCTION idem.is_mine(xid xid8) RETURNS boolean
 	LANGUAGE SQL VOLATILE

@@ -179,21 +179,6 @@ $$;
 COMMENT ON FUNCTION idem.record_claim(idem.record_id, bytea, idem.claim_terms)
 	IS 'internal: claims a key without waiting';
 
-CREATE OR REPLACE FUNCTION @extschema@.idem_try_insert(principal_id text, idempotency_key text, request_hash bytea,
-	operation text DEFAULT NULL, lease interval DEFAULT NULL,
-	call_timeout interval DEFAULT NULL, dedup_window interval DEFAULT NULL,
-	context jsonb DEFAULT NULL, also_accept bytea[] DEFAULT '{}', retention interval DEFAULT NULL)
-	RETURNS idem.idem_claim
-	LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$
-BEGIN
-	RETURN idem.record_claim(
-		idem.record_key(principal_id, idempotency_key, claims => true),
-		idem.check_hash(request_hash, 'request_hash'),
-		idem.claim_args(operation, lease, call_timeout, dedup_window, context, also_accept, retention));
-END
-$$;
-
 CREATE OR REPLACE FUNCTION @extschema@.idem_try_insert_many(principal_id text,
 	idempotency_keys text[], request_hashes bytea[],
 	operation text DEFAULT NULL, lease interval DEFAULT NULL,

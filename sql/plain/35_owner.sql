@@ -175,18 +175,19 @@ CREATE OR REPLACE FUNCTION idem.record_complete(r idem.idempotency, INOUT respon
 	LANGUAGE plpgsql VOLATILE SET enable_seqscan = off
 AS $$
 DECLARE
+	limits			CONSTANT idem.record_limits := idem.read_limits();
 	size			CONSTANT bigint := length(response.body);
 	body			bytea := response.body;
 	digest			bytea;
-	record_ends		timestamptz := now + coalesce(keep, r.retention, idem.duration('record_retention'));
+	record_ends		timestamptz := now + coalesce(keep, r.retention, limits.record_retention);
 	response_ends	timestamptz;
 BEGIN
 	IF r.call_deadline IS NOT NULL THEN
 		-- while the call may be on its way, a forgotten key would start another
 		record_ends := greatest(record_ends, r.call_deadline + idem.duration('call_grace'));
 	END IF;
-	response_ends := least(record_ends, now + idem.duration('response_retention'));
-	IF size > pg_size_bytes(idem.setting('max_response_bytes')) THEN
+	response_ends := least(record_ends, now + limits.response_retention);
+	IF size > limits.max_response_bytes THEN
 		digest := sha256(body);
 		body := NULL;
 	END IF;
@@ -205,11 +206,10 @@ $$;
 COMMENT ON FUNCTION idem.record_complete(idem.idempotency, idem.idem_http, timestamptz, interval)
 	IS 'internal: stores the response of a locked record';
 
-CREATE OR REPLACE FUNCTION @extschema@.idem_complete(principal_id text, idempotency_key text, attempt bigint,
-	status integer, body bytea, headers jsonb DEFAULT '[["content-type", "application/json"]]',
-	retention interval DEFAULT NULL)
+CREATE OR REPLACE FUNCTION idem.owner_complete(principal_id text, idempotency_key text, attempt bigint,
+	status integer, body bytea, headers jsonb, retention interval)
 	RETURNS idem.idem_http
-	LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+	LANGUAGE plpgsql VOLATILE
 AS $$
 DECLARE
 	id			CONSTANT idem.record_id := idem.record_key(principal_id, idempotency_key);
@@ -232,18 +232,8 @@ BEGIN
 	RETURN idem.record_complete(r, response, idem.clock(), keep);
 END
 $$;
-
-CREATE OR REPLACE FUNCTION @extschema@.idem_complete(principal_id text, idempotency_key text, attempt bigint,
-	status integer, body jsonb, headers jsonb DEFAULT '[["content-type", "application/json"]]',
-	retention interval DEFAULT NULL)
-	RETURNS idem.idem_http
-	LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$
-BEGIN
-	RETURN @extschema@.idem_complete(principal_id, idempotency_key, attempt, status,
-		convert_to(idem.limit_size(body::text, 'body'), 'UTF8'), headers, retention);
-END
-$$;
+COMMENT ON FUNCTION idem.owner_complete(text, text, bigint, integer, bytea, jsonb, interval)
+	IS 'internal: idem_complete for any record';
 
 CREATE OR REPLACE FUNCTION @extschema@.idem_mark_unknown(principal_id text, idempotency_key text, attempt bigint,
 	reason text DEFAULT NULL, external_ref text DEFAULT NULL, status integer DEFAULT 202) RETURNS idem.idem_http

@@ -36,7 +36,7 @@ class Event:
 
 def fill(sql, record, attempt=''):
     """SQL for a record: $principal, $key, $where (both), $operation, $attempt."""
-    principal, key = literal(PRINCIPAL), literal(record.name)
+    principal, key = literal(PRINCIPAL), literal(record.key)
     return string.Template(sql).substitute(
         principal=principal, key=key, where=f'{principal}, {key}', operation=literal(record.operation), attempt=attempt)
 

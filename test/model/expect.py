@@ -193,7 +193,7 @@ class Case:
             wanted |= {'principal_id': after['principal_id'], 'idempotency_key': after['idempotency_key']}
         if 'claim_context' in row:
             row = {**row, 'context': row['claim_context']}
-            wanted |= {'ord': 1, 'idempotency_key': self.record.name}
+            wanted |= {'ord': 1, 'idempotency_key': self.record.key}
         for name, value in wanted.items():
             compare(found, name, value, row[name])
         if run:

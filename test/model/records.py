@@ -6,6 +6,7 @@ matter.
 
 import hashlib
 import itertools
+import uuid
 
 from table import FACTS
 
@@ -65,10 +66,14 @@ class Record:
     """
 
     def __init__(self, name, facts, stored=None, prelude=()):
-        self.name = name
+        self.name = self.key = name
         self.facts = {**DEFAULTS, **facts}
         self.stored = None if stored is None else {**DEFAULTS, **stored}
         self.prelude = prelude
+
+    def make_ordinary(self):
+        """Gives the record a key for which the plain SQL install has fast paths."""
+        self.key = str(uuid.uuid5(uuid.NAMESPACE_OID, self.name))
 
     @property
     def operation(self):
@@ -82,7 +87,7 @@ class Record:
         if facts['expired'] and facts['state'] == 'IN_PROGRESS':
             claimed, lease = -402 * HOURS, -400 * HOURS
         columns = {
-            'principal_id': PRINCIPAL, 'idempotency_key': self.name, 'request_hash': SAME,
+            'principal_id': PRINCIPAL, 'idempotency_key': self.key, 'request_hash': SAME,
             'operation': self.operation, 'state': facts['state'], 'tries': TRIES[facts['tries']],
             'claim_xid': '3', 'created_at': ('at', claimed - HOURS), 'claimed_at': ('at', claimed),
             'lease_expires_at': ('at', lease), 'sweep_at': ('at', claimed), 'yielded': facts['yielded'], 'context': CONTEXT,

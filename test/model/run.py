@@ -39,6 +39,8 @@ class Run:
         stored, facts = STARTS[history.start]
         self.driver, self.history = driver, history
         self.record = records.Record(key, {}, stored)
+        if driver.ordinary:
+            self.record.make_ordinary()
         self.log = []
         if stored is not None:
             rows = driver.monitor.execute(self.record.insert('clock_timestamp()') + ' RETURNING attempt')

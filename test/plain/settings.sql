@@ -18,6 +18,32 @@ BEGIN
 END
 $$;
 
+DO $$
+BEGIN
+	EXECUTE replace(pg_get_functiondef('idem.read_limits'::regproc), 'idem.read_limits(', 'idem.stored_limits(');
+END
+$$;
+REVOKE ALL ON FUNCTION idem.stored_limits FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION idem.read_limits() RETURNS idem.record_limits
+	LANGUAGE plpgsql STABLE PARALLEL SAFE
+AS $$
+DECLARE
+	limits	idem.record_limits := idem.stored_limits();
+BEGIN
+	IF current_setting('idem.record_retention', true) <> '' THEN
+		limits.record_retention := idem.duration('record_retention');
+	END IF;
+	IF current_setting('idem.response_retention', true) <> '' THEN
+		limits.response_retention := idem.duration('response_retention');
+	END IF;
+	IF current_setting('idem.max_response_bytes', true) <> '' THEN
+		limits.max_response_bytes := pg_size_bytes(idem.setting('max_response_bytes'));
+	END IF;
+	RETURN limits;
+END
+$$;
+
 CREATE OR REPLACE FUNCTION idem.clock() RETURNS timestamptz
 	LANGUAGE SQL VOLATILE PARALLEL SAFE
 	RETURN clock_timestamp() + regexp_replace(coalesce(nullif(current_setting('idem.test_clock', true), ''), '0'), '(?<=[0-9])$', 'ms')::interval;

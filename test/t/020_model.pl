@@ -45,6 +45,26 @@ else
 	cmp_ok(model('interleave', 'orders', '--orders', 2, '--lots', 10, '--seed', $seed), '>', 1_000, 'some orders of each race');
 }
 
+# The keys above have blanks, so the plain install claimed them by its general path.  These take the fast one where they can.
+if ($ENV{IDEM_PLAIN} && $ENV{IDEM_LONG})
+{
+	cmp_ok(model('states', 'cases', @clock, '--ordinary'), '>', 15_000, 'ordinary keys: enough cases of the state table');
+	cmp_ok(model('interleave', 'orders', '--ordinary', '--seed', $seed), '>', 9_000, 'ordinary keys: enough orders of statements');
+}
+elsif ($ENV{IDEM_PLAIN})
+{
+	# A sample would miss most of the few cases that a fast path decides.
+	foreach my $cases ('never used × claim,', 'own: claimed × ')
+	{
+		cmp_ok(model('states', 'cases', @clock, '--ordinary', '--only', $cases), '>', 50, "ordinary keys: $cases");
+	}
+	foreach my $cases ('× claim, same, call none, window None, lease None, retention None', '× claim, other', '× complete')
+	{
+		cmp_ok(model('states', 'cases', @clock, '--ordinary', '--only', $cases, '--level', 'READ COMMITTED'), '>', 100, "ordinary keys: $cases");
+	}
+	cmp_ok(model('interleave', 'orders', '--ordinary', '--orders', 2, '--lots', 10, '--seed', $seed), '>', 1_000, 'ordinary keys: some orders of each race');
+}
+
 # Each program notices when the rules are not what the model says.
 $node->safe_psql('postgres', 'ALTER SEQUENCE idem.attempt INCREMENT 2 MAXVALUE 2 RESTART CYCLE');
 foreach my $program ([ 'states', '--only', 'lease over × claim, same' ], [ 'interleave', '--only', 'over: claim and complete RC RC' ])
