@@ -40,7 +40,8 @@ sleep_until(RelayWorker *w, int64_t wake_at, bool resting)
 
 /*
  * Under load, lets new rows gather, so that they share a read, its requests and a mark.  Neither a commit nor a
- * report ends this pause.  There is none while records have yet to reach the Kafka program or a standby.
+ * report ends this pause.  It ends when a standby is to be polled, and there is none while records have yet to
+ * reach the Kafka program.
  */
 static void
 gather(RelayWorker *w)

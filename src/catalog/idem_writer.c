@@ -18,13 +18,17 @@
 #include "common/compat.h"
 #include "idem_writer.h"
 
-/* Whether a table has the CHECK of this name, and no other. */
+/* how the stored text of an expression begins if it is a call */
+#define CALL_NODE	"{FUNCEXPR "
+
+/* Whether a table has the CHECK of this name, which is one call of a function, and no other. */
 bool
 idem_only_check_is(Relation table, const char *name)
 {
 	const TupleConstr *constraints = RelationGetDescr(table)->constr;
 
-	return constraints != NULL && constraints->num_check == 1 && strcmp(constraints->check[0].ccname, name) == 0;
+	return constraints != NULL && constraints->num_check == 1 && strcmp(constraints->check[0].ccname, name) == 0 &&
+		strncmp(constraints->check[0].ccbin, CALL_NODE, strlen(CALL_NODE)) == 0;
 }
 
 /* The caller holds RowExclusiveLock on the table. */

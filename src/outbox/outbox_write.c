@@ -14,6 +14,7 @@
 #include "access/table.h"
 #include "access/xact.h"
 #include "catalog/pg_type.h"
+#include "partitioning/partbounds.h"
 #include "partitioning/partdesc.h"
 #include "rewrite/rewriteHandler.h"
 #include "utils/rel.h"
@@ -21,7 +22,6 @@
 #include "common/compat.h"
 #include "catalog/idem_relation.h"
 #include "catalog/idem_writer.h"
-#include "common/idem_shared.h"
 #include "idem_note.h"
 #include "outbox_write.h"
 
@@ -106,21 +106,45 @@ default_of(Relation outbox, int column, EState *estate)
 	return result;
 }
 
+/* Whether a leaf has the columns of the outbox in their order, as one that was attached by hand need not. */
+static bool
+has_same_columns(Relation outbox, Relation leaf)
+{
+	for (int i = 0; i < NCOLUMNS; i++)
+		if (strcmp(NameStr(TupleDescAttr(RelationGetDescr(outbox), i)->attname),
+				   NameStr(TupleDescAttr(RelationGetDescr(leaf), i)->attname)) != 0)
+			return false;
+	return true;
+}
+
+/* The leaf of a slot, if the bounds up to it are those that the install script made; invalid otherwise. */
+static Oid
+leaf_of(Relation outbox, int16 slot)
+{
+	PartitionDesc leaves = RelationGetPartitionDesc(outbox, true);
+	PartitionBoundInfo bounds = leaves->boundinfo;
+
+	if (bounds == NULL || slot < 0 || slot >= bounds->ndatums || DatumGetInt16(bounds->datums[slot][0]) != slot)
+		return InvalidOid;
+	return leaves->oids[bounds->indexes[slot]];
+}
+
 /* Opens the leaf for a new row; NULL: it takes an INSERT. */
 static Relation
 open_leaf(Relation outbox, int16 *slot)
 {
-	PartitionDesc leaves = RelationGetPartitionDesc(outbox, true);
 	EState	   *estate = CreateExecutorState();
 	NullableDatum chosen = default_of(outbox, COL_SLOT, estate);
+	Oid			relid;
 	Relation	leaf;
 
 	FreeExecutorState(estate);
 	*slot = DatumGetInt16(chosen.value);
-	if (leaves->nparts != IDEM_LEAVES || chosen.isnull || *slot < 0 || *slot >= IDEM_LEAVES)
+	relid = chosen.isnull ? InvalidOid : leaf_of(outbox, *slot);
+	if (!OidIsValid(relid))
 		return NULL;
-	leaf = table_open(leaves->oids[*slot], RowExclusiveLock);
-	if (leaf->rd_rel->relkind == RELKIND_RELATION && is_as_made(leaf))
+	leaf = table_open(relid, RowExclusiveLock);
+	if (leaf->rd_rel->relkind == RELKIND_RELATION && is_as_made(leaf) && has_same_columns(outbox, leaf))
 		return leaf;
 	table_close(leaf, NoLock);
 	return NULL;

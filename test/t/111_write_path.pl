@@ -40,6 +40,7 @@ is(outcome("SELECT outcome FROM idem_try_insert('p', '$key', sha256(''))"), 'REP
 is(outcome("SELECT outcome FROM idem_lookup('p', '$key')"), 'REPLAY', 'is looked up');
 is(outcome("SELECT idempotency_key, outcome FROM idem_try_insert_many('p', ARRAY['$key'], ARRAY[sha256('')])"),
 	uc "$key|REPLAY", 'is found in a list');
+like($node->try("SELECT idem_confirm('p', '$key', 0)")->{error}, qr/attempt 0 does not own/, 'is found by idem_confirm');
 is(outcome("$unfinished $order $records"), uc "$key COMPLETED", 'and is taken over and completed');
 
 my $row = q{SELECT to_jsonb(o) - '{seq,event_id,created_at}'::text[], created_at > now() FROM idem.outbox AS o};
@@ -57,6 +58,7 @@ sub after
 	return outcome("SET session_replication_role = replica; $change; RESET session_replication_role; $emit $query");
 }
 
+like(outcome("$emit $row"), qr/"topic": "t".*"partition_key": "k"/, 'the event is written');
 is(outcome("$emit $row"), after('ALTER TABLE idem.outbox ADD CHECK (true)', $row), 'an INSERT writes the same row');
 is(outcome("SET TRANSACTION READ ONLY; $emit SELECT 1"), '25006', 'a read-only transaction writes no event');
 
@@ -74,7 +76,10 @@ my @changes = (
 	[ 'ALTER TABLE idem.outbox ALTER payload_bytes SET NOT NULL', 'SELECT 1', '23502' ],
 	[ 'CREATE UNIQUE INDEX ON idem.outbox (topic, slot)', "$emit SELECT 1", '23505' ],
 	[ 'CREATE TABLE topics (name text PRIMARY KEY); ALTER TABLE idem.outbox ADD FOREIGN KEY (topic) REFERENCES topics', 'SELECT 1', '23503' ],
-	[ "ALTER TABLE idem.outbox DETACH PARTITION $leaf", 'SELECT 1', '23514' ]);
+	[ "ALTER TABLE idem.outbox DROP CONSTRAINT outbox_valid, ADD CONSTRAINT outbox_valid CHECK (topic <> 't')", 'SELECT 1', '23514' ],
+	[ "ALTER TABLE idem.outbox DETACH PARTITION $leaf", 'SELECT 1', '23514' ],
+	[ 'ALTER TABLE idem.outbox ALTER slot SET DEFAULT 7; ALTER TABLE idem.outbox DETACH PARTITION idem.outbox_03; '
+		  . 'CREATE TABLE rest PARTITION OF idem.outbox DEFAULT', 'SELECT tableoid::regclass FROM idem.outbox', 'idem.outbox_07' ]);
 foreach my $case (@changes)
 {
 	my ($change, $query, $expected) = @$case;

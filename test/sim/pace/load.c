@@ -4,7 +4,7 @@
  *		When the relay's rules let rows gather.
  *
  * Rows commit at a steady rate, and go to the partitions by turns.  Kafka has stored the rows of a
- * read when the next one begins.
+ * read when the next one begins.  Soon after each load, a lone row has to be sent at once.
  *
  *-------------------------------------------------------------------------
  */
@@ -62,18 +62,32 @@ publish(RelayRules *rules, const Load *load, int64_t seq, int64_t now)
 	return seq;
 }
 
+/* Whether a lone row neither lingers nor begins a pause. */
+static bool
+sends_at_once(RelayRules *rules, int64_t seq, int64_t now)
+{
+	RelayRead	read = {.upto = RELAY_SEQ_MAX,.limit = RELAY_LOOK_ROWS,.topic = RELAY_NONE,.key = RELAY_NONE};
+	RelayRow	row = {.seq = seq,.bytes = 1000,.key = 1};
+	uint64_t	ticket;
+
+	return relay_rules_row(rules, &read, &row, now, &ticket) == RELAY_VERDICT_PRODUCE &&
+		!rules->lingers && relay_rules_gather_until(rules) <= now;
+}
+
 static bool
 check_load(RelayRules *rules, const Load *load)
 {
 	int64_t		now = SECOND;
 	int64_t		wait = 0;
 	int			reads = 0;
+	int64_t		seq = 0;
+	bool		lingers;
 	bool		ok;
 
 	relay_rules_init(rules);
 	relay_rules_no_tables(rules);	/* so no leaf is unread */
 	relay_rules_partitions(rules, relay_rules_new_topic(rules, 1, false), load->partitions, now);
-	for (int64_t seq = 0; seq < (int64_t) load->rate * SECONDS; reads++)
+	for (; seq < (int64_t) load->rate * SECONDS; reads++)
 	{
 		if (now < relay_rules_gather_until(rules))
 			now = relay_rules_gather_until(rules);
@@ -83,9 +97,11 @@ check_load(RelayRules *rules, const Load *load)
 			wait = now - commit_of(load, seq);
 		seq = publish(rules, load, seq, now);
 	}
-	ok = wait <= load->wait && reads <= load->reads * SECONDS && rules->lingers == load->lingers;
+	lingers = rules->lingers;
+	ok = wait <= load->wait && reads <= load->reads * SECONDS && lingers == load->lingers &&
+		sends_at_once(rules, seq, now + SECOND / 5);
 	printf("%5d rows/s to %3d partitions: %4d reads/s, longest wait %5" PRId64 " us%s%s\n", load->rate, load->partitions,
-		   reads / SECONDS, wait, rules->lingers ? ", lingers" : "", ok ? "" : ": NOT as it should be");
+		   reads / SECONDS, wait, lingers ? ", lingers" : "", ok ? "" : ": NOT as it should be");
 	return ok;
 }
 
