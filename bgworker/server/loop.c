@@ -71,6 +71,7 @@ wait_event(void)
 void
 relay_host_gather(int64 usec)
 {
+	RELAY_TEST_POINT("relay-gather");
 	pgstat_report_wait_start(wait_event());
 	pg_usleep(usec);
 	pgstat_report_wait_end();

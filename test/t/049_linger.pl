@@ -10,6 +10,7 @@ use Test::More;
 use Idem::Cluster;
 use Idem::Events;
 use Idem::Kafka;
+use Idem::Wait;
 
 my $kafka = Idem::Kafka->new;
 $kafka->create_topic('t', 3);
@@ -37,8 +38,21 @@ cmp_ok($marks, '<=', 40 + 400 * $seconds, "no more than 400 rounds a second, aft
 $node->safe_psql('postgres', "CALL load($rows / 200, 200)");
 $node->wait_published;
 
+# A busy machine stays below that rate anyway, so the pause itself is observed too.  Nobody holds the point's lock: it only logs.
+my $total = 2 * $rows;
+unless ($ENV{IDEM_PLAIN})
+{
+	$node->set('idem.test_points' => 'relay-gather=wait');
+	wait_until('the worker pauses under load', sub {
+		$node->safe_psql('postgres', 'CALL load(50, 20)');
+		$total += 1000;
+		return slurp_file($node->logfile) =~ /test point relay-gather/;
+	});
+	$node->wait_published;
+}
+
 my $seen = compare($node, $kafka, 't');
-delivered_ok($seen, 'changes', rows => 2 * $rows, published => 2 * $rows, repeats => 0);
+delivered_ok($seen, 'changes', rows => $total, published => $total, repeats => 0);
 is($node->relay_status->{pid}, $worker, 'one worker did it all');
 is($node->value(q{SELECT rebuilds || ' ' || order_violations FROM idem.relay_status}), '0 0', 'no producer failed, and no violation of the order');
 
