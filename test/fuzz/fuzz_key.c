@@ -20,7 +20,7 @@ int			LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 /* No record is stored. */
 bool
-record_look(const RecordKey *key, RecordRow *row)
+record_look(RecordKey *key, RecordRow *row)
 {
 	return false;
 }
