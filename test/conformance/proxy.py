@@ -36,12 +36,14 @@ class Proxy:
 
     def forward(self, port, source, target, from_server):
         is_set_up = False       # the round trips before a session's first transaction don't count
+        previous = b''
         with suppress(OSError):
             while data := source.recv(65536):
                 if from_server and COMMITTED in data and port in self.on_commit:
                     self.on_commit.pop(port)()
                 is_set_up |= from_server and READY + b'T' in data
-                self.round_trips += is_set_up and READY in data
+                self.round_trips += is_set_up and ends_round_trip(data, previous)
+                previous = data
                 target.sendall(data)
         self.cut(port)
         if source not in self.silenced:
@@ -59,6 +61,12 @@ class Proxy:
         client, server = self.pairs.pop(port)
         self.silenced.append(client)
         shut(server)
+
+
+def ends_round_trip(data, previous):
+    """pgjdbc sends BEGIN and an empty Sync without waiting in between.  Their answers may come in one piece or two."""
+    answers_empty_sync = data == READY + b'T' and previous.endswith(data)
+    return READY in data and not answers_empty_sync
 
 
 def shut(*ends):
