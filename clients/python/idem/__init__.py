@@ -3,6 +3,10 @@
 idem.aio has the same for asyncio.  idem.sqlalchemy and idem.django have the adapters for these ORMs.
 """
 
+import importlib
+from types import ModuleType
+from typing import TYPE_CHECKING
+
 from . import aio
 from .call import Attempt, Call
 from .database import Connection, Database
@@ -15,3 +19,10 @@ from .response import BadRequest, Response
 
 __all__ = ['Attempt', 'BadRequest', 'Call', 'Connection', 'Database', 'Inbox', 'Message', 'Response', 'Unavailable',
            'aio', 'emit', 'once']
+
+if not TYPE_CHECKING:       # a checker would accept any name
+    def __getattr__(name: str) -> ModuleType:
+        """Imports the adapters when they are first used, since their libraries may be absent."""
+        if name in ('django', 'sqlalchemy'):
+            return importlib.import_module(f'.{name}', __name__)
+        raise AttributeError(f'module {__name__!r} has no attribute {name!r}')

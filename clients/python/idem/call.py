@@ -1,6 +1,7 @@
 """The two transactions around an external call, and the recovery of calls that were left open."""
 
 import logging
+import math
 import random
 import re
 import time
@@ -14,8 +15,10 @@ from typing import Any, ClassVar, Generic, NamedTuple, Self, TypeVar
 from uuid import UUID
 
 from .faults import Fault, Misuse, fault_of, name_of, sqlstate_of
-from .link import AnySession, BaseDatabase, Link, borrow, database_of
+from .kinds import Asyncio, Blocking, Db, WithDefaults
+from .link import BaseDatabase, Link, borrow, database_of
 from .record import MARK_UNKNOWN, OWNER, Id, Mode, Request, claim, complete
+from .report import ErrorHook, origin_of, pass_on
 from .response import TRY_AGAIN, Response, response_of
 from .runtime import ASYNCIO, BLOCKING, Runtime, Value, run_blocking
 from .transaction import Transaction, query_alone, transact
@@ -73,15 +76,19 @@ def attempt_of(row: Any) -> Attempt:
     return Attempt(principal, row.idempotency_key, row.attempt, UUID(row.resource_id), row.context or {})
 
 
+def end_of(budget: timedelta | None) -> float:
+    return math.inf if budget is None else time.monotonic() + budget.total_seconds()
+
+
 def owner(attempt: Attempt) -> dict[str, Any]:
     return {'principal': attempt.principal, 'key': attempt.key, 'attempt': attempt.number}
 
 
 @dataclass(frozen=True)
-class CallFlow(Generic[Result]):
+class CallFlow(WithDefaults, Generic[Result, Db]):
     """One kind of external call.  The package's README describes the callbacks."""
 
-    database: BaseDatabase[Any] | AnySession
+    database: Any
     operation: str
     _: KW_ONLY
     namespace: str | None
@@ -90,24 +97,25 @@ class CallFlow(Generic[Result]):
     backoff: timedelta = timedelta(seconds=5)
     mode: Mode = 'exact'
     retention: timedelta | None = None
-    prepare: Callable[[Any, Attempt], object]
+    prepare: Callable[[Db, Attempt], object]
     send: Callable[[Attempt, float], object]
     respond: Callable[[Attempt, Result], Response]
-    settle: Callable[[Any, Attempt, Result], object]
-    unknown: Callable[[Any, UUID], object]
+    settle: Callable[[Db, Attempt, Result], object]
+    unknown: Callable[[Db, UUID], object]
+    on_error: ErrorHook | None = None
 
     _runtime: ClassVar[Runtime]
 
     def __post_init__(self) -> None:
         database_of(self._runtime, self.database)
         self._runtime.require_callbacks(prepare=self.prepare, send=self.send, settle=self.settle, unknown=self.unknown)
-        BLOCKING.require_callbacks(respond=self.respond)
+        BLOCKING.require_callbacks(respond=self.respond, on_error=self.on_error)
 
     @property
     def _database(self) -> BaseDatabase[Any]:
         return database_of(self._runtime, self.database)
 
-    def _on(self, database: BaseDatabase[Any] | AnySession | None) -> Self:
+    def _on(self, database: object) -> Self:
         """This call in the caller's session, which a task of the package could not look up."""
         call = copy(self)
         object.__setattr__(call, 'database', database_of(self._runtime, database or self.database)._current())
@@ -189,6 +197,8 @@ class CallFlow(Generic[Result]):
         except Misuse:
             raise
         except Exception as error:      # even after a refused connection: an earlier attempt may have charged
+            log.warning('%s %s: send raised %s', self.operation, attempt.resource_id, origin_of(error))
+            pass_on(self.on_error, error)
             return Answer(None, type(error).__name__)   # its message may quote the request
 
     async def _finish(self, attempt: Attempt, answer: Answer) -> Response | None:
@@ -231,12 +241,12 @@ class CallFlow(Generic[Result]):
                 await self._runtime.sleep(random.uniform(0.05, 0.5))
         except BaseException as error:
             if sqlstate_of(error) not in SUPERSEDED and not (transaction and transaction.committed):
-                self._log_loss(attempt, name_of(error))
+                self._log_loss(attempt, name_of(error), '\n' + origin_of(error))
             raise
 
-    def _log_loss(self, attempt: Attempt, cause: str) -> None:
-        log.error('%s %s: %s; the call had a definite result, which may be lost',
-                  self.operation, attempt.resource_id, cause)
+    def _log_loss(self, attempt: Attempt, cause: str, origin: str = '') -> None:
+        log.error('%s %s: %s; the call had a definite result, which may be lost%s',
+                  self.operation, attempt.resource_id, cause, origin)
 
     async def _leave_open(self, transaction: Transaction, attempt: Attempt, reason: str) -> Response:
         log.warning('%s %s: %s', self.operation, attempt.resource_id, reason)
@@ -252,10 +262,10 @@ class CallFlow(Generic[Result]):
 
     # Recovery
 
-    async def _recover(self, limit: int) -> None:
+    async def _recover(self, limit: int, budget: timedelta | None) -> None:
         """It claims one record at a time, so that no lease runs out in a queue."""
         errors: list[Exception] = []
-        left_stale = 0
+        left_stale, end = 0, end_of(budget)
         for _ in range(limit):
             stale = Stale()
             try:
@@ -273,6 +283,8 @@ class CallFlow(Generic[Result]):
                     break
                 error.add_note(f'resource {stale.attempt.resource_id}')
                 left_stale += not stale.claimed
+            if time.monotonic() >= end:
+                break
         if errors:
             raise ExceptionGroup('some records could not be recovered', errors)
 
@@ -313,10 +325,13 @@ class CallFlow(Generic[Result]):
     async def _call_again(self, attempt: Attempt, confirmed: bool, deadline: float) -> None:
         await self._finish(attempt, await self._send(attempt, confirmed, deadline))
 
-    async def _reconcile(self, ask: Callable[[Attempt], object]) -> None:
+    async def _reconcile(self, ask: Callable[[Attempt], object], budget: timedelta | None) -> None:
         self._runtime.require_callbacks(ask=ask)
+        end = end_of(budget)
         rows = await transact(
             self._database, lambda transaction: transaction.query(LIST_UNKNOWN, operation=self.operation))
+        if budget is not None:      # or the same unanswered records would use it up each time
+            random.shuffle(rows)
         errors = []
         for attempt in map(attempt_of, rows):
             try:
@@ -327,30 +342,33 @@ class CallFlow(Generic[Result]):
                 errors.append(error)
                 if fault_of(error) is Fault.TRANSIENT:
                     break                   # the database is away, and each record would wait for it
+            if time.monotonic() >= end:
+                break
         if errors:
             raise ExceptionGroup('some UNKNOWN records could not be settled', errors)
 
 
 @dataclass(frozen=True)
-class Call(CallFlow[Result]):
+class Call(CallFlow[Result, Db]):
     """One kind of external call, with plain functions as callbacks."""
 
+    database: Blocking[Db]
     send: Callable[[Attempt, float], Result | None] = field(kw_only=True)
 
     _runtime = BLOCKING
 
     def run(self, principal: Id, key: Id | None, request: bytes | None, context: Mapping[str, Any] | None = None, *,
-            request_hash: bytes | None = None, database: BaseDatabase[Any] | AnySession | None = None) -> Response:
+            request_hash: bytes | None = None, database: Blocking[Db] | None = None) -> Response:
         """Handles one request, with at most one call.  database may be the request's own session."""
         return run_blocking(self._on(database)._run(principal, key, request, context, request_hash))
 
-    def recover(self, limit: int = 100) -> None:
-        """Resumes abandoned records."""
-        run_blocking(self._recover(limit))
+    def recover(self, limit: int = 100, *, budget: timedelta | None = None) -> None:
+        """Resumes abandoned records.  Once the budget is spent, it begins no other."""
+        run_blocking(self._recover(limit, budget))
 
-    def reconcile(self, ask: Callable[[Attempt], Result | None]) -> None:
+    def reconcile(self, ask: Callable[[Attempt], Result | None], *, budget: timedelta | None = None) -> None:
         """Settles the UNKNOWN records for which ask, the bank's status query, has a definite result."""
-        run_blocking(self._reconcile(ask))
+        run_blocking(self._reconcile(ask, budget))
 
     def sweep(self, limit: int = 100) -> None:
         """The name of recover in 0.3.0.  It raises only the first failure, and not in a group."""
@@ -362,16 +380,19 @@ class Call(CallFlow[Result]):
 
 
 @dataclass(frozen=True)
-class AsyncCall(CallFlow[Result]):
+class AsyncCall(CallFlow[Result, Db]):
     """One kind of external call.  All callbacks but respond are coroutine functions."""
 
+    database: Asyncio[Db]
+    prepare: Callable[[Db, Attempt], Awaitable[object]] = field(kw_only=True)
     send: Callable[[Attempt, float], Awaitable[Result | None]] = field(kw_only=True)
+    settle: Callable[[Db, Attempt, Result], Awaitable[object]] = field(kw_only=True)
+    unknown: Callable[[Db, UUID], Awaitable[object]] = field(kw_only=True)
 
     _runtime = ASYNCIO
 
     async def run(self, principal: Id, key: Id | None, request: bytes | None, context: Mapping[str, Any] | None = None,
-                  *, request_hash: bytes | None = None,
-                  database: BaseDatabase[Any] | AnySession | None = None) -> Response:
+                  *, request_hash: bytes | None = None, database: Asyncio[Db] | None = None) -> Response:
         """Handles one request, with at most one call.  database may be the request's own session.
 
         If the caller is cancelled, it goes on: in the background, or in a session before the cancellation arrives.
@@ -379,10 +400,11 @@ class AsyncCall(CallFlow[Result]):
         call = self._on(database)
         return await call._shielded(call._run(principal, key, request, context, request_hash))
 
-    async def recover(self, limit: int = 100) -> None:
-        """Resumes abandoned records."""
-        await self._on(None)._recover(limit)
+    async def recover(self, limit: int = 100, *, budget: timedelta | None = None) -> None:
+        """Resumes abandoned records.  Once the budget is spent, it begins no other."""
+        await self._on(None)._recover(limit, budget)
 
-    async def reconcile(self, ask: Callable[[Attempt], Awaitable[Result | None]]) -> None:
+    async def reconcile(self, ask: Callable[[Attempt], Awaitable[Result | None]], *,
+                        budget: timedelta | None = None) -> None:
         """Settles the UNKNOWN records for which ask, the bank's status query, has a definite result."""
-        await self._reconcile(ask)
+        await self._reconcile(ask, budget)

@@ -9,13 +9,15 @@ from functools import cache
 from typing import Any
 
 import psycopg
+from psycopg.adapt import PyFormat, Transformer
 from psycopg.pq import TransactionStatus
 from psycopg.rows import namedtuple_row
-from psycopg.types.json import JsonbLoader
+from psycopg.types.json import Jsonb, JsonbLoader
 
+from .documents import json_of
 from .faults import Misuse
 from .handle import handle_for
-from .link import BaseDatabase, Link, borrow
+from .link import AsyncioDatabase, BlockingDatabase, Link, borrow
 from .runtime import ASYNCIO, BLOCKING, Runtime, WrongKind, run_blocking
 from .transaction import Transaction
 
@@ -25,13 +27,11 @@ Atomic = Callable[[], AbstractContextManager[object]]
 
 
 @dataclass(frozen=True)
-class Database(BaseDatabase[Connection]):
+class Database(BlockingDatabase[Connection]):
     """connect lends a connection; atomic is an ORM's own way to open a transaction on it."""
 
     connect: Callable[[], AbstractContextManager[Connection]]
     atomic: Atomic | None = None
-
-    _runtime = BLOCKING
 
     @contextmanager
     def transaction(self) -> Iterator[Connection]:
@@ -56,12 +56,10 @@ class Database(BaseDatabase[Connection]):
 
 
 @dataclass(frozen=True)
-class AsyncDatabase(BaseDatabase[AsyncConnection]):
+class AsyncDatabase(AsyncioDatabase[AsyncConnection]):
     """connect lends a connection, like the method connection of a pool, or opens one."""
 
     connect: Callable[[], AbstractAsyncContextManager[AsyncConnection] | Awaitable[AsyncConnection]]
-
-    _runtime = ASYNCIO
 
     @asynccontextmanager
     async def _link(self) -> AsyncIterator[Link]:
@@ -91,6 +89,8 @@ class KeptConnection:
     def __call__(self) -> Iterator[Connection]:
         if self.db is None or self.db.closed:
             db = self.connect()
+            if not hasattr(db, 'autocommit'):
+                raise WrongKind('connect must return a connection: for a pool, pass idem.Database(pool.connection)')
             if not db.autocommit:
                 db.autocommit = True    # raises in an open transaction, where ours would be mere savepoints
             self.db = db
@@ -204,10 +204,19 @@ def require_connection(runtime: Runtime, db: object) -> None:
 
 async def query(runtime: Runtime, db: Any, sql: str, values: dict[str, object]) -> list[Any]:
     kind: Any = psycopg.AsyncCursor if runtime is ASYNCIO else psycopg.Cursor
+    values = {name: text_of(db, value) if isinstance(value, Jsonb) else value for name, value in values.items()}
     async with runtime.enter(kind(db, row_factory=namedtuple_row)) as cursor:
         cursor.adapters.register_loader('jsonb', JsonbLoader)   # Django's connections return it as a string
         await runtime.wait(cursor.execute(with_placeholders(sql), values))
         return list(await runtime.wait(cursor.fetchall())) if cursor.description else []
+
+
+def text_of(db: Any, document: Jsonb) -> str:
+    """The application's own function, from psycopg's set_json_dumps, comes first."""
+    try:
+        return bytes(Transformer(db).get_dumper(document, PyFormat.TEXT).dump(document) or b'').decode()
+    except TypeError:
+        return json_of(document.obj)
 
 
 @cache

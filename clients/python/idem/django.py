@@ -10,7 +10,7 @@ from django.db.transaction import atomic
 
 from .database import Connection, PsycopgLink
 from .faults import Fault, Misuse, Unavailable, fault_of, name_of
-from .link import BaseDatabase, Link
+from .link import BlockingDatabase, Link
 from .runtime import BLOCKING
 from .transaction import Transaction
 
@@ -18,12 +18,10 @@ __all__ = ['Database']
 
 
 @dataclass(frozen=True)
-class Database(BaseDatabase[Connection]):
+class Database(BlockingDatabase[Connection]):
     """using names one of the DATABASES."""
 
     using: str = db.DEFAULT_DB_ALIAS
-
-    _runtime = BLOCKING
 
     @asynccontextmanager
     async def _link(self) -> AsyncIterator[Link]:

@@ -4,27 +4,30 @@ import asyncio
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
-from typing import Any, ClassVar
+from typing import Any, ClassVar, Generic
 
 from .consumer import ConsumerLoop, exit_on_sigterm
-from .database import Connection, Database, KeptConnection
+from .database import Database, KeptConnection
 from .inbox_steps import InboxSteps, Outcome, Queue
-from .link import AnySession, BaseDatabase, database_of, is_session
+from .kinds import Asyncio, Blocking, Db, Opened, WithDefaults
+from .link import BaseDatabase, database_of, is_session
 from .message import Message
+from .report import ErrorHook
 from .runtime import ASYNCIO, BLOCKING, Runtime, run_blocking
 
 
 @dataclass
-class InboxFlow:
+class InboxFlow(WithDefaults, Generic[Db]):
     consumer: str
-    connect: BaseDatabase[Any] | AnySession | Callable[[], Connection]
-    effect: Callable[[Any, Message], object]
+    connect: Any
+    effect: Callable[[Db, Message], object]
     _: KW_ONLY
     event_type: str | None = None
     max_attempts: int = 5
     mask: Sequence[str] = ()
+    on_error: ErrorHook | None = None
     _database: BaseDatabase[Any] = field(init=False, repr=False)
     _spare: BaseDatabase[Any] = field(init=False, repr=False)
     _next_take: float = field(default=0, init=False, repr=False)
@@ -37,17 +40,18 @@ class InboxFlow:
         elif isinstance(self.connect, BaseDatabase) or is_session(self.connect) or self._runtime is ASYNCIO:
             self._database = self._spare = database_of(self._runtime, self.connect)
         else:
-            connect: Any = self.connect
+            connect = self.connect
             BLOCKING.require_callbacks(connect=connect)
             self._database, self._spare = Database(KeptConnection(connect)), Database(KeptConnection(connect))
         database_of(self._runtime, self._database)
         self._runtime.require_callbacks(effect=self.effect)
+        BLOCKING.require_callbacks(on_error=self.on_error)
         if isinstance(self.mask, str):
             raise TypeError(f'mask is a list of names: write mask=[{self.mask!r}]')
 
     def _steps(self, strict: bool = False) -> InboxSteps:
         return InboxSteps(self.consumer, self._database, self._spare._spare(), self.effect, self.event_type,
-                          self.max_attempts, self.mask, strict)
+                          self.max_attempts, self.mask, self.on_error, strict)
 
     async def _handle(self, messages: Iterable[Message]) -> list[Outcome]:
         steps, queue, outcomes = self._steps(), Queue(messages), list[Outcome]()
@@ -72,11 +76,14 @@ class InboxFlow:
         self._next_take = time.monotonic() + 1
 
 
-class Inbox(InboxFlow):
+@dataclass
+class Inbox(InboxFlow[Db]):
     """Runs effect once per event.  connect is a Database, or opens a connection that the inbox keeps.
 
     Not thread-safe.
     """
+
+    connect: Blocking[Db] | Callable[[], Opened[Db]]
 
     _runtime = BLOCKING
 
@@ -110,8 +117,12 @@ class Inbox(InboxFlow):
         run_blocking(self._handle_requeued())
 
 
-class AsyncInbox(InboxFlow):
+@dataclass
+class AsyncInbox(InboxFlow[Db]):
     """Awaits effect once per event.  connect is an asynchronous Database."""
+
+    connect: Asyncio[Db]
+    effect: Callable[[Db, Message], Awaitable[object]]
 
     _runtime = ASYNCIO
 

@@ -5,12 +5,15 @@ import random
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from itertools import islice
 from typing import Any, Literal, NamedTuple
 
 from .faults import SHUTDOWN, Fault, Unavailable, fault_of, name_of, needs_new_connection, sqlstate_of
 from .link import BaseDatabase, borrow
 from .message import Message, encoded, flat
+from .report import ErrorHook, origin_of, pass_on
+from .tracing import effect_span
 from .transaction import Transaction
 from .watchdog import Watchdog
 
@@ -59,6 +62,7 @@ class InboxSteps:
     event_type: str | None
     max_attempts: int
     mask: Sequence[str]
+    on_error: ErrorHook | None
     strict: bool
 
     async def take(self, queue: Queue, batch_size: int) -> Step:
@@ -69,7 +73,7 @@ class InboxSteps:
         except Exception as error:
             subject = batch[0] if batch else 'requeued letters'
             if fault_of(error) not in (Fault.TRANSIENT, Fault.DOUBTFUL):
-                log.error('%s: %s; giving up', subject, type(error).__name__)
+                log.error('%s: %s; giving up\n%s', subject, type(error).__name__, origin_of(error))
                 raise
             # Only an error of connecting can't quote data.
             cause = error if str(error).startswith(('connection ', 'could not connect')) else type(error).__name__
@@ -90,7 +94,7 @@ class InboxSteps:
             outcomes[:] = await self._record(transaction, messages, is_requeued=not delivered)
             if new := applied(messages, outcomes):
                 transaction.adopt_changes()
-                await transaction.call_each(self.effect, new)
+                await transaction.call_each(self.effect, new, partial(effect_span, self.consumer))
 
         async with borrow(self.database) as link:
             transaction = Transaction(link, self.strict)
@@ -104,7 +108,9 @@ class InboxSteps:
                     if not transaction.committed:
                         await self._note_failure(queue, messages, transaction, error)
                         return Step()
-                    log.error('%s: applied, but a hook of its commit raised %s', messages[0], name_of(error))
+                    log.error('%s: applied, but a hook of its commit raised %s\n%s',
+                              messages[0], name_of(error), origin_of(error))
+                    pass_on(self.on_error, error)
         return Step(list(zip(messages, outcomes, strict=True)))
 
     async def _note_failure(self, queue: Queue, messages: list[Message], transaction: Transaction,
@@ -125,6 +131,7 @@ class InboxSteps:
                 raise error
             limits = {Fault.MALFORMED: 1, Fault.DOUBTFUL: max(self.max_attempts, DOUBTFUL_ATTEMPTS)}
             queue.uncounted = Failure(messages[0], error, limits.get(fault, self.max_attempts))
+            pass_on(self.on_error, error)
         if needs_new_connection(error):
             await transaction.link.discard()
 
@@ -189,7 +196,8 @@ class InboxSteps:
             error=f'{name_of(error)}: {error}'[:2000].encode('unicode_escape').decode(),
             event_id=encoded(message.event_id), key=encoded(message.key), value=encoded(message.value),
             headers=flat(message.headers), max_attempts=max_attempts, mask=list(self.mask))
-        log.warning('%s: %s; %s', message, name_of(error), 'dead letter' if row.seconds is None else 'trying again')
+        fate = 'dead letter' if row.seconds is None else 'trying again'
+        log.warning('%s: %s; %s\n%s', message, name_of(error), fate, origin_of(error))
         seconds: float | None = row.seconds
         return seconds
 

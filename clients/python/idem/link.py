@@ -3,20 +3,16 @@
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
-from typing import TYPE_CHECKING, Any, ClassVar, Generic, TypeAlias, TypeVar, Union
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, TypeVar
 
 from . import drivers
 from .faults import STALE_STATEMENT, Unavailable, needs_new_connection, sqlstate_of
-from .runtime import Runtime, WrongKind
+from .runtime import ASYNCIO, BLOCKING, Runtime, WrongKind
 
 if TYPE_CHECKING:
-    from sqlalchemy.ext.asyncio import AsyncSession, async_scoped_session
-    from sqlalchemy.orm import Session, scoped_session
-
     from .transaction import Transaction
 
 Handle = TypeVar('Handle', covariant=True)
-AnySession: TypeAlias = Union['Session', 'scoped_session[Any]', 'AsyncSession', 'async_scoped_session[Any]']
 
 
 class Link(ABC):
@@ -84,6 +80,14 @@ class BaseDatabase(ABC, Generic[Handle]):
     def _spare(self) -> 'BaseDatabase[Handle]':
         """For a second connection, which a single session can't give."""
         return self
+
+
+class BlockingDatabase(BaseDatabase[Handle]):
+    _runtime = BLOCKING
+
+
+class AsyncioDatabase(BaseDatabase[Handle]):
+    _runtime = ASYNCIO
 
 
 def is_session(given: object) -> bool:

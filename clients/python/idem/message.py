@@ -1,11 +1,17 @@
 """A message, as the inbox takes it from any Kafka client."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from operator import methodcaller
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple, Self
+from uuid import UUID
+
+from .documents import json_of
+
+Part = bytes | str | None
+Headers = Sequence[Part] | Sequence[tuple[str | bytes, Part]] | Mapping[str, Part] | None
 
 
-class Message(NamedTuple):
+class Fields(NamedTuple):
     topic: str
     partition: int
     offset: int
@@ -13,6 +19,14 @@ class Message(NamedTuple):
     key: bytes | None
     value: bytes | None
     headers: list[bytes | None]     # name, value, name, value, ...
+
+
+class Message(Fields):
+    __slots__ = ()
+
+    if TYPE_CHECKING:       # a loop of your own may give more than an effect usually reads
+        def __new__(cls, topic: str, partition: int, offset: int, event_id: Part | int | UUID, key: Part | int | UUID,
+                    value: bytes | None, headers: Headers) -> Self: ...
 
     @classmethod
     def from_confluent(cls, record: Any) -> 'Message':
@@ -44,7 +58,12 @@ def flat(headers: Any) -> list[bytes | None]:
     return [encoded(one) for part in parts for one in (part if isinstance(part, tuple | list) else [part])]
 
 
-def encoded(part: bytes | memoryview | str | None) -> bytes | None:
+def encoded(part: Any) -> bytes | None:
+    """As bytes, also after a deserializer.  An integer or a UUID is its text, as in idem's functions."""
     if isinstance(part, str):
         return part.encode()
+    if isinstance(part, int | UUID):
+        return str(part).encode()
+    if isinstance(part, dict | list):
+        return json_of(part).encode()
     return None if part is None else bytes(part)

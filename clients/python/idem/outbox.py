@@ -7,18 +7,23 @@ from uuid import UUID
 import psycopg
 from psycopg.types.json import Jsonb
 
-from . import database
+from . import database, kinds
+from .documents import warn_if_encoded
 from .drivers import is_idle
 from .faults import Misuse
 from .link import is_session
 from .record import Id, text_of
 from .runtime import ASYNCIO, BLOCKING, Runtime, run_blocking
+from .tracing import with_trace
 
 EMIT = """
 SELECT CAST(outbox_emit(
     CAST(:topic AS text), CAST(:key AS text), CAST(:event_type AS text), CAST(:payload AS jsonb),
     CAST(:headers AS jsonb), CAST(:once_key AS text), CAST(:aggregate_type AS text), CAST(:aggregate_id AS text),
     CAST(:payload_bytes AS bytea), CAST(:ordered AS boolean)) AS text)"""
+
+Writer = database.Connection | kinds.Session[Any] | kinds.ScopedSession[Any] | kinds.DjangoConnection
+AsyncWriter = database.AsyncConnection | kinds.AsyncSession[Any] | kinds.AsyncScopedSession[Any]
 
 
 class Options(TypedDict, total=False):
@@ -31,12 +36,12 @@ class Options(TypedDict, total=False):
     ordered: bool
 
 
-def emit(db: Any, topic: str, key: Id | None, event_type: str, payload: object, **options: Unpack[Options]) -> UUID:
+def emit(db: Writer, topic: str, key: Id | None, event_type: str, payload: object, **options: Unpack[Options]) -> UUID:
     """Writes an event through a connection or a session.  Bytes are sent as they are, anything else as JSON."""
     return run_blocking(write(BLOCKING, db, topic, key, event_type, payload, **options))
 
 
-async def async_emit(db: Any, topic: str, key: Id | None, event_type: str, payload: object,
+async def async_emit(db: AsyncWriter, topic: str, key: Id | None, event_type: str, payload: object,
                      **options: Unpack[Options]) -> UUID:
     """Writes an event through a connection or a session.  Bytes are sent as they are, anything else as JSON."""
     return await write(ASYNCIO, db, topic, key, event_type, payload, **options)
@@ -45,6 +50,9 @@ async def async_emit(db: Any, topic: str, key: Id | None, event_type: str, paylo
 async def write(runtime: Runtime, db: Any, topic: str, key: Id | None, event_type: str, payload: object, *,
                 headers: Mapping[str, str | None] | None = None, once_key: str | None = None,
                 aggregate_type: str | None = None, aggregate_id: Id | None = None, ordered: bool = False) -> UUID:
+    warn_if_encoded(payload)
+    if once_key is None:        # the headers are part of such an event's content, which a retry must repeat
+        headers = with_trace(dict(headers or {}))
     is_json = payload is not None and not isinstance(payload, bytes)
     values: dict[str, object] = {
         'topic': topic, 'key': text_of(key), 'event_type': event_type,
@@ -52,6 +60,9 @@ async def write(runtime: Runtime, db: Any, topic: str, key: Id | None, event_typ
         'headers': Jsonb(dict(headers)) if headers else None, 'once_key': once_key,
         'aggregate_type': aggregate_type, 'aggregate_id': text_of(aggregate_id), 'ordered': ordered,
     }
+    if hasattr(db, 'ensure_connection'):    # Django's
+        db.ensure_connection()
+        db = db.connection
     if isinstance(db, psycopg.Connection | psycopg.AsyncConnection):
         database.require_connection(runtime, db)
         if db.autocommit and is_idle(db):

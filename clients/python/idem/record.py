@@ -10,7 +10,8 @@ from uuid import UUID
 from psycopg.types.json import Jsonb
 
 from .faults import Misuse, column_of, sqlstate_of
-from .link import AnySession, BaseDatabase, Handle, borrow, database_of
+from .kinds import Asyncio, Blocking
+from .link import Handle, borrow, database_of
 from .response import BadRequest, Response, response_of
 from .runtime import ASYNCIO, BLOCKING, Runtime, run_blocking
 from .transaction import Transaction, query_alone
@@ -54,7 +55,7 @@ class NotFinal(Exception):
         self.response = response
 
 
-def once(database: BaseDatabase[Handle] | AnySession, operation: str, principal: Id, key: Id | None,
+def once(database: Blocking[Handle], operation: str, principal: Id, key: Id | None,
          request: bytes | None, work: Callable[[Handle, UUID], Response], *,
          mode: Mode = 'exact', request_hash: bytes | None = None, retention: timedelta | None = None) -> Response:
     """Runs work(db, resource_id) once per key, in one transaction.  An exception leaves the key unused."""
@@ -62,7 +63,7 @@ def once(database: BaseDatabase[Handle] | AnySession, operation: str, principal:
         BLOCKING, database, Request(operation, principal, key, request, mode, request_hash, retention), work))
 
 
-async def async_once(database: BaseDatabase[Handle] | AnySession, operation: str, principal: Id, key: Id | None,
+async def async_once(database: Asyncio[Handle], operation: str, principal: Id, key: Id | None,
                      request: bytes | None, work: Callable[[Handle, UUID], Awaitable[Response]], *,
                      mode: Mode = 'exact', request_hash: bytes | None = None,
                      retention: timedelta | None = None) -> Response:

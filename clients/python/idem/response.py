@@ -4,6 +4,8 @@ import json
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
+from .documents import json_of, warn_if_encoded
+
 PROBLEM = ('content-type', 'application/problem+json')
 # Those about the key are as in idem_http_problem.
 BAD_REQUESTS = {
@@ -26,7 +28,9 @@ class Response(NamedTuple):
 
     @classmethod
     def json(cls, status: int, document: object) -> 'Response':
-        return cls(status, json.dumps(document).encode())
+        """UUIDs, decimals, dates and times become strings."""
+        warn_if_encoded(document)
+        return cls(status, json_of(document).encode())
 
     @property
     def code(self) -> str | None:

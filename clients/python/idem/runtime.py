@@ -53,7 +53,7 @@ class Runtime(ABC):
         """Runs the flow to its end, even if the caller is cancelled.  With wait, the caller learns of it then."""
 
     @abstractmethod
-    def require_callbacks(self, **callbacks: Callable[..., object]) -> None: ...
+    def require_callbacks(self, **callbacks: object) -> None: ...
 
     async def call(self, callback: Callable[..., object], *arguments: object) -> Any:
         result = await self.wait(callback(*arguments))
@@ -97,7 +97,7 @@ class Blocking(Runtime):
     async def shielded(self, flow: Coroutine[Any, Any, Value], wait: bool) -> Value:
         return await flow
 
-    def require_callbacks(self, **callbacks: Callable[..., object]) -> None:
+    def require_callbacks(self, **callbacks: object) -> None:
         for name, callback in callbacks.items():
             if is_async(callback) or inspect.isgeneratorfunction(callback) or inspect.isasyncgenfunction(callback):
                 raise WrongKind(f'{name} must be a plain function: not "async def", and without "yield"')
@@ -141,7 +141,7 @@ class Asyncio(Runtime):
                 with suppress(asyncio.CancelledError):      # anyio cancels again and again
                     await asyncio.wait([task])
 
-    def require_callbacks(self, **callbacks: Callable[..., object]) -> None:
+    def require_callbacks(self, **callbacks: object) -> None:
         for name, callback in callbacks.items():
             if not is_async(callback):
                 raise WrongKind(f'with idem.aio, {name} must be an "async def"')
@@ -151,7 +151,7 @@ BLOCKING = Blocking()
 ASYNCIO = Asyncio()
 
 
-def is_async(callback: Callable[..., object]) -> bool:
+def is_async(callback: object) -> bool:
     return inspect.iscoroutinefunction(callback) or inspect.iscoroutinefunction(type(callback).__call__)
 
 

@@ -1,6 +1,5 @@
 """The package's transactions in a SQLAlchemy session, which may be a request's own, and have been used before."""
 
-import json
 import sys
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import (
@@ -17,6 +16,7 @@ from sqlalchemy import Connection, event, exc, text
 from sqlalchemy.orm import Session, SessionTransactionOrigin
 
 from . import drivers, session_pool
+from .documents import json_of
 from .faults import Misuse
 from .link import Link
 from .runtime import ASYNCIO, Runtime, WrongKind
@@ -194,7 +194,7 @@ def sync_session_of(runtime: Runtime, session: Any) -> Session:
 
 
 def execute(target: Session | Connection, sql: str, values: dict[str, object]) -> list[Any]:
-    plain = {name: json.dumps(value.obj) if isinstance(value, Jsonb) else value for name, value in values.items()}
+    plain = {name: json_of(value.obj) if isinstance(value, Jsonb) else value for name, value in values.items()}
     try:
         result: Any = target.execute(text(sql), plain)
     except exc.StatementError as error:

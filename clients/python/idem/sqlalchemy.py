@@ -3,19 +3,25 @@
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import KW_ONLY, dataclass, replace
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from sqlalchemy import Engine, exc
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
 from .faults import Fault, Unavailable, fault_of, name_of
-from .link import BaseDatabase, Handle, Link, is_session
-from .runtime import ASYNCIO, BLOCKING, Runtime, WrongKind
+from .link import AsyncioDatabase, BaseDatabase, BlockingDatabase, Handle, Link, is_session
+from .runtime import ASYNCIO, Runtime, WrongKind
 from .session_link import SessionLink, execute, sync_session_of
 from .session_pool import connecting
 
-if TYPE_CHECKING:       # it needs greenlet
-    from sqlalchemy.ext.asyncio import AsyncSession, async_scoped_session, async_sessionmaker
+if TYPE_CHECKING:
+    import typing_extensions
+    from sqlalchemy.ext.asyncio import AsyncSession, async_scoped_session, async_sessionmaker  # it needs greenlet
+
+    S = typing_extensions.TypeVar('S', bound=Session, default=Session, covariant=True)
+    AsyncS = typing_extensions.TypeVar('AsyncS', bound=AsyncSession, default=AsyncSession, covariant=True)
+else:
+    S, AsyncS = TypeVar('S'), TypeVar('AsyncS')
 
 __all__ = ['AsyncDatabase', 'Database']
 
@@ -59,26 +65,22 @@ class SessionDatabase(BaseDatabase[Handle]):
 
 
 @dataclass(frozen=True)
-class Database(SessionDatabase[Session]):
+class Database(SessionDatabase[S], BlockingDatabase[S]):
     """With strict, a callback may not take a second connection from the engine."""
 
-    sessions: sessionmaker[Any] | Session | scoped_session[Any]
+    sessions: sessionmaker[S] | S | scoped_session[S]
 
-    _runtime = BLOCKING
-
-    def _spare(self) -> 'Database':
+    def _spare(self) -> 'Database[Any]':
         return Database(sessionmaker(engine_of(self.sessions))) if is_session(self.sessions) else self
 
 
 @dataclass(frozen=True)
-class AsyncDatabase(SessionDatabase['AsyncSession']):
+class AsyncDatabase(SessionDatabase[AsyncS], AsyncioDatabase[AsyncS]):
     """With strict, a callback may not take a second connection from the engine."""
 
-    sessions: 'async_sessionmaker[Any] | AsyncSession | async_scoped_session[Any]'
+    sessions: 'async_sessionmaker[AsyncS] | AsyncS | async_scoped_session[AsyncS]'
 
-    _runtime = ASYNCIO
-
-    def _spare(self) -> 'AsyncDatabase':
+    def _spare(self) -> 'AsyncDatabase[Any]':
         from sqlalchemy.ext.asyncio import AsyncEngine, async_sessionmaker
 
         if is_session(self.sessions):

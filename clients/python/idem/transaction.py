@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import ExitStack, asynccontextmanager
+from contextlib import AbstractContextManager, ExitStack, asynccontextmanager
 from contextvars import ContextVar
 from typing import Any, NoReturn, TypeVar
 
@@ -115,12 +115,14 @@ class Transaction:
         await self.verify()
         return result
 
-    async def call_each(self, callback: Callable[..., object], arguments: Sequence[object]) -> None:
+    async def call_each(self, callback: Callable[..., object], arguments: Sequence[Value],
+                        around: Callable[[Value], AbstractContextManager[None]]) -> None:
         """Each call finds the ORM as it would in a transaction of its own."""
         for number, argument in enumerate(arguments):
             if number > 0:
                 await self.link.expire()
-            await self._call(callback, argument)
+            with around(argument):
+                await self._call(callback, argument)
         await self.verify()
 
     async def verify(self) -> None:

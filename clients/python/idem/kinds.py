@@ -1,0 +1,56 @@
+"""What may stand for a database, for type checkers.  Sessions are protocols, since SQLAlchemy may be absent."""
+
+from types import GenericAlias
+from typing import TYPE_CHECKING, Any, Protocol, TypeAlias, TypeVar
+
+from .link import AsyncioDatabase, BlockingDatabase, Handle
+
+if TYPE_CHECKING:
+    import typing_extensions
+
+    # What callbacks get.  It is inferred from the database, and Call[Result] may leave it out.
+    Db = typing_extensions.TypeVar('Db', default=Any)
+else:
+    Db = TypeVar('Db')
+
+
+class WithDefaults:
+    """Python 3.11 has no defaults of type variables, so this accepts any number of type arguments at run time."""
+
+    if not TYPE_CHECKING:
+        __class_getitem__ = classmethod(GenericAlias)
+
+
+class Session(Protocol[Handle]):
+    def __enter__(self) -> Handle: ...
+    def get_bind(self) -> object: ...
+
+
+class ScopedSession(Protocol[Handle]):
+    def __call__(self) -> Handle: ...
+    def commit(self) -> None: ...
+
+
+class AsyncSession(Protocol[Handle]):
+    async def __aenter__(self) -> Handle: ...
+    def get_bind(self) -> object: ...
+
+
+class AsyncScopedSession(Protocol[Handle]):
+    def __call__(self) -> Handle: ...
+    async def commit(self) -> None: ...
+
+
+class Opened(Protocol[Handle]):
+    """A blocking connection of psycopg."""
+
+    def __enter__(self) -> Handle: ...
+    def fileno(self) -> int: ...
+
+
+class DjangoConnection(Protocol):
+    def ensure_connection(self) -> None: ...
+
+
+Blocking: TypeAlias = BlockingDatabase[Handle] | Session[Handle] | ScopedSession[Handle]
+Asyncio: TypeAlias = AsyncioDatabase[Handle] | AsyncSession[Handle] | AsyncScopedSession[Handle]

@@ -1,0 +1,53 @@
+"""Telling where a fault came from, without the data that its message may quote."""
+
+import logging
+import os
+import traceback
+from collections.abc import Callable
+from functools import cache
+from types import CodeType
+
+from .faults import Misuse, causes, name_of, sqlstate_of
+
+log = logging.getLogger('idem')
+
+ErrorHook = Callable[[Exception], object]
+
+PACKAGE = os.path.dirname(__file__) + os.sep
+# Their messages name a missing table, function, privilege or argument, or a refused login.
+NAMING_STATES = ('42501', '42703', '42883', '42P01', '3D000', '3F000', '28000', '28P01', '22004')
+
+
+def origin_of(error: BaseException) -> str:
+    """Lines to log after a fault: the class and the frames of the error, and of each of its causes."""
+    return '\ncaused by '.join(map(describe, causes(error)))
+
+
+def describe(error: BaseException) -> str:
+    frames = [(frame.f_code, line) for frame, line in traceback.walk_tb(error.__traceback__)]
+    heading = type(error).__name__
+    if isinstance(error, Misuse) or (frames and raises_own_errors(frames[-1][0])):
+        heading += f': {error}'
+    elif error.__cause__ is None and sqlstate_of(error) in NAMING_STATES:
+        heading += ': ' + str(error).partition('\n')[0]     # the next lines quote the statement
+    return '\n'.join([heading, *(f'  File "{code.co_filename}", line {line}, in {code.co_name}'
+                                 for code, line in frames if not code.co_filename.startswith(PACKAGE))])
+
+
+def raises_own_errors(code: CodeType) -> bool:
+    """A callback that is written in C has no frame, so its error seems to come from the function that called it."""
+    return code.co_filename.startswith(PACKAGE) and code.co_name not in ('call', 'wait', 'pass_on')
+
+
+def pass_on(hook: ErrorHook | None, error: Exception) -> None:
+    """Gives the application an error that the package does not raise.  A failure of the hook changes no outcome."""
+    try:
+        if hook:
+            hook(error)
+    except Exception as another:
+        log.error('on_error raised %s\n%s', name_of(another), origin_of(another))
+
+
+@cache
+def warn_once(advice: str) -> None:
+    log.warning('%s', advice)

@@ -1,0 +1,46 @@
+"""Continues a trace across the outbox, if the application has imported OpenTelemetry."""
+
+import sys
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+
+from .faults import name_of
+from .message import Message
+
+TRACE_HEADERS = ('traceparent', 'tracestate')
+
+
+def is_used() -> bool:
+    return 'opentelemetry.trace' in sys.modules
+
+
+def with_trace(headers: Mapping[str, str | None]) -> Mapping[str, str | None]:
+    """Adds the current trace, unless the caller has named one."""
+    if not is_used() or any(str(name).lower() in TRACE_HEADERS for name in headers):
+        return headers
+    from opentelemetry import propagate
+
+    current: dict[str, str] = {}
+    propagate.inject(current)
+    return {**headers, **{name: current[name] for name in TRACE_HEADERS if name in current}}
+
+
+@contextmanager
+def effect_span(consumer: str, message: Message) -> Iterator[None]:
+    """A span in the message's trace.  It records no exception, whose text may quote the payload."""
+    if not is_used():
+        yield
+        return
+    from opentelemetry import context, propagate, trace
+
+    headers = {name: value.decode('latin-1') for name in TRACE_HEADERS if (value := message.header(name))}
+    with trace.get_tracer('idem').start_as_current_span(
+            f'process {message.topic}', propagate.extract(headers, context.get_current()), trace.SpanKind.CONSUMER,
+            {'messaging.system': 'kafka', 'messaging.destination.name': message.topic, 'idem.consumer': consumer},
+            record_exception=False, set_status_on_exception=False) as span:
+        try:
+            yield
+        except Exception as error:
+            span.set_attribute('error.type', name_of(error))
+            span.set_status(trace.StatusCode.ERROR)
+            raise

@@ -1,0 +1,84 @@
+"""What the log and the hook learn of a fault, and recovery within a budget."""
+
+import json
+from datetime import timedelta
+from functools import partial
+from unittest.mock import Mock
+
+import idem
+import psycopg
+from test_package import DATABASE, MESSAGE, Case, nothing, payment, sql
+
+
+def misspelt(*_):
+    try:
+        return {}['secret-amout']
+    except KeyError as error:
+        raise LookupError('secret') from error
+
+
+class Origins(Case):
+    def logged(self, action):
+        with self.assertLogs('idem', 'WARNING') as logs:
+            action()
+        text = '\n'.join(logs.output)
+        self.assertNotIn('secret', text)
+        return text
+
+    def test_frames_and_hook(self):
+        hook = Mock()
+        call = payment(send=misspelt, on_error=hook)
+        inbox = idem.Inbox('c', DATABASE, misspelt, max_attempts=1, on_error=hook)
+        frame = r'  File ".*test_faults.py", line \d+, in misspelt'
+        for action in lambda: call.run(1, 'k', None), lambda: inbox.handle(MESSAGE):
+            hook.reset_mock()
+            self.assertRegex(self.logged(action), rf'LookupError\n{frame}\ncaused by KeyError\n{frame}')
+            (error,), = (one.args for one in hook.call_args_list)
+            self.assertEqual(repr(error), "LookupError('secret')")
+
+    def test_failing_hook_changes_nothing(self):
+        inbox = idem.Inbox('c', DATABASE, misspelt, max_attempts=1, on_error=misspelt)
+        self.assertIn('on_error raised LookupError', self.logged(lambda: inbox.handle(MESSAGE)))
+        self.assertEqual(sql('SELECT attempts FROM idem.dead_letter'), [(1,)])
+
+    def test_texts_that_quote_no_data(self):
+        def give_up(effect):
+            inbox = idem.Inbox('c', DATABASE, effect)
+            return self.logged(lambda: self.assertRaises(psycopg.Error, inbox.handle, MESSAGE))
+
+        self.assertIn('relation "nowhere" does not exist',
+                      give_up(lambda db, _: db.execute("SELECT 'secret' FROM nowhere")))
+        self.assertIn('permission denied for table pg_authid',
+                      give_up(lambda db, _: db.execute('SET LOCAL ROLE service; TABLE pg_authid')))
+        self.assertIn('a callback must not commit', give_up(lambda db, _: db.commit()))
+        self.assertIn('no ce_type header',
+                      self.logged(lambda: idem.Inbox('c', DATABASE, nothing, event_type='paid').handle(MESSAGE)))
+
+    def test_texts_that_may(self):
+        effects = [lambda db, _: db.execute("SELECT 'secret'::integer"), lambda *_: int('secret'),
+                   lambda *_: json.loads('secret')]
+        for effect in effects:
+            self.setUp()
+            self.assertIn('in <lambda>', self.logged(partial(idem.Inbox('c', DATABASE, effect).handle, MESSAGE)))
+
+
+class Budget(Case):
+    def leave_open(self, **terms):
+        with self.assertLogs('idem', 'WARNING'):
+            for key in 'abc':
+                payment(send=lambda *_: None, **terms).run(1, key, None)
+
+    def test_recover(self):
+        terms = {'dedup_window': timedelta(hours=1), 'backoff': timedelta(0)}
+        self.leave_open(**terms)
+        for budget, completed in (timedelta(0), 1), (timedelta(hours=1), 3):
+            payment(**terms).recover(budget=budget)
+            self.assertEqual(sql("SELECT count(*) FROM idem.idempotency WHERE state = 'COMPLETED'"), [(completed,)])
+
+    def test_reconcile_reaches_every_record(self):
+        self.leave_open()
+        sql('SELECT idem.test_end_lease(principal_id, idempotency_key) FROM idem.idempotency')
+        asked = []
+        for _ in range(60):
+            payment().reconcile(lambda attempt: asked.append(attempt.key), budget=timedelta(0))
+        self.assertEqual((len(asked), set(asked)), (60, set('abc')))

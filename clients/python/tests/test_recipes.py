@@ -1,0 +1,86 @@
+"""The pytest listings of docs/testing.md, each in a project of its own."""
+
+import os
+import re
+import subprocess
+import sys
+import tempfile
+import unittest
+from pathlib import Path
+
+import psycopg
+from test_listings import ROOT
+
+SHOP = """
+import uuid
+
+import idem
+from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
+
+class Base(DeclarativeBase):
+    pass
+
+class Order(Base):
+    __tablename__ = 'orders'
+    order_id: Mapped[uuid.UUID] = mapped_column(primary_key=True)
+
+def place_order(session, key, body):
+    def work(session, order_id):
+        session.add(Order(order_id=order_id))
+        idem.emit(session, 'shop.orders', order_id, 'order-placed', {'order': order_id})
+        return idem.Response.json(201, {'order': order_id})
+
+    return idem.once(session, 'order', 42, key, body, work)
+"""
+SETTINGS = """
+SECRET_KEY = 'none'
+ROOT_URLCONF = 'urls'
+DATABASES = {'default': {'ENGINE': 'django.db.backends.postgresql', 'NAME': 'shop',
+                         'TEST': {'TEMPLATE': 'shop_template'}}}
+"""
+URLS = """
+import idem
+from django.db import connection
+from django.http import HttpResponse
+from django.urls import path
+
+def place(request):
+    def work(db, order_id):
+        idem.emit(connection, 'shop.orders', order_id, 'order-placed', {'order': order_id})
+        return idem.Response.json(201, {'order': order_id})
+
+    response = idem.once(idem.django.Database(), 'order', 42, request.headers['Idempotency-Key'], request.body, work)
+    return HttpResponse(response.body, status=response.status, headers=response.headers)
+
+urlpatterns = [path('orders', place)]
+"""
+
+
+def administer(statement, **where):
+    with psycopg.connect(autocommit=True, **where) as db:
+        db.execute(statement)
+
+
+class Recipes(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        administer('CREATE DATABASE shop_template')
+        administer('CREATE EXTENSION idem; SELECT idem.mark_for_tests()', dbname='shop_template')
+        administer('CREATE DATABASE shop_test TEMPLATE shop_template')
+
+    def passes_twice(self, heading, files, *options):
+        """The second time shows that the fixture resets what the first has left."""
+        section = (ROOT / 'docs/testing.md').read_text().partition(f'\n### {heading}\n')[2]
+        listing = re.search('^```python$(.*?)^```$', section, re.M | re.S)[1]
+        with tempfile.TemporaryDirectory() as folder:
+            for name, text in {**files, 'test_one.py': listing, 'test_two.py': listing}.items():
+                Path(folder, name).write_text(text)
+            done = subprocess.run([sys.executable, '-m', 'pytest', '-q', *options], cwd=folder, text=True,
+                                  capture_output=True, env={**os.environ, 'PYTHONPATH': str(ROOT / 'clients/python')})
+        self.assertRegex(done.stdout, r'\n2 passed', done.stderr)
+
+    def test_sqlalchemy(self):
+        self.passes_twice('pytest with SQLAlchemy', {'shop.py': SHOP})
+
+    def test_django(self):
+        self.passes_twice('pytest with Django', {'settings.py': SETTINGS, 'urls.py': URLS}, '--ds=settings')

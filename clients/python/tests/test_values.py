@@ -1,0 +1,88 @@
+"""Ordinary values in JSON and in messages."""
+
+import json
+import subprocess
+import sys
+from datetime import UTC, date, datetime
+from decimal import Decimal
+from uuid import UUID
+
+import idem
+import psycopg
+from idem.report import warn_once
+from psycopg.types.json import set_json_dumps
+from sqlalchemy import create_engine, orm
+from test_package import DATABASE, Case, nothing, payment, sql
+
+ID = UUID(int=10)
+DOCUMENT = {'id': ID, 'price': Decimal('12345678901234567.10'), 'day': date(2030, 1, 2),
+            'at': datetime(2030, 1, 2, 3, 4, tzinfo=UTC), 'share': 0.1}
+AS_JSON = {'id': str(ID), 'price': '12345678901234567.10', 'day': '2030-01-02', 'at': '2030-01-02T03:04:00+00:00',
+           'share': 0.1}
+
+
+class Documents(Case):
+    def test_response_event_and_context(self):
+        self.assertEqual(idem.Response.json(200, DOCUMENT).body, json.dumps(AS_JSON).encode())
+        engine = create_engine('postgresql+psycopg://')
+        self.addCleanup(engine.dispose)
+        with psycopg.connect() as db, orm.Session(engine) as session, session.begin():
+            for writer in db, session:
+                idem.emit(writer, 't', ID, 'e', DOCUMENT)
+        self.assertEqual(sql('SELECT payload FROM idem.outbox'), [(AS_JSON,)] * 2)
+
+        pay = payment(send=lambda attempt, _: attempt.context['price'],
+                      respond=lambda _, price: idem.Response.json(201, price))
+        self.assertEqual(pay.run(1, 'k', None, DOCUMENT).body, b'"12345678901234567.10"')
+        for other in Decimal('NaN'), {1}:
+            self.assertRaises(TypeError, idem.Response.json, 200, other)
+
+    def test_dumps_of_the_application_comes_first(self):
+        with psycopg.connect() as db:
+            set_json_dumps(lambda document: json.dumps(document, default=float), db)
+            idem.emit(db, 't', 'k', 'e', [Decimal('4.5')])
+        self.assertEqual(sql('SELECT payload::text FROM idem.outbox'), [('[4.5]',)])
+
+    def test_string_with_an_object(self):
+        warn_once.cache_clear()
+        with psycopg.connect() as db:
+            with self.assertNoLogs('idem'):
+                idem.emit(db, 't', 'k', 'e', '{name}')
+            with self.assertLogs('idem') as logs:
+                idem.emit(db, 't', 'k', 'e', '{"a": 1}')
+                self.assertEqual(idem.Response.json(200, '{}').body, b'"{}"')
+        self.assertRegex('\n'.join(logs.output), r'\A.*pass bytes.*\Z')
+        self.assertEqual(sql('SELECT payload FROM idem.outbox ORDER BY seq'), [('{name}',), ('{"a": 1}',)])
+
+
+class Messages(Case):
+    def test_integers_and_uuids_are_their_text(self):
+        ids = [8812, b'8812', ID, str(ID)]
+        messages = [idem.Message('t', 0, 0, id, id, None, []) for id in ids]
+        outcomes = idem.Inbox('c', DATABASE, nothing).handle_batch(messages)
+        self.assertEqual(outcomes, ['applied', 'duplicate'] * 2)
+
+    def test_letter_of_a_deserialized_message(self):
+        with self.assertLogs('idem'):
+            idem.Inbox('c', DATABASE, lambda *_: int('')).handle(idem.Message('t', 0, 0, 1, 7, {'a': ID}, []))
+        (key, value), = sql('SELECT key, value FROM idem.dead_letter')
+        self.assertEqual((key, json.loads(value)), (b'7', {'a': str(ID)}))
+
+
+class Names(Case):
+    def test_type_arguments_at_run_time(self):
+        class Payment(idem.Call[str]):
+            pass
+
+        for kind in Payment, idem.Call[str], idem.Call[str, idem.Connection]:
+            self.setUp()
+            self.assertEqual(payment(kind).run(1, 'k', None).status, 201)
+
+    def test_adapters_need_no_import(self):
+        code = 'import idem, sys; assert "sqlalchemy" not in sys.modules; idem.sqlalchemy.Database'
+        subprocess.run([sys.executable, '-c', code], check=True)
+
+    def test_pool_in_place_of_a_connection(self):
+        inbox = idem.Inbox('c', DATABASE.transaction, nothing)
+        with self.assertLogs('idem'):
+            self.assertRaisesRegex(TypeError, 'idem.Database', inbox.handle_requeued)
