@@ -5,6 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { type Duration, intervalOf, millisecondsOf } from './duration.js';
 import { Misuse, nameOf, sqlstateOf } from './faults.js';
 import { complete, markUnknown, type OnceOptions, type Owner, type RecordRow } from './record.js';
+import { originOf } from './report.js';
 import { checked, type NewResponse, type Response, responseOf, type ResponseRow, Unavailable } from './response.js';
 import { only, type Transaction, type Transactions } from './transaction.js';
 
@@ -150,6 +151,8 @@ export class Attempts<Tx, Context, Result> {
       const result = await this.options.send(attempt, AbortSignal.timeout(left), left);
       return isDefinite(result) ? { result } : { reason: 'send had no definite answer' };
     } catch (error) {   // even after a refused connection: an earlier attempt may have charged
+      this.#warn(attempt, `send threw ${originOf(error)}`);
+      this.transactions.policy.passOn(error);
       return { reason: `send threw ${nameOf(error)}` };
     }
   }
@@ -182,6 +185,7 @@ export class Attempts<Tx, Context, Result> {
         return await step();
       } catch (error) {
         if (!(error instanceof Unavailable) || performance.now() > giveUp) {
+          this.#warn(attempt, `transaction two threw ${originOf(error)}`);
           this.logLoss(attempt, nameOf(error));
           // The application's error must not reach the client as a refusal: the bank has acted.
           throw error instanceof Unavailable ? error : new Error("the call's result was not stored", { cause: error });

@@ -2,12 +2,12 @@
 
 import { type Attempt, attemptOf, Attempts, type CallOptions, type MaybeResult } from './attempt.js';
 import { type Body, claim, type Key, type OnceOptions, type Request, requireBody } from './record.js';
-import { reconcile, recover } from './recovery.js';
+import { reconcile, recover, type RecoveryOptions } from './recovery.js';
 import { codeOf, type Response, responseOf, tryAgain } from './response.js';
 import type { Transaction, Transactions } from './transaction.js';
 import { hasGetters, type Id, jsonOf } from './values.js';
 
-type RunOptions = Pick<OnceOptions, 'requestHash'>;
+export type RunOptions = Pick<OnceOptions, 'requestHash'>;
 
 /** The context may be left out only if it needs no member. */
 type RunArguments<Context> = object extends Context
@@ -20,10 +20,10 @@ export interface Call<Context, Result> {
   run(principal: Id, key: Key, request: Body, ...rest: RunArguments<Context>): Promise<Response>;
 
   /** Resumes up to limit records, by default 100, whose client did not come back. */
-  recover(limit?: number): Promise<void>;
+  recover(limit?: number, options?: RecoveryOptions): Promise<void>;
 
   /** Settles the UNKNOWN records for which ask, the bank's status query, has a definite result. */
-  reconcile(ask: (attempt: Attempt<Context>) => MaybeResult<Result>): Promise<void>;
+  reconcile(ask: (attempt: Attempt<Context>) => MaybeResult<Result>, options?: RecoveryOptions): Promise<void>;
 }
 
 export function defineCall<Tx, Context extends object, Result>(
@@ -34,8 +34,8 @@ export function defineCall<Tx, Context extends object, Result>(
   return {
     run: (principal, key, body, ...[context, { requestHash } = {}]) =>
       run(attempts, { operation, principal, key, body, mode, retention, requestHash }, context ?? {}),
-    recover: (limit = 100) => recover(attempts, limit),
-    reconcile: (ask) => reconcile(attempts, ask),
+    recover: (limit = 100, { budget } = {}) => recover(attempts, limit, budget),
+    reconcile: (ask, { budget } = {}) => reconcile(attempts, ask, budget),
   };
 }
 

@@ -14,11 +14,17 @@ export interface Logger {
   error(line: string): void;
 }
 
-/** How the package treats code that is probably a mistake. */
+/** How the package treats code that is probably a mistake, and errors that it does not throw. */
 export class Policy {
   readonly #warned = new Set<string>();
 
-  constructor(readonly logger: Logger, readonly strict: boolean) {}
+  constructor(readonly logger: Logger, readonly strict: boolean, readonly onError?: (error: unknown) => unknown) {}
+
+  /** A failure of the hook changes no outcome, and nothing waits for it. */
+  passOn(error: unknown): void {
+    new Promise((resolve) => { resolve(this.onError?.(error)); })
+      .catch((another: unknown) => { this.logger.error(`idem: onError threw ${nameOf(another)}`); });
+  }
 
   warnOnce(advice: string): void {
     if (!this.#warned.has(advice)) {
@@ -119,9 +125,9 @@ export function faultOf(error: unknown): Fault {
   return 'input';
 }
 
-/** Whether another service was not reached, was too late, or answered with an error. */
-function isOfService({ name, message, code, syscall, response }: Cause): boolean {
+/** Whether another service was not reached, was too late, or answered with an error.  getStatus is NestJS's. */
+function isOfService({ name, message, code, syscall, response, getStatus }: Cause): boolean {
   return name === 'TimeoutError' || name === 'AbortError' || message === 'fetch failed'
     || syscall !== undefined || /^(ECONN|ETIMEDOUT|EPIPE|UND_ERR_)/.test(String(code))
-    || (isObject(response) && name !== 'BadRequest');
+    || (isObject(response) && name !== 'BadRequest' && getStatus === undefined);
 }

@@ -2,6 +2,7 @@
 
 import type { Checkout } from './checkout.js';
 import { Misuse, type Policy } from './faults.js';
+import { own } from './own-errors.js';
 import { type Scope, scopes } from './pool.js';
 
 const ROLLBACK = /^\s*(ROLLBACK|ABORT)\b(?!\s+((WORK|TRANSACTION)\s+)?TO\b)/i;
@@ -89,7 +90,7 @@ export class Guard {
 
   #tooLate(): Error {
     if (!this.#committing) {
-      return new Error(this.endedBy === 'callback' ? 'a callback rolled back' : 'the transaction was rolled back');
+      return own(new Error(this.endedBy === 'callback' ? 'a callback rolled back' : 'the transaction was rolled back'));
     }
     const misuse = new Misuse(`a statement came after its transaction had ended, and was not run: ${AWAIT}`);
     this.#policy.logger.error(`idem: ${misuse.message}`);   // nobody may be waiting for it

@@ -2,7 +2,8 @@ import type { CallOptions } from './attempt.js';
 import { type Call, defineCall } from './call.js';
 import type { Database } from './database.js';
 import { type Logger, Misuse, Policy } from './faults.js';
-import { defineInbox, type Inbox, type InboxOptions } from './inbox.js';
+import { defineInbox, type Inbox } from './inbox.js';
+import type { InboxOptions } from './inbox-steps.js';
 import type { Message } from './message.js';
 import { emit, type EmitOptions } from './outbox.js';
 import { type Body, type Key, once, type OnceOptions, type Work } from './record.js';
@@ -36,17 +37,19 @@ export interface Idem<Tx> {
   ): Promise<string>;
 }
 
-interface IdemOptions {
+export interface IdemOptions {
   /** Default: the console. */
   logger?: Logger;
   /** Refuses what is otherwise logged once, such as a callback that takes a second connection from the pool. */
   strict?: boolean;
+  /** For an error tracker: gets each error of send or of an effect that the package handles instead of throwing. */
+  onError?: (error: unknown) => unknown;
 }
 
 export function createIdem<Tx>(
-  database: Database<Tx>, { logger = console, strict = false }: IdemOptions = {},
+  database: Database<Tx>, { logger = console, strict = false, onError }: IdemOptions = {},
 ): Idem<Tx> {
-  const transactions = new Transactions(database, new Policy(logger, strict));
+  const transactions = new Transactions(database, new Policy(logger, strict, onError));
   return {
     async once(operation, principal, key, body, work, options = {}) {
       requireKnown(options, 'mode', 'requestHash', 'retention');

@@ -4,7 +4,10 @@ import { randomInt } from 'node:crypto';
 import { faultOf, nameOf } from './faults.js';
 import { apply, fail, type Failure, take } from './inbox-sql.js';
 import type { Message } from './message.js';
+import { own } from './own-errors.js';
+import { originOf } from './report.js';
 import { Unavailable } from './response.js';
+import { inEffectSpan } from './tracing.js';
 import type { Sql, Transaction, Transactions } from './transaction.js';
 
 const DOUBTFUL_ATTEMPTS = 20;   // about 15 minutes of backoff
@@ -62,7 +65,7 @@ export class InboxSteps<Tx> {
     } catch (error) {
       const subject = String(batch[0] ?? 'requeued letters');
       if (faultOf(error) !== 'transient' && faultOf(error) !== 'doubtful') {
-        logger.error(`idem: ${subject}: ${nameOf(error)}; giving up`);
+        logger.error(`idem: ${subject}: ${nameOf(error)}; giving up\n${originOf(error)}`);
         throw error;
       }
       // The message of Unavailable quotes no data.
@@ -104,7 +107,8 @@ export class InboxSteps<Tx> {
 
   async #runEffects(tx: Transaction<Tx>, messages: Message[]): Promise<void> {
     if (messages.length > 0) {
-      await tx.callEach(this.effect, messages);
+      const { consumer, effect } = this;
+      await tx.callEach((handle, message) => inEffectSpan(consumer, message, () => effect(handle, message)), messages);
       if (tx.guard.statements === 0) {
         this.transactions.policy.warnOnce(`the effect of ${this.consumer} sent no statement: ${LAZY_QUERY}`);
       }
@@ -130,6 +134,7 @@ export class InboxSteps<Tx> {
     }
     const limits = { malformed: 1, input: maxAttempts, doubtful: Math.max(maxAttempts, DOUBTFUL_ATTEMPTS) };
     queue.uncounted = { message, error, maxAttempts: limits[fault] };
+    this.transactions.policy.passOn(error);
   }
 
   #isOfOtherType(message: Message): boolean {
@@ -140,11 +145,11 @@ export class InboxSteps<Tx> {
   /** Stores the ids, and tells which messages are to be applied. */
   async #record(sql: Sql, messages: Message[], isRequeued: boolean): Promise<Step['done']> {
     if (this.options.eventType !== undefined && !messages.every((message) => message.header('ce_type')?.length)) {
-      throw new SyntaxError('no ce_type header');
+      throw own(new SyntaxError('no ce_type header'));
     }
     const wanted = messages.filter((message) => !this.#isOfOtherType(message));
     if (isRequeued && wanted.length < messages.length) {   // skipping would settle it as applied
-      throw new SyntaxError('the letter has another ce_type');
+      throw own(new SyntaxError('the letter has another ce_type'));
     }
     const areNew = wanted.length > 0 ? await apply(sql, this.consumer, wanted) : [];
     return messages.map((message) => {
@@ -164,7 +169,8 @@ export class InboxSteps<Tx> {
   async #fail(failure: Failure): Promise<number | undefined> {
     const waitMs = await this.transactions.run(({ sql }) => fail(sql, this.consumer, failure, this.options.mask ?? []));
     const fate = waitMs === undefined ? 'dead letter' : 'trying again';
-    this.transactions.logger.warn(`idem: ${String(failure.message)}: ${nameOf(failure.error)}; ${fate}`);
+    const { message, error } = failure;
+    this.transactions.logger.warn(`idem: ${String(message)}: ${nameOf(error)}; ${fate}\n${originOf(error)}`);
     return waitMs;
   }
 }

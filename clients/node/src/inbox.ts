@@ -7,8 +7,6 @@ import { type Effect, type InboxOptions, InboxSteps, type Outcome, Queue } from 
 import { type KafkaRecord, Message } from './message.js';
 import type { Transactions } from './transaction.js';
 
-export type { InboxOptions };
-
 export interface Inbox {
   /**
    * Reads the topics until the signal aborts, and rejects after a fault of the deployment.  create makes a consumer of

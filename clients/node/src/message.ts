@@ -1,6 +1,7 @@
 /** A message, as the inbox takes it from any Kafka client. */
 
 import { Misuse } from './faults.js';
+import { type Id, textOf } from './values.js';
 
 type Bytes = Uint8Array | string | null | undefined;
 
@@ -9,9 +10,9 @@ export interface KafkaRecord {
   topic: string;
   partition: number;
   offset: bigint | number | string;
-  /** Default: the header ce_id. */
-  eventId?: Bytes;
-  key?: Bytes;
+  /** Default: the header ce_id.  An integer stands for its digits, as a key too. */
+  eventId?: Bytes | Id;
+  key?: Bytes | Id;
   value: Bytes;
   /** A Map, pairs, or an object whose values may be arrays. */
   headers?: Iterable<readonly [Bytes, Bytes]> | Record<string, Bytes | Bytes[]> | null;
@@ -33,10 +34,10 @@ export class Message {
     this.topic = record.topic;
     this.partition = record.partition;
     this.offset = BigInt(record.offset);
-    this.key = bufferOf(record.key);
+    this.key = bufferOfId('key', record.key);
     this.value = bufferOf(record.value);
     this.headers = pairsOf(record.headers ?? []).map(([name, value]) => [bufferOf(name), bufferOf(value)]);
-    this.eventId = record.eventId === undefined ? this.header('ce_id') : bufferOf(record.eventId);
+    this.eventId = record.eventId === undefined ? this.header('ce_id') : bufferOfId('eventId', record.eventId);
   }
 
   /** The last header of that name. */
@@ -58,12 +59,17 @@ function pairsOf(headers: NonNullable<KafkaRecord['headers']>): (readonly [Bytes
   return Object.entries(headers).flatMap(([name, values]) => [values].flat().map((value) => [name, value] as const));
 }
 
+function bufferOfId(name: string, id: Bytes | Id): Buffer | null {
+  return bufferOf(typeof id === 'number' || typeof id === 'bigint' ? textOf(name, id) : id);
+}
+
 function bufferOf(part: Bytes): Buffer | null {
   if (part === undefined || part === null) {
     return null;
   }
   if (typeof part !== 'string' && !(part instanceof Uint8Array)) {
-    throw new Misuse("give a record's key, value and headers as bytes, without a deserializer");
+    throw new Misuse("give a record's key, value and headers as bytes, without a deserializer "
+      + '(in NestJS, with parser: { keepBinary: true })');
   }
   return Buffer.from(part);
 }

@@ -1,8 +1,9 @@
 /** Writing an event in the caller's transaction. */
 
 import { Misuse, sqlstateOf } from './faults.js';
+import { withTrace } from './tracing.js';
 import { only, type Sql, type Transactions } from './transaction.js';
-import { base64Of, type Id, jsonOf, textOf } from './values.js';
+import { base64Of, ENCODED_TWICE, holdsJsonObject, type Id, jsonOf, textOf } from './values.js';
 
 /** The further arguments of outbox_emit. */
 export interface EmitOptions {
@@ -21,7 +22,12 @@ interface Event extends EmitOptions {
 }
 
 export async function emit<Tx>(transactions: Transactions<Tx>, tx: Tx, event: Event): Promise<string> {
-  const { payload, headers } = event;
+  const { payload, onceKey = null } = event;
+  // With a onceKey, the headers are part of the content that a retry must repeat.
+  const headers = onceKey === null ? withTrace(event.headers) : event.headers;
+  if (holdsJsonObject(payload)) {
+    transactions.policy.warnOnce(ENCODED_TWICE);
+  }
   const sql = transactions.sqlIn(tx);
   if (!transactions.isOpen(tx)) {
     await requireTransaction(sql);
@@ -30,7 +36,7 @@ export async function emit<Tx>(transactions: Transactions<Tx>, tx: Tx, event: Ev
   const json = payload === null || bytes !== null ? null : jsonOf('payload', payload);
   const { id } = only(await sql<{ id: string }>`
     SELECT outbox_emit(${event.topic}::text, ${textOf('key', event.key)}::text, ${event.eventType}::text,
-      ${json}::text::jsonb, ${headers ? jsonOf('headers', headers) : null}::text::jsonb, ${event.onceKey ?? null}::text,
+      ${json}::text::jsonb, ${headers ? jsonOf('headers', headers) : null}::text::jsonb, ${onceKey}::text,
       ${event.aggregateType ?? null}::text, ${textOf('aggregateId', event.aggregateId)}::text,
       decode(${bytes}, 'base64'), ${String(event.ordered ?? false)}::text::boolean)::text AS id`);
   return id;

@@ -37,3 +37,9 @@ export function observe(pool: Pool, logger: Logger): void {
     return borrowed.then((client) => { callback(undefined, client, client.release.bind(client)); }, callback);
   }) as Pool['connect'];
 }
+
+/** Whether its clients are pg-native's, whose queries don't see the protocol's messages. */
+export function isNative(pool: object): boolean {
+  const query = (pool as { Client?: { Query?: { prototype: object } } }).Client?.Query;
+  return query !== undefined && !('handleDataRow' in query.prototype);
+}

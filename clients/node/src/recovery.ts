@@ -1,9 +1,15 @@
 /** Finishing the calls that were left open. */
 
 import { type Attempt, attemptOf, type Attempts, isDefinite, type MaybeResult, ownerOf } from './attempt.js';
+import { type Duration, millisecondsOf } from './duration.js';
 import { faultOf, sqlstateOf } from './faults.js';
 import type { RecordRow } from './record.js';
 import type { Sql, Transaction } from './transaction.js';
+
+export interface RecoveryOptions {
+  /** Once so much time has passed, no other record is begun. */
+  budget?: Duration;
+}
 
 interface StaleRow extends RecordRow {
   run: 'true' | 'false';
@@ -11,8 +17,9 @@ interface StaleRow extends RecordRow {
 
 /** It claims one record at a time, so that no lease runs out in a queue. */
 export async function recover<Tx, Context, Result>(
-  attempts: Attempts<Tx, Context, Result>, limit: number,
+  attempts: Attempts<Tx, Context, Result>, limit: number, budget: Duration | undefined,
 ): Promise<void> {
+  const end = endOf(budget);
   const errors: unknown[] = [];
   let leftStale = 0;
   for (let count = 0; count < limit; count += 1) {
@@ -41,6 +48,9 @@ export async function recover<Tx, Context, Result>(
       errors.push(new Error(`resource ${progress.resourceId}`, { cause }));
       leftStale += progress.claimed ? 0 : 1;
     }
+    if (performance.now() >= end) {
+      break;
+    }
   }
   if (errors.length > 0) {
     throw new AggregateError(errors, 'some records could not be recovered');
@@ -49,13 +59,16 @@ export async function recover<Tx, Context, Result>(
 
 export async function reconcile<Tx, Context, Result>(
   attempts: Attempts<Tx, Context, Result>, ask: (attempt: Attempt<Context>) => MaybeResult<Result>,
+  budget: Duration | undefined,
 ): Promise<void> {
+  const end = endOf(budget);
   const rows = await attempts.transactions.run(({ sql }) => sql<RecordRow>`
     SELECT principal_id AS principal, idempotency_key AS key, attempt::text, resource_id::text AS resource,
       context::text
     FROM idem_list_unknown(${attempts.operation}::text)`);
   const errors: unknown[] = [];
-  for (const attempt of rows.map(attemptOf<Context>)) {
+  // In their order, the same unanswered records would use up the budget each time.
+  for (const attempt of (budget === undefined ? rows : shuffled(rows)).map(attemptOf<Context>)) {
     try {
       const result = await ask(attempt);
       if (isDefinite<Result>(result)) {
@@ -67,10 +80,21 @@ export async function reconcile<Tx, Context, Result>(
         break;          // the database is away, and each record would wait for it
       }
     }
+    if (performance.now() >= end) {
+      break;
+    }
   }
   if (errors.length > 0) {
     throw new AggregateError(errors, 'some UNKNOWN records could not be settled');
   }
+}
+
+function endOf(budget: Duration | undefined): number {
+  return budget === undefined ? Infinity : performance.now() + millisecondsOf('budget', budget);
+}
+
+function shuffled<Row>(rows: Row[]): Row[] {
+  return rows.map((row) => ({ row, place: Math.random() })).sort((a, b) => a.place - b.place).map(({ row }) => row);
 }
 
 function claimStale(sql: Sql, operation: string, records: number): Promise<StaleRow[]> {

@@ -1,6 +1,7 @@
 /** What is sent to the client. */
 
-import { jsonOf } from './values.js';
+import { own } from './own-errors.js';
+import { ENCODED_TWICE, holdsJsonObject, jsonOf } from './values.js';
 
 export interface Response {
   status: number;
@@ -61,7 +62,13 @@ export class Unavailable extends Error {
   }
 }
 
+let hasWarned = false;
+
 export function json(status: number, document: unknown): Response {
+  if (!hasWarned && holdsJsonObject(document)) {
+    hasWarned = true;
+    process.emitWarning(`idem: ${ENCODED_TWICE}`);   // it knows no logger
+  }
   const body = Buffer.from(jsonOf('the document', document));
   return { status, headers: [['content-type', 'application/json']], body };
 }
@@ -95,10 +102,10 @@ export function checked(response: NewResponse | undefined): Response {
   const { status, body, headers = [['content-type', 'application/json']] } = response ?? {};
   if (typeof status !== 'number' || !(typeof body === 'string' || body instanceof Uint8Array)
     || !Array.isArray(headers)) {
-    throw new TypeError('return json(status, document), or { status, body: string or bytes, headers: pairs }');
+    throw own(new TypeError('return json(status, document), or { status, body: string or bytes, headers: pairs }'));
   }
   if (status >= 500) {
-    throw new TypeError('a stored 5xx would be replayed to every retry: throw an error instead');
+    throw own(new TypeError('a stored 5xx would be replayed to every retry: throw an error instead'));
   }
   return { status, headers: headers as Response['headers'], body: Buffer.from(body) };
 }

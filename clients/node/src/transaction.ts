@@ -7,7 +7,8 @@ import {
   sqlstateOf, STALE_STATEMENT, TIMEOUT,
 } from './faults.js';
 import { Guard } from './guard.js';
-import { observe, type Scope, scopes } from './pool.js';
+import { own } from './own-errors.js';
+import { isNative, observe, type Scope, scopes } from './pool.js';
 import { Unavailable } from './response.js';
 
 const ABORTED = '25P02';
@@ -44,6 +45,9 @@ export class Transactions<Tx> {
   constructor(database: Database<Tx>, policy: Policy) {
     if (typeof database.transaction !== 'function' || typeof database.pool?.totalCount !== 'number') {
       throw new Misuse('createIdem needs fromPg(pool), fromPrisma(prisma, pool) or a Database of your own');
+    }
+    if (isNative(database.pool)) {
+      throw new Misuse('pg-native is not supported: use new pg.Pool(), not new pg.native.Pool()');
     }
     this.policy = policy;
     this.logger = policy.logger;
@@ -103,7 +107,7 @@ export class Transactions<Tx> {
   }
 
   strictCopy(): Transactions<Tx> {
-    const copy = new Transactions(this.#database, new Policy(this.logger, true));
+    const copy = new Transactions(this.#database, new Policy(this.logger, true, this.policy.onError));
     copy.#open = this.#open;
     return copy;
   }
@@ -193,7 +197,7 @@ export class Transaction<Tx> {
     // It fails if the callback hid an error, or lost the session.
     const { xid } = only(await this.send<Identity>(identified(['SELECT'])));
     if (xid !== this.#xid) {
-      throw new Error('a callback rolled back');
+      throw own(new Error('a callback rolled back'));
     }
     this.guard.active = false;
   }
@@ -226,7 +230,7 @@ export class Transaction<Tx> {
       return guard.misuse;
     }
     if (state === ABORTED) {
-      return new Error('a callback caught a database error: use ON CONFLICT or a savepoint', { cause });
+      return own(new Error('a callback caught a database error: use ON CONFLICT or a savepoint', { cause }));
     }
     if (state) {
       // After an error of the environment, the server may be a standby.

@@ -1,5 +1,7 @@
 /** JavaScript's values as the text that statements take. */
 
+import { own } from './own-errors.js';
+
 export type Id = string | number | bigint;
 
 /** An id as idem's functions read it. */
@@ -10,7 +12,7 @@ export function textOf(name: string, id: Id | null | undefined): string | null {
   if (typeof id === 'string' || typeof id === 'bigint' || Number.isSafeInteger(id)) {
     return String(id);
   }
-  throw new TypeError(`${name} must be a string, a safe integer or a bigint`);
+  throw own(new TypeError(`${name} must be a string, a safe integer or a bigint`));
 }
 
 export function base64Of(bytes: Uint8Array | string | null | undefined): string | null {
@@ -20,14 +22,29 @@ export function base64Of(bytes: Uint8Array | string | null | undefined): string 
 /** JSON.stringify turns NaN into null, and a Map, a Set or a promise into {}, without a word. */
 export function jsonOf(name: string, document: unknown): string {
   if (document === undefined || typeof document === 'function') {
-    throw new TypeError(`${name} is ${typeof document}`);
+    throw own(new TypeError(`${name} is ${typeof document}`));
   }
   return JSON.stringify(document, (_, value: unknown) => {
     if (isInexpressible(value)) {
-      throw new TypeError(`${name} holds NaN, an infinity, a Map, a Set, an ArrayBuffer or a promise: not JSON`);
+      throw own(new TypeError(`${name} holds NaN, an infinity, a Map, a Set, an ArrayBuffer or a promise: not JSON`));
     }
     return value;
   });
+}
+
+export const ENCODED_TWICE = 'a string that holds a JSON object was encoded again, as one JSON string: '
+  + 'pass bytes, or the object';
+
+export function holdsJsonObject(document: unknown): boolean {
+  if (typeof document !== 'string' || !document.trimStart().startsWith('{')) {
+    return false;
+  }
+  try {
+    JSON.parse(document);
+    return true;
+  } catch {
+    return false;
+  }
 }
 
 /** Whether it is an instance of a class that has any. */

@@ -1,11 +1,13 @@
 // The README's listings, but for the first, which needs Kafka.
 
 import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, beforeEach, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
 import ts from 'typescript';
 import { reset, rows } from './support.js';
 
@@ -26,6 +28,7 @@ import { PrismaPg } from '@prisma/adapter-pg';
 import { PrismaClient } from '@prisma/client';
 import pg from 'pg';
 import { createIdem, fromPrisma, json } from 'pg-idem';
+import type { ConsumeOptions, EmitOptions, IdemOptions, Logger, NewResponse, OnceOptions, Outcome, RecoveryOptions, Work } from 'pg-idem';
 
 const pool = new pg.Pool();
 const prisma = new PrismaClient({ adapter: new PrismaPg(pool), transactionOptions: { maxWait: 180000, timeout: 180000 } });
@@ -33,6 +36,7 @@ const bank = { charge: async (key: string, amount: number, signal: AbortSignal) 
 `;
 
 const MISTAKES = `
+export type Exported = [IdemOptions, Logger, OnceOptions, EmitOptions, Work<unknown>, NewResponse, ConsumeOptions, Outcome, RecoveryOptions];
 // @ts-expect-error: no such model
 () => idem.inbox('c', (tx) => tx.missing);
 // @ts-expect-error: no such model, also in an extended client
@@ -68,6 +72,13 @@ describe('the README', () => {
       assert.deepEqual(await post(url, { 'idempotency-key': 'k' }), [201, 'true', { order }]);
       assert.equal((await post(url))[2].code, 'idempotency_key_missing');
     }
+  });
+
+  it('passes the test of docs/testing.md', async () => {
+    const [, recipe] = /^### Node's test runner$.*?^```js\n(.*?)^```$/ms.exec(readFileSync(join(here, '../testing.md'), 'utf8'));
+    save('shop.js', `${express}export { placeOrder, pool };`);
+    const { stdout } = await promisify(execFile)(process.execPath, [save('recipe.js', recipe)], { env: { ...process.env, NODE_TEST_CONTEXT: undefined } });
+    assert.match(stdout, /^# pass 1$/m);
   });
 
   it('type-checks in a strict project, and runs', async () => {
