@@ -90,14 +90,24 @@ public final class Call<C, R> {
 
     /** It goes on after a record's failure, and throws at the end, with each failure as a suppressed exception. */
     public void recover(int limit) {
+        recover(limit, null);
+    }
+
+    /** Like {@link #recover(int)}. Once the budget is spent, it begins no other record; null sets none. */
+    public void recover(int limit, Duration budget) {
         database.requireNoConnection();
-        recovery.recover(limit);
+        recovery.recover(limit, budget);
     }
 
     /** Settles the UNKNOWN records for which the status query has a result. It fails like {@link #recover(int)}. */
     public void reconcile(Ask<C, ? extends R> ask) {
+        reconcile(ask, null);
+    }
+
+    /** Like {@link #reconcile(Ask)}, with a budget as in {@link #recover(int, Duration)}. */
+    public void reconcile(Ask<C, ? extends R> ask, Duration budget) {
         database.requireNoConnection();
-        recovery.reconcile(ask);
+        recovery.reconcile(ask, budget);
     }
 
     /** All but dedupWindow and backoff must be given, and send before respond and settle. */

@@ -92,6 +92,8 @@ final class CallFlow<C, R> {
             if (error instanceof InterruptedException) {
                 Thread.currentThread().interrupt();
             }
+            LOG.warn(about(attempt, "send threw " + Fault.nameOf(error)), Origin.of(error));
+            database.passOn(error);
             return new Answer<>(null, error.getClass().getSimpleName());    // its message may quote the request
         }
     }
@@ -147,7 +149,7 @@ final class CallFlow<C, R> {
             ? again.response()
             : finish(again.attempt(), answer).orElseGet(Response::tryAgain);
         if (answer.result() != null && response.code() != null) {   // it is neither stored nor a replay
-            logLoss(first, response.code());
+            logLoss(first, response.code(), null);
         }
         return response;
     }
@@ -188,7 +190,7 @@ final class CallFlow<C, R> {
                 transaction = database.transaction();
             }
         } catch (Error | InterruptedException error) {
-            logLoss(attempt, Fault.nameOf(error));
+            logLoss(attempt, Fault.nameOf(error), Origin.of(error));
             throw error;
         } catch (Exception error) {
             throw isSuperseded(error) ? error : afterAnswer(attempt, error, transaction.isCommitted());
@@ -198,7 +200,7 @@ final class CallFlow<C, R> {
     /** What to throw for a failure when the bank has acted. */
     private Exception afterAnswer(Attempt<C> attempt, Exception error, boolean stored) {
         if (!stored) {
-            logLoss(attempt, Fault.nameOf(error));
+            logLoss(attempt, Fault.nameOf(error), Origin.of(error));
         }
         if (Fault.isRetryable(error)) {
             return error;
@@ -215,8 +217,8 @@ final class CallFlow<C, R> {
         return error instanceof DataAccessException && SUPERSEDED.contains(Fault.sqlState(error));
     }
 
-    private void logLoss(Attempt<C> attempt, String cause) {
-        LOG.error(about(attempt, cause + "; the call had a definite result, which may be lost"));
+    private void logLoss(Attempt<C> attempt, String cause, Origin origin) {
+        LOG.error(about(attempt, cause + "; the call had a definite result, which may be lost"), origin);
     }
 
     private String about(Attempt<C> attempt, String text) {

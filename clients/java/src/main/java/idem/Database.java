@@ -2,7 +2,9 @@ package idem;
 
 import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.ScheduledThreadPoolExecutor;
+import java.util.function.Consumer;
 import javax.sql.DataSource;
+import org.apache.commons.logging.LogFactory;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.scheduling.concurrent.CustomizableThreadFactory;
 import org.springframework.transaction.PlatformTransactionManager;
@@ -18,6 +20,8 @@ final class Database {
     private final Pauses inboxPauses = new Pauses();
     private final Pauses callPauses = new Pauses();
     private final RequeuedLetters requeuedLetters = new RequeuedLetters(inboxPauses);
+    private volatile Tracing tracing = Tracing.NONE;
+    private volatile Consumer<? super Exception> errorHook = error -> { };
 
     Database(DataSource dataSource, PlatformTransactionManager manager) {
         this.dataSource = dataSource;
@@ -75,6 +79,27 @@ final class Database {
     /** These end last: a call's result is worth the wait. */
     Pauses callPauses() {
         return callPauses;
+    }
+
+    Tracing tracing() {
+        return tracing;
+    }
+
+    void traceWith(Tracing value) {
+        tracing = value;
+    }
+
+    void onError(Consumer<? super Exception> hook) {
+        errorHook = hook;
+    }
+
+    /** Gives the application an error that the package does not throw. A failure of the hook changes no outcome. */
+    void passOn(Exception error) {
+        try {
+            errorHook.accept(error);
+        } catch (RuntimeException another) {
+            LogFactory.getLog("idem").error("onError threw " + Fault.nameOf(another), Origin.of(another));
+        }
     }
 
     void close() {

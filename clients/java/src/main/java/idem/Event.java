@@ -1,11 +1,16 @@
 package idem;
 
+import java.util.LinkedHashMap;
+import java.util.Locale;
 import java.util.Map;
+import java.util.Set;
 import java.util.UUID;
 import org.springframework.jdbc.core.JdbcTemplate;
 
 /** An event for {@link Idem#emit(Event)}. Its methods set the further arguments of outbox_emit, and return it. */
 public final class Event {
+    static final Set<String> TRACE_HEADERS = Set.of("traceparent", "tracestate");
+
     private static final String EMIT = """
         SELECT outbox_emit(?::text, ?::text, ?::text, ?::jsonb, ?::jsonb, ?::text, ?::text, ?::text, ?::bytea,
             ?::boolean)""";
@@ -14,7 +19,7 @@ public final class Event {
     private final String key;
     private final String eventType;
     private final Object payload;
-    private String headers;
+    private Map<String, String> headers;
     private String onceKey;
     private String aggregateType;
     private String aggregateId;
@@ -33,7 +38,7 @@ public final class Event {
     }
 
     public Event headers(Map<String, String> value) {
-        headers = Json.text(value);
+        headers = new LinkedHashMap<>(value);
         return this;
     }
 
@@ -57,10 +62,25 @@ public final class Event {
         return this;
     }
 
-    UUID write(JdbcTemplate jdbc) {
+    UUID write(JdbcTemplate jdbc, Tracing tracing) {
         byte[] bytes = payload instanceof byte[] given ? given : null;
         String json = payload == null || bytes != null ? null : Json.text(payload);
-        return jdbc.queryForObject(EMIT, UUID.class,
-            topic, key, eventType, json, headers, onceKey, aggregateType, aggregateId, bytes, ordered);
+        Map<String, String> all = withTrace(tracing);
+        return jdbc.queryForObject(EMIT, UUID.class, topic, key, eventType, json, all == null ? null : Json.text(all),
+            onceKey, aggregateType, aggregateId, bytes, ordered);
+    }
+
+    /** A trace that the caller names wins. With a onceKey, the headers are part of what a retry must repeat. */
+    private Map<String, String> withTrace(Tracing tracing) {
+        Map<String, String> all = new LinkedHashMap<>(headers == null ? Map.of() : headers);
+        if (onceKey != null || all.keySet().stream().anyMatch(Event::isTraceHeader)) {
+            return headers;
+        }
+        all.putAll(tracing.headers());
+        return all.isEmpty() ? headers : all;
+    }
+
+    private static boolean isTraceHeader(String name) {
+        return TRACE_HEADERS.contains(name.toLowerCase(Locale.ROOT));
     }
 }

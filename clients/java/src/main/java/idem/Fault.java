@@ -177,7 +177,7 @@ enum Fault {
         return false;
     }
 
-    private static List<Throwable> causes(Throwable error) {
+    static List<Throwable> causes(Throwable error) {
         List<Throwable> causes = new ArrayList<>();
         for (Throwable cause = error; cause != null && !causes.contains(cause); cause = cause.getCause()) {
             causes.add(cause);

@@ -2,6 +2,7 @@ package idem;
 
 import java.util.UUID;
 import java.util.concurrent.atomic.AtomicReference;
+import java.util.function.Consumer;
 import javax.sql.DataSource;
 import org.springframework.transaction.PlatformTransactionManager;
 
@@ -83,7 +84,12 @@ public final class Idem implements AutoCloseable {
                 + "a method that is called from its own class ignores @Transactional, "
                 + "and a listener must be a plain @EventListener, not a @TransactionalEventListener");
         }
-        return event.write(database.jdbc());
+        return event.write(database.jdbc(), database.tracing());
+    }
+
+    /** For an error tracker: gets each exception of send or an effect that the package handles and does not throw. */
+    public void onError(Consumer<? super Exception> hook) {
+        database.onError(hook);
     }
 
     /** Ends the retries that are under way. */

@@ -1,8 +1,13 @@
 package idem;
 
+import io.micrometer.tracing.Tracer;
+import io.micrometer.tracing.propagation.Propagator;
+import java.util.Objects;
+import java.util.stream.Stream;
 import javax.sql.DataSource;
 import org.apache.commons.logging.LogFactory;
 import org.springframework.beans.factory.ObjectProvider;
+import org.springframework.beans.factory.SmartInitializingSingleton;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
@@ -36,6 +41,22 @@ public class IdemAutoConfiguration {
     @Bean
     InboxLifecycle idemInboxLifecycle(ObjectProvider<Idem> beans) {
         return new InboxLifecycle(beans);
+    }
+
+    /** A mock of Idem, as in a test slice, has none. */
+    private static Stream<Database> databases(ObjectProvider<Idem> beans) {
+        return beans.stream().map(Idem::database).filter(Objects::nonNull);
+    }
+
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnClass(Tracer.class)
+    static class Traces {
+        @Bean
+        SmartInitializingSingleton idemTracing(ObjectProvider<Idem> beans, ObjectProvider<Tracer> tracers,
+                ObjectProvider<Propagator> propagators) {
+            return () -> tracers.ifUnique(tracer -> propagators.ifUnique(propagator ->
+                databases(beans).forEach(database -> database.traceWith(new MicrometerTracing(tracer, propagator)))));
+        }
     }
 
     /** It comes after the application's own advice. */
@@ -86,7 +107,7 @@ public class IdemAutoConfiguration {
     static class Containers {
         @Bean
         ApplicationListener<ConsumerStartedEvent> idemConsumerStarted(ObjectProvider<Idem> beans) {
-            return event -> beans.forEach(idem -> idem.database().requeuedLetters().takeForExpected());
+            return event -> databases(beans).forEach(database -> database.requeuedLetters().takeForExpected());
         }
 
         /** With enable.auto.commit, closing the consumer would commit the records that it has polled. */
@@ -112,13 +133,13 @@ public class IdemAutoConfiguration {
         @Override
         public void start() {
             running = true;
-            beans.forEach(idem -> idem.database().inboxPauses().allow());
+            databases(beans).forEach(database -> database.inboxPauses().allow());
         }
 
         @Override
         public void stop() {
             running = false;
-            beans.forEach(idem -> idem.database().inboxPauses().end());
+            databases(beans).forEach(database -> database.inboxPauses().end());
         }
 
         @Override

@@ -92,7 +92,7 @@ public final class Inbox {
     /** Like {@link #consume(ConsumerRecord)}, for a batch listener. It applies them like {@link #handleBatch}. */
     public void consume(List<? extends ConsumerRecord<?, ?>> records) {
         database.requeuedLetters().takeFor(consumer, this);
-        Listeners.waitOutFaults(database, () -> applyAll(records.stream().map(Message::from).toList()));
+        Listeners.waitOutFaults(database, () -> applyAll(records.stream().map(Message::convert).toList()));
     }
 
     /**
@@ -149,7 +149,9 @@ public final class Inbox {
             return Watchdog.run(database, transaction, same -> apply(transaction, messages, outcomes));
         } catch (Exception error) {
             if (transaction.isCommitted()) {
-                LOG.error(about(messages.get(0), error) + " in a hook of its commit; its batch is applied");
+                LOG.error(about(messages.get(0), error) + " in a hook of its commit; its batch is applied",
+                    Origin.of(error));
+                database.passOn(error);
                 return outcomes;
             }
             if (transaction.isCommittedEarly()) {
@@ -213,7 +215,8 @@ public final class Inbox {
         } catch (Exception error) {
             Message message = current.get();
             if (transaction.isCommitted()) {
-                LOG.error(about(message, error) + " in a hook of its commit; it is applied");
+                LOG.error(about(message, error) + " in a hook of its commit; it is applied", Origin.of(error));
+                database.passOn(error);
                 return new Step(message, Outcome.APPLIED, null);
             }
             if (transaction.isCommittedEarly()) {
@@ -228,6 +231,7 @@ public final class Inbox {
                 }
                 throw error;
             }
+            database.passOn(error);
             return retry(message, () -> count(message, error, fault));
         }
     }
@@ -247,7 +251,7 @@ public final class Inbox {
             }
         }
         for (Message message : applied(messages, outcomes)) {
-            transaction.performAfresh(() -> effect.apply(message));
+            transaction.performAfresh(() -> database.tracing().apply(consumer, message, effect));
         }
         return outcomes;
     }
@@ -310,7 +314,7 @@ public final class Inbox {
             FAIL, (row, n) -> row.getObject(1, Long.class), consumer, message.topic(), message.partition(),
             message.offset(), reason, message.eventId(), message.key(), message.value(),
             message.headers().toArray(byte[][]::new), limit, mask.toArray(String[]::new)));
-        LOG.warn(about(message, error) + (millis == null ? "; dead letter" : "; trying again"));
+        LOG.warn(about(message, error) + (millis == null ? "; dead letter" : "; trying again"), Origin.of(error));
         return millis == null
             ? new Step(message, Outcome.DEAD, null)
             : new Step(message, null, Duration.ofMillis(millis));
@@ -320,7 +324,7 @@ public final class Inbox {
         if (error.getCause() instanceof InterruptedException) {
             Thread.currentThread().interrupt();
         }
-        LOG.error(error.getMessage() + "; giving up");
+        LOG.error(error.getMessage() + "; giving up", Origin.of(error));
         return error;
     }
 

@@ -15,7 +15,7 @@ final class Listeners {
     private Listeners() { }
 
     static void waitOutFaults(Database database, Runnable work) {
-        while (true) {
+        for (boolean isFirst = true; ; isFirst = false) {
             try {
                 work.run();
                 return;
@@ -23,7 +23,11 @@ final class Listeners {
                 if (fault.getCause() instanceof InterruptedException) {
                     throw abandon();
                 }
-                LOG.error((fault.getMessage() + " " + Fault.adviceOf(fault)).strip() + "; waiting for a repair");
+                String line = (fault.getMessage() + " " + Fault.adviceOf(fault)).strip() + "; waiting for a repair";
+                LOG.error(line, isFirst ? Origin.of(fault) : null);
+                if (isFirst) {
+                    database.passOn(fault.getCause() instanceof Exception original ? original : fault);
+                }
             }
             try {
                 database.inboxPauses().pause(BETWEEN_TRIES);

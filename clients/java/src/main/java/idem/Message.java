@@ -7,6 +7,7 @@ import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Collections;
 import java.util.List;
+import org.apache.commons.logging.LogFactory;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.common.header.Header;
 
@@ -34,15 +35,30 @@ public final class Message {
         this.headers = Collections.unmodifiableList(new ArrayList<>(headers));
     }
 
-    /** Converts a record whose key and value are bytes. Only this method needs Kafka's client. */
+    /** The id and the key may each be bytes, or a String, a UUID or an integer, which stands for its text. */
+    public Message(String topic, int partition, long offset, Object eventId, Object key, byte[] value,
+            List<byte[]> headers) {
+        this(topic, partition, offset, bytesOfId(eventId), bytesOfId(key), value, headers);
+    }
+
+    /** Converts a record whose value is bytes. Only this method needs Kafka's client. */
     public static Message from(ConsumerRecord<?, ?> record) {
+        try {
+            return convert(record);
+        } catch (Unhandled error) {
+            LogFactory.getLog("idem").error(error.getMessage());    // spring-kafka retries it without a word
+            throw error;
+        }
+    }
+
+    static Message convert(ConsumerRecord<?, ?> record) {
         List<byte[]> headers = new ArrayList<>();
         for (Header header : record.headers()) {
             headers.add(header.key().getBytes(UTF_8));
             headers.add(header.value());
         }
         return new Message(record.topic(), record.partition(), record.offset(), find(headers, "ce_id"),
-            bytes(record.key()), bytes(record.value()), headers);
+            bytesOfId(record.key()), bytes(record.value()), headers);
     }
 
     public String topic() {
@@ -92,6 +108,10 @@ public final class Message {
             }
         }
         return null;
+    }
+
+    private static byte[] bytesOfId(Object id) {
+        return Values.isId(id) ? id.toString().getBytes(UTF_8) : bytes(id);
     }
 
     private static byte[] bytes(Object part) {

@@ -2,7 +2,9 @@ package idem;
 
 import java.sql.Connection;
 import java.sql.PreparedStatement;
+import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Collections;
 import java.util.List;
 import java.util.concurrent.Callable;
 import org.springframework.dao.DataAccessException;
@@ -31,7 +33,8 @@ final class Recovery<C, R> {
     }
 
     /** It claims one record at a time, so that no lease runs out in a queue. */
-    void recover(int limit) {
+    void recover(int limit, Duration budget) {
+        long start = System.nanoTime();
         List<Exception> errors = new ArrayList<>();
         int leftStale = 0;
         for (int n = 0; n < limit; n++) {
@@ -46,16 +49,21 @@ final class Recovery<C, R> {
                 errors.add(stale.owner == null ? error : about(stale.owner, error));
                 leftStale += transaction.isCommitted() ? 0 : 1;
             }
-            if (stale.owner == null) {
+            if (stale.owner == null || isSpent(budget, start)) {
                 break;
             }
         }
         report("some records could not be recovered", errors);
     }
 
-    void reconcile(Call.Ask<C, ? extends R> ask) {
+    void reconcile(Call.Ask<C, ? extends R> ask, Duration budget) {
+        long start = System.nanoTime();
+        List<Owner> owners = database.jdbc().query(LIST_UNKNOWN, (row, n) -> Owner.of(row), plan.operation());
+        if (budget != null) {       // or the same unanswered records would use it up each time
+            Collections.shuffle(owners);
+        }
         List<Exception> errors = new ArrayList<>();
-        for (Owner owner : database.jdbc().query(LIST_UNKNOWN, (row, n) -> Owner.of(row), plan.operation())) {
+        for (Owner owner : owners) {
             try {
                 var attempt = new Attempt<>(owner, plan.contextType());
                 R result = CallFlow.definite(ask.ask(attempt));
@@ -68,8 +76,15 @@ final class Recovery<C, R> {
                     break;                  // the database is away, and each record would wait for it
                 }
             }
+            if (isSpent(budget, start)) {
+                break;
+            }
         }
         report("some UNKNOWN records could not be settled", errors);
+    }
+
+    private static boolean isSpent(Duration budget, long start) {
+        return budget != null && Duration.ofNanos(System.nanoTime() - start).compareTo(budget) >= 0;
     }
 
     private Void claim(Transaction transaction, Stale<C> stale) throws Exception {

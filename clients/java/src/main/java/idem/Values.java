@@ -13,11 +13,15 @@ final class Values {
         if (id == null) {
             return null;
         }
-        if (id instanceof String || id instanceof UUID || id instanceof Long || id instanceof Integer
-                || id instanceof BigInteger) {
+        if (isId(id)) {
             return id.toString();
         }
         throw new Misuse("an id is a String, a UUID or an integer, not a " + id.getClass().getName());
+    }
+
+    static boolean isId(Object value) {
+        return value instanceof String || value instanceof UUID || value instanceof Long || value instanceof Integer
+            || value instanceof BigInteger;
     }
 
     static String interval(Duration time) {

@@ -1,0 +1,18 @@
+package idem;
+
+import java.util.Map;
+
+/** Continues a trace across the outbox. By itself it does nothing, and needs no library. */
+interface Tracing {
+    Tracing NONE = new Tracing() { };
+
+    /** The headers that name the current trace. */
+    default Map<String, String> headers() {
+        return Map.of();
+    }
+
+    /** Runs an effect in a span of its message's trace. */
+    default void apply(String consumer, Message message, Inbox.Effect effect) throws Exception {
+        effect.apply(message);
+    }
+}

@@ -1,0 +1,143 @@
+package idem;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.io.ByteArrayOutputStream;
+import java.io.PrintStream;
+import java.math.BigDecimal;
+import java.time.Duration;
+import java.time.LocalDate;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Set;
+import java.util.UUID;
+import org.apache.kafka.clients.consumer.ConsumerRecord;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+import org.springframework.transaction.TransactionDefinition;
+
+/** What the log and the hook learn of a fault, recovery within a budget, and ordinary values. */
+class FaultsTest extends DatabaseCase {
+    private static final List<String> KEYS = List.of("a", "b", "c");
+
+    @AfterEach
+    void removeHook() {
+        idem.onError(error -> { });
+    }
+
+    private static String misspelt() {
+        throw new IllegalStateException("secret", new NumberFormatException("secret"));
+    }
+
+    private String logOf(Runnable action) {
+        empty();
+        var bytes = new ByteArrayOutputStream();
+        PrintStream before = System.out;
+        try (var log = new PrintStream(bytes, true, UTF_8)) {
+            System.setOut(log);
+            action.run();
+        } finally {
+            System.setOut(before);
+        }
+        assertFalse(bytes.toString(UTF_8).contains("secret"), bytes.toString(UTF_8));
+        return bytes.toString(UTF_8);
+    }
+
+    private static void assertHas(String part, String log) {
+        assertTrue(log.contains(part), log);
+    }
+
+    private static Call.Builder<Object, String> payment(Call.Send<Object, String> send) {
+        return idem.call("payment", Object.class).namespace("test").timeout(Duration.ofMinutes(10))
+            .prepare(attempt -> { }).send(send).respond((attempt, result) -> CREATED)
+            .settle((attempt, result) -> { }).unknown(id -> { });
+    }
+
+    @Test
+    void framesAreLoggedAndTheHookGetsTheError() {
+        List<Exception> errors = new ArrayList<>();
+        idem.onError(errors::add);
+        for (Runnable action : List.<Runnable>of(
+                () -> payment((attempt, left) -> misspelt()).build().run(1, "k", BODY, null),
+                () -> idem.inbox("c", message -> misspelt()).maxAttempts(1).handle(MESSAGE))) {
+            String log = logOf(action);
+            assertHas("at idem.FaultsTest.misspelt(FaultsTest.java:", log);
+            assertHas("java.lang.NumberFormatException", log);
+            assertEquals(List.of("secret"), errors.stream().map(Exception::getMessage).toList());
+            errors.clear();
+        }
+    }
+
+    @Test
+    void aFailingHookChangesNothing() {
+        idem.onError(error -> misspelt());
+        assertHas("onError threw", logOf(() -> idem.inbox("c", message -> misspelt()).maxAttempts(1).handle(MESSAGE)));
+        assertEquals(1, count("idem.dead_letter"));
+    }
+
+    private String givingUp(String statement) {
+        Inbox inbox = idem.inbox("c", message -> jdbc.execute(statement));
+        return logOf(() -> assertThrows(Unhandled.class, () -> inbox.handle(MESSAGE)));
+    }
+
+    @Test
+    void textsThatQuoteNoDataAreLogged() {
+        assertHas("relation \"nowhere\" does not exist", givingUp("SELECT 'secret' FROM nowhere"));
+        assertHas("permission denied for table pg_authid", givingUp("TABLE pg_authid"));
+        assertHas("no ce_type header", logOf(() -> idem.inbox("c", message -> { }).eventType("paid").handle(MESSAGE)));
+        assertHas("22P02",
+            logOf(() -> idem.inbox("c", message -> jdbc.execute("SELECT 'secret'::int")).handle(MESSAGE)));
+        assertHas("ByteArrayDeserializer", logOf(() ->
+            assertThrows(Unhandled.class, () -> Message.from(new ConsumerRecord<>("t", 0, 0, "k", "secret")))));
+    }
+
+    @Test
+    void aBudgetEndsRecovery() {
+        Duration window = Duration.ofHours(1);
+        var unanswered = payment((attempt, left) -> null).dedupWindow(window).backoff(Duration.ZERO).build();
+        KEYS.forEach(key -> unanswered.run(1, key, BODY, null));
+        Call<Object, String> pay = payment((attempt, left) -> "yes").dedupWindow(window).build();
+        pay.recover(100, Duration.ZERO);
+        assertEquals(1, count("idem.idempotency WHERE state = 'COMPLETED'"));
+        pay.recover(100, window);
+        assertEquals(3, count("idem.idempotency WHERE state = 'COMPLETED'"));
+    }
+
+    @Test
+    void reconcileReachesEveryRecordWithinItsBudget() {
+        Call<Object, String> pay = payment((attempt, left) -> null).build();
+        KEYS.forEach(key -> pay.run(1, key, BODY, null));
+        jdbc.execute("SELECT idem.test_end_lease(principal_id, idempotency_key) FROM idem.idempotency");
+        List<String> asked = new ArrayList<>();
+        for (int run = 0; run < 60; run++) {
+            pay.reconcile(attempt -> {
+                asked.add(attempt.key());
+                return null;
+            }, Duration.ZERO);
+        }
+        assertEquals(List.of(60, Set.copyOf(KEYS)), List.of(asked.size(), Set.copyOf(asked)));
+    }
+
+    @Test
+    void ordinaryValuesAreExact() {
+        var id = new UUID(0, 10);
+        var document = List.of(id, new BigDecimal("12345678901234567.10"), LocalDate.of(2030, 1, 2));
+        transactions(TransactionDefinition.PROPAGATION_REQUIRED).execute(status -> idem.emit("t", id, "e", document));
+        assertEquals("[\"" + id + "\", 12345678901234567.10, \"2030-01-02\"]",
+            jdbc.queryForObject("SELECT payload::text FROM idem.outbox", String.class));
+    }
+
+    @Test
+    void integersAndUuidsAreIdsAndKeys() {
+        var id = new UUID(0, 10);
+        List<Message> messages = List.<Object>of(8812L, "8812".getBytes(UTF_8), id, id.toString()).stream()
+            .map(one -> new Message("t", 0, 0, one, one, BODY, List.of())).toList();
+        assertEquals("[APPLIED, DUPLICATE, APPLIED, DUPLICATE]",
+            idem.inbox("c", message -> { }).handleBatch(messages).toString());
+        assertEquals("7", new String(Message.from(new ConsumerRecord<>("t", 0, 0, 7L, BODY)).key(), UTF_8));
+    }
+}
