@@ -20,6 +20,7 @@ FIELDS = REQUIRED | {'currency', 'kind', 'status', 'direction', 'entry', 'revers
                      'net_amount', 'net_debit', 'net_currency', 'balance_amount', 'balance_currency'}
 KINDS = {'capture', 'reversal', 'refund', 'fee', 'payout', 'other'}
 STATUSES = {'done', 'pending', 'failed'}
+NEED_STATUS = {'capture', 'refund', 'reversal'}
 DIRECTIONS = {'credit', 'debit'}
 ABSENT = {'payment': 'captures are matched by their reference', 'currency': 'currencies are not compared',
           'kind': 'every line is a capture'}
@@ -118,7 +119,8 @@ class Layout:
 
     def entry(self, number: int, row: dict[str, str], mark: str | None, order: str | None) -> Entry:
         kind = self.kind.read(row, 'capture')
-        status = self.status.read(row, 'done')
+        # PayPal leaves it empty on some lines that are about no payment's outcome.
+        status = self.status.read(row, 'done') if kind in NEED_STATUS or row.get('status') else 'done'
         is_debit = self.direction.read(row, 'credit') == 'debit'
         if kind == 'capture' and is_debit:          # a payment to somebody else
             kind = 'other'

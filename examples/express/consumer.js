@@ -34,6 +34,7 @@ try {
   await inbox.consume(createConsumer, { topics, signal: stop.signal });
 } catch (error) {
   console.error(error.message);
+  if (error.code === 'PLT_KFK_UNSUPPORTED_API') console.error('This consumer needs Apache Kafka, not examples/broker.');
   process.exitCode = 1;
 }
 process.exit();

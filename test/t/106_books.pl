@@ -198,6 +198,8 @@ loads('a success, a denial, a pending payment and one to somebody else', 'p1 the
 loads('the success and the pending payment fail later', 'p1 unclear, p2 not captured, p3 not captured, p4 unclear', 'paypal',
 	map { "SB,TX$_,$key$_,T0006,2026/11/30 04:00:00 -0800,CR,4990,EUR,D" } 1, 3);
 loads("a pending payment without a key may be anybody's", 'p1 unclear, p2 unclear, p3 unclear, p4 unclear', 'paypal', 'SB,TX5,,T0006,2026/11/30 04:00:00 -0800,CR,4990,EUR,P');
+loads('a chargeback needs no status', 'p1 unclear, p2 unclear, p3 unclear, p4 unclear', 'paypal', 'SB,TX6,,T1202,2026/11/30 04:00:00 -0800,CR,2600,EUR,');
+like(try_load('paypal', $header{paypal}, "SB,TX7,${key}1,T0006,2026/11/30 04:00:00 -0800,CR,4990,EUR,"), qr/the status is missing.*status 1$/s, 'refused: a capture without one');
 payments(qw(DECLINED));
 loads('a whole settlement report', '1AB23456CD0000002 theirs only 1200, p1 theirs only 5000', 'paypal --total 6200', 'RH', split /\n/, slurp_file("$folder/settlement-paypal.csv"));
 
