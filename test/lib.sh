@@ -23,8 +23,9 @@ JDBC_DRIVER=org.postgresql:postgresql:42.7.14
 FLYWAY_JARS=(org.flywaydb:flyway-database-postgresql:12.11.0 "$JDBC_DRIVER")
 LIQUIBASE_JARS=(org.liquibase:liquibase-core:4.31.1 info.picocli:picocli:4.7.6 "$JDBC_DRIVER")
 # Clients for PostgreSQL and migration tools, beside those that examples name.  This pgx is the last one that Debian 12's Go compiles.
-PYTHON_CLIENTS=(Django==5.2.8 Flask-SQLAlchemy==3.1.1 aiokafka==0.15.0 alembic==1.20.1 asyncpg==0.32.0 psycopg-pool==3.3.4 psycopg2-binary==2.9.13 flit_core==3.12.0)
-NODE_CLIENTS=(kafkajs@2.2.4 knex@3.3.0 @platformatic/kafka@1.35.0)
+PYTHON_CLIENTS=(Django==5.2.8 Flask-SQLAlchemy==3.1.1 aiokafka==0.15.0 alembic==1.20.1 asyncpg==0.32.0 psycopg-pool==3.3.4 psycopg2-binary==2.9.13 flit_core==3.12.0
+	opentelemetry-sdk==1.46.2 pytest==9.2.0 pytest-django==4.14.0)
+NODE_CLIENTS=(kafkajs@2.2.4 knex@3.3.0 @platformatic/kafka@1.35.0 @opentelemetry/sdk-trace-node@2.12.2)
 GO_CLIENTS=(github.com/jackc/pgx/v5@v5.5.5)
 
 # What it takes to run the code of the README: SQL, Python and Java.
@@ -259,8 +260,8 @@ install_for_java() {
 # For the Spring example, and for a project that depends on the installed package.
 install_for_maven() {
 	fetch_by_maven "$1" examples/spring package && fetch_by_maven "$1" clients/java install &&
-		fetch_by_maven "$1" test/clients/spring package -Dmaven.test.skip &&
-		fetch_by_maven "$1" test/clients/spring package -Dmaven.test.skip "-Dboot.version=$BOOT_4_VERSION" &&
+		fetch_by_maven "$1" test/clients/spring package &&
+		fetch_by_maven "$1" test/clients/spring package -Pboot4 "-Dboot.version=$BOOT_4_VERSION" &&
 		rm -r "$1/repository/idem"
 }
 

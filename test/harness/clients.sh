@@ -15,7 +15,7 @@ build_java() {
 
 # java_class_path STACK	without the optional libraries, and with JDBC without JPA
 java_class_path() {
-	local absent='/jooq|-data-|aspect|kafka|spring-web'
+	local absent='/jooq|-data-|aspect|kafka|spring-web|micrometer-tracing'
 
 	[[ $1 == jpa-* ]] || absent+='|hibernate|jakarta.persistence|spring-orm|-jpa'
 	echo "$WORK/java$TESTS_OF:$(tr : '\n' <"$(libraries_folder java)/${1#*-}" | grep -vE "($absent)[^/]*\$" | paste -sd:)"
@@ -25,7 +25,7 @@ java_class_path() {
 build_node() {
 	local folder=$WORK/node$TESTS_OF
 
-	mkdir -p "$folder" && cp -R clients/node/{README.md,package.json,tsconfig.json,src,test} "$folder" &&
+	mkdir -p "$folder" && cp -R clients/node/{README.md,package.json,tsconfig.json,src,test} docs/testing.md "$folder" &&
 		ln -s "$(libraries_folder node)/node_modules" "$folder" &&
 		ln -s "$(libraries_folder orm)/node_modules" "$folder/test" &&
 		"$folder/node_modules/.bin/tsc" --project "$folder"

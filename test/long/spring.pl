@@ -59,18 +59,44 @@ $node->value(q{CREATE EXTENSION idem; CREATE TABLE orders (order_id uuid PRIMARY
 	GRANT INSERT ON orders TO shop_app; SELECT idem.grant_rights('application', 'shop_app')}, 'shop');
 maven('clients/java', 'install');
 system_or_bail('cp', '-R', 'test/clients/spring', "$folder/first");
-system_or_bail('mkdir', '-p', "$folder/first/src/main/java/shop");
+system_or_bail('mkdir', '-p', map { "$folder/first/src/$_/java/shop" } qw(main test));
 append_to_file("$folder/first/src/main/java/shop/Shop.java", (slurp_file('clients/java/README.md') =~ /^```java\n(.*?)^```/ms)[0]);
+append_to_file("$folder/first/src/main/java/shop/Errors.java",
+	"package shop; import idem.*; import org.springframework.http.*; import org.springframework.web.bind.annotation.*;\n"
+	  . (slurp_file('clients/java/README.md') =~ /^```java\n(\@RestControllerAdvice.*?)^```/ms)[0]);
+$node->value('CREATE DATABASE shop_test');
+$node->value(q{CREATE EXTENSION idem; CREATE TABLE orders (order_id uuid PRIMARY KEY); GRANT ALL ON orders TO shop_app;
+	SELECT idem.grant_rights('application', 'shop_app'), idem.mark_for_tests()}, 'shop_test');
+
+# The listing of docs/testing.md, with the imports of that Spring Boot.
+sub save_slices
+{
+	my ($boot) = @_;
+	my @slices = $boot =~ /^3/ ? qw(test.autoconfigure.jdbc test.autoconfigure.web.servlet) : qw(jdbc.test.autoconfigure webmvc.test.autoconfigure);
+	my @imports = (
+		qw(idem java.util org.junit.jupiter.api),
+		(map { "org.springframework.$_" } qw(beans.factory.annotation boot.autoconfigure jdbc.core transaction.annotation test.web.servlet test.context.bean.override.mockito)),
+		(map { "org.springframework.boot.$_" } @slices),
+		(map { "static org.$_" } qw(junit.jupiter.api.Assertions mockito.Mockito)),
+		map { "static org.springframework.test.web.servlet.$_" } qw(request.MockMvcRequestBuilders result.MockMvcResultMatchers));
+
+	unlink "$folder/first/src/test/java/shop/OrdersTest.java";
+	return append_to_file("$folder/first/src/test/java/shop/OrdersTest.java",
+		join '', "package shop;\n", (map { "import $_.*;\n" } @imports), slurp_file('docs/testing.md') =~ /^```java\n(.*?)^```/ms);
+}
+
 foreach my $boot (slurp_file('clients/java/pom.xml') =~ /<boot.version>(.*)</, slurp_file('test/lib.sh') =~ /^BOOT_4_VERSION=(\S+)/m)
 {
 	system_or_bail('rm', '-rf', "$folder/first/target");
-	maven('first', "-Dboot.version=$boot", '-Dmaven.test.skip', 'package');
+	save_slices($boot);
+	like(maven('first', "-Dboot.version=$boot", $boot =~ /^3/ ? () : '-Pboot4', "-Dspring.datasource.url=$server/shop_test", '-Dspring.datasource.username=shop_app', 'package'),
+		qr/Tests run: 2, Failures: 0, Errors: 0, Skipped: 0$/m, "Spring Boot $boot: the test slices pass");
 	my $shop = Idem::Shop->new("boot$boot", $node, 'java', '-jar', "$folder/first/target/first-1.jar", '--server.address=127.0.0.1',
 		'--server.port=' . PORT, "--spring.datasource.url=$server/shop", '--spring.datasource.username=shop_app');
 	my $first = $shop->answer_to(key("key-$boot"));
 	like($first, qr/^201 no \{"order":"[-0-9a-f]{36}"\}$/, "Spring Boot $boot: an order is placed");
 	is($shop->answer_to(key("key-$boot")), $first =~ s/no/yes/r, "Spring Boot $boot: and replayed");
-	like($shop->answer_to(key(undef)), qr/^400 no .*"idempotency_key_missing"/, "Spring Boot $boot: a missing key is a 400");
+	like($shop->answer_to(key(undef)), qr/^400 no .*"idempotency_key_missing"/, "Spring Boot $boot: a missing key is a 400, despite a catch-all handler");
 	$shop->stop;
 }
 is($node->value('SELECT (SELECT count(*) FROM orders), count(*) FROM idem.outbox', 'shop'), '2|2', 'each has one row and one event');
