@@ -109,7 +109,7 @@ override with_llvm = no
 EXTRA_CLEAN = idem-plain.sql idem-relay bgworker/standalone/build
 
 # The plain SQL install and its relay need nothing of the server, and the scripts install what they need.
-ifneq ($(filter-out idem-plain.sql idem-relay install-idem-relay deb demo test dist,$(or $(MAKECMDGOALS),all)),)
+ifneq ($(filter-out idem-plain.sql idem-relay install-idem-relay packaged-sql deb demo test dist release,$(or $(MAKECMDGOALS),all)),)
 PGXS := $(shell $(PG_CONFIG) --pgxs)
 include $(PGXS)
 
@@ -137,6 +137,11 @@ IDEM_SCHEMA = public
 .PHONY: idem-plain.sql
 idem-plain.sql:
 	sql/plain/build $(IDEM_VERSION) '$(IDEM_SCHEMA)' >$@ || { rm -f $@; false; }
+
+# The committed copy.  It is in the Python package, whose build can take no file from outside; the others copy it from there.
+.PHONY: packaged-sql
+packaged-sql:
+	sql/plain/build $(IDEM_VERSION) public >clients/python/idem/idem-plain.sql
 
 .PHONY: idem-relay install-idem-relay
 idem-relay:

@@ -3,7 +3,14 @@
   <groupId>idem</groupId>
   <artifactId>pg-idem</artifactId>
   <version>0.5.0</version>
+  <name>pg-idem</name>
   <description>Idempotent requests, calls to a bank, an outbox and an inbox on PostgreSQL, for Spring</description>
+  <licenses>
+    <license>
+      <name>PostgreSQL</name>
+      <url>https://opensource.org/license/postgresql</url>
+    </license>
+  </licenses>
 
   <properties>
     <!-- The jar is built with the oldest Spring Boot that it supports. -->
@@ -120,6 +127,13 @@
         </includes>
         <targetPath>META-INF</targetPath>
       </resource>
+      <resource>
+        <directory>../python/idem</directory>
+        <includes>
+          <include>idem-plain.sql</include>
+        </includes>
+        <targetPath>idem</targetPath>
+      </resource>
     </resources>
     <plugins>
       <plugin>
@@ -154,4 +168,40 @@
       </plugin>
     </plugins>
   </build>
+
+  <profiles>
+    <profile>
+      <id>release</id>
+      <build>
+        <plugins>
+          <plugin>
+            <artifactId>maven-source-plugin</artifactId>
+            <version>3.3.1</version>
+            <executions>
+              <execution>
+                <goals>
+                  <goal>jar-no-fork</goal>
+                </goals>
+              </execution>
+            </executions>
+          </plugin>
+          <plugin>
+            <artifactId>maven-javadoc-plugin</artifactId>
+            <version>3.11.2</version>
+            <configuration>
+              <doclint>all,-missing</doclint>
+              <failOnWarnings>true</failOnWarnings>
+            </configuration>
+            <executions>
+              <execution>
+                <goals>
+                  <goal>jar</goal>
+                </goals>
+              </execution>
+            </executions>
+          </plugin>
+        </plugins>
+      </build>
+    </profile>
+  </profiles>
 </project>

@@ -73,7 +73,7 @@ EOF_JAVA
 sub liquibase
 {
 	my $jars = Idem::Shop::library('liquibase') // die 'no Liquibase';
-	my @change_sets = blocks('Liquibase', 'xml');
+	my @change_sets = map { s{idem/(?=idem-plain)}{}r } blocks('Liquibase', 'xml');
 	my $options = "--analytics-enabled=false --search-path=. --url=$url --username=\$PGUSER";
 	my $project = Idem::Migrations->new($node, 'Liquibase',
 		programs => { liquibase => "$java -cp '$jars/*' liquibase.integration.commandline.LiquibaseCommandLine $options" },

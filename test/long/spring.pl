@@ -32,7 +32,7 @@ my $server = 'jdbc:postgresql://127.0.0.1:' . $node->port;
 
 # The repository has the libraries, but not the package.
 system_or_bail('cp', '-R', (library('maven') // die 'no Java libraries') . '/repository', $folder);
-system_or_bail('cp', '-R', '--parents', 'LICENSE', 'examples/spring', 'clients/java', $folder);
+system_or_bail('cp', '-R', '--parents', 'LICENSE', 'examples/spring', 'clients/java', 'clients/python/idem/idem-plain.sql', $folder);
 
 sub maven
 {

@@ -50,7 +50,7 @@ my $readme = slurp_file('clients/node/README.md');
 local @ENV{qw(npm_config_cache npm_config_offline npm_config_audit)} = ("$folder/cache", 'true', 'false');
 mkdir "$folder/$_" or die "$_: $!" foreach qw(idem project);
 system_or_bail('cp', '-R', "$ENV{IDEM_NODE}/cache", $folder);
-system_or_bail('cp', '-R', '--parents', 'clients/node', "$folder/idem");
+system_or_bail('cp', '-R', '--parents', 'clients/node', 'clients/python/idem/idem-plain.sql', "$folder/idem");
 my ($pack, $install) = $readme =~ /^    (\(cd idem.*)\n    (npm install .*)$/m or BAIL_OUT('the README has no commands');
 succeeds($node, $folder, $pack);
 succeeds($node, $folder, 'mv idem/clients/node/*.tgz project && rm -r idem');
@@ -58,6 +58,8 @@ succeeds($node, $folder, 'mv idem/clients/node/*.tgz project && rm -r idem');
 my $cached = decode_json(slurp_file("$ENV{IDEM_NODE}/package.json"))->{dependencies};
 $install =~ s{ \K(pg|\@platformatic/kafka)(?:\@\d+)?(?= |$)}{$1\@$cached->{$1}}g;
 succeeds($node, "$folder/project", 'echo {} >package.json && ' . $install =~ s{idem/clients/node}{.}r);
+
+ok(succeeds($node, "$folder/project", 'npx --no pg-idem sql') eq $node->plain_sql, 'it prints the plain SQL install');
 
 append_to_file("$folder/project/cashback.mjs", $readme =~ /^```js\n(.*?)^```$/ms);
 $node->value(($readme =~ /^```sql\n(.*?)^```$/ms)[0]);

@@ -9,6 +9,7 @@ import {
 import { Guard } from './guard.js';
 import { own } from './own-errors.js';
 import { isNative, observe, type Scope, scopes } from './pool.js';
+import { explainMissingFunction } from './report.js';
 import { Unavailable } from './response.js';
 
 const ABORTED = '25P02';
@@ -119,7 +120,7 @@ export class Transactions<Tx> {
 
   sqlIn(handle: Tx): Sql {
     return async <Row>(strings: TemplateStringsArray, ...values: (string | null)[]) =>
-      await this.#database.query(handle, strings, values) as Row[];
+      await this.#database.query(handle, strings, values).then(null, explainMissingFunction) as Row[];
   }
 
   /** Whether handle is one of the package's own transactions. */

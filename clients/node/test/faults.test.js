@@ -53,6 +53,13 @@ suite('a fault', () => {
     assert.match(await logOf(() => idem.inbox('c', (tx) => tx.query("SELECT 'secret'::integer")).handle(RECORD)), /22P02/);
   });
 
+  it('of a database without idem names the command that installs it', async () => {
+    const bare = createIdem(fromPg(newPool({ database: 'template1' })), { logger });
+    const advice = /npx --no pg-idem sql/;
+    await assert.rejects(bare.once('o', 1, 'k', null, nothing), { code: '42883', message: advice, stack: advice });
+    assert.match(await logOf(() => assert.rejects(bare.inbox('c', nothing).handle(RECORD))), advice);
+  });
+
   it("of NestJS's own is the input's, although it has a response", async () => {
     const notFound = Object.assign(new Error(), { response: {}, getStatus: () => 404 });
     await idem.inbox('c', () => Promise.reject(notFound), { maxAttempts: 1 }).handle(RECORD);

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterator
+from contextlib import contextmanager
 from enum import Enum, auto
 from urllib.error import HTTPError
 
@@ -17,6 +18,9 @@ MALFORMED = ('22', 'ID006')
 # libpq reports no SQLSTATE for an error of connecting.
 REFUSED_LOGIN = re.compile('authentication failed|no password supplied|pg_hba.conf|does not exist'
                            '|not permitted to log in|permission denied for database|no such (user|database)')
+
+NOT_INSTALLED = ('This database lacks idem, or has an older version, or its functions are not in the search_path. '
+                 'To install it, run as the owner of the database: python -m idem sql | psql -v ON_ERROR_STOP=1')
 
 Unavailable = psycopg.OperationalError
 
@@ -94,6 +98,17 @@ def is_of_service(error: BaseException) -> bool:
         return True
     library = type(error).__module__.partition('.')[0]
     return isinstance(error, HTTPError | TimeoutError) or library in ('httpx', 'aiohttp')
+
+
+@contextmanager
+def calling_idem() -> Iterator[None]:
+    """For the package's own statements, in which a missing function is one of idem's."""
+    try:
+        yield
+    except Exception as error:
+        if sqlstate_of(error) == '42883':
+            error.add_note(NOT_INSTALLED)
+        raise
 
 
 def name_of(error: BaseException) -> str:

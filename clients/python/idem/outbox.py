@@ -1,6 +1,6 @@
 """Writing an event in the caller's transaction."""
 
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, TypedDict, Unpack
 from uuid import UUID
 
@@ -10,7 +10,7 @@ from psycopg.types.json import Jsonb
 from . import database, kinds
 from .documents import warn_if_encoded
 from .drivers import is_idle
-from .faults import Misuse
+from .faults import Misuse, calling_idem
 from .link import is_session
 from .record import Id, text_of
 from .runtime import ASYNCIO, BLOCKING, Runtime, run_blocking
@@ -67,10 +67,12 @@ async def write(runtime: Runtime, db: Any, topic: str, key: Id | None, event_typ
         database.require_connection(runtime, db)
         if db.autocommit and is_idle(db):
             raise Misuse('an event belongs in the transaction of its cause, but this connection has none')
-        rows = await database.query(runtime, db, EMIT, values)
+        query: Callable[..., Awaitable[list[Any]]] = database.query
     elif is_session(db):
         from . import sqlalchemy  # an optional dependency
-        rows = await sqlalchemy.query(runtime, db, EMIT, values)
+        query = sqlalchemy.query
     else:
         raise Misuse(f'emit needs a psycopg connection or a SQLAlchemy session, not a {type(db).__name__}')
-    return UUID(rows[0][0])
+    with calling_idem():
+        (event_id,), = await query(runtime, db, EMIT, values)
+    return UUID(event_id)

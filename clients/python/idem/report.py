@@ -7,7 +7,7 @@ from collections.abc import Callable
 from functools import cache
 from types import CodeType
 
-from .faults import Misuse, causes, name_of, sqlstate_of
+from .faults import NOT_INSTALLED, Misuse, causes, name_of, sqlstate_of
 
 log = logging.getLogger('idem')
 
@@ -30,6 +30,8 @@ def describe(error: BaseException) -> str:
         heading += f': {error}'
     elif error.__cause__ is None and sqlstate_of(error) in NAMING_STATES:
         heading += ': ' + str(error).partition('\n')[0]     # the next lines quote the statement
+    if NOT_INSTALLED in getattr(error, '__notes__', ()):
+        heading += f'\n{NOT_INSTALLED}'
     return '\n'.join([heading, *(f'  File "{code.co_filename}", line {line}, in {code.co_name}'
                                  for code, line in frames if not code.co_filename.startswith(PACKAGE))])
 

@@ -9,7 +9,7 @@ from typing import Any, NoReturn, TypeVar
 import psycopg
 
 from . import drivers
-from .faults import CommitRefused, Fault, Misuse, fault_of, name_of
+from .faults import CommitRefused, Fault, Misuse, calling_idem, fault_of, name_of
 from .link import BaseDatabase, Link, borrow
 
 Value = TypeVar('Value')
@@ -94,7 +94,9 @@ class Transaction:
     async def query(self, sql: str, **values: object) -> list[Any]:
         if self.xid:
             return await self.link.query(sql, values)
-        rows = await self.link.query(IDENTIFIED.format(AFTER_OTHERS.format(sql) if self.began_earlier else sql), values)
+        statement = AFTER_OTHERS.format(sql) if self.began_earlier else sql
+        with calling_idem():
+            rows = await self.link.query(IDENTIFIED.format(statement), values)
         if rows:
             self.xid, self.pid = rows[0].xid, rows[0].pid
             self.earlier_changes |= self.began_earlier and rows[0].had_written

@@ -54,6 +54,16 @@ class Origins(Case):
         self.assertIn('no ce_type header',
                       self.logged(lambda: idem.Inbox('c', DATABASE, nothing, event_type='paid').handle(MESSAGE)))
 
+    def test_database_without_idem(self):
+        bare = idem.Database(lambda: psycopg.connect(dbname='template1'))
+        with bare.connect() as db:
+            for action in lambda: idem.once(bare, 'o', 1, 'k', None, nothing), lambda: idem.emit(db, 't', 'k', 'e', {}):
+                with self.assertRaises(psycopg.errors.UndefinedFunction) as raised:
+                    action()
+                self.assertIn('python -m idem sql', raised.exception.__notes__[0])
+        inbox = idem.Inbox('c', bare, nothing)
+        self.assertIn('python -m idem sql', self.logged(lambda: self.assertRaises(psycopg.Error, inbox.handle, MESSAGE)))
+
     def test_texts_that_may(self):
         effects = [lambda db, _: db.execute("SELECT 'secret'::integer"), lambda *_: int('secret'),
                    lambda *_: json.loads('secret')]

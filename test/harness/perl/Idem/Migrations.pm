@@ -131,7 +131,7 @@ sub installs_and_updates
 	$self->run('shop', $self->{migrate});
 	$self->holds('shop', 'a migration installs idem', version => '0.3.0', events => 1);
 
-	$self->put('idem-plain.sql', $self->{node}->plain_sql);
+	$self->put('idem-plain.sql', PostgreSQL::Test::Utils::slurp_file('clients/python/idem/idem-plain.sql'));
 	my ($update, $text) = $self->{migration}->(3);
 	$self->put($update, $text);
 	$self->run('shop', $self->{migrate});

@@ -26,7 +26,7 @@ final class Database {
     Database(DataSource dataSource, PlatformTransactionManager manager) {
         this.dataSource = dataSource;
         this.manager = manager;
-        jdbc = new JdbcTemplate(dataSource);
+        jdbc = new Statements(dataSource);
         current = CurrentTransaction.of(dataSource, manager);
 
         var threads = new CustomizableThreadFactory("idem-watchdog-");

@@ -33,6 +33,9 @@ final class Origin extends Exception {
         if (error instanceof PSQLException sql && sql.getServerErrorMessage() != null) {
             return NAMING_STATES.contains(sql.getSQLState()) ? ": " + sql.getServerErrorMessage().getMessage() : "";
         }
+        if (Statements.isNotInstalled(error)) {
+            return ": " + Statements.NOT_INSTALLED;
+        }
         return isOwn(error) ? ": " + error.getMessage() : "";
     }
 

@@ -18,6 +18,9 @@ import java.util.UUID;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
+import org.springframework.jdbc.BadSqlGrammarException;
+import org.springframework.jdbc.datasource.DataSourceTransactionManager;
+import org.springframework.jdbc.datasource.DriverManagerDataSource;
 import org.springframework.transaction.TransactionDefinition;
 
 /** What the log and the hook learn of a fault, recovery within a budget, and ordinary values. */
@@ -93,6 +96,18 @@ class FaultsTest extends DatabaseCase {
             logOf(() -> idem.inbox("c", message -> jdbc.execute("SELECT 'secret'::int")).handle(MESSAGE)));
         assertHas("ByteArrayDeserializer", logOf(() ->
             assertThrows(Unhandled.class, () -> Message.from(new ConsumerRecord<>("t", 0, 0, "k", "secret")))));
+    }
+
+    @Test
+    void aDatabaseWithoutIdemNamesTheResource() {
+        var source = new DriverManagerDataSource(
+            "jdbc:postgresql://" + System.getenv("PGHOST") + ":" + System.getenv("PGPORT") + "/template1", "service", "");
+        try (var bare = new Idem(source, new DataSourceTransactionManager(source))) {
+            assertHas("idem/idem-plain.sql",
+                assertThrows(BadSqlGrammarException.class, () -> bare.once("o", 1, "k", BODY, id -> CREATED)).getMessage());
+            assertHas("idem/idem-plain.sql",
+                logOf(() -> assertThrows(Unhandled.class, () -> bare.inbox("c", message -> { }).handle(MESSAGE))));
+        }
     }
 
     @Test
