@@ -1,0 +1,39 @@
+name: tests
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+jobs:
+  tests:
+    name: PostgreSQL ${{ matrix.postgresql }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        postgresql: [15, 16, 17, 18]
+    container:
+      image: postgres:${{ matrix.postgresql }}-trixie
+      options: --init --shm-size 1g
+    steps:
+      # The tests install the rest themselves.  Without git, the checkout would lack the releases that they build.
+      - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git "postgresql-server-dev-$PG_MAJOR"
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: ./test/run
+      - run: ./test/run rest
+      - run: ./test/run conformance:jdbc-boot3 conformance:plain-jpa-boot4
+
+  images:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - run: test/platforms/images
