@@ -150,7 +150,7 @@ idem-relay:
 install-idem-relay: idem-relay
 	$(MAKE) -C bgworker/standalone install
 
-.PHONY: relay install-relay uninstall-relay clean-relay demo test deb dist
+.PHONY: relay install-relay uninstall-relay clean-relay demo test deb dist release
 
 all: relay
 relay:
@@ -182,3 +182,7 @@ dist:
 	git -C $(srcdir) archive HEAD sql | tar -C "$$built" -xf - && \
 	"$$built/sql/plain/build" $(IDEM_VERSION) public >"$$built/idem-plain.sql" && \
 	git -C $(srcdir) archive --format=zip --prefix=idem-$(IDEM_VERSION)/ --add-file="$$built/idem-plain.sql" HEAD >idem-$(IDEM_VERSION).zip
+
+# All artifacts, in dist/.
+release:
+	$(srcdir)/tools/release '$(REPOSITORY_URL)'
