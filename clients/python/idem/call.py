@@ -77,6 +77,8 @@ def attempt_of(row: Any) -> Attempt:
 
 
 def end_of(budget: timedelta | None) -> float:
+    if not isinstance(budget, timedelta | None):
+        raise TypeError('budget must be a timedelta')
     return math.inf if budget is None else time.monotonic() + budget.total_seconds()
 
 

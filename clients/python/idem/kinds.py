@@ -1,6 +1,5 @@
 """What may stand for a database, for type checkers.  Sessions are protocols, since SQLAlchemy may be absent."""
 
-from types import GenericAlias
 from typing import TYPE_CHECKING, Any, Protocol, TypeAlias, TypeVar
 
 from .link import AsyncioDatabase, BlockingDatabase, Handle
@@ -15,10 +14,12 @@ else:
 
 
 class WithDefaults:
-    """Python 3.11 has no defaults of type variables, so this accepts any number of type arguments at run time."""
+    """Python 3.11 has no defaults of type variables, so this fills in Any at run time."""
 
     if not TYPE_CHECKING:
-        __class_getitem__ = classmethod(GenericAlias)
+        def __class_getitem__(cls, arguments):
+            given = arguments if isinstance(arguments, tuple) else (arguments,)
+            return super().__class_getitem__(given + (Any,) * (len(cls.__parameters__) - len(given)))
 
 
 class Session(Protocol[Handle]):

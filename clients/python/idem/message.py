@@ -64,6 +64,7 @@ def encoded(part: Any) -> bytes | None:
         return part.encode()
     if isinstance(part, int | UUID):
         return str(part).encode()
-    if isinstance(part, dict | list):
+    try:
+        return None if part is None else bytes(part)
+    except (TypeError, ValueError):
         return json_of(part).encode()
-    return None if part is None else bytes(part)

@@ -2,25 +2,37 @@
 
 import logging
 import os
+import re
 import traceback
 from collections.abc import Callable
 from functools import cache
 from types import CodeType
 
-from .faults import NOT_INSTALLED, Misuse, causes, name_of, sqlstate_of
+from .faults import NOT_INSTALLED, Misuse, name_of, sqlstate_of
 
 log = logging.getLogger('idem')
 
 ErrorHook = Callable[[Exception], object]
 
 PACKAGE = os.path.dirname(__file__) + os.sep
-# Their messages name a missing table, function, privilege or argument, or a refused login.
-NAMING_STATES = ('42501', '42703', '42883', '42P01', '3D000', '3F000', '28000', '28P01', '22004')
+# A SQLSTATE and a message that names a missing table, function, privilege or argument, or a refused login.
+# Applications raise some of these states too, with messages of their own.
+NAMING = re.compile(r'(42703|42883|42P01|3D000|3F000|28P01) |42501 permission denied for |28000 (role "|no pg_hba)'
+                    r'|22004 \w+ must not ')
 
 
 def origin_of(error: BaseException) -> str:
-    """Lines to log after a fault: the class and the frames of the error, and of each of its causes."""
-    return '\ncaused by '.join(map(describe, causes(error)))
+    """Lines to log after a fault: the class and the frames of the error, and of each that has led to it."""
+    errors = [error]
+    for known in errors:        # it grows meanwhile
+        errors.extend(one for one in behind(known) if one not in errors)
+    return '\ncaused by '.join(map(describe, errors))
+
+
+def behind(error: BaseException) -> list[BaseException]:
+    members = list(error.exceptions) if isinstance(error, BaseExceptionGroup) else []
+    cause = error.__cause__ if error.__suppress_context__ else error.__context__
+    return members if cause is None else [cause, *members]
 
 
 def describe(error: BaseException) -> str:
@@ -28,7 +40,7 @@ def describe(error: BaseException) -> str:
     heading = type(error).__name__
     if isinstance(error, Misuse) or (frames and raises_own_errors(frames[-1][0])):
         heading += f': {error}'
-    elif error.__cause__ is None and sqlstate_of(error) in NAMING_STATES:
+    elif error.__cause__ is None and (state := sqlstate_of(error)) and NAMING.match(f'{state} {error}'):
         heading += ': ' + str(error).partition('\n')[0]     # the next lines quote the statement
     if NOT_INSTALLED in getattr(error, '__notes__', ()):
         heading += f'\n{NOT_INSTALLED}'

@@ -2,10 +2,11 @@
 
 import sys
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 
 from .faults import name_of
 from .message import Message
+from .report import warn_once
 
 TRACE_HEADERS = ('traceparent', 'tracestate')
 
@@ -14,33 +15,46 @@ def is_used() -> bool:
     return 'opentelemetry.trace' in sys.modules
 
 
+@contextmanager
+def dispensable() -> Iterator[None]:
+    """A fault of tracing must change no outcome."""
+    try:
+        yield
+    except Exception as error:
+        warn_once(f'tracing raised {type(error).__name__}, so traces may be incomplete')
+
+
 def with_trace(headers: Mapping[str, str | None]) -> Mapping[str, str | None]:
     """Adds the current trace, unless the caller has named one."""
     if not is_used() or any(str(name).lower() in TRACE_HEADERS for name in headers):
         return headers
-    from opentelemetry import propagate
-
     current: dict[str, str] = {}
-    propagate.inject(current)
+    with dispensable():
+        from opentelemetry import propagate
+
+        propagate.inject(current)
     return {**headers, **{name: current[name] for name in TRACE_HEADERS if name in current}}
 
 
 @contextmanager
 def effect_span(consumer: str, message: Message) -> Iterator[None]:
-    """A span in the message's trace.  It records no exception, whose text may quote the payload."""
-    if not is_used():
-        yield
-        return
-    from opentelemetry import context, propagate, trace
+    """A span in the message's trace.  It gets no exception, whose text may quote the payload."""
+    scope, span = ExitStack(), None
+    if is_used():
+        with dispensable():
+            from opentelemetry import context, propagate, trace
 
-    headers = {name: value.decode('latin-1') for name in TRACE_HEADERS if (value := message.header(name))}
-    with trace.get_tracer('idem').start_as_current_span(
-            f'process {message.topic}', propagate.extract(headers, context.get_current()), trace.SpanKind.CONSUMER,
-            {'messaging.system': 'kafka', 'messaging.destination.name': message.topic, 'idem.consumer': consumer},
-            record_exception=False, set_status_on_exception=False) as span:
-        try:
-            yield
-        except Exception as error:
+            headers = {name: value.decode('latin-1') for name in TRACE_HEADERS if (value := message.header(name))}
+            span = scope.enter_context(trace.get_tracer('idem').start_as_current_span(
+                f'process {message.topic}', propagate.extract(headers, context.get_current()), trace.SpanKind.CONSUMER,
+                {'messaging.system': 'kafka', 'messaging.destination.name': message.topic, 'idem.consumer': consumer}))
+    try:
+        yield
+    except Exception as error:
+        if span is not None:
             span.set_attribute('error.type', name_of(error))
             span.set_status(trace.StatusCode.ERROR)
-            raise
+        raise
+    finally:
+        with dispensable():
+            scope.close()

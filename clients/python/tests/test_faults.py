@@ -40,6 +40,18 @@ class Origins(Case):
         inbox = idem.Inbox('c', DATABASE, misspelt, max_attempts=1, on_error=misspelt)
         self.assertIn('on_error raised LookupError', self.logged(lambda: inbox.handle(MESSAGE)))
         self.assertEqual(sql('SELECT attempts FROM idem.dead_letter'), [(1,)])
+        self.logged(lambda: payment(send=misspelt, on_error=misspelt).run(1, 'k', None))
+        self.assertEqual(sql('SELECT state::text FROM idem.idempotency'), [('UNKNOWN',)])
+
+    def test_members_and_context(self):
+        def send(*_):
+            try:
+                misspelt()
+            except LookupError:
+                raise ExceptionGroup('secret', [OSError('secret')])     # noqa: B904
+
+        self.assertRegex(self.logged(lambda: payment(send=send).run(1, 'k', None)),
+                         r'(?s)ExceptionGroup\n.*caused by LookupError\n.*in misspelt\ncaused by OSError')
 
     def test_texts_that_quote_no_data(self):
         def give_up(effect):
@@ -50,6 +62,7 @@ class Origins(Case):
                       give_up(lambda db, _: db.execute("SELECT 'secret' FROM nowhere")))
         self.assertIn('permission denied for table pg_authid',
                       give_up(lambda db, _: db.execute('SET LOCAL ROLE service; TABLE pg_authid')))
+        give_up(lambda db, _: db.execute("DO $$BEGIN RAISE insufficient_privilege USING MESSAGE = 'secret'; END$$"))
         self.assertIn('a callback must not commit', give_up(lambda db, _: db.commit()))
         self.assertIn('no ce_type header',
                       self.logged(lambda: idem.Inbox('c', DATABASE, nothing, event_type='paid').handle(MESSAGE)))
@@ -62,7 +75,8 @@ class Origins(Case):
                     action()
                 self.assertIn('python -m idem sql', raised.exception.__notes__[0])
         inbox = idem.Inbox('c', bare, nothing)
-        self.assertIn('python -m idem sql', self.logged(lambda: self.assertRaises(psycopg.Error, inbox.handle, MESSAGE)))
+        self.assertIn('python -m idem sql',
+                      self.logged(lambda: self.assertRaises(psycopg.Error, inbox.handle, MESSAGE)))
 
     def test_texts_that_may(self):
         effects = [lambda db, _: db.execute("SELECT 'secret'::integer"), lambda *_: int('secret'),
@@ -84,6 +98,9 @@ class Budget(Case):
         for budget, completed in (timedelta(0), 1), (timedelta(hours=1), 3):
             payment(**terms).recover(budget=budget)
             self.assertEqual(sql("SELECT count(*) FROM idem.idempotency WHERE state = 'COMPLETED'"), [(completed,)])
+
+    def test_number_is_refused(self):
+        self.assertRaisesRegex(TypeError, 'timedelta', payment().recover, budget=30)
 
     def test_reconcile_reaches_every_record(self):
         self.leave_open()

@@ -5,6 +5,7 @@ import subprocess
 import sys
 from datetime import UTC, date, datetime
 from decimal import Decimal
+from typing import Generic, TypeVar
 from uuid import UUID
 
 import idem
@@ -36,6 +37,11 @@ class Documents(Case):
         self.assertEqual(pay.run(1, 'k', None, DOCUMENT).body, b'"12345678901234567.10"')
         for other in Decimal('NaN'), {1}:
             self.assertRaises(TypeError, idem.Response.json, 200, other)
+
+    def test_decimals_and_keys(self):
+        document = [{ID: [Decimal(text) for text in ('0E-8', '1E-8', '1E+2', '1E+999999')]}]
+        self.assertEqual(json.loads(idem.Response.json(200, document).body),
+                         [{str(ID): ['0.00000000', '0.00000001', '100', '1E+999999']}])
 
     def test_dumps_of_the_application_comes_first(self):
         with psycopg.connect() as db:
@@ -71,10 +77,12 @@ class Messages(Case):
 
 class Names(Case):
     def test_type_arguments_at_run_time(self):
-        class Payment(idem.Call[str]):
+        result = TypeVar('result')
+
+        class Payment(Generic[result], idem.Call[result]):
             pass
 
-        for kind in Payment, idem.Call[str], idem.Call[str, idem.Connection]:
+        for kind in Payment[str], idem.Call[str], idem.Call[str, idem.Connection]:
             self.setUp()
             self.assertEqual(payment(kind).run(1, 'k', None).status, 201)
 
