@@ -151,7 +151,7 @@ export class Attempts<Tx, Context, Result> {
       const result = await this.options.send(attempt, AbortSignal.timeout(left), left);
       return isDefinite(result) ? { result } : { reason: 'send had no definite answer' };
     } catch (error) {   // even after a refused connection: an earlier attempt may have charged
-      this.#warn(attempt, `send threw ${originOf(error)}`);
+      this.#warn(attempt, `the error of send: ${originOf(error)}`);
       this.transactions.policy.passOn(error);
       return { reason: `send threw ${nameOf(error)}` };
     }
@@ -185,7 +185,7 @@ export class Attempts<Tx, Context, Result> {
         return await step();
       } catch (error) {
         if (!(error instanceof Unavailable) || performance.now() > giveUp) {
-          this.#warn(attempt, `transaction two threw ${originOf(error)}`);
+          this.#warn(attempt, `the error of transaction two: ${originOf(error)}`);
           this.logLoss(attempt, nameOf(error));
           // The application's error must not reach the client as a refusal: the bank has acted.
           throw error instanceof Unavailable ? error : new Error("the call's result was not stored", { cause: error });

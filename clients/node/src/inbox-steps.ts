@@ -107,10 +107,11 @@ export class InboxSteps<Tx> {
 
   async #runEffects(tx: Transaction<Tx>, messages: Message[]): Promise<void> {
     if (messages.length > 0) {
-      const { consumer, effect } = this;
-      await tx.callEach((handle, message) => inEffectSpan(consumer, message, () => effect(handle, message)), messages);
+      const { consumer, effect, transactions: { policy } } = this;
+      await tx.callEach(
+        (handle, message) => inEffectSpan(policy, consumer, message, () => effect(handle, message)), messages);
       if (tx.guard.statements === 0) {
-        this.transactions.policy.warnOnce(`the effect of ${this.consumer} sent no statement: ${LAZY_QUERY}`);
+        policy.warnOnce(`the effect of ${this.consumer} sent no statement: ${LAZY_QUERY}`);
       }
     }
   }

@@ -24,7 +24,7 @@ interface Event extends EmitOptions {
 export async function emit<Tx>(transactions: Transactions<Tx>, tx: Tx, event: Event): Promise<string> {
   const { payload, onceKey = null } = event;
   // With a onceKey, the headers are part of the content that a retry must repeat.
-  const headers = onceKey === null ? withTrace(event.headers) : event.headers;
+  const headers = onceKey === null ? withTrace(transactions.policy, event.headers) : event.headers;
   if (holdsJsonObject(payload)) {
     transactions.policy.warnOnce(ENCODED_TWICE);
   }

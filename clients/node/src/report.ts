@@ -4,25 +4,29 @@ import { causesOf, Misuse, sqlstateOf } from './faults.js';
 import { isOwn } from './own-errors.js';
 import { Unavailable } from './response.js';
 
-/** Their messages name a missing table, function, privilege or argument, or a refused login. */
-const NAMING_STATE = /^(42501|42703|42883|42P01|3D000|3F000|28000|28P01|22004)$/;
+/**
+ * A SQLSTATE and a message that names a missing table, function, privilege or argument, or a refused login.
+ * Applications raise some of these states too, with messages of their own.
+ */
+const NAMING = new RegExp('^((42703|42883|42P01|3D000|3F000|28P01) |42501 permission denied for '
+  + '|28000 (role "|no pg_hba)|22004 \\w+ must not )');
 const NOT_INSTALLED = 'This database lacks idem, or has an older version, or its functions are not in the search_path. '
   + 'To install it, run as the owner of the database: npx --no pg-idem sql | psql -v ON_ERROR_STOP=1';
 const FRAME = /^\s+at /;
 
-/** Lines to log after a fault: the class and the frames of the error, and of each of its causes. */
+/** Lines to log after a fault: the class and the frames of the error, and of each that has led to it. */
 export function originOf(error: unknown): string {
   const causes = causesOf(error);
-  const isNaming = NAMING_STATE.test(sqlstateOf(error));
+  const members = causes.flatMap((cause) => cause instanceof AggregateError ? cause.errors.flatMap(causesOf) : []);
   const advice = error instanceof Error && error.message.endsWith(NOT_INSTALLED) && causes.length > 1
     ? `${NOT_INSTALLED}\n` : '';
-  return advice + causes.map((cause) => {
+  return advice + [...causes, ...members].map((cause) => {
+    const name = cause instanceof Error ? cause.constructor.name : 'object';
+    const message = String(cause.originalMessage ?? cause.message);
     // An ORM's own error may quote the statement, so only the driver's is shown.
     const isSafe = cause instanceof Misuse || cause instanceof Unavailable || isOwn(cause)
-      || (isNaming && cause === causes.at(-1));
-    const name = cause instanceof Error ? cause.constructor.name : 'object';
-    const message = cause.originalMessage ?? cause.message;
-    return [isSafe ? `${name}: ${String(message)}` : name, ...framesOf(cause)].join('\n');
+      || (cause === causes.at(-1) && NAMING.test(`${sqlstateOf(error)} ${message}`));
+    return [isSafe ? `${name}: ${message}` : name, ...framesOf(cause)].join('\n');
   }).join('\ncaused by ') || `a thrown ${typeof error}`;
 }
 

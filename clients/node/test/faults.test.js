@@ -42,13 +42,21 @@ suite('a fault', () => {
       const inbox = createIdem(fromPg(pool), { logger, onError }).inbox('c', misspelt, { maxAttempts: 1 });
       assert.match(await logOf(() => inbox.handle(RECORD)), /onError threw/);
       assert.equal(await value('SELECT attempts FROM idem.dead_letter'), 1);
+      await logOf(() => payment(createIdem(fromPg(pool), { logger, onError }), { send: misspelt }).run(1, 'k', null));
+      assert.equal(await value('SELECT state::text FROM idem.idempotency'), 'UNKNOWN');
     }
+  });
+
+  it('has the members of an AggregateError in the log', async () => {
+    const send = () => Promise.any([Promise.resolve().then(misspelt)]);
+    assert.match(await logOf(() => payment(idem, { send }).run(1, 'k', null)), /AggregateError[^]*TypeError\n +at .*misspelt/);
   });
 
   it('has its text in the log if that quotes no data', async () => {
     const givingUp = (statement) => logOf(() => assert.rejects(idem.inbox('c', (tx) => tx.query(statement)).handle(RECORD)));
     assert.match(await givingUp("SELECT 'secret' FROM nowhere"), /relation "nowhere" does not exist/);
     assert.match(await givingUp('DELETE FROM pg_authid'), /permission denied for table pg_authid/);
+    assert.match(await givingUp("DO $$BEGIN RAISE insufficient_privilege USING MESSAGE = 'secret'; END$$"), /42501/);
     assert.match(await logOf(() => idem.inbox('c', nothing, { eventType: 'paid' }).handle(RECORD)), /no ce_type header/);
     assert.match(await logOf(() => idem.inbox('c', (tx) => tx.query("SELECT 'secret'::integer")).handle(RECORD)), /22P02/);
   });
