@@ -97,7 +97,7 @@ final class Database {
     void passOn(Exception error) {
         try {
             errorHook.accept(error);
-        } catch (RuntimeException another) {
+        } catch (Exception | LinkageError another) {    // in Kotlin, it may throw a checked one
             LogFactory.getLog("idem").error("onError threw " + Fault.nameOf(another), Origin.of(another));
         }
     }

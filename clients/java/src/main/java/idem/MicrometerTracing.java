@@ -7,15 +7,26 @@ import io.micrometer.tracing.Tracer;
 import io.micrometer.tracing.propagation.Propagator;
 import java.util.HashMap;
 import java.util.Map;
+import java.util.concurrent.atomic.AtomicBoolean;
+import org.apache.commons.logging.LogFactory;
 
 /** For an application that has Micrometer Tracing, with either of its bridges. */
-record MicrometerTracing(Tracer tracer, Propagator propagator) implements Tracing {
+final class MicrometerTracing implements Tracing {
+    private final Tracer tracer;
+    private final Propagator propagator;
+    private final AtomicBoolean warned = new AtomicBoolean();
+
+    MicrometerTracing(Tracer tracer, Propagator propagator) {
+        this.tracer = tracer;
+        this.propagator = propagator;
+    }
+
     @Override
     public Map<String, String> headers() {
         Map<String, String> headers = new HashMap<>();
         Span span = tracer.currentSpan();
         if (span != null) {
-            propagator.inject(span.context(), headers, Map::put);
+            dispensable(() -> propagator.inject(span.context(), headers, Map::put));
         }
         headers.keySet().retainAll(Event.TRACE_HEADERS);
         return headers;
@@ -24,19 +35,48 @@ record MicrometerTracing(Tracer tracer, Propagator propagator) implements Tracin
     @Override
     @SuppressWarnings("try")    // the scope only has to be closed
     public void apply(String consumer, Message message, Inbox.Effect effect) throws Exception {
-        Span.Builder builder = message.header("traceparent") == null
-            ? tracer.spanBuilder()
-            : propagator.extract(message, MicrometerTracing::traceHeader);
-        Span span = builder.name("process " + message.topic()).kind(Span.Kind.CONSUMER)
-            .tag("messaging.system", "kafka").tag("messaging.destination.name", message.topic())
-            .tag("idem.consumer", consumer).start();
+        Span span = start(consumer, message);
+        if (span == null) {
+            effect.apply(message);
+            return;
+        }
         try (Tracer.SpanInScope ignored = tracer.withSpan(span)) {
             effect.apply(message);
         } catch (Exception error) {
             span.tag("error.type", Fault.nameOf(error)).error(Origin.of(error));
             throw error;
         } finally {
-            span.end();
+            dispensable(span::end);
+        }
+    }
+
+    /** Null if tracing fails. */
+    private Span start(String consumer, Message message) {
+        try {
+            Span.Builder builder = message.header("traceparent") == null
+                ? tracer.spanBuilder()
+                : propagator.extract(message, MicrometerTracing::traceHeader);
+            return builder.name("process " + message.topic()).kind(Span.Kind.CONSUMER)
+                .tag("messaging.system", "kafka").tag("messaging.destination.name", message.topic())
+                .tag("idem.consumer", consumer).start();
+        } catch (RuntimeException error) {
+            warnOnce(error);
+            return null;
+        }
+    }
+
+    /** A fault of tracing must change no outcome. */
+    private void dispensable(Runnable step) {
+        try {
+            step.run();
+        } catch (RuntimeException error) {
+            warnOnce(error);
+        }
+    }
+
+    private void warnOnce(RuntimeException error) {
+        if (!warned.getAndSet(true)) {
+            LogFactory.getLog("idem").warn("tracing has failed, so traces may be incomplete", Origin.of(error));
         }
     }
 

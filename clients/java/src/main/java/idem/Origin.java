@@ -1,16 +1,19 @@
 package idem;
 
 import java.util.List;
-import java.util.Set;
+import java.util.regex.Pattern;
 import org.postgresql.util.PSQLException;
 
 /** Stands for an exception in the log. It has its class, frames and causes, but no message that may quote data. */
 final class Origin extends Exception {
     private static final long serialVersionUID = 1;
 
-    /** Their messages name a missing table, function, privilege or argument, or a refused login. */
-    private static final Set<String> NAMING_STATES =
-        Set.of("42501", "42703", "42883", "42P01", "3D000", "3F000", "28000", "28P01", "22004");
+    /**
+     * A SQLSTATE and a message that names a missing table, function, privilege or argument, or a refused login.
+     * Applications raise some of these states too, with messages of their own.
+     */
+    private static final Pattern NAMING = Pattern.compile("(42703|42883|42P01|3D000|3F000|28P01) "
+        + "|42501 permission denied for |28000 (role \"|no pg_hba)|22004 \\w+ must not ");
 
     /** These throw exceptions of standard classes, with messages of their own. */
     private static final List<Class<?>> THROWERS = List.of(Call.class, Inbox.class, Owner.class, Transaction.class);
@@ -31,7 +34,8 @@ final class Origin extends Exception {
 
     private static String safeText(Throwable error) {
         if (error instanceof PSQLException sql && sql.getServerErrorMessage() != null) {
-            return NAMING_STATES.contains(sql.getSQLState()) ? ": " + sql.getServerErrorMessage().getMessage() : "";
+            String message = sql.getServerErrorMessage().getMessage();
+            return NAMING.matcher(sql.getSQLState() + " " + message).lookingAt() ? ": " + message : "";
         }
         if (Statements.isNotInstalled(error)) {
             return ": " + Statements.NOT_INSTALLED;

@@ -7,6 +7,7 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.ByteArrayOutputStream;
+import java.io.IOException;
 import java.io.PrintStream;
 import java.math.BigDecimal;
 import java.time.Duration;
@@ -77,9 +78,17 @@ class FaultsTest extends DatabaseCase {
 
     @Test
     void aFailingHookChangesNothing() {
-        idem.onError(error -> misspelt());
+        idem.onError(error -> FaultsTest.<RuntimeException>sneak(new IOException("secret")));
         assertHas("onError threw", logOf(() -> idem.inbox("c", message -> misspelt()).maxAttempts(1).handle(MESSAGE)));
         assertEquals(1, count("idem.dead_letter"));
+        logOf(() -> payment((attempt, left) -> misspelt()).build().run(1, "k", BODY, null));
+        assertEquals(1, count("idem.idempotency WHERE state = 'UNKNOWN'"));
+    }
+
+    /** Throws a checked exception where Java allows none, as Kotlin does. */
+    @SuppressWarnings("unchecked")
+    private static <E extends Exception> void sneak(Exception error) throws E {
+        throw (E) error;
     }
 
     private String givingUp(String statement) {
@@ -91,6 +100,7 @@ class FaultsTest extends DatabaseCase {
     void textsThatQuoteNoDataAreLogged() {
         assertHas("relation \"nowhere\" does not exist", givingUp("SELECT 'secret' FROM nowhere"));
         assertHas("permission denied for table pg_authid", givingUp("TABLE pg_authid"));
+        assertHas("42501", givingUp("DO $$BEGIN RAISE insufficient_privilege USING MESSAGE = 'secret'; END$$"));
         assertHas("no ce_type header", logOf(() -> idem.inbox("c", message -> { }).eventType("paid").handle(MESSAGE)));
         assertHas("22P02",
             logOf(() -> idem.inbox("c", message -> jdbc.execute("SELECT 'secret'::int")).handle(MESSAGE)));
@@ -100,11 +110,11 @@ class FaultsTest extends DatabaseCase {
 
     @Test
     void aDatabaseWithoutIdemNamesTheResource() {
-        var source = new DriverManagerDataSource(
-            "jdbc:postgresql://" + System.getenv("PGHOST") + ":" + System.getenv("PGPORT") + "/template1", "service", "");
+        String server = System.getenv("PGHOST") + ":" + System.getenv("PGPORT");
+        var source = new DriverManagerDataSource("jdbc:postgresql://" + server + "/template1", "service", "");
         try (var bare = new Idem(source, new DataSourceTransactionManager(source))) {
-            assertHas("idem/idem-plain.sql",
-                assertThrows(BadSqlGrammarException.class, () -> bare.once("o", 1, "k", BODY, id -> CREATED)).getMessage());
+            var error = assertThrows(BadSqlGrammarException.class, () -> bare.once("o", 1, "k", BODY, id -> CREATED));
+            assertHas("idem/idem-plain.sql", error.getMessage());
             assertHas("idem/idem-plain.sql",
                 logOf(() -> assertThrows(Unhandled.class, () -> bare.inbox("c", message -> { }).handle(MESSAGE))));
         }

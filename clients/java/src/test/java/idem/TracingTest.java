@@ -1,0 +1,85 @@
+package idem;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import io.micrometer.tracing.otel.bridge.OtelCurrentTraceContext;
+import io.micrometer.tracing.otel.bridge.OtelPropagator;
+import io.micrometer.tracing.otel.bridge.OtelTracer;
+import io.opentelemetry.api.trace.StatusCode;
+import io.opentelemetry.api.trace.Tracer;
+import io.opentelemetry.context.Context;
+import io.opentelemetry.context.propagation.ContextPropagators;
+import io.opentelemetry.sdk.trace.ReadWriteSpan;
+import io.opentelemetry.sdk.trace.ReadableSpan;
+import io.opentelemetry.sdk.trace.SdkTracerProvider;
+import io.opentelemetry.sdk.trace.SpanProcessor;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.function.Consumer;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+
+/** What a span gets, and that tracing changes no outcome. tap:112_traces follows a trace through Kafka. */
+class TracingTest extends DatabaseCase {
+    private record Processor(Consumer<ReadableSpan> atStart, Consumer<ReadableSpan> atEnd) implements SpanProcessor {
+        @Override
+        public void onStart(Context parent, ReadWriteSpan span) {
+            atStart.accept(span);
+        }
+
+        @Override
+        public boolean isStartRequired() {
+            return true;
+        }
+
+        @Override
+        public void onEnd(ReadableSpan span) {
+            atEnd.accept(span);
+        }
+
+        @Override
+        public boolean isEndRequired() {
+            return true;
+        }
+    }
+
+    @AfterEach
+    void endTracing() {
+        idem.database().traceWith(Tracing.NONE);
+    }
+
+    private static void traceWith(Consumer<ReadableSpan> atStart, Consumer<ReadableSpan> atEnd) {
+        Tracer tracer = SdkTracerProvider.builder().addSpanProcessor(new Processor(atStart, atEnd)).build().get("shop");
+        idem.database().traceWith(new MicrometerTracing(
+            new OtelTracer(tracer, new OtelCurrentTraceContext(), event -> { }),
+            new OtelPropagator(ContextPropagators.noop(), tracer)));
+    }
+
+    private static void fail(Object ignored) {
+        throw new IllegalStateException("secret");
+    }
+
+    @Test
+    void aFailedSpanHasNoMessage() {
+        List<ReadableSpan> spans = new ArrayList<>();
+        traceWith(span -> { }, spans::add);
+        idem.inbox("c", TracingTest::fail).maxAttempts(1).handle(MESSAGE);
+        var span = spans.get(0).toSpanData();
+        assertEquals(StatusCode.ERROR, span.getStatus().getStatusCode());
+        assertTrue(span.getEvents().toString().contains("IllegalStateException"), span.toString());
+        assertFalse(span.toString().contains("secret"), span.toString());
+    }
+
+    @Test
+    void aFailingTracerChangesNothing() {
+        for (Runnable setUp : List.<Runnable>of(
+                () -> traceWith(TracingTest::fail, span -> { }), () -> traceWith(span -> { }, TracingTest::fail))) {
+            empty();
+            setUp.run();
+            idem.inbox("c", message -> { }).maxAttempts(1).handle(MESSAGE);
+            assertEquals(List.of(1, 0), List.of(count("idem.inbox"), count("idem.dead_letter")));
+        }
+    }
+}
