@@ -40,7 +40,7 @@ foreach my $kind (sort keys %sources)
 	command_like([ 'env', "PYTHONPATH=$folder/$kind", $python, '-c', 'import idem.sqlalchemy; print(idem.aio.__file__)' ],
 		qr{/$kind/idem/aio\.py$}, "$kind: it can be imported");
 	is(slurp_file((glob "$folder/$kind/pg_idem-*.dist-info/licenses/LICENSE")[0]), slurp_file('LICENSE'), "$kind: with the project's licence");
-	ok((run_command([ 'env', "PYTHONPATH=$folder/$kind", $python, qw(-m idem sql) ]))[0] . "\n" eq $node->plain_sql, "$kind: it prints the plain SQL install");
+	ok((run_command([ 'env', "PYTHONPATH=$folder/$kind", $python, qw(-m idem sql) ]))[0] eq $node->plain_sql, "$kind: it prints the plain SQL install");
 	ok(-e "$folder/$kind/idem/py.typed", "$kind: and its types");
 }
 

@@ -30,7 +30,7 @@ foreach my $options ([], $ENV{IDEM_LONG} ? ["-Dboot.version=$boot4"] : ())
 	ok(IPC::Run::run([ qw(mvn -o -B -Dmaven.compiler.failOnWarning -f), "$folder/clients/java/pom.xml",
 		"-Dmaven.repo.local=$libraries/repository", @$options, 'test' ], '>&', \$said), "mvn test @$options") or diag $said;
 	like($said, qr/Tests run: \d\d, Failures: 0, Errors: 0, Skipped: 0$/m, 'none is skipped');
-	ok(slurp_file("$folder/clients/java/target/classes/idem/idem-plain.sql") eq $node->plain_sql, 'the plain SQL install is a resource');
+	ok(slurp_file("$folder/clients/java/target/classes/idem/idem-plain.sql") eq $node->plain_sql . "\n", 'the plain SQL install is a resource');
 	names_ok('java.txt', 'test/releases/java-names', "$folder/clients/java/target/classes");
 }
 

@@ -59,7 +59,7 @@ my $cached = decode_json(slurp_file("$ENV{IDEM_NODE}/package.json"))->{dependenc
 $install =~ s{ \K(pg|\@platformatic/kafka)(?:\@\d+)?(?= |$)}{$1\@$cached->{$1}}g;
 succeeds($node, "$folder/project", 'echo {} >package.json && ' . $install =~ s{idem/clients/node}{.}r);
 
-ok(succeeds($node, "$folder/project", 'npx --no pg-idem sql') eq $node->plain_sql, 'it prints the plain SQL install');
+ok(succeeds($node, "$folder/project", 'npx --no pg-idem sql') eq $node->plain_sql . "\n", 'it prints the plain SQL install');
 
 append_to_file("$folder/project/cashback.mjs", $readme =~ /^```js\n(.*?)^```$/ms);
 $node->value(($readme =~ /^```sql\n(.*?)^```$/ms)[0]);
