@@ -10,8 +10,9 @@ import { Unavailable } from './response.js';
  */
 const NAMING = new RegExp('^((42703|42883|42P01|3D000|3F000|28P01) |42501 permission denied for '
   + '|28000 (role "|no pg_hba)|22004 \\w+ must not )');
-const NOT_INSTALLED = 'This database lacks idem, or has an older version, or its functions are not in the search_path. '
-  + 'To install it, run as the owner of the database: npx --no pg-idem sql | psql -v ON_ERROR_STOP=1';
+const OWN_FUNCTION = /\b(idem|inbox|outbox)_\w+\(/;
+const NOT_INSTALLED = 'This database lacks idem, or its functions are not in the search_path, or it needs an update. '
+  + 'To install idem, run as the owner: npx --no pg-idem sql | psql -v ON_ERROR_STOP=1 -d DATABASE';
 const FRAME = /^\s+at /;
 
 /** Lines to log after a fault: the class and the frames of the error, and of each that has led to it. */
@@ -22,7 +23,7 @@ export function originOf(error: unknown): string {
     ? `${NOT_INSTALLED}\n` : '';
   return advice + [...causes, ...members].map((cause) => {
     const name = cause instanceof Error ? cause.constructor.name : 'object';
-    const message = String(cause.originalMessage ?? cause.message);
+    const message = textOf(cause);
     // An ORM's own error may quote the statement, so only the driver's is shown.
     const isSafe = cause instanceof Misuse || cause instanceof Unavailable || isOwn(cause)
       || (cause === causes.at(-1) && NAMING.test(`${sqlstateOf(error)} ${message}`));
@@ -30,14 +31,19 @@ export function originOf(error: unknown): string {
   }).join('\ncaused by ') || `a thrown ${typeof error}`;
 }
 
-/** For the package's own statements, in which a missing function is one of idem's. */
+/** For the package's own statements, which fail like this in a database without idem. */
 export function explainMissingFunction(error: unknown): never {
-  if (error instanceof Error && sqlstateOf(error) === '42883') {
+  if (error instanceof Error && sqlstateOf(error) === '42883' && OWN_FUNCTION.test(textOf(causesOf(error).at(-1)))) {
     const message = `${error.message}\n${NOT_INSTALLED}`;
     error.stack = error.stack?.replace(error.message, () => message);
     error.message = message;
   }
   throw error;
+}
+
+/** Prisma keeps the server's message in a property of its own. */
+function textOf(cause: Record<string, unknown> | undefined): string {
+  return String(cause?.originalMessage ?? cause?.message);
 }
 
 /** A stack begins with the message, some of whose lines may look like frames. */

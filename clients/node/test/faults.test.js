@@ -68,6 +68,12 @@ suite('a fault', () => {
     assert.match(await logOf(() => assert.rejects(bare.inbox('c', nothing).handle(RECORD))), advice);
   });
 
+  it("of a trigger's missing function does not", async () => {
+    const missing = Object.assign(new Error('function audit() does not exist'), { code: '42883', severity: 'ERROR' });
+    const audited = createIdem({ ...fromPg(pool), query: () => Promise.reject(missing) }, { logger });
+    await assert.rejects(audited.once('o', 1, 'k', null, nothing), { message: 'function audit() does not exist' });
+  });
+
   it("of NestJS's own is the input's, although it has a response", async () => {
     const notFound = Object.assign(new Error(), { response: {}, getStatus: () => 404 });
     await idem.inbox('c', () => Promise.reject(notFound), { maxAttempts: 1 }).handle(RECORD);

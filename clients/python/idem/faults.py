@@ -19,8 +19,9 @@ MALFORMED = ('22', 'ID006')
 REFUSED_LOGIN = re.compile('authentication failed|no password supplied|pg_hba.conf|does not exist'
                            '|not permitted to log in|permission denied for database|no such (user|database)')
 
-NOT_INSTALLED = ('This database lacks idem, or has an older version, or its functions are not in the search_path. '
-                 'To install it, run as the owner of the database: python -m idem sql | psql -v ON_ERROR_STOP=1')
+OWN_FUNCTION = re.compile(r'.*\b(idem|inbox|outbox)_\w+\(')     # in a message's first line
+NOT_INSTALLED = ('This database lacks idem, or its functions are not in the search_path, or it needs an update. '
+                 'To install idem, run as the owner: python -m idem sql | psql -v ON_ERROR_STOP=1 -d DATABASE')
 
 Unavailable = psycopg.OperationalError
 
@@ -102,11 +103,11 @@ def is_of_service(error: BaseException) -> bool:
 
 @contextmanager
 def calling_idem() -> Iterator[None]:
-    """For the package's own statements, in which a missing function is one of idem's."""
+    """For the package's own statements, which fail like this in a database without idem."""
     try:
         yield
     except Exception as error:
-        if sqlstate_of(error) == '42883':
+        if sqlstate_of(error) == '42883' and OWN_FUNCTION.match(str(error)):
             error.add_note(NOT_INSTALLED)
         raise
 

@@ -78,6 +78,16 @@ class Origins(Case):
         self.assertIn('python -m idem sql',
                       self.logged(lambda: self.assertRaises(psycopg.Error, inbox.handle, MESSAGE)))
 
+    def test_missing_function_of_a_trigger(self):
+        with psycopg.connect() as db, db.transaction(force_rollback=True):
+            db.execute("""CREATE FUNCTION audit() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM missing(); END';
+                          SET LOCAL session_replication_role = replica;     -- past idem's event trigger
+                          CREATE TRIGGER audit BEFORE INSERT ON idem.outbox FOR EACH ROW EXECUTE FUNCTION audit();
+                          RESET session_replication_role""")
+            with self.assertRaises(psycopg.errors.UndefinedFunction) as raised:
+                idem.emit(db, 't', 'k', 'e', {})
+        self.assertFalse(hasattr(raised.exception, '__notes__'))
+
     def test_texts_that_may(self):
         effects = [lambda db, _: db.execute("SELECT 'secret'::integer"), lambda *_: int('secret'),
                    lambda *_: json.loads('secret')]

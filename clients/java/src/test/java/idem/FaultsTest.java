@@ -121,6 +121,12 @@ class FaultsTest extends DatabaseCase {
     }
 
     @Test
+    void anotherMissingFunctionDoesNot() {
+        var error = assertThrows(BadSqlGrammarException.class, () -> idem.database().jdbc().execute("SELECT audit()"));
+        assertFalse(error.getMessage().contains("idem-plain.sql"), error.getMessage());
+    }
+
+    @Test
     void aBudgetEndsRecovery() {
         Duration window = Duration.ofHours(1);
         var unanswered = payment((attempt, left) -> null).dedupWindow(window).backoff(Duration.ZERO).build();
