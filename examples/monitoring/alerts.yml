@@ -1,6 +1,6 @@
 # Alerts of idem for Prometheus.  severity: page wakes somebody up, ticket can wait until the morning.
 #
-# The annotation "action" says what to do; docs/operations.md of idem has more.
+# The annotation "action" says what to do; docs/troubleshooting.md of idem has more.
 
 groups:
   - name: idem

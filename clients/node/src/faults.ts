@@ -1,4 +1,4 @@
-/** Whose fault an error is, as in the table of docs/consumers.md, whichever driver and ORM it came through. */
+/** Whose fault an error is, as in the table of docs/packages.md, whichever driver and ORM it came through. */
 
 import { Unavailable } from './response.js';
 

@@ -1,4 +1,4 @@
-"""Whose fault an exception is, as in the table of docs/consumers.md, whichever driver and ORM it came through."""
+"""Whose fault an exception is, as in the table of docs/packages.md, whichever driver and ORM it came through."""
 
 import re
 from collections.abc import Iterator

@@ -16,7 +16,7 @@ import org.springframework.jdbc.CannotGetJdbcConnectionException;
 import org.springframework.transaction.CannotCreateTransactionException;
 import org.springframework.transaction.NestedTransactionNotSupportedException;
 
-/** Whose fault an exception is, as in the table of docs/consumers.md, however deeply a framework has wrapped it. */
+/** Whose fault an exception is, as in the table of docs/packages.md, however deeply a framework has wrapped it. */
 enum Fault {
     /** Contention or the environment. */
     TRANSIENT,
