@@ -1,4 +1,4 @@
-# The manifest of docs/relay.md: it fits the schema of Kubernetes' API, and idem-relay runs with its arguments, variables
+# The manifest in examples/kubernetes: it fits the schema of Kubernetes' API, and idem-relay runs with its arguments, variables
 # and files.  There is no cluster, so the mounts are below a temporary folder, and the servers are local.
 
 use strict;
@@ -18,7 +18,7 @@ use Idem::Readme;
 use Idem::Relay;
 
 my $root = PostgreSQL::Test::Utils::tempdir;
-my ($manifest) = blocks('On Kubernetes', 'yaml');
+my $manifest = slurp_file('examples/kubernetes/idem-relay.yaml');
 my @validate = ("$ENV{IDEM_KUBERNETES}/bin/kubernetes-validate", '--strict');
 
 append_to_file("$root/manifest.yaml", $manifest);
@@ -68,8 +68,8 @@ sub relocated
 	return $text =~ s/($mounts)/$root$1/gr;
 }
 
-my ($service) = blocks('On Kubernetes', 'ini');
-my ($properties) = blocks('On Kubernetes', 'properties');
+my ($service) = blocks('idem-relay on Kubernetes', 'ini');
+my ($properties) = blocks('idem-relay on Kubernetes', 'properties');
 $service =~ s/^host=.*/"host=localhost\nport=" . $node->port/me or die 'no host';
 $properties =~ s/^bootstrap\.servers\b.*/'bootstrap.servers=' . $kafka->at('TOKEN')/me or die 'no brokers';
 my %secret = (
@@ -77,7 +77,7 @@ my %secret = (
 	'kafka.properties' => relocated($properties),
 	'database-ca.pem' => slurp_file($ca->file),
 	'kafka-ca.pem' => slurp_file($ca->file));
-is_deeply([ sort((blocks('On Kubernetes'))[0] =~ /--from-file=([\w.-]+)(?=\s)/g) ], [ sort keys %secret ], 'the Secret has these files');
+is_deeply([ sort((blocks('idem-relay on Kubernetes'))[0] =~ /--from-file=([\w.-]+)(?=\s)/g) ], [ sort keys %secret ], 'the Secret has these files');
 my $token = join '.', (map { encode_base64url($_) } '{"alg":"none"}', sprintf('{"sub":"shop","exp":%d}', time + 3600)), '';
 
 # In a user namespace, this user's files belong to root, as those of a mount do.  Without one, they must be private.

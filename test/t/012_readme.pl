@@ -78,8 +78,8 @@ is($node->value($rotation), "\nIN_PROGRESS\nIN_PROGRESS\n", 'a key is rotated, a
 is($node->value('SELECT key_id FROM idem.hash_keys'), '2027-01', 'the old key is gone');
 
 # The two transactions, in SQL.
-my ($table, $one, $two) = blocks('In SQL', 'sql');
-my ($recovery) = blocks('When no client comes back', 'sql');
+my ($table, $one, $two) = blocks('A call in SQL', 'sql');
+my ($recovery) = blocks('Recovery in SQL', 'sql');
 $node->safe_psql('postgres', $table);
 
 # Transaction one or recovery, and what follows it.  The bank's verdict is approved, declined or none.
@@ -266,8 +266,8 @@ like($node->value("SET ROLE shop_operator;\n$waiting"), qr/^payments\.payment-au
 like($node->value("SET ROLE shop_operator;\nCALL idem_sweep()"), qr/^3\|\d+\|0\|0\|0\|0$/, 'sweeping: what has expired is deleted');
 is($node->value("SELECT count(*) FROM idem.idempotency WHERE principal_id = 'java'"), '0', 'sweeping: and is gone');
 
-# The listings of docs/consumers.md.
-my ($apply, $fail, $verbs, $discard, $evidence) = map { blocks($_, 'sql') } 'Apply a message', 'When a message fails', 'List, requeue and discard', 'An event that is too old';
+# The consumer's listings in docs/other-languages.md and docs/consumers.md.
+my ($apply, $fail, $verbs, $discard, $evidence) = map { blocks($_, 'sql') } 'Apply a message', 'Count a failed attempt', 'List, requeue and discard', 'An event that is too old';
 $node->value('CREATE TABLE points AS SELECT 0 AS balance; GRANT ALL ON points TO shop_consumer');
 $node->value("SET ROLE shop_consumer;\n$apply") foreach 1, 2;
 is($node->value('TABLE points'), 1, 'a message that comes twice has one effect');

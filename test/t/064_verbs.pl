@@ -1,4 +1,4 @@
-# The commands of docs/operations.md, as they stand there, by a role that has only the rights of an
+# The commands of docs/troubleshooting.md, as they stand there, by a role that has only the rights of an
 # operator.  What counts is what a Kafka consumer then reads.
 
 use strict;
@@ -52,7 +52,7 @@ foreach my $key (7, 8)
 		SELECT 'shop.orders', 'order-$key', string_agg(sha512(i::text::bytea), ''), 4 FROM generate_series(1, 100) AS i});
 	$node->emit('shop.orders', key => "order-$key", payload => $key);
 }
-my ($health) = commands('Before you go live');
+my ($health) = commands('What to alert on');
 my ($parked, $requeue, $discard) = commands('Parked events');
 wait_until('both events are parked', sub { my $seen = $operator->query($health); return (scalar $seen =~ /^idem_outbox_parked_rows\|2$/m, $seen) });
 is(scalar(() = $operator->query($parked) =~ /\|shop\.orders\|order-[78]\|.*size/g), 2, 'the list has both, and why');

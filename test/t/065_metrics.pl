@@ -57,8 +57,8 @@ foreach my $file (qw(alerts.yml dashboard.json))
 	is(join(' ', grep { !$known{$_} } slurp_file("$root/examples/monitoring/$file") =~ /\b(idem_\w+_\w+)\b/g), '', "$file names no other");
 }
 
-$watcher->query($_) foreach blocks('Monitoring', 'sql');
-pass('the statements of docs/operations.md work');
+$watcher->query($_) foreach map { blocks($_, 'sql') } 'Status and metrics', 'A health check for scripts';
+pass('the statements of docs/monitoring.md work');
 
 # ---- faults ----
 

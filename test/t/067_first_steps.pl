@@ -1,4 +1,4 @@
-# What somebody does who reads the README from top to bottom, with a real Kafka: install,
+# What somebody does who follows the README and docs/install.md, with a real Kafka: install,
 # the first order in SQL, a retry, and the consumer of docs/consumers.md.  076_tutorial starts from nothing.
 
 use strict;
@@ -17,17 +17,21 @@ my $kafka = Idem::Kafka->new;
 my $address = $kafka->brokers;
 $kafka->create_topic('shop.orders', 6);
 
-# The server is set up as the README says; databases are the reader's own.
+# The server is set up as docs/install.md says; databases are the reader's own.
 my $node = Idem::Cluster->start_new('main', kafka => $kafka, databases => '*', extension => 0);
 $node->value("CREATE DATABASE $_") foreach qw(shop wallet);
 
-my ($install, $look) = blocks('Install', 'sql');
+my ($install, $look) = blocks('Send a test event', 'sql');
 if ($node->{plain})
 {
-	$install =~ s/^CREATE EXTENSION IF NOT EXISTS idem;//m;
 	$node->install('shop');
 	$node->start_relay('shop');
 }
+else
+{
+	$node->value((blocks('Install the extension', 'sql'))[0], 'shop');
+}
+$node->value((blocks('Create roles', 'sql'))[0], 'shop');
 like($node->value($install, 'shop'), qr/^[0-9a-f-]{36}$/, 'install: a test event is written');
 wait_until('the test event is published', sub {
 	my $seen = $node->without_true_silence($node->value($look, 'shop'), 'shop');
@@ -36,7 +40,7 @@ wait_until('the test event is published', sub {
 });
 pass('install: the event is published, and the relay says that all is well');
 
-my ($order) = blocks('One transaction', 'sql');
+my ($order) = blocks('The same in SQL', 'sql');
 my ($response) = $node->value($order, 'shop') =~ /^[0-9a-f-]{36}\nSTARTED\|201\|(\{"order": "[0-9a-f-]{36}"\})$/;
 ok($response, 'the first order is placed');
 is($node->value($order, 'shop'), "REPLAY|201|$response", 'a retry gets its response');
@@ -47,7 +51,7 @@ is($node->value('SELECT count(*) FROM orders', 'shop'), 1, 'there is one order')
 # The consumer passes over the test event, which is of another type.  It is killed and starts anew at the beginning of
 # the topic, as after the loss of its offsets: nothing is applied again.
 $node->install('wallet');
-$node->value('CREATE TABLE points AS SELECT 0 AS balance', 'wallet');
+$node->value((blocks('A consumer in Python', 'sql'))[0], 'wallet');
 my ($program) = blocks('A consumer in Python', 'python');
 my $folder = PostgreSQL::Test::Utils::tempdir('consumer');
 foreach my $group (qw(wallet again))
@@ -56,7 +60,8 @@ foreach my $group (qw(wallet again))
 
 	append_to_file($file, $program =~ s/kafka1:9092/$address/r =~ s/'group\.id': 'wallet'/'group.id': '$group'/r);
 	$node->value("SELECT outbox_emit('shop.orders', '$group', 'order-placed', '{}')", 'shop');
-	my $consumer = IPC::Run::start([ 'setpriv', '--pdeathsig', 'KILL', 'env', 'PYTHONPATH=clients/python', 'PGHOST=' . $node->host, 'PGPORT=' . $node->port, '/usr/bin/python3', $file ],
+	my $consumer = IPC::Run::start([ 'setpriv', '--pdeathsig', 'KILL', 'env', 'PYTHONPATH=clients/python', 'PGHOST=' . $node->host, 'PGPORT=' . $node->port,
+			'PGUSER=shop_consumer', '/usr/bin/python3', $file ],
 		'<', \undef, '>', "$PostgreSQL::Test::Utils::log_path/067_first_steps_$group.log", '2>&1');
 	my $events = $node->value(q{SELECT count(*) FROM idem.outbox WHERE event_type = 'order-placed'}, 'shop');
 	wait_until("the consumer $group has applied $events events", sub {
@@ -75,16 +80,11 @@ $node->command_ok([ 'env', 'PYTHONPATH=clients/python', '/usr/bin/python3', '-c'
 	'a consumer takes a letter of a type that it skips');
 is($node->value('SELECT state FROM idem.dead_letter', 'wallet'), 'dead', 'which does not count as applied');
 
-# The listing in the README of the Python package, twice with one key.
-my ($once) = slurp_file('clients/python/README.md') =~ /^```python\n(.*?)^```$/ms;
+# The README's listing in Python, twice with one key.
+my ($once) = blocks('Use it', 'python');
 $node->value('CREATE TABLE orders (order_id uuid)', 'wallet');
-$node->command_like([ 'env', 'PYTHONPATH=clients/python', '/usr/bin/python3', '-c', <<"EOF_PYTHON" ], qr/^201$/, "idem.once answers, call $_") foreach 1, 2;
-import types, idem, psycopg
-pool = types.SimpleNamespace(connection=lambda: psycopg.connect(dbname='wallet'))
-principal, key, request = 'ann', 'k-1', b'{}'
-$once
-print(response.status)
-EOF_PYTHON
+$node->command_like([ 'env', 'PYTHONPATH=clients/python', 'PGDATABASE=wallet', '/usr/bin/python3', '-c', "${once}print(place_order('ann', 'k-1', b'{}').status)" ],
+	qr/^201$/, "idem.once answers, call $_") foreach 1, 2;
 is($node->value('SELECT count(*) FROM orders', 'wallet'), 1, 'and places one order');
 
 done_testing();

@@ -44,7 +44,7 @@ sub copy_secrets
 {
 	local @ENV{qw(OLD NEW)} = map { $node->connstr($_) } qw(postgres shop);
 
-	return command_ok([ 'sh', '-c', blocks('From a dump', 'sh') ], 'the secrets are copied');
+	return command_ok([ 'sh', '-c', blocks('Copy the secrets of keyed hashes', 'sh') ], 'the secrets are copied');
 }
 
 # Views and the like that pass an id need this right, which no release before 0.4.0 gave.

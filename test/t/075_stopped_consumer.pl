@@ -1,4 +1,4 @@
-# What stops a consumer, and what must not: a message that kills it, which an operator skips as docs/operations.md
+# What stops a consumer, and what must not: a message that kills it, which an operator skips as docs/troubleshooting.md
 # says, and the errors of Kafka's client.
 
 use strict;

@@ -7,6 +7,7 @@ use PostgreSQL::Test::Utils;
 use Test::More;
 
 use Idem::Cluster;
+use Idem::Readme;
 
 my $node = Idem::Cluster->start_new('main', extension => 0, conf => "fsync = off\n");
 my $session = $node->session;
@@ -31,7 +32,7 @@ $session->query(q{SELECT idem.grant_rights('backup', 'shop_backup')});
 $node->command_like([qw(pg_dump -U own --schema-only postgres)], qr/CREATE EXTENSION IF NOT EXISTS idem/, 'the owner dumps the schema');
 is($session->query(q{SELECT has_table_privilege('own', 'idem.idempotency', 'SELECT'), has_table_privilege('shop_backup', 'idem.hash_key', 'SELECT')}),
 	'f|f', 'the owner reads no records, and the backup role no secrets');
-my @commands = slurp_file('docs/administration.md') =~ /^    (pg_dump -U shop_backup .*) -f shop.dump shop$/mg;
+my @commands = join('', blocks('Dump and restore')) =~ /^    (pg_dump -U shop_backup .*) -f shop.dump shop$/mg;
 is(scalar @commands, 2, 'the manual has two commands');
 foreach my $i (keys @commands)
 {

@@ -99,7 +99,7 @@ keeps_all('to plain', $to_plain);
 is(shop(q{SELECT nspowner::regrole, EXISTS (SELECT FROM pg_extension WHERE extname = 'idem') FROM pg_namespace WHERE nspname = 'idem'}),
 	'shop_owner|f', 'the owner has it, and the extension is gone');
 
-my ($dump, $backup, $restore) = split /\n/, (blocks('Dumps and copies'))[0];
+my ($dump, $backup, $restore) = split /\n/, (blocks('Dumps of the plain SQL install'))[0];
 shop(q{SELECT idem.grant_rights('backup', 'shop_backup')});
 is(failure("$backup\npg_restore -f rows.sql shop.dump"), '', 'a backup role can dump');
 like(slurp_file("$folder/rows.sql"), qr/^1\tpaid\t/m, 'with the rows');

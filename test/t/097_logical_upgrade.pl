@@ -1,4 +1,4 @@
-# The upgrade by logical replication of docs/administration.md, under load and with events waiting: no key runs twice,
+# The upgrade by logical replication of docs/upgrading.md, under load and with events waiting: no key runs twice,
 # and no event is lost.  The old server is that of IDEM_OLD_SERVER, if test/run has staged one.
 
 use strict;

@@ -61,7 +61,7 @@ succeeds($node, "$folder/project", 'echo {} >package.json && ' . $install =~ s{i
 
 ok(succeeds($node, "$folder/project", 'npx --no pg-idem sql') eq $node->plain_sql . "\n", 'it prints the plain SQL install');
 
-append_to_file("$folder/project/cashback.mjs", $readme =~ /^```js\n(.*?)^```$/ms);
+append_to_file("$folder/project/cashback.mjs", $readme =~ /^## A consumer\n.*?^```js\n(.*?)^```$/ms);
 $node->value(($readme =~ /^```sql\n(.*?)^```$/ms)[0]);
 $node->value(q{CREATE ROLE service LOGIN; GRANT ALL ON wallet TO service; SELECT idem.grant_rights('consumer', 'service')});
 $node->wait_published;

@@ -18,7 +18,7 @@ $kafka->create_topic('t', 1);
 my $node = Idem::Cluster->start_new('main', kafka => $kafka, conf => "fsync = off\nwal_level = replica\nmax_wal_senders = 4\n");
 $node->value(q{CREATE ROLE watcher IN ROLE pg_monitor; CREATE ROLE clerk; SELECT idem.grant_rights('operator', 'clerk')});
 my ($today, $old) = map { $node->value("SELECT 'idem.outbox_' || lpad(((idem.outbox_slot() + $_) % 64)::text, 2, '0')") } 0, 32;
-my ($checklist) = blocks('Before you go live', 'sql');
+my ($checklist) = blocks('What to alert on', 'sql');
 my $locker = $node->session;
 my $unknown = qr/ID007: it is not known whether events wait.*pg_locks/s;
 my $emitted = 0;

@@ -180,7 +180,7 @@ sub updates_extension
 
 	as_owner('SELECT idem.uninstall()');
 	$node->value("CREATE EXTENSION idem VERSION '$version'");
-	under_load("$version, the extension", 't', [qw(emit-first claim-first)], sub { $node->value((blocks('In place', 'sql'))[0]) });
+	under_load("$version, the extension", 't', [qw(emit-first claim-first)], sub { $node->value((blocks('The extension', 'sql'))[0]) });
 	$node->value('DROP EXTENSION idem');
 	return;
 }

@@ -1,4 +1,4 @@
-// The README's listings, but for the first, which needs Kafka.
+// The README's listings, but for the consumer, which needs Kafka.
 
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
@@ -13,7 +13,7 @@ import { reset, rows } from './support.js';
 
 const here = fileURLToPath(new URL('.', import.meta.url));
 const listings = [...readFileSync(join(here, '../README.md'), 'utf8').matchAll(/^```[jt]s\n(.*?)^```$/gms)].map((match) => match[1]);
-const [, express, fastify, adapters, call] = listings;
+const [express, fastify, , call, adapters] = listings;
 const folder = mkdtempSync(join(here, 'listings-'));
 after(() => rmSync(folder, { recursive: true }));
 

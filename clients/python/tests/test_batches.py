@@ -105,7 +105,7 @@ class Consume(Case):
 
     def test_credit_and_sms(self):
         gateway = SimpleNamespace(send=Mock(side_effect=['receipt', KeyboardInterrupt]))
-        listing = run_listing('docs/consumers.md', 'Credit once, then send an SMS',
+        listing = run_listing('docs/recipes.md', 'Credit once, then send an SMS',
                               'DROP TABLE IF EXISTS wallet; CREATE TABLE wallet AS SELECT 7 AS customer, 0 AS balance',
                               gateway=gateway)
         for offset, order in enumerate('aab'):

@@ -1,11 +1,13 @@
-"""The listings of the package's README, the webhook recipe, and the FastAPI example."""
+"""The listings of the package's README, the guides, the webhook recipe, and the FastAPI example."""
 
 import asyncio
+import os
 import re
 import runpy
 from datetime import timedelta
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import patch
 from uuid import UUID
 
 import idem
@@ -18,6 +20,7 @@ from test_package import DATABASE, Case, sql
 
 ROOT = Path(__file__).parents[3]
 ORDERS = 'DROP TABLE IF EXISTS orders; CREATE TABLE orders (order_id uuid, customer_id bigint, details jsonb)'
+POINTS = 'DROP TABLE IF EXISTS points; CREATE TABLE points AS SELECT 0 AS balance'
 
 
 class Base(DeclarativeBase):
@@ -32,12 +35,15 @@ class Order(Base):
     details: Mapped[object] = mapped_column(JSONB)
 
 
-def run_listing(page, heading, tables, nth=0, **names):
+def listing_of(page, heading, language):
+    section = (ROOT / page).read_text().partition(f'## {heading}\n')[2]
+    return re.findall(f'^```{language}$(.*?)^```$', section, re.M | re.S)[0]
+
+
+def run_listing(page, heading, tables, **names):
     with psycopg.connect() as db:
         db.execute(tables)
-    section = (ROOT / page).read_text().partition(f'\n## {heading}\n')[2]
-    listing = re.findall('^```python$(.*?)^```$', section, re.M | re.S)[nth]
-    exec(listing, names)
+    exec(listing_of(page, heading, 'python'), names)
     return SimpleNamespace(**names)
 
 
@@ -51,11 +57,39 @@ class Listings(Case):
             await engine.dispose()
             return answers
 
-        listing = run_listing('clients/python/README.md', 'One transaction', ORDERS, nth=1, Order=Order)
+        listing = run_listing('clients/python/README.md', 'A request', ORDERS, Order=Order)
         first, second = asyncio.run(twice())
         self.assertEqual(first[:2], second[:2])
         self.assertEqual(sql('SELECT customer_id FROM orders JOIN idem.outbox ON partition_key = order_id::text'),
                          [(42,)])
+
+    def test_guides_on_requests_and_events(self):
+        def post(body='{"item": "tea"}', key='key-1'):
+            return client.post('/orders', data=body, headers={'Idempotency-Key': key} if key else {})
+
+        page, heading = 'docs/requests.md', 'A complete handler'
+        tables = 'DROP TABLE IF EXISTS orders;' + listing_of(page, heading, 'sql').replace('shop_app', 'CURRENT_USER')
+        client = run_listing(page, heading, tables, __name__='shop').app.test_client()
+        first, second = post(), post()
+        self.assertEqual((first.status_code, second.status_code, first.json), (201, 201, second.json))
+        self.assertEqual([reply.headers.get('idempotent-replayed') for reply in (first, second)], [None, 'true'])
+        refused = post('{"item": "cake"}'), post(key=None), post('{', 'key-2')
+        self.assertEqual([(reply.status_code, reply.json['code']) for reply in refused],
+                         [(409, 'idempotency_key_reused'), (400, 'idempotency_key_missing'),
+                          (400, 'request_malformed')])
+        with patch.dict(os.environ, PGHOST=str(ROOT / 'no-server')):
+            self.assertEqual(post().status_code, 503)
+
+        run_listing('docs/events.md', 'Write an event', 'SELECT').cancel_order(UUID(first.json['order']))
+        self.assertEqual(sql('SELECT state, event_type FROM orders JOIN idem.outbox ON partition_key = order_id::text'
+                             ' ORDER BY seq'), [('cancelled', 'order-placed'), ('cancelled', 'order-cancelled')])
+
+    def test_asynchronous_consumer(self):
+        listing = run_listing('clients/python/README.md', 'A consumer', POINTS)
+        for offset in range(2):
+            asyncio.run(listing.inbox.handle(idem.Message('t', 0, offset, b'id', None, b'{}',
+                                                          [b'ce_type', b'order-placed'])))
+        self.assertEqual(sql('TABLE points'), [(1,)])
 
     def test_fastapi_example_takes_any_json(self):
         def post(key, body):
@@ -72,13 +106,13 @@ class Listings(Case):
 
     def test_call(self):
         bank = SimpleNamespace(charge=lambda *_, timeout: SimpleNamespace(state='AUTHORIZED'))
-        listing = run_listing('clients/python/README.md', 'A call to a bank',
-                              'CREATE TABLE payment (payment_id uuid, state text)', bank=bank)
+        listing = run_listing('docs/calls.md', 'A payment',
+                              'CREATE TABLE payment (payment_id uuid PRIMARY KEY, state text)', bank=bank)
         self.assertEqual(listing.response.status, 201)
         self.assertEqual(sql('SELECT state, event_type FROM payment, idem.outbox'), [('AUTHORIZED', 'payment-settled')])
 
     def test_webhook(self):
-        listing = run_listing('docs/recipes.md', 'Receive a webhook', 'CREATE TABLE points AS SELECT 0 AS balance')
+        listing = run_listing('docs/recipes.md', 'Receive a webhook', POINTS)
         self.assertEqual([listing.receive(DATABASE, 'evt_1') for _ in range(2)], [200, 200])
         sql("UPDATE idem.idempotency SET response_expires_at = now() - interval '1 s'")
         self.assertEqual(sql("SELECT outcome, expires_at > now() + '34 days'"
@@ -91,7 +125,7 @@ class Listings(Case):
         self.assertEqual(sql('TABLE points'), [(1,)])
 
     def test_bank_answers_by_webhook(self):
-        """The advice of docs/calls.md, with a webhook that overtakes transaction two."""
+        """The advice of docs/recipes.md, with a webhook that overtakes transaction two."""
         def receive(reference):
             def work(db, resource_id):
                 if not db.execute("UPDATE transfer SET state = 'PAID' WHERE call_key = %s", [reference]).rowcount:

@@ -1,4 +1,4 @@
-"""What programs of 0.3.0 rely on, and the listings of docs/upgrading-programs.md."""
+"""What programs of 0.3.0 rely on, and the listings of docs/upgrade-notes.md."""
 
 from contextlib import contextmanager
 from datetime import timedelta
@@ -11,7 +11,7 @@ import psycopg
 from test_listings import run_listing
 from test_package import CREATED, DATABASE, MESSAGE, Case, nothing, payment, sql
 
-PAGE = 'docs/upgrading-programs.md'
+PAGE = 'docs/upgrade-notes.md'
 
 TenantDatabase = run_listing('clients/python/README.md', 'Databases', 'SELECT', idem=idem,
                              current_tenant=lambda: 'asha').TenantDatabase

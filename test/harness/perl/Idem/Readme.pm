@@ -1,7 +1,7 @@
 # The code in README.md, in docs/ and in the READMEs of examples/, so that tests run it as it
 # stands there.
 #
-#	my ($first, $second) = blocks('One transaction', 'sql');
+#	my ($first, $second) = blocks('Send a test event', 'sql');
 
 package Idem::Readme;
 

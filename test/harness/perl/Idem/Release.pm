@@ -250,7 +250,7 @@ sub upgrade_ok
 	my %symbols = _symbols($node);
 
 	$version eq '0.1.0' ? _refuses_ok($node) : answers_ok($node, $version, 'before the update');
-	$node->safe_psql('shop', (blocks('In place', 'sql'))[0]);
+	$node->safe_psql('shop', (blocks('The extension', 'sql'))[0]);
 	$node->leave('shop');
 	my %after = map { $_ => 1 } _columns($node, $version);
 	is_deeply([ grep { !$after{$_} } @before ], [], "$version: tables and views keep their columns");
