@@ -73,12 +73,12 @@ sub django
 	my $project = Idem::Migrations->new($node, 'Django', programs => { python => "$python/bin/python" }, migration => \&django_migration);
 
 	$project->put('manage.py', <<"EOF_PYTHON");
-import os
+import os, pathlib
 from django.conf import settings
 from django.core.management import execute_from_command_line
 
 database = {"ENGINE": "django.db.backends.postgresql", "NAME": os.environ["PGDATABASE"], $template}
-settings.configure(INSTALLED_APPS=["shop"], DATABASES={"default": database})
+settings.configure(BASE_DIR=pathlib.Path(__file__).resolve().parent, INSTALLED_APPS=["shop"], DATABASES={"default": database})
 execute_from_command_line()
 EOF_PYTHON
 	$project->put($_, '') foreach 'shop/__init__.py', 'shop/migrations/__init__.py';
@@ -105,7 +105,7 @@ sub django_migration
 	my $previous = $number == 1 ? '' : '("shop", "step' . ($number - 1) . '")';
 
 	return ("shop/migrations/step$number.py", <<"EOF_PYTHON");
-from pathlib import Path
+from django.conf import settings
 from django.db import migrations
 
 class Migration(migrations.Migration):
