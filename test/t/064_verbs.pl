@@ -74,8 +74,10 @@ is(failures_logged(), $failures, 'the log tells of no failure when there is none
 my $misspelt = $node->emit('shop.oders', key => 'order-9', payload => 1);
 $node->emit('shop.oders', key => 'order-9', payload => 2);
 wait_until('the view says what waits, and why', sub { my $seen = stopped(); return ($seen eq 'shop.oders: topic "shop.oders" does not exist', $seen) });
-my ($move) = commands('Events of a misspelt topic');
-like($node->value($move =~ s/COMMIT/ROLLBACK/r), qr/^[0-9a-f-]{36}\n[0-9a-f-]{36}\n2$/, 'its events can be written again to the right one');
+my ($move) = commands('A missing or misspelt topic');
+like($node->value($move =~ s/COMMIT/ROLLBACK/r), qr/^2$/, 'its events can be written again to the right one');
+my $overtaken = $move =~ s/^(?=SELECT idem_discard)/SELECT outbox_emit('shop.oders', 'order-9', 'late', '3');\n/mr;
+like(($node->psql('postgres', $overtaken))[2], qr/expected/, 'but not if one has arrived that has no copy');
 is($operator->query(q{SELECT idem_discard(topic => 'shop.oders', dry_run => true)}), 2, 'its events can be discarded');
 is($operator->query(qq{SELECT idem_discard(event_id => '$misspelt', reason => 'The topic was misspelt.')}), 1, 'one of them is');
 
