@@ -44,7 +44,7 @@ COMMENT ON FUNCTION idem.hash_key_add(text) IS 'makes a key of keyed hashes, wit
 --
 -- Makes a key with a secret that another server has as well.  The server may log a statement and its
 -- parameters.  So read the secret from a file of the server, with pg_read_binary_file.
--- docs/hashing.md says how to copy keys between servers.  idem.grant_rights gives the right to call
+-- docs/backups.md says how to copy keys between servers.  idem.grant_rights gives the right to call
 -- this function to nobody.
 --
 --	key_id	a name, 1 to 255 characters, no control characters

@@ -1,4 +1,4 @@
--- idem @version@ in plain SQL, for servers where its extension can't be installed: see docs/managed.md.
+-- idem @version@ in plain SQL, for servers where its extension can't be installed: see docs/install.md.
 --
 -- Run it as the owner of the database.  It is one statement, which installs, updates or repairs idem.
 

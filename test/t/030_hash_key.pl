@@ -247,7 +247,7 @@ sub psql_copy
 }
 
 # A dump has no secrets; a restored database asks for them, and gets them as
-# docs/hashing.md says.
+# docs/backups.md says.
 sub dump_and_restore
 {
 	my $claim = "SELECT outcome FROM idem_try_insert('p', 'dumped', idem_request_hmac('one', 'POST', '/p', '{\"card\": 4111}'), lease => '1 h')";

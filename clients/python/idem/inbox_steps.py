@@ -1,4 +1,4 @@
-"""An inbox's transactions, as docs/consumers.md describes them.  No step sleeps: it says how long to wait."""
+"""An inbox's transactions, as docs/other-languages.md describes them.  No step sleeps: it says how long to wait."""
 
 import logging
 import random
