@@ -1738,6 +1738,11 @@ BEGIN
 	EXECUTE 'WITH changed AS (' || change || chosen || ' RETURNING event_id, created_at)'
 		|| ' SELECT count(*), CASE WHEN $6 THEN jsonb_agg(event_id) END, min(created_at) FILTER (WHERE NOT $6) FROM changed'
 		INTO events, ids, oldest USING event_id, topic, key, since, until, verdict = 'discarded', unsent;
+	-- An event of a missing topic may have committed since the count, and the caller has no copy of it.
+	IF verdict = 'discarded' AND events <> expected THEN
+		RAISE EXCEPTION 'expected must be the number of events that would change, which is %', events
+			USING ERRCODE = 'invalid_parameter_value', COLUMN = 'expected', HINT = 'Their number has changed during this call. Nothing was discarded.';
+	END IF;
 	PERFORM idem.warn_if_old(oldest);
 	INSERT INTO idem.resolution (verdict, evidence, reason, resolved_by, resolved_at)
 	VALUES (verdict, jsonb_strip_nulls(jsonb_build_object('events', events, 'event_id', event_id, 'topic', topic, 'key', key,
