@@ -80,10 +80,12 @@ class Case:
     def count_round_trips(self, step):
         """The least of several requests, since a driver prepares statements, and a pool pings, now and then."""
         counts = []
+        self.director.proxy.is_counting = True
         for number in range(SAMPLES):
             before = self.director.proxy.round_trips
             self.post(step | {'with': {'key': f'k{number}', 'event_id': f'event-{number}'}})
             counts.append(self.director.proxy.round_trips - before)
+        self.director.proxy.is_counting = False
         if min(counts) > step['round_trips']:
             raise Failure(f'/{step["post"]}: expected at most {step["round_trips"]} round trips, found {counts}')
 

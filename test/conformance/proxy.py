@@ -1,9 +1,11 @@
 """Stands between the service and the server, so that a connection can fail at a chosen moment."""
 
+import select
 import socket
 import threading
 from contextlib import suppress
 
+BEGIN = b'Q\0\0\0\x0aBEGIN\0'
 COMMITTED = b'C\0\0\0\x0bCOMMIT\0'      # the server's CommandComplete
 READY = b'Z\0\0\0\x05'                  # its ReadyForQuery, which ends a round trip
 
@@ -16,6 +18,8 @@ class Proxy:
         self.pairs = {}         # by the port that the server sees
         self.on_commit = {}     # by that port: called before the next COMMIT's answer is passed on
         self.silenced = []
+        self.asking = set()     # the ports whose client has sent something since the last ReadyForQuery
+        self.is_counting = False
         self.round_trips = 0
         threading.Thread(target=self.accept, daemon=True).start()
 
@@ -36,18 +40,26 @@ class Proxy:
 
     def forward(self, port, source, target, from_server):
         is_set_up = False       # the round trips before a session's first transaction don't count
-        previous = b''
         with suppress(OSError):
             while data := source.recv(65536):
                 if from_server and COMMITTED in data and port in self.on_commit:
                     self.on_commit.pop(port)()
-                is_set_up |= from_server and READY + b'T' in data
-                self.round_trips += is_set_up and ends_round_trip(data, previous)
-                previous = data
+                if not from_server:
+                    data += self.sent_without_waiting(source, data)
+                    self.asking.add(port)
+                elif READY in data:
+                    is_set_up |= READY + b'T' in data
+                    self.round_trips += is_set_up and port in self.asking
+                    self.asking.discard(port)
                 target.sendall(data)
         self.cut(port)
         if source not in self.silenced:
             source.close()
+
+    def sent_without_waiting(self, client, data):
+        """pgjdbc writes BEGIN by itself, but goes on at once.  A quick answer would make that a round trip."""
+        goes_on = self.is_counting and data == BEGIN and select.select([client], [], [], 0.1)[0]
+        return client.recv(65536) if goes_on else b''
 
     def cut(self, port):
         shut(*self.pairs.pop(port, ()))
@@ -61,12 +73,6 @@ class Proxy:
         client, server = self.pairs.pop(port)
         self.silenced.append(client)
         shut(server)
-
-
-def ends_round_trip(data, previous):
-    """pgjdbc sends BEGIN and an empty Sync without waiting in between.  Their answers may come in one piece or two."""
-    answers_empty_sync = data == READY + b'T' and previous.endswith(data)
-    return READY in data and not answers_empty_sync
 
 
 def shut(*ends):
