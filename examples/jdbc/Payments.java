@@ -1,4 +1,4 @@
-/* The call of docs/other-languages.md with plain JDBC, without recovery.  Headers are JSON text: [["name", "value"], ...]. */
+/* docs/other-languages.md with plain JDBC, without recovery.  Headers are JSON text: [["name", "value"], ...]. */
 
 import java.sql.Connection;
 import java.sql.PreparedStatement;

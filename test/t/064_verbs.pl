@@ -80,16 +80,14 @@ my $overtaken = $move =~ s/^(?=SELECT idem_discard)/SELECT outbox_emit('shop.ode
 like(($node->psql('postgres', $overtaken))[2], qr/expected/, 'but not if one has arrived that has no copy');
 is($operator->query(q{SELECT idem_discard(topic => 'shop.oders', dry_run => true)}), 2, 'its events can be discarded');
 
-# A lock on an unused partition holds idem_discard between its count and its DELETE.
-my $writer = Idem::Session->new($node->connstr('postgres'));
-my $unused = $node->value(q{SELECT to_char((idem.outbox_slot() + 32) % 64, 'FM00')});
-$writer->query("BEGIN; LOCK TABLE idem.outbox_$unused IN SHARE MODE");
-my $newest = $writer->query(q{SELECT outbox_emit('shop.oders', 'order-9', 'late', '3')});
-$operator->send(q{SELECT idem_discard(topic => 'shop.oders', reason => 'Both are copied.', expected => 2)});
+# Their number changes between the count of idem_discard and the end of its DELETE.
+my $deleter = Idem::Session->new($node->connstr('postgres'));
+my $third = $node->emit('shop.oders', key => 'order-9', payload => 3);
+$deleter->query("BEGIN; DELETE FROM idem.outbox WHERE event_id = '$third'");
+$operator->send(q{SELECT idem_discard(topic => 'shop.oders', reason => 'All are copied.', expected => 3)});
 $node->wait_blocked($operator, 'the discard has counted');
-$writer->query('COMMIT');
-like($operator->answer->{error}, qr/would change, which is 3/, 'an event that commits during the call is not discarded unexpectedly');
-$operator->query(qq{SELECT idem_discard(event_id => '$newest', reason => 'It came late.')});
+$deleter->query('COMMIT');
+like($operator->answer->{error}, qr/would change, which is 2/, 'expected is compared with what was deleted');
 is($operator->query(qq{SELECT idem_discard(event_id => '$misspelt', reason => 'The topic was misspelt.')}), 1, 'one of them is');
 
 # Somebody makes the topic while the other is being discarded.

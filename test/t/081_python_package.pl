@@ -18,7 +18,7 @@ my $said;
 {
 	local @ENV{qw(PGHOST PGPORT PGDATABASE PYTHONPATH)} = ('127.0.0.1', $node->port, 'postgres', 'clients/python:test/conformance');
 	ok(IPC::Run::run([ $python, qw(-m unittest discover clients/python/tests) ], '>&', \$said), 'its tests pass') or diag $said;
-	like($said, qr/^Ran \d\d tests/m, 'and are found');
+	like($said, qr/^Ran \d{2,} tests/m, 'and are found');
 }
 
 command_ok([ qw(env PYTHONPATH=clients/python), $python, 'test/releases/python-names', $_ ], "it keeps the names of $_")
