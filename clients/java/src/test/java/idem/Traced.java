@@ -15,6 +15,8 @@ import io.opentelemetry.api.trace.propagation.W3CTraceContextPropagator;
 import io.opentelemetry.context.propagation.ContextPropagators;
 import io.opentelemetry.sdk.trace.ReadableSpan;
 import io.opentelemetry.sdk.trace.SdkTracerProvider;
+import io.opentelemetry.sdk.trace.export.SimpleSpanProcessor;
+import io.opentelemetry.sdk.trace.export.SpanExporter;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
@@ -31,7 +33,9 @@ import org.springframework.transaction.support.TransactionTemplate;
 /** Emits events in a trace, and consumes them, for test/t/112_traces.pl. Arguments: brokers, topic, traceparent. */
 @EnableAutoConfiguration
 public class Traced {
-    private final SdkTracerProvider sdk = SdkTracerProvider.builder().build();
+    /** Without a processor, recent SDKs make no spans. */
+    private final SdkTracerProvider sdk =
+        SdkTracerProvider.builder().addSpanProcessor(SimpleSpanProcessor.create(SpanExporter.composite())).build();
 
     public static void main(String[] arguments) {
         String topic = arguments[1];
