@@ -28,13 +28,6 @@ PYTHON_CLIENTS=(Django==5.2.8 Flask-SQLAlchemy==3.1.1 aiokafka==0.15.0 alembic==
 NODE_CLIENTS=(kafkajs@2.2.4 knex@3.3.0 @platformatic/kafka@1.35.0 @opentelemetry/sdk-trace-node@2.12.2)
 GO_CLIENTS=(github.com/jackc/pgx/v5@v5.5.5)
 
-# What it takes to run the code of the README: SQL, Python and Java.
-README_PACKAGES=(python3-psycopg libpostgresql-jdbc-java)
-# What it takes to fetch libraries; a Go from go.dev will do.
-LIBRARIES_PACKAGES=(python3-venv maven)
-[ -x /usr/local/go/bin/go ] || LIBRARIES_PACKAGES+=(golang-go)
-# What stands between clients and the server in one of the tests.
-POOLER_PACKAGES=(pgbouncer)
 # A cluster that fails over by itself, for long:storm.
 STORM_PACKAGES=(patroni etcd-server python3-etcd python3-psutil)
 # promtool, for long:alerts.
@@ -43,8 +36,6 @@ ALERTS_PACKAGES=(prometheus)
 RAILS_PACKAGES=(ruby-activerecord ruby-railties ruby-pg)
 # A browser, for the page of the lab.
 BROWSER_PACKAGES=(chromium chromium-driver)
-# What it takes to compare hashes with a second writer.
-HASH_PACKAGES=(python3-psycopg)
 # Linters that Debian has; test/checks/lint names the others.
 JAVA_PACKAGES=(maven)
 type -P javac >/dev/null || JAVA_PACKAGES+=(default-jdk-headless)

@@ -9,9 +9,24 @@ permissions:
   contents: read
 
 jobs:
-  long:
+  groups:
     runs-on: ubuntu-24.04
-    timeout-minutes: 360
+    outputs:
+      names: ${{ steps.table.outputs.names }}
+    steps:
+      - uses: actions/checkout@v4
+      - id: table
+        run: echo "names=$(awk '!/^#/ && $2 ~ /^long-/ { print $2 }' test/parts | sort -u | jq -Rnc '[inputs]')" >>"$GITHUB_OUTPUT"
+
+  long:
+    name: ${{ matrix.group }}
+    needs: groups
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        group: ${{ fromJSON(needs.groups.outputs.names) }}
     container:
       image: debian:13
       # The test of the release's artifacts mounts a bare Debian.
@@ -22,4 +37,4 @@ jobs:
         with:
           fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: ./test/run long
+      - run: ./test/run ${{ matrix.group }}

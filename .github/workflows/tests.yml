@@ -29,7 +29,7 @@ jobs:
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: ./test/run
       - run: ./test/run rest
-      - run: ./test/run conformance:jdbc-boot3 conformance:plain-jpa-boot4
+      - run: ./test/run ci-java
 
   images:
     runs-on: ubuntu-24.04

@@ -77,5 +77,5 @@ suite_released() {
 	cd "$WORK/released" || return
 	TESTS_OF=-released
 	export IDEM_LONG=1
-	"suite_${1%%:*}" "${1#*:}"
+	run_suite "$1"
 }

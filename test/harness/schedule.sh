@@ -1,11 +1,11 @@
 # Runs parts of the tests side by side, the longest first, and tells how it goes.
 # Source it from test/run, which has the function run_part and the folders WORK and LOGS.
 #
-#	run_parts PART...	sets PASSED and FAILED
+#	run_parts PART...	sets PASSED, FAILED and SKIPPED
 #	end_parts			ends those that still run
 #
-# test/harness/times has what a part usually takes, in seconds; for others it is a guess, with which
-# they begin early.
+# USUAL, of parts.sh, has what a part usually takes, in seconds; for one without a row it is a guess, with
+# which it begins early.
 
 # Most parts wait for more than half of their time.
 JOBS=${IDEM_JOBS:-$(($(nproc) + 4))}
@@ -14,8 +14,8 @@ GUESS=60
 # written over, in a log in lines of their own.
 if [ -t 1 ]; then TICK=1; else TICK=30; fi
 
-declare -A USUAL=() BEGUN=() TOOK=() GROUP=()
-PASSED=0 FAILED=0
+declare -A BEGUN=() TOOK=() GROUP=()
+PASSED=0 FAILED=0 SKIPPED=0
 
 # Prints parts, by what they usually take.
 longest_first() {
@@ -26,12 +26,9 @@ longest_first() {
 	done | sort -k1,1nr -k2 | cut -d ' ' -f 2
 }
 
-read_times() {
-	local part seconds
+guess_times() {
+	local part
 
-	while read -r part seconds; do
-		USUAL[$part]=$seconds
-	done <"$IDEM_ROOT/test/harness/times"
 	for part in "$@"; do
 		USUAL[$part]=${USUAL[$part]:-$GUESS}
 	done
@@ -56,21 +53,26 @@ begin() {
 	GROUP[$part]=$!
 }
 
-# Tells of a part that has ended, with the end of its log when it failed.
+# Tells of a part that has ended, with the end of its log when it failed.  One that could not run has counted
+# "SKIPPED: why", and fails in CI.
 ended() {
-	local part=$1 status=$2 mark="${GREEN}ok$RESET    "
+	local part=$1 status=$2 counted mark="${GREEN}ok$RESET    "
 
 	TOOK[$part]=$((SECONDS - BEGUN[$part]))
 	unset "GROUP[$part]"
-	[ "$status" -eq 0 ] || mark="${RED}FAILED$RESET"
-	[ ! -t 1 ] || printf '\r\e[K'
-	printf '%3d:%02d  %s %-22s %4d s  %s\n' $((SECONDS / 60)) $((SECONDS % 60)) "$mark" "$part" "${TOOK[$part]}" \
-		"$(tail -n 1 "$LOGS/$part.counted")"
-	if [ "$status" -eq 0 ]; then
+	counted=$(tail -n 1 "$LOGS/$part.counted")
+	if [[ $status -ne 0 || ($counted == SKIPPED* && -n ${CI:-}) ]]; then
+		status=1 mark="${RED}FAILED$RESET"
+		FAILED=$((FAILED + 1))
+	elif [[ $counted == SKIPPED* ]]; then
+		mark="${YELLOW}skip$RESET  "
+		SKIPPED=$((SKIPPED + 1))
+	else
 		PASSED=$((PASSED + 1))
-		return
 	fi
-	FAILED=$((FAILED + 1))
+	[ ! -t 1 ] || printf '\r\e[K'
+	printf '%3d:%02d  %s %-22s %4d s  %s\n' $((SECONDS / 60)) $((SECONDS % 60)) "$mark" "$part" "${TOOK[$part]}" "$counted"
+	[ "$status" -ne 0 ] || return 0
 	tail -n 80 "$LOGS/$part.log" | cut -c 1-300 | sed 's/^/    /'
 	printf '    (all of it: %s)\n' "$LOGS/$part.log"
 }
@@ -135,7 +137,7 @@ await() {
 run_parts() {
 	local part parts
 
-	read_times "$@"
+	guess_times "$@"
 	mapfile -t parts < <(longest_first "$@")
 	mkfifo "$WORK/ended"
 	exec 8<>"$WORK/ended"

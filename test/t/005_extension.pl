@@ -13,7 +13,7 @@ use Idem::Consumer;
 use Idem::Kafka;
 use Idem::Wait;
 
-use constant PATIENCE => patience(5);
+use constant PATIENCE => 5;
 
 my $kafka = Idem::Kafka->new;
 $kafka->create_topic('t', 1);
@@ -39,7 +39,7 @@ sub quickly
 {
 	my ($name, $sql) = @_;
 
-	cmp_ok(seconds_of(sub { $node->value($sql) }), '<', PATIENCE, "$name does not wait");
+	in_time_ok(seconds_of(sub { $node->value($sql) }), PATIENCE, "$name does not wait");
 	return;
 }
 

@@ -55,7 +55,7 @@ sub waits
 		sub { my $seen = $node->relay_status; return (scalar($seen->{last_error} =~ $said), $seen) });
 	write_rows('other', 300);
 	my $seconds = seconds_of(sub { wait_published('other', $name) });
-	cmp_ok($seconds, '<', patience(10), "$name: other topics go on");
+	in_time_ok($seconds, 10, "$name: other topics go on");
 	cmp_ok(left($topic), '>=', 300, "$name: its rows wait");
 	is($node->value('SELECT count(*) FROM idem.outbox WHERE attempts > 0 OR parked_at IS NOT NULL'), 0, "$name: no attempt is used, nothing is parked");
 	return;

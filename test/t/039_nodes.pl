@@ -107,7 +107,7 @@ my $seconds = seconds_of(
 			sub { my $n = count("published_at IS NULL AND partition_key IN ('" . join("', '", @alive) . "')"); return ($n eq '0', $n) });
 	});
 note sprintf '%.1f s for the rows of live leaders while one stands still', $seconds;
-cmp_ok($seconds, '<', patience(9), 'a leader that stands still: rows of the others do not wait for it');
+in_time_ok($seconds, 9, 'a leader that stands still: rows of the others do not wait for it');
 $kafka->thaw($leader);
 all_arrived('a leader that stood still', 4 * $window);
 
@@ -176,7 +176,7 @@ foreach my $case ([ frozen => 'freeze' ], [ killed => 'kill9' ])
 	write_single("$name, its rows", 2 * $window, "'$stands'");
 	wait_until("$name: its rows are in flight", sub { my $seen = $node->relay_status; return ($seen->{in_flight} >= $window / 4, $seen) });
 	my $first = seconds_of(sub { write_and_wait("$name, first moments", 1000, "'$moving[0]'") });
-	cmp_ok($first, '<', patience(5), sprintf '%s: in the first moments others go on (%.1f s)', $name, $first);
+	in_time_ok($first, 5, sprintf '%s: in the first moments others go on (%.1f s)', $name, $first);
 	cmp_ok($node->relay_status->{in_flight}, '<=', $window * 3 / 4, "$name: what stands leaves a quarter of the window");
 	# a broker that stands still costs more than one that is dead
 	my $least = $name eq 'killed' ? 0.8 : 0.4;

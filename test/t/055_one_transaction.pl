@@ -22,17 +22,17 @@ my $folder = PostgreSQL::Test::Utils::tempdir('clients');
 sub python
 {
 	my ($program) = @_;
-	my $library = library('python') // return;
+	my $library = library('python') // die 'no Python libraries';
 
 	return ("$library/bin/python", "test/clients/$program.py");
 }
 
 sub pgx
 {
-	my $library = library('go') // return;
+	my $library = library('go') // die 'no Go libraries';
 
 	IPC::Run::run([ 'bash', '-c', '. test/lib.sh && go_in "$1" build -o "$2" "$IDEM_ROOT/test/clients/order_pgx.go"', 'bash', $library, "$folder/order_pgx" ])
-	  or return;
+	  or die 'could not build the client of pgx';
 	return "$folder/order_pgx";
 }
 
@@ -45,18 +45,13 @@ my $count = 0;
 foreach (@clients)
 {
 	my ($client, @command) = @$_;
+	my $key = $node->value('SELECT gen_random_uuid()');
+	my @answers = map { [ run_command([ 'env', environment($node), @command, $key ]) ] } 1 .. 2;
 
-  SKIP:
-	{
-		skip "$client can't be had here", 4 unless @command;
-		my $key = $node->value('SELECT gen_random_uuid()');
-		my @answers = map { [ run_command([ 'env', environment($node), @command, $key ]) ] } 1 .. 2;
-
-		is($answers[0][1] . $answers[1][1], '', "$client: no error");
-		like($answers[0][0], qr/^201 \{"order": "$uuid"\}$/, "$client: an order is placed");
-		is($answers[1][0], $answers[0][0], "$client: the same again gets the same answer");
-		orders($node, ++$count, "$client: one order, one event");
-	}
+	is($answers[0][1] . $answers[1][1], '', "$client: no error");
+	like($answers[0][0], qr/^201 \{"order": "$uuid"\}$/, "$client: an order is placed");
+	is($answers[1][0], $answers[0][0], "$client: the same again gets the same answer");
+	orders($node, ++$count, "$client: one order, one event");
 }
 
 done_testing();

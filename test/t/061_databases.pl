@@ -14,7 +14,7 @@ use Idem::Readme;
 use Idem::Wait;
 
 # After DROP DATABASE and SET TABLESPACE, PostgreSQL deletes the files one by one, which takes 2 seconds on some disks.
-use constant PATIENCE => patience(3);
+use constant PATIENCE => 3;
 
 use constant TENANTS => $ENV{IDEM_LONG} ? 100 : 8;
 
@@ -34,7 +34,7 @@ $node->leave('shape');
 unlike(workers(), qr/shape/, 'a template has no worker');
 # The launcher looks each minute in any case, since CREATE EXTENSION has called it.
 $node->value('ALTER DATABASE shape IS_TEMPLATE false');
-cmp_ok(seconds_of(sub { wait_until('it has one', sub { my $seen = workers(); return (scalar($seen =~ /shape/), $seen) }) }), '<', patience(20), 'it gets one when it is a template no more');
+in_time_ok(seconds_of(sub { wait_until('it has one', sub { my $seen = workers(); return (scalar($seen =~ /shape/), $seen) }) }), 20, 'it gets one when it is a template no more');
 $node->value('ALTER DATABASE shape IS_TEMPLATE true');
 wait_until('as a template again, it has none', sub { my $seen = workers(); return ($seen !~ /shape/, $seen) });
 $node->set('idem.databases' => '');
@@ -102,7 +102,7 @@ foreach my $tenant (@waiting)
 	my $sleeps = sleeps();
 	wait_until("the launcher knows that $tenant waits", sub { return sleeps() > $sleeps + 3 });
 }
-cmp_ok(seconds_of(sub { $node->wait_published($_) foreach @waiting }), '<', patience(8), 'a worker that only waits to try again does not keep its place');
+in_time_ok(seconds_of(sub { $node->wait_published($_) foreach @waiting }), 8, 'a worker that only waits to try again does not keep its place');
 is_deeply([ map { $_->{key} } grep { $_->{value} eq '"turn"' } read_topic($kafka, 't') ], \@waiting, 'databases get the place of one that waits for its topic, and the event that has waited longest goes first');
 is($node->value($looks), $worker, 'a worker that still looks keeps its place');
 is($node->value('SELECT since FROM idem.stopped_topics', 'tenant_2'), $since, 'the view tells since when the topic is missing, however many workers have come and gone');
@@ -166,7 +166,7 @@ sub alone
 	$node->leave($database);
 	$node->value('CHECKPOINT') if $ENV{IDEM_LONG};	# so that little is left to write
 	my $answer;
-	cmp_ok(seconds_of(sub { $answer = $node->try($sql) }), '<', PATIENCE, "$name does not wait");
+	in_time_ok(seconds_of(sub { $answer = $node->try($sql) }), PATIENCE, "$name does not wait");
 	is($answer->{error}, '', "$name succeeds");
 	$kafka->thaw;
 	return;

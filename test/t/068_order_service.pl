@@ -171,7 +171,7 @@ END
 			like($shop->answer_to(key('silence')), qr/^503 /, "$name: the service notices a silent server");
 			is(fate($node, 'silence'), 'packed 1', "$name: so does the consumer, which goes on");
 		});
-		cmp_ok($seconds, '<', patience(100), "$name: after about a minute");
+		in_time_ok($seconds, 100, "$name: after about a minute");
 	}
 	$node->value(q{SET client_min_messages = warning; DROP FUNCTION IF EXISTS fault, silence CASCADE;
 		DELETE FROM idem.dead_letter WHERE topic = 'faults'; DELETE FROM idem.inbox_attempt USING event WHERE event_id = id}, 'shop');
@@ -460,7 +460,7 @@ $acquirer->kill_kill;
 SKIP:
 {
 	skip 'FastAPI only with IDEM_LONG', 1 unless $ENV{IDEM_LONG};
-	my $python = library('python') // skip 'FastAPI can\'t be had here', 1;
+	my $python = library('python') // die 'no Python libraries';
 
 	try_example('FastAPI',
 		service => sub { return ('env', 'PYTHONPATH=clients/python', "$python/bin/uvicorn", '--app-dir', 'examples/fastapi', '--port', PORT, 'service:app') },
@@ -472,7 +472,7 @@ SKIP:
 SKIP:
 {
 	skip 'Spring only with IDEM_LONG', 1 unless $ENV{IDEM_LONG};
-	my $maven = library('maven') // skip 'Spring can\'t be had here', 1;
+	my $maven = library('maven') // die 'no Java libraries';
 
 	system_or_bail('cp', '-R', '--parents', 'examples/spring', 'clients/java', $folder);
 	edit('examples/spring/src/main/java/shop/Parcels.java', qr/db\.update\("INSERT INTO parcel.*/, sub { return <<"END" });

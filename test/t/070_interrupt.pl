@@ -16,7 +16,6 @@ system('bash', '-ec', <<'SCRIPT', 'copy', $tree) == 0 or die 'could not copy the
 . test/lib.sh
 copy_source "$1"
 cd "$1"
-sed -i 's/^\tbegin_keeper$/\t:/; s/^mapfile -t parts /begin_keeper; &/' test/run
 cat >test/checks/check-includes <<'PART'
 #!/bin/bash
 printf '%s\t' /dev/null "$PWD/kept" tail -f /dev/null | sed 's/.*/&\n&\n/' >"$IDEM_KEEPER/wanted"

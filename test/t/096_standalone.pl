@@ -322,7 +322,7 @@ foreach my $signal (qw(TERM KILL), $ENV{IDEM_LONG} ? 'STOP' : ())
 	kill $signal, $holder->pid;
 	my $seconds = seconds_of(sub { $node->wait_new_worker($backend); $node->value(event($signal, 2)); $node->wait_published });
 	is(lock_holders(), $successor, "SIG$signal: and takes the lock over");
-	cmp_ok($seconds, '<', patience($signal eq 'STOP' ? 60 : 10), sprintf 'SIG%s: after %.1f s', $signal, $seconds) if $ENV{IDEM_LONG};
+	in_time_ok($seconds, $signal eq 'STOP' ? 60 : 10, sprintf 'SIG%s: after %.1f s', $signal, $seconds);
 	if ($signal eq 'STOP')
 	{
 		kill 'CONT', $holder->pid;

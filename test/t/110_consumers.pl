@@ -1,6 +1,6 @@
 # inbox.consume with two members of a group on a real Kafka: through a missing table, an outage of the database, a kill and
-# SIGTERM, every event has one effect or one dead letter.  One client of each language; with IDEM_LONG the others.
-# IDEM_CLIENTS names some.  The TypeScript member loads IDEM_NODE_PACKAGE.
+# SIGTERM, every event has one effect or one dead letter.  It has the clients of the READMEs' listings, and with
+# IDEM_LONG the others.  IDEM_CLIENTS names some.  The TypeScript member loads IDEM_NODE_PACKAGE.
 
 use strict;
 use warnings FATAL => 'all';
@@ -16,7 +16,7 @@ use Idem::Shop qw(library);
 use Idem::Wait;
 
 my $PARTITIONS = 4;
-my @clients = $ENV{IDEM_LONG} ? qw(aiokafka platformatic spring-retryable spring-auto-commit) : qw(confluent kafkajs spring);
+my @clients = $ENV{IDEM_LONG} ? qw(kafkajs spring-retryable spring-auto-commit) : qw(aiokafka confluent platformatic spring);
 @clients = split /,/, $ENV{IDEM_CLIENTS} if $ENV{IDEM_CLIENTS};
 my $python = (library('python') // die 'no Python libraries') . '/bin/python';
 my $kafka = Idem::Kafka->new;

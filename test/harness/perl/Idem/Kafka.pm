@@ -67,7 +67,7 @@ sub new
 	my $number = scalar @all;
 	my $self = bless { java => $options{cpu} ? \@server_java : \@java }, $class;
 
-	croak 'IDEM_KAFKA_JARS is not set: run the tests with test/run'
+	croak 'IDEM_KAFKA_JARS is not set: run the tests with test/run, and give this part the need "kafka" in test/parts'
 	  unless $ENV{IDEM_KAFKA_JARS};
 	push @all, $self;
 	$self->{kept} = !%options && !$ENV{IDEM_LONG};

@@ -8,9 +8,10 @@ use warnings FATAL => 'all';
 use Carp qw(croak);
 use Exporter qw(import);
 use List::Util qw(max min);
+use Test::Builder;
 use Time::HiRes qw(clock_gettime CLOCK_MONOTONIC);
 
-our @EXPORT = qw(wait_until seconds_of patience);
+our @EXPORT = qw(wait_until seconds_of in_time_ok);
 
 # Generous, because it only costs time when a test fails.
 our $deadline = 120;
@@ -58,14 +59,14 @@ sub seconds_of
 	return clock_gettime(CLOCK_MONOTONIC) - $start;
 }
 
-# Seconds that something may take that has nothing to wait for.  Only the long form
-# (IDEM_LONG) holds it to them, which has the machine for itself; otherwise it has to come
-# to its end, however long that takes.
-sub patience
+# Something that has nothing to wait for took less than $limit seconds.  Only the long form
+# (IDEM_LONG) holds it to that, since it has the machine for itself; otherwise this is a skip.
+sub in_time_ok
 {
-	my ($seconds) = @_;
+	my ($seconds, $limit, $name) = @_;
+	my $test = Test::Builder->new;
 
-	return $ENV{IDEM_LONG} ? $seconds : 'inf';
+	return $ENV{IDEM_LONG} ? $test->cmp_ok($seconds, '<', $limit, $name) : $test->skip("timed only in the long form: $name");
 }
 
 sub _show

@@ -1,0 +1,59 @@
+# shellcheck shell=bash
+# What the words of the column NEEDS in test/parts stand for.  Source it after test/lib.sh.
+#
+#	provide WORD...			installs their packages, and fills their caches
+#
+# Three words also change how a part runs.  Only with "kafka" does it find a broker's jars, and only with "relay" a test
+# build of idem-relay, which a plain part with "kafka" gets too.  With "root", it runs by itself, and installs what it needs.
+
+# shellcheck source=assertions.sh
+. "$IDEM_ROOT/test/harness/assertions.sh"
+
+packages_for() {
+	case $1 in
+		assertions) echo "${ASSERTIONS_PACKAGES[@]}" ;;
+		browser) echo "${BROWSER_PACKAGES[@]}" ;;
+		clang) echo clang unzip ;;
+		cloudevents | debezium | flyway | liquibase | java | maven) echo "${JAVA_PACKAGES[@]}" ;;
+		faketime | pgbouncer | valgrind) echo "$1" ;;
+		fuzzer) echo "${FUZZ_PACKAGES[@]}" ;;
+		go) [ -x /usr/local/go/bin/go ] || echo golang-go ;;
+		jdbc) echo libpostgresql-jdbc-java "${JAVA_PACKAGES[@]}" ;;
+		kafka) echo "${KAFKA_PACKAGES[@]}" ;;
+		kubernetes | python) echo python3-venv ;;
+		linters) echo "${LINT_PACKAGES[@]}" && node_packages ;;
+		node | typescript) node_packages ;;
+		patroni) echo "${STORM_PACKAGES[@]}" ;;
+		peers) hash_peers_packages all ;;
+		plproxy) plproxy_package ;;
+		promtool) echo "${ALERTS_PACKAGES[@]}" ;;
+		psycopg) echo "${DEMO_PACKAGES[@]}" ;;
+		rails) echo "${RAILS_PACKAGES[@]}" ;;
+		relay | root) ;;
+		*) die "test/parts names the need \"$1\", which test/harness/needs.sh lacks" ;;
+	esac
+}
+
+fill_cache_for() {
+	case $1 in
+		assertions) assertions_server ;;
+		cloudevents | debezium | kafka) "$1_jars" ;;
+		flyway | java | kubernetes | liquibase | maven | node | python) libraries "$1" ;;
+		linters) libraries lint && checkstyle_jars && pmd_jars ;;
+		peers) hash_peers all ;;
+		typescript) libraries node && if node_is_recent; then libraries orm; fi ;;
+	esac
+}
+
+provide() {
+	local word packages="${PG_PACKAGES[*]} ${BUILD_PACKAGES[*]} ccache git libipc-run-perl libpq-dev"
+
+	for word in "$@"; do
+		packages+=" $(packages_for "$word")"
+	done
+	# shellcheck disable=SC2046	# a list of names
+	need $(tr -s ' ' '\n' <<<"$packages" | sort -u)
+	for word in "$@"; do
+		fill_cache_for "$word" >/dev/null
+	done
+}

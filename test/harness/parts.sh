@@ -1,0 +1,96 @@
+# shellcheck shell=bash
+# Reads the table test/parts.  Source it from test/run, which describes the suites.
+#
+#	parts_of NAME			prints the parts that a name of the command line stands for
+#	needs_of PART...		prints what they need, a word a line
+#	long_groups				prints the groups of long
+#	list_parts PART...		prints their rows, with what each checks
+
+declare -a PARTS=()
+declare -A WHERE=() USUAL=() NEEDS=()
+
+read_parts() {
+	local part where seconds needs
+
+	while read -r part where seconds needs; do
+		PARTS+=("$part")
+		WHERE[$part]=$where USUAL[$part]=${seconds#\~} NEEDS[$part]=$needs
+	done < <(grep '^[^#]' "$IDEM_ROOT/test/parts")
+}
+
+long_groups() { printf '%s\n' "${WHERE[@]}" | grep '^long-' | sort -u; }
+
+# The rows of the same test in other forms: plain:006_dump has no row, but tap:006_dump has.
+other_forms() {
+	local part test=${1##*:}
+
+	for part in "${PARTS[@]}"; do
+		if [[ $part == *[:-]"${test#plain-}" ]]; then echo "$part"; fi
+	done
+}
+
+# A name is that of a part, of a place in the column WHERE, or of a suite, which stands for all of its rows.
+parts_of() {
+	local name=$1 part found=()
+
+	case $name in
+		all) parts_of quick && parts_of rest; return ;;
+		long) for part in $(long_groups); do parts_of "$part"; done; return ;;
+	esac
+	if [ -n "${WHERE[$name]:-}" ]; then
+		echo "$name"
+		return
+	fi
+	for part in "${PARTS[@]}"; do
+		if [[ ${WHERE[$part]} == "$name" || $part == "$name":* ]]; then found+=("$part"); fi
+	done
+	if [ ${#found[@]} -gt 0 ]; then
+		printf '%s\n' "${found[@]}"
+	elif [[ $name =~ ^(debian|majors): ]] || { describe "${name%%:*}" >/dev/null && [ -n "$(other_forms "$name")" ]; }; then
+		echo "$name"
+	else
+		die "test/parts has no $name; see ./test/run --list"
+	fi
+}
+
+# A part without a row needs what its suite and its other forms need.
+needs_of() {
+	local part row
+
+	for part in "$@"; do
+		if [ -n "${WHERE[$part]:-}" ]; then
+			echo "${NEEDS[$part]}"
+		else
+			for row in "${part%%:*}" $(other_forms "$part"); do echo "${NEEDS[$row]:-}"; done
+			[[ $part != assertions:* ]] || echo assertions
+		fi
+	done | tr ' ' '\n' | sed '/^$/d' | sort -u
+}
+
+# The first paragraph of a TAP file's first comment, or what test/run says of the suite.
+subject_of() {
+	local file
+
+	for file in test/{t,long}/"${1##*:}".pl; do
+		if [[ $1 == *:* && -e $file ]]; then
+			perl -ne 'next if /^#!/; last unless s/^# (?=\S)//; print' "$file" | paste -sd ' '
+			return
+		fi
+	done
+	describe "${1%%:*}"
+}
+
+list_parts() {
+	local part subject
+	local -A told=()
+
+	printf '%-50s%-17s%7s  %s\n' PART WHERE SECONDS NEEDS
+	for part in "$@"; do
+		grep "^$part " test/parts || printf '%-76s%s\n' "$part" "$(needs_of "$part" | paste -sd ' ')"
+		subject=$(subject_of "$part")
+		[ -n "${told[$subject]:-}" ] || fmt -w 110 <<<"$subject" | sed 's/^/    /'
+		told[$subject]=1
+	done
+}
+
+read_parts

@@ -1,0 +1,29 @@
+# A part of the tests that could not run is reported as skipped, and fails in CI.
+
+use strict;
+use warnings FATAL => 'all';
+
+use File::Temp qw(tempdir);
+use IPC::Run ();
+use Test::More;
+
+# A copy of the tree, in which the part "includes" can't run.
+my $tree = tempdir(CLEANUP => 1);
+system('bash', '-ec', <<'SCRIPT', 'copy', $tree) == 0 or die 'could not copy the tree';
+. test/lib.sh
+copy_source "$1"
+printf '#!/bin/sh\necho "SKIPPED: needs a tool"\n' >"$1/test/checks/check-includes"
+SCRIPT
+
+sub run_with
+{
+	my ($variable) = @_;
+
+	IPC::Run::run([ 'env', '--chdir', $tree, $variable, 'test/run', 'includes' ], '>&', \my $said);
+	return "${said}status " . ($? >> 8);
+}
+
+like(run_with('CI='), qr/skip +includes .* needs a tool\n0 passed, 0 failed, 1 skipped\nstatus 0\z/, 'it is a skip for a developer');
+like(run_with('CI=true'), qr/FAILED includes .* needs a tool\n.*^0 passed, 1 failed, 0 skipped\nstatus 1\z/ms, 'and a failure in CI');
+
+done_testing;
