@@ -79,7 +79,10 @@ typedef struct Waiting
 
 /* ---- leaves ---- */
 
-/* The index of a table that begins with a column. */
+/*
+ * The part of an index of the outbox that belongs to a leaf, and begins with a column.  A leaf may have other indexes,
+ * which a failed CREATE INDEX or REINDEX has left: unbuilt, incomplete or with another definition.
+ */
 static Oid
 index_of(Relation table, AttrNumber column)
 {
@@ -88,15 +91,20 @@ index_of(Relation table, AttrNumber column)
 
 	foreach(cell, indexes)
 	{
-		HeapTuple	tuple = SearchSysCache1(INDEXRELID, ObjectIdGetDatum(lfirst_oid(cell)));
-		bool		found = HeapTupleIsValid(tuple) && ((Form_pg_index) GETSTRUCT(tuple))->indkey.values[0] == column;
+		Oid			index = lfirst_oid(cell);
+		HeapTuple	tuple = SearchSysCache1(INDEXRELID, ObjectIdGetDatum(index));
+		Form_pg_index form;
+		bool		fits;
 
-		if (HeapTupleIsValid(tuple))
-			ReleaseSysCache(tuple);
-		if (found)
-			return lfirst_oid(cell);
+		if (!HeapTupleIsValid(tuple))
+			continue;
+		form = (Form_pg_index) GETSTRUCT(tuple);
+		fits = form->indisvalid && form->indkey.values[0] == column;
+		ReleaseSysCache(tuple);
+		if (fits && get_rel_relispartition(index))
+			return index;
 	}
-	elog(ERROR, "table \"%s\" has no index of column %d", RelationGetRelationName(table), column);
+	elog(ERROR, "table \"%s\" has no valid index of column %d", RelationGetRelationName(table), column);
 }
 
 /*
