@@ -34,7 +34,8 @@ CREATE OR REPLACE VIEW idem.metrics AS
 				-- extension only
 				(SELECT extversion FROM pg_extension WHERE extname = 'idem'),
 				-- end of extension only
-				-- plain: '@version@',
+				-- plain: -- A call of idem.plain_version() would need a privilege that readers of this view may lack.
+				-- plain: (SELECT split_part(prosrc, '''', 2) FROM pg_proc WHERE pronamespace = to_regnamespace('idem') AND proname = 'plain_version'),
 				'librdkafka', coalesce(r.librdkafka, '')), 1, 'gauge',
 				'versions of idem and of librdkafka, as labels')
 		) AS f (name, labels, value, kind, help)

@@ -2,9 +2,10 @@
 -- What the extension has from the server: a version, a list of members, a clock, locks and digests
 --
 
+-- The body is a string, because idem.metrics and install.sql also read the version from pg_proc.prosrc.
 CREATE OR REPLACE FUNCTION idem.plain_version() RETURNS text
-	LANGUAGE SQL STABLE PARALLEL SAFE
-	RETURN '@version@';
+	LANGUAGE SQL STABLE PARALLEL SAFE SET search_path = pg_catalog, pg_temp
+AS $$ SELECT '@version@' $$;
 COMMENT ON FUNCTION idem.plain_version() IS 'version of the plain SQL install';
 
 CREATE OR REPLACE FUNCTION idem.objects() RETURNS TABLE (object text, acl aclitem[])

@@ -174,7 +174,7 @@ ok(dump_of_shop() eq $before, 'and changes nothing');
 is($node->try($install, 'shop')->{sqlstate}, '42501', 'refused: another role, whose objects the owner could not use');
 gives($node->plain_sql('extensions'), '3F000', 'refused: another schema');
 my $version = 'BEGIN; CREATE OR REPLACE FUNCTION idem.plain_version() RETURNS text RETURN';
-gives("$version '10.0.0';\n$install", '55000', 'refused: a downgrade');
+gives("$version '10.0.0';\n$install SELECT idem.plain_version()", '10.0.0', 'a newer install stays');
 is($node->try('CREATE EXTENSION idem', 'shop')->{sqlstate}, '42710', 'the extension refuses beside the plain install');
 
 gives("BEGIN; CREATE $_; SELECT idem.uninstall()", '2BP01', "no removal with $_")

@@ -144,7 +144,7 @@ sub updates_at_once
 	return isnt($node->value('SELECT idem.plain_version()'), $version, "$version, $script: the file alone updates");
 }
 
-# The file, the new relay, and then the old one goes.
+# The file, the new relay, and then the old one goes.  In the end it comes back.
 sub keeps_publishing
 {
 	my ($version) = @_;
@@ -155,7 +155,8 @@ sub keeps_publishing
 	system_or_bail('make', '-s', '-C', $source, 'CFLAGS=-O0', 'idem-relay');
 	$kafka->create_topic($topic, 3);
 	install($version);
-	my $old = do { local $ENV{IDEM_RELAY} = "$source/idem-relay"; Idem::Relay->start(\@arguments) };
+	my $start_old = sub { local $ENV{IDEM_RELAY} = "$source/idem-relay"; return Idem::Relay->start(\@arguments) };
+	my $old = $start_old->();
 	my $new;
 	under_load("$version, both orders", $topic, [qw(emit-first claim-first)], sub {
 		wait_for_more('published_at');
@@ -171,6 +172,13 @@ sub keeps_publishing
 	delivered_ok(compare($node, $kafka, $topic), $version, waiting => 0, parked => 0, repeats => 5000);
 	is($node->try('SELECT idem_health()')->{error}, '', "$version: healthy at the end");
 	$new->end('TERM');
+	return if $version eq '0.3.0';    # it has another protocol
+
+	$old = $start_old->();
+	$node->emit($topic, payload => '1');
+	$node->wait_published;
+	is($node->try('SELECT idem_health()')->{error}, '', "$version: after a rollback, the old relay starts with the new SQL");
+	$old->end('TERM');
 	return;
 }
 

@@ -10,18 +10,28 @@ DECLARE
 	callers_level	CONSTANT pg_catalog.text := pg_catalog.current_setting('client_min_messages');
 	callers_timeout	CONSTANT pg_catalog.text := pg_catalog.current_setting('lock_timeout');
 	version			CONSTANT pg_catalog.int4[] := pg_catalog.string_to_array('0.6.0', '.');
+	turn			CONSTANT pg_catalog.int8 := 7594306391241879916;	-- an advisory lock: "idem-sql" in ASCII
 	installed		pg_catalog.int4[];		-- NULL: this is a first install
 	existing		pg_catalog.text[] := '{}';
 	statement		pg_catalog.text;
 	hint			pg_catalog.text;
+	context			pg_catalog.text;
+	wanted			pg_catalog.text[];
+	holders			pg_catalog.text;
 BEGIN
 	SET LOCAL search_path = pg_catalog, pg_temp;
-	SET LOCAL standard_conforming_strings = on;
-	SET LOCAL client_min_messages = warning;
-	-- An application that waits for this transaction checks for a deadlock after deadlock_timeout, and would be its
-	-- victim.  By then, this one has given up.
-	PERFORM set_config('lock_timeout', ceil(1000 * extract(epoch FROM least(
-		current_setting('deadlock_timeout')::interval / 5, nullif(callers_timeout::interval, '0'))))::text, true);
+
+	-- Runs of this file take turns.  No application waits behind this lock, so the caller's lock_timeout applies.
+	BEGIN
+		PERFORM pg_advisory_xact_lock(turn);
+	EXCEPTION WHEN lock_not_available THEN
+		SELECT string_agg(format('Process %s (%s)', pid, application_name), ', ') INTO holders
+		FROM pg_locks JOIN pg_stat_activity USING (pid)
+		WHERE locktype = 'advisory' AND granted AND datname = current_database() AND (classid::bigint << 32 | objid::bigint) = turn;
+		RAISE lock_not_available USING MESSAGE = 'another run of the file of idem has not ended within lock_timeout',
+			DETAIL = format('%s holds its advisory lock.', coalesce(holders, 'Another transaction')),
+			HINT = 'Nothing has changed. Run the file again, or raise lock_timeout.';
+	END;
 
 	IF current_setting('server_version_num')::integer < 150000 OR getdatabaseencoding() <> 'UTF8' THEN
 		RAISE EXCEPTION 'the plain SQL install of idem needs PostgreSQL 15 or newer, and a database in UTF8'
@@ -38,8 +48,17 @@ BEGIN
 		END IF;
 		installed := string_to_array(idem.plain_version(), '.');
 		IF installed > version THEN
-			RAISE EXCEPTION 'this database has idem %, which is newer than 0.6.0', idem.plain_version()
-				USING ERRCODE = 'object_not_in_prerequisite_state', HINT = 'Run the file of that version, or of a later one.';
+			-- A deployment was rolled back.  Its programs work with the newer SQL.
+			SET LOCAL client_min_messages = notice;
+			RAISE NOTICE 'this database has idem %, which is newer than 0.6.0, so nothing was changed', idem.plain_version();
+			PERFORM set_config('client_min_messages', callers_level, true), set_config('search_path', callers_path, true);
+			RETURN;
+		ELSIF installed >= '{0,6,0}' AND current_setting('transaction_isolation') IN ('repeatable read', 'serializable') AND NOT EXISTS (
+			SELECT FROM pg_proc WHERE oid = to_regprocedure('idem.plain_version()') AND split_part(prosrc, '''', 2) = idem.plain_version())
+		THEN
+			-- A call runs the newest definition, while queries of the catalog would miss what the other run has made.
+			RAISE EXCEPTION 'idem was installed or updated after this transaction took its snapshot'
+				USING ERRCODE = 'serialization_failure', HINT = 'Run the file again, or run it at READ COMMITTED.';
 		ELSIF strpos(pg_get_functiondef('idem.routines()'::regprocedure), '"public"') = 0 THEN
 			-- That function names the schema, also when a tool has emptied it.
 			RAISE EXCEPTION 'the functions of idem are not in schema "public"'
@@ -47,6 +66,13 @@ BEGIN
 		END IF;
 		existing := ARRAY(SELECT object FROM idem.objects());
 	END IF;
+
+	SET LOCAL standard_conforming_strings = on;
+	SET LOCAL client_min_messages = warning;
+	-- An application that waits for this transaction checks for a deadlock after deadlock_timeout, and would be its
+	-- victim.  By then, this one has given up.
+	PERFORM set_config('lock_timeout', ceil(1000 * extract(epoch FROM least(
+		current_setting('deadlock_timeout')::interval / 5, nullif(callers_timeout::interval, '0'))))::text, true);
 
 	IF installed < version THEN
 
@@ -416,8 +442,22 @@ DO $$ BEGIN IF to_regclass('idem.hash_key') IS NULL THEN
 	ALTER TABLE idem.hash_key ENABLE ROW LEVEL SECURITY;
 END IF; END $$;
 
-CREATE OR REPLACE VIEW idem.hash_keys AS
-	SELECT key_id, created_at FROM idem.hash_key;
+DO $view$
+DECLARE
+	query	CONSTANT text := $query$
+	SELECT key_id, created_at FROM idem.hash_key$query$;
+	present	CONSTANT text := (SELECT pg_get_viewdef(oid) FROM pg_class WHERE oid = to_regclass('idem.hash_keys') AND reloptions IS NULL);
+	printed	text;
+BEGIN
+	EXECUTE 'CREATE VIEW idem.wanted_view AS' || query;
+	printed := pg_get_viewdef(to_regclass('idem.wanted_view'));
+	EXECUTE 'CREATE OR REPLACE VIEW idem.wanted_view AS ' || printed;
+	IF present IS NULL OR present NOT IN (printed, pg_get_viewdef(to_regclass('idem.wanted_view'))) THEN
+		EXECUTE 'CREATE OR REPLACE VIEW idem.hash_keys AS' || query;
+	END IF;
+	DROP VIEW idem.wanted_view;
+END
+$view$;
 COMMENT ON VIEW idem.hash_keys IS 'keys of keyed hashes, without their secrets';
 
 -- idem.hash_key_add(key_id) -> void
@@ -1219,7 +1259,9 @@ CREATE OR REPLACE FUNCTION "public".idem_withdraw(
 COMMENT ON FUNCTION "public".idem_withdraw(text, text, text, jsonb) IS 'deletes a response that was stored by mistake, so that the work can run again';
 
 -- Records that somebody has to look at: UNKNOWN ones, and those in progress whose lease is over.
-CREATE OR REPLACE VIEW idem.unresolved AS
+DO $view$
+DECLARE
+	query	CONSTANT text := $query$
 	SELECT r.principal_id, r.idempotency_key, r.operation, r.state, r.resource_id, r.attempt, r.tries,
 		coalesce(r.unknown_at, r.lease_expires_at) AS since,
 		clock_timestamp() - coalesce(r.unknown_at, r.lease_expires_at) AS age,
@@ -1233,7 +1275,19 @@ CREATE OR REPLACE VIEW idem.unresolved AS
 			AND t.attempt = r.attempt AND t.taken_until > clock_timestamp()
 		LIMIT 1) AS taken ON true
 	WHERE r.state = 'UNKNOWN' OR (r.state = 'IN_PROGRESS' AND r.lease_expires_at <= clock_timestamp())
-	ORDER BY since;
+	ORDER BY since$query$;
+	present	CONSTANT text := (SELECT pg_get_viewdef(oid) FROM pg_class WHERE oid = to_regclass('idem.unresolved') AND reloptions IS NULL);
+	printed	text;
+BEGIN
+	EXECUTE 'CREATE VIEW idem.wanted_view AS' || query;
+	printed := pg_get_viewdef(to_regclass('idem.wanted_view'));
+	EXECUTE 'CREATE OR REPLACE VIEW idem.wanted_view AS ' || printed;
+	IF present IS NULL OR present NOT IN (printed, pg_get_viewdef(to_regclass('idem.wanted_view'))) THEN
+		EXECUTE 'CREATE OR REPLACE VIEW idem.unresolved AS' || query;
+	END IF;
+	DROP VIEW idem.wanted_view;
+END
+$view$;
 COMMENT ON VIEW idem.unresolved IS 'records that are UNKNOWN, or whose lease is over, oldest first';
 
 -- idem_take_unresolved(max_rows, lease) -> one row per record
@@ -2607,7 +2661,9 @@ CREATE OR REPLACE FUNCTION idem.relay_stopped(OUT topic text, OUT cause text, OU
 COMMENT ON FUNCTION idem.relay_stopped() IS 'topics that take no events now; use the view idem.stopped_topics';
 
 -- Topics whose events wait, and why: a row for each cause.
-CREATE OR REPLACE VIEW idem.stopped_topics AS
+DO $view$
+DECLARE
+	query	CONSTANT text := $query$
 	SELECT s.topic, s.cause, s.since, s.next_try FROM idem.relay_stopped() AS s
 	UNION ALL
 	SELECT p.topic, 'paused by ' || p.paused_by || coalesce(': ' || p.detail, ''), p.paused_at, NULL
@@ -2615,10 +2671,24 @@ CREATE OR REPLACE VIEW idem.stopped_topics AS
 	UNION ALL
 	SELECT p.topic, 'parked events, and later events of their keys may wait for them: ' || sum(p.events), min(p.since), NULL
 	FROM idem.outbox_parked() AS p GROUP BY p.topic
-	ORDER BY since;
+	ORDER BY since$query$;
+	present	CONSTANT text := (SELECT pg_get_viewdef(oid) FROM pg_class WHERE oid = to_regclass('idem.stopped_topics') AND reloptions IS NULL);
+	printed	text;
+BEGIN
+	EXECUTE 'CREATE VIEW idem.wanted_view AS' || query;
+	printed := pg_get_viewdef(to_regclass('idem.wanted_view'));
+	EXECUTE 'CREATE OR REPLACE VIEW idem.wanted_view AS ' || printed;
+	IF present IS NULL OR present NOT IN (printed, pg_get_viewdef(to_regclass('idem.wanted_view'))) THEN
+		EXECUTE 'CREATE OR REPLACE VIEW idem.stopped_topics AS' || query;
+	END IF;
+	DROP VIEW idem.wanted_view;
+END
+$view$;
 COMMENT ON VIEW idem.stopped_topics IS 'topics whose events wait, all or some of them: one row for each cause';
 
-CREATE OR REPLACE VIEW idem.relay_status AS
+DO $view$
+DECLARE
+	query	CONSTANT text := $query$
 	SELECT current_database() AS database, r.pid,
 		CASE WHEN p.reason IS NULL THEN r.state ELSE 'paused' END AS state,
 		coalesce(
@@ -2643,7 +2713,19 @@ CREATE OR REPLACE VIEW idem.relay_status AS
 				WHEN 'sequence behind' THEN 'The outbox has events of another server. Wait until that server neither writes nor publishes events, and all its events have arrived here.'
 				WHEN 'died twice' THEN 'The worker crashed twice before it had published an event. Look for the cause in the log of the server.'
 			END, ' ') || ' After that, run SELECT idem_resume().' END AS hint
-		FROM idem.paused WHERE topic IS NULL) AS p;
+		FROM idem.paused WHERE topic IS NULL) AS p$query$;
+	present	CONSTANT text := (SELECT pg_get_viewdef(oid) FROM pg_class WHERE oid = to_regclass('idem.relay_status') AND reloptions IS NULL);
+	printed	text;
+BEGIN
+	EXECUTE 'CREATE VIEW idem.wanted_view AS' || query;
+	printed := pg_get_viewdef(to_regclass('idem.wanted_view'));
+	EXECUTE 'CREATE OR REPLACE VIEW idem.wanted_view AS ' || printed;
+	IF present IS NULL OR present NOT IN (printed, pg_get_viewdef(to_regclass('idem.wanted_view'))) THEN
+		EXECUTE 'CREATE OR REPLACE VIEW idem.relay_status AS' || query;
+	END IF;
+	DROP VIEW idem.wanted_view;
+END
+$view$;
 COMMENT ON VIEW idem.relay_status IS 'the relay of this database: one row, also when none runs';
 
 -- idem_health(max_age, each_topic) -> void
@@ -2749,7 +2831,9 @@ EXECUTE $idem_file$
 --
 
 -- Figures for a monitoring system, with names and labels for Prometheus.  See examples/monitoring.
-CREATE OR REPLACE VIEW idem.metrics AS
+DO $view$
+DECLARE
+	query	CONSTANT text := $query$
 	SELECT m.name, jsonb_build_object('database', current_database()) || m.labels AS labels, m.value::double precision AS value, m.kind, m.help
 	FROM (
 		SELECT f.*
@@ -2777,7 +2861,8 @@ CREATE OR REPLACE VIEW idem.metrics AS
 			('idem_relay_order_violations_total', '{}', coalesce(r.order_violations, 0), 'counter',
 				'events that Kafka stored after a later event of their key; begins at 0 when the worker starts'),
 			('idem_library_info', jsonb_build_object('version',
-				'0.6.0',
+				-- A call of idem.plain_version() would need a privilege that readers of this view may lack.
+				(SELECT split_part(prosrc, '''', 2) FROM pg_proc WHERE pronamespace = to_regnamespace('idem') AND proname = 'plain_version'),
 				'librdkafka', coalesce(r.librdkafka, '')), 1, 'gauge',
 				'versions of idem and of librdkafka, as labels')
 		) AS f (name, labels, value, kind, help)
@@ -2830,7 +2915,19 @@ CREATE OR REPLACE VIEW idem.metrics AS
 		JOIN pg_namespace AS n ON n.nspname = 'idem' AND n.nspowner = p.proowner
 		WHERE (p.pronamespace = n.oid OR (p.pronamespace = to_regnamespace('"public"') AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_canonical,idem_claim_stale,idem_complete,idem_confirm,idem_discard,idem_erase,idem_event_id,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_step_key,idem_sweep,idem_take_unresolved,idem_try_insert,idem_try_insert_many,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_discard,inbox_fail,inbox_requeue,inbox_take,outbox_emit}')))
 			AND has_function_privilege('public', p.oid, 'EXECUTE')
-	) AS m;
+	) AS m$query$;
+	present	CONSTANT text := (SELECT pg_get_viewdef(oid) FROM pg_class WHERE oid = to_regclass('idem.metrics') AND reloptions IS NULL);
+	printed	text;
+BEGIN
+	EXECUTE 'CREATE VIEW idem.wanted_view AS' || query;
+	printed := pg_get_viewdef(to_regclass('idem.wanted_view'));
+	EXECUTE 'CREATE OR REPLACE VIEW idem.wanted_view AS ' || printed;
+	IF present IS NULL OR present NOT IN (printed, pg_get_viewdef(to_regclass('idem.wanted_view'))) THEN
+		EXECUTE 'CREATE OR REPLACE VIEW idem.metrics AS' || query;
+	END IF;
+	DROP VIEW idem.wanted_view;
+END
+$view$;
 COMMENT ON VIEW idem.metrics IS 'figures of this database for a monitoring system';
 $idem_file$;
 
@@ -2940,8 +3037,22 @@ COMMENT ON FUNCTION idem.routines() IS 'internal: the functions and procedures o
 
 -- A role has REFERENCES, which allows nothing on a view, on the column of each kind that it was given.  Default privileges
 -- never name a column, so they can't imitate that.  Unlike a row in a table, it is dumped and dropped with the rights themselves.
-CREATE OR REPLACE VIEW idem.granted_kinds AS
-	SELECT true AS application, true AS consumer, true AS operator, true AS backup, true AS relay WHERE false;
+DO $view$
+DECLARE
+	query	CONSTANT text := $query$
+	SELECT true AS application, true AS consumer, true AS operator, true AS backup, true AS relay WHERE false$query$;
+	present	CONSTANT text := (SELECT pg_get_viewdef(oid) FROM pg_class WHERE oid = to_regclass('idem.granted_kinds') AND reloptions IS NULL);
+	printed	text;
+BEGIN
+	EXECUTE 'CREATE VIEW idem.wanted_view AS' || query;
+	printed := pg_get_viewdef(to_regclass('idem.wanted_view'));
+	EXECUTE 'CREATE OR REPLACE VIEW idem.wanted_view AS ' || printed;
+	IF present IS NULL OR present NOT IN (printed, pg_get_viewdef(to_regclass('idem.wanted_view'))) THEN
+		EXECUTE 'CREATE OR REPLACE VIEW idem.granted_kinds AS' || query;
+	END IF;
+	DROP VIEW idem.wanted_view;
+END
+$view$;
 COMMENT ON VIEW idem.granted_kinds IS 'internal: its privileges record the calls of idem.grant_rights';
 
 CREATE OR REPLACE FUNCTION idem.rights_of(kind text) RETURNS TABLE (object text, privilege text)
@@ -3165,9 +3276,10 @@ EXECUTE $idem_file$
 -- What the extension has from the server: a version, a list of members, a clock, locks and digests
 --
 
+-- The body is a string, because idem.metrics and install.sql also read the version from pg_proc.prosrc.
 CREATE OR REPLACE FUNCTION idem.plain_version() RETURNS text
-	LANGUAGE SQL STABLE PARALLEL SAFE
-	RETURN '0.6.0';
+	LANGUAGE SQL STABLE PARALLEL SAFE SET search_path = pg_catalog, pg_temp
+AS $$ SELECT '0.6.0' $$;
 COMMENT ON FUNCTION idem.plain_version() IS 'version of the plain SQL install';
 
 CREATE OR REPLACE FUNCTION idem.objects() RETURNS TABLE (object text, acl aclitem[])
@@ -8178,7 +8290,28 @@ $idem_file$;
 	PERFORM set_config('standard_conforming_strings', callers_strings, true), set_config('client_min_messages', callers_level, true),
 		set_config('lock_timeout', callers_timeout, true), set_config('search_path', callers_path, true);
 EXCEPTION WHEN lock_not_available THEN
-	RAISE USING ERRCODE = SQLSTATE, MESSAGE = SQLERRM, DETAIL = 'Another transaction uses a table or view that this file changes.',
+	SET LOCAL search_path = pg_catalog, pg_temp;
+	GET STACKED DIAGNOSTICS hint = PG_EXCEPTION_HINT, context = PG_EXCEPTION_CONTEXT;
+	IF hint <> '' THEN
+		RAISE;		-- explained above
+	END IF;
+	-- The context begins with the statement that waited.  If that names no table or view, it only wanted to read or write one.
+	wanted := ARRAY(
+		SELECT name[1] FROM regexp_matches(SQLERRM || ' ' || split_part(context, chr(10), 1), 'idem[.][a-z0-9_]+', 'g') AS name
+		WHERE to_regclass(name[1]) IS NOT NULL);
+	SELECT string_agg(DISTINCT format('%s holds %s (%s).',
+		coalesce('Process ' || l.pid || ' (' || a.application_name || ')', 'A prepared transaction'), whole, l.mode), chr(10))
+	INTO holders
+	FROM pg_locks AS l
+		JOIN pg_database AS d ON d.oid = l.database AND d.datname = current_database()
+		JOIN pg_class AS c ON c.oid = l.relation AND c.relnamespace = to_regnamespace('idem')
+		LEFT JOIN pg_stat_activity AS a USING (pid),
+		coalesce(pg_partition_root(c.oid), c.oid::regclass) AS whole
+	WHERE l.granted AND l.pid IS DISTINCT FROM pg_backend_pid()
+		AND CASE WHEN wanted = '{}' THEN l.mode !~ '^(AccessShare|Row|ShareUpdate)' ELSE ARRAY[whole::text, c.oid::regclass::text] && wanted END;
+	RAISE lock_not_available USING
+		MESSAGE = CASE WHEN wanted = '{}' THEN SQLERRM ELSE 'could not lock ' || array_to_string(wanted, ', ') END,
+		DETAIL = coalesce(holders, 'Another transaction has used an object that this file changes.'),
 		HINT = 'Nothing has changed. Run the file again; if it keeps failing, see "The plain SQL install" in docs/upgrading.md.';
 WHEN duplicate_schema OR duplicate_function OR invalid_schema_name OR insufficient_privilege OR feature_not_supported THEN
 	-- The same error without its context, which is the text of a whole file.
