@@ -1,4 +1,4 @@
-# shellcheck shell=bash
+# shellcheck shell=bash disable=SC2034 # the list is for needs.sh
 # A PostgreSQL that is built with assertions, from Debian's source package of the major version of PG_CONFIG.
 #
 #	assertions_server		prints its folder, and builds it once (five minutes)

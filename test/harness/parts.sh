@@ -1,4 +1,4 @@
-# shellcheck shell=bash
+# shellcheck shell=bash disable=SC2034 # USUAL is for schedule.sh
 # Reads the table test/parts.  Source it from test/run, which describes the suites.
 #
 #	parts_of NAME			prints the parts that a name of the command line stands for
