@@ -244,7 +244,8 @@ fetch_by_maven() {
 
 # For the Java package, with the class path of its tests for each Spring Boot.
 install_for_java() {
-	fetch_by_maven "$1" clients/java package dependency:build-classpath "-Dmdep.outputFile=$1/boot3" &&
+	fetch_by_maven "$1" clients/java install dependency:build-classpath "-Dmdep.outputFile=$1/boot3" &&
+		rm -r "$1/repository/idem" &&
 		fetch_by_maven "$1" clients/java package dependency:build-classpath "-Dmdep.outputFile=$1/boot4" "-Dboot.version=$BOOT_4_VERSION"
 }
 

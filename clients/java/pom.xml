@@ -44,6 +44,11 @@
       <groupId>org.postgresql</groupId>
       <artifactId>postgresql</artifactId>
     </dependency>
+    <!-- Not optional: Spring reads all methods of a bean, and Inbox.consume names a ConsumerRecord. -->
+    <dependency>
+      <groupId>org.apache.kafka</groupId>
+      <artifactId>kafka-clients</artifactId>
+    </dependency>
 
     <dependency>
       <groupId>org.springframework</groupId>

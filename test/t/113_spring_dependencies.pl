@@ -1,0 +1,57 @@
+# A Spring service that declares no Kafka dependency starts, and needs none of the Java package's optional libraries.
+# With IDEM_LONG, it also starts with all of them but one.
+
+use strict;
+use warnings FATAL => 'all';
+
+use IPC::Run ();
+use PostgreSQL::Test::Utils;
+use Test::More;
+
+use Idem::Cluster;
+use Idem::Shop qw(library);
+
+my $libraries = library('java') // die 'no Java libraries';
+my $folder = PostgreSQL::Test::Utils::tempdir('spring');
+my $service = "$folder/test/clients/spring-plain";
+my $pom = slurp_file('clients/java/pom.xml');
+my ($version) = $pom =~ /<version>(.*?)</;
+my ($boot) = $pom =~ /<boot\.version>(.*?)</;
+
+local $ENV{JAVA_TOOL_OPTIONS} = '-XX:TieredStopAtLevel=1 -XX:+UseSerialGC';
+my @maven = (qw(mvn -o -q -B), "-Dmaven.repo.local=$folder/repository", '-f');
+system_or_bail('cp', '-R', "$libraries/repository", $folder);
+system_or_bail(qw(cp -R --parents clients/java clients/python/idem/idem-plain.sql test/clients/spring-plain), $folder);
+system_or_bail(@maven, "$folder/clients/java", qw(install -Dmaven.test.skip));
+system_or_bail(@maven, $service, qw(compile dependency:build-classpath), "-Dmdep.outputFile=$folder/resolved", "-Didem.version=$version", "-Dboot.version=$boot");
+my @resolved = split /:/, slurp_file("$folder/resolved");
+
+my $node = Idem::Cluster->start_new('main', conf => "listen_addresses = '127.0.0.1'\nfsync = off\n");
+$node->value(q{CREATE TABLE parcel (name text); CREATE ROLE service LOGIN; GRANT INSERT ON parcel TO service;
+	SELECT idem.grant_rights('consumer', 'service')});
+local @ENV{qw(SPRING_DATASOURCE_URL SPRING_DATASOURCE_USERNAME)} = ('jdbc:postgresql://127.0.0.1:' . $node->port . '/postgres', 'service');
+
+sub packs_parcel
+{
+	my ($name, @jars) = @_;
+	my $said;
+
+	ok(IPC::Run::run([ 'java', '-cp', join(':', "$service/target/classes", @jars), 'shop.Warehouse', $name ], '>&', \$said), "$name: it starts")
+	  or diag $said;
+	return is($node->value("SELECT count(*) FROM parcel WHERE name = '$name'"), 1, "$name: its effect writes a row");
+}
+
+my @optional = map { m{<groupId>(.*?)<.*?<artifactId>(.*?)<}s && ($1 =~ tr{.}{/}r) . "/$2" } grep { /<optional>true/ } split /<dependency>/, $pom;
+ok(@optional > 0, 'the pom has optional libraries');
+is_deeply([ grep { my $path = $_; grep { m{/\Q$path\E/} } @resolved } @optional ], [], 'Maven gives the service none of them');
+packs_parcel('as Maven resolves it', @resolved);
+
+# One library must not make the package count on another.  Spring Data and jOOQ have needs of their own.
+my @others = grep { !m{/spring-data-|/jooq|/aspectj|/spring-aspects} } split /:/, slurp_file("$libraries/boot3");
+foreach my $path ($ENV{IDEM_LONG} ? @optional : ())
+{
+	packs_parcel("all but $path", @resolved, grep { !m{/\Q$path\E/} } @others);
+}
+
+$node->stop;
+done_testing;
