@@ -12,6 +12,22 @@ CREATE TABLE effect (
 CREATE FUNCTION fail(state text) RETURNS void LANGUAGE plpgsql
 AS $$ BEGIN RAISE EXCEPTION 'scripted' USING ERRCODE = state; END $$;
 
+-- Raises 0A000 as a statement does that was prepared before a migration.
+CREATE FUNCTION run_stale_plan() RETURNS void LANGUAGE plpgsql
+AS $$
+DECLARE
+	statement text := gen_random_uuid();	-- a rollback does not free the name
+BEGIN
+	CREATE TEMP TABLE migrated (old int);
+	EXECUTE format('PREPARE %I AS TABLE migrated', statement);
+	ALTER TABLE migrated ADD new int;
+	EXECUTE format('EXECUTE %I', statement);
+END $$;
+
+-- Raises 26000 as a statement does that was prepared on another connection of a pooler.
+CREATE FUNCTION run_lost_statement() RETURNS void LANGUAGE plpgsql
+AS $$ BEGIN EXECUTE 'EXECUTE lost'; END $$;
+
 -- Raises 57P01 within the statement.
 CREATE FUNCTION shut_down() RETURNS void LANGUAGE plpgsql
 AS $$ BEGIN LOOP PERFORM pg_terminate_backend(pg_backend_pid()); END LOOP; END $$;

@@ -23,6 +23,8 @@ export class Checkout {
   missedStandby = false;
   /** The first error that the client has emitted: why its session ended. */
   lostBy: unknown;
+  /** For each SQLSTATE, the server's function that has raised it last. */
+  readonly routines = new Map<string, string>();
   reusable = true;
   released = false;
 
@@ -97,6 +99,7 @@ export class Checkout {
 
   #listen(method: 'prependListener' | 'off'): void {
     (this.#pooled as EventEmitter)[method]('error', this.#onError);
+    this.#pooled.connection[method]('errorMessage', this.#onServerError);
     this.#pooled.connection[method]('notice', this.#onNotice);
     this.#pooled.connection[method]('commandComplete', this.#onCommand);
     this.#pooled.connection[method]('readyForQuery', this.#onReady);
@@ -104,6 +107,10 @@ export class Checkout {
 
   readonly #onError = (error: unknown): void => {
     this.lostBy ??= error;
+  };
+
+  readonly #onServerError = ({ code = '', routine = '' }: { code?: string; routine?: string }): void => {
+    this.routines.set(code, routine);
   };
 
   readonly #onNotice = ({ routine }: { routine?: string }): void => {

@@ -48,12 +48,15 @@ export class Misuse extends TypeError {}
 /** The session ended during a callback, which may be to blame. */
 export class LostInCallback extends Unavailable {}
 
+/** A statement was prepared before a migration, or on another connection of a pooler. */
+export class StaleStatement extends Unavailable {}
+
 export const CONTENTION = /^(40001|40P01|55P03)/;
 export const ENVIRONMENT = /^(08|53|58|57P|25006)/;
 export const SHUTDOWN = /^57P0[123]/;
 export const TIMEOUT = /^(57014|25P03|25P04)/;
-/** Prepared before a migration, or on another connection of a pooler. */
-export const STALE_STATEMENT = /^(0A000|26000)/;
+/** With the server's function, since others raise these states too, for mistakes in the SQL. */
+const STALE = /^(0A000 RevalidateCachedQuery|26000 (FetchPreparedStatement|exec_(bind|describe_statement)_message))$/;
 const DEPLOYMENT = /^(42|28|3D|3F|55000|XX)/;
 const MALFORMED = /^(22|ID006)/;
 
@@ -85,6 +88,13 @@ export function sqlstateOf(error: unknown): string {
   return innermost(error, (cause) => cause.originalCode ?? (cause.severity ? cause.code : undefined));
 }
 
+/** routines has the server's function for each SQLSTATE, for an error from which Prisma has dropped it. */
+export function isStale(error: unknown, routines?: ReadonlyMap<string, string>): boolean {
+  const state = sqlstateOf(error);
+  const routine = innermost(error, (cause) => cause.routine) || (routines?.get(state) ?? '');
+  return STALE.test(`${state} ${routine}`);
+}
+
 /** The argument that one of idem's functions has refused, or else ''. */
 export function columnOf(error: unknown): string {
   return innermost(error, (cause) => cause.column ?? cause.column_name);
@@ -110,7 +120,7 @@ export function faultOf(error: unknown): Fault {
     || nameOf(error).endsWith('MODULE_NOT_FOUND')) {
     return 'deployment';
   }
-  if (error instanceof LostInCallback || TIMEOUT.test(state) || STALE_STATEMENT.test(state)) {
+  if (error instanceof LostInCallback || error instanceof StaleStatement || TIMEOUT.test(state) || isStale(error)) {
     return 'doubtful';
   }
   if (error instanceof Unavailable) {

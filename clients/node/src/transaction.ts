@@ -3,8 +3,8 @@
 import { Checkout } from './checkout.js';
 import type { Database } from './database.js';
 import {
-  CONTENTION, ENVIRONMENT, isRefusedLogin, type Logger, LostInCallback, messageOf, Misuse, Policy, SHUTDOWN,
-  sqlstateOf, STALE_STATEMENT, TIMEOUT,
+  CONTENTION, ENVIRONMENT, isRefusedLogin, isStale, type Logger, LostInCallback, messageOf, Misuse, Policy, SHUTDOWN,
+  sqlstateOf, StaleStatement, TIMEOUT,
 } from './faults.js';
 import { Guard } from './guard.js';
 import { own } from './own-errors.js';
@@ -234,9 +234,10 @@ export class Transaction<Tx> {
       return own(new Error('a callback caught a database error: use ON CONFLICT or a savepoint', { cause }));
     }
     if (state) {
+      const stale = isStale(cause, checkout.routines);
       // After an error of the environment, the server may be a standby.
-      checkout.reusable &&= !ENVIRONMENT.test(state) && !STALE_STATEMENT.test(state);
-      return ofServer(cause);
+      checkout.reusable &&= !ENVIRONMENT.test(state) && !stale;
+      return ofServer(cause, stale);
     }
     if (messageOf(cause) === 'Query read timeout') {
       checkout.close();   // every further statement would wait as long
@@ -265,10 +266,13 @@ function identified(strings: readonly string[]): TemplateStringsArray {
   return Object.assign(parts, { raw: parts });
 }
 
-function ofServer(error: unknown): unknown {
+function ofServer(error: unknown, stale = isStale(error)): unknown {
   const state = sqlstateOf(error);
-  const mayPass = [CONTENTION, ENVIRONMENT, TIMEOUT, STALE_STATEMENT].some((states) => states.test(state));
-  return mayPass && !(error instanceof Unavailable) ? new Unavailable(`SQLSTATE ${state}`, { cause: error }) : error;
+  const mayPass = stale || [CONTENTION, ENVIRONMENT, TIMEOUT].some((states) => states.test(state));
+  if (!mayPass || error instanceof Unavailable) {
+    return error;
+  }
+  return new (stale ? StaleStatement : Unavailable)(`SQLSTATE ${state}`, { cause: error });
 }
 
 /** What to throw for an error of connecting, BEGIN or COMMIT. */

@@ -12,7 +12,10 @@ CONTENTION = ('40001', '40P01', '55P03')
 ENVIRONMENT = ('08', '53', '58', '57P', '25006')
 SHUTDOWN = ('57P01', '57P02', '57P03')
 TIMEOUTS = ('57014', '25P03', '25P04')
-STALE_STATEMENT = ('0A000', '26000')    # prepared before a migration, or on another connection of a pooler
+# The server's functions that find a statement prepared before a migration, or on another connection of a pooler.
+# Others raise these states too, for mistakes in the SQL.
+STALE_STATEMENT = {'0A000': ('RevalidateCachedQuery',),
+                   '26000': ('FetchPreparedStatement', 'exec_bind_message', 'exec_describe_statement_message')}
 DEPLOYMENT = ('42', '28', '3D', '3F', '55000', 'XX')
 MALFORMED = ('22', 'ID006')
 # libpq reports no SQLSTATE for an error of connecting.
@@ -67,13 +70,20 @@ def column_of(error: BaseException) -> str:
     return next((column for column in columns if column), '')
 
 
+def is_stale(error: BaseException) -> bool:
+    """Whether a prepared statement is out of date or missing.  asyncpg's errors have no diag."""
+    sources = STALE_STATEMENT.get(sqlstate_of(error), ())
+    return any(getattr(getattr(cause, 'diag', None), 'source_function', None) in sources
+               or getattr(cause, 'server_source_function', None) in sources for cause in causes(error))
+
+
 def fault_of(error: BaseException) -> Fault:
     state = sqlstate_of(error)
     if isinstance(error, Misuse | MemoryError | ImportError | NameError) or state.startswith(DEPLOYMENT):
         return Fault.DEPLOYMENT
     if state.startswith(CONTENTION + ENVIRONMENT):
         return Fault.TRANSIENT
-    if state in TIMEOUTS + STALE_STATEMENT:
+    if state in TIMEOUTS or is_stale(error):
         return Fault.DOUBTFUL
     for cause in causes(error):
         if isinstance(cause, psycopg.OperationalError) and not cause.sqlstate:
@@ -89,8 +99,7 @@ def fault_of(error: BaseException) -> Fault:
 
 def needs_new_connection(error: BaseException) -> bool:
     """After an error of the environment, the server may be a standby."""
-    state = sqlstate_of(error)
-    return state in STALE_STATEMENT or (fault_of(error) is Fault.TRANSIENT and state not in CONTENTION)
+    return is_stale(error) or (fault_of(error) is Fault.TRANSIENT and sqlstate_of(error) not in CONTENTION)
 
 
 def is_of_service(error: BaseException) -> bool:

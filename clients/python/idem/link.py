@@ -6,7 +6,7 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, TypeVar
 
 from . import drivers
-from .faults import STALE_STATEMENT, Unavailable, needs_new_connection, sqlstate_of
+from .faults import Unavailable, is_stale, needs_new_connection
 from .runtime import ASYNCIO, BLOCKING, Runtime, WrongKind
 
 if TYPE_CHECKING:
@@ -112,6 +112,6 @@ async def borrow(database: BaseDatabase[Any]) -> AsyncIterator[Link]:
         except Exception as error:
             if needs_new_connection(error):
                 await link.discard()
-            if sqlstate_of(error) in STALE_STATEMENT:
+            if is_stale(error):
                 raise Unavailable('a prepared statement was out of date: try again') from error
             raise

@@ -35,9 +35,11 @@ enum Fault {
     private static final Pattern DEPLOYMENT_STATES = Pattern.compile("(42|28|3D|3F|55000|XX|08004).*");
     private static final Pattern TRANSIENT_STATES = Pattern.compile("(40001|40P01|55P03|08|53|58|57P|25006).*");
     private static final Pattern TIMEOUT_STATES = Pattern.compile("57014|25P03|25P04");
-    /** A statement was prepared before a migration, or on another connection of a pooler. */
-    private static final Pattern STALE_STATES = Pattern.compile("0A000|26000");
     private static final Pattern MALFORMED_STATES = Pattern.compile("(22|ID006).*");
+
+    /** With the server's function, since others raise these states too, for mistakes in the SQL. */
+    private static final List<String> STALE_STATEMENT = List.of("0A000 RevalidateCachedQuery",
+        "26000 FetchPreparedStatement", "26000 exec_bind_message", "26000 exec_describe_statement_message");
 
     /** PgBouncer has one SQLSTATE for all its errors. */
     private static final Pattern REFUSED_BY_POOLER = Pattern.compile("authentication failed|no such (user|database)");
@@ -67,7 +69,7 @@ enum Fault {
                 || has(error, CannotGetJdbcConnectionException.class)) {
             return TRANSIENT;
         }
-        if (isLikeTimeout(state) || hasAny(error, HTTP_ERRORS)) {
+        if (isLikeTimeout(error) || hasAny(error, HTTP_ERRORS)) {
             return DOUBTFUL;
         }
         if (MALFORMED_STATES.matcher(state).matches() || hasAny(error, JSON_ERRORS)
@@ -94,13 +96,12 @@ enum Fault {
 
     /** Whether it is the database's, and a retry may help. */
     static boolean isRetryable(Throwable error) {
-        return of(error) == TRANSIENT || isLikeTimeout(sqlState(error));
+        return of(error) == TRANSIENT || isLikeTimeout(error);
     }
 
     /** A server that refuses writes may have become a standby. */
     static boolean needsNewConnection(Throwable error) {
-        String state = sqlState(error);
-        return READ_ONLY.equals(state) || STALE_STATES.matcher(state).matches();
+        return READ_ONLY.equals(sqlState(error)) || isStale(error);
     }
 
     static RuntimeException unchecked(Exception error) {
@@ -153,8 +154,15 @@ enum Fault {
             && "SyncRepWaitForLSN".equals(server.getServerErrorMessage().getRoutine());
     }
 
-    private static boolean isLikeTimeout(String state) {
-        return TIMEOUT_STATES.matcher(state).matches() || STALE_STATES.matcher(state).matches();
+    private static boolean isLikeTimeout(Throwable error) {
+        return TIMEOUT_STATES.matcher(sqlState(error)).matches() || isStale(error);
+    }
+
+    /** Whether a statement was prepared before a migration, or on another connection of a pooler. */
+    private static boolean isStale(Throwable error) {
+        return causes(error).stream().anyMatch(cause -> cause instanceof PSQLException sql
+            && sql.getServerErrorMessage() != null
+            && STALE_STATEMENT.contains(sql.getSQLState() + " " + sql.getServerErrorMessage().getRoutine()));
     }
 
     private static boolean isRefusedByPooler(Throwable error) {
