@@ -17,6 +17,7 @@ from uuid import UUID
 from .faults import Fault, Misuse, fault_of, name_of, sqlstate_of
 from .kinds import Asyncio, Blocking, Db, WithDefaults
 from .link import BaseDatabase, Link, borrow, database_of
+from .options import drop_default, option_of
 from .record import MARK_UNKNOWN, OWNER, Id, Mode, Request, claim, complete
 from .report import ErrorHook, origin_of, pass_on
 from .response import TRY_AGAIN, Response, response_of
@@ -111,7 +112,8 @@ class CallFlow(WithDefaults, Generic[Result, Db]):
     def __post_init__(self) -> None:
         database_of(self._runtime, self.database)
         self._runtime.require_callbacks(prepare=self.prepare, send=self.send, settle=self.settle, unknown=self.unknown)
-        BLOCKING.require_callbacks(respond=self.respond, on_error=self.on_error)
+        BLOCKING.require_callbacks(respond=self.respond, on_error=option_of(self, 'on_error'))
+        drop_default(self, 'on_error')
 
     @property
     def _database(self) -> BaseDatabase[Any]:
@@ -200,7 +202,7 @@ class CallFlow(WithDefaults, Generic[Result, Db]):
             raise
         except Exception as error:      # even after a refused connection: an earlier attempt may have charged
             log.warning('%s %s: send raised %s', self.operation, attempt.resource_id, origin_of(error))
-            pass_on(self.on_error, error)
+            pass_on(option_of(self, 'on_error'), error)
             return Answer(None, type(error).__name__)   # its message may quote the request
 
     async def _finish(self, attempt: Attempt, answer: Answer) -> Response | None:

@@ -1,4 +1,4 @@
-"""The psycopg connection that a callback gets.  It works only within the callback's transaction."""
+"""The psycopg connection that a callback gets.  It works only in its transaction's callbacks and commit hooks."""
 
 from functools import cache
 from typing import Any
@@ -25,6 +25,8 @@ def guarded(connection_class: Any) -> type:
         @property
         def lock(self) -> Any:
             """psycopg takes it for every statement."""
+            if self._idem_transaction.in_commit_hook():
+                return self.__dict__['lock']
             if not self._idem_transaction.in_callback:
                 self._idem_transaction.refuse(Misuse(
                     'a connection was used after its callback had ended: await every statement'))
@@ -41,7 +43,9 @@ def guarded(connection_class: Any) -> type:
             self.__dict__['cursor_factory'] = cursor_class
 
         def commit(self) -> None:
-            self._idem_transaction.refuse(CommitRefused())
+            if not self._idem_transaction.in_commit_hook():
+                self._idem_transaction.refuse(CommitRefused())
+            super().commit()
 
         def __del__(self) -> None:
             """The connection lives on."""

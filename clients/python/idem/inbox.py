@@ -14,6 +14,7 @@ from .inbox_steps import InboxSteps, Outcome, Queue
 from .kinds import Asyncio, Blocking, Db, Opened, WithDefaults
 from .link import BaseDatabase, database_of, is_session
 from .message import Message
+from .options import drop_default, option_of
 from .report import ErrorHook
 from .runtime import ASYNCIO, BLOCKING, Runtime, run_blocking
 
@@ -45,13 +46,14 @@ class InboxFlow(WithDefaults, Generic[Db]):
             self._database, self._spare = Database(KeptConnection(connect)), Database(KeptConnection(connect))
         database_of(self._runtime, self._database)
         self._runtime.require_callbacks(effect=self.effect)
-        BLOCKING.require_callbacks(on_error=self.on_error)
+        BLOCKING.require_callbacks(on_error=option_of(self, 'on_error'))
+        drop_default(self, 'on_error')
         if isinstance(self.mask, str):
             raise TypeError(f'mask is a list of names: write mask=[{self.mask!r}]')
 
     def _steps(self, strict: bool = False) -> InboxSteps:
         return InboxSteps(self.consumer, self._database, self._spare._spare(), self.effect, self.event_type,
-                          self.max_attempts, self.mask, self.on_error, strict)
+                          self.max_attempts, self.mask, option_of(self, 'on_error'), strict)
 
     async def _handle(self, messages: Iterable[Message]) -> list[Outcome]:
         steps, queue, outcomes = self._steps(), Queue(messages), list[Outcome]()

@@ -2,7 +2,8 @@
 
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
-from dataclasses import KW_ONLY, dataclass, replace
+from copy import copy
+from dataclasses import KW_ONLY, dataclass
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from sqlalchemy import Engine, exc
@@ -10,6 +11,7 @@ from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
 from .faults import Fault, Unavailable, fault_of, name_of
 from .link import AsyncioDatabase, BaseDatabase, BlockingDatabase, Handle, Link, is_session
+from .options import drop_default, option_of
 from .runtime import ASYNCIO, Runtime, WrongKind
 from .session_link import SessionLink, execute, sync_session_of
 from .session_pool import connecting
@@ -32,11 +34,14 @@ class SessionDatabase(BaseDatabase[Handle]):
     _: KW_ONLY
     strict: bool = False
 
+    def __post_init__(self) -> None:
+        drop_default(self, 'strict')
+
     @asynccontextmanager
     async def _link(self) -> AsyncIterator[Link]:
         async with AsyncExitStack() as stack:
             session = current(self.sessions) if is_session(self.sessions) else await self._new_session(stack)
-            link = SessionLink(self._runtime, session, self.strict)
+            link = SessionLink(self._runtime, session, option_of(self, 'strict'))
             stack.push_async_callback(link.release)
             try:
                 yield link
@@ -61,7 +66,9 @@ class SessionDatabase(BaseDatabase[Handle]):
         return is_session(self.sessions)
 
     def _current(self) -> Self:
-        return replace(self, sessions=current(self.sessions))
+        database = copy(self)       # a subclass's constructor may have other parameters
+        object.__setattr__(database, 'sessions', current(self.sessions))
+        return database
 
 
 @dataclass(frozen=True)

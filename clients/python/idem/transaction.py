@@ -1,6 +1,7 @@
 """A transaction that is reported as done only if it has committed, with all that its callback wrote."""
 
 import re
+import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AbstractContextManager, ExitStack, asynccontextmanager
 from contextvars import ContextVar
@@ -11,6 +12,7 @@ import psycopg
 from . import drivers
 from .faults import CommitRefused, Fault, Misuse, calling_idem, fault_of, name_of
 from .link import BaseDatabase, Link, borrow
+from .runtime import BLOCKING
 
 Value = TypeVar('Value')
 
@@ -54,6 +56,7 @@ class Transaction:
         self.committed_early = False        # by a callback
         self.committing = False
         self.committed = False
+        self._committer: int | None = None  # the thread, while it is in the library's commit
 
     async def run(self, body: Callable[['Transaction'], Awaitable[Value]]) -> Value:
         try:
@@ -77,7 +80,7 @@ class Transaction:
                     if self.earlier_changes:
                         raise UnclaimedChanges
                     commit.enter_context(drivers.replicated(self.link.driver))
-                    self.committing = True
+                    self.committing, self._committer = True, threading.get_ident()
             except Exception as error:
                 if not await self._has_committed_despite(error):
                     raise
@@ -85,6 +88,8 @@ class Transaction:
                     self.committed_early = True
                     raise Misuse(COMMITTED_EARLY) from error
                 hook_error = error      # of the application's on_commit or after_commit
+            finally:
+                self._committer = None
         if self.link.may_roll_back_silently and self.xid and not await self._has_committed():
             raise RuntimeError('the ORM rolled the transaction back: do not hide errors in a callback')
         self.committed = True
@@ -132,6 +137,10 @@ class Transaction:
         if self.xid and current != self.xid:
             raise RuntimeError('a callback rolled back')
         self.xid = current
+
+    def in_commit_hook(self) -> bool:
+        """Whether an ORM's commit has called the current code, as for on_commit.  In asyncio, any task may run then."""
+        return self.link.runtime is BLOCKING and self._committer == threading.get_ident()
 
     def admit(self, statement: object) -> None:
         """For the statements that an adapter can see.  Any other COMMIT is noticed when it has happened."""

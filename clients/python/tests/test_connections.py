@@ -1,6 +1,7 @@
 """The psycopg connection that a callback gets, from a pool or from Django."""
 
 import asyncio
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext, suppress
 from functools import cache
 from itertools import product
@@ -146,6 +147,32 @@ class DjangoAdapter(Case):
         with self.assertLogs('idem', 'ERROR'):
             idem.Inbox('c', self.stack.database, effect).handle(MESSAGE)
         self.assertEqual(sql('SELECT count(*), (SELECT count(*) FROM idem.dead_letter) FROM effect'), [(1, 0)])
+
+    def test_hook_may_use_the_connection(self):
+        def work(db, _):
+            kept.append(db)
+            self.stack.transaction.on_commit(lambda: (db.execute(WRITE), db.commit()))
+            return CREATED
+
+        self.stack.connection.ensure_connection()
+        lent = idem.Database(lambda: nullcontext(self.stack.connection.connection), self.stack.transaction.atomic)
+        for database in lent, self.stack.database:
+            self.setUp()
+            kept = []
+            self.assertEqual(idem.once(database, 'o', 'p', 'k', None, work).status, 201)
+            idem.Inbox('c', database, work).handle(MESSAGE)
+            for db in kept:
+                self.assertRaisesRegex(RuntimeError, 'after its callback', db.execute, WRITE)
+            self.assertEqual(sql('SELECT count(*) FROM effect'), [(2,)])
+
+    def test_another_thread_may_not_meanwhile(self):
+        def work(db, _):
+            self.stack.transaction.on_commit(lambda: threads.submit(db.execute, WRITE).result())
+            return CREATED
+
+        with ThreadPoolExecutor() as threads, self.assertRaisesRegex(RuntimeError, 'after its callback'):
+            idem.once(self.stack.database, 'o', 'p', 'k', None, work)
+        self.assertEqual(sql('SELECT count(*) FROM effect'), [(0,)])
 
     def test_atomic_block_is_refused(self):
         with self.stack.transaction.atomic():
