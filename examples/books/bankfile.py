@@ -106,7 +106,8 @@ class Layout:
                     raise row
                 yield self.entry(number, row, mark, order)
             except ValueError as error:
-                raise ValueError(f'line {number}: {error}') from error
+                hint = table.misplaced_mark()
+                raise ValueError(f'line {number}: ' + (f'{hint}; if not, {error}' if hint else str(error))) from error
 
     def check_header(self, table: csvfile.Table) -> None:
         amounts, currencies = self.columns['amount'], self.columns.get('currency', [])
@@ -164,7 +165,11 @@ class Layout:
 
 
 def layout(name: str) -> Layout:
-    path = Path(name) if name.endswith('.toml') else Path(__file__).parent / f'layouts/{name}.toml'
+    folder = Path(__file__).parent / 'layouts'
+    path = Path(name) if name.lower().endswith('.toml') else folder / f'{name}.toml'
+    if path != Path(name) and not path.exists():
+        built_in = ', '.join(sorted(file.stem for file in folder.glob('*.toml')))
+        raise ValueError(f'layout {name}: it must be one of {built_in}, or a path that ends in .toml')
     try:
         return Layout(**tomllib.loads(path.read_text('utf-8-sig')))
     except (OSError, TypeError, ValueError) as error:

@@ -39,6 +39,7 @@ async function findCustomer(pool, token) {
     const { rows } = await pool.query({ text: 'SELECT customer_id FROM customer WHERE token = $1', values: [token], query_timeout: 30_000 });
     return rows[0]?.customer_id;
   } catch (cause) {
+    if (cause.code?.startsWith('42')) throw cause;   // a missing table or privilege, which no retry brings
     throw Object.assign(new Unavailable('the sign-in failed', { cause }), { code: cause.code });
   }
 }

@@ -101,6 +101,7 @@ class Table:
     def __init__(self, file: BinaryIO, columns: Mapping[str, Sequence[str]], optional: Collection[str] = (),
                  skip: Collection[str] = ()) -> None:
         self.skip = skip
+        self.cells: list[str] = []      # of the current row
         file.seek(0)
         encoding = encoding_of(file.read(4))
         file.seek(0)
@@ -151,8 +152,9 @@ class Table:
         while lines:
             reader = csv.reader(lines, delimiter=self.separator, skipinitialspace=True, strict=True)
             taken = 1       # an open quote spoils one line, not the rest of the file
+            self.cells = []
             try:
-                cells = [cell.strip() for cell in next(reader)]
+                cells = self.cells = [cell.strip() for cell in next(reader)]
                 taken = reader.line_num
                 if any(cells) and not self.is_skipped(cells):
                     yield number, self.fields(cells)
@@ -167,6 +169,13 @@ class Table:
 
     def is_skipped(self, cells: list[str]) -> bool:
         return bool(self.skip) and (cells[0] in self.skip or cells == self.header)
+
+    def misplaced_mark(self) -> str:
+        """A hint for an error, if the current row may be one to skip in a file whose columns have been moved."""
+        for place, cell in enumerate(self.cells, 1):
+            if cell in self.skip:
+                return f'if {shown(cell)} is the type of this row, move column {place} back to the front'
+        return ''
 
     def fields(self, cells: list[str]) -> dict[str, str]:
         # If nobody checks the last column, it could hide the cents of an unquoted 49,90.

@@ -351,6 +351,13 @@ sub try_example
 	$shop->check;
 	like($shop->answer_to(key('empty'), body => ''), qr/^400 no \{"status":400,"code":"request_malformed"\}$/, "$name: a body is empty") if $name eq 'Express';
 
+	foreach my $table (qw(customer orders))
+	{
+		$node->value("ALTER TABLE $table RENAME TO missing", 'shop');
+		like($shop->answer_to(key('missing')), qr/^500 /, "$name: without the table $table, it asks for no retry");
+		$node->value("ALTER TABLE missing RENAME TO $table", 'shop');
+	}
+
 	# The client's request hangs until it gives up, then it hears that it is at work, then the
 	# server crashes, and at last it is back.
 	my $session = $node->session('shop');

@@ -135,6 +135,20 @@ like(skip_message(0, @other), qr/^0 /, 'a message is skipped with a mask');
 is($node->value(q{SELECT masked, value, encode(headers[6], 'escape') FROM idem.dead_letter WHERE consumer = 'other'}), 't||***', 'its letter is masked');
 append_to_file($config, "security.protocol = misspelt\n");
 like(skip_message(1, @other), qr/^1 .*security\.protocol/s, "the settings of the file reach Kafka's client");
+foreach my $case (
+	[ 'a colon', "security.protocol: misspelt\n", qr/"misspelt" for .*"security\.protocol"/ ],
+	[ 'UTF-8 from Windows', "\xef\xbb\xbf# Z\xc3\xbcrich\r\nsecurity.protocol=misspelt\r\n", qr/"misspelt" for .*"security\.protocol"/ ],
+	[ 'a code page', "# Z\xfcrich\nsasl.password=s\xfcss\n", qr/line 2: save the file as UTF-8$/ ],
+	[ 'a line without a name', "client.id=a\nsecret\n", qr/line 2: it must have the form name=value/ ],
+	[ 'a section', "[shop]\nclient.id=a\n", qr/line 1: .*sections are not supported/ ])
+{
+	my ($name, $text, $error) = @$case;
+	local @ENV{qw(LC_ALL PYTHONUTF8 PYTHONCOERCECLOCALE)} = ('C', 0, 0);
+
+	unlink $config;
+	append_to_file($config, $text);
+	like(skip_message(1, @other), qr/^1 (?!.*(?:Traceback|secret)).*$error/s, "a file with $name");
+}
 
 # Also meanwhile: a second instance with the same static id fences the first for good.
 my @twin = ('fenced', "fenced-$$", q{db.execute('INSERT INTO fenced VALUES (%b)', [message.value])}, "$session, 'group.instance.id': 'only'");

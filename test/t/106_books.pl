@@ -201,6 +201,11 @@ loads("a pending payment without a key may be anybody's", 'p1 unclear, p2 unclea
 loads('a chargeback needs no status', 'p1 unclear, p2 unclear, p3 unclear, p4 unclear', 'paypal', 'SB,TX6,,T1202,2026/11/30 04:00:00 -0800,CR,2600,EUR,');
 like(try_load('paypal', $header{paypal}, "SB,TX7,${key}1,T0006,2026/11/30 04:00:00 -0800,CR,4990,EUR,"), qr/the status is missing.*status 1$/s, 'refused: a capture without one');
 payments(qw(DECLINED));
+like(try_load('paypal', map { s/^(\w+),([^,]*)/$2,$1/r } $header{paypal}, 'SF,EUR,,,,,,,'),
+	qr/line 2: if 'SF' is the type of this row, move column 2 back to the front.*status 1$/s, 'refused: a report whose columns were moved');
+system_or_bail('cp', 'examples/books/layouts/paypal.toml', "$folder/books/OWN.TOML");
+like(try_load('OWN.TOML', $header{paypal}, 'SF,EUR'), qr/status 0$/, "a layout's path may be in capitals");
+like(try_load('own.txt', $header{paypal}), qr/layout own.txt: it must be one of adyen, default, paypal, stripe, or a path.*status 1$/s, 'refused: an unknown layout');
 loads('a whole settlement report', '1AB23456CD0000002 theirs only 1200, p1 theirs only 5000', 'paypal --total 6200', 'RH', split /\n/, slurp_file("$folder/settlement-paypal.csv"));
 
 #
