@@ -104,6 +104,11 @@ enum Fault {
         return READ_ONLY.equals(sqlState(error)) || isStale(error);
     }
 
+    /** HikariCP closes a connection after any 0A000, so that a mistake in the SQL looks like a lost session. */
+    static boolean evictsHealthyConnection(Throwable error) {
+        return "0A000".equals(sqlState(error));
+    }
+
     static RuntimeException unchecked(Exception error) {
         return error instanceof RuntimeException runtime ? runtime : new UndeclaredThrowableException(error);
     }

@@ -234,7 +234,7 @@ final class Transaction {
             if (!status.isCompleted()) {
                 examine(error);
             }
-            lost |= driver != null && driver.isClosed();
+            lost = (lost || driver != null && driver.isClosed()) && !Fault.evictsHealthyConnection(error);
             if (!status.isCompleted() && !lost && driver != null && Fault.needsNewConnection(error)) {
                 abort();    // or the pool would lend it again
             }
