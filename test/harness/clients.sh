@@ -65,14 +65,20 @@ suite_conformance() {
 	tail -n 1 "$LOG" >&3
 }
 
+last_release() { basename -a test/releases/*.*.* | sort -V | tail -n 1; }
+
 # Today's packages, with the last release's tests around them.
 build_released() {
 	mkdir "$WORK/released" && copy_source "$WORK/released" &&
-		env --chdir "$WORK/released" test/releases/overlay "$(basename -a test/releases/*.*.* | sort -V | tail -n 1)"
+		env --chdir "$WORK/released" test/releases/overlay "$(last_release)"
 }
 
 # Runs a part of the suites tap or conformance in that tree, with the slow cases.
 suite_released() {
+	if [ ! -e "$IDEM_RELEASES/$(<"test/releases/$(last_release)/commit").tar" ]; then
+		echo "SKIPPED: the git history lacks release $(last_release)" >&3
+		return
+	fi
 	once released build_released
 	cd "$WORK/released" || return
 	TESTS_OF=-released

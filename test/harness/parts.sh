@@ -84,13 +84,14 @@ list_parts() {
 	local part subject
 	local -A told=()
 
-	printf '%-50s%-17s%7s  %s\n' PART WHERE SECONDS NEEDS
+	sed -n '3,/^# PART/p' test/parts | expand -t 4
 	for part in "$@"; do
 		grep "^$part " test/parts || printf '%-76s%s\n' "$part" "$(needs_of "$part" | paste -sd ' ')"
 		subject=$(subject_of "$part")
 		[ -n "${told[$subject]:-}" ] || fmt -w 110 <<<"$subject" | sed 's/^/    /'
 		told[$subject]=1
 	done
+	printf '\n%s\n' "The groups of long: $(long_groups | paste -sd ' ')" | fmt -w 110
 }
 
 read_parts

@@ -145,7 +145,11 @@ foreach my $round (1 .. 8)
 	$wanted = 0.9 * median(map { $_->[0] } @usual);
 	last if $round >= 3 && (!$ENV{IDEM_LONG} || max(map { $_->[0] } @beside) >= $wanted);
 }
-cmp_ok(max(map { $_->[0] } @beside), '>=', $wanted, 'others keep their pace beside a topic that is refused') if $ENV{IDEM_LONG};
+SKIP:
+{
+	skip 'timed only in the long form', 1 unless $ENV{IDEM_LONG};
+	cmp_ok(max(map { $_->[0] } @beside), '>=', $wanted, 'others keep their pace beside a topic that is refused');
+}
 SKIP:
 {
 	skip 'idem-relay polls, so the number of its transactions depends on time', 1 if $node->{plain};

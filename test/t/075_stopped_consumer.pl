@@ -139,8 +139,8 @@ foreach my $case (
 	[ 'a colon', "security.protocol: misspelt\n", qr/"misspelt" for .*"security\.protocol"/ ],
 	[ 'UTF-8 from Windows', "\xef\xbb\xbf# Z\xc3\xbcrich\r\nsecurity.protocol=misspelt\r\n", qr/"misspelt" for .*"security\.protocol"/ ],
 	[ 'a code page', "# Z\xfcrich\nsasl.password=s\xfcss\n", qr/line 2: save the file as UTF-8$/ ],
-	[ 'a line without a name', "client.id=a\nsecret\n", qr/line 2: it must have the form name=value/ ],
-	[ 'a section', "[shop]\nclient.id=a\n", qr/line 1: .*sections are not supported/ ])
+	[ 'a line without a name', "security.protocol=misspelt\nsecret\n", qr/line 2: ignored.*"misspelt"/s ],
+	[ 'a section', "[shop]\nsecurity.protocol=misspelt\n", qr/line 1: ignored.*"misspelt"/s ])
 {
 	my ($name, $text, $error) = @$case;
 	local @ENV{qw(LC_ALL PYTHONUTF8 PYTHONCOERCECLOCALE)} = ('C', 0, 0);

@@ -156,7 +156,7 @@ check('a file of the user that others can read', {}, [ '--kafka-config', file_wi
 SKIP:
 {
 	# In a user namespace, this user's files belong to root.
-	skip 'no user namespaces', 7 unless run_log([qw(unshare --map-root-user true)]);
+	skip 'no user namespaces', 7 unless $ENV{CI} || run_log([qw(unshare --map-root-user true)]);
 	@wrapper = qw(unshare --map-root-user);
 	my $mounted = sub {
 		my $path = file_with(@_);

@@ -21,7 +21,7 @@ DECLARE
 BEGIN
 	SET LOCAL search_path = pg_catalog, pg_temp;
 
-	-- Runs of this file take turns.  No application waits behind this lock, so the caller's lock_timeout applies.
+	-- Runs of this file take turns.  The file holds no other lock yet, so the caller's lock_timeout applies.
 	BEGIN
 		PERFORM pg_advisory_xact_lock(turn);
 	EXCEPTION WHEN lock_not_available THEN
@@ -8312,7 +8312,7 @@ EXCEPTION WHEN lock_not_available THEN
 	RAISE lock_not_available USING
 		MESSAGE = CASE WHEN wanted = '{}' THEN SQLERRM ELSE 'could not lock ' || array_to_string(wanted, ', ') END,
 		DETAIL = coalesce(holders, 'Another transaction has used an object that this file changes.'),
-		HINT = 'Nothing has changed. Run the file again; if it keeps failing, see "The plain SQL install" in docs/upgrading.md.';
+		HINT = 'Nothing has changed. Run the file again when that transaction or dump has ended; if it keeps failing, see "The plain SQL install" in docs/upgrading.md.';
 WHEN duplicate_schema OR duplicate_function OR invalid_schema_name OR insufficient_privilege OR feature_not_supported THEN
 	-- The same error without its context, which is the text of a whole file.
 	GET STACKED DIAGNOSTICS hint = PG_EXCEPTION_HINT;
