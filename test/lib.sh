@@ -6,10 +6,14 @@
 #	checkstyle_jars, pmd_jars	the same of the linters for Java
 #	hash_peers all|rust		prints the folder with other makers of canonical JSON
 #	libraries python|node|orm|go|java|maven|lint|kubernetes|flyway|liquibase
-#							prints the folder with what clients and examples in that language need
+#							prints the folder with what clients and examples in that language need;
+#							with IDEM_NEWEST, the packages' libraries are the newest in place of the pinned ones
 #	free_port				prints a TCP port that is free on 127.0.0.1
 
 . "$(dirname "${BASH_SOURCE[0]}")/../tools/lib.sh"
+. "$IDEM_ROOT/test/libraries/java.sh"
+. "$IDEM_ROOT/test/libraries/node.sh"
+. "$IDEM_ROOT/test/libraries/python.sh"
 
 DEBEZIUM_VERSION=3.6.1.Final
 CLOUDEVENTS_VERSION=4.0.1
@@ -22,10 +26,7 @@ KUBERNETES_VALIDATE=kubernetes-validate==1.37.0
 JDBC_DRIVER=org.postgresql:postgresql:42.7.14
 FLYWAY_JARS=(org.flywaydb:flyway-database-postgresql:12.11.0 "$JDBC_DRIVER")
 LIQUIBASE_JARS=(org.liquibase:liquibase-core:4.31.1 info.picocli:picocli:4.7.6 "$JDBC_DRIVER")
-# Clients for PostgreSQL and migration tools, beside those that examples name.  This pgx is the last one that Debian 12's Go compiles.
-PYTHON_CLIENTS=(Django==5.2.8 Flask-SQLAlchemy==3.1.1 aiokafka==0.15.0 alembic==1.20.1 asyncpg==0.32.0 psycopg-pool==3.3.4 psycopg2-binary==2.9.13 flit_core==3.12.0
-	opentelemetry-sdk==1.46.2 pytest==9.2.0 pytest-django==4.14.0)
-NODE_CLIENTS=(kafkajs@2.2.4 knex@3.3.0 @platformatic/kafka@1.35.0 @opentelemetry/sdk-trace-node@2.12.2)
+# This pgx is the last one that Debian 12's Go compiles.
 GO_CLIENTS=(github.com/jackc/pgx/v5@v5.5.5)
 
 # A cluster that fails over by itself, for long:storm.
@@ -142,44 +143,20 @@ plproxy_package() {
 	"$PG_CONFIG" --version | sed 's/^PostgreSQL \([0-9]*\).*/postgresql-\1-plproxy/'
 }
 
-# The packages that Node takes, unless the machine has it from elsewhere.
-node_packages() {
-	command -v node >/dev/null || echo nodejs
-	command -v npm >/dev/null || echo npm
-}
-
-# The TypeScript package needs Node 20, and its tests' Prisma 20.19.  Debian 12 has 18.
-node_is_recent() {
-	node -e 'const [major, minor] = process.versions.node.split(".").map(Number); process.exitCode = +(major * 100 + minor < 2019)'
-}
-
 # The versions that are wanted, as the tools of the language read them.
 library_versions() {
 	case $1 in
-		python) printf '%s\n' "${PYTHON_CLIENTS[@]}" && cat "$IDEM_ROOT/examples/fastapi/requirements.txt" ;;
-		node) node_versions examples/express clients/node && printf '%s\n' "${NODE_CLIENTS[@]}" ;;
-		orm) cat "$IDEM_ROOT"/clients/node/test/{package.json,schema.prisma} ;;
 		go) printf '%s\n' "${GO_CLIENTS[@]}" ;;
-		java) cat "$IDEM_ROOT/clients/java/pom.xml" && echo "$BOOT_4_VERSION" ;;
-		maven) cat "$IDEM_ROOT"/{examples/spring,clients/java,test/clients/spring}/pom.xml ;;
 		kubernetes) echo "$KUBERNETES_VALIDATE" ;;
 		flyway) printf '%s\n' "${FLYWAY_JARS[@]}" ;;
 		liquibase) printf '%s\n' "${LIQUIBASE_JARS[@]}" ;;
 		lint) cat "$IDEM_ROOT"/test/checks/lint/{requirements.txt,package.json} ;;
+		*) "versions_for_$1" ;;
 	esac
 }
 
-# NAME@VERSION for each package that those folders pin.
-node_versions() {
-	local folder
-
-	for folder in "$@"; do
-		sed -n 's/^    "\([^"]*\)": "\([0-9][^"]*\)".*/\1@\2/p' "$IDEM_ROOT/$folder/package.json"
-	done
-}
-
 # A folder for each list of versions.
-libraries_folder() { cache_folder "libraries-$1-$(library_versions "$1" | cksum | cut -d' ' -f1)" complete; }
+libraries_folder() { cache_folder "libraries-$1-$(library_versions "$1" | cksum | cut -d' ' -f1)${IDEM_NEWEST:+-newest}" complete; }
 
 libraries() {
 	local folder
@@ -197,23 +174,6 @@ fetch_libraries() {
 	fi
 }
 
-install_for_python() {
-	library_versions python >"$1/requirements.txt" && /usr/bin/python3 -m venv "$1" &&
-		"$1/bin/pip" install --quiet -r "$1/requirements.txt"
-}
-
-# npm's cache is kept for tests that install without a network.
-install_for_node() {
-	library_versions node | xargs npm install --no-audit --no-fund --save-exact --cache "$1/cache" --prefix "$1"
-}
-
-# What the TypeScript package is tested with.
-install_for_orm() {
-	cp "$IDEM_ROOT"/clients/node/test/{package.json,schema.prisma} "$1" &&
-		npm install --no-audit --no-fund --ignore-scripts --prefix "$1" &&
-		(cd "$1" && CHECKPOINT_DISABLE=1 node_modules/.bin/prisma generate)
-}
-
 install_for_lint() {
 	/usr/bin/python3 -m venv "$1" && "$1/bin/pip" install --quiet -r "$IDEM_ROOT/test/checks/lint/requirements.txt" &&
 		cp "$IDEM_ROOT/test/checks/lint/package.json" "$1" && npm install --silent --no-audit --no-fund --prefix "$1"
@@ -229,32 +189,6 @@ install_for_liquibase() { fetch_jars "$1" Liquibase "${LIQUIBASE_JARS[@]}"; }
 
 install_for_go() {
 	rm -f "$1/go.mod" && go_in "$1" mod init clients && go_in "$1" get "${GO_CLIENTS[@]}"
-}
-
-# fetch_by_maven FOLDER POM ARGUMENT...	has FOLDER/repository get all that a build without a network needs,
-#										by building a smallest program and its test
-fetch_by_maven() {
-	local project=$1/project/a/b
-
-	rm -rf "$1/project" && mkdir -p "$project"/src/{main,test}/java && cp "$IDEM_ROOT/$2/pom.xml" "$project" &&
-		echo 'class Main { public static void main(String[] arguments) {} }' >"$project/src/main/java/Main.java" &&
-		echo 'class MainTest { @org.junit.jupiter.api.Test void runs() {} }' >"$project/src/test/java/MainTest.java" &&
-		mvn -q -B -f "$project/pom.xml" "-Dmaven.repo.local=$1/repository" "${@:3}"
-}
-
-# For the Java package, with the class path of its tests for each Spring Boot.
-install_for_java() {
-	fetch_by_maven "$1" clients/java install dependency:build-classpath "-Dmdep.outputFile=$1/boot3" &&
-		rm -r "$1/repository/idem" &&
-		fetch_by_maven "$1" clients/java package dependency:build-classpath "-Dmdep.outputFile=$1/boot4" "-Dboot.version=$BOOT_4_VERSION"
-}
-
-# For the Spring example, and for a project that depends on the installed package.
-install_for_maven() {
-	fetch_by_maven "$1" examples/spring package && fetch_by_maven "$1" clients/java install &&
-		fetch_by_maven "$1" test/clients/spring package &&
-		fetch_by_maven "$1" test/clients/spring package -Pboot4 "-Dboot.version=$BOOT_4_VERSION" &&
-		rm -r "$1/repository/idem"
 }
 
 # go_in FOLDER ARGUMENT...	runs Go in the module there, which keeps all that Go leaves

@@ -1,35 +1,8 @@
 # shellcheck shell=bash
 # The suites of the client packages.  Source it from test/run, whose functions and folders it uses.
 
-# Tells the builds with the last release's tests from those with today's.
+# Tells the builds with the last release's tests, or with the newest libraries, from the usual ones.
 TESTS_OF=''
-
-# The package and its tests, as its own Spring Boot compiles them.
-build_java() {
-	local folder=$WORK/java$TESTS_OF
-
-	mkdir -p "$folder" && cp -R clients/java/src/{main,test}/resources/. "$folder" &&
-		find clients/java/src -name '*.java' -exec javac -J-XX:TieredStopAtLevel=1 -proc:none -parameters -d "$folder" \
-			-cp "$(<"$(libraries_folder java)/boot3")" {} +
-}
-
-# java_class_path STACK	without the optional libraries, and with JDBC without JPA
-java_class_path() {
-	local absent='/jooq|-data-|aspect|kafka|spring-web|micrometer-tracing'
-
-	[[ $1 == jpa-* ]] || absent+='|hibernate|jakarta.persistence|spring-orm|-jpa'
-	echo "$WORK/java$TESTS_OF:$(tr : '\n' <"$(libraries_folder java)/${1#*-}" | grep -vE "($absent)[^/]*\$" | paste -sd:)"
-}
-
-# The TypeScript package with its tests, as "npm install" in both folders leaves them.
-build_node() {
-	local folder=$WORK/node$TESTS_OF
-
-	mkdir -p "$folder" && cp -R clients/node/{README.md,package.json,tsconfig.json,src,test} docs/testing.md "$folder" &&
-		ln -s "$(libraries_folder node)/node_modules" "$folder" &&
-		ln -s "$(libraries_folder orm)/node_modules" "$folder/test" &&
-		"$folder/node_modules/.bin/tsc" --project "$folder"
-}
 
 suite_conformance() {
 	local stack=${1#plain-} options=() service
@@ -50,12 +23,12 @@ suite_conformance() {
 			options+=(--naive)
 			;;
 		*-boot*)
-			once "java$TESTS_OF" build_java
-			service=(java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp "$(java_class_path "$stack")" idem.conformance.Service "${stack%-*}")
+			once "java$TESTS_OF" build_java "$WORK/java$TESTS_OF"
+			service=(java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp "$WORK/java$TESTS_OF:$(java_class_path "$stack")" idem.conformance.Service "${stack%-*}")
 			;;
 		node-*)
 			node_is_recent || { echo "$OLD_NODE" >&3; return; }
-			once "node$TESTS_OF" build_node
+			once "node$TESTS_OF" build_node "$WORK/node$TESTS_OF"
 			service=(node "$WORK/node$TESTS_OF/test/service.js" "${stack#node-}")
 			;;
 		# It does not report why a session ended.
@@ -83,5 +56,12 @@ suite_released() {
 	cd "$WORK/released" || return
 	TESTS_OF=-released
 	export IDEM_LONG=1
+	run_suite "$1"
+}
+
+# Runs a part of the suites tap or conformance on the newest version of each library.
+suite_newest() {
+	TESTS_OF=-newest
+	export IDEM_NEWEST=1
 	run_suite "$1"
 }

@@ -29,7 +29,7 @@ packages_for() {
 		promtool) echo "${ALERTS_PACKAGES[@]}" ;;
 		psycopg) echo "${DEMO_PACKAGES[@]}" ;;
 		rails) echo "${RAILS_PACKAGES[@]}" ;;
-		relay | root) ;;
+		newest | relay | root) ;;
 		*) die "test/parts names the need \"$1\", which test/harness/needs.sh lacks" ;;
 	esac
 }
@@ -45,6 +45,17 @@ fill_cache_for() {
 	esac
 }
 
+# The newest libraries are fetched again when they are a day old.
+provide_newest() {
+	local word
+	local -x IDEM_NEWEST=1
+
+	find "$(cache_folder . none)" -maxdepth 1 -name 'libraries-*-newest' -writable -mtime +0 -exec rm -rf {} +
+	for word in "$@"; do
+		fill_cache_for "$word" >/dev/null
+	done
+}
+
 provide() {
 	local word packages="${PG_PACKAGES[*]} ${BUILD_PACKAGES[*]} ccache git libipc-run-perl libpq-dev"
 
@@ -56,4 +67,7 @@ provide() {
 	for word in "$@"; do
 		fill_cache_for "$word" >/dev/null
 	done
+	if [[ " $* " == *' newest '* ]]; then
+		provide_newest "$@"
+	fi
 }

@@ -25,7 +25,7 @@ other_forms() {
 	local part test=${1##*:}
 
 	for part in "${PARTS[@]}"; do
-		if [[ $part == *[:-]"${test#plain-}" ]]; then echo "$part"; fi
+		if [[ $part == *[:-]"${test#plain-}" && ! $part =~ ^(assertions|newest): ]]; then echo "$part"; fi
 	done
 }
 
@@ -62,7 +62,7 @@ needs_of() {
 			echo "${NEEDS[$part]}"
 		else
 			for row in "${part%%:*}" $(other_forms "$part"); do echo "${NEEDS[$row]:-}"; done
-			[[ $part != assertions:* ]] || echo assertions
+			[[ ! $part =~ ^(assertions|newest): ]] || echo "${part%%:*}"
 		fi
 	done | tr ' ' '\n' | sed '/^$/d' | sort -u
 }

@@ -1,0 +1,50 @@
+# shellcheck shell=bash
+# The Java libraries of the tests, "libraries java" and "libraries maven", and the build of the Java package.
+# test/lib.sh sources it.
+
+versions_for_java() { cat "$IDEM_ROOT/clients/java/pom.xml" && echo "$BOOT_4_VERSION"; }
+
+versions_for_maven() { cat "$IDEM_ROOT"/{examples/spring,clients/java,test/clients/spring}/pom.xml; }
+
+# fetch_by_maven FOLDER POM ARGUMENT...	has FOLDER/repository get all that a build without a network needs,
+#										by building a smallest program and its test
+fetch_by_maven() {
+	local project=$1/project/a/b
+
+	rm -rf "$1/project" && mkdir -p "$project"/src/{main,test}/java && cp "$IDEM_ROOT/$2/pom.xml" "$project" &&
+		echo 'class Main { public static void main(String[] arguments) {} }' >"$project/src/main/java/Main.java" &&
+		echo 'class MainTest { @org.junit.jupiter.api.Test void runs() {} }' >"$project/src/test/java/MainTest.java" &&
+		mvn -q -B -f "$project/pom.xml" "-Dmaven.repo.local=$1/repository" "${@:3}"
+}
+
+# For the Java package, with the class path of its tests for each Spring Boot.
+install_for_java() {
+	fetch_by_maven "$1" clients/java install dependency:build-classpath "-Dmdep.outputFile=$1/boot3" &&
+		rm -r "$1/repository/idem" &&
+		fetch_by_maven "$1" clients/java package dependency:build-classpath "-Dmdep.outputFile=$1/boot4" "-Dboot.version=$BOOT_4_VERSION"
+}
+
+# For the Spring example, and for a project that depends on the installed package.
+install_for_maven() {
+	fetch_by_maven "$1" examples/spring package && fetch_by_maven "$1" clients/java install &&
+		fetch_by_maven "$1" test/clients/spring package &&
+		fetch_by_maven "$1" test/clients/spring package -Pboot4 "-Dboot.version=$BOOT_4_VERSION" &&
+		rm -r "$1/repository/idem"
+}
+
+# build_java FOLDER	the package and its tests, as its own Spring Boot compiles them.
+build_java() {
+	local folder=$1
+
+	mkdir -p "$folder" && cp -R clients/java/src/{main,test}/resources/. "$folder" &&
+		find clients/java/src -name '*.java' -exec javac -J-XX:TieredStopAtLevel=1 -proc:none -parameters -d "$folder" \
+			-cp "$(<"$(libraries_folder java)/boot3")" {} +
+}
+
+# java_class_path STACK	without the optional libraries, and with JDBC without JPA
+java_class_path() {
+	local absent='/jooq|-data-|aspect|kafka|spring-web|micrometer-tracing'
+
+	[[ $1 == jpa-* ]] || absent+='|hibernate|jakarta.persistence|spring-orm|-jpa'
+	tr : '\n' <"$(libraries_folder java)/${1#*-}" | grep -vE "($absent)[^/]*\$" | paste -sd:
+}

@@ -1,0 +1,52 @@
+# shellcheck shell=bash
+# The JavaScript libraries of the tests, "libraries node" and "libraries orm", and the build of the TypeScript package.
+# test/lib.sh sources it.
+
+# Clients for Kafka and migration tools, beside those that examples name.
+NODE_CLIENTS=(kafkajs@2.2.4 knex@3.3.0 @platformatic/kafka@1.35.0 @opentelemetry/sdk-trace-node@2.12.2)
+
+# The packages that Node takes, unless the machine has it from elsewhere.
+node_packages() {
+	command -v node >/dev/null || echo nodejs
+	command -v npm >/dev/null || echo npm
+}
+
+# The TypeScript package needs Node 20, and its tests' Prisma 20.19.  Debian 12 has 18.
+node_is_recent() {
+	node -e 'const [major, minor] = process.versions.node.split(".").map(Number); process.exitCode = +(major * 100 + minor < 2019)'
+}
+
+# NAME@VERSION for each package that those folders pin.
+node_versions() {
+	local folder
+
+	for folder in "$@"; do
+		sed -n 's/^    "\([^"]*\)": "\([0-9][^"]*\)".*/\1@\2/p' "$IDEM_ROOT/$folder/package.json"
+	done
+}
+
+versions_for_node() { node_versions examples/express clients/node && printf '%s\n' "${NODE_CLIENTS[@]}"; }
+
+versions_for_orm() { cat "$IDEM_ROOT"/clients/node/test/{package.json,schema.prisma}; }
+
+# npm's cache is kept for tests that install without a network.
+install_for_node() {
+	library_versions node | xargs npm install --no-audit --no-fund --save-exact --cache "$1/cache" --prefix "$1"
+}
+
+# What the TypeScript package is tested with.
+install_for_orm() {
+	cp "$IDEM_ROOT"/clients/node/test/{package.json,schema.prisma} "$1" &&
+		npm install --no-audit --no-fund --ignore-scripts --prefix "$1" &&
+		(cd "$1" && CHECKPOINT_DISABLE=1 node_modules/.bin/prisma generate)
+}
+
+# build_node FOLDER	the TypeScript package with its tests, as "npm install" in both folders leaves them.
+build_node() {
+	local folder=$1
+
+	mkdir -p "$folder" && cp -R clients/node/{README.md,package.json,tsconfig.json,src,test} docs/testing.md "$folder" &&
+		ln -s "$(libraries_folder node)/node_modules" "$folder" &&
+		ln -s "$(libraries_folder orm)/node_modules" "$folder/test" &&
+		"$folder/node_modules/.bin/tsc" --project "$folder"
+}
