@@ -1,5 +1,7 @@
 package idem;
 
+import static idem.Redaction.safeToLog;
+
 import java.time.Duration;
 import java.util.Map;
 import java.util.UUID;
@@ -49,14 +51,14 @@ public final class Call<C, R> {
 
     private static final int RECOVER_LIMIT = 100;
 
-    private final Database database;
+    private final SharedState shared;
     private final CallFlow<C, R> flow;
     private final Recovery<C, R> recovery;
 
-    private Call(Database database, CallPlan<C, R> plan) {
-        this.database = database;
-        flow = new CallFlow<>(database, plan);
-        recovery = new Recovery<>(database, plan, flow);
+    private Call(SharedState shared, CallPlan<C, R> plan) {
+        this.shared = shared;
+        flow = new CallFlow<>(shared, plan);
+        recovery = new Recovery<>(shared, plan, flow);
     }
 
     /** Like {@link #run(Request, Object)}, for {@link Request#of}. */
@@ -71,10 +73,11 @@ public final class Call<C, R> {
      * @throws Unavailable if a retry with the same key may help
      */
     public Response run(Request request, C context) {
-        database.requireNoConnection();
+        shared.requireNoConnection();
         String json = context == null ? "{}" : Json.context(context);
         if (!json.startsWith("{") || Json.read(json, Map.class).containsKey("call_key")) {
-            throw new IllegalArgumentException("the context must be a JSON object without the member call_key");
+            throw safeToLog(
+                new IllegalArgumentException("the context must be a JSON object without the member call_key"));
         }
         try {
             return flow.run(request, json);
@@ -95,7 +98,7 @@ public final class Call<C, R> {
 
     /** Like {@link #recover(int)}. Once the budget is spent, it begins no other record; null sets none. */
     public void recover(int limit, Duration budget) {
-        database.requireNoConnection();
+        shared.requireNoConnection();
         recovery.recover(limit, budget);
     }
 
@@ -106,7 +109,7 @@ public final class Call<C, R> {
 
     /** Like {@link #reconcile(Ask)}, with a budget as in {@link #recover(int, Duration)}. */
     public void reconcile(Ask<C, ? extends R> ask, Duration budget) {
-        database.requireNoConnection();
+        shared.requireNoConnection();
         recovery.reconcile(ask, budget);
     }
 
@@ -114,7 +117,7 @@ public final class Call<C, R> {
     public static final class Builder<C, R> {
         private static final Duration BACKOFF = Duration.ofSeconds(5);
 
-        private final Database database;
+        private final SharedState shared;
         private final String operation;
         private final Class<C> contextType;
         private boolean hasNamespace;
@@ -128,8 +131,8 @@ public final class Call<C, R> {
         private Settle<C, R> settle;
         private Unknown unknown;
 
-        Builder(Database database, String operation, Class<C> contextType) {
-            this.database = database;
+        Builder(SharedState shared, String operation, Class<C> contextType) {
+            this.shared = shared;
             this.operation = operation;
             this.contextType = contextType;
         }
@@ -191,7 +194,7 @@ public final class Call<C, R> {
             if (!hasNamespace) {
                 throw new IllegalStateException("a call needs namespace(...), such as \"payments/live\"");
             }
-            return new Call<>(database, new CallPlan<>(operation, contextType, namespace,
+            return new Call<>(shared, new CallPlan<>(operation, contextType, namespace,
                 given(timeout, "timeout"), given(dedupWindow, "dedupWindow"), given(backoff, "backoff"),
                 given(prepare, "prepare"), given(send, "send"), given(respond, "respond"), given(settle, "settle"),
                 given(unknown, "unknown")));

@@ -1,5 +1,7 @@
 package idem;
 
+import static idem.Redaction.redacted;
+
 import java.time.Duration;
 import java.util.Optional;
 import java.util.Set;
@@ -31,17 +33,17 @@ final class CallFlow<C, R> {
     /** Transaction one gives either an attempt or a response. */
     private record Start<C>(Attempt<C> attempt, Response response) { }
 
-    private final Database database;
+    private final SharedState shared;
     private final CallPlan<C, R> plan;
 
-    CallFlow(Database database, CallPlan<C, R> plan) {
-        this.database = database;
+    CallFlow(SharedState shared, CallPlan<C, R> plan) {
+        this.shared = shared;
         this.plan = plan;
     }
 
     Response run(Request request, String context) throws Exception {
         var permit = new Permit();
-        Start<C> start = database.transaction().run(transaction -> {
+        Start<C> start = shared.transaction().run(transaction -> {
             startClock(permit);
             Start<C> claimed = claim(transaction, request, context);
             if (claimed.attempt() != null) {
@@ -92,8 +94,8 @@ final class CallFlow<C, R> {
             if (error instanceof InterruptedException) {
                 Thread.currentThread().interrupt();
             }
-            LOG.warn(about(attempt, "send threw " + Fault.nameOf(error)), Origin.of(error));
-            database.passOn(error);
+            LOG.warn(about(attempt, "send threw " + Fault.nameOf(error)), redacted(error));
+            shared.passOn(error);
             return new Answer<>(null, error.getClass().getSimpleName());    // its message may quote the request
         }
     }
@@ -171,10 +173,10 @@ final class CallFlow<C, R> {
     /** Repeats a transaction after transient faults, if it carries a result that only this process has. */
     private <T> T retrying(Attempt<C> attempt, Answer<R> answer, Transaction.Body<T> body) throws Exception {
         if (answer.result() == null) {
-            return database.transaction().run(body);
+            return shared.transaction().run(body);
         }
         long giveUp = System.nanoTime() + RETRY_FOR.toNanos();
-        Transaction transaction = database.transaction();
+        Transaction transaction = shared.transaction();
         try {
             while (true) {
                 try {
@@ -186,11 +188,11 @@ final class CallFlow<C, R> {
                     }
                     LOG.warn(about(attempt, Fault.nameOf(error) + "; trying again"));
                 }
-                database.callPauses().pauseBriefly();
-                transaction = database.transaction();
+                shared.callPauses().pauseBriefly();
+                transaction = shared.transaction();
             }
         } catch (Error | InterruptedException error) {
-            logLoss(attempt, Fault.nameOf(error), Origin.of(error));
+            logLoss(attempt, Fault.nameOf(error), redacted(error));
             throw error;
         } catch (Exception error) {
             throw isSuperseded(error) ? error : afterAnswer(attempt, error, transaction.isCommitted());
@@ -200,7 +202,7 @@ final class CallFlow<C, R> {
     /** What to throw for a failure when the bank has acted. */
     private Exception afterAnswer(Attempt<C> attempt, Exception error, boolean stored) {
         if (!stored) {
-            logLoss(attempt, Fault.nameOf(error), Origin.of(error));
+            logLoss(attempt, Fault.nameOf(error), redacted(error));
         }
         if (Fault.isRetryable(error)) {
             return error;
@@ -217,8 +219,8 @@ final class CallFlow<C, R> {
         return error instanceof DataAccessException && SUPERSEDED.contains(Fault.sqlState(error));
     }
 
-    private void logLoss(Attempt<C> attempt, String cause, Origin origin) {
-        LOG.error(about(attempt, cause + "; the call had a definite result, which may be lost"), origin);
+    private void logLoss(Attempt<C> attempt, String cause, RedactedException error) {
+        LOG.error(about(attempt, cause + "; the call had a definite result, which may be lost"), error);
     }
 
     private String about(Attempt<C> attempt, String text) {

@@ -38,7 +38,7 @@ record Claim(String outcome, boolean run, boolean changed, Owner owner, Response
                 operation, Values.interval(request.retention), Values.interval(terms.timeout()),
                 Values.interval(terms.dedupWindow()), terms.context());
         } catch (DataAccessException error) {
-            throw blame(error);
+            throw asBadRequest(error);
         }
     }
 
@@ -59,7 +59,7 @@ record Claim(String outcome, boolean run, boolean changed, Owner owner, Response
         }
     }
 
-    private static RuntimeException blame(DataAccessException error) {
+    private static RuntimeException asBadRequest(DataAccessException error) {
         String argument = Fault.argument(error);
         if ("body".equals(argument)) {
             return new BadRequest("request_malformed", error);

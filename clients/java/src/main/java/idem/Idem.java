@@ -14,11 +14,11 @@ public final class Idem implements AutoCloseable {
         Response run(UUID resourceId) throws E;
     }
 
-    private final Database database;
+    private final SharedState shared;
 
     /** The transaction manager must be that of this data source, such as JDBC's or JPA's. */
     public Idem(DataSource dataSource, PlatformTransactionManager transactionManager) {
-        database = new Database(dataSource, transactionManager);
+        shared = new SharedState(dataSource, transactionManager);
     }
 
     /** Like {@link #once(String, Request, Work)}, for {@link Request#of}. */
@@ -35,7 +35,7 @@ public final class Idem implements AutoCloseable {
      */
     @SuppressWarnings("unchecked")      // only the work throws a checked exception
     public <E extends Exception> Response once(String operation, Request request, Work<E> work) throws E {
-        Transaction transaction = database.transaction();
+        Transaction transaction = shared.transaction();
         var owner = new AtomicReference<Owner>();
         try {
             return transaction.run(same -> {
@@ -62,13 +62,13 @@ public final class Idem implements AutoCloseable {
 
     /** Begins to describe one kind of external call, whose records keep a context of this type. */
     public <C> Call.Builder<C, Object> call(String operation, Class<C> contextType) {
-        return new Call.Builder<>(database, operation, contextType);
+        return new Call.Builder<>(shared, operation, contextType);
     }
 
     /** An inbox that runs the effect once per event. */
     public Inbox inbox(String consumer, Inbox.Effect effect) {
-        var inbox = new Inbox(database, consumer, effect);
-        database.requeuedLetters().expect(consumer, inbox);
+        var inbox = new Inbox(shared, consumer, effect);
+        shared.requeuedLetters().expect(consumer, inbox);
         return inbox;
     }
 
@@ -79,33 +79,33 @@ public final class Idem implements AutoCloseable {
 
     /** Writes an event in the open transaction, which may also be one of your own. Returns its id. */
     public UUID emit(Event event) {
-        if (!database.hasTransaction()) {
+        if (!shared.hasTransaction()) {
             throw new Misuse("an event belongs in the transaction of its cause, but none is open on this data source; "
                 + "a method that is called from its own class ignores @Transactional, "
                 + "and a listener must be a plain @EventListener, not a @TransactionalEventListener");
         }
-        return event.write(database.jdbc(), database.tracing());
+        return event.write(shared.jdbc(), shared.tracing());
     }
 
     /** For an error tracker: gets each exception of send or an effect that the package handles and does not throw. */
     public void onError(Consumer<? super Exception> hook) {
-        database.onError(hook);
+        shared.onError(hook);
     }
 
     /** Ends the retries that are under way. */
     @Override
     public void close() {
-        database.close();
+        shared.close();
     }
 
-    Database database() {
-        return database;
+    SharedState shared() {
+        return shared;
     }
 
     /** The work has committed its claim, so a retry after the lease would write the same rows again. */
     private void preventRetry(Owner owner, Exception error) {
         try {
-            database.transaction().run(transaction -> owner.markUnknown(transaction, "work ran COMMIT"));
+            shared.transaction().run(transaction -> owner.markUnknown(transaction, "work ran COMMIT"));
         } catch (Exception another) {
             error.addSuppressed(another);
         }

@@ -44,8 +44,8 @@ public class IdemAutoConfiguration {
     }
 
     /** A mock of Idem, as in a test slice, has none. */
-    private static Stream<Database> databases(ObjectProvider<Idem> beans) {
-        return beans.stream().map(Idem::database).filter(Objects::nonNull);
+    private static Stream<SharedState> sharedStates(ObjectProvider<Idem> beans) {
+        return beans.stream().map(Idem::shared).filter(Objects::nonNull);
     }
 
     @Configuration(proxyBeanMethods = false)
@@ -55,7 +55,7 @@ public class IdemAutoConfiguration {
         SmartInitializingSingleton idemTracing(ObjectProvider<Idem> beans, ObjectProvider<Tracer> tracers,
                 ObjectProvider<Propagator> propagators) {
             return () -> tracers.ifUnique(tracer -> propagators.ifUnique(propagator ->
-                databases(beans).forEach(database -> database.traceWith(new MicrometerTracing(tracer, propagator)))));
+                sharedStates(beans).forEach(shared -> shared.traceWith(new MicrometerTracing(tracer, propagator)))));
         }
     }
 
@@ -107,7 +107,7 @@ public class IdemAutoConfiguration {
     static class Containers {
         @Bean
         ApplicationListener<ConsumerStartedEvent> idemConsumerStarted(ObjectProvider<Idem> beans) {
-            return event -> databases(beans).forEach(database -> database.requeuedLetters().takeForExpected());
+            return event -> sharedStates(beans).forEach(shared -> shared.requeuedLetters().takeForExpected());
         }
 
         /** With enable.auto.commit, closing the consumer would commit the records that it has polled. */
@@ -133,13 +133,13 @@ public class IdemAutoConfiguration {
         @Override
         public void start() {
             running = true;
-            databases(beans).forEach(database -> database.inboxPauses().allow());
+            sharedStates(beans).forEach(shared -> shared.inboxPauses().allow());
         }
 
         @Override
         public void stop() {
             running = false;
-            databases(beans).forEach(database -> database.inboxPauses().end());
+            sharedStates(beans).forEach(shared -> shared.inboxPauses().end());
         }
 
         @Override

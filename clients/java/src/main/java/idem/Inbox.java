@@ -1,5 +1,7 @@
 package idem;
 
+import static idem.Redaction.redacted;
+import static idem.Redaction.safeToLog;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.sql.Array;
@@ -11,12 +13,10 @@ import java.util.Arrays;
 import java.util.Iterator;
 import java.util.List;
 import java.util.concurrent.Callable;
-import java.util.concurrent.atomic.AtomicReference;
 import java.util.stream.IntStream;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
-import org.springframework.dao.support.DataAccessUtils;
 
 /**
  * Runs an effect once per event, with retries and dead letters, as docs/consumers.md describes it. Once it is set up,
@@ -37,6 +37,7 @@ public final class Inbox {
     private static final int ATTEMPTS = 5;
     private static final int DOUBTFUL_ATTEMPTS = 20;    // about 15 minutes of backoff
     private static final Duration REQUEUED_FOR = Duration.ofSeconds(1);
+    private static final String REQUEUED = "requeued letters";
 
     private static final String APPLY = "SELECT inbox_apply(?::text, ?::bytea)";
     private static final String APPLY_MANY = "SELECT inbox_apply_many(?::text, ?::bytea[])";
@@ -46,18 +47,40 @@ public final class Inbox {
         FROM inbox_fail(?::text, ?::text, ?::integer, ?::bigint, ?::text, ?::bytea, ?::bytea, ?::bytea, ?::bytea[],
             ?::integer, ?::text[])""";
 
-    /** Without a message, no letter was requeued. Without an outcome, the message is tried again after that time. */
-    private record Step(Message message, Outcome outcome, Duration retryAfter) { }
+    /** Without an outcome, the message is tried again after that time. */
+    private record Step(Outcome outcome, Duration retryAfter) { }
 
-    private final Database database;
+    /** The messages of one transaction, and their outcomes as far as it got. */
+    private static final class Batch {
+        private final Transaction transaction;
+        private final List<Message> messages;
+        private final List<Outcome> outcomes = new ArrayList<>();
+
+        Batch(Transaction transaction, List<Message> messages) {
+            this.transaction = transaction;
+            this.messages = new ArrayList<>(messages);
+        }
+
+        List<Message> applied() {
+            return IntStream.range(0, outcomes.size()).filter(n -> outcomes.get(n) == Outcome.APPLIED)
+                .mapToObj(messages::get).toList();
+        }
+
+        /** What the log calls it. */
+        Object subject() {
+            return messages.isEmpty() ? REQUEUED : messages.get(0);
+        }
+    }
+
+    private final SharedState shared;
     private final String consumer;
     private final Effect effect;
     private String eventType;
     private int maxAttempts = ATTEMPTS;
     private List<String> mask = List.of();
 
-    Inbox(Database database, String consumer, Effect effect) {
-        this.database = database;
+    Inbox(SharedState shared, String consumer, Effect effect) {
+        this.shared = shared;
         this.consumer = consumer;
         this.effect = effect;
     }
@@ -91,8 +114,8 @@ public final class Inbox {
 
     /** Like {@link #consume(ConsumerRecord)}, for a batch listener. It applies them like {@link #handleBatch}. */
     public void consume(List<? extends ConsumerRecord<?, ?>> records) {
-        database.requeuedLetters().takeFor(consumer, this);
-        Listeners.waitOutFaults(database, () -> applyAll(records.stream().map(Message::convert).toList()));
+        shared.requeuedLetters().takeFor(consumer, this);
+        Listeners.waitOutFaults(shared, () -> applyAll(records.stream().map(Message::convert).toList()));
     }
 
     /**
@@ -106,7 +129,7 @@ public final class Inbox {
 
     /** Like {@link #handle} for each message, but in one transaction unless that fails. */
     public List<Outcome> handleBatch(List<Message> messages) {
-        database.requeuedLetters().leaveToApplication(consumer);
+        shared.requeuedLetters().leaveToApplication(consumer);
         try {
             return applyAll(messages);
         } catch (Unhandled error) {
@@ -116,7 +139,7 @@ public final class Inbox {
 
     /** Applies requeued letters, for up to a second. Schedule it every second. It fails like {@link #handle}. */
     public void handleRequeued() {
-        database.requeuedLetters().leaveToApplication(consumer);
+        shared.requeuedLetters().leaveToApplication(consumer);
         try {
             applyRequeued();
         } catch (Unhandled error) {
@@ -127,12 +150,12 @@ public final class Inbox {
     void applyRequeued() {
         long end = System.nanoTime() + REQUEUED_FOR.toNanos();
         try {
-            Step step;
+            boolean found;
             do {
-                step = retry(null, () -> attempt(null));
-            } while (step.message() != null && System.nanoTime() - end < 0);
+                found = retry(REQUEUED, this::stepRequeued);
+            } while (found && System.nanoTime() - end < 0);
         } catch (Exception error) {
-            throw new Unhandled(about(null, error), error);
+            throw new Unhandled(about(REQUEUED, error), error);
         }
     }
 
@@ -143,34 +166,27 @@ public final class Inbox {
 
     /** Empty if the batch has failed. */
     private List<Outcome> applyTogether(List<Message> messages) {
-        List<Outcome> outcomes = new ArrayList<>();
-        Transaction transaction = database.transaction();
+        var batch = new Batch(shared.transaction(), messages);
         try {
-            return Watchdog.run(database, transaction, same -> apply(transaction, messages, outcomes));
+            return Watchdog.run(shared, batch.transaction, same -> apply(batch));
         } catch (Exception error) {
-            if (transaction.isCommitted()) {
-                LOG.error(about(messages.get(0), error) + " in a hook of its commit; its batch is applied",
-                    Origin.of(error));
-                database.passOn(error);
-                return outcomes;
+            if (isAppliedDespite(error, batch)) {
+                return batch.outcomes;
             }
-            if (transaction.isCommittedEarly()) {
-                keepLetters(messages, outcomes, error);
+            if (batch.transaction.isCommittedEarly() || error instanceof InterruptedException) {
+                throw new Unhandled(about(batch.subject(), error), error);
             }
-            if (transaction.isCommittedEarly() || error instanceof InterruptedException) {
-                throw new Unhandled(about(messages.get(0), error), error);
-            }
-            LOG.warn(about(messages.get(0), error) + " in its batch; going on one by one");
+            LOG.warn(about(batch.subject(), error) + " in its batch; going on one by one");
             return List.of();
         }
     }
 
     private Outcome applyAlone(Message message) {
         try {
-            Step step = retry(message, () -> attempt(message));
+            Step step = retry(message, () -> step(message));
             while (step.outcome() == null) {
-                database.inboxPauses().pause(step.retryAfter());
-                step = retry(message, () -> attempt(message));
+                shared.inboxPauses().pause(step.retryAfter());
+                step = retry(message, () -> step(message));
             }
             return step.outcome();
         } catch (Exception error) {
@@ -178,8 +194,8 @@ public final class Inbox {
         }
     }
 
-    /** Repeats a step for as long as the database is unavailable. */
-    private Step retry(Message message, Callable<Step> step) throws Exception {
+    /** Repeats a step for as long as the database is unavailable. The subject is for the log. */
+    private <T> T retry(Object subject, Callable<T> step) throws Exception {
         while (true) {
             try {
                 return step.call();
@@ -187,93 +203,120 @@ public final class Inbox {
                 if (!Fault.isRetryable(error)) {
                     throw error;
                 }
-                LOG.warn(about(message, error) + "; trying again");
+                LOG.warn(about(subject, error) + "; trying again");
             }
-            database.inboxPauses().pauseBriefly();
+            shared.inboxPauses().pauseBriefly();
         }
     }
 
-    /** Tries that message, or else a requeued letter. Throws the faults that don't count. */
-    private Step attempt(Message delivered) throws Exception {
-        var current = new AtomicReference<>(delivered);
-        List<Outcome> outcomes = new ArrayList<>();
-        Transaction transaction = database.transaction();
+    /** Tries a delivered message once. Throws the faults that don't count. */
+    private Step step(Message message) throws Exception {
+        var batch = new Batch(shared.transaction(), List.of(message));
         try {
-            return Watchdog.run(database, transaction, same -> {
-                if (delivered == null) {
-                    current.set(take(transaction));
-                }
-                Message message = current.get();
-                if (message == null) {
-                    return new Step(null, null, null);
-                }
-                if (delivered == null && !isWanted(message)) {      // skipping would settle it as applied
-                    throw new IllegalArgumentException("the letter has another ce_type");
-                }
-                return new Step(message, apply(transaction, List.of(message), outcomes).get(0), null);
-            });
+            return new Step(Watchdog.run(shared, batch.transaction, same -> apply(batch)).get(0), null);
         } catch (Exception error) {
-            Message message = current.get();
-            if (transaction.isCommitted()) {
-                LOG.error(about(message, error) + " in a hook of its commit; it is applied", Origin.of(error));
-                database.passOn(error);
-                return new Step(message, Outcome.APPLIED, null);
+            if (isAppliedDespite(error, batch)) {
+                return new Step(Outcome.APPLIED, null);
             }
-            if (transaction.isCommittedEarly()) {
-                keepLetters(List.of(message), outcomes, error);
-            }
-            boolean isShutdown = Fault.sqlState(error).startsWith("57P");
-            Fault fault = transaction.isLostInCallback() && !isShutdown ? Fault.DOUBTFUL : Fault.of(error);
-            if (message == null || fault == Fault.TRANSIENT || fault == Fault.DEPLOYMENT
-                    || error instanceof InterruptedException) {
-                if (message != null && delivered == null) {
-                    LOG.warn("requeued " + about(message, error));      // the caller does not know which one it is
-                }
+            if (!counts(error, batch.transaction)) {
                 throw error;
             }
-            database.passOn(error);
-            return retry(message, () -> count(message, error, fault));
+            return fail(message, error, batch.transaction);
         }
     }
 
-    /** Stores the ids, adds the outcomes to that list, and runs the effects. */
-    private List<Outcome> apply(Transaction transaction, List<Message> messages, List<Outcome> outcomes)
-            throws Exception {
-        Iterator<Boolean> areNew = record(transaction, messages.stream().filter(this::isWanted).toList()).iterator();
-        for (Message message : messages) {
-            if (!isWanted(message)) {
-                outcomes.add(Outcome.SKIPPED);
-            } else if (areNew.next()) {
-                outcomes.add(Outcome.APPLIED);
-            } else {
-                LOG.info(message + ": applied before, nothing to do");
-                outcomes.add(Outcome.DUPLICATE);
+    /** Tries a requeued letter once, and tells whether there was one. Throws the faults that don't count. */
+    private boolean stepRequeued() throws Exception {
+        var batch = new Batch(shared.transaction(), List.of());
+        try {
+            Watchdog.run(shared, batch.transaction, transaction -> {
+                batch.messages.addAll(transaction.query(TAKE, (row, n) -> letterOf(row), consumer));
+                if (!batch.messages.stream().allMatch(this::isWanted)) {    // skipping would settle it as applied
+                    throw safeToLog(new IllegalArgumentException("the letter has another ce_type"));
+                }
+                return apply(batch);
+            });
+        } catch (Exception error) {
+            if (!isAppliedDespite(error, batch)) {
+                failRequeued(batch, error);
             }
         }
-        for (Message message : applied(messages, outcomes)) {
-            transaction.performAfresh(() -> database.tracing().apply(consumer, message, effect));
-        }
-        return outcomes;
+        return !batch.messages.isEmpty();
     }
 
-    private static List<Message> applied(List<Message> messages, List<Outcome> outcomes) {
-        return IntStream.range(0, outcomes.size()).filter(n -> outcomes.get(n) == Outcome.APPLIED)
-            .mapToObj(messages::get).toList();
+    private void failRequeued(Batch batch, Exception error) throws Exception {
+        if (batch.messages.isEmpty()) {
+            throw error;
+        }
+        if (!counts(error, batch.transaction)) {
+            LOG.warn("requeued " + about(batch.subject(), error));      // the caller does not know which one it is
+            throw error;
+        }
+        fail(batch.messages.get(0), error, batch.transaction);
+    }
+
+    /** Stores the ids, notes the outcomes, and runs the effects. */
+    private List<Outcome> apply(Batch batch) throws Exception {
+        List<Message> wanted = batch.messages.stream().filter(this::isWanted).toList();
+        Iterator<Boolean> areNew = record(batch.transaction, wanted).iterator();
+        for (Message message : batch.messages) {
+            if (!isWanted(message)) {
+                batch.outcomes.add(Outcome.SKIPPED);
+            } else if (areNew.next()) {
+                batch.outcomes.add(Outcome.APPLIED);
+            } else {
+                LOG.info(message + ": applied before, nothing to do");
+                batch.outcomes.add(Outcome.DUPLICATE);
+            }
+        }
+        for (Message message : batch.applied()) {
+            batch.transaction.performAfresh(() -> shared.tracing().apply(consumer, message, effect));
+        }
+        return batch.outcomes;
+    }
+
+    /**
+     * Deals with the two failures that come after a commit. If a hook has failed, the batch is applied. If an effect
+     * ran COMMIT, it is not, and its messages get letters.
+     */
+    private boolean isAppliedDespite(Exception error, Batch batch) {
+        if (batch.transaction.isCommitted()) {
+            String applied = batch.messages.size() > 1 ? "its batch is applied" : "it is applied";
+            LOG.error(about(batch.subject(), error) + " in a hook of its commit; " + applied, redacted(error));
+            shared.passOn(error);
+            return true;
+        }
+        if (batch.transaction.isCommittedEarly()) {
+            keepLetters(batch.applied(), error);
+        }
+        return false;
     }
 
     /** An effect has committed their ids, so no redelivery would show that effects are missing. */
-    private void keepLetters(List<Message> messages, List<Outcome> outcomes, Exception error) {
+    private void keepLetters(List<Message> messages, Exception error) {
         try {
-            for (Message message : applied(messages, outcomes)) {
+            for (Message message : messages) {
                 retry(message, () -> count(message, error, Fault.MALFORMED));
             }
         } catch (Exception another) {
-            LOG.error("check " + applied(messages, outcomes) + ", which got no letters: " + Fault.nameOf(another));
+            LOG.error("check " + messages + ", which got no letters: " + Fault.nameOf(another));
         }
     }
 
-    private Message take(Transaction transaction) {
-        return DataAccessUtils.singleResult(transaction.query(TAKE, (row, n) -> letterOf(row), consumer));
+    private static Fault classify(Exception error, Transaction transaction) {
+        boolean isShutdown = Fault.sqlState(error).startsWith("57P");
+        return transaction.isLostInCallback() && !isShutdown ? Fault.DOUBTFUL : Fault.of(error);
+    }
+
+    /** Whether a failure brings its message closer to a dead letter. */
+    private static boolean counts(Exception error, Transaction transaction) {
+        Fault fault = classify(error, transaction);
+        return fault != Fault.TRANSIENT && fault != Fault.DEPLOYMENT && !(error instanceof InterruptedException);
+    }
+
+    private Step fail(Message message, Exception error, Transaction transaction) throws Exception {
+        shared.passOn(error);
+        return retry(message, () -> count(message, error, classify(error, transaction)));
     }
 
     private static Message letterOf(ResultSet row) throws SQLException {
@@ -288,7 +331,7 @@ public final class Inbox {
         }
         byte[] type = message.header("ce_type");
         if (type == null || type.length == 0) {
-            throw new IllegalArgumentException("no ce_type header");
+            throw safeToLog(new IllegalArgumentException("no ce_type header"));
         }
         return Arrays.equals(type, eventType.getBytes(UTF_8));
     }
@@ -310,25 +353,23 @@ public final class Inbox {
             default -> maxAttempts;
         };
         String reason = Fault.nameOf(error) + ": " + String.valueOf(error.getMessage()).replace("\0", "");
-        Long millis = Watchdog.run(database, database.transaction(), transaction -> transaction.queryOne(
+        Long millis = Watchdog.run(shared, shared.transaction(), transaction -> transaction.queryOne(
             FAIL, (row, n) -> row.getObject(1, Long.class), consumer, message.topic(), message.partition(),
             message.offset(), reason, message.eventId(), message.key(), message.value(),
             message.headers().toArray(byte[][]::new), limit, mask.toArray(String[]::new)));
-        LOG.warn(about(message, error) + (millis == null ? "; dead letter" : "; trying again"), Origin.of(error));
-        return millis == null
-            ? new Step(message, Outcome.DEAD, null)
-            : new Step(message, null, Duration.ofMillis(millis));
+        LOG.warn(about(message, error) + (millis == null ? "; dead letter" : "; trying again"), redacted(error));
+        return millis == null ? new Step(Outcome.DEAD, null) : new Step(null, Duration.ofMillis(millis));
     }
 
     private static Unhandled giveUp(Unhandled error) {
         if (error.getCause() instanceof InterruptedException) {
             Thread.currentThread().interrupt();
         }
-        LOG.error(error.getMessage() + "; giving up", Origin.of(error));
+        LOG.error(error.getMessage() + "; giving up", redacted(error));
         return error;
     }
 
-    private static String about(Message message, Exception error) {
-        return (message == null ? "requeued letters" : message) + ": " + Fault.nameOf(error);
+    private static String about(Object subject, Exception error) {
+        return subject + ": " + Fault.nameOf(error);
     }
 }

@@ -1,5 +1,7 @@
 package idem;
 
+import static idem.Redaction.redacted;
+
 import java.time.Duration;
 import java.util.concurrent.locks.LockSupport;
 import org.apache.commons.logging.Log;
@@ -14,7 +16,7 @@ final class Listeners {
 
     private Listeners() { }
 
-    static void waitOutFaults(Database database, Runnable work) {
+    static void waitOutFaults(SharedState shared, Runnable work) {
         for (boolean isFirst = true; ; isFirst = false) {
             try {
                 work.run();
@@ -24,13 +26,13 @@ final class Listeners {
                     throw abandon();
                 }
                 String line = (fault.getMessage() + " " + Fault.adviceOf(fault)).strip() + "; waiting for a repair";
-                LOG.error(line, isFirst ? Origin.of(fault) : null);
+                LOG.error(line, isFirst ? redacted(fault) : null);
                 if (isFirst) {
-                    database.passOn(fault.getCause() instanceof Exception original ? original : fault);
+                    shared.passOn(fault.getCause() instanceof Exception original ? original : fault);
                 }
             }
             try {
-                database.inboxPauses().pause(BETWEEN_TRIES);
+                shared.inboxPauses().pause(BETWEEN_TRIES);
             } catch (InterruptedException stopping) {
                 throw abandon();
             }

@@ -1,5 +1,6 @@
 package idem;
 
+import static idem.Redaction.redacted;
 import static java.nio.charset.StandardCharsets.ISO_8859_1;
 
 import io.micrometer.tracing.Span;
@@ -26,7 +27,7 @@ final class MicrometerTracing implements Tracing {
         Map<String, String> headers = new HashMap<>();
         Span span = tracer.currentSpan();
         if (span != null) {
-            dispensable(() -> propagator.inject(span.context(), headers, Map::put));
+            bestEffort(() -> propagator.inject(span.context(), headers, Map::put));
         }
         headers.keySet().retainAll(Event.TRACE_HEADERS);
         return headers;
@@ -43,10 +44,10 @@ final class MicrometerTracing implements Tracing {
         try (Tracer.SpanInScope ignored = tracer.withSpan(span)) {
             effect.apply(message);
         } catch (Exception error) {
-            span.tag("error.type", Fault.nameOf(error)).error(Origin.of(error));
+            span.tag("error.type", Fault.nameOf(error)).error(redacted(error));
             throw error;
         } finally {
-            dispensable(span::end);
+            bestEffort(span::end);
         }
     }
 
@@ -66,7 +67,7 @@ final class MicrometerTracing implements Tracing {
     }
 
     /** A fault of tracing must change no outcome. */
-    private void dispensable(Runnable step) {
+    private void bestEffort(Runnable step) {
         try {
             step.run();
         } catch (RuntimeException error) {
@@ -76,7 +77,7 @@ final class MicrometerTracing implements Tracing {
 
     private void warnOnce(RuntimeException error) {
         if (!warned.getAndSet(true)) {
-            LogFactory.getLog("idem").warn("tracing has failed, so traces may be incomplete", Origin.of(error));
+            LogFactory.getLog("idem").warn("tracing has failed, so traces may be incomplete", redacted(error));
         }
     }
 

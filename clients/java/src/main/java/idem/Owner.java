@@ -1,5 +1,7 @@
 package idem;
 
+import static idem.Redaction.safeToLog;
+
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.time.Duration;
@@ -23,7 +25,8 @@ record Owner(String principal, String key, long attempt, UUID resourceId, String
 
     Response complete(Transaction transaction, Response response) {
         if (response.status() >= 500) {
-            throw new IllegalArgumentException("a stored 5xx would be replayed to every retry: throw instead");
+            throw safeToLog(
+                new IllegalArgumentException("a stored 5xx would be replayed to every retry: throw instead"));
         }
         return respond(transaction, COMPLETE, response.status(), response.body(), response.headersAsJson());
     }

@@ -22,12 +22,12 @@ final class Recovery<C, R> {
         private Attempt<C> attempt;     // null: the call may not be repeated
     }
 
-    private final Database database;
+    private final SharedState shared;
     private final CallPlan<C, R> plan;
     private final CallFlow<C, R> flow;
 
-    Recovery(Database database, CallPlan<C, R> plan, CallFlow<C, R> flow) {
-        this.database = database;
+    Recovery(SharedState shared, CallPlan<C, R> plan, CallFlow<C, R> flow) {
+        this.shared = shared;
         this.plan = plan;
         this.flow = flow;
     }
@@ -39,7 +39,7 @@ final class Recovery<C, R> {
         int leftStale = 0;
         for (int n = 0; n < limit; n++) {
             var stale = new Stale<C>();
-            Transaction transaction = database.transaction();
+            Transaction transaction = shared.transaction();
             try {
                 skipping(leftStale, () -> transaction.run(same -> claim(transaction, stale)));
                 if (stale.attempt != null) {
@@ -58,7 +58,7 @@ final class Recovery<C, R> {
 
     void reconcile(Call.Ask<C, ? extends R> ask, Duration budget) {
         long start = System.nanoTime();
-        List<Owner> owners = database.jdbc().query(LIST_UNKNOWN, (row, n) -> Owner.of(row), plan.operation());
+        List<Owner> owners = shared.jdbc().query(LIST_UNKNOWN, (row, n) -> Owner.of(row), plan.operation());
         if (budget != null) {       // or the same unanswered records would use it up each time
             Collections.shuffle(owners);
         }
@@ -129,17 +129,17 @@ final class Recovery<C, R> {
             step.call();
             return;
         }
-        try (Connection other = database.dataSource().getConnection()) {
-            boolean autoCommit = other.getAutoCommit();
-            other.setAutoCommit(false);
-            try (PreparedStatement lock = other.prepareStatement(CLAIM_STALE)) {
+        try (Connection secondConnection = shared.dataSource().getConnection()) {
+            boolean autoCommit = secondConnection.getAutoCommit();
+            secondConnection.setAutoCommit(false);
+            try (PreparedStatement lock = secondConnection.prepareStatement(CLAIM_STALE)) {
                 lock.setString(1, plan.operation());
                 lock.setInt(2, records);
                 lock.execute();
                 step.call();
             } finally {
-                other.rollback();
-                other.setAutoCommit(autoCommit);
+                secondConnection.rollback();
+                secondConnection.setAutoCommit(autoCommit);
             }
         }
     }

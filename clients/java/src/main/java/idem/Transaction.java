@@ -1,5 +1,7 @@
 package idem;
 
+import static idem.Redaction.safeToLog;
+
 import java.sql.Connection;
 import java.sql.PreparedStatement;
 import java.sql.ResultSet;
@@ -47,7 +49,7 @@ final class Transaction {
     /** It takes the round trip of the manager's ROLLBACK, which the driver then leaves out. */
     private static final String ROLL_BACK_AND_ASK = "ROLLBACK; SELECT pg_xact_status(?::text::xid8) = 'committed'";
 
-    private final Database database;
+    private final SharedState shared;
     private final PlatformTransactionManager manager;
 
     private Connection connection;      // as the pool lends it
@@ -62,8 +64,8 @@ final class Transaction {
     private RuntimeException failureAfterCommit;
     private boolean lost;
 
-    Transaction(Database database, PlatformTransactionManager manager) {
-        this.database = database;
+    Transaction(SharedState shared, PlatformTransactionManager manager) {
+        this.shared = shared;
         this.manager = manager;
     }
 
@@ -93,10 +95,10 @@ final class Transaction {
 
     <T> List<T> query(String sql, RowMapper<T> mapper, Object... values) {
         if (xid != null) {
-            return database.jdbc().query(sql, mapper, values);
+            return shared.jdbc().query(sql, mapper, values);
         }
         String identified = "SELECT statement.*, " + IDENTITY + " FROM (" + sql + ") AS statement";
-        return database.jdbc().query(identified, (row, n) -> {
+        return shared.jdbc().query(identified, (row, n) -> {
             xid = row.getString("xid");
             pid = row.getInt("pid");    // behind a pooler, the driver does not know it
             return mapper.mapRow(row, n);
@@ -109,7 +111,7 @@ final class Transaction {
     }
 
     void execute(String command) {
-        database.jdbc().execute(command);
+        shared.jdbc().execute(command);
     }
 
     /** Runs the application's code, which must leave the transaction open. */
@@ -184,12 +186,12 @@ final class Transaction {
     }
 
     private void connect() {
-        if (!TransactionSynchronizationManager.hasResource(database.dataSource())) {
+        if (!TransactionSynchronizationManager.hasResource(shared.dataSource())) {
             throw new Misuse("the transaction manager does not manage idem's data source; "
                 + "declare an Idem bean with the two that belong together");
         }
         try {
-            connection = DataSourceUtils.getConnection(database.dataSource());
+            connection = DataSourceUtils.getConnection(shared.dataSource());
             onDriver(connection::getMetaData);      // a lazy proxy asks its pool only now
         } catch (RuntimeException error) {
             throw Fault.of(error) == Fault.DEPLOYMENT ? error : new Unavailable("no connection could be had", error);
@@ -203,7 +205,7 @@ final class Transaction {
 
     private void commit(TransactionStatus status) {
         if (status.isRollbackOnly()) {
-            throw new IllegalStateException("a callback has asked for a rollback, or has hidden an error");
+            throw safeToLog(new IllegalStateException("a callback has asked for a rollback, or has hidden an error"));
         }
         if (calledBack) {
             status.flush();
@@ -225,7 +227,7 @@ final class Transaction {
             throw failureAfterCommit;
         }
         if (!committed) {
-            throw new IllegalStateException("the transaction manager has rolled back");
+            throw safeToLog(new IllegalStateException("the transaction manager has rolled back"));
         }
     }
 
@@ -273,8 +275,8 @@ final class Transaction {
 
     private void verify() {
         try {
-            if (!xid.equals(database.jdbc().queryForObject(VERIFY, (row, n) -> row.getString(1)))) {
-                throw new IllegalStateException("a callback rolled back");
+            if (!xid.equals(shared.jdbc().queryForObject(VERIFY, (row, n) -> row.getString(1)))) {
+                throw safeToLog(new IllegalStateException("a callback rolled back"));
             }
         } catch (RuntimeException error) {
             examine(error);

@@ -24,21 +24,21 @@ final class Watchdog {
         SELECT FROM pg_stat_activity
         WHERE pid = ? AND (state = 'active' OR state_change > clock_timestamp() - interval '10 s')""";
 
-    private final Database database;
+    private final SharedState shared;
     private final Transaction transaction;
     private final Thread thread = Thread.currentThread();
     private boolean suspect;
     private boolean watching = true;
 
-    private Watchdog(Database database, Transaction transaction) {
-        this.database = database;
+    private Watchdog(SharedState shared, Transaction transaction) {
+        this.shared = shared;
         this.transaction = transaction;
     }
 
     /** Runs a transaction, and watches it from when it has a connection. */
-    static <T> T run(Database database, Transaction transaction, Transaction.Body<T> body) throws Exception {
-        var watchdog = new Watchdog(database, transaction);
-        Future<?> checks = database.timers().scheduleWithFixedDelay(watchdog::check, PERIOD_MILLIS, PERIOD_MILLIS,
+    static <T> T run(SharedState shared, Transaction transaction, Transaction.Body<T> body) throws Exception {
+        var watchdog = new Watchdog(shared, transaction);
+        Future<?> checks = shared.timers().scheduleWithFixedDelay(watchdog::check, PERIOD_MILLIS, PERIOD_MILLIS,
             TimeUnit.MILLISECONDS);
         try {
             return transaction.run(body);
@@ -67,13 +67,13 @@ final class Watchdog {
 
     /** Asks through a second connection. False also if that fails. */
     private boolean isServerBusy() {
-        try (Connection other = database.dataSource().getConnection();
-                PreparedStatement statement = other.prepareStatement(IS_BUSY)) {
-            int usual = other.getNetworkTimeout();
-            other.setNetworkTimeout(Runnable::run, ANSWER_MILLIS);
+        try (Connection secondConnection = shared.dataSource().getConnection();
+                PreparedStatement statement = secondConnection.prepareStatement(IS_BUSY)) {
+            int usual = secondConnection.getNetworkTimeout();
+            secondConnection.setNetworkTimeout(Runnable::run, ANSWER_MILLIS);
             statement.setInt(1, transaction.pid());
             try (ResultSet rows = statement.executeQuery()) {
-                other.setNetworkTimeout(Runnable::run, usual);
+                secondConnection.setNetworkTimeout(Runnable::run, usual);
                 return rows.next();
             }
         } catch (SQLException error) {

@@ -69,7 +69,7 @@ class ConsumerTest {
     }
 
     @Test
-    void aFaultIsJudgedByItsInnermostCause() {
+    void aFaultIsClassifiedByItsInnermostCause() {
         assertEquals(Fault.DEPLOYMENT, Fault.of(wrapped(new SQLException("", "42P01"))));
         assertEquals(Fault.TRANSIENT, Fault.of(wrapped(new SQLException("", "53100"))));
         assertEquals(Fault.TRANSIENT, Fault.of(wrapped(new SQLException("no more connections allowed", "08P01"))));

@@ -122,7 +122,7 @@ class FaultsTest extends DatabaseCase {
 
     @Test
     void anotherMissingFunctionDoesNot() {
-        var error = assertThrows(BadSqlGrammarException.class, () -> idem.database().jdbc().execute("SELECT audit()"));
+        var error = assertThrows(BadSqlGrammarException.class, () -> idem.shared().jdbc().execute("SELECT audit()"));
         assertFalse(error.getMessage().contains("idem-plain.sql"), error.getMessage());
     }
 

@@ -47,12 +47,12 @@ class TracingTest extends DatabaseCase {
 
     @AfterEach
     void endTracing() {
-        idem.database().traceWith(Tracing.NONE);
+        idem.shared().traceWith(Tracing.NONE);
     }
 
     private static void traceWith(Consumer<ReadableSpan> atStart, Consumer<ReadableSpan> atEnd) {
         Tracer tracer = SdkTracerProvider.builder().addSpanProcessor(new Processor(atStart, atEnd)).build().get("shop");
-        idem.database().traceWith(new MicrometerTracing(
+        idem.shared().traceWith(new MicrometerTracing(
             new OtelTracer(tracer, new OtelCurrentTraceContext(), event -> { }),
             new OtelPropagator(ContextPropagators.noop(), tracer)));
     }

@@ -1,5 +1,7 @@
 package idem;
 
+import static idem.Redaction.redacted;
+
 import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.ScheduledThreadPoolExecutor;
 import java.util.function.Consumer;
@@ -11,7 +13,7 @@ import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /** What all operations on one database share. */
-final class Database {
+final class SharedState {
     private final DataSource dataSource;
     private final PlatformTransactionManager manager;
     private final JdbcTemplate jdbc;
@@ -23,7 +25,7 @@ final class Database {
     private volatile Tracing tracing = Tracing.NONE;
     private volatile Consumer<? super Exception> errorHook = error -> { };
 
-    Database(DataSource dataSource, PlatformTransactionManager manager) {
+    SharedState(DataSource dataSource, PlatformTransactionManager manager) {
         this.dataSource = dataSource;
         this.manager = manager;
         jdbc = new Statements(dataSource);
@@ -98,7 +100,7 @@ final class Database {
         try {
             errorHook.accept(error);
         } catch (Exception | LinkageError another) {    // in Kotlin, it may throw a checked one
-            LogFactory.getLog("idem").error("onError threw " + Fault.nameOf(another), Origin.of(another));
+            LogFactory.getLog("idem").error("onError threw " + Fault.nameOf(another), redacted(another));
         }
     }
 
