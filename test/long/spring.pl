@@ -57,7 +57,7 @@ $node->set_up('postgres', 'examples/spring/setup.sql');
 $node->value('CREATE DATABASE shop');
 $node->value(q{CREATE EXTENSION idem; CREATE TABLE orders (order_id uuid PRIMARY KEY); CREATE ROLE shop_app LOGIN;
 	GRANT INSERT ON orders TO shop_app; SELECT idem.grant_rights('application', 'shop_app')}, 'shop');
-maven('clients/java', 'install');
+maven('clients/java', 'install', '-DskipTests');
 system_or_bail('cp', '-R', 'test/clients/spring', "$folder/first");
 system_or_bail('mkdir', '-p', map { "$folder/first/src/$_/java/shop" } qw(main test));
 append_to_file("$folder/first/src/main/java/shop/Shop.java", (slurp_file('clients/java/README.md') =~ /^```java\n(.*?)^```/ms)[0]);

@@ -3,9 +3,10 @@ package idem;
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
-import static org.junit.jupiter.api.Assumptions.assumeTrue;
 
 import idem.conformance.Service;
+import java.io.ByteArrayOutputStream;
+import java.io.PrintStream;
 import java.util.List;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.BeforeEach;
@@ -16,7 +17,7 @@ import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.support.TransactionTemplate;
 
-/** Tests on one Spring application. They empty the database, which must have test/conformance/schema.sql. */
+/** Tests on one Spring application. Each begins with empty tables in the {@link TestDatabase}. */
 abstract class DatabaseCase {
     static final byte[] BODY = "{}".getBytes(UTF_8);
     static final Message MESSAGE = new Message("t", 0, 1, "id".getBytes(UTF_8), null, BODY, List.of());
@@ -28,9 +29,10 @@ abstract class DatabaseCase {
 
     @BeforeAll
     static synchronized void start() {
-        assumeTrue("on".equals(System.getenv("IDEM_JAVA_TESTS")));
         if (spring == null) {
-            spring = SpringApplication.run(Service.class);
+            spring = SpringApplication.run(Service.class, "--spring.datasource.url=" + TestDatabase.url(),
+                "--spring.datasource.username=" + TestDatabase.NAME,
+                "--spring.datasource.password=" + TestDatabase.PASSWORD);
             idem = spring.getBean(Idem.class);
             jdbc = spring.getBean(JdbcTemplate.class);
         }
@@ -49,6 +51,18 @@ abstract class DatabaseCase {
 
     static int count(String table) {
         return jdbc.queryForObject("SELECT count(*) FROM " + table, Integer.class);
+    }
+
+    static String logOf(Runnable action) {
+        var bytes = new ByteArrayOutputStream();
+        PrintStream before = System.out;
+        try (var log = new PrintStream(bytes, true, UTF_8)) {
+            System.setOut(log);
+            action.run();
+        } finally {
+            System.setOut(before);
+        }
+        return bytes.toString(UTF_8);
     }
 
     static void assertRefused(String advice, Executable action) {

@@ -6,14 +6,13 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
-import java.io.ByteArrayOutputStream;
 import java.io.IOException;
-import java.io.PrintStream;
 import java.math.BigDecimal;
 import java.time.Duration;
 import java.time.LocalDate;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 import java.util.Set;
 import java.util.UUID;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
@@ -23,6 +22,7 @@ import org.springframework.jdbc.BadSqlGrammarException;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
 import org.springframework.transaction.TransactionDefinition;
+import org.springframework.transaction.TransactionStatus;
 
 /** What the log and the hook learn of a fault, recovery within a budget, and ordinary values. */
 class FaultsTest extends DatabaseCase {
@@ -37,18 +37,12 @@ class FaultsTest extends DatabaseCase {
         throw new IllegalStateException("secret", new NumberFormatException("secret"));
     }
 
-    private String logOf(Runnable action) {
+    /** On an empty database. */
+    private String safeLogOf(Runnable action) {
         empty();
-        var bytes = new ByteArrayOutputStream();
-        PrintStream before = System.out;
-        try (var log = new PrintStream(bytes, true, UTF_8)) {
-            System.setOut(log);
-            action.run();
-        } finally {
-            System.setOut(before);
-        }
-        assertFalse(bytes.toString(UTF_8).contains("secret"), bytes.toString(UTF_8));
-        return bytes.toString(UTF_8);
+        String log = logOf(action);
+        assertFalse(log.contains("secret"), log);
+        return log;
     }
 
     private static void assertHas(String part, String log) {
@@ -68,7 +62,7 @@ class FaultsTest extends DatabaseCase {
         for (Runnable action : List.<Runnable>of(
                 () -> payment((attempt, left) -> misspelt()).build().run(1, "k", BODY, null),
                 () -> idem.inbox("c", message -> misspelt()).maxAttempts(1).handle(MESSAGE))) {
-            String log = logOf(action);
+            String log = safeLogOf(action);
             assertHas("at idem.FaultsTest.misspelt(FaultsTest.java:", log);
             assertHas("java.lang.NumberFormatException", log);
             assertEquals(List.of("secret"), errors.stream().map(Exception::getMessage).toList());
@@ -79,9 +73,10 @@ class FaultsTest extends DatabaseCase {
     @Test
     void aFailingHookChangesNothing() {
         idem.onError(error -> FaultsTest.<RuntimeException>sneak(new IOException("secret")));
-        assertHas("onError threw", logOf(() -> idem.inbox("c", message -> misspelt()).maxAttempts(1).handle(MESSAGE)));
+        assertHas("onError threw",
+            safeLogOf(() -> idem.inbox("c", message -> misspelt()).maxAttempts(1).handle(MESSAGE)));
         assertEquals(1, count("idem.dead_letter"));
-        logOf(() -> payment((attempt, left) -> misspelt()).build().run(1, "k", BODY, null));
+        safeLogOf(() -> payment((attempt, left) -> misspelt()).build().run(1, "k", BODY, null));
         assertEquals(1, count("idem.idempotency WHERE state = 'UNKNOWN'"));
     }
 
@@ -93,7 +88,7 @@ class FaultsTest extends DatabaseCase {
 
     private String givingUp(String statement) {
         Inbox inbox = idem.inbox("c", message -> jdbc.execute(statement));
-        return logOf(() -> assertThrows(Unhandled.class, () -> inbox.handle(MESSAGE)));
+        return safeLogOf(() -> assertThrows(Unhandled.class, () -> inbox.handle(MESSAGE)));
     }
 
     @Test
@@ -101,22 +96,39 @@ class FaultsTest extends DatabaseCase {
         assertHas("relation \"nowhere\" does not exist", givingUp("SELECT 'secret' FROM nowhere"));
         assertHas("permission denied for table pg_authid", givingUp("TABLE pg_authid"));
         assertHas("42501", givingUp("DO $$BEGIN RAISE insufficient_privilege USING MESSAGE = 'secret'; END$$"));
-        assertHas("no ce_type header", logOf(() -> idem.inbox("c", message -> { }).eventType("paid").handle(MESSAGE)));
+        assertHas("no ce_type header",
+            safeLogOf(() -> idem.inbox("c", message -> { }).eventType("paid").handle(MESSAGE)));
         assertHas("22P02",
-            logOf(() -> idem.inbox("c", message -> jdbc.execute("SELECT 'secret'::int")).handle(MESSAGE)));
-        assertHas("ByteArrayDeserializer", logOf(() ->
+            safeLogOf(() -> idem.inbox("c", message -> jdbc.execute("SELECT 'secret'::int")).handle(MESSAGE)));
+        assertHas("ByteArrayDeserializer", safeLogOf(() ->
             assertThrows(Unhandled.class, () -> Message.from(new ConsumerRecord<>("t", 0, 0, "k", "secret")))));
     }
 
     @Test
+    void thePackagesOwnMessagesAreLoggedAndTheirClassesStayStandard() {
+        Map<String, Inbox.Effect> effects = Map.of(
+            "IllegalStateException: a callback rolled back", message -> jdbc.execute("ROLLBACK"),
+            "IllegalStateException: a callback has asked for a rollback",
+            message -> transactions(TransactionDefinition.PROPAGATION_REQUIRED)
+                .executeWithoutResult(TransactionStatus::setRollbackOnly));
+        effects.forEach((text, effect) ->
+            assertHas("java.lang." + text, safeLogOf(() -> idem.inbox("c", effect).maxAttempts(1).handle(MESSAGE))));
+
+        Call<Object, String> call = payment((attempt, left) -> "yes")
+            .respond((attempt, result) -> Response.json(500, "{}")).build();
+        assertHas("java.lang.IllegalArgumentException: a stored 5xx",
+            safeLogOf(() -> assertThrows(IllegalStateException.class, () -> call.run(1, "k", BODY, null))));
+    }
+
+    @Test
     void aDatabaseWithoutIdemNamesTheResource() {
-        String server = System.getenv("PGHOST") + ":" + System.getenv("PGPORT");
-        var source = new DriverManagerDataSource("jdbc:postgresql://" + server + "/template1", "service", "");
+        var source = new DriverManagerDataSource(TestDatabase.url() + "?currentSchema=without_idem",
+            TestDatabase.NAME, TestDatabase.PASSWORD);
         try (var bare = new Idem(source, new DataSourceTransactionManager(source))) {
             var error = assertThrows(BadSqlGrammarException.class, () -> bare.once("o", 1, "k", BODY, id -> CREATED));
             assertHas("idem/idem-plain.sql", error.getMessage());
             assertHas("idem/idem-plain.sql",
-                logOf(() -> assertThrows(Unhandled.class, () -> bare.inbox("c", message -> { }).handle(MESSAGE))));
+                safeLogOf(() -> assertThrows(Unhandled.class, () -> bare.inbox("c", message -> { }).handle(MESSAGE))));
         }
     }
 
