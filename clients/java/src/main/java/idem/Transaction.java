@@ -13,6 +13,7 @@ import org.postgresql.PGConnection;
 import org.springframework.dao.support.DataAccessUtils;
 import org.springframework.jdbc.UncategorizedSQLException;
 import org.springframework.jdbc.core.RowMapper;
+import org.springframework.jdbc.datasource.ConnectionHolder;
 import org.springframework.jdbc.datasource.DataSourceUtils;
 import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.TransactionDefinition;
@@ -52,9 +53,11 @@ final class Transaction {
     private final SharedState shared;
     private final PlatformTransactionManager manager;
 
-    private Connection connection;      // as the pool lends it
-    private volatile Connection driver; // the one behind it
+    private volatile Connection connection;     // as the pool lends it
+    private volatile Connection driver;         // the one behind it
     private volatile int pid;
+    private volatile boolean releasesWithCommit;
+    private SQLWarning firstWarning;            // those of COMMIT follow it, also when the connection is released
     private String xid;
     private Runnable afterCommit = () -> { };
     private boolean calledBack;
@@ -77,6 +80,7 @@ final class Transaction {
         }
         TransactionStatus status = manager.getTransaction(TransactionDefinition.withDefaults());
         try {
+            releasesWithCommit = HandlingMode.releasesWithCommit(manager);
             connect();
             T result = body.run(this);
             commit(status);
@@ -140,8 +144,14 @@ final class Transaction {
         afterCommit = action;
     }
 
-    /** Runs a statement in another transaction on the same connection. Only for the action of {@link #afterCommit}. */
+    /**
+     * Runs a statement in another transaction, on the same connection unless Hibernate has released that. Only for the
+     * action of {@link #afterCommit}.
+     */
     void again(Runnable statement) {
+        if (releasesWithCommit) {
+            connect();
+        }
         onDriver(() -> {
             boolean autoCommit = connection.getAutoCommit();
             connection.setAutoCommit(false);
@@ -150,7 +160,7 @@ final class Transaction {
                 statement.run();
                 connection.clearWarnings();
                 connection.commit();
-                requireReplicated();
+                requireReplicated(connection.getWarnings());
             } finally {
                 if (!connection.isClosed() && !driver.isClosed()) {
                     connection.rollback();
@@ -180,9 +190,16 @@ final class Transaction {
         return pid;
     }
 
+    /** That of the driver's connection, once there is one. */
+    Class<?> driverClass() {
+        return driver.getClass();
+    }
+
     /** Closes the socket. Any thread may call it. */
     void abort() throws SQLException {
-        driver.abort(Runnable::run);
+        if (!releasesWithCommit || !connection.isClosed()) {    // or else the pool may have lent it again
+            driver.abort(Runnable::run);
+        }
     }
 
     private void connect() {
@@ -284,13 +301,38 @@ final class Transaction {
         }
     }
 
-    /** A cancelled wait for the standby is a mere warning. */
-    private void requireReplicated() throws SQLException {
+    /**
+     * Hibernate clears the connection's warnings as it releases it. But JDBC chains each warning to the one before, so
+     * it is enough to hold a first one, which the driver gives for an unknown client property without a round trip.
+     */
+    private void prepareForRelease() throws SQLException {
+        driver.setClientInfo("idem", "");
+        firstWarning = driver.getWarnings();
+        if (firstWarning == null) {
+            throw new Misuse("with this driver, a commit can't be checked once its connection is released; "
+                + "leave " + HandlingMode.SETTING + " to Spring");
+        }
+        // While Spring counts a user of the connection, it would hand out the released one after the commit.
+        var holder = (ConnectionHolder) TransactionSynchronizationManager.getResource(shared.dataSource());
+        while (holder.isOpen()) {
+            holder.released();
+        }
+    }
+
+    private SQLWarning warningsOfCommit() throws SQLException {
+        if (releasesWithCommit) {
+            return firstWarning;
+        }
         if (connection.isClosed()) {
             throw new Misuse("the connection was released with the commit, before its outcome could be checked; "
-                + "leave hibernate.connection.handling_mode to Spring");
+                + "leave " + HandlingMode.SETTING + " to Spring");
         }
-        for (SQLWarning warning = connection.getWarnings(); warning != null; warning = warning.getNextWarning()) {
+        return connection.getWarnings();
+    }
+
+    /** A cancelled wait for the standby is a mere warning. */
+    private static void requireReplicated(SQLWarning first) {
+        for (SQLWarning warning = first; warning != null; warning = warning.getNextWarning()) {
             if (Fault.isFromStandbyWait(warning)) {
                 throw new Unavailable("the wait for the standby was cancelled, so a failover could lose this commit",
                     null);
@@ -313,6 +355,9 @@ final class Transaction {
                 verify();
             }
             onDriver(connection::clearWarnings);
+            if (releasesWithCommit) {
+                onDriver(Transaction.this::prepareForRelease);
+            }
             committing = true;
         }
 
@@ -321,7 +366,7 @@ final class Transaction {
         public void afterCompletion(int outcome) {
             try {
                 if (outcome == STATUS_COMMITTED) {
-                    onDriver(Transaction.this::requireReplicated);
+                    onDriver(() -> requireReplicated(warningsOfCommit()));
                     committed = true;
                     afterCommit.run();
                 }
