@@ -3,6 +3,7 @@ package idem;
 import static idem.Redaction.redacted;
 
 import java.time.Duration;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.locks.LockSupport;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
@@ -13,10 +14,15 @@ final class Listeners {
     private static final Log LOG = LogFactory.getLog("idem");
     private static final Duration BETWEEN_TRIES = Duration.ofSeconds(2);
     private static final ThreadLocal<Boolean> ABANDONED = new ThreadLocal<>();
+    private static final AtomicBoolean WARNED = new AtomicBoolean();
 
     private Listeners() { }
 
     static void waitOutFaults(SharedState shared, Runnable work) {
+        if (ABANDONED.get() != null && !WARNED.getAndSet(true)) {
+            LOG.error("the guard that stops a container is off: this one went on after idem's Error, "
+                + "so a record may be skipped when the application stops; don't catch an Error in a listener");
+        }
         for (boolean isFirst = true; ; isFirst = false) {
             try {
                 work.run();

@@ -3,6 +3,7 @@ package idem;
 import jakarta.persistence.EntityManager;
 import jakarta.persistence.PersistenceException;
 import java.util.List;
+import org.apache.commons.logging.LogFactory;
 import org.hibernate.FlushMode;
 import org.hibernate.Session;
 import org.springframework.orm.jpa.EntityManagerHolder;
@@ -14,6 +15,14 @@ final class OpenInView {
     private static final boolean HAS_JPA = isPresent("org.springframework.orm.jpa.EntityManagerHolder")
         && isPresent("jakarta.persistence.EntityManager");
     private static final boolean HAS_HIBERNATE = isPresent("org.hibernate.Session");
+
+    static {
+        if (!HAS_JPA && isPresent("jakarta.persistence.EntityManager")
+                && isPresent("org.springframework.orm.jpa.SharedEntityManagerCreator")) {
+            LogFactory.getLog("idem").warn("the guards for JPA's batches and open-in-view are off, since this Spring "
+                + "has no EntityManagerHolder; set spring.jpa.open-in-view=false, and use no batch listener");
+        }
+    }
 
     private OpenInView() { }
 

@@ -7,6 +7,7 @@ import java.sql.SQLException;
 import java.util.Arrays;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicBoolean;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
 
@@ -23,6 +24,9 @@ final class Watchdog {
     private static final String IS_BUSY = """
         SELECT FROM pg_stat_activity
         WHERE pid = ? AND (state = 'active' OR state_change > clock_timestamp() - interval '10 s')""";
+
+    private static final String DRIVER_PACKAGE = "org.postgresql.";
+    private static final AtomicBoolean WARNED = new AtomicBoolean();
 
     private final SharedState shared;
     private final Transaction transaction;
@@ -41,7 +45,10 @@ final class Watchdog {
         Future<?> checks = shared.timers().scheduleWithFixedDelay(watchdog::check, PERIOD_MILLIS, PERIOD_MILLIS,
             TimeUnit.MILLISECONDS);
         try {
-            return transaction.run(body);
+            return transaction.run(same -> {
+                warnIfOff(transaction.driverClass());
+                return body.run(transaction);
+            });
         } finally {
             watchdog.stop();
             checks.cancel(false);
@@ -53,7 +60,7 @@ final class Watchdog {
     }
 
     private void check() {
-        boolean silent = transaction.pid() != 0 && isInDriver() && !isServerBusy();
+        boolean silent = transaction.pid() != 0 && isInDriver(thread) && !isServerBusy();
         if (silent && suspect) {
             disconnect();
         }
@@ -61,8 +68,15 @@ final class Watchdog {
     }
 
     /** JDBC does not tell whether a statement awaits its answer, or the effect does something else. */
-    private boolean isInDriver() {
-        return Arrays.stream(thread.getStackTrace()).anyMatch(at -> at.getClassName().startsWith("org.postgresql."));
+    static boolean isInDriver(Thread thread) {
+        return Arrays.stream(thread.getStackTrace()).anyMatch(at -> at.getClassName().startsWith(DRIVER_PACKAGE));
+    }
+
+    private static void warnIfOff(Class<?> driver) {
+        if (!driver.getName().startsWith(DRIVER_PACKAGE) && !WARNED.getAndSet(true)) {
+            LOG.warn("the check for a silent database is off, since it does not know the driver " + driver.getName()
+                + "; give the driver a socketTimeout");
+        }
     }
 
     /** Asks through a second connection. False also if that fails. */

@@ -1,0 +1,234 @@
+package idem;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTimeoutPreemptively;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.lang.reflect.InvocationHandler;
+import java.lang.reflect.InvocationTargetException;
+import java.lang.reflect.Proxy;
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.time.Duration;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.TimeUnit;
+import java.util.function.BooleanSupplier;
+import javax.sql.DataSource;
+import org.apache.kafka.clients.consumer.Consumer;
+import org.apache.kafka.clients.consumer.ConsumerRecord;
+import org.apache.kafka.clients.consumer.ConsumerRecords;
+import org.apache.kafka.common.TopicPartition;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+import org.postgresql.PGConnection;
+import org.springframework.core.OverridingClassLoader;
+import org.springframework.jdbc.datasource.DelegatingDataSource;
+import org.springframework.jdbc.support.JdbcTransactionManager;
+import org.springframework.kafka.core.ConsumerFactory;
+import org.springframework.kafka.core.DefaultKafkaConsumerFactory;
+import org.springframework.kafka.listener.CommonErrorHandler;
+import org.springframework.kafka.listener.ContainerProperties;
+import org.springframework.kafka.listener.KafkaMessageListenerContainer;
+import org.springframework.kafka.listener.MessageListener;
+import org.springframework.kafka.support.KafkaUtils;
+import org.springframework.orm.jpa.EntityManagerHolder;
+import org.springframework.util.StringUtils;
+
+/** The undocumented parts of libraries that guards rest on: that they are there, and what happens without them. */
+class PrivatePartsTest extends DatabaseCase {
+    private static final Duration DEADLINE = Duration.ofMinutes(1);
+    private static final ConsumerRecord<Object, Object> RECORD = new ConsumerRecord<>("t", 0, 0, null, BODY);
+
+    static {
+        RECORD.headers().add("ce_id", MESSAGE.eventId());
+    }
+
+    /** Not the application's, since consume starts a thread that takes letters until this is closed. */
+    private final Idem consuming = new Idem(jdbc.getDataSource(), new JdbcTransactionManager(jdbc.getDataSource()));
+
+    @AfterEach
+    void stopConsuming() {
+        consuming.close();
+    }
+
+    @Test
+    void theWatchdogSeesWhetherAThreadWaitsInTheDriver() throws InterruptedException {
+        var waiting = new Thread(() -> jdbc.execute("SELECT pg_advisory_xact_lock(1)"));
+        idem.inbox("wallet", message -> {
+            jdbc.execute("SELECT pg_advisory_xact_lock(1)");
+            waiting.start();
+            await(() -> count("pg_locks WHERE NOT granted AND database = "
+                + "(SELECT oid FROM pg_database WHERE datname = current_database())") == 1);
+            assertTrue(Watchdog.isInDriver(waiting));
+            assertFalse(Watchdog.isInDriver(Thread.currentThread()));
+        }).handle(MESSAGE);
+        waiting.join();
+        assertEquals(1, count("idem.inbox"));
+    }
+
+    @Test
+    void withADriverInAnotherPackageTheWatchdogSaysOnceThatItIsOff() {
+        DataSource foreign = foreignDriver();
+        try (var own = new Idem(foreign, new JdbcTransactionManager(foreign))) {
+            Inbox inbox = own.inbox("wallet", message -> { });
+            assertFalse(logOf(() -> idem.inbox("usual", message -> { }).handle(MESSAGE)).contains("is off"));
+            assertLoggedOnce("silent database is off", () -> inbox.handle(MESSAGE));
+        }
+        assertEquals(2, count("idem.inbox"));
+    }
+
+    @Test
+    void withoutTheDriversWarningNothingCommitsUnchecked() {
+        try (var unit = new PersistenceUnit(foreignDriver(), "DELAYED_ACQUISITION_AND_RELEASE_AFTER_TRANSACTION")) {
+            assertRefused("handling_mode", () -> unit.idem.once("order", 1, "k", BODY, id -> CREATED));
+        }
+        assertEquals(0, count("idem.idempotency"));
+    }
+
+    @Test
+    void withoutSpringsHolderThePackageSaysOnceThatItsGuardsForJpaAreOff() {
+        var loader = new OverridingClassLoader(getClass().getClassLoader()) {
+            @Override
+            protected boolean isEligibleForOverriding(String name) {
+                return name.startsWith("idem.");
+            }
+
+            @Override
+            public Class<?> loadClass(String name) throws ClassNotFoundException {
+                if (EntityManagerHolder.class.getName().equals(name)) {
+                    throw new ClassNotFoundException(name);
+                }
+                return super.loadClass(name);
+            }
+        };
+        assertLoggedOnce("open-in-view are off", () -> {
+            try {
+                var isActive = loader.loadClass(OpenInView.class.getName()).getDeclaredMethod("isActive");
+                isActive.setAccessible(true);
+                assertEquals(false, isActive.invoke(null));
+            } catch (ReflectiveOperationException error) {
+                throw new AssertionError(error);
+            }
+        });
+    }
+
+    @Test
+    void aContainerThatIsAbandonedCallsNoErrorHandlerAndCommitsNothing() throws InterruptedException {
+        List<String> calls = new CopyOnWriteArrayList<>();
+        var closed = new CountDownLatch(1);
+        Inbox inbox = interruptedInbox();
+        var properties = new ContainerProperties("t");
+        properties.setGroupId("wallet");
+        properties.setMessageListener((MessageListener<Object, Object>) inbox::consume);
+        var container = new KafkaMessageListenerContainer<>(consumers(calls, closed), properties);
+        container.setCommonErrorHandler(proxy(CommonErrorHandler.class, (self, method, arguments) -> {
+            calls.add(method.getName());
+            return InvocationHandler.invokeDefault(self, method, arguments);
+        }));
+        container.setApplicationEventPublisher(spring);
+        container.start();
+        try {
+            assertTrue(closed.await(DEADLINE.toSeconds(), TimeUnit.SECONDS), "the container stops");
+        } finally {
+            container.stop();
+        }
+        // Without unsubscribe, a consumer with enable.auto.commit would commit in close.
+        assertEquals(List.of("poll", "unsubscribe", "close"),
+            calls.stream().filter(name -> name.matches("poll|unsubscribe|close|commit.*|handle.*")).toList());
+    }
+
+    @Test
+    void aContainerThatGoesOnAfterTheErrorIsReportedOnce() {
+        Inbox abandoning = interruptedInbox();
+        assertTimeoutPreemptively(DEADLINE, () -> {
+            KafkaUtils.setConsumerGroupId("wallet");
+            assertLoggedOnce("may be skipped", () -> {
+                assertThrows(Error.class, () -> abandoning.consume(RECORD));
+                consuming.inbox("other", message -> { }).consume(RECORD);
+            });
+        });
+        assertEquals(1, count("idem.inbox"));
+    }
+
+    /** It ends as one does whose wait is cut short when the application stops. */
+    private Inbox interruptedInbox() {
+        return consuming.inbox("wallet", message -> {
+            throw new InterruptedException();
+        });
+    }
+
+    private static void await(BooleanSupplier condition) throws InterruptedException {
+        long end = System.nanoTime() + DEADLINE.toNanos();
+        while (!condition.getAsBoolean()) {
+            assertTrue(System.nanoTime() - end < 0, "the deadline has passed");
+            Thread.sleep(10);
+        }
+    }
+
+    private static void assertLoggedOnce(String text, Runnable action) {
+        String log = logOf(() -> {
+            action.run();
+            action.run();
+        });
+        assertEquals(1, StringUtils.countOccurrencesOf(log, text), log);
+    }
+
+    /** Its connections are of a class outside org.postgresql, and ignore setClientInfo. */
+    private static DataSource foreignDriver() {
+        return new DelegatingDataSource(jdbc.getDataSource()) {
+            @Override
+            public Connection getConnection() throws SQLException {
+                Connection pooled = super.getConnection();
+                Object driver = pooled.unwrap(PGConnection.class);
+                InvocationHandler handler = (self, method, arguments) -> {
+                    try {
+                        return switch (method.getName()) {
+                            case "unwrap" -> self;
+                            case "setClientInfo" -> null;
+                            case "getBackendPID", "isClosed" -> method.invoke(driver, arguments);
+                            default -> method.invoke(pooled, arguments);
+                        };
+                    } catch (InvocationTargetException error) {
+                        throw error.getCause();
+                    }
+                };
+                return (Connection) Proxy.newProxyInstance(getClass().getClassLoader(),
+                    new Class<?>[] {Connection.class, PGConnection.class}, handler);
+            }
+        };
+    }
+
+    /** Makes a consumer that always has the record, and notes the names of its methods that are called. */
+    @SuppressWarnings({"deprecation", "removal"})   // Kafka 3 has only this constructor of ConsumerRecords
+    private static ConsumerFactory<Object, Object> consumers(List<String> calls, CountDownLatch closed) {
+        Consumer<Object, Object> consumer = proxy(Consumer.class, (self, method, arguments) -> {
+            calls.add(method.getName());
+            if ("close".equals(method.getName())) {
+                closed.countDown();
+            }
+            return switch (method.getName()) {
+                case "poll" -> new ConsumerRecords<>(Map.of(new TopicPartition("t", 0), List.of(RECORD)));
+                case "metrics" -> Map.of();
+                case "assignment" -> Set.of();
+                default -> null;
+            };
+        });
+        return new DefaultKafkaConsumerFactory<>(Map.of()) {
+            @Override
+            protected Consumer<Object, Object> createRawConsumer(Map<String, Object> settings) {
+                return consumer;
+            }
+        };
+    }
+
+    @SuppressWarnings("unchecked")
+    private static <T> T proxy(Class<? super T> type, InvocationHandler handler) {
+        return (T) Proxy.newProxyInstance(type.getClassLoader(), new Class<?>[] {type}, handler);
+    }
+}
