@@ -164,8 +164,8 @@ final class CallFlow<C, R> {
                 ? markUnknown(transaction, owner, answer.reason())
                 : owner.yieldFor(transaction, plan.backoff());
         }
-        // Before settle, since it fences stale attempts.
-        Response stored = owner.complete(transaction, plan.respond().respond(attempt, answer.result()));
+        Response response = Response.returnedBy("respond", plan.respond().respond(attempt, answer.result()));
+        Response stored = owner.complete(transaction, response);    // before settle, since it fences stale attempts
         transaction.perform(() -> plan.settle().settle(attempt, answer.result()));
         return stored;
     }

@@ -34,7 +34,7 @@ public final class Event {
 
     /** A byte[] is sent as it is, a String is JSON text, null is a tombstone, and Jackson writes any other payload. */
     public static Event of(String topic, Object key, String eventType, Object payload) {
-        return new Event(topic, Values.id(key), eventType, payload);
+        return new Event(topic, Values.id("the event's key", key), eventType, payload);
     }
 
     public Event headers(Map<String, String> value) {
@@ -53,7 +53,7 @@ public final class Event {
     }
 
     public Event aggregateId(Object value) {
-        aggregateId = Values.id(value);
+        aggregateId = Values.id("aggregateId", value);
         return this;
     }
 
@@ -64,7 +64,7 @@ public final class Event {
 
     UUID write(JdbcTemplate jdbc, Tracing tracing) {
         byte[] bytes = payload instanceof byte[] given ? given : null;
-        String json = payload == null || bytes != null ? null : Json.text(payload);
+        String json = payload == null || bytes != null ? null : Json.argument("the event's payload", payload);
         Map<String, String> all = withTrace(tracing);
         return jdbc.queryForObject(EMIT, UUID.class, topic, key, eventType, json, all == null ? null : Json.text(all),
             onceKey, aggregateType, aggregateId, bytes, ordered);

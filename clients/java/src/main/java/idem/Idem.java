@@ -44,7 +44,7 @@ public final class Idem implements AutoCloseable {
                     return claim.response();
                 }
                 owner.set(claim.owner());
-                Response response = transaction.call(() -> work.run(claim.resourceId()));
+                Response response = Response.returnedBy("work", transaction.call(() -> work.run(claim.resourceId())));
                 if (response.asksForRetry()) {
                     throw new NotFinal(response);
                 }

@@ -23,22 +23,23 @@ final class Json {
 
     private Json() { }
 
-    /** A String is JSON text already. */
+    /** For the package's own values. */
     static String text(Object value) {
         try {
-            return value instanceof String text ? text : mapper().write(value);
+            return mapper().write(value);
         } catch (IOException error) {
             throw new UncheckedIOException(error);
         }
     }
 
+    /** For a value of the application. */
+    static String argument(String name, Object value) {
+        return writeArgument(name, value, false);
+    }
+
     /** For a call's context, which the bank must not get with defaults in place of its values. */
     static String context(Object value) {
-        try {
-            return value instanceof String text ? text : mapper().writeStrictly(value);
-        } catch (IOException error) {
-            throw new UncheckedIOException(error);
-        }
+        return writeArgument("the call's context", value, true);
     }
 
     static <T> T read(String text, Class<T> type) {
@@ -47,6 +48,27 @@ final class Json {
         } catch (IOException error) {
             throw new UncheckedIOException(error);
         }
+    }
+
+    /** A String is JSON text already. */
+    private static String writeArgument(String name, Object value, boolean strictly) {
+        if (value instanceof String text) {
+            return text;
+        }
+        Mapper mapper = mapper();
+        try {
+            return strictly ? mapper.writeStrictly(value) : mapper.write(value);
+        } catch (IOException error) {
+            throw new UncheckedIOException(advice(name, value) + ": " + error, error);
+        } catch (RuntimeException error) {      // Jackson 3's, whose class the application may count on
+            error.addSuppressed(new Misuse(advice(name, value)));
+            throw error;
+        }
+    }
+
+    private static String advice(String name, Object value) {
+        return "Jackson could not write " + name + ", a " + value.getClass().getName()
+            + "; in place of an entity, pass a record or a Map of its values, or JSON text";
     }
 
     private static Mapper mapper() {

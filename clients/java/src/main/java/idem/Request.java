@@ -30,12 +30,12 @@ public final class Request {
     /**
      * Makes a request whose body is hashed in mode EXACT.
      *
-     * @param principal whose key it is: a String, a UUID or an integer
+     * @param principal whose key it is: a String, a UUID or an integer, such as the getName() of a Principal
      * @param key the header Idempotency-Key, or null if it is missing
      * @param body as it was received, or null
      */
     public static Request of(Object principal, Object key, byte[] body) {
-        return new Request(Values.id(principal), Values.id(key), body);
+        return new Request(Values.id("the principal", principal), Values.id("the idempotency key", key), body);
     }
 
     public Request mode(Mode value) {

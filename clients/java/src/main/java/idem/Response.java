@@ -1,5 +1,6 @@
 package idem;
 
+import static idem.Redaction.safeToLog;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.sql.ResultSet;
@@ -31,7 +32,9 @@ public final class Response {
 
     /** A String or a byte[] is taken as JSON text. Jackson writes anything else. */
     public static Response json(int status, Object document) {
-        byte[] body = document instanceof byte[] bytes ? bytes : Json.text(document).getBytes(UTF_8);
+        byte[] body = document instanceof byte[] bytes
+            ? bytes
+            : Json.argument("the response's document", document).getBytes(UTF_8);
         return new Response(status, body, List.of(JSON));
     }
 
@@ -63,6 +66,15 @@ public final class Response {
             entity.header(header.getKey(), header.getValue());
         }
         return entity.body(body());
+    }
+
+    /** Checks what that callback has returned. */
+    static Response returnedBy(String callback, Response response) {
+        if (response == null) {
+            throw safeToLog(new NullPointerException(
+                callback + " must return a Response, such as Response.json(201, order), not null"));
+        }
+        return response;
     }
 
     static Response problem(int status, String code, String title, String detail) {

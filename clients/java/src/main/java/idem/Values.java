@@ -1,6 +1,7 @@
 package idem;
 
 import java.math.BigInteger;
+import java.security.Principal;
 import java.time.Duration;
 import java.util.UUID;
 
@@ -9,14 +10,15 @@ final class Values {
     private Values() { }
 
     /** The toString of any other object may differ between two requests. */
-    static String id(Object id) {
+    static String id(String argument, Object id) {
         if (id == null) {
             return null;
         }
         if (isId(id)) {
             return id.toString();
         }
-        throw new Misuse("an id is a String, a UUID or an integer, not a " + id.getClass().getName());
+        throw new Misuse(argument + " must be a String, a UUID or an integer, not a " + id.getClass().getName()
+            + (id instanceof Principal ? "; pass its getName()" : "; pass an id of it that never changes"));
     }
 
     static boolean isId(Object value) {
