@@ -1,4 +1,5 @@
-# The Java package compiles without a warning, and passes its own tests: with Spring Boot 3.5, and with IDEM_LONG also with 4.
+# The Java package compiles without a warning, and passes its own tests: with Spring Boot 3.5, with IDEM_LONG also with 4,
+# and with IDEM_NEWEST on the newest libraries.  "mvn test" leaves nothing on the server, and fails without one.
 
 use strict;
 use warnings FATAL => 'all';
@@ -11,28 +12,72 @@ use Idem::Cluster;
 use Idem::Release qw(names_ok);
 use Idem::Shop qw(library);
 
+my $OBJECTS = 'SELECT ARRAY(SELECT datname FROM pg_database UNION SELECT rolname FROM pg_roles ORDER BY 1)';
+
 my $libraries = library('java') // die 'no Java libraries';
-my $node = Idem::Cluster->start_new('main', conf => "listen_addresses = '127.0.0.1'\nfsync = off\n");
-$node->safe_psql('postgres', slurp_file('test/conformance/schema.sql'));
-$node->value(q{SELECT idem.grant_rights('operator', 'service'); ALTER TABLE effect OWNER TO service; GRANT CREATE ON SCHEMA public TO service;
-	GRANT SELECT ON idem.idempotency, idem.outbox TO service});
 
-local @ENV{qw(IDEM_JAVA_TESTS PGHOST PGPORT PGDATABASE PGUSER)} = ('on', '127.0.0.1', $node->port, 'postgres', 'service');
+# Only AbsentStandbyCheck waits for the standby.
+my $node = Idem::Cluster->start_new('main', extension => 0,
+	conf => "listen_addresses = '127.0.0.1'\nfsync = off\nwal_level = replica\nmax_wal_senders = 1\nsynchronous_commit = local\n");
+$node->value('CREATE ROLE developer LOGIN CREATEDB CREATEROLE');
+my $objects = $node->value($OBJECTS);
+
 local $ENV{JAVA_TOOL_OPTIONS} = '-XX:TieredStopAtLevel=1 -XX:+UseSerialGC';
+my %server = (PGHOST => '127.0.0.1', PGPORT => $node->port, PGDATABASE => 'postgres', PGUSER => 'developer');
 my ($boot4) = slurp_file('test/lib.sh') =~ /^BOOT_4_VERSION=(\S+)/m;
+my $folder;
 
-foreach my $options ([], $ENV{IDEM_LONG} ? ["-Dboot.version=$boot4"] : ())
+# Returns whether it passed, and its output.
+sub mvn_test
 {
-	my $folder = PostgreSQL::Test::Utils::tempdir('java');
-	my $said;
+	my @options = @_;
 
-	system_or_bail('cp', '-R', '--parents', 'clients/java', 'clients/python/idem/idem-plain.sql', $folder);
-	ok(IPC::Run::run([ qw(mvn -o -B -Dmaven.compiler.failOnWarning -f), "$folder/clients/java/pom.xml",
-		"-Dmaven.repo.local=$libraries/repository", @$options, 'test' ], '>&', \$said), "mvn test @$options") or diag $said;
-	like($said, qr/Tests run: \d\d, Failures: 0, Errors: 0, Skipped: 0$/m, 'none is skipped');
+	local @ENV{ keys %server } = values %server;
+	my $passed = IPC::Run::run([ qw(mvn -o -B -Dmaven.compiler.failOnWarning -f), "$folder/clients/java/pom.xml",
+		"-Dmaven.repo.local=$libraries/repository", @options, 'test' ], '>&', \my $said);
+	return ($passed, $said);
+}
+
+sub passes
+{
+	my ($count, @options) = @_;
+	my ($passed, $said) = mvn_test(@options);
+
+	ok($passed, "mvn test @options") or diag $said;
+	like($said, qr/Tests run: $count, Failures: 0, Errors: 0, Skipped: 0$/m, 'none is skipped');
+	return is($node->value($OBJECTS), $objects, 'its database and its role are gone');
+}
+
+sub name_standby
+{
+	my ($name) = @_;
+
+	$node->append_conf('postgresql.conf', "synchronous_standby_names = '$name'");
+	return $node->restart;
+}
+
+foreach my $options ([], $ENV{IDEM_LONG} && !$ENV{IDEM_NEWEST} ? ["-Dboot.version=$boot4"] : ())
+{
+	$folder = PostgreSQL::Test::Utils::tempdir('java');
+	system_or_bail(qw(cp -R --parents clients/java clients/python/idem/idem-plain.sql test/conformance/schema.sql), $folder);
+	system_or_bail(qw(rm -rf), "$folder/clients/java/target");
+	if ($ENV{IDEM_NEWEST})
+	{
+		system_or_bail('cp', "$libraries/pom.xml", "$folder/clients/java");
+		diag((run_command([ 'bash', '-c', '. test/lib.sh && java_versions' ]))[0]);
+	}
+
+	passes(qr/\d{2,}/, @$options);
 	ok(slurp_file("$folder/clients/java/target/classes/idem/idem-plain.sql") eq $node->plain_sql . "\n", 'the plain SQL install is a resource');
 	names_ok('java.txt', 'test/releases/java-names', "$folder/clients/java/target/classes");
+
+	name_standby('absent');
+	passes(2, @$options, '-Dtest=AbsentStandbyCheck');
+	name_standby('');
 }
 
 $node->stop;
+my ($passed, $said) = mvn_test();
+ok(!$passed, 'without a server, mvn test fails');
+like($said, qr/The tests need a PostgreSQL server\. Set PGHOST/, 'and says what to set');
 done_testing;
