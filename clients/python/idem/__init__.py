@@ -7,15 +7,15 @@ import importlib
 from types import ModuleType
 from typing import TYPE_CHECKING
 
-from . import aio
-from .call import Attempt, Call
-from .database import Connection, Database
-from .faults import Unavailable
-from .inbox import Inbox
-from .message import Message
-from .outbox import emit
-from .record import once
-from .response import BadRequest, Response
+from idem import aio
+from idem._adapters.psycopg.database import Connection, Database
+from idem._api.inbox import Inbox
+from idem._common.faults import Unavailable
+from idem._inbox.message import Message
+from idem._outbox import emit
+from idem._requests.call import Attempt, Call
+from idem._requests.record import once
+from idem._requests.response import BadRequest, Response
 
 __all__ = ['Attempt', 'BadRequest', 'Call', 'Connection', 'Database', 'Inbox', 'Message', 'Response', 'Unavailable',
            'aio', 'emit', 'once']
@@ -23,6 +23,6 @@ __all__ = ['Attempt', 'BadRequest', 'Call', 'Connection', 'Database', 'Inbox', '
 if not TYPE_CHECKING:       # a checker would accept any name
     def __getattr__(name: str) -> ModuleType:
         """Imports the adapters when they are first used, since their libraries may be absent."""
-        if name in ('django', 'sqlalchemy'):
+        if name in ('django', 'runtime', 'sqlalchemy'):
             return importlib.import_module(f'.{name}', __name__)
         raise AttributeError(f'module {__name__!r} has no attribute {name!r}')

@@ -7,7 +7,7 @@ from unittest.mock import Mock
 
 import idem
 import idem.sqlalchemy
-from idem.consumer import ConsumerLoop
+from idem._inbox.consumer import ConsumerLoop
 from idem.runtime import run_blocking
 from sqlalchemy import orm, text
 from test_listings import run_listing

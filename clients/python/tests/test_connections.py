@@ -134,7 +134,7 @@ class DjangoAdapter(Case):
         self.stack.connection.ensure_connection()
         pool = self.stack.connection.pool
         put = pool.putconn
-        with psycopg.connect() as other, patch('idem.watchdog.PERIOD', 1), patch.object(pool, 'putconn', give_back):
+        with psycopg.connect() as other, patch('idem._transactions.watchdog.PERIOD', 1), patch.object(pool, 'putconn', give_back):
             other.execute("SET idle_in_transaction_session_timeout = '30s'; SELECT pg_advisory_xact_lock(1)")
             idem.Inbox('c', self.stack.database, effect).handle(MESSAGE)
             self.assertTrue(other.closed, 'the watchdog has given a connection back during the wait')

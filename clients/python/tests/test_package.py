@@ -172,7 +172,7 @@ class Requests(Case):
         def deadlock(db, *_):
             db.execute("SELECT fail('40P01')")
 
-        with patch('idem.call.RETRY_SECONDS', 0), self.assertLogs('idem', 'ERROR') as logs:
+        with patch('idem._requests.call.RETRY_SECONDS', 0), self.assertLogs('idem', 'ERROR') as logs:
             self.assertRaises(psycopg.errors.DeadlockDetected, payment(settle=deadlock).run, 'p', 'k', None)
         (resource_id,), = sql('SELECT resource_id FROM idem.idempotency')
         self.assertRegex(logs.output[0], f'{resource_id}.*definite result')

@@ -62,7 +62,7 @@ class Subclasses(Case):
         self.assertEqual(sql('SELECT attempts, (SELECT count(*) FROM effect) FROM idem.dead_letter'), [(1, 0)])
 
     def test_wait_for_a_lock_is_no_silence(self):
-        with psycopg.connect() as other, patch('idem.watchdog.PERIOD', 2), self.assertNoLogs('idem', 'WARNING'):
+        with psycopg.connect() as other, patch('idem._transactions.watchdog.PERIOD', 2), self.assertNoLogs('idem', 'WARNING'):
             other.execute("SELECT inbox_apply('c', 'id')")
             Timer(5, other.rollback).start()
             idem.Inbox('c', TenantDatabase(psycopg.connect), note_tenant).handle(MESSAGE)

@@ -55,14 +55,14 @@ class Watchdog(Case):
             return stack.execute(db, "INSERT INTO effect VALUES (gen_random_uuid(), 'effect', '')")
 
         for name in STACKS:
-            with patch.dict(os.environ, PGPORT=str(proxy.port)), patch('idem.watchdog.PERIOD', 0.5):
+            with patch.dict(os.environ, PGPORT=str(proxy.port)), patch('idem._transactions.watchdog.PERIOD', 0.5):
                 with self.subTest(name), self.assertLogs('idem', 'WARNING') as logs:
                     handle(name, effect)
                     self.assertIn('the database is silent', str(logs.output))
         self.assertEqual(sql('SELECT count(*) FROM effect'), [(len(STACKS),)])
 
     def test_single_connection_is_left_alone(self):
-        with psycopg.connect() as db, patch('idem.watchdog.PERIOD', 0.5), self.assertNoLogs('idem', 'WARNING'):
+        with psycopg.connect() as db, patch('idem._transactions.watchdog.PERIOD', 0.5), self.assertNoLogs('idem', 'WARNING'):
             idem.Inbox('c', lambda: db, lambda *_: db.execute('SELECT pg_sleep(1.2)')).handle(MESSAGE)
 
     def test_work_is_no_silence(self):
@@ -72,6 +72,6 @@ class Watchdog(Case):
         def long_effect(stack, db, run):
             return (time.sleep if stack.api is idem else asyncio.sleep)(9 if run == 1 else 0)
 
-        with patch('idem.watchdog.PERIOD', 4), ThreadPoolExecutor(2 * len(STACKS)) as pool:
+        with patch('idem._transactions.watchdog.PERIOD', 4), ThreadPoolExecutor(2 * len(STACKS)) as pool:
             runs = [pool.submit(handle, name, effect) for name in STACKS for effect in (long_statement, long_effect)]
         self.assertEqual([run.result() for run in runs], [1] * len(runs))

@@ -13,8 +13,8 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Protocol
 
-from .inbox_steps import InboxSteps, Queue, Step
-from .message import Message
+from idem._inbox.message import Message
+from idem._inbox.steps import InboxSteps, Queue, Step
 
 POLL_SECONDS = 0.1
 REQUEUED_SECONDS = 1    # between two checks for requeued letters

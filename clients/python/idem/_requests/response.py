@@ -4,7 +4,7 @@ import json
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-from .documents import json_of, warn_if_encoded
+from idem._common.json import json_of, warn_if_encoded
 
 PROBLEM = ('content-type', 'application/problem+json')
 # Those about the key are as in idem_http_problem.

@@ -9,13 +9,13 @@ from functools import partial
 from itertools import islice
 from typing import Any, Literal, NamedTuple
 
-from .faults import SHUTDOWN, Fault, Unavailable, fault_of, name_of, needs_new_connection, sqlstate_of
-from .link import BaseDatabase, borrow
-from .message import Message, encoded, flat
-from .report import ErrorHook, origin_of, pass_on
-from .tracing import effect_span
-from .transaction import Transaction
-from .watchdog import Watchdog
+from idem._common.faults import SHUTDOWN, Fault, Unavailable, fault_of, name_of, needs_new_connection, sqlstate_of
+from idem._common.redaction import ErrorHook, origin_of, pass_on
+from idem._common.tracing import effect_span
+from idem._inbox.message import Message, encoded, flat
+from idem._transactions.connection import BaseDatabase, borrow
+from idem._transactions.transaction import Transaction
+from idem._transactions.watchdog import Watchdog
 
 log = logging.getLogger('idem')
 

@@ -9,8 +9,8 @@ from typing import Any
 from aiokafka import AIOKafkaConsumer, ConsumerRebalanceListener, TopicPartition
 from aiokafka.errors import KafkaError
 
-from .consumer import CLOSE_SECONDS, ConsumerLoop, Partition
-from .message import Message, id_and_headers
+from idem._inbox.consumer import CLOSE_SECONDS, ConsumerLoop, Partition
+from idem._inbox.message import Message, id_and_headers
 
 log = logging.getLogger('idem')
 

@@ -4,9 +4,9 @@ import sys
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 
-from .faults import name_of
-from .message import Message
-from .report import warn_once
+from idem._common.faults import name_of
+from idem._common.redaction import warn_once
+from idem._inbox.message import Message
 
 TRACE_HEADERS = ('traceparent', 'tracestate')
 

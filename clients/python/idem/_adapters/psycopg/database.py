@@ -14,12 +14,12 @@ from psycopg.pq import TransactionStatus
 from psycopg.rows import namedtuple_row
 from psycopg.types.json import Jsonb, JsonbLoader
 
-from .documents import json_of
-from .faults import Misuse
-from .handle import handle_for
-from .link import AsyncioDatabase, BlockingDatabase, Link, borrow
-from .runtime import ASYNCIO, BLOCKING, Runtime, WrongKind, run_blocking
-from .transaction import Transaction
+from idem._adapters.psycopg.handle import handle_for
+from idem._common.faults import Misuse
+from idem._common.json import json_of
+from idem._common.runtime import ASYNCIO, BLOCKING, Runtime, WrongKind, run_blocking
+from idem._transactions.connection import AsyncioDatabase, BlockingDatabase, Link, borrow
+from idem._transactions.transaction import Transaction
 
 Connection = psycopg.Connection[Any]
 AsyncConnection = psycopg.AsyncConnection[Any]

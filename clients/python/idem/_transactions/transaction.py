@@ -9,10 +9,10 @@ from typing import Any, NoReturn, TypeVar
 
 import psycopg
 
-from . import drivers
-from .faults import CommitRefused, Fault, Misuse, calling_idem, fault_of, name_of
-from .link import BaseDatabase, Link, borrow
-from .runtime import BLOCKING
+from idem._common.faults import CommitRefused, Fault, Misuse, calling_idem, fault_of, name_of
+from idem._common.runtime import BLOCKING
+from idem._transactions import drivers
+from idem._transactions.connection import BaseDatabase, Link, borrow
 
 Value = TypeVar('Value')
 

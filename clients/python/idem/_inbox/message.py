@@ -5,7 +5,7 @@ from operator import methodcaller
 from typing import TYPE_CHECKING, Any, NamedTuple, Self
 from uuid import UUID
 
-from .documents import json_of
+from idem._common.json import json_of
 
 Part = bytes | str | None
 Headers = Sequence[Part] | Sequence[tuple[str | bytes, Part]] | Mapping[str, Part] | None

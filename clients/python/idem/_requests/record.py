@@ -9,12 +9,12 @@ from uuid import UUID
 
 from psycopg.types.json import Jsonb
 
-from .faults import Misuse, column_of, sqlstate_of
-from .kinds import Asyncio, Blocking
-from .link import Handle, borrow, database_of
-from .response import BadRequest, Response, response_of
-from .runtime import ASYNCIO, BLOCKING, Runtime, run_blocking
-from .transaction import Transaction, query_alone
+from idem._common.faults import Misuse, column_of, sqlstate_of
+from idem._common.runtime import ASYNCIO, BLOCKING, Runtime, run_blocking
+from idem._requests.response import BadRequest, Response, response_of
+from idem._transactions.connection import Handle, borrow, database_of
+from idem._transactions.protocols import Asyncio, Blocking
+from idem._transactions.transaction import Transaction, query_alone
 
 Id = str | int | UUID
 Mode = Literal['exact', 'jcs', 'raw']

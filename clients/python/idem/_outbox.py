@@ -7,14 +7,15 @@ from uuid import UUID
 import psycopg
 from psycopg.types.json import Jsonb
 
-from . import database, kinds
-from .documents import warn_if_encoded
-from .drivers import is_idle
-from .faults import Misuse, calling_idem
-from .link import is_session
-from .record import Id, text_of
-from .runtime import ASYNCIO, BLOCKING, Runtime, run_blocking
-from .tracing import with_trace
+from idem._adapters.psycopg import database
+from idem._common.faults import Misuse, calling_idem
+from idem._common.json import warn_if_encoded
+from idem._common.runtime import ASYNCIO, BLOCKING, Runtime, run_blocking
+from idem._common.tracing import with_trace
+from idem._requests.record import Id, text_of
+from idem._transactions import protocols as kinds
+from idem._transactions.connection import is_session
+from idem._transactions.drivers import is_idle
 
 EMIT = """
 SELECT CAST(outbox_emit(
@@ -69,7 +70,7 @@ async def write(runtime: Runtime, db: Any, topic: str, key: Id | None, event_typ
             raise Misuse('an event belongs in the transaction of its cause, but this connection has none')
         query: Callable[..., Awaitable[list[Any]]] = database.query
     elif is_session(db):
-        from . import sqlalchemy  # an optional dependency
+        from idem._adapters.sqlalchemy import database as sqlalchemy  # an optional dependency
         query = sqlalchemy.query
     else:
         raise Misuse(f'emit needs a psycopg connection or a SQLAlchemy session, not a {type(db).__name__}')

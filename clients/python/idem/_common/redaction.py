@@ -8,13 +8,13 @@ from collections.abc import Callable
 from functools import cache
 from types import CodeType
 
-from .faults import NOT_INSTALLED, Misuse, name_of, sqlstate_of
+from idem._common.faults import NOT_INSTALLED, Misuse, name_of, sqlstate_of
 
 log = logging.getLogger('idem')
 
 ErrorHook = Callable[[Exception], object]
 
-PACKAGE = os.path.dirname(__file__) + os.sep
+PACKAGE = os.path.dirname(os.path.dirname(__file__)) + os.sep
 # A SQLSTATE and a message that names a missing table, function, privilege or argument, or a refused login.
 # Applications raise some of these states too, with messages of their own.
 NAMING = re.compile(r'(42703|42883|42P01|3D000|3F000|28P01) |42501 permission denied for |28000 (role "|no pg_hba)'

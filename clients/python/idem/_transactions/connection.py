@@ -5,12 +5,12 @@ from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, TypeVar
 
-from . import drivers
-from .faults import Unavailable, is_stale, needs_new_connection
-from .runtime import ASYNCIO, BLOCKING, Runtime, WrongKind
+from idem._common.faults import Unavailable, is_stale, needs_new_connection
+from idem._common.runtime import ASYNCIO, BLOCKING, Runtime, WrongKind
+from idem._transactions import drivers
 
 if TYPE_CHECKING:
-    from .transaction import Transaction
+    from idem._transactions.transaction import Transaction
 
 Handle = TypeVar('Handle', covariant=True)
 
@@ -97,7 +97,7 @@ def is_session(given: object) -> bool:
 
 def database_of(runtime: Runtime, given: object) -> BaseDatabase[Any]:
     if is_session(given):
-        from . import sqlalchemy  # an optional dependency
+        from idem._adapters.sqlalchemy import database as sqlalchemy  # an optional dependency
         given = sqlalchemy.database_of(given)
     if not isinstance(given, BaseDatabase) or given._runtime is not runtime:
         raise WrongKind('idem needs a synchronous Database or a Session, and idem.aio an idem.aio.Database or the like')

@@ -14,15 +14,15 @@ from functools import partial
 from typing import Any, ClassVar, Generic, NamedTuple, Self, TypeVar
 from uuid import UUID
 
-from .faults import Fault, Misuse, fault_of, name_of, sqlstate_of
-from .kinds import Asyncio, Blocking, Db, WithDefaults
-from .link import BaseDatabase, Link, borrow, database_of
-from .options import drop_default, option_of
-from .record import MARK_UNKNOWN, OWNER, Id, Mode, Request, claim, complete
-from .report import ErrorHook, origin_of, pass_on
-from .response import TRY_AGAIN, Response, response_of
-from .runtime import ASYNCIO, BLOCKING, Runtime, Value, run_blocking
-from .transaction import Transaction, query_alone, transact
+from idem._common.faults import Fault, Misuse, fault_of, name_of, sqlstate_of
+from idem._common.options import drop_default, option_of
+from idem._common.redaction import ErrorHook, origin_of, pass_on
+from idem._common.runtime import ASYNCIO, BLOCKING, Runtime, Value, run_blocking
+from idem._requests.record import MARK_UNKNOWN, OWNER, Id, Mode, Request, claim, complete
+from idem._requests.response import TRY_AGAIN, Response, response_of
+from idem._transactions.connection import BaseDatabase, Link, borrow, database_of
+from idem._transactions.protocols import Asyncio, Blocking, Db, WithDefaults
+from idem._transactions.transaction import Transaction, query_alone, transact
 
 log = logging.getLogger('idem')
 Result = TypeVar('Result')

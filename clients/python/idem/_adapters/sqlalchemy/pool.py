@@ -7,8 +7,8 @@ from typing import Any
 
 from sqlalchemy import exc
 
-from .faults import Misuse, Unavailable
-from .transaction import enclosing
+from idem._common.faults import Misuse, Unavailable
+from idem._transactions.transaction import enclosing
 
 log = logging.getLogger('idem')
 

@@ -5,7 +5,7 @@ from datetime import date, time
 from decimal import Decimal
 from uuid import UUID
 
-from .report import warn_once
+from idem._common.redaction import warn_once
 
 # Up to this power of ten, a decimal is written without an exponent.
 PLAIN_EXPONENT = 100

@@ -8,15 +8,15 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from typing import Any, ClassVar, Generic
 
-from .consumer import ConsumerLoop, exit_on_sigterm
-from .database import Database, KeptConnection
-from .inbox_steps import InboxSteps, Outcome, Queue
-from .kinds import Asyncio, Blocking, Db, Opened, WithDefaults
-from .link import BaseDatabase, database_of, is_session
-from .message import Message
-from .options import drop_default, option_of
-from .report import ErrorHook
-from .runtime import ASYNCIO, BLOCKING, Runtime, run_blocking
+from idem._adapters.psycopg.database import Database, KeptConnection
+from idem._common.options import drop_default, option_of
+from idem._common.redaction import ErrorHook
+from idem._common.runtime import ASYNCIO, BLOCKING, Runtime, run_blocking
+from idem._inbox.consumer import ConsumerLoop, exit_on_sigterm
+from idem._inbox.message import Message
+from idem._inbox.steps import InboxSteps, Outcome, Queue
+from idem._transactions.connection import BaseDatabase, database_of, is_session
+from idem._transactions.protocols import Asyncio, Blocking, Db, Opened, WithDefaults
 
 
 @dataclass
@@ -95,7 +95,7 @@ class Inbox(InboxFlow[Db]):
 
         config is that of its Consumer.  The group is named like this inbox, unless it has a group.id.
         """
-        from .kafka_confluent import ConfluentClient  # an optional dependency
+        from idem._inbox.kafka.confluent import ConfluentClient  # an optional dependency
 
         def interrupt() -> None:
             ending.set()        # Python drops an exception that meets a finalizer
@@ -133,7 +133,7 @@ class AsyncInbox(InboxFlow[Db]):
 
         config has the keywords of AIOKafkaConsumer.  The group is named like this inbox, unless it has a group_id.
         """
-        from .kafka_aio import AioClient  # an optional dependency
+        from idem._inbox.kafka.aio import AioClient  # an optional dependency
 
         task = asyncio.current_task()
         assert task

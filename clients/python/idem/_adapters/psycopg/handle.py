@@ -3,9 +3,9 @@
 from functools import cache
 from typing import Any
 
-from .drivers import is_idle
-from .faults import CommitRefused, Misuse
-from .transaction import ENDED, Transaction
+from idem._common.faults import CommitRefused, Misuse
+from idem._transactions.drivers import is_idle
+from idem._transactions.transaction import ENDED, Transaction
 
 
 def handle_for(connection: Any, transaction: Transaction) -> Any:

@@ -6,8 +6,8 @@ from typing import Any
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
 
-from .consumer import CLOSE_SECONDS, ConsumerLoop, Partition
-from .message import Message
+from idem._inbox.consumer import CLOSE_SECONDS, ConsumerLoop, Partition
+from idem._inbox.message import Message
 
 log = logging.getLogger('idem')
 

@@ -8,7 +8,7 @@ from typing import Any
 
 from psycopg.pq import TransactionStatus
 
-from .faults import Unavailable
+from idem._common.faults import Unavailable
 
 STANDBY_WAIT = 'SyncRepWaitForLSN'      # the server's function that warns; its text depends on the locale
 

@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING, Any, Protocol, TypeAlias, TypeVar
 
-from .link import AsyncioDatabase, BlockingDatabase, Handle
+from idem._transactions.connection import AsyncioDatabase, BlockingDatabase, Handle
 
 if TYPE_CHECKING:
     import typing_extensions

@@ -15,12 +15,13 @@ from psycopg.types.json import Jsonb
 from sqlalchemy import Connection, event, exc, text
 from sqlalchemy.orm import Session, SessionTransactionOrigin
 
-from . import drivers, session_pool
-from .documents import json_of
-from .faults import Misuse
-from .link import Link
-from .runtime import ASYNCIO, Runtime, WrongKind
-from .transaction import ENDED, Transaction
+from idem._adapters.sqlalchemy import pool as session_pool
+from idem._common.faults import Misuse
+from idem._common.json import json_of
+from idem._common.runtime import ASYNCIO, Runtime, WrongKind
+from idem._transactions import drivers
+from idem._transactions.connection import Link
+from idem._transactions.transaction import ENDED, Transaction
 
 IN_USE = 'idem.in_use'      # in session.info
 OTHER_BIND = "the session used a second connection, outside idem's transaction"

@@ -5,11 +5,11 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from . import drivers
-from .faults import name_of
-from .link import BaseDatabase, Link, borrow
-from .runtime import Job, Timer
-from .transaction import Transaction
+from idem._common.faults import name_of
+from idem._common.runtime import Job, Timer
+from idem._transactions import drivers
+from idem._transactions.connection import BaseDatabase, Link, borrow
+from idem._transactions.transaction import Transaction
 
 log = logging.getLogger('idem')
 

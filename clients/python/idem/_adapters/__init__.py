@@ -1,0 +1,1 @@
+"""One adapter for each database library.  Only psycopg is always installed."""

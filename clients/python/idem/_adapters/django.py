@@ -1,0 +1,66 @@
+"""The adapter for Django on psycopg 3.  Callbacks may use the ORM, and get its connection."""
+
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from typing import Any
+
+from django import db
+from django.db.transaction import atomic
+
+from idem._adapters.psycopg.database import Connection, PsycopgLink
+from idem._common.faults import Fault, Misuse, Unavailable, fault_of, name_of
+from idem._common.runtime import BLOCKING
+from idem._transactions.connection import BlockingDatabase, Link
+from idem._transactions.transaction import Transaction
+
+
+@dataclass(frozen=True)
+class Database(BlockingDatabase[Connection]):
+    """using names one of the DATABASES."""
+
+    using: str = db.DEFAULT_DB_ALIAS
+
+    @asynccontextmanager
+    async def _link(self) -> AsyncIterator[Link]:
+        wrapper = db.connections[self.using]
+        try:
+            connect(wrapper)
+        except db.OperationalError as error:
+            raise Unavailable(f'could not connect: {error}') from error
+        try:
+            yield DjangoLink(wrapper)
+        except db.Error as error:
+            if fault_of(error) in (Fault.TRANSIENT, Fault.DOUBTFUL):
+                raise Unavailable(f'the transaction failed with {name_of(error)}: try again') from error
+            raise
+
+
+def connect(wrapper: Any) -> None:
+    if wrapper.connection is not None and wrapper.connection.closed:
+        wrapper.close()     # outside a request, Django would never open another
+    wrapper.close_if_health_check_failed()
+    if not wrapper.get_autocommit():
+        raise Misuse('idem has to commit, but a transaction is already open; '
+                     'use non_atomic_requests, and TransactionTestCase in tests')
+
+
+class DjangoLink(PsycopgLink):
+    def __init__(self, wrapper: Any) -> None:
+        super().__init__(BLOCKING, wrapper.connection)
+        self.wrapper = wrapper
+
+    @asynccontextmanager
+    async def begin(self, transaction: Transaction) -> AsyncIterator[None]:
+        def admit(execute: Callable[..., object], statement: str, *more: object) -> object:
+            transaction.admit(statement)
+            return execute(statement, *more)
+
+        with atomic(self.wrapper.alias), self.wrapper.execute_wrapper(admit):
+            yield
+            if self.wrapper.get_rollback():
+                raise RuntimeError('a callback has asked for a rollback, or has hidden an error')
+
+    async def discard(self) -> None:
+        self.driver.close()     # so that Django's pool does not keep it
+        self.wrapper.close()

@@ -1,0 +1,116 @@
+"""The adapter for SQLAlchemy 2, on psycopg, psycopg2 or asyncpg.  Callbacks get a session."""
+
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager
+from copy import copy
+from dataclasses import KW_ONLY, dataclass
+from typing import TYPE_CHECKING, Any, Self, TypeVar
+
+from sqlalchemy import Engine, exc
+from sqlalchemy.orm import Session, scoped_session, sessionmaker
+
+from idem._adapters.sqlalchemy.connection import SessionLink, execute, sync_session_of
+from idem._adapters.sqlalchemy.pool import connecting
+from idem._common.faults import Fault, Unavailable, fault_of, name_of
+from idem._common.options import drop_default, option_of
+from idem._common.runtime import ASYNCIO, Runtime, WrongKind
+from idem._transactions.connection import AsyncioDatabase, BaseDatabase, BlockingDatabase, Handle, Link, is_session
+
+if TYPE_CHECKING:
+    import typing_extensions
+    from sqlalchemy.ext.asyncio import AsyncSession, async_scoped_session, async_sessionmaker  # it needs greenlet
+
+    S = typing_extensions.TypeVar('S', bound=Session, default=Session, covariant=True)
+    AsyncS = typing_extensions.TypeVar('AsyncS', bound=AsyncSession, default=AsyncSession, covariant=True)
+else:
+    S, AsyncS = TypeVar('S'), TypeVar('AsyncS')
+
+
+@dataclass(frozen=True)
+class SessionDatabase(BaseDatabase[Handle]):
+    sessions: Any
+    _: KW_ONLY
+    strict: bool = False
+
+    def __post_init__(self) -> None:
+        drop_default(self, 'strict')
+
+    @asynccontextmanager
+    async def _link(self) -> AsyncIterator[Link]:
+        async with AsyncExitStack() as stack:
+            session = current(self.sessions) if is_session(self.sessions) else await self._new_session(stack)
+            link = SessionLink(self._runtime, session, option_of(self, 'strict'))
+            stack.push_async_callback(link.release)
+            try:
+                yield link
+            except (exc.SQLAlchemyError, OSError) as error:
+                may_pass = isinstance(error, exc.DBAPIError) and fault_of(error) in (Fault.TRANSIENT, Fault.DOUBTFUL)
+                if may_pass or link.is_lost():
+                    raise Unavailable(f'the transaction failed with {name_of(error)}: try again') from error
+                raise
+
+    async def _new_session(self, stack: AsyncExitStack) -> Any:
+        """It is bound to a connection, so that a callback's session.bind is within the transaction too."""
+        engine: Any = getattr(self.sessions, 'kw', {}).get('bind')
+        if not isinstance(getattr(engine, 'sync_engine', None) if self._runtime is ASYNCIO else engine, Engine):
+            raise WrongKind('Database needs a sessionmaker(engine), and AsyncDatabase an async_sessionmaker(engine): '
+                            'idem commits, so it cannot join the transaction of a connection')
+        with connecting():
+            connection = await stack.enter_async_context(self._runtime.enter(engine.connect()))
+        session = self.sessions(bind=connection, join_transaction_mode='control_fully')
+        return await stack.enter_async_context(self._runtime.enter(session))
+
+    def _belongs_to_caller(self) -> bool:
+        return is_session(self.sessions)
+
+    def _current(self) -> Self:
+        database = copy(self)       # a subclass's constructor may have other parameters
+        object.__setattr__(database, 'sessions', current(self.sessions))
+        return database
+
+
+@dataclass(frozen=True)
+class Database(SessionDatabase[S], BlockingDatabase[S]):
+    """With strict, a callback may not take a second connection from the engine."""
+
+    sessions: sessionmaker[S] | S | scoped_session[S]
+
+    def _spare(self) -> 'Database[Any]':
+        return Database(sessionmaker(engine_of(self.sessions))) if is_session(self.sessions) else self
+
+
+@dataclass(frozen=True)
+class AsyncDatabase(SessionDatabase[AsyncS], AsyncioDatabase[AsyncS]):
+    """With strict, a callback may not take a second connection from the engine."""
+
+    sessions: 'async_sessionmaker[AsyncS] | AsyncS | async_scoped_session[AsyncS]'
+
+    def _spare(self) -> 'AsyncDatabase[Any]':
+        from sqlalchemy.ext.asyncio import AsyncEngine, async_sessionmaker
+
+        if is_session(self.sessions):
+            return AsyncDatabase(async_sessionmaker(AsyncEngine(engine_of(self.sessions))))
+        return self
+
+
+def database_of(session: Any) -> Database | AsyncDatabase:
+    kind = Database if isinstance(session, Session | scoped_session) else AsyncDatabase
+    return kind(session, strict=True)
+
+
+def current(sessions: Any) -> Any:
+    """The session behind a scoped one, such as Flask's db.session."""
+    return sessions() if hasattr(sessions, 'session_factory') else sessions
+
+
+def engine_of(session: Any) -> Engine:
+    engine: Engine = current(session).get_bind().engine
+    return engine
+
+
+async def query(runtime: Runtime, session: Any, sql: str, values: dict[str, object]) -> list[Any]:
+    session = current(session)
+    sync_session = sync_session_of(runtime, session)
+    rows: list[Any] = (await session.run_sync(execute, sql, values) if runtime is ASYNCIO
+                       else execute(sync_session, sql, values))
+    return rows

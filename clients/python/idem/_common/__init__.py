@@ -1,0 +1,1 @@
+"""What all other layers use.  It knows nothing of transactions."""

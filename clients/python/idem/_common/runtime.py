@@ -1,0 +1,179 @@
+"""How the control flow waits and calls back: by blocking, or in asyncio.
+
+The flow is written once, as coroutines.  With blocking I/O they never suspend, so they run without an event loop.
+"""
+
+import asyncio
+import inspect
+import sys
+import time
+from abc import ABC, abstractmethod
+from collections.abc import AsyncIterator, Callable, Coroutine
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
+from typing import Any, Protocol, TypeVar
+
+from idem._common.faults import Misuse
+from idem._common.timers import Timers
+
+Value = TypeVar('Value')
+Job = Callable[[], Coroutine[Any, Any, None]]
+
+
+class WrongKind(Misuse, TypeError):
+    """Something synchronous was given where something asynchronous is needed, or the reverse."""
+
+
+class Timer(Protocol):
+    def cancel(self) -> object: ...
+
+
+class Runtime(ABC):
+    @abstractmethod
+    async def wait(self, outcome: Any) -> Any:
+        """The result of a driver's method, which only an asynchronous driver makes us await."""
+
+    @abstractmethod
+    def enter(self, manager: Any) -> AbstractAsyncContextManager[Any]:
+        """A driver's context manager, for "async with"."""
+
+    @abstractmethod
+    async def sleep(self, seconds: float) -> None: ...
+
+    @abstractmethod
+    def later(self, seconds: float, job: Job) -> Timer:
+        """Runs the job beside the caller."""
+
+    @abstractmethod
+    def aside(self, manager: AbstractAsyncContextManager[None]) -> AbstractAsyncContextManager[None]:
+        """Enters the manager where it gets a connection of its own, even from an ORM that has one per thread."""
+
+    @abstractmethod
+    async def shielded(self, flow: Coroutine[Any, Any, Value], wait: bool) -> Value:
+        """Runs the flow to its end, even if the caller is cancelled.  With wait, the caller learns of it then."""
+
+    @abstractmethod
+    def require_callbacks(self, **callbacks: object) -> None: ...
+
+    async def call(self, callback: Callable[..., object], *arguments: object) -> Any:
+        result = await self.wait(callback(*arguments))
+        if inspect.isawaitable(result):
+            if inspect.iscoroutine(result):
+                result.close()
+            raise WrongKind('a callback returned an awaitable, which would never run: await it, with idem.aio')
+        return result
+
+
+class Blocking(Runtime):
+    def __init__(self) -> None:
+        self.timers = Timers()
+
+    async def wait(self, outcome: Any) -> Any:
+        return outcome
+
+    @asynccontextmanager
+    async def enter(self, manager: Any) -> AsyncIterator[Any]:
+        with manager as entered:
+            yield entered
+
+    async def sleep(self, seconds: float) -> None:
+        time.sleep(seconds)
+
+    def later(self, seconds: float, job: Job) -> Timer:
+        return self.timers.start(seconds, lambda: run_last(job()))
+
+    @asynccontextmanager
+    async def aside(self, manager: AbstractAsyncContextManager[None]) -> AsyncIterator[None]:
+        with ThreadPoolExecutor(1) as thread:
+            try:
+                thread.submit(run_blocking, manager.__aenter__()).result()
+                try:
+                    yield
+                finally:
+                    thread.submit(run_blocking, manager.__aexit__(None, None, None)).result()
+            finally:
+                thread.submit(close_django_connections).result()
+
+    async def shielded(self, flow: Coroutine[Any, Any, Value], wait: bool) -> Value:
+        return await flow
+
+    def require_callbacks(self, **callbacks: object) -> None:
+        for name, callback in callbacks.items():
+            if is_async(callback) or inspect.isgeneratorfunction(callback) or inspect.isasyncgenfunction(callback):
+                raise WrongKind(f'{name} must be a plain function: not "async def", and without "yield"')
+
+
+class Asyncio(Runtime):
+    def __init__(self) -> None:
+        self.tasks: set[asyncio.Task[Any]] = set()      # the event loop keeps only weak references
+
+    async def wait(self, outcome: Any) -> Any:
+        return await outcome
+
+    @asynccontextmanager
+    async def enter(self, manager: Any) -> AsyncIterator[Any]:
+        if inspect.iscoroutine(manager):    # as from AsyncConnection.connect
+            manager = await manager
+        async with manager as entered:
+            yield entered
+
+    async def sleep(self, seconds: float) -> None:
+        await asyncio.sleep(seconds)
+
+    def later(self, seconds: float, job: Job) -> Timer:
+        async def delayed() -> None:
+            await asyncio.sleep(seconds)
+            await job()
+
+        return asyncio.create_task(delayed())
+
+    def aside(self, manager: AbstractAsyncContextManager[None]) -> AbstractAsyncContextManager[None]:
+        return manager
+
+    async def shielded(self, flow: Coroutine[Any, Any, Value], wait: bool) -> Value:
+        task = asyncio.create_task(flow)
+        self.tasks.add(task)
+        task.add_done_callback(self.tasks.discard)
+        try:
+            return await asyncio.shield(task)
+        finally:
+            while wait and not task.done():
+                with suppress(asyncio.CancelledError):      # anyio cancels again and again
+                    await asyncio.wait([task])
+
+    def require_callbacks(self, **callbacks: object) -> None:
+        for name, callback in callbacks.items():
+            if not is_async(callback):
+                raise WrongKind(f'with idem.aio, {name} must be an "async def"')
+
+
+BLOCKING = Blocking()
+ASYNCIO = Asyncio()
+
+
+def is_async(callback: object) -> bool:
+    return inspect.iscoroutinefunction(callback) or inspect.iscoroutinefunction(type(callback).__call__)
+
+
+def run_blocking(flow: Coroutine[Any, Any, Value]) -> Value:
+    try:
+        flow.send(None)
+    except StopIteration as end:
+        result: Value = end.value
+        return result
+    flow.close()
+    raise WrongKind('a blocking call met asynchronous I/O: use idem.aio')
+
+
+def run_last(flow: Coroutine[Any, Any, None]) -> None:
+    """The work of one of the package's threads."""
+    try:
+        run_blocking(flow)
+    finally:
+        close_django_connections()
+
+
+def close_django_connections() -> None:
+    """Django opens connections for each thread, and gives them back to its pool only when it is told to."""
+    if 'django.db' in sys.modules and sys.modules['django.conf'].settings.configured:
+        sys.modules['django.db'].connections.close_all()

@@ -1,0 +1,1 @@
+"""The inbox's steps, and the consumer loop that takes them."""

@@ -1,0 +1,1 @@
+"""Idempotent requests, external calls, and the recovery of calls."""
