@@ -11,15 +11,29 @@ use Idem::Cluster;
 use Idem::Shop ();
 
 my $python = (Idem::Shop::library('python') // die 'no Python libraries') . '/bin/python';
-my $node = Idem::Cluster->start_new('main', conf => "listen_addresses = '127.0.0.1'\nfsync = off\n");
-$node->value(slurp_file('test/conformance/schema.sql'));
+my $node = Idem::Cluster->start_new('main', extension => 0, preload => 0, conf => "listen_addresses = '127.0.0.1'\nfsync = off\n");
+$node->value('CREATE ROLE contributor LOGIN CREATEDB');
+note((run_command([ $python, qw(-m pip freeze) ]))[0]);
 
-my $said;
+# Returns whether the tests passed, and what they printed.
+sub pytest
 {
-	local @ENV{qw(PGHOST PGPORT PGDATABASE PYTHONPATH)} = ('127.0.0.1', $node->port, 'postgres', 'clients/python:test/conformance');
-	ok(IPC::Run::run([ $python, qw(-m unittest discover clients/python/tests) ], '>&', \$said), 'its tests pass') or diag $said;
-	like($said, qr/^Ran \d{2,} tests/m, 'and are found');
+	my ($host) = @_;
+	local @ENV{qw(PGHOST PGPORT PGUSER PGDATABASE)} = ($host, $node->port, 'contributor', 'postgres');
+	my $said;
+	my $passed = IPC::Run::run([ qw(env --chdir clients/python), $python, qw(-m pytest) ], '>&', \$said);
+
+	return ($passed, $said);
 }
+
+my ($passed, $said) = pytest('127.0.0.1');
+ok($passed, 'its tests pass') or diag $said;
+like($said, qr/ \d{3,} passed/, 'and are found');
+is($node->value('SELECT count(*) FROM pg_database WHERE datdba = $$contributor$$::regrole'), 0, 'they leave no database behind');
+
+($passed, $said) = pytest(PostgreSQL::Test::Utils::tempdir_short);
+ok(!$passed, 'without a server they fail');
+is(scalar(() = $said =~ /Set PGHOST/g), 1, 'and say once what to set') or diag $said;
 
 command_ok([ qw(env PYTHONPATH=clients/python), $python, 'test/releases/python-names', $_ ], "it keeps the names of $_")
   foreach glob 'test/releases/*/python.json';

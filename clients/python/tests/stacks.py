@@ -160,8 +160,9 @@ class Django(Stack):
         import idem.django
         from django.conf import settings
 
+        name = os.environ.get('PGDATABASE', 'postgres')
         settings.configure(DATABASES={
-            'default': {'ENGINE': 'django.db.backends.postgresql', 'NAME': 'postgres', 'OPTIONS': options}})
+            'default': {'ENGINE': 'django.db.backends.postgresql', 'NAME': name, 'OPTIONS': options}})
         django.setup()
         from django.db import connection, models, transaction
 

@@ -7,7 +7,10 @@ from unittest.mock import Mock
 
 import idem
 import psycopg
+from databases import empty_database
 from test_package import DATABASE, MESSAGE, Case, nothing, payment, sql
+
+NO_SUPERUSER = "SELECT set_config('role', 'pg_monitor', true) WHERE current_setting('is_superuser') = 'on'"
 
 
 def misspelt(*_):
@@ -61,14 +64,15 @@ class Origins(Case):
         self.assertIn('relation "nowhere" does not exist',
                       give_up(lambda db, _: db.execute("SELECT 'secret' FROM nowhere")))
         self.assertIn('permission denied for table pg_authid',
-                      give_up(lambda db, _: db.execute('SET LOCAL ROLE service; TABLE pg_authid')))
+                      give_up(lambda db, _: db.execute(f'{NO_SUPERUSER}; TABLE pg_authid')))
         give_up(lambda db, _: db.execute("DO $$BEGIN RAISE insufficient_privilege USING MESSAGE = 'secret'; END$$"))
         self.assertIn('a callback must not commit', give_up(lambda db, _: db.commit()))
         self.assertIn('no ce_type header',
                       self.logged(lambda: idem.Inbox('c', DATABASE, nothing, event_type='paid').handle(MESSAGE)))
 
     def test_database_without_idem(self):
-        bare = idem.Database(lambda: psycopg.connect(dbname='template1'))
+        name = self.enterContext(empty_database())
+        bare = idem.Database(lambda: psycopg.connect(dbname=name))
         with bare.connect() as db:
             for action in lambda: idem.once(bare, 'o', 1, 'k', None, nothing), lambda: idem.emit(db, 't', 'k', 'e', {}):
                 with self.assertRaises(psycopg.errors.UndefinedFunction) as raised:
@@ -81,9 +85,7 @@ class Origins(Case):
     def test_missing_function_of_a_trigger(self):
         with psycopg.connect() as db, db.transaction(force_rollback=True):
             db.execute("""CREATE FUNCTION audit() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM missing(); END';
-                          SET LOCAL session_replication_role = replica;     -- past idem's event trigger
-                          CREATE TRIGGER audit BEFORE INSERT ON idem.outbox FOR EACH ROW EXECUTE FUNCTION audit();
-                          RESET session_replication_role""")
+                          CREATE TRIGGER audit BEFORE INSERT ON idem.outbox FOR EACH ROW EXECUTE FUNCTION audit()""")
             with self.assertRaises(psycopg.errors.UndefinedFunction) as raised:
                 idem.emit(db, 't', 'k', 'e', {})
         self.assertFalse(hasattr(raised.exception, '__notes__'))

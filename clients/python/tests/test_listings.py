@@ -40,9 +40,9 @@ def listing_of(page, heading, language):
     return re.findall(f'^```{language}$(.*?)^```$', section, re.M | re.S)[0]
 
 
-def run_listing(page, heading, tables, **names):
-    with psycopg.connect() as db:
-        db.execute(tables)
+def run_listing(page, heading, tables='', **names):
+    if tables:
+        sql(tables)
     exec(listing_of(page, heading, 'python'), names)
     return SimpleNamespace(**names)
 
@@ -80,7 +80,7 @@ class Listings(Case):
         with patch.dict(os.environ, PGHOST=str(ROOT / 'no-server')):
             self.assertEqual(post().status_code, 503)
 
-        run_listing('docs/events.md', 'Write an event', 'SELECT').cancel_order(UUID(first.json['order']))
+        run_listing('docs/events.md', 'Write an event').cancel_order(UUID(first.json['order']))
         self.assertEqual(sql('SELECT state, event_type FROM orders JOIN idem.outbox ON partition_key = order_id::text'
                              ' ORDER BY seq'), [('cancelled', 'order-placed'), ('cancelled', 'order-cancelled')])
 

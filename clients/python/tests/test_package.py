@@ -1,4 +1,4 @@
-"""What test/conformance can't ask of every language.  PG* name a database with its schema.sql, as a superuser."""
+"""What test/conformance can't ask of every language."""
 
 import asyncio
 import json

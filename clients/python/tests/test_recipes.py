@@ -1,6 +1,5 @@
 """The pytest listings of docs/testing.md, each in a project of its own."""
 
-import os
 import re
 import subprocess
 import sys
@@ -8,7 +7,7 @@ import tempfile
 import unittest
 from pathlib import Path
 
-import psycopg
+from databases import database_name, database_with_idem
 from test_listings import ROOT
 
 SHOP = """
@@ -36,7 +35,7 @@ SETTINGS = """
 SECRET_KEY = 'none'
 ROOT_URLCONF = 'urls'
 DATABASES = {'default': {'ENGINE': 'django.db.backends.postgresql', 'NAME': 'shop',
-                         'TEST': {'TEMPLATE': 'shop_template'}}}
+                         'TEST': {'NAME': 'shop_test', 'TEMPLATE': 'shop_template'}}}
 """
 URLS = """
 import idem
@@ -56,31 +55,23 @@ urlpatterns = [path('orders', place)]
 """
 
 
-def administer(statement, **where):
-    with psycopg.connect(autocommit=True, **where) as db:
-        db.execute(statement)
-
-
 class Recipes(unittest.TestCase):
-    @classmethod
-    def setUpClass(cls):
-        administer('CREATE DATABASE shop_template')
-        administer('CREATE EXTENSION idem; SELECT idem.mark_for_tests()', dbname='shop_template')
-        administer('CREATE DATABASE shop_test TEMPLATE shop_template')
-
-    def passes_twice(self, heading, files, *options):
+    def passes_twice(self, heading, files, databases, *options):
         """The second time shows that the fixture resets what the first has left."""
         section = (ROOT / 'docs/testing.md').read_text().partition(f'\n### {heading}\n')[2]
         listing = re.search('^```python$(.*?)^```$', section, re.M | re.S)[1]
         with tempfile.TemporaryDirectory() as folder:
             for name, text in {**files, 'test_one.py': listing, 'test_two.py': listing}.items():
-                Path(folder, name).write_text(text)
+                Path(folder, name).write_text(re.sub('|'.join(databases), lambda found: databases[found[0]], text))
             done = subprocess.run([sys.executable, '-m', 'pytest', '-q', *options], cwd=folder, text=True,
-                                  capture_output=True, env={**os.environ, 'PYTHONPATH': str(ROOT / 'clients/python')})
+                                  capture_output=True)
         self.assertRegex(done.stdout, r'\n2 passed', done.stderr)
 
     def test_sqlalchemy(self):
-        self.passes_twice('pytest with SQLAlchemy', {'shop.py': SHOP})
+        with database_with_idem() as name:
+            self.passes_twice('pytest with SQLAlchemy', {'shop.py': SHOP}, {'shop_test': name})
 
     def test_django(self):
-        self.passes_twice('pytest with Django', {'settings.py': SETTINGS, 'urls.py': URLS}, '--ds=settings')
+        with database_with_idem() as template, database_name() as clone:
+            self.passes_twice('pytest with Django', {'settings.py': SETTINGS, 'urls.py': URLS},
+                              {'shop_template': template, 'shop_test': clone}, '--ds=settings')

@@ -16,7 +16,7 @@ from test_package import ASYNC_DATABASE, CREATED, DATABASE, MESSAGE, Case, async
 
 PAGE = 'docs/upgrade-notes.md'
 
-TenantDatabase = run_listing('clients/python/README.md', 'Databases', 'SELECT', idem=idem,
+TenantDatabase = run_listing('clients/python/README.md', 'Databases', idem=idem,
                              current_tenant=lambda: 'asha').TenantDatabase
 
 
@@ -119,12 +119,12 @@ class OldResults(Case):
     def test_empty_body(self):
         self.assertEqual(idem.once(DATABASE, 'o', 'p', 'k', b'', nothing).status, 201)
         with self.assertRaises(idem.BadRequest) as raised:
-            run_listing(PAGE, 'An empty body runs the work', 'SELECT', idem=idem, request=b'')
+            run_listing(PAGE, 'An empty body runs the work', idem=idem, request=b'')
         self.assertEqual(raised.exception.response.status, 400)
 
     def test_timeout_stops_the_consumer(self):
         for error in TimeoutError(), HTTPError('', 503, '', None, None):
-            listing = run_listing(PAGE, 'A timeout in a consumer ends in a dead letter', 'SELECT',
+            listing = run_listing(PAGE, 'A timeout in a consumer ends in a dead letter',
                                   effect=Mock(side_effect=[error, None]))
             self.assertRaises(OSError, idem.Inbox('c', DATABASE, listing.stopping_effect).handle, MESSAGE)
             self.assert_nothing_stored()

@@ -9,7 +9,7 @@ from unittest.mock import patch
 
 import idem
 import psycopg
-from proxy import Proxy
+from silent_proxy import SilentProxy
 from stacks import AsyncPsycopg, AsyncSQLAlchemy, SQLAlchemy
 from test_package import MESSAGE, Case, sql
 
@@ -45,17 +45,15 @@ def handle(name, effect):
 
 class Watchdog(Case):
     def test_silence_ends_the_wait(self):
-        proxy = Proxy(int(os.environ['PGPORT']))
+        proxy = SilentProxy()
 
         def effect(stack, db, run):
             if run == 1:
-                (port,), = sql("SELECT client_port FROM pg_stat_activity WHERE state = 'idle in transaction'"
-                               ' AND backend_xid IS NOT NULL')
-                proxy.silence(port)
+                proxy.silence()
             return stack.execute(db, "INSERT INTO effect VALUES (gen_random_uuid(), 'effect', '')")
 
         for name in STACKS:
-            with patch.dict(os.environ, PGPORT=str(proxy.port)), patch('idem._transactions.watchdog.PERIOD', 0.5):
+            with patch.dict(os.environ, proxy.environment), patch('idem._transactions.watchdog.PERIOD', 0.5):
                 with self.subTest(name), self.assertLogs('idem', 'WARNING') as logs:
                     handle(name, effect)
                     self.assertIn('the database is silent', str(logs.output))
