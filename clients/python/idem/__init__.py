@@ -9,12 +9,13 @@ from typing import TYPE_CHECKING
 
 from idem import aio
 from idem._adapters.psycopg.database import Connection, Database
+from idem._api.call import Call
+from idem._api.emit import emit
 from idem._api.inbox import Inbox
+from idem._api.once import once
 from idem._common.faults import Unavailable
 from idem._inbox.message import Message
-from idem._outbox import emit
-from idem._requests.call import Attempt, Call
-from idem._requests.record import once
+from idem._requests.call import Attempt
 from idem._requests.response import BadRequest, Response
 
 __all__ = ['Attempt', 'BadRequest', 'Call', 'Connection', 'Database', 'Inbox', 'Message', 'Response', 'Unavailable',

@@ -1,9 +1,9 @@
 """The package for asyncio: the same names, with coroutines as methods and callbacks."""
 
 from idem._adapters.psycopg.database import AsyncDatabase as Database
+from idem._api.call import AsyncCall as Call
+from idem._api.emit import async_emit as emit
 from idem._api.inbox import AsyncInbox as Inbox
-from idem._outbox import async_emit as emit
-from idem._requests.call import AsyncCall as Call
-from idem._requests.record import async_once as once
+from idem._api.once import async_once as once
 
 __all__ = ['Call', 'Database', 'Inbox', 'emit', 'once']

@@ -1,5 +1,5 @@
 """idem for Django on psycopg 3.  Callbacks may use the ORM, and get its connection."""
 
-from idem._adapters.django import Database
+from idem._adapters.django.database import Database
 
 __all__ = ['Database']

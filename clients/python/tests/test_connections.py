@@ -10,7 +10,7 @@ from unittest.mock import Mock, patch
 import idem
 import psycopg
 from stacks import Django
-from test_package import ASYNC_DATABASE, CREATED, DATABASE, MESSAGE, Case, nothing, payment, sql
+from test_package import ASYNC_DATABASE, CREATED, DATABASE, MESSAGE, Case, nothing, payment, sql, watchdog_period
 
 WRITE = "INSERT INTO effect VALUES (gen_random_uuid(), 'work', '')"
 
@@ -134,7 +134,7 @@ class DjangoAdapter(Case):
         self.stack.connection.ensure_connection()
         pool = self.stack.connection.pool
         put = pool.putconn
-        with psycopg.connect() as other, patch('idem._transactions.watchdog.PERIOD', 1), patch.object(pool, 'putconn', give_back):
+        with psycopg.connect() as other, watchdog_period(1), patch.object(pool, 'putconn', give_back):
             other.execute("SET idle_in_transaction_session_timeout = '30s'; SELECT pg_advisory_xact_lock(1)")
             idem.Inbox('c', self.stack.database, effect).handle(MESSAGE)
             self.assertTrue(other.closed, 'the watchdog has given a connection back during the wait')

@@ -32,6 +32,10 @@ def sql(statement):
         return cursor.fetchall() if cursor.description else []
 
 
+def watchdog_period(seconds):
+    return patch('idem._transactions.watchdog.PERIOD', seconds)
+
+
 def nothing(*_):
     return CREATED
 

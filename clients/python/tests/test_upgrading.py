@@ -4,7 +4,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import timedelta
 from threading import Timer
-from unittest.mock import Mock, patch
+from unittest.mock import Mock
 from urllib.error import HTTPError
 
 import idem
@@ -12,7 +12,18 @@ import idem.sqlalchemy
 import psycopg
 from sqlalchemy import create_engine, orm
 from test_listings import run_listing
-from test_package import ASYNC_DATABASE, CREATED, DATABASE, MESSAGE, Case, async_nothing, nothing, payment, sql
+from test_package import (
+    ASYNC_DATABASE,
+    CREATED,
+    DATABASE,
+    MESSAGE,
+    Case,
+    async_nothing,
+    nothing,
+    payment,
+    sql,
+    watchdog_period,
+)
 
 PAGE = 'docs/upgrade-notes.md'
 
@@ -62,7 +73,7 @@ class Subclasses(Case):
         self.assertEqual(sql('SELECT attempts, (SELECT count(*) FROM effect) FROM idem.dead_letter'), [(1, 0)])
 
     def test_wait_for_a_lock_is_no_silence(self):
-        with psycopg.connect() as other, patch('idem._transactions.watchdog.PERIOD', 2), self.assertNoLogs('idem', 'WARNING'):
+        with psycopg.connect() as other, watchdog_period(2), self.assertNoLogs('idem', 'WARNING'):
             other.execute("SELECT inbox_apply('c', 'id')")
             Timer(5, other.rollback).start()
             idem.Inbox('c', TenantDatabase(psycopg.connect), note_tenant).handle(MESSAGE)

@@ -11,7 +11,7 @@ import idem
 import psycopg
 from silent_proxy import SilentProxy
 from stacks import AsyncPsycopg, AsyncSQLAlchemy, SQLAlchemy
-from test_package import MESSAGE, Case, sql
+from test_package import MESSAGE, Case, sql, watchdog_period
 
 STACKS = {'psycopg2': lambda: SQLAlchemy('psycopg2'), 'asyncpg': lambda: AsyncSQLAlchemy('asyncpg'),
           'psycopg': AsyncPsycopg}
@@ -53,14 +53,14 @@ class Watchdog(Case):
             return stack.execute(db, "INSERT INTO effect VALUES (gen_random_uuid(), 'effect', '')")
 
         for name in STACKS:
-            with patch.dict(os.environ, proxy.environment), patch('idem._transactions.watchdog.PERIOD', 0.5):
+            with patch.dict(os.environ, proxy.environment), watchdog_period(0.5):
                 with self.subTest(name), self.assertLogs('idem', 'WARNING') as logs:
                     handle(name, effect)
                     self.assertIn('the database is silent', str(logs.output))
         self.assertEqual(sql('SELECT count(*) FROM effect'), [(len(STACKS),)])
 
     def test_single_connection_is_left_alone(self):
-        with psycopg.connect() as db, patch('idem._transactions.watchdog.PERIOD', 0.5), self.assertNoLogs('idem', 'WARNING'):
+        with psycopg.connect() as db, watchdog_period(0.5), self.assertNoLogs('idem', 'WARNING'):
             idem.Inbox('c', lambda: db, lambda *_: db.execute('SELECT pg_sleep(1.2)')).handle(MESSAGE)
 
     def test_work_is_no_silence(self):
@@ -70,6 +70,6 @@ class Watchdog(Case):
         def long_effect(stack, db, run):
             return (time.sleep if stack.api is idem else asyncio.sleep)(9 if run == 1 else 0)
 
-        with patch('idem._transactions.watchdog.PERIOD', 4), ThreadPoolExecutor(2 * len(STACKS)) as pool:
+        with watchdog_period(4), ThreadPoolExecutor(2 * len(STACKS)) as pool:
             runs = [pool.submit(handle, name, effect) for name in STACKS for effect in (long_statement, long_effect)]
         self.assertEqual([run.result() for run in runs], [1] * len(runs))

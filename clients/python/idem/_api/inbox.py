@@ -1,4 +1,4 @@
-"""A consumer that runs its effect once per event."""
+"""idem.Inbox and idem.aio.Inbox."""
 
 import asyncio
 import sys
@@ -9,18 +9,19 @@ from dataclasses import KW_ONLY, dataclass, field
 from typing import Any, ClassVar, Generic
 
 from idem._adapters.psycopg.database import Database, KeptConnection
+from idem._api.databases import database_of
 from idem._common.options import drop_default, option_of
 from idem._common.redaction import ErrorHook
 from idem._common.runtime import ASYNCIO, BLOCKING, Runtime, run_blocking
 from idem._inbox.consumer import ConsumerLoop, exit_on_sigterm
 from idem._inbox.message import Message
-from idem._inbox.steps import InboxSteps, Outcome, Queue
-from idem._transactions.connection import BaseDatabase, database_of, is_session
-from idem._transactions.protocols import Asyncio, Blocking, Db, Opened, WithDefaults
+from idem._inbox.steps import InboxSteps, Outcome, Queue, RequeuedLetters
+from idem._transactions.connection import BaseDatabase
+from idem._transactions.protocols import Asyncio, Blocking, Db, Opened, WithDefaults, is_session
 
 
 @dataclass
-class InboxFlow(WithDefaults, Generic[Db]):
+class BaseInbox(WithDefaults, Generic[Db]):
     consumer: str
     connect: Any
     effect: Callable[[Db, Message], object]
@@ -30,20 +31,22 @@ class InboxFlow(WithDefaults, Generic[Db]):
     mask: Sequence[str] = ()
     on_error: ErrorHook | None = None
     _database: BaseDatabase[Any] = field(init=False, repr=False)
-    _spare: BaseDatabase[Any] = field(init=False, repr=False)
+    _second_database: BaseDatabase[Any] = field(init=False, repr=False)
     _next_take: float = field(default=0, init=False, repr=False)
 
     _runtime: ClassVar[Runtime]
 
     def __post_init__(self) -> None:
         if isinstance(self.connect, Database):      # the watchdog does without a subclass's transaction()
-            self._database, self._spare = self.connect, Database(self.connect.connect, self.connect.atomic)
+            self._database = self.connect
+            self._second_database = Database(self.connect.connect, self.connect.atomic)
         elif isinstance(self.connect, BaseDatabase) or is_session(self.connect) or self._runtime is ASYNCIO:
-            self._database = self._spare = database_of(self._runtime, self.connect)
+            self._database = self._second_database = database_of(self._runtime, self.connect)
         else:
             connect = self.connect
             BLOCKING.require_callbacks(connect=connect)
-            self._database, self._spare = Database(KeptConnection(connect)), Database(KeptConnection(connect))
+            self._database = Database(KeptConnection(connect))
+            self._second_database = Database(KeptConnection(connect))
         database_of(self._runtime, self._database)
         self._runtime.require_callbacks(effect=self.effect)
         BLOCKING.require_callbacks(on_error=option_of(self, 'on_error'))
@@ -52,13 +55,13 @@ class InboxFlow(WithDefaults, Generic[Db]):
             raise TypeError(f'mask is a list of names: write mask=[{self.mask!r}]')
 
     def _steps(self, strict: bool = False) -> InboxSteps:
-        return InboxSteps(self.consumer, self._database, self._spare._spare(), self.effect, self.event_type,
-                          self.max_attempts, self.mask, option_of(self, 'on_error'), strict)
+        return InboxSteps(self.consumer, self._database, self._second_database._for_second_connection(), self.effect,
+                          self.event_type, self.max_attempts, self.mask, option_of(self, 'on_error'), strict)
 
     async def _handle(self, messages: Iterable[Message]) -> list[Outcome]:
         steps, queue, outcomes = self._steps(), Queue(messages), list[Outcome]()
         while queue.messages:
-            step = await steps.take(queue, len(queue.messages))
+            step = await steps.step(queue, len(queue.messages))
             outcomes += [outcome for _, outcome in step.done]
             if step.wait:
                 await self._runtime.sleep(step.wait)
@@ -68,18 +71,18 @@ class InboxFlow(WithDefaults, Generic[Db]):
         start = time.monotonic()
         if start < self._next_take:
             return
-        steps, queue = self._steps(), Queue()
+        steps, letters = self._steps(), RequeuedLetters()
         while True:
-            step = await steps.take(queue, 1)
+            step = await steps.step_requeued(letters)
             if step.is_outage:
                 await self._runtime.sleep(step.wait)
-            elif not queue.uncounted and (not (step.done or step.wait) or time.monotonic() > start + 1):
+            elif not letters.uncounted and (not (step.done or step.wait) or time.monotonic() > start + 1):
                 break
         self._next_take = time.monotonic() + 1
 
 
 @dataclass
-class Inbox(InboxFlow[Db]):
+class Inbox(BaseInbox[Db]):
     """Runs effect once per event.  connect is a Database, or opens a connection that the inbox keeps.
 
     Not thread-safe.
@@ -120,7 +123,7 @@ class Inbox(InboxFlow[Db]):
 
 
 @dataclass
-class AsyncInbox(InboxFlow[Db]):
+class AsyncInbox(BaseInbox[Db]):
     """Awaits effect once per event.  connect is an asynchronous Database."""
 
     connect: Asyncio[Db]

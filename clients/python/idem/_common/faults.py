@@ -77,7 +77,7 @@ def is_stale(error: BaseException) -> bool:
                or getattr(cause, 'server_source_function', None) in sources for cause in causes(error))
 
 
-def fault_of(error: BaseException) -> Fault:
+def classify(error: BaseException) -> Fault:
     state = sqlstate_of(error)
     if isinstance(error, Misuse | MemoryError | ImportError | NameError) or state.startswith(DEPLOYMENT):
         return Fault.DEPLOYMENT
@@ -99,7 +99,7 @@ def fault_of(error: BaseException) -> Fault:
 
 def needs_new_connection(error: BaseException) -> bool:
     """After an error of the environment, the server may be a standby."""
-    return is_stale(error) or (fault_of(error) is Fault.TRANSIENT and sqlstate_of(error) not in CONTENTION)
+    return is_stale(error) or (classify(error) is Fault.TRANSIENT and sqlstate_of(error) not in CONTENTION)
 
 
 def is_of_service(error: BaseException) -> bool:

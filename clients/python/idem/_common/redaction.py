@@ -17,19 +17,19 @@ ErrorHook = Callable[[Exception], object]
 PACKAGE = os.path.dirname(os.path.dirname(__file__)) + os.sep
 # A SQLSTATE and a message that names a missing table, function, privilege or argument, or a refused login.
 # Applications raise some of these states too, with messages of their own.
-NAMING = re.compile(r'(42703|42883|42P01|3D000|3F000|28P01) |42501 permission denied for |28000 (role "|no pg_hba)'
-                    r'|22004 \w+ must not ')
+SAFE_SERVER_MESSAGE = re.compile(r'(42703|42883|42P01|3D000|3F000|28P01) |42501 permission denied for '
+                                 r'|28000 (role "|no pg_hba)|22004 \w+ must not ')
 
 
-def origin_of(error: BaseException) -> str:
+def redacted(error: BaseException) -> str:
     """Lines to log after a fault: the class and the frames of the error, and of each that has led to it."""
     errors = [error]
     for known in errors:        # it grows meanwhile
-        errors.extend(one for one in behind(known) if one not in errors)
+        errors.extend(one for one in causes_and_members(known) if one not in errors)
     return '\ncaused by '.join(map(describe, errors))
 
 
-def behind(error: BaseException) -> list[BaseException]:
+def causes_and_members(error: BaseException) -> list[BaseException]:
     members = list(error.exceptions) if isinstance(error, BaseExceptionGroup) else []
     cause = error.__cause__ if error.__suppress_context__ else error.__context__
     return members if cause is None else [cause, *members]
@@ -40,7 +40,7 @@ def describe(error: BaseException) -> str:
     heading = type(error).__name__
     if isinstance(error, Misuse) or (frames and raises_own_errors(frames[-1][0])):
         heading += f': {error}'
-    elif error.__cause__ is None and (state := sqlstate_of(error)) and NAMING.match(f'{state} {error}'):
+    elif error.__cause__ is None and (state := sqlstate_of(error)) and SAFE_SERVER_MESSAGE.match(f'{state} {error}'):
         heading += ': ' + str(error).partition('\n')[0]     # the next lines quote the statement
     if NOT_INSTALLED in getattr(error, '__notes__', ()):
         heading += f'\n{NOT_INSTALLED}'
@@ -50,16 +50,16 @@ def describe(error: BaseException) -> str:
 
 def raises_own_errors(code: CodeType) -> bool:
     """A callback that is written in C has no frame, so its error seems to come from the function that called it."""
-    return code.co_filename.startswith(PACKAGE) and code.co_name not in ('call', 'wait', 'pass_on')
+    return code.co_filename.startswith(PACKAGE) and code.co_name not in ('call', 'wait', 'call_error_hook')
 
 
-def pass_on(hook: ErrorHook | None, error: Exception) -> None:
+def call_error_hook(hook: ErrorHook | None, error: Exception) -> None:
     """Gives the application an error that the package does not raise.  A failure of the hook changes no outcome."""
     try:
         if hook:
             hook(error)
     except Exception as another:
-        log.error('on_error raised %s\n%s', name_of(another), origin_of(another))
+        log.error('on_error raised %s\n%s', name_of(another), redacted(another))
 
 
 @cache

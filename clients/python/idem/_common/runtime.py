@@ -5,7 +5,6 @@ The flow is written once, as coroutines.  With blocking I/O they never suspend, 
 
 import asyncio
 import inspect
-import sys
 import time
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable, Coroutine
@@ -24,7 +23,7 @@ class WrongKind(Misuse, TypeError):
     """Something synchronous was given where something asynchronous is needed, or the reverse."""
 
 
-class Timer(Protocol):
+class Cancellable(Protocol):
     def cancel(self) -> object: ...
 
 
@@ -41,12 +40,12 @@ class Runtime(ABC):
     async def sleep(self, seconds: float) -> None: ...
 
     @abstractmethod
-    def later(self, seconds: float, job: Job) -> Timer:
+    def later(self, seconds: float, job: Job) -> Cancellable:
         """Runs the job beside the caller."""
 
     @abstractmethod
-    def aside(self, manager: AbstractAsyncContextManager[None]) -> AbstractAsyncContextManager[None]:
-        """Enters the manager where it gets a connection of its own, even from an ORM that has one per thread."""
+    def on_separate_thread(self, manager: AbstractAsyncContextManager[None]) -> AbstractAsyncContextManager[None]:
+        """Gives the manager a connection of its own, even from an ORM that has one per thread."""
 
     @abstractmethod
     async def shielded(self, flow: Coroutine[Any, Any, Value], wait: bool) -> Value:
@@ -64,9 +63,10 @@ class Runtime(ABC):
         return result
 
 
-class Blocking(Runtime):
+class BlockingRuntime(Runtime):
     def __init__(self) -> None:
         self.timers = Timers()
+        self.thread_cleanups: list[Callable[[], None]] = []     # they run at the end of each of the package's threads
 
     async def wait(self, outcome: Any) -> Any:
         return outcome
@@ -79,11 +79,11 @@ class Blocking(Runtime):
     async def sleep(self, seconds: float) -> None:
         time.sleep(seconds)
 
-    def later(self, seconds: float, job: Job) -> Timer:
-        return self.timers.start(seconds, lambda: run_last(job()))
+    def later(self, seconds: float, job: Job) -> Cancellable:
+        return self.timers.start(seconds, lambda: self.run_job(job))
 
     @asynccontextmanager
-    async def aside(self, manager: AbstractAsyncContextManager[None]) -> AsyncIterator[None]:
+    async def on_separate_thread(self, manager: AbstractAsyncContextManager[None]) -> AsyncIterator[None]:
         with ThreadPoolExecutor(1) as thread:
             try:
                 thread.submit(run_blocking, manager.__aenter__()).result()
@@ -92,7 +92,7 @@ class Blocking(Runtime):
                 finally:
                     thread.submit(run_blocking, manager.__aexit__(None, None, None)).result()
             finally:
-                thread.submit(close_django_connections).result()
+                thread.submit(self.clean_up_thread).result()
 
     async def shielded(self, flow: Coroutine[Any, Any, Value], wait: bool) -> Value:
         return await flow
@@ -102,8 +102,18 @@ class Blocking(Runtime):
             if is_async(callback) or inspect.isgeneratorfunction(callback) or inspect.isasyncgenfunction(callback):
                 raise WrongKind(f'{name} must be a plain function: not "async def", and without "yield"')
 
+    def run_job(self, job: Job) -> None:
+        try:
+            run_blocking(job())
+        finally:
+            self.clean_up_thread()
 
-class Asyncio(Runtime):
+    def clean_up_thread(self) -> None:
+        for cleanup in self.thread_cleanups:
+            cleanup()
+
+
+class AsyncioRuntime(Runtime):
     def __init__(self) -> None:
         self.tasks: set[asyncio.Task[Any]] = set()      # the event loop keeps only weak references
 
@@ -120,14 +130,14 @@ class Asyncio(Runtime):
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
 
-    def later(self, seconds: float, job: Job) -> Timer:
+    def later(self, seconds: float, job: Job) -> Cancellable:
         async def delayed() -> None:
             await asyncio.sleep(seconds)
             await job()
 
         return asyncio.create_task(delayed())
 
-    def aside(self, manager: AbstractAsyncContextManager[None]) -> AbstractAsyncContextManager[None]:
+    def on_separate_thread(self, manager: AbstractAsyncContextManager[None]) -> AbstractAsyncContextManager[None]:
         return manager
 
     async def shielded(self, flow: Coroutine[Any, Any, Value], wait: bool) -> Value:
@@ -147,8 +157,8 @@ class Asyncio(Runtime):
                 raise WrongKind(f'with idem.aio, {name} must be an "async def"')
 
 
-BLOCKING = Blocking()
-ASYNCIO = Asyncio()
+BLOCKING = BlockingRuntime()
+ASYNCIO = AsyncioRuntime()
 
 
 def is_async(callback: object) -> bool:
@@ -163,17 +173,3 @@ def run_blocking(flow: Coroutine[Any, Any, Value]) -> Value:
         return result
     flow.close()
     raise WrongKind('a blocking call met asynchronous I/O: use idem.aio')
-
-
-def run_last(flow: Coroutine[Any, Any, None]) -> None:
-    """The work of one of the package's threads."""
-    try:
-        run_blocking(flow)
-    finally:
-        close_django_connections()
-
-
-def close_django_connections() -> None:
-    """Django opens connections for each thread, and gives them back to its pool only when it is told to."""
-    if 'django.db' in sys.modules and sys.modules['django.conf'].settings.configured:
-        sys.modules['django.db'].connections.close_all()

@@ -1,12 +1,11 @@
 """Continues a trace across the outbox, if the application has imported OpenTelemetry."""
 
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 
 from idem._common.faults import name_of
 from idem._common.redaction import warn_once
-from idem._inbox.message import Message
 
 TRACE_HEADERS = ('traceparent', 'tracestate')
 
@@ -16,7 +15,7 @@ def is_used() -> bool:
 
 
 @contextmanager
-def dispensable() -> Iterator[None]:
+def best_effort() -> Iterator[None]:
     """A fault of tracing must change no outcome."""
     try:
         yield
@@ -29,7 +28,7 @@ def with_trace(headers: Mapping[str, str | None]) -> Mapping[str, str | None]:
     if not is_used() or any(str(name).lower() in TRACE_HEADERS for name in headers):
         return headers
     current: dict[str, str] = {}
-    with dispensable():
+    with best_effort():
         from opentelemetry import propagate
 
         propagate.inject(current)
@@ -37,17 +36,17 @@ def with_trace(headers: Mapping[str, str | None]) -> Mapping[str, str | None]:
 
 
 @contextmanager
-def effect_span(consumer: str, message: Message) -> Iterator[None]:
+def effect_span(consumer: str, topic: str, header: Callable[[str], bytes | None]) -> Iterator[None]:
     """A span in the message's trace.  It gets no exception, whose text may quote the payload."""
     scope, span = ExitStack(), None
     if is_used():
-        with dispensable():
+        with best_effort():
             from opentelemetry import context, propagate, trace
 
-            headers = {name: value.decode('latin-1') for name in TRACE_HEADERS if (value := message.header(name))}
+            headers = {name: value.decode('latin-1') for name in TRACE_HEADERS if (value := header(name))}
             span = scope.enter_context(trace.get_tracer('idem').start_as_current_span(
-                f'process {message.topic}', propagate.extract(headers, context.get_current()), trace.SpanKind.CONSUMER,
-                {'messaging.system': 'kafka', 'messaging.destination.name': message.topic, 'idem.consumer': consumer}))
+                f'process {topic}', propagate.extract(headers, context.get_current()), trace.SpanKind.CONSUMER,
+                {'messaging.system': 'kafka', 'messaging.destination.name': topic, 'idem.consumer': consumer}))
     try:
         yield
     except Exception as error:
@@ -56,5 +55,5 @@ def effect_span(consumer: str, message: Message) -> Iterator[None]:
             span.set_status(trace.StatusCode.ERROR)
         raise
     finally:
-        with dispensable():
+        with best_effort():
             scope.close()

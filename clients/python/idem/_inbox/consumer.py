@@ -14,7 +14,7 @@ from contextlib import contextmanager
 from typing import Protocol
 
 from idem._inbox.message import Message
-from idem._inbox.steps import InboxSteps, Queue, Step
+from idem._inbox.steps import InboxSteps, Queue, RequeuedLetters, Step
 
 POLL_SECONDS = 0.1
 REQUEUED_SECONDS = 1    # between two checks for requeued letters
@@ -50,7 +50,8 @@ class ConsumerLoop:
         self.topics = list(topics)
         self.batch_size = batch_size
         self.queues: dict[Partition, PartitionQueue] = {}
-        self.letters = PartitionQueue()
+        self.letters = RequeuedLetters()
+        self.letters_due = 0.0
         self.outage_until = 0.0
 
     def receive(self, message: Message) -> None:
@@ -64,7 +65,7 @@ class ConsumerLoop:
     async def run(self, client: Client, stop: threading.Event) -> None:
         try:
             while not stop.is_set():
-                await client.poll(self.batch_size, 0 if self.is_due(self.letters) else POLL_SECONDS)
+                await client.poll(self.batch_size, 0 if self.is_due(self.letters_due) else POLL_SECONDS)
                 await self.take_letter()
                 for partition, queue in sorted(self.queues.items(), key=lambda item: item[1].due):
                     await self.drain(client, partition, queue, stop)
@@ -75,9 +76,12 @@ class ConsumerLoop:
         def is_ours() -> bool:
             return self.queues.get(partition) is queue      # aiokafka revokes at any time
 
-        while is_ours() and queue.messages and self.is_due(queue) and not stop.is_set():
-            if done := (await self.take(queue)).done:
-                last, _ = done[-1]
+        while is_ours() and queue.messages and self.is_due(queue.due) and not stop.is_set():
+            step = await self.steps.step(queue, self.batch_size)
+            queue.due = time.monotonic() + step.wait
+            self.note_outage(step)
+            if step.done:
+                last, _ = step.done[-1]
                 client.mark(last)
         if is_ours() and queue.paused != bool(queue.messages):
             queue.paused = not queue.paused
@@ -86,20 +90,18 @@ class ConsumerLoop:
             del self.queues[partition]
 
     async def take_letter(self) -> None:
-        if self.is_due(self.letters):
-            step = await self.take(self.letters)
+        if self.is_due(self.letters_due):
+            step = await self.steps.step_requeued(self.letters)
+            self.note_outage(step)
             is_busy = step.done or step.wait or self.letters.uncounted      # inbox_take skips a letter in its backoff
-            self.letters.due = time.monotonic() + (0 if is_busy and not step.is_outage else REQUEUED_SECONDS)
+            self.letters_due = time.monotonic() + (0 if is_busy and not step.is_outage else REQUEUED_SECONDS)
 
-    async def take(self, queue: PartitionQueue) -> Step:
-        step = await self.steps.take(queue, self.batch_size)
-        queue.due = time.monotonic() + step.wait
+    def note_outage(self, step: Step) -> None:
         if step.is_outage:
-            self.outage_until = queue.due
-        return step
+            self.outage_until = time.monotonic() + step.wait
 
-    def is_due(self, queue: PartitionQueue) -> bool:
-        return time.monotonic() >= max(queue.due, self.outage_until)
+    def is_due(self, due: float) -> bool:
+        return time.monotonic() >= max(due, self.outage_until)
 
 
 @contextmanager

@@ -3,17 +3,17 @@
 import logging
 import random
 from collections import deque
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
-from functools import partial
 from itertools import islice
 from typing import Any, Literal, NamedTuple
 
-from idem._common.faults import SHUTDOWN, Fault, Unavailable, fault_of, name_of, needs_new_connection, sqlstate_of
-from idem._common.redaction import ErrorHook, origin_of, pass_on
+from idem._common.faults import SHUTDOWN, Fault, Unavailable, classify, name_of, needs_new_connection, sqlstate_of
+from idem._common.redaction import ErrorHook, call_error_hook, redacted
 from idem._common.tracing import effect_span
 from idem._inbox.message import Message, encoded, flat
 from idem._transactions.connection import BaseDatabase, borrow
+from idem._transactions.guard import Phase
 from idem._transactions.transaction import Transaction
 from idem._transactions.watchdog import Watchdog
 
@@ -38,26 +38,35 @@ class Failure(NamedTuple):
     max_attempts: int
 
 
-class Queue:
-    """Messages that are handled in order.  An empty queue stands for the requeued letters."""
+class Backlog:
+    """What an inbox works through, and what one step there leaves to the next."""
+
+    uncounted: Failure | None = None    # the database may be away by then
+
+
+class Queue(Backlog):
+    """Delivered messages, which are handled in order."""
 
     def __init__(self, messages: Iterable[Message] = ()) -> None:
         self.messages = deque(messages)
-        self.one_by_one = 0                     # so many messages are of a batch that has failed
-        self.uncounted: Failure | None = None   # the database may be away by then
+        self.one_by_one = 0             # so many messages are of a batch that has failed
+
+
+class RequeuedLetters(Backlog):
+    """The dead letters that an operator has requeued.  They wait in the database."""
 
 
 class Step(NamedTuple):
     done: Sequence[tuple[Message, Outcome]] = ()
-    wait: float = 0             # seconds before this queue's next step
-    is_outage: bool = False     # other queues need not try either
+    wait: float = 0             # seconds before the next step in this backlog
+    is_outage: bool = False     # other backlogs need not try either
 
 
 @dataclass
 class InboxSteps:
     consumer: str
     database: BaseDatabase[Any]
-    spare: BaseDatabase[Any]
+    second_database: BaseDatabase[Any]
     effect: Callable[[Any, Message], object]
     event_type: str | None
     max_attempts: int
@@ -65,75 +74,99 @@ class InboxSteps:
     on_error: ErrorHook | None
     strict: bool
 
-    async def take(self, queue: Queue, batch_size: int) -> Step:
+    async def step(self, queue: Queue, batch_size: int) -> Step:
         """Handles the head of the queue, and removes what is done.  Raises the faults of the deployment."""
         batch = list(islice(queue.messages, 1 if queue.one_by_one else batch_size))
+        work = self._count(queue) if queue.uncounted else self._attempt_batch(queue, batch)
+        step = await self._unless_outage(batch[0], work)
+        for _ in step.done:
+            queue.messages.popleft()
+            queue.one_by_one = max(queue.one_by_one - 1, 0)
+        return step
+
+    async def step_requeued(self, letters: RequeuedLetters) -> Step:
+        """Handles one requeued letter, if there is any.  Raises the faults of the deployment."""
+        work = self._count(letters) if letters.uncounted else self._attempt_letter(letters)
+        return await self._unless_outage('requeued letters', work)
+
+    async def _unless_outage(self, subject: Message | str, work: Awaitable[Step]) -> Step:
         try:
-            step = await (self._count(queue) if queue.uncounted else self._attempt(queue, batch))
+            return await work
         except Exception as error:
-            subject = batch[0] if batch else 'requeued letters'
-            if fault_of(error) not in (Fault.TRANSIENT, Fault.DOUBTFUL):
-                log.error('%s: %s; giving up\n%s', subject, type(error).__name__, origin_of(error))
+            if classify(error) not in (Fault.TRANSIENT, Fault.DOUBTFUL):
+                log.error('%s: %s; giving up\n%s', subject, type(error).__name__, redacted(error))
                 raise
             # Only an error of connecting can't quote data.
             cause = error if str(error).startswith(('connection ', 'could not connect')) else type(error).__name__
             log.warning('%s: %s; trying again', subject, cause)
             return Step(wait=random.uniform(0.1, 1), is_outage=True)
-        for _ in step.done if batch else ():
-            queue.messages.popleft()
-            queue.one_by_one = max(queue.one_by_one - 1, 0)
-        return step
 
-    async def _attempt(self, queue: Queue, delivered: list[Message]) -> Step:
-        if delivered and all(map(self._is_of_other_type, delivered)):
-            return Step([(message, 'skipped') for message in delivered])
-        messages, outcomes = list(delivered), list[Outcome]()
+    async def _attempt_batch(self, queue: Queue, batch: list[Message]) -> Step:
+        if all(map(self._is_of_other_type, batch)):
+            return Step([(message, 'skipped') for message in batch])
+        return await self._attempt(queue, batch, lambda transaction: self._record(transaction, batch))
+
+    async def _attempt_letter(self, letters: RequeuedLetters) -> Step:
+        taken: list[Message] = []
+
+        async def take_and_record(transaction: Transaction) -> list[Outcome]:
+            taken[:] = await self._take_letter(transaction)
+            if any(map(self._is_of_other_type, taken)):     # skipping would settle it as applied
+                raise ValueError('the letter has another ce_type')
+            return await self._record(transaction, taken)
+
+        return await self._attempt(letters, taken, take_and_record)
+
+    async def _attempt(self, backlog: Backlog, messages: list[Message],
+                       record: Callable[[Transaction], Awaitable[list[Outcome]]]) -> Step:
+        """One transaction, in which record stores the ids of the messages, and the new ones are applied."""
+        outcomes: list[Outcome] = []
 
         async def apply(transaction: Transaction) -> None:
-            messages[:] = delivered or await self._take_letter(transaction)
-            outcomes[:] = await self._record(transaction, messages, is_requeued=not delivered)
+            outcomes[:] = await record(transaction)
             if new := applied(messages, outcomes):
-                transaction.adopt_changes()
-                await transaction.call_each(self.effect, new, partial(effect_span, self.consumer))
+                transaction.borrowed.adopt_changes()
+                await transaction.call_each(
+                    self.effect, new, lambda message: effect_span(self.consumer, message.topic, message.header))
 
-        async with borrow(self.database) as link:
-            transaction = Transaction(link, self.strict)
-            with Watchdog(transaction, self.spare):
+        async with borrow(self.database) as borrowed:
+            transaction = Transaction(borrowed, self.strict)
+            with Watchdog(transaction, self.second_database):
                 try:
                     await transaction.run(apply)
                 except Exception as error:
-                    if transaction.committed_early:
+                    if transaction.guard.phase is Phase.COMMITTED_EARLY:
                         await self._keep_letters(transaction, applied(messages, outcomes), error)
                         raise
-                    if not transaction.committed:
-                        await self._note_failure(queue, messages, transaction, error)
+                    if transaction.guard.phase is not Phase.COMMITTED:
+                        await self._note_failure(backlog, messages, transaction, error)
                         return Step()
                     log.error('%s: applied, but a hook of its commit raised %s\n%s',
-                              messages[0], name_of(error), origin_of(error))
-                    pass_on(self.on_error, error)
+                              messages[0], name_of(error), redacted(error))
+                    call_error_hook(self.on_error, error)
         return Step(list(zip(messages, outcomes, strict=True)))
 
-    async def _note_failure(self, queue: Queue, messages: list[Message], transaction: Transaction,
+    async def _note_failure(self, backlog: Backlog, messages: list[Message], transaction: Transaction,
                             error: Exception) -> None:
         """Leaves the next step something to do, or raises a fault that does not count."""
-        fault = fault_of(error)
-        if len(messages) > 1:
+        fault = classify(error)
+        if isinstance(backlog, Queue) and len(messages) > 1:
             log.warning('%s: %s in its batch of %d; going on one by one', messages[0], name_of(error), len(messages))
-            queue.one_by_one = len(messages)
+            backlog.one_by_one = len(messages)
         else:
-            if transaction.link.is_lost():
-                if not transaction.called_back or transaction.committing or sqlstate_of(error) in SHUTDOWN:
+            if transaction.borrowed.is_lost():
+                if transaction.guard.phase is not Phase.AFTER_CALLBACK or sqlstate_of(error) in SHUTDOWN:
                     raise Unavailable('the session was lost') from None
                 fault = Fault.DOUBTFUL
-            if messages and not queue.messages and fault is Fault.DEPLOYMENT:
+            if messages and isinstance(backlog, RequeuedLetters) and fault is Fault.DEPLOYMENT:
                 log.error('requeued %s: %s; giving up', messages[0], type(error).__name__)
             if not messages or fault in (Fault.TRANSIENT, Fault.DEPLOYMENT):
                 raise error
             limits = {Fault.MALFORMED: 1, Fault.DOUBTFUL: max(self.max_attempts, DOUBTFUL_ATTEMPTS)}
-            queue.uncounted = Failure(messages[0], error, limits.get(fault, self.max_attempts))
-            pass_on(self.on_error, error)
+            backlog.uncounted = Failure(messages[0], error, limits.get(fault, self.max_attempts))
+            call_error_hook(self.on_error, error)
         if needs_new_connection(error):
-            await transaction.link.discard()
+            await transaction.borrowed.discard()
 
     async def _take_letter(self, transaction: Transaction) -> list[Message]:
         return [Message(row.topic, row.kafka_partition, row.kafka_offset, encoded(row.event_id), encoded(row.key),
@@ -145,13 +178,11 @@ class InboxSteps:
             return False
         return message.header('ce_type') not in (None, b'', self.event_type.encode())
 
-    async def _record(self, transaction: Transaction, messages: list[Message], is_requeued: bool) -> list[Outcome]:
+    async def _record(self, transaction: Transaction, messages: list[Message]) -> list[Outcome]:
         """Stores the ids, and tells which messages are to be applied."""
         if self.event_type is not None and not all(message.header('ce_type') for message in messages):
             raise ValueError('no ce_type header')
         ids = [encoded(message.event_id) for message in messages if not self._is_of_other_type(message)]
-        if is_requeued and len(ids) < len(messages):    # skipping would settle it as applied
-            raise ValueError('the letter has another ce_type')
         if not ids:
             return []
         row, = await (transaction.query(APPLY, consumer=self.consumer, event_id=ids[0]) if len(ids) == 1
@@ -167,20 +198,20 @@ class InboxSteps:
         log.info('%s: applied before, nothing to do', message)
         return 'duplicate'
 
-    async def _count(self, queue: Queue) -> Step:
-        assert queue.uncounted
-        failure = queue.uncounted
-        async with borrow(self.database) as link:
-            transaction = Transaction(link)
-            with Watchdog(transaction, self.spare):
+    async def _count(self, backlog: Backlog) -> Step:
+        assert backlog.uncounted
+        failure = backlog.uncounted
+        async with borrow(self.database) as borrowed:
+            transaction = Transaction(borrowed)
+            with Watchdog(transaction, self.second_database):
                 async with transaction.open():
                     backoff = await self._fail(transaction, failure)
-        queue.uncounted = None
+        backlog.uncounted = None
         return Step([(failure.message, 'dead')]) if backoff is None else Step(wait=backoff)
 
     async def _keep_letters(self, failed: Transaction, messages: list[Message], error: Exception) -> None:
         """An effect has committed their ids, so no redelivery would show that effects are missing."""
-        transaction = Transaction(failed.link)
+        transaction = Transaction(failed.borrowed)
         try:
             async with transaction.open():
                 for message in messages:
@@ -197,7 +228,7 @@ class InboxSteps:
             event_id=encoded(message.event_id), key=encoded(message.key), value=encoded(message.value),
             headers=flat(message.headers), max_attempts=max_attempts, mask=list(self.mask))
         fate = 'dead letter' if row.seconds is None else 'trying again'
-        log.warning('%s: %s; %s\n%s', message, name_of(error), fate, origin_of(error))
+        log.warning('%s: %s; %s\n%s', message, name_of(error), fate, redacted(error))
         seconds: float | None = row.seconds
         return seconds
 

@@ -1,7 +1,7 @@
 """Claiming a key and storing its response."""
 
 import hashlib
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any, Literal
@@ -10,13 +10,12 @@ from uuid import UUID
 from psycopg.types.json import Jsonb
 
 from idem._common.faults import Misuse, column_of, sqlstate_of
-from idem._common.runtime import ASYNCIO, BLOCKING, Runtime, run_blocking
+from idem._common.ids import Id, text_of
 from idem._requests.response import BadRequest, Response, response_of
-from idem._transactions.connection import Handle, borrow, database_of
-from idem._transactions.protocols import Asyncio, Blocking
+from idem._transactions.connection import BaseDatabase, borrow
+from idem._transactions.guard import Phase
 from idem._transactions.transaction import Transaction, query_alone
 
-Id = str | int | UUID
 Mode = Literal['exact', 'jcs', 'raw']
 
 # No statement returns a time or an interval, whose text depends on the settings of the session.
@@ -55,48 +54,31 @@ class NotFinal(Exception):
         self.response = response
 
 
-def once(database: Blocking[Handle], operation: str, principal: Id, key: Id | None,
-         request: bytes | None, work: Callable[[Handle, UUID], Response], *,
-         mode: Mode = 'exact', request_hash: bytes | None = None, retention: timedelta | None = None) -> Response:
-    """Runs work(db, resource_id) once per key, in one transaction.  An exception leaves the key unused."""
-    return run_blocking(run_once(
-        BLOCKING, database, Request(operation, principal, key, request, mode, request_hash, retention), work))
-
-
-async def async_once(database: Asyncio[Handle], operation: str, principal: Id, key: Id | None,
-                     request: bytes | None, work: Callable[[Handle, UUID], Awaitable[Response]], *,
-                     mode: Mode = 'exact', request_hash: bytes | None = None,
-                     retention: timedelta | None = None) -> Response:
-    """Awaits work(db, resource_id) once per key, in one transaction.  An exception leaves the key unused."""
-    return await run_once(
-        ASYNCIO, database, Request(operation, principal, key, request, mode, request_hash, retention), work)
-
-
-async def run_once(runtime: Runtime, given: object, request: Request, work: Callable[..., object]) -> Response:
-    database = database_of(runtime, given)
-    runtime.require_callbacks(work=work)
+async def run_once(database: BaseDatabase[Any], request: Request, work: Callable[..., object]) -> Response:
+    database._runtime.require_callbacks(work=work)
     owner: dict[str, Any] = {}
 
     async def claim_and_work(transaction: Transaction) -> Response:
         row = await claim(transaction, request)
         if not row.run:
             return response_of(row)
-        transaction.adopt_changes()
+        borrowed.adopt_changes()
         owner.update(principal=row.principal_id, key=row.idempotency_key, attempt=row.attempt)
         response = await transaction.call(work, UUID(row.resource_id))
         if response.status == 429 or response.code in ('operation_in_progress', 'operation_uncertain'):
             raise NotFinal(response)
         return await complete(transaction, response, **owner)
 
-    async with borrow(database) as link:
-        transaction = Transaction(link)
+    async with borrow(database) as borrowed:
+        transaction = Transaction(borrowed)
         try:
             return await transaction.run(claim_and_work)
         except NotFinal as interim:
             return interim.response
         except Misuse:
-            if transaction.committed_early:     # with the claim: after its lease, a retry would write the rows again
-                await query_alone(link, MARK_UNKNOWN, **owner, reason='work ran COMMIT')
+            if transaction.guard.phase is Phase.COMMITTED_EARLY:
+                # The claim is stored too, and after its lease a retry would write the rows again.
+                await query_alone(borrowed, MARK_UNKNOWN, **owner, reason='work ran COMMIT')
             raise
 
 
@@ -132,13 +114,6 @@ async def complete(transaction: Transaction, response: Response, principal: str,
         COMPLETE, principal=principal, key=key, attempt=attempt, status=int(response.status),
         body=bytes_of(response.body), headers=Jsonb(response.headers))
     return response_of(row)
-
-
-def text_of(value: Id | bytes | None) -> str | None:
-    """An id as idem's functions read it."""
-    if isinstance(value, bytes):
-        return value.decode()
-    return str(value) if isinstance(value, int | UUID) else value
 
 
 def bytes_of(body: bytes | str | None) -> bytes | None:

@@ -1,24 +1,25 @@
-"""What the package needs of a database library.  An adapter supplies a Database, and its Link."""
+"""What the package needs of a database library.  An adapter supplies a Database, and its BorrowedConnection."""
 
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
-from typing import TYPE_CHECKING, Any, ClassVar, Generic, TypeVar
+from typing import Any, ClassVar, Generic, TypeVar
 
 from idem._common.faults import Unavailable, is_stale, needs_new_connection
-from idem._common.runtime import ASYNCIO, BLOCKING, Runtime, WrongKind
+from idem._common.runtime import ASYNCIO, BLOCKING, Runtime
 from idem._transactions import drivers
-
-if TYPE_CHECKING:
-    from idem._transactions.transaction import Transaction
+from idem._transactions.guard import Guard
 
 Handle = TypeVar('Handle', covariant=True)
 
 
-class Link(ABC):
-    """A borrowed connection."""
+class UnclaimedChanges(Exception):
+    """Rolls back the changes that a session brought along, in a request that does not run."""
 
+
+class BorrowedConnection(ABC):
     may_roll_back_silently = False      # as an ORM does after a hidden error
+    strict = False                      # the Database's option
 
     def __init__(self, runtime: Runtime, driver: Any) -> None:
         self.runtime = runtime
@@ -26,7 +27,7 @@ class Link(ABC):
         self.pool: object = None        # if the adapter can watch it
 
     @abstractmethod
-    def begin(self, transaction: 'Transaction') -> AbstractAsyncContextManager[None]:
+    def begin(self, guard: Guard) -> AbstractAsyncContextManager[None]:
         """The library's own transaction."""
 
     @abstractmethod
@@ -35,14 +36,24 @@ class Link(ABC):
 
     @abstractmethod
     def autocommit(self) -> AbstractAsyncContextManager[None]:
-        """Saves a single statement its BEGIN and COMMIT.  Only after a transaction of this link."""
+        """Saves a single statement its BEGIN and COMMIT.  Only after a transaction of this connection."""
 
     @abstractmethod
     async def query(self, sql: str, values: dict[str, object]) -> list[Any]:
         """Parameters are written as :name, and JSON is given as Jsonb.  The rows are named tuples."""
 
+    async def query_first(self, sql: str, values: dict[str, object]) -> list[Any]:
+        """Like query, as long as the package has written nothing in the transaction."""
+        return await self.query(sql, values)
+
+    def adopt_changes(self) -> None:        # noqa: B027
+        """The request runs, so what its session brought along is part of it."""
+
+    def require_adopted(self) -> None:      # noqa: B027
+        """Raises UnclaimedChanges if COMMIT would store what the session brought along, although nothing has run."""
+
     @abstractmethod
-    def handle(self, transaction: 'Transaction') -> Any:
+    def handle(self, guard: Guard) -> Any:
         """What a callback gets: a connection or a session."""
 
     async def flush(self) -> None:      # noqa: B027
@@ -67,7 +78,7 @@ class BaseDatabase(ABC, Generic[Handle]):
     _runtime: ClassVar[Runtime]
 
     @abstractmethod
-    def _link(self) -> AbstractAsyncContextManager[Link]: ...
+    def _borrow(self) -> AbstractAsyncContextManager[BorrowedConnection]: ...
 
     def _current(self) -> 'BaseDatabase[Handle]':
         """With the session of the current request in place of a scoped one, which other tasks would not share."""
@@ -77,7 +88,7 @@ class BaseDatabase(ABC, Generic[Handle]):
         """Whether it is a session, which the caller will close."""
         return False
 
-    def _spare(self) -> 'BaseDatabase[Handle]':
+    def _for_second_connection(self) -> 'BaseDatabase[Handle]':
         """For a second connection, which a single session can't give."""
         return self
 
@@ -90,28 +101,14 @@ class AsyncioDatabase(BaseDatabase[Handle]):
     _runtime = ASYNCIO
 
 
-def is_session(given: object) -> bool:
-    """Whether it is one of SQLAlchemy, which may be absent."""
-    return hasattr(given, 'get_bind')
-
-
-def database_of(runtime: Runtime, given: object) -> BaseDatabase[Any]:
-    if is_session(given):
-        from idem._adapters.sqlalchemy import database as sqlalchemy  # an optional dependency
-        given = sqlalchemy.database_of(given)
-    if not isinstance(given, BaseDatabase) or given._runtime is not runtime:
-        raise WrongKind('idem needs a synchronous Database or a Session, and idem.aio an idem.aio.Database or the like')
-    return given
-
-
 @asynccontextmanager
-async def borrow(database: BaseDatabase[Any]) -> AsyncIterator[Link]:
-    async with database._link() as link:
+async def borrow(database: BaseDatabase[Any]) -> AsyncIterator[BorrowedConnection]:
+    async with database._borrow() as borrowed:
         try:
-            yield link
+            yield borrowed
         except Exception as error:
             if needs_new_connection(error):
-                await link.discard()
+                await borrowed.discard()
             if is_stale(error):
                 raise Unavailable('a prepared statement was out of date: try again') from error
             raise

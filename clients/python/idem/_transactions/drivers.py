@@ -32,7 +32,7 @@ def is_idle(driver: Any) -> bool:
     return bool(driver.info.transaction_status == TransactionStatus.IDLE)
 
 
-def sever(driver: Any) -> None:
+def abort(driver: Any) -> None:
     """Makes a wait for the server fail, without a word to the server."""
     if is_closed(driver):
         return

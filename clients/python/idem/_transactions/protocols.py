@@ -55,3 +55,8 @@ class DjangoConnection(Protocol):
 
 Blocking: TypeAlias = BlockingDatabase[Handle] | Session[Handle] | ScopedSession[Handle]
 Asyncio: TypeAlias = AsyncioDatabase[Handle] | AsyncSession[Handle] | AsyncScopedSession[Handle]
+
+
+def is_session(given: object) -> bool:
+    """Whether it is one of SQLAlchemy, which may be absent."""
+    return hasattr(given, 'get_bind')

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from idem._common.faults import name_of
-from idem._common.runtime import Job, Timer
+from idem._common.runtime import Cancellable, Job
 from idem._transactions import drivers
-from idem._transactions.connection import BaseDatabase, Link, borrow
+from idem._transactions.connection import BaseDatabase, BorrowedConnection, borrow
 from idem._transactions.transaction import Transaction
 
 log = logging.getLogger('idem')
@@ -20,17 +20,17 @@ WHERE pid = :pid AND (state = 'active' OR state_change > clock_timestamp() - mak
 
 
 class Watchdog:
-    """A long statement is not silence: another connection asks whether the link's backend is still at work."""
+    """A long statement is not silence: another connection asks whether the transaction's backend is still at work."""
 
-    def __init__(self, transaction: Transaction, spare: BaseDatabase[object]) -> None:
+    def __init__(self, transaction: Transaction, second_database: BaseDatabase[object]) -> None:
         self.transaction = transaction
-        self.link = transaction.link
-        self.links = [self.link]        # those that wait for the server
-        self.spare = spare
+        self.borrowed = transaction.borrowed
+        self.waiting = [self.borrowed]      # for the server
+        self.second_database = second_database
         self.lock = threading.Lock()    # with blocking I/O, timers are threads
         self.watching = True
         self.busy = False
-        self.timers: list[Timer] = []
+        self.timers: list[Cancellable] = []
 
     def __enter__(self) -> 'Watchdog':
         self.start(PERIOD, self.check)
@@ -45,22 +45,22 @@ class Watchdog:
     def start(self, seconds: float, job: Job) -> None:
         with self.lock:
             if self.watching:
-                self.timers.append(self.link.runtime.later(seconds, job))
+                self.timers.append(self.borrowed.runtime.later(seconds, job))
 
     async def check(self) -> None:
-        self.busy = not self.link.is_waiting()
-        self.start(PERIOD, self.judge)
+        self.busy = not self.borrowed.is_waiting()
+        self.start(PERIOD, self.decide)
         for _ in range(2):      # a connection that was idle may have ended
             if not self.busy and self.watching:
                 await self.ask()
 
     async def ask(self) -> None:
         try:
-            async with borrow(self.spare) as other:
-                if other.driver is self.link.driver:    # there is only one connection, so nothing can tell
+            async with borrow(self.second_database) as other:
+                if other.driver is self.borrowed.driver:    # there is only one connection, so nothing can tell
                     self.busy = True
                     return
-                pid = self.transaction.pid or drivers.backend_pid(self.link.driver)
+                pid = self.transaction.pid or drivers.backend_pid(self.borrowed.driver)
                 with self.asking(other):
                     async with Transaction(other).open():
                         (self.busy,), = await other.query(IS_BUSY, {'pid': pid, 'period': PERIOD / 2})
@@ -68,22 +68,22 @@ class Watchdog:
             log.warning('could not ask whether the database is still at work: %s', name_of(error))
 
     @contextmanager
-    def asking(self, other: Link) -> Iterator[None]:
+    def asking(self, other: BorrowedConnection) -> Iterator[None]:
         with self.lock:
-            self.links.append(other)
+            self.waiting.append(other)
         try:
             yield
         finally:
             with self.lock:
-                self.links.remove(other)
+                self.waiting.remove(other)
 
-    async def judge(self) -> None:
-        if self.busy or not self.link.is_waiting():
+    async def decide(self) -> None:
+        if self.busy or not self.borrowed.is_waiting():
             await self.check()
             return
         with self.lock:
             if self.watching:
                 log.warning('the database is silent; closing the connection')
-                for link in self.links:
-                    if link.driver is not None:
-                        drivers.sever(link.driver)
+                for borrowed in self.waiting:
+                    if borrowed.driver is not None:
+                        drivers.abort(borrowed.driver)

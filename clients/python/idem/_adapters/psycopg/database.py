@@ -1,4 +1,4 @@
-"""The adapter for psycopg 3, and for an ORM that lends its psycopg connection."""
+"""idem.Database and idem.aio.Database, and the connections that they lend."""
 
 import re
 import sys
@@ -18,7 +18,8 @@ from idem._adapters.psycopg.handle import handle_for
 from idem._common.faults import Misuse
 from idem._common.json import json_of
 from idem._common.runtime import ASYNCIO, BLOCKING, Runtime, WrongKind, run_blocking
-from idem._transactions.connection import AsyncioDatabase, BlockingDatabase, Link, borrow
+from idem._transactions.connection import AsyncioDatabase, BlockingDatabase, BorrowedConnection, borrow
+from idem._transactions.guard import Guard
 from idem._transactions.transaction import Transaction
 
 Connection = psycopg.Connection[Any]
@@ -47,12 +48,12 @@ class Database(BlockingDatabase[Connection]):
             run_blocking(manager.__aexit__(None, None, None))
 
     @asynccontextmanager
-    async def _link(self) -> AsyncIterator[Link]:
+    async def _borrow(self) -> AsyncIterator[BorrowedConnection]:
         if type(self).transaction is not Database.transaction:
-            yield SubclassLink(self)
+            yield BorrowedFromSubclass(self)
             return
         with self.connect() as db:
-            yield PsycopgLink(BLOCKING, db, self.atomic)
+            yield BorrowedPsycopg(BLOCKING, db, self.atomic)
 
 
 @dataclass(frozen=True)
@@ -62,19 +63,19 @@ class AsyncDatabase(AsyncioDatabase[AsyncConnection]):
     connect: Callable[[], AbstractAsyncContextManager[AsyncConnection] | Awaitable[AsyncConnection]]
 
     @asynccontextmanager
-    async def _link(self) -> AsyncIterator[Link]:
+    async def _borrow(self) -> AsyncIterator[BorrowedConnection]:
         async with ASYNCIO.enter(self.connect()) as db:
-            yield PsycopgLink(ASYNCIO, db)
+            yield BorrowedPsycopg(ASYNCIO, db)
 
 
 @asynccontextmanager
 async def verified(database: Database) -> AsyncIterator[Connection]:
-    async with borrow(database) as link:
-        transaction = Transaction(link)
+    async with borrow(database) as borrowed:
+        transaction = Transaction(borrowed)
         async with transaction.open():
-            yield link.driver
+            yield borrowed.driver
             await transaction.verify()
-            if link.driver.info.transaction_status != TransactionStatus.INTRANS:
+            if borrowed.driver.info.transaction_status != TransactionStatus.INTRANS:
                 raise Misuse('a callback ended the transaction')
 
 
@@ -97,7 +98,7 @@ class KeptConnection:
         yield self.db
 
 
-class PsycopgLink(Link):
+class BorrowedPsycopg(BorrowedConnection):
     def __init__(self, runtime: Runtime, db: Any, atomic: Atomic | None = None) -> None:
         require_connection(runtime, db)
         super().__init__(runtime, db)
@@ -105,7 +106,7 @@ class PsycopgLink(Link):
         self.may_roll_back_silently = atomic is not None
 
     @asynccontextmanager
-    async def begin(self, transaction: Transaction) -> AsyncIterator[None]:
+    async def begin(self, guard: Guard) -> AsyncIterator[None]:
         self.require_idle()
         async with self.runtime.enter((self.atomic or self.driver.transaction)()):
             yield
@@ -133,8 +134,8 @@ class PsycopgLink(Link):
     async def query(self, sql: str, values: dict[str, object]) -> list[Any]:
         return await query(self.runtime, self.driver, sql, values)
 
-    def handle(self, transaction: Transaction) -> Any:
-        return handle_for(self.driver, transaction)
+    def handle(self, guard: Guard) -> Any:
+        return handle_for(self.driver, guard)
 
     async def discard(self) -> None:
         if not self.atomic:     # an ORM would not notice, and lend the closed connection
@@ -149,7 +150,7 @@ class PsycopgLink(Link):
                          'in Django, use non_atomic_requests and TransactionTestCase')
 
 
-class SubclassLink(Link):
+class BorrowedFromSubclass(BorrowedConnection):
     """Gets each transaction from a subclass of Database, and has a connection only for as long as that lasts."""
 
     def __init__(self, database: Database) -> None:
@@ -158,7 +159,7 @@ class SubclassLink(Link):
         self.lost = False
 
     @asynccontextmanager
-    async def begin(self, transaction: Transaction) -> AsyncIterator[None]:
+    async def begin(self, guard: Guard) -> AsyncIterator[None]:
         try:
             with self.database.transaction() as db:
                 self.driver = db
@@ -173,13 +174,13 @@ class SubclassLink(Link):
         return True
 
     def autocommit(self) -> AbstractAsyncContextManager[None]:
-        return self.begin(Transaction(self))
+        return self.begin(Guard())
 
     async def query(self, sql: str, values: dict[str, object]) -> list[Any]:
         return await query(BLOCKING, self.driver, sql, values)
 
-    def handle(self, transaction: Transaction) -> Any:
-        return handle_for(self.driver, transaction)
+    def handle(self, guard: Guard) -> Any:
+        return handle_for(self.driver, guard)
 
     async def discard(self) -> None:
         """The connection is the subclass's again."""

@@ -5,30 +5,30 @@ from typing import Any
 
 from idem._common.faults import CommitRefused, Misuse
 from idem._transactions.drivers import is_idle
-from idem._transactions.transaction import ENDED, Transaction
+from idem._transactions.guard import ENDED, Guard, Phase
 
 
-def handle_for(connection: Any, transaction: Transaction) -> Any:
+def handle_for(connection: Any, guard: Guard) -> Any:
     """A second object with the connection's state.  Unlike a proxy, it is also the connection of its cursors."""
     handle: Any = object.__new__(guarded(connection.__class__))
     handle.__dict__ = connection.__dict__
-    handle._idem_transaction = transaction
+    handle._idem_guard = guard
     return handle
 
 
 @cache
 def guarded(connection_class: Any) -> type:
     class Connection(connection_class):     # type: ignore[misc]
-        __slots__ = ('_idem_transaction',)
-        _idem_transaction: Transaction
+        __slots__ = ('_idem_guard',)
+        _idem_guard: Guard
 
         @property
         def lock(self) -> Any:
             """psycopg takes it for every statement."""
-            if self._idem_transaction.in_commit_hook():
+            if self._idem_guard.in_commit_hook():
                 return self.__dict__['lock']
-            if not self._idem_transaction.in_callback:
-                self._idem_transaction.refuse(Misuse(
+            if self._idem_guard.phase is not Phase.IN_CALLBACK:
+                self._idem_guard.refuse(Misuse(
                     'a connection was used after its callback had ended: await every statement'))
             if is_idle(self):
                 raise RuntimeError(ENDED)
@@ -43,8 +43,8 @@ def guarded(connection_class: Any) -> type:
             self.__dict__['cursor_factory'] = cursor_class
 
         def commit(self) -> None:
-            if not self._idem_transaction.in_commit_hook():
-                self._idem_transaction.refuse(CommitRefused())
+            if not self._idem_guard.in_commit_hook():
+                self._idem_guard.refuse(CommitRefused())
             super().commit()
 
         def __del__(self) -> None:
@@ -59,8 +59,8 @@ def guarded_cursor(cursor_class: Any) -> type:
         __slots__ = ()
 
         def execute(self, query: object, *arguments: object, **options: object) -> Any:
-            if transaction := getattr(self.connection, '_idem_transaction', None):
-                transaction.admit(query)
+            if guard := getattr(self.connection, '_idem_guard', None):
+                guard.admit(query)
             return super().execute(query, *arguments, **options)
 
     return Cursor

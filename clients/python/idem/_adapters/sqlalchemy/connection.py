@@ -15,19 +15,20 @@ from psycopg.types.json import Jsonb
 from sqlalchemy import Connection, event, exc, text
 from sqlalchemy.orm import Session, SessionTransactionOrigin
 
-from idem._adapters.sqlalchemy import pool as session_pool
+from idem._adapters.sqlalchemy import pool
+from idem._adapters.sqlalchemy.earlier_work import EarlierWork
 from idem._common.faults import Misuse
 from idem._common.json import json_of
 from idem._common.runtime import ASYNCIO, Runtime, WrongKind
 from idem._transactions import drivers
-from idem._transactions.connection import Link
-from idem._transactions.transaction import ENDED, Transaction
+from idem._transactions.connection import BorrowedConnection
+from idem._transactions.guard import ENDED, Guard, Phase
 
 IN_USE = 'idem.in_use'      # in session.info
 OTHER_BIND = "the session used a second connection, outside idem's transaction"
 
 
-class SessionLink(Link):
+class BorrowedSession(BorrowedConnection):
     """It works on the synchronous session, also behind an AsyncSession."""
 
     def __init__(self, runtime: Runtime, session: Any, strict: bool) -> None:
@@ -37,10 +38,11 @@ class SessionLink(Link):
         self.strict = strict
         self.connection: Any = None
         self.held = ExitStack()
+        self.earlier_work = EarlierWork()
         self.executing = False
 
-    def begin(self, transaction: Transaction) -> AbstractAsyncContextManager[None]:
-        return self.enter(self.session_transaction(transaction))
+    def begin(self, guard: Guard) -> AbstractAsyncContextManager[None]:
+        return self.enter(self.session_transaction(guard))
 
     def has_own_begin(self) -> bool:
         return bool(self.session.dispatch.after_begin or self.connection.dispatch.begin)
@@ -52,7 +54,16 @@ class SessionLink(Link):
         rows: list[Any] = await self.run(self.send, sql, values)
         return rows
 
-    def handle(self, transaction: Transaction) -> Any:
+    async def query_first(self, sql: str, values: dict[str, object]) -> list[Any]:
+        return await self.earlier_work.query_first(lambda statement: self.query(statement, values), sql)
+
+    def adopt_changes(self) -> None:
+        self.earlier_work.adopt()
+
+    def require_adopted(self) -> None:
+        self.earlier_work.require_adopted()
+
+    def handle(self, guard: Guard) -> Any:
         return self.given
 
     async def flush(self) -> None:
@@ -80,21 +91,19 @@ class SessionLink(Link):
             return execute(self.connection, sql, values)
 
     @contextmanager
-    def session_transaction(self, transaction: Transaction) -> Iterator[None]:
+    def session_transaction(self, guard: Guard) -> Iterator[None]:
         session, earlier = self.session, self.session.get_transaction()
         is_explicit = earlier and earlier.origin is not SessionTransactionOrigin.AUTOBEGIN
         if is_explicit or session.in_nested_transaction() or IN_USE in session.info:
             raise Misuse('idem has to commit, but a transaction is already open: call it outside session.begin()')
-        transaction.strict |= self.strict
         with ExitStack() as stack:
             stack.enter_context(self.in_use())
             with earlier or session.begin():    # within it, a callback can't roll back and go on
                 self.connect()
-                self.guard(transaction, stack)
+                self.listen(guard, stack)
                 if earlier and any(held[0] is not self.connection for held in earlier._connections.values()):
                     raise Misuse(f'{OTHER_BIND}: commit the session before you call idem')
-                transaction.began_earlier = earlier is not None
-                transaction.earlier_changes = bool(session.new or session.dirty or session.deleted)
+                self.earlier_work.begin(session, is_continued=earlier is not None)
                 yield
                 self.executing = True
         if self.connection.in_transaction():
@@ -107,6 +116,7 @@ class SessionLink(Link):
             yield
         finally:
             del self.session.info[IN_USE]
+            self.earlier_work.end()
             self.executing = False
             if left_open := self.session.get_transaction():     # by an after_commit listener that has failed
                 left_open.close()
@@ -116,32 +126,32 @@ class SessionLink(Link):
         if isinstance(self.session.bind, Connection):
             self.connection = self.session.connection()
         else:
-            with session_pool.connecting():
+            with pool.connecting():
                 self.connection = self.session.connection()
             self.held.enter_context(close_deferred(self.connection))
         pooled = self.connection.connection
         if pooled.dbapi_connection.autocommit:
             raise Misuse('idem needs transactions: give it an engine without isolation_level="AUTOCOMMIT"')
         self.driver, self.pool = pooled.driver_connection, self.connection.engine.pool
-        session_pool.watch(self.pool)
+        pool.watch(self.pool)
 
-    def guard(self, transaction: Transaction, listeners: ExitStack) -> None:
+    def listen(self, guard: Guard, listeners: ExitStack) -> None:
         def refuse_commit(session: Session) -> None:
-            if not transaction.committing and not session.in_nested_transaction():
-                transaction.refuse(Misuse('a callback must not commit: call session.flush() instead'))
+            if guard.phase is not Phase.COMMITTING and not session.in_nested_transaction():
+                guard.refuse(Misuse('a callback must not commit: call session.flush() instead'))
 
         def refuse_other_bind(session: Session, _: object, connection: Connection) -> None:
             if connection is not self.connection:
-                transaction.refuse(Misuse(f'{OTHER_BIND}: remove its binds'))
+                guard.refuse(Misuse(f'{OTHER_BIND}: remove its binds'))
 
         def before_statement(connection: Connection, cursor: object, statement: str, *_: object) -> None:
-            transaction.admit(statement)
-            if transaction.in_callback and drivers.is_idle(self.driver):
+            guard.admit(statement)
+            if guard.phase is Phase.IN_CALLBACK and drivers.is_idle(self.driver):
                 raise RuntimeError(ENDED)
             self.executing = True
 
         def after_statement(*_: object) -> None:
-            self.executing = transaction.committing
+            self.executing = guard.phase is Phase.COMMITTING
 
         for listener in ((self.session, 'before_commit', refuse_commit),
                          (self.session, 'after_begin', refuse_other_bind),

@@ -1,4 +1,4 @@
-"""The adapter for SQLAlchemy 2, on psycopg, psycopg2 or asyncpg.  Callbacks get a session."""
+"""The databases of idem.sqlalchemy, which also stand for a request's own session."""
 
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -9,12 +9,13 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar
 from sqlalchemy import Engine, exc
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
-from idem._adapters.sqlalchemy.connection import SessionLink, execute, sync_session_of
+from idem._adapters.sqlalchemy.connection import BorrowedSession, execute, sync_session_of
 from idem._adapters.sqlalchemy.pool import connecting
-from idem._common.faults import Fault, Unavailable, fault_of, name_of
+from idem._common.faults import Fault, Unavailable, classify, name_of
 from idem._common.options import drop_default, option_of
 from idem._common.runtime import ASYNCIO, Runtime, WrongKind
-from idem._transactions.connection import AsyncioDatabase, BaseDatabase, BlockingDatabase, Handle, Link, is_session
+from idem._transactions.connection import AsyncioDatabase, BaseDatabase, BlockingDatabase, BorrowedConnection, Handle
+from idem._transactions.protocols import is_session
 
 if TYPE_CHECKING:
     import typing_extensions
@@ -36,16 +37,16 @@ class SessionDatabase(BaseDatabase[Handle]):
         drop_default(self, 'strict')
 
     @asynccontextmanager
-    async def _link(self) -> AsyncIterator[Link]:
+    async def _borrow(self) -> AsyncIterator[BorrowedConnection]:
         async with AsyncExitStack() as stack:
             session = current(self.sessions) if is_session(self.sessions) else await self._new_session(stack)
-            link = SessionLink(self._runtime, session, option_of(self, 'strict'))
-            stack.push_async_callback(link.release)
+            borrowed = BorrowedSession(self._runtime, session, option_of(self, 'strict'))
+            stack.push_async_callback(borrowed.release)
             try:
-                yield link
+                yield borrowed
             except (exc.SQLAlchemyError, OSError) as error:
-                may_pass = isinstance(error, exc.DBAPIError) and fault_of(error) in (Fault.TRANSIENT, Fault.DOUBTFUL)
-                if may_pass or link.is_lost():
+                may_pass = isinstance(error, exc.DBAPIError) and classify(error) in (Fault.TRANSIENT, Fault.DOUBTFUL)
+                if may_pass or borrowed.is_lost():
                     raise Unavailable(f'the transaction failed with {name_of(error)}: try again') from error
                 raise
 
@@ -75,7 +76,7 @@ class Database(SessionDatabase[S], BlockingDatabase[S]):
 
     sessions: sessionmaker[S] | S | scoped_session[S]
 
-    def _spare(self) -> 'Database[Any]':
+    def _for_second_connection(self) -> 'Database[Any]':
         return Database(sessionmaker(engine_of(self.sessions))) if is_session(self.sessions) else self
 
 
@@ -85,7 +86,7 @@ class AsyncDatabase(SessionDatabase[AsyncS], AsyncioDatabase[AsyncS]):
 
     sessions: 'async_sessionmaker[AsyncS] | AsyncS | async_scoped_session[AsyncS]'
 
-    def _spare(self) -> 'AsyncDatabase[Any]':
+    def _for_second_connection(self) -> 'AsyncDatabase[Any]':
         from sqlalchemy.ext.asyncio import AsyncEngine, async_sessionmaker
 
         if is_session(self.sessions):
@@ -93,7 +94,7 @@ class AsyncDatabase(SessionDatabase[AsyncS], AsyncioDatabase[AsyncS]):
         return self
 
 
-def database_of(session: Any) -> Database | AsyncDatabase:
+def database_for_session(session: Any) -> Database | AsyncDatabase:
     kind = Database if isinstance(session, Session | scoped_session) else AsyncDatabase
     return kind(session, strict=True)
 

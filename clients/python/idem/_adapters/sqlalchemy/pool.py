@@ -8,6 +8,7 @@ from typing import Any
 from sqlalchemy import exc
 
 from idem._common.faults import Misuse, Unavailable
+from idem._transactions.guard import Phase
 from idem._transactions.transaction import enclosing
 
 log = logging.getLogger('idem')
@@ -26,9 +27,9 @@ class WatchedConnect:
 
     def __call__(self) -> Any:
         transaction = enclosing.get()
-        if transaction and transaction.in_callback and transaction.link.pool is self.pool:
-            if transaction.strict:
-                transaction.refuse(Misuse(SECOND_CONNECTION))
+        if transaction and transaction.guard.phase is Phase.IN_CALLBACK and transaction.borrowed.pool is self.pool:
+            if transaction.guard.strict:
+                transaction.guard.refuse(Misuse(SECOND_CONNECTION))
             if not self.warned:
                 self.warned = True
                 log.warning('%s. strict=True refuses this', SECOND_CONNECTION)

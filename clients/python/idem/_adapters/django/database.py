@@ -1,4 +1,4 @@
-"""The adapter for Django on psycopg 3.  Callbacks may use the ORM, and get its connection."""
+"""idem.django.Database, and the connection that it lends."""
 
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
@@ -8,11 +8,11 @@ from typing import Any
 from django import db
 from django.db.transaction import atomic
 
-from idem._adapters.psycopg.database import Connection, PsycopgLink
-from idem._common.faults import Fault, Misuse, Unavailable, fault_of, name_of
+from idem._adapters.psycopg.database import BorrowedPsycopg, Connection
+from idem._common.faults import Fault, Misuse, Unavailable, classify, name_of
 from idem._common.runtime import BLOCKING
-from idem._transactions.connection import BlockingDatabase, Link
-from idem._transactions.transaction import Transaction
+from idem._transactions.connection import BlockingDatabase, BorrowedConnection
+from idem._transactions.guard import Guard
 
 
 @dataclass(frozen=True)
@@ -22,16 +22,16 @@ class Database(BlockingDatabase[Connection]):
     using: str = db.DEFAULT_DB_ALIAS
 
     @asynccontextmanager
-    async def _link(self) -> AsyncIterator[Link]:
+    async def _borrow(self) -> AsyncIterator[BorrowedConnection]:
         wrapper = db.connections[self.using]
         try:
             connect(wrapper)
         except db.OperationalError as error:
             raise Unavailable(f'could not connect: {error}') from error
         try:
-            yield DjangoLink(wrapper)
+            yield BorrowedDjango(wrapper)
         except db.Error as error:
-            if fault_of(error) in (Fault.TRANSIENT, Fault.DOUBTFUL):
+            if classify(error) in (Fault.TRANSIENT, Fault.DOUBTFUL):
                 raise Unavailable(f'the transaction failed with {name_of(error)}: try again') from error
             raise
 
@@ -45,15 +45,15 @@ def connect(wrapper: Any) -> None:
                      'use non_atomic_requests, and TransactionTestCase in tests')
 
 
-class DjangoLink(PsycopgLink):
+class BorrowedDjango(BorrowedPsycopg):
     def __init__(self, wrapper: Any) -> None:
         super().__init__(BLOCKING, wrapper.connection)
         self.wrapper = wrapper
 
     @asynccontextmanager
-    async def begin(self, transaction: Transaction) -> AsyncIterator[None]:
+    async def begin(self, guard: Guard) -> AsyncIterator[None]:
         def admit(execute: Callable[..., object], statement: str, *more: object) -> object:
-            transaction.admit(statement)
+            guard.admit(statement)
             return execute(statement, *more)
 
         with atomic(self.wrapper.alias), self.wrapper.execute_wrapper(admit):

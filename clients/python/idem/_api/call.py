@@ -1,0 +1,97 @@
+"""idem.Call and idem.aio.Call."""
+
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass, field
+from datetime import timedelta
+from typing import Any, ClassVar
+from uuid import UUID
+
+from idem._api.databases import database_of
+from idem._common.ids import Id
+from idem._common.options import drop_default, option_of
+from idem._common.runtime import ASYNCIO, BLOCKING, Runtime, run_blocking
+from idem._requests.call import Attempt, CallDefinition, CallSteps, Result
+from idem._requests.recovery import Recovery
+from idem._requests.response import Response
+from idem._transactions.protocols import Asyncio, Blocking, Db
+
+
+class BaseCall(CallDefinition[Result, Db]):
+    _runtime: ClassVar[Runtime]
+
+    def __post_init__(self) -> None:
+        database_of(self._runtime, self.database)
+        self._runtime.require_callbacks(prepare=self.prepare, send=self.send, settle=self.settle, unknown=self.unknown)
+        BLOCKING.require_callbacks(respond=self.respond, on_error=option_of(self, 'on_error'))
+        drop_default(self, 'on_error')
+
+
+def steps_of(call: BaseCall[Any, Any]) -> CallSteps:
+    return CallSteps(call, database_of(call._runtime, call.database))
+
+
+def steps_in_session(call: BaseCall[Any, Any], database: object = None) -> CallSteps:
+    """In the caller's session, which a task of the package could not look up."""
+    return CallSteps(call, database_of(call._runtime, database or call.database)._current())
+
+
+@dataclass(frozen=True)
+class Call(BaseCall[Result, Db]):
+    """One kind of external call, with plain functions as callbacks."""
+
+    database: Blocking[Db]
+    send: Callable[[Attempt, float], Result | None] = field(kw_only=True)
+
+    _runtime = BLOCKING
+
+    def run(self, principal: Id, key: Id | None, request: bytes | None, context: Mapping[str, Any] | None = None, *,
+            request_hash: bytes | None = None, database: Blocking[Db] | None = None) -> Response:
+        """Handles one request, with at most one call.  database may be the request's own session."""
+        return run_blocking(steps_in_session(self, database).run(principal, key, request, context, request_hash))
+
+    def recover(self, limit: int = 100, *, budget: timedelta | None = None) -> None:
+        """Resumes abandoned records.  Once the budget is spent, it begins no other."""
+        run_blocking(Recovery(steps_of(self)).recover(limit, budget))
+
+    def reconcile(self, ask: Callable[[Attempt], Result | None], *, budget: timedelta | None = None) -> None:
+        """Settles the UNKNOWN records for which ask, the bank's status query, has a definite result."""
+        run_blocking(Recovery(steps_of(self)).reconcile(ask, budget))
+
+    def sweep(self, limit: int = 100) -> None:
+        """The name of recover in 0.3.0.  It raises only the first failure, and not in a group."""
+        try:
+            return self.recover(limit)
+        except ExceptionGroup as errors:
+            first = errors.exceptions[0]
+        raise first
+
+
+@dataclass(frozen=True)
+class AsyncCall(BaseCall[Result, Db]):
+    """One kind of external call.  All callbacks but respond are coroutine functions."""
+
+    database: Asyncio[Db]
+    prepare: Callable[[Db, Attempt], Awaitable[object]] = field(kw_only=True)
+    send: Callable[[Attempt, float], Awaitable[Result | None]] = field(kw_only=True)
+    settle: Callable[[Db, Attempt, Result], Awaitable[object]] = field(kw_only=True)
+    unknown: Callable[[Db, UUID], Awaitable[object]] = field(kw_only=True)
+
+    _runtime = ASYNCIO
+
+    async def run(self, principal: Id, key: Id | None, request: bytes | None, context: Mapping[str, Any] | None = None,
+                  *, request_hash: bytes | None = None, database: Asyncio[Db] | None = None) -> Response:
+        """Handles one request, with at most one call.  database may be the request's own session.
+
+        If the caller is cancelled, it goes on: in the background, or in a session before the cancellation arrives.
+        """
+        steps = steps_in_session(self, database)
+        return await steps.shielded(steps.run(principal, key, request, context, request_hash))
+
+    async def recover(self, limit: int = 100, *, budget: timedelta | None = None) -> None:
+        """Resumes abandoned records.  Once the budget is spent, it begins no other."""
+        await Recovery(steps_in_session(self)).recover(limit, budget)
+
+    async def reconcile(self, ask: Callable[[Attempt], Awaitable[Result | None]], *,
+                        budget: timedelta | None = None) -> None:
+        """Settles the UNKNOWN records for which ask, the bank's status query, has a definite result."""
+        await Recovery(steps_of(self)).reconcile(ask, budget)
