@@ -1,10 +1,13 @@
 """The psycopg connection that a callback gets, from a pool or from Django."""
 
 import asyncio
+import subprocess
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext, suppress
 from functools import cache
 from itertools import product
+from pathlib import Path
 from unittest.mock import Mock, patch
 
 import idem
@@ -13,6 +16,31 @@ from stacks import Django
 from test_package import ASYNC_DATABASE, CREATED, DATABASE, MESSAGE, Case, nothing, payment, sql, watchdog_period
 
 WRITE = "INSERT INTO effect VALUES (gen_random_uuid(), 'work', '')"
+
+WITHOUT_THE_ADAPTER = """
+import os, sys
+from contextlib import contextmanager
+from unittest.mock import Mock
+
+import idem
+from django.conf import settings
+from django.db import connections, transaction
+from test_package import payment
+
+settings.configure(DATABASES={'default': {'ENGINE': 'django.db.backends.postgresql', 'NAME': os.environ['PGDATABASE']}})
+lent = set()
+
+@contextmanager
+def connect():
+    connections['default'].ensure_connection()
+    lent.add(connections['default'].connection)
+    yield connections['default'].connection
+
+try:
+    payment(database=idem.Database(connect, transaction.atomic), unknown=Mock(side_effect=[KeyError, None])).recover()
+except ExceptionGroup:
+    print(sorted(db.closed for db in lent), 'idem.django' in sys.modules)
+"""
 
 
 @cache
@@ -113,14 +141,22 @@ class DjangoAdapter(Case):
         self.stack.connection.close()
         self.assertEqual(self.stack.connection.pool.get_stats()['pool_available'], 2)
 
-    def test_recovery_gives_its_second_connection_back(self):
-        for key in 'a', 'b', 'c':
+    def leave_stale(self, keys):
+        for key in keys:
             self.assertRaises(KeyError, payment(database=DATABASE, settle=Mock(side_effect=KeyError)).run, 1, key, None)
             sql(f"SELECT idem.test_end_lease('1', '{key}')")
+
+    def test_recovery_gives_its_second_connection_back(self):
+        self.leave_stale('abc')
         call = payment(database=self.stack.database, unknown=Mock(side_effect=[KeyError, None, None]))
         self.assertRaises(ExceptionGroup, call.recover)
         self.assertEqual(sql("SELECT count(*) FROM idem.idempotency WHERE state = 'UNKNOWN'"), [(2,)])
         self.assert_pool_is_full()
+
+    def test_also_in_a_program_that_never_imports_the_adapter(self):
+        self.leave_stale('ab')
+        printed = subprocess.check_output([sys.executable, '-c', WITHOUT_THE_ADAPTER], cwd=Path(__file__).parent)
+        self.assertEqual(printed, b'[False, True, True] False\n')
 
     def test_so_does_the_watchdog(self):
         def effect(db, _):

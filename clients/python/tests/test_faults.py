@@ -70,6 +70,27 @@ class Origins(Case):
         self.assertIn('no ce_type header',
                       self.logged(lambda: idem.Inbox('c', DATABASE, nothing, event_type='paid').handle(MESSAGE)))
 
+    def test_errors_of_the_package_keep_their_text(self):
+        def roll_back(*_):
+            raise psycopg.Rollback
+
+        effects = {
+            'RuntimeError: a callback rolled back': roll_back,
+            'RuntimeError: a callback has ended': lambda db, _: db.execute('ROLLBACK').execute('SELECT'),
+            'TypeError: Object of type set': lambda db, _: idem.emit(db, 't', 'k', 'e', {'secret'}),
+            'BadRequest: request_malformed': lambda *_: idem.once(DATABASE, 'o', 1, 'k', b'secret', nothing),
+            'ValueError: a stored 5xx':
+                lambda *_: idem.once(DATABASE, 'o', 1, 'k', None, lambda *_: idem.Response(500, b'secret')),
+        }
+        for text, effect in effects.items():
+            self.setUp()
+            self.assertIn(text, self.logged(partial(idem.Inbox('c', DATABASE, effect, max_attempts=1).handle, MESSAGE)))
+
+    def test_callback_without_a_frame(self):
+        """It is written in C, so its error seems to come from the package."""
+        call = payment(send=partial(min, 'secret', key=int))
+        self.assertRegex(self.logged(lambda: call.run(1, 'k', None)), r'(?m)send raised ValueError$')
+
     def test_database_without_idem(self):
         name = self.enterContext(empty_database())
         bare = idem.Database(lambda: psycopg.connect(dbname=name))

@@ -87,7 +87,7 @@ class Names(Case):
             self.assertEqual(payment(kind).run(1, 'k', None).status, 201)
 
     def test_adapters_need_no_import(self):
-        code = 'import idem, sys; assert "sqlalchemy" not in sys.modules; idem.sqlalchemy.Database'
+        code = 'import idem, sys; assert not {"django", "sqlalchemy"} & sys.modules.keys(); idem.sqlalchemy.Database'
         subprocess.run([sys.executable, '-c', code], check=True)
 
     def test_pool_in_place_of_a_connection(self):

@@ -11,7 +11,7 @@ from typing import Any, ClassVar, Generic
 from idem._adapters.psycopg.database import Database, KeptConnection
 from idem._api.databases import database_of
 from idem._common.options import drop_default, option_of
-from idem._common.redaction import ErrorHook
+from idem._common.redaction import ErrorHook, safe_to_log
 from idem._common.runtime import ASYNCIO, BLOCKING, Runtime, run_blocking
 from idem._inbox.consumer import ConsumerLoop, exit_on_sigterm
 from idem._inbox.message import Message
@@ -52,7 +52,7 @@ class BaseInbox(WithDefaults, Generic[Db]):
         BLOCKING.require_callbacks(on_error=option_of(self, 'on_error'))
         drop_default(self, 'on_error')
         if isinstance(self.mask, str):
-            raise TypeError(f'mask is a list of names: write mask=[{self.mask!r}]')
+            raise safe_to_log(TypeError(f'mask is a list of names: write mask=[{self.mask!r}]'))
 
     def _steps(self, strict: bool = False) -> InboxSteps:
         return InboxSteps(self.consumer, self._database, self._second_database._for_second_connection(), self.effect,

@@ -5,7 +5,7 @@ from datetime import date, time
 from decimal import Decimal
 from uuid import UUID
 
-from idem._common.redaction import warn_once
+from idem._common.redaction import safe_to_log, warn_once
 
 # Up to this power of ten, a decimal is written without an exponent.
 PLAIN_EXPONENT = 100
@@ -33,7 +33,7 @@ def as_string(value: object) -> str:
         return format(value, 'f' if abs(value.adjusted()) <= PLAIN_EXPONENT else 'E')
     if isinstance(value, date | time):
         return value.isoformat()
-    raise TypeError(f'Object of type {type(value).__name__} is not JSON serializable')
+    raise safe_to_log(TypeError(f'Object of type {type(value).__name__} is not JSON serializable'))
 
 
 def warn_if_encoded(document: object) -> None:

@@ -6,19 +6,31 @@ import re
 import traceback
 from collections.abc import Callable
 from functools import cache
-from types import CodeType
+from typing import TypeVar
 
 from idem._common.faults import NOT_INSTALLED, Misuse, name_of, sqlstate_of
 
 log = logging.getLogger('idem')
 
+Error = TypeVar('Error', bound=BaseException)
 ErrorHook = Callable[[Exception], object]
 
+SAFE_TO_LOG = '_idem_safe_to_log'      # an attribute of an error
 PACKAGE = os.path.dirname(os.path.dirname(__file__)) + os.sep
 # A SQLSTATE and a message that names a missing table, function, privilege or argument, or a refused login.
 # Applications raise some of these states too, with messages of their own.
 SAFE_SERVER_MESSAGE = re.compile(r'(42703|42883|42P01|3D000|3F000|28P01) |42501 permission denied for '
                                  r'|28000 (role "|no pg_hba)|22004 \w+ must not ')
+
+
+def safe_to_log(error: Error) -> Error:
+    """Marks an error of the package's own, whose message quotes no data."""
+    setattr(error, SAFE_TO_LOG, True)
+    return error
+
+
+def is_safe_to_log(error: BaseException) -> bool:
+    return isinstance(error, Misuse) or SAFE_TO_LOG in vars(error)
 
 
 def redacted(error: BaseException) -> str:
@@ -38,7 +50,7 @@ def causes_and_members(error: BaseException) -> list[BaseException]:
 def describe(error: BaseException) -> str:
     frames = [(frame.f_code, line) for frame, line in traceback.walk_tb(error.__traceback__)]
     heading = type(error).__name__
-    if isinstance(error, Misuse) or (frames and raises_own_errors(frames[-1][0])):
+    if is_safe_to_log(error):
         heading += f': {error}'
     elif error.__cause__ is None and (state := sqlstate_of(error)) and SAFE_SERVER_MESSAGE.match(f'{state} {error}'):
         heading += ': ' + str(error).partition('\n')[0]     # the next lines quote the statement
@@ -46,11 +58,6 @@ def describe(error: BaseException) -> str:
         heading += f'\n{NOT_INSTALLED}'
     return '\n'.join([heading, *(f'  File "{code.co_filename}", line {line}, in {code.co_name}'
                                  for code, line in frames if not code.co_filename.startswith(PACKAGE))])
-
-
-def raises_own_errors(code: CodeType) -> bool:
-    """A callback that is written in C has no frame, so its error seems to come from the function that called it."""
-    return code.co_filename.startswith(PACKAGE) and code.co_name not in ('call', 'wait', 'call_error_hook')
 
 
 def call_error_hook(hook: ErrorHook | None, error: Exception) -> None:

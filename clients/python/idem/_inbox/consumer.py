@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Protocol
 
+from idem._common.redaction import safe_to_log
 from idem._inbox.message import Message
 from idem._inbox.steps import InboxSteps, Queue, RequeuedLetters, Step
 
@@ -43,9 +44,9 @@ class PartitionQueue(Queue):
 class ConsumerLoop:
     def __init__(self, steps: InboxSteps, topics: Sequence[str], batch_size: int) -> None:
         if isinstance(topics, str) or not topics:
-            raise TypeError("topics is a list of names, like ['shop.orders']")
+            raise safe_to_log(TypeError("topics is a list of names, like ['shop.orders']"))
         if batch_size < 1:
-            raise ValueError('batch_size must be 1 or more')
+            raise safe_to_log(ValueError('batch_size must be 1 or more'))
         self.steps = steps
         self.topics = list(topics)
         self.batch_size = batch_size

@@ -9,7 +9,7 @@ from itertools import islice
 from typing import Any, Literal, NamedTuple
 
 from idem._common.faults import SHUTDOWN, Fault, Unavailable, classify, name_of, needs_new_connection, sqlstate_of
-from idem._common.redaction import ErrorHook, call_error_hook, redacted
+from idem._common.redaction import ErrorHook, call_error_hook, redacted, safe_to_log
 from idem._common.tracing import effect_span
 from idem._inbox.message import Message, encoded, flat
 from idem._transactions.connection import BaseDatabase, borrow
@@ -112,7 +112,7 @@ class InboxSteps:
         async def take_and_record(transaction: Transaction) -> list[Outcome]:
             taken[:] = await self._take_letter(transaction)
             if any(map(self._is_of_other_type, taken)):     # skipping would settle it as applied
-                raise ValueError('the letter has another ce_type')
+                raise safe_to_log(ValueError('the letter has another ce_type'))
             return await self._record(transaction, taken)
 
         return await self._attempt(letters, taken, take_and_record)
@@ -156,7 +156,7 @@ class InboxSteps:
         else:
             if transaction.borrowed.is_lost():
                 if transaction.guard.phase is not Phase.AFTER_CALLBACK or sqlstate_of(error) in SHUTDOWN:
-                    raise Unavailable('the session was lost') from None
+                    raise safe_to_log(Unavailable('the session was lost')) from None
                 fault = Fault.DOUBTFUL
             if messages and isinstance(backlog, RequeuedLetters) and fault is Fault.DEPLOYMENT:
                 log.error('requeued %s: %s; giving up', messages[0], type(error).__name__)
@@ -181,7 +181,7 @@ class InboxSteps:
     async def _record(self, transaction: Transaction, messages: list[Message]) -> list[Outcome]:
         """Stores the ids, and tells which messages are to be applied."""
         if self.event_type is not None and not all(message.header('ce_type') for message in messages):
-            raise ValueError('no ce_type header')
+            raise safe_to_log(ValueError('no ce_type header'))
         ids = [encoded(message.event_id) for message in messages if not self._is_of_other_type(message)]
         if not ids:
             return []

@@ -13,7 +13,7 @@ from uuid import UUID
 from idem._common.faults import Fault, Misuse, classify, name_of, sqlstate_of
 from idem._common.ids import Id
 from idem._common.options import option_of
-from idem._common.redaction import ErrorHook, call_error_hook, redacted
+from idem._common.redaction import ErrorHook, call_error_hook, redacted, safe_to_log
 from idem._common.runtime import BLOCKING, Value
 from idem._requests.record import MARK_UNKNOWN, OWNER, Mode, Request, claim, complete
 from idem._requests.response import TRY_AGAIN, Response, response_of
@@ -102,7 +102,7 @@ class CallSteps:
     async def run(self, principal: Id, key: Id | None, body: bytes | None, context: Mapping[str, Any] | None,
                   request_hash: bytes | None) -> Response:
         if context and 'call_key' in context:
-            raise ValueError('call_key is reserved in context')
+            raise safe_to_log(ValueError('call_key is reserved in context'))
         request = Request(self.call.operation, principal, key, body, self.call.mode, request_hash, self.call.retention)
         deadline = 0.0
 

@@ -11,6 +11,7 @@ from psycopg.types.json import Jsonb
 
 from idem._common.faults import Misuse, column_of, sqlstate_of
 from idem._common.ids import Id, text_of
+from idem._common.redaction import safe_to_log
 from idem._requests.response import BadRequest, Response, response_of
 from idem._transactions.connection import BaseDatabase, borrow
 from idem._transactions.guard import Phase
@@ -87,7 +88,7 @@ async def claim(transaction: Transaction, request: Request, *, namespace: str | 
                 context: Mapping[str, Any] | None = None) -> Any:
     """Only in this statement do errors about a key or a body concern the client's."""
     if request.hash is not None and request.body is not None:
-        raise ValueError('give either a request or a request_hash')
+        raise safe_to_log(ValueError('give either a request or a request_hash'))
     request_hash = request.hash
     if request_hash is None and not request.body:
         request_hash = hashlib.sha256().digest()    # that of no bytes in mode raw
@@ -99,17 +100,18 @@ async def claim(transaction: Transaction, request: Request, *, namespace: str | 
             context=None if context is None else Jsonb(dict(context)))
     except Exception as error:
         if column_of(error) == 'body':
-            raise BadRequest('request_malformed') from error
+            raise safe_to_log(BadRequest('request_malformed')) from error
         if column_of(error) == 'idempotency_key':
             missing = sqlstate_of(error) == '22004'
-            raise BadRequest('idempotency_key_missing' if missing else 'idempotency_key_malformed') from error
+            raise safe_to_log(BadRequest(
+                'idempotency_key_missing' if missing else 'idempotency_key_malformed')) from error
         raise
     return row
 
 
 async def complete(transaction: Transaction, response: Response, principal: str, key: str, attempt: int) -> Response:
     if response.status >= 500:
-        raise ValueError('a stored 5xx would be replayed to every retry: raise an exception instead')
+        raise safe_to_log(ValueError('a stored 5xx would be replayed to every retry: raise an exception instead'))
     row, = await transaction.query(
         COMPLETE, principal=principal, key=key, attempt=attempt, status=int(response.status),
         body=bytes_of(response.body), headers=Jsonb(response.headers))
@@ -123,5 +125,5 @@ def bytes_of(body: bytes | str | None) -> bytes | None:
 def sendable(key: str | None) -> str | None:
     """A NUL or half of a surrogate pair can't reach the server, which checks everything else."""
     if key and any(character == '\0' or '\ud800' <= character <= '\udfff' for character in key):
-        raise BadRequest('idempotency_key_malformed')
+        raise safe_to_log(BadRequest('idempotency_key_malformed'))
     return key

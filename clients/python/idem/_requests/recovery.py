@@ -11,6 +11,7 @@ from functools import partial
 from typing import Any
 
 from idem._common.faults import Fault, classify, sqlstate_of
+from idem._common.redaction import safe_to_log
 from idem._requests.call import Answer, Attempt, CallSteps, attempt_of, owner
 from idem._requests.record import OWNER
 from idem._transactions.connection import BaseDatabase, borrow
@@ -34,7 +35,7 @@ class Stale:
 
 def end_of(budget: timedelta | None) -> float:
     if not isinstance(budget, timedelta | None):
-        raise TypeError('budget must be a timedelta')
+        raise safe_to_log(TypeError('budget must be a timedelta'))
     return math.inf if budget is None else time.monotonic() + budget.total_seconds()
 
 
@@ -69,7 +70,7 @@ class Recovery:
             if time.monotonic() >= end:
                 break
         if errors:
-            raise ExceptionGroup('some records could not be recovered', errors)
+            raise safe_to_log(ExceptionGroup('some records could not be recovered', errors))
 
     def _skipping(self, records: int) -> AbstractAsyncContextManager[None]:
         """A record whose claim was rolled back is the oldest again.  While another session locks it, it is skipped."""
@@ -131,4 +132,4 @@ class Recovery:
             if time.monotonic() >= end:
                 break
         if errors:
-            raise ExceptionGroup('some UNKNOWN records could not be settled', errors)
+            raise safe_to_log(ExceptionGroup('some UNKNOWN records could not be settled', errors))

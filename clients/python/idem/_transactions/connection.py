@@ -6,6 +6,7 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import Any, ClassVar, Generic, TypeVar
 
 from idem._common.faults import Unavailable, is_stale, needs_new_connection
+from idem._common.redaction import safe_to_log
 from idem._common.runtime import ASYNCIO, BLOCKING, Runtime
 from idem._transactions import drivers
 from idem._transactions.guard import Guard
@@ -110,5 +111,5 @@ async def borrow(database: BaseDatabase[Any]) -> AsyncIterator[BorrowedConnectio
             if needs_new_connection(error):
                 await borrowed.discard()
             if is_stale(error):
-                raise Unavailable('a prepared statement was out of date: try again') from error
+                raise safe_to_log(Unavailable('a prepared statement was out of date: try again')) from error
             raise

@@ -9,6 +9,7 @@ from typing import Any
 from psycopg.pq import TransactionStatus
 
 from idem._common.faults import Unavailable
+from idem._common.redaction import safe_to_log
 
 STANDBY_WAIT = 'SyncRepWaitForLSN'      # the server's function that warns; its text depends on the locale
 
@@ -50,7 +51,7 @@ def replicated(driver: Any) -> Iterator[None]:
     with notices(driver, sources.append):
         yield
     if STANDBY_WAIT in sources:
-        raise Unavailable('the standby may lack this commit: try again')
+        raise safe_to_log(Unavailable('the standby may lack this commit: try again'))
 
 
 @contextmanager

@@ -9,6 +9,7 @@ from typing import Any, TypeVar
 import psycopg
 
 from idem._common.faults import Fault, Misuse, calling_idem, classify, name_of
+from idem._common.redaction import safe_to_log
 from idem._common.runtime import BLOCKING
 from idem._transactions import drivers
 from idem._transactions.connection import BaseDatabase, BorrowedConnection, UnclaimedChanges, borrow
@@ -72,7 +73,7 @@ class Transaction:
             finally:
                 self.guard.hook_thread = None
         if self.borrowed.may_roll_back_silently and self.xid and not await self._has_committed():
-            raise RuntimeError('the ORM rolled the transaction back: do not hide errors in a callback')
+            raise safe_to_log(RuntimeError('the ORM rolled the transaction back: do not hide errors in a callback'))
         self.guard.phase = Phase.COMMITTED
         if hook_error:
             raise hook_error
@@ -108,7 +109,7 @@ class Transaction:
     async def verify(self) -> None:
         (current, _), = await self.borrowed.query(VERIFY, {})
         if self.xid and current != self.xid:
-            raise RuntimeError('a callback rolled back')
+            raise safe_to_log(RuntimeError('a callback rolled back'))
         self.xid = current
 
     async def _call(self, callback: Callable[..., object], *arguments: object) -> Any:
@@ -119,7 +120,7 @@ class Transaction:
             await self.borrowed.flush()
             return result
         except psycopg.Rollback as error:   # psycopg's transaction would swallow it
-            raise RuntimeError('a callback rolled back') from error
+            raise safe_to_log(RuntimeError('a callback rolled back')) from error
         except Exception as error:
             if self.guard.misuse and self.guard.misuse is not error:
                 raise self.guard.misuse from error

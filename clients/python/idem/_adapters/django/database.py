@@ -10,6 +10,7 @@ from django.db.transaction import atomic
 
 from idem._adapters.psycopg.database import BorrowedPsycopg, Connection
 from idem._common.faults import Fault, Misuse, Unavailable, classify, name_of
+from idem._common.redaction import safe_to_log
 from idem._common.runtime import BLOCKING
 from idem._transactions.connection import BlockingDatabase, BorrowedConnection
 from idem._transactions.guard import Guard
@@ -27,12 +28,12 @@ class Database(BlockingDatabase[Connection]):
         try:
             connect(wrapper)
         except db.OperationalError as error:
-            raise Unavailable(f'could not connect: {error}') from error
+            raise safe_to_log(Unavailable(f'could not connect: {error}')) from error
         try:
             yield BorrowedDjango(wrapper)
         except db.Error as error:
             if classify(error) in (Fault.TRANSIENT, Fault.DOUBTFUL):
-                raise Unavailable(f'the transaction failed with {name_of(error)}: try again') from error
+                raise safe_to_log(Unavailable(f'the transaction failed with {name_of(error)}: try again')) from error
             raise
 
 
@@ -59,7 +60,7 @@ class BorrowedDjango(BorrowedPsycopg):
         with atomic(self.wrapper.alias), self.wrapper.execute_wrapper(admit):
             yield
             if self.wrapper.get_rollback():
-                raise RuntimeError('a callback has asked for a rollback, or has hidden an error')
+                raise safe_to_log(RuntimeError('a callback has asked for a rollback, or has hidden an error'))
 
     async def discard(self) -> None:
         self.driver.close()     # so that Django's pool does not keep it

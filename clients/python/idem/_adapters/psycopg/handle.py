@@ -4,6 +4,7 @@ from functools import cache
 from typing import Any
 
 from idem._common.faults import CommitRefused, Misuse
+from idem._common.redaction import safe_to_log
 from idem._transactions.drivers import is_idle
 from idem._transactions.guard import ENDED, Guard, Phase
 
@@ -31,7 +32,7 @@ def guarded(connection_class: Any) -> type:
                 self._idem_guard.refuse(Misuse(
                     'a connection was used after its callback had ended: await every statement'))
             if is_idle(self):
-                raise RuntimeError(ENDED)
+                raise safe_to_log(RuntimeError(ENDED))
             return self.__dict__['lock']
 
         @property

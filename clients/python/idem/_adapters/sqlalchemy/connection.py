@@ -19,6 +19,7 @@ from idem._adapters.sqlalchemy import pool
 from idem._adapters.sqlalchemy.earlier_work import EarlierWork
 from idem._common.faults import Misuse
 from idem._common.json import json_of
+from idem._common.redaction import safe_to_log
 from idem._common.runtime import ASYNCIO, Runtime, WrongKind
 from idem._transactions import drivers
 from idem._transactions.connection import BorrowedConnection
@@ -147,7 +148,7 @@ class BorrowedSession(BorrowedConnection):
         def before_statement(connection: Connection, cursor: object, statement: str, *_: object) -> None:
             guard.admit(statement)
             if guard.phase is Phase.IN_CALLBACK and drivers.is_idle(self.driver):
-                raise RuntimeError(ENDED)
+                raise safe_to_log(RuntimeError(ENDED))
             self.executing = True
 
         def after_statement(*_: object) -> None:

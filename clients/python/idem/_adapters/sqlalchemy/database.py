@@ -13,6 +13,7 @@ from idem._adapters.sqlalchemy.connection import BorrowedSession, execute, sync_
 from idem._adapters.sqlalchemy.pool import connecting
 from idem._common.faults import Fault, Unavailable, classify, name_of
 from idem._common.options import drop_default, option_of
+from idem._common.redaction import safe_to_log
 from idem._common.runtime import ASYNCIO, Runtime, WrongKind
 from idem._transactions.connection import AsyncioDatabase, BaseDatabase, BlockingDatabase, BorrowedConnection, Handle
 from idem._transactions.protocols import is_session
@@ -47,7 +48,8 @@ class SessionDatabase(BaseDatabase[Handle]):
             except (exc.SQLAlchemyError, OSError) as error:
                 may_pass = isinstance(error, exc.DBAPIError) and classify(error) in (Fault.TRANSIENT, Fault.DOUBTFUL)
                 if may_pass or borrowed.is_lost():
-                    raise Unavailable(f'the transaction failed with {name_of(error)}: try again') from error
+                    raise safe_to_log(Unavailable(
+                        f'the transaction failed with {name_of(error)}: try again')) from error
                 raise
 
     async def _new_session(self, stack: AsyncExitStack) -> Any:

@@ -6,6 +6,7 @@ from typing import Any
 import psycopg
 from sqlalchemy.orm import Session
 
+from idem._common.redaction import safe_to_log
 from idem._transactions.connection import UnclaimedChanges
 
 # The lateral reference makes the server ask before it runs the statement.
@@ -37,7 +38,8 @@ class EarlierWork:
 
     def adopt(self) -> None:
         if self.was_dropped:
-            raise psycopg.errors.SerializationFailure('the record changed while the session was rolled back: try again')
+            raise safe_to_log(psycopg.errors.SerializationFailure(
+                'the record changed while the session was rolled back: try again'))
         self.has_changes = False
 
     def require_adopted(self) -> None:

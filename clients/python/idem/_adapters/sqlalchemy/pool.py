@@ -8,6 +8,7 @@ from typing import Any
 from sqlalchemy import exc
 
 from idem._common.faults import Misuse, Unavailable
+from idem._common.redaction import safe_to_log
 from idem._transactions.guard import Phase
 from idem._transactions.transaction import enclosing
 
@@ -50,6 +51,6 @@ def connecting() -> Iterator[None]:
     except (TypeError, ValueError, exc.ProgrammingError, exc.InvalidRequestError):      # a wrong option or session
         raise
     except Exception as error:      # each driver has classes of its own
-        raise Unavailable(f'could not connect: {error}') from error
+        raise safe_to_log(Unavailable(f'could not connect: {error}')) from error
     finally:
         enclosing.reset(outer)

@@ -9,6 +9,7 @@ from typing import Any
 from aiokafka import AIOKafkaConsumer, ConsumerRebalanceListener, TopicPartition
 from aiokafka.errors import KafkaError
 
+from idem._common.redaction import safe_to_log
 from idem._inbox.consumer import CLOSE_SECONDS, ConsumerLoop, Partition
 from idem._inbox.message import Message, id_and_headers
 
@@ -22,9 +23,10 @@ class AioClient(ConsumerRebalanceListener):     # type: ignore[misc]
     def __init__(self, config: dict[str, Any], loop: ConsumerLoop) -> None:
         self.config = DEFAULTS | config | {'enable_auto_commit': False}
         if self.config['auto_offset_reset'] != 'earliest':
-            raise ValueError('auto_offset_reset must be "earliest", or events would be skipped')
+            raise safe_to_log(ValueError('auto_offset_reset must be "earliest", or events would be skipped'))
         if config.get('key_deserializer') or config.get('value_deserializer'):
-            raise ValueError("a dead letter needs the record's bytes: parse them in the effect, without a deserializer")
+            raise safe_to_log(ValueError(
+                "a dead letter needs the record's bytes: parse them in the effect, without a deserializer"))
         self.loop = loop
         self.consumer: Any = None
         self.offsets: dict[TopicPartition, int] = {}

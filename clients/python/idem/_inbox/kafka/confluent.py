@@ -6,6 +6,7 @@ from typing import Any
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
 
+from idem._common.redaction import safe_to_log
 from idem._inbox.consumer import CLOSE_SECONDS, ConsumerLoop, Partition
 from idem._inbox.message import Message
 
@@ -23,7 +24,7 @@ class ConfluentClient:
     def __init__(self, config: dict[str, Any], loop: ConsumerLoop) -> None:
         config = DEFAULTS | config | COMMITS
         if config['auto.offset.reset'] not in ('earliest', 'smallest', 'beginning'):
-            raise ValueError('auto.offset.reset must be "earliest", or events would be skipped')
+            raise safe_to_log(ValueError('auto.offset.reset must be "earliest", or events would be skipped'))
         self.loop = loop
         self.consumer = Consumer(config)
         self.consumer.subscribe(loop.topics, on_revoke=self.on_revoke)      # also for partitions that are lost
@@ -41,7 +42,7 @@ class ConfluentClient:
             if (error := record.error()) is None:
                 self.loop.receive(Message.from_confluent(record))
             elif error.code() in FATAL:
-                raise KafkaException(error)
+                raise safe_to_log(KafkaException(error))
             elif error.code() != KafkaError._PARTITION_EOF:
                 log.warning('Kafka: %s', error)     # the client recovers by itself
 
