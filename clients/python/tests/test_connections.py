@@ -210,6 +210,18 @@ class DjangoAdapter(Case):
             idem.once(self.stack.database, 'o', 'p', 'k', None, work)
         self.assertEqual(sql('SELECT count(*) FROM effect'), [(0,)])
 
+    def test_health_check_replaces_a_connection_that_has_ended(self):
+        from django.db import connections
+
+        connections.settings['checked'] = {**connections.settings['default'], 'OPTIONS': {},
+                                           'CONN_MAX_AGE': None, 'CONN_HEALTH_CHECKS': True}
+        wrapper = connections['checked']
+        self.addCleanup(wrapper.close)
+        wrapper.ensure_connection()
+        sql(f'SELECT pg_terminate_backend({wrapper.connection.info.backend_pid}, 60000)')
+        wrapper.close_if_unusable_or_obsolete()     # as between two requests
+        self.assertEqual(idem.once(idem.django.Database('checked'), 'o', 'p', 'k', None, nothing).status, 201)
+
     def test_atomic_block_is_refused(self):
         with self.stack.transaction.atomic():
             self.assertRaisesRegex(RuntimeError, 'non_atomic_requests',

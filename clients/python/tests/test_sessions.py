@@ -199,6 +199,21 @@ class OwnSession(CustomerCase):
         payment(database=idem.sqlalchemy.Database(sessions)).run(1, 'k', None)
         self.assertEqual(begun.call_count, 3)
 
+    def test_single_statement_has_no_transaction_unless_the_engine_listens(self):
+        def note(connection, cursor, statement, *_):
+            if 'idem_confirm' in statement:
+                seen.append((cursor.connection.autocommit, len(checkouts)))
+
+        seen, checkouts = [], []
+        event.listen(self.engine, 'before_cursor_execute', note)
+        event.listen(self.engine, 'checkout', lambda *_: checkouts.append(1))
+        with orm.Session(self.engine) as session:
+            payment(database=session).run(1, 'a', None)
+            self.assertEqual(seen, [(True, 1)], 'on the connection of the claim')
+            event.listen(self.engine, 'begin', Mock())
+            payment(database=session).run(1, 'b', None)
+            self.assertFalse(seen[1][0])
+
 
 class SecondConnection(CustomerCase):
     def service(self, engine):

@@ -4,7 +4,7 @@ from unittest.mock import patch
 
 import idem
 import psycopg
-from idem._common.redaction import warn_once
+from idem._common.warnings import warn_once
 from opentelemetry import context, propagate, trace
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor

@@ -10,7 +10,7 @@ from uuid import UUID
 
 import idem
 import psycopg
-from idem._common.redaction import warn_once
+from idem._common.warnings import warn_once
 from psycopg.types.json import set_json_dumps
 from sqlalchemy import create_engine, orm
 from test_package import DATABASE, Case, nothing, payment, sql

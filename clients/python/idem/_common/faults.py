@@ -8,6 +8,8 @@ from urllib.error import HTTPError
 
 import psycopg
 
+from idem._common.warnings import warn_guard_is_off
+
 CONTENTION = ('40001', '40P01', '55P03')
 ENVIRONMENT = ('08', '53', '58', '57P', '25006')
 SHUTDOWN = ('57P01', '57P02', '57P03')
@@ -71,10 +73,19 @@ def column_of(error: BaseException) -> str:
 
 
 def is_stale(error: BaseException) -> bool:
-    """Whether a prepared statement is out of date or missing.  asyncpg's errors have no diag."""
-    sources = STALE_STATEMENT.get(sqlstate_of(error), ())
-    return any(getattr(getattr(cause, 'diag', None), 'source_function', None) in sources
-               or getattr(cause, 'server_source_function', None) in sources for cause in causes(error))
+    """Whether a prepared statement is out of date or missing."""
+    sources = STALE_STATEMENT.get(sqlstate_of(error))
+    return sources is not None and any(source_function_of(cause) in sources for cause in causes(error))
+
+
+def source_function_of(report: object) -> str | None:
+    """The server's function that has raised a driver's error, or sent its notice."""
+    if not type(report).__module__.startswith('asyncpg.'):
+        return getattr(getattr(report, 'diag', report), 'source_function', None)
+    if not hasattr(report, 'server_source_function'):
+        warn_guard_is_off('the check for stale statements and for a commit that the standby lacks',
+                          "asyncpg's server_source_function")
+    return getattr(report, 'server_source_function', None)
 
 
 def classify(error: BaseException) -> Fault:

@@ -5,7 +5,8 @@ from datetime import date, time
 from decimal import Decimal
 from uuid import UUID
 
-from idem._common.redaction import safe_to_log, warn_once
+from idem._common.redaction import safe_to_log
+from idem._common.warnings import warn_once
 
 # Up to this power of ten, a decimal is written without an exponent.
 PLAIN_EXPONENT = 100

@@ -5,7 +5,6 @@ import os
 import re
 import traceback
 from collections.abc import Callable
-from functools import cache
 from typing import TypeVar
 
 from idem._common.faults import NOT_INSTALLED, Misuse, name_of, sqlstate_of
@@ -67,8 +66,3 @@ def call_error_hook(hook: ErrorHook | None, error: Exception) -> None:
             hook(error)
     except Exception as another:
         log.error('on_error raised %s\n%s', name_of(another), redacted(another))
-
-
-@cache
-def warn_once(advice: str) -> None:
-    log.warning('%s', advice)

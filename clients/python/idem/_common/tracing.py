@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 
 from idem._common.faults import name_of
-from idem._common.redaction import warn_once
+from idem._common.warnings import warn_once
 
 TRACE_HEADERS = ('traceparent', 'tracestate')
 

@@ -8,7 +8,7 @@ from typing import Any
 
 from psycopg.pq import TransactionStatus
 
-from idem._common.faults import Unavailable
+from idem._common.faults import Unavailable, source_function_of
 from idem._common.redaction import safe_to_log
 
 STANDBY_WAIT = 'SyncRepWaitForLSN'      # the server's function that warns; its text depends on the locale
@@ -69,8 +69,7 @@ def notices(driver: Any, note: Callable[[Any], None]) -> Iterator[None]:
         return
 
     def listener(*arguments: Any) -> None:
-        notice = arguments[-1]
-        note(notice.server_source_function if is_asyncpg(driver) else notice.source_function)
+        note(source_function_of(arguments[-1]))
 
     add(listener)
     try:

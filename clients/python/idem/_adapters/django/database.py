@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from django import db
-from django.db.transaction import atomic
+from django.db.transaction import atomic, get_autocommit, get_rollback
 
 from idem._adapters.psycopg.database import BorrowedPsycopg, Connection
 from idem._common.faults import Fault, Misuse, Unavailable, classify, name_of
@@ -40,8 +40,8 @@ class Database(BlockingDatabase[Connection]):
 def connect(wrapper: Any) -> None:
     if wrapper.connection is not None and wrapper.connection.closed:
         wrapper.close()     # outside a request, Django would never open another
-    wrapper.close_if_health_check_failed()
-    if not wrapper.get_autocommit():
+    wrapper.cursor().close()    # it connects, after the health check that is due
+    if not get_autocommit(wrapper.alias):
         raise Misuse('idem has to commit, but a transaction is already open; '
                      'use non_atomic_requests, and TransactionTestCase in tests')
 
@@ -59,7 +59,7 @@ class BorrowedDjango(BorrowedPsycopg):
 
         with atomic(self.wrapper.alias), self.wrapper.execute_wrapper(admit):
             yield
-            if self.wrapper.get_rollback():
+            if get_rollback(self.wrapper.alias):
                 raise safe_to_log(RuntimeError('a callback has asked for a rollback, or has hidden an error'))
 
     async def discard(self) -> None:

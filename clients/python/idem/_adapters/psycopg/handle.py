@@ -5,12 +5,19 @@ from typing import Any
 
 from idem._common.faults import CommitRefused, Misuse
 from idem._common.redaction import safe_to_log
+from idem._common.warnings import warn_guard_is_off
 from idem._transactions.drivers import is_idle
 from idem._transactions.guard import ENDED, Guard, Phase
+
+# What psycopg must keep in a connection's __dict__, for a second object to share it.
+SHARED_STATE = {'pgconn', 'lock', 'cursor_factory'}
 
 
 def handle_for(connection: Any, guard: Guard) -> Any:
     """A second object with the connection's state.  Unlike a proxy, it is also the connection of its cursors."""
+    if not getattr(connection, '__dict__', {}).keys() >= SHARED_STATE:
+        warn_guard_is_off('the refusal of commits and late statements', "psycopg's Connection.lock and __dict__")
+        return connection
     handle: Any = object.__new__(guarded(connection.__class__))
     handle.__dict__ = connection.__dict__
     handle._idem_guard = guard

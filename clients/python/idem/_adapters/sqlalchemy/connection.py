@@ -17,10 +17,17 @@ from sqlalchemy.orm import Session, SessionTransactionOrigin
 
 from idem._adapters.sqlalchemy import pool
 from idem._adapters.sqlalchemy.earlier_work import EarlierWork
+from idem._adapters.sqlalchemy.internals import (
+    close_deferred,
+    has_begin_listener,
+    has_other_connection,
+    hide_parameters,
+)
 from idem._common.faults import Misuse
 from idem._common.json import json_of
 from idem._common.redaction import safe_to_log
 from idem._common.runtime import ASYNCIO, Runtime, WrongKind
+from idem._common.warnings import warn_guard_is_off
 from idem._transactions import drivers
 from idem._transactions.connection import BorrowedConnection
 from idem._transactions.guard import ENDED, Guard, Phase
@@ -40,16 +47,20 @@ class BorrowedSession(BorrowedConnection):
         self.connection: Any = None
         self.held = ExitStack()
         self.earlier_work = EarlierWork()
+        self.has_autocommit = False
         self.executing = False
 
     def begin(self, guard: Guard) -> AbstractAsyncContextManager[None]:
         return self.enter(self.session_transaction(guard))
 
     def has_own_begin(self) -> bool:
-        return bool(self.session.dispatch.after_begin or self.connection.dispatch.begin)
+        return not self.can_autocommit() or has_begin_listener(self.session, self.connection)
 
     def autocommit(self) -> AbstractAsyncContextManager[None]:
-        return self.enter(self.driver_autocommit())
+        return self.enter(self.driver_autocommit()) if self.can_autocommit() else self.begin(Guard())
+
+    def can_autocommit(self) -> bool:
+        return self.has_autocommit and not self.connection.closed
 
     async def query(self, sql: str, values: dict[str, object]) -> list[Any]:
         rows: list[Any] = await self.run(self.send, sql, values)
@@ -102,7 +113,7 @@ class BorrowedSession(BorrowedConnection):
             with earlier or session.begin():    # within it, a callback can't roll back and go on
                 self.connect()
                 self.listen(guard, stack)
-                if earlier and any(held[0] is not self.connection for held in earlier._connections.values()):
+                if earlier and has_other_connection(earlier, self.connection):
                     raise Misuse(f'{OTHER_BIND}: commit the session before you call idem')
                 self.earlier_work.begin(session, is_continued=earlier is not None)
                 yield
@@ -131,7 +142,10 @@ class BorrowedSession(BorrowedConnection):
                 self.connection = self.session.connection()
             self.held.enter_context(close_deferred(self.connection))
         pooled = self.connection.connection
-        if pooled.dbapi_connection.autocommit:
+        self.has_autocommit = hasattr(pooled.dbapi_connection, 'autocommit')
+        if not self.has_autocommit:
+            warn_guard_is_off('the refusal of an engine in AUTOCOMMIT', "SQLAlchemy's dbapi_connection.autocommit")
+        elif pooled.dbapi_connection.autocommit:
             raise Misuse('idem needs transactions: give it an engine without isolation_level="AUTOCOMMIT"')
         self.driver, self.pool = pooled.driver_connection, self.connection.engine.pool
         pool.watch(self.pool)
@@ -187,17 +201,6 @@ class BorrowedSession(BorrowedConnection):
         await self.run(manager.__exit__, None, None, None)
 
 
-@contextmanager
-def close_deferred(connection: Any) -> Iterator[None]:
-    """A session gives its connection back with the commit.  We still need it for COMMIT's warnings and idem_confirm."""
-    connection.close = lambda: None
-    try:
-        yield
-    finally:
-        del connection.close
-        connection.close()
-
-
 def sync_session_of(runtime: Runtime, session: Any) -> Session:
     sync_session = getattr(session, 'sync_session', None) if runtime is ASYNCIO else session
     if not isinstance(sync_session, Session):
@@ -210,6 +213,6 @@ def execute(target: Session | Connection, sql: str, values: dict[str, object]) -
     try:
         result: Any = target.execute(text(sql), plain)
     except exc.StatementError as error:
-        error.hide_parameters = True    # its message would quote a body
+        hide_parameters(error)
         raise
     return list(result) if result.returns_rows else []

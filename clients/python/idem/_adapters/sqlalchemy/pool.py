@@ -9,6 +9,7 @@ from sqlalchemy import exc
 
 from idem._common.faults import Misuse, Unavailable
 from idem._common.redaction import safe_to_log
+from idem._common.warnings import warn_guard_is_off
 from idem._transactions.guard import Phase
 from idem._transactions.transaction import enclosing
 
@@ -39,7 +40,9 @@ class WatchedConnect:
 
 def watch(pool: Any) -> None:
     if not isinstance(pool.connect, WatchedConnect):
-        pool.connect = WatchedConnect(pool)
+        getattr(pool, '__dict__', {})['connect'] = WatchedConnect(pool)
+    if not isinstance(pool.connect, WatchedConnect):
+        warn_guard_is_off("the check for a callback's second connection", "a way to replace SQLAlchemy's Pool.connect")
 
 
 @contextmanager
