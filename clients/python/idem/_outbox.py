@@ -6,6 +6,7 @@ from uuid import UUID
 
 from psycopg.types.json import Jsonb
 
+from idem._common.arguments import ID, explaining
 from idem._common.faults import calling_idem
 from idem._common.ids import Id, text_of
 from idem._common.json import warn_if_encoded
@@ -33,6 +34,6 @@ async def write(query: Query, topic: str, key: Id | None, event_type: str, paylo
         'headers': Jsonb(dict(headers)) if headers else None, 'once_key': once_key,
         'aggregate_type': aggregate_type, 'aggregate_id': text_of(aggregate_id), 'ordered': ordered,
     }
-    with calling_idem():
+    with calling_idem(), explaining(key=(key, ID), aggregate_id=(aggregate_id, ID)):
         (event_id,), = await query(EMIT, values)
     return UUID(event_id)

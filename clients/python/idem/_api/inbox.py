@@ -17,7 +17,13 @@ from idem._inbox.consumer import ConsumerLoop, exit_on_sigterm
 from idem._inbox.message import Message
 from idem._inbox.steps import InboxSteps, Outcome, Queue, RequeuedLetters
 from idem._transactions.connection import BaseDatabase
-from idem._transactions.protocols import Asyncio, Blocking, Db, Opened, WithDefaults, is_session
+from idem._transactions.protocols import Asyncio, Blocking, Db, Opened, WithDefaults, is_session, is_sessionmaker
+
+
+def opens_connections(connect: object) -> bool:
+    """None passes, for a test that needs only the effect."""
+    is_other = isinstance(connect, BaseDatabase) or is_session(connect) or is_sessionmaker(connect)
+    return connect is None or (callable(connect) and not is_other)
 
 
 @dataclass
@@ -40,14 +46,13 @@ class BaseInbox(WithDefaults, Generic[Db]):
         if isinstance(self.connect, Database):      # the watchdog does without a subclass's transaction()
             self._database = self.connect
             self._second_database = Database(self.connect.connect, self.connect.atomic)
-        elif isinstance(self.connect, BaseDatabase) or is_session(self.connect) or self._runtime is ASYNCIO:
-            self._database = self._second_database = database_of(self._runtime, self.connect)
+        elif self._runtime is BLOCKING and opens_connections(self.connect):
+            BLOCKING.require_callbacks(connect=self.connect)
+            self._database = Database(KeptConnection(self.connect))
+            self._second_database = Database(KeptConnection(self.connect))
         else:
-            connect = self.connect
-            BLOCKING.require_callbacks(connect=connect)
-            self._database = Database(KeptConnection(connect))
-            self._second_database = Database(KeptConnection(connect))
-        database_of(self._runtime, self._database)
+            self._database = self._second_database = database_of(self._runtime, self.connect, 'connect')
+        database_of(self._runtime, self._database, 'connect')
         self._runtime.require_callbacks(effect=self.effect)
         BLOCKING.require_callbacks(on_error=option_of(self, 'on_error'))
         drop_default(self, 'on_error')

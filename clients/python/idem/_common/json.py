@@ -1,8 +1,10 @@
 """Python's values as JSON."""
 
 import json
+from collections.abc import Callable
 from datetime import date, time
 from decimal import Decimal
+from functools import partial
 from uuid import UUID
 
 from idem._common.redaction import safe_to_log
@@ -12,21 +14,23 @@ from idem._common.warnings import warn_once
 PLAIN_EXPONENT = 100
 
 
-def json_of(document: object) -> str:
+def json_of(document: object, argument: str) -> str:
+    """argument is the document's name in an error."""
+    default = partial(as_string, argument=argument)
     try:
-        return json.dumps(document, default=as_string)
+        return json.dumps(document, default=default)
     except TypeError:       # default is not asked about keys
-        return json.dumps(with_string_keys(document), default=as_string)
+        return json.dumps(with_string_keys(document, default), default=default)
 
 
-def with_string_keys(value: object) -> object:
+def with_string_keys(value: object, text_of: Callable[[object], str]) -> object:
     if isinstance(value, dict):
-        return {as_string(key) if isinstance(key, UUID | Decimal | date | time) else key: with_string_keys(member)
-                for key, member in value.items()}
-    return list(map(with_string_keys, value)) if isinstance(value, list | tuple) else value
+        return {text_of(key) if isinstance(key, UUID | Decimal | date | time) else key:
+                with_string_keys(member, text_of) for key, member in value.items()}
+    return [with_string_keys(member, text_of) for member in value] if isinstance(value, list | tuple) else value
 
 
-def as_string(value: object) -> str:
+def as_string(value: object, argument: str) -> str:
     """A decimal is a string too, since most readers of JSON would make a float of a number."""
     if isinstance(value, UUID):
         return str(value)
@@ -34,7 +38,9 @@ def as_string(value: object) -> str:
         return format(value, 'f' if abs(value.adjusted()) <= PLAIN_EXPONENT else 'E')
     if isinstance(value, date | time):
         return value.isoformat()
-    raise safe_to_log(TypeError(f'Object of type {type(value).__name__} is not JSON serializable'))
+    raise safe_to_log(TypeError(
+        f'Object of type {type(value).__name__} is not JSON serializable: build {argument} from dicts, lists and plain '
+        "values, as with Pydantic's model_dump(mode='json'), dataclasses.asdict or Django's model_to_dict"))
 
 
 def warn_if_encoded(document: object) -> None:

@@ -67,4 +67,4 @@ def encoded(part: Any) -> bytes | None:
     try:
         return None if part is None else bytes(part)
     except (TypeError, ValueError):
-        return json_of(part).encode()
+        return json_of(part, 'the message').encode()

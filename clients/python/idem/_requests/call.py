@@ -16,7 +16,7 @@ from idem._common.options import option_of
 from idem._common.redaction import ErrorHook, call_error_hook, redacted, safe_to_log
 from idem._common.runtime import BLOCKING, Value
 from idem._requests.record import MARK_UNKNOWN, OWNER, Mode, Request, claim, complete
-from idem._requests.response import TRY_AGAIN, Response, response_of
+from idem._requests.response import TRY_AGAIN, Response, require_response, response_of
 from idem._transactions.connection import BaseDatabase, BorrowedConnection, borrow
 from idem._transactions.guard import Phase
 from idem._transactions.protocols import Db, WithDefaults
@@ -180,6 +180,7 @@ class CallSteps:
             if answer.result is None:
                 return await self._leave_open(transaction, attempt, answer.reason)
             response = await BLOCKING.call(self.call.respond, attempt, answer.result)
+            require_response('respond', response)
             stored = await complete(transaction, response, **owner(attempt))    # first: it fences stale attempts
             transaction.borrowed.adopt_changes()
             await transaction.borrowed.expire()     # what was loaded before the call is out of date

@@ -9,15 +9,18 @@ from uuid import UUID
 
 from psycopg.types.json import Jsonb
 
+from idem._common.arguments import KEY, PRINCIPAL, REQUEST, RESPONSE_BODY, explaining
 from idem._common.faults import Misuse, column_of, sqlstate_of
 from idem._common.ids import Id, text_of
 from idem._common.redaction import safe_to_log
-from idem._requests.response import BadRequest, Response, response_of
+from idem._requests.response import BadRequest, Response, require_response, response_of
 from idem._transactions.connection import BaseDatabase, borrow
 from idem._transactions.guard import Phase
 from idem._transactions.transaction import Transaction, query_alone
 
 Mode = Literal['exact', 'jcs', 'raw']
+
+INTERIM_CODES = ('operation_in_progress', 'operation_uncertain')
 
 # No statement returns a time or an interval, whose text depends on the settings of the session.
 CLAIM = """
@@ -66,8 +69,9 @@ async def run_once(database: BaseDatabase[Any], request: Request, work: Callable
         borrowed.adopt_changes()
         owner.update(principal=row.principal_id, key=row.idempotency_key, attempt=row.attempt)
         response = await transaction.call(work, UUID(row.resource_id))
-        if response.status == 429 or response.code in ('operation_in_progress', 'operation_uncertain'):
+        if getattr(response, 'status', None) == 429 or getattr(response, 'code', None) in INTERIM_CODES:
             raise NotFinal(response)
+        require_response('work', response, 'code')
         return await complete(transaction, response, **owner)
 
     async with borrow(database) as borrowed:
@@ -92,12 +96,14 @@ async def claim(transaction: Transaction, request: Request, *, namespace: str | 
     request_hash = request.hash
     if request_hash is None and not request.body:
         request_hash = hashlib.sha256().digest()    # that of no bytes in mode raw
+    key, body = sendable(text_of(request.key)), bytes_of(request.body) or None
     try:
-        row, = await transaction.query(
-            CLAIM, principal=text_of(request.principal), key=sendable(text_of(request.key)), hash=request_hash,
-            body=bytes_of(request.body) or None, mode=request.mode, operation=request.operation,
-            retention=request.retention, namespace=namespace, call_timeout=call_timeout, dedup_window=dedup_window,
-            context=None if context is None else Jsonb(dict(context)))
+        with explaining(principal=(request.principal, PRINCIPAL), key=(key, KEY), request=(body, REQUEST)):
+            row, = await transaction.query(
+                CLAIM, principal=text_of(request.principal), key=key, hash=request_hash, body=body, mode=request.mode,
+                operation=request.operation, retention=request.retention, namespace=namespace,
+                call_timeout=call_timeout, dedup_window=dedup_window,
+                context=None if context is None else Jsonb(dict(context)))
     except Exception as error:
         if column_of(error) == 'body':
             raise safe_to_log(BadRequest('request_malformed')) from error
@@ -112,9 +118,10 @@ async def claim(transaction: Transaction, request: Request, *, namespace: str | 
 async def complete(transaction: Transaction, response: Response, principal: str, key: str, attempt: int) -> Response:
     if response.status >= 500:
         raise safe_to_log(ValueError('a stored 5xx would be replayed to every retry: raise an exception instead'))
-    row, = await transaction.query(
-        COMPLETE, principal=principal, key=key, attempt=attempt, status=int(response.status),
-        body=bytes_of(response.body), headers=Jsonb(response.headers))
+    with explaining(body=(response.body, RESPONSE_BODY)):
+        row, = await transaction.query(
+            COMPLETE, principal=principal, key=key, attempt=attempt, status=int(response.status),
+            body=bytes_of(response.body), headers=Jsonb(response.headers))
     return response_of(row)
 
 
@@ -124,6 +131,10 @@ def bytes_of(body: bytes | str | None) -> bytes | None:
 
 def sendable(key: str | None) -> str | None:
     """A NUL or half of a surrogate pair can't reach the server, which checks everything else."""
-    if key and any(character == '\0' or '\ud800' <= character <= '\udfff' for character in key):
+    try:
+        is_malformed = key and any(character == '\0' or '\ud800' <= character <= '\udfff' for character in key)
+    except TypeError:
+        raise KEY.error('key', key) from None
+    if is_malformed:
         raise safe_to_log(BadRequest('idempotency_key_malformed'))
     return key

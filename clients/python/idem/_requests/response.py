@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 from idem._common.json import json_of, warn_if_encoded
+from idem._common.redaction import safe_to_log
 
 PROBLEM = ('content-type', 'application/problem+json')
 # Those about the key are as in idem_http_problem.
@@ -30,7 +31,7 @@ class Response(NamedTuple):
     def json(cls, status: int, document: object) -> 'Response':
         """UUIDs, decimals, dates and times become strings."""
         warn_if_encoded(document)
-        return cls(status, json_of(document).encode())
+        return cls(status, json_of(document, 'document').encode())
 
     @property
     def code(self) -> str | None:
@@ -51,6 +52,19 @@ class BadRequest(Exception):
     def response(self) -> Response:
         title, detail = BAD_REQUESTS.get(self.code, ('Bad request', 'The request is not valid.'))
         return Response(400, problem(400, self.code, title, detail), (PROBLEM,))
+
+
+class NotAResponse(TypeError, AttributeError):
+    """What a callback has returned lacks an attribute of Response."""
+
+
+def require_response(callback: str, given: object, *more_attributes: str) -> None:
+    """Any object with the attributes of a Response will do."""
+    has_number = hasattr(getattr(given, 'status', None), '__int__')
+    if not has_number or not all(hasattr(given, name) for name in ('body', 'headers', *more_attributes)):
+        kind = 'None' if given is None else f'{type(given).__module__}.{type(given).__name__}'
+        raise safe_to_log(NotAResponse(f'{callback} must return an idem.Response with a numeric status, not {kind}: '
+                                       'return idem.Response.json(201, document), or idem.Response(status, body)'))
 
 
 def problem(status: int, code: str, title: str, detail: str) -> bytes:

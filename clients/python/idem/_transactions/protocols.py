@@ -60,3 +60,8 @@ Asyncio: TypeAlias = AsyncioDatabase[Handle] | AsyncSession[Handle] | AsyncScope
 def is_session(given: object) -> bool:
     """Whether it is one of SQLAlchemy, which may be absent."""
     return hasattr(given, 'get_bind')
+
+
+def is_sessionmaker(given: object) -> bool:
+    """Whether it is one of SQLAlchemy's own two.  A subclass might make something else than a session."""
+    return type(given).__module__.startswith('sqlalchemy.') and hasattr(given, 'configure') and not is_session(given)

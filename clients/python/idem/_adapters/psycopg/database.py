@@ -20,6 +20,7 @@ from idem._common.json import json_of
 from idem._common.runtime import ASYNCIO, BLOCKING, Runtime, WrongKind, run_blocking
 from idem._transactions.connection import AsyncioDatabase, BlockingDatabase, BorrowedConnection, borrow
 from idem._transactions.guard import Guard
+from idem._transactions.protocols import is_sessionmaker
 from idem._transactions.transaction import Transaction
 
 Connection = psycopg.Connection[Any]
@@ -52,6 +53,7 @@ class Database(BlockingDatabase[Connection]):
         if type(self).transaction is not Database.transaction:
             yield BorrowedFromSubclass(self)
             return
+        require_function(self.connect)
         with self.connect() as db:
             yield BorrowedPsycopg(BLOCKING, db, self.atomic)
 
@@ -64,6 +66,7 @@ class AsyncDatabase(AsyncioDatabase[AsyncConnection]):
 
     @asynccontextmanager
     async def _borrow(self) -> AsyncIterator[BorrowedConnection]:
+        require_function(self.connect)
         async with ASYNCIO.enter(self.connect()) as db:
             yield BorrowedPsycopg(ASYNCIO, db)
 
@@ -91,7 +94,9 @@ class KeptConnection:
         if self.db is None or self.db.closed:
             db = self.connect()
             if not hasattr(db, 'autocommit'):
-                raise WrongKind('connect must return a connection: for a pool, pass idem.Database(pool.connection)')
+                raise WrongKind(f'connect must return a psycopg connection, not {type(db).__name__}: for a pool, pass '
+                                'idem.Database(pool.connection), and for SQLAlchemy '
+                                'idem.sqlalchemy.Database(sessionmaker(engine))')
             if not db.autocommit:
                 db.autocommit = True    # raises in an open transaction, where ours would be mere savepoints
             self.db = db
@@ -196,6 +201,12 @@ def is_waiting(db: Any) -> bool:
     return db is not None and db.pgconn.transaction_status == TransactionStatus.ACTIVE
 
 
+def require_function(connect: object) -> None:
+    if not callable(connect) or is_sessionmaker(connect):
+        raise WrongKind(f'connect must be a function that lends a psycopg connection, not {type(connect).__name__}: '
+                        'pass pool.connection, or for SQLAlchemy use idem.sqlalchemy.Database or AsyncDatabase')
+
+
 def require_connection(runtime: Runtime, db: object) -> None:
     wanted = psycopg.AsyncConnection if runtime is ASYNCIO else psycopg.Connection
     if not isinstance(db, wanted):
@@ -205,19 +216,20 @@ def require_connection(runtime: Runtime, db: object) -> None:
 
 async def query(runtime: Runtime, db: Any, sql: str, values: dict[str, object]) -> list[Any]:
     kind: Any = psycopg.AsyncCursor if runtime is ASYNCIO else psycopg.Cursor
-    values = {name: text_of(db, value) if isinstance(value, Jsonb) else value for name, value in values.items()}
+    values = {name: text_of(db, value, name) if isinstance(value, Jsonb) else value
+              for name, value in values.items()}
     async with runtime.enter(kind(db, row_factory=namedtuple_row)) as cursor:
         cursor.adapters.register_loader('jsonb', JsonbLoader)   # Django's connections return it as a string
         await runtime.wait(cursor.execute(with_placeholders(sql), values))
         return list(await runtime.wait(cursor.fetchall())) if cursor.description else []
 
 
-def text_of(db: Any, document: Jsonb) -> str:
+def text_of(db: Any, document: Jsonb, argument: str) -> str:
     """The application's own function, from psycopg's set_json_dumps, comes first."""
     try:
         return bytes(Transformer(db).get_dumper(document, PyFormat.TEXT).dump(document) or b'').decode()
     except TypeError:
-        return json_of(document.obj)
+        return json_of(document.obj, argument)
 
 
 @cache

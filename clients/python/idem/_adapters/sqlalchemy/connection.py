@@ -209,7 +209,7 @@ def sync_session_of(runtime: Runtime, session: Any) -> Session:
 
 
 def execute(target: Session | Connection, sql: str, values: dict[str, object]) -> list[Any]:
-    plain = {name: json_of(value.obj) if isinstance(value, Jsonb) else value for name, value in values.items()}
+    plain = {name: json_of(value.obj, name) if isinstance(value, Jsonb) else value for name, value in values.items()}
     try:
         result: Any = target.execute(text(sql), plain)
     except exc.StatementError as error:

@@ -1,0 +1,189 @@
+"""A newcomer's mistakes get errors that name the argument and say what to pass.  What works is not refused."""
+
+import asyncio
+import inspect
+import json
+from contextlib import nullcontext
+from decimal import Decimal
+from http import HTTPStatus
+from types import SimpleNamespace
+
+import fastapi
+import flask
+import idem
+import idem.sqlalchemy
+import psycopg
+import pytest
+from django.utils.functional import SimpleLazyObject
+from psycopg.types.json import set_json_dumps
+from psycopg.types.string import StrDumperUnknown
+from pydantic import BaseModel
+from sqlalchemy import create_engine, orm
+from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
+from sqlalchemy.pool import NullPool
+from test_connections import django
+from test_package import ASYNC_DATABASE, CREATED, DATABASE, MESSAGE, async_nothing, nothing, payment, sql
+
+
+class Order(BaseModel):
+    item: str = 'secret'
+    status: int = 1
+
+
+class User:
+    pass
+
+
+class UserDumper(StrDumperUnknown):
+    def dump(self, user):
+        return b'42'
+
+
+def engine(driver='psycopg'):
+    return create_engine(f'postgresql+{driver}://', poolclass=NullPool)
+
+
+def async_engine(driver='psycopg'):
+    return create_async_engine(f'postgresql+{driver}://', poolclass=NullPool)
+
+
+DATABASES = {
+    'psycopg': lambda: DATABASE,
+    'django': lambda: django().database,
+    'sqlalchemy-psycopg': lambda: idem.sqlalchemy.Database(orm.sessionmaker(engine())),
+    'sqlalchemy-psycopg2': lambda: idem.sqlalchemy.Database(orm.sessionmaker(engine('psycopg2'))),
+    'async-psycopg': lambda: ASYNC_DATABASE,
+    'async-sqlalchemy-asyncpg': lambda: idem.sqlalchemy.AsyncDatabase(async_sessionmaker(async_engine('asyncpg'))),
+}
+
+
+class Program:
+    """Makes the same calls with a blocking database and with an asynchronous one."""
+
+    def __init__(self, database, is_async=False):
+        self.database, self.is_async = database, is_async
+        self.api = idem.aio if is_async else idem
+
+    def callback(self, function):
+        async def awaited(*arguments):
+            result = function(*arguments)
+            return await result if inspect.isawaitable(result) else result
+
+        return awaited if self.is_async else function
+
+    def finish(self, result):
+        return asyncio.run(result) if self.is_async else result
+
+    def once(self, principal=1, key='order', request=None, returns=nothing):
+        return self.finish(self.api.once(self.database, 'o', principal, key, request, self.callback(returns)))
+
+    def call(self, principal=1, key='payment', request=None, returns=nothing, context=None):
+        call = payment(self.api.Call, self.database, self.callback(nothing), respond=returns)
+        return self.finish(call.run(principal, key, request, context))
+
+    def emit(self, key='k', payload=None, **options):
+        self.once(returns=lambda db, _: self.api.emit(db, 't', key, 'e', payload, **options))
+
+
+@pytest.fixture(autouse=True)
+def reset():
+    sql('SELECT idem.test_reset()')
+
+
+@pytest.fixture(params=DATABASES)
+def program(request):
+    yield Program(DATABASES[request.param](), request.param.startswith('async'))
+    if request.param == 'django':
+        django().connection.close()
+
+
+def refused(pattern, action, *arguments, **options):
+    with pytest.raises(TypeError, match=pattern) as raised:
+        action(*arguments, **options)
+    assert 'secret' not in str(raised.value)
+    return raised.value
+
+
+def test_arguments_of_a_request(program):
+    for action in program.once, program.call:
+        for body in {'item': 'secret'}, [{'item': 'secret'}], [1], Order():
+            error = refused(f'^request must be bytes, not {type(body).__name__}: .*request.body', action, request=body)
+            assert isinstance(error, psycopg.ProgrammingError)
+        for user in User(), SimpleLazyObject(User):
+            refused('^principal must be a str, .*request.user.pk', action, principal=user)
+        refused('^key must be a str, .*Idempotency-Key', action, key=User())
+    assert sql('TABLE idem.idempotency') == []
+
+
+def test_result_of_a_callback(program):
+    results = None, Order(), {'status': 201}, fastapi.Response(), flask.Response(), idem.Response('201', b'')
+    for number, result in enumerate(results):
+        for name, action in ('work', program.once), ('respond', program.call):
+            error = refused(f'^{name} must return an idem.Response.*Response.json', action,
+                            key=f'{name}-{number}', returns=lambda *_, result=result: result)
+            assert isinstance(error, AttributeError)
+    refused('^body must be bytes, not dict: .*Response.json', program.once,
+            returns=lambda *_: idem.Response(201, {'item': 'secret'}))
+    assert sql("SELECT FROM idem.idempotency WHERE state = 'COMPLETED' OR operation = 'o'") == []
+
+
+def test_model_in_json(program):
+    refused('Order is not JSON serializable: build document .*model_dump', idem.Response.json, 201, [Order()])
+    refused('Order is not JSON serializable: build payload .*model_dump', program.emit, payload=Order())
+    refused('Order is not JSON serializable: build context .*model_dump', program.call, context={'order': Order()})
+
+
+def test_model_as_an_id_of_an_event(program):
+    refused('^key must be a str, .*primary key', program.emit, key=User())
+    refused('^aggregate_id must be a str, .*primary key', program.emit, aggregate_id=User())
+
+
+def test_mistake_in_an_effect_is_a_dead_letter(caplog):
+    idem.Inbox('c', DATABASE, lambda db, _: idem.emit(db, 't', User(), 'e', {}), max_attempts=1).handle(MESSAGE)
+    assert sql('SELECT attempts FROM idem.dead_letter') == [(1,)]
+    assert 'key must be a str' in caplog.text
+
+
+def test_engine_or_sessionmaker_in_place_of_a_database():
+    for given in engine(), orm.sessionmaker(engine()), 'dbname=shop':
+        advice = r'must be a blocking .*idem\.sqlalchemy\.Database\(sessionmaker'
+        refused(f'^connect {advice}', idem.Inbox, 'c', given, nothing)
+        refused(f'^database {advice}', payment, database=given)
+        refused(f'^database {advice}', Program(given).once)
+        refused(r'^connect must be a function.*idem\.sqlalchemy\.Database', Program(idem.Database(given)).once)
+    for given in async_engine(), async_sessionmaker(async_engine()):
+        advice = r'must be an asynchronous .*idem\.sqlalchemy\.AsyncDatabase\(async_sessionmaker'
+        refused(f'^connect {advice}', idem.aio.Inbox, 'c', given, async_nothing)
+        refused(f'^database {advice}', payment, idem.aio.Call, given, async_nothing)
+        refused(f'^database {advice}', Program(given, is_async=True).once)
+        refused('^connect must be a function.*AsyncDatabase', Program(idem.aio.Database(given), is_async=True).once)
+    inbox = idem.Inbox('c', lambda: orm.Session(engine()), nothing)
+    refused(r'^connect must return .*idem\.sqlalchemy\.Database', inbox.handle, MESSAGE)
+
+
+def test_inbox_without_a_database_can_be_made():
+    assert idem.Inbox('c', None, nothing).effect is nothing
+
+
+def test_types_that_the_driver_knows_are_accepted():
+    with psycopg.connect(autocommit=True) as db:
+        db.adapters.register_dumper(User, UserDumper)
+        set_json_dumps(lambda document: json.dumps(document, default=dict), db)
+        program = Program(idem.Database(lambda: nullcontext(db)))
+        program.once(User(), 'a', psycopg.Binary(b'1'))
+        program.once(Decimal(7), 'b', {})
+        program.call(SimpleLazyObject(lambda: 8), 'c', memoryview(b'1'), context={'order': Order()})
+        with db.transaction():
+            idem.emit(db, 't', User(), 'e', Order())
+        refused('^request must be', program.once, User(), 'd', {'item': 'tea'})
+        with pytest.raises(idem.BadRequest):
+            program.once(User(), 'e', b'{')
+    assert sql('SELECT principal_id FROM idem.idempotency ORDER BY 1') == [('42',), ('7',), ('8',)]
+    assert sql('SELECT key, payload FROM idem.test_events()') == [('42', {'item': 'secret', 'status': 1})]
+
+
+def test_any_object_like_a_response_is_accepted(program):
+    like = {'status': HTTPStatus.CREATED, 'body': '{}', 'headers': CREATED.headers}
+    assert program.once(returns=lambda *_: SimpleNamespace(**like, code=None))[:2] == (201, b'{}')
+    assert program.call(returns=lambda *_: SimpleNamespace(**like))[:2] == (201, b'{}')
+    assert program.once(key='later', returns=lambda *_: SimpleNamespace(status=429)).status == 429
