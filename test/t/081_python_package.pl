@@ -11,7 +11,7 @@ use Idem::Cluster;
 use Idem::Shop ();
 
 my $python = (Idem::Shop::library('python') // die 'no Python libraries') . '/bin/python';
-my $node = Idem::Cluster->start_new('main', extension => 0, preload => 0, conf => "listen_addresses = '127.0.0.1'\nfsync = off\n");
+my $node = Idem::Cluster->start_new('pytest', extension => 0, preload => 0, conf => "listen_addresses = '127.0.0.1'\nfsync = off\n");
 $node->value('CREATE ROLE contributor LOGIN CREATEDB');
 note((run_command([ $python, qw(-m pip freeze) ]))[0]);
 
