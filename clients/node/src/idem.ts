@@ -1,15 +1,15 @@
-import type { CallOptions } from './attempt.js';
-import { type Call, defineCall } from './call.js';
-import type { Database } from './database.js';
-import { type Logger, Misuse, Policy } from './faults.js';
-import { defineInbox, type Inbox } from './inbox.js';
-import type { InboxOptions } from './inbox-steps.js';
-import type { Message } from './message.js';
+import type { CallOptions } from './requests/attempt.js';
+import { type Call, defineCall } from './requests/call.js';
+import type { Database } from './transactions/database.js';
+import { type Logger, Misuse, Policy } from './common/faults.js';
+import { defineInbox, type Inbox } from './inbox/inbox.js';
+import type { InboxOptions } from './inbox/inbox-steps.js';
+import type { Message } from './inbox/message.js';
 import { emit, type EmitOptions } from './outbox.js';
-import { type Body, type Key, once, type OnceOptions, type Work } from './record.js';
-import type { Response } from './response.js';
-import { Transactions } from './transaction.js';
-import type { Id } from './values.js';
+import { type Body, type Key, once, type OnceOptions, type Work } from './requests/record.js';
+import type { Response } from './common/response.js';
+import { Transactions } from './transactions/transaction.js';
+import type { Id } from './common/values.js';
 
 /* eslint-disable @typescript-eslint/no-invalid-void-type -- it is about that type */
 type UnlessVoid<Result, Type> = unknown extends Result ? Type

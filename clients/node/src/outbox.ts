@@ -1,9 +1,9 @@
 /** Writing an event in the caller's transaction. */
 
-import { Misuse, sqlstateOf } from './faults.js';
-import { withTrace } from './tracing.js';
-import { only, type Sql, type Transactions } from './transaction.js';
-import { base64Of, ENCODED_TWICE, holdsJsonObject, type Id, jsonOf, textOf } from './values.js';
+import { Misuse, sqlstateOf } from './common/faults.js';
+import { withTrace } from './common/tracing.js';
+import { only, type Sql, type Transactions } from './transactions/transaction.js';
+import { base64Of, ENCODED_TWICE, holdsJsonObject, type Id, jsonOf, textOf } from './common/values.js';
 
 /** The further arguments of outbox_emit. */
 export interface EmitOptions {

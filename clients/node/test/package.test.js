@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import { createRequire } from 'node:module';
 import { it } from 'node:test';
 import pg from 'pg';
-import { millisecondsOf } from '../dist/duration.js';
+import { millisecondsOf } from '../dist/common/duration.js';
 import { createIdem, fromPg, json, Unavailable } from '../dist/index.js';
 import { stacks } from './stacks.js';
 import { created, logged, logger, newPool, nothing, payment, reset, rows, suite, until, value } from './support.js';

@@ -2,12 +2,12 @@
 
 import { randomInt } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type Duration, intervalOf, millisecondsOf } from './duration.js';
-import { Misuse, nameOf, sqlstateOf } from './faults.js';
+import { type Duration, intervalOf, millisecondsOf } from '../common/duration.js';
+import { Misuse, nameOf, sqlstateOf } from '../common/faults.js';
 import { complete, markUnknown, type OnceOptions, type Owner, type RecordRow } from './record.js';
-import { originOf } from './report.js';
-import { checked, type NewResponse, type Response, responseOf, type ResponseRow, Unavailable } from './response.js';
-import { only, type Transaction, type Transactions } from './transaction.js';
+import { originOf } from '../common/report.js';
+import { checked, type NewResponse, type Response, responseOf, type ResponseRow, Unavailable } from '../common/response.js';
+import { only, type Transaction, type Transactions } from '../transactions/transaction.js';
 
 const RETRY_MS = 60_000;   // for which transaction two is repeated
 const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;

@@ -3,9 +3,9 @@
 import { type Attempt, attemptOf, Attempts, type CallOptions, type MaybeResult } from './attempt.js';
 import { type Body, claim, type Key, type OnceOptions, type Request, requireBody } from './record.js';
 import { reconcile, recover, type RecoveryOptions } from './recovery.js';
-import { codeOf, type Response, responseOf, tryAgain } from './response.js';
-import type { Transaction, Transactions } from './transaction.js';
-import { hasGetters, type Id, jsonOf } from './values.js';
+import { codeOf, type Response, responseOf, tryAgain } from '../common/response.js';
+import type { Transaction, Transactions } from '../transactions/transaction.js';
+import { hasGetters, type Id, jsonOf } from '../common/values.js';
 
 export type RunOptions = Pick<OnceOptions, 'requestHash'>;
 

@@ -1,12 +1,12 @@
 /** Claiming a key and storing its response. */
 
-import { type Duration, intervalOf } from './duration.js';
-import { columnOf, type Policy, sqlstateOf } from './faults.js';
+import { type Duration, intervalOf } from '../common/duration.js';
+import { columnOf, type Policy, sqlstateOf } from '../common/faults.js';
 import {
   BadRequest, checked, codeOf, type NewResponse, type Response, responseOf, type ResponseRow,
-} from './response.js';
-import { only, type Sql, type Transaction, type Transactions } from './transaction.js';
-import { base64Of, type Id, textOf } from './values.js';
+} from '../common/response.js';
+import { only, type Sql, type Transaction, type Transactions } from '../transactions/transaction.js';
+import { base64Of, type Id, textOf } from '../common/values.js';
 
 /** The Idempotency-Key header, as frameworks give it. */
 export type Key = Id | string[] | null | undefined;

@@ -2,7 +2,7 @@
 
 import type * as OpenTelemetry from '@opentelemetry/api';
 import { nameOf, type Policy } from './faults.js';
-import type { Message } from './message.js';
+import type { Message } from '../inbox/message.js';
 
 type Headers = Record<string, string | null | undefined>;
 

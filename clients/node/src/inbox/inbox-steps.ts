@@ -1,14 +1,14 @@
 /** An inbox's transactions, as docs/other-languages.md describes them.  No step sleeps: it says how long to wait. */
 
 import { randomInt } from 'node:crypto';
-import { faultOf, nameOf } from './faults.js';
+import { faultOf, nameOf } from '../common/faults.js';
 import { apply, fail, type Failure, take } from './inbox-sql.js';
 import type { Message } from './message.js';
-import { own } from './own-errors.js';
-import { originOf } from './report.js';
-import { Unavailable } from './response.js';
-import { inEffectSpan } from './tracing.js';
-import type { Sql, Transaction, Transactions } from './transaction.js';
+import { own } from '../common/own-errors.js';
+import { originOf } from '../common/report.js';
+import { Unavailable } from '../common/response.js';
+import { inEffectSpan } from '../common/tracing.js';
+import type { Sql, Transaction, Transactions } from '../transactions/transaction.js';
 
 const DOUBTFUL_ATTEMPTS = 20;   // about 15 minutes of backoff
 const LAZY_QUERY = 'a query of Prisma or Drizzle runs only if it is awaited or returned';

@@ -1,10 +1,10 @@
 /** Finishing the calls that were left open. */
 
 import { type Attempt, attemptOf, type Attempts, isDefinite, type MaybeResult, ownerOf } from './attempt.js';
-import { type Duration, millisecondsOf } from './duration.js';
-import { faultOf, sqlstateOf } from './faults.js';
+import { type Duration, millisecondsOf } from '../common/duration.js';
+import { faultOf, sqlstateOf } from '../common/faults.js';
 import type { RecordRow } from './record.js';
-import type { Sql, Transaction } from './transaction.js';
+import type { Sql, Transaction } from '../transactions/transaction.js';
 
 export interface RecoveryOptions {
   /** Once so much time has passed, no other record is begun. */

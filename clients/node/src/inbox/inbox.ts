@@ -2,10 +2,10 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { consume, type ConsumeOptions, type CreateConsumer } from './consumer.js';
-import { Misuse } from './faults.js';
+import { Misuse } from '../common/faults.js';
 import { type Effect, type InboxOptions, InboxSteps, type Outcome, Queue } from './inbox-steps.js';
 import { type KafkaRecord, Message } from './message.js';
-import type { Transactions } from './transaction.js';
+import type { Transactions } from '../transactions/transaction.js';
 
 export interface Inbox {
   /**

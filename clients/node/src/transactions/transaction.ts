@@ -5,12 +5,12 @@ import type { Database } from './database.js';
 import {
   CONTENTION, ENVIRONMENT, isRefusedLogin, isStale, type Logger, LostInCallback, messageOf, Misuse, Policy, SHUTDOWN,
   sqlstateOf, StaleStatement, TIMEOUT,
-} from './faults.js';
+} from '../common/faults.js';
 import { Guard } from './guard.js';
-import { own } from './own-errors.js';
+import { own } from '../common/own-errors.js';
 import { isNative, observe, type Scope, scopes } from './pool.js';
-import { explainMissingFunction } from './report.js';
-import { Unavailable } from './response.js';
+import { explainMissingFunction } from '../common/report.js';
+import { Unavailable } from '../common/response.js';
 
 const ABORTED = '25P02';
 const SECOND_CONNECTION = "a callback took a second connection from the pool, and so works outside idem's transaction: "

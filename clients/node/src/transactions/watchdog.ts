@@ -4,7 +4,7 @@
  */
 
 import type { Client, ClientConfig, Pool, PoolClient } from 'pg';
-import { sqlstateOf } from './faults.js';
+import { sqlstateOf } from '../common/faults.js';
 
 const PERIOD_MS = 20_000;
 const ANSWER_MS = 10_000;

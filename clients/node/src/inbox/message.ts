@@ -1,7 +1,7 @@
 /** A message, as the inbox takes it from any Kafka client. */
 
-import { Misuse } from './faults.js';
-import { type Id, textOf } from './values.js';
+import { Misuse } from '../common/faults.js';
+import { type Id, textOf } from '../common/values.js';
 
 type Bytes = Uint8Array | string | null | undefined;
 

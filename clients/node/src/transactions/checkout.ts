@@ -5,7 +5,7 @@
 
 import type { EventEmitter } from 'node:events';
 import type { Pool, PoolClient } from 'pg';
-import type { Logger } from './faults.js';
+import type { Logger } from '../common/faults.js';
 import { Watchdog } from './watchdog.js';
 
 /** One use of a client, until its release. */

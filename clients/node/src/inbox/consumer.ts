@@ -5,10 +5,10 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Backlog, type Offset, Partition } from './backlog.js';
-import { type Logger, Misuse } from './faults.js';
+import { type Logger, Misuse } from '../common/faults.js';
 import type { InboxSteps } from './inbox-steps.js';
-import { type KafkaJsConsumer, onKafkaJs } from './kafkajs.js';
-import { onPlatformatic, type PlatformaticConsumer } from './platformatic.js';
+import { type KafkaJsConsumer, onKafkaJs } from './kafka/kafkajs.js';
+import { onPlatformatic, type PlatformaticConsumer } from './kafka/platformatic.js';
 
 const PERIOD_MS = 1000;   // between two commits, two checks for requeued letters, and two clients
 const STOP_MS = 3000;     // for the last transaction, for the last commit, and to leave the group, each

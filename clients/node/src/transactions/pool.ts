@@ -2,7 +2,7 @@
 
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { Pool, PoolClient } from 'pg';
-import { type Logger, nameOf } from './faults.js';
+import { type Logger, nameOf } from '../common/faults.js';
 
 /** What a transaction knows of the code that it has started. */
 export interface Scope {

@@ -2,9 +2,9 @@
 
 import type { EventEmitter } from 'node:events';
 import type { Readable } from 'node:stream';
-import type { Offset } from './backlog.js';
-import type { Client } from './consumer.js';
-import type { KafkaRecord } from './message.js';
+import type { Offset } from '../backlog.js';
+import type { Client } from '../consumer.js';
+import type { KafkaRecord } from '../message.js';
 
 const EARLIEST = -2n;
 const OFFSET_OUT_OF_RANGE = 1;

@@ -1,8 +1,8 @@
 /** Keeps the application's statements within the transaction of their callback. */
 
 import type { Checkout } from './checkout.js';
-import { Misuse, type Policy } from './faults.js';
-import { own } from './own-errors.js';
+import { Misuse, type Policy } from '../common/faults.js';
+import { own } from '../common/own-errors.js';
 import { type Scope, scopes } from './pool.js';
 
 const ROLLBACK = /^\s*(ROLLBACK|ABORT)\b(?!\s+((WORK|TRANSACTION)\s+)?TO\b)/i;
