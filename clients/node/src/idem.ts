@@ -1,15 +1,17 @@
+import { replaceDrizzleClient } from './adapters/drizzle.js';
+import { Misuse } from './common/faults.js';
+import { type Logger, Policy } from './common/policy.js';
+import type { Response } from './common/response.js';
+import type { Id } from './common/values.js';
+import { defineInbox, type Inbox } from './inbox/inbox.js';
+import type { Message } from './inbox/message.js';
+import type { InboxOptions } from './inbox/steps.js';
+import { emit, type EmitOptions } from './outbox.js';
 import type { CallOptions } from './requests/attempt.js';
 import { type Call, defineCall } from './requests/call.js';
-import type { Database } from './transactions/database.js';
-import { type Logger, Misuse, Policy } from './common/faults.js';
-import { defineInbox, type Inbox } from './inbox/inbox.js';
-import type { InboxOptions } from './inbox/inbox-steps.js';
-import type { Message } from './inbox/message.js';
-import { emit, type EmitOptions } from './outbox.js';
 import { type Body, type Key, once, type OnceOptions, type Work } from './requests/record.js';
-import type { Response } from './common/response.js';
-import { Transactions } from './transactions/transaction.js';
-import type { Id } from './common/values.js';
+import type { Database } from './transactions/database.js';
+import { Transactions } from './transactions/transactions.js';
 
 /* eslint-disable @typescript-eslint/no-invalid-void-type -- it is about that type */
 type UnlessVoid<Result, Type> = unknown extends Result ? Type
@@ -49,7 +51,7 @@ export interface IdemOptions {
 export function createIdem<Tx>(
   database: Database<Tx>, { logger = console, strict = false, onError }: IdemOptions = {},
 ): Idem<Tx> {
-  const transactions = new Transactions(database, new Policy(logger, strict, onError));
+  const transactions = new Transactions(database, new Policy(logger, strict, onError), replaceDrizzleClient);
   return {
     async once(operation, principal, key, body, work, options = {}) {
       requireKnown(options, 'mode', 'requestHash', 'retention');
@@ -76,8 +78,8 @@ export function createIdem<Tx>(
 
 /** In JavaScript, a misspelt retention or mask would silently leave the default. */
 function requireKnown<Options extends object>(options: Options, ...names: (keyof Options & string)[]): void {
-  const stranger = Object.keys(options).find((name) => !(names as string[]).includes(name));
-  if (stranger !== undefined) {
-    throw new Misuse(`there is no option ${stranger}; there are ${names.join(', ')}`);
+  const unknown = Object.keys(options).find((name) => !(names as string[]).includes(name));
+  if (unknown !== undefined) {
+    throw new Misuse(`there is no option ${unknown}; there are ${names.join(', ')}`);
   }
 }

@@ -1,15 +1,20 @@
-export type { Attempt, CallOptions, MaybeResult } from './requests/attempt.js';
-export type { Call, RunOptions } from './requests/call.js';
-export type { ConsumeOptions, CreateConsumer } from './inbox/consumer.js';
-export { type Database, fromPg, fromPrisma } from './transactions/database.js';
+/** All that is public.  No other module can be imported from outside. */
+
+export { fromPg } from './adapters/node-postgres.js';
+export { fromPrisma } from './adapters/prisma.js';
 export type { Duration } from './common/duration.js';
-export type { Logger } from './common/faults.js';
-export { createIdem, type Idem, type IdemOptions } from './idem.js';
-export type { Inbox } from './inbox/inbox.js';
-export type { InboxOptions, Outcome } from './inbox/inbox-steps.js';
-export type { KafkaRecord, Message } from './inbox/message.js';
-export type { EmitOptions } from './outbox.js';
-export type { Body, Key, OnceOptions, Work } from './requests/record.js';
-export type { RecoveryOptions } from './requests/recovery.js';
+export type { Logger } from './common/policy.js';
 export { BadRequest, json, type NewResponse, type Response, Unavailable } from './common/response.js';
 export type { Id } from './common/values.js';
+export { createIdem, type Idem, type IdemOptions } from './idem.js';
+export type { ConsumeOptions } from './inbox/consumer.js';
+export type { Inbox } from './inbox/inbox.js';
+export type { CreateConsumer } from './inbox/kafka/clients.js';
+export type { KafkaRecord, Message } from './inbox/message.js';
+export type { InboxOptions, Outcome } from './inbox/steps.js';
+export type { EmitOptions } from './outbox.js';
+export type { Attempt, CallOptions, MaybeResult } from './requests/attempt.js';
+export type { Call, RunOptions } from './requests/call.js';
+export type { Body, Key, OnceOptions, Work } from './requests/record.js';
+export type { RecoveryOptions } from './requests/recovery.js';
+export type { Database } from './transactions/database.js';

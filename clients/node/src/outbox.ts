@@ -1,9 +1,11 @@
 /** Writing an event in the caller's transaction. */
 
 import { Misuse, sqlstateOf } from './common/faults.js';
+import { ENCODED_TWICE, holdsJsonObject, jsonOf } from './common/json.js';
 import { withTrace } from './common/tracing.js';
-import { only, type Sql, type Transactions } from './transactions/transaction.js';
-import { base64Of, ENCODED_TWICE, holdsJsonObject, type Id, jsonOf, textOf } from './common/values.js';
+import { base64Of, type Id, textOf } from './common/values.js';
+import { only, type Sql } from './transactions/sql.js';
+import type { Transactions } from './transactions/transactions.js';
 
 /** The further arguments of outbox_emit. */
 export interface EmitOptions {

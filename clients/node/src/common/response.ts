@@ -1,7 +1,7 @@
 /** What is sent to the client. */
 
-import { own } from './own-errors.js';
-import { ENCODED_TWICE, holdsJsonObject, jsonOf } from './values.js';
+import { ENCODED_TWICE, holdsJsonObject, jsonOf } from './json.js';
+import { safeToLog } from './safe-to-log.js';
 
 export interface Response {
   status: number;
@@ -35,6 +35,7 @@ const BAD_REQUESTS = {
   request_malformed: ['Request malformed', 'The body of the request is not valid.'],
 } as const;
 
+const RESPONSE_FORMS = 'json(status, document), or { status, body: string or bytes, headers: pairs }';
 const PROBLEM_START = '{"type":"urn:idem:problem:';
 
 /** The client's key or body is at fault: send its response, a 400. */
@@ -102,10 +103,10 @@ export function checked(response: NewResponse | undefined): Response {
   const { status, body, headers = [['content-type', 'application/json']] } = response ?? {};
   if (typeof status !== 'number' || !(typeof body === 'string' || body instanceof Uint8Array)
     || !Array.isArray(headers)) {
-    throw own(new TypeError('return json(status, document), or { status, body: string or bytes, headers: pairs }'));
+    throw safeToLog(new TypeError(`return ${RESPONSE_FORMS}`));
   }
   if (status >= 500) {
-    throw own(new TypeError('a stored 5xx would be replayed to every retry: throw an error instead'));
+    throw safeToLog(new TypeError('a stored 5xx would be replayed to every retry: throw an error instead'));
   }
   return { status, headers: headers as Response['headers'], body: Buffer.from(body) };
 }

@@ -1,10 +1,15 @@
 /** Continues a trace across the outbox, if the application has OpenTelemetry. */
 
 import type * as OpenTelemetry from '@opentelemetry/api';
-import { nameOf, type Policy } from './faults.js';
-import type { Message } from '../inbox/message.js';
+import { nameOf } from './faults.js';
+import type { Policy } from './policy.js';
 
 type Headers = Record<string, string | null | undefined>;
+
+interface Message {
+  readonly topic: string;
+  header(name: string): Buffer | null;
+}
 
 const TRACE_HEADERS = ['traceparent', 'tracestate'];
 const api = load();
@@ -19,7 +24,7 @@ function load(): typeof OpenTelemetry | undefined {
 }
 
 /** A fault of tracing must change no outcome. */
-function dispensable<Value>(policy: Policy, step: () => Value): Value | undefined {
+function bestEffort<Value>(policy: Policy, step: () => Value): Value | undefined {
   try {
     return step();
   } catch (error) {
@@ -31,7 +36,7 @@ function dispensable<Value>(policy: Policy, step: () => Value): Value | undefine
 /** Adds the current trace, unless the caller has named one.  Like outbox_emit, JavaScript may give pairs. */
 export function withTrace(policy: Policy, headers: Headers | undefined): unknown {
   const current: Headers = {};
-  dispensable(policy, () => api?.propagation.inject(api.context.active(), current));
+  bestEffort(policy, () => api?.propagation.inject(api.context.active(), current));
   const given = pairsOf(headers ?? {});
   if (current.traceparent === undefined || given === undefined
     || given.some(([name, value]) => value !== undefined && TRACE_HEADERS.includes(name.toLowerCase()))) {
@@ -53,7 +58,7 @@ function pairsOf(headers: object): [string, unknown][] | undefined {
 export async function inEffectSpan(
   policy: Policy, consumer: string, message: Message, effect: () => unknown,
 ): Promise<unknown> {
-  const started = api && dispensable(policy, () => startSpan(api, consumer, message));
+  const started = api && bestEffort(policy, () => startSpan(api, consumer, message));
   if (!started) {
     return effect();
   }
@@ -64,7 +69,7 @@ export async function inEffectSpan(
     span.setAttribute('error.type', nameOf(error)).setStatus({ code: api.SpanStatusCode.ERROR });
     throw error;
   } finally {
-    dispensable(policy, () => { span.end(); });
+    bestEffort(policy, () => { span.end(); });
   }
 }
 

@@ -1,6 +1,6 @@
 /** JavaScript's values as the text that statements take. */
 
-import { own } from './own-errors.js';
+import { safeToLog } from './safe-to-log.js';
 
 export type Id = string | number | bigint;
 
@@ -12,55 +12,9 @@ export function textOf(name: string, id: Id | null | undefined): string | null {
   if (typeof id === 'string' || typeof id === 'bigint' || Number.isSafeInteger(id)) {
     return String(id);
   }
-  throw own(new TypeError(`${name} must be a string, a safe integer or a bigint`));
+  throw safeToLog(new TypeError(`${name} must be a string, a safe integer or a bigint`));
 }
 
 export function base64Of(bytes: Uint8Array | string | null | undefined): string | null {
   return bytes === undefined || bytes === null ? null : Buffer.from(bytes).toString('base64');
-}
-
-/** JSON.stringify turns NaN into null, and a Map, a Set or a promise into {}, without a word. */
-export function jsonOf(name: string, document: unknown): string {
-  if (document === undefined || typeof document === 'function') {
-    throw own(new TypeError(`${name} is ${typeof document}`));
-  }
-  return JSON.stringify(document, (_, value: unknown) => {
-    if (isInexpressible(value)) {
-      throw own(new TypeError(`${name} holds NaN, an infinity, a Map, a Set, an ArrayBuffer or a promise: not JSON`));
-    }
-    return value;
-  });
-}
-
-export const ENCODED_TWICE = 'a string that holds a JSON object was encoded again, as one JSON string: '
-  + 'pass bytes, or the object';
-
-export function holdsJsonObject(document: unknown): boolean {
-  if (typeof document !== 'string' || !document.trimStart().startsWith('{')) {
-    return false;
-  }
-  try {
-    JSON.parse(document);
-    return true;
-  } catch {
-    return false;
-  }
-}
-
-/** Whether it is an instance of a class that has any. */
-export function hasGetters(instance: object): boolean {
-  const prototype = Object.getPrototypeOf(instance) as object | null;
-  if (prototype === null || prototype === Object.prototype) {
-    return false;
-  }
-  const members = Object.entries(Object.getOwnPropertyDescriptors(prototype));
-  return members.some(([name, member]) => name !== '__proto__' && 'get' in member) || hasGetters(prototype);
-}
-
-function isInexpressible(value: unknown): boolean {
-  if (typeof value === 'number') {
-    return !Number.isFinite(value);
-  }
-  return value instanceof Map || value instanceof Set || value instanceof ArrayBuffer
-    || typeof (value as Promise<unknown> | null)?.then === 'function';
 }

@@ -1,8 +1,8 @@
 /** The messages that a Kafka client has fetched, by partition, and the offsets that may be committed. */
 
 import { EventEmitter, once } from 'node:events';
-import { Queue } from './inbox-steps.js';
 import { type KafkaRecord, Message } from './message.js';
+import { Queue } from './steps.js';
 
 /** How far to read ahead.  Partitions in a backoff may gather more, so that the others go on meanwhile. */
 const READY_BYTES = 2 ** 20;

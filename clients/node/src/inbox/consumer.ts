@@ -4,17 +4,14 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Backlog, type Offset, Partition } from './backlog.js';
-import { type Logger, Misuse } from '../common/faults.js';
-import type { InboxSteps } from './inbox-steps.js';
-import { type KafkaJsConsumer, onKafkaJs } from './kafka/kafkajs.js';
-import { onPlatformatic, type PlatformaticConsumer } from './kafka/platformatic.js';
+import { Misuse } from '../common/faults.js';
+import type { Logger } from '../common/policy.js';
+import { Backlog, type Partition } from './backlog.js';
+import type { Client } from './client.js';
+import type { InboxSteps, Retries } from './steps.js';
 
 const PERIOD_MS = 1000;   // between two commits, two checks for requeued letters, and two clients
 const STOP_MS = 3000;     // for the last transaction, for the last commit, and to leave the group, each
-
-/** Makes a consumer of KafkaJS or @platformatic/kafka. */
-export type CreateConsumer = () => { connect: unknown; run: unknown } | { consume: unknown; close: unknown };
 
 export interface ConsumeOptions {
   topics: readonly string[];
@@ -23,20 +20,11 @@ export interface ConsumeOptions {
   signal?: AbortSignal;
 }
 
-export interface Client {
-  /** Fills the backlog, until the client fails or is closed. */
-  read(topics: string[], backlog: Backlog): Promise<void>;
-  commit(offsets: Offset[]): Promise<void>;
-  close(): Promise<void>;
-  /** Whether a new client would fail in the same way. */
-  isPermanent(error: unknown): boolean;
-}
-
 export async function consume<Tx>(
-  steps: InboxSteps<Tx>, create: CreateConsumer, { topics, batchSize = 1, signal }: ConsumeOptions,
+  steps: InboxSteps<Tx>, newClient: () => Client, { topics, batchSize = 1, signal }: ConsumeOptions,
 ): Promise<void> {
-  if (typeof create !== 'function' || !Array.isArray(topics) || topics.length === 0 || !(batchSize >= 1)) {
-    throw new Misuse('consume needs a function that makes a consumer, an array of topics, and a batchSize above 0');
+  if (!Array.isArray(topics) || topics.length === 0 || !(batchSize >= 1)) {
+    throw new Misuse('consume needs an array of topics, and a batchSize above 0');
   }
   const failed = new AbortController();
   const ending = AbortSignal.any(signal ? [failed.signal, signal] : [failed.signal]);
@@ -45,7 +33,7 @@ export async function consume<Tx>(
 
   const applying = apply(steps, backlog, batchSize, ending).catch(fail);
   const applied = aborted(ending).then(() => within(STOP_MS, applying));
-  await read(create, [...topics as string[]], backlog, applied, steps.transactions.logger).catch(fail);
+  await read(newClient, [...topics as string[]], backlog, applied, steps.transactions.logger).catch(fail);
   await applied;
   steps.transactions.abandon();
   failed.signal.throwIfAborted();
@@ -54,39 +42,48 @@ export async function consume<Tx>(
 async function apply<Tx>(
   steps: InboxSteps<Tx>, backlog: Backlog, batchSize: number, ending: AbortSignal,
 ): Promise<void> {
-  const letters = new Partition();
+  const letters: Retries = { uncounted: undefined };
+  let lettersDue = 0;
   let outageUntil = 0;
+
+  async function applyPartition(partition: Partition): Promise<void> {
+    const { done, waitMs, isOutage } = await steps.step(partition, batchSize);
+    partition.due = performance.now() + waitMs;
+    outageUntil = isOutage ? partition.due : 0;
+    done.forEach(([message]) => { backlog.markDone(partition, message); });
+  }
+
+  async function applyRequeued(): Promise<void> {
+    const { waitMs, isOutage, isIdle } = await steps.stepRequeued(letters);
+    lettersDue = performance.now() + (isIdle || isOutage ? PERIOD_MS : 0);   // inbox_take knows the backoff
+    outageUntil = isOutage ? performance.now() + waitMs : 0;
+  }
+
   while (!ending.aborted) {
     const partition = backlog.next();
-    const queue = partition && partition.due < letters.due ? partition : letters;
-    const waitMs = Math.max(queue.due, outageUntil) - performance.now();
+    const due = Math.min(partition?.due ?? Infinity, lettersDue);
+    const waitMs = Math.max(due, outageUntil) - performance.now();
     if (waitMs > 0) {
       await backlog.changed(waitMs);
-      continue;
-    }
-    const step = await steps.take(queue, batchSize);
-    queue.due = performance.now() + step.waitMs;
-    outageUntil = step.isOutage ? queue.due : 0;
-    if (queue === letters) {
-      const isBusy = step.done.length > 0 || step.waitMs > 0 || letters.uncounted;   // inbox_take knows the backoff
-      letters.due = performance.now() + (isBusy && !step.isOutage ? 0 : PERIOD_MS);
+    } else if (partition && partition.due < lettersDue) {
+      await applyPartition(partition);
     } else {
-      step.done.forEach(([message]) => { backlog.markDone(queue, message); });
+      await applyRequeued();
     }
   }
 }
 
 /** Both libraries give up after a while, so each failure takes a new client. */
 async function read(
-  create: CreateConsumer, topics: string[], backlog: Backlog, applied: Promise<void>, logger: Logger,
+  newClient: () => Client, topics: string[], backlog: Backlog, applied: Promise<void>, logger: Logger,
 ): Promise<void> {
   const ended = applied.then(() => 'ended' as const);
-  const report = (error: unknown): void => { logger.warn(`idem: Kafka: ${describe(error)}`); };
+  const logFailure = (error: unknown): void => { logger.warn(`idem: Kafka: ${describe(error)}`); };
   for (;;) {
-    const client = clientOf(create());
+    const client = newClient();
     let committing: Promise<void> | undefined;
     const commit = (): Promise<void> => committing ??= backlog.commit((offsets) => client.commit(offsets))
-      .catch(report).finally(() => { committing = undefined; });
+      .catch(logFailure).finally(() => { committing = undefined; });
     const commits = setInterval(() => void commit(), PERIOD_MS);
     try {
       await Promise.race([client.read(topics, backlog), ended]);
@@ -97,27 +94,17 @@ async function read(
       if (client.isPermanent(error)) {
         throw new Error(`Kafka: ${describe(error)}`);   // the error itself can hold records
       }
-      report(error);
+      logFailure(error);
     } finally {
       clearInterval(commits);
       await within(STOP_MS, commit().then(commit));
-      await within(STOP_MS, client.close().catch(report));
+      await within(STOP_MS, client.close().catch(logFailure));
       backlog.clear();
     }
     if (await Promise.race([ended, sleep(PERIOD_MS)]) === 'ended') {
       return;
     }
   }
-}
-
-function clientOf(consumer: ReturnType<CreateConsumer>): Client {
-  if ('run' in consumer) {
-    return onKafkaJs(consumer as KafkaJsConsumer);
-  }
-  if ('consume' in consumer) {
-    return onPlatformatic(consumer as PlatformaticConsumer);
-  }
-  throw new Misuse('consume needs a consumer of KafkaJS or @platformatic/kafka');
 }
 
 /** The messages of all layers. */

@@ -1,11 +1,12 @@
 /** A consumer that runs its effect once per event. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { consume, type ConsumeOptions, type CreateConsumer } from './consumer.js';
 import { Misuse } from '../common/faults.js';
-import { type Effect, type InboxOptions, InboxSteps, type Outcome, Queue } from './inbox-steps.js';
+import type { Transactions } from '../transactions/transactions.js';
+import { consume, type ConsumeOptions } from './consumer.js';
+import { clientOf, type CreateConsumer } from './kafka/clients.js';
 import { type KafkaRecord, Message } from './message.js';
-import type { Transactions } from '../transactions/transaction.js';
+import { type Effect, type InboxOptions, InboxSteps, type Outcome, Queue, type Retries } from './steps.js';
 
 export interface Inbox {
   /**
@@ -39,7 +40,7 @@ export function defineInbox<Tx>(
     const queue = new Queue(records.map((record) => new Message(record)));
     const outcomes: Outcome[] = [];
     while (queue.messages.length > 0) {
-      const { done, waitMs } = await steps.take(queue, queue.messages.length);
+      const { done, waitMs } = await steps.step(queue, queue.messages.length);
       outcomes.push(...done.map(([, outcome]) => outcome));
       if (waitMs > 0) {
         await sleep(waitMs);
@@ -49,20 +50,25 @@ export function defineInbox<Tx>(
   }
 
   async function handleRequeued(): Promise<void> {
-    const queue = new Queue();
+    const retries: Retries = { uncounted: undefined };
     for (;;) {
-      const { done, waitMs, isOutage } = await steps.take(queue, 1);
+      const { waitMs, isOutage, isIdle } = await steps.stepRequeued(retries);
       if (isOutage) {
         await sleep(waitMs);
-      } else if (done.length === 0 && waitMs === 0 && !queue.uncounted) {
+      } else if (isIdle) {
         return;
       }
     }
   }
 
   return {
-    consume: (create, how) =>
-      consume(new InboxSteps(transactions.strictCopy(), consumer, effect, options), create, how),
+    async consume(create, how) {
+      if (typeof create !== 'function') {
+        throw new Misuse('consume needs a function that makes a consumer');
+      }
+      const strictSteps = new InboxSteps(transactions.strictCopy(), consumer, effect, options);
+      await consume(strictSteps, () => clientOf(create()), how);
+    },
     handle: async (record) => { await handleBatch([record]); },
     handleBatch,
     handleRequeued,

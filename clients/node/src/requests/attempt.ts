@@ -4,10 +4,14 @@ import { randomInt } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Duration, intervalOf, millisecondsOf } from '../common/duration.js';
 import { Misuse, nameOf, sqlstateOf } from '../common/faults.js';
+import { redacted } from '../common/redaction.js';
+import {
+  checked, type NewResponse, type Response, responseOf, type ResponseRow, Unavailable,
+} from '../common/response.js';
+import { only } from '../transactions/sql.js';
+import type { Transaction } from '../transactions/transaction.js';
+import type { Transactions } from '../transactions/transactions.js';
 import { complete, markUnknown, type OnceOptions, type Owner, type RecordRow } from './record.js';
-import { originOf } from '../common/report.js';
-import { checked, type NewResponse, type Response, responseOf, type ResponseRow, Unavailable } from '../common/response.js';
-import { only, type Transaction, type Transactions } from '../transactions/transaction.js';
 
 const RETRY_MS = 60_000;   // for which transaction two is repeated
 const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
@@ -151,7 +155,7 @@ export class Attempts<Tx, Context, Result> {
       const result = await this.options.send(attempt, AbortSignal.timeout(left), left);
       return isDefinite(result) ? { result } : { reason: 'send had no definite answer' };
     } catch (error) {   // even after a refused connection: an earlier attempt may have charged
-      this.#warn(attempt, `the error of send: ${originOf(error)}`);
+      this.#warn(attempt, `the error of send: ${redacted(error)}`);
       this.transactions.policy.passOn(error);
       return { reason: `send threw ${nameOf(error)}` };
     }
@@ -185,7 +189,7 @@ export class Attempts<Tx, Context, Result> {
         return await step();
       } catch (error) {
         if (!(error instanceof Unavailable) || performance.now() > giveUp) {
-          this.#warn(attempt, `the error of transaction two: ${originOf(error)}`);
+          this.#warn(attempt, `the error of transaction two: ${redacted(error)}`);
           this.logLoss(attempt, nameOf(error));
           // The application's error must not reach the client as a refusal: the bank has acted.
           throw error instanceof Unavailable ? error : new Error("the call's result was not stored", { cause: error });

@@ -1,11 +1,13 @@
 /** The two transactions around an external call, as docs/calls.md describes them. */
 
+import { hasGetters, jsonOf } from '../common/json.js';
+import { codeOf, type Response, responseOf, tryAgain } from '../common/response.js';
+import type { Id } from '../common/values.js';
+import type { Transaction } from '../transactions/transaction.js';
+import type { Transactions } from '../transactions/transactions.js';
 import { type Attempt, attemptOf, Attempts, type CallOptions, type MaybeResult } from './attempt.js';
 import { type Body, claim, type Key, type OnceOptions, type Request, requireBody } from './record.js';
 import { reconcile, recover, type RecoveryOptions } from './recovery.js';
-import { codeOf, type Response, responseOf, tryAgain } from '../common/response.js';
-import type { Transaction, Transactions } from '../transactions/transaction.js';
-import { hasGetters, type Id, jsonOf } from '../common/values.js';
 
 export type RunOptions = Pick<OnceOptions, 'requestHash'>;
 

@@ -1,12 +1,15 @@
 /** Claiming a key and storing its response. */
 
 import { type Duration, intervalOf } from '../common/duration.js';
-import { columnOf, type Policy, sqlstateOf } from '../common/faults.js';
+import { columnOf, sqlstateOf } from '../common/faults.js';
+import type { Policy } from '../common/policy.js';
 import {
   BadRequest, checked, codeOf, type NewResponse, type Response, responseOf, type ResponseRow,
 } from '../common/response.js';
-import { only, type Sql, type Transaction, type Transactions } from '../transactions/transaction.js';
 import { base64Of, type Id, textOf } from '../common/values.js';
+import { only, type Sql } from '../transactions/sql.js';
+import type { Transaction } from '../transactions/transaction.js';
+import type { Transactions } from '../transactions/transactions.js';
 
 /** The Idempotency-Key header, as frameworks give it. */
 export type Key = Id | string[] | null | undefined;
@@ -100,7 +103,7 @@ export async function once<Tx>(transactions: Transactions<Tx>, request: Request,
 /** An undefined body is most often a missing parser, with which all requests look alike. */
 export function requireBody({ body, requestHash }: Request, policy: Policy): void {
   if (body === undefined && !requestHash) {
-    policy.objectTo(`the body is undefined, so a reused key goes unnoticed: ${RAW_BODY}, or pass null for none`);
+    policy.warnOrRefuse(`the body is undefined, so a reused key goes unnoticed: ${RAW_BODY}, or pass null for none`);
   }
 }
 

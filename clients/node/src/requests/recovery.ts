@@ -1,10 +1,11 @@
 /** Finishing the calls that were left open. */
 
-import { type Attempt, attemptOf, type Attempts, isDefinite, type MaybeResult, ownerOf } from './attempt.js';
 import { type Duration, millisecondsOf } from '../common/duration.js';
-import { faultOf, sqlstateOf } from '../common/faults.js';
+import { classify, sqlstateOf } from '../common/faults.js';
+import type { Sql } from '../transactions/sql.js';
+import type { Transaction } from '../transactions/transaction.js';
+import { type Attempt, attemptOf, type Attempts, isDefinite, type MaybeResult, ownerOf } from './attempt.js';
 import type { RecordRow } from './record.js';
-import type { Sql, Transaction } from '../transactions/transaction.js';
 
 export interface RecoveryOptions {
   /** Once so much time has passed, no other record is begun. */
@@ -76,7 +77,7 @@ export async function reconcile<Tx, Context, Result>(
       }
     } catch (cause) {   // the oldest record must not block the others for ever
       errors.push(new Error(`resource ${attempt.resourceId}`, { cause }));
-      if (faultOf(cause) === 'transient') {
+      if (classify(cause) === 'transient') {
         break;          // the database is away, and each record would wait for it
       }
     }

@@ -1,4 +1,4 @@
-/** What the package needs of a database library, and the adapters that come with it. */
+/** What the package needs of a database library. */
 
 import type { Pool, PoolClient } from 'pg';
 
@@ -13,48 +13,8 @@ export interface Database<Tx> {
   query(tx: Tx, strings: TemplateStringsArray, values: (string | null)[]): PromiseLike<readonly unknown[]>;
 }
 
-/** For node-postgres.  Callbacks get a client of the pool. */
-export function fromPg(pool: Pool): Database<PoolClient> {
-  return {
-    pool,
-
-    async transaction(body) {
-      const client = await pool.connect();
-      let broken = false;
-      try {
-        await client.query('BEGIN');
-        const result = await body(client);
-        await client.query('COMMIT');
-        return result;
-      } catch (error) {
-        broken = await client.query('ROLLBACK').then(() => false, () => true);
-        throw error;
-      } finally {
-        client.release(broken);
-      }
-    },
-
-    async query(client, strings, values) {
-      const text = strings.reduce((before, after, index) => `${before}$${String(index)}${after}`);
-      const { rows } = await client.query<Record<string, unknown>>(text, values);
-      return rows;
-    },
-  };
-}
-
-interface PrismaTransaction {
-  $queryRaw(strings: TemplateStringsArray, ...values: unknown[]): PromiseLike<unknown>;
-}
-
-interface PrismaClient<Tx> {
-  $transaction<T>(body: (tx: Tx) => Promise<T>): Promise<T>;
-}
-
-/** For Prisma, with the pool that its PrismaPg adapter was given.  Callbacks get an interactive transaction. */
-export function fromPrisma<Tx extends PrismaTransaction>(prisma: PrismaClient<Tx>, pool: Pool): Database<Tx> {
-  return {
-    pool,
-    transaction: (body) => prisma.$transaction(body),
-    query: (tx, strings, values) => tx.$queryRaw(strings, ...values) as PromiseLike<unknown[]>,
-  };
-}
+/**
+ * For a library whose transaction goes on using its client after the release.  Makes handle send its statements to
+ * guarded, which refuses them from then on, in place of pooled.
+ */
+export type ReplaceClient = (handle: unknown, pooled: PoolClient, guarded: PoolClient) => void;

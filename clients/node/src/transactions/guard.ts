@@ -1,8 +1,9 @@
 /** Keeps the application's statements within the transaction of their callback. */
 
-import type { Checkout } from './checkout.js';
-import { Misuse, type Policy } from '../common/faults.js';
-import { own } from '../common/own-errors.js';
+import { Misuse } from '../common/faults.js';
+import type { Policy } from '../common/policy.js';
+import { safeToLog } from '../common/safe-to-log.js';
+import type { BorrowedConnection } from './borrowed-connection.js';
 import { type Scope, scopes } from './pool.js';
 
 const ROLLBACK = /^\s*(ROLLBACK|ABORT)\b(?!\s+((WORK|TRANSACTION)\s+)?TO\b)/i;
@@ -20,20 +21,20 @@ export class Guard {
   /** How many statements callbacks have sent. */
   statements = 0;
 
-  readonly #checkout: Checkout;
+  readonly #connection: BorrowedConnection;
   readonly #policy: Policy;
   #callbackScope: Scope | undefined;
   #returned = false;
   #committing = false;
 
-  constructor(checkout: Checkout, policy: Policy) {
-    this.#checkout = checkout;
+  constructor(connection: BorrowedConnection, policy: Policy) {
+    this.#connection = connection;
     this.#policy = policy;
-    checkout.admit = (text) => { this.#admit(text); };
-    checkout.onIdle = () => {
+    connection.admit = (text) => { this.#admit(text); };
+    connection.onIdle = () => {
       if (this.active && !this.endedBy) {   // by a COMMIT or ROLLBACK in the middle of a string
         this.endedBy = 'callback';
-        checkout.close();                   // the statements in its queue would commit by themselves
+        connection.abort();                 // the statements in its queue would commit by themselves
       }
     };
   }
@@ -47,9 +48,9 @@ export class Guard {
     return result as Awaited<T>;
   }
 
-  objectTo(advice: string): void {
+  warnOrRefuse(advice: string): void {
     try {
-      this.#policy.objectTo(advice);
+      this.#policy.warnOrRefuse(advice);
     } catch (misuse) {
       this.#refuse(misuse as Misuse);
     }
@@ -62,11 +63,11 @@ export class Guard {
 
   #admit(text: string): void {
     const isOfCallback = this.#callbackScope !== undefined && scopes.getStore() === this.#callbackScope;
-    if (ROLLBACK.test(text) && !this.#checkout.released) {
+    if (ROLLBACK.test(text) && !this.#connection.released) {
       this.endedBy ??= isOfCallback ? 'callback' : 'library';
       return;
     }
-    if (this.endedBy || this.#checkout.released || (isOfCallback && this.#committing)) {
+    if (this.endedBy || this.#connection.released || (isOfCallback && this.#committing)) {
       throw this.#tooLate();
     }
     const [, command] = BEGIN_OR_COMMIT.exec(text) ?? [];
@@ -83,14 +84,15 @@ export class Guard {
     if (isOfCallback) {
       this.statements += 1;
       if (this.#returned) {
-        this.objectTo(`a statement was sent after its callback had returned: ${AWAIT}`);
+        this.warnOrRefuse(`a statement was sent after its callback had returned: ${AWAIT}`);
       }
     }
   }
 
   #tooLate(): Error {
     if (!this.#committing) {
-      return own(new Error(this.endedBy === 'callback' ? 'a callback rolled back' : 'the transaction was rolled back'));
+      const reason = this.endedBy === 'callback' ? 'a callback rolled back' : 'the transaction was rolled back';
+      return safeToLog(new Error(reason));
     }
     const misuse = new Misuse(`a statement came after its transaction had ended, and was not run: ${AWAIT}`);
     this.#policy.logger.error(`idem: ${misuse.message}`);   // nobody may be waiting for it

@@ -2,7 +2,8 @@
 
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { Pool, PoolClient } from 'pg';
-import { type Logger, nameOf } from '../common/faults.js';
+import { nameOf } from '../common/faults.js';
+import type { Logger } from '../common/policy.js';
 
 /** What a transaction knows of the code that it has started. */
 export interface Scope {

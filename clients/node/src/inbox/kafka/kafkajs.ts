@@ -1,7 +1,7 @@
 /** KafkaJS under Inbox.consume. */
 
-import type { Client } from '../consumer.js';
 import { causesOf } from '../../common/faults.js';
+import type { Client } from '../client.js';
 import type { KafkaRecord } from '../message.js';
 
 const HEARTBEAT_MS = 500;   // the client leaves out those that come before its own interval

@@ -3,7 +3,7 @@
 import type { EventEmitter } from 'node:events';
 import type { Readable } from 'node:stream';
 import type { Offset } from '../backlog.js';
-import type { Client } from '../consumer.js';
+import type { Client } from '../client.js';
 import type { KafkaRecord } from '../message.js';
 
 const EARLIEST = -2n;
@@ -65,10 +65,10 @@ export function onPlatformatic(consumer: PlatformaticConsumer): Client {
     },
 
     async commit(offsets) {
-      const own = offsets.filter(({ topic, partition }) =>
+      const assigned = offsets.filter(({ topic, partition }) =>
         consumer.assignments?.some((one) => one.topic === topic && one.partitions.includes(partition)));
-      if (own.length > 0) {
-        await commit(consumer, own);
+      if (assigned.length > 0) {
+        await commit(consumer, assigned);
       }
     },
 

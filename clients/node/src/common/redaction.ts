@@ -1,14 +1,14 @@
 /** Telling where a fault came from, without the data that its message may quote. */
 
 import { causesOf, Misuse, sqlstateOf } from './faults.js';
-import { isOwn } from './own-errors.js';
 import { Unavailable } from './response.js';
+import { isSafeToLog } from './safe-to-log.js';
 
 /**
  * A SQLSTATE and a message that names a missing table, function, privilege or argument, or a refused login.
  * Applications raise some of these states too, with messages of their own.
  */
-const NAMING = new RegExp('^((42703|42883|42P01|3D000|3F000|28P01) |42501 permission denied for '
+const SAFE_SERVER_MESSAGE = new RegExp('^((42703|42883|42P01|3D000|3F000|28P01) |42501 permission denied for '
   + '|28000 (role "|no pg_hba)|22004 \\w+ must not )');
 const OWN_FUNCTION = /\b(idem|inbox|outbox)_\w+\(/;
 const NOT_INSTALLED = 'This database lacks idem, or its functions are not in the search_path, or it needs an update. '
@@ -16,7 +16,7 @@ const NOT_INSTALLED = 'This database lacks idem, or its functions are not in the
 const FRAME = /^\s+at /;
 
 /** Lines to log after a fault: the class and the frames of the error, and of each that has led to it. */
-export function originOf(error: unknown): string {
+export function redacted(error: unknown): string {
   const causes = causesOf(error);
   const members = causes.flatMap((cause) => cause instanceof AggregateError ? cause.errors.flatMap(causesOf) : []);
   const advice = error instanceof Error && error.message.endsWith(NOT_INSTALLED) && causes.length > 1
@@ -25,8 +25,8 @@ export function originOf(error: unknown): string {
     const name = cause instanceof Error ? cause.constructor.name : 'object';
     const message = textOf(cause);
     // An ORM's own error may quote the statement, so only the driver's is shown.
-    const isSafe = cause instanceof Misuse || cause instanceof Unavailable || isOwn(cause)
-      || (cause === causes.at(-1) && NAMING.test(`${sqlstateOf(error)} ${message}`));
+    const isSafe = cause instanceof Misuse || cause instanceof Unavailable || isSafeToLog(cause)
+      || (cause === causes.at(-1) && SAFE_SERVER_MESSAGE.test(`${sqlstateOf(error)} ${message}`));
     return [isSafe ? `${name}: ${message}` : name, ...framesOf(cause)].join('\n');
   }).join('\ncaused by ') || `a thrown ${typeof error}`;
 }

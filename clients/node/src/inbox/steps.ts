@@ -1,14 +1,16 @@
 /** An inbox's transactions, as docs/other-languages.md describes them.  No step sleeps: it says how long to wait. */
 
 import { randomInt } from 'node:crypto';
-import { faultOf, nameOf } from '../common/faults.js';
-import { apply, fail, type Failure, take } from './inbox-sql.js';
-import type { Message } from './message.js';
-import { own } from '../common/own-errors.js';
-import { originOf } from '../common/report.js';
+import { classify, nameOf } from '../common/faults.js';
+import { redacted } from '../common/redaction.js';
 import { Unavailable } from '../common/response.js';
+import { safeToLog } from '../common/safe-to-log.js';
 import { inEffectSpan } from '../common/tracing.js';
-import type { Sql, Transaction, Transactions } from '../transactions/transaction.js';
+import type { Sql } from '../transactions/sql.js';
+import type { Transaction } from '../transactions/transaction.js';
+import type { Transactions } from '../transactions/transactions.js';
+import type { Message } from './message.js';
+import { apply, fail, type Failure, take } from './statements.js';
 
 const DOUBTFUL_ATTEMPTS = 20;   // about 15 minutes of backoff
 const LAZY_QUERY = 'a query of Prisma or Drizzle runs only if it is awaited or returned';
@@ -25,11 +27,16 @@ export interface InboxOptions {
   mask?: readonly string[];
 }
 
-/** Messages that are handled in order.  An empty queue stands for the requeued letters. */
-export class Queue {
+/** What one step leaves for the next. */
+export interface Retries {
+  /** The database may be away by the time that it is counted. */
+  uncounted: Failure | undefined;
+}
+
+/** Delivered messages, which are handled in order. */
+export class Queue implements Retries {
   /** So many messages are of a batch that has failed. */
   oneByOne = 0;
-  /** The database may be away by the time that it is counted. */
   uncounted: Failure | undefined;
 
   constructor(readonly messages: Message[] = []) {}
@@ -43,6 +50,11 @@ export interface Step {
   isOutage?: true;
 }
 
+export interface RequeuedStep extends Step {
+  /** No letter was due. */
+  isIdle: boolean;
+}
+
 export class InboxSteps<Tx> {
   constructor(
     readonly transactions: Transactions<Tx>,
@@ -51,21 +63,28 @@ export class InboxSteps<Tx> {
     private readonly options: InboxOptions,
   ) {}
 
-  /** Handles the head of the queue, and removes what is done.  Throws the faults of the deployment. */
-  async take(queue: Queue, batchSize: number): Promise<Step> {
+  /** Handles the head of a queue that has messages, and removes what is done.  Throws the faults of the deployment. */
+  async step(queue: Queue, batchSize: number): Promise<Step> {
     const batch = queue.messages.slice(0, queue.oneByOne > 0 ? 1 : batchSize);
+    const step = await this.#countOrAttempt(queue, String(batch[0]), () => this.#attemptBatch(queue, batch));
+    queue.messages.splice(0, step.done.length);
+    queue.oneByOne = Math.max(queue.oneByOne - step.done.length, 0);
+    return step;
+  }
+
+  /** Handles one requeued letter, if any is due.  Throws the faults of the deployment. */
+  async stepRequeued(retries: Retries): Promise<RequeuedStep> {
+    const step = await this.#countOrAttempt(retries, 'requeued letters', () => this.#attemptRequeued(retries));
+    return { ...step, isIdle: step.done.length === 0 && step.waitMs === 0 && !retries.uncounted };
+  }
+
+  async #countOrAttempt(retries: Retries, subject: string, attempt: () => Promise<Step>): Promise<Step> {
     const { logger } = this.transactions;
     try {
-      const step = await (queue.uncounted ? this.#count(queue, queue.uncounted) : this.#attempt(queue, batch));
-      if (batch.length > 0) {
-        queue.messages.splice(0, step.done.length);
-        queue.oneByOne = Math.max(queue.oneByOne - step.done.length, 0);
-      }
-      return step;
+      return await (retries.uncounted ? this.#count(retries, retries.uncounted) : attempt());
     } catch (error) {
-      const subject = String(batch[0] ?? 'requeued letters');
-      if (faultOf(error) !== 'transient' && faultOf(error) !== 'doubtful') {
-        logger.error(`idem: ${subject}: ${nameOf(error)}; giving up\n${originOf(error)}`);
+      if (classify(error) !== 'transient' && classify(error) !== 'doubtful') {
+        logger.error(`idem: ${subject}: ${nameOf(error)}; giving up\n${redacted(error)}`);
         throw error;
       }
       // The message of Unavailable quotes no data.
@@ -74,18 +93,47 @@ export class InboxSteps<Tx> {
     }
   }
 
-  async #attempt(queue: Queue, delivered: Message[]): Promise<Step> {
-    if (delivered.length > 0 && delivered.every((message) => this.#isOfOtherType(message))) {
-      return { done: delivered.map((message) => [message, 'skipped']), waitMs: 0 };
+  async #attemptBatch(queue: Queue, batch: Message[]): Promise<Step> {
+    if (batch.every((message) => this.#isOfOtherType(message))) {
+      return { done: batch.map((message) => [message, 'skipped']), waitMs: 0 };
     }
-    let messages = delivered;
+    return this.#attempt((sql) => this.#record(sql, batch), (error) => {
+      const [first, ...others] = batch;
+      if (first && others.length === 0) {
+        this.#noteFailure(queue, first, error);
+        return;
+      }
+      this.transactions.logger.warn(`idem: ${String(first)}: ${nameOf(error)} in its batch; going on one by one`);
+      queue.oneByOne = batch.length;
+    });
+  }
+
+  #attemptRequeued(retries: Retries): Promise<Step> {
+    let letter: Message | undefined;
+    const takeAndRecord = async (sql: Sql): Promise<Step['done']> => {
+      letter = await take(sql, this.consumer);
+      if (letter && this.#isOfOtherType(letter)) {   // skipping would settle it as applied
+        throw safeToLog(new SyntaxError('the letter has another ce_type'));
+      }
+      return letter ? this.#record(sql, [letter]) : [];
+    };
+    return this.#attempt(takeAndRecord, (error) => {
+      if (!letter) {
+        throw error;
+      }
+      if (classify(error) === 'deployment') {
+        this.transactions.logger.error(`idem: requeued ${String(letter)}: ${nameOf(error)}`);
+      }
+      this.#noteFailure(retries, letter, error);
+    });
+  }
+
+  /** One transaction, in which record stores the ids, and the effect runs for those that are new. */
+  async #attempt(record: (sql: Sql) => Promise<Step['done']>, onRollback: (error: unknown) => void): Promise<Step> {
     let started: { tx: Transaction<Tx>; fresh: Message[] } | undefined;
     try {
       return await this.transactions.run(async (tx) => {
-        if (delivered.length === 0) {
-          messages = [await take(tx.sql, this.consumer) ?? []].flat();
-        }
-        const done = await this.#record(tx.sql, messages, delivered.length === 0);
+        const done = await record(tx.sql);
         started = { tx, fresh: done.filter(([, outcome]) => outcome === 'applied').map(([message]) => message) };
         await this.#runEffects(tx, started.fresh);
         return { done, waitMs: 0 };
@@ -100,7 +148,7 @@ export class InboxSteps<Tx> {
         }
         throw error;
       }
-      this.#noteFailure(queue, messages, error);
+      onRollback(error);
       return { done: [], waitMs: 0 };
     }
   }
@@ -116,25 +164,15 @@ export class InboxSteps<Tx> {
     }
   }
 
-  /** Leaves the next step something to do, or throws a fault that does not count. */
-  #noteFailure(queue: Queue, messages: Message[], error: unknown): void {
-    const { logger } = this.transactions;
+  /** Leaves the failure for the next step to count, or throws a fault that does not count. */
+  #noteFailure(retries: Retries, message: Message, error: unknown): void {
     const { maxAttempts = 5 } = this.options;
-    const [message] = messages;
-    const fault = faultOf(error);
-    if (messages.length > 1) {
-      logger.warn(`idem: ${String(message)}: ${nameOf(error)} in its batch; going on one by one`);
-      queue.oneByOne = messages.length;
-      return;
-    }
-    if (message && queue.messages.length === 0 && fault === 'deployment') {
-      logger.error(`idem: requeued ${String(message)}: ${nameOf(error)}`);
-    }
-    if (!message || fault === 'transient' || fault === 'deployment') {
+    const fault = classify(error);
+    if (fault === 'transient' || fault === 'deployment') {
       throw error;
     }
     const limits = { malformed: 1, input: maxAttempts, doubtful: Math.max(maxAttempts, DOUBTFUL_ATTEMPTS) };
-    queue.uncounted = { message, error, maxAttempts: limits[fault] };
+    retries.uncounted = { message, error, maxAttempts: limits[fault] };
     this.transactions.policy.passOn(error);
   }
 
@@ -144,14 +182,11 @@ export class InboxSteps<Tx> {
   }
 
   /** Stores the ids, and tells which messages are to be applied. */
-  async #record(sql: Sql, messages: Message[], isRequeued: boolean): Promise<Step['done']> {
+  async #record(sql: Sql, messages: Message[]): Promise<Step['done']> {
     if (this.options.eventType !== undefined && !messages.every((message) => message.header('ce_type')?.length)) {
-      throw own(new SyntaxError('no ce_type header'));
+      throw safeToLog(new SyntaxError('no ce_type header'));
     }
     const wanted = messages.filter((message) => !this.#isOfOtherType(message));
-    if (isRequeued && wanted.length < messages.length) {   // skipping would settle it as applied
-      throw own(new SyntaxError('the letter has another ce_type'));
-    }
     const areNew = wanted.length > 0 ? await apply(sql, this.consumer, wanted) : [];
     return messages.map((message) => {
       if (this.#isOfOtherType(message)) {
@@ -161,9 +196,9 @@ export class InboxSteps<Tx> {
     });
   }
 
-  async #count(queue: Queue, failure: Failure): Promise<Step> {
+  async #count(retries: Retries, failure: Failure): Promise<Step> {
     const waitMs = await this.#fail(failure);
-    queue.uncounted = undefined;
+    retries.uncounted = undefined;
     return waitMs === undefined ? { done: [[failure.message, 'dead']], waitMs: 0 } : { done: [], waitMs };
   }
 
@@ -171,7 +206,7 @@ export class InboxSteps<Tx> {
     const waitMs = await this.transactions.run(({ sql }) => fail(sql, this.consumer, failure, this.options.mask ?? []));
     const fate = waitMs === undefined ? 'dead letter' : 'trying again';
     const { message, error } = failure;
-    this.transactions.logger.warn(`idem: ${String(message)}: ${nameOf(error)}; ${fate}\n${originOf(error)}`);
+    this.transactions.logger.warn(`idem: ${String(message)}: ${nameOf(error)}; ${fate}\n${redacted(error)}`);
     return waitMs;
   }
 }

@@ -2,11 +2,11 @@
 
 const errors = new WeakSet<object>();
 
-export function own(error: Error): Error {
+export function safeToLog(error: Error): Error {
   errors.add(error);
   return error;
 }
 
-export function isOwn(error: object): boolean {
+export function isSafeToLog(error: object): boolean {
   return errors.has(error);
 }

@@ -1,9 +1,9 @@
 /** The statements of an inbox. */
 
 import { messageOf, nameOf } from '../common/faults.js';
-import { Message } from './message.js';
-import { only, type Sql } from '../transactions/transaction.js';
 import { base64Of } from '../common/values.js';
+import { only, type Sql } from '../transactions/sql.js';
+import { Message } from './message.js';
 
 export interface Failure {
   message: Message;

@@ -5,11 +5,12 @@
 
 import type { EventEmitter } from 'node:events';
 import type { Pool, PoolClient } from 'pg';
-import type { Logger } from '../common/faults.js';
+import type { Logger } from '../common/policy.js';
+import type { ReplaceClient } from './database.js';
 import { Watchdog } from './watchdog.js';
 
 /** One use of a client, until its release. */
-export class Checkout {
+export class BorrowedConnection {
   readonly watchdog: Watchdog;
   /** Sees each statement before it is sent, and throws to refuse it. */
   admit: ((text: string) => void) | undefined;
@@ -29,13 +30,13 @@ export class Checkout {
   released = false;
 
   readonly #pooled: PoolClient;
-  readonly #own: Pick<PoolClient, 'query' | 'release'>;
+  readonly #original: Pick<PoolClient, 'query' | 'release'>;
   readonly #guarded: object;
   #inTransaction = true;
 
   constructor(pool: Pool, pooled: PoolClient, logger: Logger) {
     this.#pooled = pooled;
-    this.#own = { query: Reflect.get(pooled, 'query'), release: Reflect.get(pooled, 'release') };
+    this.#original = { query: Reflect.get(pooled, 'query'), release: Reflect.get(pooled, 'release') };
     this.#guarded = {
       query: (...parameters: unknown[]) => this.#query(parameters),
       release: (error?: Error | boolean) => { this.release(error); },
@@ -43,7 +44,7 @@ export class Checkout {
     Object.assign(pooled, this.#guarded);
     this.watchdog = new Watchdog(pool, pooled, () => {
       logger.warn('idem: the database is silent; closing the connection');
-      this.close();
+      this.abort();
     });
     this.#listen('prependListener');   // before the client, which would send its next statement
   }
@@ -52,12 +53,9 @@ export class Checkout {
    * The handle, such that it is of no use once the client is back in the pool.  Prisma, Kysely and TypeORM see to that
    * themselves, but node-postgres and Drizzle would send a late statement in another request's transaction.
    */
-  confine<Tx>(handle: Tx): Tx {
+  confine<Tx>(handle: Tx, replaceClient: ReplaceClient): Tx {
     const client = withMembers(this.#pooled, { ...this.#guarded });
-    const { session } = (handle ?? {}) as { session?: { client?: unknown } };
-    if (session?.client === this.#pooled) {
-      session.client = client;
-    }
+    replaceClient(handle, this.#pooled, client);
     return handle === this.#pooled ? client as Tx : handle;
   }
 
@@ -66,13 +64,13 @@ export class Checkout {
       this.released = true;
       this.watchdog.stop();
       this.#listen('off');
-      Object.assign(this.#pooled, this.#own);
+      Object.assign(this.#pooled, this.#original);
       this.#pooled.release(error || !this.reusable || this.#inTransaction);   // true closes the connection
     }
   }
 
   /** Makes the pending statement, and all later ones, fail at once. */
-  close(): void {
+  abort(): void {
     if (!this.released) {
       this.reusable = false;
       this.#pooled.connection.stream.destroy();
@@ -94,7 +92,7 @@ export class Checkout {
       }
       return Promise.reject(error as Error);
     }
-    return Reflect.apply(this.#own.query, this.#pooled, parameters);
+    return Reflect.apply(this.#original.query, this.#pooled, parameters);
   }
 
   #listen(method: 'prependListener' | 'off'): void {

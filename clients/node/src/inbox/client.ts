@@ -1,0 +1,12 @@
+/** What the consumer loop needs of a Kafka client. */
+
+import type { Backlog, Offset } from './backlog.js';
+
+export interface Client {
+  /** Fills the backlog, until the client fails or is closed. */
+  read(topics: string[], backlog: Backlog): Promise<void>;
+  commit(offsets: Offset[]): Promise<void>;
+  close(): Promise<void>;
+  /** Whether a new client would fail in the same way. */
+  isPermanent(error: unknown): boolean;
+}

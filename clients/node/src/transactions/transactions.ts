@@ -1,0 +1,122 @@
+/** Transactions that really commit, on top of an adapter's. */
+
+import { isRefusedLogin, messageOf, Misuse, sqlstateOf } from '../common/faults.js';
+import { type Logger, Policy } from '../common/policy.js';
+import { explainMissingFunction } from '../common/redaction.js';
+import { Unavailable } from '../common/response.js';
+import { BorrowedConnection } from './borrowed-connection.js';
+import type { Database, ReplaceClient } from './database.js';
+import { Guard } from './guard.js';
+import { isNative, observe, type Scope, scopes } from './pool.js';
+import type { Sql } from './sql.js';
+import { NotCommitted, ofServer, Transaction } from './transaction.js';
+
+const SECOND_CONNECTION = "a callback took a second connection from the pool, and so works outside idem's transaction: "
+  + 'pass tx to the code that it calls, or use another pool for a separate transaction';
+
+export class Transactions<Tx> {
+  readonly policy: Policy;
+  readonly logger: Logger;
+  readonly #database: Database<Tx>;
+  readonly #replaceClient: ReplaceClient;
+  readonly #connections = new Set<BorrowedConnection>();
+  #open = new Set<Tx>();
+
+  constructor(database: Database<Tx>, policy: Policy, replaceClient: ReplaceClient) {
+    if (typeof database.transaction !== 'function' || typeof database.pool?.totalCount !== 'number') {
+      throw new Misuse('createIdem needs fromPg(pool), fromPrisma(prisma, pool) or a Database of your own');
+    }
+    if (isNative(database.pool)) {
+      throw new Misuse('pg-native is not supported: use new pg.Pool(), not new pg.native.Pool()');
+    }
+    this.policy = policy;
+    this.logger = policy.logger;
+    this.#database = database;
+    this.#replaceClient = replaceClient;
+    observe(database.pool, policy.logger);
+  }
+
+  /** Resolves only after a COMMIT that has succeeded.  A fault that a retry may cure becomes Unavailable. */
+  async run<T>(body: (tx: Transaction<Tx>) => Promise<T>): Promise<T> {
+    let connection: BorrowedConnection | undefined;
+    let tx: Transaction<Tx> | undefined;
+    const scope: Scope = {
+      borrow: async (pool, connect) => {
+        if (pool !== this.#database.pool) {
+          return connect();
+        }
+        if (!tx) {
+          const client = await connect();
+          connection = new BorrowedConnection(pool, client, this.logger);
+          this.#connections.add(connection);
+          return client;
+        }
+        if (tx.running) {
+          tx.guard.warnOrRefuse(SECOND_CONNECTION);
+        }
+        return connect();
+      },
+    };
+    try {
+      const result = await scopes.run(scope, () => this.#database.transaction(async (given) => {
+        if (!connection) {
+          throw new Misuse("the transaction is nested in another, or its connection is not from the Database's pool");
+        }
+        const handle = connection.confine(given, this.#replaceClient);
+        tx = new Transaction(handle, this.sqlIn(handle), connection, scope, new Guard(connection, this.policy));
+        this.#open.add(handle);
+        try {
+          return await tx.run(body);
+        } finally {
+          this.#open.delete(handle);
+        }
+      }));
+      tx?.requireCommitted();
+      return result;
+    } catch (error) {
+      connection?.release();   // Drizzle does not if BEGIN fails
+      if (this.#database.pool.ending) {
+        throw new Misuse('the pool was ended', { cause: error });
+      }
+      // After a failure of the body, an ORM may report that of its ROLLBACK.
+      throw tx?.failure ? tx.failure.error : tx?.guard.misuse ?? ofDriver(error);
+    } finally {
+      if (connection) {
+        this.#connections.delete(connection);
+      }
+    }
+  }
+
+  strictCopy(): Transactions<Tx> {
+    const policy = new Policy(this.logger, true, this.policy.onError);
+    const copy = new Transactions(this.#database, policy, this.#replaceClient);
+    copy.#open = this.#open;
+    return copy;
+  }
+
+  /** Makes the transactions that are under way fail. */
+  abandon(): void {
+    this.#connections.forEach((connection) => { connection.abort(); });
+  }
+
+  sqlIn(handle: Tx): Sql {
+    return async <Row>(strings: TemplateStringsArray, ...values: (string | null)[]) =>
+      await this.#database.query(handle, strings, values).then(null, explainMissingFunction) as Row[];
+  }
+
+  /** Whether handle is one of the package's own transactions. */
+  isOpen(handle: Tx): boolean {
+    return this.#open.has(handle);
+  }
+}
+
+/** What to throw for an error of connecting, BEGIN or COMMIT. */
+function ofDriver(error: unknown): unknown {
+  if (error instanceof Unavailable || error instanceof NotCommitted || error instanceof Misuse) {
+    return error;
+  }
+  if (error instanceof TypeError || error instanceof ReferenceError || isRefusedLogin(error)) {
+    return new Misuse(`no transaction could be run: ${messageOf(error)}`, { cause: error });
+  }
+  return sqlstateOf(error) ? ofServer(error) : new Unavailable(messageOf(error) || 'no connection', { cause: error });
+}
