@@ -7,9 +7,15 @@ export interface Logger {
 
 /** How the package treats code that is probably a mistake, and errors that it does not throw. */
 export class Policy {
-  readonly #warned = new Set<string>();
+  #warned = new Set<string>();
 
   constructor(readonly logger: Logger, readonly strict: boolean, readonly onError?: (error: unknown) => unknown) {}
+
+  strictCopy(): Policy {
+    const copy = new Policy(this.logger, true, this.onError);
+    copy.#warned = this.#warned;
+    return copy;
+  }
 
   /** A failure of the hook changes no outcome, and nothing waits for it. */
   passOn(error: unknown): void {
@@ -22,6 +28,11 @@ export class Policy {
       this.#warned.add(advice);
       this.logger.warn(`idem: ${advice}`);
     }
+  }
+
+  /** For a private part of a library, which any release may drop.  Not even strict refuses to go on without it. */
+  guardIsOff(cause: string, consequence: string): void {
+    this.warnOnce(`a guard is off, since ${cause}: ${consequence}`);
   }
 
   /** For what a program may do on purpose, unless it is strict. */

@@ -67,7 +67,7 @@ export function defineInbox<Tx>(
         throw new Misuse('consume needs a function that makes a consumer');
       }
       const strictSteps = new InboxSteps(transactions.strictCopy(), consumer, effect, options);
-      await consume(strictSteps, () => clientOf(create()), how);
+      await consume(strictSteps, () => clientOf(create(), transactions.policy), how);
     },
     handle: async (record) => { await handleBatch([record]); },
     handleBatch,

@@ -5,8 +5,11 @@
 
 import type { EventEmitter } from 'node:events';
 import type { Pool, PoolClient } from 'pg';
-import type { Logger } from '../common/policy.js';
+import { sqlstateOf } from '../common/faults.js';
+import type { Policy } from '../common/policy.js';
 import type { ReplaceClient } from './database.js';
+import { abort, emits, internalsOf, warnOfMissingParts } from './driver.js';
+import { releaseListeners } from './pool.js';
 import { Watchdog } from './watchdog.js';
 
 /** One use of a client, until its release. */
@@ -17,6 +20,8 @@ export class BorrowedConnection {
   /** Is told when the server has left the transaction, before the next statement is sent. */
   onIdle: (() => void) | undefined;
 
+  /** Whether lastCommand and commits are kept up. */
+  readonly seesCommands: boolean;
   /** The tag of the last statement that completed.  A COMMIT that rolls back has the tag ROLLBACK. */
   lastCommand = '';
   commits = 0;
@@ -29,12 +34,18 @@ export class BorrowedConnection {
   reusable = true;
   released = false;
 
+  readonly #policy: Policy;
   readonly #pooled: PoolClient;
   readonly #original: Pick<PoolClient, 'query' | 'release'>;
   readonly #guarded: object;
   #inTransaction = true;
+  #hasSeenStatement = false;
+  #serverErrors = 0;
 
-  constructor(pool: Pool, pooled: PoolClient, logger: Logger) {
+  constructor(pool: Pool, pooled: PoolClient, policy: Policy) {
+    warnOfMissingParts(pool, pooled, policy);
+    this.seesCommands = emits(pooled, 'commandComplete');
+    this.#policy = policy;
     this.#pooled = pooled;
     this.#original = { query: Reflect.get(pooled, 'query'), release: Reflect.get(pooled, 'release') };
     this.#guarded = {
@@ -42,8 +53,13 @@ export class BorrowedConnection {
       release: (error?: Error | boolean) => { this.release(error); },
     };
     Object.assign(pooled, this.#guarded);
+    releaseListeners.set(pooled, () => {
+      policy.guardIsOff('the database library bypasses client.release',
+        'a connection may go back to the pool in a transaction');
+      this.#detach();
+    });
     this.watchdog = new Watchdog(pool, pooled, () => {
-      logger.warn('idem: the database is silent; closing the connection');
+      policy.logger.warn('idem: the database is silent; closing the connection');
       this.abort();
     });
     this.#listen('prependListener');   // before the client, which would send its next statement
@@ -55,16 +71,32 @@ export class BorrowedConnection {
    */
   confine<Tx>(handle: Tx, replaceClient: ReplaceClient): Tx {
     const client = withMembers(this.#pooled, { ...this.#guarded });
-    replaceClient(handle, this.#pooled, client);
+    replaceClient(handle, this.#pooled, client, this.#policy);
     return handle === this.#pooled ? client as Tx : handle;
+  }
+
+  /** Awaits one of the package's statements, and checks that the library has let it see what the guards need. */
+  async inspect<Rows>(send: () => Promise<Rows>): Promise<Rows> {
+    const errorsBefore = this.#serverErrors;
+    try {
+      const rows = await send();
+      if (!this.#hasSeenStatement) {
+        this.#policy.guardIsOff('the database library bypasses client.query',
+          "a callback's COMMIT, and a statement that comes too late, are not refused");
+      }
+      return rows;
+    } catch (error) {
+      if (this.#serverErrors > errorsBefore && !this.lostBy && !sqlstateOf(error)) {
+        this.#policy.guardIsOff("the database library's errors hide their SQLSTATE",
+          "a bad request, contention and a fault of the deployment can't be told from other errors");
+      }
+      throw error;
+    }
   }
 
   release(error?: Error | boolean): void {
     if (!this.released) {
-      this.released = true;
-      this.watchdog.stop();
-      this.#listen('off');
-      Object.assign(this.#pooled, this.#original);
+      this.#detach();
       this.#pooled.release(error || !this.reusable || this.#inTransaction);   // true closes the connection
     }
   }
@@ -73,11 +105,20 @@ export class BorrowedConnection {
   abort(): void {
     if (!this.released) {
       this.reusable = false;
-      this.#pooled.connection.stream.destroy();
+      abort(this.#pooled);
     }
   }
 
+  #detach(): void {
+    this.released = true;
+    this.watchdog.stop();
+    this.#listen('off');
+    releaseListeners.delete(this.#pooled);
+    Object.assign(this.#pooled, this.#original);
+  }
+
   #query(parameters: unknown[]): unknown {
+    this.#hasSeenStatement = true;
     const [statement] = parameters as [string | { text?: string; submit?: unknown }];
     try {
       this.admit?.(typeof statement === 'string' ? statement : statement.text ?? '');
@@ -96,11 +137,13 @@ export class BorrowedConnection {
   }
 
   #listen(method: 'prependListener' | 'off'): void {
-    (this.#pooled as EventEmitter)[method]('error', this.#onError);
-    this.#pooled.connection[method]('errorMessage', this.#onServerError);
-    this.#pooled.connection[method]('notice', this.#onNotice);
-    this.#pooled.connection[method]('commandComplete', this.#onCommand);
-    this.#pooled.connection[method]('readyForQuery', this.#onReady);
+    const client: EventEmitter = this.#pooled;
+    client[method]('error', this.#onError);
+    client[method]('notice', this.#onNotice);
+    const { connection } = internalsOf(client);
+    connection?.[method]('errorMessage', this.#onServerError);
+    connection?.[method]('commandComplete', this.#onCommand);
+    connection?.[method]('readyForQuery', this.#onReady);
   }
 
   readonly #onError = (error: unknown): void => {
@@ -108,6 +151,7 @@ export class BorrowedConnection {
   };
 
   readonly #onServerError = ({ code = '', routine = '' }: { code?: string; routine?: string }): void => {
+    this.#serverErrors += 1;
     this.routines.set(code, routine);
   };
 

@@ -1,6 +1,7 @@
 /** What the package needs of a database library. */
 
 import type { Pool, PoolClient } from 'pg';
+import type { Policy } from '../common/policy.js';
 
 export interface Database<Tx> {
   /** The node-postgres pool from which transaction borrows its connection. */
@@ -17,4 +18,4 @@ export interface Database<Tx> {
  * For a library whose transaction goes on using its client after the release.  Makes handle send its statements to
  * guarded, which refuses them from then on, in place of pooled.
  */
-export type ReplaceClient = (handle: unknown, pooled: PoolClient, guarded: PoolClient) => void;
+export type ReplaceClient = (handle: unknown, pooled: PoolClient, guarded: PoolClient, policy: Policy) => void;

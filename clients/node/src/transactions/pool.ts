@@ -14,6 +14,8 @@ export interface Scope {
 type ConnectCallback = (error: unknown, client?: PoolClient, release?: PoolClient['release']) => void;
 
 export const scopes = new AsyncLocalStorage<Scope>();
+/** Is told when the pool gets a client back. */
+export const releaseListeners = new WeakMap<PoolClient, () => void>();
 const observed = new WeakSet<Pool>();
 
 export function observe(pool: Pool, logger: Logger): void {
@@ -23,6 +25,7 @@ export function observe(pool: Pool, logger: Logger): void {
   observed.add(pool);
   // Without a listener, a restart of the server ends the process.
   pool.on('error', (error) => { logger.warn(`idem: an idle connection was lost: ${nameOf(error)}`); });
+  pool.on('release', (_, client) => releaseListeners.get(client)?.());
 
   // TypeORM and pool.query pass a callback.
   const connect = pool.connect.bind(pool) as (callback?: ConnectCallback) => Promise<PoolClient>;
@@ -37,10 +40,4 @@ export function observe(pool: Pool, logger: Logger): void {
     }
     return borrowed.then((client) => { callback(undefined, client, client.release.bind(client)); }, callback);
   }) as Pool['connect'];
-}
-
-/** Whether its clients are pg-native's, whose queries don't see the protocol's messages. */
-export function isNative(pool: object): boolean {
-  const query = (pool as { Client?: { Query?: { prototype: object } } }).Client?.Query;
-  return query !== undefined && !('handleDataRow' in query.prototype);
 }

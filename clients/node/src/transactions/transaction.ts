@@ -44,7 +44,7 @@ export class Transaction<Tx> {
     if (this.#xid !== null || !strings[0]?.trimStart().startsWith('SELECT')) {
       return this.send<Row>(strings, ...values);
     }
-    const rows = await this.send<Row & Identity>(identified(strings), ...values);
+    const rows = await this.connection.inspect(() => this.send<Row & Identity>(identified(strings), ...values));
     if (rows[0]) {
       this.#xid = rows[0].xid;
       this.connection.watchdog.pid = Number(rows[0].pid);
@@ -106,7 +106,7 @@ export class Transaction<Tx> {
     if (this.connection.missedStandby) {
       throw new Unavailable('the standby may lack this commit');
     }
-    if (this.connection.lastCommand !== 'COMMIT') {
+    if (this.connection.seesCommands && this.connection.lastCommand !== 'COMMIT') {
       throw new NotCommitted('the transaction did not commit: await every statement of a callback');
     }
   }

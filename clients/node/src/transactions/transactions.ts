@@ -1,13 +1,14 @@
 /** Transactions that really commit, on top of an adapter's. */
 
 import { isRefusedLogin, messageOf, Misuse, sqlstateOf } from '../common/faults.js';
-import { type Logger, Policy } from '../common/policy.js';
+import type { Logger, Policy } from '../common/policy.js';
 import { explainMissingFunction } from '../common/redaction.js';
 import { Unavailable } from '../common/response.js';
 import { BorrowedConnection } from './borrowed-connection.js';
 import type { Database, ReplaceClient } from './database.js';
+import { isNative } from './driver.js';
 import { Guard } from './guard.js';
-import { isNative, observe, type Scope, scopes } from './pool.js';
+import { observe, type Scope, scopes } from './pool.js';
 import type { Sql } from './sql.js';
 import { NotCommitted, ofServer, Transaction } from './transaction.js';
 
@@ -47,7 +48,8 @@ export class Transactions<Tx> {
         }
         if (!tx) {
           const client = await connect();
-          connection = new BorrowedConnection(pool, client, this.logger);
+          this.#forget(connection);   // Prisma 8 takes another if the first is dead
+          connection = new BorrowedConnection(pool, client, this.policy);
           this.#connections.add(connection);
           return client;
         }
@@ -81,15 +83,12 @@ export class Transactions<Tx> {
       // After a failure of the body, an ORM may report that of its ROLLBACK.
       throw tx?.failure ? tx.failure.error : tx?.guard.misuse ?? ofDriver(error);
     } finally {
-      if (connection) {
-        this.#connections.delete(connection);
-      }
+      this.#forget(connection);
     }
   }
 
   strictCopy(): Transactions<Tx> {
-    const policy = new Policy(this.logger, true, this.policy.onError);
-    const copy = new Transactions(this.#database, policy, this.#replaceClient);
+    const copy = new Transactions(this.#database, this.policy.strictCopy(), this.#replaceClient);
     copy.#open = this.#open;
     return copy;
   }
@@ -107,6 +106,12 @@ export class Transactions<Tx> {
   /** Whether handle is one of the package's own transactions. */
   isOpen(handle: Tx): boolean {
     return this.#open.has(handle);
+  }
+
+  #forget(connection: BorrowedConnection | undefined): void {
+    if (connection) {
+      this.#connections.delete(connection);
+    }
   }
 }
 

@@ -5,6 +5,7 @@
 
 import type { Client, ClientConfig, Pool, PoolClient } from 'pg';
 import { sqlstateOf } from '../common/faults.js';
+import { abort, internalsOf } from './driver.js';
 
 const PERIOD_MS = 20_000;
 const ANSWER_MS = 10_000;
@@ -12,22 +13,19 @@ const IS_BUSY = `
   SELECT FROM pg_stat_activity
   WHERE pid = $1 AND (state NOT LIKE 'idle%' OR state_change > clock_timestamp() - interval '10 s') IS NOT FALSE`;
 
-/** Members of node-postgres that its type declarations lack. */
-type Inspected = PoolClient & { processID?: number; readyForQuery?: boolean };
-
 export class Watchdog {
   /** Behind a pooler, the driver's is made up; the transaction's first statement corrects it. */
   pid: number | undefined;
 
-  readonly #pool: Pool;
-  readonly #client: Inspected;
+  readonly #options: ClientConfig | undefined;
+  readonly #client: PoolClient;
   readonly #timer: NodeJS.Timeout;
   #answers = 0;
   #answersAtLastCheck = -1;
 
-  constructor(pool: Pool, client: Inspected, onSilence: () => void) {
-    this.pid = client.processID;
-    this.#pool = pool;
+  constructor(pool: Pool, client: PoolClient, onSilence: () => void) {
+    this.pid = internalsOf(client).processID;
+    this.#options = pool.options;
     this.#client = client;
     this.#timer = setInterval(() => void this.#check(onSilence), PERIOD_MS).unref();
   }
@@ -42,19 +40,20 @@ export class Watchdog {
 
   async #check(onSilence: () => void): Promise<void> {
     const answers = this.#answers;
-    const stillWaits = (): boolean => this.#answers === answers && this.#client.readyForQuery === false;
+    const stillWaits = (): boolean => this.#answers === answers && internalsOf(this.#client).readyForQuery === false;
     const quiet = answers === this.#answersAtLastCheck;
     this.#answersAtLastCheck = answers;
-    if (quiet && stillWaits() && !await this.#isServerBusy() && stillWaits()) {
+    const canAsk = this.pid !== undefined && this.#options !== undefined;
+    if (quiet && canAsk && stillWaits() && !await this.#isServerBusy() && stillWaits()) {
       onSilence();
     }
   }
 
   /** The connection is not the pool's, all of which may wait for the same lock. */
   async #isServerBusy(): Promise<boolean> {
-    const OtherClient = this.#client.constructor as new (config: ClientConfig) => Client;
-    const other = new OtherClient(this.#pool.options);
-    const giveUp = setTimeout(() => other.connection.stream.destroy(), ANSWER_MS);
+    const OtherClient = this.#client.constructor as new (config?: ClientConfig) => Client;
+    const other = new OtherClient(this.#options);
+    const giveUp = setTimeout(() => { abort(other); }, ANSWER_MS);
     other.on('error', () => undefined);   // connect or query rejects with it
     let loggedIn = false;
     try {

@@ -2,17 +2,19 @@
 
 import type { EventEmitter } from 'node:events';
 import type { Readable } from 'node:stream';
+import type { Policy } from '../../common/policy.js';
 import type { Offset } from '../backlog.js';
 import type { Client } from '../client.js';
 import type { KafkaRecord } from '../message.js';
 
 const EARLIEST = -2n;
 const OFFSET_OUT_OF_RANGE = 1;
+const LACKS = 'this version of @platformatic/kafka lacks';
 const WAIT_MS = 500;
 const PERMANENT = /^PLT_KFK_(UNSUPPORTED_COMPRESSION|AUTHENTICATION)$|AUTHORIZATION_FAILED$/;
 
 export interface PlatformaticConsumer extends EventEmitter {
-  assignments: { topic: string; partitions: number[] }[] | null;
+  assignments?: { topic: string; partitions: number[] }[] | null;
   consume(options: { topics: string[]; mode: string; fallbackMode: string; autocommit: boolean }): Promise<Readable>;
   commit(options: { offsets: (Offset & { leaderEpoch: number })[] }): Promise<void>;
   listOffsets(options: { topics: string[]; timestamp: bigint }): Promise<Map<string, bigint[]>>;
@@ -29,7 +31,7 @@ interface Layer {
   response?: { responses?: { topicId: string; partitions: { partitionIndex: number; errorCode: number }[] }[] };
 }
 
-export function onPlatformatic(consumer: PlatformaticConsumer): Client {
+export function onPlatformatic(consumer: PlatformaticConsumer, policy: Policy): Client {
   let closed = false;
   const isOpen = (): boolean => !closed;
   return {
@@ -59,14 +61,13 @@ export function onPlatformatic(consumer: PlatformaticConsumer): Client {
           backlog.add(record);
         }
       } catch (error) {
-        await resetLostOffsets(consumer, topics, error as Layer);
+        await resetLostOffsets(consumer, topics, error as Layer, policy);
         throw error;
       }
     },
 
     async commit(offsets) {
-      const assigned = offsets.filter(({ topic, partition }) =>
-        consumer.assignments?.some((one) => one.topic === topic && one.partitions.includes(partition)));
+      const assigned = offsets.filter((offset) => isAssigned(consumer, offset, policy));
       if (assigned.length > 0) {
         await commit(consumer, assigned);
       }
@@ -83,16 +84,29 @@ export function onPlatformatic(consumer: PlatformaticConsumer): Client {
   };
 }
 
+function isAssigned({ assignments }: PlatformaticConsumer, { topic, partition }: Offset, policy: Policy): boolean {
+  if (assignments === undefined) {
+    policy.guardIsOff(`${LACKS} consumer.assignments`, "a commit may move another member's offset back");
+    return true;
+  }
+  return assignments?.some((one) => one.topic === topic && one.partitions.includes(partition)) ?? false;
+}
+
 function commit(consumer: PlatformaticConsumer, offsets: Offset[]): Promise<void> {
   return consumer.commit({ offsets: offsets.map((one) => ({ ...one, leaderEpoch: -1 })) });
 }
 
 /** If Kafka no longer has a partition's committed offset, the next client goes on at the oldest that it has. */
-async function resetLostOffsets(consumer: PlatformaticConsumer, topics: string[], error: Layer): Promise<void> {
+async function resetLostOffsets(
+  consumer: PlatformaticConsumer, topics: string[], error: Layer, policy: Policy,
+): Promise<void> {
   const lost = layersOf(error).flatMap(({ response }) => response?.responses ?? []).flatMap(({ topicId, partitions }) =>
     partitions.filter(({ errorCode }) => errorCode === OFFSET_OUT_OF_RANGE)
       .map(({ partitionIndex }) => ({ topicId, partition: partitionIndex })));
   if (lost.length === 0) {
+    if (layersOf(error).some(({ apiId }) => apiId === 'OFFSET_OUT_OF_RANGE')) {
+      policy.guardIsOff(`${LACKS} error.response`, 'an offset that Kafka no longer has must be reset by hand');
+    }
     return;
   }
   const metadata = await consumer.metadata({ topics });
