@@ -1,5 +1,5 @@
 import { replaceDrizzleClient } from './adapters/drizzle.js';
-import { Misuse } from './common/faults.js';
+import { requireKnown, warnOfUnknown } from './common/options.js';
 import { type Logger, Policy } from './common/policy.js';
 import type { Response } from './common/response.js';
 import type { Id } from './common/values.js';
@@ -48,10 +48,11 @@ export interface IdemOptions {
   onError?: (error: unknown) => unknown;
 }
 
-export function createIdem<Tx>(
-  database: Database<Tx>, { logger = console, strict = false, onError }: IdemOptions = {},
-): Idem<Tx> {
-  const transactions = new Transactions(database, new Policy(logger, strict, onError), replaceDrizzleClient);
+export function createIdem<Tx>(database: Database<Tx>, idemOptions: IdemOptions = {}): Idem<Tx> {
+  const { logger = console, strict = false, onError } = idemOptions;
+  const policy = new Policy(logger, strict, onError);
+  warnOfUnknown(policy, 'createIdem', idemOptions, 'logger', 'strict', 'onError');
+  const transactions = new Transactions(database, policy, replaceDrizzleClient);
   return {
     async once(operation, principal, key, body, work, options = {}) {
       requireKnown(options, 'mode', 'requestHash', 'retention');
@@ -74,12 +75,4 @@ export function createIdem<Tx>(
       return emit(transactions, tx, { ...options, topic, key, eventType, payload });
     },
   };
-}
-
-/** In JavaScript, a misspelt retention or mask would silently leave the default. */
-function requireKnown<Options extends object>(options: Options, ...names: (keyof Options & string)[]): void {
-  const unknown = Object.keys(options).find((name) => !(names as string[]).includes(name));
-  if (unknown !== undefined) {
-    throw new Misuse(`there is no option ${unknown}; there are ${names.join(', ')}`);
-  }
 }

@@ -50,9 +50,10 @@ function innermost(error: unknown, pick: (cause: Cause) => unknown): string {
   return causesOf(error).map(pick).findLast((value) => typeof value === 'string') ?? '';
 }
 
-/** The SQLSTATE, or else ''.  Other errors have a code too, but no severity. */
+/** The SQLSTATE, or else ''.  Other errors have a code too, but no severity, or a longer code, as in Prisma 8. */
 export function sqlstateOf(error: unknown): string {
-  return innermost(error, (cause) => cause.originalCode ?? (cause.severity ? cause.code : undefined));
+  return innermost(error, ({ originalCode, severity, code }) =>
+    originalCode ?? (severity && String(code).length === 5 ? code : undefined));
 }
 
 /** routines has the server's function for each SQLSTATE, for an error from which Prisma has dropped it. */

@@ -13,6 +13,9 @@ export function jsonOf(name: string, document: unknown): string {
     if (isInexpressible(value)) {
       throw safeToLog(new TypeError(`${name} holds ${INEXPRESSIBLE}: not JSON`));
     }
+    if (typeof value === 'bigint') {
+      throw safeToLog(new TypeError(`${name} holds a bigint, which JSON lacks: convert it with String`));
+    }
     return value;
   });
 }

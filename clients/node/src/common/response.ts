@@ -99,11 +99,11 @@ export function responseOf(row: ResponseRow): Response {
   };
 }
 
-export function checked(response: NewResponse | undefined): Response {
+export function checked(callback: string, response: NewResponse | undefined): Response {
   const { status, body, headers = [['content-type', 'application/json']] } = response ?? {};
   if (typeof status !== 'number' || !(typeof body === 'string' || body instanceof Uint8Array)
     || !Array.isArray(headers)) {
-    throw safeToLog(new TypeError(`return ${RESPONSE_FORMS}`));
+    throw safeToLog(new TypeError(`${callback} must return ${RESPONSE_FORMS}`));
   }
   if (status >= 500) {
     throw safeToLog(new TypeError('a stored 5xx would be replayed to every retry: throw an error instead'));

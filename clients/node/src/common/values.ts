@@ -12,7 +12,7 @@ export function textOf(name: string, id: Id | null | undefined): string | null {
   if (typeof id === 'string' || typeof id === 'bigint' || Number.isSafeInteger(id)) {
     return String(id);
   }
-  throw safeToLog(new TypeError(`${name} must be a string, a safe integer or a bigint`));
+  throw safeToLog(new TypeError(`${name} must be a string, a safe integer or a bigint: of an object, pass its id`));
 }
 
 export function base64Of(bytes: Uint8Array | string | null | undefined): string | null {

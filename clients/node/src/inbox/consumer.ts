@@ -5,6 +5,7 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Misuse } from '../common/faults.js';
+import { warnOfUnknown } from '../common/options.js';
 import type { Logger } from '../common/policy.js';
 import { Backlog, type Partition } from './backlog.js';
 import type { Client } from './client.js';
@@ -21,8 +22,10 @@ export interface ConsumeOptions {
 }
 
 export async function consume<Tx>(
-  steps: InboxSteps<Tx>, newClient: () => Client, { topics, batchSize = 1, signal }: ConsumeOptions,
+  steps: InboxSteps<Tx>, newClient: () => Client, options: ConsumeOptions,
 ): Promise<void> {
+  const { topics, batchSize = 1, signal } = options;
+  warnOfUnknown(steps.transactions.policy, 'consume', options, 'topics', 'batchSize', 'signal');
   if (!Array.isArray(topics) || topics.length === 0 || !(batchSize >= 1)) {
     throw new Misuse('consume needs an array of topics, and a batchSize above 0');
   }

@@ -64,7 +64,7 @@ export function defineInbox<Tx>(
   return {
     async consume(create, how) {
       if (typeof create !== 'function') {
-        throw new Misuse('consume needs a function that makes a consumer');
+        throw new Misuse('consume needs a function that makes a consumer, like () => kafka.consumer({ groupId })');
       }
       const strictSteps = new InboxSteps(transactions.strictCopy(), consumer, effect, options);
       await consume(strictSteps, () => clientOf(create(), transactions.policy), how);

@@ -212,7 +212,7 @@ export class Attempts<Tx, Context, Result> {
   }
 
   async #settle(attempt: Attempt<Context>, result: Result): Promise<Response> {
-    const response = checked(await this.options.respond(attempt, result));   // it may read through the pool
+    const response = checked('respond', await this.options.respond(attempt, result));   // it may read through the pool
     return this.transactions.run(async (tx) => {
       const stored = await complete(tx.sql, ownerOf(attempt), response);   // first: it fences stale attempts
       await tx.call(this.options.settle, attempt, result);

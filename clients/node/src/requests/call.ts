@@ -1,6 +1,7 @@
 /** The two transactions around an external call, as docs/calls.md describes them. */
 
 import { hasGetters, jsonOf } from '../common/json.js';
+import { warnOfUnknown } from '../common/options.js';
 import { codeOf, type Response, responseOf, tryAgain } from '../common/response.js';
 import type { Id } from '../common/values.js';
 import type { Transaction } from '../transactions/transaction.js';
@@ -33,11 +34,23 @@ export function defineCall<Tx, Context extends object, Result>(
 ): Call<Context, Result> {
   const attempts = new Attempts(transactions, operation, options);
   const { mode, retention } = options;
+  const { policy } = transactions;
   return {
-    run: (principal, key, body, ...[context, { requestHash } = {}]) =>
-      run(attempts, { operation, principal, key, body, mode, retention, requestHash }, context ?? {}),
-    recover: (limit = 100, { budget } = {}) => recover(attempts, limit, budget),
-    reconcile: (ask, { budget } = {}) => reconcile(attempts, ask, budget),
+    run(principal, key, body, ...[context, how = {}]) {
+      warnOfUnknown(policy, 'run', how, 'requestHash');
+      const { requestHash } = how;
+      return run(attempts, { operation, principal, key, body, mode, retention, requestHash }, context ?? {});
+    },
+
+    recover(limit = 100, how = {}) {
+      warnOfUnknown(policy, 'recover', how, 'budget');
+      return recover(attempts, limit, how.budget);
+    },
+
+    reconcile(ask, how = {}) {
+      warnOfUnknown(policy, 'reconcile', how, 'budget');
+      return reconcile(attempts, ask, how.budget);
+    },
   };
 }
 

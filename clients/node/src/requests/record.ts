@@ -81,7 +81,7 @@ export async function once<Tx>(transactions: Transactions<Tx>, request: Request,
         return responseOf(row);
       }
       started = { tx, owner: row };
-      const response = checked(await tx.call(work, row.resource));
+      const response = checked('work', await tx.call(work, row.resource));
       const code = codeOf(response);
       if (response.status === 429 || code === 'operation_in_progress' || code === 'operation_uncertain') {
         throw new NotFinal(response);
@@ -167,7 +167,7 @@ function bodyOf({ body, requestHash }: Request): string | null {
     return null;
   }
   if (typeof body !== 'string' && !(body instanceof Uint8Array)) {
-    throw new TypeError(`give the request as it was received, as bytes or a string, not parsed: ${RAW_BODY}`);
+    throw new TypeError(`the argument request must be the body as bytes or a string, not parsed: ${RAW_BODY}`);
   }
   if (requestHash) {
     throw new TypeError('give either a request or a requestHash');

@@ -5,8 +5,7 @@ import type { Logger, Policy } from '../common/policy.js';
 import { explainMissingFunction } from '../common/redaction.js';
 import { Unavailable } from '../common/response.js';
 import { BorrowedConnection } from './borrowed-connection.js';
-import type { Database, ReplaceClient } from './database.js';
-import { isNative } from './driver.js';
+import { type Database, type ReplaceClient, requireDatabase } from './database.js';
 import { Guard } from './guard.js';
 import { observe, type Scope, scopes } from './pool.js';
 import type { Sql } from './sql.js';
@@ -24,12 +23,7 @@ export class Transactions<Tx> {
   #open = new Set<Tx>();
 
   constructor(database: Database<Tx>, policy: Policy, replaceClient: ReplaceClient) {
-    if (typeof database.transaction !== 'function' || typeof database.pool?.totalCount !== 'number') {
-      throw new Misuse('createIdem needs fromPg(pool), fromPrisma(prisma, pool) or a Database of your own');
-    }
-    if (isNative(database.pool)) {
-      throw new Misuse('pg-native is not supported: use new pg.Pool(), not new pg.native.Pool()');
-    }
+    requireDatabase(database);
     this.policy = policy;
     this.logger = policy.logger;
     this.#database = database;

@@ -9,12 +9,27 @@ import { onPlatformatic, type PlatformaticConsumer } from './platformatic.js';
 /** Makes a consumer of KafkaJS or @platformatic/kafka. */
 export type CreateConsumer = () => { connect: unknown; run: unknown } | { consume: unknown; close: unknown };
 
-export function clientOf(consumer: ReturnType<CreateConsumer>, policy: Policy): Client {
-  if ('run' in consumer) {
+export function clientOf(consumer: unknown, policy: Policy): Client {
+  const has = (member: string): boolean => typeof consumer === 'object' && consumer !== null && member in consumer;
+  if (has('run')) {
+    if (isConfluent(consumer as KafkaJsConsumer)) {
+      throw new Misuse("consume can't use the consumer of @confluentinc/kafka-javascript that create returns: "
+        + 'run it yourself, and call inbox.handle({ topic, partition, ...message }) in its eachMessage');
+    }
     return onKafkaJs(consumer as KafkaJsConsumer);
   }
-  if ('consume' in consumer) {
+  if (has('consume') && has('close')) {
     return onPlatformatic(consumer as PlatformaticConsumer, policy);
   }
-  throw new Misuse('consume needs a consumer of KafkaJS or @platformatic/kafka');
+  throw new Misuse('consume needs a consumer of KafkaJS or @platformatic/kafka, not a promise, from create: '
+    + 'with another client, call inbox.handle for each record');
+}
+
+/** Confluent's client imitates KafkaJS, but its getter events throws "Not implemented". */
+function isConfluent(consumer: Partial<KafkaJsConsumer>): boolean {
+  try {
+    return consumer.events === undefined;
+  } catch {
+    return true;
+  }
 }
