@@ -3,6 +3,7 @@
 use strict;
 use warnings FATAL => 'all';
 
+use File::Path qw(rmtree);
 use IPC::Run ();
 use JSON::PP qw(decode_json);
 use PostgreSQL::Test::Utils;
@@ -30,14 +31,26 @@ sub connection
 	return ('PGHOST=127.0.0.1', 'PGPORT=' . $node->port, 'PGDATABASE=postgres', 'PGUSER=service');
 }
 
+# A checkout in which "npm test" finds its libraries installed.  Other tests use the build in IDEM_NODE_PACKAGE meanwhile.
+my $checkout = PostgreSQL::Test::Utils::tempdir('checkout');
+my $package = "$checkout/clients/node";
+system_or_bail('cp', '--parents', 'docs/testing.md', 'clients/python/idem/idem-plain.sql', $checkout);
+system_or_bail('cp', '-R', $ENV{IDEM_NODE_PACKAGE}, $package);
+rmtree("$package/dist");
+
 my $listen = "listen_addresses = '127.0.0.1'\nfsync = off\n";
 my $node = Idem::Cluster->start_new('tests', conf => $listen);
-$node->safe_psql('postgres', slurp_file('test/conformance/schema.sql'));
-$node->value(q{CREATE TABLE orders (order_id uuid); CREATE TABLE payment (id uuid PRIMARY KEY, state text);
-	SELECT idem.grant_rights('operator', 'service'); GRANT ALL ON effect, orders, payment TO service; GRANT pg_read_all_data TO service});
-like(succeeds($node, $ENV{IDEM_NODE_PACKAGE}, 'node --test --test-concurrency=1 --test-reporter=tap test/*.test.js'),
-	qr/^# pass \d{2,}\n# fail 0\n# cancelled 0\n# skipped 0$/m, 'none is skipped');
+my $all = 'SELECT ARRAY(SELECT datname FROM pg_database UNION ALL SELECT rolname FROM pg_roles ORDER BY 1)';
+$node->value('CREATE ROLE service LOGIN CREATEDB CREATEROLE');
+my $before = $node->value($all);
+like(succeeds($node, $package, 'npm test -- --test-reporter=tap'), qr/^# pass \d{3,}\n# fail 0\n# cancelled 0\n# skipped 0$/m, 'none is skipped');
+like(succeeds($node, $package, q{npm test -- --test-reporter=tap test/batches.test.js --test-name-pattern='take one transaction'}),
+	qr/^# pass 1\n# fail 0$/m, 'one test runs alone');
+append_to_file("$package/test/failing.js", 'throw new Error("planted");');
+like(succeeds($node, $package, '! npm test -- test/failing.js'), qr/planted/, 'a failure is reported');
+is($node->value($all), $before, 'no database and no role is left');
 $node->stop;
+like(succeeds($node, $package, '! npm test --silent'), qr/\AThe tests need PostgreSQL.* Set PGHOST.*\n\z/, 'without a server, it says what to set');
 names_ok('typescript.txt', 'node', 'test/releases/typescript-names.cjs', $ENV{IDEM_NODE_PACKAGE});
 
 my $kafka = Idem::Kafka->new;
@@ -50,13 +63,22 @@ my $readme = slurp_file('clients/node/README.md');
 local @ENV{qw(npm_config_cache npm_config_offline npm_config_audit)} = ("$folder/cache", 'true', 'false');
 mkdir "$folder/$_" or die "$_: $!" foreach qw(idem project);
 system_or_bail('cp', '-R', "$ENV{IDEM_NODE}/cache", $folder);
-system_or_bail('cp', '-R', '--parents', 'clients/node', 'clients/python/idem/idem-plain.sql', "$folder/idem");
+system_or_bail('cp', '-R', '--parents', glob('clients/node/{LICENSE,README.md,package.json,tsconfig.json,src,test/package.json}'),
+	'clients/python/idem/idem-plain.sql', "$folder/idem");
 my ($pack, $install) = $readme =~ /^    (\(cd idem.*)\n    (npm install .*)$/m or BAIL_OUT('the README has no commands');
+# The cache has the versions that are installed, which may be newer than the pinned ones.
+my $cached = decode_json(slurp_file("$ENV{IDEM_NODE}/package-lock.json"))->{packages};
+my %version = map { s{^node_modules/}{}r => $cached->{$_}{version} } keys %$cached;
+if ($ENV{IDEM_NEWEST})
+{
+	my @tools = keys %{ decode_json(slurp_file('clients/node/package.json'))->{devDependencies} };
+	system_or_bail(qw(npm pkg set --prefix), "$folder/idem/clients/node", map { "devDependencies[$_]=$version{$_}" } @tools);
+}
 succeeds($node, $folder, $pack);
+ok(!-e "$folder/idem/clients/node/$_", "npm pack installs no $_") foreach qw(test/node_modules node_modules/prisma);
 succeeds($node, $folder, 'mv idem/clients/node/*.tgz project && rm -r idem');
 # The README names no exact versions, and the cache has only these.
-my $cached = decode_json(slurp_file("$ENV{IDEM_NODE}/package.json"))->{dependencies};
-$install =~ s{ \K(pg|\@platformatic/kafka)(?:\@\d+)?(?= |$)}{$1\@$cached->{$1}}g;
+$install =~ s{ \K(pg|\@platformatic/kafka)(?:\@\d+)?(?= |$)}{$1\@$version{$1}}g;
 succeeds($node, "$folder/project", 'echo {} >package.json && ' . $install =~ s{idem/clients/node}{.}r);
 
 ok(succeeds($node, "$folder/project", 'npx --no pg-idem sql') eq $node->plain_sql . "\n", 'it prints the plain SQL install');

@@ -1,11 +1,9 @@
 // Batches, and the loop of consume on a stub.  test/t/110_consumers.pl has consume on Kafka.
 
 import assert from 'node:assert/strict';
-import { EventEmitter } from 'node:events';
-import { Readable } from 'node:stream';
 import { it } from 'node:test';
 import { createIdem, fromPg } from '../dist/index.js';
-import { logger, newPool, reset, rows, suite, until, value } from './support.js';
+import { logger, newPool, reset, rows, stub, suite, until, value } from './support.js';
 
 const STATE = `SELECT ARRAY(SELECT ref FROM effect ORDER BY callback::integer), ARRAY(SELECT event_id::text FROM idem.inbox ORDER BY 1),
   ARRAY(SELECT (event_id, kafka_offset, attempts, error)::text FROM idem.dead_letter ORDER BY 1)`;
@@ -16,18 +14,6 @@ const record = (offset, id, text = 'good', type = 'paid', partition = 0) =>
 async function effect(tx, message) {
   await tx.query('INSERT INTO effect SELECT gen_random_uuid(), count(*), $1 FROM effect', [String(message.value)]);
   if (String(message.value) === 'rollback') await tx.query('ROLLBACK');
-}
-
-/** Like a consumer of @platformatic/kafka that has these records. */
-function stub(records, committed) {
-  const stream = new Readable({ objectMode: true, read() {} });
-  records.forEach((one) => stream.push(one));
-  return Object.assign(new EventEmitter(), {
-    assignments: [{ topic: 't', partitions: [0, 1] }],
-    consume: async () => stream,
-    commit: async ({ offsets }) => { committed.push(...offsets.map(({ partition, offset }) => [partition, offset])); },
-    close: async () => { stream.push(null); },
-  });
 }
 
 suite('batches', () => {

@@ -62,7 +62,7 @@ suite('a fault', () => {
   });
 
   it('of a database without idem names the command that installs it', async () => {
-    const bare = createIdem(fromPg(newPool({ database: 'template1' })), { logger });
+    const bare = createIdem(fromPg(newPool({ options: '-c search_path=pg_catalog' })), { logger });
     const advice = /npx --no pg-idem sql/;
     await assert.rejects(bare.once('o', 1, 'k', null, nothing), { code: '42883', message: advice, stack: advice });
     assert.match(await logOf(() => assert.rejects(bare.inbox('c', nothing).handle(RECORD))), advice);

@@ -2,18 +2,20 @@
 
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
+import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, beforeEach, describe, it } from 'node:test';
+import { after, before, beforeEach, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import ts from 'typescript';
-import { reset, rows } from './support.js';
+import { fromPrisma, json } from '../dist/index.js';
+import { payment, reset, rows, value } from './support.js';
 
 const here = fileURLToPath(new URL('.', import.meta.url));
 const listings = [...readFileSync(join(here, '../README.md'), 'utf8').matchAll(/^```[jt]s\n(.*?)^```$/gms)].map((match) => match[1]);
-const [express, fastify, , call, adapters] = listings;
+const [express, fastify, , call, adapters, typeorm, prisma8] = listings;
 const folder = mkdtempSync(join(here, 'listings-'));
 after(() => rmSync(folder, { recursive: true }));
 
@@ -21,6 +23,15 @@ function save(name, text) {
   const source = text.replaceAll("'pg-idem'", "'../../dist/index.js'").replace(/new pg\.Pool\((?:{(.*)})?\)/, 'new pg.Pool({ allowExitOnIdle: true, $1 })');
   writeFileSync(join(folder, name), source);
   return join(folder, name);
+}
+
+function compile(...files) {
+  const program = ts.createProgram(files, {
+    strict: true, skipLibCheck: true, module: ts.ModuleKind.Node16, target: ts.ScriptTarget.ES2022, types: [],
+  });
+  const errors = program.getSourceFiles().filter((file) => files.includes(file.fileName))
+    .flatMap((file) => [...program.getSemanticDiagnostics(file), ...program.emit(file).diagnostics]);
+  assert.deepEqual(errors.map((error) => ts.flattenDiagnosticMessageText(error.messageText, '\n')), []);
 }
 
 const PRISMA = `
@@ -51,8 +62,129 @@ export type Exported = [IdemOptions, Logger, OnceOptions, EmitOptions, Work<unkn
 () => pay.run(1, 'k', null);
 `;
 
+const ENTITIES = `
+import { EntitySchema } from 'typeorm';
+
+export const entities = [new EntitySchema({ name: 'payment', columns: { id: { type: 'uuid', primary: true }, state: { type: 'text' } } })];
+`;
+
+const CONTRACT = `
+import { defineContract, postgres15, postgresDriver } from '@prisma/orm-postgres/contract-builder';
+
+export const contract = defineContract({ requiredCapabilities: [...postgres15, ...postgresDriver] }, ({ field, model, type }) => ({
+  models: {
+    Payment: model('Payment', { fields: { id: field.column(type.Uuid()).id(), state: field.column(type.String()) } }).sql({ table: 'payment' }),
+  },
+}));
+`;
+
+/** write inserts a row into payment, in tx or else outside it. */
+const orms = {
+  async TypeORM() {
+    compile(save('typeorm.ts', typeorm), save('entities.ts', ENTITIES));
+    const { idem, dataSource } = await import(join(folder, 'typeorm.js'));
+    const repository = dataSource.getRepository('payment');
+    return {
+      idem,
+      write: (tx, row) => (tx ? tx.withRepository(repository) : repository).save(row),
+      transaction: (body) => dataSource.transaction(body),
+      pool: dataSource.driver.master,
+      close: () => dataSource.destroy(),
+    };
+  },
+
+  async 'Prisma 8'() {
+    compile(save('prisma8.ts', prisma8), save('contract.ts', CONTRACT));
+    const { idem, db, pool } = await import(join(folder, 'prisma8.js'));
+    assert.throws(() => fromPrisma(db, pool), /the argument prisma of fromPrisma .* under "Prisma 8"/);
+    return {
+      idem,
+      write: (tx, row) => (tx ?? db).orm.public.Payment.create(row),
+      transaction: (body) => db.transaction(body),
+      pool,
+      close: () => pool.end(),
+    };
+  },
+};
+
+for (const [name, open] of Object.entries(orms)) {
+  describe(`the README's listing for ${name}`, () => {
+    let orm;
+    before(async () => { orm = await open(); });
+    after(() => orm.close());
+    beforeEach(async () => {
+      await reset();
+      await rows('TRUNCATE payment');
+    });
+
+    const record = { topic: 't', partition: 0, offset: 0, eventId: 'id', value: '{}' };
+    const stored = () => rows('SELECT ARRAY(SELECT state FROM payment), ARRAY(SELECT payload FROM idem.outbox)');
+
+    async function work(tx, id = randomUUID()) {
+      await orm.write(tx, { id, state: 'PAID' });
+      await orm.idem.emit(tx, 't', null, 'paid', { price: '$1' });
+      return json(201, { id });
+    }
+    const ONE = [[['PAID'], [{ price: '$1' }]]];
+    const NONE = [[[], []]];
+
+    it('runs a request once, and replays it', async () => {
+      const first = await orm.idem.once('order', 1, 'k', '{}', work);
+      const again = await orm.idem.once('order', 1, 'k', '{}', work);
+      assert.deepEqual([first.status, JSON.parse(first.body)], [201, { id: await value('SELECT id FROM payment') }]);
+      assert.deepEqual([again.status, again.body, new Map(again.headers).get('idempotent-replayed')], [201, first.body, 'true']);
+      assert.deepEqual(await stored(), ONE);
+    });
+
+    it('rolls back, and leaves the key unused', async () => {
+      await assert.rejects(orm.idem.once('order', 1, 'k', '{}', (tx) => work(tx).then(() => assert.fail('sold out'))), /sold out/);
+      assert.deepEqual([await stored(), await value('SELECT count(*) FROM idem.idempotency')], [NONE, '0']);
+    });
+
+    it("emits in the application's own transaction", async () => {
+      await orm.transaction((tx) => work(tx));
+      assert.deepEqual(await stored(), ONE);
+    });
+
+    it('applies a message once', async () => {
+      const inbox = orm.idem.inbox('c', (tx) => work(tx));
+      assert.deepEqual([await inbox.handleBatch([record]), await inbox.handleBatch([record])], [['applied'], ['duplicate']]);
+      assert.deepEqual(await stored(), ONE);
+    });
+
+    it('makes a call', async () => {
+      const pay = payment(orm.idem, { settle: (tx, { resourceId }) => work(tx, resourceId) });
+      assert.equal((await pay.run(1, 'k', '{}')).status, 201);
+      assert.deepEqual(await stored(), ONE);
+    });
+
+    it('refuses a write outside the transaction', async () => {
+      await assert.rejects(orm.idem.once('order', 1, 'k', '{}', (tx, id) => orm.write(null, { id, state: 'PAID' })), /second connection/);
+      assert.deepEqual(await stored(), NONE);
+    });
+
+    it("finds the SQLSTATE in the library's error", async () => {
+      await assert.rejects(orm.idem.once('order', 1, 'k', '{', work), { name: 'BadRequest', code: 'request_malformed' });
+    });
+
+    it('takes a lost connection for a passing fault', async () => {
+      let client;
+      orm.pool.once('acquire', (acquired) => { client = acquired; });
+      await assert.rejects(orm.idem.once('order', 1, 'k', '{}', async (tx) => {
+        client.connection.stream.destroy();
+        await once(client, 'error');
+        return work(tx);
+      }), { name: 'Unavailable' });
+      assert.deepEqual(await stored(), NONE);
+    });
+  });
+}
+
 describe('the README', () => {
-  beforeEach(reset);
+  beforeEach(async () => {
+    await reset();
+    await rows('TRUNCATE orders, payment');
+  });
 
   it('sends the same response from Express and Fastify', async (t) => {
     const { app, server } = await import(save('http.js', `${express}${fastify}export { app, server };`));
@@ -75,20 +207,14 @@ describe('the README', () => {
   });
 
   it('passes the test of docs/testing.md', async () => {
-    const [, recipe] = /^### Node's test runner$.*?^```js\n(.*?)^```$/ms.exec(readFileSync(join(here, '../testing.md'), 'utf8'));
+    const [, recipe] = /^### Node's test runner$.*?^```js\n(.*?)^```$/ms.exec(readFileSync(join(here, '../../../docs/testing.md'), 'utf8'));
     save('shop.js', `${express}export { placeOrder, pool };`);
     const { stdout } = await promisify(execFile)(process.execPath, [save('recipe.js', recipe)], { env: { ...process.env, NODE_TEST_CONTEXT: undefined } });
     assert.match(stdout, /^# pass 1$/m);
   });
 
   it('type-checks in a strict project, and runs', async () => {
-    const files = [save('call.ts', PRISMA + call + MISTAKES), save('adapters.ts', adapters)];
-    const program = ts.createProgram(files, {
-      strict: true, skipLibCheck: true, module: ts.ModuleKind.Node16, target: ts.ScriptTarget.ES2022, types: [],
-    });
-    const errors = program.getSourceFiles().filter((file) => files.includes(file.fileName))
-      .flatMap((file) => [...program.getSemanticDiagnostics(file), ...program.emit(file).diagnostics]);
-    assert.deepEqual(errors.map((error) => ts.flattenDiagnosticMessageText(error.messageText, '\n')), []);
+    compile(save('call.ts', PRISMA + call + MISTAKES), save('adapters.ts', adapters));
 
     const { response } = await import(join(folder, 'call.js'));
     assert.equal(response.status, 201);

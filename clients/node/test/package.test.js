@@ -13,6 +13,7 @@ import { created, logged, logger, newPool, nothing, payment, reset, rows, suite,
 const id = '5f0c2a52-7d1e-4b6a-9c33-0e8a41d7b600';
 const record = { topic: 't', partition: 0, offset: 2n ** 60n + 1n, value: 'secret', headers: { ce_id: id } };
 const stored = () => rows('SELECT (SELECT count(*) FROM idem.idempotency), (SELECT count(*) FROM idem.outbox), count(*) FROM effect');
+const WAITING = 'FROM pg_locks JOIN pg_database ON oid = database WHERE NOT granted AND datname = current_database()';
 const NONE = [['0', '0', '0']];
 
 for (const [name, open] of Object.entries(stacks)) {
@@ -274,12 +275,12 @@ suite('any adapter', () => {
     await holder.query('SELECT pg_advisory_lock(1)');
     let client;
     const outcome = idem.once('order', 1, 'k', '{}', (tx) => (client = tx).query('SELECT pg_advisory_xact_lock(1)')).catch((error) => error);
-    await until(async () => (await holder.query('SELECT FROM pg_locks WHERE NOT granted')).rowCount);
+    await until(async () => (await holder.query(`SELECT ${WAITING}`)).rowCount);
 
     t.mock.timers.tick(40_000);
     await until(() => looks.mock.callCount() > 0);
     await looks.mock.calls[0].result;
-    assert.equal(await value('SELECT count(*) FROM pg_locks WHERE NOT granted'), '1');
+    assert.equal(await value(`SELECT count(*) ${WAITING}`), '1');
     assert.deepEqual(logged, []);
 
     client.connection.stream.pause();

@@ -1,5 +1,7 @@
-// The tests use the database that PGHOST and so on name, with test/conformance/schema.sql.
+// The tests use the database that run.js has made, with schema.sql.
 
+import { EventEmitter } from 'node:events';
+import { Readable } from 'node:stream';
 import { after, beforeEach, describe } from 'node:test';
 import pg from 'pg';
 import { json } from '../dist/index.js';
@@ -41,6 +43,18 @@ export function payment(idem, options) {
   return idem.call('payment', {
     namespace: 'test', timeout: '10min', prepare: nothing, send: () => 'yes', respond: created, settle: nothing,
     unknown: nothing, ...options,
+  });
+}
+
+/** Like a consumer of @platformatic/kafka that has these records. */
+export function stub(records, committed) {
+  const stream = new Readable({ objectMode: true, read() {} });
+  records.forEach((one) => stream.push(one));
+  return Object.assign(new EventEmitter(), {
+    assignments: [{ topic: 't', partitions: [0, 1] }],
+    consume: async () => stream,
+    commit: async ({ offsets }) => { committed.push(...offsets.map(({ partition, offset }) => [partition, offset])); },
+    close: async () => { stream.push(null); },
   });
 }
 

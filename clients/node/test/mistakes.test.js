@@ -1,0 +1,87 @@
+// The mistakes of the first hour.  Each error names the argument, and says what to pass.
+
+import assert from 'node:assert/strict';
+import { it } from 'node:test';
+import pg from 'pg';
+import { createIdem, fromPg, fromPrisma, json } from '../dist/index.js';
+import { created, logged, logger, newPool, nothing, payment, stub, suite, until, value } from './support.js';
+
+const pool = newPool();
+const idem = createIdem(fromPg(pool), { logger, strict: true });
+const inbox = idem.inbox('c', (tx) => tx.query('SELECT'));
+
+function notImplemented() {
+  throw new Error('Not implemented');
+}
+
+/** The shape of a consumer of @confluentinc/kafka-javascript 1.11, whose own needs a native build. */
+class ConfluentConsumer {
+  get events() { return notImplemented(); }
+  on() { notImplemented(); }
+  async connect() {}
+  async subscribe() {}
+  async run() {}
+  async disconnect() {}
+}
+
+suite('a mistake', () => {
+  it('in the arguments of once is named', async () => {
+    await assert.rejects(idem.once('order', 1, 'k', { parsed: true }, created), /^TypeError: the argument request must be .* bytes.*rawBody/);
+    await assert.rejects(idem.once('order', { id: 1 }, 'k', '{}', created), /^TypeError: principal must be a string.*pass its id/);
+    assert.equal(await value('SELECT count(*) FROM idem.idempotency'), '0');
+  });
+
+  it("in a callback's result names the callback", async () => {
+    for (const result of [undefined, { id: 1 }, new Response('{}'), { status: 201, body: {} }]) {
+      await assert.rejects(idem.once('order', 1, 'k', '{}', () => result), /^TypeError: work must return json\(status, document\)/);
+    }
+    await assert.rejects(payment(idem, { respond: nothing }).run(1, 'k', '{}'), ({ cause }) => /^respond must return json/.test(cause.message));
+  });
+
+  it("in a model's bigint is named", async () => {
+    assert.throws(() => json(201, { id: 1n }), /^TypeError: the document holds a bigint.*String/);
+    await assert.rejects(fromPg(pool).transaction((tx) => idem.emit(tx, 't', 'k', 'e', { id: 1n })), /^TypeError: payload holds a bigint/);
+  });
+
+  it('in the database is named at once', () => {
+    for (const database of [pool, undefined, { transaction: nothing }, { $transaction: nothing }]) {
+      assert.throws(() => createIdem(database), /the argument database of createIdem must be fromPg\(pool\)/);
+    }
+    for (const database of [fromPg(new pg.Client()), fromPg('postgres://'), fromPrisma(pool, { $transaction: nothing })]) {
+      assert.throws(() => createIdem(database), /the pool of fromPg, fromPrisma .* must be a pg.Pool/);
+    }
+  });
+
+  it('in an option of consume is logged, even if strict', async () => {
+    const stop = new AbortController();
+    const record = { topic: 't', partition: 0, offset: 0, eventId: 'id', value: '{}' };
+    const consuming = inbox.consume(() => stub([record], []), { topics: ['t'], batchsize: 5, fromBeginning: false, signal: stop.signal });
+    await until(async () => await value('SELECT count(*) FROM idem.inbox') === '1');
+    stop.abort();
+    await consuming;
+    assert.deepEqual(logged, ['batchsize', 'fromBeginning']
+      .map((name) => `idem: consume has no option ${name}, and ignores it; it has topics, batchSize, signal`));
+  });
+
+  it('in an option of the other functions that ignore it is logged once', async () => {
+    const pay = payment(createIdem(fromPg(pool), { logger, stict: true }));
+    for (const key of ['a', 'b']) assert.equal((await pay.run(1, key, '{}', {}, { hash: 'x' })).status, 201);
+    await pay.recover(1, { timeout: '1s' });
+    await pay.reconcile(nothing, { limit: 1 });
+    assert.deepEqual(logged.map((line) => /^idem: (\w+) has no option (\w+)/.exec(line).slice(1)),
+      [['createIdem', 'stict'], ['run', 'hash'], ['recover', 'timeout'], ['reconcile', 'limit']]);
+  });
+
+  it("of Confluent's client is a rejection that advises handle", async () => {
+    await assert.rejects(inbox.consume(() => new ConfluentConsumer(), { topics: ['t'] }), /confluentinc.*call inbox.handle.* in its eachMessage/);
+    assert.deepEqual(logged, []);
+  });
+
+  it('in the consumer is named', async () => {
+    const rdkafka = { connect: nothing, consume: nothing, disconnect: nothing };
+    for (const create of [nothing, async () => stub([], []), () => rdkafka]) {
+      await assert.rejects(inbox.consume(create, { topics: ['t'] }), /needs a consumer of KafkaJS .* from create/);
+    }
+    await assert.rejects(inbox.consume(stub([], []), { topics: ['t'] }), /needs a function that makes a consumer/);
+  });
+});

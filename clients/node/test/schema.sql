@@ -1,0 +1,24 @@
+-- The tests' database, after idem is installed.  The tests log in as :role.
+
+SELECT idem.mark_for_tests();
+
+-- Each callback writes a row.  Nothing but idem keeps it from writing two.
+CREATE TABLE effect (id uuid PRIMARY KEY, callback text NOT NULL, ref text NOT NULL CHECK (ref <> 'invalid'));
+
+-- For the README's listings.
+CREATE TABLE orders (order_id uuid);
+CREATE TABLE payment (id uuid PRIMARY KEY, state text);
+
+CREATE FUNCTION fail(state text) RETURNS void LANGUAGE plpgsql
+AS $$ BEGIN RAISE EXCEPTION 'scripted' USING ERRCODE = state; END $$;
+
+SELECT idem.grant_rights(kind, ':role') FROM unnest(ARRAY['application', 'consumer', 'operator']) AS kind;
+GRANT ALL ON effect, orders, payment TO :role;
+GRANT SELECT ON ALL TABLES IN SCHEMA idem TO :role;
+
+-- No result may depend on these.
+ALTER ROLE :role SET IntervalStyle = iso_8601;
+ALTER ROLE :role SET DateStyle = 'ISO, DMY';
+ALTER ROLE :role SET TimeZone = 'Pacific/Chatham';
+ALTER ROLE :role SET bytea_output = escape;
+ALTER ROLE :role SET client_min_messages = error;
