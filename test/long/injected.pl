@@ -37,7 +37,9 @@ foreach my $error (sort { $errors{$a} cmp $errors{$b} || $a cmp $b } keys %error
 	$node->wait_published;
 	$mock->say('clear');
 	my $row = ($node->rows("SELECT attempts, parked_at, last_error, kafka_offset FROM idem.outbox WHERE partition_key = '$error'"))[0];
-	is($row->{attempts}, 0, "$error ($errors{$error}): no attempt is used") unless $errors{$error} eq 'row';
+	# A row that is too large by itself is at fault.
+	my $attempts = $errors{$error} eq 'size' ? 1 : 0;
+	is($row->{attempts}, $attempts, "$error ($errors{$error}): attempts used: $attempts") unless $errors{$error} eq 'row';
 	is($row->{parked_at}, undef, "$error ($errors{$error}): the row is not parked");
 	ok(defined $row->{kafka_offset}, "$error ($errors{$error}): it has arrived");
 }
