@@ -22,7 +22,10 @@ def database_name():
     try:
         yield name
     finally:
-        administer(f'DROP DATABASE IF EXISTS {name} WITH (FORCE)')
+        # WITH (FORCE) fails for an ordinary role if it meets autovacuum, which a plain DROP ends by itself.
+        administer('SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity'
+                   f" WHERE datname = '{name}' AND usename = current_user")
+        administer(f'DROP DATABASE IF EXISTS {name}')
 
 
 @contextmanager
