@@ -69,7 +69,11 @@ public final class TestDatabase implements LauncherSessionListener {
 
     private static void drop() {
         try {
-            execute(firstDatabase(), "DROP DATABASE " + NAME + " WITH (FORCE)");
+            // Unless the role is a superuser, WITH (FORCE) fails if autovacuum or another worker is in the database.
+            execute(firstDatabase(), "ALTER DATABASE " + NAME + " ALLOW_CONNECTIONS false");
+            execute(firstDatabase(),
+                "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '" + NAME + "'");
+            execute(firstDatabase(), "DROP DATABASE " + NAME);
             execute(firstDatabase(), "DROP ROLE IF EXISTS " + NAME);
         } catch (SQLException error) {
             throw new IllegalStateException("could not drop the database and the role " + NAME, error);
