@@ -17,7 +17,7 @@ class Failure extends Error {}
 
 const read = (path) => readFileSync(path, 'utf8');
 
-async function execute(statement, database) {
+async function execute(statement, database = process.env.PGDATABASE ?? 'postgres') {
   const client = new pg.Client({ database, connectionTimeoutMillis: 10_000 });
   await client.connect();
   try {
@@ -39,7 +39,7 @@ async function requireServer() {
     if (rows.length === 0) throw new Error('the role lacks a right');
   } catch (error) {
     throw new Failure('The tests need PostgreSQL 15 or newer, and a role with CREATEDB and CREATEROLE. '
-      + `Set PGHOST, PGPORT, PGUSER, PGPASSWORD and PGDATABASE. (${error.message || error.code})`);
+      + `Set PGHOST, PGPORT, PGUSER and PGPASSWORD. (${error.message || error.code})`);
   }
 }
 

@@ -4,6 +4,7 @@ idem.aio has the same for asyncio.  idem.sqlalchemy and idem.django have the ada
 """
 
 import importlib
+import sys
 from types import ModuleType
 from typing import TYPE_CHECKING
 
@@ -21,9 +22,13 @@ from idem._requests.response import BadRequest, Response
 __all__ = ['Attempt', 'BadRequest', 'Call', 'Connection', 'Database', 'Inbox', 'Message', 'Response', 'Unavailable',
            'aio', 'emit', 'once']
 
+# Up to 0.5.0, these modules defined the public names.  Pickles name them, and so may an import that an editor wrote.
+_FORMER_MODULES = ('call', 'database', 'faults', 'inbox', 'message', 'outbox', 'record', 'response')
+sys.modules.update({f'{__name__}.{name}': sys.modules[__name__] for name in _FORMER_MODULES})
+
 if not TYPE_CHECKING:       # a checker would accept any name
     def __getattr__(name: str) -> ModuleType:
         """Imports the adapters when they are first used, since their libraries may be absent."""
-        if name in ('django', 'runtime', 'sqlalchemy'):
+        if name in ('django', 'runtime', 'sqlalchemy', *_FORMER_MODULES):
             return importlib.import_module(f'.{name}', __name__)
         raise AttributeError(f'module {__name__!r} has no attribute {name!r}')

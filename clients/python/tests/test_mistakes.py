@@ -3,6 +3,7 @@
 import asyncio
 import inspect
 import json
+import re
 from contextlib import nullcontext
 from decimal import Decimal
 from http import HTTPStatus
@@ -18,7 +19,7 @@ from django.utils.functional import SimpleLazyObject
 from psycopg.types.json import set_json_dumps
 from psycopg.types.string import StrDumperUnknown
 from pydantic import BaseModel
-from sqlalchemy import create_engine, orm
+from sqlalchemy import create_engine, exc, orm
 from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 from sqlalchemy.pool import NullPool
 from test_connections import django
@@ -104,13 +105,23 @@ def refused(pattern, action, *arguments, **options):
     return raised.value
 
 
+def explained(pattern, action, *arguments, **options):
+    """The library's own error, with a note."""
+    with pytest.raises((psycopg.Error, exc.DBAPIError)) as raised:
+        action(*arguments, **options)
+    note, = raised.value.__notes__
+    assert re.match(pattern, note) and 'secret' not in note
+    return raised.value
+
+
 def test_arguments_of_a_request(program):
     for action in program.once, program.call:
         for body in {'item': 'secret'}, [{'item': 'secret'}], [1], Order():
-            error = refused(f'^request must be bytes, not {type(body).__name__}: .*request.body', action, request=body)
-            assert isinstance(error, psycopg.ProgrammingError)
+            error = explained(f'request must be bytes, not {type(body).__name__}: .*request.body', action, request=body)
+            is_of_sqlalchemy = isinstance(program.database, idem.sqlalchemy.Database | idem.sqlalchemy.AsyncDatabase)
+            assert isinstance(error, exc.DBAPIError if is_of_sqlalchemy else psycopg.ProgrammingError)
         for user in User(), SimpleLazyObject(User):
-            refused('^principal must be a str, .*request.user.pk', action, principal=user)
+            explained('principal must be a str, .*request.user.pk', action, principal=user)
         refused('^key must be a str, .*Idempotency-Key', action, key=User())
     assert sql('TABLE idem.idempotency') == []
 
@@ -122,8 +133,8 @@ def test_result_of_a_callback(program):
             error = refused(f'^{name} must return an idem.Response.*Response.json', action,
                             key=f'{name}-{number}', returns=lambda *_, result=result: result)
             assert isinstance(error, AttributeError)
-    refused('^body must be bytes, not dict: .*Response.json', program.once,
-            returns=lambda *_: idem.Response(201, {'item': 'secret'}))
+    explained('body must be bytes, not dict: .*Response.json', program.once,
+              returns=lambda *_: idem.Response(201, {'item': 'secret'}))
     assert sql("SELECT FROM idem.idempotency WHERE state = 'COMPLETED' OR operation = 'o'") == []
 
 
@@ -134,8 +145,8 @@ def test_model_in_json(program):
 
 
 def test_model_as_an_id_of_an_event(program):
-    refused('^key must be a str, .*primary key', program.emit, key=User())
-    refused('^aggregate_id must be a str, .*primary key', program.emit, aggregate_id=User())
+    explained('key must be a str, .*primary key', program.emit, key=User())
+    explained('aggregate_id must be a str, .*primary key', program.emit, aggregate_id=User())
 
 
 def test_mistake_in_an_effect_is_a_dead_letter(caplog):
@@ -161,6 +172,19 @@ def test_engine_or_sessionmaker_in_place_of_a_database():
     refused(r'^connect must return .*idem\.sqlalchemy\.Database', inbox.handle, MESSAGE)
 
 
+def test_session_class_that_routes_by_itself_is_accepted():
+    class Routed(orm.Session):
+        def __init__(self, bind, **options):
+            super().__init__(**options)
+            self.route = bind
+
+        def get_bind(self, *_, **__):
+            return self.route
+
+    program = Program(idem.sqlalchemy.Database(orm.sessionmaker(engine(), class_=Routed)))
+    assert program.once().status == 201
+
+
 def test_inbox_without_a_database_can_be_made():
     assert idem.Inbox('c', None, nothing).effect is nothing
 
@@ -175,7 +199,10 @@ def test_types_that_the_driver_knows_are_accepted():
         program.call(SimpleLazyObject(lambda: 8), 'c', memoryview(b'1'), context={'order': Order()})
         with db.transaction():
             idem.emit(db, 't', User(), 'e', Order())
-        refused('^request must be', program.once, User(), 'd', {'item': 'tea'})
+        explained('request must be', program.once, User(), 'd', {'item': 'tea'})
+        with pytest.raises(psycopg.DataError) as raised:
+            idem.once(program.database, 'a NUL: \0', Decimal(7), 'f', None, nothing)
+        assert not hasattr(raised.value, '__notes__')
         with pytest.raises(idem.BadRequest):
             program.once(User(), 'e', b'{')
     assert sql('SELECT principal_id FROM idem.idempotency ORDER BY 1') == [('42',), ('7',), ('8',)]

@@ -18,7 +18,7 @@ export class Policy {
   }
 
   /** A failure of the hook changes no outcome, and nothing waits for it. */
-  passOn(error: unknown): void {
+  callErrorHook(error: unknown): void {
     new Promise((resolve) => { resolve(this.onError?.(error)); })
       .catch((another: unknown) => { this.logger.error(`idem: onError threw ${nameOf(another)}`); });
   }

@@ -173,7 +173,7 @@ export class InboxSteps<Tx> {
     }
     const limits = { malformed: 1, input: maxAttempts, doubtful: Math.max(maxAttempts, DOUBTFUL_ATTEMPTS) };
     retries.uncounted = { message, error, maxAttempts: limits[fault] };
-    this.transactions.policy.passOn(error);
+    this.transactions.policy.callErrorHook(error);
   }
 
   #isOfOtherType(message: Message): boolean {

@@ -156,7 +156,7 @@ export class Attempts<Tx, Context, Result> {
       return isDefinite(result) ? { result } : { reason: 'send had no definite answer' };
     } catch (error) {   // even after a refused connection: an earlier attempt may have charged
       this.#warn(attempt, `the error of send: ${redacted(error)}`);
-      this.transactions.policy.passOn(error);
+      this.transactions.policy.callErrorHook(error);
       return { reason: `send threw ${nameOf(error)}` };
     }
   }

@@ -1,6 +1,7 @@
 """Errors for an argument of the wrong type, which name it and say what to pass.
 
 An application may have taught its driver any type.  So the driver is asked first, and only its refusal is explained.
+That is a note on the driver's error, whose class a program may catch.
 """
 
 from collections.abc import Iterator
@@ -8,19 +9,11 @@ from contextlib import contextmanager
 from typing import NamedTuple
 from uuid import UUID
 
-import psycopg
-
-from idem._common.faults import causes, sqlstate_of
-from idem._common.redaction import safe_to_log
+from idem._common.faults import Advice, causes, sqlstate_of
 
 CANNOT_CAST = '42846'
 # How psycopg, psycopg2 and asyncpg refuse a value before they send it.  Only asyncpg gives that a SQLSTATE.
-REFUSAL_CLASSES = ('ProgrammingError', 'DataError')
-REFUSAL_STATES = ('', '22000')
-
-
-class WrongArgument(TypeError, psycopg.ProgrammingError):
-    """psycopg's own refusal is a ProgrammingError."""
+REFUSALS = (('ProgrammingError', ''), ('DataError', '22000'))
 
 
 class Expected(NamedTuple):
@@ -28,9 +21,8 @@ class Expected(NamedTuple):
     description: str
     advice: str
 
-    def error(self, name: str, value: object) -> WrongArgument:
-        message = f'{name} must be {self.description}, not {type(value).__name__}: {self.advice}'
-        return safe_to_log(WrongArgument(message))
+    def explain(self, name: str, value: object) -> Advice:
+        return Advice(f'{name} must be {self.description}, not {type(value).__name__}: {self.advice}')
 
 
 ID = Expected((str, int, UUID, bytes), 'a str, an int or a UUID', "pass an id, such as a model's primary key")
@@ -50,17 +42,16 @@ def explaining(**arguments: tuple[object, Expected]) -> Iterator[None]:
     except Exception as error:
         unusual = [(name, value, expected) for name, (value, expected) in arguments.items()
                    if value is not None and not isinstance(value, expected.types)]
-        if not unusual or not is_refused_value(error):
-            raise
-        named = [(name, value, expected) for name, value, expected in unusual if is_named(type(value), error)]
-        name, value, expected = (named or unusual)[0]
-        raise expected.error(name, value) from error
+        if unusual and is_refused_value(error):
+            named = [(name, value, expected) for name, value, expected in unusual if is_named(type(value), error)]
+            name, value, expected = (named or unusual)[0]
+            error.add_note(expected.explain(name, value))
+        raise
 
 
 def is_refused_value(error: Exception) -> bool:
     state = sqlstate_of(error)
-    return state == CANNOT_CAST or (
-        state in REFUSAL_STATES and any(type(cause).__name__ in REFUSAL_CLASSES for cause in causes(error)))
+    return state == CANNOT_CAST or any((type(cause).__name__, state) in REFUSALS for cause in causes(error))
 
 
 def is_named(kind: type, error: Exception) -> bool:

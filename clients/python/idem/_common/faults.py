@@ -39,6 +39,10 @@ class Fault(Enum):
     MALFORMED = auto()      # the input's, and no retry can help
 
 
+class Advice(str):
+    """A note that the package adds to a library's error.  It quotes no data, so it may be logged."""
+
+
 class Misuse(RuntimeError):
     """The application uses the package in a way that could lose work."""
 
@@ -128,7 +132,7 @@ def calling_idem() -> Iterator[None]:
         yield
     except Exception as error:
         if sqlstate_of(error) == '42883' and OWN_FUNCTION.match(str(error)):
-            error.add_note(NOT_INSTALLED)
+            error.add_note(Advice(NOT_INSTALLED))
         raise
 
 

@@ -7,7 +7,7 @@ import traceback
 from collections.abc import Callable
 from typing import TypeVar
 
-from idem._common.faults import NOT_INSTALLED, Misuse, name_of, sqlstate_of
+from idem._common.faults import Advice, Misuse, name_of, sqlstate_of
 
 log = logging.getLogger('idem')
 
@@ -53,10 +53,10 @@ def describe(error: BaseException) -> str:
         heading += f': {error}'
     elif error.__cause__ is None and (state := sqlstate_of(error)) and SAFE_SERVER_MESSAGE.match(f'{state} {error}'):
         heading += ': ' + str(error).partition('\n')[0]     # the next lines quote the statement
-    if NOT_INSTALLED in getattr(error, '__notes__', ()):
-        heading += f'\n{NOT_INSTALLED}'
-    return '\n'.join([heading, *(f'  File "{code.co_filename}", line {line}, in {code.co_name}'
-                                 for code, line in frames if not code.co_filename.startswith(PACKAGE))])
+    advice = [note for note in getattr(error, '__notes__', ()) if isinstance(note, Advice)]
+    places = [f'  File "{code.co_filename}", line {line}, in {code.co_name}'
+              for code, line in frames if not code.co_filename.startswith(PACKAGE)]
+    return '\n'.join([heading, *advice, *places])
 
 
 def call_error_hook(hook: ErrorHook | None, error: Exception) -> None:

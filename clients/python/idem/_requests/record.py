@@ -134,7 +134,7 @@ def sendable(key: str | None) -> str | None:
     try:
         is_malformed = key and any(character == '\0' or '\ud800' <= character <= '\udfff' for character in key)
     except TypeError:
-        raise KEY.error('key', key) from None
+        raise safe_to_log(TypeError(KEY.explain('key', key))) from None
     if is_malformed:
         raise safe_to_log(BadRequest('idempotency_key_malformed'))
     return key

@@ -54,7 +54,7 @@ class SessionDatabase(BaseDatabase[Handle]):
 
     async def _new_session(self, stack: AsyncExitStack) -> Any:
         """It is bound to a connection, so that a callback's session.bind is within the transaction too."""
-        engine: Any = getattr(self.sessions(), 'bind', None) if hasattr(self.sessions, 'configure') else None
+        engine: Any = getattr(self.sessions, 'kw', {}).get('bind')
         if not isinstance(getattr(engine, 'sync_engine', None) if self._runtime is ASYNCIO else engine, Engine):
             raise WrongKind('Database needs a sessionmaker(engine), and AsyncDatabase an async_sessionmaker(engine): '
                             'idem commits, so it cannot join the transaction of a connection')

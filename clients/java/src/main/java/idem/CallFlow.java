@@ -95,7 +95,7 @@ final class CallFlow<C, R> {
                 Thread.currentThread().interrupt();
             }
             LOG.warn(about(attempt, "send threw " + Fault.nameOf(error)), redacted(error));
-            shared.passOn(error);
+            shared.callErrorHook(error);
             return new Answer<>(null, error.getClass().getSimpleName());    // its message may quote the request
         }
     }

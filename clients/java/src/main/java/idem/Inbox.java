@@ -283,7 +283,7 @@ public final class Inbox {
         if (batch.transaction.isCommitted()) {
             String applied = batch.messages.size() > 1 ? "its batch is applied" : "it is applied";
             LOG.error(about(batch.subject(), error) + " in a hook of its commit; " + applied, redacted(error));
-            shared.passOn(error);
+            shared.callErrorHook(error);
             return true;
         }
         if (batch.transaction.isCommittedEarly()) {
@@ -315,7 +315,7 @@ public final class Inbox {
     }
 
     private Step fail(Message message, Exception error, Transaction transaction) throws Exception {
-        shared.passOn(error);
+        shared.callErrorHook(error);
         return retry(message, () -> count(message, error, classify(error, transaction)));
     }
 

@@ -34,7 +34,7 @@ final class Listeners {
                 String line = (fault.getMessage() + " " + Fault.adviceOf(fault)).strip() + "; waiting for a repair";
                 LOG.error(line, isFirst ? redacted(fault) : null);
                 if (isFirst) {
-                    shared.passOn(fault.getCause() instanceof Exception original ? original : fault);
+                    shared.callErrorHook(fault.getCause() instanceof Exception original ? original : fault);
                 }
             }
             try {

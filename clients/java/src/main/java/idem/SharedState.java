@@ -96,7 +96,7 @@ final class SharedState {
     }
 
     /** Gives the application an error that the package does not throw. A failure of the hook changes no outcome. */
-    void passOn(Exception error) {
+    void callErrorHook(Exception error) {
         try {
             errorHook.accept(error);
         } catch (Exception | LinkageError another) {    // in Kotlin, it may throw a checked one
