@@ -39,21 +39,21 @@ install_for_java() {
 install_newest_for_java() {
 	local folder=$1 library version managed=
 	local class_path=(dependency:build-classpath "-Dmdep.outputFile=$folder/boot4")
-	local update=(mvn -q -B -f "$folder/pom.xml" "-Dmaven.repo.local=$folder/repository" -DgenerateBackupPoms=false
+	local maven=(mvn -q -B -f "$folder/pom.xml" "-Dmaven.repo.local=$folder/repository" -DgenerateBackupPoms=false
 		'-Dmaven.version.ignore=(?i).*[-.](alpha|beta|m|rc|cr)[-.]?[0-9]*')
 
 	# Spring Boot 4 manages Jackson 3.
 	sed '/<groupId>tools.jackson.core</,/<\/dependency>/ { /<version>/d }' "$IDEM_ROOT/clients/java/pom.xml" |
 		sed "s|<boot.version>[^<]*|<boot.version>$BOOT_4_VERSION|" >"$folder/pom.xml" &&
-		"${update[@]}" "$VERSIONS_PLUGIN:update-properties" -DincludeProperties=boot.version &&
-		"${update[@]}" "${class_path[@]}" || return
+		"${maven[@]}" "$VERSIONS_PLUGIN:update-properties" -DincludeProperties=boot.version &&
+		"${maven[@]}" "${class_path[@]}" || return
 
 	for library in "${NEWEST_JAVA_LIBRARIES[@]}"; do
 		version=$(tr : '\n' <"$folder/boot4" | sed -n "s|.*/${library/:/.}/\([^/]*\)/[^/]*\$|\1|p")
 		managed+="<dependency><groupId>${library%:*}</groupId><artifactId>${library#*:}</artifactId><version>$version</version></dependency>"
 	done
 	sed -i "/<dependencyManagement>/,/<dependencies>/ s|<dependencies>|&$managed|" "$folder/pom.xml" &&
-		"${update[@]}" "$VERSIONS_PLUGIN:use-latest-releases" -DallowMajorUpdates=false \
+		"${maven[@]}" "$VERSIONS_PLUGIN:use-latest-releases" -DallowMajorUpdates=false \
 			"-Dincludes=$(IFS=, && echo "${NEWEST_JAVA_LIBRARIES[*]}")" &&
 		fetch_by_maven "$folder" "$folder" package "${class_path[@]}"
 }
