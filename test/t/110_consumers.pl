@@ -120,7 +120,7 @@ sub try_client
 	$locker->query('COMMIT');
 	all_done(300, "$client: the other member takes over from one that is killed");
 
-	$node->value(q{SELECT inbox_fail('wallet', 't', 0, 0, 'bug', 'letter', value => '1', max_attempts => 1), inbox_requeue('wallet', 'letter')});
+	$node->value(qq{SELECT inbox_fail('wallet', '$client', 0, 0, 'bug', 'letter', value => '1', max_attempts => 1), inbox_requeue('wallet', 'letter')});
 	wait_until('the requeued letter is applied', sub { return $node->value('SELECT count(*) FROM credit WHERE n = 1') == 2 });
 	$node->value('DELETE FROM credit WHERE ctid = (SELECT max(ctid) FROM credit WHERE n = 1)');
 
