@@ -124,6 +124,17 @@ END
 $$;
 COMMENT ON FUNCTION idem.is_own_row(xid) IS 'internal: whether this transaction wrote a row, for inbox_fail';
 
+CREATE OR REPLACE FUNCTION idem.valid_inbox_id(message_id bytea) RETURNS uuid
+	LANGUAGE plpgsql STABLE STRICT PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	RETURN idem.inbox_id(convert_from(message_id, 'UTF8'));
+EXCEPTION WHEN data_exception THEN
+	RETURN NULL;
+END
+$$;
+COMMENT ON FUNCTION idem.valid_inbox_id(bytea) IS 'internal: idem.inbox_id for the bytes of a message; NULL if they are no valid id';
+
 -- inbox_fail(consumer, topic, kafka_partition, kafka_offset, error, ...) -> dead, retry_after
 --
 -- Counts a failed attempt at a message.  Call it after the rollback, and commit.  dead: the message is a row of
@@ -187,14 +198,9 @@ BEGIN
 	-- an error often quotes the message
 	error := CASE WHEN is_masked THEN 'masked: ' || array_to_string(mask, ', ') ELSE left(error, 2000) END;
 
-	BEGIN
-		id := idem.inbox_id(convert_from(event_id, 'UTF8'));
-	EXCEPTION WHEN data_exception THEN
-		id := NULL;
-	END;
 	-- A topic that is created again has other messages at the same offsets.  The digest is of what is stored: one
 	-- of the whole message would give away a short secret.
-	id := coalesce(id, idem.inbox_id(encode(sha256(
+	id := coalesce(idem.valid_inbox_id(event_id), idem.inbox_id(encode(sha256(
 		record_send(ROW(convert_to(topic, 'UTF8'), kafka_partition, kafka_offset, event_id, key, value, headers))), 'hex')));
 
 	-- The id would commit without its effect, and every later attempt would look like a repeat.
@@ -245,35 +251,3 @@ END
 $$;
 COMMENT ON FUNCTION @extschema@.inbox_fail(text, text, integer, bigint, text, bytea, bytea, bytea, bytea[], integer, text[])
 	IS 'counts a failed attempt at a message, and makes it a dead letter at the last one';
-
--- inbox_take(consumer) -> one row or none
---
--- The consumer's next requeued letter, which is settled when this transaction commits.  Handle it in the same
--- transaction like a message from Kafka, inbox_apply included; after a failure, roll back and call inbox_fail.
--- Skips letters that are in their backoff, or that another instance has taken, and the later letters of their
--- topic, partition and key.
-CREATE OR REPLACE FUNCTION @extschema@.inbox_take(consumer text)
-	RETURNS TABLE (topic text, kafka_partition integer, kafka_offset bigint, event_id bytea, key bytea, value bytea, headers bytea[])
-	LANGUAGE SQL VOLATILE PARALLEL UNSAFE ROWS 1 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-	SET enable_seqscan = off SET enable_sort = off SET jit = off
-BEGIN ATOMIC
-	SELECT idem.require('consumer', consumer <> '', 'Give the same name as to inbox_apply.');
-	-- now(): by it, inbox_apply knows the letter of this transaction
-	UPDATE idem.dead_letter AS l SET state = 'applied', settled_at = now()
-	WHERE l.consumer = inbox_take.consumer AND l.event_id = (
-		SELECT n.event_id FROM idem.dead_letter AS n
-		WHERE n.consumer = inbox_take.consumer AND n.state = 'requeued' AND n.settled_at IS NULL
-			AND NOT EXISTS (
-				SELECT FROM idem.inbox_attempt AS a WHERE a.consumer = n.consumer AND a.event_id = n.event_id AND a.retry_at > clock_timestamp())
-			-- A letter that another instance has taken is requeued until that one commits.  OFFSET 0 keeps this a lookup
-			-- for each letter: right after a requeue, the statistics know of none, and a join would compare all pairs.
-			-- ORDER BY makes it a lookup in dead_letter_requeued.
-			AND NOT EXISTS (
-				SELECT FROM idem.dead_letter AS earlier
-				WHERE earlier.consumer = n.consumer AND earlier.topic = n.topic AND earlier.kafka_partition = n.kafka_partition
-					AND sha256(earlier.key) = sha256(n.key) AND earlier.kafka_offset < n.kafka_offset AND earlier.state = 'requeued'
-				ORDER BY earlier.kafka_offset OFFSET 0)
-		ORDER BY n.topic, n.kafka_partition, n.kafka_offset LIMIT 1 FOR UPDATE SKIP LOCKED)
-	RETURNING l.topic, l.kafka_partition, l.kafka_offset, convert_to(l.event_id::text, 'UTF8'), l.key, l.value, l.headers;
-END;
-COMMENT ON FUNCTION @extschema@.inbox_take(text) IS 'the next requeued letter of a consumer, to apply in this transaction';

@@ -21,6 +21,7 @@ BEGIN
 				('hash_key_add', 'extra_rights'),
 				('idem_hash_key_import', 'hash_key_import'),
 				('idem_hash_key_retire', 'hash_key_retire'),
+				('inbox_take', 'inbox_take_from'),
 				('outbox_valid', 'outbox_next_seq'),
 				('relay_state', 'outbox_waiting'),
 				('relay_start', 'relay_accepts'),

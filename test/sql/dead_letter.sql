@@ -170,6 +170,19 @@ INSERT INTO idem.inbox_attempt SELECT consumer, event_id, 1, 'infinity' FROM ide
 DELETE FROM idem.inbox_attempt WHERE consumer = 'order';
 :take_all;
 
+-- inbox_take_from passes over other topics and the given ids, and returns a valid id as the message had it.
+SELECT bool_and(dead) FROM (VALUES (1, 'a', 'one'::bytea), (2, 'b', 'two'), (3, 'b', '\xff'), (4, 'c', 'four')) AS m (n, topic, id),
+	inbox_fail('shared', topic, 0, n, 'e', id, max_attempts => 1);
+SELECT inbox_requeue('shared');
+SELECT (SELECT count(*) FROM inbox_take_from('shared', '{}')), (SELECT count(*) FROM inbox_take_from('shared', '{d,NULL}'));
+BEGIN;
+SELECT kafka_offset AS taken, event_id AS derived FROM inbox_take_from('shared', '{c,b}', '{two,NULL}') \gset
+SELECT :taken, inbox_apply('shared', :'derived'::bytea);
+ROLLBACK;
+SELECT encode(event_id, 'escape') FROM inbox_take_from('shared', '{c,b}', ARRAY['two', :'derived']::bytea[]);
+SELECT encode(event_id, 'escape') FROM inbox_take_from('shared', NULL);
+SELECT kafka_offset, state FROM idem.dead_letter WHERE consumer = 'shared' ORDER BY 1;
+
 -- 500 keys have a letter in its backoff, and one behind it.  To pass them takes a few reads for each.
 SELECT bool_and(dead) FROM generate_series(1, 1001) AS n, inbox_fail('many', 't', 0, n, 'e', key => int4send(n % 500 + n / 1001 * 500), max_attempts => 1);
 ANALYZE idem.dead_letter;

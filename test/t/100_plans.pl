@@ -117,6 +117,7 @@ my @calls = (
 	[ 'inbox_fail', 'SELECT ' . fail_message('again #', 5), 'SELECT ' . fail_message("$old#", 1) ],
 	[ 'inbox_requeue', "SELECT inbox_requeue('c', '$old#', evidence => '\"seen\"')" ],
 	[ 'inbox_take, and an old id', 'BEGIN', "SELECT inbox_take('c')", "SELECT inbox_apply('c', '$old#')", 'COMMIT' ],
+	[ 'inbox_take_from, past other topics', "SELECT inbox_take_from('c', '{z}')" ],
 	[ 'inbox_discard', 'SELECT ' . fail_message('bad #', 1), "SELECT inbox_discard('c', 'bad #', reason => 'bad')" ]);
 
 # These read all that is open, but nothing that is settled.

@@ -225,7 +225,7 @@ BEGIN
 
 	-- With two functions of one name, a call could run the wrong one.  An update looks only at the names that it adds.
 	SELECT oid INTO stranger FROM pg_proc
-	WHERE pronamespace = '"public"'::regnamespace AND proname = ANY ('{idem_before_call,idem_call_key,idem_canonical,idem_claim_stale,idem_complete,idem_confirm,idem_discard,idem_erase,idem_event_id,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_step_key,idem_sweep,idem_take_unresolved,idem_try_insert,idem_try_insert_many,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_discard,inbox_fail,inbox_requeue,inbox_take,outbox_emit}'::name[])
+	WHERE pronamespace = '"public"'::regnamespace AND proname = ANY ('{idem_before_call,idem_call_key,idem_canonical,idem_claim_stale,idem_complete,idem_confirm,idem_discard,idem_erase,idem_event_id,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_step_key,idem_sweep,idem_take_unresolved,idem_try_insert,idem_try_insert_many,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_discard,inbox_fail,inbox_requeue,inbox_take,inbox_take_from,outbox_emit}'::name[])
 		AND proname NOT IN (SELECT proname FROM pg_proc WHERE oid = ANY (members))
 	LIMIT 1;
 	IF FOUND THEN
@@ -2127,6 +2127,17 @@ END
 $$;
 COMMENT ON FUNCTION idem.is_own_row(xid) IS 'internal: whether this transaction wrote a row, for inbox_fail';
 
+CREATE OR REPLACE FUNCTION idem.valid_inbox_id(message_id bytea) RETURNS uuid
+	LANGUAGE plpgsql STABLE STRICT PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	RETURN idem.inbox_id(convert_from(message_id, 'UTF8'));
+EXCEPTION WHEN data_exception THEN
+	RETURN NULL;
+END
+$$;
+COMMENT ON FUNCTION idem.valid_inbox_id(bytea) IS 'internal: idem.inbox_id for the bytes of a message; NULL if they are no valid id';
+
 -- inbox_fail(consumer, topic, kafka_partition, kafka_offset, error, ...) -> dead, retry_after
 --
 -- Counts a failed attempt at a message.  Call it after the rollback, and commit.  dead: the message is a row of
@@ -2190,14 +2201,9 @@ BEGIN
 	-- an error often quotes the message
 	error := CASE WHEN is_masked THEN 'masked: ' || array_to_string(mask, ', ') ELSE left(error, 2000) END;
 
-	BEGIN
-		id := idem.inbox_id(convert_from(event_id, 'UTF8'));
-	EXCEPTION WHEN data_exception THEN
-		id := NULL;
-	END;
 	-- A topic that is created again has other messages at the same offsets.  The digest is of what is stored: one
 	-- of the whole message would give away a short secret.
-	id := coalesce(id, idem.inbox_id(encode(sha256(
+	id := coalesce(idem.valid_inbox_id(event_id), idem.inbox_id(encode(sha256(
 		record_send(ROW(convert_to(topic, 'UTF8'), kafka_partition, kafka_offset, event_id, key, value, headers))), 'hex')));
 
 	-- The id would commit without its effect, and every later attempt would look like a repeat.
@@ -2248,38 +2254,6 @@ END
 $$;
 COMMENT ON FUNCTION "public".inbox_fail(text, text, integer, bigint, text, bytea, bytea, bytea, bytea[], integer, text[])
 	IS 'counts a failed attempt at a message, and makes it a dead letter at the last one';
-
--- inbox_take(consumer) -> one row or none
---
--- The consumer's next requeued letter, which is settled when this transaction commits.  Handle it in the same
--- transaction like a message from Kafka, inbox_apply included; after a failure, roll back and call inbox_fail.
--- Skips letters that are in their backoff, or that another instance has taken, and the later letters of their
--- topic, partition and key.
-CREATE OR REPLACE FUNCTION "public".inbox_take(consumer text)
-	RETURNS TABLE (topic text, kafka_partition integer, kafka_offset bigint, event_id bytea, key bytea, value bytea, headers bytea[])
-	LANGUAGE SQL VOLATILE PARALLEL UNSAFE ROWS 1 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-	SET enable_seqscan = off SET enable_sort = off SET jit = off
-BEGIN ATOMIC
-	SELECT idem.require('consumer', consumer <> '', 'Give the same name as to inbox_apply.');
-	-- now(): by it, inbox_apply knows the letter of this transaction
-	UPDATE idem.dead_letter AS l SET state = 'applied', settled_at = now()
-	WHERE l.consumer = inbox_take.consumer AND l.event_id = (
-		SELECT n.event_id FROM idem.dead_letter AS n
-		WHERE n.consumer = inbox_take.consumer AND n.state = 'requeued' AND n.settled_at IS NULL
-			AND NOT EXISTS (
-				SELECT FROM idem.inbox_attempt AS a WHERE a.consumer = n.consumer AND a.event_id = n.event_id AND a.retry_at > clock_timestamp())
-			-- A letter that another instance has taken is requeued until that one commits.  OFFSET 0 keeps this a lookup
-			-- for each letter: right after a requeue, the statistics know of none, and a join would compare all pairs.
-			-- ORDER BY makes it a lookup in dead_letter_requeued.
-			AND NOT EXISTS (
-				SELECT FROM idem.dead_letter AS earlier
-				WHERE earlier.consumer = n.consumer AND earlier.topic = n.topic AND earlier.kafka_partition = n.kafka_partition
-					AND sha256(earlier.key) = sha256(n.key) AND earlier.kafka_offset < n.kafka_offset AND earlier.state = 'requeued'
-				ORDER BY earlier.kafka_offset OFFSET 0)
-		ORDER BY n.topic, n.kafka_partition, n.kafka_offset LIMIT 1 FOR UPDATE SKIP LOCKED)
-	RETURNING l.topic, l.kafka_partition, l.kafka_offset, convert_to(l.event_id::text, 'UTF8'), l.key, l.value, l.headers;
-END;
-COMMENT ON FUNCTION "public".inbox_take(text) IS 'the next requeued letter of a consumer, to apply in this transaction';
 $idem_file$, '@question_mark@', chr(63)), '@colon@', chr(58));
 
 -- sql/parts/52_letter_verbs.sql
@@ -2396,6 +2370,98 @@ BEGIN ATOMIC
 	SELECT idem.change_letters('discarded', consumer, idem.inbox_id(event_id::text), topic, reason, NULL, dry_run, expected);
 END;
 COMMENT ON FUNCTION idem.inbox_discard_text(text, text, text, text, boolean, bigint) IS 'internal: settles dead letters without applying them';
+$idem_file$;
+
+-- sql/parts/53_take.sql
+EXECUTE $idem_file$
+--
+-- How consumers fetch requeued letters
+--
+
+-- Does the work of inbox_take and inbox_take_from.  They have locked idem.dead_letter by its OID, so the names
+-- here are those of the extension.
+CREATE OR REPLACE FUNCTION idem.take_letter(consumer text, topics text[], except_ids bytea[])
+	RETURNS TABLE (topic text, kafka_partition integer, kafka_offset bigint, event_id uuid, message_id bytea, key bytea, value bytea, headers bytea[])
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE ROWS 1 SET search_path = pg_catalog, pg_temp
+	SET enable_seqscan = off SET enable_sort = off SET jit = off
+AS $$
+#variable_conflict use_variable
+BEGIN
+	PERFORM idem.require('consumer', consumer <> '', 'Give the same name as to inbox_apply.');
+	-- On a standby, this fails even if there is no letter, so that an idle consumer looks for the primary.
+	UPDATE idem.dead_letter AS l SET state = l.state WHERE false;
+
+	-- Topic by topic, so that the letters of other topics are not read.
+	topic := '';
+	WHILE event_id IS NULL LOOP
+		SELECT n.topic INTO topic FROM idem.dead_letter AS n
+		WHERE n.consumer = consumer AND n.state = 'requeued' AND n.settled_at IS NULL AND n.topic > topic
+		ORDER BY n.topic, n.kafka_partition, n.kafka_offset LIMIT 1;
+		IF NOT FOUND THEN
+			RETURN;
+		END IF;
+		CONTINUE WHEN topics IS NOT NULL AND array_position(topics, topic) IS NULL;
+
+		SELECT n.event_id INTO event_id FROM idem.dead_letter AS n
+		WHERE n.consumer = consumer AND n.state = 'requeued' AND n.settled_at IS NULL AND n.topic = topic
+			AND (n.message_id IN (SELECT unnest(except_ids)) OR convert_to(n.event_id::text, 'UTF8') IN (SELECT unnest(except_ids))) IS NOT TRUE
+			AND NOT EXISTS (
+				SELECT FROM idem.inbox_attempt AS a WHERE a.consumer = n.consumer AND a.event_id = n.event_id AND a.retry_at > clock_timestamp())
+			-- A letter that another instance has taken is requeued until that one commits.  OFFSET 0 keeps this a lookup
+			-- for each letter: right after a requeue, the statistics know of none, and a join would compare all pairs.
+			-- ORDER BY makes it a lookup in dead_letter_requeued.
+			AND NOT EXISTS (
+				SELECT FROM idem.dead_letter AS earlier
+				WHERE earlier.consumer = n.consumer AND earlier.topic = n.topic AND earlier.kafka_partition = n.kafka_partition
+					AND sha256(earlier.key) = sha256(n.key) AND earlier.kafka_offset < n.kafka_offset AND earlier.state = 'requeued'
+				ORDER BY earlier.kafka_offset OFFSET 0)
+		ORDER BY n.kafka_partition, n.kafka_offset LIMIT 1 FOR UPDATE SKIP LOCKED;
+	END LOOP;
+
+	-- now(): by it, inbox_apply knows the letter of this transaction
+	UPDATE idem.dead_letter AS l SET state = 'applied', settled_at = now()
+	WHERE l.consumer = consumer AND l.event_id = event_id
+	RETURNING l.kafka_partition, l.kafka_offset, l.message_id, l.key, l.value, l.headers
+	INTO kafka_partition, kafka_offset, message_id, key, value, headers;
+	RETURN NEXT;
+END
+$$;
+COMMENT ON FUNCTION idem.take_letter(text, text[], bytea[]) IS 'internal: use inbox_take or inbox_take_from';
+
+-- inbox_take(consumer) -> one row or none
+--
+-- The consumer's next requeued letter, which is settled when this transaction commits.  Handle it in the same
+-- transaction like a message from Kafka, inbox_apply included; after a failure, roll back and call inbox_fail.
+-- Skips letters that are in their backoff, or that another instance has taken, and the later letters of their
+-- topic, partition and key.
+CREATE OR REPLACE FUNCTION "public".inbox_take(consumer text)
+	RETURNS TABLE (topic text, kafka_partition integer, kafka_offset bigint, event_id bytea, key bytea, value bytea, headers bytea[])
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE ROWS 1 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+BEGIN ATOMIC
+	SELECT FROM idem.dead_letter LIMIT 0;
+	SELECT l.topic, l.kafka_partition, l.kafka_offset, convert_to(l.event_id::text, 'UTF8'), l.key, l.value, l.headers
+	FROM idem.take_letter(consumer, NULL, NULL) AS l;
+END;
+COMMENT ON FUNCTION "public".inbox_take(text) IS 'the next requeued letter of a consumer, to apply in this transaction';
+
+-- inbox_take_from(consumer, topics, except_ids) -> one row or none
+--
+-- Like inbox_take, for a handler that shares its name with others.  event_id is the id as the message had it, unless
+-- that was not valid.
+--
+--	topics		only letters of these topics; NULL: of all
+--	except_ids	letters to pass over, by the event_id that this function has returned for them
+CREATE OR REPLACE FUNCTION "public".inbox_take_from(consumer text, topics text[], except_ids bytea[] DEFAULT NULL)
+	RETURNS TABLE (topic text, kafka_partition integer, kafka_offset bigint, event_id bytea, key bytea, value bytea, headers bytea[])
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE ROWS 1 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+BEGIN ATOMIC
+	SELECT FROM idem.dead_letter LIMIT 0;
+	SELECT l.topic, l.kafka_partition, l.kafka_offset,
+		CASE WHEN idem.valid_inbox_id(l.message_id) = l.event_id THEN l.message_id ELSE convert_to(l.event_id::text, 'UTF8') END,
+		l.key, l.value, l.headers
+	FROM idem.take_letter(consumer, topics, except_ids) AS l;
+END;
+COMMENT ON FUNCTION "public".inbox_take_from(text, text[], bytea[]) IS 'inbox_take for the letters of some topics';
 $idem_file$;
 
 -- sql/parts/60_sweep.sql
@@ -2913,7 +2979,7 @@ DECLARE
 		SELECT 'idem_public_functions', '{}', count(*), 'gauge', 'functions of idem that every role may call, although they should be closed'
 		FROM pg_proc AS p
 		JOIN pg_namespace AS n ON n.nspname = 'idem' AND n.nspowner = p.proowner
-		WHERE (p.pronamespace = n.oid OR (p.pronamespace = to_regnamespace('"public"') AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_canonical,idem_claim_stale,idem_complete,idem_confirm,idem_discard,idem_erase,idem_event_id,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_step_key,idem_sweep,idem_take_unresolved,idem_try_insert,idem_try_insert_many,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_discard,inbox_fail,inbox_requeue,inbox_take,outbox_emit}')))
+		WHERE (p.pronamespace = n.oid OR (p.pronamespace = to_regnamespace('"public"') AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_canonical,idem_claim_stale,idem_complete,idem_confirm,idem_discard,idem_erase,idem_event_id,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_step_key,idem_sweep,idem_take_unresolved,idem_try_insert,idem_try_insert_many,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_discard,inbox_fail,inbox_requeue,inbox_take,inbox_take_from,outbox_emit}')))
 			AND has_function_privilege('public', p.oid, 'EXECUTE')
 	) AS m$query$;
 	present	CONSTANT text := (SELECT pg_get_viewdef(oid) FROM pg_class WHERE oid = to_regclass('idem.metrics') AND reloptions IS NULL);
@@ -3031,7 +3097,7 @@ AS $$
 	FROM pg_proc AS p
 		JOIN pg_namespace AS n ON n.nspname = 'idem' AND n.nspowner = p.proowner
 	WHERE p.pronamespace = n.oid
-		OR (p.pronamespace = '"public"'::regnamespace AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_canonical,idem_claim_stale,idem_complete,idem_confirm,idem_discard,idem_erase,idem_event_id,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_step_key,idem_sweep,idem_take_unresolved,idem_try_insert,idem_try_insert_many,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_discard,inbox_fail,inbox_requeue,inbox_take,outbox_emit}'))
+		OR (p.pronamespace = '"public"'::regnamespace AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_canonical,idem_claim_stale,idem_complete,idem_confirm,idem_discard,idem_erase,idem_event_id,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_step_key,idem_sweep,idem_take_unresolved,idem_try_insert,idem_try_insert_many,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_discard,inbox_fail,inbox_requeue,inbox_take,inbox_take_from,outbox_emit}'))
 $$;
 COMMENT ON FUNCTION idem.routines() IS 'internal: the functions and procedures of idem';
 
@@ -3061,7 +3127,7 @@ AS $$
 DECLARE
 	names	CONSTANT text[] := CASE kind
 		WHEN 'application' THEN '{idem_try_insert,idem_try_insert_many,idem_renew,idem_before_call,idem_complete,idem_mark_unknown,idem_yield,idem_claim_stale,idem_lookup,idem_http_problem,idem_key,idem_step_key,idem_call_key,idem_confirm,idem_list_unknown,test_reset,test_events,test_end_lease,idem_canonical,idem_hash,idem_request_hash,idem_request_hmac,hash_hmac,idem_uuid7,idem_event_id,outbox_emit,outbox_next_seq,outbox_slot,outbox_valid}'::text[]
-		WHEN 'consumer' THEN '{inbox_apply,inbox_apply_many,inbox_fail,inbox_take,idem_event_id,test_reset}'::text[]
+		WHEN 'consumer' THEN '{inbox_apply,inbox_apply_many,inbox_fail,inbox_take,inbox_take_from,idem_event_id,test_reset}'::text[]
 		WHEN 'operator' THEN '{idem_resolve,idem_erase,idem_withdraw,idem_take_unresolved,idem_lookup,idem_claim_stale,idem_sweep,sweep_part,idem_pause,idem_resume,idem_requeue,idem_discard,idem_resend,inbox_requeue,inbox_discard,idem_health,relay_mismatch,hash_key_add,hash_key_retire,relay_state,relay_figures,relay_stopped,outbox_waiting,outbox_parked,kept_leaves,kafka_topic_valid,extra_rights}'::text[]
 		WHEN 'backup' THEN '{}'::text[]
 		WHEN 'relay' THEN '{relay_accepts,relay_protocol,relay_start,relay_stopped,relay_poll,relay_lock,relay_look,relay_window,relay_begin_topic,relay_flush,relay_barrier,has_standby,relay_tell,relay_sweep_due,idem_sweep,sweep_part,outbox_valid}'::text[]
@@ -3105,7 +3171,7 @@ COMMENT ON FUNCTION idem.rights_of(text) IS 'internal: the privileges that idem.
 --
 --	application	claim, complete and the other functions of a record's owner,
 --				hashes and keys, outbox_emit and INSERT into idem.outbox
---	consumer	inbox_apply, inbox_apply_many, inbox_fail, inbox_take, idem_event_id
+--	consumer	inbox_apply, inbox_apply_many, inbox_fail, inbox_take, inbox_take_from, idem_event_id
 --	operator	idem_resolve, idem_withdraw, idem_take_unresolved, idem_lookup, idem_claim_stale,
 --				idem_sweep, idem_pause, idem_resume, idem_requeue, idem_discard, idem_resend, idem_health,
 --				idem_erase, inbox_requeue, inbox_discard, idem.hash_key_add, idem.hash_key_retire, idem.extra_rights,
@@ -8193,6 +8259,7 @@ BEGIN
 				('hash_key_add', 'extra_rights'),
 				('idem_hash_key_import', 'hash_key_import'),
 				('idem_hash_key_retire', 'hash_key_retire'),
+				('inbox_take', 'inbox_take_from'),
 				('outbox_valid', 'outbox_next_seq'),
 				('relay_state', 'outbox_waiting'),
 				('relay_start', 'relay_accepts'),

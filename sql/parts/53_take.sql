@@ -1,0 +1,88 @@
+--
+-- How consumers fetch requeued letters
+--
+
+-- Does the work of inbox_take and inbox_take_from.  They have locked idem.dead_letter by its OID, so the names
+-- here are those of the extension.
+CREATE OR REPLACE FUNCTION idem.take_letter(consumer text, topics text[], except_ids bytea[])
+	RETURNS TABLE (topic text, kafka_partition integer, kafka_offset bigint, event_id uuid, message_id bytea, key bytea, value bytea, headers bytea[])
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE ROWS 1 SET search_path = pg_catalog, pg_temp
+	SET enable_seqscan = off SET enable_sort = off SET jit = off
+AS $$
+#variable_conflict use_variable
+BEGIN
+	PERFORM idem.require('consumer', consumer <> '', 'Give the same name as to inbox_apply.');
+	-- On a standby, this fails even if there is no letter, so that an idle consumer looks for the primary.
+	UPDATE idem.dead_letter AS l SET state = l.state WHERE false;
+
+	-- Topic by topic, so that the letters of other topics are not read.
+	topic := '';
+	WHILE event_id IS NULL LOOP
+		SELECT n.topic INTO topic FROM idem.dead_letter AS n
+		WHERE n.consumer = consumer AND n.state = 'requeued' AND n.settled_at IS NULL AND n.topic > topic
+		ORDER BY n.topic, n.kafka_partition, n.kafka_offset LIMIT 1;
+		IF NOT FOUND THEN
+			RETURN;
+		END IF;
+		CONTINUE WHEN topics IS NOT NULL AND array_position(topics, topic) IS NULL;
+
+		SELECT n.event_id INTO event_id FROM idem.dead_letter AS n
+		WHERE n.consumer = consumer AND n.state = 'requeued' AND n.settled_at IS NULL AND n.topic = topic
+			AND (n.message_id IN (SELECT unnest(except_ids)) OR convert_to(n.event_id::text, 'UTF8') IN (SELECT unnest(except_ids))) IS NOT TRUE
+			AND NOT EXISTS (
+				SELECT FROM idem.inbox_attempt AS a WHERE a.consumer = n.consumer AND a.event_id = n.event_id AND a.retry_at > clock_timestamp())
+			-- A letter that another instance has taken is requeued until that one commits.  OFFSET 0 keeps this a lookup
+			-- for each letter: right after a requeue, the statistics know of none, and a join would compare all pairs.
+			-- ORDER BY makes it a lookup in dead_letter_requeued.
+			AND NOT EXISTS (
+				SELECT FROM idem.dead_letter AS earlier
+				WHERE earlier.consumer = n.consumer AND earlier.topic = n.topic AND earlier.kafka_partition = n.kafka_partition
+					AND sha256(earlier.key) = sha256(n.key) AND earlier.kafka_offset < n.kafka_offset AND earlier.state = 'requeued'
+				ORDER BY earlier.kafka_offset OFFSET 0)
+		ORDER BY n.kafka_partition, n.kafka_offset LIMIT 1 FOR UPDATE SKIP LOCKED;
+	END LOOP;
+
+	-- now(): by it, inbox_apply knows the letter of this transaction
+	UPDATE idem.dead_letter AS l SET state = 'applied', settled_at = now()
+	WHERE l.consumer = consumer AND l.event_id = event_id
+	RETURNING l.kafka_partition, l.kafka_offset, l.message_id, l.key, l.value, l.headers
+	INTO kafka_partition, kafka_offset, message_id, key, value, headers;
+	RETURN NEXT;
+END
+$$;
+COMMENT ON FUNCTION idem.take_letter(text, text[], bytea[]) IS 'internal: use inbox_take or inbox_take_from';
+
+-- inbox_take(consumer) -> one row or none
+--
+-- The consumer's next requeued letter, which is settled when this transaction commits.  Handle it in the same
+-- transaction like a message from Kafka, inbox_apply included; after a failure, roll back and call inbox_fail.
+-- Skips letters that are in their backoff, or that another instance has taken, and the later letters of their
+-- topic, partition and key.
+CREATE OR REPLACE FUNCTION @extschema@.inbox_take(consumer text)
+	RETURNS TABLE (topic text, kafka_partition integer, kafka_offset bigint, event_id bytea, key bytea, value bytea, headers bytea[])
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE ROWS 1 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+BEGIN ATOMIC
+	SELECT FROM idem.dead_letter LIMIT 0;
+	SELECT l.topic, l.kafka_partition, l.kafka_offset, convert_to(l.event_id::text, 'UTF8'), l.key, l.value, l.headers
+	FROM idem.take_letter(consumer, NULL, NULL) AS l;
+END;
+COMMENT ON FUNCTION @extschema@.inbox_take(text) IS 'the next requeued letter of a consumer, to apply in this transaction';
+
+-- inbox_take_from(consumer, topics, except_ids) -> one row or none
+--
+-- Like inbox_take, for a handler that shares its name with others.  event_id is the id as the message had it, unless
+-- that was not valid.
+--
+--	topics		only letters of these topics; NULL: of all
+--	except_ids	letters to pass over, by the event_id that this function has returned for them
+CREATE OR REPLACE FUNCTION @extschema@.inbox_take_from(consumer text, topics text[], except_ids bytea[] DEFAULT NULL)
+	RETURNS TABLE (topic text, kafka_partition integer, kafka_offset bigint, event_id bytea, key bytea, value bytea, headers bytea[])
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE ROWS 1 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+BEGIN ATOMIC
+	SELECT FROM idem.dead_letter LIMIT 0;
+	SELECT l.topic, l.kafka_partition, l.kafka_offset,
+		CASE WHEN idem.valid_inbox_id(l.message_id) = l.event_id THEN l.message_id ELSE convert_to(l.event_id::text, 'UTF8') END,
+		l.key, l.value, l.headers
+	FROM idem.take_letter(consumer, topics, except_ids) AS l;
+END;
+COMMENT ON FUNCTION @extschema@.inbox_take_from(text, text[], bytea[]) IS 'inbox_take for the letters of some topics';
