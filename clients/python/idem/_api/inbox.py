@@ -1,7 +1,5 @@
 """idem.Inbox and idem.aio.Inbox."""
 
-import asyncio
-import sys
 import threading
 import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
@@ -13,9 +11,11 @@ from idem._api.databases import database_of
 from idem._common.options import drop_default, option_of
 from idem._common.redaction import ErrorHook, safe_to_log
 from idem._common.runtime import ASYNCIO, BLOCKING, Runtime, run_blocking
-from idem._inbox.consumer import ConsumerLoop, exit_on_sigterm
+from idem._inbox.backlogs import Queue, RequeuedLetters
+from idem._inbox.consumer import ConsumerLoop
 from idem._inbox.message import Message
-from idem._inbox.steps import InboxSteps, Outcome, Queue, RequeuedLetters
+from idem._inbox.steps import InboxSteps, Outcome
+from idem._inbox.stopping import run_until_cancelled, run_until_stopped
 from idem._transactions.connection import BaseDatabase
 from idem._transactions.protocols import Asyncio, Blocking, Db, Opened, WithDefaults, is_session, is_sessionmaker
 
@@ -76,12 +76,12 @@ class BaseInbox(WithDefaults, Generic[Db]):
         start = time.monotonic()
         if start < self._next_take:
             return
-        steps, letters = self._steps(), RequeuedLetters()
+        steps, letters = self._steps(), RequeuedLetters(self.consumer)
         while True:
             step = await steps.step_requeued(letters)
             if step.is_outage:
                 await self._runtime.sleep(step.wait)
-            elif not letters.uncounted and (not (step.done or step.wait) or time.monotonic() > start + 1):
+            elif not letters.uncounted and (letters.is_idle or time.monotonic() > start + 1):
                 break
         self._next_take = time.monotonic() + 1
 
@@ -105,14 +105,8 @@ class Inbox(BaseInbox[Db]):
         """
         from idem._inbox.kafka.confluent import ConfluentClient  # an optional dependency
 
-        def interrupt() -> None:
-            ending.set()        # Python drops an exception that meets a finalizer
-            sys.exit()
-
-        ending = stop or threading.Event()
         loop = ConsumerLoop(self._steps(strict=True), topics, batch_size)
-        with exit_on_sigterm(interrupt):
-            run_blocking(loop.run(ConfluentClient({'group.id': self.consumer, **config}, loop), ending))
+        run_until_stopped(loop, ConfluentClient({'group.id': self.consumer, **config}, loop), stop or threading.Event())
 
     def handle(self, message: Message) -> None:
         """Returns when the message's offset may be committed."""
@@ -143,12 +137,8 @@ class AsyncInbox(BaseInbox[Db]):
         """
         from idem._inbox.kafka.aio import AioClient  # an optional dependency
 
-        task = asyncio.current_task()
-        assert task
         loop = ConsumerLoop(self._steps(strict=True), topics, batch_size)
-        # Only this task at first: the client needs its own to commit and to leave the group.
-        with exit_on_sigterm(lambda: task.get_loop().call_soon_threadsafe(task.cancel)):
-            await loop.run(AioClient({'group_id': self.consumer, **config}, loop), threading.Event())
+        await run_until_cancelled(loop, AioClient({'group_id': self.consumer, **config}, loop))
 
     async def handle(self, message: Message) -> None:
         """Returns when the message's offset may be committed."""

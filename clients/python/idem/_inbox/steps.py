@@ -2,17 +2,20 @@
 
 import logging
 import random
-from collections import deque
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from contextlib import ExitStack, asynccontextmanager, contextmanager
 from dataclasses import dataclass
+from functools import partial
 from itertools import islice
 from typing import Any, Literal, NamedTuple
 
 from idem._common.faults import SHUTDOWN, Fault, Unavailable, classify, name_of, needs_new_connection, sqlstate_of
 from idem._common.redaction import ErrorHook, call_error_hook, redacted, safe_to_log
 from idem._common.tracing import effect_span
+from idem._inbox.backlogs import Backlog, Failure, ForeignLetter, Queue, RequeuedLetters
 from idem._inbox.message import Message, encoded, flat
-from idem._transactions.connection import BaseDatabase, borrow
+from idem._transactions import drivers
+from idem._transactions.connection import BaseDatabase, BorrowedConnection, borrow
 from idem._transactions.guard import Phase
 from idem._transactions.transaction import Transaction
 from idem._transactions.watchdog import Watchdog
@@ -24,36 +27,11 @@ Outcome = Literal['applied', 'duplicate', 'skipped', 'dead']
 DOUBTFUL_ATTEMPTS = 20      # about 15 minutes of backoff
 APPLY = 'SELECT ARRAY[inbox_apply(CAST(:consumer AS text), CAST(:event_id AS bytea))] AS are_new'
 APPLY_MANY = 'SELECT inbox_apply_many(CAST(:consumer AS text), CAST(:event_ids AS bytea[])) AS are_new'
-TAKE = 'SELECT * FROM inbox_take(CAST(:consumer AS text))'
 FAIL = """
 SELECT CAST(extract(epoch FROM retry_after) AS integer) AS seconds FROM inbox_fail(
     CAST(:consumer AS text), CAST(:topic AS text), CAST(:partition AS integer), CAST(:offset AS bigint),
     CAST(:error AS text), CAST(:event_id AS bytea), CAST(:key AS bytea), CAST(:value AS bytea),
     CAST(:headers AS bytea[]), CAST(:max_attempts AS integer), CAST(:mask AS text[]))"""
-
-
-class Failure(NamedTuple):
-    message: Message
-    error: Exception
-    max_attempts: int
-
-
-class Backlog:
-    """What an inbox works through, and what one step there leaves to the next."""
-
-    uncounted: Failure | None = None    # the database may be away by then
-
-
-class Queue(Backlog):
-    """Delivered messages, which are handled in order."""
-
-    def __init__(self, messages: Iterable[Message] = ()) -> None:
-        self.messages = deque(messages)
-        self.one_by_one = 0             # so many messages are of a batch that has failed
-
-
-class RequeuedLetters(Backlog):
-    """The dead letters that an operator has requeued.  They wait in the database."""
 
 
 class Step(NamedTuple):
@@ -73,6 +51,7 @@ class InboxSteps:
     mask: Sequence[str]
     on_error: ErrorHook | None
     strict: bool
+    in_use: BorrowedConnection | None = None
 
     async def step(self, queue: Queue, batch_size: int) -> Step:
         """Handles the head of the queue, and removes what is done.  Raises the faults of the deployment."""
@@ -89,6 +68,23 @@ class InboxSteps:
         work = self._count(letters) if letters.uncounted else self._attempt_letter(letters)
         return await self._unless_outage('requeued letters', work)
 
+    def abort(self) -> None:
+        """For another thread: makes the open step fail, if it waits for the database."""
+        borrowed = self.in_use
+        if borrowed and borrowed.driver is not None:
+            drivers.abort(borrowed.driver)
+
+    @asynccontextmanager
+    async def _new_transaction(self) -> AsyncIterator[Transaction]:
+        async with borrow(self.database) as borrowed:
+            transaction = Transaction(borrowed, self.strict)
+            self.in_use = borrowed
+            try:
+                with Watchdog(transaction, self.second_database):
+                    yield transaction
+            finally:
+                self.in_use = None
+
     async def _unless_outage(self, subject: Message | str, work: Awaitable[Step]) -> Step:
         try:
             return await work
@@ -102,7 +98,7 @@ class InboxSteps:
             return Step(wait=random.uniform(0.1, 1), is_outage=True)
 
     async def _attempt_batch(self, queue: Queue, batch: list[Message]) -> Step:
-        if all(map(self._is_of_other_type, batch)):
+        if all(map(self.is_of_other_type, batch)):
             return Step([(message, 'skipped') for message in batch])
         return await self._attempt(queue, batch, lambda transaction: self._record(transaction, batch))
 
@@ -110,12 +106,15 @@ class InboxSteps:
         taken: list[Message] = []
 
         async def take_and_record(transaction: Transaction) -> list[Outcome]:
-            taken[:] = await self._take_letter(transaction)
-            if any(map(self._is_of_other_type, taken)):     # skipping would settle it as applied
+            taken[:] = await letters.take(transaction)
+            if any(map(self.is_of_other_type, taken)):     # skipping would settle it as applied
                 raise safe_to_log(ValueError('the letter has another ce_type'))
             return await self._record(transaction, taken)
 
-        return await self._attempt(letters, taken, take_and_record)
+        try:
+            return await self._attempt(letters, taken, take_and_record)
+        except ForeignLetter:
+            return Step()
 
     async def _attempt(self, backlog: Backlog, messages: list[Message],
                        record: Callable[[Transaction], Awaitable[list[Outcome]]]) -> Step:
@@ -126,25 +125,31 @@ class InboxSteps:
             outcomes[:] = await record(transaction)
             if new := applied(messages, outcomes):
                 transaction.borrowed.adopt_changes()
-                await transaction.call_each(
-                    self.effect, new, lambda message: effect_span(self.consumer, message.topic, message.header))
+                await transaction.call_each(self.effect, new, partial(self._around_effect, transaction, len(new) > 1))
 
-        async with borrow(self.database) as borrowed:
-            transaction = Transaction(borrowed, self.strict)
-            with Watchdog(transaction, self.second_database):
-                try:
-                    await transaction.run(apply)
-                except Exception as error:
-                    if transaction.guard.phase is Phase.COMMITTED_EARLY:
-                        await self._keep_letters(transaction, applied(messages, outcomes), error)
-                        raise
-                    if transaction.guard.phase is not Phase.COMMITTED:
-                        await self._note_failure(backlog, messages, transaction, error)
-                        return Step()
-                    log.error('%s: applied, but a hook of its commit raised %s\n%s',
-                              messages[0], name_of(error), redacted(error))
-                    call_error_hook(self.on_error, error)
+        async with self._new_transaction() as transaction:
+            try:
+                await transaction.run(apply)
+            except Exception as error:
+                if transaction.guard.phase is Phase.COMMITTED_EARLY:
+                    await self._keep_letters(transaction, applied(messages, outcomes), error)
+                    raise
+                if transaction.guard.phase is not Phase.COMMITTED:
+                    await self._note_failure(backlog, messages, transaction, error)
+                    return Step()
+                self._report_hook(messages[0], error)
         return Step(list(zip(messages, outcomes, strict=True)))
+
+    @contextmanager
+    def _around_effect(self, transaction: Transaction, in_batch: bool, message: Message) -> Iterator[None]:
+        with effect_span(self.consumer, message.topic, message.header), ExitStack() as stack:
+            if in_batch:
+                stack.enter_context(transaction.borrowed.isolating_hooks(partial(self._report_hook, message)))
+            yield
+
+    def _report_hook(self, message: Message, error: Exception) -> None:
+        log.error('%s: applied, but a hook of its commit raised %s\n%s', message, name_of(error), redacted(error))
+        call_error_hook(self.on_error, error)
 
     async def _note_failure(self, backlog: Backlog, messages: list[Message], transaction: Transaction,
                             error: Exception) -> None:
@@ -168,12 +173,7 @@ class InboxSteps:
         if needs_new_connection(error):
             await transaction.borrowed.discard()
 
-    async def _take_letter(self, transaction: Transaction) -> list[Message]:
-        return [Message(row.topic, row.kafka_partition, row.kafka_offset, encoded(row.event_id), encoded(row.key),
-                        encoded(row.value), flat(row.headers))
-                for row in await transaction.query(TAKE, consumer=self.consumer)]
-
-    def _is_of_other_type(self, message: Message) -> bool:
+    def is_of_other_type(self, message: Message) -> bool:
         if self.event_type is None:
             return False
         return message.header('ce_type') not in (None, b'', self.event_type.encode())
@@ -182,7 +182,7 @@ class InboxSteps:
         """Stores the ids, and tells which messages are to be applied."""
         if self.event_type is not None and not all(message.header('ce_type') for message in messages):
             raise safe_to_log(ValueError('no ce_type header'))
-        ids = [encoded(message.event_id) for message in messages if not self._is_of_other_type(message)]
+        ids = [encoded(message.event_id) for message in messages if not self.is_of_other_type(message)]
         if not ids:
             return []
         row, = await (transaction.query(APPLY, consumer=self.consumer, event_id=ids[0]) if len(ids) == 1
@@ -191,7 +191,7 @@ class InboxSteps:
         return [self._outcome(message, are_new.__next__) for message in messages]
 
     def _outcome(self, message: Message, is_new: Callable[[], bool]) -> Outcome:
-        if self._is_of_other_type(message):
+        if self.is_of_other_type(message):
             return 'skipped'
         if is_new():
             return 'applied'
@@ -201,11 +201,8 @@ class InboxSteps:
     async def _count(self, backlog: Backlog) -> Step:
         assert backlog.uncounted
         failure = backlog.uncounted
-        async with borrow(self.database) as borrowed:
-            transaction = Transaction(borrowed)
-            with Watchdog(transaction, self.second_database):
-                async with transaction.open():
-                    backoff = await self._fail(transaction, failure)
+        async with self._new_transaction() as transaction, transaction.open():
+            backoff = await self._fail(transaction, failure)
         backlog.uncounted = None
         return Step([(failure.message, 'dead')]) if backoff is None else Step(wait=backoff)
 

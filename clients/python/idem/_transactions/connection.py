@@ -2,11 +2,11 @@
 
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, nullcontext
 from typing import Any, ClassVar, Generic, TypeVar
 
 from idem._common.faults import Unavailable, is_stale, needs_new_connection
-from idem._common.redaction import safe_to_log
+from idem._common.redaction import ErrorHook, safe_to_log
 from idem._common.runtime import ASYNCIO, BLOCKING, Runtime
 from idem._transactions import drivers
 from idem._transactions.guard import Guard
@@ -63,6 +63,10 @@ class BorrowedConnection(ABC):
     async def expire(self) -> None:     # noqa: B027
         """Has an ORM load its objects again, as a new session would."""
 
+    def isolating_hooks(self, report: ErrorHook) -> AbstractContextManager[None]:
+        """An ORM's commit hooks that are added in this block will report their errors, and so cancel no others."""
+        return nullcontext()
+
     @abstractmethod
     async def discard(self) -> None:
         """Keeps the connection from being lent again."""
@@ -84,6 +88,10 @@ class BaseDatabase(ABC, Generic[Handle]):
     def _current(self) -> 'BaseDatabase[Handle]':
         """With the session of the current request in place of a scoped one, which other tasks would not share."""
         return self
+
+    def _like_a_request(self) -> AbstractContextManager[None]:
+        """Around a step of consume: what the framework does for its other connections around a request."""
+        return nullcontext()
 
     def _belongs_to_caller(self) -> bool:
         """Whether it is a session, which the caller will close."""

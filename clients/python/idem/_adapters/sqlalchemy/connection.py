@@ -19,18 +19,20 @@ from idem._adapters.sqlalchemy import pool
 from idem._adapters.sqlalchemy.earlier_work import EarlierWork
 from idem._adapters.sqlalchemy.internals import (
     close_deferred,
+    commit_listeners,
     has_begin_listener,
     has_other_connection,
     hide_parameters,
 )
 from idem._common.faults import Misuse
 from idem._common.json import json_of
-from idem._common.redaction import safe_to_log
+from idem._common.redaction import ErrorHook, safe_to_log
 from idem._common.runtime import ASYNCIO, Runtime, WrongKind
 from idem._common.warnings import warn_guard_is_off
 from idem._transactions import drivers
 from idem._transactions.connection import BorrowedConnection
 from idem._transactions.guard import ENDED, Guard, Phase
+from idem._transactions.hooks import IsolatedHook
 
 IN_USE = 'idem.in_use'      # in session.info
 OTHER_BIND = "the session used a second connection, outside idem's transaction"
@@ -84,6 +86,14 @@ class BorrowedSession(BorrowedConnection):
     async def expire(self) -> None:
         await self.flush()
         self.session.expire_all()
+
+    @contextmanager
+    def isolating_hooks(self, report: ErrorHook) -> Iterator[None]:
+        earlier = len(commit_listeners(self.session))
+        yield
+        listeners = commit_listeners(self.session)
+        for place in range(earlier, len(listeners)):
+            listeners[place] = IsolatedHook(listeners[place], report)
 
     async def discard(self) -> None:
         if self.connection is not None and not self.connection.closed:

@@ -1,6 +1,6 @@
 """What takes private or undocumented parts of SQLAlchemy.  Each function does without its part if that is missing."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, MutableSequence
 from contextlib import contextmanager
 
 from sqlalchemy import Connection
@@ -26,6 +26,16 @@ def has_begin_listener(session: Session, connection: Connection) -> bool:
     except AttributeError:
         warn_guard_is_off('the saving of BEGIN and COMMIT around a single statement', "SQLAlchemy's dispatch")
         return True
+
+
+def commit_listeners(session: Session) -> MutableSequence[Callable[..., object]]:
+    """Those of this one session, and not of its class."""
+    try:
+        listeners: MutableSequence[Callable[..., object]] = session.dispatch.after_commit.listeners
+    except AttributeError:
+        warn_guard_is_off("the isolation of a batch's commit hooks", "SQLAlchemy's dispatch")
+        return []
+    return listeners
 
 
 @contextmanager

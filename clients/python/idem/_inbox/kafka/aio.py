@@ -7,23 +7,27 @@ from collections.abc import Iterable
 from typing import Any
 
 from aiokafka import AIOKafkaConsumer, ConsumerRebalanceListener, TopicPartition
-from aiokafka.errors import KafkaError
+from aiokafka.errors import KafkaError, NoOffsetForPartitionError, OffsetOutOfRangeError
 
 from idem._common.redaction import safe_to_log
-from idem._inbox.consumer import CLOSE_SECONDS, ConsumerLoop, Partition
+from idem._common.warnings import warn_guard_is_off
+from idem._inbox.consumer import CLOSE_SECONDS, METADATA_MS, ConsumerLoop, Partition, log_missing_records
 from idem._inbox.message import Message, id_and_headers
 
 log = logging.getLogger('idem')
 
-DEFAULTS = {'auto_offset_reset': 'earliest', 'isolation_level': 'read_committed'}
+DEFAULTS = {'isolation_level': 'read_committed', 'metadata_max_age_ms': METADATA_MS}
+# We reset a missing offset ourselves, because the client would not tell us.
+OFFSETS = {'enable_auto_commit': False, 'auto_offset_reset': 'none'}
 COMMIT_SECONDS = 1      # between two commits, and two attempts to connect
 
 
 class AioClient(ConsumerRebalanceListener):     # type: ignore[misc]
     def __init__(self, config: dict[str, Any], loop: ConsumerLoop) -> None:
-        self.config = DEFAULTS | config | {'enable_auto_commit': False}
-        if self.config['auto_offset_reset'] != 'earliest':
-            raise safe_to_log(ValueError('auto_offset_reset must be "earliest", or events would be skipped'))
+        self.config = DEFAULTS | config | OFFSETS
+        self.reset_policy = config.get('auto_offset_reset', 'earliest')
+        if self.reset_policy not in ('earliest', 'none'):
+            raise safe_to_log(ValueError('auto_offset_reset must be "earliest" or "none", or events would be skipped'))
         if config.get('key_deserializer') or config.get('value_deserializer'):
             raise safe_to_log(ValueError(
                 "a dead letter needs the record's bytes: parse them in the effect, without a deserializer"))
@@ -38,7 +42,7 @@ class AioClient(ConsumerRebalanceListener):     # type: ignore[misc]
                 await self.start()
             if time.monotonic() >= self.next_commit:
                 await self.commit()
-            fetched = await self.consumer.getmany(timeout_ms=1000 * seconds, max_records=limit)
+            fetched = await self.fetch(limit, seconds)
         except KafkaError as error:
             if not error.retriable:
                 raise
@@ -50,6 +54,36 @@ class AioClient(ConsumerRebalanceListener):     # type: ignore[misc]
                 event_id, headers = id_and_headers(record.headers)
                 self.loop.receive(
                     Message(record.topic, record.partition, record.offset, event_id, record.key, record.value, headers))
+
+    async def fetch(self, limit: int, seconds: float) -> Any:
+        try:
+            async with asyncio.timeout(COMMIT_SECONDS):     # during a rebalance, getmany ignores its own timeout
+                return await self.consumer.getmany(timeout_ms=1000 * seconds, max_records=limit)
+        except TimeoutError:
+            return {}
+        except NoOffsetForPartitionError as error:
+            if self.reset_policy == 'none':
+                raise
+            self.consumer.seek(error.args[0], 0)
+        except OffsetOutOfRangeError as error:
+            (partition, wanted), = error.args[0].items()
+            await self.reset(partition, wanted)
+            if self.reset_policy == 'none':
+                raise
+        finally:
+            end_fetch(self.consumer)
+        return {}
+
+    async def reset(self, partition: TopicPartition, wanted: int) -> None:
+        try:
+            oldest = (await self.consumer.beginning_offsets([partition]))[partition]
+        except KafkaError as error:     # the next fetch will fail as the last one did
+            log.warning('Kafka: could not find the oldest offset of %s/%d: %s', *partition, error)
+            return
+        if wanted > 0:                  # otherwise the group is new
+            log_missing_records(partition, wanted, oldest)
+        if partition in self.consumer.assignment():
+            self.consumer.seek(partition, oldest)
 
     async def start(self) -> None:
         consumer = AIOKafkaConsumer(**self.config)
@@ -96,3 +130,12 @@ class AioClient(ConsumerRebalanceListener):     # type: ignore[misc]
                 await self.consumer.stop()
         except TimeoutError:
             log.warning('Kafka: could not leave the group in time')
+
+
+def end_fetch(consumer: Any) -> None:
+    """After an exception, aiokafka thinks that getmany still runs, and would keep a member that hangs in its group."""
+    state = getattr(consumer, '_subscription', None)
+    if state is not None and hasattr(state, '_fetch_count'):
+        state._fetch_count = 0
+    else:
+        warn_guard_is_off('the eviction of a member that hangs', "aiokafka's _fetch_count")

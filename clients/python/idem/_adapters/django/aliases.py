@@ -1,0 +1,37 @@
+"""Django's other databases, such as a read replica, beside the one of idem's transaction."""
+
+import re
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from typing import Any
+
+from django.core.exceptions import ImproperlyConfigured
+from django.db import connections
+
+from idem._common.warnings import warn_once
+
+WRITE = re.compile(r'\s*(INSERT|UPDATE|DELETE|MERGE)\b', re.IGNORECASE)
+
+
+def renew_others(own_alias: str) -> None:
+    """As Django does before and after a request."""
+    for wrapper in connections.all(initialized_only=True):
+        if wrapper.alias != own_alias and not wrapper.in_atomic_block:
+            wrapper.close_if_unusable_or_obsolete()
+
+
+@contextmanager
+def other_writes_logged(own_alias: str) -> Iterator[None]:
+    with ExitStack() as stack:
+        for alias in connections:
+            if alias != own_alias:
+                with suppress(ImproperlyConfigured):    # this process lacks the driver, so it can't write there
+                    stack.enter_context(connections[alias].execute_wrapper(log_write))
+        yield
+
+
+def log_write(execute: Callable[..., object], statement: object, values: object, many: bool, context: Any) -> object:
+    if isinstance(statement, str) and WRITE.match(statement):
+        warn_once(f'a callback writes through the alias "{context["connection"].alias}", '
+                  "outside idem's transaction, so a retry repeats that write")
+    return execute(statement, values, many, context)

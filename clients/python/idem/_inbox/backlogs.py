@@ -1,0 +1,99 @@
+"""What an inbox works through: delivered messages, and requeued letters."""
+
+import time
+from collections import deque
+from collections.abc import Callable, Iterable
+from typing import Any, NamedTuple
+
+from idem._common.warnings import warn_once
+from idem._inbox.message import Message, encoded, flat
+from idem._transactions.transaction import Transaction
+
+FORGET_SECONDS = 60
+TAKE = 'SELECT * FROM inbox_take(CAST(:consumer AS text))'
+TAKE_FROM = """
+SELECT * FROM inbox_take_from(CAST(:consumer AS text), CAST(:topics AS text[]), CAST(:except_ids AS bytea[]))"""
+MAY_TAKE_FROM = """
+SELECT has_function_privilege(to_regprocedure('inbox_take_from(text, text[], bytea[])'), 'EXECUTE') AS allowed"""
+
+
+class Failure(NamedTuple):
+    message: Message
+    error: Exception
+    max_attempts: int
+
+
+class ForeignLetter(Exception):
+    """Rolls back the taking of a letter that is for another inbox of the same name."""
+
+
+class Backlog:
+    """What one step leaves to the next."""
+
+    uncounted: Failure | None = None    # the database may be away by then
+
+
+class Queue(Backlog):
+    """Delivered messages, which are handled in order."""
+
+    def __init__(self, messages: Iterable[Message] = ()) -> None:
+        self.messages = deque(messages)
+        self.one_by_one = 0             # so many messages are of a batch that has failed
+
+
+class RequeuedLetters(Backlog):
+    """All letters of a consumer's name that an operator has requeued.  They wait in the database."""
+
+    def __init__(self, consumer: str) -> None:
+        self.consumer = consumer
+        self.is_idle = False            # the last step found nothing to do
+
+    async def take(self, transaction: Transaction) -> list[Message]:
+        """The next letter that is due, or none."""
+        return self.letters_of(await transaction.query(TAKE, consumer=self.consumer))
+
+    def letters_of(self, rows: list[Any]) -> list[Message]:
+        self.is_idle = not rows
+        return [Message(row.topic, row.kafka_partition, row.kafka_offset, encoded(row.event_id), encoded(row.key),
+                        encoded(row.value), flat(row.headers))
+                for row in rows]
+
+
+class OwnLetters(RequeuedLetters):
+    """Only those of one inbox's topics and event types."""
+
+    def __init__(self, consumer: str, topics: Iterable[str], is_of_other_type: Callable[[Message], bool]) -> None:
+        super().__init__(consumer)
+        self.topics = set(topics)
+        self.is_of_other_type = is_of_other_type
+        self.may_take_from = False      # earlier releases of the SQL lack that function
+        self.foreign_ids: list[bytes | None] = []
+        self.forget_at = 0.0
+
+    async def take(self, transaction: Transaction) -> list[Message]:
+        if not self.may_take_from:
+            row, = await transaction.query(MAY_TAKE_FROM)
+            self.may_take_from = bool(row.allowed)
+        letters = await (self.take_from(transaction) if self.may_take_from else super().take(transaction))
+        for letter in letters:
+            if letter.topic not in self.topics or self.is_of_other_type(letter):
+                self.pass_over(letter)
+                raise ForeignLetter
+        return letters
+
+    async def take_from(self, transaction: Transaction) -> list[Message]:
+        if time.monotonic() > self.forget_at:       # their own inbox has probably taken them by now
+            self.foreign_ids.clear()
+        return self.letters_of(await transaction.query(
+            TAKE_FROM, consumer=self.consumer, topics=list(self.topics), except_ids=self.foreign_ids))
+
+    def pass_over(self, letter: Message) -> None:
+        if self.may_take_from:
+            warn_once(f'{self.consumer}: a letter of {letter.topic} has a ce_type that this inbox skips, '
+                      'so it stays requeued for another inbox of that name')
+            self.foreign_ids.append(letter.event_id)
+            self.forget_at = time.monotonic() + FORGET_SECONDS
+        else:
+            warn_once(f'{self.consumer}: requeued letters wait behind one of {letter.topic} that is for another inbox: '
+                      "update idem's SQL, and call idem.grant_rights for this role")
+            self.is_idle = True

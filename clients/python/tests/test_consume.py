@@ -1,0 +1,167 @@
+"""consume with a stand-in for Kafka: its letters, its stop, and the ORM's hooks and other connections.
+
+test/long/python_consumers.pl has the real clients.
+"""
+
+import asyncio
+import os
+import signal
+import subprocess
+import sys
+import time
+from pathlib import Path
+from unittest.mock import Mock, patch
+
+import idem
+import idem.sqlalchemy
+import pytest
+from idem._common.warnings import warn_once
+from sqlalchemy import NullPool, create_engine, event, orm
+from stand_in import client_with
+from test_batches import effect, message
+from test_connections import django
+from test_package import ASYNC_DATABASE, DATABASE, sql
+
+LETTERS = 'SELECT state FROM idem.dead_letter ORDER BY kafka_offset'
+
+
+@pytest.fixture(autouse=True)
+def empty_tables():
+    sql('SELECT idem.test_reset(); DELETE FROM effect')
+    warn_once.cache_clear()
+
+
+def consume(inbox, messages, until, topics=('t',), **options):
+    deadline = time.monotonic() + 60
+    with patch('idem._inbox.kafka.confluent.ConfluentClient', client_with(messages)):
+        inbox.consume({}, topics, stop=Mock(is_set=lambda: until() or time.monotonic() > deadline), **options)
+    assert until()
+
+
+def effects():
+    return [ref for ref, in sql('SELECT ref FROM effect ORDER BY callback::integer')]
+
+
+def requeue(*letters):
+    for offset, (topic, event_type) in enumerate(letters):
+        sql(f"SELECT inbox_fail('c', '{topic}', 0, {offset}, 'bug', 'e{offset}', value => '{topic} {event_type}',"
+            f" headers => '{{ce_type,{event_type}}}', max_attempts => 1)")
+    sql("SELECT inbox_requeue('c')")
+
+
+def test_takes_only_its_own_letters():
+    requeue(('a', 'paid'), ('t', 'refunded'), ('t', 'paid'))
+    watched = Mock(side_effect=effect)
+    consume(idem.Inbox('c', DATABASE, watched, event_type='paid'), [], until=effects)
+    assert effects() == ['t paid']
+    assert sql(LETTERS) == [('requeued',), ('requeued',), ('applied',)]
+    assert watched.call_args.args[1].event_id == b'e2'
+
+
+def test_takes_no_other_letter_on_older_sql(caplog):
+    requeue(('t', 'paid'), ('u', 'paid'))
+    sql('ALTER FUNCTION inbox_take_from RENAME TO absent')
+    try:
+        consume(idem.Inbox('c', DATABASE, effect), [], until=lambda: 'grant_rights' in caplog.text)
+    finally:
+        sql('ALTER FUNCTION absent RENAME TO inbox_take_from')
+    assert effects() == ['t paid']
+    assert sql(LETTERS) == [('applied',), ('requeued',)]
+
+
+@pytest.mark.parametrize('layout', ['threads', 'gather', 'group'])
+@pytest.mark.parametrize('is_stuck', [False, True])
+def test_sigterm_stops_every_consumer(layout, is_stuck):
+    command = [sys.executable, Path(__file__).with_name('stand_in.py'), layout, '0.1' if is_stuck else '600']
+    with DATABASE.connect() as locker:
+        locker.execute('LOCK effect')
+        program = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+        try:
+            assert [program.stdout.readline() for _ in range(2)] == ['in an effect\n'] * 2
+            program.send_signal(signal.SIGTERM)
+            if not is_stuck:
+                locker.commit()
+            output, errors = program.communicate(timeout=120)
+        finally:
+            program.kill()
+    assert (program.returncode, output) == (0, 'closed\n' * 2), errors
+    assert 'Traceback' not in errors
+    assert (len(effects()), errors.count('interrupting')) == ((0, 2) if is_stuck else (2, 0))
+
+
+@patch('idem._inbox.stopping.GRACE_SECONDS', 600)
+def test_cancellation_lets_the_step_finish():
+    async def cancelling(db, _):
+        tasks[0].cancel()
+        await db.execute("INSERT INTO effect VALUES (gen_random_uuid(), 0, 'done')")
+
+    async def main():
+        tasks.append(asyncio.current_task())
+        await idem.aio.Inbox('c', ASYNC_DATABASE, cancelling).consume({}, ['t'])
+
+    tasks = []
+    client = client_with([message(0, 'a'), message(1, 'b')])
+    with patch('idem._inbox.kafka.aio.AioClient', client), pytest.raises(asyncio.CancelledError):
+        asyncio.run(main())
+    assert effects() == ['done']
+
+
+@pytest.fixture
+def stack():
+    yield django()
+    django().connection.close()
+
+
+@patch('idem._inbox.stopping.GRACE_SECONDS', 600)
+def test_sigterm_drops_no_hook(stack):
+    hook = Mock(side_effect=lambda: os.kill(os.getpid(), signal.SIGTERM))
+    inbox = idem.Inbox('c', stack.database, lambda *_: stack.transaction.on_commit(hook))
+    client = client_with([message(n, f'e{n}') for n in range(5)])
+    with patch('idem._inbox.kafka.confluent.ConfluentClient', client), pytest.raises(SystemExit):
+        inbox.consume({}, ['t'], batch_size=3)
+    assert (hook.call_count, sql('SELECT count(*) FROM idem.inbox')) == (3, [(3,)])
+    assert signal.getsignal(signal.SIGTERM) == signal.SIG_DFL
+
+
+@pytest.mark.parametrize('library', ['django', 'sqlalchemy'])
+def test_failing_hook_cancels_no_other(library, stack, caplog):
+    def add_hook(db, _):
+        if library == 'django':
+            stack.transaction.on_commit(hook)
+        else:
+            event.listen(db, 'after_commit', lambda _: hook(), once=True)
+
+    hook, on_error = Mock(side_effect=[None, KeyError, None, None]), Mock()
+    sessions = orm.sessionmaker(create_engine('postgresql+psycopg://', poolclass=NullPool))
+    database = stack.database if library == 'django' else idem.sqlalchemy.Database(sessions)
+    inbox = idem.Inbox('c', database, add_hook, on_error=on_error)
+    assert inbox.handle_batch([message(n, f'e{n}') for n in range(4)]) == ['applied'] * 4
+    assert (hook.call_count, on_error.call_count) == (4, 1)
+    assert 't/0/1: applied, but a hook' in caplog.text
+
+
+@pytest.fixture
+def replica(stack):
+    from django.db import connections
+
+    connections.settings['replica'] = {**connections.settings['default'], 'OPTIONS': {}, 'CONN_MAX_AGE': None}
+    yield connections['replica']
+    connections['replica'].close()
+
+
+def test_other_alias_is_renewed(stack, replica, caplog):
+    def reading(db, received):
+        replica.cursor().execute('SELECT')
+        effect(db, received)
+
+    replica.ensure_connection()
+    sql(f'SELECT pg_terminate_backend({replica.connection.info.backend_pid}, 60000)')
+    consume(idem.Inbox('c', stack.database, reading), [message(0, 'a')], until=effects)
+    assert effects() == ['good']
+    assert 'alias' not in caplog.text
+
+
+def test_write_through_another_alias_is_logged_once(stack, replica, caplog):
+    inbox = idem.Inbox('c', stack.database, lambda *_: stack.model.objects.using('replica').create(callback=0))
+    consume(inbox, [message(0, 'a'), message(1, 'b')], until=lambda: len(effects()) == 2)
+    assert caplog.text.count('writes through the alias "replica"') == 1

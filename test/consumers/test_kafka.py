@@ -1,0 +1,130 @@
+"""The cases of test/long/python_consumers.pl, which sets BROKERS and DATABASE."""
+
+import asyncio
+import os
+import threading
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+
+import idem
+import psycopg
+import pytest
+from confluent_kafka import Producer, TopicPartition
+from confluent_kafka.admin import AdminClient, NewTopic
+from waiting import wait_until
+
+KAFKA = {'bootstrap.servers': os.environ['BROKERS']}
+DATABASE = os.environ['DATABASE']
+ADMIN = AdminClient(KAFKA)
+
+
+class Service:
+    """A topic, and a consumer and its group, all of one name."""
+
+    def __init__(self, client):
+        self.client = client
+        self.name = f'{client}-{uuid.uuid4()}'
+        self.applied = []
+        self.may_return = threading.Event()
+        self.may_return.set()
+        ADMIN.create_topics([NewTopic(self.name, 1, 3)])[self.name].result()
+
+    def produce(self, numbers, producer=None):
+        producer = Producer(KAFKA | {'enable.idempotence': True}) if producer is None else producer
+        for number in numbers:
+            producer.produce(self.name, str(number), headers={'ce_id': f'event-{number}'})
+        assert producer.flush(120) == 0
+
+    def delete_before(self, offset):
+        for deletion in ADMIN.delete_records([TopicPartition(self.name, 0, offset)]).values():
+            deletion.result()
+
+    def members(self):
+        return ADMIN.describe_consumer_groups([self.name])[self.name].result().members
+
+    def effect(self, _, message):
+        self.applied.append(int(message.value))
+        self.may_return.wait()
+
+    def consume(self, config, stop):
+        if self.client == 'confluent':
+            inbox = idem.Inbox(self.name, lambda: psycopg.connect(DATABASE), self.effect)
+            inbox.consume(config, [self.name], stop=stop)
+        else:
+            asyncio.run(self.consume_async({name.replace('.', '_'): value for name, value in config.items()}, stop))
+
+    async def consume_async(self, config, stop):
+        async def effect(*arguments):
+            await asyncio.to_thread(self.effect, *arguments)
+
+        inbox = idem.aio.Inbox(self.name, idem.aio.Database(lambda: psycopg.AsyncConnection.connect(DATABASE)), effect)
+        task = asyncio.create_task(inbox.consume(config, [self.name]))
+        while not stop.is_set() and not task.done():
+            await asyncio.wait([task], timeout=0.1)
+        task.cancel()
+        with suppress(asyncio.CancelledError):
+            await task
+
+    @contextmanager
+    def running(self, config=None):
+        stop = threading.Event()
+        with ThreadPoolExecutor() as threads:
+            consumer = threads.submit(self.consume, KAFKA | (config or {}), stop)
+            try:
+                yield consumer
+            finally:
+                self.may_return.set()
+                stop.set()
+                consumer.result()
+
+    def read_up_to(self, number):
+        with self.running():
+            wait_until('the event is applied', lambda: number in self.applied)
+
+
+@pytest.fixture(params=['confluent', 'aiokafka'])
+def service(request):
+    return Service(request.param)
+
+
+def errors(caplog):
+    return [record.message for record in caplog.records if (record.name, record.levelname) == ('idem', 'ERROR')]
+
+
+def test_deleted_records(service, caplog):
+    service.produce(range(5))
+    service.read_up_to(4)
+    assert not service.members()
+    service.produce(range(5, 20))
+    service.delete_before(15)
+
+    stopping = {'auto.offset.reset': 'error' if service.client == 'confluent' else 'none'}
+    with pytest.raises(Exception, match='_AUTO_OFFSET_RESET|OffsetOutOfRange'), service.running(stopping) as consumer:
+        wait_until('the consumer ends', consumer.done)
+    assert service.applied == [*range(5)]
+
+    service.read_up_to(19)
+    assert service.applied == [*range(5), *range(15, 20)]
+    assert [f'offsets 5 to 14 of {service.name}/0' in line for line in errors(caplog)] == [True, True]
+
+
+def test_gaps_that_are_no_loss(service, caplog):
+    service.produce(range(3))
+    service.delete_before(2)
+    producer = Producer(KAFKA | {'transactional.id': service.name})
+    producer.init_transactions()
+    for number in range(3, 6):
+        producer.begin_transaction()
+        service.produce([number], producer)
+        (producer.abort_transaction if number == 4 else producer.commit_transaction)()
+    service.read_up_to(5)
+    assert (service.applied, errors(caplog)) == ([2, 3, 5], [])
+
+
+def test_member_that_hangs_leaves_its_group(service):
+    service.produce([0])
+    service.may_return.clear()
+    with service.running({'session.timeout.ms': 6000, 'heartbeat.interval.ms': 500, 'max.poll.interval.ms': 6000}):
+        wait_until('the effect runs', lambda: service.applied)
+        wait_until('the group is empty', lambda: not service.members())
