@@ -180,6 +180,7 @@ suite('the Kafka clients', () => {
       async* consume() { yield await Promise.reject(error); },
       metadata: async () => ({ topics: new Map([['t', { id: TOPIC_ID }]]) }),
       listOffsets: async () => new Map([['t', [3n, 7n]]]),
+      listCommittedOffsets: async () => new Map([['t', [3n, 2n]]]),
     });
   }
 
@@ -202,6 +203,7 @@ suite('the Kafka clients', () => {
     const committed = [];
     await consumeUntil(() => logged.length > 0, () => failingWith(fetchError(1), committed));
     assert.deepEqual([committed[0], guardsOff()], [[1, 7n], []]);
+    assert.match(logged[0], /t\/1: Kafka has deleted offsets 2 to 6 /);
   });
 
   it("go on without the response in Platformatic's error, with one warning", async () => {

@@ -2,60 +2,85 @@
 
 import { EventEmitter, once } from 'node:events';
 import { type KafkaRecord, Message } from './message.js';
-import { Queue } from './steps.js';
+import { labelOf, type Offset, Partition, type TopicPartition } from './partition.js';
 
 /** How far to read ahead.  Partitions in a backoff may gather more, so that the others go on meanwhile. */
 const READY_BYTES = 2 ** 20;
 const ALL_BYTES = 32 * 2 ** 20;
-const BYTES_PER_MESSAGE = 1000;
 
-export interface Offset {
-  topic: string;
-  partition: number;
-  /** That of the next record. */
-  offset: bigint;
-}
-
-export class Partition extends Queue {
-  /** On the clock of performance.now(). */
-  due = 0;
-  bytes = 0;
-  uncommitted: Offset | undefined;
-}
+export type Assignment = readonly { topic: string; partitions: number[] }[];
 
 export class Backlog {
   readonly #partitions = new Map<string, Partition>();
   readonly #events = new EventEmitter();
+  /** Unless the client tells it, all that it delivers counts as assigned. */
+  #assignment: Assignment | undefined;
+  #memberId: unknown;
 
   add(record: KafkaRecord): void {
     const message = new Message(record);
-    const name = `${message.topic}/${String(message.partition)}`;
-    const partition = this.#partitions.get(name) ?? new Partition();
-    this.#partitions.set(name, partition);
-    partition.messages.push(message);
-    partition.bytes += sizeOf(message);
+    this.partitionOf(message).add(message);
     this.#events.emit('change');
   }
 
-  markDone(partition: Partition, message: Message): void {
-    partition.bytes -= sizeOf(message);
-    partition.uncommitted = { topic: message.topic, partition: message.partition, offset: message.offset + 1n };
+  markDone(partition: Partition, messages: Message[]): void {
+    partition.markDone(messages);
     this.#events.emit('change');
   }
 
-  /** Only if the client starts again at the committed offsets. */
+  partitionOf({ topic, partition }: TopicPartition): Partition {
+    const id = { topic, partition };
+    let found = this.#partitions.get(labelOf(id));
+    if (!found) {
+      found = new Partition(id);
+      this.#partitions.set(labelOf(id), found);
+      this.#applyAssignment(found);
+    }
+    return found;
+  }
+
+  assign(memberId: unknown, assignment: Assignment): void {
+    if (assignment === this.#assignment) {
+      return;
+    }
+    const wasEvicted = memberId !== this.#memberId;   // so others may have had its partitions meanwhile
+    this.#assignment = assignment;
+    this.#memberId = memberId;
+    for (const partition of this.#partitions.values()) {
+      if (wasEvicted) {
+        partition.revoke();
+      }
+      this.#applyAssignment(partition);
+    }
+    this.#events.emit('change');
+  }
+
+  assignedTopics(): string[] {
+    return this.#assignment?.map(({ topic }) => topic) ?? [];
+  }
+
+  assignedPartitions(): Partition[] {
+    return [...this.#partitions.values()].filter(({ isAssigned }) => isAssigned);
+  }
+
+  dropExpired(): void {
+    this.#partitions.forEach((partition) => { partition.dropIfExpired(); });
+  }
+
+  /** Only between two clients, since only a new one is sure to start at the committed offsets. */
   clear(): void {
     this.#partitions.clear();
+    this.#assignment = undefined;
   }
 
   /** The partition that has waited longest, of those that have messages. */
   next(): Partition | undefined {
-    const waiting = [...this.#partitions.values()].filter(({ messages }) => messages.length > 0);
+    const waiting = [...this.#partitions.values()].filter(({ hasWork }) => hasWork);
     return waiting.sort((one, other) => one.due - other.due)[0];
   }
 
   isFull(): boolean {
-    const all = [...this.#partitions.values()];
+    const all = this.assignedPartitions();
     const bytes = (partitions: Partition[]): number => partitions.reduce((sum, one) => sum + one.bytes, 0);
     const now = performance.now();
     return bytes(all) > ALL_BYTES || bytes(all.filter(({ due }) => due <= now)) > READY_BYTES;
@@ -78,8 +103,13 @@ export class Backlog {
     await once(this.#events, 'change');
     clearTimeout(timer);
   }
-}
 
-function sizeOf({ value }: Message): number {
-  return BYTES_PER_MESSAGE + (value?.length ?? 0);
+  #applyAssignment(one: Partition): void {
+    const { topic, partition } = one.id;
+    if (this.#assignment?.some((part) => part.topic === topic && part.partitions.includes(partition)) ?? true) {
+      one.assign();
+    } else {
+      one.revoke();
+    }
+  }
 }

@@ -1,9 +1,10 @@
 /** What the consumer loop needs of a Kafka client. */
 
-import type { Backlog, Offset } from './backlog.js';
+import type { Backlog } from './backlog.js';
+import type { Offset } from './partition.js';
 
 export interface Client {
-  /** Fills the backlog, until the client fails or is closed. */
+  /** Fills the backlog and tells it each assignment, until the client fails or is closed. */
   read(topics: string[], backlog: Backlog): Promise<void>;
   commit(offsets: Offset[]): Promise<void>;
   close(): Promise<void>;

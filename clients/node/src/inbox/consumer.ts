@@ -7,12 +7,16 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Misuse } from '../common/faults.js';
 import { warnOfUnknown } from '../common/options.js';
 import type { Logger } from '../common/policy.js';
-import { Backlog, type Partition } from './backlog.js';
+import { Backlog } from './backlog.js';
 import type { Client } from './client.js';
+import { OwnLetters } from './letters.js';
+import { labelOf, type Partition } from './partition.js';
 import type { InboxSteps, Retries } from './steps.js';
 
 const PERIOD_MS = 1000;   // between two commits, two checks for requeued letters, and two clients
-const STOP_MS = 3000;     // for the last transaction, for the last commit, and to leave the group, each
+const STOP_MS = 3000;     // for the last transaction, and for the last commit
+const LEAVE_MS = 8000;    // KafkaJS first waits for its fetch, by default for up to five seconds
+const MAX_FAILED_COMMITS = 3;   // in a row, for a rebalance may cost one
 
 export interface ConsumeOptions {
   topics: readonly string[];
@@ -33,8 +37,10 @@ export async function consume<Tx>(
   const ending = AbortSignal.any(signal ? [failed.signal, signal] : [failed.signal]);
   const fail = (error: unknown): void => { failed.abort(error); };
   const backlog = new Backlog();
+  const names = topics.filter((topic) => typeof topic === 'string');   // KafkaJS takes patterns too
+  const letters = new OwnLetters(() => [...names, ...backlog.assignedTopics()], steps.transactions.policy);
 
-  const applying = apply(steps, backlog, batchSize, ending).catch(fail);
+  const applying = apply(steps, backlog, letters, batchSize, ending).catch(fail);
   const applied = aborted(ending).then(() => within(STOP_MS, applying));
   await read(newClient, [...topics as string[]], backlog, applied, steps.transactions.logger).catch(fail);
   await applied;
@@ -43,9 +49,9 @@ export async function consume<Tx>(
 }
 
 async function apply<Tx>(
-  steps: InboxSteps<Tx>, backlog: Backlog, batchSize: number, ending: AbortSignal,
+  steps: InboxSteps<Tx>, backlog: Backlog, letters: OwnLetters, batchSize: number, ending: AbortSignal,
 ): Promise<void> {
-  const letters: Retries = { uncounted: undefined };
+  const retries: Retries = { uncounted: undefined };
   let lettersDue = 0;
   let outageUntil = 0;
 
@@ -53,13 +59,22 @@ async function apply<Tx>(
     const { done, waitMs, isOutage } = await steps.step(partition, batchSize);
     partition.due = performance.now() + waitMs;
     outageUntil = isOutage ? partition.due : 0;
-    done.forEach(([message]) => { backlog.markDone(partition, message); });
+    backlog.markDone(partition, done.map(([message]) => message));
   }
 
+  /** While both letters and records wait, they take turns of a period each. */
   async function applyRequeued(): Promise<void> {
-    const { waitMs, isOutage, isIdle } = await steps.stepRequeued(letters);
-    lettersDue = performance.now() + (isIdle || isOutage ? PERIOD_MS : 0);   // inbox_take knows the backoff
-    outageUntil = isOutage ? performance.now() + waitMs : 0;
+    const turnEnds = performance.now() + PERIOD_MS;
+    const mustYield = (): boolean =>
+      performance.now() > turnEnds && performance.now() >= (backlog.next()?.due ?? Infinity);
+    while (!ending.aborted && !mustYield()) {
+      const { waitMs, isOutage, isIdle } = await steps.stepRequeued(retries, letters);
+      outageUntil = isOutage ? performance.now() + waitMs : 0;   // the SQL knows a letter's backoff
+      if (isIdle || isOutage) {
+        break;
+      }
+    }
+    lettersDue = performance.now() + PERIOD_MS;
   }
 
   while (!ending.aborted) {
@@ -84,12 +99,11 @@ async function read(
   const logFailure = (error: unknown): void => { logger.warn(`idem: Kafka: ${describe(error)}`); };
   for (;;) {
     const client = newClient();
-    let committing: Promise<void> | undefined;
-    const commit = (): Promise<void> => committing ??= backlog.commit((offsets) => client.commit(offsets))
-      .catch(logFailure).finally(() => { committing = undefined; });
-    const commits = setInterval(() => void commit(), PERIOD_MS);
+    const closing = new AbortController();
+    const commit = (): Promise<void> => backlog.commit((offsets) => client.commit(offsets));
+    const committing = keepCommitting(backlog, commit, logFailure, closing.signal);
     try {
-      await Promise.race([client.read(topics, backlog), ended]);
+      await Promise.race([client.read(topics, backlog), committing, ended]);
     } catch (error) {
       if (error instanceof Misuse) {
         throw error;
@@ -99,15 +113,38 @@ async function read(
       }
       logFailure(error);
     } finally {
-      clearInterval(commits);
-      await within(STOP_MS, commit().then(commit));
-      await within(STOP_MS, client.close().catch(logFailure));
+      closing.abort();
+      await within(STOP_MS, commit().catch(logFailure));
+      await within(LEAVE_MS, client.close().catch(logFailure));
       backlog.clear();
     }
     if (await Promise.race([ended, sleep(PERIOD_MS)]) === 'ended') {
       return;
     }
   }
+}
+
+/** Rejects when the client is closing, or when it has to be replaced although it still reads. */
+async function keepCommitting(
+  backlog: Backlog, commit: () => Promise<void>, logFailure: (error: unknown) => void, closing: AbortSignal,
+): Promise<never> {
+  let failures = 0;
+  while (failures < MAX_FAILED_COMMITS) {
+    await sleep(PERIOD_MS, undefined, { signal: closing });
+    backlog.dropExpired();
+    const returned = backlog.assignedPartitions().find(({ hasDropped }) => hasDropped);
+    if (returned) {
+      throw new Error(`${labelOf(returned.id)} is assigned again; a new client will start at its committed offset`);
+    }
+    try {
+      await commit();
+      failures = 0;
+    } catch (error) {
+      logFailure(error);
+      failures += 1;
+    }
+  }
+  throw new Error('commits keep failing; taking a new client');
 }
 
 /** The messages of all layers. */

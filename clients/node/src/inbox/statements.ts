@@ -54,9 +54,30 @@ export async function take(sql: Sql, consumer: string): Promise<Message | undefi
     SELECT topic, kafka_partition::text AS partition, kafka_offset::text AS offset,
       to_json(ARRAY(SELECT encode(unnest(ARRAY[event_id, key, value] || headers), 'base64')))::text AS parts
     FROM inbox_take(${consumer}::text)`;
-  if (!row) {
-    return undefined;
-  }
+  return row && letterOf(row);
+}
+
+/** Older SQL lacks the function, and older grants lack the right. */
+export async function mayTakeFrom(sql: Sql): Promise<boolean> {
+  const { may } = only(await sql<{ may: string | null }>`
+    SELECT has_function_privilege(to_regprocedure('inbox_take_from(text, text[], bytea[])'), 'EXECUTE')::text AS may`);
+  return may === 'true';
+}
+
+export async function takeFrom(
+  sql: Sql, consumer: string, topics: string[], exceptIds: Message['eventId'][],
+): Promise<Message | undefined> {
+  const ids = JSON.stringify(exceptIds.map(base64Of));
+  const [row] = await sql<LetterRow>`
+    SELECT topic, kafka_partition::text AS partition, kafka_offset::text AS offset,
+      to_json(ARRAY(SELECT encode(unnest(ARRAY[event_id, key, value] || headers), 'base64')))::text AS parts
+    FROM inbox_take_from(${consumer}::text,
+      ARRAY(SELECT jsonb_array_elements_text(${JSON.stringify(topics)}::text::jsonb)),
+      ARRAY(SELECT decode(jsonb_array_elements_text(${ids}::text::jsonb), 'base64')))`;
+  return row && letterOf(row);
+}
+
+function letterOf(row: LetterRow): Message {
   const [eventId, key, value, ...flat] = (JSON.parse(row.parts) as (string | null)[])
     .map((part) => part === null ? null : Buffer.from(part, 'base64'));
   const headers = flat.flatMap((name, index) => index % 2 === 0 ? [[name, flat[index + 1]] as const] : []);

@@ -9,6 +9,7 @@ import { inEffectSpan } from '../common/tracing.js';
 import type { Sql } from '../transactions/sql.js';
 import type { Transaction } from '../transactions/transaction.js';
 import type { Transactions } from '../transactions/transactions.js';
+import { ForeignLetter, type OwnLetters } from './letters.js';
 import type { Message } from './message.js';
 import { apply, fail, type Failure, take } from './statements.js';
 
@@ -48,6 +49,8 @@ export interface Step {
   waitMs: number;
   /** Other queues need not try either. */
   isOutage?: true;
+  /** A letter was left to another inbox, and the next one can be taken. */
+  hasPassedOver?: boolean;
 }
 
 export interface RequeuedStep extends Step {
@@ -72,10 +75,11 @@ export class InboxSteps<Tx> {
     return step;
   }
 
-  /** Handles one requeued letter, if any is due.  Throws the faults of the deployment. */
-  async stepRequeued(retries: Retries): Promise<RequeuedStep> {
-    const step = await this.#countOrAttempt(retries, 'requeued letters', () => this.#attemptRequeued(retries));
-    return { ...step, isIdle: step.done.length === 0 && step.waitMs === 0 && !retries.uncounted };
+  /** Handles one requeued letter that is due: one of own, or else any.  Throws the faults of the deployment. */
+  async stepRequeued(retries: Retries, own?: OwnLetters): Promise<RequeuedStep> {
+    const step = await this.#countOrAttempt(retries, 'requeued letters', () => this.#attemptRequeued(retries, own));
+    const isIdle = step.done.length === 0 && step.waitMs === 0 && !retries.uncounted && !step.hasPassedOver;
+    return { ...step, isIdle };
   }
 
   async #countOrAttempt(retries: Retries, subject: string, attempt: () => Promise<Step>): Promise<Step> {
@@ -108,16 +112,21 @@ export class InboxSteps<Tx> {
     });
   }
 
-  #attemptRequeued(retries: Retries): Promise<Step> {
+  async #attemptRequeued(retries: Retries, own: OwnLetters | undefined): Promise<Step> {
+    let hasPassedOver = false;
     let letter: Message | undefined;
     const takeAndRecord = async (sql: Sql): Promise<Step['done']> => {
-      letter = await take(sql, this.consumer);
+      letter = await (own ? own.take(sql, this.consumer, (one) => this.#isOfOtherType(one)) : take(sql, this.consumer));
       if (letter && this.#isOfOtherType(letter)) {   // skipping would settle it as applied
         throw safeToLog(new SyntaxError('the letter has another ce_type'));
       }
       return letter ? this.#record(sql, [letter]) : [];
     };
-    return this.#attempt(takeAndRecord, (error) => {
+    const step = await this.#attempt(takeAndRecord, (error) => {
+      if (error instanceof ForeignLetter) {
+        hasPassedOver = !error.blocksOthers;
+        return;
+      }
       if (!letter) {
         throw error;
       }
@@ -126,6 +135,7 @@ export class InboxSteps<Tx> {
       }
       this.#noteFailure(retries, letter, error);
     });
+    return { ...step, hasPassedOver };
   }
 
   /** One transaction, in which record stores the ids, and the effect runs for those that are new. */

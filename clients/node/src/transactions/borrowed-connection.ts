@@ -109,6 +109,15 @@ export class BorrowedConnection {
     }
   }
 
+  /** Aborts, and frees its place in the pool without waiting for a callback, which may never return. */
+  abandon(): void {
+    if (!this.released) {
+      this.abort();
+      this.release();
+      Object.assign(this.#pooled, this.#guarded);   // the pool would throw at the library's own release
+    }
+  }
+
   #detach(): void {
     this.released = true;
     this.watchdog.stop();

@@ -21,6 +21,7 @@ export class Transactions<Tx> {
   readonly #replaceClient: ReplaceClient;
   readonly #connections = new Set<BorrowedConnection>();
   #open = new Set<Tx>();
+  #isAbandoned = false;
 
   constructor(database: Database<Tx>, policy: Policy, replaceClient: ReplaceClient) {
     requireDatabase(database);
@@ -42,6 +43,10 @@ export class Transactions<Tx> {
         }
         if (!tx) {
           const client = await connect();
+          if (this.#isAbandoned) {
+            client.release();
+            throw new Unavailable('the consumer has stopped');
+          }
           this.#forget(connection);   // Prisma 8 takes another if the first is dead
           connection = new BorrowedConnection(pool, client, this.policy);
           this.#connections.add(connection);
@@ -87,9 +92,10 @@ export class Transactions<Tx> {
     return copy;
   }
 
-  /** Makes the transactions that are under way fail. */
+  /** Makes the transactions that are under way fail, also those that still wait for the pool. */
   abandon(): void {
-    this.#connections.forEach((connection) => { connection.abort(); });
+    this.#isAbandoned = true;
+    this.#connections.forEach((connection) => { connection.abandon(); });
   }
 
   sqlIn(handle: Tx): Sql {

@@ -16,7 +16,7 @@ export function clientOf(consumer: unknown, policy: Policy): Client {
       throw new Misuse("consume can't use the consumer of @confluentinc/kafka-javascript that create returns: "
         + 'run it yourself, and call inbox.handle({ topic, partition, ...message }) in its eachMessage');
     }
-    return onKafkaJs(consumer as KafkaJsConsumer);
+    return onKafkaJs(consumer as KafkaJsConsumer, policy);
   }
   if (has('consume') && has('close')) {
     return onPlatformatic(consumer as PlatformaticConsumer, policy);

@@ -1,8 +1,12 @@
 /** KafkaJS under Inbox.consume. */
 
 import { causesOf } from '../../common/faults.js';
+import type { Policy } from '../../common/policy.js';
+import type { Backlog } from '../backlog.js';
 import type { Client } from '../client.js';
 import type { KafkaRecord } from '../message.js';
+import { observeResets, resetListeners } from './kafkajs-resets.js';
+import { logOutOfRange } from './out-of-range.js';
 
 const HEARTBEAT_MS = 500;   // the client leaves out those that come before its own interval
 const PERMANENT = /^KafkaJS(NotImplemented|SASLAuthenticationError)$|AUTHORIZATION_FAILED$/;
@@ -13,9 +17,15 @@ interface EachBatch {
   isRunning: () => boolean;
 }
 
+interface Payloads {
+  CRASH: { error: Error };
+  GROUP_JOIN: { memberId: string; memberAssignment: Record<string, number[]> };
+  END_BATCH_PROCESS: { topic: string; partition: number; lastOffset: string };
+}
+
 export interface KafkaJsConsumer {
-  events: { CRASH: string; GROUP_JOIN: string };
-  on(event: string, listener: (event: { payload: { error?: Error } }) => void): unknown;
+  events: Record<keyof Payloads, string>;
+  on(event: string, listener: (event: { payload: never }) => unknown): unknown;
   connect(): Promise<void>;
   subscribe(options: { topics: string[]; fromBeginning: boolean }): Promise<void>;
   run(options: { autoCommit: boolean; eachBatch: (payload: EachBatch) => Promise<void> }): Promise<void>;
@@ -23,20 +33,42 @@ export interface KafkaJsConsumer {
   disconnect(): Promise<void>;
 }
 
-export function onKafkaJs(consumer: KafkaJsConsumer): Client {
+export function onKafkaJs(consumer: KafkaJsConsumer, policy: Policy): Client {
   let closed = false;
   let joining: Promise<void> | undefined;
+  let member = '';
   const isOpen = (): boolean => !closed;
-  return {
-    async read(topics, backlog) {
-      const crashed = new Promise<Error | undefined>((resolve) => {
-        consumer.on(consumer.events.CRASH, ({ payload }) => { resolve(payload.error); });
-      });
-      consumer.on(consumer.events.GROUP_JOIN, () => {
+
+  function whileOpen<Name extends keyof Payloads>(name: Name, listener: (payload: Payloads[Name]) => void): void {
+    consumer.on(consumer.events[name], ({ payload }) => {
+      if (isOpen()) {
+        listener(payload);
+      }
+    });
+  }
+
+  function keepInformed(backlog: Backlog): void {
+    observeResets(policy);
+    whileOpen('GROUP_JOIN', ({ memberId, memberAssignment }) => {
+      backlog.assign(memberId, Object.entries(memberAssignment).map(([topic, partitions]) => ({ topic, partitions })));
+      resetListeners.delete(member);
+      member = memberId;
+      resetListeners.set(member, (next, oldest) => {
+        logOutOfRange(policy.logger, next, oldest);
         if (isOpen()) {
-          backlog.clear();
+          backlog.partitionOf(next).advance(oldest);   // KafkaJS commits -2, which would hide the next loss
         }
       });
+    });
+    whileOpen('END_BATCH_PROCESS', (batch) => { backlog.partitionOf(batch).advance(BigInt(batch.lastOffset) + 1n); });
+  }
+
+  return {
+    async read(topics, backlog) {
+      const crashed = new Promise<Payloads['CRASH']>((resolve) => { whileOpen('CRASH', resolve); });
+      // Right after this event, the client schedules its restart, as a member that nobody would serve.
+      consumer.on(consumer.events.CRASH, () => Promise.resolve().then(() => consumer.disconnect()));
+      keepInformed(backlog);
       await consumer.connect();
       await consumer.subscribe({ topics, fromBeginning: true });
       if (!isOpen()) {
@@ -45,17 +77,17 @@ export function onKafkaJs(consumer: KafkaJsConsumer): Client {
       joining = consumer.run({
         autoCommit: false,
         async eachBatch({ batch: { topic, partition, messages }, heartbeat, isRunning }) {
+          while (isOpen() && isRunning() && backlog.isFull()) {
+            await backlog.changed(HEARTBEAT_MS);
+            await heartbeat();   // if it throws, the batch is fetched again
+          }
           for (const message of isOpen() ? messages : []) {
             backlog.add({ topic, partition, ...message });
-          }
-          while (isRunning() && backlog.isFull()) {
-            await backlog.changed(HEARTBEAT_MS);
-            await heartbeat();
           }
         },
       });
       await joining;
-      throw await crashed ?? new Error('the consumer has crashed');
+      throw (await crashed).error;
     },
 
     commit: (offsets) => consumer.commitOffsets(offsets.map((one) => ({ ...one, offset: String(one.offset) }))),
@@ -63,7 +95,7 @@ export function onKafkaJs(consumer: KafkaJsConsumer): Client {
     async close() {
       closed = true;
       await Promise.allSettled([joining]);   // during a join, disconnect would leave a member that nothing can stop
-      await consumer.disconnect();
+      await consumer.disconnect().finally(() => resetListeners.delete(member));
     },
 
     isPermanent: (error) =>

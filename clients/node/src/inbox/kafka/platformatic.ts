@@ -3,22 +3,43 @@
 import type { EventEmitter } from 'node:events';
 import type { Readable } from 'node:stream';
 import type { Policy } from '../../common/policy.js';
-import type { Offset } from '../backlog.js';
+import type { Assignment, Backlog } from '../backlog.js';
 import type { Client } from '../client.js';
 import type { KafkaRecord } from '../message.js';
+import type { Offset, TopicPartition } from '../partition.js';
+import { logOutOfRange } from './out-of-range.js';
 
 const EARLIEST = -2n;
+const LATEST = -1n;
 const OFFSET_OUT_OF_RANGE = 1;
 const LACKS = 'this version of @platformatic/kafka lacks';
 const WAIT_MS = 500;
 const PERMANENT = /^PLT_KFK_(UNSUPPORTED_COMPRESSION|AUTHENTICATION)$|AUTHORIZATION_FAILED$/;
 
+interface Metadata {
+  topics: Map<string, { id: string; partitionsCount: number } | undefined>;
+}
+
+interface Stream extends Readable {
+  /** By "topic:partition". */
+  offsetsToFetch?: Map<string, bigint>;
+}
+
+interface Connections {
+  get(broker: unknown, callback?: (error: Error) => void): unknown;
+  close(): Promise<void>;
+}
+
 export interface PlatformaticConsumer extends EventEmitter {
-  assignments?: { topic: string; partitions: number[] }[] | null;
-  consume(options: { topics: string[]; mode: string; fallbackMode: string; autocommit: boolean }): Promise<Readable>;
+  assignments?: Assignment | null;
+  memberId?: string | null;
+  connections?: Connections;
+  consume(options: { topics: string[]; mode: string; fallbackMode: string; autocommit: boolean }): Promise<Stream>;
   commit(options: { offsets: (Offset & { leaderEpoch: number })[] }): Promise<void>;
   listOffsets(options: { topics: string[]; timestamp: bigint }): Promise<Map<string, bigint[]>>;
-  metadata(options: { topics: string[] }): Promise<{ topics: Map<string, { id: string }> }>;
+  listCommittedOffsets(options: { topics: Assignment }): Promise<Map<string, bigint[]>>;
+  metadata(options: { topics: string[] }): Promise<Metadata>;
+  clearMetadata?(): void;
   close(force: boolean): Promise<void>;
 }
 
@@ -34,72 +55,139 @@ interface Layer {
 export function onPlatformatic(consumer: PlatformaticConsumer, policy: Policy): Client {
   let closed = false;
   const isOpen = (): boolean => !closed;
-  return {
-    // The backlog outlasts a rebalance, since this client does not always go back to the committed offsets.
-    async read(topics, backlog) {
-      const stream = await consumer.consume({ topics, mode: 'committed', fallbackMode: 'earliest', autocommit: false });
-      // After either of these, the client sends no more heartbeats.
-      consumer.on('error', (error: Error) => stream.destroy(error));
-      consumer.on('consumer:heartbeat:error', ({ error }: { error: Error }) => stream.destroy(error));
-      let paused = false;
-      try {
-        for await (const record of stream as AsyncIterable<KafkaRecord>) {
-          if (backlog.isFull()) {
-            paused = true;
-            stream.pause();   // or each answer of an idle broker would make it fetch from the others too
-            while (isOpen() && !stream.destroyed && backlog.isFull()) {
-              await backlog.changed(WAIT_MS);
-            }
-          }
-          if (paused && stream.readableLength === 0) {   // not earlier, since it fetches at once
-            stream.resume();
-            paused = false;
-          }
-          if (!isOpen()) {
-            return;
-          }
-          backlog.add(record);
-        }
-      } catch (error) {
-        await resetLostOffsets(consumer, topics, error as Layer, policy);
-        throw error;
-      }
-    },
 
-    async commit(offsets) {
-      const assigned = offsets.filter((offset) => isAssigned(consumer, offset, policy));
-      if (assigned.length > 0) {
-        await commit(consumer, assigned);
+  function reportAssignment(backlog: Backlog): void {
+    if (consumer.assignments === undefined) {
+      policy.guardIsOff(`${LACKS} consumer.assignments`, "a commit may move another member's offset back");
+    } else if (isOpen()) {
+      backlog.assign(consumer.memberId, consumer.assignments ?? []);
+    }
+  }
+
+  async function fill(backlog: Backlog, stream: Stream): Promise<void> {
+    let paused = false;
+    consumer.on('consumer:heartbeat:end', () => {
+      reportAssignment(backlog);   // with groupProtocol 'consumer', it changes without a join
+      if (isOpen() && !paused && !stream.destroyed && stream.readableLength === 0) {
+        passMarkers(backlog, stream);
       }
-    },
+    });
+    for await (const record of stream as AsyncIterable<KafkaRecord>) {
+      if (backlog.isFull()) {
+        paused = true;
+        stream.pause();   // or each answer of an idle broker would make it fetch from the others too
+        while (isOpen() && !stream.destroyed && backlog.isFull()) {
+          await backlog.changed(WAIT_MS);
+        }
+      }
+      if (paused && stream.readableLength === 0) {   // not earlier, since it fetches at once
+        stream.resume();
+        paused = false;
+      }
+      if (!isOpen()) {
+        return;
+      }
+      reportAssignment(backlog);
+      backlog.add(record);
+    }
+  }
+
+  /** What the backlog has of these partitions may be the last copy, and so is handled first. */
+  async function drainAndReset(backlog: Backlog, partitions: TopicPartition[]): Promise<void> {
+    for (const id of partitions) {
+      while (isOpen() && backlog.partitionOf(id).hasWork) {
+        await backlog.changed(WAIT_MS);
+      }
+      if (isOpen() && backlog.partitionOf(id).isAssigned) {
+        await backlog.commit((offsets) => commit(consumer, offsets));
+        await resetIfOutOfRange(consumer, id, policy);
+      }
+    }
+  }
+
+  async function read(topics: string[], backlog: Backlog): Promise<void> {
+    refuseMissingBrokers(consumer);
+    consumer.on('consumer:group:join', () => {
+      consumer.clearMetadata?.();   // an assigned partition that its cache lacks would end the process
+      reportAssignment(backlog);
+    });
+    const stream = await consumer.consume({ topics, mode: 'committed', fallbackMode: 'earliest', autocommit: false });
+    try {
+      await fill(backlog, stream);
+    } catch (error) {
+      await drainAndReset(backlog, await partitionsOutOfRange(consumer, topics, error as Layer, policy));
+      throw error;
+    }
+  }
+
+  return {
+    read: (topics, backlog) => Promise.race([untilUnfit(consumer), read(topics, backlog)]),
+
+    commit: (offsets) => commit(consumer, offsets),
 
     async close() {
       closed = true;
       // A join that is still under way would take partitions that nobody reads.
       consumer.once('consumer:group:join', () => { consumer.close(true).catch((error: unknown) => error); });
-      await consumer.close(true);
+      try {
+        await consumer.close(true);
+      } catch (error) {
+        await consumer.connections?.close();   // it could not leave, and its sockets would keep the process alive
+        throw error;
+      }
     },
 
     isPermanent: (error) => layersOf(error as Layer).some(({ code, apiId }) => PERMANENT.test(apiId ?? code ?? '')),
   };
 }
 
-function isAssigned({ assignments }: PlatformaticConsumer, { topic, partition }: Offset, policy: Policy): boolean {
-  if (assignments === undefined) {
-    policy.guardIsOff(`${LACKS} consumer.assignments`, "a commit may move another member's offset back");
-    return true;
+/** Rejects when the client needs to be replaced although its stream goes on. */
+function untilUnfit(consumer: PlatformaticConsumer): Promise<never> {
+  return new Promise((_, reject) => {
+    // After either of these, it sends no more heartbeats.
+    consumer.on('error', reject);
+    consumer.on('consumer:heartbeat:error', ({ error }: { error: Error }) => { reject(error); });
+
+    // It renews its metadata every few seconds, but does not rejoin for added partitions.
+    const counts = new Map<string, number | undefined>();
+    consumer.on('client:metadata', ({ topics }: Metadata) => {
+      for (const [name, topic] of topics) {
+        if (topic && topic.partitionsCount > (counts.get(name) ?? Infinity)) {
+          reject(new Error(`${name} has new partitions; taking a new client`));
+        }
+        counts.set(name, counts.get(name) ?? topic?.partitionsCount);
+      }
+    });
+  });
+}
+
+/** For a coordinator or leader that has left the cluster, the client throws a TypeError where nothing can catch it. */
+function refuseMissingBrokers({ connections }: PlatformaticConsumer): void {
+  if (connections) {
+    const get = connections.get.bind(connections);
+    connections.get = (broker, callback) =>
+      broker === undefined && callback ? callback(new Error('the broker has left the cluster')) : get(broker, callback);
   }
-  return assignments?.some((one) => one.topic === topic && one.partitions.includes(partition)) ?? false;
+}
+
+/** Only when the backlog has every record that the stream has fetched. */
+function passMarkers(backlog: Backlog, { offsetsToFetch }: Stream): void {
+  for (const partition of backlog.assignedPartitions()) {
+    const next = offsetsToFetch?.get(`${partition.id.topic}:${String(partition.id.partition)}`);
+    if (next !== undefined && next > (partition.position ?? next)) {
+      partition.advance(next);
+    }
+  }
 }
 
 function commit(consumer: PlatformaticConsumer, offsets: Offset[]): Promise<void> {
   return consumer.commit({ offsets: offsets.map((one) => ({ ...one, leaderEpoch: -1 })) });
 }
 
-/** If Kafka no longer has a partition's committed offset, the next client goes on at the oldest that it has. */
-async function resetLostOffsets(
+/** Those of which a fetch has failed for that reason. */
+async function partitionsOutOfRange(
   consumer: PlatformaticConsumer, topics: string[], error: Layer, policy: Policy,
-): Promise<void> {
+): Promise<TopicPartition[]> {
   const lost = layersOf(error).flatMap(({ response }) => response?.responses ?? []).flatMap(({ topicId, partitions }) =>
     partitions.filter(({ errorCode }) => errorCode === OFFSET_OUT_OF_RANGE)
       .map(({ partitionIndex }) => ({ topicId, partition: partitionIndex })));
@@ -107,13 +195,26 @@ async function resetLostOffsets(
     if (layersOf(error).some(({ apiId }) => apiId === 'OFFSET_OUT_OF_RANGE')) {
       policy.guardIsOff(`${LACKS} error.response`, 'an offset that Kafka no longer has must be reset by hand');
     }
-    return;
+    return [];
   }
   const metadata = await consumer.metadata({ topics });
-  const oldest = await consumer.listOffsets({ topics, timestamp: EARLIEST });
-  await commit(consumer, topics.flatMap((topic) => lost
+  return topics.flatMap((topic) => lost
     .filter(({ topicId }) => topicId === metadata.topics.get(topic)?.id)
-    .map(({ partition }) => ({ topic, partition, offset: oldest.get(topic)?.[partition] ?? 0n }))));
+    .map(({ partition }) => ({ topic, partition })));
+}
+
+/** If Kafka no longer has the committed offset, the next client goes on at the oldest that it has. */
+async function resetIfOutOfRange(
+  consumer: PlatformaticConsumer, { topic, partition }: TopicPartition, policy: Policy,
+): Promise<void> {
+  const pick = (offsets: Map<string, bigint[]>): bigint => offsets.get(topic)?.[partition] ?? -1n;
+  const offset = pick(await consumer.listCommittedOffsets({ topics: [{ topic, partitions: [partition] }] }));
+  const oldest = pick(await consumer.listOffsets({ topics: [topic], timestamp: EARLIEST }));
+  const end = pick(await consumer.listOffsets({ topics: [topic], timestamp: LATEST }));
+  if (offset >= 0n && (offset < oldest || offset > end)) {
+    logOutOfRange(policy.logger, { topic, partition, offset }, oldest);
+    await commit(consumer, [{ topic, partition, offset: oldest }]);
+  }
 }
 
 function layersOf(error: Layer): Layer[] {
