@@ -1,19 +1,24 @@
-// A member of the group "wallet", for test/t/110_consumers.pl.  Usage: consumer.cjs CLIENT BROKERS TOPIC BATCH_SIZE
+// For each topic, a member of the group of that name.  Usage: consumer.cjs CLIENT BROKERS TOPICS BATCH_SIZE [SETTINGS]
+//
+// SETTINGS is a JSON object of the client's options, in place of those that make a test quick.
 
 const { createRequire } = require('node:module');
 
 const load = createRequire(`${process.env.IDEM_NODE_PACKAGE}/`);
 const { createIdem, fromPg } = load('.');
-const [client, brokers, topic, batchSize] = process.argv.slice(2);
-const group = { groupId: topic, sessionTimeout: 6000, heartbeatInterval: 500 };
+const [client, addresses, topics, batchSize, given] = process.argv.slice(2);
+const brokers = addresses.split(',');
+const quick = { sessionTimeout: 6000, heartbeatInterval: 500, [client === 'kafkajs' ? 'maxWaitTimeInMs' : 'maxWaitTime']: 500 };
+const settings = given ? JSON.parse(given) : quick;
 
 const consumers = {
-  kafkajs: () => new (load('kafkajs').Kafka)({ brokers: [brokers] }).consumer({ ...group, maxWaitTimeInMs: 500 }),
-  platformatic: () => new (load('@platformatic/kafka').Consumer)({ ...group, bootstrapBrokers: [brokers], clientId: 'test', maxWaitTime: 500 }),
+  kafkajs: (groupId) => new (load('kafkajs').Kafka)({ brokers }).consumer({ ...settings, groupId }),
+  platformatic: (groupId) => new (load('@platformatic/kafka').Consumer)({ ...settings, groupId, bootstrapBrokers: brokers, clientId: 'test' }),
 };
 
 const pool = new (load('pg').Pool)();
 const inbox = createIdem(fromPg(pool)).inbox('wallet', (tx, { value }) => tx.query('INSERT INTO credit (n) VALUES ($1)', [String(value)]));
 const stop = new AbortController();
 process.once('SIGTERM', () => stop.abort());
-inbox.consume(consumers[client], { topics: [topic], batchSize: Number(batchSize), signal: stop.signal }).then(() => pool.end());
+const consume = (topic) => inbox.consume(() => consumers[client](topic), { topics: [topic], batchSize: Number(batchSize), signal: stop.signal });
+Promise.all(topics.split(',').map(consume)).then(() => pool.end());

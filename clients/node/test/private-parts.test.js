@@ -191,6 +191,8 @@ suite('the Kafka clients', () => {
     const declared = readFileSync(new URL('clients/consumer/consumer.d.ts', import.meta.resolve('@platformatic/kafka')), 'utf8');
     assert.match(declared, /'consumer:group:join':/);
     assert.match(declared, /'consumer:heartbeat:error':/);
+    assert.match(declared, /'consumer:heartbeat:end':/);
+    assert.equal(typeof consumer.clearMetadata, 'function');
   });
 
   it("commit without Platformatic's assignments, with one warning", async () => {

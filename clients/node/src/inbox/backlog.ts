@@ -20,12 +20,12 @@ export class Backlog {
   add(record: KafkaRecord): void {
     const message = new Message(record);
     this.partitionOf(message).add(message);
-    this.#events.emit('change');
+    this.wake();
   }
 
   markDone(partition: Partition, messages: Message[]): void {
     partition.markDone(messages);
-    this.#events.emit('change');
+    this.wake();
   }
 
   partitionOf({ topic, partition }: TopicPartition): Partition {
@@ -52,7 +52,7 @@ export class Backlog {
       }
       this.#applyAssignment(partition);
     }
-    this.#events.emit('change');
+    this.wake();
   }
 
   assignedTopics(): string[] {
@@ -97,9 +97,13 @@ export class Backlog {
     }
   }
 
-  /** Resolves when a message is added or done, or after that time. */
+  wake(): void {
+    this.#events.emit('change');
+  }
+
+  /** Resolves when a message is added or done, at an assignment, at wake, or after that time. */
   async changed(milliseconds: number): Promise<void> {
-    const timer = setTimeout(() => this.#events.emit('change'), milliseconds);
+    const timer = setTimeout(() => { this.wake(); }, milliseconds);
     await once(this.#events, 'change');
     clearTimeout(timer);
   }

@@ -77,6 +77,7 @@ async function apply<Tx>(
     lettersDue = performance.now() + PERIOD_MS;
   }
 
+  ending.addEventListener('abort', () => { backlog.wake(); });
   while (!ending.aborted) {
     const partition = backlog.next();
     const due = Math.min(partition?.due ?? Infinity, lettersDue);

@@ -158,7 +158,11 @@ export class InboxSteps<Tx> {
         }
         throw error;
       }
-      onRollback(error);
+      if (this.transactions.isAbandoned) {
+        this.transactions.logger.warn(`idem: ${this.consumer} has stopped in a transaction, whose messages come again`);
+      } else {
+        onRollback(error);
+      }
       return { done: [], waitMs: 0 };
     }
   }

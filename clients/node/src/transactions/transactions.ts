@@ -32,6 +32,10 @@ export class Transactions<Tx> {
     observe(database.pool, policy.logger);
   }
 
+  get isAbandoned(): boolean {
+    return this.#isAbandoned;
+  }
+
   /** Resolves only after a COMMIT that has succeeded.  A fault that a retry may cure becomes Unavailable. */
   async run<T>(body: (tx: Transaction<Tx>) => Promise<T>): Promise<T> {
     let connection: BorrowedConnection | undefined;

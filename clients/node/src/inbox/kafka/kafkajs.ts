@@ -37,6 +37,7 @@ export function onKafkaJs(consumer: KafkaJsConsumer, policy: Policy): Client {
   let closed = false;
   let joining: Promise<void> | undefined;
   let member = '';
+  let giveUp: ((error: unknown) => void) | undefined;
   const isOpen = (): boolean => !closed;
 
   function whileOpen<Name extends keyof Payloads>(name: Name, listener: (payload: Payloads[Name]) => void): void {
@@ -63,9 +64,16 @@ export function onKafkaJs(consumer: KafkaJsConsumer, policy: Policy): Client {
     whileOpen('END_BATCH_PROCESS', (batch) => { backlog.partitionOf(batch).advance(BigInt(batch.lastOffset) + 1n); });
   }
 
+  async function close(): Promise<void> {
+    closed = true;
+    await Promise.allSettled([joining]);   // during a join, disconnect would leave a member that nothing can stop
+    await consumer.disconnect().finally(() => resetListeners.delete(member));
+  }
+
   return {
     async read(topics, backlog) {
-      const crashed = new Promise<Payloads['CRASH']>((resolve) => { whileOpen('CRASH', resolve); });
+      const failure = new Promise((resolve) => { giveUp = resolve; });
+      whileOpen('CRASH', ({ error }) => giveUp?.(error));
       // Right after this event, the client schedules its restart, as a member that nobody would serve.
       consumer.on(consumer.events.CRASH, () => Promise.resolve().then(() => consumer.disconnect()));
       keepInformed(backlog);
@@ -87,16 +95,26 @@ export function onKafkaJs(consumer: KafkaJsConsumer, policy: Policy): Client {
         },
       });
       await joining;
-      throw (await crashed).error;
+      throw await failure;
     },
 
-    commit: (offsets) => consumer.commitOffsets(offsets.map((one) => ({ ...one, offset: String(one.offset) }))),
-
-    async close() {
-      closed = true;
-      await Promise.allSettled([joining]);   // during a join, disconnect would leave a member that nothing can stop
-      await consumer.disconnect().finally(() => resetListeners.delete(member));
+    async commit(offsets) {
+      try {
+        await consumer.commitOffsets(offsets.map((one) => ({ ...one, offset: String(one.offset) })));
+      } catch (error) {
+        // After a failed rejoin, its heartbeats go to the new coordinator, but its commits to the old one for ever.
+        if ((error as Error).name === 'KafkaJSNumberOfRetriesExceeded') {
+          giveUp?.(error);
+        }
+        throw error;
+      } finally {
+        if (closed) {
+          await close();   // a retry may have connected again, which would keep the process alive
+        }
+      }
     },
+
+    close,
 
     isPermanent: (error) =>
       causesOf(error).some(({ name, type }) => PERMANENT.test(String(name)) || PERMANENT.test(String(type))),

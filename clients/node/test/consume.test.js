@@ -1,0 +1,279 @@
+// consume on fake clients: rebalances, failures of a client, the stop and requeued letters.
+
+import assert from 'node:assert/strict';
+import { EventEmitter } from 'node:events';
+import { afterEach, it } from 'node:test';
+import { Consumer } from '@platformatic/kafka';
+import kafkajs from 'kafkajs';
+import OffsetManager from 'kafkajs/src/consumer/offsetManager/index.js';
+import pg from 'pg';
+import { createIdem, fromPg } from '../dist/index.js';
+import { stacks } from './stacks.js';
+import { logged, logger, newPool, nothing, rows, stub, suite, until, value } from './support.js';
+
+const record = (partition, offset) =>
+  ({ topic: 't', partition, offset, value: `${partition}/${offset}`, headers: { ce_id: `${partition}/${offset}` } });
+const write = (tx, message) => tx.query('INSERT INTO effect SELECT gen_random_uuid(), count(*), $1 FROM effect', [String(message.value)]);
+const applied = () => value('SELECT ARRAY(SELECT ref FROM effect ORDER BY callback::integer)');
+const untilApplied = (ref) => until(async () => (await applied()).includes(ref));
+
+const pool = newPool();
+const newInbox = (effect = write, options = {}) => createIdem(fromPg(pool), { logger }).inbox('c', effect, options);
+const running = [];
+afterEach(() => Promise.all(running.splice(0).map((stop) => stop())));
+
+/** Returns the function that stops it. */
+function start(inbox, create, topics = ['t']) {
+  const controller = new AbortController();
+  const consuming = inbox.consume(create, { topics, signal: controller.signal });
+  const stop = () => {
+    controller.abort();
+    return consuming;
+  };
+  running.push(stop);
+  return stop;
+}
+
+/** An effect that waits at its first message, until it is let go. */
+function heldEffect() {
+  const held = {
+    async effect(tx, message) {
+      if (!held.letGo) await new Promise((resolve) => { held.letGo = resolve; });
+      await write(tx, message);
+    },
+  };
+  return held;
+}
+
+class FakeKafkaJs extends EventEmitter {
+  events = { CRASH: 'crash', GROUP_JOIN: 'join', END_BATCH_PROCESS: 'end' };
+  committed = {};
+  connect = nothing;
+  subscribe = nothing;
+
+  async run({ eachBatch }) {
+    this.eachBatch = eachBatch;
+    this.join([0, 1]);
+  }
+
+  async commitOffsets(offsets) {
+    for (const { partition, offset } of offsets) this.committed[partition] = Number(offset);
+  }
+
+  async disconnect() {
+    this.isClosed = true;
+  }
+
+  join(partitions, memberId = 'member') {
+    this.emit('join', { payload: { memberId, memberAssignment: { t: partitions } } });
+  }
+
+  async deliver(partition, offsets, lastOffset = offsets.at(-1)) {
+    await until(() => this.eachBatch);
+    const batch = { topic: 't', partition, messages: offsets.map((offset) => record(partition, offset)) };
+    await this.eachBatch({ batch, heartbeat: nothing, isRunning: () => true });
+    this.emit('end', { payload: { topic: 't', partition, lastOffset } });
+  }
+}
+
+suite('a rebalance', () => {
+  /** A member that is in the effect of 0/0, and has 0/1 waiting. */
+  async function busyMember() {
+    const held = heldEffect();
+    const client = new FakeKafkaJs();
+    const clients = [client];
+    const stop = start(newInbox(held.effect), () => clients.pop() ?? new FakeKafkaJs());
+    await client.deliver(0, [0, 1]);
+    await until(() => held.letGo);
+    return { client, stop, letGo: held.letGo };
+  }
+
+  for (const [name, assignments] of [['is kept', [[0]]], ['is revoked and assigned again', [[1], [0]]]]) {
+    it(`loses nothing to a fetch that is under way, if the partition ${name}`, async () => {
+      const { client, stop, letGo } = await busyMember();
+      assignments.forEach((partitions) => client.join(partitions));
+      await client.deliver(0, [2]);
+      letGo();
+      await untilApplied('0/2');
+      await stop();
+      assert.deepEqual([await applied(), client.committed], [['0/0', '0/1', '0/2'], { 0: 3 }]);
+    });
+  }
+
+  it('leaves a revoked partition to its new owner', async () => {
+    const held = heldEffect();
+    const committed = [];
+    const client = stub([record(0, 0), record(0, 1), record(1, 0), record(1, 1), record(1, 2)], committed);
+    const stop = start(newInbox(held.effect), () => client);
+    await until(() => held.letGo);
+    client.assignments = [{ topic: 't', partitions: [1] }];
+    client.emit('consumer:group:join');
+    held.letGo();
+    await untilApplied('1/2');
+    await stop();
+    assert.deepEqual([await applied(), Object.fromEntries(committed)], [['0/0', '1/0', '1/1', '1/2'], { 1: 3n }]);
+  });
+
+  it("does not move the group's offset back after an eviction", async () => {
+    const { client, stop, letGo } = await busyMember();
+    client.join([0], 'another');
+    letGo();
+    await untilApplied('0/1');
+    await stop();
+    assert.deepEqual(client.committed, {});
+  });
+
+  it('takes a new client for a partition that comes back much later', async (test) => {
+    const { client, letGo } = await busyMember();
+    client.join([1]);
+    const now = performance.now.bind(performance);
+    test.mock.method(performance, 'now', () => now() + 3_600_000);
+    client.join([0]);
+    await client.deliver(0, [2]);
+    letGo();
+    await untilApplied('0/0');
+    await until(() => client.isClosed);
+    assert.deepEqual([await applied(), client.committed], [['0/0'], {}]);
+  });
+});
+
+suite('a client', () => {
+  it('may skip offsets without an alarm, and commits past a last marker', async () => {
+    const client = new FakeKafkaJs();
+    const stop = start(newInbox(), () => client);
+    await client.deliver(0, [3, 9], 10);
+    await untilApplied('0/9');
+    await stop();
+    assert.deepEqual([client.committed, logged], [{ 0: 11 }, []]);
+  });
+
+  it('of KafkaJS has the range logged when it resets an offset', async () => {
+    const client = new FakeKafkaJs();
+    const stop = start(newInbox(), () => client);
+    await until(() => client.eachBatch);
+    const resets = [];
+    const cluster = { defaultOffset: () => -2, fetchTopicsOffset: async () => [{ partitions: [{ offset: '20' }] }] };
+    const coordinator = { isConnected: () => true, offsetCommit: ({ memberId }) => resets.push(memberId) };
+    for (const memberId of ['member', 'stranger']) {
+      const manager = new OffsetManager({ cluster, coordinator, memberId, memberAssignment: { t: [0] }, topicConfigurations: {} });
+      manager.resolveOffset({ topic: 't', partition: 0, offset: '9' });
+      await manager.setDefaultOffset({ topic: 't', partition: 0 });
+    }
+    await stop();
+    assert.match(logged.join('\n'), /^idem: t\/0: Kafka has deleted offsets 10 to 19 .*$/);
+    assert.deepEqual([resets, client.committed], [['member', 'stranger'], { 0: 20 }]);
+  });
+
+  it('is replaced if its commits keep failing', async () => {
+    const committed = [];
+    const failing = Object.assign(stub([record(0, 0)], []), { commit: () => Promise.reject(new Error('not the coordinator')) });
+    const clients = [failing, stub([record(0, 0)], committed)];
+    start(newInbox(), () => clients.shift());
+    await until(() => committed.length > 0);
+    assert.deepEqual([await applied(), committed], [['0/0'], [[0, 1n]]]);
+  });
+
+  it('of KafkaJS is replaced when a commit has used up its retries, and stays disconnected', async () => {
+    const first = new FakeKafkaJs();
+    const clients = [first, new FakeKafkaJs()];
+    const commits = [];
+    first.commitOffsets = () => new Promise((resolve, reject) => { commits.push({ resolve, reject }); });
+    start(newInbox(), () => clients.shift());
+    await first.deliver(0, [0]);
+    await until(() => commits.length > 0);
+    commits[0].reject(new kafkajs.KafkaJSNumberOfRetriesExceeded(new Error('not the coordinator'), {}));
+    await until(() => first.isClosed);
+
+    first.isClosed = false;   // by a retry of the last commit
+    commits[1].resolve();
+    await until(() => clients.length === 0);
+    assert.equal(first.isClosed, true);
+  });
+
+  it('of Platformatic is replaced when a topic has more partitions', async () => {
+    const first = stub([], []);
+    const clients = [first, stub([record(1, 0)], [])];
+    start(newInbox(), () => clients.shift());
+    for (const partitionsCount of [1, 2]) first.emit('client:metadata', { topics: new Map([['t', { partitionsCount }]]) });
+    await untilApplied('1/0');
+    assert.deepEqual(logged, ['idem: Kafka: t has new partitions; taking a new client']);
+  });
+
+  it('of Platformatic survives a missing broker, and loses its connections if it cannot leave', async () => {
+    const { connections } = new Consumer({ clientId: 'c', groupId: 'g', bootstrapBrokers: ['127.0.0.1:1'] });   // it never connects
+    const client = Object.assign(stub([], []), { connections, close: () => Promise.reject(new Error('not the coordinator')) });
+    const stop = start(newInbox(), () => client);
+    assert.match(String(await new Promise((resolve) => { connections.get(undefined, resolve); })), /has left the cluster/);
+    await stop();
+    await assert.rejects(connections.get(null), /pool is closed/);
+  });
+});
+
+suite('a stop', () => {
+  it('frees the pool of each library from an effect that hangs', async () => {
+    await Promise.all(Object.entries(stacks).map(async ([name, open]) => {
+      const own = new pg.Pool();
+      const stack = await open(own);
+      const committed = [];
+      let letGo;
+      let late;
+      const inbox = createIdem(stack.database, { logger }).inbox(name, async (tx) => {
+        await stack.write(tx, '0', 'early');
+        late = new Promise((resolve) => { letGo = resolve; }).then(() => stack.write(tx, '1', 'late'));
+        await late;
+      });
+      const stop = start(inbox, () => stub([record(0, 0)], committed));
+      await until(() => letGo);
+      await stop();
+      const borrowed = own.totalCount - own.idleCount;
+      letGo();
+      await assert.rejects(late);
+      await own.end();
+      assert.deepEqual([borrowed, committed], [0, []], name);
+    }));
+    await until(() => logged.length >= Object.keys(stacks).length);
+    assert.deepEqual([await applied(), logged.filter((line) => !line.includes('has stopped in a transaction'))], [[], []]);
+  });
+});
+
+suite('consume takes the requeued letters', () => {
+  const requeue = (id, topic, offset, type) => rows(`SELECT inbox_fail('c', $2, 0, $3, 'bug', $1::bytea, value => $1::bytea,
+    headers => ARRAY['ce_type', $4]::bytea[], max_attempts => 1), inbox_requeue('c', $5::text)`, id, topic, offset, type, id);
+  const states = () => value('SELECT ARRAY(SELECT state::text FROM idem.dead_letter ORDER BY kafka_offset)');
+
+  it('of its topic and type, and others do not block them', async () => {
+    await requeue('other topic', 'a', 0, 'paid');
+    await requeue('other type', 't', 1, 'refunded');
+    await requeue('own', 't', 2, 'paid');
+    const committed = [];
+    const stop = start(newInbox(write, { eventType: 'paid' }), () => stub([], committed));
+    await untilApplied('own');
+    await stop();
+    assert.deepEqual([await applied(), await states(), committed], [['own'], ['requeued', 'requeued', 'applied'], []]);
+    assert.match(logged.join('\n'), /^idem: event "other type" from t\/0\/1 has another ce_type.*$/);
+  });
+
+  it('of the topics that a pattern has been assigned', async () => {
+    await requeue('other topic', 'a', 0, 'paid');
+    await requeue('own', 't', 1, 'paid');
+    start(newInbox(), () => new FakeKafkaJs(), [/^t/]);
+    await untilApplied('own');
+    assert.deepEqual(await states(), ['requeued', 'applied']);
+  });
+
+  it('of its topic on older SQL too, and advises an update once', async () => {
+    await requeue('own', 't', 0, 'paid');
+    await requeue('other topic', 'u', 1, 'paid');
+    const database = fromPg(pool);
+    let takes = 0;
+    const query = (tx, strings, values) => {
+      takes += strings.join().includes('inbox_take(') ? 1 : 0;
+      return database.query(tx, strings.map((part) => part.replace('inbox_take_from', 'missing')), values);
+    };
+    const stop = start(createIdem({ ...database, query }, { logger }).inbox('c', write), () => stub([], []));
+    await until(() => takes >= 3);
+    await stop();
+    assert.deepEqual([await applied(), await states()], [['own'], ['applied', 'requeued']]);
+    assert.match(logged.join('\n'), /^idem: .*update idem's SQL, and run idem.grant_rights again$/);
+  });
+});
