@@ -67,9 +67,7 @@ public final class Idem implements AutoCloseable {
 
     /** An inbox that runs the effect once per event. */
     public Inbox inbox(String consumer, Inbox.Effect effect) {
-        var inbox = new Inbox(shared, consumer, effect);
-        shared.requeuedLetters().expect(consumer, inbox);
-        return inbox;
+        return new Inbox(shared, consumer, effect);
     }
 
     /** Like {@link #emit(Event)}, for {@link Event#of}. */

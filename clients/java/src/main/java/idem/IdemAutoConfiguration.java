@@ -6,6 +6,9 @@ import java.util.Objects;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
 import org.apache.commons.logging.LogFactory;
+import org.apache.kafka.clients.consumer.ConsumerRecord;
+import org.springframework.beans.factory.BeanFactoryUtils;
+import org.springframework.beans.factory.ListableBeanFactory;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.SmartInitializingSingleton;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
@@ -16,13 +19,13 @@ import org.springframework.context.SmartLifecycle;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.http.ResponseEntity;
-import org.springframework.kafka.event.ConsumerStartedEvent;
 import org.springframework.kafka.event.ConsumerStoppingEvent;
 import org.springframework.kafka.listener.AfterRollbackProcessor;
 import org.springframework.kafka.listener.CommonErrorHandler;
 import org.springframework.kafka.listener.DefaultAfterRollbackProcessor;
 import org.springframework.kafka.listener.DefaultErrorHandler;
 import org.springframework.kafka.listener.FailedRecordProcessor;
+import org.springframework.kafka.support.serializer.DeserializationException;
 import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.util.backoff.BackOff;
 import org.springframework.util.backoff.FixedBackOff;
@@ -39,20 +42,21 @@ public class IdemAutoConfiguration {
     }
 
     @Bean
-    InboxLifecycle idemInboxLifecycle(ObjectProvider<Idem> beans) {
+    InboxLifecycle idemInboxLifecycle(ListableBeanFactory beans) {
         return new InboxLifecycle(beans);
     }
 
-    /** A mock of Idem, as in a test slice, has none. */
-    private static Stream<SharedState> sharedStates(ObjectProvider<Idem> beans) {
-        return beans.stream().map(Idem::shared).filter(Objects::nonNull);
+    /** By type, since injection leaves out a bean that is no default candidate. A mock of Idem has none. */
+    private static Stream<SharedState> sharedStates(ListableBeanFactory beans) {
+        return BeanFactoryUtils.beansOfTypeIncludingAncestors(beans, Idem.class).values().stream()
+            .map(Idem::shared).filter(Objects::nonNull);
     }
 
     @Configuration(proxyBeanMethods = false)
     @ConditionalOnClass(Tracer.class)
     static class Traces {
         @Bean
-        SmartInitializingSingleton idemTracing(ObjectProvider<Idem> beans, ObjectProvider<Tracer> tracers,
+        SmartInitializingSingleton idemTracing(ListableBeanFactory beans, ObjectProvider<Tracer> tracers,
                 ObjectProvider<Propagator> propagators) {
             return () -> tracers.ifUnique(tracer -> propagators.ifUnique(propagator ->
                 sharedStates(beans).forEach(shared -> shared.traceWith(new MicrometerTracing(tracer, propagator)))));
@@ -79,6 +83,7 @@ public class IdemAutoConfiguration {
     @ConditionalOnClass(CommonErrorHandler.class)
     static class Redelivery {
         private static final BackOff FOR_EVER = new FixedBackOff(1000, FixedBackOff.UNLIMITED_ATTEMPTS);
+        private static final BackOff NO_RETRY = new FixedBackOff(0, 0);
 
         @Bean
         @ConditionalOnMissingBean
@@ -95,10 +100,24 @@ public class IdemAutoConfiguration {
 
         /** By default, spring-kafka skips a record after ten failures, and for some causes at once. */
         private static <T extends FailedRecordProcessor> T neverSkippingUnhandled(T processor) {
-            processor.addRetryableExceptions(Unhandled.class, Unavailable.class);
-            processor.setBackOffFunction((record, error) ->
-                Fault.has(error, Unhandled.class) || Fault.has(error, Unavailable.class) ? FOR_EVER : null);
+            processor.addRetryableExceptions(Unhandled.class, Unavailable.class, DeserializationException.class);
+            processor.setBackOffFunction(Redelivery::backOffAfter);
             return processor;
+        }
+
+        /** Null stands for spring-kafka's default. */
+        private static BackOff backOffAfter(ConsumerRecord<?, ?> record, Exception error) {
+            if (Fault.has(error, Unhandled.class) || Fault.has(error, Unavailable.class)) {
+                return FOR_EVER;
+            }
+            if (!Fault.has(error, DeserializationException.class)) {
+                return null;
+            }
+            if (record.headers().lastHeader("ce_id") == null || !ContainerRoute.currentHasInbox()) {
+                return NO_RETRY;
+            }
+            LogFactory.getLog("idem").error(Message.describeUnreadable(record) + "; waiting for a repair");
+            return FOR_EVER;
         }
     }
 
@@ -106,15 +125,15 @@ public class IdemAutoConfiguration {
     @ConditionalOnClass(CommonErrorHandler.class)
     static class Containers {
         @Bean
-        ApplicationListener<ConsumerStartedEvent> idemConsumerStarted(ObjectProvider<Idem> beans) {
-            return event -> sharedStates(beans).forEach(shared -> shared.requeuedLetters().takeForExpected());
+        ContainerRoutes idemContainerRoutes(ListableBeanFactory beans) {
+            return new ContainerRoutes(beans, () -> sharedStates(beans));
         }
 
         /** With enable.auto.commit, closing the consumer would commit the records that it has polled. */
         @Bean
         ApplicationListener<ConsumerStoppingEvent> idemConsumerStopping() {
             return event -> {
-                if (Listeners.hasAbandonedRecords()) {
+                if (Listeners.hasAbandonedRecords() || PollObserver.isAmidRecordsOfInbox()) {
                     event.getConsumer().unsubscribe();
                 }
             };
@@ -123,10 +142,10 @@ public class IdemAutoConfiguration {
 
     /** Its phase stops first. An inbox in its backoff would hold up the listeners, and the web server after them. */
     static class InboxLifecycle implements SmartLifecycle {
-        private final ObjectProvider<Idem> beans;
+        private final ListableBeanFactory beans;
         private volatile boolean running;
 
-        InboxLifecycle(ObjectProvider<Idem> beans) {
+        InboxLifecycle(ListableBeanFactory beans) {
             this.beans = beans;
         }
 
@@ -140,6 +159,7 @@ public class IdemAutoConfiguration {
         public void stop() {
             running = false;
             sharedStates(beans).forEach(shared -> shared.inboxPauses().end());
+            sharedStates(beans).forEach(shared -> shared.requeuedLetters().awaitOpenSteps());
         }
 
         @Override

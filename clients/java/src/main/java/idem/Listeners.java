@@ -36,6 +36,9 @@ final class Listeners {
                 if (isFirst) {
                     shared.callErrorHook(fault.getCause() instanceof Exception original ? original : fault);
                 }
+            } catch (Error error) {
+                ABANDONED.set(true);
+                throw error;
             }
             try {
                 shared.inboxPauses().pause(BETWEEN_TRIES);

@@ -15,6 +15,9 @@ import org.apache.kafka.common.header.Header;
 public final class Message {
     private static final int LOGGED_ID_BYTES = 80;
 
+    /** Begins the header that spring-kafka's ErrorHandlingDeserializer adds when it yields null for a failure. */
+    private static final String DESERIALIZER_FAILURE = "springDeserializerException";
+
     private final String topic;
     private final int partition;
     private final long offset;
@@ -57,8 +60,17 @@ public final class Message {
             headers.add(header.key().getBytes(UTF_8));
             headers.add(header.value());
         }
+        if (record.key() == null && find(headers, DESERIALIZER_FAILURE + "Key") != null
+                || record.value() == null && find(headers, DESERIALIZER_FAILURE + "Value") != null) {
+            throw new Unhandled(describeUnreadable(record), null);
+        }
         return new Message(record.topic(), record.partition(), record.offset(), find(headers, "ce_id"),
             bytesOfId(record.key()), bytes(record.value()), headers);
+    }
+
+    static String describeUnreadable(ConsumerRecord<?, ?> record) {
+        return "the deserializer failed on %s/%d/%d".formatted(record.topic(), record.partition(), record.offset())
+            + ", but an inbox needs the record's bytes; consume with ByteArrayDeserializer, and parse in the effect";
     }
 
     public String topic() {

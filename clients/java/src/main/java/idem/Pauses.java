@@ -24,9 +24,13 @@ final class Pauses {
         ended.countDown();
     }
 
+    boolean hasEnded() {
+        return ended.getCount() == 0;
+    }
+
     /** Undoes {@link #end}, for an application context that is started again. */
     void allow() {
-        if (ended.getCount() == 0) {
+        if (hasEnded()) {
             ended = new CountDownLatch(1);
         }
     }

@@ -1,81 +1,78 @@
 package idem;
 
 import java.time.Duration;
-import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.locks.ReadWriteLock;
+import java.util.concurrent.locks.ReentrantReadWriteLock;
+import java.util.function.BooleanSupplier;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
 
-/**
- * The thread that takes the requeued letters of inboxes in listeners.
- *
- * <p>On a quiet topic, the first call of consume may be hours away. So when a container starts, the thread also serves
- * each inbox that exists by then, until the application calls its handle or handleRequeued.
- */
+/** Decides whether the package takes requeued letters from one database. A {@link LetterRoute} delivers them. */
 final class RequeuedLetters {
     private static final Log LOG = LogFactory.getLog("idem");
-    private static final Duration PERIOD = Duration.ofSeconds(1);
+    private static final Duration TURN = Duration.ofSeconds(1);
+    private static final Duration GRACE_PERIOD = Duration.ofSeconds(5);
 
     private final Pauses pauses;
-    private final Map<String, Inbox> expected = new ConcurrentHashMap<>();
-    private final Map<String, Inbox> consuming = new ConcurrentHashMap<>();
-    private volatile boolean hasContainer;
-    private Thread thread;
+    private final DirectRoute directRoute;
+    private final Set<String> leftToApplication = ConcurrentHashMap.newKeySet();
+    private final Set<String> usingHandle = ConcurrentHashMap.newKeySet();
+    private final ReadWriteLock openSteps = new ReentrantReadWriteLock();
 
     RequeuedLetters(Pauses pauses) {
         this.pauses = pauses;
+        directRoute = new DirectRoute(pauses);
     }
 
-    void expect(String consumer, Inbox inbox) {
-        if (!hasContainer) {
-            expected.put(consumer, inbox);
-        }
+    /** Repeats a step while it finds a letter, for about a second. Tells whether more may be waiting. */
+    static boolean repeatForOneTurn(BooleanSupplier step) {
+        long end = System.nanoTime() + TURN.toNanos();
+        boolean found;
+        do {
+            found = step.getAsBoolean();
+        } while (found && System.nanoTime() - end < 0);
+        return found;
+    }
+
+    DirectRoute directRoute() {
+        return directRoute;
     }
 
     void leaveToApplication(String consumer) {
-        expected.remove(consumer);
+        leftToApplication.add(consumer);
     }
 
-    void takeForExpected() {
-        hasContainer = true;
-        start();
+    void noteHandle(String consumer) {
+        usingHandle.add(consumer);
     }
 
-    void takeFor(String consumer, Inbox inbox) {
-        consuming.put(consumer, inbox);
-        expected.remove(consumer);
-        start();
+    boolean usesHandle(String consumer) {
+        return usingHandle.contains(consumer);
     }
 
-    private synchronized void start() {
-        if (thread == null || !thread.isAlive()) {
-            thread = new Thread(this::run, "idem-requeued");
-            thread.setDaemon(true);
-            thread.start();
+    /** Returns the step's result, or false if the application is stopping or takes these letters itself. */
+    boolean runIfAllowed(String consumer, BooleanSupplier step) {
+        openSteps.readLock().lock();
+        try {
+            return !pauses.hasEnded() && !leftToApplication.contains(consumer) && step.getAsBoolean();
+        } finally {
+            openSteps.readLock().unlock();
         }
     }
 
-    private void run() {
+    /** Gives the letters that are being applied a few seconds to finish, with their hooks. */
+    void awaitOpenSteps() {
         try {
-            while (true) {
-                pauses.pause(PERIOD);
-                consuming.values().forEach(RequeuedLetters::take);
-                if (hasContainer) {
-                    expected.values().forEach(RequeuedLetters::take);
-                }
+            if (openSteps.writeLock().tryLock(GRACE_PERIOD.toMillis(), TimeUnit.MILLISECONDS)) {
+                openSteps.writeLock().unlock();
+            } else {
+                LOG.warn("stopping without waiting any longer for requeued letters");
             }
-        } catch (InterruptedException stopping) {
-            LOG.debug("requeued letters wait for the next start", stopping);
-        }
-    }
-
-    private static void take(Inbox inbox) {
-        try {
-            inbox.applyRequeued();
-        } catch (Unhandled fault) {
-            LOG.error((fault.getMessage() + " " + Fault.adviceOf(fault)).strip() + "; trying again");
-        } catch (LinkageError | StackOverflowError | AssertionError error) {    // the other inboxes go on
-            LOG.error("requeued letters: " + Fault.nameOf(error) + "; trying again");
+        } catch (InterruptedException interrupted) {
+            Thread.currentThread().interrupt();
         }
     }
 }

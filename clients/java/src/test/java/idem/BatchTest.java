@@ -16,6 +16,8 @@ import java.util.Random;
 import java.util.Set;
 import java.util.UUID;
 import org.junit.jupiter.api.Test;
+import org.springframework.transaction.support.TransactionSynchronization;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /** Batches, and the README's call from a listener. test/t/110_consumers.pl has consume on Kafka. */
 class BatchTest extends DatabaseCase {
@@ -55,6 +57,26 @@ class BatchTest extends DatabaseCase {
         }).handleBatch(List.of(message(0, "a", "good"), message(1, "b", "good")));
         assertEquals("sjsj", jdbc.queryForObject("SELECT ref FROM effect", String.class));
         assertEquals(1, count("(SELECT DISTINCT xmin::text FROM idem.inbox) AS transactions"));
+    }
+
+    @Test
+    void aHookThatFailsCancelsOnlyTheLaterHooksOfItsMessage() {
+        List<String> ran = new ArrayList<>();
+        idem.inbox("wallet", message -> {
+            for (String hook : List.of("first", "second")) {
+                TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
+                    @Override
+                    public void afterCommit() {
+                        ran.add(hook + message.offset());
+                        if (message.offset() == 0) {
+                            throw new IllegalStateException();
+                        }
+                    }
+                });
+            }
+        }).handleBatch(List.of(message(0, "a", "good"), message(1, "b", "good")));
+        assertEquals(List.of("first0", "first1", "second1"), ran);
+        assertEquals(2, count("idem.inbox"));
     }
 
     @Test

@@ -81,7 +81,7 @@ public final class TestDatabase implements LauncherSessionListener {
     }
 
     /** In the simple protocol, the server splits a script into its statements. */
-    private static void execute(String database, String script) throws SQLException {
+    static void execute(String database, String script) throws SQLException {
         try (Connection connection = DriverManager.getConnection(url(database) + "?preferQueryMode=simple",
                     setting("PGUSER", System.getProperty("user.name")), System.getenv("PGPASSWORD"));
                 Statement statement = connection.createStatement()) {

@@ -1,0 +1,26 @@
+package idem;
+
+import idem.Inbox.Outcome;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.stream.IntStream;
+
+/** The messages of one transaction, and their outcomes as far as it got. */
+record Batch(Transaction transaction, List<Message> messages, List<Outcome> outcomes) {
+    /** The subject of a batch that has not taken its letter yet. */
+    static final String REQUEUED = "requeued letters";
+
+    Batch(Transaction transaction, List<Message> messages) {
+        this(transaction, new ArrayList<>(messages), new ArrayList<>());
+    }
+
+    List<Message> applied() {
+        return IntStream.range(0, outcomes.size()).filter(n -> outcomes.get(n) == Outcome.APPLIED)
+            .mapToObj(messages::get).toList();
+    }
+
+    /** What the log calls it. */
+    Object subject() {
+        return messages.isEmpty() ? REQUEUED : messages.get(0);
+    }
+}

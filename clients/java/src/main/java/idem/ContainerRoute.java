@@ -1,0 +1,127 @@
+package idem;
+
+import java.util.Arrays;
+import java.util.Collection;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Set;
+import java.util.regex.Pattern;
+import java.util.stream.Stream;
+import org.apache.commons.logging.LogFactory;
+import org.apache.kafka.common.TopicPartition;
+import org.springframework.kafka.listener.AbstractMessageListenerContainer;
+import org.springframework.kafka.listener.ConcurrentMessageListenerContainer;
+import org.springframework.kafka.listener.ContainerProperties;
+import org.springframework.kafka.support.TopicPartitionOffset;
+
+/**
+ * Decides which requeued letters pass through a container's listener.
+ *
+ * <p>A listener without an inbox must get none, since it would repeat its work. Only a call of consume proves that it
+ * has one, but on a quiet topic that may be hours away. Until then, a listener is expected to use the inboxes that it
+ * holds, unless another listener of the topic is as likely to.
+ */
+final class ContainerRoute extends LetterRoute {
+    private enum Evidence { HOLDS_INBOX, HAS_ITS_NAME, HAS_CALLED_CONSUME }
+
+    private final AbstractMessageListenerContainer<Object, Object> container;
+    private final Collection<ContainerRoute> all;
+    private final ContainerParts parts;
+    private final Set<String> logged = new HashSet<>();
+    private final boolean expectsInbox;
+
+    ContainerRoute(AbstractMessageListenerContainer<Object, Object> container, Collection<ContainerRoute> all) {
+        this.container = container;
+        this.all = all;
+        parts = new ContainerParts(container);
+
+        var held = new HeldInboxes(parts.listenerBean());
+        held.names().forEach(this::expect);
+        if (container.getGroupId() != null) {   // the likely name of an inbox that the listener makes itself
+            held.databases().forEach(shared -> expect(new InboxName(shared, container.getGroupId())));
+        }
+        expectsInbox = !held.names().isEmpty() || !held.databases().isEmpty() && parts.takesOnlyRecords();
+    }
+
+    /** Whether this thread's listener has an inbox, as far as that can be told. */
+    static boolean currentHasInbox() {
+        return current().orElse(null) instanceof ContainerRoute route
+            && (route.expectsInbox || route.names().stream().anyMatch(route::hasUsed));
+    }
+
+    void observePolls() {
+        parts.interceptFirst(new PollObserver(this));
+    }
+
+    /** With several threads, the listener has to be thread-safe anyway. */
+    boolean isSingleThreaded() {
+        return !(container instanceof ConcurrentMessageListenerContainer<?, ?> parent && parent.getConcurrency() > 1);
+    }
+
+    /** Also while it is stopped. */
+    boolean mayFeed(InboxName name, String topic) {
+        Pattern pattern = container.getContainerProperties().getTopicPattern();
+        return names().contains(name)
+            && (pattern == null ? topics().anyMatch(topic::equals) : pattern.matcher(topic).matches());
+    }
+
+    @Override
+    boolean isRunning() {
+        return container.isRunning();
+    }
+
+    @Override
+    List<String> topicsFor(InboxName name) {
+        if (!container.isRunning() || container.isPauseRequested()) {
+            return List.of();
+        }
+        List<String> paused = parts.assignment().stream().filter(container::isPartitionPauseRequested)
+            .map(TopicPartition::topic).toList();
+        return topics().distinct()
+            .filter(topic -> !paused.contains(topic) && (hasUsed(name) || isLikeliest(name, topic))).toList();
+    }
+
+    @Override
+    void deliver(LetterDelivery delivery) {
+        new ListenerCall(parts, container.getGroupId()).deliver(delivery);
+    }
+
+    @Override
+    public String toString() {
+        return "the listener '" + container.getListenerId() + "'";
+    }
+
+    private Stream<String> topics() {
+        ContainerProperties properties = container.getContainerProperties();
+        if (properties.getTopics() != null) {
+            return Arrays.stream(properties.getTopics());
+        }
+        if (properties.getTopicPartitions() != null) {
+            return Arrays.stream(properties.getTopicPartitions()).map(TopicPartitionOffset::getTopic);
+        }
+        return parts.assignment().stream().map(TopicPartition::topic);
+    }
+
+    private boolean isLikeliest(InboxName name, String topic) {
+        if (name.letters().usesHandle(name.consumer())) {
+            return false;
+        }
+        boolean hasRival = all.stream().anyMatch(other -> !other.equals(this) && other.mayFeed(name, topic)
+            && other.evidenceFor(name).compareTo(evidenceFor(name)) >= 0);
+        if (hasRival) {
+            String line = this + " gets no requeued letters of '" + name.consumer() + "' from " + topic
+                + " until it has called consume, since they may belong to another listener";
+            if (logged.add(line)) {
+                LogFactory.getLog("idem").info(line);
+            }
+        }
+        return !hasRival;
+    }
+
+    private Evidence evidenceFor(InboxName name) {
+        if (hasUsed(name)) {
+            return Evidence.HAS_CALLED_CONSUME;
+        }
+        return name.consumer().equals(container.getGroupId()) ? Evidence.HAS_ITS_NAME : Evidence.HOLDS_INBOX;
+    }
+}

@@ -1,0 +1,173 @@
+package idem;
+
+import static idem.Redaction.redacted;
+
+import java.nio.ByteBuffer;
+import java.sql.Array;
+import java.sql.ResultSet;
+import java.sql.SQLException;
+import java.time.Duration;
+import java.util.Arrays;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Optional;
+import java.util.Set;
+import org.apache.commons.logging.Log;
+import org.apache.commons.logging.LogFactory;
+
+/** The requeued letters of one name, without those that a route has passed over. It is not thread-safe. */
+final class LetterQueue {
+    private static final Log LOG = LogFactory.getLog("idem");
+    private static final Duration PASS_OVER_FOR = Duration.ofMinutes(1);
+    private static final int MAX_MISSES = 5;
+
+    private static final String TAKE = "SELECT * FROM inbox_take(?::text)";
+    private static final String TAKE_FROM = "SELECT * FROM inbox_take_from(?::text, ?::text[], ?::bytea[])";
+    private static final String MAY_CALL = "SELECT has_function_privilege(to_regprocedure(?), 'EXECUTE') IS TRUE";
+
+    private final InboxName name;
+    private final Set<String> warnings = new HashSet<>();
+    private Set<ByteBuffer> passedOver = new HashSet<>();
+    private Set<ByteBuffer> passedOverBefore = Set.of();
+    private long passingOverSince;
+    private boolean canTakeByTopic;
+    private ByteBuffer lastMissed;
+    private int misses;
+
+    LetterQueue(InboxName name) {
+        this.name = name;
+    }
+
+    /** Takes the next letter of any topic, if there is one. The commit settles it. */
+    static List<Message> takeAny(Transaction transaction, String consumer) {
+        return transaction.query(TAKE, (row, n) -> letterOf(row), consumer);
+    }
+
+    InboxName name() {
+        return name;
+    }
+
+    /** The next letter of these topics, which stays requeued. */
+    Optional<Message> peek(List<String> topics) {
+        if (topics.isEmpty()) {
+            return Optional.empty();
+        }
+        try {
+            return Watchdog.run(name.shared(), name.shared().transaction(), transaction -> {
+                List<Message> taken = mayTake() ? take(transaction, topics) : List.of();
+                if (!taken.isEmpty()) {
+                    throw new PutBack(taken.get(0));
+                }
+                return Optional.empty();
+            });
+        } catch (PutBack found) {
+            if (topics.contains(found.letter.topic()) && !passedOver.contains(idOf(found.letter))) {
+                return Optional.of(found.letter);
+            }
+            warnOnce("wait behind one that is not for this listener; update idem's SQL, and run idem.grant_rights");
+            return Optional.empty();
+        } catch (Exception error) {
+            throw new Unhandled(InboxFailures.about(Batch.REQUEUED, error), error);
+        }
+    }
+
+    /** Gives the letter one attempt. False if it is no longer the next one, as when another instance has it. */
+    boolean apply(Message letter, InboxSteps steps) {
+        try {
+            return steps.applyRequeued(transaction -> {
+                List<Message> taken = take(transaction, List.of(letter.topic()));
+                if (!taken.isEmpty() && !idOf(taken.get(0)).equals(idOf(letter))) {
+                    throw new PutBack(taken.get(0));
+                }
+                return taken;
+            });
+        } catch (Unhandled error) {
+            if (error.getCause() instanceof PutBack) {
+                return false;
+            }
+            throw error;
+        }
+    }
+
+    /** A letter that is always the next one, yet never there for the effect's transaction, is in another database. */
+    void noteMiss(Message letter) {
+        misses = idOf(letter).equals(lastMissed) ? misses + 1 : 1;
+        lastMissed = idOf(letter);
+        if (misses >= MAX_MISSES) {
+            passOver(letter, "the inbox does not find it; with a routing data source, schedule handleRequeued", null);
+        }
+    }
+
+    /** Leaves a letter requeued, and lets the others pass it. The cause may be null. */
+    void passOver(Message letter, String reason, Throwable cause) {
+        if (passedOver.isEmpty()) {
+            passingOverSince = System.nanoTime();
+        }
+        passedOver.add(idOf(letter));
+        if (passedOverBefore.contains(idOf(letter))) {
+            return;
+        }
+        String line = letter + " stays requeued for '" + name.consumer() + "': " + reason;
+        if (cause == null) {
+            LOG.warn(line);
+        } else {
+            LOG.error(line, redacted(cause));
+        }
+    }
+
+    void retryPassedOverIfDue() {
+        if (!passedOver.isEmpty() && System.nanoTime() - passingOverSince > PASS_OVER_FOR.toNanos()) {
+            passedOverBefore = passedOver;
+            passedOver = new HashSet<>();
+        }
+    }
+
+    private boolean mayTake() {
+        canTakeByTopic = canTakeByTopic || mayCall("inbox_take_from(text, text[], bytea[])");
+        if (canTakeByTopic || mayCall("inbox_take(text)")) {
+            return true;
+        }
+        warnOnce("are not taken here, since the role lacks the rights of a consumer");
+        return false;
+    }
+
+    private boolean mayCall(String function) {
+        return name.shared().jdbc().queryForObject(MAY_CALL, Boolean.class, function);
+    }
+
+    private List<Message> take(Transaction transaction, List<String> topics) {
+        if (!canTakeByTopic) {
+            return takeAny(transaction, name.consumer());
+        }
+        return transaction.query(TAKE_FROM, (row, n) -> letterOf(row), name.consumer(), topics.toArray(String[]::new),
+            passedOver.stream().map(ByteBuffer::array).toArray(byte[][]::new));
+    }
+
+    private void warnOnce(String text) {
+        if (warnings.add(text)) {
+            LOG.warn("requeued letters of '" + name.consumer() + "' " + text);
+        }
+    }
+
+    private static ByteBuffer idOf(Message letter) {
+        return ByteBuffer.wrap(letter.eventId());
+    }
+
+    private static Message letterOf(ResultSet row) throws SQLException {
+        Array headers = row.getArray(7);
+        return new Message(row.getString(1), row.getInt(2), row.getLong(3), row.getBytes(4), row.getBytes(5),
+            row.getBytes(6), headers == null ? List.of() : Arrays.asList((byte[][]) headers.getArray()));
+    }
+
+    /** Rolls back the transaction that has taken this letter. */
+    private static final class PutBack extends RuntimeException {
+        private static final long serialVersionUID = 1;
+
+        private final transient Message letter;
+
+        PutBack(Message letter) {
+            super(null, null, false, false);
+            this.letter = letter;
+        }
+    }
+}

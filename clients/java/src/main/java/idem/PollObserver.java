@@ -1,0 +1,65 @@
+package idem;
+
+import java.util.List;
+import org.apache.kafka.clients.consumer.Consumer;
+import org.apache.kafka.clients.consumer.ConsumerRecord;
+import org.apache.kafka.clients.consumer.ConsumerRecords;
+import org.springframework.kafka.listener.BatchInterceptor;
+import org.springframework.kafka.listener.RecordInterceptor;
+
+/** A container's first interceptor. It keeps letters out while a poll's records are handled, and looks for gaps. */
+final class PollObserver implements RecordInterceptor<Object, Object>, BatchInterceptor<Object, Object> {
+    private static final ThreadLocal<Boolean> AMID_RECORDS = ThreadLocal.withInitial(() -> false);
+
+    private final ContainerRoute route;
+    private final ThreadLocal<OffsetGaps> gaps = ThreadLocal.withInitial(OffsetGaps::new);
+
+    PollObserver(ContainerRoute route) {
+        this.route = route;
+    }
+
+    /** If that is so when the consumer closes, an Error has cut its poll short. */
+    static boolean isAmidRecordsOfInbox() {
+        return AMID_RECORDS.get() && ContainerRoute.currentHasInbox();
+    }
+
+    @Override
+    public ConsumerRecord<Object, Object> intercept(ConsumerRecord<Object, Object> record,
+            Consumer<Object, Object> consumer) {
+        observe(List.of(record), consumer);
+        return record;
+    }
+
+    @Override
+    public ConsumerRecords<Object, Object> intercept(ConsumerRecords<Object, Object> records,
+            Consumer<Object, Object> consumer) {
+        observe(records, consumer);
+        return records;
+    }
+
+    /** The container calls it after each poll and its records, whatever became of them. */
+    @Override
+    public void clearThreadState(Consumer<?, ?> consumer) {
+        if (consumer instanceof ListenerCall.Detached) {
+            return;
+        }
+        AMID_RECORDS.remove();
+        if (route.turn().isHeldByCurrentThread()) {
+            route.turn().unlock();
+        }
+        gaps.get().endPoll(consumer);
+    }
+
+    private void observe(Iterable<ConsumerRecord<Object, Object>> records, Consumer<?, ?> consumer) {
+        if (consumer instanceof ListenerCall.Detached) {
+            return;
+        }
+        AMID_RECORDS.set(true);
+        if (route.isSingleThreaded() && !route.turn().isHeldByCurrentThread()) {
+            route.turn().lock();
+        }
+        if (ContainerRoute.currentHasInbox()) {
+            records.forEach(record -> gaps.get().note(record, consumer));
+        }
+    }
+}

@@ -1,0 +1,99 @@
+package idem;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.CountDownLatch;
+import org.apache.kafka.clients.consumer.ConsumerRecord;
+import org.apache.kafka.common.TopicPartition;
+import org.junit.jupiter.api.Test;
+import org.springframework.kafka.support.serializer.ErrorHandlingDeserializer;
+import org.springframework.kafka.support.serializer.SerializationUtils;
+
+/** What a container commits and logs, and how it stops. test/long/spring_consumers.pl has the same on Kafka. */
+class ContainerTest extends ContainerCase {
+    @Test
+    void aRecordThatTheDeserializerFailedOnIsNoTombstone() {
+        assertThrows(Unhandled.class, () -> Message.from(unreadable()));
+    }
+
+    @Test
+    void andIsSkippedOnlyByAListenerWithoutAnInbox() {
+        settings.put("value.deserializer", ErrorHandlingDeserializer.class);
+        startWith(new Paid(inbox("wallet", "credit")), new Scripted(record -> write("audit", text(record.value()))));
+        member("wallet").receive(List.of(unreadable()));
+        await(() -> member("wallet").committedOffset == 1);
+
+        // The second poll has its record only if the container has gone back to that offset.
+        member("paid").receive(List.of(unreadable()));
+        member("paid").receive(List.of(event("paid", 0, "repaired")));
+        awaitEffects("credit repaired");
+    }
+
+    @Test
+    void afterAnErrorInAnEffectOrAListenerClosingCommitsNothing() {
+        settings.put("enable.auto.commit", true);
+        Inbox inbox = inbox("wallet", "credit");
+        Inbox broken = own.inbox("broken", message -> {
+            throw new NoClassDefFoundError();
+        });
+        startWith(new Paid(broken), new Scripted(record -> {
+            inbox.consume(record);
+            throw new NoClassDefFoundError();
+        }));
+        for (Member member : List.of(member("paid"), member("wallet"))) {
+            member.receive(List.of(event("paid", 0, "a"), event("paid", 1, "b")));
+            await(member::closed);
+            assertTrue(member.hasUnsubscribed, "or else close commits the whole poll");
+        }
+    }
+
+    @Test
+    void aStopEndsTheWaitOfASecondIdemAndLetsALetterFinish() {
+        var entered = new CountDownLatch(1);
+        var failed = new CountDownLatch(1);
+        own.onError(error -> failed.countDown());
+        Inbox slow = own.inbox("slow", message -> {
+            entered.countDown();
+            await(member("paid")::closed);
+            write("debit", "r");
+        });
+        startWith(new Paid(own.inbox("wallet", message -> jdbc.execute("TABLE missing"))), new Refunded(slow));
+        member("paid").receive(List.of(event("paid", 0, "p")));
+        requeue("slow", "refunded", 0, "r");
+        await(() -> entered.getCount() + failed.getCount() == 0);
+        application.stop();
+        assertEquals(1, letters("applied"));
+        assertEquals(0, member("paid").committedOffset);
+    }
+
+    @Test
+    void deletedRecordsAreLoggedButCompactedOnesAreNot() {
+        startWith(new Paid(inbox("wallet", "credit")), new Refunded(inbox("wallet", "debit")));
+        String log = logOf(() -> {
+            Member behind = member("paid");
+            behind.schedulePollTask(() -> {
+                var partition = new TopicPartition("paid", 0);
+                behind.updateBeginningOffsets(Map.of(partition, 7L));
+                behind.seek(partition, 7);      // the mock does not reset its position
+            });
+            behind.receive(List.of(event("paid", 7, "p")));
+            member("refunded").receive(List.of(event("refunded", 7, "r")));
+            awaitEffects("credit p", "debit r");
+            application.close();
+        });
+        assertTrue(log.contains("no longer has offsets 0 to 6 of paid/0"), log);
+        assertFalse(log.contains("refunded/0"), log);
+    }
+
+    private static ConsumerRecord<Object, Object> unreadable() {
+        var record = new ConsumerRecord<>("paid", 0, 0, null, null);
+        record.headers().add("ce_id", MESSAGE.eventId());
+        SerializationUtils.deserializationException(record.headers(), BODY, new IllegalStateException(), false);
+        return record;
+    }
+}
