@@ -12,6 +12,8 @@
  *								the cluster (kafka-cluster)
  *	allow OPERATION TOPIC		gives it back
  *	partitions TOPIC COUNT
+ *	reassign TOPIC PARTITION NODE[,NODE]...	begins to move the replicas there
+ *	elect TOPIC PARTITION		makes the first replica the leader
  *	truncate TOPIC				deletes all records
  *	user NAME PASSWORD			has a user log in by SCRAM
  */
@@ -27,16 +29,20 @@ import java.util.Arrays;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
+import java.util.Set;
 import java.util.concurrent.ExecutionException;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.AlterConfigOp;
 import org.apache.kafka.clients.admin.ConfigEntry;
+import org.apache.kafka.clients.admin.NewPartitionReassignment;
 import org.apache.kafka.clients.admin.NewPartitions;
 import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.admin.RecordsToDelete;
 import org.apache.kafka.clients.admin.ScramCredentialInfo;
 import org.apache.kafka.clients.admin.ScramMechanism;
 import org.apache.kafka.clients.admin.UserScramCredentialUpsertion;
+import org.apache.kafka.common.ElectionType;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.acl.AccessControlEntry;
 import org.apache.kafka.common.acl.AclBinding;
@@ -99,6 +105,11 @@ class Broker {
         admin.deleteRecords(ends).all().get();
     }
 
+    static void reassign(Admin admin, TopicPartition partition, String nodes) throws Exception {
+        List<Integer> replicas = Arrays.stream(nodes.split(",")).map(Integer::valueOf).toList();
+        admin.alterPartitionReassignments(Map.of(partition, Optional.of(new NewPartitionReassignment(replicas)))).all().get();
+    }
+
     static void addUser(Admin admin, String name, String password) throws Exception {
         for (ScramMechanism mechanism : List.of(ScramMechanism.SCRAM_SHA_256, ScramMechanism.SCRAM_SHA_512))
             admin.alterUserScramCredentials(List.of(
@@ -133,6 +144,9 @@ class Broker {
             }
             case "partitions" -> admin.createPartitions(
                 Map.of(name, NewPartitions.increaseTo(Integer.parseInt(words.get(2))))).all().get();
+            case "reassign" -> reassign(admin, new TopicPartition(name, Integer.parseInt(words.get(2))), words.get(3));
+            case "elect" -> admin.electLeaders(
+                ElectionType.PREFERRED, Set.of(new TopicPartition(name, Integer.parseInt(words.get(2))))).all().get();
             case "truncate" -> truncate(admin, name);
             case "user" -> addUser(admin, name, words.get(2));
             default -> throw new IllegalArgumentException("no such command");

@@ -38,6 +38,16 @@ suite_conformance() {
 	tail -n 1 "$LOG" >&3
 }
 
+suite_consumer-storm() {
+	node_is_recent || { echo "$OLD_NODE" >&3; return; }
+	plain_build
+	once node build_node "$WORK/node"
+	PATH=$STAGE_BIN:$PATH PYTHONPATH=$PWD/test/storm IDEM_KAFKA_JARS=$(kafka_folder) IDEM_NODE_PACKAGE=$WORK/node \
+		IDEM_PYTHON_LIBRARIES=$(libraries_folder python) IDEM_JAVA_LIBRARIES=$(libraries_folder java) \
+		test/consumer-storm/run "$WORK/consumer-storm" "$PLAIN_SQL"
+	tail -n 1 "$LOG" >&3
+}
+
 last_release() { basename -a test/releases/*.*.* | sort -V | tail -n 1; }
 
 # Today's packages, with the last release's tests around them.

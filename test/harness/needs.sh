@@ -27,6 +27,7 @@ packages_for() {
 		peers) hash_peers_packages all ;;
 		plproxy) plproxy_package ;;
 		promtool) echo "${ALERTS_PACKAGES[@]}" ;;
+		psutil) echo python3-psutil ;;
 		psycopg) echo "${DEMO_PACKAGES[@]}" ;;
 		rails) echo "${RAILS_PACKAGES[@]}" ;;
 		newest | relay | root) ;;

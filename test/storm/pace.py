@@ -1,8 +1,11 @@
-"""The only place in the fault test that lets time pass."""
+"""The only place in the fault tests that lets time pass."""
 
 import time
 from collections.abc import Callable
 from typing import Any
+
+# The same as pause, for a workload in SQL.
+CREATE_PAUSE = "CREATE PROCEDURE pause(seconds float) LANGUAGE sql AS 'SELECT pg_sleep(seconds)'"
 
 
 def pause(seconds: float) -> None:
@@ -10,9 +13,9 @@ def pause(seconds: float) -> None:
     time.sleep(seconds)
 
 
-def wait_until(what: str, probe: Callable[[], Any], *expected: type[Exception]) -> Any:
+def wait_until(what: str, probe: Callable[[], Any], *expected: type[Exception], seconds: float = 180) -> Any:
     """Returns the probe's first true result.  The expected exceptions mean "not yet"."""
-    deadline = time.monotonic() + 180
+    deadline = time.monotonic() + seconds
     while True:
         try:
             if seen := probe():

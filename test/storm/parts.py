@@ -51,6 +51,14 @@ class Part:
         send(suspend(self.roots()), signal.SIGKILL)
         self.process.wait()
 
+    def ask_to_end(self, number: int = signal.SIGTERM) -> None:
+        self.require_running()
+        self.process.send_signal(number)
+
+    def exit_status(self) -> int:
+        wait_until(f'{self.name} has ended', lambda: self.process.poll() is not None)
+        return self.process.returncode
+
     @contextmanager
     def kill(self) -> Iterator[None]:
         self.require_running()

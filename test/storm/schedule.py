@@ -78,11 +78,11 @@ class Schedule:
         self.single(self.stack.relay, dice)
 
     def kafka(self, dice: random.Random) -> None:
-        for broker, kind in self.deal(dice, [(broker, kind) for broker in self.stack.brokers for kind in KINDS]):
+        for broker, kind in self.deal(dice, [(broker, kind) for broker in self.stack.kafka.parts for kind in KINDS]):
             pause(dice.uniform(4, 10))
             with self.fault(broker, kind):
                 pause(dice.uniform(0.5, 5))
-            self.stack.wait_for_kafka()
+            self.stack.kafka.wait_until_in_sync()
 
     def wait_for_payments(self) -> None:
         """However slow the machine is, a failover has to interrupt a system that works."""

@@ -3,8 +3,6 @@
 import getpass
 import json
 import os
-import re
-import shutil
 import subprocess
 import sys
 from http.client import HTTPConnection
@@ -12,8 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import psycopg
-from confluent_kafka import KafkaException
-from confluent_kafka.admin import AdminClient, NewTopic
+from brokers import Brokers
 from network import HOST, Network, free_port
 from pace import wait_until
 from parts import Node, Part, WorkerRelay
@@ -71,52 +68,15 @@ class Stack:
 
     def start_kafka(self) -> None:
         """Each relay and the consumer have listeners of their own, so that each can be cut off alone."""
-        prepared = os.environ['IDEM_KAFKA_PREPARED']
-        controllers = {number: free_port() for number in (1, 2, 3)}
-        addresses: dict[str, list[str]] = {client: [] for client in ('direct', *self.relays, 'consumer')}
-        self.brokers = []
-        for number, controller in controllers.items():
-            name = f'kafka{number}'
-            ports = {client: free_port() for client in addresses}
-            for client, port in ports.items():
-                addresses[client].append(
-                    f'{HOST}:{port if client == "direct" else self.network.link(port, name, client)}')
-            ports['controller'] = controller
-            shutil.copytree(f'{prepared}/formatted', self.folder / name)
-            meta = self.folder / name / 'meta.properties'
-            meta.write_text(re.sub(r'directory\.id=.*', f'directory.id=idem-tests-directory{number}A',
-                                   meta.read_text().replace('node.id=1', f'node.id={number}')))
-            settings = {
-                'process.roles': 'broker,controller', 'node.id': number, 'log.dirs': self.folder / name,
-                'controller.quorum.voters': ','.join(f'{n}@{HOST}:{port}' for n, port in controllers.items()),
-                'listeners': ','.join(f'{who.upper()}://{HOST}:{port}' for who, port in ports.items()),
-                'advertised.listeners': ','.join(f'{who.upper()}://{at[-1]}' for who, at in addresses.items()),
-                'listener.security.protocol.map': ','.join(f'{who.upper()}:PLAINTEXT' for who in ports),
-                'inter.broker.listener.name': 'DIRECT', 'controller.listener.names': 'CONTROLLER',
-                'auto.create.topics.enable': 'false', 'min.insync.replicas': 2, 'offsets.topic.num.partitions': 1,
-                'broker.heartbeat.interval.ms': 500, 'broker.session.timeout.ms': 3000, 'num.network.threads': 1}
-            (self.folder / f'{name}.properties').write_text(''.join(f'{k}={v}\n' for k, v in settings.items()))
-            self.brokers.append(self.add(
-                name, 'java', '-XX:TieredStopAtLevel=1', '-XX:+UseSerialGC', '-Xmx512m',
-                f'-XX:SharedArchiveFile={prepared}/classes.jsa', '-Dorg.slf4j.simpleLogger.defaultLogLevel=warn',
-                '-cp', f'{os.environ["IDEM_KAFKA_JARS"]}/*:{prepared}/clients.jar',
-                'kafka.Kafka', f'{name}.properties'))
-        self.bootstrap = {client: ','.join(found) for client, found in addresses.items()}
-        self.admin = AdminClient({'bootstrap.servers': self.bootstrap['direct'], 'log_level': 0,
-                                  'reconnect.backoff.max.ms': 500})
-
-    def wait_for_kafka(self) -> None:
-        def in_sync() -> bool:
-            cluster = self.admin.list_topics(timeout=3)
-            return len(cluster.brokers) == 3 and all(
-                len(each.isrs) == 3 for topic in cluster.topics.values() for each in topic.partitions.values())
-        wait_until('all brokers are in sync', in_sync, KafkaException)
+        self.kafka = Brokers(self.add, self.folder, self.network, (*self.relays, 'consumer'), {
+            'broker.heartbeat.interval.ms': 500, 'broker.session.timeout.ms': 3000,
+            'group.min.session.timeout.ms': 2000})
+        self.bootstrap = self.kafka.bootstrap
 
     def create_topics(self) -> None:
-        self.wait_for_kafka()
-        topics = [NewTopic('payments', 1, 3), NewTopic('sequences', 3, 3)]
-        for created in self.admin.create_topics(topics, operation_timeout=30).values():
-            created.result()
+        self.kafka.wait_until_in_sync()
+        self.kafka.administrate('create payments 1 3')
+        self.kafka.administrate('create sequences 3 3')
 
     def start_etcd(self) -> None:
         self.etcd = free_port()

@@ -309,6 +309,16 @@ sub run_java
 	return $output;
 }
 
+# Moves a partition to a single node.
+sub reassign
+{
+	my ($self, $topic, $partition, $id) = @_;
+
+	$self->administrate('reassign', $topic, $partition, $id);
+	wait_until("node $id leads $topic/$partition", sub { return $self->leader($topic, $partition) == $id });
+	return;
+}
+
 # The node that leads a partition.
 sub leader
 {

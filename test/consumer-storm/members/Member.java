@@ -1,0 +1,57 @@
+package storm;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import idem.Idem;
+import idem.Inbox;
+import java.util.List;
+import org.apache.kafka.clients.consumer.ConsumerRecord;
+import org.springframework.boot.SpringApplication;
+import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
+import org.springframework.context.annotation.Bean;
+import org.springframework.context.annotation.Profile;
+import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.kafka.annotation.KafkaListener;
+
+/** A consumer with the settings of the README. Its arguments are its name, the brokers and the batch size. */
+@EnableAutoConfiguration
+public class Member {
+    public static void main(String[] arguments) {
+        System.setProperty("client", arguments[0]);
+        SpringApplication.run(Member.class, "--spring.kafka.bootstrap-servers=" + arguments[1],
+            "--batch=" + arguments[2], "--spring.profiles.active=" + ("1".equals(arguments[2]) ? "single" : "batch"));
+    }
+
+    @Bean
+    Inbox inbox(Idem idem, JdbcTemplate db) {
+        String client = System.getProperty("client");
+        return idem.inbox(client, message ->
+            db.update("CALL apply_event(?, ?)", client, new String(message.value(), UTF_8)));
+    }
+
+    @Bean
+    @Profile("single")
+    Single single(Inbox inbox) {
+        return new Single(inbox);
+    }
+
+    @Bean
+    @Profile("batch")
+    Batch batch(Inbox inbox) {
+        return new Batch(inbox);
+    }
+
+    record Single(Inbox inbox) {
+        @KafkaListener(id = "${client}", topics = "events")
+        void listen(ConsumerRecord<byte[], byte[]> record) {
+            inbox.consume(record);
+        }
+    }
+
+    record Batch(Inbox inbox) {
+        @KafkaListener(id = "${client}", topics = "events", batch = "true", properties = "max.poll.records=${batch}")
+        void listen(List<ConsumerRecord<byte[], byte[]>> records) {
+            inbox.consume(records);
+        }
+    }
+}

@@ -1,0 +1,28 @@
+"""A consumer with the settings of the listings.  Usage: member.py CLIENT BROKERS BATCH_SIZE"""
+
+import asyncio
+import logging
+import sys
+from typing import Any
+
+import idem
+import psycopg
+
+client, brokers, batch_size = sys.argv[1:]
+logging.basicConfig(format='%(asctime)s %(name)s %(levelname)s %(message)s')
+
+
+def effect(db: Any, message: idem.Message) -> Any:
+    return db.execute('CALL apply_event(%s, %s)', [client, message.value.decode()])
+
+
+async def async_effect(db: Any, message: idem.Message) -> None:
+    await effect(db, message)
+
+
+if client == 'confluent':
+    inbox = idem.Inbox(client, psycopg.connect, effect)
+    inbox.consume({'bootstrap.servers': brokers}, ['events'], batch_size=int(batch_size))
+else:
+    inbox = idem.aio.Inbox(client, idem.aio.Database(psycopg.AsyncConnection.connect), async_effect)
+    asyncio.run(inbox.consume({'bootstrap_servers': brokers}, ['events'], batch_size=int(batch_size)))

@@ -1,0 +1,122 @@
+"""The system under test: three brokers, a database, and a consumer group for each client."""
+
+import os
+import re
+import subprocess
+import time
+from pathlib import Path
+from typing import Any
+
+import psycopg
+from brokers import Brokers
+from confluent_kafka import Consumer, KafkaException, TopicPartition
+from network import HOST, Network, free_port
+from pace import CREATE_PAUSE, wait_until
+from parts import Part
+from workload import PARTITIONS, TOPIC
+
+HERE = Path(__file__).resolve().parent
+PACKAGES = HERE.parents[1] / 'clients'
+CLIENTS = ('confluent', 'aiokafka', 'kafkajs', 'platformatic', 'spring')
+BATCH_SIZES = {'single': 1, 'batch': 10}
+UNUSED_JARS = re.compile('jooq|r2dbc|-data-|aspect|spring-web|hibernate|persistence|spring-orm|tracing|opentelemetry')
+
+
+def build_member(client: str, folder: Path) -> list[str]:
+    """Returns the command that runs it."""
+    if client in ('confluent', 'aiokafka'):
+        return [f'{os.environ["IDEM_PYTHON_LIBRARIES"]}/bin/python', f'{HERE}/members/member.py']
+    if client in ('kafkajs', 'platformatic'):
+        return ['node', f'{HERE}/members/member.cjs']
+    jars = Path(os.environ['IDEM_JAVA_LIBRARIES'], 'boot3').read_text()
+    package = PACKAGES / 'java/src/main'
+    subprocess.run(['javac', '-J-XX:TieredStopAtLevel=1', '-proc:none', '-parameters', '-d', folder / 'classes',
+                    '-cp', jars, HERE / 'members/Member.java', *package.rglob('*.java')], check=True)
+    class_path = [f'{folder}/classes', f'{package}/resources', f'{HERE}/members',
+                  *(jar for jar in jars.split(':') if not UNUSED_JARS.search(Path(jar).name))]
+    return ['java', '-XX:TieredStopAtLevel=1', '-XX:+UseSerialGC', '-cp', ':'.join(class_path), 'storm.Member']
+
+
+class System:
+    def __init__(self, folder: Path, clients: list[str]) -> None:
+        self.folder, self.clients = folder, clients
+        self.network = Network()
+        self.parts: list[Part] = []
+        self.port = free_port()
+
+    def add(self, name: str, *command: str) -> Part:
+        self.parts.append(Part(name, self.folder, self.network, list(command)))
+        return self.parts[-1]
+
+    def start(self, install: Path) -> None:
+        self.kafka = Brokers(self.add, self.folder, self.network, (), {'auto.leader.rebalance.enable': 'false'})
+        self.start_database(install)
+        commands = {client: build_member(client, self.folder) for client in self.clients}
+        self.kafka.wait_until_in_sync()
+        # Two replicas leave a broker to which a partition can move.
+        self.kafka.administrate(f'create {TOPIC} {PARTITIONS} 2 min.insync.replicas=1')
+        self.members = {mode: [self.start_member(client, mode, commands[client]) for client in self.clients]
+                        for mode in BATCH_SIZES}
+        # These only read the groups' offsets, and never join.
+        self.observers = {client: Consumer({**self.kafka.client_settings, 'group.id': client})
+                          for client in self.clients}
+
+    def stop(self) -> None:
+        for part in reversed(self.parts):
+            part.stop()
+
+    def start_database(self, install: Path) -> None:
+        subprocess.run(['initdb', '-D', self.folder / 'database', '-A', 'trust', '-N', '-E', 'UTF8'], check=True)
+        self.database = self.add('database', 'postgres', '-D', 'database', '-h', HOST, '-p', str(self.port), '-k', '',
+                                 '-c', 'fsync=off', '-c', 'jit=off')
+        self.wait_for_database()
+        for script in (install.read_text(), CREATE_PAUSE, (HERE / 'schema.sql').read_text()):
+            self.query(script)
+
+    def wait_for_database(self) -> None:
+        def connect() -> psycopg.Connection:
+            return psycopg.connect(host=HOST, port=self.port, dbname='postgres', autocommit=True)
+        self.session = wait_until('the database is up', connect, psycopg.OperationalError)
+
+    def query(self, sql: str, *values: object) -> list[Any]:
+        cursor = self.session.execute(sql, values or None)
+        return cursor.fetchall() if cursor.pgresult.status == psycopg.pq.ExecStatus.TUPLES_OK else []
+
+    def start_member(self, client: str, mode: str, command: list[str]) -> Part:
+        name = f'{client}-{mode}'
+        return self.add(name, 'env', f'PYTHONPATH={PACKAGES}/python', f'PGHOST={HOST}', f'PGPORT={self.port}',
+                        'PGUSER=service', 'PGDATABASE=postgres', f'PGAPPNAME={name}',
+                        *command, client, self.kafka.bootstrap['direct'], str(BATCH_SIZES[mode]))
+
+    def require_running(self) -> None:
+        for part in self.parts:
+            part.require_running()
+
+    def wait_for_members(self) -> None:
+        """Until each has applied another event."""
+        def has_applied(member: Part) -> list[Any]:
+            self.require_running()
+            return self.query('SELECT 1 FROM effect WHERE member = %s AND applied_at > to_timestamp(%s) LIMIT 1',
+                              member.name, since)
+
+        since = time.time()
+        for members in self.members.values():
+            for member in members:
+                wait_until(f'{member.name} applies events', lambda member=member: has_applied(member))
+
+    def wait_for_commits(self, ends: dict[int, int]) -> None:
+        """Until each group has committed those offsets.  A client may take five minutes to notice a partition."""
+        def has_committed(client: str) -> bool:
+            self.require_running()
+            offsets = self.observers[client].committed([TopicPartition(TOPIC, partition) for partition in ends], 5)
+            return all(each.offset >= ends[each.partition] for each in offsets)
+
+        for client in self.clients:
+            wait_until(f'{client} has committed {ends}', lambda client=client: has_committed(client), KafkaException,
+                       seconds=480)
+
+    def requeue_letters(self) -> None:
+        repaired = self.query("""INSERT INTO repair SELECT consumer, event_id FROM idem.dead_letter WHERE state = 'dead'
+                                 ON CONFLICT DO NOTHING RETURNING client, event_id""")
+        for client, event_id in repaired:
+            self.query("SELECT inbox_requeue(%s, %s, reason => 'repaired')", client, event_id)
