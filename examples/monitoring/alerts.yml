@@ -110,6 +110,13 @@ groups:
           summary: In database {{ $labels.database }}, the outcome of a call has been unknown for {{ $value | humanizeDuration }}
           action: SELECT * FROM idem.unresolved; ask the called service, and settle the record with idem_resolve.
 
+      - alert: IdemCallOverdue
+        expr: idem_calls_overdue_seconds > 900
+        labels: {severity: ticket}
+        annotations:
+          summary: In database {{ $labels.database }}, a call has waited for recovery for {{ $value | humanizeDuration }}
+          action: SELECT operation, min(lease_expires_at) FROM idem.idempotency WHERE state = 'IN_PROGRESS' GROUP BY 1; check that recovery runs for that operation.
+
       - alert: IdemOldRowsStay
         expr: idem_retention_kept_leaves > 0
         for: 1d

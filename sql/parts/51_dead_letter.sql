@@ -20,6 +20,7 @@ DO $$ BEGIN IF to_regclass('idem.dead_letter') IS NULL THEN
 		key				bytea,
 		value			bytea,
 		headers			bytea[],
+		held			boolean NOT NULL DEFAULT false,
 		PRIMARY KEY (consumer, event_id),
 		CONSTRAINT dead_letter_state CHECK (state = ANY (
 			CASE WHEN settled_at IS NULL THEN '{dead,requeued}'::text[] ELSE '{applied,discarded}' END))
@@ -41,6 +42,9 @@ DO $$ BEGIN IF to_regclass('idem.dead_letter_requeued') IS NULL THEN
 	CREATE INDEX dead_letter_requeued ON idem.dead_letter (consumer, topic, kafka_partition, sha256(key), kafka_offset)
 		WHERE state = 'requeued' AND key IS NOT NULL;
 END IF; END $$;
+DO $$ BEGIN IF to_regclass('idem.dead_letter_key') IS NULL THEN
+	CREATE INDEX dead_letter_key ON idem.dead_letter (consumer, topic, sha256(key), created_at) WHERE settled_at IS NULL AND key IS NOT NULL;
+END IF; END $$;
 COMMENT ON TABLE idem.dead_letter IS 'messages that a consumer has given up';
 COMMENT ON COLUMN idem.dead_letter.consumer IS 'name of the consumer';
 COMMENT ON COLUMN idem.dead_letter.event_id IS 'id of the event as in idem.inbox; without a valid id, derived from position and content';
@@ -58,6 +62,8 @@ COMMENT ON COLUMN idem.dead_letter.message_id IS 'id as the message had it';
 COMMENT ON COLUMN idem.dead_letter.key IS 'key of the message';
 COMMENT ON COLUMN idem.dead_letter.value IS 'value of the message';
 COMMENT ON COLUMN idem.dead_letter.headers IS 'headers of the message: name, value, name, value, ...';
+COMMENT ON COLUMN idem.dead_letter.held IS 'whether the message has not failed, but was stored to wait behind an earlier letter of its key';
+COMMENT ON INDEX idem.dead_letter_key IS 'finds the open letters of a key in the order of their arrival';
 COMMENT ON INDEX idem.dead_letter_open IS 'finds open letters in the order of their offsets';
 COMMENT ON INDEX idem.dead_letter_requeued IS 'finds the requeued letters of a key';
 COMMENT ON TABLE idem.inbox_attempt IS 'internal: attempt counters of inbox_fail';
@@ -105,6 +111,24 @@ END
 $$;
 COMMENT ON FUNCTION idem.mask_json(bytea, text[]) IS 'internal: replaces the values of JSON members, for inbox_fail';
 
+CREATE OR REPLACE FUNCTION idem.mask_message(INOUT value bytea, INOUT headers bytea[], mask text[], OUT is_masked boolean)
+	LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	given_value		CONSTANT bytea := value;
+	given_headers	CONSTANT bytea[] := headers;
+BEGIN
+	IF cardinality(mask) > 0 THEN
+		value := idem.mask_json(given_value, mask);
+		headers := ARRAY(
+			SELECT CASE WHEN n % 2 = 0 AND h IS NOT NULL AND lag(h) OVER (ORDER BY n) IN (SELECT convert_to(unnest(mask), 'UTF8')) THEN '***' ELSE h END
+			FROM unnest(given_headers) WITH ORDINALITY AS u (h, n) ORDER BY n);
+	END IF;
+	is_masked := (value, headers) IS DISTINCT FROM (given_value, given_headers);
+END
+$$;
+COMMENT ON FUNCTION idem.mask_message(bytea, bytea[], text[]) IS 'internal: a message as a letter may keep it';
+
 -- idem.is_own_row(row_xmin) -> boolean
 --
 -- Whether this transaction wrote a row that it sees, in a savepoint or not: of all others it sees only committed rows.
@@ -134,6 +158,43 @@ EXCEPTION WHEN data_exception THEN
 END
 $$;
 COMMENT ON FUNCTION idem.valid_inbox_id(bytea) IS 'internal: idem.inbox_id for the bytes of a message; NULL if they are no valid id';
+
+CREATE OR REPLACE FUNCTION idem.check_message(consumer text, topic text, kafka_partition integer, kafka_offset bigint, headers bytea[]) RETURNS void
+	LANGUAGE plpgsql VOLATILE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	PERFORM idem.require('consumer', consumer ~ '^[^[:cntrl:]]{1,255}$' AND consumer ~ E'\\S', 'Give the same name as to inbox_apply.'),
+		idem.require('topic', length(topic) BETWEEN 1 AND 249, 'Give the topic of the message.'),
+		idem.require('kafka_partition', kafka_partition >= 0, 'Give the partition of the message.'),
+		idem.require('kafka_offset', kafka_offset >= 0, 'Give the offset of the message.'),
+		idem.require('headers', cardinality(headers) % 2 = 0, 'Give name, value, name, value, and so on. A value may be null.');
+END
+$$;
+COMMENT ON FUNCTION idem.check_message(text, text, integer, bigint, bytea[]) IS 'internal: checks the arguments of inbox_fail and inbox_hold';
+
+CREATE OR REPLACE FUNCTION idem.maybe_applied(consumer text, id uuid) RETURNS boolean
+	LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
+AS $$
+#variable_conflict use_variable
+BEGIN
+	RETURN idem.inbox_has(consumer, id) OR EXISTS (
+		SELECT FROM idem.inbox_forgotten AS f WHERE f.consumer = consumer AND f.slot = idem.inbox_slot(id) AND id BETWEEN f.first_id AND f.last_id);
+END
+$$;
+COMMENT ON FUNCTION idem.maybe_applied(text, uuid) IS 'internal: whether the inbox has an id, or may have deleted it';
+
+-- A settled letter must not swallow an event that was sent again, or whose id was deleted to apply it again.
+CREATE OR REPLACE FUNCTION idem.drop_outdated_letter(consumer text, id uuid, topic text, kafka_partition integer, kafka_offset bigint) RETURNS void
+	LANGUAGE plpgsql VOLATILE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
+AS $$
+#variable_conflict use_variable
+BEGIN
+	DELETE FROM idem.dead_letter AS l WHERE l.consumer = consumer AND l.event_id = id AND CASE l.state
+		WHEN 'discarded' THEN (l.topic, l.kafka_partition, l.kafka_offset) <> (topic, kafka_partition, kafka_offset)
+		WHEN 'applied' THEN NOT idem.inbox_has(consumer, id) END;
+END
+$$;
+COMMENT ON FUNCTION idem.drop_outdated_letter(text, uuid, text, integer, bigint) IS 'internal: makes room for a new letter of an event';
 
 -- inbox_fail(consumer, topic, kafka_partition, kafka_offset, error, ...) -> dead, retry_after
 --
@@ -168,8 +229,6 @@ CREATE OR REPLACE FUNCTION @extschema@.inbox_fail(
 AS $$
 #variable_conflict use_variable
 DECLARE
-	flat		CONSTANT bytea[] := ARRAY(SELECT unnest(headers));
-	whole		CONSTANT bytea := value;
 	is_masked	boolean;
 	id			uuid;
 	failures	integer;
@@ -179,22 +238,12 @@ BEGIN
 	IF NOT EXISTS (SELECT FROM pg_class WHERE oid = 'idem.dead_letter'::regclass AND pg_has_role(relowner, current_user, 'USAGE')) THEN
 		RAISE EXCEPTION 'the extension "idem" was dropped' USING ERRCODE = 'undefined_table';
 	END IF;
-	PERFORM idem.require('consumer', consumer ~ '^[^[:cntrl:]]{1,255}$' AND consumer ~ E'\\S', 'Give the same name as to inbox_apply.'),
-		idem.require('topic', length(topic) BETWEEN 1 AND 249, 'Give the topic of the message.'),
-		idem.require('kafka_partition', kafka_partition >= 0, 'Give the partition of the message.'),
-		idem.require('kafka_offset', kafka_offset >= 0, 'Give the offset of the message.'),
+	headers := ARRAY(SELECT unnest(headers));
+	PERFORM idem.check_message(consumer, topic, kafka_partition, kafka_offset, headers),
 		idem.require('error', length(error) >= 0, 'Say why the attempt failed.'),
-		idem.require('headers', cardinality(flat) % 2 = 0, 'Give name, value, name, value, and so on. A value may be null.'),
 		idem.require('max_attempts', max_attempts >= 1, 'Give 1 or more, or leave it out.');
 
-	headers := flat;
-	IF cardinality(mask) > 0 THEN
-		value := idem.mask_json(whole, mask);
-		headers := ARRAY(
-			SELECT CASE WHEN n % 2 = 0 AND h IS NOT NULL AND lag(h) OVER (ORDER BY n) IN (SELECT convert_to(unnest(mask), 'UTF8')) THEN '***' ELSE h END
-			FROM unnest(flat) WITH ORDINALITY AS u (h, n) ORDER BY n);
-	END IF;
-	is_masked := (value, headers) IS DISTINCT FROM (whole, flat);
+	SELECT * INTO value, headers, is_masked FROM idem.mask_message(value, headers, mask);
 	-- an error often quotes the message
 	error := CASE WHEN is_masked THEN 'masked: ' || array_to_string(mask, ', ') ELSE left(error, 2000) END;
 
@@ -226,10 +275,7 @@ BEGIN
 	ON CONFLICT ON CONSTRAINT inbox_attempt_pkey DO UPDATE
 		SET attempts = a.attempts + 1, retry_at = statement_timestamp() + least(2 ^ least(a.attempts, 6), 60) * interval '1 s'
 	RETURNING a.attempts, a.retry_at - statement_timestamp() INTO failures, retry_after;
-	-- A settled letter must not swallow an event that was sent again, or whose id was deleted to apply it again.
-	DELETE FROM idem.dead_letter AS l WHERE l.consumer = consumer AND l.event_id = id AND CASE l.state
-		WHEN 'discarded' THEN (l.topic, l.kafka_partition, l.kafka_offset) <> (topic, kafka_partition, kafka_offset)
-		WHEN 'applied' THEN NOT idem.inbox_has(consumer, id) END;
+	PERFORM idem.drop_outdated_letter(consumer, id, topic, kafka_partition, kafka_offset);
 	dead := failures >= max_attempts
 		OR EXISTS (SELECT FROM idem.dead_letter AS l WHERE l.consumer = consumer AND l.event_id = id AND l.state <> 'requeued');
 	IF NOT dead THEN
@@ -241,10 +287,9 @@ BEGIN
 	INSERT INTO idem.dead_letter AS l
 		(consumer, event_id, state, topic, kafka_partition, kafka_offset, error, attempts, masked, message_id, key, value, headers, maybe_applied)
 	VALUES (consumer, id, 'dead', topic, kafka_partition, kafka_offset, error, failures, is_masked, event_id, key, value, headers,
-		idem.inbox_has(consumer, id) OR EXISTS (
-			SELECT FROM idem.inbox_forgotten AS f WHERE f.consumer = consumer AND f.slot = idem.inbox_slot(id) AND id BETWEEN f.first_id AND f.last_id))
+		idem.maybe_applied(consumer, id))
 	ON CONFLICT ON CONSTRAINT dead_letter_pkey DO UPDATE
-		SET state = 'dead', error = error, attempts = l.attempts + failures, masked = is_masked,
+		SET state = 'dead', held = false, error = error, attempts = l.attempts + failures, masked = is_masked,
 			value = CASE WHEN is_masked THEN value ELSE l.value END, headers = CASE WHEN is_masked THEN headers ELSE l.headers END
 		WHERE l.state = 'requeued';
 END

@@ -17,6 +17,7 @@ DECLARE
 	ids			uuid[];
 	id			uuid;
 	changed		uuid[] := '{}';
+	letter		record;
 	left_out	text;
 BEGIN
 	PERFORM idem.require('consumer', consumer <> '', 'Give the name of the consumer, as in idem.dead_letter.'),
@@ -34,7 +35,7 @@ BEGIN
 		FROM (
 			(SELECT * FROM idem.dead_letter AS d WHERE d.consumer = consumer AND d.event_id = event_id OFFSET 0)
 			UNION ALL
-			(SELECT * FROM idem.dead_letter AS d WHERE event_id IS NULL AND d.consumer = consumer AND d.settled_at IS NULL ORDER BY d.state)) AS l
+			(SELECT * FROM idem.dead_letter AS d WHERE event_id IS NULL AND d.consumer = consumer AND d.settled_at IS NULL AND NOT d.held ORDER BY d.state)) AS l
 		WHERE l.settled_at IS NULL AND l.state <> verdict AND (topic IS NULL OR l.topic = topic)) AS c (id, obstacle);
 
 	IF left_out IS NOT NULL AND ids = '{}' AND dry_run IS NOT TRUE THEN
@@ -54,9 +55,12 @@ BEGIN
 	-- Each by its whole key: for a list of ids, or a test of settled_at, the planner could read all letters of the consumer.
 	FOR id IN SELECT unnest(ids) ORDER BY 1 LOOP
 		UPDATE idem.dead_letter AS l SET state = verdict, settled_at = CASE WHEN NOT requeues THEN clock_timestamp() END
-		WHERE l.consumer = consumer AND l.event_id = id AND l.state IN ('dead', 'requeued') AND l.state <> verdict AND NOT (requeues AND l.masked);
-		IF FOUND THEN
-			changed := array_append(changed, id);
+		WHERE l.consumer = consumer AND l.event_id = id AND l.state IN ('dead', 'requeued') AND l.state <> verdict AND NOT (requeues AND l.masked)
+		RETURNING l.topic, l.key, l.created_at INTO letter;
+		CONTINUE WHEN NOT FOUND;
+		changed := array_append(changed, id);
+		IF NOT requeues THEN
+			PERFORM idem.release_next_letter(consumer, letter.topic, letter.key, letter.created_at);
 		END IF;
 	END LOOP;
 	INSERT INTO idem.resolution (verdict, evidence, reason, resolved_by, resolved_at)
@@ -72,7 +76,7 @@ COMMENT ON FUNCTION idem.change_letters(text, text, uuid, text, text, jsonb, boo
 -- Offers dead letters to their consumer again, which fetches them with inbox_take.  Letters that are masked, or
 -- need evidence, stay dead, with a warning.
 --
---	event_id, topic		which letters; without them, all of the consumer
+--	event_id, topic		which letters; without them, all of the consumer.  A held letter is chosen only by its id
 --	evidence			how the operator knows that events that are too old for the inbox (ID006) were never applied
 --	reason, dry_run, expected	as for idem_requeue
 --

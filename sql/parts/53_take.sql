@@ -10,6 +10,8 @@ CREATE OR REPLACE FUNCTION idem.take_letter(consumer text, topics text[], except
 	SET enable_seqscan = off SET enable_sort = off SET jit = off
 AS $$
 #variable_conflict use_variable
+DECLARE
+	created_at	timestamptz;
 BEGIN
 	PERFORM idem.require('consumer', consumer <> '', 'Give the same name as to inbox_apply.');
 	-- On a standby, this fails even if there is no letter, so that an idle consumer looks for the primary.
@@ -38,15 +40,23 @@ BEGIN
 				SELECT FROM idem.dead_letter AS earlier
 				WHERE earlier.consumer = n.consumer AND earlier.topic = n.topic AND earlier.kafka_partition = n.kafka_partition
 					AND sha256(earlier.key) = sha256(n.key) AND earlier.kafka_offset < n.kafka_offset AND earlier.state = 'requeued'
+					AND NOT n.held AND (NOT earlier.held OR earlier.created_at < n.created_at)
 				ORDER BY earlier.kafka_offset OFFSET 0)
+			-- A held letter goes by its arrival instead, and also waits for dead letters.
+			AND NOT (n.held AND EXISTS (
+				SELECT FROM idem.dead_letter AS ahead
+				WHERE ahead.consumer = n.consumer AND ahead.topic = n.topic AND sha256(ahead.key) = sha256(n.key)
+					AND ahead.settled_at IS NULL AND ahead.created_at < n.created_at
+				ORDER BY ahead.created_at DESC OFFSET 0))
 		ORDER BY n.kafka_partition, n.kafka_offset LIMIT 1 FOR UPDATE SKIP LOCKED;
 	END LOOP;
 
 	-- now(): by it, inbox_apply knows the letter of this transaction
 	UPDATE idem.dead_letter AS l SET state = 'applied', settled_at = now()
 	WHERE l.consumer = consumer AND l.event_id = event_id
-	RETURNING l.kafka_partition, l.kafka_offset, l.message_id, l.key, l.value, l.headers
-	INTO kafka_partition, kafka_offset, message_id, key, value, headers;
+	RETURNING l.kafka_partition, l.kafka_offset, l.message_id, l.key, l.value, l.headers, l.created_at
+	INTO kafka_partition, kafka_offset, message_id, key, value, headers, created_at;
+	PERFORM idem.release_next_letter(consumer, topic, key, created_at);
 	RETURN NEXT;
 END
 $$;

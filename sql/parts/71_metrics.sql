@@ -62,13 +62,20 @@ CREATE OR REPLACE VIEW idem.metrics AS
 		SELECT f.*
 		FROM (
 			SELECT count(unknown_at) AS unknown, min(unknown_at) AS oldest,
-				count(*) FILTER (WHERE unknown_at IS NULL AND lease_expires_at <= clock_timestamp()) AS stale
+				count(*) FILTER (WHERE unknown_at IS NULL AND lease_expires_at <= clock_timestamp()) AS stale,
+				min(lease_expires_at) FILTER (WHERE unknown_at IS NULL AND is_call) AS first_due
 			-- A view can't turn scans off.  With a limit that it does not know, the planner prefers the index that has the order.
-			FROM (SELECT unknown_at, lease_expires_at FROM idem.idempotency WHERE state <> 'COMPLETED' ORDER BY lease_expires_at LIMIT (SELECT 10000)) AS r
+			FROM (
+				-- A call was marked or scheduled, or else yielded for recovery: with a context, or without a request.
+				SELECT unknown_at, lease_expires_at,
+					expires_at IS NULL OR (yielded AND (context IS NOT NULL OR request_hash = sha256(''))) AS is_call
+				FROM idem.idempotency WHERE state <> 'COMPLETED' ORDER BY lease_expires_at LIMIT (SELECT 10000)) AS r
 		) AS r, LATERAL (VALUES
 			('idem_records_unknown', '{}'::jsonb, r.unknown, 'gauge', 'records whose outcome is UNKNOWN, up to 10,000'),
 			('idem_records_oldest_unknown_seconds', '{}', coalesce(extract(epoch FROM clock_timestamp() - r.oldest), 0), 'gauge',
 				'for how long the oldest UNKNOWN record has been UNKNOWN'),
+			('idem_calls_overdue_seconds', '{}', greatest(extract(epoch FROM clock_timestamp() - r.first_due), 0), 'gauge',
+				'for how long the oldest call has been due without recovery taking it'),
 			('idem_records_stale', '{}', r.stale, 'gauge', 'records in progress whose lease is over, up to 10,000')
 		) AS f (name, labels, value, kind, help)
 		UNION ALL

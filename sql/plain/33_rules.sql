@@ -64,11 +64,14 @@ $$;
 COMMENT ON FUNCTION idem.claim_outcome(idem.idempotency, bytea[], text, timestamptz, interval)
 	IS 'internal: decides a claim';
 
--- An earlier call mark stays, since that call may have been made.  A record with a mark does not expire.
+-- An earlier call mark stays, since that call may have been made.  A record with a mark does not expire, and
+-- neither does a scheduled call.
 CREATE OR REPLACE FUNCTION idem.with_lease(INOUT r idem.idempotency, now timestamptz,
 	lease interval, call_timeout interval, dedup_window interval, retention interval)
 	LANGUAGE plpgsql VOLATILE
 AS $$
+DECLARE
+	is_kept	CONSTANT boolean := r.lease_expires_at IS NOT NULL AND r.expires_at IS NULL;
 BEGIN
 	r.yielded := false;
 	r.lease_expires_at := greatest(r.lease_expires_at, now + coalesce(lease, idem.duration('lease')));
@@ -81,7 +84,7 @@ BEGIN
 		r.call_deadline := now + call_timeout;
 		r.lease_expires_at := greatest(r.lease_expires_at, r.call_deadline + idem.duration('call_margin'));
 	END IF;
-	r.expires_at := CASE WHEN r.call_started_at IS NULL THEN r.lease_expires_at + retention END;
+	r.expires_at := CASE WHEN r.call_started_at IS NULL AND NOT is_kept THEN r.lease_expires_at + retention END;
 END
 $$;
 COMMENT ON FUNCTION idem.with_lease(idem.idempotency, timestamptz, interval, interval, interval, interval)

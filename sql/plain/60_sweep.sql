@@ -8,7 +8,8 @@ CREATE OR REPLACE FUNCTION idem.sweep_records(max_rows integer DEFAULT 1000,
 	SET enable_seqscan = off SET enable_sort = off SET jit = off
 AS $$
 DECLARE
-	now	CONSTANT timestamptz := idem.clock();
+	now			CONSTANT timestamptz := idem.clock();
+	unfinished	bigint;
 BEGIN
 	max_rows := idem.count_arg(max_rows, 'max_rows', 10000);
 	WITH due AS MATERIALIZED (
@@ -23,16 +24,21 @@ BEGIN
 	), deleted AS (
 		DELETE FROM idem.idempotency
 		WHERE ctid = ANY (ARRAY(SELECT place FROM due WHERE expired))
-		RETURNING 1
+		RETURNING state
 	), dropped AS (
 		UPDATE idem.idempotency
 		SET response_body = NULL, response_digest = NULL, response_headers = '[]', sweep_at = expires_at
 		WHERE ctid = ANY (ARRAY(SELECT place FROM due WHERE NOT expired))
 		RETURNING 1
 	)
-	SELECT (SELECT count(*) FROM deleted), (SELECT count(*) FROM dropped), count(*) = max_rows
-	INTO records, responses, more
+	SELECT (SELECT count(*) FROM deleted), (SELECT count(*) FROM dropped), count(*) = max_rows,
+		(SELECT count(*) FROM deleted WHERE state = 'IN_PROGRESS')
+	INTO records, responses, more, unfinished
 	FROM due;
+	IF unfinished > 0 THEN
+		RAISE WARNING 'the sweep removed unfinished records: %', unfinished
+			USING HINT = 'No retry or recovery took them before they expired. A record of idem_schedule would have stayed.';
+	END IF;
 	more := more AND records + responses > 0;	-- a trigger may keep them all
 END
 $$;

@@ -2,4 +2,6 @@
 -- From 0.5.0 to 0.6.0
 --
 
--- No table changes.
+-- The table also gets an index in its part.
+-- plain: DO $$ BEGIN PERFORM idem.lock_tables('{idem.dead_letter}'); END $$;
+ALTER TABLE IF EXISTS idem.dead_letter ADD held boolean NOT NULL DEFAULT false;

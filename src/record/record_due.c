@@ -29,8 +29,8 @@
  * doesn't walk over what the next ones are for.  Locking a row looks at it again.
  *
  * A record that must not be forgotten has no expires_at: an UNKNOWN one, and one in progress whose
- * call was marked.  The context stays with the record: if an operator withdraws the answer, another
- * attempt needs it.
+ * call was marked or scheduled.  The context stays with the record: if an operator withdraws the answer,
+ * another attempt needs it.
  */
 #define SWEEP \
 	"WITH due AS MATERIALIZED (" \
@@ -40,12 +40,13 @@
 	" AND (response_body IS NOT NULL OR response_digest IS NOT NULL))" \
 	" ORDER BY sweep_at LIMIT $2 FOR UPDATE SKIP LOCKED)," \
 	" deleted AS (DELETE FROM idem.idempotency" \
-	" WHERE ctid OPERATOR(pg_catalog.=) ANY (ARRAY(SELECT tid FROM due WHERE over)) RETURNING 1)," \
+	" WHERE ctid OPERATOR(pg_catalog.=) ANY (ARRAY(SELECT tid FROM due WHERE over)) RETURNING state)," \
 	" dropped AS (UPDATE idem.idempotency SET response_body = NULL, response_digest = NULL," \
 	" response_headers = '[]', sweep_at = expires_at" \
 	" WHERE ctid OPERATOR(pg_catalog.=) ANY (ARRAY(SELECT tid FROM due WHERE NOT over)) RETURNING 1)" \
 	" SELECT (SELECT pg_catalog.count(*) FROM deleted), (SELECT pg_catalog.count(*) FROM dropped)," \
-	" (SELECT pg_catalog.count(*) FROM due)"
+	" (SELECT pg_catalog.count(*) FROM due)," \
+	" (SELECT pg_catalog.count(*) FROM deleted WHERE state OPERATOR(pg_catalog.=) 'IN_PROGRESS')"
 
 /*
  * Locks the rows of an operation whose lease is over and that nobody else holds,
@@ -97,6 +98,10 @@ record_sweep(TimestampTz now, int max_rows)
 	swept.deleted = COUNT(1);
 	swept.dropped = COUNT(2);
 	swept.more = COUNT(3) == max_rows && swept.deleted + swept.dropped > 0;
+	if (COUNT(4) > 0)
+		ereport(WARNING,
+				(errmsg("the sweep removed unfinished records: %lld", (long long) COUNT(4)),
+				 errhint("No retry or recovery took them before they expired. A record of idem_schedule would have stayed.")));
 #undef COUNT
 	return swept;
 }

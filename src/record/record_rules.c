@@ -112,7 +112,7 @@ mark_call(RecordDecision *decision, const RecordClaim *claim)
 /*
  * The times of a record whose owner begins or goes on.  before is the record as it
  * was, or NULL: its call mark stays when no other is made, since that call may have
- * been made.  Such a record is not forgotten.
+ * been made.  Such a record is not forgotten, and neither is a scheduled call.
  */
 static void
 set_times(RecordDecision *decision, const RecordFacts *before, const RecordClaim *claim)
@@ -125,8 +125,10 @@ set_times(RecordDecision *decision, const RecordFacts *before, const RecordClaim
 	decision->dedup_until = before ? before->dedup_until : RECORD_TIME_UNSET;
 	if (is_set(claim->call_timeout))
 		mark_call(decision, claim);
-	decision->expires_at = is_set(decision->call_started_at) ? RECORD_TIME_UNSET
-		: decision->lease_expires_at + claim->record_retention;
+	if (is_set(decision->call_started_at) || (before && !is_set(before->expires_at)))
+		decision->expires_at = RECORD_TIME_UNSET;
+	else
+		decision->expires_at = decision->lease_expires_at + claim->record_retention;
 }
 
 /* The row of a claim that is won.  before is the record that is taken over, or NULL. */

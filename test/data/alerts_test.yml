@@ -89,6 +89,16 @@ tests:
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 30h, exp_samples: [{labels: '{alertname="IdemOldRowsStay"}', value: 1}]}
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 40h, exp_samples: []}
 
+  - name: recovery is down for half an hour
+    interval: 1m
+    input_series:
+      - {series: 'idem_relay_stalled_seconds{database="shop"}', values: '0x60'}
+      - {series: 'idem_calls_overdue_seconds{database="shop"}', values: '0+60x30 0x30'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 10m, exp_samples: []}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 20m, exp_samples: [{labels: '{alertname="IdemCallOverdue"}', value: 1}]}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 40m, exp_samples: []}
+
   - name: a restore opens functions, and somebody closes them
     interval: 1m
     input_series:

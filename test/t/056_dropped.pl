@@ -61,9 +61,12 @@ END
 
 # Those in SQL that run with the rights of a superuser.  A body that the server has parsed knows its
 # tables by number, and the server has its own error for one that is gone.
-my %sqlstate = map { $_ => 'XX000' } qw(idem_take_unresolved idem_erase idem_list_unknown test_reset inbox_take inbox_take_from inbox_requeue inbox_discard);
+my %sqlstate = map { $_ => 'XX000' } qw(idem_take_unresolved idem_erase idem_list_unknown test_reset inbox_take inbox_take_from inbox_hold idem_schedule inbox_requeue inbox_discard);
 $calls{inbox_take_from} = "inbox_take_from('c', '{t}')";
 $calls{$_} = "$_('c')" foreach qw(idem_erase idem_list_unknown inbox_take inbox_requeue inbox_discard);
+$calls{inbox_hold} = q{inbox_hold('c', 't', 0, 0, 'id', 'k', 'v')};
+$calls{inbox_apply_ordered} = q{inbox_apply_ordered('c', '{id}', '{t}', '{k}')};
+$calls{idem_schedule} = q{idem_schedule('p', 'k', 'sms')};
 $calls{test_reset} = 'idem.test_reset()';
 $calls{inbox_fail} = q{inbox_fail('c', 't', 0, 0, 'bad')};
 $calls{idem_requeue} = q{idem_requeue(topic => 't')};

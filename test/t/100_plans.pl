@@ -118,6 +118,11 @@ my @calls = (
 	[ 'inbox_requeue', "SELECT inbox_requeue('c', '$old#', evidence => '\"seen\"')" ],
 	[ 'inbox_take, and an old id', 'BEGIN', "SELECT inbox_take('c')", "SELECT inbox_apply('c', '$old#')", 'COMMIT' ],
 	[ 'inbox_take_from, past other topics', "SELECT inbox_take_from('c', '{z}')" ],
+	[ 'inbox_apply_ordered', "SELECT inbox_apply_ordered('c', '{free #}', ARRAY[repeat('t', 249)], '{free}')" ],
+	[ 'a held letter', "SELECT inbox_fail('c', repeat('t', 249), 0, 0, 'no', 'ahead #', 'k', max_attempts => 1)",
+		"SELECT inbox_apply_ordered('c', '{held #}', ARRAY[repeat('t', 249)], '{k}')", "SELECT inbox_hold('c', repeat('t', 249), 0, 0, 'held #', 'k', '')",
+		"SELECT inbox_discard('c', 'ahead #', reason => 'bad')", "SELECT inbox_take('c')" ],
+	[ 'idem_schedule', ("SELECT idem_schedule('c', 'h#', 'sms', delay => '1 day')") x 2 ],
 	[ 'inbox_discard', 'SELECT ' . fail_message('bad #', 1), "SELECT inbox_discard('c', 'bad #', reason => 'bad')" ]);
 
 # These read all that is open, but nothing that is settled.

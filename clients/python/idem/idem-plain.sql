@@ -174,7 +174,9 @@ EXECUTE $idem_file$
 -- From 0.5.0 to 0.6.0
 --
 
--- No table changes.
+-- The table also gets an index in its part.
+DO $$ BEGIN PERFORM idem.lock_tables('{idem.dead_letter}'); END $$;
+ALTER TABLE IF EXISTS idem.dead_letter ADD held boolean NOT NULL DEFAULT false;
 $idem_file$;
 END IF;
 
@@ -225,7 +227,7 @@ BEGIN
 
 	-- With two functions of one name, a call could run the wrong one.  An update looks only at the names that it adds.
 	SELECT oid INTO stranger FROM pg_proc
-	WHERE pronamespace = '"public"'::regnamespace AND proname = ANY ('{idem_before_call,idem_call_key,idem_canonical,idem_claim_stale,idem_complete,idem_confirm,idem_discard,idem_erase,idem_event_id,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_step_key,idem_sweep,idem_take_unresolved,idem_try_insert,idem_try_insert_many,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_discard,inbox_fail,inbox_requeue,inbox_take,inbox_take_from,outbox_emit}'::name[])
+	WHERE pronamespace = '"public"'::regnamespace AND proname = ANY ('{idem_before_call,idem_call_key,idem_canonical,idem_claim_stale,idem_complete,idem_confirm,idem_discard,idem_erase,idem_event_id,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_try_insert,idem_try_insert_many,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_discard,inbox_fail,inbox_hold,inbox_requeue,inbox_take,inbox_take_from,outbox_emit}'::name[])
 		AND proname NOT IN (SELECT proname FROM pg_proc WHERE oid = ANY (members))
 	LIMIT 1;
 	IF FOUND THEN
@@ -1423,6 +1425,87 @@ END;
 COMMENT ON FUNCTION "public".idem_erase(text, text, boolean) IS 'erases answers, context and evidence of the completed records of a principal';
 $idem_file$, '@question_mark@', chr(63));
 
+-- sql/parts/39_schedule.sql
+EXECUTE $idem_file$
+--
+-- Scheduled calls: records that begin without an owner, and wait for recovery
+--
+
+-- The rest of idem_schedule after its claim, whose outcome and attempt it gets.  idem_schedule has locked
+-- idem.idempotency by its OID.
+CREATE OR REPLACE FUNCTION idem.leave_to_recovery(principal_id text, idempotency_key text, operation text, delay interval, outcome text, attempt bigint)
+	RETURNS boolean
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
+AS $$
+#variable_conflict use_variable
+DECLARE
+	stored	record;
+BEGIN
+	-- Each spelling by its whole key: for a list, the planner could read all records of the principal.
+	SELECT r.* INTO stored
+	FROM unnest(idem.spellings(principal_id)) AS p (principal), unnest(idem.spellings(idempotency_key)) AS k (key), LATERAL (
+		SELECT i.principal_id, i.idempotency_key, i.operation, i.attempt FROM idem.idempotency AS i
+		WHERE i.principal_id = p.principal AND i.idempotency_key = k.key OFFSET 0) AS r
+	WHERE outcome = 'MISMATCH' OR r.attempt = attempt
+	LIMIT 1;
+
+	IF NOT FOUND THEN
+		RAISE EXCEPTION 'another transaction is claiming or removing this key'
+			USING ERRCODE = 'serialization_failure', HINT = 'Run the whole transaction again.';
+	ELSIF stored.operation IS DISTINCT FROM operation THEN
+		RAISE EXCEPTION 'this key belongs to an operation other than "%"', operation
+			USING ERRCODE = 'invalid_parameter_value', DETAIL = format('Its record has the operation %L.', stored.operation),
+				HINT = 'Give each operation a principal or a prefix of its own.';
+	ELSIF outcome = 'STARTED' THEN
+		UPDATE idem.idempotency AS i SET yielded = true, lease_expires_at = i.claimed_at + delay, expires_at = NULL
+		WHERE i.principal_id = stored.principal_id AND i.idempotency_key = stored.idempotency_key;
+	END IF;
+	RETURN outcome = 'STARTED';
+END
+$$;
+COMMENT ON FUNCTION idem.leave_to_recovery(text, text, text, interval, text, bigint) IS 'internal: use idem_schedule';
+
+-- idem_schedule(principal_id, idempotency_key, operation, context, delay, retention, namespace) -> one row, or none
+--
+-- Records in the caller's transaction that a call is due.  idem_claim_stale returns the record after the delay.  It does
+-- not expire before it is completed.  If the key has a record of this operation, in any state, nothing changes and
+-- there is no row.  Waits for another transaction that has scheduled the same key.
+--
+--	context, retention	as for idem_try_insert; context is an object
+--	delay				up to 100 years; NULL or less than 0: none
+--	namespace			adds call_key to the context, from idem_call_key with the SHA-256 of the operation
+--
+-- Raises 22004, 22023 (also for a key of another operation), 25006, 40001, 55P03.
+CREATE OR REPLACE FUNCTION "public".idem_schedule(
+	principal_id text,
+	idempotency_key text,
+	operation text,
+	context jsonb DEFAULT NULL,
+	delay interval DEFAULT NULL,
+	retention interval DEFAULT NULL,
+	namespace text DEFAULT NULL)
+	RETURNS TABLE (attempt bigint, resource_id uuid, claim_context jsonb)
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE ROWS 1 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+BEGIN ATOMIC
+	SELECT FROM idem.idempotency LIMIT 0;
+	SELECT idem.require('operation', length(operation) > 0, 'Give the operation by which recovery finds the call, such as refund.'),
+		idem.require('context', context IS NULL OR jsonb_typeof(context) = 'object', 'Give a JSON object.'),
+		idem.require('delay', delay IS NULL OR delay <= interval '100 years', 'Give at most 100 years.');
+	-- A claim never waits, but this call must not be lost if the other transaction rolls back.
+	SELECT pg_advisory_xact_lock(hashtextextended(
+		concat_ws(E'\n', 'idem_schedule', lower(principal_id::text), "public".idem_key(idempotency_key::text)), 0));
+	-- With a random hash, a record that exists is a MISMATCH, and so is never taken over.
+	SELECT c.attempt, c.resource_id, c.context
+	FROM "public".idem_try_insert(principal_id, idempotency_key, uuid_send(gen_random_uuid()), operation, retention => retention,
+		context => coalesce(context, '{}') || CASE WHEN namespace IS NULL THEN '{}' ELSE jsonb_build_object('call_key',
+			"public".idem_call_key(namespace, principal_id, idempotency_key, sha256(convert_to(operation, 'UTF8')))) END) AS c
+	WHERE idem.leave_to_recovery(
+		principal_id::text, "public".idem_key(idempotency_key::text), operation, greatest(delay, '0'), c.outcome, c.attempt);
+END;
+COMMENT ON FUNCTION "public".idem_schedule(text, text, text, jsonb, interval, interval, text)
+	IS 'records that a call is due, for recovery to make it';
+$idem_file$;
+
 -- sql/parts/40_outbox.sql
 EXECUTE $idem_file$
 --
@@ -2047,6 +2130,7 @@ DO $$ BEGIN IF to_regclass('idem.dead_letter') IS NULL THEN
 		key				bytea,
 		value			bytea,
 		headers			bytea[],
+		held			boolean NOT NULL DEFAULT false,
 		PRIMARY KEY (consumer, event_id),
 		CONSTRAINT dead_letter_state CHECK (state = ANY (
 			CASE WHEN settled_at IS NULL THEN '{dead,requeued}'::text[] ELSE '{applied,discarded}' END))
@@ -2066,6 +2150,10 @@ DO $$ BEGIN IF to_regclass('idem.dead_letter_requeued') IS NULL THEN
 	CREATE INDEX dead_letter_requeued ON idem.dead_letter (consumer, topic, kafka_partition, sha256(key), kafka_offset)
 		WHERE state = 'requeued' AND key IS NOT NULL;
 END IF; END $$;
+DO $$ BEGIN IF to_regclass('idem.dead_letter_key') IS NULL THEN
+	CREATE INDEX dead_letter_key ON idem.dead_letter (consumer, topic, sha256(key), created_at) WHERE settled_at IS NULL AND key IS NOT NULL;
+END IF; END $$;
+COMMENT ON INDEX idem.dead_letter_key IS 'finds the open letters of a key in the order of their arrival';
 COMMENT ON INDEX idem.dead_letter_open IS 'finds open letters in the order of their offsets';
 COMMENT ON INDEX idem.dead_letter_requeued IS 'finds the requeued letters of a key';
 
@@ -2108,6 +2196,24 @@ END
 $$;
 COMMENT ON FUNCTION idem.mask_json(bytea, text[]) IS 'internal: replaces the values of JSON members, for inbox_fail';
 
+CREATE OR REPLACE FUNCTION idem.mask_message(INOUT value bytea, INOUT headers bytea[], mask text[], OUT is_masked boolean)
+	LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	given_value		CONSTANT bytea := value;
+	given_headers	CONSTANT bytea[] := headers;
+BEGIN
+	IF cardinality(mask) > 0 THEN
+		value := idem.mask_json(given_value, mask);
+		headers := ARRAY(
+			SELECT CASE WHEN n % 2 = 0 AND h IS NOT NULL AND lag(h) OVER (ORDER BY n) IN (SELECT convert_to(unnest(mask), 'UTF8')) THEN '***' ELSE h END
+			FROM unnest(given_headers) WITH ORDINALITY AS u (h, n) ORDER BY n);
+	END IF;
+	is_masked := (value, headers) IS DISTINCT FROM (given_value, given_headers);
+END
+$$;
+COMMENT ON FUNCTION idem.mask_message(bytea, bytea[], text[]) IS 'internal: a message as a letter may keep it';
+
 -- idem.is_own_row(row_xmin) -> boolean
 --
 -- Whether this transaction wrote a row that it sees, in a savepoint or not: of all others it sees only committed rows.
@@ -2137,6 +2243,43 @@ EXCEPTION WHEN data_exception THEN
 END
 $$;
 COMMENT ON FUNCTION idem.valid_inbox_id(bytea) IS 'internal: idem.inbox_id for the bytes of a message; NULL if they are no valid id';
+
+CREATE OR REPLACE FUNCTION idem.check_message(consumer text, topic text, kafka_partition integer, kafka_offset bigint, headers bytea[]) RETURNS void
+	LANGUAGE plpgsql VOLATILE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	PERFORM idem.require('consumer', consumer ~ '^[^[@colon@cntrl:]]{1,255}$' AND consumer ~ E'\\S', 'Give the same name as to inbox_apply.'),
+		idem.require('topic', length(topic) BETWEEN 1 AND 249, 'Give the topic of the message.'),
+		idem.require('kafka_partition', kafka_partition >= 0, 'Give the partition of the message.'),
+		idem.require('kafka_offset', kafka_offset >= 0, 'Give the offset of the message.'),
+		idem.require('headers', cardinality(headers) % 2 = 0, 'Give name, value, name, value, and so on. A value may be null.');
+END
+$$;
+COMMENT ON FUNCTION idem.check_message(text, text, integer, bigint, bytea[]) IS 'internal: checks the arguments of inbox_fail and inbox_hold';
+
+CREATE OR REPLACE FUNCTION idem.maybe_applied(consumer text, id uuid) RETURNS boolean
+	LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
+AS $$
+#variable_conflict use_variable
+BEGIN
+	RETURN idem.inbox_has(consumer, id) OR EXISTS (
+		SELECT FROM idem.inbox_forgotten AS f WHERE f.consumer = consumer AND f.slot = idem.inbox_slot(id) AND id BETWEEN f.first_id AND f.last_id);
+END
+$$;
+COMMENT ON FUNCTION idem.maybe_applied(text, uuid) IS 'internal: whether the inbox has an id, or may have deleted it';
+
+-- A settled letter must not swallow an event that was sent again, or whose id was deleted to apply it again.
+CREATE OR REPLACE FUNCTION idem.drop_outdated_letter(consumer text, id uuid, topic text, kafka_partition integer, kafka_offset bigint) RETURNS void
+	LANGUAGE plpgsql VOLATILE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
+AS $$
+#variable_conflict use_variable
+BEGIN
+	DELETE FROM idem.dead_letter AS l WHERE l.consumer = consumer AND l.event_id = id AND CASE l.state
+		WHEN 'discarded' THEN (l.topic, l.kafka_partition, l.kafka_offset) <> (topic, kafka_partition, kafka_offset)
+		WHEN 'applied' THEN NOT idem.inbox_has(consumer, id) END;
+END
+$$;
+COMMENT ON FUNCTION idem.drop_outdated_letter(text, uuid, text, integer, bigint) IS 'internal: makes room for a new letter of an event';
 
 -- inbox_fail(consumer, topic, kafka_partition, kafka_offset, error, ...) -> dead, retry_after
 --
@@ -2171,8 +2314,6 @@ CREATE OR REPLACE FUNCTION "public".inbox_fail(
 AS $$
 #variable_conflict use_variable
 DECLARE
-	flat		CONSTANT bytea[] := ARRAY(SELECT unnest(headers));
-	whole		CONSTANT bytea := value;
 	is_masked	boolean;
 	id			uuid;
 	failures	integer;
@@ -2182,22 +2323,12 @@ BEGIN
 	IF NOT EXISTS (SELECT FROM pg_class WHERE oid = 'idem.dead_letter'::regclass AND pg_has_role(relowner, current_user, 'USAGE')) THEN
 		RAISE EXCEPTION 'the extension "idem" was dropped' USING ERRCODE = 'undefined_table';
 	END IF;
-	PERFORM idem.require('consumer', consumer ~ '^[^[@colon@cntrl:]]{1,255}$' AND consumer ~ E'\\S', 'Give the same name as to inbox_apply.'),
-		idem.require('topic', length(topic) BETWEEN 1 AND 249, 'Give the topic of the message.'),
-		idem.require('kafka_partition', kafka_partition >= 0, 'Give the partition of the message.'),
-		idem.require('kafka_offset', kafka_offset >= 0, 'Give the offset of the message.'),
+	headers := ARRAY(SELECT unnest(headers));
+	PERFORM idem.check_message(consumer, topic, kafka_partition, kafka_offset, headers),
 		idem.require('error', length(error) >= 0, 'Say why the attempt failed.'),
-		idem.require('headers', cardinality(flat) % 2 = 0, 'Give name, value, name, value, and so on. A value may be null.'),
 		idem.require('max_attempts', max_attempts >= 1, 'Give 1 or more, or leave it out.');
 
-	headers := flat;
-	IF cardinality(mask) > 0 THEN
-		value := idem.mask_json(whole, mask);
-		headers := ARRAY(
-			SELECT CASE WHEN n % 2 = 0 AND h IS NOT NULL AND lag(h) OVER (ORDER BY n) IN (SELECT convert_to(unnest(mask), 'UTF8')) THEN '***' ELSE h END
-			FROM unnest(flat) WITH ORDINALITY AS u (h, n) ORDER BY n);
-	END IF;
-	is_masked := (value, headers) IS DISTINCT FROM (whole, flat);
+	SELECT * INTO value, headers, is_masked FROM idem.mask_message(value, headers, mask);
 	-- an error often quotes the message
 	error := CASE WHEN is_masked THEN 'masked: ' || array_to_string(mask, ', ') ELSE left(error, 2000) END;
 
@@ -2229,10 +2360,7 @@ BEGIN
 	ON CONFLICT ON CONSTRAINT inbox_attempt_pkey DO UPDATE
 		SET attempts = a.attempts + 1, retry_at = statement_timestamp() + least(2 ^ least(a.attempts, 6), 60) * interval '1 s'
 	RETURNING a.attempts, a.retry_at - statement_timestamp() INTO failures, retry_after;
-	-- A settled letter must not swallow an event that was sent again, or whose id was deleted to apply it again.
-	DELETE FROM idem.dead_letter AS l WHERE l.consumer = consumer AND l.event_id = id AND CASE l.state
-		WHEN 'discarded' THEN (l.topic, l.kafka_partition, l.kafka_offset) <> (topic, kafka_partition, kafka_offset)
-		WHEN 'applied' THEN NOT idem.inbox_has(consumer, id) END;
+	PERFORM idem.drop_outdated_letter(consumer, id, topic, kafka_partition, kafka_offset);
 	dead := failures >= max_attempts
 		OR EXISTS (SELECT FROM idem.dead_letter AS l WHERE l.consumer = consumer AND l.event_id = id AND l.state <> 'requeued');
 	IF NOT dead THEN
@@ -2244,10 +2372,9 @@ BEGIN
 	INSERT INTO idem.dead_letter AS l
 		(consumer, event_id, state, topic, kafka_partition, kafka_offset, error, attempts, masked, message_id, key, value, headers, maybe_applied)
 	VALUES (consumer, id, 'dead', topic, kafka_partition, kafka_offset, error, failures, is_masked, event_id, key, value, headers,
-		idem.inbox_has(consumer, id) OR EXISTS (
-			SELECT FROM idem.inbox_forgotten AS f WHERE f.consumer = consumer AND f.slot = idem.inbox_slot(id) AND id BETWEEN f.first_id AND f.last_id))
+		idem.maybe_applied(consumer, id))
 	ON CONFLICT ON CONSTRAINT dead_letter_pkey DO UPDATE
-		SET state = 'dead', error = error, attempts = l.attempts + failures, masked = is_masked,
+		SET state = 'dead', held = false, error = error, attempts = l.attempts + failures, masked = is_masked,
 			value = CASE WHEN is_masked THEN value ELSE l.value END, headers = CASE WHEN is_masked THEN headers ELSE l.headers END
 		WHERE l.state = 'requeued';
 END
@@ -2277,6 +2404,7 @@ DECLARE
 	ids			uuid[];
 	id			uuid;
 	changed		uuid[] := '{}';
+	letter		record;
 	left_out	text;
 BEGIN
 	PERFORM idem.require('consumer', consumer <> '', 'Give the name of the consumer, as in idem.dead_letter.'),
@@ -2294,7 +2422,7 @@ BEGIN
 		FROM (
 			(SELECT * FROM idem.dead_letter AS d WHERE d.consumer = consumer AND d.event_id = event_id OFFSET 0)
 			UNION ALL
-			(SELECT * FROM idem.dead_letter AS d WHERE event_id IS NULL AND d.consumer = consumer AND d.settled_at IS NULL ORDER BY d.state)) AS l
+			(SELECT * FROM idem.dead_letter AS d WHERE event_id IS NULL AND d.consumer = consumer AND d.settled_at IS NULL AND NOT d.held ORDER BY d.state)) AS l
 		WHERE l.settled_at IS NULL AND l.state <> verdict AND (topic IS NULL OR l.topic = topic)) AS c (id, obstacle);
 
 	IF left_out IS NOT NULL AND ids = '{}' AND dry_run IS NOT TRUE THEN
@@ -2314,9 +2442,12 @@ BEGIN
 	-- Each by its whole key: for a list of ids, or a test of settled_at, the planner could read all letters of the consumer.
 	FOR id IN SELECT unnest(ids) ORDER BY 1 LOOP
 		UPDATE idem.dead_letter AS l SET state = verdict, settled_at = CASE WHEN NOT requeues THEN clock_timestamp() END
-		WHERE l.consumer = consumer AND l.event_id = id AND l.state IN ('dead', 'requeued') AND l.state <> verdict AND NOT (requeues AND l.masked);
-		IF FOUND THEN
-			changed := array_append(changed, id);
+		WHERE l.consumer = consumer AND l.event_id = id AND l.state IN ('dead', 'requeued') AND l.state <> verdict AND NOT (requeues AND l.masked)
+		RETURNING l.topic, l.key, l.created_at INTO letter;
+		CONTINUE WHEN NOT FOUND;
+		changed := array_append(changed, id);
+		IF NOT requeues THEN
+			PERFORM idem.release_next_letter(consumer, letter.topic, letter.key, letter.created_at);
 		END IF;
 	END LOOP;
 	INSERT INTO idem.resolution (verdict, evidence, reason, resolved_by, resolved_at)
@@ -2332,7 +2463,7 @@ COMMENT ON FUNCTION idem.change_letters(text, text, uuid, text, text, jsonb, boo
 -- Offers dead letters to their consumer again, which fetches them with inbox_take.  Letters that are masked, or
 -- need evidence, stay dead, with a warning.
 --
---	event_id, topic		which letters; without them, all of the consumer
+--	event_id, topic		which letters; without them, all of the consumer.  A held letter is chosen only by its id
 --	evidence			how the operator knows that events that are too old for the inbox (ID006) were never applied
 --	reason, dry_run, expected	as for idem_requeue
 --
@@ -2386,6 +2517,8 @@ CREATE OR REPLACE FUNCTION idem.take_letter(consumer text, topics text[], except
 	SET enable_seqscan = off SET enable_sort = off SET jit = off
 AS $$
 #variable_conflict use_variable
+DECLARE
+	created_at	timestamptz;
 BEGIN
 	PERFORM idem.require('consumer', consumer <> '', 'Give the same name as to inbox_apply.');
 	-- On a standby, this fails even if there is no letter, so that an idle consumer looks for the primary.
@@ -2414,15 +2547,23 @@ BEGIN
 				SELECT FROM idem.dead_letter AS earlier
 				WHERE earlier.consumer = n.consumer AND earlier.topic = n.topic AND earlier.kafka_partition = n.kafka_partition
 					AND sha256(earlier.key) = sha256(n.key) AND earlier.kafka_offset < n.kafka_offset AND earlier.state = 'requeued'
+					AND NOT n.held AND (NOT earlier.held OR earlier.created_at < n.created_at)
 				ORDER BY earlier.kafka_offset OFFSET 0)
+			-- A held letter goes by its arrival instead, and also waits for dead letters.
+			AND NOT (n.held AND EXISTS (
+				SELECT FROM idem.dead_letter AS ahead
+				WHERE ahead.consumer = n.consumer AND ahead.topic = n.topic AND sha256(ahead.key) = sha256(n.key)
+					AND ahead.settled_at IS NULL AND ahead.created_at < n.created_at
+				ORDER BY ahead.created_at DESC OFFSET 0))
 		ORDER BY n.kafka_partition, n.kafka_offset LIMIT 1 FOR UPDATE SKIP LOCKED;
 	END LOOP;
 
 	-- now(): by it, inbox_apply knows the letter of this transaction
 	UPDATE idem.dead_letter AS l SET state = 'applied', settled_at = now()
 	WHERE l.consumer = consumer AND l.event_id = event_id
-	RETURNING l.kafka_partition, l.kafka_offset, l.message_id, l.key, l.value, l.headers
-	INTO kafka_partition, kafka_offset, message_id, key, value, headers;
+	RETURNING l.kafka_partition, l.kafka_offset, l.message_id, l.key, l.value, l.headers, l.created_at
+	INTO kafka_partition, kafka_offset, message_id, key, value, headers, created_at;
+	PERFORM idem.release_next_letter(consumer, topic, key, created_at);
 	RETURN NEXT;
 END
 $$;
@@ -2462,6 +2603,181 @@ BEGIN ATOMIC
 	FROM idem.take_letter(consumer, topics, except_ids) AS l;
 END;
 COMMENT ON FUNCTION "public".inbox_take_from(text, text[], bytea[]) IS 'inbox_take for the letters of some topics';
+$idem_file$;
+
+-- sql/parts/54_hold.sql
+EXECUTE $idem_file$
+--
+-- Ordered consumers: a message waits behind the open letters of its topic and key
+--
+-- The open letters of a key form a queue, in the order of created_at.  A held letter is dead until the one ahead of it
+-- is settled, which requeues it.  So a check for requeued letters does not read those that wait.
+--
+
+-- inbox_apply_ordered(consumer, event_ids, topics, keys) -> text[]
+--
+-- Like inbox_apply_many, for messages that must not overtake an open letter of their topic and key.  For each:
+--
+--	new			do its work
+--	duplicate	skip it
+--	hold		its id is not stored: pass the message to inbox_hold in this transaction
+--
+-- Raises what inbox_apply_many raises.
+CREATE OR REPLACE FUNCTION "public".inbox_apply_ordered(consumer text, event_ids bytea[], topics text[], keys bytea[])
+	RETURNS text[]
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+	SET enable_seqscan = off SET enable_sort = off SET jit = off SET plan_cache_mode = force_generic_plan
+AS $$
+#variable_conflict use_variable
+DECLARE
+	message		record;
+	id			uuid;
+	free_ids	text[] := '{}';
+	free_places	integer[] := '{}';
+	are_new		boolean[];
+	outcomes	text[] := '{}';
+BEGIN
+	-- The owner of the database can drop idem and put objects of these names in its place.
+	LOCK TABLE idem.dead_letter IN ACCESS SHARE MODE;
+	IF NOT EXISTS (SELECT FROM pg_class WHERE oid = 'idem.dead_letter'::regclass AND pg_has_role(relowner, current_user, 'USAGE')) THEN
+		RAISE EXCEPTION 'the extension "idem" was dropped' USING ERRCODE = 'undefined_table';
+	END IF;
+	PERFORM idem.require('event_ids', cardinality(event_ids) <= 10000, 'Apply at most 10000 in one call.'),
+		idem.require('topics', cardinality(topics) = cardinality(event_ids) AND array_position(topics, NULL) IS NULL, 'Give the topic of each message.'),
+		idem.require('keys', cardinality(keys) = cardinality(event_ids), 'Give the key of each message, or null if it has none.');
+
+	-- In one snapshot, so that no message of the list overtakes an earlier one that is held.
+	FOR message IN
+		SELECT m.place, convert_from(m.event_id, 'UTF8') AS id, EXISTS (
+			SELECT FROM idem.dead_letter AS l
+			WHERE l.consumer = consumer AND l.topic = m.topic AND sha256(l.key) = sha256(m.key) AND l.settled_at IS NULL
+			ORDER BY l.created_at DESC OFFSET 0) AS is_behind_letter
+		FROM unnest(event_ids, topics, keys) WITH ORDINALITY AS m (event_id, topic, key, place)
+	LOOP
+		outcomes := array_append(outcomes, 'hold');
+		IF message.is_behind_letter THEN
+			-- inbox_apply_many answers for a duplicate, and raises its errors for an id that is missing or too old.
+			id := idem.inbox_id(message.id);
+			CONTINUE WHEN id IS NOT NULL AND NOT idem.maybe_applied(consumer, id);
+		END IF;
+		free_ids := array_append(free_ids, message.id);
+		free_places := array_append(free_places, message.place);
+	END LOOP;
+
+	are_new := idem.inbox_apply_many_text(consumer, free_ids);
+	FOR n IN 1 .. cardinality(free_places) LOOP
+		outcomes[free_places[n]] := CASE WHEN are_new[n] THEN 'new' ELSE 'duplicate' END;
+	END LOOP;
+	RETURN outcomes;
+END
+$$;
+COMMENT ON FUNCTION "public".inbox_apply_ordered(text, bytea[], text[], bytea[])
+	IS 'inbox_apply_many that keeps the order of keys: new, duplicate or hold for each message';
+
+-- Whoever settles the last letter must see the one that is about to follow it.  So this waits for a transaction that
+-- is settling it, and keeps others from doing so.  It updates the row, since a mere lock would not make a transaction
+-- with an older snapshot fail.
+CREATE OR REPLACE FUNCTION idem.lock_last_letter(consumer text, topic text, key bytea, OUT created_at timestamptz)
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+	SET enable_seqscan = off SET enable_sort = off SET jit = off
+AS $$
+#variable_conflict use_variable
+DECLARE
+	id	uuid;
+BEGIN
+	LOOP
+		SELECT l.event_id, l.created_at INTO id, created_at FROM idem.dead_letter AS l
+		WHERE l.consumer = consumer AND l.topic = topic AND sha256(l.key) = sha256(key) AND l.settled_at IS NULL
+		ORDER BY l.created_at DESC LIMIT 1;
+		EXIT WHEN NOT FOUND;
+		UPDATE idem.dead_letter AS l SET held = l.held WHERE l.consumer = consumer AND l.event_id = id AND l.state IN ('dead', 'requeued');
+		EXIT WHEN FOUND;
+	END LOOP;
+END
+$$;
+COMMENT ON FUNCTION idem.lock_last_letter(text, text, bytea) IS 'internal: locks the last open letter of a key; NULL if there is none';
+
+-- Does the work of inbox_hold, which has locked idem.dead_letter by its OID.
+CREATE OR REPLACE FUNCTION idem.hold_message(
+	consumer text, topic text, kafka_partition integer, kafka_offset bigint, event_id bytea, key bytea, value bytea, headers bytea[], mask text[])
+	RETURNS void
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
+AS $$
+#variable_conflict use_variable
+DECLARE
+	id		CONSTANT uuid := idem.inbox_id(convert_from(event_id, 'UTF8'));
+	ahead	timestamptz;
+BEGIN
+	PERFORM idem.check_message(consumer, topic, kafka_partition, kafka_offset, headers),
+		idem.require('event_id', length(event_id) > 0, 'Give the same id as to inbox_apply_ordered.'),
+		idem.require('key', length(key) >= 0, 'A message without a key is never held.');
+	-- The offset is committed on the word of this.
+	IF current_setting('synchronous_commit') = 'off' THEN
+		SET LOCAL synchronous_commit = local;
+	END IF;
+
+	ahead := idem.lock_last_letter(consumer, topic, key);
+	PERFORM idem.drop_outdated_letter(consumer, id, topic, kafka_partition, kafka_offset);
+	IF EXISTS (SELECT FROM idem.dead_letter AS l WHERE l.consumer = consumer AND l.event_id = id) THEN
+		RETURN;		-- a redelivery
+	END IF;
+	IF (idem.mask_message(value, headers, mask)).is_masked THEN
+		RAISE EXCEPTION 'event % has to wait behind a dead letter of its key, but the mask keeps it from being stored', id
+			USING ERRCODE = 'ID008', HINT = 'Roll back, and try again until that letter is applied or discarded.';
+	END IF;
+
+	-- The letter ahead may have been settled meanwhile, and the clock may have stepped back.
+	INSERT INTO idem.dead_letter
+		(consumer, event_id, topic, kafka_partition, kafka_offset, message_id, key, value, headers,
+		held, error, attempts, masked, maybe_applied, state, created_at)
+	VALUES (consumer, id, topic, kafka_partition, kafka_offset, event_id, key, value, headers,
+		true, 'held behind an earlier letter of its key', 0, false, false,
+		CASE WHEN ahead IS NULL THEN 'requeued' ELSE 'dead' END, greatest(clock_timestamp(), ahead + interval '1 us'))
+	ON CONFLICT ON CONSTRAINT dead_letter_pkey DO NOTHING;
+END
+$$;
+COMMENT ON FUNCTION idem.hold_message(text, text, integer, bigint, bytea, bytea, bytea, bytea[], text[]) IS 'internal: use inbox_hold';
+
+-- inbox_hold(consumer, topic, kafka_partition, kafka_offset, event_id, key, ...) -> void
+--
+-- Stores a message as a held letter, after inbox_apply_ordered has said so.  inbox_take returns it once the earlier
+-- letters of its topic and key are settled.  The arguments are those of inbox_fail.
+--
+-- Raises 22004, 22023, 25006, 40001, 55P03, ID008 (the mask would change the message, so it could never be applied).
+CREATE OR REPLACE FUNCTION "public".inbox_hold(
+	consumer text,
+	topic text,
+	kafka_partition integer,
+	kafka_offset bigint,
+	event_id bytea,
+	key bytea,
+	value bytea,
+	headers bytea[] DEFAULT NULL,
+	mask text[] DEFAULT NULL)
+	RETURNS void
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+BEGIN ATOMIC
+	SELECT FROM idem.dead_letter LIMIT 0;
+	SELECT idem.hold_message(consumer, topic, kafka_partition, kafka_offset, event_id, key, value, ARRAY(SELECT unnest(headers)), mask);
+END;
+COMMENT ON FUNCTION "public".inbox_hold(text, text, integer, bigint, bytea, bytea, bytea, bytea[], text[])
+	IS 'stores a message that waits behind a dead letter of its key';
+
+-- For the transaction that settles a letter.  If others ahead are still open, idem.take_letter waits for those too.
+CREATE OR REPLACE FUNCTION idem.release_next_letter(consumer text, topic text, key bytea, created_at timestamptz) RETURNS void
+	LANGUAGE plpgsql VOLATILE STRICT PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+	SET enable_seqscan = off SET enable_sort = off SET jit = off
+AS $$
+#variable_conflict use_variable
+BEGIN
+	UPDATE idem.dead_letter AS l SET state = 'requeued'
+	WHERE l.consumer = consumer AND l.held AND l.state = 'dead' AND l.event_id = (
+		SELECT n.event_id FROM idem.dead_letter AS n
+		WHERE n.consumer = consumer AND n.topic = topic AND sha256(n.key) = sha256(key) AND n.settled_at IS NULL AND n.created_at > created_at
+		ORDER BY n.created_at LIMIT 1);
+END
+$$;
+COMMENT ON FUNCTION idem.release_next_letter(text, text, bytea, timestamptz) IS 'internal: requeues the held letter behind one that is settled';
 $idem_file$;
 
 -- sql/parts/60_sweep.sql
@@ -2955,13 +3271,20 @@ DECLARE
 		SELECT f.*
 		FROM (
 			SELECT count(unknown_at) AS unknown, min(unknown_at) AS oldest,
-				count(*) FILTER (WHERE unknown_at IS NULL AND lease_expires_at <= clock_timestamp()) AS stale
+				count(*) FILTER (WHERE unknown_at IS NULL AND lease_expires_at <= clock_timestamp()) AS stale,
+				min(lease_expires_at) FILTER (WHERE unknown_at IS NULL AND is_call) AS first_due
 			-- A view can't turn scans off.  With a limit that it does not know, the planner prefers the index that has the order.
-			FROM (SELECT unknown_at, lease_expires_at FROM idem.idempotency WHERE state <> 'COMPLETED' ORDER BY lease_expires_at LIMIT (SELECT 10000)) AS r
+			FROM (
+				-- A call was marked or scheduled, or else yielded for recovery: with a context, or without a request.
+				SELECT unknown_at, lease_expires_at,
+					expires_at IS NULL OR (yielded AND (context IS NOT NULL OR request_hash = sha256(''))) AS is_call
+				FROM idem.idempotency WHERE state <> 'COMPLETED' ORDER BY lease_expires_at LIMIT (SELECT 10000)) AS r
 		) AS r, LATERAL (VALUES
 			('idem_records_unknown', '{}'::jsonb, r.unknown, 'gauge', 'records whose outcome is UNKNOWN, up to 10,000'),
 			('idem_records_oldest_unknown_seconds', '{}', coalesce(extract(epoch FROM clock_timestamp() - r.oldest), 0), 'gauge',
 				'for how long the oldest UNKNOWN record has been UNKNOWN'),
+			('idem_calls_overdue_seconds', '{}', greatest(extract(epoch FROM clock_timestamp() - r.first_due), 0), 'gauge',
+				'for how long the oldest call has been due without recovery taking it'),
 			('idem_records_stale', '{}', r.stale, 'gauge', 'records in progress whose lease is over, up to 10,000')
 		) AS f (name, labels, value, kind, help)
 		UNION ALL
@@ -2979,7 +3302,7 @@ DECLARE
 		SELECT 'idem_public_functions', '{}', count(*), 'gauge', 'functions of idem that every role may call, although they should be closed'
 		FROM pg_proc AS p
 		JOIN pg_namespace AS n ON n.nspname = 'idem' AND n.nspowner = p.proowner
-		WHERE (p.pronamespace = n.oid OR (p.pronamespace = to_regnamespace('"public"') AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_canonical,idem_claim_stale,idem_complete,idem_confirm,idem_discard,idem_erase,idem_event_id,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_step_key,idem_sweep,idem_take_unresolved,idem_try_insert,idem_try_insert_many,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_discard,inbox_fail,inbox_requeue,inbox_take,inbox_take_from,outbox_emit}')))
+		WHERE (p.pronamespace = n.oid OR (p.pronamespace = to_regnamespace('"public"') AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_canonical,idem_claim_stale,idem_complete,idem_confirm,idem_discard,idem_erase,idem_event_id,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_try_insert,idem_try_insert_many,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_discard,inbox_fail,inbox_hold,inbox_requeue,inbox_take,inbox_take_from,outbox_emit}')))
 			AND has_function_privilege('public', p.oid, 'EXECUTE')
 	) AS m$query$;
 	present	CONSTANT text := (SELECT pg_get_viewdef(oid) FROM pg_class WHERE oid = to_regclass('idem.metrics') AND reloptions IS NULL);
@@ -3097,7 +3420,7 @@ AS $$
 	FROM pg_proc AS p
 		JOIN pg_namespace AS n ON n.nspname = 'idem' AND n.nspowner = p.proowner
 	WHERE p.pronamespace = n.oid
-		OR (p.pronamespace = '"public"'::regnamespace AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_canonical,idem_claim_stale,idem_complete,idem_confirm,idem_discard,idem_erase,idem_event_id,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_step_key,idem_sweep,idem_take_unresolved,idem_try_insert,idem_try_insert_many,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_discard,inbox_fail,inbox_requeue,inbox_take,inbox_take_from,outbox_emit}'))
+		OR (p.pronamespace = '"public"'::regnamespace AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_canonical,idem_claim_stale,idem_complete,idem_confirm,idem_discard,idem_erase,idem_event_id,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_try_insert,idem_try_insert_many,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_discard,inbox_fail,inbox_hold,inbox_requeue,inbox_take,inbox_take_from,outbox_emit}'))
 $$;
 COMMENT ON FUNCTION idem.routines() IS 'internal: the functions and procedures of idem';
 
@@ -3126,8 +3449,8 @@ CREATE OR REPLACE FUNCTION idem.rights_of(kind text) RETURNS TABLE (object text,
 AS $$
 DECLARE
 	names	CONSTANT text[] := CASE kind
-		WHEN 'application' THEN '{idem_try_insert,idem_try_insert_many,idem_renew,idem_before_call,idem_complete,idem_mark_unknown,idem_yield,idem_claim_stale,idem_lookup,idem_http_problem,idem_key,idem_step_key,idem_call_key,idem_confirm,idem_list_unknown,test_reset,test_events,test_end_lease,idem_canonical,idem_hash,idem_request_hash,idem_request_hmac,hash_hmac,idem_uuid7,idem_event_id,outbox_emit,outbox_next_seq,outbox_slot,outbox_valid}'::text[]
-		WHEN 'consumer' THEN '{inbox_apply,inbox_apply_many,inbox_fail,inbox_take,inbox_take_from,idem_event_id,test_reset}'::text[]
+		WHEN 'application' THEN '{idem_try_insert,idem_try_insert_many,idem_renew,idem_before_call,idem_complete,idem_mark_unknown,idem_yield,idem_schedule,idem_claim_stale,idem_lookup,idem_http_problem,idem_key,idem_step_key,idem_call_key,idem_confirm,idem_list_unknown,test_reset,test_events,test_end_lease,idem_canonical,idem_hash,idem_request_hash,idem_request_hmac,hash_hmac,idem_uuid7,idem_event_id,outbox_emit,outbox_next_seq,outbox_slot,outbox_valid}'::text[]
+		WHEN 'consumer' THEN '{inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_hold,inbox_fail,inbox_take,inbox_take_from,idem_event_id,test_reset}'::text[]
 		WHEN 'operator' THEN '{idem_resolve,idem_erase,idem_withdraw,idem_take_unresolved,idem_lookup,idem_claim_stale,idem_sweep,sweep_part,idem_pause,idem_resume,idem_requeue,idem_discard,idem_resend,inbox_requeue,inbox_discard,idem_health,relay_mismatch,hash_key_add,hash_key_retire,relay_state,relay_figures,relay_stopped,outbox_waiting,outbox_parked,kept_leaves,kafka_topic_valid,extra_rights}'::text[]
 		WHEN 'backup' THEN '{}'::text[]
 		WHEN 'relay' THEN '{relay_accepts,relay_protocol,relay_start,relay_stopped,relay_poll,relay_lock,relay_look,relay_window,relay_begin_topic,relay_flush,relay_barrier,has_standby,relay_tell,relay_sweep_due,idem_sweep,sweep_part,outbox_valid}'::text[]
@@ -3171,7 +3494,7 @@ COMMENT ON FUNCTION idem.rights_of(text) IS 'internal: the privileges that idem.
 --
 --	application	claim, complete and the other functions of a record's owner,
 --				hashes and keys, outbox_emit and INSERT into idem.outbox
---	consumer	inbox_apply, inbox_apply_many, inbox_fail, inbox_take, inbox_take_from, idem_event_id
+--	consumer	inbox_apply, inbox_apply_many, inbox_apply_ordered, inbox_hold, inbox_fail, inbox_take, inbox_take_from, idem_event_id
 --	operator	idem_resolve, idem_withdraw, idem_take_unresolved, idem_lookup, idem_claim_stale,
 --				idem_sweep, idem_pause, idem_resume, idem_requeue, idem_discard, idem_resend, idem_health,
 --				idem_erase, inbox_requeue, inbox_discard, idem.hash_key_add, idem.hash_key_retire, idem.extra_rights,
@@ -5174,11 +5497,14 @@ $$;
 COMMENT ON FUNCTION idem.claim_outcome(idem.idempotency, bytea[], text, timestamptz, interval)
 	IS 'internal: decides a claim';
 
--- An earlier call mark stays, since that call may have been made.  A record with a mark does not expire.
+-- An earlier call mark stays, since that call may have been made.  A record with a mark does not expire, and
+-- neither does a scheduled call.
 CREATE OR REPLACE FUNCTION idem.with_lease(INOUT r idem.idempotency, now timestamptz,
 	lease interval, call_timeout interval, dedup_window interval, retention interval)
 	LANGUAGE plpgsql VOLATILE
 AS $$
+DECLARE
+	is_kept	CONSTANT boolean := r.lease_expires_at IS NOT NULL AND r.expires_at IS NULL;
 BEGIN
 	r.yielded := false;
 	r.lease_expires_at := greatest(r.lease_expires_at, now + coalesce(lease, idem.duration('lease')));
@@ -5191,7 +5517,7 @@ BEGIN
 		r.call_deadline := now + call_timeout;
 		r.lease_expires_at := greatest(r.lease_expires_at, r.call_deadline + idem.duration('call_margin'));
 	END IF;
-	r.expires_at := CASE WHEN r.call_started_at IS NULL THEN r.lease_expires_at + retention END;
+	r.expires_at := CASE WHEN r.call_started_at IS NULL AND NOT is_kept THEN r.lease_expires_at + retention END;
 END
 $$;
 COMMENT ON FUNCTION idem.with_lease(idem.idempotency, timestamptz, interval, interval, interval, interval)
@@ -6746,7 +7072,8 @@ CREATE OR REPLACE FUNCTION idem.sweep_records(max_rows integer DEFAULT 1000,
 	SET enable_seqscan = off SET enable_sort = off SET jit = off
 AS $$
 DECLARE
-	now	CONSTANT timestamptz := idem.clock();
+	now			CONSTANT timestamptz := idem.clock();
+	unfinished	bigint;
 BEGIN
 	max_rows := idem.count_arg(max_rows, 'max_rows', 10000);
 	WITH due AS MATERIALIZED (
@@ -6761,16 +7088,21 @@ BEGIN
 	), deleted AS (
 		DELETE FROM idem.idempotency
 		WHERE ctid = ANY (ARRAY(SELECT place FROM due WHERE expired))
-		RETURNING 1
+		RETURNING state
 	), dropped AS (
 		UPDATE idem.idempotency
 		SET response_body = NULL, response_digest = NULL, response_headers = '[]', sweep_at = expires_at
 		WHERE ctid = ANY (ARRAY(SELECT place FROM due WHERE NOT expired))
 		RETURNING 1
 	)
-	SELECT (SELECT count(*) FROM deleted), (SELECT count(*) FROM dropped), count(*) = max_rows
-	INTO records, responses, more
+	SELECT (SELECT count(*) FROM deleted), (SELECT count(*) FROM dropped), count(*) = max_rows,
+		(SELECT count(*) FROM deleted WHERE state = 'IN_PROGRESS')
+	INTO records, responses, more, unfinished
 	FROM due;
+	IF unfinished > 0 THEN
+		RAISE WARNING 'the sweep removed unfinished records: %', unfinished
+			USING HINT = 'No retry or recovery took them before they expired. A record of idem_schedule would have stayed.';
+	END IF;
 	more := more AND records + responses > 0;	-- a trigger may keep them all
 END
 $$;
@@ -7949,6 +8281,7 @@ BEGIN
 			('idem.dead_letter', 'key', 'key of the message'),
 			('idem.dead_letter', 'value', 'value of the message'),
 			('idem.dead_letter', 'headers', 'headers of the message: name, value, name, value, ...'),
+			('idem.dead_letter', 'held', 'whether the message has not failed, but was stored to wait behind an earlier letter of its key'),
 			('idem.inbox_attempt', NULL, 'internal: attempt counters of inbox_fail'),
 			('idem.inbox_attempt', 'consumer', 'name of the consumer'),
 			('idem.inbox_attempt', 'event_id', 'as in idem.dead_letter'),
@@ -8183,6 +8516,15 @@ AS $$ BEGIN PERFORM "public".idem_confirm(idem.id_text(principal_id), idem.id_te
 CREATE OR REPLACE FUNCTION "public".idem_erase(principal_id idem.id, reason text DEFAULT NULL, dry_run boolean DEFAULT false) RETURNS bigint
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$ BEGIN RETURN "public".idem_erase(idem.id_text(principal_id), reason, dry_run); END $$;
+CREATE OR REPLACE FUNCTION "public".idem_schedule(principal_id idem.id, idempotency_key text, operation text, context jsonb DEFAULT NULL, delay interval DEFAULT NULL, retention interval DEFAULT NULL, namespace text DEFAULT NULL) RETURNS TABLE (attempt bigint, resource_id uuid, claim_context jsonb)
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE ROWS 1 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$ BEGIN RETURN QUERY SELECT * FROM "public".idem_schedule(idem.id_text(principal_id), idempotency_key, operation, context, delay, retention, namespace); END $$;
+CREATE OR REPLACE FUNCTION "public".idem_schedule(principal_id text, idempotency_key idem.id, operation text, context jsonb DEFAULT NULL, delay interval DEFAULT NULL, retention interval DEFAULT NULL, namespace text DEFAULT NULL) RETURNS TABLE (attempt bigint, resource_id uuid, claim_context jsonb)
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE ROWS 1 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$ BEGIN RETURN QUERY SELECT * FROM "public".idem_schedule(principal_id, idem.id_text(idempotency_key), operation, context, delay, retention, namespace); END $$;
+CREATE OR REPLACE FUNCTION "public".idem_schedule(principal_id idem.id, idempotency_key idem.id, operation text, context jsonb DEFAULT NULL, delay interval DEFAULT NULL, retention interval DEFAULT NULL, namespace text DEFAULT NULL) RETURNS TABLE (attempt bigint, resource_id uuid, claim_context jsonb)
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE ROWS 1 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$ BEGIN RETURN QUERY SELECT * FROM "public".idem_schedule(idem.id_text(principal_id), idem.id_text(idempotency_key), operation, context, delay, retention, namespace); END $$;
 CREATE OR REPLACE FUNCTION "public".outbox_emit(topic text, key text, event_type text, payload jsonb, headers jsonb DEFAULT NULL, once_key text DEFAULT NULL, aggregate_type text DEFAULT NULL, aggregate_id anycompatible DEFAULT NULL::text, payload_bytes bytea DEFAULT NULL, ordered boolean DEFAULT false) RETURNS uuid
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$ BEGIN RETURN idem.outbox_emit_text(topic, key, event_type, payload, headers, once_key, aggregate_type, idem.id_text(aggregate_id), payload_bytes, ordered); END $$;
@@ -8259,6 +8601,9 @@ BEGIN
 				('hash_key_add', 'extra_rights'),
 				('idem_hash_key_import', 'hash_key_import'),
 				('idem_hash_key_retire', 'hash_key_retire'),
+				('idem_try_insert', 'idem_schedule'),
+				('inbox_apply', 'inbox_apply_ordered'),
+				('inbox_fail', 'inbox_hold'),
 				('inbox_take', 'inbox_take_from'),
 				('outbox_valid', 'outbox_next_seq'),
 				('relay_state', 'outbox_waiting'),

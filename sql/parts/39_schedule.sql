@@ -1,0 +1,77 @@
+--
+-- Scheduled calls: records that begin without an owner, and wait for recovery
+--
+
+-- The rest of idem_schedule after its claim, whose outcome and attempt it gets.  idem_schedule has locked
+-- idem.idempotency by its OID.
+CREATE OR REPLACE FUNCTION idem.leave_to_recovery(principal_id text, idempotency_key text, operation text, delay interval, outcome text, attempt bigint)
+	RETURNS boolean
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
+AS $$
+#variable_conflict use_variable
+DECLARE
+	stored	record;
+BEGIN
+	-- Each spelling by its whole key: for a list, the planner could read all records of the principal.
+	SELECT r.* INTO stored
+	FROM unnest(idem.spellings(principal_id)) AS p (principal), unnest(idem.spellings(idempotency_key)) AS k (key), LATERAL (
+		SELECT i.principal_id, i.idempotency_key, i.operation, i.attempt FROM idem.idempotency AS i
+		WHERE i.principal_id = p.principal AND i.idempotency_key = k.key OFFSET 0) AS r
+	WHERE outcome = 'MISMATCH' OR r.attempt = attempt
+	LIMIT 1;
+
+	IF NOT FOUND THEN
+		RAISE EXCEPTION 'another transaction is claiming or removing this key'
+			USING ERRCODE = 'serialization_failure', HINT = 'Run the whole transaction again.';
+	ELSIF stored.operation IS DISTINCT FROM operation THEN
+		RAISE EXCEPTION 'this key belongs to an operation other than "%"', operation
+			USING ERRCODE = 'invalid_parameter_value', DETAIL = format('Its record has the operation %L.', stored.operation),
+				HINT = 'Give each operation a principal or a prefix of its own.';
+	ELSIF outcome = 'STARTED' THEN
+		UPDATE idem.idempotency AS i SET yielded = true, lease_expires_at = i.claimed_at + delay, expires_at = NULL
+		WHERE i.principal_id = stored.principal_id AND i.idempotency_key = stored.idempotency_key;
+	END IF;
+	RETURN outcome = 'STARTED';
+END
+$$;
+COMMENT ON FUNCTION idem.leave_to_recovery(text, text, text, interval, text, bigint) IS 'internal: use idem_schedule';
+
+-- idem_schedule(principal_id, idempotency_key, operation, context, delay, retention, namespace) -> one row, or none
+--
+-- Records in the caller's transaction that a call is due.  idem_claim_stale returns the record after the delay.  It does
+-- not expire before it is completed.  If the key has a record of this operation, in any state, nothing changes and
+-- there is no row.  Waits for another transaction that has scheduled the same key.
+--
+--	context, retention	as for idem_try_insert; context is an object
+--	delay				up to 100 years; NULL or less than 0: none
+--	namespace			adds call_key to the context, from idem_call_key with the SHA-256 of the operation
+--
+-- Raises 22004, 22023 (also for a key of another operation), 25006, 40001, 55P03.
+CREATE OR REPLACE FUNCTION @extschema@.idem_schedule(
+	principal_id idem.id,
+	idempotency_key idem.id,
+	operation text,
+	context jsonb DEFAULT NULL,
+	delay interval DEFAULT NULL,
+	retention interval DEFAULT NULL,
+	namespace text DEFAULT NULL)
+	RETURNS TABLE (attempt bigint, resource_id uuid, claim_context jsonb)
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE ROWS 1 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+BEGIN ATOMIC
+	SELECT FROM idem.idempotency LIMIT 0;
+	SELECT idem.require('operation', length(operation) > 0, 'Give the operation by which recovery finds the call, such as refund.'),
+		idem.require('context', context IS NULL OR jsonb_typeof(context) = 'object', 'Give a JSON object.'),
+		idem.require('delay', delay IS NULL OR delay <= interval '100 years', 'Give at most 100 years.');
+	-- A claim never waits, but this call must not be lost if the other transaction rolls back.
+	SELECT pg_advisory_xact_lock(hashtextextended(
+		concat_ws(E'\n', 'idem_schedule', lower(principal_id::text), @extschema@.idem_key(idempotency_key::text)), 0));
+	-- With a random hash, a record that exists is a MISMATCH, and so is never taken over.
+	SELECT c.attempt, c.resource_id, c.context
+	FROM @extschema@.idem_try_insert(principal_id, idempotency_key, uuid_send(gen_random_uuid()), operation, retention => retention,
+		context => coalesce(context, '{}') || CASE WHEN namespace IS NULL THEN '{}' ELSE jsonb_build_object('call_key',
+			@extschema@.idem_call_key(namespace, principal_id, idempotency_key, sha256(convert_to(operation, 'UTF8')))) END) AS c
+	WHERE idem.leave_to_recovery(
+		principal_id::text, @extschema@.idem_key(idempotency_key::text), operation, greatest(delay, '0'), c.outcome, c.attempt);
+END;
+COMMENT ON FUNCTION @extschema@.idem_schedule(idem.id, idem.id, text, jsonb, interval, interval, text)
+	IS 'records that a call is due, for recovery to make it';

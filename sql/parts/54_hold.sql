@@ -1,0 +1,171 @@
+--
+-- Ordered consumers: a message waits behind the open letters of its topic and key
+--
+-- The open letters of a key form a queue, in the order of created_at.  A held letter is dead until the one ahead of it
+-- is settled, which requeues it.  So a check for requeued letters does not read those that wait.
+--
+
+-- inbox_apply_ordered(consumer, event_ids, topics, keys) -> text[]
+--
+-- Like inbox_apply_many, for messages that must not overtake an open letter of their topic and key.  For each:
+--
+--	new			do its work
+--	duplicate	skip it
+--	hold		its id is not stored: pass the message to inbox_hold in this transaction
+--
+-- Raises what inbox_apply_many raises.
+CREATE OR REPLACE FUNCTION @extschema@.inbox_apply_ordered(consumer text, event_ids bytea[], topics text[], keys bytea[])
+	RETURNS text[]
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+	SET enable_seqscan = off SET enable_sort = off SET jit = off SET plan_cache_mode = force_generic_plan
+AS $$
+#variable_conflict use_variable
+DECLARE
+	message		record;
+	id			uuid;
+	free_ids	text[] := '{}';
+	free_places	integer[] := '{}';
+	are_new		boolean[];
+	outcomes	text[] := '{}';
+BEGIN
+	-- The owner of the database can drop idem and put objects of these names in its place.
+	LOCK TABLE idem.dead_letter IN ACCESS SHARE MODE;
+	IF NOT EXISTS (SELECT FROM pg_class WHERE oid = 'idem.dead_letter'::regclass AND pg_has_role(relowner, current_user, 'USAGE')) THEN
+		RAISE EXCEPTION 'the extension "idem" was dropped' USING ERRCODE = 'undefined_table';
+	END IF;
+	PERFORM idem.require('event_ids', cardinality(event_ids) <= 10000, 'Apply at most 10000 in one call.'),
+		idem.require('topics', cardinality(topics) = cardinality(event_ids) AND array_position(topics, NULL) IS NULL, 'Give the topic of each message.'),
+		idem.require('keys', cardinality(keys) = cardinality(event_ids), 'Give the key of each message, or null if it has none.');
+
+	-- In one snapshot, so that no message of the list overtakes an earlier one that is held.
+	FOR message IN
+		SELECT m.place, convert_from(m.event_id, 'UTF8') AS id, EXISTS (
+			SELECT FROM idem.dead_letter AS l
+			WHERE l.consumer = consumer AND l.topic = m.topic AND sha256(l.key) = sha256(m.key) AND l.settled_at IS NULL
+			ORDER BY l.created_at DESC OFFSET 0) AS is_behind_letter
+		FROM unnest(event_ids, topics, keys) WITH ORDINALITY AS m (event_id, topic, key, place)
+	LOOP
+		outcomes := array_append(outcomes, 'hold');
+		IF message.is_behind_letter THEN
+			-- inbox_apply_many answers for a duplicate, and raises its errors for an id that is missing or too old.
+			id := idem.inbox_id(message.id);
+			CONTINUE WHEN id IS NOT NULL AND NOT idem.maybe_applied(consumer, id);
+		END IF;
+		free_ids := array_append(free_ids, message.id);
+		free_places := array_append(free_places, message.place);
+	END LOOP;
+
+	are_new := @extschema@.inbox_apply_many(consumer, free_ids);
+	FOR n IN 1 .. cardinality(free_places) LOOP
+		outcomes[free_places[n]] := CASE WHEN are_new[n] THEN 'new' ELSE 'duplicate' END;
+	END LOOP;
+	RETURN outcomes;
+END
+$$;
+COMMENT ON FUNCTION @extschema@.inbox_apply_ordered(text, bytea[], text[], bytea[])
+	IS 'inbox_apply_many that keeps the order of keys: new, duplicate or hold for each message';
+
+-- Whoever settles the last letter must see the one that is about to follow it.  So this waits for a transaction that
+-- is settling it, and keeps others from doing so.  It updates the row, since a mere lock would not make a transaction
+-- with an older snapshot fail.
+CREATE OR REPLACE FUNCTION idem.lock_last_letter(consumer text, topic text, key bytea, OUT created_at timestamptz)
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+	SET enable_seqscan = off SET enable_sort = off SET jit = off
+AS $$
+#variable_conflict use_variable
+DECLARE
+	id	uuid;
+BEGIN
+	LOOP
+		SELECT l.event_id, l.created_at INTO id, created_at FROM idem.dead_letter AS l
+		WHERE l.consumer = consumer AND l.topic = topic AND sha256(l.key) = sha256(key) AND l.settled_at IS NULL
+		ORDER BY l.created_at DESC LIMIT 1;
+		EXIT WHEN NOT FOUND;
+		UPDATE idem.dead_letter AS l SET held = l.held WHERE l.consumer = consumer AND l.event_id = id AND l.state IN ('dead', 'requeued');
+		EXIT WHEN FOUND;
+	END LOOP;
+END
+$$;
+COMMENT ON FUNCTION idem.lock_last_letter(text, text, bytea) IS 'internal: locks the last open letter of a key; NULL if there is none';
+
+-- Does the work of inbox_hold, which has locked idem.dead_letter by its OID.
+CREATE OR REPLACE FUNCTION idem.hold_message(
+	consumer text, topic text, kafka_partition integer, kafka_offset bigint, event_id bytea, key bytea, value bytea, headers bytea[], mask text[])
+	RETURNS void
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
+AS $$
+#variable_conflict use_variable
+DECLARE
+	id		CONSTANT uuid := idem.inbox_id(convert_from(event_id, 'UTF8'));
+	ahead	timestamptz;
+BEGIN
+	PERFORM idem.check_message(consumer, topic, kafka_partition, kafka_offset, headers),
+		idem.require('event_id', length(event_id) > 0, 'Give the same id as to inbox_apply_ordered.'),
+		idem.require('key', length(key) >= 0, 'A message without a key is never held.');
+	-- The offset is committed on the word of this.
+	IF current_setting('synchronous_commit') = 'off' THEN
+		SET LOCAL synchronous_commit = local;
+	END IF;
+
+	ahead := idem.lock_last_letter(consumer, topic, key);
+	PERFORM idem.drop_outdated_letter(consumer, id, topic, kafka_partition, kafka_offset);
+	IF EXISTS (SELECT FROM idem.dead_letter AS l WHERE l.consumer = consumer AND l.event_id = id) THEN
+		RETURN;		-- a redelivery
+	END IF;
+	IF (idem.mask_message(value, headers, mask)).is_masked THEN
+		RAISE EXCEPTION 'event % has to wait behind a dead letter of its key, but the mask keeps it from being stored', id
+			USING ERRCODE = 'ID008', HINT = 'Roll back, and try again until that letter is applied or discarded.';
+	END IF;
+
+	-- The letter ahead may have been settled meanwhile, and the clock may have stepped back.
+	INSERT INTO idem.dead_letter
+		(consumer, event_id, topic, kafka_partition, kafka_offset, message_id, key, value, headers,
+		held, error, attempts, masked, maybe_applied, state, created_at)
+	VALUES (consumer, id, topic, kafka_partition, kafka_offset, event_id, key, value, headers,
+		true, 'held behind an earlier letter of its key', 0, false, false,
+		CASE WHEN ahead IS NULL THEN 'requeued' ELSE 'dead' END, greatest(clock_timestamp(), ahead + interval '1 us'))
+	ON CONFLICT ON CONSTRAINT dead_letter_pkey DO NOTHING;
+END
+$$;
+COMMENT ON FUNCTION idem.hold_message(text, text, integer, bigint, bytea, bytea, bytea, bytea[], text[]) IS 'internal: use inbox_hold';
+
+-- inbox_hold(consumer, topic, kafka_partition, kafka_offset, event_id, key, ...) -> void
+--
+-- Stores a message as a held letter, after inbox_apply_ordered has said so.  inbox_take returns it once the earlier
+-- letters of its topic and key are settled.  The arguments are those of inbox_fail.
+--
+-- Raises 22004, 22023, 25006, 40001, 55P03, ID008 (the mask would change the message, so it could never be applied).
+CREATE OR REPLACE FUNCTION @extschema@.inbox_hold(
+	consumer text,
+	topic text,
+	kafka_partition integer,
+	kafka_offset bigint,
+	event_id bytea,
+	key bytea,
+	value bytea,
+	headers bytea[] DEFAULT NULL,
+	mask text[] DEFAULT NULL)
+	RETURNS void
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+BEGIN ATOMIC
+	SELECT FROM idem.dead_letter LIMIT 0;
+	SELECT idem.hold_message(consumer, topic, kafka_partition, kafka_offset, event_id, key, value, ARRAY(SELECT unnest(headers)), mask);
+END;
+COMMENT ON FUNCTION @extschema@.inbox_hold(text, text, integer, bigint, bytea, bytea, bytea, bytea[], text[])
+	IS 'stores a message that waits behind a dead letter of its key';
+
+-- For the transaction that settles a letter.  If others ahead are still open, idem.take_letter waits for those too.
+CREATE OR REPLACE FUNCTION idem.release_next_letter(consumer text, topic text, key bytea, created_at timestamptz) RETURNS void
+	LANGUAGE plpgsql VOLATILE STRICT PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+	SET enable_seqscan = off SET enable_sort = off SET jit = off
+AS $$
+#variable_conflict use_variable
+BEGIN
+	UPDATE idem.dead_letter AS l SET state = 'requeued'
+	WHERE l.consumer = consumer AND l.held AND l.state = 'dead' AND l.event_id = (
+		SELECT n.event_id FROM idem.dead_letter AS n
+		WHERE n.consumer = consumer AND n.topic = topic AND sha256(n.key) = sha256(key) AND n.settled_at IS NULL AND n.created_at > created_at
+		ORDER BY n.created_at LIMIT 1);
+END
+$$;
+COMMENT ON FUNCTION idem.release_next_letter(text, text, bytea, timestamptz) IS 'internal: requeues the held letter behind one that is settled';

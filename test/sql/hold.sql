@@ -1,0 +1,76 @@
+--
+-- inbox_apply_ordered, inbox_hold
+--
+SET client_min_messages = warning;
+CREATE EXTENSION IF NOT EXISTS idem;
+\getenv source PG_ABS_SRCDIR
+\set refused :source '/sql/include/refused.sql'
+\i :refused
+\set SHOW_CONTEXT never
+\pset format unaligned
+\pset tuples_only on
+SET bytea_output = escape;
+\set letters 'SELECT message_id, state, held FROM idem.dead_letter WHERE settled_at IS NULL ORDER BY created_at'
+\set take 'SELECT event_id, inbox_apply(''held'', event_id) FROM inbox_take_from(''held'', NULL)'
+
+-- Only a new message of the letter's consumer, topic and key is held.
+SELECT inbox_apply('held', 'seen');
+SELECT dead FROM inbox_fail('held', 't', 0, 10, 'bug', 'first', 'k', max_attempts => 1);
+SELECT inbox_apply_ordered('held', '{a,seen,key,keyless,topic,key,first}', '{t,t,t,t,u,t,t}', '{k,k,l,NULL,k,l,k}');
+SELECT inbox_apply_ordered('not held', '{a}', '{t}', '{k}'), inbox_apply_ordered('held', '{}', '{}', '{}');
+
+-- The order is that of arrival, whatever the partitions and offsets.  A redelivery changes nothing.
+SELECT inbox_hold('held', 't', part, n, id, 'k', '{}', '{{h,v}}')
+FROM (VALUES ('a'::bytea, 1, 5), ('b', 0, 3), ('first', 0, 10), ('a', 1, 6), ('c', 0, 2), ('d', 0, 1)) AS m (id, part, n);
+:letters;
+
+-- No requeue or discard lets one overtake.
+SELECT inbox_requeue('held', dry_run => true), inbox_discard('held', topic => 't', dry_run => true);
+SELECT inbox_requeue('held', 'b'), inbox_discard('held', 'c', reason => 'by its id');
+:take;
+
+-- A failure after a rollback to a savepoint releases nothing.
+SELECT inbox_requeue('held');
+BEGIN;
+SELECT kafka_offset FROM inbox_take('held');
+SELECT dead FROM inbox_fail('held', 't', 0, 10, 'bug', 'first', 'k', max_attempts => 1);
+COMMIT;
+:take;
+
+-- They follow by themselves, and one that fails holds the rest.
+SELECT inbox_discard('held', reason => 'all that failed');
+:take;
+SELECT dead FROM inbox_fail('held', 't', 0, 3, 'bug', 'b', 'k', max_attempts => 1);
+:take;
+SELECT inbox_hold('held', 't', 0, 20, 'e', 'k', '{}', mask => '{card}');
+:letters;
+
+-- These are not stored: what a mask would change, an event that is too old, and bad arguments.
+\set old 016f0000-0000-7000-8000-000000000000
+INSERT INTO idem.inbox_forgotten VALUES ('held', idem.inbox_slot(:'old'), :'old', :'old');
+SELECT pg_temp.refused('SELECT ' || s) FROM unnest(ARRAY[
+	$$inbox_hold('held', 't', 0, 21, 'f', 'k', '{"card": 4111}', mask => '{card}')$$,
+	$$inbox_hold('held', 't', 0, 21, 'f', 'k', '{}', '{card,4111}', '{card}')$$,
+	format($$inbox_apply_ordered('held', '{%s}', '{t}', '{k}')$$, :'old'),
+	$$inbox_apply_ordered('held', '{NULL}', '{t}', '{k}')$$, $$inbox_apply_ordered('held', '{f}', '{NULL}', '{k}')$$,
+	$$inbox_apply_ordered('held', '{f}', '{t}', '{}')$$, $$inbox_hold('held', 't', 0, 21, 'f', NULL, '')$$]) AS s;
+
+SELECT inbox_requeue('held');
+:take;
+:take;
+:take;
+SELECT inbox_apply_ordered('held', '{e,f}', '{t,t}', '{k,k}');
+
+-- With 100,000 open letters, an unaffected message and an idle check read only a few pages of them.
+INSERT INTO idem.dead_letter (consumer, event_id, state, topic, kafka_partition, kafka_offset, error, attempts, masked, maybe_applied, key, held)
+SELECT 'held', lpad(n::text, 32, '0')::uuid, 'dead', 't', 0, n, '', 0, false, false, int4send(n % 1000), n > 1000 FROM generate_series(1, 100000) AS n;
+\set pages '(SELECT sum(pg_stat_get_xact_blocks_fetched(oid)) FROM pg_class WHERE relname LIKE ''dead_letter%'')'
+BEGIN;
+SELECT :pages AS before \gset
+SELECT inbox_apply_ordered('held', '{g}', '{t}', '{free}');
+:take;
+SELECT :pages - :before BETWEEN 1 AND 20;
+COMMIT;
+
+TRUNCATE idem.dead_letter, idem.inbox_attempt, idem.inbox_forgotten, idem.resolution;
+DELETE FROM idem.inbox WHERE consumer IN ('held', 'not held');
