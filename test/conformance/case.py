@@ -24,6 +24,7 @@ STATE = {
     'events': 'SELECT count(*) FROM idem.outbox',
     'attempts': 'SELECT max(attempts) FROM idem.inbox_attempt',
     'letters': "SELECT ARRAY(SELECT state || ' ' || attempts FROM idem.dead_letter ORDER BY kafka_offset)",
+    'applied': "SELECT ARRAY(SELECT ref FROM effect WHERE callback = 'effect' ORDER BY age(xmin) DESC)",
 }
 SAMPLES = 6     # more than the pool's connections
 EMITTING = ('work', 'settle', 'effect')
@@ -83,7 +84,7 @@ class Case:
         self.director.proxy.is_counting = True
         for number in range(SAMPLES):
             before = self.director.proxy.round_trips
-            self.post(step | {'with': {'key': f'k{number}', 'event_id': f'event-{number}'}})
+            self.post(step | {'with': step.get('with', {}) | {'key': f'k{number}', 'event_id': f'event-{number}'}})
             counts.append(self.director.proxy.round_trips - before)
         self.director.proxy.is_counting = False
         if min(counts) > step['round_trips']:
@@ -91,6 +92,8 @@ class Case:
 
     def post(self, step):
         request = DEFAULTS[step['post']] | step.get('with', {}) | dict.fromkeys(step.get('without', ()))
+        if 'schedule' in request:
+            request['schedule'] = PAYMENT | request['schedule']
         requests = [request | {'key': f'k{n % step["keys"]}'} for n in range(step.get('times', 0))] or [request]
         start = time.monotonic()
         with ThreadPoolExecutor(len(requests)) as pool:

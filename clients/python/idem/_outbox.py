@@ -1,7 +1,6 @@
 """Writing an event in the caller's transaction."""
 
-from collections.abc import Awaitable, Callable, Mapping
-from typing import Any
+from collections.abc import Mapping
 from uuid import UUID
 
 from psycopg.types.json import Jsonb
@@ -11,14 +10,13 @@ from idem._common.faults import calling_idem
 from idem._common.ids import Id, text_of
 from idem._common.json import warn_if_encoded
 from idem._common.tracing import with_trace
+from idem._transactions.protocols import Query
 
 EMIT = """
 SELECT CAST(outbox_emit(
     CAST(:topic AS text), CAST(:key AS text), CAST(:event_type AS text), CAST(:payload AS jsonb),
     CAST(:headers AS jsonb), CAST(:once_key AS text), CAST(:aggregate_type AS text), CAST(:aggregate_id AS text),
     CAST(:payload_bytes AS bytea), CAST(:ordered AS boolean)) AS text)"""
-
-Query = Callable[[str, dict[str, object]], Awaitable[list[Any]]]
 
 
 async def write(query: Query, topic: str, key: Id | None, event_type: str, payload: object, *,

@@ -16,7 +16,7 @@ import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack, suppress
 from datetime import timedelta
-from functools import cache
+from functools import cache, partial
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import idem
@@ -87,6 +87,9 @@ def encoded(text):
 
 async def once(request, database):
     async def work(db, resource_id):
+        if due := request.get('schedule'):
+            delay = timedelta(seconds=due['delay'])
+            await done(payment(due).schedule(db, request['principal'], due['key'], delay=delay))
         action = await play('work', db, str(resource_id), request['key'])
         if action.get('do') == 'respond_in_progress':
             with ThreadPoolExecutor() as other:     # in Django, only another thread has another connection
@@ -143,16 +146,18 @@ async def reconcile(request, _):
 
 
 @cache
-def inbox(event_type, max_attempts, *mask):
-    async def effect(db, message):
-        await play('effect', db, (message.value or b'').decode())
+def inbox(event_type, types, ordered, id_header, max_attempts, *mask):
+    async def effect(prefix, db, message):
+        await play('effect', db, prefix + (message.value or b'').decode())
 
-    return stack.api.Inbox('wallet', stack.inbox_database, callback(effect),
-                           event_type=event_type, max_attempts=max_attempts, mask=mask)
+    effects = {name: callback(partial(effect, f'{name}:')) for name in types} or callback(partial(effect, ''))
+    return stack.api.Inbox('wallet', stack.inbox_database, effects, event_type=event_type, max_attempts=max_attempts,
+                           mask=mask, ordered=ordered, event_id=id_header and (lambda one: one.header(id_header)))
 
 
 def inbox_for(request):
-    return inbox(request.get('event_type'), request['max_attempts'], *request['mask'])
+    return inbox(request.get('event_type'), tuple(request.get('types', ())), request.get('ordered', False),
+                 request.get('id_header'), request['max_attempts'], *request['mask'])
 
 
 async def message(request, _):

@@ -105,13 +105,13 @@ class Consume(Case):
 
     def test_credit_and_sms(self):
         gateway = SimpleNamespace(send=Mock(side_effect=['receipt', KeyboardInterrupt]))
-        listing = run_listing('docs/recipes.md', 'Credit once, then send an SMS',
+        listing = run_listing('docs/calls.md', 'Schedule a call',
                               'DROP TABLE IF EXISTS wallet; CREATE TABLE wallet AS SELECT 7 AS customer, 0 AS balance',
                               gateway=gateway)
         for offset, order in enumerate('aab'):
             listing.inbox.handle(message(offset, order, f'{{"id": "{order}", "customer": 7}}', 'order-placed'))
         self.assertRaises(KeyboardInterrupt, listing.sms.recover)       # the process ends during the second call
-        sql("SELECT idem.test_end_lease('cashback', 'b')")
+        sql("SELECT idem.test_end_lease('cashback-sms', 'b')")
         listing.sms.recover()
         self.assertEqual((sql('SELECT balance FROM wallet'), gateway.send.call_count), ([(100,)], 2))
         self.assertEqual(sql('SELECT state FROM idem.idempotency ORDER BY 1'), [('COMPLETED',), ('UNKNOWN',)])

@@ -7,13 +7,15 @@ from typing import Any, ClassVar
 from uuid import UUID
 
 from idem._api.databases import database_of
+from idem._api.emit import driver_or_session, query_on
 from idem._common.ids import Id
 from idem._common.options import drop_default, option_of
 from idem._common.runtime import ASYNCIO, BLOCKING, Runtime, run_blocking
-from idem._requests.call import Attempt, CallDefinition, CallSteps, Result
+from idem._requests.call import Attempt, CallDefinition, CallSteps, Result, async_omitted
 from idem._requests.recovery import Recovery
 from idem._requests.response import Response
-from idem._transactions.protocols import Asyncio, Blocking, Db
+from idem._requests.schedule import record_call
+from idem._transactions.protocols import Asyncio, Blocking, Db, DjangoConnection, ScopedSession
 
 
 class BaseCall(CallDefinition[Result, Db]):
@@ -35,6 +37,14 @@ def steps_in_session(call: BaseCall[Any, Any], database: object = None) -> CallS
     return CallSteps(call, database_of(call._runtime, database or call.database)._current())
 
 
+async def schedule(call: BaseCall[Any, Any], db: object, principal: Id, key: Id, context: Mapping[str, Any] | None,
+                   delay: timedelta | None) -> bool:
+    attempt = await record_call(query_on(call._runtime, db, 'schedule'), call, principal, key, context, delay)
+    if attempt:
+        await call._runtime.call(call.prepare, driver_or_session(db), attempt)
+    return attempt is not None
+
+
 @dataclass(frozen=True)
 class Call(BaseCall[Result, Db]):
     """One kind of external call, with plain functions as callbacks."""
@@ -48,6 +58,14 @@ class Call(BaseCall[Result, Db]):
             request_hash: bytes | None = None, database: Blocking[Db] | None = None) -> Response:
         """Handles one request, with at most one call.  database may be the request's own session."""
         return run_blocking(steps_in_session(self, database).run(principal, key, request, context, request_hash))
+
+    def schedule(self, db: Db | ScopedSession[Db] | DjangoConnection, principal: Id, key: Id, *,
+                 context: Mapping[str, Any] | None = None, delay: timedelta | None = None) -> bool:
+        """Records the call in the transaction of db, and runs prepare.  recover makes it when the delay is over.
+
+        Returns False, and changes nothing, if the key has been used for this operation before.
+        """
+        return run_blocking(schedule(self, db, principal, key, context, delay))
 
     def recover(self, limit: int = 100, *, budget: timedelta | None = None) -> None:
         """Resumes abandoned records.  Once the budget is spent, it begins no other."""
@@ -71,10 +89,10 @@ class AsyncCall(BaseCall[Result, Db]):
     """One kind of external call.  All callbacks but respond are coroutine functions."""
 
     database: Asyncio[Db]
-    prepare: Callable[[Db, Attempt], Awaitable[object]] = field(kw_only=True)
+    prepare: Callable[[Db, Attempt], Awaitable[object]] = field(default=async_omitted, kw_only=True)
     send: Callable[[Attempt, float], Awaitable[Result | None]] = field(kw_only=True)
-    settle: Callable[[Db, Attempt, Result], Awaitable[object]] = field(kw_only=True)
-    unknown: Callable[[Db, UUID], Awaitable[object]] = field(kw_only=True)
+    settle: Callable[[Db, Attempt, Result], Awaitable[object]] = field(default=async_omitted, kw_only=True)
+    unknown: Callable[[Db, UUID], Awaitable[object]] = field(default=async_omitted, kw_only=True)
 
     _runtime = ASYNCIO
 
@@ -86,6 +104,14 @@ class AsyncCall(BaseCall[Result, Db]):
         """
         steps = steps_in_session(self, database)
         return await steps.shielded(steps.run(principal, key, request, context, request_hash))
+
+    async def schedule(self, db: Db, principal: Id, key: Id, *,
+                       context: Mapping[str, Any] | None = None, delay: timedelta | None = None) -> bool:
+        """Records the call in the transaction of db, and runs prepare.  recover makes it when the delay is over.
+
+        Returns False, and changes nothing, if the key has been used for this operation before.
+        """
+        return await schedule(self, db, principal, key, context, delay)
 
     async def recover(self, limit: int = 100, *, budget: timedelta | None = None) -> None:
         """Resumes abandoned records.  Once the budget is spent, it begins no other."""

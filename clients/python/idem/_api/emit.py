@@ -11,7 +11,7 @@ from idem._adapters.psycopg import database
 from idem._common.faults import Misuse
 from idem._common.ids import Id
 from idem._common.runtime import ASYNCIO, BLOCKING, Runtime, run_blocking
-from idem._outbox import Query, write
+from idem._outbox import write
 from idem._transactions import protocols
 from idem._transactions.drivers import is_idle
 
@@ -40,17 +40,22 @@ async def async_emit(db: AsyncWriter, topic: str, key: Id | None, event_type: st
     return await write(query_on(ASYNCIO, db), topic, key, event_type, payload, **options)
 
 
-def query_on(runtime: Runtime, db: Any) -> Query:
+def driver_or_session(db: Any) -> Any:
     if hasattr(db, 'ensure_connection'):    # Django's
         db.ensure_connection()
-        db = db.connection
+        return db.connection
+    return db
+
+
+def query_on(runtime: Runtime, db: Any, function: str = 'emit') -> protocols.Query:
+    db = driver_or_session(db)
     if isinstance(db, psycopg.Connection | psycopg.AsyncConnection):
         database.require_connection(runtime, db)
         if db.autocommit and is_idle(db):
-            raise Misuse('an event belongs in the transaction of its cause, but this connection has none')
+            raise Misuse(f'{function} belongs in the transaction of its cause, but this connection has none')
         return partial(database.query, runtime, db)
     if protocols.is_session(db):
         from idem._adapters.sqlalchemy.database import query  # an optional dependency
 
         return partial(query, runtime, db)
-    raise Misuse(f'emit needs a psycopg connection or a SQLAlchemy session, not a {type(db).__name__}')
+    raise Misuse(f'{function} needs a psycopg connection or a SQLAlchemy session, not a {type(db).__name__}')

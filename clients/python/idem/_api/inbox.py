@@ -8,13 +8,16 @@ from typing import Any, ClassVar, Generic
 
 from idem._adapters.psycopg.database import Database, KeptConnection
 from idem._api.databases import database_of
-from idem._common.options import drop_default, option_of
+from idem._common.options import drop_default, initial_option, option_of
 from idem._common.redaction import ErrorHook, safe_to_log
 from idem._common.runtime import ASYNCIO, BLOCKING, Runtime, run_blocking
-from idem._inbox.backlogs import Queue, RequeuedLetters
+from idem._inbox.backlogs import OwnLetters, Queue, RequeuedLetters
 from idem._inbox.consumer import ConsumerLoop
-from idem._inbox.message import Message
-from idem._inbox.steps import InboxSteps, Outcome
+from idem._inbox.groups import membership
+from idem._inbox.handlers import Handlers
+from idem._inbox.message import FindId, Message
+from idem._inbox.statements import Outcome
+from idem._inbox.steps import InboxSteps
 from idem._inbox.stopping import run_until_cancelled, run_until_stopped
 from idem._transactions.connection import BaseDatabase
 from idem._transactions.protocols import Asyncio, Blocking, Db, Opened, WithDefaults, is_session, is_sessionmaker
@@ -30,12 +33,16 @@ def opens_connections(connect: object) -> bool:
 class BaseInbox(WithDefaults, Generic[Db]):
     consumer: str
     connect: Any
-    effect: Callable[[Db, Message], object]
+    effect: Callable[[Db, Message], object] | Mapping[str, Callable[[Db, Message], object]]
     _: KW_ONLY
     event_type: str | None = None
     max_attempts: int = 5
     mask: Sequence[str] = ()
     on_error: ErrorHook | None = None
+    ordered: bool = False
+    event_id: FindId | None = None
+    _keeps_order: bool = field(init=False, repr=False)
+    _find_id: FindId | None = field(init=False, repr=False)
     _database: BaseDatabase[Any] = field(init=False, repr=False)
     _second_database: BaseDatabase[Any] = field(init=False, repr=False)
     _next_take: float = field(default=0, init=False, repr=False)
@@ -53,15 +60,21 @@ class BaseInbox(WithDefaults, Generic[Db]):
         else:
             self._database = self._second_database = database_of(self._runtime, self.connect, 'connect')
         database_of(self._runtime, self._database, 'connect')
-        self._runtime.require_callbacks(effect=self.effect)
-        BLOCKING.require_callbacks(on_error=option_of(self, 'on_error'))
+        for effect in Handlers(self.effect, self.event_type).effects.values():
+            self._runtime.require_callbacks(effect=effect)
+        self._keeps_order = initial_option(self, BaseInbox, 'ordered')
+        self._find_id = initial_option(self, BaseInbox, 'event_id')
+        if self._find_id is not None and not callable(self._find_id):
+            raise safe_to_log(TypeError("event_id is a function, like lambda message: message.header('id')"))
+        BLOCKING.require_callbacks(on_error=option_of(self, 'on_error'), event_id=self._find_id)
         drop_default(self, 'on_error')
         if isinstance(self.mask, str):
             raise safe_to_log(TypeError(f'mask is a list of names: write mask=[{self.mask!r}]'))
 
     def _steps(self, strict: bool = False) -> InboxSteps:
-        return InboxSteps(self.consumer, self._database, self._second_database._for_second_connection(), self.effect,
-                          self.event_type, self.max_attempts, self.mask, option_of(self, 'on_error'), strict)
+        return InboxSteps(self.consumer, self._database, self._second_database._for_second_connection(),
+                          Handlers(self.effect, self.event_type), self._find_id, self._keeps_order,
+                          self.max_attempts, self.mask, option_of(self, 'on_error'), strict)
 
     async def _handle(self, messages: Iterable[Message]) -> list[Outcome]:
         steps, queue, outcomes = self._steps(), Queue(messages), list[Outcome]()
@@ -70,13 +83,17 @@ class BaseInbox(WithDefaults, Generic[Db]):
             outcomes += [outcome for _, outcome in step.done]
             if step.wait:
                 await self._runtime.sleep(step.wait)
+            if step.waits_for_letter:       # the caller's loop can't take it meanwhile
+                await self._handle_requeued([queue.messages[0].topic])
         return outcomes
 
-    async def _handle_requeued(self) -> None:
+    async def _handle_requeued(self, topics: Sequence[str] = ()) -> None:
         start = time.monotonic()
         if start < self._next_take:
             return
-        steps, letters = self._steps(), RequeuedLetters(self.consumer)
+        steps = self._steps()
+        # A held letter must come back with the id that its record had.
+        letters = OwnLetters(self.consumer, topics, steps.handlers) if steps.ordered else RequeuedLetters(self.consumer)
         while True:
             step = await steps.step_requeued(letters)
             if step.is_outage:
@@ -90,7 +107,8 @@ class BaseInbox(WithDefaults, Generic[Db]):
 class Inbox(BaseInbox[Db]):
     """Runs effect once per event.  connect is a Database, or opens a connection that the inbox keeps.
 
-    Not thread-safe.
+    effect may also map event types to functions.  With ordered, a key's messages wait behind its dead letter.
+    event_id finds a record's id, if that is not in ce_id.  Not thread-safe.
     """
 
     connect: Blocking[Db] | Callable[[], Opened[Db]]
@@ -106,7 +124,9 @@ class Inbox(BaseInbox[Db]):
         from idem._inbox.kafka.confluent import ConfluentClient  # an optional dependency
 
         loop = ConsumerLoop(self._steps(strict=True), topics, batch_size)
-        run_until_stopped(loop, ConfluentClient({'group.id': self.consumer, **config}, loop), stop or threading.Event())
+        settings = {'group.id': self.consumer, **config}
+        with membership(settings.get('bootstrap.servers'), settings['group.id'], loop):
+            run_until_stopped(loop, ConfluentClient(settings, loop), stop or threading.Event())
 
     def handle(self, message: Message) -> None:
         """Returns when the message's offset may be committed."""
@@ -123,10 +143,10 @@ class Inbox(BaseInbox[Db]):
 
 @dataclass
 class AsyncInbox(BaseInbox[Db]):
-    """Awaits effect once per event.  connect is an asynchronous Database."""
+    """Awaits effect once per event.  connect is an asynchronous Database.  The options are those of idem.Inbox."""
 
     connect: Asyncio[Db]
-    effect: Callable[[Db, Message], Awaitable[object]]
+    effect: Callable[[Db, Message], Awaitable[object]] | Mapping[str, Callable[[Db, Message], Awaitable[object]]]
 
     _runtime = ASYNCIO
 
@@ -138,7 +158,9 @@ class AsyncInbox(BaseInbox[Db]):
         from idem._inbox.kafka.aio import AioClient  # an optional dependency
 
         loop = ConsumerLoop(self._steps(strict=True), topics, batch_size)
-        await run_until_cancelled(loop, AioClient({'group_id': self.consumer, **config}, loop))
+        settings = {'group_id': self.consumer, **config}
+        with membership(settings.get('bootstrap_servers'), settings['group_id'], loop):
+            await run_until_cancelled(loop, AioClient(settings, loop))
 
     async def handle(self, message: Message) -> None:
         """Returns when the message's offset may be committed."""

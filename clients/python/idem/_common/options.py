@@ -13,3 +13,13 @@ def option_of(owner: Any, name: str) -> Any:
     """What the instance was given, and never the subclass's member."""
     is_given = name in vars(owner) or any(name in getattr(kind, '__slots__', ()) for kind in type(owner).__mro__)
     return getattr(owner, name) if is_given else owner.__dataclass_fields__[name].default
+
+
+def initial_option(owner: Any, base: Any, name: str) -> Any:
+    """For __post_init__: what the constructor was given, unless a subclass has a field of that name too."""
+    declared = base.__dataclass_fields__[name]
+    if owner.__dataclass_fields__[name] is not declared:
+        return declared.default
+    given = option_of(owner, name)
+    drop_default(owner, name)
+    return given

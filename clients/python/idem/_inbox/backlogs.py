@@ -2,10 +2,11 @@
 
 import time
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from typing import Any, NamedTuple
 
 from idem._common.warnings import warn_once
+from idem._inbox.handlers import Handlers
 from idem._inbox.message import Message, encoded, flat
 from idem._transactions.transaction import Transaction
 
@@ -47,6 +48,7 @@ class RequeuedLetters(Backlog):
     def __init__(self, consumer: str) -> None:
         self.consumer = consumer
         self.is_idle = False            # the last step found nothing to do
+        self.taken: list[Message] = []  # by the last step, with the id under which a failure counts
 
     async def take(self, transaction: Transaction) -> list[Message]:
         """The next letter that is due, or none."""
@@ -54,18 +56,19 @@ class RequeuedLetters(Backlog):
 
     def letters_of(self, rows: list[Any]) -> list[Message]:
         self.is_idle = not rows
-        return [Message(row.topic, row.kafka_partition, row.kafka_offset, encoded(row.event_id), encoded(row.key),
-                        encoded(row.value), flat(row.headers))
-                for row in rows]
+        self.taken = [Message(row.topic, row.kafka_partition, row.kafka_offset, encoded(row.event_id),
+                              encoded(row.key), encoded(row.value), flat(row.headers))
+                      for row in rows]
+        return self.taken
 
 
 class OwnLetters(RequeuedLetters):
-    """Only those of one inbox's topics and event types."""
+    """Only those of one inbox's event types and topics.  Without topics, it takes those of all."""
 
-    def __init__(self, consumer: str, topics: Iterable[str], is_of_other_type: Callable[[Message], bool]) -> None:
+    def __init__(self, consumer: str, topics: Iterable[str], handlers: Handlers) -> None:
         super().__init__(consumer)
         self.topics = set(topics)
-        self.is_of_other_type = is_of_other_type
+        self.handlers = handlers
         self.may_take_from = False      # earlier releases of the SQL lack that function
         self.foreign_ids: list[bytes | None] = []
         self.forget_at = 0.0
@@ -76,7 +79,7 @@ class OwnLetters(RequeuedLetters):
             self.may_take_from = bool(row.allowed)
         letters = await (self.take_from(transaction) if self.may_take_from else super().take(transaction))
         for letter in letters:
-            if letter.topic not in self.topics or self.is_of_other_type(letter):
+            if (self.topics and letter.topic not in self.topics) or self.handlers.skips(letter):
                 self.pass_over(letter)
                 raise ForeignLetter
         return letters
@@ -85,7 +88,7 @@ class OwnLetters(RequeuedLetters):
         if time.monotonic() > self.forget_at:       # their own inbox has probably taken them by now
             self.foreign_ids.clear()
         return self.letters_of(await transaction.query(
-            TAKE_FROM, consumer=self.consumer, topics=list(self.topics), except_ids=self.foreign_ids))
+            TAKE_FROM, consumer=self.consumer, topics=list(self.topics) or None, except_ids=self.foreign_ids))
 
     def pass_over(self, letter: Message) -> None:
         if self.may_take_from:

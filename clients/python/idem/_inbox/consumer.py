@@ -52,7 +52,7 @@ class ConsumerLoop:
         self.topics = list(topics)
         self.batch_size = batch_size
         self.queues: dict[Partition, PartitionQueue] = {}
-        self.letters = OwnLetters(steps.consumer, topics, steps.is_of_other_type)
+        self.letters = OwnLetters(steps.consumer, topics, steps.handlers)
         self.letters_due = 0.0
         self.outage_until = 0.0
         self.is_working = False

@@ -1,6 +1,6 @@
 """A message, as the inbox takes it from any Kafka client."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from operator import methodcaller
 from typing import TYPE_CHECKING, Any, NamedTuple, Self
 from uuid import UUID
@@ -46,6 +46,9 @@ class Message(Fields):
         """Safe to log: it has no payload."""
         event_id = encoded(self.event_id) or b''
         return f'event {repr(event_id[:80])[1:]} from {self.topic}/{self.partition}/{self.offset}'
+
+
+FindId = Callable[[Message], Part | int | UUID]
 
 
 def id_and_headers(pairs: Any) -> tuple[bytes | None, list[bytes | None]]:

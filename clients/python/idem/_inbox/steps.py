@@ -7,13 +7,16 @@ from contextlib import ExitStack, asynccontextmanager, contextmanager
 from dataclasses import dataclass
 from functools import partial
 from itertools import islice
-from typing import Any, Literal, NamedTuple
+from typing import Any, NamedTuple
 
 from idem._common.faults import SHUTDOWN, Fault, Unavailable, classify, name_of, needs_new_connection, sqlstate_of
 from idem._common.redaction import ErrorHook, call_error_hook, redacted, safe_to_log
 from idem._common.tracing import effect_span
+from idem._inbox import statements
 from idem._inbox.backlogs import Backlog, Failure, ForeignLetter, Queue, RequeuedLetters
-from idem._inbox.message import Message, encoded, flat
+from idem._inbox.handlers import Handlers, log_skipped
+from idem._inbox.message import FindId, Message, encoded
+from idem._inbox.statements import Outcome
 from idem._transactions import drivers
 from idem._transactions.connection import BaseDatabase, BorrowedConnection, borrow
 from idem._transactions.guard import Phase
@@ -22,22 +25,16 @@ from idem._transactions.watchdog import Watchdog
 
 log = logging.getLogger('idem')
 
-Outcome = Literal['applied', 'duplicate', 'skipped', 'dead']
-
 DOUBTFUL_ATTEMPTS = 20      # about 15 minutes of backoff
-APPLY = 'SELECT ARRAY[inbox_apply(CAST(:consumer AS text), CAST(:event_id AS bytea))] AS are_new'
-APPLY_MANY = 'SELECT inbox_apply_many(CAST(:consumer AS text), CAST(:event_ids AS bytea[])) AS are_new'
-FAIL = """
-SELECT CAST(extract(epoch FROM retry_after) AS integer) AS seconds FROM inbox_fail(
-    CAST(:consumer AS text), CAST(:topic AS text), CAST(:partition AS integer), CAST(:offset AS bigint),
-    CAST(:error AS text), CAST(:event_id AS bytea), CAST(:key AS bytea), CAST(:value AS bytea),
-    CAST(:headers AS bytea[]), CAST(:max_attempts AS integer), CAST(:mask AS text[]))"""
+CANNOT_HOLD = 'ID008'       # a mask would change a message that has to wait
+HOLD_SECONDS = 2            # between two tries of such a message
 
 
 class Step(NamedTuple):
     done: Sequence[tuple[Message, Outcome]] = ()
     wait: float = 0             # seconds before the next step in this backlog
     is_outage: bool = False     # other backlogs need not try either
+    waits_for_letter: bool = False
 
 
 @dataclass
@@ -45,8 +42,9 @@ class InboxSteps:
     consumer: str
     database: BaseDatabase[Any]
     second_database: BaseDatabase[Any]
-    effect: Callable[[Any, Message], object]
-    event_type: str | None
+    handlers: Handlers
+    find_id: FindId | None
+    ordered: bool
     max_attempts: int
     mask: Sequence[str]
     on_error: ErrorHook | None
@@ -98,18 +96,34 @@ class InboxSteps:
             return Step(wait=random.uniform(0.1, 1), is_outage=True)
 
     async def _attempt_batch(self, queue: Queue, batch: list[Message]) -> Step:
-        if all(map(self.is_of_other_type, batch)):
-            return Step([(message, 'skipped') for message in batch])
-        return await self._attempt(queue, batch, lambda transaction: self._record(transaction, batch))
+        async def identify_and_record(transaction: Transaction) -> list[Outcome]:
+            self._identify(batch)
+            return await self._record(transaction, batch, self.ordered)
+
+        if all(map(self.handlers.skips, batch)):
+            return self._done(batch, ['skipped'] * len(batch))
+        return await self._attempt(queue, batch, identify_and_record)
+
+    def _identify(self, batch: list[Message]) -> None:
+        for place, message in enumerate(batch):
+            if self.find_id and not self.handlers.skips(message):
+                batch[place] = message._replace(event_id=None)      # for its letter, if the function raises
+                batch[place] = message._replace(event_id=encoded(self.find_id(message)))
+
+    def _identified_letter(self, letter: Message) -> Message:
+        """It may be from before the function was added or repaired, and then a duplicate has a letter too."""
+        found = self.find_id(letter._replace(event_id=letter.header('ce_id'))) if self.find_id else None
+        return letter._replace(event_id=encoded(found) or letter.event_id)
 
     async def _attempt_letter(self, letters: RequeuedLetters) -> Step:
         taken: list[Message] = []
 
         async def take_and_record(transaction: Transaction) -> list[Outcome]:
             taken[:] = await letters.take(transaction)
-            if any(map(self.is_of_other_type, taken)):     # skipping would settle it as applied
+            if any(map(self.handlers.skips, taken)):        # skipping would settle it as applied
                 raise safe_to_log(ValueError('the letter has another ce_type'))
-            return await self._record(transaction, taken)
+            taken[:] = map(self._identified_letter, taken)
+            return await self._record(transaction, taken, ordered=False)    # its turn has come
 
         try:
             return await self._attempt(letters, taken, take_and_record)
@@ -125,7 +139,8 @@ class InboxSteps:
             outcomes[:] = await record(transaction)
             if new := applied(messages, outcomes):
                 transaction.borrowed.adopt_changes()
-                await transaction.call_each(self.effect, new, partial(self._around_effect, transaction, len(new) > 1))
+                around = partial(self._around_effect, transaction, len(new) > 1)
+                await transaction.call_each(self.handlers.apply, new, around)
 
         async with self._new_transaction() as transaction:
             try:
@@ -134,11 +149,15 @@ class InboxSteps:
                 if transaction.guard.phase is Phase.COMMITTED_EARLY:
                     await self._keep_letters(transaction, applied(messages, outcomes), error)
                     raise
+                if sqlstate_of(error) == CANNOT_HOLD and len(messages) == 1:
+                    log.warning('%s: its partition waits until the dead letter of its key is applied or discarded, '
+                                'because the mask keeps it from being held', messages[0])
+                    return Step(wait=HOLD_SECONDS, waits_for_letter=True)
                 if transaction.guard.phase is not Phase.COMMITTED:
                     await self._note_failure(backlog, messages, transaction, error)
                     return Step()
                 self._report_hook(messages[0], error)
-        return Step(list(zip(messages, outcomes, strict=True)))
+        return self._done(messages, outcomes)
 
     @contextmanager
     def _around_effect(self, transaction: Transaction, in_batch: bool, message: Message) -> Iterator[None]:
@@ -168,35 +187,33 @@ class InboxSteps:
             if not messages or fault in (Fault.TRANSIENT, Fault.DEPLOYMENT):
                 raise error
             limits = {Fault.MALFORMED: 1, Fault.DOUBTFUL: max(self.max_attempts, DOUBTFUL_ATTEMPTS)}
-            backlog.uncounted = Failure(messages[0], error, limits.get(fault, self.max_attempts))
+            failed, = backlog.taken if isinstance(backlog, RequeuedLetters) else messages
+            backlog.uncounted = Failure(failed, error, limits.get(fault, self.max_attempts))
             call_error_hook(self.on_error, error)
         if needs_new_connection(error):
             await transaction.borrowed.discard()
 
-    def is_of_other_type(self, message: Message) -> bool:
-        if self.event_type is None:
-            return False
-        return message.header('ce_type') not in (None, b'', self.event_type.encode())
-
-    async def _record(self, transaction: Transaction, messages: list[Message]) -> list[Outcome]:
+    async def _record(self, transaction: Transaction, messages: list[Message], ordered: bool) -> list[Outcome]:
         """Stores the ids, and tells which messages are to be applied."""
-        if self.event_type is not None and not all(message.header('ce_type') for message in messages):
-            raise safe_to_log(ValueError('no ce_type header'))
-        ids = [encoded(message.event_id) for message in messages if not self.is_of_other_type(message)]
-        if not ids:
+        for message in messages:
+            self.handlers.require_type(message)
+        wanted = [message for message in messages if not self.handlers.skips(message)]
+        if not wanted:
             return []
-        row, = await (transaction.query(APPLY, consumer=self.consumer, event_id=ids[0]) if len(ids) == 1
-                      else transaction.query(APPLY_MANY, consumer=self.consumer, event_ids=ids))
-        are_new = iter(row.are_new)
-        return [self._outcome(message, are_new.__next__) for message in messages]
+        outcomes = iter(await (statements.apply_ordered(transaction, self.consumer, wanted, self.mask) if ordered
+                               else statements.apply(transaction, self.consumer, wanted)))
+        return ['skipped' if self.handlers.skips(message) else next(outcomes) for message in messages]
 
-    def _outcome(self, message: Message, is_new: Callable[[], bool]) -> Outcome:
-        if self.is_of_other_type(message):
-            return 'skipped'
-        if is_new():
-            return 'applied'
-        log.info('%s: applied before, nothing to do', message)
-        return 'duplicate'
+    def _done(self, messages: list[Message], outcomes: list[Outcome]) -> Step:
+        done = list(zip(messages, outcomes, strict=True))
+        for message, outcome in done:
+            if outcome == 'skipped':
+                log_skipped(self.consumer, message)
+            elif outcome == 'duplicate':
+                log.info('%s: applied before, nothing to do', message)
+            elif outcome == 'dead':
+                log.warning('%s: held behind a dead letter of its key', message)
+        return Step(done)
 
     async def _count(self, backlog: Backlog) -> Step:
         assert backlog.uncounted
@@ -218,15 +235,9 @@ class InboxSteps:
 
     async def _fail(self, transaction: Transaction, failure: Failure) -> float | None:
         """The seconds until the next attempt, or None for a dead letter."""
-        message, error, max_attempts = failure
-        row, = await transaction.query(
-            FAIL, consumer=self.consumer, topic=message.topic, partition=message.partition, offset=message.offset,
-            error=f'{name_of(error)}: {error}'[:2000].encode('unicode_escape').decode(),
-            event_id=encoded(message.event_id), key=encoded(message.key), value=encoded(message.value),
-            headers=flat(message.headers), max_attempts=max_attempts, mask=list(self.mask))
-        fate = 'dead letter' if row.seconds is None else 'trying again'
-        log.warning('%s: %s; %s\n%s', message, name_of(error), fate, redacted(error))
-        seconds: float | None = row.seconds
+        seconds = await statements.fail(transaction, self.consumer, failure, self.mask)
+        fate = 'dead letter' if seconds is None else 'trying again'
+        log.warning('%s: %s; %s\n%s', failure.message, name_of(failure.error), fate, redacted(failure.error))
         return seconds
 
 

@@ -27,6 +27,7 @@ Result = TypeVar('Result')
 
 RETRY_SECONDS = 60      # for which transaction two is repeated
 SUPERSEDED = ('ID001', 'ID002')
+OPTIONAL_CALLBACKS = ('prepare', 'respond', 'settle', 'unknown')
 UUID_TEXT = re.compile('[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}', re.IGNORECASE)
 
 CONFIRM = f'SELECT FROM idem_confirm({OWNER})'
@@ -65,6 +66,20 @@ def owner(attempt: Attempt) -> dict[str, Any]:
     return {'principal': attempt.principal, 'key': attempt.key, 'attempt': attempt.number}
 
 
+def check_context(context: Mapping[str, Any] | None) -> None:
+    if context and 'call_key' in context:
+        raise safe_to_log(ValueError('call_key is reserved in context'))
+
+
+def omitted(*_: object) -> Any:
+    """The default of a callback that only run needs.  In place of respond, it gives the response to store."""
+    return Response(204, b'')
+
+
+async def async_omitted(*_: object) -> None:
+    """The same for idem.aio."""
+
+
 @dataclass(frozen=True)
 class CallDefinition(WithDefaults, Generic[Result, Db]):
     """One kind of external call.  The package's README describes the callbacks."""
@@ -78,11 +93,11 @@ class CallDefinition(WithDefaults, Generic[Result, Db]):
     backoff: timedelta = timedelta(seconds=5)
     mode: Mode = 'exact'
     retention: timedelta | None = None
-    prepare: Callable[[Db, Attempt], object]
+    prepare: Callable[[Db, Attempt], object] = omitted
     send: Callable[[Attempt, float], object]
-    respond: Callable[[Attempt, Result], Response]
-    settle: Callable[[Db, Attempt, Result], object]
-    unknown: Callable[[Db, UUID], object]
+    respond: Callable[[Attempt, Result], Response] = omitted
+    settle: Callable[[Db, Attempt, Result], object] = omitted
+    unknown: Callable[[Db, UUID], object] = omitted
     on_error: ErrorHook | None = None
 
 
@@ -101,8 +116,10 @@ class CallSteps:
 
     async def run(self, principal: Id, key: Id | None, body: bytes | None, context: Mapping[str, Any] | None,
                   request_hash: bytes | None) -> Response:
-        if context and 'call_key' in context:
-            raise safe_to_log(ValueError('call_key is reserved in context'))
+        missing = [name for name in OPTIONAL_CALLBACKS if getattr(self.call, name) in (omitted, async_omitted)]
+        if missing:
+            raise safe_to_log(TypeError(f'run needs {", ".join(missing)}: only a scheduled call can do without'))
+        check_context(context)
         request = Request(self.call.operation, principal, key, body, self.call.mode, request_hash, self.call.retention)
         deadline = 0.0
 

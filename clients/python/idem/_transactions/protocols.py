@@ -1,5 +1,6 @@
 """What may stand for a database, for type checkers.  Sessions are protocols, since SQLAlchemy may be absent."""
 
+from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Any, Protocol, TypeAlias, TypeVar
 
 from idem._transactions.connection import AsyncioDatabase, BlockingDatabase, Handle
@@ -53,6 +54,7 @@ class DjangoConnection(Protocol):
     def ensure_connection(self) -> None: ...
 
 
+Query: TypeAlias = Callable[[str, dict[str, object]], Awaitable[list[Any]]]     # in the caller's transaction
 Blocking: TypeAlias = BlockingDatabase[Handle] | Session[Handle] | ScopedSession[Handle]
 Asyncio: TypeAlias = AsyncioDatabase[Handle] | AsyncSession[Handle] | AsyncScopedSession[Handle]
 

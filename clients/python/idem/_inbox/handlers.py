@@ -1,0 +1,57 @@
+"""Which events an inbox wants, and the effect of each."""
+
+import logging
+from collections import defaultdict
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from idem._common.redaction import safe_to_log
+from idem._inbox.message import Message
+
+log = logging.getLogger('idem')
+
+LOGGED_TYPES = 100      # for each consumer, since a producer could make up any number
+
+Effect = Callable[[Any, Message], object]
+
+skipped_types: defaultdict[str, set[bytes]] = defaultdict(set)
+
+
+class Handlers:
+    def __init__(self, effect: Effect | Mapping[str, Effect], event_type: str | None) -> None:
+        if not isinstance(event_type, str | None):
+            raise safe_to_log(TypeError("event_type is one type: for several, pass a mapping in place of the effect, "
+                                        "like {'order-placed': credit, 'order-cancelled': debit}"))
+        if isinstance(effect, Mapping):
+            check_mapping(effect, event_type)
+            effects: dict[bytes | None, Effect] = {name.encode(): one for name, one in effect.items()}
+        else:
+            effects = {None if event_type is None else event_type.encode(): effect}
+        self.effects = effects
+        self.takes_all = None in effects
+
+    def require_type(self, message: Message) -> None:
+        if not self.takes_all and not message.header('ce_type'):
+            raise safe_to_log(ValueError('no ce_type header'))
+
+    def skips(self, message: Message) -> bool:
+        return not self.takes_all and message.header('ce_type') not in (None, b'', *self.effects)
+
+    def apply(self, db: Any, message: Message) -> object:
+        return self.effects[None if self.takes_all else message.header('ce_type')](db, message)
+
+
+def check_mapping(effects: Mapping[str, Effect], event_type: str | None) -> None:
+    if event_type is not None:
+        raise safe_to_log(TypeError('a mapping of effects names its types: leave out event_type'))
+    if not effects or not all(isinstance(name, str) and name and callable(one) for name, one in effects.items()):
+        raise safe_to_log(TypeError("the mapping needs a function for each event type, like {'order-placed': credit}"))
+
+
+def log_skipped(consumer: str, message: Message) -> None:
+    """Once for each type, which reveals one that is misspelt."""
+    logged, event_type = skipped_types[consumer], (message.header('ce_type') or b'')[:200]
+    if event_type not in logged and len(logged) < LOGGED_TYPES:
+        logged.add(event_type)
+        log.warning('%s skips events of the type %r, for which it has no effect',
+                    consumer, event_type.decode(errors='replace'))

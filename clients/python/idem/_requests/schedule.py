@@ -1,0 +1,36 @@
+"""Scheduling a call in the caller's transaction."""
+
+from collections.abc import Mapping
+from datetime import timedelta
+from typing import Any
+
+from psycopg.types.json import Jsonb
+
+from idem._common.arguments import ID, PRINCIPAL, explaining
+from idem._common.faults import calling_idem
+from idem._common.ids import Id, text_of
+from idem._common.redaction import safe_to_log
+from idem._requests.call import Attempt, CallDefinition, attempt_of, check_context
+from idem._transactions.protocols import Query
+
+SCHEDULE = """
+SELECT principal AS principal_id, idem_key(key) AS idempotency_key, attempt, CAST(resource_id AS text),
+    claim_context AS context
+FROM (SELECT CAST(:principal AS text), CAST(:key AS text)) AS request (principal, key), idem_schedule(
+    principal, key, CAST(:operation AS text), CAST(:context AS jsonb), CAST(:delay AS interval),
+    CAST(:retention AS interval), CAST(:namespace AS text))"""
+
+
+async def record_call(query: Query, call: CallDefinition[Any, Any], principal: Id, key: Id,
+                      context: Mapping[str, Any] | None, delay: timedelta | None) -> Attempt | None:
+    """None: the key has a record already."""
+    check_context(context)
+    if not isinstance(delay, timedelta | None):
+        raise safe_to_log(TypeError('delay must be a timedelta'))
+    values: dict[str, object] = {
+        'principal': text_of(principal), 'key': text_of(key), 'operation': call.operation,
+        'context': Jsonb(dict(context or {})), 'delay': delay, 'retention': call.retention, 'namespace': call.namespace,
+    }
+    with calling_idem(), explaining(principal=(principal, PRINCIPAL), key=(key, ID)):
+        rows = await query(SCHEDULE, values)
+    return attempt_of(rows[0]) if rows else None

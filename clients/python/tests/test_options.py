@@ -1,0 +1,124 @@
+"""A mapping of effects, ordered, event_id and schedule, as far as the conformance cases can't reach them."""
+
+import json
+from dataclasses import dataclass
+from datetime import timedelta
+from unittest.mock import Mock
+
+import idem
+import psycopg
+import pytest
+from test_batches import STATE, effect, message, random_messages
+from test_consume import consume, effects, empty_tables, stack  # noqa: F401
+from test_package import DATABASE, async_nothing, nothing, payment, sql
+
+
+@pytest.mark.parametrize(('given', 'options', 'advice'), [
+    (nothing, {'event_type': ['a', 'b']}, 'pass a mapping'),
+    ({'a': nothing}, {'event_type': 'a'}, 'leave out event_type'),
+    ({}, {}, 'a function for each'),
+    ({'a': None}, {}, 'a function for each'),
+    ({'a': async_nothing}, {}, 'plain function'),
+    (nothing, {'event_id': 'id'}, 'is a function'),
+])
+def test_mistakes_are_refused_at_once(given, options, advice):
+    with pytest.raises(TypeError, match=advice):
+        idem.Inbox('c', DATABASE, given, **options)
+
+
+def test_skipped_types_are_logged_once_up_to_a_limit(caplog):
+    inbox = idem.Inbox('skipping', DATABASE, {'paid': effect})
+    inbox.handle_batch([message(n, f'e{n}', event_type=f'type {n // 2}') for n in range(300)])
+    assert (caplog.text.count("'type 0'"), len(caplog.records)) == (1, 100)
+
+
+@pytest.mark.parametrize(('event_type', 'topic', 'is_refused'),
+                         [('b', 't', True), ('a', 't', False), ('b', 'u', False)])
+def test_second_inbox_in_a_group(event_type, topic, is_refused):
+    def start_second():
+        consume(idem.Inbox('c', DATABASE, {event_type: nothing}), [], until=lambda: True, topics=[topic])
+        return True
+
+    first = idem.Inbox('c', DATABASE, nothing, event_type='a')
+    if is_refused:
+        with pytest.raises(RuntimeError, match='a group for each inbox'):
+            consume(first, [], until=start_second)
+        assert start_second()
+    else:
+        consume(first, [], until=start_second)
+
+
+def test_ordered_batch_gives_the_results_of_single_messages():
+    inbox = idem.Inbox('c', DATABASE.connect, {'paid': effect}, max_attempts=1, ordered=True)
+    keys = {'e0': b'a', 'e1': b'a', 'e2': b'b', 'e3': b'b', 'e4': b'b', None: b'b'}
+    for seed in range(10):
+        messages = [one._replace(key=keys.get(one.event_id)) for one in random_messages(seed)]
+        results = []
+        for batches in [messages], [[one] for one in messages]:
+            sql('SELECT idem.test_reset(); DELETE FROM effect')
+            inbox.handle(message(99, 'ahead', 'malformed')._replace(key=b'a'))
+            results.append(([outcome for batch in batches for outcome in inbox.handle_batch(batch)], sql(STATE)))
+        assert results[0] == results[1], seed
+
+
+def test_masked_message_holds_up_only_its_partition(caplog):
+    def is_done():
+        if effects() == ['other'] and 'mask keeps it' in caplog.text and not discarded:
+            discarded.extend(sql("SELECT inbox_discard('c', reason => 'test')"))
+        return len(effects()) == 3
+
+    discarded = []
+    keyed = [message(0, 'a', 'malformed'), message(1, 'b', '{"card": 4111}')]
+    messages = [*(one._replace(key=b'k') for one in keyed), message(2, 'c'), message(0, 'd', 'other', partition=1)]
+    consume(idem.Inbox('c', DATABASE, effect, ordered=True, mask=['card']), messages, until=is_done, batch_size=10)
+    assert effects() == ['other', '{"card": 4111}', 'good']
+    assert sql('SELECT count(*) FROM idem.dead_letter') == [(1,)]
+
+
+def test_ordered_fails_on_older_sql():
+    sql('ALTER FUNCTION inbox_apply_ordered RENAME TO absent')
+    try:
+        with pytest.raises(psycopg.errors.UndefinedFunction, match='needs an update'):
+            idem.Inbox('c', DATABASE, effect, ordered=True).handle(message(0, 'a'))
+    finally:
+        sql('ALTER FUNCTION absent RENAME TO inbox_apply_ordered')
+
+
+def test_id_in_the_body():
+    inbox = idem.Inbox('c', DATABASE, {'paid': effect}, event_id=lambda one: json.loads(one.value).get('id'))
+    values = ['{"id": 1}', 'no JSON', '{"id": 1}', '{}', 'nor this']
+    messages = [*(message(n, 'same', value) for n, value in enumerate(values)), message(9, None, '', 'other')]
+    assert inbox.handle_batch(messages) == ['applied', 'dead', 'duplicate', 'dead', 'dead', 'skipped']
+    assert sql('SELECT kafka_offset FROM idem.dead_letter ORDER BY 1') == [(1,), (3,), (4,)]
+
+
+def test_subclass_keeps_its_own_names():
+    @dataclass
+    class Own(idem.Inbox):
+        ordered: int = 3
+
+        def event_id(self):
+            return 'own'
+
+    inbox = Own('c', DATABASE, effect)
+    messages = [one._replace(key=b'k') for one in (message(0, 'a', 'malformed'), message(1, 'b'))]
+    assert (inbox.handle_batch(messages), inbox.ordered, inbox.event_id()) == (['dead', 'applied'], 3, 'own')
+
+
+def test_run_needs_all_callbacks():
+    call = idem.Call(DATABASE, 'sms', namespace=None, timeout=timedelta(minutes=1), send=nothing, settle=nothing)
+    with pytest.raises(TypeError, match='run needs prepare, respond, unknown'):
+        call.run('p', 'k', None)
+    assert not sql('SELECT 1 FROM idem.idempotency')
+
+
+def test_schedule_in_a_transaction_of_django(stack):    # noqa: F811
+    prepare, send = Mock(), Mock(return_value='receipt')
+    call = payment(database=stack.database, prepare=prepare, send=send)
+    with pytest.raises(RuntimeError, match='has none'):
+        call.schedule(stack.connection, 7, 'k')
+    with stack.transaction.atomic():
+        assert [call.schedule(stack.connection, 7, 'k', context={'n': n}) for n in (1, 2)] == [True, False]
+    call.recover()
+    (prepared,), (sent,) = prepare.call_args_list, send.call_args_list
+    assert (prepared.args[1].call_key, sent.args[0].context['n']) == (sent.args[0].call_key, 1)
