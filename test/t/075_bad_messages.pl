@@ -82,9 +82,9 @@ END
 my ($program) = blocks('A consumer in Python', 'python');
 my $database = $node->connstr('postgres');
 $program =~ s/'UPDATE points[^']*'/'INSERT INTO effect VALUES (%s)', [int(message.value or b'')]/ or die 'no effect';
-$program =~ s/'kafka1:9092'/'$brokers', 'group.instance.id': 'only'/;
+$program =~ s/'kafka1:9092'/'$brokers', 'group.id': 'wallet', 'group.instance.id': 'only'/;
 $program =~ s/'dbname=wallet'/"$database"/;
-$program =~ s/event_type=/max_attempts=2, event_type=/;
+$program =~ s/, effects\)/, effects, max_attempts=2)/ or die 'no inbox';
 
 # Advisory locks stop the consumer at an event: (1, n) in its effect, and (2, n) in its COMMIT.  The server completes
 # that COMMIT without its client, so the event has its effect, and Kafka delivers it again.

@@ -70,10 +70,9 @@ sub readme_consumer
 	my ($program) = blocks('A consumer in Python', 'python');
 
 	$program =~ s/db\.execute\('UPDATE points.*/$effect/ or die 'no effect';
-	$program =~ s/'kafka1:9092', 'group.id': 'wallet'/'$brokers', 'group.id': '$name', $settings/ or die 'no brokers';
+	$program =~ s/'kafka1:9092'/'$brokers', 'group.id': '$name', $settings/ or die 'no brokers';
 	$program =~ s/'dbname=wallet'/"$database"/ or die 'no database';
 	$program =~ s/'shop.orders'/'$topic'/ or die 'no topic';
-	$program =~ s/Inbox\('wallet'/Inbox('$topic'/ if $topic ne 'shop.orders';    # or it would take the wallet's letters
 	return start('-c', "import os\n$program");
 }
 
