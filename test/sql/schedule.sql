@@ -4,10 +4,10 @@
 SET client_min_messages = warning;
 CREATE EXTENSION IF NOT EXISTS idem;
 \getenv source PG_ABS_SRCDIR
-\set include :source '/sql/include/refused.sql'
-\i :include
-\set include :source '/sql/include/age.sql'
-\i :include
+\set refused :source '/sql/include/refused.sql'
+\i :refused
+\set age :source '/sql/include/age.sql'
+\i :age
 \set SHOW_CONTEXT never
 \pset format unaligned
 \pset tuples_only on
