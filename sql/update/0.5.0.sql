@@ -3,5 +3,9 @@
 --
 
 -- The table also gets an index in its part.
--- plain: DO $$ BEGIN PERFORM idem.lock_tables('{idem.dead_letter}'); END $$;
-ALTER TABLE IF EXISTS idem.dead_letter ADD held boolean NOT NULL DEFAULT false;
+DO $$
+BEGIN
+	-- plain: PERFORM idem.lock_tables('{idem.dead_letter}');
+	ALTER TABLE IF EXISTS idem.dead_letter ADD held boolean NOT NULL DEFAULT false;
+END
+$$;

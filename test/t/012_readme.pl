@@ -273,7 +273,7 @@ $node->value("SET ROLE shop_consumer;\n$apply") foreach 1, 2;
 is($node->value('TABLE points'), 1, 'a message that comes twice has one effect');
 $node->value('TRUNCATE idem.inbox');
 $node->value("SET ROLE shop_consumer;\n$fail");
-like($node->value("SET ROLE shop_operator;\n$verbs$discard"), qr/\|dead\|shop.orders\|0\|8812\|no such customer\n1\n1\n1$/, 'a letter is listed, requeued and discarded');
+like($node->value("SET ROLE shop_operator;\n$verbs$discard"), qr/\|dead\|f\|shop.orders\|0\|8812\|no such customer\n1\n1\n1$/, 'a letter is listed, requeued and discarded');
 my ($old) = $evidence =~ /'([0-9a-f-]{36})'/;
 $node->value("INSERT INTO idem.inbox_forgotten (consumer, slot, first_id, last_id) VALUES ('wallet', idem.inbox_slot('$old'), '$old', '$old')");
 is($node->try("SELECT inbox_apply('wallet', '$old')")->{sqlstate}, 'ID006', 'an event is too old');

@@ -75,7 +75,7 @@ sub beside_dumps
 	foreach my $release (sort keys %file)
 	{
 		new_shop($file{$release});
-		during_dump(sub { names_holder('idem.metrics', @_, "from $release, a view has to change: the error names it and the dump") });
+		during_dump(sub { names_holder('idem.dead_letter', @_, "from $release, a table has to change: the error names it and the dump") });
 	}
 	gives("$today $shown_version", $version, 'the update passes after the dump');
 	during_dump(sub { gives($today, '', 'the same version runs during a dump') });

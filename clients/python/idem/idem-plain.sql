@@ -175,8 +175,12 @@ EXECUTE $idem_file$
 --
 
 -- The table also gets an index in its part.
-DO $$ BEGIN PERFORM idem.lock_tables('{idem.dead_letter}'); END $$;
-ALTER TABLE IF EXISTS idem.dead_letter ADD held boolean NOT NULL DEFAULT false;
+DO $$
+BEGIN
+	PERFORM idem.lock_tables('{idem.dead_letter}');
+	ALTER TABLE IF EXISTS idem.dead_letter ADD held boolean NOT NULL DEFAULT false;
+END
+$$;
 $idem_file$;
 END IF;
 
