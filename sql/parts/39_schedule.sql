@@ -28,7 +28,7 @@ BEGIN
 			USING ERRCODE = 'invalid_parameter_value', DETAIL = format('Its record has the operation %L.', stored.operation),
 				HINT = 'Give each operation a principal or a prefix of its own.';
 	ELSIF outcome = 'STARTED' THEN
-		UPDATE idem.idempotency AS i SET yielded = true, lease_expires_at = i.claimed_at + delay, expires_at = NULL
+		UPDATE idem.idempotency AS i SET yielded = true, lease_expires_at = i.claimed_at + delay, expires_at = NULL, sweep_at = i.sweep_at + delay
 		WHERE i.principal_id = stored.principal_id AND i.idempotency_key = stored.idempotency_key;
 	END IF;
 	RETURN outcome = 'STARTED';

@@ -39,17 +39,20 @@ BEGIN
 
 	-- In one snapshot, so that no message of the list overtakes an earlier one that is held.
 	FOR message IN
-		SELECT m.place, convert_from(m.event_id, 'UTF8') AS id, EXISTS (
-			SELECT FROM idem.dead_letter AS l
-			WHERE l.consumer = consumer AND l.topic = m.topic AND sha256(l.key) = sha256(m.key) AND l.settled_at IS NULL
-			ORDER BY l.created_at DESC OFFSET 0) AS is_behind_letter
+		SELECT m.place, convert_from(m.event_id, 'UTF8') AS id, head.event_id AS head_id, head.held AS head_is_held
 		FROM unnest(event_ids, topics, keys) WITH ORDINALITY AS m (event_id, topic, key, place)
+		LEFT JOIN LATERAL (
+			SELECT l.event_id, l.held FROM idem.dead_letter AS l
+			WHERE l.consumer = consumer AND l.topic = m.topic AND sha256(l.key) = sha256(m.key) AND l.settled_at IS NULL
+			ORDER BY l.created_at LIMIT 1) AS head ON true
+		ORDER BY m.place
 	LOOP
 		outcomes := array_append(outcomes, 'hold');
-		IF message.is_behind_letter THEN
-			-- inbox_apply_many answers for a duplicate, and raises its errors for an id that is missing or too old.
+		IF message.head_id IS NOT NULL THEN
+			-- A copy of the event that has failed overtakes nothing, and may have a corrected payload.  inbox_apply_many
+			-- also answers for a duplicate, and raises its errors for an id that is missing or too old.
 			id := idem.inbox_id(message.id);
-			CONTINUE WHEN id IS NOT NULL AND NOT idem.maybe_applied(consumer, id);
+			CONTINUE WHEN id IS NOT NULL AND (id <> message.head_id OR message.head_is_held) AND NOT idem.maybe_applied(consumer, id);
 		END IF;
 		free_ids := array_append(free_ids, message.id);
 		free_places := array_append(free_places, message.place);

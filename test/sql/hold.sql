@@ -13,7 +13,7 @@ SET bytea_output = escape;
 \set letters 'SELECT message_id, state, held FROM idem.dead_letter WHERE settled_at IS NULL ORDER BY created_at'
 \set take 'SELECT event_id, inbox_apply(''held'', event_id) FROM inbox_take_from(''held'', NULL)'
 
--- Only a new message of the letter's consumer, topic and key is held.
+-- Only a new message of the letter's consumer, topic and key is held, and no copy of the letter itself.
 SELECT inbox_apply('held', 'seen');
 SELECT dead FROM inbox_fail('held', 't', 0, 10, 'bug', 'first', 'k', max_attempts => 1);
 SELECT inbox_apply_ordered('held', '{a,seen,key,keyless,topic,key,first}', '{t,t,t,t,u,t,t}', '{k,k,l,NULL,k,l,k}');

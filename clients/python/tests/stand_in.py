@@ -39,7 +39,11 @@ async def async_effect(db, message):
 
 
 def in_threads():
-    threading.Thread(target=idem.Inbox('slow', psycopg.connect, effect).consume, args=({}, ['t'])).start()
+    def consume_and_go_on():
+        idem.Inbox('slow', psycopg.connect, effect).consume({}, ['t'], stop=threading.Event())
+        os.write(2, b'the thread goes on\n')
+
+    threading.Thread(target=consume_and_go_on).start()
     idem.Inbox('quick', psycopg.connect, effect).consume({}, ['t'])
 
 

@@ -86,6 +86,7 @@ def test_sigterm_stops_every_consumer(layout, is_stuck):
             program.kill()
     assert (program.returncode, output) == (0, 'closed\n' * 2), errors
     assert 'Traceback' not in errors
+    assert ('the thread goes on' in errors) == (layout == 'threads')
     assert (len(effects()), errors.count('interrupting')) == ((0, 2) if is_stuck else (2, 0))
 
 

@@ -105,6 +105,11 @@ def test_subclass_keeps_its_own_names():
     assert (inbox.handle_batch(messages), inbox.ordered, inbox.event_id()) == (['dead', 'applied'], 3, 'own')
 
 
+def test_class_attribute_ordered_is_logged(caplog):
+    type('Own', (idem.Inbox,), {'ordered': True})('c', DATABASE, effect)
+    assert 'pass ordered=True' in caplog.text
+
+
 def test_run_needs_all_callbacks():
     call = idem.Call(DATABASE, 'sms', namespace=None, timeout=timedelta(minutes=1), send=nothing, settle=nothing)
     with pytest.raises(TypeError, match='run needs prepare, respond, unknown'):

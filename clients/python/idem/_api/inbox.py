@@ -11,6 +11,7 @@ from idem._api.databases import database_of
 from idem._common.options import drop_default, initial_option, option_of
 from idem._common.redaction import ErrorHook, safe_to_log
 from idem._common.runtime import ASYNCIO, BLOCKING, Runtime, run_blocking
+from idem._common.warnings import warn_once
 from idem._inbox.backlogs import OwnLetters, Queue, RequeuedLetters
 from idem._inbox.consumer import ConsumerLoop
 from idem._inbox.groups import membership
@@ -63,6 +64,9 @@ class BaseInbox(WithDefaults, Generic[Db]):
         for effect in Handlers(self.effect, self.event_type).effects.values():
             self._runtime.require_callbacks(effect=effect)
         self._keeps_order = initial_option(self, BaseInbox, 'ordered')
+        if self.ordered is True and not self._keeps_order:
+            warn_once(f'{type(self).__name__} has an "ordered" of its own, which idem ignores: '
+                      'to keep the order of keys, remove it and pass ordered=True')
         self._find_id = initial_option(self, BaseInbox, 'event_id')
         if self._find_id is not None and not callable(self._find_id):
             raise safe_to_log(TypeError("event_id is a function, like lambda message: message.header('id')"))
@@ -126,7 +130,7 @@ class Inbox(BaseInbox[Db]):
         loop = ConsumerLoop(self._steps(strict=True), topics, batch_size)
         settings = {'group.id': self.consumer, **config}
         with membership(settings.get('bootstrap.servers'), settings['group.id'], loop):
-            run_until_stopped(loop, ConfluentClient(settings, loop), stop or threading.Event())
+            run_until_stopped(loop, ConfluentClient(settings, loop), stop)
 
     def handle(self, message: Message) -> None:
         """Returns when the message's offset may be committed."""

@@ -118,8 +118,8 @@ class ConsumerLoop:
 def log_missing_records(partition: Partition, wanted: int, oldest: int) -> None:
     """For a partition that lacks the consumer's next offset."""
     if wanted < oldest:
-        log.error('Kafka has deleted offsets %d to %d of %s/%d before they were read: have their events sent again',
-                  wanted, oldest - 1, *partition)
+        log.error('Kafka has deleted offsets %d to %d of %s/%d before they were read: unless those were only '
+                  'markers of transactions, have their events sent again', wanted, oldest - 1, *partition)
     else:
         log.error('Kafka has no offset %d in %s/%d, which was truncated or created again: events may be missing',
                   wanted, *partition)

@@ -43,12 +43,14 @@ running: set[RunningConsumer] = set()
 main_thread_is_overdue = threading.Event()
 
 
-def run_until_stopped(loop: ConsumerLoop, client: Client, stop: threading.Event) -> None:
+def run_until_stopped(loop: ConsumerLoop, client: Client, own_stop: threading.Event | None) -> None:
+    stop = own_stop or threading.Event()
     # Python can't interrupt another thread, but closing its connection ends a wait for the database.
     consumer = RunningConsumer(loop, stop, interrupt_main_thread if in_main_thread() else loop.steps.abort)
     with stopped_by_sigterm(consumer):
         run_blocking(loop.run(client, stop))
-    if consumer.is_terminated:
+    # A thread that has passed an event expects a return when that is set.
+    if consumer.is_terminated and (consumer.in_main_thread or own_stop is None):
         run_blocking(wait_for_others(BLOCKING))
         sys.exit()
 

@@ -64,7 +64,7 @@ class AioClient(ConsumerRebalanceListener):     # type: ignore[misc]
         except NoOffsetForPartitionError as error:
             if self.reset_policy == 'none':
                 raise
-            self.consumer.seek(error.args[0], 0)
+            self.seek(error.args[0], 0)
         except OffsetOutOfRangeError as error:
             (partition, wanted), = error.args[0].items()
             await self.reset(partition, wanted)
@@ -82,8 +82,11 @@ class AioClient(ConsumerRebalanceListener):     # type: ignore[misc]
             return
         if wanted > 0:                  # otherwise the group is new
             log_missing_records(partition, wanted, oldest)
-        if partition in self.consumer.assignment():
-            self.consumer.seek(partition, oldest)
+        self.seek(partition, oldest)
+
+    def seek(self, partition: TopicPartition, offset: int) -> None:
+        if partition in self.consumer.assignment():     # the error may be from before a rebalance
+            self.consumer.seek(partition, offset)
 
     async def start(self) -> None:
         consumer = AIOKafkaConsumer(**self.config)
