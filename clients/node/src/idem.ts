@@ -3,12 +3,13 @@ import { requireKnown, warnOfUnknown } from './common/options.js';
 import { type Logger, Policy } from './common/policy.js';
 import type { Response } from './common/response.js';
 import type { Id } from './common/values.js';
+import type { Effects } from './inbox/handlers.js';
 import { defineInbox, type Inbox } from './inbox/inbox.js';
 import type { Message } from './inbox/message.js';
 import type { InboxOptions } from './inbox/steps.js';
 import { emit, type EmitOptions } from './outbox.js';
-import type { CallOptions } from './requests/attempt.js';
-import { type Call, defineCall } from './requests/call.js';
+import type { CallOptions, ScheduledCallOptions } from './requests/attempt.js';
+import { type Call, defineCall, type ScheduledCall } from './requests/call.js';
 import { type Body, type Key, once, type OnceOptions, type Work } from './requests/record.js';
 import type { Database } from './transactions/database.js';
 import { Transactions } from './transactions/transactions.js';
@@ -39,6 +40,22 @@ export interface Idem<Tx> {
   ): Promise<string>;
 }
 
+/** What createIdem returns.  It may gain members, unlike Idem, which an application may implement. */
+export interface IdemClient<Tx> extends Idem<Tx> {
+  /** Defines one kind of external call.  Its type is never if send returns nothing, which would mean no answer. */
+  call<Context extends object, Result>(
+    operation: string, options: CallOptions<Tx, Context, Result>,
+  ): UnlessVoid<Result, Call<Context, Result>> & ScheduledCall<Tx, Context, Result>;
+
+  /** Without prepare, respond, settle or unknown, a call can only be scheduled. */
+  call<Context extends object, Result>(
+    operation: string, options: ScheduledCallOptions<Tx, Context, Result>,
+  ): UnlessVoid<Result, ScheduledCall<Tx, Context, Result>>;
+
+  /** Defines a consumer that runs an effect once per event: the only one, or the one for the event's ce_type. */
+  inbox(consumer: string, effects: Effects<Tx>, options?: InboxOptions): Inbox;
+}
+
 export interface IdemOptions {
   /** Default: the console. */
   logger?: Logger;
@@ -48,7 +65,7 @@ export interface IdemOptions {
   onError?: (error: unknown) => unknown;
 }
 
-export function createIdem<Tx>(database: Database<Tx>, idemOptions: IdemOptions = {}): Idem<Tx> {
+export function createIdem<Tx>(database: Database<Tx>, idemOptions: IdemOptions = {}): IdemClient<Tx> {
   const { logger = console, strict = false, onError } = idemOptions;
   const policy = new Policy(logger, strict, onError);
   warnOfUnknown(policy, 'createIdem', idemOptions, 'logger', 'strict', 'onError');
@@ -59,15 +76,16 @@ export function createIdem<Tx>(database: Database<Tx>, idemOptions: IdemOptions 
       return once(transactions, { ...options, operation, principal, key, body }, work);
     },
 
-    call<Context extends object, Result>(operation: string, options: CallOptions<Tx, Context, Result>) {
+    call<Context extends object, Result>(operation: string, options: ScheduledCallOptions<Tx, Context, Result>) {
       requireKnown(options, 'namespace', 'timeout', 'dedupWindow', 'backoff', 'mode', 'retention',
         'prepare', 'send', 'respond', 'settle', 'unknown');
-      return defineCall(transactions, operation, options) as UnlessVoid<Result, Call<Context, Result>>;
+      const call = defineCall<Tx, Context, Result>(transactions, operation, options);
+      return call as typeof call & UnlessVoid<Result, typeof call>;
     },
 
-    inbox(consumer, effect, options = {}) {
-      requireKnown(options, 'eventType', 'maxAttempts', 'mask');
-      return defineInbox(transactions, consumer, effect, options);
+    inbox(consumer, effects, options = {}) {
+      requireKnown(options, 'eventType', 'maxAttempts', 'mask', 'ordered', 'eventId');
+      return defineInbox(transactions, consumer, effects, options);
     },
 
     async emit(tx, topic, key, eventType, payload, options = {}) {

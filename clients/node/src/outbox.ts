@@ -1,10 +1,9 @@
 /** Writing an event in the caller's transaction. */
 
-import { Misuse, sqlstateOf } from './common/faults.js';
 import { ENCODED_TWICE, holdsJsonObject, jsonOf } from './common/json.js';
 import { withTrace } from './common/tracing.js';
 import { base64Of, type Id, textOf } from './common/values.js';
-import { only, type Sql } from './transactions/sql.js';
+import { only, requireTransaction } from './transactions/sql.js';
 import type { Transactions } from './transactions/transactions.js';
 
 /** The further arguments of outbox_emit. */
@@ -32,7 +31,7 @@ export async function emit<Tx>(transactions: Transactions<Tx>, tx: Tx, event: Ev
   }
   const sql = transactions.sqlIn(tx);
   if (!transactions.isOpen(tx)) {
-    await requireTransaction(sql);
+    await requireTransaction(sql, 'an event belongs in the transaction of its cause, but emit was given none');
   }
   const bytes = payload instanceof Uint8Array ? base64Of(payload) : null;
   const json = payload === null || bytes !== null ? null : jsonOf('payload', payload);
@@ -42,16 +41,4 @@ export async function emit<Tx>(transactions: Transactions<Tx>, tx: Tx, event: Ev
       ${event.aggregateType ?? null}::text, ${textOf('aggregateId', event.aggregateId)}::text,
       decode(${bytes}, 'base64'), ${String(event.ordered ?? false)}::text::boolean)::text AS id`);
   return id;
-}
-
-/** LOCK fails outside a transaction, and this one blocks nobody. */
-async function requireTransaction(sql: Sql): Promise<void> {
-  try {
-    await sql`LOCK pg_catalog.pg_am IN ACCESS SHARE MODE`;
-  } catch (cause) {
-    if (sqlstateOf(cause) === '25P01') {
-      throw new Misuse('an event belongs in the transaction of its cause, but emit was given none', { cause });
-    }
-    throw cause;
-  }
 }

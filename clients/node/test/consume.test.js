@@ -277,3 +277,43 @@ suite('consume takes the requeued letters', () => {
     assert.match(logged.join('\n'), /^idem: .*update idem's SQL, and run idem.grant_rights again$/);
   });
 });
+
+const clientsInGroup = {
+  KafkaJS: (groupId, cluster, offset) => Object.assign(new FakeKafkaJs(), {
+    join(partitions) {
+      this.emit('join', { payload: { groupId, leaderId: cluster, memberId: offset, memberAssignment: { t: partitions } } });
+      this.deliver(0, [offset]);
+    },
+  }),
+  Platformatic: (groupId, cluster, offset) => Object.assign(stub([record(0, offset)], []), {
+    groupId,
+    metadata: async () => ({ id: 'copied', brokers: new Map([[1, { host: cluster, port: 9092 }]]) }),
+  }),
+};
+
+for (const [name, client] of Object.entries(clientsInGroup)) {
+  suite(`a group of ${name}`, () => {
+    const another = () => createIdem(fromPg(pool), { logger }).inbox('another', write);
+
+    it('refuses an inbox of another name or other types, until the first has stopped', async () => {
+      const stop = start(newInbox(), () => client('g', 'east', 0));
+      await untilApplied('0/0');
+      for (const inbox of [another(), newInbox({ paid: write })]) {
+        await assert.rejects(inbox.consume(() => client('g', 'east', 1), { topics: ['t'] }), /another inbox already reads/);
+      }
+      await stop();
+      start(another(), () => client('g', 'east', 2));
+      await untilApplied('0/2');
+      assert.deepEqual(await applied(), ['0/0', '0/2']);
+    });
+
+    it('allows the same inbox twice, and others in another group or cluster', async () => {
+      const members = [[newInbox(), 'g', 'east'], [newInbox(), 'g', 'east'], [another(), 'h', 'east'], [another(), 'g', 'west']];
+      for (const [offset, [inbox, group, cluster]] of members.entries()) {
+        start(inbox, () => client(group, cluster, offset));
+        await untilApplied(`0/${offset}`);
+      }
+      assert.equal(logged.filter((line) => line.includes('unless they are on different clusters')).length, 1);
+    });
+  });
+}

@@ -15,7 +15,7 @@ import { payment, reset, rows, value } from './support.js';
 
 const here = fileURLToPath(new URL('.', import.meta.url));
 const listings = [...readFileSync(join(here, '../README.md'), 'utf8').matchAll(/^```[jt]s\n(.*?)^```$/gms)].map((match) => match[1]);
-const [express, fastify, , call, adapters, typeorm, prisma8] = listings;
+const [express, fastify, , call, scheduled, adapters, typeorm, prisma8] = listings;
 const folder = mkdtempSync(join(here, 'listings-'));
 after(() => rmSync(folder, { recursive: true }));
 
@@ -39,11 +39,14 @@ import { PrismaPg } from '@prisma/adapter-pg';
 import { PrismaClient } from '@prisma/client';
 import pg from 'pg';
 import { createIdem, fromPrisma, json } from 'pg-idem';
+import type { Call, Idem } from 'pg-idem';
 import type { ConsumeOptions, EmitOptions, IdemOptions, Logger, NewResponse, OnceOptions, Outcome, RecoveryOptions, Work } from 'pg-idem';
 
 const pool = new pg.Pool();
 const prisma = new PrismaClient({ adapter: new PrismaPg(pool), transactionOptions: { maxWait: 180000, timeout: 180000 } });
 const bank = { charge: async (key: string, amount: number, signal: AbortSignal) => ({ state: 'AUTHORIZED' as const }) };
+export const notified: number[] = [];
+const gateway = { send: async (key: string, customer: number, signal: AbortSignal) => String(notified.push(customer)) };
 `;
 
 const MISTAKES = `
@@ -60,6 +63,15 @@ export type Exported = [IdemOptions, Logger, OnceOptions, EmitOptions, Work<unkn
 () => idem.call('sms', { namespace: null, timeout: '1s', prepare() {}, async send() {}, respond: () => json(201, {}), settle() {}, unknown() {} }).recover();
 // @ts-expect-error: no context
 () => pay.run(1, 'k', null);
+// @ts-expect-error: it lacks the callbacks for run
+() => sms.run(1, 'k', null, { customer: 42 });
+// @ts-expect-error: no context
+() => idem.inbox('c', { paid: (tx) => sms.schedule(tx, 1, 'k') });
+() => idem.inbox('c', { paid: (tx) => pay.schedule(tx, 1, 'k', { amount: 5 }) });
+() => idem.call('sms', { namespace: null, timeout: '1s', send: () => 'sent', settle: (tx, attempt, result) => result.length }).recover();
+// An application's own implementations need neither schedule nor effects by type.
+const ownCall: Call<{ amount: number }, unknown> = { run: pay.run, async recover() {}, async reconcile() {} };
+(other: Idem<null>): Idem<null> => ({ ...other, inbox: (name, effect) => other.inbox(name, (tx, message) => effect(tx, message)) });
 `;
 
 const ENTITIES = `
@@ -214,11 +226,19 @@ describe('the README', () => {
   });
 
   it('type-checks in a strict project, and runs', async () => {
-    compile(save('call.ts', PRISMA + call + MISTAKES), save('adapters.ts', adapters));
+    compile(save('call.ts', PRISMA + call + scheduled + MISTAKES), save('adapters.ts', adapters));
 
-    const { response } = await import(join(folder, 'call.js'));
+    const { response, reminders, sms, notified } = await import(join(folder, 'call.js'));
     assert.equal(response.status, 201);
     assert.deepEqual(await rows('SELECT state, event_type FROM payment, idem.outbox'), [['AUTHORIZED', 'payment-settled']]);
+
+    await reminders.handle({ topic: 't', partition: 0, offset: 0, value: '{"order": 8812, "customer": 42}', headers: { id: 'own' } });
+    await sms.recover();
+    assert.deepEqual(notified, []);
+    await rows("SELECT idem.test_end_lease('reminder', '8812')");
+    await sms.recover();
+    assert.deepEqual(notified, [42]);
+
     for (const idem of Object.values(await import(join(folder, 'adapters.js')))) {
       assert.equal((await idem.once('order', 1, 'k', null, () => ({ status: 204, body: '' }))).status, 204);
     }

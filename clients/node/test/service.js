@@ -36,6 +36,8 @@ async function play(name, tx, ref, key) {
 
 function once(request) {
   const work = async (tx, ref) => {
+    const { schedule } = request;
+    if (schedule) await payment(schedule).schedule(tx, request.principal, schedule.key, {}, { delay: seconds(schedule.delay) });
     const action = await play('work', tx, ref, request.key);
     return action.do === 'respond_in_progress' ? once(request) : json(action.status ?? 201, { ref });
   };
@@ -65,10 +67,14 @@ function payment(request) {
 }
 
 function inbox(request) {
-  return idem.inbox('wallet', (tx, message) => play('effect', tx, message.value?.toString() ?? ''), {
+  const effect = (prefix) => (tx, message) => play('effect', tx, `${prefix}${message.value ?? ''}`);
+  const effects = request.types ? Object.fromEntries(request.types.map((type) => [type, effect(`${type}:`)])) : effect('');
+  return idem.inbox('wallet', effects, {
     eventType: request.event_type,
     maxAttempts: request.max_attempts,
     mask: request.mask,
+    ordered: request.ordered,
+    eventId: request.id_header && ((message) => message.header(request.id_header)),
   });
 }
 

@@ -1,11 +1,12 @@
 /** What the consumer loop needs of a Kafka client. */
 
 import type { Backlog } from './backlog.js';
+import type { Membership } from './groups.js';
 import type { Offset } from './partition.js';
 
 export interface Client {
   /** Fills the backlog and tells it each assignment, until the client fails or is closed. */
-  read(topics: string[], backlog: Backlog): Promise<void>;
+  read(topics: string[], backlog: Backlog, membership: Membership): Promise<void>;
   commit(offsets: Offset[]): Promise<void>;
   close(): Promise<void>;
   /** Whether a new client would fail in the same way. */

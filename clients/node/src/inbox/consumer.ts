@@ -9,6 +9,7 @@ import { warnOfUnknown } from '../common/options.js';
 import type { Logger } from '../common/policy.js';
 import { Backlog } from './backlog.js';
 import type { Client } from './client.js';
+import { Membership } from './groups.js';
 import { OwnLetters } from './letters.js';
 import { labelOf, type Partition } from './partition.js';
 import type { InboxSteps, Retries } from './steps.js';
@@ -39,10 +40,12 @@ export async function consume<Tx>(
   const backlog = new Backlog();
   const names = topics.filter((topic) => typeof topic === 'string');   // KafkaJS takes patterns too
   const letters = new OwnLetters(() => [...names, ...backlog.assignedTopics()], steps.transactions.policy);
+  const inbox = JSON.stringify([steps.consumer, steps.handlers.types]);
+  const membership = new Membership(inbox, topics.map(String), steps.transactions.policy, ending);
 
   const applying = apply(steps, backlog, letters, batchSize, ending).catch(fail);
   const applied = aborted(ending).then(() => within(STOP_MS, applying));
-  await read(newClient, [...topics as string[]], backlog, applied, steps.transactions.logger).catch(fail);
+  await read(newClient, [...topics as string[]], backlog, membership, applied, steps.transactions.logger).catch(fail);
   await applied;
   steps.transactions.abandon();
   failed.signal.throwIfAborted();
@@ -94,7 +97,8 @@ async function apply<Tx>(
 
 /** Both libraries give up after a while, so each failure takes a new client. */
 async function read(
-  newClient: () => Client, topics: string[], backlog: Backlog, applied: Promise<void>, logger: Logger,
+  newClient: () => Client, topics: string[], backlog: Backlog, membership: Membership, applied: Promise<void>,
+  logger: Logger,
 ): Promise<void> {
   const ended = applied.then(() => 'ended' as const);
   const logFailure = (error: unknown): void => { logger.warn(`idem: Kafka: ${describe(error)}`); };
@@ -104,7 +108,7 @@ async function read(
     const commit = (): Promise<void> => backlog.commit((offsets) => client.commit(offsets));
     const committing = keepCommitting(backlog, commit, logFailure, closing.signal);
     try {
-      await Promise.race([client.read(topics, backlog), committing, ended]);
+      await Promise.race([client.read(topics, backlog, membership), committing, ended]);
     } catch (error) {
       if (error instanceof Misuse) {
         throw error;

@@ -4,9 +4,12 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Misuse } from '../common/faults.js';
 import type { Transactions } from '../transactions/transactions.js';
 import { consume, type ConsumeOptions } from './consumer.js';
+import { type Effects, Handlers } from './handlers.js';
 import { clientOf, type CreateConsumer } from './kafka/clients.js';
+import { OwnLetters } from './letters.js';
 import { type KafkaRecord, Message } from './message.js';
-import { type Effect, type InboxOptions, InboxSteps, type Outcome, Queue, type Retries } from './steps.js';
+import type { Outcome } from './statements.js';
+import { type InboxOptions, InboxSteps, Queue, type Retries } from './steps.js';
 
 export interface Inbox {
   /**
@@ -26,33 +29,39 @@ export interface Inbox {
 }
 
 export function defineInbox<Tx>(
-  transactions: Transactions<Tx>, consumer: string, effect: Effect<Tx>, options: InboxOptions,
+  transactions: Transactions<Tx>, consumer: string, effects: Effects<Tx>, options: InboxOptions,
 ): Inbox {
-  if (typeof effect !== 'function') {
-    throw new Misuse('the effect must be a function');
+  const handlers = new Handlers(effects, options.eventType);
+  if (options.eventId !== undefined && typeof options.eventId !== 'function') {
+    throw new Misuse("eventId is a function, like (message) => message.header('id')");
   }
   if (typeof options.mask === 'string') {
     throw new Misuse("mask is an array of names, like ['card']");
   }
-  const steps = new InboxSteps(transactions, consumer, effect, options);
+  const steps = new InboxSteps(transactions, consumer, handlers, options);
+  // A held letter must come back with the id that its record had, which inbox_take does not give.
+  const letters = options.ordered ? new OwnLetters(() => null, transactions.policy) : undefined;
 
   async function handleBatch(records: readonly KafkaRecord[]): Promise<Outcome[]> {
     const queue = new Queue(records.map((record) => new Message(record)));
     const outcomes: Outcome[] = [];
     while (queue.messages.length > 0) {
-      const { done, waitMs } = await steps.step(queue, queue.messages.length);
+      const { done, waitMs, blocked } = await steps.step(queue, queue.messages.length);
       outcomes.push(...done.map(([, outcome]) => outcome));
       if (waitMs > 0) {
         await sleep(waitMs);
+      }
+      if (blocked) {   // the caller's loop can't take the letter meanwhile
+        await handleRequeued(new OwnLetters(() => [blocked.topic], transactions.policy));
       }
     }
     return outcomes;
   }
 
-  async function handleRequeued(): Promise<void> {
+  async function handleRequeued(own: OwnLetters | undefined): Promise<void> {
     const retries: Retries = { uncounted: undefined };
     for (;;) {
-      const { waitMs, isOutage, isIdle } = await steps.stepRequeued(retries);
+      const { waitMs, isOutage, isIdle } = await steps.stepRequeued(retries, own);
       if (isOutage) {
         await sleep(waitMs);
       } else if (isIdle) {
@@ -66,11 +75,11 @@ export function defineInbox<Tx>(
       if (typeof create !== 'function') {
         throw new Misuse('consume needs a function that makes a consumer, like () => kafka.consumer({ groupId })');
       }
-      const strictSteps = new InboxSteps(transactions.strictCopy(), consumer, effect, options);
+      const strictSteps = new InboxSteps(transactions.strictCopy(), consumer, handlers, options);
       await consume(strictSteps, () => clientOf(create(), transactions.policy), how);
     },
     handle: async (record) => { await handleBatch([record]); },
     handleBatch,
-    handleRequeued,
+    handleRequeued: () => handleRequeued(letters),
   };
 }

@@ -1,4 +1,4 @@
-/** Which requeued letters Inbox.consume takes.  Other inboxes may have the same name, and even the same topic. */
+/** Which requeued letters are an inbox's own.  Other inboxes may have the same name, and even the same topic. */
 
 import type { Policy } from '../common/policy.js';
 import type { Sql } from '../transactions/sql.js';
@@ -19,14 +19,15 @@ export class OwnLetters {
   #passedOver: Message['eventId'][] = [];
   #forgetAt = 0;
 
-  constructor(private readonly topics: () => string[], private readonly policy: Policy) {}
+  /** topics gives null for all. */
+  constructor(private readonly topics: () => string[] | null, private readonly policy: Policy) {}
 
   /** The next letter that is due.  Throws ForeignLetter if it turns out to be another inbox's. */
   async take(sql: Sql, consumer: string, isOfOtherType: (letter: Message) => boolean): Promise<Message | undefined> {
     const topics = this.topics();
     this.#mayTakeFrom ||= await mayTakeFrom(sql);
     const letter = await (this.#mayTakeFrom ? takeFrom(sql, consumer, topics, this.#passedOver) : take(sql, consumer));
-    if (letter && (!topics.includes(letter.topic) || isOfOtherType(letter))) {
+    if (letter && ((topics && !topics.includes(letter.topic)) || isOfOtherType(letter))) {
       this.#passOver(letter, consumer);
       throw new ForeignLetter(!this.#mayTakeFrom);
     }

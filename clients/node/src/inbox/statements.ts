@@ -5,6 +5,10 @@ import { base64Of } from '../common/values.js';
 import { only, type Sql } from '../transactions/sql.js';
 import { Message } from './message.js';
 
+export type Outcome = 'applied' | 'duplicate' | 'skipped' | 'dead';
+
+const ORDERED_OUTCOMES = { new: 'applied', duplicate: 'duplicate', hold: 'dead' } as const;
+
 export interface Failure {
   message: Message;
   error: unknown;
@@ -19,8 +23,8 @@ interface LetterRow {
   parts: string;
 }
 
-/** Stores the ids, and tells which are new. */
-export async function apply(sql: Sql, consumer: string, messages: Message[]): Promise<boolean[]> {
+/** Stores the ids, and tells which messages are to be applied. */
+export async function apply(sql: Sql, consumer: string, messages: Message[]): Promise<Outcome[]> {
   const ids = messages.map(({ eventId }) => base64Of(eventId));
   const { fresh } = only(ids.length === 1
     ? await sql<{ fresh: string }>`
@@ -29,7 +33,38 @@ export async function apply(sql: Sql, consumer: string, messages: Message[]): Pr
       SELECT to_json(inbox_apply_many(${consumer}::text,
         ARRAY(SELECT decode(jsonb_array_elements_text(${JSON.stringify(ids)}::text::jsonb), 'base64'))
       ))::text AS fresh`);
-  return JSON.parse(fresh) as boolean[];
+  return (JSON.parse(fresh) as boolean[]).map((isNew) => isNew ? 'applied' : 'duplicate');
+}
+
+/** Like apply, but a message whose key has an open letter becomes a held letter. */
+export async function applyOrdered(
+  sql: Sql, consumer: string, messages: Message[], mask: readonly string[],
+): Promise<Outcome[]> {
+  const ids = JSON.stringify(messages.map(({ eventId }) => base64Of(eventId)));
+  const topics = JSON.stringify(messages.map(({ topic }) => topic));
+  const keys = JSON.stringify(messages.map(({ key }) => base64Of(key)));
+  const row = only(await sql<{ answers: string }>`
+    SELECT to_json(inbox_apply_ordered(${consumer}::text,
+      ARRAY(SELECT decode(jsonb_array_elements_text(${ids}::text::jsonb), 'base64')),
+      ARRAY(SELECT jsonb_array_elements_text(${topics}::text::jsonb)),
+      ARRAY(SELECT decode(jsonb_array_elements_text(${keys}::text::jsonb), 'base64'))
+    ))::text AS answers`);
+  const answers = JSON.parse(row.answers) as (keyof typeof ORDERED_OUTCOMES)[];
+  for (const message of messages.filter((_, index) => answers[index] === 'hold')) {
+    await hold(sql, consumer, message, mask);
+  }
+  return answers.map((answer) => ORDERED_OUTCOMES[answer]);
+}
+
+async function hold(sql: Sql, consumer: string, message: Message, mask: readonly string[]): Promise<void> {
+  const headers = JSON.stringify(message.headers.flat().map(base64Of));
+  await sql`
+    SELECT 1 FROM inbox_hold(
+      ${consumer}::text, ${message.topic}::text, ${String(message.partition)}::text::integer,
+      ${String(message.offset)}::text::bigint, decode(${base64Of(message.eventId)}, 'base64'),
+      decode(${base64Of(message.key)}, 'base64'), decode(${base64Of(message.value)}, 'base64'),
+      ARRAY(SELECT decode(jsonb_array_elements_text(${headers}::text::jsonb), 'base64')),
+      ARRAY(SELECT jsonb_array_elements_text(${JSON.stringify(mask)}::text::jsonb)))`;
 }
 
 /** Counts an attempt.  Gives the milliseconds until the next, or undefined for a dead letter. */
@@ -64,15 +99,17 @@ export async function mayTakeFrom(sql: Sql): Promise<boolean> {
   return may === 'true';
 }
 
+/** With null as topics, it takes letters of all. */
 export async function takeFrom(
-  sql: Sql, consumer: string, topics: string[], exceptIds: Message['eventId'][],
+  sql: Sql, consumer: string, topics: string[] | null, exceptIds: Message['eventId'][],
 ): Promise<Message | undefined> {
   const ids = JSON.stringify(exceptIds.map(base64Of));
   const [row] = await sql<LetterRow>`
     SELECT topic, kafka_partition::text AS partition, kafka_offset::text AS offset,
       to_json(ARRAY(SELECT encode(unnest(ARRAY[event_id, key, value] || headers), 'base64')))::text AS parts
     FROM inbox_take_from(${consumer}::text,
-      ARRAY(SELECT jsonb_array_elements_text(${JSON.stringify(topics)}::text::jsonb)),
+      (SELECT ARRAY(SELECT jsonb_array_elements_text(list))
+        FROM (VALUES (${topics && JSON.stringify(topics)}::text::jsonb)) AS topics (list) WHERE list IS NOT NULL),
       ARRAY(SELECT decode(jsonb_array_elements_text(${ids}::text::jsonb), 'base64')))`;
   return row && letterOf(row);
 }

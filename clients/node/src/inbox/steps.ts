@@ -1,7 +1,7 @@
 /** An inbox's transactions, as docs/other-languages.md describes them.  No step sleeps: it says how long to wait. */
 
 import { randomInt } from 'node:crypto';
-import { classify, nameOf } from '../common/faults.js';
+import { classify, nameOf, sqlstateOf } from '../common/faults.js';
 import { redacted } from '../common/redaction.js';
 import { Unavailable } from '../common/response.js';
 import { safeToLog } from '../common/safe-to-log.js';
@@ -9,15 +9,16 @@ import { inEffectSpan } from '../common/tracing.js';
 import type { Sql } from '../transactions/sql.js';
 import type { Transaction } from '../transactions/transaction.js';
 import type { Transactions } from '../transactions/transactions.js';
+import { type FindId, identified, identifiedLetter, withId } from './event-id.js';
+import { type Handlers, logSkipped } from './handlers.js';
 import { ForeignLetter, type OwnLetters } from './letters.js';
 import type { Message } from './message.js';
-import { apply, fail, type Failure, take } from './statements.js';
+import { apply, applyOrdered, fail, type Failure, type Outcome, take } from './statements.js';
 
 const DOUBTFUL_ATTEMPTS = 20;   // about 15 minutes of backoff
+const CANNOT_HOLD = 'ID008';    // a mask would change a message that has to wait
+const HOLD_MS = 2000;           // between two tries of such a message
 const LAZY_QUERY = 'a query of Prisma or Drizzle runs only if it is awaited or returned';
-
-export type Outcome = 'applied' | 'duplicate' | 'skipped' | 'dead';
-export type Effect<Tx> = (tx: Tx, message: Message) => unknown;
 
 export interface InboxOptions {
   /** Events of another ce_type are skipped; one without any becomes a dead letter. */
@@ -26,6 +27,10 @@ export interface InboxOptions {
   maxAttempts?: number;
   /** The members and headers that a dead letter must not keep. */
   mask?: readonly string[];
+  /** A message waits behind a dead letter of its topic and key, as a held letter. */
+  ordered?: boolean;
+  /** Finds a record's id, if that is not in the header ce_id. */
+  eventId?: FindId;
 }
 
 /** What one step leaves for the next. */
@@ -51,6 +56,8 @@ export interface Step {
   isOutage?: true;
   /** A letter was left to another inbox, and the next one can be taken. */
   hasPassedOver?: boolean;
+  /** This message can be neither applied nor held, until the letters of its key are settled. */
+  blocked?: Message;
 }
 
 export interface RequeuedStep extends Step {
@@ -58,11 +65,13 @@ export interface RequeuedStep extends Step {
   isIdle: boolean;
 }
 
+const NOTHING_DONE: Step = { done: [], waitMs: 0 };
+
 export class InboxSteps<Tx> {
   constructor(
     readonly transactions: Transactions<Tx>,
-    private readonly consumer: string,
-    private readonly effect: Effect<Tx>,
+    readonly consumer: string,
+    readonly handlers: Handlers<Tx>,
     private readonly options: InboxOptions,
   ) {}
 
@@ -98,34 +107,57 @@ export class InboxSteps<Tx> {
   }
 
   async #attemptBatch(queue: Queue, batch: Message[]): Promise<Step> {
-    if (batch.every((message) => this.#isOfOtherType(message))) {
-      return { done: batch.map((message) => [message, 'skipped']), waitMs: 0 };
+    if (batch.every((message) => this.handlers.skips(message))) {
+      return this.#done(batch.map((message) => [message, 'skipped']));
     }
-    return this.#attempt((sql) => this.#record(sql, batch), (error) => {
+    const identifyAndRecord = (sql: Sql): Promise<Step['done']> => {
+      this.#identify(batch);
+      return this.#record(sql, batch, this.options.ordered);
+    };
+    return this.#attempt(identifyAndRecord, (error) => {
+      const { logger } = this.transactions;
       const [first, ...others] = batch;
-      if (first && others.length === 0) {
-        this.#noteFailure(queue, first, error);
-        return;
+      if (!first || others.length > 0) {
+        logger.warn(`idem: ${String(first)}: ${nameOf(error)} in its batch; going on one by one`);
+        queue.oneByOne = batch.length;
+        return NOTHING_DONE;
       }
-      this.transactions.logger.warn(`idem: ${String(first)}: ${nameOf(error)} in its batch; going on one by one`);
-      queue.oneByOne = batch.length;
+      if (sqlstateOf(error) === CANNOT_HOLD) {
+        logger.warn(`idem: ${String(first)}: its partition waits until the dead letter of its key is applied or `
+          + 'discarded, because the mask keeps it from being held');
+        return { done: [], waitMs: HOLD_MS, blocked: first };
+      }
+      this.#noteFailure(queue, first, error);
+      return NOTHING_DONE;
     });
   }
 
+  #identify(batch: Message[]): void {
+    const { eventId } = this.options;
+    for (const [index, message] of batch.entries()) {
+      if (eventId && !this.handlers.skips(message)) {
+        batch[index] = withId(message, null);   // for its letter, if the function throws
+        batch[index] = identified(message, eventId);
+      }
+    }
+  }
+
   async #attemptRequeued(retries: Retries, own: OwnLetters | undefined): Promise<Step> {
-    let hasPassedOver = false;
+    const { eventId } = this.options;
     let letter: Message | undefined;
     const takeAndRecord = async (sql: Sql): Promise<Step['done']> => {
-      letter = await (own ? own.take(sql, this.consumer, (one) => this.#isOfOtherType(one)) : take(sql, this.consumer));
-      if (letter && this.#isOfOtherType(letter)) {   // skipping would settle it as applied
+      letter = await (own ? own.take(sql, this.consumer, (one) => this.handlers.skips(one)) : take(sql, this.consumer));
+      if (!letter) {
+        return [];
+      }
+      if (this.handlers.skips(letter)) {   // skipping would settle it as applied
         throw safeToLog(new SyntaxError('the letter has another ce_type'));
       }
-      return letter ? this.#record(sql, [letter]) : [];
+      return this.#record(sql, [eventId ? identifiedLetter(letter, eventId) : letter]);   // its turn has come
     };
-    const step = await this.#attempt(takeAndRecord, (error) => {
+    return this.#attempt(takeAndRecord, (error) => {
       if (error instanceof ForeignLetter) {
-        hasPassedOver = !error.blocksOthers;
-        return;
+        return { ...NOTHING_DONE, hasPassedOver: !error.blocksOthers };
       }
       if (!letter) {
         throw error;
@@ -134,20 +166,21 @@ export class InboxSteps<Tx> {
         this.transactions.logger.error(`idem: requeued ${String(letter)}: ${nameOf(error)}`);
       }
       this.#noteFailure(retries, letter, error);
+      return NOTHING_DONE;
     });
-    return { ...step, hasPassedOver };
   }
 
   /** One transaction, in which record stores the ids, and the effect runs for those that are new. */
-  async #attempt(record: (sql: Sql) => Promise<Step['done']>, onRollback: (error: unknown) => void): Promise<Step> {
+  async #attempt(record: (sql: Sql) => Promise<Step['done']>, onRollback: (error: unknown) => Step): Promise<Step> {
     let started: { tx: Transaction<Tx>; fresh: Message[] } | undefined;
     try {
-      return await this.transactions.run(async (tx) => {
+      const committed = await this.transactions.run(async (tx) => {
         const done = await record(tx.sql);
         started = { tx, fresh: done.filter(([, outcome]) => outcome === 'applied').map(([message]) => message) };
         await this.#runEffects(tx, started.fresh);
-        return { done, waitMs: 0 };
+        return done;
       });
+      return this.#done(committed);
     } catch (error) {
       if (started?.tx.committedEarly) {   // with their ids, so no redelivery would show that effects are missing
         for (const message of started.fresh) {
@@ -160,18 +193,29 @@ export class InboxSteps<Tx> {
       }
       if (this.transactions.isAbandoned) {
         this.transactions.logger.warn(`idem: ${this.consumer} has stopped in a transaction, whose messages come again`);
-      } else {
-        onRollback(error);
+        return NOTHING_DONE;
       }
-      return { done: [], waitMs: 0 };
+      return onRollback(error);
     }
+  }
+
+  #done(done: Step['done']): Step {
+    const { logger } = this.transactions;
+    for (const [message, outcome] of done) {
+      if (outcome === 'skipped') {
+        logSkipped(logger, this.consumer, message);
+      } else if (outcome === 'dead') {
+        logger.warn(`idem: ${String(message)}: held behind a dead letter of its key`);
+      }
+    }
+    return { done, waitMs: 0 };
   }
 
   async #runEffects(tx: Transaction<Tx>, messages: Message[]): Promise<void> {
     if (messages.length > 0) {
-      const { consumer, effect, transactions: { policy } } = this;
+      const { consumer, handlers, transactions: { policy } } = this;
       await tx.callEach(
-        (handle, message) => inEffectSpan(policy, consumer, message, () => effect(handle, message)), messages);
+        (handle, message) => inEffectSpan(policy, consumer, message, () => handlers.apply(handle, message)), messages);
       if (tx.guard.statements === 0) {
         policy.warnOnce(`the effect of ${this.consumer} sent no statement: ${LAZY_QUERY}`);
       }
@@ -190,24 +234,16 @@ export class InboxSteps<Tx> {
     this.transactions.policy.callErrorHook(error);
   }
 
-  #isOfOtherType(message: Message): boolean {
-    const { eventType } = this.options;
-    return eventType !== undefined && ![undefined, '', eventType].includes(message.header('ce_type')?.toString());
-  }
-
-  /** Stores the ids, and tells which messages are to be applied. */
-  async #record(sql: Sql, messages: Message[]): Promise<Step['done']> {
-    if (this.options.eventType !== undefined && !messages.every((message) => message.header('ce_type')?.length)) {
-      throw safeToLog(new SyntaxError('no ce_type header'));
+  /** Stores the ids, and tells which messages are to be applied.  At least one is of a wanted type. */
+  async #record(sql: Sql, messages: Message[], ordered = false): Promise<Step['done']> {
+    const { consumer, handlers, options: { mask } } = this;
+    for (const message of messages) {
+      handlers.requireType(message);
     }
-    const wanted = messages.filter((message) => !this.#isOfOtherType(message));
-    const areNew = wanted.length > 0 ? await apply(sql, this.consumer, wanted) : [];
-    return messages.map((message) => {
-      if (this.#isOfOtherType(message)) {
-        return [message, 'skipped'];
-      }
-      return [message, areNew.shift() ? 'applied' : 'duplicate'];
-    });
+    const wanted = messages.filter((message) => !handlers.skips(message));
+    const outcomes = await (ordered ? applyOrdered(sql, consumer, wanted, mask ?? []) : apply(sql, consumer, wanted));
+    const byMessage = new Map(wanted.map((message, index) => [message, outcomes[index]]));
+    return messages.map((message) => [message, byMessage.get(message) ?? 'skipped']);
   }
 
   async #count(retries: Retries, failure: Failure): Promise<Step> {

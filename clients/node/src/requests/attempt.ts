@@ -4,6 +4,7 @@ import { randomInt } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Duration, intervalOf, millisecondsOf } from '../common/duration.js';
 import { Misuse, nameOf, sqlstateOf } from '../common/faults.js';
+import { hasGetters, jsonOf } from '../common/json.js';
 import { redacted } from '../common/redaction.js';
 import {
   checked, type NewResponse, type Response, responseOf, type ResponseRow, Unavailable,
@@ -15,6 +16,11 @@ import { complete, markUnknown, type OnceOptions, type Owner, type RecordRow } f
 
 const RETRY_MS = 60_000;   // for which transaction two is repeated
 const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
+const NO_CONTENT: NewResponse = { status: 204, headers: [], body: '' };
+
+/** A call that is only scheduled can do without them. */
+export const CALLBACKS_OF_RUN = ['prepare', 'respond', 'settle', 'unknown'] as const;
+type CallbackOfRun = typeof CALLBACKS_OF_RUN[number];
 
 export interface Attempt<Context> {
   /** As the record has it, and so the same in every attempt.  So is key. */
@@ -53,6 +59,9 @@ export interface CallOptions<Tx, Context, Result> extends Pick<OnceOptions, 'mod
   unknown: (tx: Tx, resourceId: string) => unknown;
 }
 
+export type ScheduledCallOptions<Tx, Context, Result> = Omit<CallOptions<Tx, Context, Result>, CallbackOfRun>
+  & Partial<Pick<CallOptions<Tx, Context, Result>, CallbackOfRun>>;
+
 export type Answer<Result> = { result: Result } | { reason: string };
 
 /** An attempt whose claim has committed. */
@@ -73,6 +82,17 @@ export function attemptOf<Context>(row: RecordRow): Attempt<Context> {
     callKey,
     context: context as Context,
   };
+}
+
+export function contextJsonOf(context: object): string {
+  const json = jsonOf('context', context);
+  if (!json.startsWith('{') || 'call_key' in context) {
+    throw new TypeError('context must be an object, without the member call_key');
+  }
+  if (json === '{}' && hasGetters(context)) {
+    throw new TypeError('context would be stored empty, since JSON leaves out getters: pass a plain object');
+  }
+  return json;
 }
 
 /** fetch resolves also when the bank answers with a 5xx. */
@@ -96,11 +116,11 @@ export class Attempts<Tx, Context, Result> {
   constructor(
     readonly transactions: Transactions<Tx>,
     readonly operation: string,
-    readonly options: CallOptions<Tx, Context, Result>,
+    readonly options: ScheduledCallOptions<Tx, Context, Result>,
   ) {
     const { namespace, timeout, dedupWindow = '0s', backoff = '5s' } = options;
-    // A callback that is missing would show only after the bank has acted.
-    for (const name of ['prepare', 'send', 'respond', 'settle', 'unknown'] as const) {
+    // A callback that is given as undefined would show only after the bank has acted.
+    for (const name of ['send', ...CALLBACKS_OF_RUN.filter((one) => one in options)] as const) {
       if (typeof options[name] !== 'function') {
         throw new Misuse(`the call needs the function ${name}`);
       }
@@ -202,8 +222,14 @@ export class Attempts<Tx, Context, Result> {
 
   async markUnknown(tx: Transaction<Tx>, attempt: Attempt<Context>, reason: string): Promise<Response> {
     const response = await markUnknown(tx.sql, ownerOf(attempt), reason);
-    await tx.call(this.options.unknown, attempt.resourceId);
+    await this.callUnknown(tx, attempt.resourceId);
     return response;
+  }
+
+  async callUnknown(tx: Transaction<Tx>, resourceId: string): Promise<void> {
+    if (this.options.unknown) {
+      await tx.call(this.options.unknown, resourceId);
+    }
   }
 
   logLoss({ resourceId }: Attempt<Context>, cause: string): void {
@@ -212,10 +238,14 @@ export class Attempts<Tx, Context, Result> {
   }
 
   async #settle(attempt: Attempt<Context>, result: Result): Promise<Response> {
-    const response = checked('respond', await this.options.respond(attempt, result));   // it may read through the pool
+    // Before the transaction, since it may read through the pool.
+    const given = this.options.respond ? await this.options.respond(attempt, result) : NO_CONTENT;
+    const response = checked('respond', given);
     return this.transactions.run(async (tx) => {
       const stored = await complete(tx.sql, ownerOf(attempt), response);   // first: it fences stale attempts
-      await tx.call(this.options.settle, attempt, result);
+      if (this.options.settle) {
+        await tx.call(this.options.settle, attempt, result);
+      }
       return stored;
     });
   }

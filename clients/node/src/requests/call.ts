@@ -1,26 +1,30 @@
 /** The two transactions around an external call, as docs/calls.md describes them. */
 
-import { hasGetters, jsonOf } from '../common/json.js';
-import { warnOfUnknown } from '../common/options.js';
+import type { Duration } from '../common/duration.js';
+import { Misuse } from '../common/faults.js';
+import { requireKnown, warnOfUnknown } from '../common/options.js';
 import { codeOf, type Response, responseOf, tryAgain } from '../common/response.js';
 import type { Id } from '../common/values.js';
 import type { Transaction } from '../transactions/transaction.js';
 import type { Transactions } from '../transactions/transactions.js';
-import { type Attempt, attemptOf, Attempts, type CallOptions, type MaybeResult } from './attempt.js';
+import {
+  type Attempt, attemptOf, Attempts, CALLBACKS_OF_RUN, contextJsonOf, type MaybeResult, type ScheduledCallOptions,
+} from './attempt.js';
 import { type Body, claim, type Key, type OnceOptions, type Request, requireBody } from './record.js';
 import { reconcile, recover, type RecoveryOptions } from './recovery.js';
+import { schedule } from './schedule.js';
 
 export type RunOptions = Pick<OnceOptions, 'requestHash'>;
 
 /** The context may be left out only if it needs no member. */
-type RunArguments<Context> = object extends Context
-  ? [context?: Context, options?: RunOptions]
-  : [context: Context, options?: RunOptions];
+type ContextAnd<Context, Options> = object extends Context
+  ? [context?: Context, options?: Options]
+  : [context: Context, options?: Options];
 
 /** One kind of external call. */
 export interface Call<Context, Result> {
   /** Handles one request, with at most one call.  Operators can read the context. */
-  run(principal: Id, key: Key, request: Body, ...rest: RunArguments<Context>): Promise<Response>;
+  run(principal: Id, key: Key, request: Body, ...rest: ContextAnd<Context, RunOptions>): Promise<Response>;
 
   /** Resumes up to limit records, by default 100, whose client did not come back. */
   recover(limit?: number, options?: RecoveryOptions): Promise<void>;
@@ -29,9 +33,18 @@ export interface Call<Context, Result> {
   reconcile(ask: (attempt: Attempt<Context>) => MaybeResult<Result>, options?: RecoveryOptions): Promise<void>;
 }
 
+/** A call that recovery makes, after a transaction has asked for it. */
+export interface ScheduledCall<Tx, Context, Result> extends Omit<Call<Context, Result>, 'run'> {
+  /**
+   * Records the call in tx, and runs prepare.  recover makes it when the delay is over.  Resolves to false, and changes
+   * nothing, if the key has been used for this operation before.
+   */
+  schedule(tx: Tx, principal: Id, key: Id, ...rest: ContextAnd<Context, { delay?: Duration }>): Promise<boolean>;
+}
+
 export function defineCall<Tx, Context extends object, Result>(
-  transactions: Transactions<Tx>, operation: string, options: CallOptions<Tx, Context, Result>,
-): Call<Context, Result> {
+  transactions: Transactions<Tx>, operation: string, options: ScheduledCallOptions<Tx, Context, Result>,
+): Call<Context, Result> & ScheduledCall<Tx, Context, Result> {
   const attempts = new Attempts(transactions, operation, options);
   const { mode, retention } = options;
   const { policy } = transactions;
@@ -40,6 +53,14 @@ export function defineCall<Tx, Context extends object, Result>(
       warnOfUnknown(policy, 'run', how, 'requestHash');
       const { requestHash } = how;
       return run(attempts, { operation, principal, key, body, mode, retention, requestHash }, context ?? {});
+    },
+
+    async schedule(tx, principal, key, ...[context, how = {}]) {
+      if (typeof how !== 'object') {
+        throw new Misuse("the options of schedule are an object, like { delay: '5min' }");
+      }
+      requireKnown(how, 'delay');
+      return schedule(attempts, tx, { principal, key, context: context ?? {}, delay: how.delay });
     },
 
     recover(limit = 100, how = {}) {
@@ -58,25 +79,23 @@ async function run<Tx, Context, Result>(
   attempts: Attempts<Tx, Context, Result>, request: Request, context: object,
 ): Promise<Response> {
   const { options, timeout, dedupWindow, transactions } = attempts;
-  const terms = { namespace: options.namespace, timeout, dedupWindow, context: jsonOf('context', context) };
-  if (!terms.context.startsWith('{') || 'call_key' in context) {
-    throw new TypeError('context must be an object, without the member call_key');
+  const missing = CALLBACKS_OF_RUN.filter((name) => !options[name]);
+  if (missing.length > 0) {
+    throw new Misuse(`run needs ${missing.join(', ')}: only a scheduled call can do without`);
   }
-  if (terms.context === '{}' && hasGetters(context)) {
-    throw new TypeError('context would be stored empty, since JSON leaves out getters: pass a plain object');
-  }
+  const terms = { namespace: options.namespace, timeout, dedupWindow, context: contextJsonOf(context) };
   requireBody(request, transactions.policy);
 
   async function claimAndPrepare(tx: Transaction<Tx>): Promise<{ attempt: Attempt<Context> } | { other: Response }> {
     const row = await claim(tx.sql, request, terms);
     if (row.run !== 'true') {
       if (row.outcome === 'UNKNOWN' && row.changed === 'true') {
-        await tx.call(options.unknown, row.resource);
+        await attempts.callUnknown(tx, row.resource);
       }
       return { other: responseOf(row) };
     }
     const attempt = attemptOf<Context>(row);
-    if (row.outcome === 'STARTED') {
+    if (row.outcome === 'STARTED' && options.prepare) {
       await tx.call(options.prepare, attempt);
     }
     return { attempt };

@@ -126,7 +126,7 @@ async function resume<Tx, Context, Result>(
   attempts: Attempts<Tx, Context, Result>, tx: Transaction<Tx>, row: StaleRow,
 ): Promise<Attempt<Context> | undefined> {
   if (row.run !== 'true') {
-    await tx.call(attempts.options.unknown, row.resource);
+    await attempts.callUnknown(tx, row.resource);
     return undefined;
   }
   const attempt = attemptOf<Context>(row);

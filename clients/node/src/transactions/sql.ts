@@ -1,6 +1,6 @@
 /** The package's own statements. */
 
-import { Misuse } from '../common/faults.js';
+import { Misuse, sqlstateOf } from '../common/faults.js';
 
 /** Runs a tagged template.  Every value and every result column is text, so no setting or type parser changes it. */
 export type Sql = <Row>(strings: TemplateStringsArray, ...values: (string | null)[]) => Promise<Row[]>;
@@ -11,4 +11,16 @@ export function only<Row>(rows: Row[]): Row {
     throw new Misuse("the adapter's query must return the rows");
   }
   return row;
+}
+
+/** LOCK fails outside a transaction, and this one blocks nobody. */
+export async function requireTransaction(sql: Sql, refusal: string): Promise<void> {
+  try {
+    await sql`LOCK pg_catalog.pg_am IN ACCESS SHARE MODE`;
+  } catch (cause) {
+    if (sqlstateOf(cause) === '25P01') {
+      throw new Misuse(refusal, { cause });
+    }
+    throw cause;
+  }
 }

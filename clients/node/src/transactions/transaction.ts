@@ -80,9 +80,7 @@ export class Transaction<Tx> {
 
   async #call<Rest extends unknown[], T>(callback: (tx: Tx, ...rest: Rest) => T, ...rest: Rest): Promise<Awaited<T>> {
     const result = await this.guard.run(this.scope, () => callback(this.handle, ...rest));
-    if (typeof (result as { execute?: unknown } | null | undefined)?.execute === 'function') {
-      throw new Misuse('a callback returned a query that it did not execute');
-    }
+    requireExecuted(result);
     return result;
   }
 
@@ -148,6 +146,12 @@ export class Transaction<Tx> {
 }
 
 export class NotCommitted extends Error {}
+
+export function requireExecuted(result: unknown): void {
+  if (typeof (result as { execute?: unknown } | null | undefined)?.execute === 'function') {
+    throw new Misuse('a callback returned a query that it did not execute');
+  }
+}
 
 function identified(strings: readonly string[]): TemplateStringsArray {
   const parts = strings.map((part, index) => [

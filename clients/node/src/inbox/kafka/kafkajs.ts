@@ -4,6 +4,7 @@ import { causesOf } from '../../common/faults.js';
 import type { Policy } from '../../common/policy.js';
 import type { Backlog } from '../backlog.js';
 import type { Client } from '../client.js';
+import type { Membership } from '../groups.js';
 import type { KafkaRecord } from '../message.js';
 import { observeResets, resetListeners } from './kafkajs-resets.js';
 import { logOutOfRange } from './out-of-range.js';
@@ -19,7 +20,7 @@ interface EachBatch {
 
 interface Payloads {
   CRASH: { error: Error };
-  GROUP_JOIN: { memberId: string; memberAssignment: Record<string, number[]> };
+  GROUP_JOIN: { groupId: string; leaderId: string; memberId: string; memberAssignment: Record<string, number[]> };
   END_BATCH_PROCESS: { topic: string; partition: number; lastOffset: string };
 }
 
@@ -48,6 +49,18 @@ export function onKafkaJs(consumer: KafkaJsConsumer, policy: Policy): Client {
     });
   }
 
+  /** The consumer does not show its cluster, but a member's id has a random part from the broker. */
+  function checkGroup(membership: Membership): void {
+    whileOpen('GROUP_JOIN', ({ groupId, leaderId }) => {
+      try {
+        membership.enter({ name: groupId, cluster: leaderId });
+      } catch (error) {   // KafkaJS would only log it
+        closed = true;
+        giveUp?.(error);
+      }
+    });
+  }
+
   function keepInformed(backlog: Backlog): void {
     observeResets(policy);
     whileOpen('GROUP_JOIN', ({ memberId, memberAssignment }) => {
@@ -71,11 +84,12 @@ export function onKafkaJs(consumer: KafkaJsConsumer, policy: Policy): Client {
   }
 
   return {
-    async read(topics, backlog) {
+    async read(topics, backlog, membership) {
       const failure = new Promise((resolve) => { giveUp = resolve; });
       whileOpen('CRASH', ({ error }) => giveUp?.(error));
       // Right after this event, the client schedules its restart, as a member that nobody would serve.
       consumer.on(consumer.events.CRASH, () => Promise.resolve().then(() => consumer.disconnect()));
+      checkGroup(membership);
       keepInformed(backlog);
       await consumer.connect();
       await consumer.subscribe({ topics, fromBeginning: true });

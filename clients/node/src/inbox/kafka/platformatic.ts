@@ -5,6 +5,7 @@ import type { Readable } from 'node:stream';
 import type { Policy } from '../../common/policy.js';
 import type { Assignment, Backlog } from '../backlog.js';
 import type { Client } from '../client.js';
+import type { Membership } from '../groups.js';
 import type { KafkaRecord } from '../message.js';
 import type { Offset, TopicPartition } from '../partition.js';
 import { logOutOfRange } from './out-of-range.js';
@@ -17,6 +18,8 @@ const WAIT_MS = 500;
 const PERMANENT = /^PLT_KFK_(UNSUPPORTED_COMPRESSION|AUTHENTICATION)$|AUTHORIZATION_FAILED$/;
 
 interface Metadata {
+  id: string;
+  brokers: Map<number, { host: string; port: number }>;
   topics: Map<string, { id: string; partitionsCount: number } | undefined>;
 }
 
@@ -32,6 +35,7 @@ interface Connections {
 
 export interface PlatformaticConsumer extends EventEmitter {
   assignments?: Assignment | null;
+  groupId?: string;
   memberId?: string | null;
   connections?: Connections;
   consume(options: { topics: string[]; mode: string; fallbackMode: string; autocommit: boolean }): Promise<Stream>;
@@ -105,8 +109,14 @@ export function onPlatformatic(consumer: PlatformaticConsumer, policy: Policy): 
     }
   }
 
-  async function read(topics: string[], backlog: Backlog): Promise<void> {
+  async function read(topics: string[], backlog: Backlog, membership: Membership): Promise<void> {
     refuseMissingBrokers(consumer);
+    if (consumer.groupId !== undefined) {
+      membership.enter({ name: consumer.groupId, cluster: await clusterOf(consumer) });
+    }
+    if (!isOpen()) {
+      return;
+    }
     consumer.on('consumer:group:join', () => {
       consumer.clearMetadata?.();   // an assigned partition that its cache lacks would end the process
       reportAssignment(backlog);
@@ -121,7 +131,7 @@ export function onPlatformatic(consumer: PlatformaticConsumer, policy: Policy): 
   }
 
   return {
-    read: (topics, backlog) => Promise.race([untilUnfit(consumer), read(topics, backlog)]),
+    read: (topics, backlog, membership) => Promise.race([untilUnfit(consumer), read(topics, backlog, membership)]),
 
     commit: (offsets) => commit(consumer, offsets),
 
@@ -139,6 +149,13 @@ export function onPlatformatic(consumer: PlatformaticConsumer, policy: Policy): 
 
     isPermanent: (error) => layersOf(error as Layer).some(({ code, apiId }) => PERMANENT.test(apiId ?? code ?? '')),
   };
+}
+
+/** Clusters that were made from one container image can have the same id. */
+async function clusterOf(consumer: PlatformaticConsumer): Promise<string> {
+  const { id, brokers } = await consumer.metadata({ topics: [] });
+  const addresses = [...brokers.values()].map(({ host, port }) => `${host}:${String(port)}`);
+  return [id, ...addresses.sort()].join(' ');
 }
 
 /** Rejects when the client needs to be replaced although its stream goes on. */

@@ -1,0 +1,37 @@
+/** Scheduling a call in the caller's transaction. */
+
+import { type Duration, intervalOf } from '../common/duration.js';
+import { type Id, textOf } from '../common/values.js';
+import { requireTransaction } from '../transactions/sql.js';
+import { requireExecuted } from '../transactions/transaction.js';
+import { attemptOf, type Attempts, contextJsonOf } from './attempt.js';
+import type { RecordRow } from './record.js';
+
+interface DueCall {
+  principal: Id;
+  key: Id;
+  context: object;
+  delay: Duration | undefined;
+}
+
+export async function schedule<Tx, Context, Result>(
+  { transactions, operation, options }: Attempts<Tx, Context, Result>, tx: Tx, call: DueCall,
+): Promise<boolean> {
+  const { prepare, retention, namespace } = options;
+  const sql = transactions.sqlIn(tx);
+  if (!transactions.isOpen(tx)) {
+    await requireTransaction(sql, 'a call belongs in the transaction of its cause, but schedule was given none');
+  }
+  const [row] = await sql<RecordRow>`
+    SELECT principal, idem_key(key) AS key, attempt::text, resource_id::text AS resource, claim_context::text AS context
+    FROM (
+      SELECT ${textOf('principal', call.principal)}::text, ${textOf('key', call.key)}::text
+    ) AS request (principal, key), idem_schedule(
+      principal, key, ${operation}::text, ${contextJsonOf(call.context)}::text::jsonb,
+      ${intervalOf('delay', call.delay)}::text::interval, ${intervalOf('retention', retention)}::text::interval,
+      ${namespace}::text)`;
+  if (row && prepare) {
+    requireExecuted(await prepare(tx, attemptOf<Context>(row)));
+  }
+  return row !== undefined;
+}
