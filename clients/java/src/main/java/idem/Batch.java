@@ -15,7 +15,11 @@ record Batch(Transaction transaction, List<Message> messages, List<Outcome> outc
     }
 
     List<Message> applied() {
-        return IntStream.range(0, outcomes.size()).filter(n -> outcomes.get(n) == Outcome.APPLIED)
+        return with(Outcome.APPLIED);
+    }
+
+    List<Message> with(Outcome outcome) {
+        return IntStream.range(0, outcomes.size()).filter(n -> outcomes.get(n) == outcome)
             .mapToObj(messages::get).toList();
     }
 

@@ -1,8 +1,10 @@
 package idem;
 
 import static idem.Redaction.safeToLog;
+import static java.util.Objects.requireNonNullElse;
 
 import java.time.Duration;
+import java.util.List;
 import java.util.Map;
 import java.util.UUID;
 
@@ -54,9 +56,11 @@ public final class Call<C, R> {
     private final SharedState shared;
     private final CallFlow<C, R> flow;
     private final Recovery<C, R> recovery;
+    private final boolean hasAllCallbacks;
 
-    private Call(SharedState shared, CallPlan<C, R> plan) {
+    private Call(SharedState shared, CallPlan<C, R> plan, boolean hasAllCallbacks) {
         this.shared = shared;
+        this.hasAllCallbacks = hasAllCallbacks;
         flow = new CallFlow<>(shared, plan);
         recovery = new Recovery<>(shared, plan, flow);
     }
@@ -73,12 +77,12 @@ public final class Call<C, R> {
      * @throws Unavailable if a retry with the same key may help
      */
     public Response run(Request request, C context) {
-        shared.requireNoConnection();
-        String json = context == null ? "{}" : Json.context(context);
-        if (!json.startsWith("{") || Json.read(json, Map.class).containsKey("call_key")) {
-            throw safeToLog(
-                new IllegalArgumentException("the context must be a JSON object without the member call_key"));
+        if (!hasAllCallbacks) {
+            throw new Misuse("run needs prepare(...), respond(...), settle(...) and unknown(...); "
+                + "only schedule does without them");
         }
+        shared.requireNoConnection();
+        String json = jsonOf(context);
         try {
             return flow.run(request, json);
         } catch (Exception error) {
@@ -86,7 +90,26 @@ public final class Call<C, R> {
         }
     }
 
-    /** Resumes up to 100 records whose client did not come back. */
+    /** Like {@link #schedule(Object, Object, Object, Duration)}, for a call that is due at once. */
+    public boolean schedule(Object principal, Object key, C context) {
+        return schedule(principal, key, context, Duration.ZERO);
+    }
+
+    /**
+     * Records the call in the open transaction, and runs prepare. {@link #recover()} makes it after the delay.
+     *
+     * @return false if the key has been used for this operation before, in which case nothing changes
+     */
+    public boolean schedule(Object principal, Object key, C context, Duration delay) {
+        shared.requireTransaction("a scheduled call");
+        try {
+            return flow.schedule(Request.of(principal, key, null), jsonOf(context), delay);
+        } catch (Exception error) {
+            throw Fault.unchecked(error);
+        }
+    }
+
+    /** Resumes up to 100 records whose client did not come back, or whose scheduled call is due. */
     public void recover() {
         recover(RECOVER_LIMIT);
     }
@@ -113,9 +136,22 @@ public final class Call<C, R> {
         recovery.reconcile(ask, budget);
     }
 
-    /** All but dedupWindow and backoff must be given, and send before respond and settle. */
+    private static String jsonOf(Object context) {
+        String json = context == null ? "{}" : Json.context(context);
+        if (!json.startsWith("{") || Json.read(json, Map.class).containsKey("call_key")) {
+            throw safeToLog(
+                new IllegalArgumentException("the context must be a JSON object without the member call_key"));
+        }
+        return json;
+    }
+
+    /**
+     * A call needs namespace, timeout and send, and for run also the other callbacks. Give send before respond and
+     * settle.
+     */
     public static final class Builder<C, R> {
         private static final Duration BACKOFF = Duration.ofSeconds(5);
+        private static final Response NO_CONTENT = new Response(204, new byte[0], List.of());
 
         private final SharedState shared;
         private final String operation;
@@ -194,10 +230,14 @@ public final class Call<C, R> {
             if (!hasNamespace) {
                 throw new IllegalStateException("a call needs namespace(...), such as \"payments/live\"");
             }
-            return new Call<>(shared, new CallPlan<>(operation, contextType, namespace,
+            CallPlan<C, R> plan = new CallPlan<>(operation, contextType, namespace,
                 given(timeout, "timeout"), given(dedupWindow, "dedupWindow"), given(backoff, "backoff"),
-                given(prepare, "prepare"), given(send, "send"), given(respond, "respond"), given(settle, "settle"),
-                given(unknown, "unknown")));
+                requireNonNullElse(prepare, attempt -> { }),
+                given(send, "send"),
+                requireNonNullElse(respond, (attempt, result) -> NO_CONTENT),
+                requireNonNullElse(settle, (attempt, result) -> { }),
+                requireNonNullElse(unknown, resourceId -> { }));
+            return new Call<>(shared, plan, prepare != null && respond != null && settle != null && unknown != null);
         }
 
         private static <T> T given(T value, String name) {

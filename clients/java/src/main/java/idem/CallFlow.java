@@ -3,6 +3,7 @@ package idem;
 import static idem.Redaction.redacted;
 
 import java.time.Duration;
+import java.util.List;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.CompletionStage;
@@ -20,6 +21,10 @@ final class CallFlow<C, R> {
     private static final Duration RETRY_FOR = Duration.ofMinutes(1);
     private static final Set<String> SUPERSEDED = Set.of("ID001", "ID002");
     private static final Set<String> NOT_CONFIRMED = Set.of("ID001", "57014");
+    private static final String SCHEDULE = """
+        SELECT principal_id, idem_key(key) AS idempotency_key, attempt, resource_id, claim_context AS context
+        FROM (SELECT ?::text, ?::text) AS request (principal_id, key),
+            idem_schedule(principal_id, key, ?::text, ?::jsonb, ?::interval, namespace => ?::text)""";
 
     /** The bank's definite result, or null and the reason. */
     record Answer<R>(R result, String reason) { }
@@ -57,6 +62,17 @@ final class CallFlow<C, R> {
         Answer<R> answer = send(start.attempt(), permit);
         Optional<Response> response = finish(start.attempt(), answer);
         return response.isPresent() ? response.get() : claimAgain(request, context, start.attempt(), answer);
+    }
+
+    /** In the caller's transaction. Tells whether the key was new. */
+    boolean schedule(Request request, String context, Duration delay) throws Exception {
+        List<Owner> scheduled = shared.jdbc().query(SCHEDULE, (row, n) -> Owner.of(row), request.principal,
+            request.key, plan.operation(), context, Values.interval(delay), plan.namespace());
+        if (scheduled.isEmpty()) {
+            return false;
+        }
+        plan.prepare().prepare(new Attempt<>(scheduled.get(0), plan.contextType()));
+        return true;
     }
 
     /** Just before the claim, so that the deadline is never after call_deadline, whatever the two clocks show. */

@@ -1,5 +1,6 @@
 package idem;
 
+import java.util.Map;
 import java.util.UUID;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Consumer;
@@ -67,7 +68,12 @@ public final class Idem implements AutoCloseable {
 
     /** An inbox that runs the effect once per event. */
     public Inbox inbox(String consumer, Inbox.Effect effect) {
-        return new Inbox(shared, consumer, effect);
+        return new Inbox(shared, consumer, Handlers.forAll(effect));
+    }
+
+    /** An inbox with an effect for each ce_type. It skips other types, and an event without any is a dead letter. */
+    public Inbox inboxByType(String consumer, Map<String, Inbox.Effect> effects) {
+        return new Inbox(shared, consumer, Handlers.forTypes(effects));
     }
 
     /** Like {@link #emit(Event)}, for {@link Event#of}. */
@@ -77,11 +83,7 @@ public final class Idem implements AutoCloseable {
 
     /** Writes an event in the open transaction, which may also be one of your own. Returns its id. */
     public UUID emit(Event event) {
-        if (!shared.hasTransaction()) {
-            throw new Misuse("an event belongs in the transaction of its cause, but none is open on this data source; "
-                + "a method that is called from its own class ignores @Transactional, "
-                + "and a listener must be a plain @EventListener, not a @TransactionalEventListener");
-        }
+        shared.requireTransaction("an event");
         return event.write(shared.jdbc(), shared.tracing());
     }
 

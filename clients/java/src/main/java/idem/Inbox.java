@@ -3,7 +3,6 @@ package idem;
 import static idem.Redaction.redacted;
 
 import java.util.List;
-import java.util.Objects;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
@@ -19,6 +18,12 @@ public final class Inbox {
         void apply(Message message) throws Exception;
     }
 
+    /** Finds a message's id: bytes, a String, a UUID or an integer, or null if it has none. */
+    @FunctionalInterface
+    public interface EventId {
+        Object find(Message message) throws Exception;
+    }
+
     /** What has become of a message. */
     public enum Outcome { APPLIED, DUPLICATE, SKIPPED, DEAD }
 
@@ -28,20 +33,33 @@ public final class Inbox {
 
     private final SharedState shared;
     private final String consumer;
-    private final Effect effect;
-    private String eventType;
+    private Handlers handlers;
+    private EventId eventId;
+    private boolean ordered;
     private int maxAttempts = ATTEMPTS;
     private List<String> mask = List.of();
 
-    Inbox(SharedState shared, String consumer, Effect effect) {
+    Inbox(SharedState shared, String consumer, Handlers handlers) {
         this.shared = shared;
         this.consumer = consumer;
-        this.effect = effect;
+        this.handlers = handlers;
     }
 
     /** Skips events of another ce_type. One without any becomes a dead letter. */
     public Inbox eventType(String type) {
-        eventType = type;
+        handlers = handlers.limitedTo(type);
+        return this;
+    }
+
+    /** For a producer that does not put the id in ce_id. An exception counts like one of the effect. */
+    public Inbox eventId(EventId function) {
+        eventId = function;
+        return this;
+    }
+
+    /** Whether a message is held while its topic and key have an open letter; by default it is not. */
+    public Inbox ordered(boolean value) {
+        ordered = value;
         return this;
     }
 
@@ -70,7 +88,10 @@ public final class Inbox {
     public void consume(List<? extends ConsumerRecord<?, ?>> records) {
         LetterRoute.current().orElseGet(shared.requeuedLetters()::directRoute).noteUse(this, records);
         List<? extends ConsumerRecord<?, ?>> others = LetterDelivery.applyIfAmong(records, this);
-        Listeners.waitOutFaults(shared, () -> steps().applyAll(others.stream().map(Message::convert).toList()));
+        // A poll loop that calls handleRequeued can't do so while it waits here.
+        InboxSteps steps =
+            steps(LetterRoute.current().isEmpty() && shared.requeuedLetters().isLeftToApplication(consumer));
+        Listeners.waitOutFaults(shared, () -> steps.applyAll(others.stream().map(Message::convert).toList()));
     }
 
     /**
@@ -86,7 +107,7 @@ public final class Inbox {
     public List<Outcome> handleBatch(List<Message> messages) {
         shared.requeuedLetters().noteHandle(consumer);
         try {
-            return steps().applyAll(messages);
+            return steps(true).applyAll(messages);
         } catch (Unhandled error) {
             throw giveUp(error);
         }
@@ -98,10 +119,14 @@ public final class Inbox {
      */
     public void handleRequeued() {
         shared.requeuedLetters().leaveToApplication(consumer);
-        InboxSteps steps = steps();
+        InboxSteps steps = steps(true);
         try {
-            RequeuedLetters.repeatForOneTurn(() ->
-                steps.applyRequeued(transaction -> LetterQueue.takeAny(transaction, consumer)));
+            if (ordered) {      // a held message must come back with the id that its record had
+                steps.applyOwnLetters(null);
+            } else {
+                RequeuedLetters.repeatForOneTurn(() ->
+                    steps.applyRequeued(transaction -> LetterQueue.takeAny(transaction, consumer)));
+            }
         } catch (Unhandled error) {
             throw giveUp(error);
         }
@@ -111,18 +136,18 @@ public final class Inbox {
         return new InboxName(shared, consumer);
     }
 
-    InboxSteps steps() {
-        var failures = new InboxFailures(shared, consumer, maxAttempts, mask);
-        return new InboxSteps(shared, consumer, effect, eventType, failures);
+    InboxSteps steps(boolean takesLettersItself) {
+        var plan = new InboxPlan(consumer, handlers, eventId, ordered, maxAttempts, mask);
+        return new InboxSteps(shared, plan, takesLettersItself);
     }
 
     /** Whether it has another effect for the same events. */
     boolean conflictsWith(Inbox other) {
-        return hasTypeOf(other) && !effect.equals(other.effect);
+        return hasTypeOf(other) && !handlers.equals(other.handlers);
     }
 
     boolean hasTypeOf(Inbox other) {
-        return Objects.equals(eventType, other.eventType);
+        return handlers.byType().keySet().equals(other.handlers.byType().keySet());
     }
 
     private static Unhandled giveUp(Unhandled error) {

@@ -3,11 +3,10 @@ package idem;
 import static idem.InboxFailures.about;
 import static idem.InboxFailures.counts;
 import static idem.Redaction.safeToLog;
-import static java.nio.charset.StandardCharsets.UTF_8;
 
 import idem.Inbox.Outcome;
 import java.time.Duration;
-import java.util.Arrays;
+import java.util.ArrayList;
 import java.util.Iterator;
 import java.util.List;
 import org.apache.commons.logging.Log;
@@ -16,30 +15,51 @@ import org.apache.commons.logging.LogFactory;
 /** The transactions in which an inbox applies messages and requeued letters. */
 final class InboxSteps {
     private static final Log LOG = LogFactory.getLog("idem");
-    private static final String APPLY = "SELECT inbox_apply(?::text, ?::bytea)";
-    private static final String APPLY_MANY = "SELECT inbox_apply_many(?::text, ?::bytea[])";
+    private static final String CANNOT_HOLD = "ID008";      // the mask would change a message that has to wait
+    private static final Duration BETWEEN_HOLDS = Duration.ofSeconds(2);
 
     /** Without an outcome, the message is tried again after that time. */
     private record Step(Outcome outcome, Duration retryAfter) { }
 
     private final SharedState shared;
-    private final String consumer;
-    private final Inbox.Effect effect;
-    private final String eventType;
+    private final InboxPlan plan;
     private final InboxFailures failures;
+    private final boolean takesLettersItself;
 
-    InboxSteps(SharedState shared, String consumer, Inbox.Effect effect, String eventType, InboxFailures failures) {
+    /** The last argument tells whether a message that waits for a letter can count on no other thread. */
+    InboxSteps(SharedState shared, InboxPlan plan, boolean takesLettersItself) {
         this.shared = shared;
-        this.consumer = consumer;
-        this.effect = effect;
-        this.eventType = eventType;
-        this.failures = failures;
+        this.plan = plan;
+        this.takesLettersItself = takesLettersItself;
+        failures = new InboxFailures(shared, plan.consumer(), plan.maxAttempts(), plan.mask());
+    }
+
+    /** Applies the requeued letters of its types and of these topics, or of all for null, for about a second. */
+    void applyOwnLetters(List<String> topics) {
+        List<byte[]> foreignIds = new ArrayList<>();
+        RequeuedLetters.repeatForOneTurn(() -> {
+            try {
+                return applyRequeued(transaction -> {
+                    List<Message> taken = LetterQueue.takeFrom(transaction, plan.consumer(), topics, foreignIds);
+                    if (taken.stream().anyMatch(this::skips)) {
+                        throw new PutBack(taken.get(0));
+                    }
+                    return taken;
+                });
+            } catch (PutBack foreign) {
+                shared.skippedTypes().note(plan.consumer(), foreign.letter());
+                foreignIds.add(foreign.letter().eventId());
+                return true;
+            }
+        });
     }
 
     /** Gives one attempt to the letter that is taken, and tells whether there was one. */
     boolean applyRequeued(Transaction.Body<List<Message>> take) {
         try {
             return failures.retry(Batch.REQUEUED, () -> stepRequeued(take));
+        } catch (PutBack unwanted) {
+            throw unwanted;
         } catch (Exception error) {
             throw new Unhandled(about(Batch.REQUEUED, error), error);
         }
@@ -54,7 +74,7 @@ final class InboxSteps {
     private List<Outcome> applyTogether(List<Message> messages) {
         var batch = new Batch(shared.transaction(), messages);
         try {
-            return Watchdog.run(shared, batch.transaction(), same -> apply(batch));
+            return applyDelivered(batch);
         } catch (Exception error) {
             if (failures.isAppliedDespite(error, batch)) {
                 return batch.outcomes();
@@ -75,6 +95,8 @@ final class InboxSteps {
                 step = failures.retry(message, () -> step(message));
             }
             return step.outcome();
+        } catch (Unhandled ofLetterAhead) {
+            throw ofLetterAhead;
         } catch (Exception error) {
             throw new Unhandled(about(message, error), error);
         }
@@ -84,100 +106,125 @@ final class InboxSteps {
     private Step step(Message message) throws Exception {
         var batch = new Batch(shared.transaction(), List.of(message));
         try {
-            return new Step(Watchdog.run(shared, batch.transaction(), same -> apply(batch)).get(0), null);
+            return new Step(applyDelivered(batch).get(0), null);
         } catch (Exception error) {
             if (failures.isAppliedDespite(error, batch)) {
                 return new Step(Outcome.APPLIED, null);
             }
+            if (plan.ordered() && CANNOT_HOLD.equals(Fault.sqlState(error))) {
+                waitForLetterAhead(batch.messages().get(0));
+                return new Step(null, Duration.ZERO);
+            }
             if (!counts(error, batch.transaction())) {
                 throw error;
             }
-            return failures.fail(message, error, batch.transaction())
+            return failures.fail(batch.messages().get(0), error, batch.transaction())
                 .map(backoff -> new Step(null, backoff)).orElse(new Step(Outcome.DEAD, null));
+        }
+    }
+
+    private void waitForLetterAhead(Message message) throws InterruptedException {
+        LOG.warn(message + ": its partition waits until the dead letter of its key is applied or discarded, "
+            + "because the mask keeps it from being held");
+        LetterRoute.letLettersThrough(shared.inboxPauses(), BETWEEN_HOLDS);
+        if (takesLettersItself) {
+            applyOwnLetters(List.of(message.topic()));
         }
     }
 
     /** Tries a requeued letter once, and tells whether there was one. Throws the faults that don't count. */
     private boolean stepRequeued(Transaction.Body<List<Message>> take) throws Exception {
         var batch = new Batch(shared.transaction(), List.of());
+        List<Message> taken = new ArrayList<>();    // with the id under which a failure counts
         try {
             Watchdog.run(shared, batch.transaction(), transaction -> {
-                batch.messages().addAll(take.run(transaction));
-                if (!batch.messages().stream().allMatch(this::isWanted)) {    // skipping would settle it as applied
-                    throw safeToLog(new IllegalArgumentException("the letter has another ce_type"));
+                taken.addAll(take.run(transaction));
+                for (Message letter : taken) {
+                    if (skips(letter)) {    // skipping would settle it as applied
+                        throw safeToLog(new IllegalArgumentException("the letter has another ce_type"));
+                    }
+                    batch.messages().add(identifyLetter(letter));
                 }
-                return apply(batch);
+                return apply(batch, InboxStatements.apply(transaction, plan.consumer(), wantedOf(batch)));
             });
+            logOutcomes(batch);
         } catch (Exception error) {
+            if (taken.isEmpty()) {
+                throw error;
+            }
             if (!failures.isAppliedDespite(error, batch)) {
-                failRequeued(batch, error);
+                failRequeued(taken.get(0), error, batch.transaction());
             }
         }
-        return !batch.messages().isEmpty();
+        return !taken.isEmpty();
     }
 
-    private void failRequeued(Batch batch, Exception error) throws Exception {
-        if (batch.messages().isEmpty()) {
+    private void failRequeued(Message letter, Exception error, Transaction transaction) throws Exception {
+        if (!counts(error, transaction)) {
+            LOG.warn("requeued " + about(letter, error));   // the caller does not know which one it is
             throw error;
         }
-        if (!counts(error, batch.transaction())) {
-            LOG.warn("requeued " + about(batch.subject(), error));      // the caller does not know which one it is
-            throw error;
-        }
-        failures.fail(batch.messages().get(0), error, batch.transaction());
+        failures.fail(letter, error, transaction);
     }
 
-    /** Stores the ids, notes the outcomes, and runs the effects. */
-    private List<Outcome> apply(Batch batch) throws Exception {
-        List<Message> wanted = batch.messages().stream().filter(this::isWanted).toList();
-        Iterator<Boolean> areNew = record(batch.transaction(), wanted).iterator();
+    private List<Outcome> applyDelivered(Batch batch) throws Exception {
+        identify(batch.messages());
+        List<Message> wanted = wantedOf(batch);
+        Watchdog.run(shared, batch.transaction(), transaction -> apply(batch, plan.ordered()
+            ? InboxStatements.applyOrdered(transaction, plan, wanted)
+            : InboxStatements.apply(transaction, plan.consumer(), wanted)));
+        logOutcomes(batch);
+        return batch.outcomes();
+    }
+
+    private void identify(List<Message> messages) throws Exception {
+        for (int i = 0; i < messages.size(); i++) {
+            Message message = messages.get(i);
+            if (plan.eventId() != null && !skips(message)) {
+                messages.set(i, message.withId(null));      // for its letter, if the function throws
+                messages.set(i, message.withId(plan.eventId().find(message)));
+            }
+        }
+    }
+
+    /** It may be from before the function was added or repaired, and then a duplicate has a letter too. */
+    private Message identifyLetter(Message letter) throws Exception {
+        if (plan.eventId() == null) {
+            return letter;
+        }
+        Message found = letter.withId(plan.eventId().find(letter.withId(letter.header("ce_id"))));
+        return found.eventId() == null || found.eventId().length == 0 ? letter : found;
+    }
+
+    /** Notes the outcomes, given those of the messages that are not skipped, and runs the effects. */
+    private List<Outcome> apply(Batch batch, List<Outcome> ofWanted) throws Exception {
+        Iterator<Outcome> outcomes = ofWanted.iterator();
         for (Message message : batch.messages()) {
-            if (!isWanted(message)) {
-                batch.outcomes().add(Outcome.SKIPPED);
-            } else if (areNew.next()) {
-                batch.outcomes().add(Outcome.APPLIED);
-            } else {
-                LOG.info(message + ": applied before, nothing to do");
-                batch.outcomes().add(Outcome.DUPLICATE);
-            }
+            batch.outcomes().add(skips(message) ? Outcome.SKIPPED : outcomes.next());
         }
         var hooks = new CommitHooks((message, error) -> failures.reportHook(message, "it is applied", error));
         for (Message message : batch.applied()) {
-            batch.transaction().performAfresh(() -> shared.tracing().apply(consumer, message, effect));
-            if (wanted.size() > 1) {
+            Inbox.Effect effect = plan.handlers().effectOf(message);
+            batch.transaction().performAfresh(() -> shared.tracing().apply(plan.consumer(), message, effect));
+            if (ofWanted.size() > 1) {
                 hooks.assignNewOnesTo(message);
             }
         }
         return batch.outcomes();
     }
 
-    /** A message without a ce_type is not skipped: it fails. */
+    private void logOutcomes(Batch batch) {
+        batch.with(Outcome.SKIPPED).forEach(message -> shared.skippedTypes().note(plan.consumer(), message));
+        batch.with(Outcome.DUPLICATE).forEach(message -> LOG.info(message + ": applied before, nothing to do"));
+        batch.with(Outcome.DEAD).forEach(message -> LOG.warn(message + ": held behind a dead letter of its key"));
+    }
+
     boolean skips(Message message) {
-        return hasType(message) && !isWanted(message);
+        return plan.handlers().skips(message);
     }
 
-    private boolean isWanted(Message message) {
-        if (eventType == null) {
-            return true;
-        }
-        if (!hasType(message)) {
-            throw safeToLog(new IllegalArgumentException("no ce_type header"));
-        }
-        return Arrays.equals(message.header("ce_type"), eventType.getBytes(UTF_8));
-    }
-
-    private static boolean hasType(Message message) {
-        byte[] type = message.header("ce_type");
-        return type != null && type.length > 0;
-    }
-
-    /** Stores their ids, and tells which are new. */
-    private List<Boolean> record(Transaction transaction, List<Message> messages) {
-        return switch (messages.size()) {
-            case 0 -> List.of();
-            case 1 -> transaction.query(APPLY, (row, n) -> row.getBoolean(1), consumer, messages.get(0).eventId());
-            default -> transaction.queryOne(APPLY_MANY, (row, n) -> List.of((Boolean[]) row.getArray(1).getArray()),
-                consumer, messages.stream().map(Message::eventId).toArray(byte[][]::new));
-        };
+    private List<Message> wantedOf(Batch batch) {
+        batch.messages().forEach(plan.handlers()::requireType);
+        return batch.messages().stream().filter(message -> !skips(message)).toList();
     }
 }

@@ -65,7 +65,7 @@ final class LetterDelivery {
 
     /** Inboxes of other names ignore it, since they have had the record. No exception reaches an error handler. */
     synchronized void offerTo(Inbox inbox) {
-        InboxSteps steps = inbox.steps();
+        InboxSteps steps = inbox.steps(false);
         if (state != State.UNDER_WAY || !inbox.name().equals(queue.name()) || steps.skips(letter)) {
             return;
         }

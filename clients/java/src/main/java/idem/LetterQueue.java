@@ -43,6 +43,13 @@ final class LetterQueue {
         return transaction.query(TAKE, (row, n) -> letterOf(row), consumer);
     }
 
+    /** Like {@link #takeAny}, for these topics, or all for null. The letter has the id that its record had. */
+    static List<Message> takeFrom(Transaction transaction, String consumer, List<String> topics,
+            List<byte[]> exceptIds) {
+        return transaction.query(TAKE_FROM, (row, n) -> letterOf(row), consumer,
+            topics == null ? null : topics.toArray(String[]::new), exceptIds.toArray(byte[][]::new));
+    }
+
     InboxName name() {
         return name;
     }
@@ -61,8 +68,8 @@ final class LetterQueue {
                 return Optional.empty();
             });
         } catch (PutBack found) {
-            if (topics.contains(found.letter.topic()) && !passedOver.contains(idOf(found.letter))) {
-                return Optional.of(found.letter);
+            if (topics.contains(found.letter().topic()) && !passedOver.contains(idOf(found.letter()))) {
+                return Optional.of(found.letter());
             }
             warnOnce("wait behind one that is not for this listener; update idem's SQL, and run idem.grant_rights");
             return Optional.empty();
@@ -81,11 +88,8 @@ final class LetterQueue {
                 }
                 return taken;
             });
-        } catch (Unhandled error) {
-            if (error.getCause() instanceof PutBack) {
-                return false;
-            }
-            throw error;
+        } catch (PutBack another) {
+            return false;
         }
     }
 
@@ -139,8 +143,7 @@ final class LetterQueue {
         if (!canTakeByTopic) {
             return takeAny(transaction, name.consumer());
         }
-        return transaction.query(TAKE_FROM, (row, n) -> letterOf(row), name.consumer(), topics.toArray(String[]::new),
-            passedOver.stream().map(ByteBuffer::array).toArray(byte[][]::new));
+        return takeFrom(transaction, name.consumer(), topics, passedOver.stream().map(ByteBuffer::array).toList());
     }
 
     private void warnOnce(String text) {
@@ -157,17 +160,5 @@ final class LetterQueue {
         Array headers = row.getArray(7);
         return new Message(row.getString(1), row.getInt(2), row.getLong(3), row.getBytes(4), row.getBytes(5),
             row.getBytes(6), headers == null ? List.of() : Arrays.asList((byte[][]) headers.getArray()));
-    }
-
-    /** Rolls back the transaction that has taken this letter. */
-    private static final class PutBack extends RuntimeException {
-        private static final long serialVersionUID = 1;
-
-        private final transient Message letter;
-
-        PutBack(Message letter) {
-            super(null, null, false, false);
-            this.letter = letter;
-        }
     }
 }

@@ -32,6 +32,17 @@ abstract class LetterRoute {
         return Optional.ofNullable(CURRENT.get());
     }
 
+    /** Pauses, and gives up this thread's turn meanwhile. */
+    static void letLettersThrough(Pauses pauses, Duration time) throws InterruptedException {
+        Optional<ReentrantLock> held = current().map(LetterRoute::turn).filter(ReentrantLock::isHeldByCurrentThread);
+        held.ifPresent(ReentrantLock::unlock);
+        try {
+            pauses.pause(time);
+        } finally {
+            held.ifPresent(ReentrantLock::lock);
+        }
+    }
+
     abstract boolean isRunning();
 
     /** The topics whose letters of that name may be delivered now. */

@@ -60,17 +60,26 @@ public final class Message {
             headers.add(header.key().getBytes(UTF_8));
             headers.add(header.value());
         }
-        if (record.key() == null && find(headers, DESERIALIZER_FAILURE + "Key") != null
-                || record.value() == null && find(headers, DESERIALIZER_FAILURE + "Value") != null) {
+        if (isUnreadable(record)) {
             throw new Unhandled(describeUnreadable(record), null);
         }
         return new Message(record.topic(), record.partition(), record.offset(), find(headers, "ce_id"),
             bytesOfId(record.key()), bytes(record.value()), headers);
     }
 
+    static boolean isUnreadable(ConsumerRecord<?, ?> record) {
+        return record.key() == null && record.headers().lastHeader(DESERIALIZER_FAILURE + "Key") != null
+            || record.value() == null && record.headers().lastHeader(DESERIALIZER_FAILURE + "Value") != null;
+    }
+
     static String describeUnreadable(ConsumerRecord<?, ?> record) {
         return "the deserializer failed on %s/%d/%d".formatted(record.topic(), record.partition(), record.offset())
             + ", but an inbox needs the record's bytes; consume with ByteArrayDeserializer, and parse in the effect";
+    }
+
+    Message withId(Object id) {
+        Object checked = id instanceof byte[] ? id : Values.id("the result of eventId", id);
+        return new Message(topic, partition, offset, checked, key, value, headers);
     }
 
     public String topic() {

@@ -45,6 +45,10 @@ final class RequeuedLetters {
         leftToApplication.add(consumer);
     }
 
+    boolean isLeftToApplication(String consumer) {
+        return leftToApplication.contains(consumer);
+    }
+
     void noteHandle(String consumer) {
         usingHandle.add(consumer);
     }
@@ -57,7 +61,7 @@ final class RequeuedLetters {
     boolean runIfAllowed(String consumer, BooleanSupplier step) {
         openSteps.readLock().lock();
         try {
-            return !pauses.hasEnded() && !leftToApplication.contains(consumer) && step.getAsBoolean();
+            return !pauses.hasEnded() && !isLeftToApplication(consumer) && step.getAsBoolean();
         } finally {
             openSteps.readLock().unlock();
         }

@@ -22,6 +22,7 @@ final class SharedState {
     private final Pauses inboxPauses = new Pauses();
     private final Pauses callPauses = new Pauses();
     private final RequeuedLetters requeuedLetters = new RequeuedLetters(inboxPauses);
+    private final SkippedTypes skippedTypes = new SkippedTypes();
     private volatile Tracing tracing = Tracing.NONE;
     private volatile Consumer<? super Exception> errorHook = error -> { };
 
@@ -53,9 +54,13 @@ final class SharedState {
         return new Transaction(this, manager);
     }
 
-    /** Whether this thread has a transaction in which statements on the data source take part. */
-    boolean hasTransaction() {
-        return current.isOpen();
+    /** This thread must have a transaction in which statements on the data source take part. */
+    void requireTransaction(String subject) {
+        if (!current.isOpen()) {
+            throw new Misuse(subject + " belongs in the transaction of its cause, but none is open on this data "
+                + "source; a method that is called from its own class ignores @Transactional, "
+                + "and a listener must be a plain @EventListener, not a @TransactionalEventListener");
+        }
     }
 
     /** Calls that each keep a connection starve the pool, and then none can store its result. */
@@ -72,6 +77,10 @@ final class SharedState {
 
     RequeuedLetters requeuedLetters() {
         return requeuedLetters;
+    }
+
+    SkippedTypes skippedTypes() {
+        return skippedTypes;
     }
 
     Pauses inboxPauses() {

@@ -17,6 +17,7 @@ import java.net.URI;
 import java.net.URLConnection;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.HashMap;
 import java.util.HexFormat;
 import java.util.List;
 import java.util.Locale;
@@ -55,6 +56,11 @@ record Routes(Idem idem, Stack stack, PlatformTransactionManager transactions) {
 
     private Response once(JsonNode request) throws Exception {
         return idem.once("order", requestOf(request), id -> {
+            if (request.hasNonNull("schedule")) {
+                JsonNode due = request.get("schedule");
+                payment(due).schedule(request.get("principal").asText(), due.get("key").asText(), null,
+                    seconds(due.get("delay")));
+            }
             JsonNode action = play("work", id.toString(), request.get("key"));
             if ("respond_in_progress".equals(action.path("do").asText())) {
                 var other = new FutureTask<>(() -> once(request));
@@ -79,10 +85,21 @@ record Routes(Idem idem, Stack stack, PlatformTransactionManager transactions) {
     }
 
     private Inbox inbox(JsonNode request) {
-        return idem.inbox("wallet", message -> play("effect", text(message.value()), null))
-            .eventType(request.path("event_type").textValue())
+        Map<String, Inbox.Effect> effects = new HashMap<>();
+        request.path("types").forEach(type -> effects.put(type.asText(), effect(type.asText() + ":")));
+        Inbox inbox = effects.isEmpty()
+            ? idem.inbox("wallet", effect("")).eventType(request.path("event_type").textValue())
+            : idem.inboxByType("wallet", effects);
+        if (request.hasNonNull("id_header")) {
+            inbox.eventId(message -> message.header(request.get("id_header").asText()));
+        }
+        return inbox.ordered(request.path("ordered").asBoolean())
             .maxAttempts(request.get("max_attempts").asInt())
             .mask(JSON.convertValue(request.get("mask"), String[].class));
+    }
+
+    private Inbox.Effect effect(String prefix) {
+        return message -> play("effect", prefix + text(message.value()), null);
     }
 
     private JsonNode play(String name, String ref, JsonNode key) throws Exception {
