@@ -1,7 +1,11 @@
 package idem;
 
+import static idem.Redaction.redacted;
+
 import java.util.Collection;
 import java.util.Set;
+import java.util.concurrent.atomic.AtomicBoolean;
+import org.apache.commons.logging.LogFactory;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.Deserializer;
 import org.springframework.beans.DirectFieldAccessor;
@@ -19,6 +23,8 @@ import org.springframework.util.ClassUtils;
 
 /** What a container puts between Kafka and the application's code. For some of it, spring-kafka has no getter. */
 final class ContainerParts {
+    private static final AtomicBoolean WARNED = new AtomicBoolean();
+
     private final AbstractMessageListenerContainer<Object, Object> container;
 
     ContainerParts(AbstractMessageListenerContainer<Object, Object> container) {
@@ -38,10 +44,15 @@ final class ContainerParts {
         return listener;
     }
 
-    /** The application's object. */
+    /** The application's object, or null if it can't be read. */
     Object listenerBean() {
         Object listener = innermostListener();
-        return listener instanceof MessagingMessageListenerAdapter ? field(listener, "bean") : listener;
+        try {
+            return listener instanceof MessagingMessageListenerAdapter ? field(listener, "bean") : listener;
+        } catch (RuntimeException error) {
+            warnOnce(error);
+            return null;
+        }
     }
 
     /** False for a method that has a payload or a header as a parameter. */
@@ -65,9 +76,14 @@ final class ContainerParts {
         return interceptor == null ? (records, consumer) -> records : interceptor;
     }
 
+    /** An interceptor that can't be read is left in place. */
     void interceptFirst(PollObserver observer) {
-        container.setRecordInterceptor(new CompositeRecordInterceptor<>(observer, recordInterceptor()));
-        container.setBatchInterceptor(new CompositeBatchInterceptor<>(observer, batchInterceptor()));
+        try {
+            container.setRecordInterceptor(new CompositeRecordInterceptor<>(observer, recordInterceptor()));
+            container.setBatchInterceptor(new CompositeBatchInterceptor<>(observer, batchInterceptor()));
+        } catch (RuntimeException error) {
+            warnOnce(error);
+        }
     }
 
     Class<?> keyType() {
@@ -106,6 +122,14 @@ final class ContainerParts {
             return type;
         }
         return setting == null ? Object.class : setting.getClass();
+    }
+
+    private static void warnOnce(RuntimeException error) {
+        if (!WARNED.getAndSet(true)) {
+            LogFactory.getLog("idem").error("idem can't inspect the containers of this version of spring-kafka, so "
+                + "requeued letters may wait, and deleted or unreadable records may go unnoticed; "
+                + "update the package, and schedule handleRequeued until then", redacted(error));
+        }
     }
 
     @SuppressWarnings("unchecked")

@@ -4,10 +4,14 @@ import java.util.Arrays;
 import java.util.Collection;
 import java.util.HashSet;
 import java.util.List;
+import java.util.Objects;
+import java.util.Optional;
 import java.util.Set;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.regex.Pattern;
 import java.util.stream.Stream;
 import org.apache.commons.logging.LogFactory;
+import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.common.TopicPartition;
 import org.springframework.kafka.listener.AbstractMessageListenerContainer;
 import org.springframework.kafka.listener.ConcurrentMessageListenerContainer;
@@ -28,6 +32,8 @@ final class ContainerRoute extends LetterRoute {
     private final Collection<ContainerRoute> all;
     private final ContainerParts parts;
     private final Set<String> logged = new HashSet<>();
+    private final AtomicBoolean hasCheckedGroup = new AtomicBoolean();
+    private final Set<InboxName> heldNames;
     private final boolean expectsInbox;
 
     ContainerRoute(AbstractMessageListenerContainer<Object, Object> container, Collection<ContainerRoute> all) {
@@ -36,17 +42,24 @@ final class ContainerRoute extends LetterRoute {
         parts = new ContainerParts(container);
 
         var held = new HeldInboxes(parts.listenerBean());
-        held.names().forEach(this::expect);
+        heldNames = held.names();
+        heldNames.forEach(this::expect);
         if (container.getGroupId() != null) {   // the likely name of an inbox that the listener makes itself
             held.databases().forEach(shared -> expect(new InboxName(shared, container.getGroupId())));
         }
-        expectsInbox = !held.names().isEmpty() || !held.databases().isEmpty() && parts.takesOnlyRecords();
+        expectsInbox = !heldNames.isEmpty() || !held.databases().isEmpty() && parts.takesOnlyRecords();
     }
 
     /** Whether this thread's listener has an inbox, as far as that can be told. */
     static boolean currentHasInbox() {
         return current().orElse(null) instanceof ContainerRoute route
             && (route.expectsInbox || route.names().stream().anyMatch(route::hasUsed));
+    }
+
+    /** An inbox that the listener has used, or that it holds and that has the name of its group. */
+    Optional<InboxName> knownInbox() {
+        return names().stream().filter(name -> hasUsed(name) || heldNames.contains(name))
+            .filter(name -> evidenceFor(name) != Evidence.HOLDS_INBOX).findAny();
     }
 
     void observePolls() {
@@ -60,9 +73,15 @@ final class ContainerRoute extends LetterRoute {
 
     /** Also while it is stopped. */
     boolean mayFeed(InboxName name, String topic) {
-        Pattern pattern = container.getContainerProperties().getTopicPattern();
-        return names().contains(name)
-            && (pattern == null ? topics().anyMatch(topic::equals) : pattern.matcher(topic).matches());
+        return names().contains(name) && reads(topic);
+    }
+
+    @Override
+    void noteUse(Inbox inbox, List<? extends ConsumerRecord<?, ?>> records) {
+        super.noteUse(inbox, records);
+        if (!hasCheckedGroup.getAndSet(true)) {
+            all.stream().filter(this::sharesPartitionsWith).forEach(this::warnOfSharedGroup);
+        }
     }
 
     @Override
@@ -89,6 +108,28 @@ final class ContainerRoute extends LetterRoute {
     @Override
     public String toString() {
         return "the listener '" + container.getListenerId() + "'";
+    }
+
+    /** It is not refused, since nothing tells which inboxes a listener is yet to call. */
+    private void warnOfSharedGroup(ContainerRoute other) {
+        LogFactory.getLog("idem").error(this + " and " + other + " read one topic in the group '"
+            + container.getGroupId() + "', so each misses events, unless they feed the same inboxes or read different "
+            + "clusters; use one listener with inboxByType, or a group for each inbox");
+    }
+
+    private boolean sharesPartitionsWith(ContainerRoute other) {
+        return !other.equals(this) && other.joinsGroup()
+            && Objects.equals(container.getGroupId(), other.container.getGroupId()) && topics().anyMatch(other::reads);
+    }
+
+    private boolean joinsGroup() {
+        return (container.isRunning() || container.isAutoStartup())
+            && container.getContainerProperties().getTopicPartitions() == null;
+    }
+
+    private boolean reads(String topic) {
+        Pattern pattern = container.getContainerProperties().getTopicPattern();
+        return pattern == null ? topics().anyMatch(topic::equals) : pattern.matcher(topic).matches();
     }
 
     private Stream<String> topics() {

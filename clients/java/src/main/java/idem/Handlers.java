@@ -27,7 +27,8 @@ record Handlers(Inbox.Effect sole, Map<String, Inbox.Effect> byType) {
 
     /** Null stands for all types. */
     Handlers limitedTo(String type) {
-        if (sole == null && !byType.isEmpty()) {
+        boolean isFromMap = sole == null && !byType.isEmpty();
+        if (isFromMap) {
             throw new Misuse("a map of effects names its types; leave out eventType");
         }
         return type == null ? forAll(sole) : new Handlers(sole, Collections.singletonMap(type, sole));

@@ -37,6 +37,17 @@ final class PollObserver implements RecordInterceptor<Object, Object>, BatchInte
         return records;
     }
 
+    /**
+     * A record that the deserializer failed on bypasses a record listener, and goes from here to the error handler,
+     * which may skip it. So this waits as consume would.
+     */
+    @Override
+    public void failure(ConsumerRecord<Object, Object> record, Exception error, Consumer<Object, Object> consumer) {
+        if (Message.isUnreadable(record) && !(consumer instanceof ListenerCall.Detached)) {
+            route.knownInbox().ifPresent(name -> Listeners.waitOutFaults(name.shared(), () -> Message.convert(record)));
+        }
+    }
+
     /** The container calls it after each poll and its records, whatever became of them. */
     @Override
     public void clearThreadState(Consumer<?, ?> consumer) {

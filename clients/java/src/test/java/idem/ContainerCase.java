@@ -28,6 +28,7 @@ import org.springframework.kafka.annotation.KafkaListener;
 import org.springframework.kafka.config.ConcurrentKafkaListenerContainerFactory;
 import org.springframework.kafka.config.KafkaListenerEndpointRegistry;
 import org.springframework.kafka.core.DefaultKafkaConsumerFactory;
+import org.springframework.kafka.listener.CommonErrorHandler;
 import org.springframework.kafka.listener.MessageListener;
 import org.springframework.kafka.listener.MessageListenerContainer;
 
@@ -40,6 +41,7 @@ abstract class ContainerCase extends DatabaseCase {
         new ConcurrentKafkaListenerContainerFactory<>();
     final Map<String, Object> settings = new HashMap<>();
     final AnnotationConfigApplicationContext application = new AnnotationConfigApplicationContext();
+    CommonErrorHandler errorHandler = new IdemAutoConfiguration.Redelivery().idemErrorHandler();
 
     private final Map<String, Member> members = new ConcurrentHashMap<>();
 
@@ -101,7 +103,7 @@ abstract class ContainerCase extends DatabaseCase {
         factory.setConsumerFactory(new DefaultKafkaConsumerFactory<>(settings) {
             @Override
             protected Consumer<Object, Object> createRawConsumer(Map<String, Object> all) {
-                return member((String) all.get("group.id"));
+                return member((String) all.getOrDefault("member", all.get("group.id")));
             }
         });
         application.registerBean("first", Idem.class,
@@ -110,7 +112,7 @@ abstract class ContainerCase extends DatabaseCase {
             definition -> ((AbstractBeanDefinition) definition).setDefaultCandidate(false));
         application.getBeanFactory().registerSingleton("kafkaListenerContainerFactory", factory);
         factory.setApplicationEventPublisher(application);
-        factory.setCommonErrorHandler(new IdemAutoConfiguration.Redelivery().idemErrorHandler());
+        factory.setCommonErrorHandler(errorHandler);
         application.register(WithListeners.class, IdemAutoConfiguration.class);
         for (Object listener : listeners) {
             application.registerBean(listener.getClass().getName(), Object.class, () -> listener);

@@ -11,11 +11,58 @@ import java.util.concurrent.CountDownLatch;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.common.TopicPartition;
 import org.junit.jupiter.api.Test;
+import org.springframework.kafka.annotation.KafkaListener;
+import org.springframework.kafka.core.ConsumerFactory;
+import org.springframework.kafka.listener.ContainerProperties;
+import org.springframework.kafka.listener.DefaultErrorHandler;
+import org.springframework.kafka.listener.KafkaMessageListenerContainer;
+import org.springframework.kafka.listener.MessageListener;
 import org.springframework.kafka.support.serializer.ErrorHandlingDeserializer;
 import org.springframework.kafka.support.serializer.SerializationUtils;
 
 /** What a container commits and logs, and how it stops. test/long/spring_consumers.pl has the same on Kafka. */
 class ContainerTest extends ContainerCase {
+    record SameGroup(Inbox inbox) {
+        @KafkaListener(id = "other", groupId = "paid", topics = "paid", properties = "member=other")
+        void listen(ConsumerRecord<byte[], byte[]> record) {
+            inbox.consume(record);
+        }
+    }
+
+    /** Stands for a version of spring-kafka whose private fields have changed. */
+    static final class Changed extends KafkaMessageListenerContainer<Object, Object> {
+        String recordInterceptor = "of another type";
+
+        Changed(ConsumerFactory<Object, Object> consumers, ContainerProperties properties) {
+            super(consumers, properties);
+        }
+    }
+
+    @Test
+    void aContainerWhoseFieldsCannotBeReadStillConsumes() {
+        Inbox inbox = inbox("wallet", "credit");
+        var properties = new ContainerProperties("paid");
+        properties.setGroupId("wallet");
+        properties.setMessageListener((MessageListener<Object, Object>) inbox::consume);
+        application.registerBean(Changed.class, () -> new Changed(factory.getConsumerFactory(), properties));
+        String log = logOf(this::startWith);
+        member("wallet").receive(List.of(event("paid", 0, "p")));
+        awaitEffects("credit p");
+        assertTrue(log.contains("this version of spring-kafka"), log);
+    }
+
+    @Test
+    void aSecondListenerOfOneGroupAndTopicIsLoggedOnce() {
+        Inbox credit = inbox("wallet", "credit");
+        startWith(new Paid(credit), new SameGroup(inbox("mail", "mail")), new Scripted(credit::consume));
+        String log = logOf(() -> {
+            member("paid").receive(List.of(event("paid", 0, "a"), event("paid", 1, "b")));
+            member("wallet").receive(List.of(event("paid", 0, "c")));
+            awaitEffects("credit a", "credit b", "credit c");
+        });
+        assertEquals(1, log.lines().filter(line -> line.contains("each misses events")).count(), log);
+    }
+
     @Test
     void aRecordThatTheDeserializerFailedOnIsNoTombstone() {
         assertThrows(Unhandled.class, () -> Message.from(unreadable()));
@@ -32,6 +79,23 @@ class ContainerTest extends ContainerCase {
         member("paid").receive(List.of(unreadable()));
         member("paid").receive(List.of(event("paid", 0, "repaired")));
         awaitEffects("credit repaired");
+    }
+
+    @Test
+    void norDoesAnErrorHandlerOfTheApplicationSkipIt() {
+        var waiting = new CountDownLatch(1);
+        own.onError(error -> waiting.countDown());
+        settings.put("value.deserializer", ErrorHandlingDeserializer.class);
+        errorHandler = new DefaultErrorHandler();
+        Inbox inbox = inbox("paid", "credit");
+        startWith(new Paid(inbox), new Scripted(record -> write("merely holds", inbox.toString())));
+        member("paid").receive(List.of(unreadable()));
+        member("wallet").receive(List.of(unreadable()));
+        await(() -> member("wallet").committedOffset == 1);
+        await(() -> waiting.getCount() == 0 || member("paid").committedOffset > 0);
+        application.close();
+        await(member("paid")::closed);
+        assertEquals(0, member("paid").committedOffset);
     }
 
     @Test

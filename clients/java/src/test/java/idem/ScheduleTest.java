@@ -1,0 +1,47 @@
+package idem;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+import static org.springframework.transaction.TransactionDefinition.PROPAGATION_REQUIRED;
+
+import java.io.IOException;
+import java.lang.reflect.UndeclaredThrowableException;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+import org.junit.jupiter.api.Test;
+
+/** Scheduled calls in the application's own transactions. */
+class ScheduleTest extends DatabaseCase {
+    private final List<Object> sent = new ArrayList<>();
+    private final Call.Builder<Object, Boolean> sms = idem.call("sms", Object.class).namespace(null)
+        .timeout(Duration.ofMinutes(1)).send((attempt, left) -> sent.add(attempt.context()));
+
+    @Test
+    void aCallWithOnlySendIsMadeOnce() {
+        assertTrue(schedule(Map.of("to", 1)));
+        assertFalse(schedule(Map.of("to", 2)));
+        sms.build().recover();
+        assertEquals(List.of(Map.of("to", 1)), sent);
+        assertEquals(1, count("idem.idempotency WHERE response_status = 204"));
+    }
+
+    @Test
+    void mistakesAndAFailedPrepareLeaveNoRecord() {
+        assertRefused("run needs prepare", () -> sms.build().run("shop", 1, BODY, null));
+        assertRefused("none is open", () -> sms.build().schedule("shop", 1, null));
+        assertThrows(IllegalArgumentException.class, () -> schedule(Map.of("call_key", "mine")));
+        sms.prepare(attempt -> {
+            throw new IOException();
+        });
+        assertThrows(UndeclaredThrowableException.class, () -> schedule(null));
+        assertEquals(0, count("idem.idempotency"));
+    }
+
+    private boolean schedule(Object context) {
+        return transactions(PROPAGATION_REQUIRED).execute(status -> sms.build().schedule("shop", 1, context));
+    }
+}
