@@ -1,5 +1,6 @@
 # The Java package compiles without a warning, and passes its own tests: with Spring Boot 3.5, with IDEM_LONG also with 4,
 # and with IDEM_NEWEST on the newest libraries.  "mvn test" leaves nothing on the server, and fails without one.
+# The README's listings with an inbox are compiled along with the tests.
 
 use strict;
 use warnings FATAL => 'all';
@@ -48,6 +49,37 @@ sub passes
 	return is($node->value($OBJECTS), $objects, 'its database and its role are gone');
 }
 
+# Each listing becomes the body of a class.
+sub listings_source
+{
+	my @listings = grep { /^Inbox inbox/m } slurp_file('clients/java/README.md') =~ /^```java\n(.*?)^```/msg;
+	my $classes = join '', map { "class Listing$_ {\n$listings[$_]}\n" } keys @listings;
+
+	is(scalar @listings, 3, 'the README has its listings with an inbox');
+	return <<~"JAVA";
+		import idem.*;
+		import java.time.Duration;
+		import java.util.Map;
+		import org.apache.kafka.clients.consumer.ConsumerRecord;
+		import org.springframework.kafka.annotation.KafkaListener;
+		import org.springframework.scheduling.annotation.Scheduled;
+
+		class Listings {
+			record Purchase(long id) { }
+			record Verdict(boolean approved) { }
+			interface Parcels { void pack(byte[] order); void unpack(byte[] order); }
+			interface Bank { Verdict refund(String key, Purchase purchase, Duration left); }
+
+			Idem idem;
+			Parcels parcels;
+			Bank bank;
+			com.fasterxml.jackson.databind.ObjectMapper json;
+
+			$classes
+		}
+		JAVA
+}
+
 sub name_standby
 {
 	my ($name) = @_;
@@ -61,6 +93,7 @@ foreach my $options ([], $ENV{IDEM_LONG} && !$ENV{IDEM_NEWEST} ? ["-Dboot.versio
 	$folder = PostgreSQL::Test::Utils::tempdir('java');
 	system_or_bail(qw(cp -R --parents clients/java clients/python/idem/idem-plain.sql test/conformance/schema.sql), $folder);
 	system_or_bail(qw(rm -rf), "$folder/clients/java/target");
+	append_to_file("$folder/clients/java/src/test/java/Listings.java", listings_source());
 	if ($ENV{IDEM_NEWEST})
 	{
 		system_or_bail('cp', "$libraries/pom.xml", "$folder/clients/java");
