@@ -7,6 +7,7 @@ from typing import Any
 
 import idem
 import psycopg
+from psycopg_pool import AsyncConnectionPool
 
 client, brokers, batch_size = sys.argv[1:]
 logging.basicConfig(format='%(asctime)s %(name)s %(levelname)s %(message)s')
@@ -20,9 +21,14 @@ async def async_effect(db: Any, message: idem.Message) -> None:
     await effect(db, message)
 
 
+async def consume_async() -> None:
+    async with AsyncConnectionPool(min_size=2, open=False) as pool:
+        inbox = idem.aio.Inbox(client, idem.aio.Database(pool.connection), async_effect)
+        await inbox.consume({'bootstrap_servers': brokers}, ['events'], batch_size=int(batch_size))
+
+
 if client == 'confluent':
     inbox = idem.Inbox(client, psycopg.connect, effect)
     inbox.consume({'bootstrap.servers': brokers}, ['events'], batch_size=int(batch_size))
 else:
-    inbox = idem.aio.Inbox(client, idem.aio.Database(psycopg.AsyncConnection.connect), async_effect)
-    asyncio.run(inbox.consume({'bootstrap_servers': brokers}, ['events'], batch_size=int(batch_size)))
+    asyncio.run(consume_async())
