@@ -17,6 +17,10 @@ export function createApp(idem, payments, pool) {
     send(response, await orders.place(response.locals.customer, request.get('Idempotency-Key'), request.rawBody));
   });
 
+  app.post('/orders/:order/cancellation', async (request, response) => {
+    send(response, await orders.cancel(response.locals.customer, request.get('Idempotency-Key'), request.params.order));
+  });
+
   app.post('/payments', async (request, response) => {
     send(response, await payments.pay(response.locals.customer, request.get('Idempotency-Key'), request.rawBody));
   });

@@ -2,31 +2,16 @@
 //
 // Start it with "node service.js".  PGHOST, PGUSER and so on name the database, BANK_URL the bank.
 
-import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
 import { createIdem, fromPg } from 'pg-idem';
 import { createApp } from './app.js';
 import { createPayments } from './payments.js';
+import { repeat } from './repeat.js';
 
 // A request waits 2 seconds for a connection, then it is answered with 503.
 const pool = new pg.Pool({ connectionTimeoutMillis: 2000 });
 const idem = createIdem(fromPg(pool), { strict: true });
 const payments = createPayments(idem, { url: process.env.BANK_URL ?? 'http://127.0.0.1:8001', dedupWindow: '24h' });
-
-async function repeat(name, work) {
-  for (;;) {
-    await sleep(5000);
-    try {
-      await work();
-    } catch (error) {
-      // There is one error for each payment that failed.  Its message could quote data.
-      for (const failure of error.errors ?? [error]) {
-        const cause = failure.cause ?? failure;
-        console.error(`${name}: ${cause.code ?? cause.name}`);
-      }
-    }
-  }
-}
 
 createApp(idem, payments, pool).listen(process.env.PORT ?? 3000, '127.0.0.1', (error) => {
   if (error) throw error;

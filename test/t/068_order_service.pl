@@ -104,7 +104,7 @@ sub send_events
 	{
 		my $id = $node->value("INSERT INTO event VALUES ('$event') RETURNING id", 'shop');
 		my $value = qq({"order": "$id"});
-		my $letter = $kafka ? '' : "SELECT inbox_fail('warehouse', 'faults', 0, 0, 'bug', '$id', '$event', '$value', '{ce_type,order-placed}', 1);
+		my $letter = $kafka ? '' : "SELECT inbox_fail('warehouse', 'shop.orders', 0, 0, 'bug', '$id', '$event', '$value', '{ce_type,order-placed}', 1);
 			SELECT inbox_requeue('warehouse', '$id', reason => 'fixed');";
 
 		$node->value("BEGIN; $letter INSERT INTO idem.inbox_attempt VALUES ('warehouse', '$id', $attempts{$event}, now()); COMMIT", 'shop');
@@ -174,7 +174,7 @@ END
 		in_time_ok($seconds, 100, "$name: after about a minute");
 	}
 	$node->value(q{SET client_min_messages = warning; DROP FUNCTION IF EXISTS fault, silence CASCADE;
-		DELETE FROM idem.dead_letter WHERE topic = 'faults'; DELETE FROM idem.inbox_attempt USING event WHERE event_id = id}, 'shop');
+		DELETE FROM idem.dead_letter USING event WHERE event_id = id; DELETE FROM idem.inbox_attempt USING event WHERE event_id = id}, 'shop');
 	return;
 }
 
@@ -310,6 +310,26 @@ sub check_payment
 	return;
 }
 
+# Express's second consumer starts late, on a topic that has duplicates and a record that is no event.
+sub check_cashback
+{
+	my ($node, $kafka, $shop) = @_;
+
+	$node->value(slurp_file('examples/express/cashback.sql'), 'shop');
+	my $wallet = background($node, 'node', "$folder/express/wallet.js", $kafka->brokers);
+	my ($orders, $order) = split /\|/, $node->value('SELECT count(*), min(order_id::text) FROM orders', 'shop');
+	like($shop->answer_to(key('cancel'), path => "/orders/$order/cancellation", body => ''), qr/^200 $_ /, "Express: a cancellation, replayed: $_")
+	  foreach qw(no yes);
+	wait_until('the credit is taken back', sub { return $node->value('SELECT count(*) FROM cashback WHERE amount_cents < 0', 'shop') });
+	is($node->value('SELECT sum(amount_cents) FROM cashback', 'shop'), 50 * ($orders - 1), 'Express: each other order has one cashback');
+	wait_to_hear($wallet, "(?:SMS to customer.*?){$orders}");
+	$wallet->{process}->signal('TERM');
+	is(exit_status($wallet->{process}), 0, 'Express: SIGTERM ends the wallet');
+	is(scalar(() = ${ $wallet->{said} } =~ /^SMS to customer/mg), $orders, 'Express: which has sent one SMS for each order');
+	$node->value(q{DELETE FROM idem.dead_letter WHERE consumer = 'wallet'}, 'shop');
+	return;
+}
+
 # Starts the example's own tests, on the database that its README makes, and without the mistakes of the copy.
 sub start_npm_test
 {
@@ -389,18 +409,18 @@ sub try_example
 			return ($seen eq $wanted, $seen);
 		});
 	};
+	$node->value(q{SELECT inbox_fail('warehouse', 'shop.orders', 0, 0, 'bug', 'other', headers => '{ce_type,other}', max_attempts => 1)}, 'shop');
 	IPC::Run::run([ qw(kcat -P -t shop.orders -b), $kafka->brokers ], '<', \"hello\n") or die 'kcat failed';
 	$node->value('ALTER TABLE parcel ADD CONSTRAINT closed CHECK (parcel_id / 0 = 1) NOT VALID', 'shop');
 	answer($shop->ask(key('letter')));
-	$letters->('dead 1, dead 1');
+	$letters->('dead 1, dead 1, dead 1');
 	$node->value(q{ALTER TABLE parcel DROP CONSTRAINT closed; SELECT inbox_requeue('warehouse', reason => 'open again')}, 'shop');
-	$letters->('dead 2, applied 1');
+	$letters->('requeued 1, dead 2, applied 1');
 	parcels($node, "$name: a bad message stops nothing, and a requeued letter is packed");
-	$node->value(q{SELECT inbox_fail('warehouse', 'other', 0, 0, 'bug', 'other', headers => '{ce_type,other}', max_attempts => 1);
-		SELECT inbox_requeue('warehouse', 'other', reason => 'fixed')}, 'shop');
-	is(wait_until('a letter of another type is taken', sub { return $node->value(q{SELECT state FROM idem.dead_letter WHERE topic = 'other' AND state <> 'requeued'}, 'shop') }),
-		'dead', "$name: a letter of a skipped type does not count as applied");
-	$node->value(q{DELETE FROM idem.dead_letter WHERE topic = 'other'}, 'shop');
+	is($node->value(q{DELETE FROM idem.dead_letter WHERE message_id = 'other' RETURNING state}, 'shop'),
+		'requeued', "$name: a letter of a skipped type is left for another inbox");
+
+	check_cashback($node, $kafka, $shop) if $name eq 'Express';
 
 	# The payment's backoff passes, and the example's tests run, while the faults strike.
 	my @payment = $command{bank} ? begin_payment($node, $kafka, $shop, $command{bank}) : ();

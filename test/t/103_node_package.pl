@@ -95,6 +95,8 @@ $node->value(q{INSERT INTO wallet VALUES (43, 0);
 my $consumer = IPC::Run::start([ qw(setpriv --pdeathsig KILL env), connection($node), 'node', "$folder/project/cashback.mjs", $kafka->brokers ], '<', \undef);
 wait_until('the last event is applied', sub { return $node->value('SELECT balance FROM wallet WHERE customer_id = 43') });
 is($node->value('SELECT array_agg(balance) FROM wallet'), '{50,50}', 'each order is credited once');
+$node->value(q{SELECT outbox_emit('shop.orders', key => 'order-8812', event_type => 'order-cancelled', payload => '{"customer": 42}')});
+wait_until('a cancellation takes the credit back', sub { return $node->value('SELECT balance = 0 FROM wallet WHERE customer_id = 42') eq 't' });
 $consumer->kill_kill;
 
 $node->stop;

@@ -1,0 +1,36 @@
+// Credits a cashback for each order and announces it by SMS.  A cancellation takes it back.
+
+const CASHBACK_CENTS = 50;
+
+// The gateway's send resolves to a receipt.  Without one, the SMS becomes UNKNOWN and is not sent again.
+export function createCashback(idem, gateway) {
+  const sms = idem.call('cashback-sms', {
+    namespace: 'shop/live',
+    timeout: '10s',
+    send: ({ context }, signal) => gateway.send(context.customer, `You have earned ${context.cents} cents.`, signal),
+  });
+
+  async function credit(db, message) {
+    const { order } = JSON.parse(message.value);
+    const { rows: [entry] } = await db.query(`
+      INSERT INTO cashback (order_id, customer_id, amount_cents)
+      SELECT order_id, customer_id, $2 FROM orders WHERE order_id = $1
+      RETURNING customer_id`, [order, CASHBACK_CENTS]);
+    if (!entry) throw new RangeError('there is no such order');   // a dead letter
+    await sms.schedule(db, 'cashback-sms', order, { customer: entry.customer_id, cents: CASHBACK_CENTS });
+  }
+
+  return {
+    // Without ordered, a cancellation could overtake the dead letter of its order, and find nothing to take back.
+    inbox: idem.inbox('wallet', { 'order-placed': credit, 'order-cancelled': takeBack }, { ordered: true }),
+    sendDueSms: () => sms.recover(),
+  };
+}
+
+async function takeBack(db, message) {
+  const { order } = JSON.parse(message.value);
+  await db.query(`
+    INSERT INTO cashback (order_id, customer_id, amount_cents)
+    SELECT order_id, customer_id, -sum(amount_cents) FROM cashback WHERE order_id = $1
+    GROUP BY order_id, customer_id`, [order]);
+}
