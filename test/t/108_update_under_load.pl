@@ -17,7 +17,7 @@ use Idem::Relay;
 use Idem::Release qw(plain_releases plain_file release_source);
 use Idem::Wait;
 
-my %changed_tables = ('0.3.0' => 'dead_letter idempotency outbox', '0.4.0' => '', '0.5.0' => '');
+my %changed_tables = ('0.3.0' => 'dead_letter idempotency outbox', '0.4.0' => 'dead_letter', '0.5.0' => 'dead_letter');
 my %file = map { $_ => plain_file($_) } plain_releases();
 
 my $kafka = Idem::Kafka->new;
@@ -160,7 +160,7 @@ sub keeps_publishing
 	my $new;
 	under_load("$version, both orders", $topic, [qw(emit-first claim-first)], sub {
 		wait_for_more('published_at');
-		is(errors_of($one_by_one), '', "$version: the tables are changed one by one") if $changed_tables{$version};
+		is(errors_of($one_by_one), '', "$version: the tables are changed one by one") if $version eq '0.3.0';
 		run_file();
 		wait_for_more('published_at');
 		$new = Idem::Relay->start(\@arguments);
