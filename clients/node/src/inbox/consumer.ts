@@ -44,10 +44,12 @@ export async function consume<Tx>(
   const membership = new Membership(inbox, topics.map(String), steps.transactions.policy, ending);
 
   const applying = apply(steps, backlog, letters, batchSize, ending).catch(fail);
-  const applied = aborted(ending).then(() => within(STOP_MS, applying));
+  const applied = aborted(ending).then(async () => {
+    await within(STOP_MS, applying);
+    steps.transactions.abandon();
+  });
   await read(newClient, [...topics as string[]], backlog, membership, applied, steps.transactions.logger).catch(fail);
   await applied;
-  steps.transactions.abandon();
   failed.signal.throwIfAborted();
 }
 
