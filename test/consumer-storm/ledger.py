@@ -4,7 +4,7 @@ from collections import Counter, defaultdict
 from dataclasses import dataclass, replace
 from itertools import pairwise
 
-from system import System
+from system import ORDERED, System
 from workload import Event
 
 
@@ -12,7 +12,7 @@ from workload import Event
 class Ledger:
     events: dict[int, Event]
     effects: list[int]      # the events' numbers, in the order in which they were applied
-    letters: set[int]       # the events that have been dead letters
+    letters: set[int]       # the events that have failed and become dead letters
     may_be_late: set[int]   # the events that are exempt from the order of their key
 
 
@@ -20,9 +20,9 @@ def read(system: System, client: str, events: dict[int, Event]) -> Ledger:
     effects = system.query('SELECT number FROM effect WHERE client = %s ORDER BY position', client)
     letters = {number for number, in system.query("""
         SELECT number FROM unnest(%s::integer[]) AS number
-        JOIN idem.dead_letter ON consumer = %s AND event_id = idem.inbox_id('event-' || number)""",
+        JOIN idem.dead_letter ON consumer = %s AND event_id = idem.inbox_id('event-' || number) AND NOT held""",
         list(events), client)}
-    return Ledger(events, [number for number, in effects], letters, may_be_late=letters)
+    return Ledger(events, [number for number, in effects], letters, may_be_late=set() if ORDERED else letters)
 
 
 def sequences(ledger: Ledger) -> list[list[Event]]:

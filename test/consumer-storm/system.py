@@ -17,6 +17,7 @@ from workload import PARTITIONS, TOPIC
 
 HERE = Path(__file__).resolve().parent
 PACKAGES = HERE.parents[1] / 'clients'
+ORDERED = 'IDEM_STORM_ORDERED' in os.environ    # the members read it too
 CLIENTS = ('confluent', 'aiokafka', 'kafkajs', 'platformatic', 'spring')
 BATCH_SIZES = {'single': 1, 'batch': 10}
 UNUSED_JARS = re.compile('jooq|r2dbc|-data-|aspect|spring-web|hibernate|persistence|spring-orm|tracing|opentelemetry')
@@ -116,7 +117,7 @@ class System:
                        seconds=480)
 
     def requeue_letters(self) -> None:
-        repaired = self.query("""INSERT INTO repair SELECT consumer, event_id FROM idem.dead_letter WHERE state = 'dead'
+        repaired = self.query("""INSERT INTO repair SELECT consumer, event_id FROM idem.dead_letter WHERE state = 'dead' AND NOT held
                                  ON CONFLICT DO NOTHING RETURNING client, event_id""")
         for client, event_id in repaired:
             self.query("SELECT inbox_requeue(%s, %s, reason => 'repaired')", client, event_id)

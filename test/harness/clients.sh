@@ -40,11 +40,12 @@ suite_conformance() {
 
 suite_consumer-storm() {
 	node_is_recent || { echo "$OLD_NODE" >&3; return; }
+	[ "$1" != ordered ] || export IDEM_STORM_ORDERED=1
 	plain_build
 	once node build_node "$WORK/node"
 	PATH=$STAGE_BIN:$PATH PYTHONPATH=$PWD/test/storm IDEM_KAFKA_JARS=$(kafka_folder) IDEM_NODE_PACKAGE=$WORK/node \
 		IDEM_PYTHON_LIBRARIES=$(libraries_folder python) IDEM_JAVA_LIBRARIES=$(libraries_folder java) \
-		test/consumer-storm/run "$WORK/consumer-storm" "$PLAIN_SQL"
+		test/consumer-storm/run "$WORK/consumer-storm$1" "$PLAIN_SQL"
 	tail -n 1 "$LOG" >&3
 }
 

@@ -26,7 +26,8 @@ public class Member {
     Inbox inbox(Idem idem, JdbcTemplate db) {
         String client = System.getProperty("client");
         return idem.inbox(client, message ->
-            db.update("CALL apply_event(?, ?)", client, new String(message.value(), UTF_8)));
+            db.update("CALL apply_event(?, ?)", client, new String(message.value(), UTF_8)))
+            .ordered(System.getenv("IDEM_STORM_ORDERED") != null);
     }
 
     @Bean

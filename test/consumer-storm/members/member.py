@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+import os
 import sys
 from typing import Any
 
@@ -10,6 +11,7 @@ import psycopg
 from psycopg_pool import AsyncConnectionPool
 
 client, brokers, batch_size = sys.argv[1:]
+ordered = 'IDEM_STORM_ORDERED' in os.environ
 logging.basicConfig(format='%(asctime)s %(name)s %(levelname)s %(message)s')
 
 
@@ -23,12 +25,12 @@ async def async_effect(db: Any, message: idem.Message) -> None:
 
 async def consume_async() -> None:
     async with AsyncConnectionPool(min_size=2, open=False) as pool:
-        inbox = idem.aio.Inbox(client, idem.aio.Database(pool.connection), async_effect)
+        inbox = idem.aio.Inbox(client, idem.aio.Database(pool.connection), async_effect, ordered=ordered)
         await inbox.consume({'bootstrap_servers': brokers}, ['events'], batch_size=int(batch_size))
 
 
 if client == 'confluent':
-    inbox = idem.Inbox(client, psycopg.connect, effect)
+    inbox = idem.Inbox(client, psycopg.connect, effect, ordered=ordered)
     inbox.consume({'bootstrap.servers': brokers}, ['events'], batch_size=int(batch_size))
 else:
     asyncio.run(consume_async())
