@@ -113,9 +113,14 @@ def stack():
     django().connection.close()
 
 
-@patch('idem._inbox.stopping.GRACE_SECONDS', 600)
+@patch('idem._inbox.stopping.GRACE_SECONDS', 0)
+@patch('idem._inbox.stopping.HOOK_SECONDS', 600)
 def test_sigterm_drops_no_hook(stack):
-    hook = Mock(side_effect=lambda: os.kill(os.getpid(), signal.SIGTERM))
+    def outlast_the_grace():
+        os.kill(os.getpid(), signal.SIGTERM)
+        time.sleep(0.3)
+
+    hook = Mock(side_effect=outlast_the_grace)
     inbox = idem.Inbox('c', stack.database, lambda *_: stack.transaction.on_commit(hook))
     client = client_with([message(n, f'e{n}') for n in range(5)])
     with patch('idem._inbox.kafka.confluent.ConfluentClient', client), pytest.raises(SystemExit):

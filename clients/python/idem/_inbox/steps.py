@@ -18,7 +18,7 @@ from idem._inbox.handlers import Handlers, log_skipped
 from idem._inbox.message import FindId, Message, encoded
 from idem._inbox.statements import Outcome
 from idem._transactions import drivers
-from idem._transactions.connection import BaseDatabase, BorrowedConnection, borrow
+from idem._transactions.connection import BaseDatabase, borrow
 from idem._transactions.guard import Phase
 from idem._transactions.transaction import Transaction
 from idem._transactions.watchdog import Watchdog
@@ -49,7 +49,7 @@ class InboxSteps:
     mask: Sequence[str]
     on_error: ErrorHook | None
     strict: bool
-    in_use: BorrowedConnection | None = None
+    in_use: Transaction | None = None
 
     async def step(self, queue: Queue, batch_size: int) -> Step:
         """Handles the head of the queue, and removes what is done.  Raises the faults of the deployment."""
@@ -68,15 +68,20 @@ class InboxSteps:
 
     def abort(self) -> None:
         """For another thread: makes the open step fail, if it waits for the database."""
-        borrowed = self.in_use
-        if borrowed and borrowed.driver is not None:
-            drivers.abort(borrowed.driver)
+        transaction = self.in_use
+        if transaction and transaction.borrowed.driver is not None:
+            drivers.abort(transaction.borrowed.driver)
+
+    def is_committing(self) -> bool:
+        """Whether the open step is in its COMMIT, or in the hooks that follow."""
+        transaction = self.in_use
+        return transaction is not None and transaction.guard.phase is Phase.COMMITTING
 
     @asynccontextmanager
     async def _new_transaction(self) -> AsyncIterator[Transaction]:
         async with borrow(self.database) as borrowed:
             transaction = Transaction(borrowed, self.strict)
-            self.in_use = borrowed
+            self.in_use = transaction
             try:
                 with Watchdog(transaction, self.second_database):
                     yield transaction

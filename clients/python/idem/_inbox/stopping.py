@@ -16,6 +16,7 @@ from idem._inbox.consumer import CLOSE_SECONDS, POLL_SECONDS, Client, ConsumerLo
 log = logging.getLogger('idem')
 
 GRACE_SECONDS = 5       # for the open step
+HOOK_SECONDS = 15       # more for its commit hooks, which no redelivery would run
 
 
 class RunningConsumer:
@@ -33,6 +34,12 @@ class RunningConsumer:
         timer.start()
 
     def end_grace(self) -> None:
+        deadline = time.monotonic() + HOOK_SECONDS
+        while self.loop.steps.is_committing() and time.monotonic() < deadline:
+            time.sleep(POLL_SECONDS)
+        time.sleep(POLL_SECONDS)    # for the loop to end after the last hook
+        if self.loop.steps.is_committing():
+            log.error('%s is stopping during a commit: the hooks that have not run are lost', self.loop.steps.consumer)
         if self.loop.is_working:
             log.warning('%s has not finished its step within %d seconds of the stop; interrupting it',
                         self.loop.steps.consumer, GRACE_SECONDS)
@@ -110,7 +117,7 @@ def interrupt_main_thread() -> None:
 
 async def wait_for_others(runtime: Runtime) -> None:
     """The end of the program would cut them short."""
-    deadline = time.monotonic() + GRACE_SECONDS + 2 * CLOSE_SECONDS
+    deadline = time.monotonic() + GRACE_SECONDS + HOOK_SECONDS + 2 * CLOSE_SECONDS
     while running and time.monotonic() < deadline:
         await runtime.sleep(POLL_SECONDS)
 
