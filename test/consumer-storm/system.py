@@ -117,7 +117,8 @@ class System:
                        seconds=480)
 
     def requeue_letters(self) -> None:
-        repaired = self.query("""INSERT INTO repair SELECT consumer, event_id FROM idem.dead_letter WHERE state = 'dead' AND NOT held
+        repaired = self.query("""INSERT INTO repair SELECT consumer, event_id FROM idem.dead_letter
+                                 WHERE state = 'dead' AND NOT held
                                  ON CONFLICT DO NOTHING RETURNING client, event_id""")
         for client, event_id in repaired:
             self.query("SELECT inbox_requeue(%s, %s, reason => 'repaired')", client, event_id)
