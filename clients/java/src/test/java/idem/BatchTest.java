@@ -5,9 +5,6 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 
 import idem.conformance.Effect;
 import jakarta.persistence.EntityManager;
-import java.io.IOException;
-import java.nio.file.Files;
-import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.EnumSet;
@@ -19,7 +16,7 @@ import org.junit.jupiter.api.Test;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
-/** Batches, and the README's call from a listener. test/t/110_consumers.pl has consume on Kafka. */
+/** Batches, and a call from a listener. test/t/110_consumers.pl has consume on Kafka. */
 class BatchTest extends DatabaseCase {
     private static final int SEEDS = 20;
     private static final List<String> KINDS = List.of("good", "good", "good", "other", "invalid", "rollback", "no id");
@@ -80,17 +77,13 @@ class BatchTest extends DatabaseCase {
     }
 
     @Test
-    void theRefundOfTheReadmeIsSentOnce() throws IOException {
-        String due = Files.readString(Path.of("README.md")).split("\"\"\"")[1];
-        Inbox inbox = idem.inbox("refunds", message -> jdbc.queryForList(due, message.eventId(), message.value()));
+    void aRefundThatAnEffectSchedulesIsSentOnce() {
         List<Object> sent = new ArrayList<>();
         var refunds = idem.call("refund", Refund.class).namespace("test").timeout(Duration.ofMinutes(5))
-            .prepare(attempt -> { })
             .send((attempt, left) -> sent.add(attempt.context().cents()))
-            .respond((attempt, result) -> CREATED)
-            .settle((attempt, result) -> { })
-            .unknown(id -> { })
             .build();
+        Inbox inbox = idem.inbox("refunds", message ->
+            refunds.schedule("refunds", "order-1", Json.read(new String(message.value(), UTF_8), Refund.class)));
         for (int delivery = 0; delivery < 2; delivery++) {
             inbox.handle(message(delivery, "cancelled", "{\"cents\": 5}"));
             refunds.recover();
