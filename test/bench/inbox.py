@@ -1,12 +1,22 @@
-"""The packages' inboxes against a handwritten one on the same driver.  The programs are in consumers/."""
+"""The packages' consumers against handwritten ones, from Kafka to the database.
+
+Each program in consumers/ reads a backlog until it is killed.  Its rate comes from the table, and its CPU time and
+memory from the kernel.
+"""
 
 import os
-import re
-import statistics
 import subprocess
 import sys
+import time
+import uuid
+from contextlib import contextmanager
+from typing import NamedTuple
 
-from figures import Bench, Failed, main, psql, say
+import psycopg
+from confluent_kafka import Producer
+from figures import PATIENCE, Bench, Failed, cpu_usec, main, psql, say, wait_for
+from kafka import Kafka, status_bytes
+from network import Link
 
 TABLES = """
 CREATE EXTENSION idem;
@@ -14,37 +24,104 @@ CREATE TABLE wallet (customer integer PRIMARY KEY, balance bigint NOT NULL DEFAU
 INSERT INTO wallet SELECT generate_series(0, 999);
 CREATE TABLE handwritten_inbox (consumer text, event_id uuid, PRIMARY KEY (consumer, event_id))"""
 GOALS = {'one': ('one by one', 0.7), 'batch': ('in batches of 100', 3)}
+PARTITIONS = 6
+DELAY_MS = 2
+BACKLOGS = {'short': 100_000, 'long': 1_000_000}
+PAYLOAD = b'{"note": "%s"}' % (b'x' * 388)
+
+
+class Round(NamedTuple):
+    rate: int           # messages a second
+    cpu_usec: int       # of the program, for each message
 
 
 class Inboxes(Bench):
+    kafka = None
+
     def prepare(self):
         psql('postgres', TABLES)
+        self.db = psycopg.connect(autocommit=True)
+        self.kafka = Kafka(os.environ['BENCH_FOLDER'], os.environ['BENCH_KAFKA_JARS'])
+        for topic, count in BACKLOGS.items():
+            self.fill(topic, count)
+
+    def clean_up(self):
+        if self.kafka:
+            self.kafka.stop()
+
+    def fill(self, topic, count):
+        self.kafka.create_topic(topic, PARTITIONS)
+        producer = Producer({'bootstrap.servers': self.kafka.brokers, 'queue.buffering.max.messages': count})
+        for number in range(count):
+            customer = number % 1000
+            producer.produce(topic, PAYLOAD, str(customer), customer % PARTITIONS, headers={'ce_id': str(uuid.uuid4())})
+        if producer.flush(PATIENCE) > 0:
+            raise Failed('Kafka did not take the backlog')
 
     def python(self):
-        self.compare('Python', [os.environ['BENCH_PYTHON'], 'test/bench/consumers/inbox.py'])
+        self.measure('Python', [os.environ['BENCH_PYTHON'], 'test/bench/consumers/inbox.py'], concurrency=1)
+
+    def asyncio(self):
+        self.measure('asyncio', [os.environ['BENCH_PYTHON'], 'test/bench/consumers/inbox_aio.py'])
 
     def typescript(self):
-        self.compare('TypeScript', ['node', 'test/bench/consumers/inbox.cjs'])
+        self.measure('TypeScript', ['node', 'test/bench/consumers/inbox.cjs'])
 
     def java(self):
-        self.compare('Java', ['java', '-cp', os.environ['BENCH_CLASS_PATH'], 'InboxBench'])
+        self.measure('Java', ['java', '-cp', os.environ['BENCH_CLASS_PATH'], 'InboxBench'])
 
-    def compare(self, language, command):
-        rounds = [{way: rate(command, way, 2 if self.quick else 5) for way in ('handwritten', *GOALS)}
-                  for _ in range(1 if self.quick else 3)]
-        say(f'{language}: {rounds}')
+    def measure(self, language, command, concurrency=PARTITIONS):
+        port = os.environ['PGPORT']
+        self.compare(f'{language}, loopback', command, concurrency, port, has_goals=False)
+        with Link(port, DELAY_MS) as link:
+            self.compare(f'{language}, {DELAY_MS} ms', command, concurrency, link.port, has_goals=True)
+        short, long = (self.peak_megabytes(command, concurrency, topic) for topic in BACKLOGS)
+        self.figure(f'{language}, MB with a backlog of a million, against 100,000', long, short, short / long, None)
+
+    def compare(self, title, command, concurrency, port, has_goals):
+        rounds = {way: [] for way in ('handwritten', *GOALS)}
+        for _ in range(1 if self.quick else 3):
+            for way, results in rounds.items():
+                with self.consuming(command, way, concurrency, 'long', port) as program:
+                    self.watch(program, seconds=3)      # to warm up
+                    results.append(self.watch(program, seconds=4))
+        say(f'{title}: {rounds}')
+        rates = {way: [one.rate for one in results] for way, results in rounds.items()}
+        cpu = {way: [one.cpu_usec for one in results] for way, results in rounds.items()}
         for way, (name, goal) in GOALS.items():
-            self.figure(f'{language}, messages a second {name}', statistics.median(one[way] for one in rounds),
-                        statistics.median(one['handwritten'] for one in rounds),
-                        statistics.median(one[way] / one['handwritten'] for one in rounds), goal)
+            self.figure_of_rounds(f'{title}, messages a second {name}', rates[way], rates['handwritten'],
+                                  goal if has_goals else None)
+        self.figure_of_rounds(f'{title}, µs of CPU one by one', cpu['one'], cpu['handwritten'], None,
+                              less_is_better=True)
+
+    def peak_megabytes(self, command, concurrency, topic):
+        with self.consuming(command, 'one', concurrency, topic, os.environ['PGPORT']) as program:
+            self.watch(program, seconds=8)
+            return status_bytes(program.pid, 'VmHWM') / 2**20
+
+    @contextmanager
+    def consuming(self, command, way, concurrency, topic, port):
+        self.db.execute('TRUNCATE idem.inbox_64, handwritten_inbox')
+        before = self.applied()
+        environment = os.environ | {'PYTHONPATH': 'clients/python', 'PGHOST': '127.0.0.1', 'PGPORT': port}
+        arguments = [way, str(concurrency), self.kafka.brokers, topic, uuid.uuid4().hex[:8]]
+        with subprocess.Popen(command + arguments, env=environment, stdout=sys.stderr) as program:
+            try:
+                wait_for('the first effect', lambda: self.applied() > before or program.poll() is not None, pause=0.1)
+                yield program
+            finally:
+                program.kill()
+
+    def watch(self, program, seconds):
+        if program.poll() is not None:
+            raise Failed(f'{program.args} has ended')
+        start, applied, cpu = time.monotonic(), self.applied(), cpu_usec(program.pid)
+        wait_for('a round', lambda: time.monotonic() > start + seconds and self.applied() > applied, pause=0.1)
+        count = self.applied() - applied
+        return Round(round(count / (time.monotonic() - start)), round((cpu_usec(program.pid) - cpu) / count))
+
+    def applied(self):
+        return int(self.db.execute('SELECT sum(balance) FROM wallet').fetchone()[0])
 
 
-def rate(command, way, seconds):
-    done = subprocess.run([*command, way, str(seconds)], text=True, capture_output=True,
-                          env=os.environ | {'PYTHONPATH': 'clients/python', 'PGHOST': '127.0.0.1'})
-    if done.returncode != 0:
-        raise Failed(done.stderr.strip())
-    return round(float(re.search(r'^[\d.]+$', done.stdout, re.MULTILINE)[0]))
-
-
-sys.exit(main(Inboxes, ['python', 'typescript', 'java']))
+sys.exit(main(Inboxes, ['python', 'asyncio', 'typescript', 'java']))

@@ -1,44 +1,38 @@
-"""Usage: inbox.py handwritten|one|batch SECONDS.  Prints messages a second."""
+"""Usage: inbox.py handwritten|one|batch 1 BROKERS TOPIC NAME.  Consumes with confluent-kafka until it is killed."""
 
 import sys
-import time
-import uuid
 
 import idem
 import psycopg
+from confluent_kafka import Consumer
 
 REMEMBER = 'INSERT INTO handwritten_inbox VALUES (%s, %s) ON CONFLICT DO NOTHING'
 EFFECT = 'UPDATE wallet SET balance = balance + 1 WHERE customer = %s'
-BATCH = 100
+
+
+def handwritten(brokers, topic, name):
+    db = psycopg.connect(autocommit=True)
+    consumer = Consumer({'bootstrap.servers': brokers, 'group.id': name, 'auto.offset.reset': 'earliest',
+                         'enable.auto.offset.store': False})
+    consumer.subscribe([topic])
+    while record := consumer.poll():
+        with db.transaction():
+            if db.execute(REMEMBER, [name, dict(record.headers())['ce_id'].decode()]).rowcount:
+                db.execute(EFFECT, [int(record.key())])
+        consumer.store_offsets(record)
 
 
 def effect(db, message):
     db.execute(EFFECT, [int(message.key)])
 
 
-def handwritten(messages):
-    for message in messages:
-        with connection.transaction():
-            if connection.execute(REMEMBER, ['wallet', message.event_id.decode()]).rowcount:
-                effect(connection, message)
+def main(way, _concurrency, brokers, topic, name):
+    if way == 'handwritten':
+        handwritten(brokers, topic, name)
+    else:
+        inbox = idem.Inbox(name, psycopg.connect, effect)
+        inbox.consume({'bootstrap.servers': brokers}, [topic], batch_size=100 if way == 'batch' else 1)
 
 
-def one(messages):
-    for message in messages:
-        inbox.handle(message)
-
-
-def rate(handle, seconds):
-    count, start = 0, time.monotonic()
-    while time.monotonic() < start + seconds:
-        handle([idem.Message('t', 0, n, str(uuid.uuid4()).encode(), b'%d' % (n % 1000), b'{}', [])
-                for n in range(count, count + BATCH)])
-        count += BATCH
-    return count / (time.monotonic() - start)
-
-
-connection = psycopg.connect(autocommit=True)
-inbox = idem.Inbox('wallet', psycopg.connect, effect)
-way = {'handwritten': handwritten, 'one': one, 'batch': inbox.handle_batch}[sys.argv[1]]
-rate(way, 0.5)
-print(rate(way, float(sys.argv[2])))
+if __name__ == '__main__':
+    main(*sys.argv[1:])
