@@ -4,7 +4,7 @@ import { type Logger, Policy } from './common/policy.js';
 import type { Response } from './common/response.js';
 import type { Id } from './common/values.js';
 import type { Effects } from './inbox/handlers.js';
-import { defineInbox, type Inbox } from './inbox/inbox.js';
+import { defineInbox, type Inbox, type InboxClient } from './inbox/inbox.js';
 import type { Message } from './inbox/message.js';
 import type { InboxOptions } from './inbox/steps.js';
 import { emit, type EmitOptions } from './outbox.js';
@@ -53,7 +53,7 @@ export interface IdemClient<Tx> extends Idem<Tx> {
   ): UnlessVoid<Result, ScheduledCall<Tx, Context, Result>>;
 
   /** Defines a consumer that runs an effect once per event: the only one, or the one for the event's ce_type. */
-  inbox(consumer: string, effects: Effects<Tx>, options?: InboxOptions): Inbox;
+  inbox(consumer: string, effects: Effects<Tx>, options?: InboxOptions): InboxClient;
 }
 
 export interface IdemOptions {

@@ -8,10 +8,11 @@ export { BadRequest, json, type NewResponse, type Response, Unavailable } from '
 export type { Id } from './common/values.js';
 export { createIdem, type Idem, type IdemClient, type IdemOptions } from './idem.js';
 export type { ConsumeOptions } from './inbox/consumer.js';
-export type { Inbox } from './inbox/inbox.js';
+export type { Inbox, InboxClient } from './inbox/inbox.js';
 export type { CreateConsumer } from './inbox/kafka/clients.js';
 export type { KafkaRecord, Message } from './inbox/message.js';
 export type { Outcome } from './inbox/statements.js';
+export type { ConsumerStatus } from './inbox/status.js';
 export type { InboxOptions } from './inbox/steps.js';
 export type { EmitOptions } from './outbox.js';
 export type { Attempt, CallOptions, MaybeResult } from './requests/attempt.js';

@@ -1,80 +1,15 @@
 // consume on fake clients: rebalances, failures of a client, the stop and requeued letters.
 
 import assert from 'node:assert/strict';
-import { EventEmitter } from 'node:events';
-import { afterEach, it } from 'node:test';
+import { it } from 'node:test';
 import { Consumer } from '@platformatic/kafka';
 import kafkajs from 'kafkajs';
 import OffsetManager from 'kafkajs/src/consumer/offsetManager/index.js';
 import pg from 'pg';
 import { createIdem, fromPg } from '../dist/index.js';
+import { applied, FakeKafkaJs, heldEffect, newInbox, pool, record, start, untilApplied, write } from './consumers.js';
 import { stacks } from './stacks.js';
-import { logged, logger, newPool, nothing, rows, stub, suite, until, value } from './support.js';
-
-const record = (partition, offset) =>
-  ({ topic: 't', partition, offset, value: `${partition}/${offset}`, headers: { ce_id: `${partition}/${offset}` } });
-const write = (tx, message) => tx.query('INSERT INTO effect SELECT gen_random_uuid(), count(*), $1 FROM effect', [String(message.value)]);
-const applied = () => value('SELECT ARRAY(SELECT ref FROM effect ORDER BY callback::integer)');
-const untilApplied = (ref) => until(async () => (await applied()).includes(ref));
-
-const pool = newPool();
-const newInbox = (effect = write, options = {}) => createIdem(fromPg(pool), { logger }).inbox('c', effect, options);
-const running = [];
-afterEach(() => Promise.all(running.splice(0).map((stop) => stop())));
-
-/** Returns the function that stops it. */
-function start(inbox, create, topics = ['t']) {
-  const controller = new AbortController();
-  const consuming = inbox.consume(create, { topics, signal: controller.signal });
-  const stop = () => {
-    controller.abort();
-    return consuming;
-  };
-  running.push(stop);
-  return stop;
-}
-
-/** An effect that waits at its first message, until it is let go. */
-function heldEffect() {
-  const held = {
-    async effect(tx, message) {
-      if (!held.letGo) await new Promise((resolve) => { held.letGo = resolve; });
-      await write(tx, message);
-    },
-  };
-  return held;
-}
-
-class FakeKafkaJs extends EventEmitter {
-  events = { CRASH: 'crash', GROUP_JOIN: 'join', END_BATCH_PROCESS: 'end' };
-  committed = {};
-  connect = nothing;
-  subscribe = nothing;
-
-  async run({ eachBatch }) {
-    this.eachBatch = eachBatch;
-    this.join([0, 1]);
-  }
-
-  async commitOffsets(offsets) {
-    for (const { partition, offset } of offsets) this.committed[partition] = Number(offset);
-  }
-
-  async disconnect() {
-    this.isClosed = true;
-  }
-
-  join(partitions, memberId = 'member') {
-    this.emit('join', { payload: { memberId, memberAssignment: { t: partitions } } });
-  }
-
-  async deliver(partition, offsets, lastOffset = offsets.at(-1)) {
-    await until(() => this.eachBatch);
-    const batch = { topic: 't', partition, messages: offsets.map((offset) => record(partition, offset)) };
-    await this.eachBatch({ batch, heartbeat: nothing, isRunning: () => true });
-    this.emit('end', { payload: { topic: 't', partition, lastOffset } });
-  }
-}
+import { logged, logger, rows, stub, suite, until, value } from './support.js';
 
 suite('a rebalance', () => {
   /** A member that is in the effect of 0/0, and has 0/1 waiting. */
@@ -256,7 +191,7 @@ suite('consume takes the requeued letters', () => {
   it('of the topics that a pattern has been assigned', async () => {
     await requeue('other topic', 'a', 0, 'paid');
     await requeue('own', 't', 1, 'paid');
-    start(newInbox(), () => new FakeKafkaJs(), [/^t/]);
+    start(newInbox(), () => new FakeKafkaJs(), { topics: [/^t/] });
     await untilApplied('own');
     assert.deepEqual(await states(), ['requeued', 'applied']);
   });

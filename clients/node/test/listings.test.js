@@ -1,4 +1,4 @@
-// The README's listings, but for the consumer, which needs Kafka.
+// The README's listings, but for the consumer, which needs Kafka, and its probe, which status.test.js runs.
 
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
@@ -15,7 +15,7 @@ import { payment, reset, rows, value } from './support.js';
 
 const here = fileURLToPath(new URL('.', import.meta.url));
 const listings = [...readFileSync(join(here, '../README.md'), 'utf8').matchAll(/^```[jt]s\n(.*?)^```$/gms)].map((match) => match[1]);
-const [express, fastify, , call, scheduled, adapters, typeorm, prisma8] = listings;
+const [express, fastify, , , call, scheduled, adapters, typeorm, prisma8] = listings;
 const folder = mkdtempSync(join(here, 'listings-'));
 after(() => rmSync(folder, { recursive: true }));
 
@@ -39,7 +39,7 @@ import { PrismaPg } from '@prisma/adapter-pg';
 import { PrismaClient } from '@prisma/client';
 import pg from 'pg';
 import { createIdem, fromPrisma, json } from 'pg-idem';
-import type { Call, Idem } from 'pg-idem';
+import type { Call, ConsumerStatus, Idem, Inbox } from 'pg-idem';
 import type { ConsumeOptions, EmitOptions, IdemOptions, Logger, NewResponse, OnceOptions, Outcome, RecoveryOptions, Work } from 'pg-idem';
 
 const pool = new pg.Pool();
@@ -69,6 +69,8 @@ export type Exported = [IdemOptions, Logger, OnceOptions, EmitOptions, Work<unkn
 () => idem.inbox('c', { paid: (tx) => sms.schedule(tx, 1, 'k') });
 () => idem.inbox('c', { paid: (tx) => pay.schedule(tx, 1, 'k', { amount: 5 }) });
 () => idem.call('sms', { namespace: null, timeout: '1s', send: () => 'sent', settle: (tx, attempt, result) => result.length }).recover();
+(): ConsumerStatus => reminders.status();
+({ status, ...withoutStatus }: typeof reminders): Inbox => withoutStatus;
 // An application's own implementations need neither schedule nor effects by type.
 const ownCall: Call<{ amount: number }, unknown> = { run: pay.run, async recover() {}, async reconcile() {} };
 (other: Idem<null>): Idem<null> => ({ ...other, inbox: (name, effect) => other.inbox(name, (tx, message) => effect(tx, message)) });

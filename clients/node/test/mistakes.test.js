@@ -60,7 +60,7 @@ suite('a mistake', () => {
     stop.abort();
     await consuming;
     assert.deepEqual(logged, ['batchsize', 'fromBeginning']
-      .map((name) => `idem: consume has no option ${name}, and ignores it; it has topics, batchSize, signal`));
+      .map((name) => `idem: consume has no option ${name}, and ignores it; it has topics, batchSize, concurrency, signal`));
   });
 
   it('in an option of the other functions that ignore it is logged once', async () => {

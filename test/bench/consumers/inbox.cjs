@@ -1,42 +1,46 @@
-// Usage: inbox.cjs handwritten|one|batch SECONDS.  Prints messages a second.
+// Usage: inbox.cjs handwritten|one|batch CONCURRENCY BROKERS TOPIC NAME.  Consumes with KafkaJS until it is killed.
 
-const { randomUUID } = require('node:crypto');
 const { createRequire } = require('node:module');
 
 const load = createRequire(`${process.env.IDEM_NODE_PACKAGE}/`);
-const { createIdem, fromPg } = load('.');
-const BATCH = 100;
+const { Kafka, logLevel } = load('kafkajs');
+const { Pool } = load('pg');
+const [way, partitionsAtOnce, brokers, topic, name] = process.argv.slice(2);
+const concurrency = Number(partitionsAtOnce);
 
-const pool = new (load('pg').Pool)();
+const pool = new Pool({ max: concurrency + 1 });
+const kafka = new Kafka({ brokers: brokers.split(','), logLevel: logLevel.NOTHING });
+const newConsumer = () => kafka.consumer({ groupId: name });
 const effect = (tx, { key }) => tx.query('UPDATE wallet SET balance = balance + 1 WHERE customer = $1', [String(key)]);
-// Only then, since the package's AsyncLocalStorage slows down every promise.
-const inbox = process.argv[2] === 'handwritten' ? undefined : createIdem(fromPg(pool), { strict: true }).inbox('wallet', effect);
 
-const ways = {
-  async handwritten(records) {
-    for (const record of records) {
-      const client = await pool.connect();
-      await client.query('BEGIN');
-      const { rowCount } = await client.query('INSERT INTO handwritten_inbox VALUES ($1, $2) ON CONFLICT DO NOTHING', ['wallet', record.eventId]);
-      if (rowCount) await effect(client, record);
-      await client.query('COMMIT');
-      client.release();
-    }
-  },
-  async one(records) {
-    for (const record of records) await inbox.handle(record);
-  },
-  batch: (records) => inbox.handleBatch(records),
-};
-
-async function rate(seconds) {
-  const start = performance.now();
-  let count = 0;
-  for (; performance.now() < start + 1000 * seconds; count += BATCH) {
-    await ways[process.argv[2]](Array.from({ length: BATCH }, (_, n) =>
-      ({ topic: 't', partition: 0, offset: count + n, eventId: randomUUID(), key: String((count + n) % 1000), value: '{}' })));
+async function eachMessage({ message }) {
+  const client = await pool.connect();
+  try {
+    await client.query('BEGIN');
+    const { rowCount } = await client.query(
+      'INSERT INTO handwritten_inbox VALUES ($1, $2) ON CONFLICT DO NOTHING', [name, String(message.headers.ce_id)]);
+    if (rowCount) await effect(client, message);
+    await client.query('COMMIT');
+  } catch (error) {
+    await client.query('ROLLBACK');
+    throw error;
+  } finally {
+    client.release();
   }
-  return 1000 * count / (performance.now() - start);
 }
 
-rate(2).then(() => rate(Number(process.argv[3]))).then(console.log).then(() => pool.end());
+async function handwritten() {
+  const consumer = newConsumer();
+  await consumer.connect();
+  await consumer.subscribe({ topics: [topic], fromBeginning: true });
+  await consumer.run({ partitionsConsumedConcurrently: concurrency, eachMessage });
+}
+
+function consume(batchSize) {
+  const { createIdem, fromPg } = load('.');
+  const inbox = createIdem(fromPg(pool), { strict: true }).inbox(name, effect);
+  return inbox.consume(newConsumer, { topics: [topic], batchSize, concurrency });
+}
+
+const ways = { handwritten, one: () => consume(1), batch: () => consume(100) };
+ways[way]();

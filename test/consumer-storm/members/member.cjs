@@ -26,5 +26,5 @@ const inbox = createIdem(fromPg(pool), { strict: true })
   .inbox(client, (tx, { value }) => tx.query('CALL apply_event($1, $2)', [client, String(value)]), { ordered });
 const stop = new AbortController();
 process.once('SIGTERM', () => stop.abort());
-inbox.consume(consumers[client], { topics: ['events'], batchSize: Number(batchSize), signal: stop.signal })
+inbox.consume(consumers[client], { topics: ['events'], batchSize: Number(batchSize), concurrency: 3, signal: stop.signal })
   .then(() => pool.end());

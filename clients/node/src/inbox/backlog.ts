@@ -4,9 +4,14 @@ import { EventEmitter, once } from 'node:events';
 import { type KafkaRecord, Message } from './message.js';
 import { labelOf, type Offset, Partition, type TopicPartition } from './partition.js';
 
-/** How far to read ahead.  Partitions in a backoff may gather more, so that the others go on meanwhile. */
+/** How far to read ahead for each step that may run at once. */
 const READY_BYTES = 2 ** 20;
-const ALL_BYTES = 32 * 2 ** 20;
+/**
+ * A client delivers one partition's whole fetch before the next one's.  So partitions may gather more while others are
+ * short of messages, or while they are in a backoff.  This is about what a fetch of 1 MB of small records takes.
+ */
+const FETCH_BYTES = 16 * 2 ** 20;
+const MAX_BYTES = 256 * 2 ** 20;
 
 export type Assignment = readonly { topic: string; partitions: number[] }[];
 
@@ -17,14 +22,11 @@ export class Backlog {
   #assignment: Assignment | undefined;
   #memberId: unknown;
 
+  constructor(readonly concurrency: number) {}
+
   add(record: KafkaRecord): void {
     const message = new Message(record);
     this.partitionOf(message).add(message);
-    this.wake();
-  }
-
-  markDone(partition: Partition, messages: Message[]): void {
-    partition.markDone(messages);
     this.wake();
   }
 
@@ -73,17 +75,19 @@ export class Backlog {
     this.#assignment = undefined;
   }
 
-  /** The partition that has waited longest, of those that have messages. */
-  next(): Partition | undefined {
-    const waiting = [...this.#partitions.values()].filter(({ hasWork }) => hasWork);
+  /** The partition that has waited longest, of those that have messages and whose label is not busy. */
+  next(busy: ReadonlyMap<string, unknown>): Partition | undefined {
+    const waiting = [...this.#partitions.values()].filter(({ hasWork, label }) => hasWork && !busy.has(label));
     return waiting.sort((one, other) => one.due - other.due)[0];
   }
 
   isFull(): boolean {
     const all = this.assignedPartitions();
-    const bytes = (partitions: Partition[]): number => partitions.reduce((sum, one) => sum + one.bytes, 0);
     const now = performance.now();
-    return bytes(all) > ALL_BYTES || bytes(all.filter(({ due }) => due <= now)) > READY_BYTES;
+    const total = all.reduce((sum, { bytes }) => sum + bytes, 0);
+    const ready = all.filter(({ due }) => due <= now).reduce((sum, { bytes }) => sum + Math.min(bytes, READY_BYTES), 0);
+    const fetches = Math.min(this.concurrency, all.length) + 1;
+    return total > Math.min(fetches * FETCH_BYTES, MAX_BYTES) || ready >= this.concurrency * READY_BYTES;
   }
 
   async commit(send: (offsets: Offset[]) => Promise<void>): Promise<void> {

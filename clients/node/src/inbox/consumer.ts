@@ -11,11 +11,12 @@ import { Backlog } from './backlog.js';
 import type { Client } from './client.js';
 import { Membership } from './groups.js';
 import { OwnLetters } from './letters.js';
-import { labelOf, type Partition } from './partition.js';
-import type { InboxSteps, Retries } from './steps.js';
+import { Scheduler } from './scheduler.js';
+import type { Monitor } from './status.js';
+import type { InboxSteps } from './steps.js';
 
-const PERIOD_MS = 1000;   // between two commits, two checks for requeued letters, and two clients
-const STOP_MS = 3000;     // for the last transaction, and for the last commit
+const PERIOD_MS = 1000;   // between two commits, two checks of the monitor, and two clients
+const STOP_MS = 3000;     // for the last transactions, and for the last commit
 const LEAVE_MS = 8000;    // KafkaJS first waits for its fetch, by default for up to five seconds
 const MAX_FAILED_COMMITS = 3;   // in a row, for a rebalance may cost one
 
@@ -23,78 +24,50 @@ export interface ConsumeOptions {
   topics: readonly string[];
   /** How many messages of a partition one transaction may apply.  Default: 1. */
   batchSize?: number;
+  /** How many partitions are applied at once, each in order.  The pool needs one more connection.  Default: 1. */
+  concurrency?: number;
   signal?: AbortSignal;
 }
 
 export async function consume<Tx>(
-  steps: InboxSteps<Tx>, newClient: () => Client, options: ConsumeOptions,
+  steps: InboxSteps<Tx>, newClient: () => Client, monitor: Monitor, options: ConsumeOptions,
 ): Promise<void> {
-  const { topics, batchSize = 1, signal } = options;
-  warnOfUnknown(steps.transactions.policy, 'consume', options, 'topics', 'batchSize', 'signal');
+  const { topics, batchSize = 1, concurrency = 1, signal } = options;
+  warnOfUnknown(steps.transactions.policy, 'consume', options, 'topics', 'batchSize', 'concurrency', 'signal');
   if (!Array.isArray(topics) || topics.length === 0 || !(batchSize >= 1)) {
     throw new Misuse('consume needs an array of topics, and a batchSize above 0');
+  }
+  if (!Number.isInteger(concurrency) || concurrency < 1) {
+    throw new Misuse('the concurrency of consume must be an integer above 0');
   }
   const failed = new AbortController();
   const ending = AbortSignal.any(signal ? [failed.signal, signal] : [failed.signal]);
   const fail = (error: unknown): void => { failed.abort(error); };
-  const backlog = new Backlog();
+  const backlog = new Backlog(fitToPool(concurrency, steps));
   const names = topics.filter((topic) => typeof topic === 'string');   // KafkaJS takes patterns too
   const letters = new OwnLetters(() => [...names, ...backlog.assignedTopics()], steps.transactions.policy);
   const inbox = JSON.stringify([steps.consumer, steps.handlers.types]);
-  const membership = new Membership(inbox, topics.map(String), steps.transactions.policy, ending);
+  const membership = new Membership(inbox, topics.map(String), steps.transactions.policy, ending, monitor);
 
-  const applying = apply(steps, backlog, letters, batchSize, ending).catch(fail);
+  const checks = setInterval(() => { monitor.check(backlog.assignedPartitions()); }, PERIOD_MS);
+  const applying = new Scheduler(steps, backlog, letters, monitor, batchSize).run(ending, fail).catch(fail);
   const applied = aborted(ending).then(async () => {
     await within(STOP_MS, applying);
     steps.transactions.abandon();
   });
   await read(newClient, [...topics as string[]], backlog, membership, applied, steps.transactions.logger).catch(fail);
   await applied;
+  clearInterval(checks);
   failed.signal.throwIfAborted();
 }
 
-async function apply<Tx>(
-  steps: InboxSteps<Tx>, backlog: Backlog, letters: OwnLetters, batchSize: number, ending: AbortSignal,
-): Promise<void> {
-  const retries: Retries = { uncounted: undefined };
-  let lettersDue = 0;
-  let outageUntil = 0;
-
-  async function applyPartition(partition: Partition): Promise<void> {
-    const { done, waitMs, isOutage } = await steps.step(partition, batchSize);
-    partition.due = performance.now() + waitMs;
-    outageUntil = isOutage ? partition.due : 0;
-    backlog.markDone(partition, done.map(([message]) => message));
+/** One connection stays free, or effects with a nested once or run would wait for each other for ever. */
+function fitToPool<Tx>(concurrency: number, { transactions: { poolSize, policy } }: InboxSteps<Tx>): number {
+  const most = Math.max(poolSize - 1, 1);
+  if (concurrency > most) {
+    policy.warnOnce(`the pool limits the concurrency to ${String(most)}: raise its max to ${String(concurrency + 1)}`);
   }
-
-  /** While both letters and records wait, they take turns of a period each. */
-  async function applyRequeued(): Promise<void> {
-    const turnEnds = performance.now() + PERIOD_MS;
-    const mustYield = (): boolean =>
-      performance.now() > turnEnds && performance.now() >= (backlog.next()?.due ?? Infinity);
-    while (!ending.aborted && !mustYield()) {
-      const { waitMs, isOutage, isIdle } = await steps.stepRequeued(retries, letters);
-      outageUntil = isOutage ? performance.now() + waitMs : 0;   // the SQL knows a letter's backoff
-      if (isIdle || isOutage) {
-        break;
-      }
-    }
-    lettersDue = performance.now() + PERIOD_MS;
-  }
-
-  ending.addEventListener('abort', () => { backlog.wake(); });
-  while (!ending.aborted) {
-    const partition = backlog.next();
-    const due = Math.min(partition?.due ?? Infinity, lettersDue);
-    const waitMs = Math.max(due, outageUntil) - performance.now();
-    if (waitMs > 0) {
-      await backlog.changed(waitMs);
-    } else if (partition && partition.due < lettersDue) {
-      await applyPartition(partition);
-    } else {
-      await applyRequeued();
-    }
-  }
+  return Math.min(concurrency, most);
 }
 
 /** Both libraries give up after a while, so each failure takes a new client. */
@@ -121,8 +94,10 @@ async function read(
       logFailure(error);
     } finally {
       closing.abort();
+      membership.lose();
       await within(STOP_MS, commit().catch(logFailure));
       await within(LEAVE_MS, client.close().catch(logFailure));
+      membership.lose();   // a heartbeat may have come during the commit
       backlog.clear();
     }
     if (await Promise.race([ended, sleep(PERIOD_MS)]) === 'ended') {
@@ -141,7 +116,7 @@ async function keepCommitting(
     backlog.dropExpired();
     const returned = backlog.assignedPartitions().find(({ hasDropped }) => hasDropped);
     if (returned) {
-      throw new Error(`${labelOf(returned.id)} is assigned again; a new client will start at its committed offset`);
+      throw new Error(`${returned.label} is assigned again; a new client will start at its committed offset`);
     }
     try {
       await commit();

@@ -2,6 +2,7 @@
 
 import { Misuse } from '../common/faults.js';
 import type { Policy } from '../common/policy.js';
+import type { Monitor } from './status.js';
 
 const ADVICE = 'use one inbox with an effect for each event type, or a group for each inbox';
 
@@ -20,6 +21,7 @@ export class Membership {
     private readonly topics: string[],
     private readonly policy: Policy,
     private readonly ending: AbortSignal,
+    private readonly monitor: Monitor,
   ) {
     ending.addEventListener('abort', () => groups.delete(this));
   }
@@ -38,6 +40,15 @@ export class Membership {
       this.policy.warnOnce(`${conflict}, unless they are on different clusters: ${ADVICE}`);
     }
     groups.set(this, group);
+  }
+
+  /** For a client that has joined its group, or whose heartbeat was answered. */
+  confirm(): void {
+    this.monitor.inGroup();
+  }
+
+  lose(): void {
+    this.monitor.outOfGroup();
   }
 
   #competesWith(other: Membership): boolean {

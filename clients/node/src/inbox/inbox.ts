@@ -9,6 +9,7 @@ import { clientOf, type CreateConsumer } from './kafka/clients.js';
 import { OwnLetters } from './letters.js';
 import { type KafkaRecord, Message } from './message.js';
 import type { Outcome } from './statements.js';
+import { type ConsumerStatus, Monitor, statusOf, worseOf } from './status.js';
 import { type InboxOptions, InboxSteps, Queue, type Retries } from './steps.js';
 
 export interface Inbox {
@@ -28,9 +29,15 @@ export interface Inbox {
   handleRequeued(): Promise<void>;
 }
 
+/** What IdemClient.inbox returns.  It may gain members, unlike Inbox, which an application may implement. */
+export interface InboxClient extends Inbox {
+  /** What consume is doing, or the worst of several calls.  It is answered from memory. */
+  status(): ConsumerStatus;
+}
+
 export function defineInbox<Tx>(
   transactions: Transactions<Tx>, consumer: string, effects: Effects<Tx>, options: InboxOptions,
-): Inbox {
+): InboxClient {
   const handlers = new Handlers(effects, options.eventType);
   if (options.eventId !== undefined && typeof options.eventId !== 'function') {
     throw new Misuse("eventId is a function, like (message) => message.header('id')");
@@ -41,6 +48,8 @@ export function defineInbox<Tx>(
   const steps = new InboxSteps(transactions, consumer, handlers, options);
   // A held letter must come back with the id that its record had, which inbox_take does not give.
   const letters = options.ordered ? new OwnLetters(() => null, transactions.policy) : undefined;
+  const createdAt = Date.now();
+  let monitors: Monitor[] = [];
 
   async function handleBatch(records: readonly KafkaRecord[]): Promise<Outcome[]> {
     const queue = new Queue(records.map((record) => new Message(record)));
@@ -61,8 +70,8 @@ export function defineInbox<Tx>(
   async function handleRequeued(own: OwnLetters | undefined): Promise<void> {
     const retries: Retries = { uncounted: undefined };
     for (;;) {
-      const { waitMs, isOutage, isIdle } = await steps.stepRequeued(retries, own);
-      if (isOutage) {
+      const { waitMs, isOutage, isContended, isIdle } = await steps.stepRequeued(retries, own);
+      if (isOutage || isContended) {
         await sleep(waitMs);
       } else if (isIdle) {
         return;
@@ -75,8 +84,17 @@ export function defineInbox<Tx>(
       if (typeof create !== 'function') {
         throw new Misuse('consume needs a function that makes a consumer, like () => kafka.consumer({ groupId })');
       }
-      const strictSteps = new InboxSteps(transactions.strictCopy(), consumer, handlers, options);
-      await consume(strictSteps, () => clientOf(create(), transactions.policy), how);
+      const strictSteps = new InboxSteps(transactions.strictCopy(), consumer, handlers, options, 'bounded');
+      const monitor = new Monitor(transactions.logger);
+      monitors = [...monitors.filter((one) => one.status().state !== 'stopped'), monitor];
+      try {
+        await consume(strictSteps, () => clientOf(create(), transactions.policy), monitor, how);
+      } finally {
+        monitor.stop();
+      }
+    },
+    status() {
+      return monitors.length > 0 ? monitors.map((one) => one.status()).reduce(worseOf) : statusOf('stopped', createdAt);
     },
     handle: async (record) => { await handleBatch([record]); },
     handleBatch,

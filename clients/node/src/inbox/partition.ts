@@ -24,6 +24,7 @@ export interface Offset extends TopicPartition {
 }
 
 export class Partition extends Queue {
+  readonly label: string;
   /** On the clock of performance.now(). */
   due = 0;
   bytes = 0;
@@ -38,6 +39,7 @@ export class Partition extends Queue {
 
   constructor(readonly id: TopicPartition) {
     super();
+    this.label = labelOf(id);
   }
 
   get isAssigned(): boolean {

@@ -1,4 +1,4 @@
-/** The statements of an inbox. */
+/** The statements of an inbox.  Those that can wait for another member have no FROM, so that they can be bounded. */
 
 import { messageOf, nameOf } from '../common/faults.js';
 import { base64Of } from '../common/values.js';
@@ -59,12 +59,12 @@ export async function applyOrdered(
 async function hold(sql: Sql, consumer: string, message: Message, mask: readonly string[]): Promise<void> {
   const headers = JSON.stringify(message.headers.flat().map(base64Of));
   await sql`
-    SELECT 1 FROM inbox_hold(
+    SELECT inbox_hold(
       ${consumer}::text, ${message.topic}::text, ${String(message.partition)}::text::integer,
       ${String(message.offset)}::text::bigint, decode(${base64Of(message.eventId)}, 'base64'),
       decode(${base64Of(message.key)}, 'base64'), decode(${base64Of(message.value)}, 'base64'),
       ARRAY(SELECT decode(jsonb_array_elements_text(${headers}::text::jsonb), 'base64')),
-      ARRAY(SELECT jsonb_array_elements_text(${JSON.stringify(mask)}::text::jsonb)))`;
+      ARRAY(SELECT jsonb_array_elements_text(${JSON.stringify(mask)}::text::jsonb)))::text AS held`;
 }
 
 /** Counts an attempt.  Gives the milliseconds until the next, or undefined for a dead letter. */
@@ -73,14 +73,15 @@ export async function fail(
 ): Promise<number | undefined> {
   const headers = JSON.stringify(message.headers.flat().map(base64Of));
   const { seconds } = only(await sql<{ seconds: string | null }>`
-    SELECT extract(epoch FROM retry_after)::text AS seconds FROM inbox_fail(
+    SELECT extract(epoch FROM (inbox_fail(
       ${consumer}::text, ${message.topic}::text, ${String(message.partition)}::text::integer,
       ${String(message.offset)}::text::bigint, ${reasonOf(error)}::text,
       decode(${base64Of(message.eventId)}, 'base64'), decode(${base64Of(message.key)}, 'base64'),
       decode(${base64Of(message.value)}, 'base64'),
       ARRAY(SELECT decode(jsonb_array_elements_text(${headers}::text::jsonb), 'base64')),
       ${String(maxAttempts)}::text::integer,
-      ARRAY(SELECT jsonb_array_elements_text(${JSON.stringify(mask)}::text::jsonb)))`);
+      ARRAY(SELECT jsonb_array_elements_text(${JSON.stringify(mask)}::text::jsonb))
+    )).retry_after)::text AS seconds`);
   return seconds === null ? undefined : 1000 * Number(seconds);
 }
 

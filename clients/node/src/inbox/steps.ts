@@ -1,7 +1,7 @@
 /** An inbox's transactions, as docs/other-languages.md describes them.  No step sleeps: it says how long to wait. */
 
 import { randomInt } from 'node:crypto';
-import { classify, nameOf, sqlstateOf } from '../common/faults.js';
+import { classify, CONTENTION, nameOf, sqlstateOf } from '../common/faults.js';
 import { redacted } from '../common/redaction.js';
 import { Unavailable } from '../common/response.js';
 import { safeToLog } from '../common/safe-to-log.js';
@@ -9,6 +9,7 @@ import { inEffectSpan } from '../common/tracing.js';
 import type { Sql } from '../transactions/sql.js';
 import type { Transaction } from '../transactions/transaction.js';
 import type { Transactions } from '../transactions/transactions.js';
+import { bounded, LockedOut } from './bounded-wait.js';
 import { type FindId, identified, identifiedLetter, withId } from './event-id.js';
 import { type Handlers, logSkipped } from './handlers.js';
 import { ForeignLetter, type OwnLetters } from './letters.js';
@@ -17,7 +18,7 @@ import { apply, applyOrdered, fail, type Failure, type Outcome, take } from './s
 
 const DOUBTFUL_ATTEMPTS = 20;   // about 15 minutes of backoff
 const CANNOT_HOLD = 'ID008';    // a mask would change a message that has to wait
-const HOLD_MS = 2000;           // between two tries of such a message
+const HOLD_MS = 2000;           // between two tries of such a message, or of one that another transaction has locked
 const LAZY_QUERY = 'a query of Prisma or Drizzle runs only if it is awaited or returned';
 
 export interface InboxOptions {
@@ -33,10 +34,14 @@ export interface InboxOptions {
   eventId?: FindId;
 }
 
-/** What one step leaves for the next. */
+/** What one step leaves for the next, and shows while it is open. */
 export interface Retries {
   /** The database may be away by the time that it is counted. */
   uncounted: Failure | undefined;
+  /** The last step gave up waiting for another transaction. */
+  wasLockedOut?: boolean;
+  /** The message whose effect is running. */
+  inEffect?: Message;
 }
 
 /** Delivered messages, which are handled in order. */
@@ -53,7 +58,9 @@ export interface Step {
   /** Before this queue's next step. */
   waitMs: number;
   /** Other queues need not try either. */
-  isOutage?: true;
+  isOutage?: boolean;
+  /** It has met another transaction, which delays only this queue. */
+  isContended?: boolean;
   /** A letter was left to another inbox, and the next one can be taken. */
   hasPassedOver?: boolean;
   /** This message can be neither applied nor held, until the letters of its key are settled. */
@@ -73,6 +80,7 @@ export class InboxSteps<Tx> {
     readonly consumer: string,
     readonly handlers: Handlers<Tx>,
     private readonly options: InboxOptions,
+    private readonly lockWaits: 'bounded' | 'unbounded' = 'unbounded',
   ) {}
 
   /** Handles the head of a queue that has messages, and removes what is done.  Throws the faults of the deployment. */
@@ -94,15 +102,20 @@ export class InboxSteps<Tx> {
   async #countOrAttempt(retries: Retries, subject: string, attempt: () => Promise<Step>): Promise<Step> {
     const { logger } = this.transactions;
     try {
-      return await (retries.uncounted ? this.#count(retries, retries.uncounted) : attempt());
+      const step = await (retries.uncounted ? this.#count(retries, retries.uncounted) : attempt());
+      retries.wasLockedOut = false;
+      return step;
     } catch (error) {
+      retries.wasLockedOut = error instanceof LockedOut;
       if (classify(error) !== 'transient' && classify(error) !== 'doubtful') {
         logger.error(`idem: ${subject}: ${nameOf(error)}; giving up\n${redacted(error)}`);
         throw error;
       }
       // The message of Unavailable quotes no data.
       logger.warn(`idem: ${subject}: ${error instanceof Unavailable ? error.message : nameOf(error)}; trying again`);
-      return { done: [], waitMs: randomInt(100, 1000), isOutage: true };
+      const isContended = CONTENTION.test(sqlstateOf(error));
+      const waitMs = retries.wasLockedOut ? HOLD_MS : randomInt(100, 1000);
+      return { done: [], waitMs, isOutage: !isContended, isContended };
     }
   }
 
@@ -112,9 +125,9 @@ export class InboxSteps<Tx> {
     }
     const identifyAndRecord = (sql: Sql): Promise<Step['done']> => {
       this.#identify(batch);
-      return this.#record(sql, batch, this.options.ordered);
+      return this.#record(this.#bounded(sql, queue), batch, this.options.ordered);
     };
-    return this.#attempt(identifyAndRecord, (error) => {
+    return this.#attempt(queue, identifyAndRecord, (error) => {
       const { logger } = this.transactions;
       const [first, ...others] = batch;
       if (!first || others.length > 0) {
@@ -153,9 +166,10 @@ export class InboxSteps<Tx> {
       if (this.handlers.skips(letter)) {   // skipping would settle it as applied
         throw safeToLog(new SyntaxError('the letter has another ce_type'));
       }
-      return this.#record(sql, [eventId ? identifiedLetter(letter, eventId) : letter]);   // its turn has come
+      const message = eventId ? identifiedLetter(letter, eventId) : letter;
+      return this.#record(this.#bounded(sql, retries), [message]);   // its turn has come
     };
-    return this.#attempt(takeAndRecord, (error) => {
+    return this.#attempt(retries, takeAndRecord, (error) => {
       if (error instanceof ForeignLetter) {
         return { ...NOTHING_DONE, hasPassedOver: !error.blocksOthers };
       }
@@ -171,13 +185,15 @@ export class InboxSteps<Tx> {
   }
 
   /** One transaction, in which record stores the ids, and the effect runs for those that are new. */
-  async #attempt(record: (sql: Sql) => Promise<Step['done']>, onRollback: (error: unknown) => Step): Promise<Step> {
+  async #attempt(
+    retries: Retries, record: (sql: Sql) => Promise<Step['done']>, onRollback: (error: unknown) => Step,
+  ): Promise<Step> {
     let started: { tx: Transaction<Tx>; fresh: Message[] } | undefined;
     try {
       const committed = await this.transactions.run(async (tx) => {
         const done = await record(tx.sql);
         started = { tx, fresh: done.filter(([, outcome]) => outcome === 'applied').map(([message]) => message) };
-        await this.#runEffects(tx, started.fresh);
+        await this.#runEffects(tx, started.fresh, retries);
         return done;
       });
       return this.#done(committed);
@@ -195,8 +211,15 @@ export class InboxSteps<Tx> {
         this.transactions.logger.warn(`idem: ${this.consumer} has stopped in a transaction, whose messages come again`);
         return NOTHING_DONE;
       }
+      if (error instanceof LockedOut) {
+        throw error;
+      }
       return onRollback(error);
     }
+  }
+
+  #bounded(sql: Sql, { wasLockedOut }: Retries): Sql {
+    return this.lockWaits === 'bounded' ? bounded(sql, wasLockedOut ? this.transactions : undefined) : sql;
   }
 
   #done(done: Step['done']): Step {
@@ -211,11 +234,17 @@ export class InboxSteps<Tx> {
     return { done, waitMs: 0 };
   }
 
-  async #runEffects(tx: Transaction<Tx>, messages: Message[]): Promise<void> {
+  async #runEffects(tx: Transaction<Tx>, messages: Message[], retries: Retries): Promise<void> {
     if (messages.length > 0) {
       const { consumer, handlers, transactions: { policy } } = this;
-      await tx.callEach(
-        (handle, message) => inEffectSpan(policy, consumer, message, () => handlers.apply(handle, message)), messages);
+      await tx.callEach(async (handle, message) => {
+        retries.inEffect = message;
+        try {
+          return await inEffectSpan(policy, consumer, message, () => handlers.apply(handle, message));
+        } finally {
+          retries.inEffect = undefined;
+        }
+      }, messages);
       if (tx.guard.statements === 0) {
         policy.warnOnce(`the effect of ${this.consumer} sent no statement: ${LAZY_QUERY}`);
       }
@@ -247,13 +276,15 @@ export class InboxSteps<Tx> {
   }
 
   async #count(retries: Retries, failure: Failure): Promise<Step> {
-    const waitMs = await this.#fail(failure);
+    const waitMs = await this.#fail(failure, retries);
     retries.uncounted = undefined;
     return waitMs === undefined ? { done: [[failure.message, 'dead']], waitMs: 0 } : { done: [], waitMs };
   }
 
-  async #fail(failure: Failure): Promise<number | undefined> {
-    const waitMs = await this.transactions.run(({ sql }) => fail(sql, this.consumer, failure, this.options.mask ?? []));
+  /** Without retries there is no second try, so it waits as long as the application allows. */
+  async #fail(failure: Failure, retries?: Retries): Promise<number | undefined> {
+    const waitMs = await this.transactions.run(({ sql }) =>
+      fail(retries ? this.#bounded(sql, retries) : sql, this.consumer, failure, this.options.mask ?? []));
     const fate = waitMs === undefined ? 'dead letter' : 'trying again';
     const { message, error } = failure;
     this.transactions.logger.warn(`idem: ${String(message)}: ${nameOf(error)}; ${fate}\n${redacted(error)}`);

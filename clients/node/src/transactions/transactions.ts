@@ -36,6 +36,10 @@ export class Transactions<Tx> {
     return this.#isAbandoned;
   }
 
+  get poolSize(): number {
+    return this.#database.pool.options?.max ?? Infinity;
+  }
+
   /** Resolves only after a COMMIT that has succeeded.  A fault that a retry may cure becomes Unavailable. */
   async run<T>(body: (tx: Transaction<Tx>) => Promise<T>): Promise<T> {
     let connection: BorrowedConnection | undefined;

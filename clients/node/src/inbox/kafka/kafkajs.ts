@@ -21,6 +21,7 @@ interface EachBatch {
 interface Payloads {
   CRASH: { error: Error };
   GROUP_JOIN: { groupId: string; leaderId: string; memberId: string; memberAssignment: Record<string, number[]> };
+  HEARTBEAT: unknown;
   END_BATCH_PROCESS: { topic: string; partition: number; lastOffset: string };
 }
 
@@ -54,6 +55,7 @@ export function onKafkaJs(consumer: KafkaJsConsumer, policy: Policy): Client {
     whileOpen('GROUP_JOIN', ({ groupId, leaderId }) => {
       try {
         membership.enter({ name: groupId, cluster: leaderId });
+        membership.confirm();
       } catch (error) {   // KafkaJS would only log it
         closed = true;
         giveUp?.(error);
@@ -90,6 +92,7 @@ export function onKafkaJs(consumer: KafkaJsConsumer, policy: Policy): Client {
       // Right after this event, the client schedules its restart, as a member that nobody would serve.
       consumer.on(consumer.events.CRASH, () => Promise.resolve().then(() => consumer.disconnect()));
       checkGroup(membership);
+      whileOpen('HEARTBEAT', () => { membership.confirm(); });
       keepInformed(backlog);
       await consumer.connect();
       await consumer.subscribe({ topics, fromBeginning: true });

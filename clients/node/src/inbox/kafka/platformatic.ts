@@ -15,6 +15,7 @@ const LATEST = -1n;
 const OFFSET_OUT_OF_RANGE = 1;
 const LACKS = 'this version of @platformatic/kafka lacks';
 const WAIT_MS = 500;
+const PARTITION_BYTES = 2 ** 20;   // as in other clients; in this one, a single partition may fill a whole fetch
 const PERMANENT = /^PLT_KFK_(UNSUPPORTED_COMPRESSION|AUTHENTICATION)$|AUTHORIZATION_FAILED$/;
 
 interface Metadata {
@@ -121,7 +122,16 @@ export function onPlatformatic(consumer: PlatformaticConsumer, policy: Policy): 
       consumer.clearMetadata?.();   // an assigned partition that its cache lacks would end the process
       reportAssignment(backlog);
     });
-    const stream = await consumer.consume({ topics, mode: 'committed', fallbackMode: 'earliest', autocommit: false });
+    for (const event of ['consumer:group:join', 'consumer:heartbeat:end']) {
+      consumer.on(event, () => {
+        if (isOpen()) {
+          membership.confirm();
+        }
+      });
+    }
+    const share = backlog.concurrency > 1 ? { maxBytesPerPartition: PARTITION_BYTES } : {};
+    const stream =
+      await consumer.consume({ topics, mode: 'committed', fallbackMode: 'earliest', autocommit: false, ...share });
     try {
       await fill(backlog, stream);
     } catch (error) {

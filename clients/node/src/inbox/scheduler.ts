@@ -1,0 +1,84 @@
+/** The loop that applies a backlog.  It gives each free place to a partition, or to the requeued letters. */
+
+import type { Backlog } from './backlog.js';
+import type { OwnLetters } from './letters.js';
+import type { Partition } from './partition.js';
+import type { Monitor } from './status.js';
+import type { InboxSteps, Retries, Step } from './steps.js';
+
+const PERIOD_MS = 1000;   // between two checks for requeued letters
+const LETTERS = 'letters';
+
+export class Scheduler<Tx> {
+  /** By label, since a new client has new Partitions, while a step of the old one may still be open. */
+  readonly #running = new Map<string, Promise<void>>();
+  readonly #letterRetries: Retries = { uncounted: undefined };
+  #lettersDue = 0;
+  #outageUntil = 0;
+
+  constructor(
+    private readonly steps: InboxSteps<Tx>,
+    private readonly backlog: Backlog,
+    private readonly letters: OwnLetters,
+    private readonly monitor: Monitor,
+    private readonly batchSize: number,
+  ) {}
+
+  /** Resolves after ending, when no step is open any more.  fail gets a fault of the deployment, and aborts ending. */
+  async run(ending: AbortSignal, fail: (error: unknown) => void): Promise<void> {
+    const { backlog } = this;
+    const start = (label: string, task: Promise<void>): void => {
+      this.#running.set(label, task.catch(fail).then(() => {
+        this.#running.delete(label);
+        backlog.wake();
+      }));
+    };
+    ending.addEventListener('abort', () => { backlog.wake(); });
+    while (!ending.aborted) {
+      const partition = backlog.next(this.#running);
+      const lettersDue = this.#running.has(LETTERS) ? Infinity : this.#lettersDue;
+      const hasPlace = this.#running.size < backlog.concurrency;
+      const due = hasPlace ? Math.min(partition?.due ?? Infinity, lettersDue) : Infinity;
+      const waitMs = Math.max(due, this.#outageUntil) - performance.now();
+      if (waitMs > 0) {
+        await backlog.changed(Math.min(waitMs, PERIOD_MS));
+      } else if (partition && partition.due < lettersDue) {
+        start(partition.label, this.#applyPartition(partition));
+      } else {
+        start(LETTERS, this.#applyRequeued(ending));
+      }
+    }
+    await Promise.all(this.#running.values());
+  }
+
+  async #applyPartition(partition: Partition): Promise<void> {
+    this.monitor.beginStep(partition, partition.messages[0]);
+    const step = await this.steps.step(partition, this.batchSize);
+    this.#endStep(partition, step);
+    partition.due = performance.now() + step.waitMs;
+    partition.markDone(step.done.map(([message]) => message));
+  }
+
+  /** While both letters and records wait for a place, they take turns of a period each. */
+  async #applyRequeued(ending: AbortSignal): Promise<void> {
+    const turnEnds = performance.now() + PERIOD_MS;
+    const mustYield = (): boolean =>
+      performance.now() > turnEnds && performance.now() >= (this.backlog.next(this.#running)?.due ?? Infinity);
+    while (!ending.aborted && !mustYield()) {
+      this.monitor.beginStep(this.#letterRetries);
+      const step = await this.steps.stepRequeued(this.#letterRetries, this.letters);
+      this.#endStep(this.#letterRetries, step);
+      if (step.isIdle || step.isOutage || step.isContended) {   // the SQL knows a letter's backoff
+        break;
+      }
+    }
+    this.#lettersDue = performance.now() + PERIOD_MS;
+  }
+
+  #endStep(queue: Retries, step: Step): void {
+    this.monitor.endStep(queue, step);
+    if (step.isOutage) {
+      this.#outageUntil = performance.now() + step.waitMs;
+    }
+  }
+}
