@@ -13,6 +13,7 @@ use Test::More;
 
 use Idem::Cluster;
 use Idem::Kafka;
+use Idem::Readme;
 use Idem::Shop;
 use Idem::Wait;
 
@@ -355,7 +356,7 @@ sub try_example
 	$node->value('CREATE DATABASE shop');
 	$node->value(slurp_file('examples/shop.sql'), 'shop');
 	# As a database of 0.4.0 is upgraded.
-	$node->value('DROP TABLE customer;' . (slurp_file('docs/upgrade-notes.md') =~ /^```sql\n(.*?)^```/ms)[0], 'shop') if $name eq 'Express';
+	$node->value('DROP TABLE customer;' . (blocks('Examples of 0.4.0', 'sql'))[0], 'shop') if $name eq 'Express';
 	# The topic may have events that are not for the consumer, such as the first one of the README.
 	$node->value(q{SELECT outbox_emit('shop.orders', key => 'test', event_type => 'test', payload => '{}')}, 'shop');
 	$node->wait_published('shop');

@@ -1,4 +1,4 @@
-"""What programs of earlier releases rely on, and the listings of docs/upgrade-notes.md."""
+"""What programs of earlier releases rely on, and the listings of CHANGELOG.md."""
 
 import pickle
 from contextlib import contextmanager
@@ -26,7 +26,7 @@ from test_package import (
     watchdog_period,
 )
 
-PAGE = 'docs/upgrade-notes.md'
+PAGE = 'CHANGELOG.md'
 
 TenantDatabase = run_listing('clients/python/README.md', 'Databases', idem=idem,
                              current_tenant=lambda: 'asha').TenantDatabase

@@ -1,4 +1,4 @@
-# The code in README.md, in docs/ and in the READMEs of examples/, so that tests run it as it
+# The code in README.md, CHANGELOG.md, docs/ and the READMEs of examples/, so that tests run it as it
 # stands there.
 #
 #	my ($first, $second) = blocks('Send a test event', 'sql');
@@ -21,7 +21,8 @@ sub blocks
 {
 	my ($heading, $language) = @_;
 	my $root = dirname(__FILE__) . '/../../../..';
-	my @sections = map { slurp_file($_) =~ /^#+ \Q$heading\E\n(.*?)(?=^##|\z)/msg } "$root/README.md", grep { !/design/ } glob "$root/docs/*.md $root/examples/*/README.md";
+	my @pages = ("$root/README.md", "$root/CHANGELOG.md", grep { !/design/ } glob "$root/docs/*.md $root/examples/*/README.md");
+	my @sections = map { slurp_file($_) =~ /^#+ \Q$heading\E\n(.*?)(?=^##|\z)/msg } @pages;
 	my $block = $language ? qr/^```$language\n(.*?)^```$/ms : qr/^\n((?:    .+\n)+)/m;
 	my @blocks = join('', @sections) =~ /$block/g;
 
