@@ -12,8 +12,8 @@ use Idem::Cluster;
 use Idem::Mock;
 use Idem::Wait;
 
-# Names and classes, from docs/kafka.md; the library's own errors have an underscore.
-my ($table) = slurp_file('docs/kafka.md') =~ /^\| Class \| Errors \|.*?\n(.*?)\n\n/ms or BAIL_OUT('docs/kafka.md has no table of errors');
+# Names and classes, from bgworker/README.md; the library's own errors have an underscore.
+my ($table) = slurp_file('bgworker/README.md') =~ /^\| Class \| Errors \|.*?\n(.*?)\n\n/ms or BAIL_OUT('bgworker/README.md has no table of errors');
 my %errors;
 foreach my $row (split /\n/, $table)
 {

@@ -10,7 +10,7 @@ use Test::More;
 
 # The table: { error => class }, from its rows.
 my %table;
-my ($rows) = slurp_file('docs/kafka.md') =~ /^\| Class \| Errors \|.*?\n(.*?)\n\n/ms or BAIL_OUT('docs/kafka.md has no table of errors');
+my ($rows) = slurp_file('bgworker/README.md') =~ /^\| Class \| Errors \|.*?\n(.*?)\n\n/ms or BAIL_OUT('bgworker/README.md has no table of errors');
 foreach my $row (split /\n/, $rows)
 {
 	my (undef, $class, $errors) = split /\s*\|\s*/, $row;

@@ -2,7 +2,7 @@
 # broker: a request is refused and those after it are not, one that is slow is waited for;
 # a hundred topics, and in the long form (IDEM_LONG) over a thousand.
 #
-# (test/long/injected.pl has each error of the table in docs/kafka.md.)
+# (test/long/injected.pl has each error of the table in bgworker/README.md.)
 
 use strict;
 use warnings FATAL => 'all';
