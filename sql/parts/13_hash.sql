@@ -33,6 +33,9 @@ COMMENT ON FUNCTION @extschema@.idem_canonical(jsonb, text) IS 'canonical text o
 --	54000	it has more than 16,777,216 members
 --
 -- Each names the byte where the problem is, counted from 1 in the text as UTF-8.
+--
+-- The plain SQL install names no position, raises 22021 for a zero byte, and checks the syntax before the
+-- depth.
 CREATE OR REPLACE FUNCTION @extschema@.idem_canonical(body text, mode text DEFAULT 'exact') RETURNS text
 	AS 'MODULE_PATHNAME', 'idem_canonical_text'
 	LANGUAGE C IMMUTABLE STRICT PARALLEL SAFE;

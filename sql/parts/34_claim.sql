@@ -100,6 +100,10 @@ COMMENT ON COLUMN idem.idem_http.body IS 'body to send';
 --
 -- Raises 22004, 22023 (also for a dedup_window above 0 without call_timeout), 25006 (only if the claim has to
 -- write), 40001.
+--
+-- In the plain SQL install, a new claim above READ COMMITTED uses a subtransaction, and raises 40001 after
+-- waiting 50 ms for a lock.  A 40001 may lack a hint there, and a bad SET idem.lease fails only at the next
+-- claim.  Truncating idem.idempotency later in the same transaction raises 55006.
 CREATE OR REPLACE FUNCTION @extschema@.idem_try_insert(
 	principal_id idem.id,
 	idempotency_key idem.id,

@@ -25,6 +25,9 @@ COMMENT ON FUNCTION @extschema@.idem_call_key(text, idem.id, idem.id, bytea) IS 
 --
 -- Raises ID001 (this server has not committed the attempt and its call mark), 57014 (cancelled, or the time is
 -- over), 22004, 22023.
+--
+-- In the plain SQL install and above READ COMMITTED, it also raises 40001 if the record has changed since the
+-- snapshot, and 25006 in a read-only transaction.
 CREATE OR REPLACE FUNCTION @extschema@.idem_confirm(principal_id idem.id, idempotency_key idem.id, attempt bigint) RETURNS void
 	AS 'MODULE_PATHNAME', 'idem_confirm'
 	LANGUAGE C VOLATILE PARALLEL UNSAFE;

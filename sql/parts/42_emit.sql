@@ -55,6 +55,8 @@ COMMENT ON COLUMN idem.outbox_once.expires_at IS 'from this time on, the name ca
 --
 -- Raises 22004, 22023, 22P02 (payload is not JSON), ID005 (the once_key was used with other content),
 -- 55P03.
+--
+-- In the plain SQL install, truncating idem.outbox later in the same transaction raises 55006.
 CREATE OR REPLACE FUNCTION @extschema@.outbox_emit(
 	topic text,
 	key text,

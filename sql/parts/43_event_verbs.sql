@@ -160,6 +160,8 @@ COMMENT ON FUNCTION @extschema@.idem_requeue(uuid, text, idem.id, text, boolean,
 -- in Kafka.  So an event that was sent is never deleted.
 --
 -- Raises what idem_requeue raises, except 23514.  22004 also means that reason is missing.
+--
+-- In the plain SQL install, discarding the events of a missing topic raises 25001 above READ COMMITTED.
 CREATE OR REPLACE FUNCTION @extschema@.idem_discard(
 	event_id uuid DEFAULT NULL,
 	topic text DEFAULT NULL,

@@ -165,9 +165,18 @@ COMMENT ON COLUMN idem.relay_status.stalled IS 'for how long events have waited 
 -- of idem, or if the library or idem-relay does not match this SQL.
 --
 --	max_age		for how long that is no error, 0 or more.  It is an error at once if the relay is paused,
---				misconfigured, not enabled, not preloaded or without brokers: then somebody has to act
+--				misconfigured, not enabled, not preloaded or without brokers, or if no idem-relay is
+--				connected to a plain SQL install: then somebody has to act
 --	each_topic	true: it is also an error if a topic is in idem.stopped_topics for that long.  Don't use it for
 --				a load balancer: one event with a misspelt topic would take the database out of service
+--
+-- If a primary can't tell whether events wait, it fails at once in those same states.  In the others, it passes
+-- only in these cases:
+--
+--	* The relay has published an event within max_age, or idem-relay is running without a hint.
+--	* Each transaction with an exclusive lock on a table or index of idem is younger than max_age, and the relay
+--	  waits for neither Kafka nor a standby.  Call it as a member of pg_monitor, who can see that age.
+--	* Nothing is locked, and the relay is still scanning a large outbox after a restart.
 --
 -- Raises ID007, with the reason and what to do; 22004, 22023.  On a standby there is nothing to
 -- publish, so no event counts as waiting.

@@ -318,6 +318,9 @@ COMMENT ON FUNCTION "public".idem_canonical(jsonb, text) IS 'canonical text of a
 --	54000	it has more than 16,777,216 members
 --
 -- Each names the byte where the problem is, counted from 1 in the text as UTF-8.
+--
+-- The plain SQL install names no position, raises 22021 for a zero byte, and checks the syntax before the
+-- depth.
 CREATE OR REPLACE FUNCTION "public".idem_canonical(body text, mode text DEFAULT 'exact') RETURNS text
 	AS $$ BEGIN RAISE feature_not_supported USING MESSAGE = 'the plain SQL install of idem does not have idem_canonical_text'; END $$
 	LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL SAFE;
@@ -810,6 +813,10 @@ COMMENT ON TYPE idem.idem_http IS 'an HTTP answer to send';
 --
 -- Raises 22004, 22023 (also for a dedup_window above 0 without call_timeout), 25006 (only if the claim has to
 -- write), 40001.
+--
+-- In the plain SQL install, a new claim above READ COMMITTED uses a subtransaction, and raises 40001 after
+-- waiting 50 ms for a lock.  A 40001 may lack a hint there, and a bad SET idem.lease fails only at the next
+-- claim.  Truncating idem.idempotency later in the same transaction raises 55006.
 CREATE OR REPLACE FUNCTION "public".idem_try_insert(
 	principal_id text,
 	idempotency_key text,
@@ -1365,6 +1372,9 @@ COMMENT ON FUNCTION "public".idem_call_key(text, text, text, bytea) IS 'a key fo
 --
 -- Raises ID001 (this server has not committed the attempt and its call mark), 57014 (cancelled, or the time is
 -- over), 22004, 22023.
+--
+-- In the plain SQL install and above READ COMMITTED, it also raises 40001 if the record has changed since the
+-- snapshot, and 25006 in a read-only transaction.
 CREATE OR REPLACE FUNCTION "public".idem_confirm(principal_id text, idempotency_key text, attempt bigint) RETURNS void
 	AS $$ BEGIN RAISE feature_not_supported USING MESSAGE = 'the plain SQL install of idem does not have idem_confirm'; END $$
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE;
@@ -1745,6 +1755,8 @@ END IF; END $$;
 --
 -- Raises 22004, 22023, 22P02 (payload is not JSON), ID005 (the once_key was used with other content),
 -- 55P03.
+--
+-- In the plain SQL install, truncating idem.outbox later in the same transaction raises 55006.
 CREATE OR REPLACE FUNCTION idem.outbox_emit_text(
 	topic text,
 	key text,
@@ -1939,6 +1951,8 @@ COMMENT ON FUNCTION idem.idem_requeue_text(uuid, text, text, text, boolean, bigi
 -- in Kafka.  So an event that was sent is never deleted.
 --
 -- Raises what idem_requeue raises, except 23514.  22004 also means that reason is missing.
+--
+-- In the plain SQL install, discarding the events of a missing topic raises 25001 above READ COMMITTED.
 CREATE OR REPLACE FUNCTION idem.idem_discard_text(
 	event_id uuid DEFAULT NULL,
 	topic text DEFAULT NULL,
@@ -2076,6 +2090,9 @@ COMMENT ON FUNCTION idem.inbox_has(text, uuid) IS 'internal: whether the inbox h
 -- Raises 22004, 22023 (also if event_id is what programs write for a value that is missing or was not
 -- decoded, such as the nil UUID, undefined, None, [B@1b6d3586, b'...' or \x6f72), 40001, 55P03, ID006 (the event is so
 -- old that the inbox no longer knows whether this consumer has applied it; see idem.inbox_retention).
+--
+-- In the plain SQL install and above READ COMMITTED, an old id also raises 40001 if its partition was swept
+-- since the snapshot.
 CREATE OR REPLACE FUNCTION "public".inbox_apply(consumer text, event_id text) RETURNS boolean
 	AS $$ BEGIN RAISE feature_not_supported USING MESSAGE = 'the plain SQL install of idem does not have inbox_apply'; END $$
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp;
@@ -2820,6 +2837,8 @@ EXECUTE $idem_file$
 --
 -- Raises 25001 (inside a transaction block, or called by a function), 42P01 (the extension was
 -- dropped meanwhile), 57014 (cancelled).
+--
+-- The plain SQL install raises 2D000 in place of 25001 if lc_messages is not English.
 CREATE OR REPLACE PROCEDURE "public".idem_sweep(
 	INOUT records bigint DEFAULT NULL,
 	INOUT responses bigint DEFAULT NULL,
@@ -3123,9 +3142,18 @@ COMMENT ON VIEW idem.relay_status IS 'the relay of this database: one row, also 
 -- of idem, or if the library or idem-relay does not match this SQL.
 --
 --	max_age		for how long that is no error, 0 or more.  It is an error at once if the relay is paused,
---				misconfigured, not enabled, not preloaded or without brokers: then somebody has to act
+--				misconfigured, not enabled, not preloaded or without brokers, or if no idem-relay is
+--				connected to a plain SQL install: then somebody has to act
 --	each_topic	true: it is also an error if a topic is in idem.stopped_topics for that long.  Don't use it for
 --				a load balancer: one event with a misspelt topic would take the database out of service
+--
+-- If a primary can't tell whether events wait, it fails at once in those same states.  In the others, it passes
+-- only in these cases:
+--
+--	* The relay has published an event within max_age, or idem-relay is running without a hint.
+--	* Each transaction with an exclusive lock on a table or index of idem is younger than max_age, and the relay
+--	  waits for neither Kafka nor a standby.  Call it as a member of pg_monitor, who can see that age.
+--	* Nothing is locked, and the relay is still scanning a large outbox after a restart.
 --
 -- Raises ID007, with the reason and what to do; 22004, 22023.  On a standby there is nothing to
 -- publish, so no event counts as waiting.
