@@ -54,22 +54,34 @@ $node->install('wallet');
 $node->value((blocks('A consumer in Python', 'sql'))[0], 'wallet');
 my ($program) = blocks('A consumer in Python', 'python');
 my $folder = PostgreSQL::Test::Utils::tempdir('consumer');
-foreach my $group (qw(wallet again))
-{
-	my $file = "$folder/$group.py";
 
-	append_to_file($file, $program =~ s/kafka1:9092/$address/r =~ s/'group\.id': 'wallet'/'group.id': '$group'/r);
-	$node->value("SELECT outbox_emit('shop.orders', '$group', 'order-placed', '{}')", 'shop');
+# Runs a listing until the wallet has a point for each order.
+sub consume_orders
+{
+	my ($name, $listing) = @_;
+	my $file = "$folder/$name.py";
+
+	append_to_file($file, $listing =~ s/kafka1:9092/$address/r);
 	my $consumer = IPC::Run::start([ 'setpriv', '--pdeathsig', 'KILL', 'env', 'PYTHONPATH=clients/python', 'PGHOST=' . $node->host, 'PGPORT=' . $node->port,
-			'PGUSER=shop_consumer', '/usr/bin/python3', $file ],
-		'<', \undef, '>', "$PostgreSQL::Test::Utils::log_path/067_first_steps_$group.log", '2>&1');
+			'PGUSER=shop_consumer', 'PGDATABASE=wallet', '/usr/bin/python3', $file ],
+		'<', \undef, '>', "$PostgreSQL::Test::Utils::log_path/067_first_steps_$name.log", '2>&1');
 	my $events = $node->value(q{SELECT count(*) FROM idem.outbox WHERE event_type = 'order-placed'}, 'shop');
-	wait_until("the consumer $group has applied $events events", sub {
+	wait_until("the consumer $name has applied $events events", sub {
 		my $seen = $node->value('SELECT balance FROM points', 'wallet');
 
 		return ($seen eq $events, $seen);
 	});
 	$consumer->kill_kill;
+	return;
+}
+
+foreach my $group (qw(wallet again))
+{
+	my $in_group = $program;
+
+	$in_group =~ s/(?='bootstrap\.servers')/'group.id': '$group', / or BAIL_OUT('the listing has no Kafka settings');
+	$node->value("SELECT outbox_emit('shop.orders', '$group', 'order-placed', '{}')", 'shop');
+	consume_orders($group, $in_group);
 }
 is($node->value('SELECT balance = (SELECT count(*) FROM idem.inbox) FROM points', 'wallet'), 't', 'each event has been applied once');
 
@@ -80,8 +92,13 @@ $node->command_ok([ 'env', 'PYTHONPATH=clients/python', '/usr/bin/python3', '-c'
 	'a consumer takes a letter of a type that it skips');
 is($node->value('SELECT state FROM idem.dead_letter', 'wallet'), 'dead', 'which does not count as applied');
 
-# The README's listing in Python, twice with one key.
-my ($once) = blocks('Use it', 'python');
+# The README's consumer has another name, so it applies the same three orders.
+my ($once, $loyalty) = blocks('Use it', 'python');
+$node->value('UPDATE points SET balance = 0', 'wallet');
+consume_orders('loyalty', $loyalty);
+is($node->value(q{SELECT count(*), (TABLE points) FROM idem.inbox WHERE consumer = 'loyalty'}, 'wallet'), '3|3', "the README's consumer adds a point for each order");
+
+# The README's request in Python, twice with one key.
 $node->value('CREATE TABLE orders (order_id uuid)', 'wallet');
 $node->command_like([ 'env', 'PYTHONPATH=clients/python', 'PGDATABASE=wallet', '/usr/bin/python3', '-c', "${once}print(place_order('ann', 'k-1', b'{}').status)" ],
 	qr/^201$/, "idem.once answers, call $_") foreach 1, 2;
