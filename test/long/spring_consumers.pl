@@ -1,5 +1,6 @@
 # Spring's listeners on three brokers, with Spring Boot 4: a wrong deserializer and an Error under auto-commit lose nothing,
 # requeued letters get their listener's effect and tenant, deleted records are logged, and a leader may stop.
+# A thread whose record waits stays in its group and skips nothing, and the status shows that the brokers are away.
 
 use strict;
 use warnings FATAL => 'all';
@@ -20,26 +21,26 @@ my $jars = library('java') // die 'no Java libraries';
 my $classes = PostgreSQL::Test::Utils::tempdir('java');
 system_or_bail('cp', '-R', "clients/java/src/$_/resources/.", $classes) foreach qw(main test);
 system_or_bail(qw(javac -J-XX:TieredStopAtLevel=1 -proc:none -parameters -d), $classes, '-cp', slurp_file("$jars/boot3"),
-	glob('clients/java/src/main/java/idem/*.java'), 'test/clients/spring-consumer/Wallet.java');
+	glob('clients/java/src/main/java/idem/*.java'), 'test/clients/spring-consumer/Wallet.java', 'clients/java/src/test/java/idem/Watched.java');
 my $class_path = join ':', $classes,
   grep { !m{(?:/jooq|-data-|aspect|spring-web|hibernate|jakarta.persistence|spring-orm|-jpa)[^/]*$} } split /:/, slurp_file("$jars/boot4");
 
 my $kafka = Idem::Kafka->new(nodes => 3);
 $kafka->create_topics(\@TOPICS, 1);
-my $node = Idem::Cluster->start_new('main', preload => 0, conf => "listen_addresses = '127.0.0.1'\n");
+my $node = Idem::Cluster->start_new('main', preload => 0, conf => "listen_addresses = '127.0.0.1'\nmax_prepared_transactions = 1\n");
 $node->value(q{CREATE ROLE service LOGIN; SELECT idem.grant_rights('consumer', 'service');
-	CREATE TABLE entry (topic text, kind text, tenant text, n integer); GRANT INSERT ON entry TO service});
+	CREATE TABLE entry (topic text, kind text, tenant text, n integer); GRANT SELECT, INSERT ON entry TO service});
 
 my ($service, $log);
 
 sub start
 {
-	my ($state) = @_;
+	my ($state, $program) = @_;
 
 	$log = "$PostgreSQL::Test::Utils::log_path/spring_consumers_$state.log";
 	$service = IPC::Run::start([
 		qw(setpriv --pdeathsig KILL env PGHOST=127.0.0.1 PGUSER=service PGDATABASE=postgres), 'PGPORT=' . $node->port,
-		qw(java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp), $class_path, "-D$state=true", '-Dbrokers=' . $kafka->brokers, 'shop.Wallet'
+		qw(java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp), $class_path, "-D$state=true", '-Dbrokers=' . $kafka->brokers, $program // 'shop.Wallet'
 	], '<', \undef, '>', $log, '2>&1');
 	return;
 }
@@ -63,7 +64,7 @@ brokers, first, last, *topics = sys.argv[1:]
 producer = Producer({'bootstrap.servers': brokers, 'enable.idempotence': True})
 for topic in topics:
     for n in range(int(first), int(last) + 1):
-        producer.produce(topic, str(n), 'acme', headers={'ce_id': f'{topic}-{n}'})
+        producer.produce(topic, str(n), 'acme', n % 4 if topic == 'wide' else 0, headers={'ce_id': f'{topic}-{n}'})
 sys.exit(producer.flush(120))
 END
 }
@@ -109,9 +110,46 @@ produce(31, 40, 'paid');
 wait_for_log(qr/Kafka no longer has/);
 is_deeply([ slurp_file($log) =~ /ERROR.*Kafka no longer has (offsets .*?),/g ], ['offsets 20 to 29 of paid/0'], 'deleted records are logged once');
 
-$kafka->stop($kafka->leader('paid', 0));
+my $leader = $kafka->leader('paid', 0);
+$kafka->stop($leader);
 produce(41, 60, 'paid');
 entries_are('paid', [ 1 .. 20, 31 .. 60 ], 'the listener follows a new leader');
+stop();
+
+sub status_becomes
+{
+	my ($state) = @_;
+
+	wait_until("the status is $state", sub { my $last = (slurp_file($log) =~ /^status (\w+)/mg)[-1] // ''; return ($last eq $state, $last) });
+	return pass("the status is $state");
+}
+
+# Two threads have partitions 0 and 1, and 2 and 3.  Event 4 is the first of partition 0.
+$kafka->start($leader);
+$kafka->create_topics(['wide'], 4);
+$node->value(q{BEGIN; SELECT inbox_apply('wide', 'wide-4'::bytea); PREPARE TRANSACTION 'frozen'});
+start('watched', 'idem.Watched');
+status_becomes('WORKING');
+produce(4, 11, 'wide');
+wait_for_log(qr/(?:waits for another transaction.*?){12}/s);    # three times max.poll.interval.ms
+status_becomes('RETRYING');
+produce(14, 15, 'wide');
+wait_until('the other thread goes on', sub { return $node->value(q{SELECT count(*) FROM entry WHERE topic = 'wide' AND n > 13}) == 2 });
+
+# The waiting thread is given all partitions, and their records.
+$node->value(q{INSERT INTO entry (topic) VALUES ('stop the second thread')});
+wait_for_log(qr/^the first thread has 4 partitions after the stop/m);
+produce(16, 40, 'wide');
+$node->value(q{ROLLBACK PREPARED 'frozen'});
+entries_are('wide', [ 4 .. 11, 14 .. 40 ], 'a rebalance during the wait skips nothing');
+unlike(slurp_file($log), qr/poll timeout has expired/, 'no thread was evicted');
+
+$node->value(q{INSERT INTO entry (topic) VALUES ('start the second thread')});
+status_becomes('WORKING');
+$kafka->kill9;
+status_becomes('WAITING_FOR_KAFKA');
+$kafka->start;
+status_becomes('WORKING');
 
 stop();
 $node->stop;

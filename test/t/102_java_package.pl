@@ -1,6 +1,6 @@
 # The Java package compiles without a warning, and passes its own tests: with Spring Boot 3.5, with IDEM_LONG also with 4,
 # and with IDEM_NEWEST on the newest libraries.  "mvn test" leaves nothing on the server, and fails without one.
-# The README's listings with an inbox are compiled along with the tests.
+# The README's listings with an inbox are compiled along with the tests, and its liveness probe is run.
 
 use strict;
 use warnings FATAL => 'all';
@@ -49,22 +49,25 @@ sub passes
 	return is($node->value($OBJECTS), $objects, 'its database and its role are gone');
 }
 
-# Each listing becomes the body of a class.
+# A listing that is no class becomes the body of one.
 sub listings_source
 {
-	my @listings = grep { /^Inbox inbox/m } slurp_file('clients/java/README.md') =~ /^```java\n(.*?)^```/msg;
-	my $classes = join '', map { "class Listing$_ {\n$listings[$_]}\n" } keys @listings;
+	my @listings = grep { /Inbox inbox|record Liveness/ } slurp_file('clients/java/README.md') =~ /^```java\n(.*?)^```/msg;
+	my $classes = join '', map { $listings[$_] =~ /^\@/ ? $listings[$_] : "class Listing$_ {\n$listings[$_]}\n" } keys @listings;
 
-	is(scalar @listings, 3, 'the README has its listings with an inbox');
+	is(scalar @listings, 4, 'the README has its listings with an inbox');
 	return <<~"JAVA";
 		import idem.*;
 		import java.time.Duration;
 		import java.util.Map;
 		import org.apache.kafka.clients.consumer.ConsumerRecord;
+		import org.springframework.http.ResponseEntity;
 		import org.springframework.kafka.annotation.KafkaListener;
 		import org.springframework.scheduling.annotation.Scheduled;
+		import org.springframework.stereotype.Component;
+		import org.springframework.web.bind.annotation.*;
 
-		class Listings {
+		class ListingsTest extends ProbeCase {
 			record Purchase(long id) { }
 			record Verdict(boolean approved) { }
 			interface Parcels { void pack(byte[] order); void unpack(byte[] order); }
@@ -76,6 +79,15 @@ sub listings_source
 			com.fasterxml.jackson.databind.ObjectMapper json;
 
 			$classes
+
+			\@Override
+			protected Probed serviceWith(Idem database, Runnable effect) {
+				var warehouse = new Warehouse(database, new Parcels() {
+					public void pack(byte[] order) { effect.run(); }
+					public void unpack(byte[] order) { effect.run(); }
+				});
+				return new Probed(warehouse, () -> new Liveness(warehouse).live().getStatusCode().value());
+			}
 		}
 		JAVA
 }
@@ -93,7 +105,7 @@ foreach my $options ([], $ENV{IDEM_LONG} && !$ENV{IDEM_NEWEST} ? ["-Dboot.versio
 	$folder = PostgreSQL::Test::Utils::tempdir('java');
 	system_or_bail(qw(cp -R --parents clients/java clients/python/idem/idem-plain.sql test/conformance/schema.sql), $folder);
 	system_or_bail(qw(rm -rf), "$folder/clients/java/target");
-	append_to_file("$folder/clients/java/src/test/java/Listings.java", listings_source());
+	append_to_file("$folder/clients/java/src/test/java/ListingsTest.java", listings_source());
 	if ($ENV{IDEM_NEWEST})
 	{
 		system_or_bail('cp', "$libraries/pom.xml", "$folder/clients/java");

@@ -5,6 +5,7 @@ import static idem.Redaction.redacted;
 import java.util.Collection;
 import java.util.Set;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.stream.Stream;
 import org.apache.commons.logging.LogFactory;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.Deserializer;
@@ -15,6 +16,7 @@ import org.springframework.kafka.listener.AbstractMessageListenerContainer;
 import org.springframework.kafka.listener.BatchInterceptor;
 import org.springframework.kafka.listener.CompositeBatchInterceptor;
 import org.springframework.kafka.listener.CompositeRecordInterceptor;
+import org.springframework.kafka.listener.ContainerProperties;
 import org.springframework.kafka.listener.DelegatingMessageListener;
 import org.springframework.kafka.listener.RecordInterceptor;
 import org.springframework.kafka.listener.adapter.MessagingMessageListenerAdapter;
@@ -23,6 +25,7 @@ import org.springframework.util.ClassUtils;
 
 /** What a container puts between Kafka and the application's code. For some of it, spring-kafka has no getter. */
 final class ContainerParts {
+    private static final String AUTO_COMMIT = "enable.auto.commit";
     private static final AtomicBoolean WARNED = new AtomicBoolean();
 
     private final AbstractMessageListenerContainer<Object, Object> container;
@@ -83,6 +86,23 @@ final class ContainerParts {
             container.setBatchInterceptor(new CompositeBatchInterceptor<>(observer, batchInterceptor()));
         } catch (RuntimeException error) {
             warnOnce(error);
+        }
+    }
+
+    /** False if a poll, or a rebalance in it, might commit the consumer's position, which is past a waiting record. */
+    boolean commitsOnlyHandledRecords() {
+        ContainerProperties properties = container.getContainerProperties();
+        Object onRebalance = properties.getConsumerRebalanceListener();
+        boolean onlyLogs = onRebalance == null
+            || AbstractMessageListenerContainer.class.equals(onRebalance.getClass().getEnclosingClass());
+        try {
+            boolean autoCommits = Stream.of(setting(AUTO_COMMIT),
+                    properties.getKafkaConsumerProperties().getProperty(AUTO_COMMIT))   // also among their defaults
+                .anyMatch(value -> value != null && !"false".equals(value.toString()));
+            return onlyLogs && !autoCommits && !properties.isFixTxOffsets() && !properties.isAsyncAcks();
+        } catch (RuntimeException error) {
+            warnOnce(error);
+            return false;
         }
     }
 

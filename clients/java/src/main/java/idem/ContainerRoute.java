@@ -1,5 +1,6 @@
 package idem;
 
+import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Collection;
 import java.util.HashSet;
@@ -7,6 +8,7 @@ import java.util.List;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.Set;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.regex.Pattern;
 import java.util.stream.Stream;
@@ -16,6 +18,7 @@ import org.apache.kafka.common.TopicPartition;
 import org.springframework.kafka.listener.AbstractMessageListenerContainer;
 import org.springframework.kafka.listener.ConcurrentMessageListenerContainer;
 import org.springframework.kafka.listener.ContainerProperties;
+import org.springframework.kafka.listener.MessageListenerContainer;
 import org.springframework.kafka.support.TopicPartitionOffset;
 
 /**
@@ -33,6 +36,7 @@ final class ContainerRoute extends LetterRoute {
     private final ContainerParts parts;
     private final Set<String> logged = new HashSet<>();
     private final AtomicBoolean hasCheckedGroup = new AtomicBoolean();
+    private final List<GroupMember> members = new CopyOnWriteArrayList<>();
     private final Set<InboxName> heldNames;
     private final boolean expectsInbox;
 
@@ -62,6 +66,15 @@ final class ContainerRoute extends LetterRoute {
             .filter(name -> evidenceFor(name) != Evidence.HOLDS_INBOX).findAny();
     }
 
+    /** Call it on the thread that has started, with the container of that thread alone. */
+    void addMember(MessageListenerContainer child) {
+        var member = new GroupMember(child, parts.commitsOnlyHandledRecords());
+        member.bindToThread();
+        members.removeIf(earlier -> earlier.isReplacedBy(member));
+        members.add(member);
+        names().forEach(this::reportTo);
+    }
+
     void observePolls() {
         parts.interceptFirst(new PollObserver(this));
     }
@@ -78,6 +91,7 @@ final class ContainerRoute extends LetterRoute {
 
     @Override
     void noteUse(Inbox inbox, List<? extends ConsumerRecord<?, ?>> records) {
+        reportTo(inbox.name());
         super.noteUse(inbox, records);
         if (!hasCheckedGroup.getAndSet(true)) {
             all.stream().filter(this::sharesPartitionsWith).forEach(this::warnOfSharedGroup);
@@ -108,6 +122,24 @@ final class ContainerRoute extends LetterRoute {
     @Override
     public String toString() {
         return "the listener '" + container.getListenerId() + "'";
+    }
+
+    private void reportTo(InboxName name) {
+        name.shared().monitors().askListenersWith(this::statusesOfAllRoutes);
+    }
+
+    /** A listener that merely holds the inbox counts only while no other is known to use it. */
+    private List<ConsumerStatus> statusesOfAllRoutes(InboxName name) {
+        List<ContainerRoute> possible =
+            all.stream().filter(route -> route.names().contains(name) && !route.members.isEmpty()).toList();
+        List<ContainerRoute> known =
+            possible.stream().filter(route -> route.evidenceFor(name) != Evidence.HOLDS_INBOX).toList();
+        List<ConsumerStatus> statuses = new ArrayList<>();
+        for (ContainerRoute route : known.isEmpty() ? possible : known) {
+            statuses.add(route.statusOfChecks(name));
+            route.members.forEach(member -> statuses.add(member.status(name.shared().monitors())));
+        }
+        return statuses;
     }
 
     /** It is not refused, since nothing tells which inboxes a listener is yet to call. */

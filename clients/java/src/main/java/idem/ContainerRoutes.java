@@ -58,6 +58,7 @@ final class ContainerRoutes implements SmartLifecycle, ApplicationListener<Consu
         routes.entrySet().removeIf(entry -> !declared.contains(entry.getKey()) && !entry.getValue().isRunning());
         ContainerRoute route = routeOf(event.getContainer(AbstractMessageListenerContainer.class));
         route.bindToThread();
+        route.addMember(event.getSource(MessageListenerContainer.class));
         route.start();
     }
 

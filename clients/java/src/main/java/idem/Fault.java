@@ -34,6 +34,7 @@ enum Fault {
     /** The driver gives 08004 to a login that it cannot complete. */
     private static final Pattern DEPLOYMENT_STATES = Pattern.compile("(42|28|3D|3F|55000|XX|08004).*");
     private static final Pattern TRANSIENT_STATES = Pattern.compile("(40001|40P01|55P03|08|53|58|57P|25006).*");
+    private static final Pattern CONTENTION_STATES = Pattern.compile("40001|40P01|55P03");
     private static final Pattern TIMEOUT_STATES = Pattern.compile("57014|25P03|25P04");
     private static final Pattern MALFORMED_STATES = Pattern.compile("(22|ID006).*");
 
@@ -97,6 +98,10 @@ enum Fault {
     /** Whether it is the database's, and a retry may help. */
     static boolean isRetryable(Throwable error) {
         return of(error) == TRANSIENT || isLikeTimeout(error);
+    }
+
+    static boolean isOutage(Throwable error) {
+        return of(error) == TRANSIENT && !CONTENTION_STATES.matcher(sqlState(error)).matches();
     }
 
     /** A server that refuses writes may have become a standby. */

@@ -1,7 +1,10 @@
 package idem;
 
+import io.micrometer.core.instrument.Gauge;
+import io.micrometer.core.instrument.MeterRegistry;
 import io.micrometer.tracing.Tracer;
 import io.micrometer.tracing.propagation.Propagator;
+import java.util.Locale;
 import java.util.Objects;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
@@ -60,6 +63,25 @@ public class IdemAutoConfiguration {
                 ObjectProvider<Propagator> propagators) {
             return () -> tracers.ifUnique(tracer -> propagators.ifUnique(propagator ->
                 sharedStates(beans).forEach(shared -> shared.traceWith(new MicrometerTracing(tracer, propagator)))));
+        }
+    }
+
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnClass(MeterRegistry.class)
+    static class Gauges {
+        @Bean
+        SmartInitializingSingleton idemGauges(ListableBeanFactory beans, ObjectProvider<MeterRegistry> registries) {
+            return () -> registries.ifUnique(registry -> sharedStates(beans).forEach(shared ->
+                shared.monitors().publishWith((name, monitor) -> register(registry, name, monitor))));
+        }
+
+        private static void register(MeterRegistry registry, InboxName name, ConsumerMonitor monitor) {
+            for (ConsumerStatus.State state : ConsumerStatus.State.values()) {
+                Gauge.builder("idem.consumer.status", () -> monitor.status().state() == state ? 1 : 0)
+                    .description("1 for the state that the consumer is in, and 0 for the others")
+                    .tag("consumer", String.valueOf(name.consumer()))
+                    .tag("state", state.name().toLowerCase(Locale.ROOT)).register(registry);
+            }
         }
     }
 

@@ -33,6 +33,7 @@ public final class Inbox {
 
     private final SharedState shared;
     private final String consumer;
+    private final ConsumerMonitor monitor;
     private Handlers handlers;
     private EventId eventId;
     private boolean ordered;
@@ -43,6 +44,7 @@ public final class Inbox {
         this.shared = shared;
         this.consumer = consumer;
         this.handlers = handlers;
+        monitor = shared.monitors().of(name());
     }
 
     /** Skips events of another ce_type. One without any becomes a dead letter. */
@@ -89,9 +91,15 @@ public final class Inbox {
         LetterRoute.current().orElseGet(shared.requeuedLetters()::directRoute).noteUse(this, records);
         List<? extends ConsumerRecord<?, ?>> others = LetterDelivery.applyIfAmong(records, this);
         // A poll loop that calls handleRequeued can't do so while it waits here.
-        InboxSteps steps =
-            steps(LetterRoute.current().isEmpty() && shared.requeuedLetters().isLeftToApplication(consumer));
-        Listeners.waitOutFaults(shared, () -> steps.applyAll(others.stream().map(Message::convert).toList()));
+        boolean takesLetters =
+            LetterRoute.current().isEmpty() && shared.requeuedLetters().isLeftToApplication(consumer);
+        Listeners.waitOutFaults(name(), progress ->
+            steps(progress, takesLetters).applyAll(others.stream().map(Message::convert).toList()));
+    }
+
+    /** What the listeners that consume under this name are doing. Any thread may call it, and it never waits. */
+    public ConsumerStatus status() {
+        return monitor.status();
     }
 
     /**
@@ -107,7 +115,7 @@ public final class Inbox {
     public List<Outcome> handleBatch(List<Message> messages) {
         shared.requeuedLetters().noteHandle(consumer);
         try {
-            return steps(true).applyAll(messages);
+            return steps(Progress.ofHandle(shared), true).applyAll(messages);
         } catch (Unhandled error) {
             throw giveUp(error);
         }
@@ -119,7 +127,7 @@ public final class Inbox {
      */
     public void handleRequeued() {
         shared.requeuedLetters().leaveToApplication(consumer);
-        InboxSteps steps = steps(true);
+        InboxSteps steps = steps(Progress.ofHandle(shared), true);
         try {
             if (ordered) {      // a held message must come back with the id that its record had
                 steps.applyOwnLetters(null);
@@ -136,9 +144,13 @@ public final class Inbox {
         return new InboxName(shared, consumer);
     }
 
-    InboxSteps steps(boolean takesLettersItself) {
+    InboxSteps steps(Progress progress, boolean takesLettersItself) {
         var plan = new InboxPlan(consumer, handlers, eventId, ordered, maxAttempts, mask);
-        return new InboxSteps(shared, plan, takesLettersItself);
+        return new InboxSteps(shared, plan, progress, takesLettersItself);
+    }
+
+    boolean skips(Message message) {
+        return handlers.skips(message);
     }
 
     /** Whether it has another effect for the same events. */

@@ -14,35 +14,44 @@ final class InboxFailures {
     private static final Log LOG = LogFactory.getLog("idem");
     private static final int DOUBTFUL_ATTEMPTS = 20;    // about 15 minutes of backoff
     private static final String FAIL = """
-        SELECT (1000 * extract(epoch FROM retry_after))::bigint
-        FROM inbox_fail(?::text, ?::text, ?::integer, ?::bigint, ?::text, ?::bytea, ?::bytea, ?::bytea, ?::bytea[],
-            ?::integer, ?::text[])""";
+        (1000 * extract(epoch FROM (inbox_fail(?::text, ?::text, ?::integer, ?::bigint, ?::text, ?::bytea, ?::bytea,
+            ?::bytea, ?::bytea[], ?::integer, ?::text[])).retry_after))::bigint""";
+    private static final Duration WHILE_BLOCKED = Duration.ofSeconds(2);
 
     private final SharedState shared;
+    private final Progress progress;
     private final String consumer;
     private final int maxAttempts;
     private final List<String> mask;
 
-    InboxFailures(SharedState shared, String consumer, int maxAttempts, List<String> mask) {
+    InboxFailures(SharedState shared, Progress progress, String consumer, int maxAttempts, List<String> mask) {
         this.shared = shared;
+        this.progress = progress;
         this.consumer = consumer;
         this.maxAttempts = maxAttempts;
         this.mask = mask;
     }
 
-    /** Repeats a step for as long as the database is unavailable. The subject is for the log. */
+    /** Repeats a step for as long as the database is unavailable or it is blocked. The subject is for the log. */
     <T> T retry(Object subject, Callable<T> step) throws Exception {
         while (true) {
             try {
                 return step.call();
+            } catch (LockWaits.Blocked blocked) {
+                waitAfter(blocked, subject);
             } catch (Exception error) {
                 if (!Fault.isRetryable(error)) {
                     throw error;
                 }
                 LOG.warn(about(subject, error) + "; trying again");
+                progress.pause(Pauses.briefTime());
             }
-            shared.inboxPauses().pauseBriefly();
         }
+    }
+
+    void waitAfter(LockWaits.Blocked blocked, Object subject) throws InterruptedException {
+        LOG.warn(subject + ": " + blocked.getMessage() + "; trying again");
+        progress.pause(WHILE_BLOCKED);
     }
 
     /**
@@ -69,7 +78,7 @@ final class InboxFailures {
     private void keepLetters(List<Message> messages, Exception error) {
         try {
             for (Message message : messages) {
-                retry(message, () -> count(message, error, Fault.MALFORMED));
+                retry(message, () -> count(message, error, Fault.MALFORMED, new LockWaits(shared, false)));
             }
         } catch (Exception another) {
             LOG.error("check " + messages + ", which got no letters: " + Fault.nameOf(another));
@@ -90,18 +99,18 @@ final class InboxFailures {
     /** Counts an attempt. Returns the time until the next one, or nothing for a dead letter. */
     Optional<Duration> fail(Message message, Exception error, Transaction transaction) throws Exception {
         shared.callErrorHook(error);
-        return retry(message, () -> count(message, error, classify(error, transaction)));
+        return retry(message, () -> count(message, error, classify(error, transaction), progress.lockWaits()));
     }
 
-    private Optional<Duration> count(Message message, Exception error, Fault fault) throws Exception {
+    private Optional<Duration> count(Message message, Exception error, Fault fault, LockWaits waits) throws Exception {
         int limit = switch (fault) {
             case MALFORMED -> 1;
             case DOUBTFUL -> Math.max(maxAttempts, DOUBTFUL_ATTEMPTS);
             default -> maxAttempts;
         };
         String reason = Fault.nameOf(error) + ": " + String.valueOf(error.getMessage()).replace("\0", "");
-        Long millis = Watchdog.run(shared, shared.transaction(), transaction -> transaction.queryOne(
-            FAIL, (row, n) -> row.getObject(1, Long.class), consumer, message.topic(), message.partition(),
+        Long millis = progress.run(shared.transaction(), transaction -> waits.select(transaction, FAIL,
+            (row, n) -> row.getObject(LockWaits.ANSWER, Long.class), consumer, message.topic(), message.partition(),
             message.offset(), reason, message.eventId(), message.key(), message.value(),
             message.headers().toArray(byte[][]::new), limit, mask.toArray(String[]::new)));
         LOG.warn(about(message, error) + (millis == null ? "; dead letter" : "; trying again"), redacted(error));

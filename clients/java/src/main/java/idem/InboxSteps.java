@@ -23,15 +23,19 @@ final class InboxSteps {
 
     private final SharedState shared;
     private final InboxPlan plan;
+    private final Progress progress;
+    private final InboxStatements statements;
     private final InboxFailures failures;
     private final boolean takesLettersItself;
 
     /** The last argument tells whether a message that waits for a letter can count on no other thread. */
-    InboxSteps(SharedState shared, InboxPlan plan, boolean takesLettersItself) {
+    InboxSteps(SharedState shared, InboxPlan plan, Progress progress, boolean takesLettersItself) {
         this.shared = shared;
         this.plan = plan;
         this.takesLettersItself = takesLettersItself;
-        failures = new InboxFailures(shared, plan.consumer(), plan.maxAttempts(), plan.mask());
+        this.progress = progress;
+        statements = new InboxStatements(plan, progress.lockWaits());
+        failures = new InboxFailures(shared, progress, plan.consumer(), plan.maxAttempts(), plan.mask());
     }
 
     /** Applies the requeued letters of its types and of these topics, or of all for null, for about a second. */
@@ -67,14 +71,30 @@ final class InboxSteps {
 
     List<Outcome> applyAll(List<Message> messages) {
         List<Outcome> together = messages.size() > 1 ? applyTogether(messages) : List.of();
-        return together.isEmpty() ? messages.stream().map(this::applyAlone).toList() : together;
+        return together.isEmpty() ? applyOneByOne(messages) : together;
+    }
+
+    private List<Outcome> applyOneByOne(List<Message> messages) {
+        List<Outcome> outcomes = new ArrayList<>();
+        for (Message message : messages) {
+            outcomes.add(applyAlone(message));
+            progress.noteDone(outcomes.size());
+        }
+        return List.copyOf(outcomes);
     }
 
     /** Empty if the batch has failed. */
     private List<Outcome> applyTogether(List<Message> messages) {
         var batch = new Batch(shared.transaction(), messages);
         try {
-            return applyDelivered(batch);
+            while (true) {
+                try {
+                    return applyDelivered(batch);
+                } catch (LockWaits.Blocked blocked) {
+                    failures.waitAfter(blocked, batch.subject());
+                    batch = new Batch(shared.transaction(), messages);
+                }
+            }
         } catch (Exception error) {
             if (failures.isAppliedDespite(error, batch)) {
                 return batch.outcomes();
@@ -91,7 +111,7 @@ final class InboxSteps {
         try {
             Step step = failures.retry(message, () -> step(message));
             while (step.outcome() == null) {
-                shared.inboxPauses().pause(step.retryAfter());
+                progress.pause(step.retryAfter());
                 step = failures.retry(message, () -> step(message));
             }
             return step.outcome();
@@ -126,7 +146,7 @@ final class InboxSteps {
     private void waitForLetterAhead(Message message) throws InterruptedException {
         LOG.warn(message + ": its partition waits until the dead letter of its key is applied or discarded, "
             + "because the mask keeps it from being held");
-        LetterRoute.letLettersThrough(shared.inboxPauses(), BETWEEN_HOLDS);
+        LetterRoute.letLettersThrough(progress, BETWEEN_HOLDS);
         if (takesLettersItself) {
             applyOwnLetters(List.of(message.topic()));
         }
@@ -137,7 +157,7 @@ final class InboxSteps {
         var batch = new Batch(shared.transaction(), List.of());
         List<Message> taken = new ArrayList<>();    // with the id under which a failure counts
         try {
-            Watchdog.run(shared, batch.transaction(), transaction -> {
+            progress.run(batch.transaction(), transaction -> {
                 taken.addAll(take.run(transaction));
                 for (Message letter : taken) {
                     if (skips(letter)) {    // skipping would settle it as applied
@@ -145,7 +165,7 @@ final class InboxSteps {
                     }
                     batch.messages().add(identifyLetter(letter));
                 }
-                return apply(batch, InboxStatements.apply(transaction, plan.consumer(), wantedOf(batch)));
+                return apply(batch, statements.apply(transaction, wantedOf(batch)));
             });
             logOutcomes(batch);
         } catch (Exception error) {
@@ -168,11 +188,12 @@ final class InboxSteps {
     }
 
     private List<Outcome> applyDelivered(Batch batch) throws Exception {
+        progress.turnTo(batch.subject(), null);
         identify(batch.messages());
         List<Message> wanted = wantedOf(batch);
-        Watchdog.run(shared, batch.transaction(), transaction -> apply(batch, plan.ordered()
-            ? InboxStatements.applyOrdered(transaction, plan, wanted)
-            : InboxStatements.apply(transaction, plan.consumer(), wanted)));
+        progress.run(batch.transaction(), transaction -> apply(batch, plan.ordered()
+            ? statements.applyOrdered(transaction, wanted)
+            : statements.apply(transaction, wanted)));
         logOutcomes(batch);
         return batch.outcomes();
     }
@@ -204,7 +225,11 @@ final class InboxSteps {
         }
         var hooks = new CommitHooks((message, error) -> failures.reportHook(message, "it is applied", error));
         for (Message message : batch.applied()) {
-            Inbox.Effect effect = plan.handlers().effectOf(message);
+            Inbox.Effect effect = same -> {
+                plan.handlers().effectOf(message).apply(message);
+                batch.transaction().flush();    // within the effect's span
+            };
+            progress.turnTo(message, batch.transaction());
             batch.transaction().performAfresh(() -> shared.tracing().apply(plan.consumer(), message, effect));
             if (ofWanted.size() > 1) {
                 hooks.assignNewOnesTo(message);
@@ -219,7 +244,7 @@ final class InboxSteps {
         batch.with(Outcome.DEAD).forEach(message -> LOG.warn(message + ": held behind a dead letter of its key"));
     }
 
-    boolean skips(Message message) {
+    private boolean skips(Message message) {
         return plan.handlers().skips(message);
     }
 

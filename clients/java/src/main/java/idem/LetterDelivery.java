@@ -65,12 +65,11 @@ final class LetterDelivery {
 
     /** Inboxes of other names ignore it, since they have had the record. No exception reaches an error handler. */
     synchronized void offerTo(Inbox inbox) {
-        InboxSteps steps = inbox.steps(false);
-        if (state != State.UNDER_WAY || !inbox.name().equals(queue.name()) || steps.skips(letter)) {
+        if (state != State.UNDER_WAY || !inbox.name().equals(queue.name()) || inbox.skips(letter)) {
             return;
         }
-        try {
-            if (queue.apply(letter, steps)) {
+        try (Progress progress = Progress.ofConsume(inbox.name())) {
+            if (queue.apply(letter, inbox.steps(progress, false))) {
                 state = State.ATTEMPTED;
             } else {
                 state = State.MISSED;

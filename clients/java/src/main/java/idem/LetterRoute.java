@@ -2,6 +2,7 @@ package idem;
 
 import static idem.Redaction.redacted;
 
+import idem.ConsumerStatus.State;
 import java.time.Duration;
 import java.util.HashMap;
 import java.util.List;
@@ -24,6 +25,7 @@ abstract class LetterRoute {
     private final Map<InboxName, LetterQueue> queues = new ConcurrentHashMap<>();
     private final Set<InboxName> used = ConcurrentHashMap.newKeySet();
     private final Map<InboxName, String> lastFaults = new HashMap<>();
+    private final Map<InboxName, ConsumerStatus> outages = new ConcurrentHashMap<>();
     private final ReentrantLock turn = new ReentrantLock(true);
     private Thread thread;
 
@@ -33,11 +35,11 @@ abstract class LetterRoute {
     }
 
     /** Pauses, and gives up this thread's turn meanwhile. */
-    static void letLettersThrough(Pauses pauses, Duration time) throws InterruptedException {
+    static void letLettersThrough(Progress progress, Duration time) throws InterruptedException {
         Optional<ReentrantLock> held = current().map(LetterRoute::turn).filter(ReentrantLock::isHeldByCurrentThread);
         held.ifPresent(ReentrantLock::unlock);
         try {
-            pauses.pause(time);
+            progress.pause(time);
         } finally {
             held.ifPresent(ReentrantLock::lock);
         }
@@ -68,6 +70,11 @@ abstract class LetterRoute {
     /** The names that it has used, or is expected to. */
     final Set<InboxName> names() {
         return queues.keySet();
+    }
+
+    /** The checks for letters show an outage also while no record arrives. */
+    final ConsumerStatus statusOfChecks(InboxName name) {
+        return outages.getOrDefault(name, ConsumerMonitor.fromNow(State.WORKING));
     }
 
     /** Whoever holds it keeps letters out. It is fair, so that records and letters take turns. */
@@ -119,8 +126,14 @@ abstract class LetterRoute {
         try {
             boolean found = name.letters().runIfAllowed(name.consumer(), () -> queue.peek(topicsFor(name)).isPresent());
             lastFaults.remove(name);
+            outages.remove(name);
             return found && takeTurn(queue);
         } catch (RuntimeException error) {
+            if (error instanceof Unhandled && Fault.isOutage(error.getCause())) {
+                outages.putIfAbsent(name, ConsumerMonitor.fromNow(State.WAITING_FOR_DATABASE));
+            } else {
+                outages.remove(name);
+            }
             String fault = Fault.nameOf(error);
             if (!fault.equals(lastFaults.put(name, fault))) {
                 LOG.error("requeued letters of '" + name.consumer() + "': " + fault + "; trying again",

@@ -5,6 +5,7 @@ import static idem.Redaction.redacted;
 import java.time.Duration;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.locks.LockSupport;
+import java.util.function.Consumer;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
 import org.springframework.kafka.support.KafkaUtils;
@@ -18,14 +19,20 @@ final class Listeners {
 
     private Listeners() { }
 
-    static void waitOutFaults(SharedState shared, Runnable work) {
+    static void waitOutFaults(InboxName name, Consumer<Progress> work) {
+        try (Progress progress = Progress.ofConsume(name)) {
+            repeatUntilDone(name.shared(), progress, work);
+        }
+    }
+
+    private static void repeatUntilDone(SharedState shared, Progress progress, Consumer<Progress> work) {
         if (ABANDONED.get() != null && !WARNED.getAndSet(true)) {
             LOG.error("the guard that stops a container is off: this one went on after idem's Error, "
                 + "so a record may be skipped when the application stops; don't catch an Error in a listener");
         }
         for (boolean isFirst = true; ; isFirst = false) {
             try {
-                work.run();
+                work.accept(progress);
                 return;
             } catch (Unhandled fault) {
                 if (fault.getCause() instanceof InterruptedException) {
@@ -41,7 +48,7 @@ final class Listeners {
                 throw error;
             }
             try {
-                shared.inboxPauses().pause(BETWEEN_TRIES);
+                progress.pause(BETWEEN_TRIES);
             } catch (InterruptedException stopping) {
                 throw abandon();
             }

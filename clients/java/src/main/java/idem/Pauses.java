@@ -16,7 +16,11 @@ final class Pauses {
     }
 
     void pauseBriefly() throws InterruptedException {
-        pause(Duration.ofMillis(ThreadLocalRandom.current().nextLong(50, 500)));
+        pause(briefTime());
+    }
+
+    static Duration briefTime() {
+        return Duration.ofMillis(ThreadLocalRandom.current().nextLong(50, 500));
     }
 
     /** Makes present and later pauses throw. */

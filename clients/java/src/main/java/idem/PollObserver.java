@@ -44,7 +44,7 @@ final class PollObserver implements RecordInterceptor<Object, Object>, BatchInte
     @Override
     public void failure(ConsumerRecord<Object, Object> record, Exception error, Consumer<Object, Object> consumer) {
         if (Message.isUnreadable(record) && !(consumer instanceof ListenerCall.Detached)) {
-            route.knownInbox().ifPresent(name -> Listeners.waitOutFaults(name.shared(), () -> Message.convert(record)));
+            route.knownInbox().ifPresent(name -> Listeners.waitOutFaults(name, progress -> Message.convert(record)));
         }
     }
 
@@ -55,6 +55,9 @@ final class PollObserver implements RecordInterceptor<Object, Object>, BatchInte
             return;
         }
         AMID_RECORDS.remove();
+        if (GroupMember.current() != null) {
+            GroupMember.current().endRecords();
+        }
         if (route.turn().isHeldByCurrentThread()) {
             route.turn().unlock();
         }
@@ -68,6 +71,9 @@ final class PollObserver implements RecordInterceptor<Object, Object>, BatchInte
         AMID_RECORDS.set(true);
         if (route.isSingleThreaded() && !route.turn().isHeldByCurrentThread()) {
             route.turn().lock();
+        }
+        if (GroupMember.current() != null) {
+            GroupMember.current().beginRecords(consumer);
         }
         if (ContainerRoute.currentHasInbox()) {
             records.forEach(record -> gaps.get().note(record, consumer));

@@ -23,6 +23,7 @@ final class SharedState {
     private final Pauses callPauses = new Pauses();
     private final RequeuedLetters requeuedLetters = new RequeuedLetters(inboxPauses);
     private final SkippedTypes skippedTypes = new SkippedTypes();
+    private final ConsumerMonitors monitors = new ConsumerMonitors();
     private volatile Tracing tracing = Tracing.NONE;
     private volatile Consumer<? super Exception> errorHook = error -> { };
 
@@ -77,6 +78,10 @@ final class SharedState {
 
     RequeuedLetters requeuedLetters() {
         return requeuedLetters;
+    }
+
+    ConsumerMonitors monitors() {
+        return monitors;
     }
 
     SkippedTypes skippedTypes() {

@@ -60,9 +60,11 @@ final class Transaction {
     private SQLWarning firstWarning;            // those of COMMIT follow it, also when the connection is released
     private String xid;
     private Runnable afterCommit = () -> { };
-    private boolean calledBack;
+    private TransactionStatus status;
+    private volatile boolean calledBack;
+    private boolean flushed;
     private boolean committedEarly;
-    private boolean committing;
+    private volatile boolean committing;
     private boolean committed;
     private RuntimeException failureAfterCommit;
     private boolean lost;
@@ -78,21 +80,21 @@ final class Transaction {
             throw new Misuse("idem has to commit, but a transaction is already open; "
                 + "remove @Transactional from the methods and tests that lead here");
         }
-        TransactionStatus status = manager.getTransaction(TransactionDefinition.withDefaults());
+        status = manager.getTransaction(TransactionDefinition.withDefaults());
         try {
             releasesWithCommit = HandlingMode.releasesWithCommit(manager);
             connect();
             T result = body.run(this);
-            commit(status);
+            commit();
             return result;
         } catch (Exception error) {
-            rollBack(status, error);
+            rollBack(error);
             if (committedEarly) {
                 throw new Misuse("a callback ran COMMIT, so a part of its work is stored; leave that to idem", error);
             }
             throw lost ? new Unavailable("the database session was lost", error) : error;
         } catch (Error error) {
-            rollBack(status, error);
+            rollBack(error);
             throw error;
         }
     }
@@ -121,6 +123,7 @@ final class Transaction {
     /** Runs the application's code, which must leave the transaction open. */
     <T> T call(Callable<T> callback) throws Exception {
         calledBack = true;
+        flushed = false;
         return callback.call();
     }
 
@@ -137,6 +140,14 @@ final class Transaction {
             OpenInView.flushAndClear();
         }
         perform(callback);
+    }
+
+    /** At the end of a callback, writes what JPA would keep until the commit. */
+    void flush() {
+        if (!status.isRollbackOnly()) {
+            status.flush();
+            flushed = true;
+        }
     }
 
     /** Has an action run after the commit, while the connection is still ours: the pool's queue may be long. */
@@ -168,6 +179,14 @@ final class Transaction {
                 }
             }
         });
+    }
+
+    boolean hasCalledBack() {
+        return calledBack;
+    }
+
+    boolean hasBegunCommit() {
+        return committing;
     }
 
     /** Also if one of the application's afterCommit hooks has failed. */
@@ -220,11 +239,11 @@ final class Transaction {
         });
     }
 
-    private void commit(TransactionStatus status) {
+    private void commit() {
         if (status.isRollbackOnly()) {
             throw safeToLog(new IllegalStateException("a callback has asked for a rollback, or has hidden an error"));
         }
-        if (calledBack) {
+        if (calledBack && !flushed) {
             status.flush();
         }
         TransactionSynchronizationManager.registerSynchronization(new CommitCheck());   // last, after the application's
@@ -248,7 +267,7 @@ final class Transaction {
         }
     }
 
-    private void rollBack(TransactionStatus status, Throwable error) {
+    private void rollBack(Throwable error) {
         try {
             if (!status.isCompleted()) {
                 examine(error);

@@ -5,6 +5,7 @@ import java.sql.PreparedStatement;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.util.Arrays;
+import java.util.OptionalInt;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
@@ -22,7 +23,7 @@ final class Watchdog {
     private static final int PERIOD_MILLIS = 20_000;
     private static final int ANSWER_MILLIS = 5_000;
     private static final String IS_BUSY = """
-        SELECT FROM pg_stat_activity
+        SELECT pid FROM pg_stat_activity
         WHERE pid = ? AND (state = 'active' OR state_change > clock_timestamp() - interval '10 s')""";
 
     private static final String DRIVER_PACKAGE = "org.postgresql.";
@@ -81,18 +82,25 @@ final class Watchdog {
 
     /** Asks through a second connection. False also if that fails. */
     private boolean isServerBusy() {
+        try {
+            return askAbout(shared, transaction, IS_BUSY).isPresent();
+        } catch (SQLException error) {
+            LOG.warn("could not ask whether the database is still at work: " + Fault.nameOf(error));
+            return false;
+        }
+    }
+
+    /** Runs a query about the transaction's pid on a second connection, and returns the first pid that it finds. */
+    static OptionalInt askAbout(SharedState shared, Transaction transaction, String query) throws SQLException {
         try (Connection secondConnection = shared.dataSource().getConnection();
-                PreparedStatement statement = secondConnection.prepareStatement(IS_BUSY)) {
+                PreparedStatement statement = secondConnection.prepareStatement(query)) {
             int usual = secondConnection.getNetworkTimeout();
             secondConnection.setNetworkTimeout(Runnable::run, ANSWER_MILLIS);
             statement.setInt(1, transaction.pid());
             try (ResultSet rows = statement.executeQuery()) {
                 secondConnection.setNetworkTimeout(Runnable::run, usual);
-                return rows.next();
+                return rows.next() ? OptionalInt.of(rows.getInt(1)) : OptionalInt.empty();
             }
-        } catch (SQLException error) {
-            LOG.warn("could not ask whether the database is still at work: " + Fault.nameOf(error));
-            return false;
         }
     }
 

@@ -4,6 +4,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.io.ByteArrayOutputStream;
 import java.time.Duration;
 import java.util.HashMap;
 import java.util.List;
@@ -12,6 +13,7 @@ import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.BooleanSupplier;
+import java.util.regex.Pattern;
 import org.apache.kafka.clients.consumer.Consumer;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.ConsumerRecords;
@@ -53,6 +55,8 @@ abstract class ContainerCase extends DatabaseCase {
     static final class Member extends MockConsumer<Object, Object> {
         volatile long committedOffset;
         volatile boolean hasUnsubscribed;
+        volatile boolean mayJoin = true;
+        volatile boolean hasPolledPaused;
 
         Member() {
             super(OffsetResetStrategy.EARLIEST);
@@ -65,7 +69,8 @@ abstract class ContainerCase extends DatabaseCase {
 
         @Override
         public ConsumerRecords<Object, Object> poll(Duration timeout) {
-            if (assignment().isEmpty()) {
+            hasPolledPaused |= !paused().isEmpty();
+            if (mayJoin && assignment().isEmpty()) {
                 var partition = new TopicPartition(subscription().iterator().next(), 0);
                 updateBeginningOffsets(Map.of(partition, 0L));
                 rebalance(List.of(partition));
@@ -169,6 +174,19 @@ abstract class ContainerCase extends DatabaseCase {
             assertTrue(System.nanoTime() - end < 0, "the deadline has passed");
             LockSupport.parkNanos(Duration.ofMillis(20).toNanos());
         }
+    }
+
+    static ConsumerStatus awaitState(Inbox inbox, ConsumerStatus.State state) {
+        await(() -> inbox.status().state() == state);
+        return inbox.status();
+    }
+
+    static void awaitLog(Runnable cause, String pattern) {
+        var log = new ByteArrayOutputStream();
+        logOf(log, () -> {
+            cause.run();
+            await(() -> Pattern.compile(pattern).matcher(log.toString(UTF_8)).find());
+        });
     }
 
     static String text(Object bytes) {

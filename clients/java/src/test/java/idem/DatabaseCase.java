@@ -54,7 +54,10 @@ abstract class DatabaseCase {
     }
 
     static String logOf(Runnable action) {
-        var bytes = new ByteArrayOutputStream();
+        return logOf(new ByteArrayOutputStream(), action);
+    }
+
+    static String logOf(ByteArrayOutputStream bytes, Runnable action) {
         PrintStream before = System.out;
         try (var log = new PrintStream(bytes, true, UTF_8)) {
             System.setOut(log);

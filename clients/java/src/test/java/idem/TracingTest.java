@@ -4,6 +4,7 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import idem.conformance.Effect;
 import io.micrometer.tracing.otel.bridge.OtelCurrentTraceContext;
 import io.micrometer.tracing.otel.bridge.OtelPropagator;
 import io.micrometer.tracing.otel.bridge.OtelTracer;
@@ -15,11 +16,14 @@ import io.opentelemetry.sdk.trace.ReadWriteSpan;
 import io.opentelemetry.sdk.trace.ReadableSpan;
 import io.opentelemetry.sdk.trace.SdkTracerProvider;
 import io.opentelemetry.sdk.trace.SpanProcessor;
+import jakarta.persistence.EntityManager;
+import jakarta.persistence.EntityManagerFactory;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.function.Consumer;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
+import org.springframework.orm.jpa.SharedEntityManagerCreator;
 
 /** What a span gets, and that tracing changes no outcome. tap:112_traces follows a trace through Kafka. */
 class TracingTest extends DatabaseCase {
@@ -70,6 +74,17 @@ class TracingTest extends DatabaseCase {
         assertEquals(StatusCode.ERROR, span.getStatus().getStatusCode());
         assertTrue(span.getEvents().toString().contains("IllegalStateException"), span.toString());
         assertFalse(span.toString().contains("secret"), span.toString());
+    }
+
+    @Test
+    void aFailureAtTheFlushBelongsToTheSpanOfItsEffect() {
+        List<StatusCode> spans = new ArrayList<>();
+        traceWith(span -> { }, span -> spans.add(span.toSpanData().getStatus().getStatusCode()));
+        EntityManager entities =
+            SharedEntityManagerCreator.createSharedEntityManager(spring.getBean(EntityManagerFactory.class));
+        idem.inbox("c", message -> entities.persist(new Effect("effect", "invalid"))).maxAttempts(1).handle(MESSAGE);
+        assertEquals(List.of(StatusCode.ERROR), spans);
+        assertEquals(1, count("idem.dead_letter WHERE error LIKE '23514%'"));
     }
 
     @Test
