@@ -2,58 +2,88 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import com.zaxxer.hikari.HikariDataSource;
 import idem.Idem;
+import idem.IdemAutoConfiguration;
 import idem.Inbox;
-import idem.Message;
-import java.time.Duration;
-import java.util.List;
-import java.util.UUID;
-import java.util.function.Consumer;
-import java.util.stream.IntStream;
+import java.util.Map;
+import org.apache.kafka.clients.consumer.ConsumerRecord;
+import org.apache.kafka.common.serialization.ByteArrayDeserializer;
+import org.springframework.boot.logging.LogLevel;
+import org.springframework.boot.logging.LoggingSystem;
+import org.springframework.context.annotation.AnnotationConfigApplicationContext;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.support.JdbcTransactionManager;
+import org.springframework.kafka.core.DefaultKafkaConsumerFactory;
+import org.springframework.kafka.listener.BatchMessageListener;
+import org.springframework.kafka.listener.ConcurrentMessageListenerContainer;
+import org.springframework.kafka.listener.ContainerProperties;
+import org.springframework.kafka.listener.MessageListener;
 import org.springframework.transaction.support.TransactionTemplate;
 
-/** Usage: InboxBench handwritten|one|batch SECONDS. Prints messages a second. */
+/** Usage: InboxBench handwritten|one|batch CONCURRENCY BROKERS TOPIC NAME. It consumes until it is killed. */
 final class InboxBench {
     private static final int BATCH = 100;
-    private static final int CUSTOMERS = 1000;
-    private static final int WARM_UP_SECONDS = 4;
     private static final String REMEMBER = "INSERT INTO handwritten_inbox VALUES (?, ?::uuid) ON CONFLICT DO NOTHING";
 
-    private InboxBench() { }
+    private final String name;
+    private final JdbcTemplate db;
+    private final TransactionTemplate transactions;
 
-    public static void main(String[] arguments) {
-        try (var pool = new HikariDataSource()) {
-            pool.setJdbcUrl("jdbc:postgresql://127.0.0.1:" + System.getenv("PGPORT") + "/postgres?user=postgres");
-            var db = new JdbcTemplate(pool);
-            var manager = new JdbcTransactionManager(pool);
-            var transactions = new TransactionTemplate(manager);
-            Consumer<Message> effect = message -> db.update(
-                "UPDATE wallet SET balance = balance + 1 WHERE customer = ?", message.offset() % CUSTOMERS);
-            Consumer<List<Message>> way;
-            if ("handwritten".equals(arguments[0])) {
-                way = messages -> messages.forEach(message -> transactions.executeWithoutResult(status -> {
-                    if (db.update(REMEMBER, "wallet", new String(message.eventId(), UTF_8)) > 0) {
-                        effect.accept(message);
-                    }
-                }));
-            } else {
-                Inbox inbox = new Idem(pool, manager).inbox("wallet", effect::accept);
-                way = "one".equals(arguments[0]) ? messages -> messages.forEach(inbox::handle) : inbox::handleBatch;
-            }
-            rate(way, WARM_UP_SECONDS);
-            System.out.println(rate(way, Integer.parseInt(arguments[1])));
-        }
+    private InboxBench(String name, JdbcTransactionManager manager) {
+        this.name = name;
+        db = new JdbcTemplate(manager.getDataSource());
+        transactions = new TransactionTemplate(manager);
     }
 
-    private static double rate(Consumer<List<Message>> way, int seconds) {
-        long start = System.nanoTime();
-        int count = 0;
-        while (System.nanoTime() - start < Duration.ofSeconds(seconds).toNanos()) {
-            way.accept(IntStream.range(count, count + BATCH).mapToObj(offset -> new Message("t", 0, offset,
-                UUID.randomUUID().toString().getBytes(UTF_8), null, new byte[0], List.of())).toList());
-            count += BATCH;
+    public static void main(String[] arguments) {
+        String way = arguments[0];
+        int concurrency = Integer.parseInt(arguments[1]);
+        String name = arguments[4];
+        LoggingSystem.get(InboxBench.class.getClassLoader()).setLogLevel(LoggingSystem.ROOT_LOGGER_NAME, LogLevel.WARN);
+
+        var pool = new HikariDataSource();
+        pool.setJdbcUrl("jdbc:postgresql://127.0.0.1:" + System.getenv("PGPORT") + "/postgres?user=postgres");
+        pool.setMaximumPoolSize(concurrency + 2);
+        var manager = new JdbcTransactionManager(pool);
+        var bench = new InboxBench(name, manager);
+
+        var spring = new AnnotationConfigApplicationContext();
+        var properties = new ContainerProperties(arguments[3]);
+        properties.setGroupId(name);
+        if ("handwritten".equals(way)) {
+            properties.setMessageListener((MessageListener<byte[], byte[]>) bench::applyByHand);
+        } else {
+            var idem = new Idem(pool, manager);
+            spring.registerBean(Idem.class, () -> idem);
+            spring.register(IdemAutoConfiguration.class);
+            Inbox inbox = idem.inbox(name, message -> bench.credit(message.key()));
+            if ("one".equals(way)) {
+                properties.setMessageListener((MessageListener<byte[], byte[]>) inbox::consume);
+            } else {
+                properties.setMessageListener((BatchMessageListener<byte[], byte[]>) inbox::consume);
+                properties.getKafkaConsumerProperties().setProperty("max.poll.records", Integer.toString(BATCH));
+            }
         }
-        return (double) count * Duration.ofSeconds(1).toNanos() / (System.nanoTime() - start);
+
+        // If the group forms before all threads have joined, frequent heartbeats rebalance it within the warm-up.
+        var consumers = new DefaultKafkaConsumerFactory<>(Map.of(
+            "bootstrap.servers", arguments[2], "auto.offset.reset", "earliest", "heartbeat.interval.ms", "500",
+            "key.deserializer", ByteArrayDeserializer.class, "value.deserializer", ByteArrayDeserializer.class));
+        var container = new ConcurrentMessageListenerContainer<>(consumers, properties);
+        container.setConcurrency(concurrency);
+        spring.registerBean(ConcurrentMessageListenerContainer.class, () -> container);
+        spring.refresh();
+    }
+
+    private void applyByHand(ConsumerRecord<byte[], byte[]> record) {
+        transactions.executeWithoutResult(status -> {
+            if (db.update(REMEMBER, name, new String(record.headers().lastHeader("ce_id").value(), UTF_8)) > 0) {
+                credit(record.key());
+            }
+        });
+    }
+
+    private void credit(byte[] key) {
+        int customer = Integer.parseInt(new String(key, UTF_8));
+        db.update("UPDATE wallet SET balance = balance + 1 WHERE customer = ?", customer);
     }
 }
