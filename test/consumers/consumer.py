@@ -25,4 +25,4 @@ if client == 'confluent':
 else:
     config = {'bootstrap_servers': brokers, 'group_id': topic, 'session_timeout_ms': 6000, 'heartbeat_interval_ms': 500}
     inbox = idem.aio.Inbox('wallet', idem.aio.Database(psycopg.AsyncConnection.connect), async_effect)
-    asyncio.run(inbox.consume(config, [topic], batch_size=int(batch_size)))
+    asyncio.run(inbox.consume(config, [topic], batch_size=int(batch_size), concurrency=2))

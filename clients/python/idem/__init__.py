@@ -16,11 +16,12 @@ from idem._api.inbox import Inbox
 from idem._api.once import once
 from idem._common.faults import Unavailable
 from idem._inbox.message import Message
+from idem._inbox.status import ConsumerStatus
 from idem._requests.call import Attempt
 from idem._requests.response import BadRequest, Response
 
-__all__ = ['Attempt', 'BadRequest', 'Call', 'Connection', 'Database', 'Inbox', 'Message', 'Response', 'Unavailable',
-           'aio', 'emit', 'once']
+__all__ = ['Attempt', 'BadRequest', 'Call', 'Connection', 'ConsumerStatus', 'Database', 'Inbox', 'Message', 'Response',
+           'Unavailable', 'aio', 'emit', 'once']
 
 # Up to 0.5.0, these modules defined the public names.  Pickles name them, and so may an import that an editor wrote.
 _FORMER_MODULES = ('call', 'database', 'faults', 'inbox', 'message', 'outbox', 'record', 'response')

@@ -17,6 +17,7 @@ def client_with(messages):
 
         async def poll(_, seconds):
             await loop.steps.database._runtime.sleep(seconds)
+            loop.set_in_group(True)
             while waiting:
                 loop.receive(waiting.pop(0))
 

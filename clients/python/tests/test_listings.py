@@ -85,10 +85,14 @@ class Listings(Case):
                              ' ORDER BY seq'), [('cancelled', 'order-placed'), ('cancelled', 'order-cancelled')])
 
     def test_asynchronous_consumer(self):
+        async def twice():
+            async with listing.pool:
+                for offset in range(2):
+                    await listing.inbox.handle(idem.Message('t', 0, offset, b'id', None, b'{}',
+                                                            [b'ce_type', b'order-placed']))
+
         listing = run_listing('clients/python/README.md', 'A consumer', POINTS)
-        for offset in range(2):
-            asyncio.run(listing.inbox.handle(idem.Message('t', 0, offset, b'id', None, b'{}',
-                                                          [b'ce_type', b'order-placed'])))
+        asyncio.run(twice())
         self.assertEqual(sql('TABLE points'), [(1,)])
 
     def test_fastapi_example_takes_any_json(self):

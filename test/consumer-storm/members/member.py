@@ -24,9 +24,9 @@ async def async_effect(db: Any, message: idem.Message) -> None:
 
 
 async def consume_async() -> None:
-    async with AsyncConnectionPool(min_size=2, open=False) as pool:
+    async with AsyncConnectionPool(min_size=4, open=False) as pool:
         inbox = idem.aio.Inbox(client, idem.aio.Database(pool.connection), async_effect, ordered=ordered)
-        await inbox.consume({'bootstrap_servers': brokers}, ['events'], batch_size=int(batch_size))
+        await inbox.consume({'bootstrap_servers': brokers}, ['events'], batch_size=int(batch_size), concurrency=3)
 
 
 if client == 'confluent':

@@ -2,7 +2,8 @@
 
 import threading
 import time
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import KW_ONLY, dataclass, field
 from typing import Any, ClassVar, Generic
 
@@ -18,6 +19,7 @@ from idem._inbox.groups import membership
 from idem._inbox.handlers import Handlers
 from idem._inbox.message import FindId, Message
 from idem._inbox.statements import Outcome
+from idem._inbox.status import ConsumerStatus, Health, from_now, worst
 from idem._inbox.steps import InboxSteps
 from idem._inbox.stopping import run_until_cancelled, run_until_stopped
 from idem._transactions.connection import BaseDatabase
@@ -47,6 +49,8 @@ class BaseInbox(WithDefaults, Generic[Db]):
     _database: BaseDatabase[Any] = field(init=False, repr=False)
     _second_database: BaseDatabase[Any] = field(init=False, repr=False)
     _next_take: float = field(default=0, init=False, repr=False)
+    _unstarted: ConsumerStatus = field(init=False, repr=False, compare=False)
+    _loop_healths: list[Health] = field(init=False, repr=False, compare=False)
 
     _runtime: ClassVar[Runtime]
 
@@ -74,11 +78,25 @@ class BaseInbox(WithDefaults, Generic[Db]):
         drop_default(self, 'on_error')
         if isinstance(self.mask, str):
             raise safe_to_log(TypeError(f'mask is a list of names: write mask=[{self.mask!r}]'))
+        self._unstarted = from_now('stopped')
+        self._loop_healths = []
 
-    def _steps(self, strict: bool = False) -> InboxSteps:
+    def status(self) -> ConsumerStatus:
+        """What consume is doing, and since when.  Any thread may ask, and it never waits."""
+        return worst([health.status() for health in self._loop_healths] or [self._unstarted])
+
+    @contextmanager
+    def _reporting(self, health: Health) -> Iterator[None]:
+        self._loop_healths = [health, *(other for other in self._loop_healths if not other.is_replaced_by(health))]
+        try:
+            yield
+        finally:
+            health.begin('loop', 'stopped')
+
+    def _steps(self, in_consume: bool = False) -> InboxSteps:
         return InboxSteps(self.consumer, self._database, self._second_database._for_second_connection(),
                           Handlers(self.effect, self.event_type), self._find_id, self._keeps_order,
-                          self.max_attempts, self.mask, option_of(self, 'on_error'), strict)
+                          self.max_attempts, self.mask, option_of(self, 'on_error'), in_consume)
 
     async def _handle(self, messages: Iterable[Message]) -> list[Outcome]:
         steps, queue, outcomes = self._steps(), Queue(messages), list[Outcome]()
@@ -100,7 +118,7 @@ class BaseInbox(WithDefaults, Generic[Db]):
         letters = OwnLetters(self.consumer, topics, steps.handlers) if steps.ordered else RequeuedLetters(self.consumer)
         while True:
             step = await steps.step_requeued(letters)
-            if step.is_outage:
+            if step.is_transient:
                 await self._runtime.sleep(step.wait)
             elif not letters.uncounted and (letters.is_idle or time.monotonic() > start + 1):
                 break
@@ -127,9 +145,9 @@ class Inbox(BaseInbox[Db]):
         """
         from idem._inbox.kafka.confluent import ConfluentClient  # an optional dependency
 
-        loop = ConsumerLoop(self._steps(strict=True), topics, batch_size)
+        loop = ConsumerLoop(self._steps(in_consume=True), topics, batch_size)
         settings = {'group.id': self.consumer, **config}
-        with membership(settings.get('bootstrap.servers'), settings['group.id'], loop):
+        with membership(settings.get('bootstrap.servers'), settings['group.id'], loop), self._reporting(loop.health):
             run_until_stopped(loop, ConfluentClient(settings, loop), stop)
 
     def handle(self, message: Message) -> None:
@@ -154,16 +172,18 @@ class AsyncInbox(BaseInbox[Db]):
 
     _runtime = ASYNCIO
 
-    async def consume(self, config: Mapping[str, Any], topics: Sequence[str], *, batch_size: int = 1) -> None:
+    async def consume(self, config: Mapping[str, Any], topics: Sequence[str], *, batch_size: int = 1,
+                      concurrency: int = 1) -> None:
         """Reads the topics with aiokafka, until it is cancelled, the program is ended, or the deployment is at fault.
 
         config has the keywords of AIOKafkaConsumer.  The group is named like this inbox, unless it has a group_id.
+        It works on up to concurrency partitions at once, each in order.
         """
         from idem._inbox.kafka.aio import AioClient  # an optional dependency
 
-        loop = ConsumerLoop(self._steps(strict=True), topics, batch_size)
+        loop = ConsumerLoop(self._steps(in_consume=True), topics, batch_size, concurrency)
         settings = {'group_id': self.consumer, **config}
-        with membership(settings.get('bootstrap_servers'), settings['group_id'], loop):
+        with membership(settings.get('bootstrap_servers'), settings['group_id'], loop), self._reporting(loop.health):
             await run_until_cancelled(loop, AioClient(settings, loop))
 
     async def handle(self, message: Message) -> None:

@@ -44,6 +44,10 @@ class Runtime(ABC):
         """Runs the job beside the caller."""
 
     @abstractmethod
+    async def together(self, flows: list[Coroutine[Any, Any, None]], seconds: float) -> None:
+        """Runs the flows at once.  When one has ended, the others have so many seconds to follow."""
+
+    @abstractmethod
     def on_separate_thread(self, manager: AbstractAsyncContextManager[None]) -> AbstractAsyncContextManager[None]:
         """Gives the manager a connection of its own, even from an ORM that has one per thread."""
 
@@ -81,6 +85,10 @@ class BlockingRuntime(Runtime):
 
     def later(self, seconds: float, job: Job) -> Cancellable:
         return self.timers.start(seconds, lambda: self.run_job(job))
+
+    async def together(self, flows: list[Coroutine[Any, Any, None]], seconds: float) -> None:
+        only, = flows
+        await only
 
     @asynccontextmanager
     async def on_separate_thread(self, manager: AbstractAsyncContextManager[None]) -> AsyncIterator[None]:
@@ -136,6 +144,18 @@ class AsyncioRuntime(Runtime):
             await job()
 
         return asyncio.create_task(delayed())
+
+    async def together(self, flows: list[Coroutine[Any, Any, None]], seconds: float) -> None:
+        tasks = [asyncio.create_task(flow) for flow in flows]
+        try:
+            first, others = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait(tasks, timeout=seconds)
+        finally:
+            for task in tasks:
+                task.cancel()
+            await asyncio.gather(*tasks, return_exceptions=True)
+        for task in [*first, *others]:
+            task.result()
 
     def on_separate_thread(self, manager: AbstractAsyncContextManager[None]) -> AbstractAsyncContextManager[None]:
         return manager

@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 from idem._common.warnings import warn_once
 from idem._inbox.handlers import Handlers
 from idem._inbox.message import Message, encoded, flat
+from idem._inbox.waits import Blocker
 from idem._transactions.transaction import Transaction
 
 FORGET_SECONDS = 60
@@ -32,6 +33,7 @@ class Backlog:
     """What one step leaves to the next."""
 
     uncounted: Failure | None = None    # the database may be away by then
+    blocker: Blocker | None = None
 
 
 class Queue(Backlog):

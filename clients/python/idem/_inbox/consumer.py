@@ -1,33 +1,42 @@
 """The loop of Inbox.consume, for any Kafka client.
 
-It never sleeps.  A partition whose message has to wait is paused, and the loop goes on polling.  So the member stays
-in its group and takes part in rebalances, and its other partitions go on.
+A partition whose message has to wait is paused, and the loop goes on polling.  So the member stays in its group and
+takes part in rebalances, and its other partitions go on.  With concurrency, several workers run the same loop.  They
+take turns at polling, and each passes over the partitions that are busy in another.
 """
 
+import asyncio
 import logging
 import threading
 import time
-from collections.abc import Awaitable, Iterable, Sequence
+from collections.abc import Awaitable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from typing import Protocol
 
+from idem._common.faults import Misuse
 from idem._common.redaction import safe_to_log
-from idem._inbox.backlogs import OwnLetters, Queue
+from idem._inbox.backlogs import Backlog, OwnLetters, Queue
 from idem._inbox.message import Message
+from idem._inbox.status import Health, SlowWatch, State
 from idem._inbox.steps import InboxSteps, Step
+from idem._inbox.transactions import NEEDS_POOL
 
 log = logging.getLogger('idem')
 
 POLL_SECONDS = 0.1
+REST_SECONDS = 0.02     # between two polls of a worker that is idle while others are busy
+FINISH_SECONDS = 20     # for the other workers, when one has ended
 REQUEUED_SECONDS = 1    # between two checks for requeued letters
 CLOSE_SECONDS = 5       # for the last commit, and to leave the group
 METADATA_MS = 60_000    # between two checks for added partitions; both clients would take five minutes
 
 Partition = tuple[str, int]
+LETTERS: Partition = ('', -1)       # stands for the requeued letters, among the busy partitions
 
 
 class Client(Protocol):
     async def poll(self, limit: int, seconds: float) -> None:
-        """Calls the loop's receive and revoke."""
+        """Calls the loop's receive, revoke and set_in_group.  It delivers nothing for a busy partition."""
 
     def mark(self, message: Message) -> None:
         """The offset after this message may be committed."""
@@ -43,19 +52,30 @@ class PartitionQueue(Queue):
 
 
 class ConsumerLoop:
-    def __init__(self, steps: InboxSteps, topics: Sequence[str], batch_size: int) -> None:
+    def __init__(self, steps: InboxSteps, topics: Sequence[str], batch_size: int, concurrency: int = 1) -> None:
         if isinstance(topics, str) or not topics:
             raise safe_to_log(TypeError("topics is a list of names, like ['shop.orders']"))
         if batch_size < 1:
             raise safe_to_log(ValueError('batch_size must be 1 or more'))
+        if not isinstance(concurrency, int) or concurrency < 1:
+            raise safe_to_log(ValueError('concurrency must be an integer, 1 or more'))
+        if concurrency > 1 and steps.database._belongs_to_caller():
+            raise Misuse(NEEDS_POOL)
         self.steps = steps
+        self.runtime = steps.database._runtime
         self.topics = list(topics)
         self.batch_size = batch_size
+        self.concurrency = concurrency
+        self.polling = asyncio.Lock()       # a single worker never waits for it, so it needs no event loop
+        self.busy: set[Partition] = set()
         self.queues: dict[Partition, PartitionQueue] = {}
         self.letters = OwnLetters(steps.consumer, topics, steps.handlers)
         self.letters_due = 0.0
         self.outage_until = 0.0
         self.is_working = False
+        self.has_worker_ended = False
+        self.health = Health(topics)
+        self.set_in_group(False)
 
     def receive(self, message: Message) -> None:
         self.queues.setdefault((message.topic, message.partition), PartitionQueue()).messages.append(message)
@@ -64,29 +84,74 @@ class ConsumerLoop:
         """Their next owner starts at the committed offset, also if it is this member."""
         for partition in partitions:
             self.queues.pop(partition, None)
+            self.health.end(partition)
+
+    def set_in_group(self, is_in_group: bool) -> None:
+        if is_in_group:
+            self.health.end('kafka')
+        else:
+            self.health.begin('kafka', 'waiting_for_kafka')
 
     async def run(self, client: Client, stop: threading.Event) -> None:
         self.is_working = True
         try:
-            while not stop.is_set():
-                await client.poll(self.batch_size, 0 if self.is_due(self.letters_due) else POLL_SECONDS)
-                await self.take_letters(stop)
-                for partition, queue in sorted(self.queues.items(), key=lambda item: item[1].due):
-                    await self.drain(client, partition, queue, stop)
+            await self.runtime.together([self.work(client, stop) for _ in range(self.concurrency)], FINISH_SECONDS)
         finally:
             self.is_working = False
             await client.close()
+
+    async def work(self, client: Client, stop: threading.Event) -> None:
+        try:
+            while await self.poll(client, stop):
+                if self.busy and not self.has_work():
+                    await self.runtime.sleep(REST_SECONDS)
+                if LETTERS not in self.busy and self.is_due(self.letters_due):
+                    with self.occupying(LETTERS):
+                        await self.take_letters(stop)
+                for partition, queue in sorted(self.queues.items(), key=lambda item: item[1].due):
+                    if partition not in self.busy:
+                        with self.occupying(partition):
+                            await self.drain(client, partition, queue, stop)
+        finally:
+            self.has_worker_ended = True
+
+    async def poll(self, client: Client, stop: threading.Event) -> bool:
+        """False once the loop is to end.  It does not wait while a worker is busy, which will soon want its turn."""
+        def diagnose() -> State:
+            return 'waiting_for_kafka' if 'kafka' in self.health.troubles else 'stalled'
+
+        async with self.polling:
+            if self.is_ending(stop):
+                return False
+            with SlowWatch(self.health, 'polling Kafka', diagnose):
+                await client.poll(self.batch_size, 0 if self.busy or self.has_work() else POLL_SECONDS)
+            return True
+
+    def has_work(self) -> bool:
+        dues = {partition: queue.due for partition, queue in self.queues.items()} | {LETTERS: self.letters_due}
+        return any(self.is_due(due) for partition, due in dues.items() if partition not in self.busy)
+
+    @contextmanager
+    def occupying(self, partition: Partition) -> Iterator[None]:
+        self.busy.add(partition)
+        try:
+            yield
+        finally:
+            self.busy.remove(partition)
 
     async def drain(self, client: Client, partition: Partition, queue: PartitionQueue, stop: threading.Event) -> None:
         def is_ours() -> bool:
             return self.queues.get(partition) is queue      # aiokafka revokes at any time
 
-        while is_ours() and queue.messages and self.is_due(queue.due) and not stop.is_set():
-            step = await self.run_step(self.steps.step(queue, self.batch_size))
+        while is_ours() and queue.messages and self.is_due(queue.due) and not self.is_ending(stop):
+            step = await self.run_step(queue, queue.messages[0], self.steps.step(queue, self.batch_size))
             queue.due = time.monotonic() + step.wait
             if step.done:
                 last, _ = step.done[-1]
                 client.mark(last)
+                self.health.end(partition)
+            elif is_ours():
+                self.health.begin(partition, 'retrying')
         if is_ours() and queue.paused != bool(queue.messages):
             queue.paused = not queue.paused
             client.set_paused(partition, queue.paused)
@@ -96,20 +161,33 @@ class ConsumerLoop:
     async def take_letters(self, stop: threading.Event) -> None:
         """While both letters and messages wait, each get half of the time."""
         end_of_turn = time.monotonic() + REQUEUED_SECONDS
-        while self.is_due(self.letters_due) and not stop.is_set():
-            step = await self.run_step(self.steps.step_requeued(self.letters))
-            if self.letters.is_idle or step.is_outage:      # the SQL skips a letter in its backoff
-                self.letters_due = time.monotonic() + REQUEUED_SECONDS
+        while self.is_due(self.letters_due) and not self.is_ending(stop):
+            step = await self.run_step(self.letters, 'requeued letters', self.steps.step_requeued(self.letters))
+            if self.letters.is_idle or step.is_transient:       # the SQL skips a letter in its backoff
+                self.letters_due = time.monotonic() + max(REQUEUED_SECONDS, step.wait)
             elif time.monotonic() > end_of_turn:
                 self.letters_due = time.monotonic() + (REQUEUED_SECONDS if self.queues else 0)
                 return
 
-    async def run_step(self, work: Awaitable[Step]) -> Step:
-        with self.steps.database._like_a_request():
+    async def run_step(self, backlog: Backlog, subject: Message | str, work: Awaitable[Step]) -> Step:
+        def diagnose() -> State:
+            return 'stalled' if self.steps.transactions.is_in_application(backlog) else 'waiting_for_database'
+
+        start = time.monotonic()
+        with SlowWatch(self.health, subject, diagnose), self.steps.database._like_a_request():
             step = await work
         if step.is_outage:
             self.outage_until = time.monotonic() + step.wait
+            self.health.begin('database', 'waiting_for_database')
+            return step
+        if not step.has_only_skipped():
+            self.health.end('database')
+        if step.is_transient:       # however long the lock_timeout, the others get half of the time
+            return step._replace(wait=max(step.wait, time.monotonic() - start))
         return step
+
+    def is_ending(self, stop: threading.Event) -> bool:
+        return self.has_worker_ended or stop.is_set()
 
     def is_due(self, due: float) -> bool:
         return time.monotonic() >= max(due, self.outage_until)

@@ -2,39 +2,53 @@
 
 import logging
 import random
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
-from contextlib import ExitStack, asynccontextmanager, contextmanager
-from dataclasses import dataclass
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass, field
 from functools import partial
 from itertools import islice
 from typing import Any, NamedTuple
 
-from idem._common.faults import SHUTDOWN, Fault, Unavailable, classify, name_of, needs_new_connection, sqlstate_of
+from idem._common.faults import (
+    CONTENTION,
+    SHUTDOWN,
+    Fault,
+    Unavailable,
+    classify,
+    name_of,
+    needs_new_connection,
+    sqlstate_of,
+)
 from idem._common.redaction import ErrorHook, call_error_hook, redacted, safe_to_log
 from idem._common.tracing import effect_span
-from idem._inbox import statements
 from idem._inbox.backlogs import Backlog, Failure, ForeignLetter, Queue, RequeuedLetters
 from idem._inbox.handlers import Handlers, log_skipped
 from idem._inbox.message import FindId, Message, encoded
-from idem._inbox.statements import Outcome
-from idem._transactions import drivers
-from idem._transactions.connection import BaseDatabase, borrow
+from idem._inbox.statements import Outcome, Statements
+from idem._inbox.transactions import OpenTransactions
+from idem._inbox.waits import Blocked, Blocker
+from idem._transactions.connection import BaseDatabase
 from idem._transactions.guard import Phase
 from idem._transactions.transaction import Transaction
-from idem._transactions.watchdog import Watchdog
 
 log = logging.getLogger('idem')
 
 DOUBTFUL_ATTEMPTS = 20      # about 15 minutes of backoff
 CANNOT_HOLD = 'ID008'       # a mask would change a message that has to wait
 HOLD_SECONDS = 2            # between two tries of such a message
+BLOCKED_SECONDS = 2         # and of one that another transaction holds
 
 
 class Step(NamedTuple):
     done: Sequence[tuple[Message, Outcome]] = ()
     wait: float = 0             # seconds before the next step in this backlog
+    is_transient: bool = False  # it has failed, and no attempt is counted
     is_outage: bool = False     # other backlogs need not try either
     waits_for_letter: bool = False
+
+    def has_only_skipped(self) -> bool:
+        """Then it has not needed the database."""
+        return {outcome for _, outcome in self.done} == {'skipped'}
 
 
 @dataclass
@@ -48,14 +62,17 @@ class InboxSteps:
     max_attempts: int
     mask: Sequence[str]
     on_error: ErrorHook | None
-    strict: bool
-    in_use: Transaction | None = None
+    in_consume: bool
+    transactions: OpenTransactions = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.transactions = OpenTransactions(self.database, self.second_database, strict=self.in_consume)
 
     async def step(self, queue: Queue, batch_size: int) -> Step:
         """Handles the head of the queue, and removes what is done.  Raises the faults of the deployment."""
         batch = list(islice(queue.messages, 1 if queue.one_by_one else batch_size))
         work = self._count(queue) if queue.uncounted else self._attempt_batch(queue, batch)
-        step = await self._unless_outage(batch[0], work)
+        step = await self._unless_transient(queue, batch[0], work)
         for _ in step.done:
             queue.messages.popleft()
             queue.one_by_one = max(queue.one_by_one - 1, 0)
@@ -64,33 +81,15 @@ class InboxSteps:
     async def step_requeued(self, letters: RequeuedLetters) -> Step:
         """Handles one requeued letter, if there is any.  Raises the faults of the deployment."""
         work = self._count(letters) if letters.uncounted else self._attempt_letter(letters)
-        return await self._unless_outage('requeued letters', work)
+        return await self._unless_transient(letters, 'requeued letters', work)
 
-    def abort(self) -> None:
-        """For another thread: makes the open step fail, if it waits for the database."""
-        transaction = self.in_use
-        if transaction and transaction.borrowed.driver is not None:
-            drivers.abort(transaction.borrowed.driver)
-
-    def is_committing(self) -> bool:
-        """Whether the open step is in its COMMIT, or in the hooks that follow."""
-        transaction = self.in_use
-        return transaction is not None and transaction.guard.phase is Phase.COMMITTING
-
-    @asynccontextmanager
-    async def _new_transaction(self) -> AsyncIterator[Transaction]:
-        async with borrow(self.database) as borrowed:
-            transaction = Transaction(borrowed, self.strict)
-            self.in_use = transaction
-            try:
-                with Watchdog(transaction, self.second_database):
-                    yield transaction
-            finally:
-                self.in_use = None
-
-    async def _unless_outage(self, subject: Message | str, work: Awaitable[Step]) -> Step:
+    async def _unless_transient(self, backlog: Backlog, subject: Message | str, work: Awaitable[Step]) -> Step:
         try:
-            return await work
+            step = await work
+        except Blocked:
+            log.warning('%s: waits for %s; trying again', subject, backlog.blocker or 'another transaction')
+            backlog.blocker = Blocker()
+            return Step(wait=BLOCKED_SECONDS, is_transient=True)
         except Exception as error:
             if classify(error) not in (Fault.TRANSIENT, Fault.DOUBTFUL):
                 log.error('%s: %s; giving up\n%s', subject, type(error).__name__, redacted(error))
@@ -98,7 +97,9 @@ class InboxSteps:
             # Only an error of connecting can't quote data.
             cause = error if str(error).startswith(('connection ', 'could not connect')) else type(error).__name__
             log.warning('%s: %s; trying again', subject, cause)
-            return Step(wait=random.uniform(0.1, 1), is_outage=True)
+            return Step(wait=random.uniform(0.1, 1), is_transient=True, is_outage=sqlstate_of(error) not in CONTENTION)
+        backlog.blocker = None
+        return step
 
     async def _attempt_batch(self, queue: Queue, batch: list[Message]) -> Step:
         async def identify_and_record(transaction: Transaction) -> list[Outcome]:
@@ -147,9 +148,11 @@ class InboxSteps:
                 around = partial(self._around_effect, transaction, len(new) > 1)
                 await transaction.call_each(self.handlers.apply, new, around)
 
-        async with self._new_transaction() as transaction:
+        async with self.transactions.new(backlog) as transaction:
             try:
                 await transaction.run(apply)
+            except Blocked:
+                raise
             except Exception as error:
                 if transaction.guard.phase is Phase.COMMITTED_EARLY:
                     await self._keep_letters(transaction, applied(messages, outcomes), error)
@@ -205,8 +208,8 @@ class InboxSteps:
         wanted = [message for message in messages if not self.handlers.skips(message)]
         if not wanted:
             return []
-        outcomes = iter(await (statements.apply_ordered(transaction, self.consumer, wanted, self.mask) if ordered
-                               else statements.apply(transaction, self.consumer, wanted)))
+        statements = Statements(transaction, self.consumer, self.mask, bounds_waits=self.in_consume)
+        outcomes = iter(await (statements.apply_ordered(wanted) if ordered else statements.apply(wanted)))
         return ['skipped' if self.handlers.skips(message) else next(outcomes) for message in messages]
 
     def _done(self, messages: list[Message], outcomes: list[Outcome]) -> Step:
@@ -223,8 +226,8 @@ class InboxSteps:
     async def _count(self, backlog: Backlog) -> Step:
         assert backlog.uncounted
         failure = backlog.uncounted
-        async with self._new_transaction() as transaction, transaction.open():
-            backoff = await self._fail(transaction, failure)
+        async with self.transactions.new(backlog) as transaction, transaction.open():
+            backoff = await self._fail(transaction, failure, bounds_waits=self.in_consume)
         backlog.uncounted = None
         return Step([(failure.message, 'dead')]) if backoff is None else Step(wait=backoff)
 
@@ -234,13 +237,13 @@ class InboxSteps:
         try:
             async with transaction.open():
                 for message in messages:
-                    await self._fail(transaction, Failure(message, error, max_attempts=1))
+                    await self._fail(transaction, Failure(message, error, max_attempts=1), bounds_waits=False)
         except Exception as another:    # as a transient fault, it would have the batch repeated, as duplicates
             error.add_note(f'Check {messages}, which got no dead letters: {name_of(another)}')
 
-    async def _fail(self, transaction: Transaction, failure: Failure) -> float | None:
+    async def _fail(self, transaction: Transaction, failure: Failure, bounds_waits: bool) -> float | None:
         """The seconds until the next attempt, or None for a dead letter."""
-        seconds = await statements.fail(transaction, self.consumer, failure, self.mask)
+        seconds = await Statements(transaction, self.consumer, self.mask, bounds_waits).fail(failure)
         fate = 'dead letter' if seconds is None else 'trying again'
         log.warning('%s: %s; %s\n%s', failure.message, name_of(failure.error), fate, redacted(failure.error))
         return seconds

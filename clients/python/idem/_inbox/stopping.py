@@ -35,10 +35,10 @@ class RunningConsumer:
 
     def end_grace(self) -> None:
         deadline = time.monotonic() + HOOK_SECONDS
-        while self.loop.steps.is_committing() and time.monotonic() < deadline:
+        while self.loop.steps.transactions.is_any_committing() and time.monotonic() < deadline:
             time.sleep(POLL_SECONDS)
         time.sleep(POLL_SECONDS)    # for the loop to end after the last hook
-        if self.loop.steps.is_committing():
+        if self.loop.steps.transactions.is_any_committing():
             log.error('%s is stopping during a commit: the hooks that have not run are lost', self.loop.steps.consumer)
         if self.loop.is_working:
             log.warning('%s has not finished its step within %d seconds of the stop; interrupting it',
@@ -53,7 +53,7 @@ main_thread_is_overdue = threading.Event()
 def run_until_stopped(loop: ConsumerLoop, client: Client, own_stop: threading.Event | None) -> None:
     stop = own_stop or threading.Event()
     # Python can't interrupt another thread, but closing its connection ends a wait for the database.
-    consumer = RunningConsumer(loop, stop, interrupt_main_thread if in_main_thread() else loop.steps.abort)
+    consumer = RunningConsumer(loop, stop, interrupt_main_thread if in_main_thread() else loop.steps.transactions.abort)
     with stopped_by_sigterm(consumer):
         run_blocking(loop.run(client, stop))
     # A thread that has passed an event expects a return when that is set.

@@ -35,12 +35,14 @@ class AioClient(ConsumerRebalanceListener):     # type: ignore[misc]
         self.consumer: Any = None
         self.offsets: dict[TopicPartition, int] = {}
         self.next_commit = 0.0
+        self.has_joined = False
 
     async def poll(self, limit: int, seconds: float) -> None:
         try:
             if self.consumer is None:
                 await self.start()
             if time.monotonic() >= self.next_commit:
+                self.loop.set_in_group(self.has_joined and has_coordinator(self.consumer))
                 await self.commit()
             fetched = await self.fetch(limit, seconds)
         except KafkaError as error:
@@ -56,9 +58,12 @@ class AioClient(ConsumerRebalanceListener):     # type: ignore[misc]
                     Message(record.topic, record.partition, record.offset, event_id, record.key, record.value, headers))
 
     async def fetch(self, limit: int, seconds: float) -> Any:
+        free = self.consumer.assignment() - self.loop.busy     # a pause would drop what the client has fetched
+        if self.loop.busy and not free:
+            return {}
         try:
             async with asyncio.timeout(COMMIT_SECONDS):     # during a rebalance, getmany ignores its own timeout
-                return await self.consumer.getmany(timeout_ms=1000 * seconds, max_records=limit)
+                return await self.consumer.getmany(*free, timeout_ms=1000 * seconds, max_records=limit)
         except TimeoutError:
             return {}
         except NoOffsetForPartitionError as error:
@@ -99,11 +104,13 @@ class AioClient(ConsumerRebalanceListener):     # type: ignore[misc]
         self.consumer = consumer
 
     async def on_partitions_revoked(self, revoked: Iterable[TopicPartition]) -> None:
+        self.has_joined = False
         self.loop.revoke(revoked)
         await self.commit()
 
     async def on_partitions_assigned(self, assigned: Iterable[TopicPartition]) -> None:
         self.offsets.clear()    # of a transaction that ended during the rebalance; another member may be further
+        self.has_joined = True
 
     def mark(self, message: Message) -> None:
         self.offsets[TopicPartition(message.topic, message.partition)] = message.offset + 1
@@ -133,6 +140,15 @@ class AioClient(ConsumerRebalanceListener):     # type: ignore[misc]
                 await self.consumer.stop()
         except TimeoutError:
             log.warning('Kafka: could not leave the group in time')
+
+
+def has_coordinator(consumer: Any) -> bool:
+    """aiokafka keeps its partitions while the brokers are away, and tells no listener."""
+    try:
+        return consumer._coordinator.coordinator_id is not None
+    except AttributeError:
+        warn_guard_is_off('the status "waiting_for_kafka" after the start', "aiokafka's coordinator_id")
+        return True
 
 
 def end_fetch(consumer: Any) -> None:

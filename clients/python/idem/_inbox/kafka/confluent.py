@@ -32,6 +32,7 @@ class ConfluentClient:
         self.consumer.subscribe(loop.topics, on_assign=self.on_assign, on_revoke=self.on_revoke)
 
     def on_assign(self, consumer: Consumer, partitions: list[TopicPartition]) -> None:
+        self.loop.set_in_group(True)
         self.loop.letters.topics.update(one.topic for one in partitions)    # those that a pattern stands for
         try:
             partitions = consumer.committed(partitions, timeout=CLOSE_SECONDS) if partitions else []
@@ -40,7 +41,8 @@ class ConfluentClient:
         self.next_offsets.update({(one.topic, one.partition): one.offset for one in partitions})
 
     def on_revoke(self, consumer: Consumer, partitions: list[TopicPartition]) -> None:
-        """It is also called for partitions that are lost."""
+        """It is also called for partitions that are lost, as when no broker answers within the session timeout."""
+        self.loop.set_in_group(len(consumer.assignment()) > len(partitions))
         self.loop.revoke((one.topic, one.partition) for one in partitions)
         consumer.resume(partitions)     # a pause outlasts the assignment
 

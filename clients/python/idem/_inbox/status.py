@@ -1,0 +1,86 @@
+"""What a consumer is doing.  Its loop notes when a trouble begins and ends, so that a reader never waits."""
+
+import logging
+import threading
+import time
+from collections.abc import Callable, Hashable, Iterable
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import Literal, get_args
+
+from idem._common.runtime import BLOCKING
+
+log = logging.getLogger('idem')
+
+SLOW_SECONDS = 60
+
+# The worst comes first.
+State = Literal['stopped', 'stalled', 'waiting_for_database', 'waiting_for_kafka', 'retrying', 'working']
+
+
+@dataclass(frozen=True)
+class ConsumerStatus:
+    """A restart may cure the states "stopped" and "stalled", but no other.  An idle consumer is "working"."""
+
+    state: State
+    since: datetime
+
+
+def from_now(state: State) -> ConsumerStatus:
+    return ConsumerStatus(state, datetime.now(UTC))
+
+
+def worst(statuses: Iterable[ConsumerStatus]) -> ConsumerStatus:
+    return min(statuses, key=lambda status: (get_args(State).index(status.state), status.since))
+
+
+class Health:
+    """Of one call of consume."""
+
+    def __init__(self, topics: Iterable[str]) -> None:
+        self.topics = set(topics)
+        self.working = from_now('working')
+        self.troubles: dict[Hashable, ConsumerStatus] = {}      # by their source, such as a partition
+
+    def status(self) -> ConsumerStatus:
+        return worst([self.working, *self.troubles.copy().values()])
+
+    def begin(self, source: Hashable, state: State) -> None:
+        self.troubles.setdefault(source, from_now(state))
+
+    def end(self, source: Hashable) -> None:
+        if self.troubles.pop(source, None):
+            self.working = from_now('working')
+
+    def is_replaced_by(self, other: 'Health') -> bool:
+        return self.status().state == 'stopped' and not self.topics.isdisjoint(other.topics)
+
+
+class SlowWatch:
+    """Reports a step for each minute that it takes.  The timer has a thread, since an effect may block asyncio."""
+
+    def __init__(self, health: Health, subject: object, diagnose: Callable[[], State]) -> None:
+        self.health = health
+        self.subject = subject
+        self.diagnose = diagnose
+        self.lock = threading.Lock()
+        self.is_open = True
+        self.started = time.time()
+
+    def __enter__(self) -> None:
+        self.timer = BLOCKING.timers.start(SLOW_SECONDS, self.report)
+
+    def __exit__(self, *_: object) -> None:
+        with self.lock:
+            self.is_open = False
+            self.timer.cancel()
+            self.health.end(self)
+
+    def report(self) -> None:
+        with self.lock:
+            if not self.is_open:
+                return
+            self.timer = BLOCKING.timers.start(SLOW_SECONDS, self.report)
+            state = self.diagnose()
+            self.health.troubles[self] = ConsumerStatus(state, datetime.fromtimestamp(self.started, UTC))
+        log.warning('%s: not done after %d seconds (%s)', self.subject, time.time() - self.started, state)
