@@ -121,6 +121,19 @@ class BlockingRuntime(Runtime):
             cleanup()
 
 
+class DelayedTask:
+    """Nearly all are cancelled before they are due, and a timer is much cheaper than a task that sleeps."""
+
+    def __init__(self, seconds: float, job: Job) -> None:
+        self.pending: Cancellable = asyncio.get_running_loop().call_later(seconds, self.start, job)
+
+    def start(self, job: Job) -> None:
+        self.pending = asyncio.create_task(job())
+
+    def cancel(self) -> None:
+        self.pending.cancel()
+
+
 class AsyncioRuntime(Runtime):
     def __init__(self) -> None:
         self.tasks: set[asyncio.Task[Any]] = set()      # the event loop keeps only weak references
@@ -139,11 +152,7 @@ class AsyncioRuntime(Runtime):
         await asyncio.sleep(seconds)
 
     def later(self, seconds: float, job: Job) -> Cancellable:
-        async def delayed() -> None:
-            await asyncio.sleep(seconds)
-            await job()
-
-        return asyncio.create_task(delayed())
+        return DelayedTask(seconds, job)
 
     async def together(self, flows: list[Coroutine[Any, Any, None]], seconds: float) -> None:
         tasks = [asyncio.create_task(flow) for flow in flows]

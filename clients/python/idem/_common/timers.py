@@ -12,13 +12,14 @@ class Timer:
         self.job = job
 
     def cancel(self) -> None:
-        with self.timers.changed:
+        with self.timers.lock:
             self.timers.pending.discard(self)
 
 
 class Timers:
     def __init__(self) -> None:
-        self.changed = threading.Condition()
+        self.lock = threading.RLock()
+        self.changed = threading.Condition(self.lock)
         self.pending: set[Timer] = set()
         self.thread: threading.Thread | None = None
         self.wake_at = 0.0
@@ -26,7 +27,7 @@ class Timers:
     def start(self, seconds: float, job: Callable[[], None]) -> Timer:
         """The job gets a thread of its own."""
         timer = Timer(self, time.monotonic() + seconds, job)
-        with self.changed:
+        with self.lock:
             self.pending.add(timer)
             if self.thread is None or not self.thread.is_alive():   # as after a fork
                 self.wake_at = timer.due

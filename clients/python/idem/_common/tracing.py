@@ -38,15 +38,17 @@ def with_trace(headers: Mapping[str, str | None]) -> Mapping[str, str | None]:
 @contextmanager
 def effect_span(consumer: str, topic: str, header: Callable[[str], bytes | None]) -> Iterator[None]:
     """A span in the message's trace.  It gets no exception, whose text may quote the payload."""
+    if not is_used():
+        yield
+        return
     scope, span = ExitStack(), None
-    if is_used():
-        with best_effort():
-            from opentelemetry import context, propagate, trace
+    with best_effort():
+        from opentelemetry import context, propagate, trace
 
-            headers = {name: value.decode('latin-1') for name in TRACE_HEADERS if (value := header(name))}
-            span = scope.enter_context(trace.get_tracer('idem').start_as_current_span(
-                f'process {topic}', propagate.extract(headers, context.get_current()), trace.SpanKind.CONSUMER,
-                {'messaging.system': 'kafka', 'messaging.destination.name': topic, 'idem.consumer': consumer}))
+        headers = {name: value.decode('latin-1') for name in TRACE_HEADERS if (value := header(name))}
+        span = scope.enter_context(trace.get_tracer('idem').start_as_current_span(
+            f'process {topic}', propagate.extract(headers, context.get_current()), trace.SpanKind.CONSUMER,
+            {'messaging.system': 'kafka', 'messaging.destination.name': topic, 'idem.consumer': consumer}))
     try:
         yield
     except Exception as error:

@@ -3,7 +3,7 @@
 import logging
 import random
 from collections.abc import Awaitable, Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import islice
@@ -169,9 +169,9 @@ class InboxSteps:
 
     @contextmanager
     def _around_effect(self, transaction: Transaction, in_batch: bool, message: Message) -> Iterator[None]:
-        with effect_span(self.consumer, message.topic, message.header), ExitStack() as stack:
-            if in_batch:
-                stack.enter_context(transaction.borrowed.isolating_hooks(partial(self._report_hook, message)))
+        report = partial(self._report_hook, message)
+        hooks = transaction.borrowed.isolating_hooks(report) if in_batch else nullcontext()
+        with effect_span(self.consumer, message.topic, message.header), hooks:
             yield
 
     def _report_hook(self, message: Message, error: Exception) -> None:

@@ -10,7 +10,7 @@ from typing import Any
 
 import psycopg
 from psycopg.adapt import PyFormat, Transformer
-from psycopg.pq import TransactionStatus
+from psycopg.pq import Format, TransactionStatus
 from psycopg.rows import namedtuple_row
 from psycopg.types.json import Jsonb, JsonbLoader
 
@@ -26,6 +26,8 @@ from idem._transactions.transaction import Transaction
 Connection = psycopg.Connection[Any]
 AsyncConnection = psycopg.AsyncConnection[Any]
 Atomic = Callable[[], AbstractContextManager[object]]
+
+JSONB_OID = psycopg.adapters.types['jsonb'].oid
 
 
 @dataclass(frozen=True)
@@ -150,7 +152,7 @@ class BorrowedPsycopg(BorrowedConnection):
         return is_waiting(self.driver)
 
     def require_idle(self) -> None:
-        if self.driver.info.transaction_status in (TransactionStatus.INTRANS, TransactionStatus.INERROR):
+        if self.driver.pgconn.transaction_status in (TransactionStatus.INTRANS, TransactionStatus.INERROR):
             raise Misuse('idem has to commit, but a transaction is already open; '
                          'in Django, use non_atomic_requests and TransactionTestCase')
 
@@ -218,10 +220,11 @@ async def query(runtime: Runtime, db: Any, sql: str, values: dict[str, object]) 
     kind: Any = psycopg.AsyncCursor if runtime is ASYNCIO else psycopg.Cursor
     values = {name: text_of(db, value, name) if isinstance(value, Jsonb) else value
               for name, value in values.items()}
-    async with runtime.enter(kind(db, row_factory=namedtuple_row)) as cursor:
-        cursor.adapters.register_loader('jsonb', JsonbLoader)   # Django's connections return it as a string
-        await runtime.wait(cursor.execute(with_placeholders(sql), values))
-        return list(await runtime.wait(cursor.fetchall())) if cursor.description else []
+    cursor = kind(db, row_factory=namedtuple_row)       # it holds nothing on the server, so it needs no close
+    if cursor.adapters.get_loader(JSONB_OID, Format.TEXT) is not JsonbLoader:
+        cursor.adapters.register_loader(JSONB_OID, JsonbLoader)     # Django's connections return it as a string
+    await runtime.wait(cursor.execute(with_placeholders(sql), values))
+    return list(await runtime.wait(cursor.fetchall())) if cursor.pgresult.nfields else []
 
 
 def text_of(db: Any, document: Jsonb, argument: str) -> str:
