@@ -131,3 +131,15 @@ groups:
         annotations:
           summary: Every role of database {{ $labels.database }} can call {{ $value }} functions of idem
           action: SELECT * FROM idem.extra_rights(); SELECT idem.revoke_extra_rights('PUBLIC').
+
+      - alert: IdemConsumerBehind
+        # From kafka_exporter: the group has not committed what the partition had ten minutes ago. Without an offset,
+        # it reports -1.
+        expr: >
+          sum by (consumergroup, topic) (
+            (kafka_topic_partition_current_offset offset 10m > kafka_topic_partition_oldest_offset)
+            - ignoring (consumergroup) group_right clamp_min(kafka_consumergroup_current_offset, 0) > 0)
+        labels: {severity: page}
+        annotations:
+          summary: In group {{ $labels.consumergroup }}, {{ $value }} records of {{ $labels.topic }} have waited for over ten minutes
+          action: Look at the consumer's status and log. If it is working, raise its concurrency or batch size.

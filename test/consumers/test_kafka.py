@@ -1,7 +1,8 @@
-"""The cases of test/long/python_consumers.pl, which sets BROKERS and DATABASE."""
+"""The cases of test/long/python_consumers.pl, which sets BROKERS, BROKER_PIDS and DATABASE."""
 
 import asyncio
 import os
+import signal
 import threading
 import uuid
 from concurrent.futures import ThreadPoolExecutor
@@ -25,6 +26,7 @@ class Service:
     def __init__(self, client):
         self.client = client
         self.name = f'{client}-{uuid.uuid4()}'
+        self.inbox = None
         self.applied = []
         self.may_return = threading.Event()
         self.may_return.set()
@@ -49,8 +51,8 @@ class Service:
 
     def consume(self, config, stop):
         if self.client == 'confluent':
-            inbox = idem.Inbox(self.name, lambda: psycopg.connect(DATABASE), self.effect)
-            inbox.consume(config, [self.name], stop=stop)
+            self.inbox = idem.Inbox(self.name, lambda: psycopg.connect(DATABASE), self.effect)
+            self.inbox.consume(config, [self.name], stop=stop)
         else:
             asyncio.run(self.consume_async({name.replace('.', '_'): value for name, value in config.items()}, stop))
 
@@ -58,8 +60,9 @@ class Service:
         async def effect(*arguments):
             await asyncio.to_thread(self.effect, *arguments)
 
-        inbox = idem.aio.Inbox(self.name, idem.aio.Database(lambda: psycopg.AsyncConnection.connect(DATABASE)), effect)
-        task = asyncio.create_task(inbox.consume(config, [self.name]))
+        database = idem.aio.Database(lambda: psycopg.AsyncConnection.connect(DATABASE))
+        self.inbox = idem.aio.Inbox(self.name, database, effect)
+        task = asyncio.create_task(self.inbox.consume(config, [self.name]))
         while not stop.is_set() and not task.done():
             await asyncio.wait([task], timeout=0.1)
         task.cancel()
@@ -128,3 +131,24 @@ def test_member_that_hangs_leaves_its_group(service):
     with service.running({'session.timeout.ms': 6000, 'heartbeat.interval.ms': 500, 'max.poll.interval.ms': 6000}):
         wait_until('the effect runs', lambda: service.applied)
         wait_until('the group is empty', lambda: not service.members())
+
+
+def test_status_while_the_brokers_are_away(service):
+    def wait_for_state(state):
+        wait_until(state, lambda: service.inbox and service.inbox.status().state == state)
+
+    def signal_brokers(number):
+        for pid in os.environ['BROKER_PIDS'].split():
+            os.kill(int(pid), number)
+
+    impatient = {'request.timeout.ms': 7000} if service.client == 'aiokafka' else {}
+    with service.running({'session.timeout.ms': 6000, 'heartbeat.interval.ms': 500} | impatient):
+        wait_for_state('working')
+        signal_brokers(signal.SIGSTOP)
+        try:
+            wait_for_state('waiting_for_kafka')
+        finally:
+            signal_brokers(signal.SIGCONT)
+        wait_for_state('working')
+        service.produce([0])
+        wait_until('the event is applied', lambda: service.applied)

@@ -117,3 +117,22 @@ tests:
       - {series: 'idem_publish_seconds_bucket{database="shop", le="+Inf"}', values: '0x10 3000 6000x50'}
     promql_expr_test:
       - {expr: 'count_over_time(ALERTS{alertstate="firing"}[1h])', eval_time: 1h, exp_samples: []}
+
+  - name: one group stops for a while, and another is always a minute behind
+    interval: 1m
+    input_series:
+      - {series: 'idem_relay_stalled_seconds{database="shop"}', values: '0x60'}
+      - {series: 'kafka_topic_partition_oldest_offset{topic="t", partition="0"}', values: '0x60'}
+      - {series: 'kafka_topic_partition_current_offset{topic="t", partition="0"}', values: '1000+1000x60'}
+      - {series: 'kafka_consumergroup_current_offset{consumergroup="busy", topic="t", partition="0"}', values: '0+1000x60'}
+      - {series: 'kafka_consumergroup_current_offset{consumergroup="stopped", topic="t", partition="0"}', values: '1000x29 31000+1000x30'}
+      # an empty partition, for which the group has no offset
+      - {series: 'kafka_topic_partition_oldest_offset{topic="t", partition="1"}', values: '7x60'}
+      - {series: 'kafka_topic_partition_current_offset{topic="t", partition="1"}', values: '7x60'}
+      - {series: 'kafka_consumergroup_current_offset{consumergroup="busy", topic="t", partition="1"}', values: '-1+0x60'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 10m, exp_samples: []}
+      - expr: 'count by (alertname, consumergroup) (ALERTS{alertstate="firing"})'
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="IdemConsumerBehind", consumergroup="stopped"}', value: 1}]
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 35m, exp_samples: []}

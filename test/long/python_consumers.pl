@@ -1,5 +1,5 @@
-# Python's consume with both Kafka clients on three brokers: records that Kafka has deleted, gaps that are no loss, and a
-# member that hangs.  The cases are in test/consumers/test_kafka.py.
+# Python's consume with both Kafka clients on three brokers: records that Kafka has deleted, gaps that are no loss, a
+# member that hangs, and brokers that do.  The cases are in test/consumers/test_kafka.py.
 
 use strict;
 use warnings FATAL => 'all';
@@ -16,6 +16,7 @@ my $kafka = Idem::Kafka->new(nodes => 3);
 my $node = Idem::Cluster->start_new('main', preload => 0);
 
 local @ENV{qw(BROKERS DATABASE PYTHONPATH)} = ($kafka->brokers, $node->connstr('postgres'), 'clients/python:test/conformance');
+local $ENV{BROKER_PIDS} = join ' ', map { $kafka->pid($_) } 1 .. 3;
 ok(run_log([ $python, qw(-m pytest -q --tb=short -p no:cacheprovider test/consumers/test_kafka.py) ]), 'all cases pass');
 $node->stop;
 done_testing();
