@@ -25,7 +25,7 @@ public class Watched {
         MessageListenerContainer second = container.getContainers().get(1);
         JdbcTemplate db = spring.getBean(JdbcTemplate.class);
         Inbox inbox = spring.getBean(Inbox.class);
-        while (spring.isActive()) {
+        while (first.isRunning()) {
             if (isTold(db, "start the second thread")) {
                 second.start();
             } else if (isTold(db, "stop the second thread")) {
