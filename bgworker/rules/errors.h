@@ -3,7 +3,7 @@
  * rules/errors.h
  *		What the relay does about each of Kafka's errors.
  *
- * This file includes neither the server nor librdkafka.  docs/kafka.md has the same table for
+ * This file includes neither the server nor librdkafka.  bgworker/README.md has the same table for
  * users, and a test compares the two.
  *
  *-------------------------------------------------------------------------

@@ -247,7 +247,7 @@ BEGIN
 			USING ERRCODE = 'ID007',
 				DETAIL = format('Events that wait: %s. None was published for %s seconds.', relay.waiting, trunc(extract(epoch FROM relay.stalled)))
 					|| CASE WHEN relay.state <> 'paused' AND relay.last_error_at > coalesce(relay.last_published_at, '-infinity') THEN ' Last error: ' || relay.last_error || '.' ELSE '' END,
-				HINT = coalesce(relay.hint, 'See idem.relay_status and the log of the server.');
+				HINT = coalesce(relay.hint, 'See idem.relay_status and the log of the relay.');
 	ELSIF each_topic THEN
 		SELECT string_agg(format('%s: %s.', topic, cause), ' ') INTO stopped
 		FROM idem.stopped_topics WHERE clock_timestamp() - since > max_age;

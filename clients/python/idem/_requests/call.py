@@ -82,7 +82,7 @@ async def async_omitted(*_: object) -> None:
 
 @dataclass(frozen=True)
 class CallDefinition(WithDefaults, Generic[Result, Db]):
-    """One kind of external call.  The package's README describes the callbacks."""
+    """One kind of external call.  docs/calls.md describes the callbacks."""
 
     database: Any
     operation: str
