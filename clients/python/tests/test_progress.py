@@ -3,11 +3,14 @@
 import asyncio
 import threading
 from contextlib import asynccontextmanager, nullcontext, suppress
-from unittest.mock import patch
+from dataclasses import MISSING, make_dataclass
+from unittest.mock import Mock, patch
 
 import idem
 import psycopg
 import pytest
+from idem._common.runtime import run_blocking
+from idem._inbox.consumer import ConsumerLoop
 from psycopg_pool import AsyncConnectionPool
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from stacks import STACKS
@@ -219,3 +222,30 @@ def test_effect_that_blocks_its_thread_is_stalled():
     inbox = idem.Inbox('c', DATABASE, hang)
     consume(inbox, [message(0, 'a')], until=effects)
     assert effects() == ['stalled']
+
+
+def test_partitions_that_wait_for_locks_leave_time_for_the_others():
+    def contended(db, received):
+        if received.partition < 3:
+            skipped.append(1000)
+            db.execute("SELECT fail('55P03')")
+
+    async def poll(*_):
+        skipped.append(100)
+        loop.receive(message(len(skipped), f'e{len(skipped)}', partition=3))
+
+    skipped = []    # seconds of the loop's clock
+    loop = ConsumerLoop(idem.Inbox('c', psycopg.connect, contended)._steps(in_consume=True), ['t'], 1)
+    for partition in range(3):
+        loop.receive(message(0, f'locked-{partition}', partition=partition))
+    with patch('idem._inbox.consumer.time', Mock(monotonic=lambda: sum(skipped))):
+        run_blocking(loop.run(Mock(poll=poll, close=async_nothing), Mock(is_set=lambda: sum(skipped) > 20_000)))
+    assert sql('SELECT count(*) > 50 FROM idem.inbox') == [(True,)]
+
+
+@pytest.mark.parametrize(('base', 'name'), [(idem.Inbox, 'status'), (idem.Call, 'schedule')])
+def test_new_method_hides_nothing_of_a_subclass(base, name):
+    mixed = type('Mixed', (base, type('Mixin', (), {name: 'its own'})), {})
+    assert getattr(object.__new__(mixed), name) == 'its own'
+    with_field = make_dataclass('WithField', [name], bases=(base,), frozen=base.__dataclass_params__.frozen)
+    assert with_field.__dataclass_fields__[name].default is MISSING

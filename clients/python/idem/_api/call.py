@@ -9,7 +9,7 @@ from uuid import UUID
 from idem._api.databases import database_of
 from idem._api.emit import driver_or_session, query_on
 from idem._common.ids import Id
-from idem._common.options import drop_default, option_of
+from idem._common.options import drop_default, option_of, yields_to_subclass
 from idem._common.runtime import ASYNCIO, BLOCKING, Runtime, run_blocking
 from idem._requests.call import Attempt, CallDefinition, CallSteps, Result, async_omitted
 from idem._requests.recovery import Recovery
@@ -59,6 +59,7 @@ class Call(BaseCall[Result, Db]):
         """Handles one request, with at most one call.  database may be the request's own session."""
         return run_blocking(steps_in_session(self, database).run(principal, key, request, context, request_hash))
 
+    @yields_to_subclass
     def schedule(self, db: Db | ScopedSession[Db] | DjangoConnection, principal: Id, key: Id, *,
                  context: Mapping[str, Any] | None = None, delay: timedelta | None = None) -> bool:
         """Records the call in the transaction of db, and runs prepare.  recover makes it when the delay is over.
@@ -105,6 +106,7 @@ class AsyncCall(BaseCall[Result, Db]):
         steps = steps_in_session(self, database)
         return await steps.shielded(steps.run(principal, key, request, context, request_hash))
 
+    @yields_to_subclass
     async def schedule(self, db: Db, principal: Id, key: Id, *,
                        context: Mapping[str, Any] | None = None, delay: timedelta | None = None) -> bool:
         """Records the call in the transaction of db, and runs prepare.  recover makes it when the delay is over.

@@ -9,7 +9,7 @@ from typing import Any, ClassVar, Generic
 
 from idem._adapters.psycopg.database import Database, KeptConnection
 from idem._api.databases import database_of
-from idem._common.options import drop_default, initial_option, option_of
+from idem._common.options import drop_default, initial_option, option_of, yields_to_subclass
 from idem._common.redaction import ErrorHook, safe_to_log
 from idem._common.runtime import ASYNCIO, BLOCKING, Runtime, run_blocking
 from idem._common.warnings import warn_once
@@ -81,6 +81,7 @@ class BaseInbox(WithDefaults, Generic[Db]):
         self._unstarted = from_now('stopped')
         self._loop_healths = []
 
+    @yields_to_subclass
     def status(self) -> ConsumerStatus:
         """What consume is doing, and since when.  Any thread may ask, and it never waits."""
         return worst([health.status() for health in self._loop_healths] or [self._unstarted])

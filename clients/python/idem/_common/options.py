@@ -1,6 +1,8 @@
-"""A dataclass's option, whose name a subclass may have given to a member of its own."""
+"""A dataclass's option or method, whose name a subclass may have given to a member of its own."""
 
-from typing import Any
+from typing import Any, TypeVar, cast
+
+Method = TypeVar('Method')
 
 
 def drop_default(owner: Any, name: str) -> None:
@@ -23,3 +25,22 @@ def initial_option(owner: Any, base: Any, name: str) -> Any:
     given = option_of(owner, name)
     drop_default(owner, name)
     return given
+
+
+class YieldingMethod:
+    def __init__(self, method: Any) -> None:
+        self.method = method
+
+    def __set_name__(self, base: Any, name: str) -> None:
+        self.base, self.name = base, name
+
+    def __get__(self, instance: object, kind: type) -> Any:
+        if instance is None and self.name in kind.__annotations__:
+            raise AttributeError(self.name)
+        later_bases = super(self.base, kind if instance is None else instance)
+        return getattr(later_bases, self.name, self.method.__get__(instance, kind))
+
+
+def yields_to_subclass(method: Method) -> Method:
+    """The method neither hides a mixin's member of its name, nor becomes the default of a subclass's field."""
+    return cast(Method, YieldingMethod(method))

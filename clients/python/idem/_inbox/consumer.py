@@ -182,8 +182,9 @@ class ConsumerLoop:
             return step
         if not step.has_only_skipped():
             self.health.end('database')
-        if step.is_transient:       # however long the lock_timeout, the others get half of the time
-            return step._replace(wait=max(step.wait, time.monotonic() - start))
+        if step.is_transient:       # however long the lock_timeout, partitions that can go on get half of the time
+            waiting_too = sum(queue.paused for queue in self.queues.values() if queue is not backlog)
+            return step._replace(wait=max(step.wait, (time.monotonic() - start) * (1 + 2 * waiting_too)))
         return step
 
     def is_ending(self, stop: threading.Event) -> bool:
