@@ -32,7 +32,7 @@ suite('concurrency', () => {
     assert.deepEqual([most, Object.fromEntries(committed)], [3, { 0: 3n, 1: 3n, 2: 3n, 3: 3n }]);
   });
 
-  it("starts no step of a partition while that of an earlier client is open", async () => {
+  it('starts no step of a partition while that of an earlier client is open', async () => {
     const held = heldEffect();
     const first = stub([record(0, 0)], []);
     const clients = [first, stub([record(0, 1), record(1, 0), record(1, 1)], [])];

@@ -1,6 +1,5 @@
 /** The messages that a Kafka client has fetched, by partition, and the offsets that may be committed. */
 
-import { EventEmitter, once } from 'node:events';
 import { type KafkaRecord, Message } from './message.js';
 import { labelOf, type Offset, Partition, type TopicPartition } from './partition.js';
 
@@ -17,7 +16,7 @@ export type Assignment = readonly { topic: string; partitions: number[] }[];
 
 export class Backlog {
   readonly #partitions = new Map<string, Partition>();
-  readonly #events = new EventEmitter();
+  readonly #waiters = new Set<() => void>();
   /** Unless the client tells it, all that it delivers counts as assigned. */
   #assignment: Assignment | undefined;
   #memberId: unknown;
@@ -102,14 +101,25 @@ export class Backlog {
   }
 
   wake(): void {
-    this.#events.emit('change');
+    this.#waiters.forEach((check) => { check(); });
   }
 
-  /** Resolves when a message is added or done, at an assignment, at wake, or after that time. */
-  async changed(milliseconds: number): Promise<void> {
-    const timer = setTimeout(() => { this.wake(); }, milliseconds);
-    await once(this.#events, 'change');
-    clearTimeout(timer);
+  /** Resolves after that time, or if isEnough holds when a message is added or done, at an assignment or at wake. */
+  changed(milliseconds: number, isEnough = () => true): Promise<void> {
+    return new Promise((resolve) => {
+      const end = (): void => {
+        this.#waiters.delete(check);
+        clearTimeout(timer);
+        resolve();
+      };
+      const check = (): void => {
+        if (isEnough()) {
+          end();
+        }
+      };
+      const timer = setTimeout(end, milliseconds);
+      this.#waiters.add(check);
+    });
   }
 
   #applyAssignment(one: Partition): void {

@@ -2,7 +2,7 @@
 
 import { sqlstateOf } from '../common/faults.js';
 import { Unavailable } from '../common/response.js';
-import { only, type Sql } from '../transactions/sql.js';
+import { enclosed, only, type Sql } from '../transactions/sql.js';
 import type { Transactions } from '../transactions/transactions.js';
 
 const WAIT_MS = 200;
@@ -36,11 +36,8 @@ export function bounded<Tx>(sql: Sql, finder?: Transactions<Tx>): Sql {
   };
 }
 
-function withTimeout(strings: readonly string[]): TemplateStringsArray {
-  const parts = strings
-    .map((part, index) => index === 0 ? part.replace('SELECT', BOUND) : part)
-    .map((part, index) => index === strings.length - 1 ? part + RESTORE : part);
-  return Object.assign(parts, { raw: parts });
+function withTimeout([first = '', ...others]: readonly string[]): TemplateStringsArray {
+  return enclosed(BOUND, [first.replace('SELECT', ''), ...others], RESTORE);
 }
 
 async function blockersOf<Tx>(waiter: string, finder: Transactions<Tx>): Promise<string> {

@@ -86,7 +86,7 @@ export class InboxSteps<Tx> {
   /** Handles the head of a queue that has messages, and removes what is done.  Throws the faults of the deployment. */
   async step(queue: Queue, batchSize: number): Promise<Step> {
     const batch = queue.messages.slice(0, queue.oneByOne > 0 ? 1 : batchSize);
-    const step = await this.#countOrAttempt(queue, String(batch[0]), () => this.#attemptBatch(queue, batch));
+    const step = await this.#countOrAttempt(queue, batch[0], () => this.#attemptBatch(queue, batch));
     queue.messages.splice(0, step.done.length);
     queue.oneByOne = Math.max(queue.oneByOne - step.done.length, 0);
     return step;
@@ -94,18 +94,19 @@ export class InboxSteps<Tx> {
 
   /** Handles one requeued letter that is due: one of own, or else any.  Throws the faults of the deployment. */
   async stepRequeued(retries: Retries, own?: OwnLetters): Promise<RequeuedStep> {
-    const step = await this.#countOrAttempt(retries, 'requeued letters', () => this.#attemptRequeued(retries, own));
+    const step = await this.#countOrAttempt(retries, undefined, () => this.#attemptRequeued(retries, own));
     const isIdle = step.done.length === 0 && step.waitMs === 0 && !retries.uncounted && !step.hasPassedOver;
     return { ...step, isIdle };
   }
 
-  async #countOrAttempt(retries: Retries, subject: string, attempt: () => Promise<Step>): Promise<Step> {
+  async #countOrAttempt(retries: Retries, first: Message | undefined, attempt: () => Promise<Step>): Promise<Step> {
     const { logger } = this.transactions;
     try {
       const step = await (retries.uncounted ? this.#count(retries, retries.uncounted) : attempt());
       retries.wasLockedOut = false;
       return step;
     } catch (error) {
+      const subject = String(first ?? 'requeued letters');
       retries.wasLockedOut = error instanceof LockedOut;
       if (classify(error) !== 'transient' && classify(error) !== 'doubtful') {
         logger.error(`idem: ${subject}: ${nameOf(error)}; giving up\n${redacted(error)}`);

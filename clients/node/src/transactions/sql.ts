@@ -13,6 +13,13 @@ export function only<Row>(rows: Row[]): Row {
   return row;
 }
 
+/** A statement's template, with more text at both ends. */
+export function enclosed(before: string, strings: readonly string[], after: string): TemplateStringsArray {
+  const last = strings.length - 1;
+  const parts = strings.map((part, index) => (index === 0 ? before : '') + part + (index === last ? after : ''));
+  return Object.assign(parts, { raw: parts });
+}
+
 /** LOCK fails outside a transaction, and this one blocks nobody. */
 export async function requireTransaction(sql: Sql, refusal: string): Promise<void> {
   try {

@@ -8,13 +8,14 @@ import { safeToLog } from '../common/safe-to-log.js';
 import type { BorrowedConnection } from './borrowed-connection.js';
 import type { Guard } from './guard.js';
 import type { Scope } from './pool.js';
-import { only, type Sql } from './sql.js';
+import { enclosed, only, type Sql } from './sql.js';
 
 const ABORTED = '25P02';
 
 /** Read along with the first statement, which saves a round trip.  It also lets the warnings of COMMIT through. */
 const IDENTITY = `pg_current_xact_id_if_assigned()::text AS xid, pg_backend_pid()::text AS pid,
   CASE current_setting('client_min_messages') WHEN 'error' THEN set_config('client_min_messages', 'warning', true) END`;
+const VERIFY = enclosed('SELECT ', [IDENTITY], '');
 
 interface Identity {
   xid: string | null;
@@ -86,7 +87,7 @@ export class Transaction<Tx> {
 
   async #verify(): Promise<void> {
     // It fails if the callback hid an error, or lost the session.
-    const { xid } = only(await this.send<Identity>(identified(['SELECT'])));
+    const { xid } = only(await this.send<Identity>(VERIFY));
     if (xid !== this.#xid) {
       throw safeToLog(new Error('a callback rolled back'));
     }
@@ -154,12 +155,7 @@ export function requireExecuted(result: unknown): void {
 }
 
 function identified(strings: readonly string[]): TemplateStringsArray {
-  const parts = strings.map((part, index) => [
-    index === 0 ? `SELECT statement.*, ${IDENTITY} FROM (` : '',
-    part,
-    index === strings.length - 1 ? ') AS statement' : '',
-  ].join(''));
-  return Object.assign(parts, { raw: parts });
+  return enclosed(`SELECT statement.*, ${IDENTITY} FROM (`, strings, ') AS statement');
 }
 
 /** What to throw for an error that has a SQLSTATE. */

@@ -103,7 +103,7 @@ export function onKafkaJs(consumer: KafkaJsConsumer, policy: Policy): Client {
         autoCommit: false,
         async eachBatch({ batch: { topic, partition, messages }, heartbeat, isRunning }) {
           while (isOpen() && isRunning() && backlog.isFull()) {
-            await backlog.changed(HEARTBEAT_MS);
+            await backlog.changed(HEARTBEAT_MS, () => !backlog.isFull());
             await heartbeat();   // if it throws, the batch is fetched again
           }
           for (const message of isOpen() ? messages : []) {
