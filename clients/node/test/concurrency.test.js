@@ -18,13 +18,19 @@ suite('concurrency', () => {
     client.assignments = [{ topic: 't', partitions }];
     let open = 0;
     let most = 0;
-    const stop = start(newInbox(async (tx, message) => {
+    const database = fromPg(pool);
+    function transaction(body) {
       open += 1;
       most = Math.max(most, open);
-      await until(() => most >= 3);
+      return database.transaction(body).finally(() => { open -= 1; });
+    }
+    const inEffects = new Set();
+    const inbox = createIdem({ ...database, transaction }, { logger }).inbox('c', async (tx, message) => {
+      inEffects.add(message.partition);
+      await until(() => inEffects.size >= 3);
       await write(tx, message);
-      open -= 1;
-    }), () => client, { concurrency: 3 });
+    });
+    const stop = start(inbox, () => client, { concurrency: 3 });
     await until(async () => (await applied()).length === 12);
     await stop();
     const refs = await applied();

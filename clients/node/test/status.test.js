@@ -97,7 +97,8 @@ suite('the status', () => {
     const inbox = createIdem({ ...database, transaction }, { logger }).inbox('c', write);
     start(inbox, () => new FakeKafkaJs());
     const since = await reaches(inbox, 'waiting_for_database');
-    await until(() => logged.length > 1);
+    logged.length = 0;
+    await until(() => logged.some((line) => line.includes('refused')));
     assert.equal(await reaches(inbox, 'waiting_for_database'), since);
     isDown = false;
     await reaches(inbox, 'working');
