@@ -68,7 +68,8 @@ class Inboxes(Bench):
         self.measure('TypeScript', ['node', 'test/bench/consumers/inbox.cjs'])
 
     def java(self):
-        self.measure('Java', ['java', '-cp', os.environ['BENCH_CLASS_PATH'], 'InboxBench'])
+        # The second tier would compile for most of a minute, on the cores that are measured.
+        self.measure('Java', ['java', '-XX:TieredStopAtLevel=1', '-cp', os.environ['BENCH_CLASS_PATH'], 'InboxBench'])
 
     def measure(self, language, command, concurrency=PARTITIONS):
         port = os.environ['PGPORT']

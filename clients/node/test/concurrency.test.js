@@ -122,6 +122,25 @@ suite('a wait for another member', () => {
     });
   }
 
+  it('leaves time for the others, however long it takes', async (test) => {
+    const realNow = performance.now.bind(performance);
+    let skipped = 0;
+    test.mock.method(performance, 'now', () => realNow() + skipped);
+    let tries = 0;
+    const inbox = newInbox((tx, message) => {
+      if (message.partition === 2) {
+        skipped += 100_000;
+        return write(tx, message);
+      }
+      tries += 1;
+      skipped += 1_000_000;
+      return tx.query("SELECT fail('55P03')");
+    });
+    start(inbox, () => stub([record(0, 0), record(1, 0), ...Array.from({ length: 20 }, (_, n) => record(2, n))], []));
+    await untilApplied('2/19');
+    assert.ok(tries < 10, `${tries} tries`);
+  });
+
   it('is not bounded in handle', async (test) => {
     const frozen = await pool.connect();
     test.after(() => frozen.release(true));

@@ -13,6 +13,8 @@ from uuid import UUID
 import idem
 import psycopg
 from fastapi.testclient import TestClient
+from opentelemetry.sdk.trace import TracerProvider
+from opentelemetry.trace import SpanKind
 from sqlalchemy.dialects.postgresql import JSONB
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
@@ -114,6 +116,12 @@ class Listings(Case):
                               'CREATE TABLE payment (payment_id uuid PRIMARY KEY, state text)', bank=bank)
         self.assertEqual(listing.response.status, 201)
         self.assertEqual(sql('SELECT state, event_type FROM payment, idem.outbox'), [('AUTHORIZED', 'payment-settled')])
+
+    def test_sampler_drops_idle_checks(self):
+        tracer = TracerProvider(run_listing('docs/recipes.md', 'Propagate a trace').sampler).get_tracer('driver')
+        self.assertFalse(tracer.start_span('SELECT', kind=SpanKind.CLIENT).is_recording())
+        with tracer.start_as_current_span('process t', kind=SpanKind.CONSUMER):
+            self.assertTrue(tracer.start_span('UPDATE', kind=SpanKind.CLIENT).is_recording())
 
     def test_webhook(self):
         listing = run_listing('docs/recipes.md', 'Receive a webhook', POINTS)

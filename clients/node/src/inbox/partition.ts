@@ -27,6 +27,7 @@ export class Partition extends Queue {
   readonly label: string;
   /** On the clock of performance.now(). */
   due = 0;
+  wasContended = false;
   bytes = 0;
   uncommitted: Offset | undefined;
   /** Where the client reads on, if it has delivered anything since the partition was assigned. */

@@ -52,11 +52,19 @@ export class Scheduler<Tx> {
   }
 
   async #applyPartition(partition: Partition): Promise<void> {
+    const start = performance.now();
     this.monitor.beginStep(partition, partition.messages[0]);
     const step = await this.steps.step(partition, this.batchSize);
     this.#endStep(partition, step);
-    partition.due = performance.now() + step.waitMs;
+    partition.wasContended = step.isContended === true;
+    partition.due = performance.now() + Math.max(step.waitMs, step.isContended ? this.#fairRest(start) : 0);
     partition.markDone(step.done.map(([message]) => message));
+  }
+
+  /** However long the lock_timeout, the partitions that can go on get about half of the time. */
+  #fairRest(start: number): number {
+    const waitingToo = this.backlog.assignedPartitions().filter(({ wasContended }) => wasContended).length - 1;
+    return (performance.now() - start) * (1 + 2 * waitingToo);
   }
 
   /** While both letters and records wait for a place, they take turns of a period each. */
