@@ -136,7 +136,9 @@ suite('a wait for another member', () => {
       skipped += 1_000_000;
       return tx.query("SELECT fail('55P03')");
     });
-    start(inbox, () => stub([record(0, 0), record(1, 0), ...Array.from({ length: 20 }, (_, n) => record(2, n))], []));
+    const client = stub([record(0, 0), record(1, 0), ...Array.from({ length: 20 }, (_, n) => record(2, n))], []);
+    client.assignments[0].partitions.push(2);
+    start(inbox, () => client);
     await untilApplied('2/19');
     assert.ok(tries < 10, `${tries} tries`);
   });
