@@ -103,6 +103,7 @@ def test_fault_of_the_deployment_lets_other_steps_finish(caplog):
     with pytest.raises(psycopg.errors.UndefinedTable):
         asyncio.run(main())
     assert (effects(), inbox.status().state) == (['a'], 'stopped')
+    assert 'c has stopped after 42P01' in caplog.text
 
 
 @pytest.mark.parametrize('options', [{}, {'ordered': True}])

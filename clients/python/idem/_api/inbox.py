@@ -1,5 +1,6 @@
 """idem.Inbox and idem.aio.Inbox."""
 
+import logging
 import threading
 import time
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
@@ -9,6 +10,7 @@ from typing import Any, ClassVar, Generic
 
 from idem._adapters.psycopg.database import Database, KeptConnection
 from idem._api.databases import database_of
+from idem._common.faults import name_of
 from idem._common.options import drop_default, initial_option, option_of, yields_to_subclass
 from idem._common.redaction import ErrorHook, safe_to_log
 from idem._common.runtime import ASYNCIO, BLOCKING, Runtime, run_blocking
@@ -24,6 +26,8 @@ from idem._inbox.steps import InboxSteps
 from idem._inbox.stopping import run_until_cancelled, run_until_stopped
 from idem._transactions.connection import BaseDatabase
 from idem._transactions.protocols import Asyncio, Blocking, Db, Opened, WithDefaults, is_session, is_sessionmaker
+
+log = logging.getLogger('idem')
 
 
 def opens_connections(connect: object) -> bool:
@@ -91,6 +95,9 @@ class BaseInbox(WithDefaults, Generic[Db]):
         self._loop_healths = [health, *(other for other in self._loop_healths if not other.is_replaced_by(health))]
         try:
             yield
+        except Exception as error:      # in a task, nobody may see it until the program ends
+            log.warning('%s has stopped after %s', self.consumer, name_of(error))
+            raise
         finally:
             health.begin('loop', 'stopped')
 
