@@ -1,8 +1,8 @@
-# idem-relay, for managed PostgreSQL: docker build --target relay -t idem-relay .
+# idem-relay, for managed PostgreSQL, and idem-audit: docker build --target relay -t idem-relay .
 FROM debian:13-slim AS relay-build
 RUN apt-get update && apt-get install -y --no-install-recommends gcc libc6-dev make perl pkgconf libpq-dev librdkafka-dev
 COPY . /src
-RUN make -C /src -j"$(nproc)" idem-plain.sql install-idem-relay prefix=/usr DESTDIR=/out && install -D -m 644 -t /out/usr/share/idem /src/idem-plain.sql
+RUN make -C /src -j"$(nproc)" idem-plain.sql install-idem-relay install-idem-audit prefix=/usr DESTDIR=/out && install -D -m 644 -t /out/usr/share/idem /src/idem-plain.sql
 
 FROM debian:13-slim AS relay
 RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates libpq5 librdkafka1 && rm -rf /var/lib/apt/lists/*

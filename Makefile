@@ -106,10 +106,10 @@ endif
 # and a build takes half the time without, and no clang.
 override with_llvm = no
 
-EXTRA_CLEAN = idem-plain.sql idem-relay bgworker/standalone/build
+EXTRA_CLEAN = idem-plain.sql idem-relay bgworker/standalone/build idem-audit audit/build
 
-# The plain SQL install and its relay need nothing of the server, and the scripts install what they need.
-ifneq ($(filter-out idem-plain.sql idem-relay install-idem-relay packaged-sql deb demo test dist release,$(or $(MAKECMDGOALS),all)),)
+# The plain SQL install and the two programs need nothing of the server, and the scripts install what they need.
+ifneq ($(filter-out idem-plain.sql idem-relay install-idem-relay idem-audit install-idem-audit packaged-sql deb demo test dist release,$(or $(MAKECMDGOALS),all)),)
 PGXS := $(shell $(PG_CONFIG) --pgxs)
 include $(PGXS)
 
@@ -149,6 +149,13 @@ idem-relay:
 	ln -sf bgworker/standalone/build/idem-relay $@
 install-idem-relay: idem-relay
 	$(MAKE) -C bgworker/standalone install
+
+.PHONY: idem-audit install-idem-audit
+idem-audit:
+	$(MAKE) -C audit
+	ln -sf audit/build/idem-audit $@
+install-idem-audit: idem-audit
+	$(MAKE) -C audit install
 
 .PHONY: relay install-relay uninstall-relay clean-relay demo test deb dist release
 

@@ -19,7 +19,7 @@ source_files() {
 	else
 		find . -name .git -prune -o -name tmp_check -prune -o -name output_iso -prune -o \
 			-name results -prune -o -name .deps -prune -o \
-			-type f ! -name '*.o' ! -name '*.so' ! -name '*.bc' ! -name idem-kafka ! -name idem-relay -print0
+			-type f ! -name '*.o' ! -name '*.so' ! -name '*.bc' ! -name idem-kafka ! -name idem-relay ! -name idem-audit -print0
 	fi
 }
 

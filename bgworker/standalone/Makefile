@@ -10,7 +10,7 @@ all: build/idem-relay build/idem-kafka
 RELAY_TOP = ..
 include ../common.mk
 
-HOST_OBJS = batch.o check.o commits.o connect.o database.o log.o loop.o main.o mark.o options.o outbox.o primary.o \
+HOST_OBJS = batch.o check.o commits.o connect.o conninfo.o database.o log.o loop.o main.o mark.o options.o outbox.o primary.o \
 	process.o read.o report.o retention.o settings.o silence.o standby.o values.o
 ifdef IDEM_TEST
 HOST_OBJS += test_points.o

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "standalone.h"
+#include "conninfo.h"
 #include "kafka/client/properties.h"
 
 /* Two underscores: no variable that Kubernetes makes for a Service named idem-relay has them. */
@@ -45,40 +46,6 @@ refuse_usage(const char *mistake)
 {
 	fprintf(stderr, "idem-relay: %s\nTry \"idem-relay --help\".\n", mistake);
 	exit(2);
-}
-
-/* Whether the value of a connection option looks as if it had a password, or a part of one. */
-static bool
-may_hide_password(const char *keyword, const char *value)
-{
-	if (strcasestr(value, "password=") != NULL)
-		return true;
-	if (strcmp(keyword, "port") == 0)
-		return value[strspn(value, "0123456789, ")] != '\0';
-	/* a path may have an @ anywhere, and the name of an abstract socket begins with one */
-	if (strcmp(keyword, "host") == 0)
-		return value[0] != '/' && strchr(value + 1, '@') != NULL;
-	return false;
-}
-
-/* Refuses a connection string with a password in the wrong place: errors quote the host, port, user and database. */
-static void
-check_conninfo(const char *conninfo, const char *origin)
-{
-	PQconninfoOption *parsed = PQconninfoParse(conninfo, NULL);
-
-	if (parsed == NULL)
-		refuse_usage(relay_format("%s is not a valid libpq connection string or URI", origin));
-	for (const PQconninfoOption *option = parsed; option->keyword != NULL; option++)
-	{
-		bool		is_set = option->val != NULL && option->val[0] != '\0';
-		bool		is_secret = option->dispchar[0] == '*';
-
-		if (is_set && !is_secret && may_hide_password(option->keyword, option->val))
-			refuse_usage(relay_format("%s is malformed: separate its options by spaces, "
-									  "or percent-encode the password in a URI", origin));
-	}
-	PQconninfoFree(parsed);
 }
 
 /* The value of a variable, or otherwise if it is unset or empty. */
@@ -144,6 +111,7 @@ options_read(int argc, char **argv)
 		{0}
 	};
 	const char *dbname_origin = PREFIX "DBNAME";
+	const char *mistake;
 
 	options.argv = argv;
 	options.dbname = variable(PREFIX "DBNAME", NULL);
@@ -196,6 +164,7 @@ options_read(int argc, char **argv)
 	if (options.brokers[0] == '\0' && options.kafka_config[0] == '\0' &&
 		variable(PROPERTIES_PREFIX "BOOTSTRAP_SERVERS", NULL) == NULL)
 		refuse_usage("--brokers or --kafka-config is required, or a variable that names the brokers");
-	if (options.dbname != NULL && (strchr(options.dbname, '=') != NULL || strstr(options.dbname, "://") != NULL))
-		check_conninfo(options.dbname, dbname_origin);
+	mistake = options.dbname != NULL ? conninfo_mistake(options.dbname) : NULL;
+	if (mistake != NULL)
+		refuse_usage(relay_format("%s %s", dbname_origin, mistake));
 }

@@ -143,3 +143,15 @@ groups:
         annotations:
           summary: In group {{ $labels.consumergroup }}, {{ $value }} records of {{ $labels.topic }} have waited for over ten minutes
           action: Look at the consumer's status and log. If it is working, raise its concurrency or batch size.
+
+      - alert: IdemAuditFails
+        # For an hourly idem-audit: from its own metrics, or for a CronJob from kube-state-metrics.
+        expr: >
+          idem_audit_status > 0
+          or time() - (idem_audit_timestamp_seconds
+                       or kube_cronjob_status_last_successful_time{cronjob=~".*idem-audit.*"}
+                       or kube_cronjob_created{cronjob=~".*idem-audit.*"}) > 5400
+        labels: {severity: ticket}
+        annotations:
+          summary: The audit of {{ $labels.consumer }}{{ $labels.cronjob }} has found events that are not applied, or has not completed
+          action: Run idem-audit, or read its job's log. docs/audit.md of idem explains each state.

@@ -66,7 +66,7 @@ BEGIN
 			unnest('{event_id,topic,partition_key,aggregate_type,aggregate_id,event_type,payload,payload_bytes,headers,created_at}'::text[]));
 	ELSIF kind = 'operator' THEN
 		RETURN QUERY SELECT 'TABLE idem.' ||
-			unnest('{idempotency,resolution,unresolved,outbox,outbox_once,inbox,inbox_forgotten,dead_letter,relay_status,stopped_topics,metrics,paused,hash_keys}'::text[]), 'SELECT';
+			unnest('{idempotency,resolution,unresolved,outbox,outbox_once,inbox,inbox_forgotten,inbox_attempt,dead_letter,relay_status,stopped_topics,metrics,paused,hash_keys}'::text[]), 'SELECT';
 		RETURN QUERY SELECT 'TABLE idem.topic', unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]);
 		-- plain: RETURN QUERY SELECT 'TABLE idem.settings', 'SELECT';
 	-- plain: ELSIF kind = 'relay' THEN RETURN QUERY SELECT * FROM idem.relay_table_rights();

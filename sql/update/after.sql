@@ -73,6 +73,20 @@ BEGIN
 	END LOOP;
 END
 $$;
+
+-- Since 0.6.0, which brought inbox_hold, operators read a message's attempts.
+DO $$
+DECLARE
+	reader text;
+BEGIN
+	IF EXISTS (SELECT FROM idem.routines_before WHERE name = 'inbox_hold') THEN
+		RETURN;
+	END IF;
+	FOR reader IN SELECT role FROM idem.rights_due() WHERE object = 'TABLE idem.inbox_attempt' LOOP
+		EXECUTE format('GRANT SELECT ON idem.inbox_attempt TO %s', reader);
+	END LOOP;
+END
+$$;
 DROP TABLE idem.routines_before;
 
 -- plain: -- pg_dump reads every sequence, so whoever could dump needs the one that came with 0.4.0.

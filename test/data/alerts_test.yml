@@ -136,3 +136,17 @@ tests:
         eval_time: 15m
         exp_samples: [{labels: '{alertname="IdemConsumerBehind", consumergroup="stopped"}', value: 1}]
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 35m, exp_samples: []}
+
+  - name: an audit finds a loss, one stops running, a CronJob never passes, and another does
+    interval: 10m
+    input_series:
+      - {series: 'idem_audit_status{consumer="loss"}', values: '0 1x11 0x10'}
+      - {series: 'idem_audit_timestamp_seconds{consumer="loss"}', values: '0+600x22'}
+      - {series: 'idem_audit_timestamp_seconds{consumer="stopped"}', values: '0x12 7800+600x9'}
+      - {series: 'kube_cronjob_created{cronjob="idem-audit-new"}', values: '0x12'}
+      - {series: 'kube_cronjob_created{cronjob="idem-audit-good"}', values: '0x22'}
+      - {series: 'kube_cronjob_status_last_successful_time{cronjob="idem-audit-good"}', values: '0+600x22'}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="IdemAuditFails"})', eval_time: 20m, exp_samples: [{labels: '{}', value: 1}]}
+      - {expr: 'count(ALERTS{alertname="IdemAuditFails"})', eval_time: 110m, exp_samples: [{labels: '{}', value: 3}]}
+      - {expr: 'ALERTS{alertname="IdemAuditFails"}', eval_time: 150m, exp_samples: []}

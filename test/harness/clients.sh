@@ -41,6 +41,7 @@ suite_conformance() {
 suite_consumer-storm() {
 	node_is_recent || { echo "$OLD_NODE" >&3; return; }
 	[ "$1" != ordered ] || export IDEM_STORM_ORDERED=1
+	use_audit
 	plain_build
 	once node build_node "$WORK/node"
 	PATH=$STAGE_BIN:$PATH PYTHONPATH=$PWD/test/storm IDEM_KAFKA_JARS=$(kafka_folder) IDEM_NODE_PACKAGE=$WORK/node \

@@ -3,8 +3,9 @@
 #
 #	provide WORD...			installs their packages, and fills their caches
 #
-# Three words also change how a part runs.  Only with "kafka" does it find a broker's jars, and only with "relay" a test
-# build of idem-relay, which a plain part with "kafka" gets too.  With "root", it runs by itself, and installs what it needs.
+# Four words also change how a part runs.  Only with "kafka" does it find a broker's jars, and only with "relay" a test
+# build of idem-relay, which a plain part with "kafka" gets too.  With "audit", IDEM_AUDIT names a build of idem-audit.
+# With "root", it runs by itself, and installs what it needs.
 
 # shellcheck source=assertions.sh
 . "$IDEM_ROOT/test/harness/assertions.sh"
@@ -30,7 +31,7 @@ packages_for() {
 		psutil) echo python3-psutil ;;
 		psycopg) echo "${DEMO_PACKAGES[@]}" ;;
 		rails) echo "${RAILS_PACKAGES[@]}" ;;
-		newest | relay | root) ;;
+		audit | newest | relay | root) ;;
 		*) die "test/parts names the need \"$1\", which test/harness/needs.sh lacks" ;;
 	esac
 }

@@ -127,4 +127,15 @@ $node->emit('t', payload => 2, database => 'shop');
 $node->wait_published('shop');
 is($relay->end('TERM'), 0, 'the same process goes on with a new password');
 
+# ---- the audit ----
+
+my $cron_job = 'examples/kubernetes/idem-audit.yaml';
+command_like([ @validate, '-k', $_, $cron_job ], qr/passed for resource/, "the CronJob is valid in Kubernetes $_") foreach qw(1.28.0 1.37.0);
+($json) = run_command([ "$ENV{IDEM_KUBERNETES}/bin/python", '-c', $to_json, $cron_job ]);
+my ($audit) = @{ decode_json($json)->{spec}{jobTemplate}{spec}{template}{spec}{containers} };
+local $ENV{ $audit->{env}[0]{name} } = "$root/audit-services.conf";
+append_to_file("$root/audit-services.conf", "[$_]\nhost=${\ $node->host}\nport=${\ $node->port}\ndbname=shop\n") foreach qw(payments enrollment);
+$node->value(q{INSERT INTO idem.outbox (topic, published_at) VALUES ('payments', now() - interval '2 days')}, 'shop');
+command_checks_all([ $ENV{IDEM_AUDIT}, @{ $audit->{args} } ], 1, [qr/^missing /m], [], 'its arguments find an old loss');
+
 done_testing;

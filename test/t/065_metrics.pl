@@ -54,7 +54,7 @@ is(join(' ', sort @given), $watcher->query(q{SELECT string_agg(DISTINCT name, ' 
 foreach my $file (qw(alerts.yml dashboard.json))
 {
 	my %known = map { $_ => 1 } @given;
-	is(join(' ', grep { !$known{$_} } slurp_file("$root/examples/monitoring/$file") =~ /\b(idem_\w+_\w+)\b/g), '', "$file names no other");
+	is(join(' ', grep { !$known{$_} } slurp_file("$root/examples/monitoring/$file") =~ /\b(idem_(?!audit_)\w+_\w+)\b/g), '', "$file names no other");
 }
 
 $watcher->query($_) foreach map { blocks($_, 'sql') } 'Status and metrics', 'A health check for scripts';

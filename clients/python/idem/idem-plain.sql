@@ -3511,7 +3511,7 @@ BEGIN
 			unnest('{event_id,topic,partition_key,aggregate_type,aggregate_id,event_type,payload,payload_bytes,headers,created_at}'::text[]));
 	ELSIF kind = 'operator' THEN
 		RETURN QUERY SELECT 'TABLE idem.' ||
-			unnest('{idempotency,resolution,unresolved,outbox,outbox_once,inbox,inbox_forgotten,dead_letter,relay_status,stopped_topics,metrics,paused,hash_keys}'::text[]), 'SELECT';
+			unnest('{idempotency,resolution,unresolved,outbox,outbox_once,inbox,inbox_forgotten,inbox_attempt,dead_letter,relay_status,stopped_topics,metrics,paused,hash_keys}'::text[]), 'SELECT';
 		RETURN QUERY SELECT 'TABLE idem.topic', unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]);
 		RETURN QUERY SELECT 'TABLE idem.settings', 'SELECT';
 	ELSIF kind = 'relay' THEN RETURN QUERY SELECT * FROM idem.relay_table_rights();
@@ -8317,7 +8317,7 @@ BEGIN
 			('idem.dead_letter', 'value', 'value of the message'),
 			('idem.dead_letter', 'headers', 'headers of the message: name, value, name, value, ...'),
 			('idem.dead_letter', 'held', 'whether the message has not failed, but was stored to wait behind an earlier letter of its key'),
-			('idem.inbox_attempt', NULL, 'internal: attempt counters of inbox_fail'),
+			('idem.inbox_attempt', NULL, 'attempt counters of inbox_fail'),
 			('idem.inbox_attempt', 'consumer', 'name of the consumer'),
 			('idem.inbox_attempt', 'event_id', 'as in idem.dead_letter'),
 			('idem.inbox_attempt', 'attempts', 'failed attempts'),
@@ -8685,6 +8685,20 @@ BEGIN
 				EXCEPT SELECT role FROM held WHERE (object, privilege) = ('TABLE idem.topic', 'DELETE')))
 	LOOP
 		EXECUTE command;
+	END LOOP;
+END
+$$;
+
+-- Since 0.6.0, which brought inbox_hold, operators read a message's attempts.
+DO $$
+DECLARE
+	reader text;
+BEGIN
+	IF EXISTS (SELECT FROM idem.routines_before WHERE name = 'inbox_hold') THEN
+		RETURN;
+	END IF;
+	FOR reader IN SELECT role FROM idem.rights_due() WHERE object = 'TABLE idem.inbox_attempt' LOOP
+		EXECUTE format('GRANT SELECT ON idem.inbox_attempt TO %s', reader);
 	END LOOP;
 END
 $$;

@@ -9,6 +9,7 @@ import signal
 import sys
 import time
 
+import audit
 from cast import TOPIC, Cast
 import contrast
 import scenes
@@ -34,7 +35,7 @@ def tell(cast, how):
     """Returns the exit status; how is the module that tells."""
     try:
         cast.start()
-        if how.tell(cast):
+        if how.tell(cast) and audit.passes(cast):
             return 0
         terminal.line()
         terminal.line(terminal.paint('red', 'The ledger is wrong.'))

@@ -1,0 +1,124 @@
+/*-------------------------------------------------------------------------
+ *
+ * inbox.c
+ *		The statements for the consumer's database.
+ *
+ * An operator may read idem's tables, but not call its internal functions.  So this repeats idem.inbox_slot, and
+ * the default of idem.inbox_retention.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "audit.h"
+
+#define SLOT_OF_ID \
+	"CASE WHEN get_byte(uuid_send(id), 6) >> 4 = 7 AND get_byte(uuid_send(id), 8) >> 6 = 2" \
+	"  THEN ('x' || encode(uuid_send(id), 'hex'))::bit(48)::bigint / 86400000 %% 64 ELSE 64 END::smallint"
+
+/* In a session that has not loaded the extension's library, the setting is as it was written, perhaps without a unit. */
+#define RETENTION(setting) \
+	"SELECT CASE WHEN value ~ '^-' THEN NULL WHEN value ~ '^[0-9]+$' THEN value || 'min' ELSE value END::interval AS retention" \
+	" FROM coalesce(nullif(" setting ", ''), '8d') AS value"
+
+/*
+ * One statement, since a message moves between these tables.  An open letter comes first: after an effect's early
+ * COMMIT, the inbox has an id whose effect may be incomplete.  OFFSET 0 keeps each test a lookup by the key.
+ */
+#define FIND_ABSENT \
+	"SELECT count(*), jsonb_object_agg(id, state) AS states," \
+	"  coalesce(clock_timestamp() - $3::interval, '-infinity') AS remembers_since" \
+	" FROM (" \
+	"  SELECT id, CASE" \
+	"    WHEN letter.state IN ('dead', 'requeued') AND letter.held THEN 'held'" \
+	"    WHEN letter.state = 'dead' THEN 'dead'" \
+	"    WHEN letter.state = 'requeued' THEN 'retrying'" \
+	"    WHEN EXISTS (SELECT FROM idem.inbox WHERE consumer = $1 AND event_id = id AND slot = leaf OFFSET 0) THEN NULL" \
+	"    WHEN letter.state = 'discarded' THEN 'discarded'" \
+	"    WHEN %s THEN 'retrying'" \
+	"    WHEN EXISTS (SELECT FROM idem.inbox_forgotten" \
+	"      WHERE consumer = $1 AND slot = leaf AND id BETWEEN first_id AND last_id) THEN 'unknown'" \
+	"    ELSE 'missing' END AS state" \
+	"  FROM (SELECT id, " SLOT_OF_ID " AS leaf FROM unnest($2::uuid[]) AS id OFFSET 0) AS ids" \
+	"  LEFT JOIN LATERAL (" \
+	"    SELECT state, %s AS held FROM idem.dead_letter WHERE consumer = $1 AND event_id = id OFFSET 0) AS letter ON true" \
+	"  OFFSET 0) AS events" \
+	" WHERE state IS NOT NULL"
+
+/* The counter outlasts a success, which a failover may lose.  So one that is long overdue means no retry. */
+#define HAS_ATTEMPTS \
+	"EXISTS (SELECT FROM idem.inbox_attempt" \
+	"  WHERE consumer = $1 AND event_id = id AND retry_at > now() - interval '5 min' OFFSET 0)"
+
+static Database database;
+static PGresult *settings;
+static bool is_before_0_6;		/* which holds no letters, and hides the attempts from operators */
+static char *find_absent;
+
+void
+inbox_open(void)
+{
+	PGresult   *schema;
+
+	database = database_connect("--to", options.to);
+	schema = database_query(&database,
+							"SELECT to_regclass('idem.settings') IS NOT NULL AS is_plain, EXISTS ("
+							"  SELECT FROM pg_attribute WHERE attrelid = 'idem.dead_letter'::regclass AND attname = 'held') AS holds",
+							0, NULL);
+	is_before_0_6 = !is_true(schema, "holds");
+	find_absent = format_text(FIND_ABSENT, is_before_0_6 ? "false" : HAS_ATTEMPTS, is_before_0_6 ? "false" : "held");
+	if (is_true(schema, "is_plain"))
+		settings = QUERY(&database, RETENTION("(SELECT value FROM idem.settings WHERE name = $1)"), "inbox_retention");
+	else
+		settings = QUERY(&database, RETENTION("current_setting($1, true)"), "idem.inbox_retention");
+	PQclear(schema);
+}
+
+void
+inbox_close(void)
+{
+	free(find_absent);
+	PQclear(settings);
+	PQfinish(database.connection);
+}
+
+bool
+inbox_shows_attempts(void)
+{
+	return !is_before_0_6;
+}
+
+bool
+inbox_knows_consumer(void)
+{
+	PGresult   *result = QUERY(&database,
+							   "SELECT EXISTS (SELECT FROM idem.inbox WHERE consumer = $1)"
+							   "  OR EXISTS (SELECT FROM idem.dead_letter WHERE consumer = $1) AS is_known",
+							   options.consumer);
+	bool		is_known = is_true(result, "is_known");
+
+	PQclear(result);
+	return is_known;
+}
+
+/* The time up to which the server has all commits.  The caller frees it. */
+char *
+inbox_replayed_until(void)
+{
+	PGresult   *result = database_query(&database,
+										"SELECT CASE WHEN pg_is_in_recovery()"
+										"  THEN coalesce(pg_last_xact_replay_timestamp(), '-infinity') ELSE 'infinity' END AS until",
+										0, NULL);
+	char	   *until = format_text("%s", text_of(result, "until"));
+
+	PQclear(result);
+	return until;
+}
+
+/*
+ * One row about those of the ids that are not applied: their count, and their states as a JSON object by id.  Before
+ * remembers_since, the sweep may have removed a discarded letter, or an id without a time, and left no trace.
+ */
+PGresult *
+inbox_find_absent(const char *ids)
+{
+	return QUERY(&database, find_absent, options.consumer, ids, text_of(settings, "retention"));
+}

@@ -1,0 +1,251 @@
+# idem-audit between both forms and with 0.5.0: each state, its output, its errors, standbys and a pooler.  And the queries of
+# Troubleshooting that follow one request.  The test marks events as published itself; the storms and the demo have a relay.
+
+use strict;
+use warnings FATAL => 'all';
+
+use File::Basename qw(dirname);
+use IPC::Run ();
+use PostgreSQL::Test::Utils;
+use Test::More;
+
+use Idem::Cluster;
+use Idem::Pooler;
+use Idem::Readme;
+use Idem::Release qw(plain_file);
+use Idem::Wait;
+
+my $old_sql = plain_file('0.5.0');
+my $node = Idem::Cluster->start_new('main', preload => 0, conf => "fsync = off\nautovacuum = off\nwal_level = replica\nmax_wal_senders = 4");
+$node->value($_) foreach 'CREATE ROLE operator LOGIN', 'CREATE ROLE "Guest" LOGIN', 'CREATE DATABASE plain', 'CREATE DATABASE old';
+$node->value("ALTER ROLE operator SET $_") foreach q{timezone = 'Pacific/Kiritimati'}, q{datestyle = 'SQL, DMY'}, 'default_transaction_isolation = serializable';
+$node->safe_psql('plain', slurp_file('clients/python/idem/idem-plain.sql'));
+$node->safe_psql('old', $old_sql);
+$node->value(q{SELECT idem.grant_rights('operator', 'operator')}, $_) foreach qw(postgres plain old);
+
+my ($from, $to);
+delete $ENV{PGAPPNAME};
+
+sub login { my ($database, $server) = @_; return ($server // $node)->connstr($database) . ' user=operator' }
+
+sub command_of
+{
+	my ($topic, %options) = @_;
+
+	%options = (from => login($from), to => login($to), topic => $topic, consumer => 'c', format => 'csv', %options);
+	return [ $ENV{IDEM_AUDIT}, map { my $name = $_; map { ("--$name", $_) } ref $options{$name} ? @{ $options{$name} } : $options{$name} } sort keys %options ];
+}
+
+# "found" has the exit status, and then KEY=STATE of each listed event.
+sub audit
+{
+	my (@arguments) = @_;
+
+	IPC::Run::run(command_of(@arguments), \'', \my $output, \my $errors);
+	my $found = join ' ', $? >> 8, map { /^(\w+),.*,"'(.*)"$/ ? "$2=$1" : () } split /\n/, $output;
+	return { found => $found, output => $output, errors => $errors };
+}
+
+# Writes an event that was published an hour ago, and returns its id.  The columns are SQL.
+sub event
+{
+	my ($topic, $key, %columns) = @_;
+
+	%columns = (
+		topic => "'$topic'", partition_key => "E'$key'", event_type => q{'paid'}, payload => q{'"secret"'}, kafka_partition => 3, kafka_offset => 77,
+		created_at => q{now() - interval '1 h'}, published_at => q{now() - interval '1 h'}, %columns);
+	return $node->value(sprintf('INSERT INTO idem.outbox (%s) VALUES (%s) RETURNING event_id', join(',', keys %columns), join(',', values %columns)), $from);
+}
+
+sub days_ago
+{
+	my ($days) = @_;
+
+	return (created_at => "now() - interval '24 h' * $days", slot => "(idem.outbox_slot() + 64 - $days) % 64");
+}
+
+sub apply { my ($id) = @_; $node->value("SELECT inbox_apply('c', '$id')", $to); return $id }
+
+sub attempt
+{
+	my ($id, $max_attempts) = @_;
+
+	$node->value("SELECT inbox_fail('c', 't', 3, 77, 'secret', '$id', max_attempts => $max_attempts)", $to);
+	return $id;
+}
+
+foreach my $ends ([qw(postgres plain)], [qw(plain postgres)], [qw(old old)])
+{
+	($from, $to) = @$ends;
+	note "from $from to $to";
+	apply(event('t', 'applied'));
+	apply(event('t', 'v4', event_id => 'gen_random_uuid()'));
+	apply(event('t', 'variant', event_id => q{'01890a5d-ac96-774b-0cce-b302099a8057'}));
+	$node->value(sprintf(q{SELECT idem_resend('%s')}, apply(event('t', 'resent'))), $from);
+	$node->value(sprintf(q{SELECT inbox_discard('c', '%s', reason => 'test')}, attempt(event('t', 'discarded'), 1)), $to);
+	event('t', 'just written', created_at => 'now()', published_at => 'NULL');
+	event('t', 'just published', published_at => 'now()');
+	event('other', 'other topic');
+	my $clean = audit('t', grace => '50min');
+	is($clean->{found}, '0', 'all is accounted for');
+	like($clean->{errors}, qr/ 4  applied .* 1  discarded .* 2  recent /s, 'and counted');
+
+	event('u', 'a', published_at => 'NULL');
+	event('u', 'b', published_at => 'NULL', parked_at => 'now()');
+	attempt(event('u', 'c'), 5);
+	$node->value(q{UPDATE idem.inbox_attempt SET retry_at = now() + interval '1 h'}, $to);
+	attempt(event('u', 'd'), 1);
+	$node->value(sprintf(q{SELECT inbox_requeue('c', '%s')}, attempt(event('u', 'e'), 1)), $to);
+	attempt(apply(event('u', 'committed-early')), 1);
+	$node->value(sprintf(q{SELECT inbox_apply('another', '%s')}, event('u', 'f')), $to);
+	event('u', 'g', event_id => 'gen_random_uuid()', days_ago(7));
+	my $states = audit('u');
+	my $retrying = $to eq 'old' ? 'missing' : 'retrying';
+	is($states->{found}, "1 a=unpublished b=parked c=$retrying d=dead e=retrying committed-early=dead f=missing g=missing", 'each state');
+	is($states->{errors} =~ /0\.5\.0 hides/, $to eq 'old', 'only 0.5.0 has a note about attempts');
+	unlike("$states->{output}$states->{errors}", qr/secret/, 'neither a payload nor an error is shown');
+
+	apply(event('swept', 'v7', event_id => "(lpad(to_hex((extract(epoch FROM now())::bigint - 20 * 86400) * 1000), 12, '0') || '70008000000000000001')::uuid"));
+	my $timeless = apply(event('swept', 'v4', event_id => 'gen_random_uuid()', days_ago(9)));
+	$node->value("UPDATE idem.inbox SET applied_at = now() - interval '9 d' WHERE event_id::text ~ '$timeless|000000000001'", $to);
+	is(audit('swept')->{found}, '0', 'old ids are found');
+	$node->value('CALL idem_sweep()', $to);
+	is(audit('swept')->{found}, '2 v7=unknown v4=unknown', 'and unknown after the sweep');
+	foreach my $case ([ '-1', qr/g=missing/ ], [ $to eq 'postgres' ? 20_000 : '14d', qr/g=missing/ ], [ '6d', qr/f=missing g=unknown/ ])
+	{
+		my ($retention, $expected) = @$case;
+		$node->value($to eq 'postgres' ? "ALTER DATABASE postgres SET idem.inbox_retention = '$retention'"
+			: "DELETE FROM idem.settings; INSERT INTO idem.settings VALUES ('inbox_retention', '$retention')", $to);
+		like(audit('u')->{found}, $expected, "a retention of $retention");
+	}
+
+	next if $to eq 'old';
+	$node->value(sprintf(q{SELECT inbox_hold('c', 'h', 0, 0, '%s', 'k', '')}, event('h', 'k')), $to);
+	is(audit('h')->{found}, '1 k=held', 'a held letter');
+}
+$node->safe_psql('old', slurp_file('clients/python/idem/idem-plain.sql'));
+like(audit('u')->{found}, qr/c=retrying/, 'the update lets operators read attempts');
+$node->value(q{UPDATE idem.inbox_attempt SET retry_at = now() - interval '1 h'}, $to);
+like(audit('u')->{found}, qr/c=missing/, 'a retry that never came');
+($from, $to) = qw(postgres plain);
+
+# ---- types, ranges and pages ----
+
+event('types', 'a', event_type => q{'a,"b"'});
+event('types', 'header', headers => q{'[["x", "ce_type"], ["ce_type", "refunded"]]'});
+event('types', 'none', event_type => 'NULL');
+apply(event('types', 'applied'));
+is(audit('types', type => 'paid')->{found}, '0', 'other types are left out');
+is(audit('types', type => [ 'a,"b"', 'refunded', 'types' ])->{found}, '1 a=missing header=missing none=missing', 'a type is what the relay sends');
+like(audit('types', type => [qw(paid refnded)])->{errors}, qr/a type of \{refnded\}/, 'one misspelt type is named');
+like(audit('types', grace => '1d')->{errors}, qr/No event was checked/, 'as is a run that has checked nothing');
+
+event('days', "d$_", days_ago($_)) foreach 3, 2, 1;
+event('days', 'not read', slot => '(idem.outbox_slot() + 30) % 64');
+is(audit('days', since => $node->value(q{SELECT now() - interval '49 h'}))->{found}, '1 d2=missing d1=missing', '--since reads only its days');
+like(audit('days')->{found}, qr/not read/, 'and the default all');
+
+$node->value(q{INSERT INTO idem.outbox (seq, slot, event_id, topic, partition_key, published_at)
+	SELECT 1e6 + n, (idem.outbox_slot() + 60) % 64, md5(n::text)::uuid, 'pages', n, now() - interval '1 h'
+	FROM unnest('{0,1,9999,10000,10001,20000,9000000000}'::bigint[]) AS n});
+apply($node->value(q{SELECT md5('1')::uuid}));
+is(audit('pages')->{found}, join(' ', 1, map { "$_=missing" } 0, 9999, 10_000, 10_001, 20_000, 9e9), 'the edges of pages');
+
+# ---- output ----
+
+my $id = event('text', '=1+"2"\x1b[2J\n\u009b\u202e\\\\\u00e9', event_type => q{'007'}, published_at => 'NULL', created_at => q{'2020-01-02 03:04:05+01'});
+my $key = '=1+"2"\x1b[2J\x0a\xc2\x9b\xe2\x80\xae\\\\' . "\xc3\xa9";
+is(audit('text')->{output},
+	qq{state,event_id,created_at,partition,offset,type,key\nunpublished,$id,2020-01-02T02:04:05Z,3,77,"'007","'${\ $key =~ s/"/""/gr}"\n}, 'CSV');
+like(audit('text', format => 'table')->{output}, qr/^unpublished +$id +\S+ +3 +77 +007 +\Q$key\E\n\nTopic text/m, 'a table');
+like(audit('text', format => 'prometheus', consumer => 'a"\\')->{output},
+	qr/^idem_audit_status(\{topic="text",consumer="a\\"\\\\")\} 1\n.*^idem_audit_events\1,state="unpublished"\} 1$/ms, 'metrics');
+my $failed = audit('t', format => 'prometheus', to => login('template1'))->{output};
+like($failed, qr/^idem_audit_status\{.*\} 2$/m, 'a failure has a status');
+unlike($failed, qr/idem_audit_events/, 'but no counts');
+like($failed, qr/^$_\{/m, "$_ of the alert exists") foreach slurp_file('examples/monitoring/alerts.yml') =~ /(idem_audit_\w+)/g;
+IPC::Run::run(command_of('t'), '>', \my $piped, '2>pty>', \my $terminal);
+like($terminal, qr/\r\d+ % of the outbox/, 'a terminal gets the progress');
+IPC::Run::run(command_of('types', type => 'paid'), '>', '/dev/full');
+is($? >> 8, 2, 'a report that is not written is no success');
+
+# ---- mistakes ----
+
+foreach my $case (
+	[ qr/no event of this topic/, topic => 'misspelt' ],
+	[ qr/no row of this consumer/, consumer => 'misspelt', grace => '1d' ],
+	[ qr/Check --type/, type => 'misspelt' ],
+	[ qr/--topic can be given only once/, topic => [ 't', 'u' ] ],
+	[ qr/--to needs a value/, to => '' ],
+	[ qr/carriage return/, consumer => "c\r" ],
+	[ qr/Write them like/, since => 'soon' ],
+	[ qr/negative/, grace => '-1h' ],
+	[ qr/--to: .*needs idem 0\.5\.0/s, to => login('template1') ],
+	[ qr/--from: .*grant_rights\('operator', '"Guest"'\)/s, from => $node->connstr('plain') . ' user=Guest' ],
+	[ qr/\A(?!.*hunter2).*--to is malformed/s, to => login('plain') . ';password=hunter2' ])
+{
+	my ($message, @options) = @$case;
+	my $result = audit('t', @options);
+
+	is($result->{found}, '2', "--$options[0]: it could not tell");
+	like($result->{errors}, $message, 'and says why');
+}
+
+# ---- while things move ----
+
+my $moving = attempt(event('moving', 'fails'), 5);
+my $late = event('moving', 'late', published_at => 'NULL');
+my $expiring = event('moving', 'expires');
+my $consumer = $node->session($to);
+$consumer->query("BEGIN; LOCK idem.inbox_forgotten; SELECT inbox_fail('c', 't', 3, 77, 'bug', '$moving', max_attempts => 1)");
+my $running = IPC::Run::start(command_of('moving'), \'', \my $listed, \my $summary);
+wait_until('the audit has read the outbox', sub { return $node->value('SELECT count(*) FROM pg_locks WHERE NOT granted') });
+is($node->value(q{SELECT state FROM pg_stat_activity WHERE application_name = 'idem-audit' AND datname = 'postgres'}), 'idle', 'it holds no snapshot meanwhile');
+$node->value("UPDATE idem.outbox SET published_at = now() WHERE event_id = '$late'");
+$node->value("DELETE FROM idem.outbox WHERE event_id = '$expiring'");
+$consumer->query('COMMIT');
+$running->finish;
+like($summary, qr/:\n +1  recent .*\n +1  dead .*\nSome/, 'events that move on or expire during an audit are not missing');
+
+# ---- a pooler, and a standby ----
+
+my $pooler = Idem::Pooler->new($node, 3);
+is(audit('u', from => $pooler->connstr($from), to => $pooler->connstr($to))->{found}, audit('u')->{found}, 'through a transaction pooler');
+$pooler->stop;
+
+$node->backup('base');
+my $standby = PostgreSQL::Test::Cluster->new('standby');
+$standby->init_from_backup($node, 'base', has_streaming => 1);
+$standby->start;
+event('standby', 'lost');
+$node->wait_for_catchup($standby);
+is(audit('standby', from => login($from, $standby), to => login($to, $standby), grace => '30min')->{found}, '1 lost=missing', 'on a standby');
+$standby->safe_psql('postgres', 'SELECT pg_wal_replay_pause()');
+$standby->poll_query_until('postgres', q{SELECT pg_get_wal_replay_pause_state() = 'paused'}) or die 'the standby does not pause';
+apply(event('behind', 'applied'));
+$node->wait_for_catchup($standby, 'flush');
+is(audit('behind', to => login($to, $standby), grace => 0)->{found}, '2 applied=unknown', "the consumer's standby is behind");
+is(audit('types', from => login($from, $standby), type => 'paid', grace => 0)->{found}, '2', "the producer's is");
+$standby->stop('immediate');
+
+# ---- the manual ----
+
+$node->value("SELECT idem_try_insert('$_->[0]', '$_->[1]', sha256('$_->[2]'), 'pay')") foreach [qw(42 k1 a)], [qw(42 k2 a)], [qw(42 k3 b)], [qw(43 k1 a)];
+$id = event('payments', 'customer', aggregate_id => q{(SELECT resource_id FROM idem.idempotency WHERE idempotency_key = 'k3')});
+my ($in_producer, $in_consumer) = blocks('Charged, and nothing happened', 'sql');
+my ($repeated) = blocks('It happened twice', 'sql');
+my @as_operator = (extra_params => [qw(-U operator)]);
+like($node->safe_psql($from, $in_producer, @as_operator), qr/^k3\|.*\|$id\|payments\|.*\|3\|77$/m, 'from the customer to the offset');
+$node->value("SELECT inbox_fail('dead', 't', 3, 77, 'bug', '$id', max_attempts => 1), inbox_fail('failing', 't', 3, 77, 'bug', '$id')", $to);
+apply($id);
+foreach my $case ([ c => qr/\Aapplied\|[^\n]*\z/ ], [ dead => qr/\Adead\|.*bug\z/ ], [ failing => qr/\Aretrying\|.*attempts: 1\z/ ])
+{
+	like($node->safe_psql($to, $in_consumer =~ s/[-0-9a-f]{36}/$id/gr =~ s/enrollment/$case->[0]/gr, @as_operator), $case->[1], "and on to $case->[0]");
+}
+like($node->safe_psql($from, $repeated, @as_operator), qr/\A42\|pay\|k1\|k2\|[^\n]*\z/, 'a request that was repeated under a fresh key');
+
+local @ENV{qw(PAYMENTS ENROLLMENT PATH)} = (login($from), login($to), dirname($ENV{IDEM_AUDIT}) . ":$ENV{PATH}");
+command_ok([ 'env', '--chdir', PostgreSQL::Test::Utils::tempdir(), 'sh', '-c', join '', blocks('Send missing events again') ], 'the commands that resend');
+is(audit('payments', consumer => 'enrollment')->{found}, '1 customer=unpublished', 'give the event back to the relay');
+
+done_testing();
