@@ -62,6 +62,7 @@ extern void options_read(int argc, char **argv);
 /* text.c */
 extern char *format_text(const char *format,...) __attribute__((format(printf, 1, 2)));
 extern char *quoted(const char *text);
+extern char *array_with(char *array, char *element);
 extern void print_visibly(const char *text, bool doubles_quotes);
 extern void print_csv_text(const char *text);
 

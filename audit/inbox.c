@@ -10,9 +10,9 @@
  */
 #include "audit.h"
 
-#define SLOT_OF_ID \
-	"CASE WHEN get_byte(uuid_send(id), 6) >> 4 = 7 AND get_byte(uuid_send(id), 8) >> 6 = 2" \
-	"  THEN ('x' || encode(uuid_send(id), 'hex'))::bit(48)::bigint / 86400000 %% 64 ELSE 64 END::smallint"
+#define UUID_LENGTH 36
+#define TIMELESS_SLOT 64
+#define MS_PER_DAY 86400000
 
 /* In a session that has not loaded the extension's library, the setting is as it was written, perhaps without a unit. */
 #define RETENTION(setting) \
@@ -31,13 +31,13 @@
 	"    WHEN letter.state IN ('dead', 'requeued') AND letter.held THEN 'held'" \
 	"    WHEN letter.state = 'dead' THEN 'dead'" \
 	"    WHEN letter.state = 'requeued' THEN 'retrying'" \
-	"    WHEN EXISTS (SELECT FROM idem.inbox WHERE consumer = $1 AND event_id = id AND slot = leaf OFFSET 0) THEN NULL" \
+	"    WHEN EXISTS (SELECT FROM idem.inbox WHERE consumer = $1 AND event_id = id AND slot = ANY ($4) OFFSET 0) THEN NULL" \
 	"    WHEN letter.state = 'discarded' THEN 'discarded'" \
 	"    WHEN %s THEN 'retrying'" \
 	"    WHEN EXISTS (SELECT FROM idem.inbox_forgotten" \
-	"      WHERE consumer = $1 AND slot = leaf AND id BETWEEN first_id AND last_id) THEN 'unknown'" \
+	"      WHERE consumer = $1 AND slot = ANY ($4) AND id BETWEEN first_id AND last_id) THEN 'unknown'" \
 	"    ELSE 'missing' END AS state" \
-	"  FROM (SELECT id, " SLOT_OF_ID " AS leaf FROM unnest($2::uuid[]) AS id OFFSET 0) AS ids" \
+	"  FROM unnest($2::uuid[]) AS id" \
 	"  LEFT JOIN LATERAL (" \
 	"    SELECT state, %s AS held FROM idem.dead_letter WHERE consumer = $1 AND event_id = id OFFSET 0) AS letter ON true" \
 	"  OFFSET 0) AS events" \
@@ -113,6 +113,34 @@ inbox_replayed_until(void)
 	return until;
 }
 
+/* A version 7 UUID is tttttttt-tttt-7xxx-Vxxx-xxxxxxxxxxxx, with its time in milliseconds and its variant. */
+static int
+slot_of(const char *id)
+{
+	unsigned long long milliseconds = strtoull(id, NULL, 16) << 16 | strtoull(id + 9, NULL, 16);
+	bool		has_time = id[14] == '7' && strchr("89ab", id[19]) != NULL;
+
+	return has_time ? (int) (milliseconds / MS_PER_DAY % TIMELESS_SLOT) : TIMELESS_SLOT;
+}
+
+/* From an array literal of ids to one of their slots, so that the planner can leave out the other partitions. */
+static char *
+slots_of(const char *ids)
+{
+	bool		is_listed[TIMELESS_SLOT + 1] = {false};
+	char	   *slots = NULL;
+
+	for (const char *id = ids + 1; *id != '\0'; id += UUID_LENGTH + 1)
+	{
+		int			slot = slot_of(id);
+
+		if (!is_listed[slot])
+			slots = array_with(slots, format_text("%d", slot));
+		is_listed[slot] = true;
+	}
+	return slots;
+}
+
 /*
  * One row about those of the ids that are not applied: their count, and their states as a JSON object by id.  Before
  * remembers_since, the sweep may have removed a discarded letter, or an id without a time, and left no trace.
@@ -120,5 +148,9 @@ inbox_replayed_until(void)
 PGresult *
 inbox_find_absent(const char *ids)
 {
-	return QUERY(&database, find_absent, options.consumer, ids, text_of(settings, "retention"));
+	char	   *slots = slots_of(ids);
+	PGresult   *result = QUERY(&database, find_absent, options.consumer, ids, text_of(settings, "retention"), slots);
+
+	free(slots);
+	return result;
 }

@@ -79,23 +79,10 @@ set_once(const char **value, const char *option)
 	*value = optarg;
 }
 
-static void
-add_type(const char *type)
-{
-	char	   *earlier = options.types;
-	char	   *element;
-
-	require_name("--type", type);
-	element = quoted(type);
-	options.types = earlier == NULL ? format_text("{%s}", element) : format_text("{%s,%s", element, earlier + 1);
-	free(element);
-	free(earlier);
-}
-
 static Format
 format_named(const char *name)
 {
-	if (name == NULL || strcmp(name, "table") == 0)
+	if (strcmp(name, "table") == 0)
 		return FORMAT_TABLE;
 	if (strcmp(name, "csv") == 0)
 		return FORMAT_CSV;
@@ -142,7 +129,8 @@ options_read(int argc, char **argv)
 				set_once(&options.consumer, "--consumer");
 				break;
 			case 'y':
-				add_type(optarg);
+				require_name("--type", optarg);
+				options.types = array_with(options.types, quoted(optarg));
 				break;
 			case 's':
 				options.since = optarg;

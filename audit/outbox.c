@@ -23,7 +23,8 @@
 	"      coalesce(jsonb_path_query_array(headers, 'strict $[*] ? (@[0] == \"ce_type\")', silent => true) -> -1 ->> 1," \
 	"        nullif(event_type, ''), topic) AS type" \
 	"    FROM idem.outbox" \
-	"    WHERE slot = $1 AND seq >= $2 AND seq < $2 + " PAGE_ROWS " AND topic = $3 AND created_at >= $4) AS events) "
+	"    WHERE slot = $1 AND seq >= $2 AND seq < $2 + " PAGE_ROWS " AND topic = $3 AND created_at >= $4) AS events" \
+	"  OFFSET 0) "
 
 static Database database;
 static PGresult *start;			/* the range, and the server's state before the first page */

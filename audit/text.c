@@ -53,6 +53,17 @@ quoted(const char *text)
 	return result;
 }
 
+/* Adds an element to an array literal, which may be NULL.  Frees both, and the caller frees the result. */
+char *
+array_with(char *array, char *element)
+{
+	char	   *result = array == NULL ? format_text("{%s}", element) : format_text("{%s,%s", element, array + 1);
+
+	free(array);
+	free(element);
+	return result;
+}
+
 /* The bytes of a character in UTF-8 that controls a terminal, ends a line or reorders text; 0 for any other. */
 static int
 control_length(const unsigned char *at)

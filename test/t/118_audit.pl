@@ -156,7 +156,7 @@ is(audit('pages')->{found}, join(' ', 1, map { "$_=missing" } 0, 9999, 10_000, 1
 my $id = event('text', '=1+"2"\x1b[2J\n\u009b\u202e\\\\\u00e9', event_type => q{'007'}, published_at => 'NULL', created_at => q{'2020-01-02 03:04:05+01'});
 my $key = '=1+"2"\x1b[2J\x0a\xc2\x9b\xe2\x80\xae\\\\' . "\xc3\xa9";
 is(audit('text')->{output},
-	qq{state,event_id,created_at,partition,offset,type,key\nunpublished,$id,2020-01-02T02:04:05Z,3,77,"'007","'${\ $key =~ s/"/""/gr}"\n}, 'CSV');
+	qq{state,event_id,created_at,partition,offset,type,key\nunpublished,$id,2020-01-02T02:04:05Z,3,77,"'007","'${\ ($key =~ s/"/""/gr)}"\n}, 'CSV');
 like(audit('text', format => 'table')->{output}, qr/^unpublished +$id +\S+ +3 +77 +007 +\Q$key\E\n\nTopic text/m, 'a table');
 like(audit('text', format => 'prometheus', consumer => 'a"\\')->{output},
 	qr/^idem_audit_status(\{topic="text",consumer="a\\"\\\\")\} 1\n.*^idem_audit_events\1,state="unpublished"\} 1$/ms, 'metrics');
