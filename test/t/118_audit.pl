@@ -80,7 +80,6 @@ foreach my $ends ([qw(postgres plain)], [qw(plain postgres)], [qw(old old)])
 	note "from $from to $to";
 	apply(event('t', 'applied'));
 	apply(event('t', 'v4', event_id => 'gen_random_uuid()'));
-	apply(event('t', 'variant', event_id => q{'01890a5d-ac96-774b-0cce-b302099a8057'}));
 	$node->value(sprintf(q{SELECT idem_resend('%s')}, apply(event('t', 'resent'))), $from);
 	$node->value(sprintf(q{SELECT inbox_discard('c', '%s', reason => 'test')}, attempt(event('t', 'discarded'), 1)), $to);
 	event('t', 'just written', created_at => 'now()', published_at => 'NULL');
@@ -88,7 +87,9 @@ foreach my $ends ([qw(postgres plain)], [qw(plain postgres)], [qw(old old)])
 	event('other', 'other topic');
 	my $clean = audit('t', grace => '50min');
 	is($clean->{found}, '0', 'all is accounted for');
-	like($clean->{errors}, qr/ 4  applied .* 1  discarded .* 2  recent /s, 'and counted');
+	like($clean->{errors}, qr/ 3  applied .* 1  discarded .* 2  recent /s, 'and counted');
+	apply(event('variant', 'a', event_id => q{'01890a5d-ac96-774b-0cce-b302099a8057'}));
+	is(audit('variant')->{found}, '0', 'an id that only looks like version 7');
 
 	event('u', 'a', published_at => 'NULL');
 	event('u', 'b', published_at => 'NULL', parked_at => 'now()');
