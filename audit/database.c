@@ -58,7 +58,8 @@ grant_for(PGconn *connection)
 	const char *role = is_simple ? user : PQescapeIdentifier(connection, user, strlen(user));
 	const char *literal = role != NULL ? PQescapeLiteral(connection, role, strlen(role)) : NULL;
 
-	return format_text("As idem's owner in that database, run: SELECT idem.grant_rights('operator', %s);",
+	return format_text("Connect as an operator. To make this role one, idem's owner runs: "
+					   "SELECT idem.grant_rights('operator', %s);",
 					   literal != NULL ? literal : "'ROLE'");
 }
 

@@ -171,7 +171,7 @@ static void
 print_summary(FILE *output)
 {
 	static const char *const conclusions[] = {
-		[ACCOUNTED_FOR] = "All events are accounted for.",
+		[ACCOUNTED_FOR] = "All events from before the grace period are accounted for.",
 		[NOT_APPLIED] = "Some events are NOT applied.",
 		[CANNOT_TELL] = "The audit could not tell whether all events are applied."
 	};
