@@ -8317,7 +8317,7 @@ BEGIN
 			('idem.dead_letter', 'value', 'value of the message'),
 			('idem.dead_letter', 'headers', 'headers of the message: name, value, name, value, ...'),
 			('idem.dead_letter', 'held', 'whether the message has not failed, but was stored to wait behind an earlier letter of its key'),
-			('idem.inbox_attempt', NULL, 'attempt counters of inbox_fail'),
+			('idem.inbox_attempt', NULL, 'internal: attempt counters of inbox_fail'),
 			('idem.inbox_attempt', 'consumer', 'name of the consumer'),
 			('idem.inbox_attempt', 'event_id', 'as in idem.dead_letter'),
 			('idem.inbox_attempt', 'attempts', 'failed attempts'),
