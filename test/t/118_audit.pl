@@ -12,16 +12,17 @@ use Test::More;
 use Idem::Cluster;
 use Idem::Pooler;
 use Idem::Readme;
-use Idem::Release qw(plain_file);
+use Idem::Release qw(install_release plain_file);
 use Idem::Wait;
 
 my $old_sql = plain_file('0.5.0');
 my $node = Idem::Cluster->start_new('main', preload => 0, conf => "fsync = off\nautovacuum = off\nwal_level = replica\nmax_wal_senders = 4");
-$node->value($_) foreach 'CREATE ROLE operator LOGIN', 'CREATE ROLE "Guest" LOGIN', 'CREATE DATABASE plain', 'CREATE DATABASE old';
+$node->value($_) foreach 'CREATE ROLE operator LOGIN', 'CREATE ROLE "Guest" LOGIN', map { "CREATE DATABASE $_" } qw(plain old old_extension);
 $node->value("ALTER ROLE operator SET $_") foreach q{timezone = 'Pacific/Kiritimati'}, q{datestyle = 'SQL, DMY'}, 'default_transaction_isolation = serializable';
 $node->safe_psql('plain', slurp_file('clients/python/idem/idem-plain.sql'));
 $node->safe_psql('old', $old_sql);
-$node->value(q{SELECT idem.grant_rights('operator', 'operator')}, $_) foreach qw(postgres plain old);
+install_release($node, '0.5.0', 'old_extension');
+$node->value(q{SELECT idem.grant_rights('operator', 'operator')}, $_) foreach qw(postgres plain old old_extension);
 
 my ($from, $to);
 delete $ENV{PGAPPNAME};
@@ -128,6 +129,15 @@ $node->safe_psql('old', slurp_file('clients/python/idem/idem-plain.sql'));
 like(audit('u')->{found}, qr/c=retrying/, 'the update lets operators read attempts');
 $node->value(q{UPDATE idem.inbox_attempt SET retry_at = now() - interval '1 h'}, $to);
 like(audit('u')->{found}, qr/c=missing/, 'a retry that never came');
+
+($from, $to) = qw(old_extension old_extension);
+is(audit('t')->{found}, '2', 'empty tables prove nothing');
+apply(event('t', 'applied'));
+attempt(event('t', 'failing'), 5);
+$node->value(q{UPDATE idem.inbox_attempt SET retry_at = now() + interval '1 h'}, $to);
+is(audit('t')->{found}, '1 failing=missing', 'the extension of 0.5.0');
+$node->value('ALTER EXTENSION idem UPDATE', $to);
+is(audit('t')->{found}, '1 failing=retrying', 'and after its update');
 ($from, $to) = qw(postgres plain);
 
 # ---- types, ranges and pages ----
