@@ -3,7 +3,7 @@
 import asyncio
 import random
 from types import SimpleNamespace
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 import idem
 import idem.sqlalchemy
@@ -88,6 +88,12 @@ class Consume(Case):
         self.assertRaises(TypeError, inbox.consume, {}, 't')
         for config in {'auto_offset_reset': 'latest'}, {'value_deserializer': str}:
             self.assertRaises(ValueError, asyncio.run, async_inbox.consume(config, ['t']))
+
+    def test_aiokafka_refuses_a_pattern_of_topics(self):
+        inbox = idem.aio.Inbox('c', ASYNC_DATABASE, async_nothing)
+        with (patch('aiokafka.AIOKafkaConsumer.start', side_effect=AssertionError('it has connected')),
+              self.assertRaisesRegex(ValueError, 'list the topics')):
+            asyncio.run(inbox.consume({}, ['t', r'^shop\..*']))
 
     def test_backoff_holds_up_only_its_partition(self):
         async def poll(*_):

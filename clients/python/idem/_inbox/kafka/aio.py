@@ -31,6 +31,8 @@ class AioClient(ConsumerRebalanceListener):     # type: ignore[misc]
         if config.get('key_deserializer') or config.get('value_deserializer'):
             raise safe_to_log(ValueError(
                 "a dead letter needs the record's bytes: parse them in the effect, without a deserializer"))
+        if any(topic.startswith('^') for topic in loop.topics):
+            raise safe_to_log(ValueError('only the blocking inbox takes a pattern: list the topics by name'))
         self.loop = loop
         self.consumer: Any = None
         self.offsets: dict[TopicPartition, int] = {}
