@@ -2,6 +2,7 @@ package idem;
 
 import jakarta.persistence.EntityManager;
 import jakarta.persistence.PersistenceException;
+import java.util.Comparator;
 import java.util.List;
 import org.apache.commons.logging.LogFactory;
 import org.hibernate.FlushMode;
@@ -56,10 +57,11 @@ final class OpenInView {
                 .filter(EntityManagerHolder.class::isInstance).map(EntityManagerHolder.class::cast).toList();
         }
 
-        /** The one that takes part in the transaction, or null. */
+        /** The one that takes part in the transaction, or null. Spring also synchronizes those of other units. */
         static EntityManager current() {
             return holders().stream().filter(EntityManagerHolder::isSynchronizedWithTransaction)
-                .map(EntityManagerHolder::getEntityManager).findAny().orElse(null);
+                .map(EntityManagerHolder::getEntityManager)
+                .max(Comparator.comparing(EntityManager::isJoinedToTransaction)).orElse(null);
         }
 
         static void flushAndClear() {

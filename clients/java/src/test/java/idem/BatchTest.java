@@ -56,6 +56,23 @@ class BatchTest extends DatabaseCase {
         assertEquals(1, count("(SELECT DISTINCT xmin::text FROM idem.inbox) AS transactions"));
     }
 
+    /** Spring keeps the two in a hash map, so each takes a turn as the inbox's. */
+    @Test
+    void itStaysOneTransactionWhenEffectsReadASecondPersistenceUnit() {
+        try (var first = new PersistenceUnit(jdbc.getDataSource(), null);
+                var second = new PersistenceUnit(jdbc.getDataSource(), null)) {
+            for (PersistenceUnit own : List.of(first, second)) {
+                empty();
+                own.idem.inbox("wallet", message -> {
+                    first.entities.find(Effect.class, new UUID(0, 1));
+                    second.entities.find(Effect.class, new UUID(0, 1));
+                }).handleBatch(List.of(message(0, "a", "good"), message(1, "b", "good")));
+                assertEquals(2, count("idem.inbox"));
+                assertEquals(1, count("(SELECT DISTINCT xmin::text FROM idem.inbox) AS transactions"));
+            }
+        }
+    }
+
     @Test
     void aHookThatFailsCancelsOnlyTheLaterHooksOfItsMessage() {
         List<String> ran = new ArrayList<>();
