@@ -7,9 +7,14 @@ TESTS_OF=''
 suite_conformance() {
 	local stack=${1#plain-} options=() service
 
+	stack=${stack#oldest-}
 	service=("$(libraries_folder python)/bin/python" clients/python/tests/service.py "$stack")
 	if [ "$stack" = "$1" ]; then
 		shipped_build
+	elif [[ $1 == oldest-* ]]; then
+		# The oldest SQL that the packages run on, without the options that need a later one.
+		plain_build
+		options+=(--plain sql/frozen/idem-plain--0.3.0.sql --only '^(?!schedule:|inbox: (with )?ordered)')
 	else
 		plain_build
 		options+=(--plain "$PLAIN_SQL")
