@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""The relay against Debezium, a loop written by hand and a producer that only
+"""The relay against a loop written by hand and a producer that only
 produces, on one real Kafka.
 
 test/bench/run starts two servers (the second for Debezium, which needs another
@@ -111,32 +111,6 @@ class Relay(Sides):
         what = 'INSERT to consumer with a standby (ms), p50, against no wait'
         self.figure(what, *less(times['on'], times['off']), None)
         self.figure(f'{what} plus two round trips and 5 ms', *less(times['on'], [p50(times['off']) + 2 * trip + 5]), 1)
-
-    def debezium(self):
-        """Against a warm, tuned one.  In the full form, each drain takes ten seconds or more."""
-        rows, rounds, seconds = (self.rows, 1, 5) if self.quick else (1_000_000, 3, 15)
-        connector = self.start_debezium()
-        try:
-            self.drain_debezium(connector, 500_000)     # its JVM gets twice as fast with time
-            ours, theirs = self.turns('drain', {'relay': lambda: self.drain(rows),
-                                                'Debezium': lambda: self.drain_debezium(connector, rows)},
-                                      rounds).values()
-            self.faster(f'drain of {rows:,} rows, against Debezium', ours, theirs, None)
-            self.figure('CPU of a row in a drain (us), against Debezium',
-                        *less([r.cpu for r in ours], [r.cpu for r in theirs]), None)
-            self.figure('memory in a drain (MB), against Debezium',
-                        *less([r.memory / 1e6 for r in ours], [r.memory / 1e6 for r in theirs]), None)
-            for db, table in (self.db, 'idem.outbox'), (self.logical, 'outbox'):
-                db.execute(f'TRUNCATE {table}')     # or its vacuum would count
-                db.execute('CHECKPOINT')
-            for rate, connections in (300, 4), (2000, 16):
-                ours, theirs = zip(*((self.live_relay(rate, seconds, connections=connections)[1],
-                                      self.live_debezium(rate, seconds, connections)) for _ in range(rounds)))
-                for part, measure in ('p50', p50), ('p99', p99):
-                    self.figure_of_rounds(f'INSERT to consumer at {rate:,} events/s (ms), {part}, against Debezium',
-                                          list(map(measure, ours)), list(map(measure, theirs)), 1, less_is_better=True)
-        finally:
-            self.stop_debezium(connector)
 
     def snapshot(self):
         """While another session holds a snapshot, from before all the rows."""
@@ -384,7 +358,7 @@ class Relay(Sides):
             self.db.execute('TRUNCATE idem.outbox')
 
 
-FIGURES = ['drain_backlog', 'latency', 'debezium', 'snapshot', 'held_key', 'leader', 'unknown_topic',
+FIGURES = ['drain_backlog', 'latency', 'snapshot', 'held_key', 'leader', 'unknown_topic',
            'growth', 'payloads', 'compression', 'idle', 'stalled', 'insert', 'standby', 'restart']
 FULL_ONLY = ['held_key', 'leader', 'unknown_topic', 'growth', 'compression', 'stalled', 'standby', 'restart']
 

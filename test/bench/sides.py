@@ -58,6 +58,7 @@ class Drain:
 class Sides(Turns):
     def __init__(self, quick):
         super().__init__(quick)
+        self.database = 'bench'
         self.topics = 0
         self.kafka = self.db = self.logical = None
 
@@ -65,19 +66,23 @@ class Sides(Turns):
 
     def prepare(self):
         say('starting Kafka ...')
-        self.kafka = Kafka(FOLDER, os.environ['BENCH_KAFKA_JARS'])
-        with psycopg.connect(dbname='postgres', autocommit=True) as db:
-            db.execute('CREATE DATABASE bench')
-        self.db = psycopg.connect(dbname='bench', autocommit=True)
-        self.install()
-        self.db.execute(script('relay.sql'))
-        self.db.execute('SET synchronous_commit = off')   # of the filling
-        self.use_brokers(self.kafka)
+        self.create_database(Kafka(FOLDER, os.environ['BENCH_KAFKA_JARS']))
         say('warming up ...')
         # until the broker's code is compiled, a row costs it three times as much
         self.produce(1_000_000, in_flight=1_000)
         self.drain(200_000)
         self.loop(100_000)
+
+    def create_database(self, kafka):
+        """With idem, and a relay that publishes to this Kafka."""
+        self.kafka = kafka
+        with psycopg.connect(dbname='postgres', autocommit=True) as db:
+            db.execute(f'CREATE DATABASE {self.database}')
+        self.db = psycopg.connect(dbname=self.database, autocommit=True)
+        self.install()
+        self.db.execute(script('relay.sql'))
+        self.db.execute('SET synchronous_commit = off')   # of the filling
+        self.use_brokers(kafka)
 
     def install(self):
         self.db.execute('CREATE EXTENSION idem')
@@ -147,7 +152,7 @@ class Sides(Turns):
     def topic(self, partitions=PARTITIONS, prefix='', kafka=None, **config):
         """A new topic, so that each round finds the same."""
         self.topics += 1
-        name = f'{prefix}bench-{self.topics}'
+        name = f'{prefix}{self.database}-{self.topics}'
         (kafka or self.kafka).create_topic(name, partitions, **config)
         return name
 
@@ -257,7 +262,7 @@ class Sides(Turns):
 
     # Events as they come.
 
-    def live(self, rate, topic, seconds, conninfo='dbname=bench', emit=EMIT, connections=4, keys=KEYS):
+    def live(self, rate, topic, seconds, conninfo, emit=EMIT, connections=4, keys=KEYS):
         """Events at a steady rate; of each its number, and when it was written,
         committed and received.  The first second warms up."""
         done = subprocess.run(
@@ -272,7 +277,7 @@ class Sides(Turns):
         """Latencies in milliseconds: from commit to mark, which is the time of the
         acknowledgement or a little later; from INSERT to consumer."""
         topic = topic or self.topic(partitions=1)
-        times = self.live(rate, topic, seconds, **options)
+        times = self.live(rate, topic, seconds, f'dbname={self.database}', **options)
 
         def marks():
             marks = dict(self.db.execute(

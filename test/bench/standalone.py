@@ -41,7 +41,7 @@ class Standalone(Relay):
             self.program.terminate()
             self.program.wait()
         self.program = subprocess.Popen([os.path.join(BUILD, 'idem-relay'), '--brokers', self.kafka.brokers,
-                                         '--dbname', f'host=127.0.0.1 port={port} dbname=bench user=relay'])
+                                         '--dbname', f'host=127.0.0.1 port={port} dbname={self.database} user=relay'])
         wait_for('the relay', lambda: self.status('state') == ('running',))
 
     @contextlib.contextmanager
@@ -113,27 +113,16 @@ class Standalone(Relay):
         times = live()
         return times, (cpu_usec(pid) - cpu) / (time.monotonic() - start) / 1e4
 
-    def compare_live(self, where, goal):
+    def compare_live(self, where):
         """While Debezium runs."""
         [(walsender,)] = self.logical.execute('SELECT active_pid FROM pg_replication_slots')
         theirs, their_cpu = self.live_with_cpu(lambda: self.live_debezium(300, self.live_seconds), walsender)
         ours, cpu = self.live_with_cpu(lambda: self.live_relay(300, self.live_seconds)[1], self.status('pid')[0])
-        for part, measure, part_goal in ('p50', p50, goal), ('p99', p99, None):
+        for part, measure, goal in ('p50', p50, 1), ('p99', p99, None):
             self.figure(f'INSERT to consumer at 300 events/s{where} (ms), {part}, against Debezium',
-                        *less([measure(ours)], [measure(theirs)]), part_goal)
+                        *less([measure(ours)], [measure(theirs)]), goal)
         self.figure(f"backend at 300 events/s{where} (per cent of a core), against Debezium's walsender",
                     *less([cpu], [their_cpu]), None)
-
-    def debezium(self):
-        connector = self.start_debezium()
-        try:
-            self.drain_debezium(connector, 500_000)     # warms its JVM
-            results = self.turns('drain', {'relay': lambda: self.drain(self.rows),
-                                           'Debezium': lambda: self.drain_debezium(connector, self.rows)})
-            self.faster(f'drain of {self.rows:,} rows, against Debezium, warm and tuned', *results.values(), 1.5)
-            self.compare_live('', 1)
-        finally:
-            self.stop_debezium(connector)
 
     def distance(self):
         """With 2 ms added to each round trip to the database."""
@@ -152,7 +141,7 @@ class Standalone(Relay):
             try:
                 self.drain_debezium(connector, 200_000)     # warms its JVM
                 with self.through(link):
-                    self.compare_live(', 2 ms away', 1)
+                    self.compare_live(', 2 ms away')
             finally:
                 self.stop_debezium(connector)
 
@@ -188,4 +177,4 @@ class Standalone(Relay):
 
 if __name__ == '__main__':
     sys.exit(figures.main(Standalone, [
-        'drain_backlog', 'burst', 'fetches', 'debezium', 'distance', 'idle', 'snapshot', 'growth']))
+        'drain_backlog', 'burst', 'fetches', 'distance', 'idle', 'snapshot', 'growth']))
