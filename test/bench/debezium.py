@@ -10,7 +10,7 @@ from sides import less
 from standalone import Standalone
 
 FORMS = 'extension', 'idem-relay'
-# Each side gets a backlog that takes it about fifteen seconds.
+# Each side gets a backlog that takes it over ten seconds.
 BACKLOGS = {'extension': 1_500_000, 'idem-relay': 400_000, 'Debezium': 900_000}
 
 
