@@ -2,9 +2,8 @@
 """The relay against a loop written by hand and a producer that only
 produces, on one real Kafka.
 
-test/bench/run starts two servers (the second for Debezium, which needs another
-wal_level) and runs this.  Sides take turns, round by round; a figure is the
-median of the rounds' ratios.
+test/bench/run starts a server and runs this.  Sides take turns, round by round;
+a figure is the median of the rounds' ratios.
 """
 
 import os
