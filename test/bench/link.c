@@ -132,14 +132,14 @@ main(int argc, char **argv)
 	there = loopback(argv[2]);
 	delay = strtol(argv[3], NULL, 10) / 2;
 	signal(SIGCHLD, SIG_IGN);
-	if (bind(listener, (struct sockaddr *) &here, sizeof(here)) != 0 || listen(listener, 16) != 0)
+	if (listener < 0 || bind(listener, (struct sockaddr *) &here, sizeof(here)) != 0 || listen(listener, 16) != 0)
 		die("could not listen: %m");
 	for (;;)
 	{
 		int			client = accept(listener, NULL, NULL);
 		int			server = socket(AF_INET, SOCK_STREAM, 0);
 
-		if (client < 0 || connect(server, (struct sockaddr *) &there, sizeof(there)) != 0)
+		if (client < 0 || server < 0 || connect(server, (struct sockaddr *) &there, sizeof(there)) != 0)
 			die("could not connect: %m");
 		start_carrier(client, server, delay, false);
 		start_carrier(server, client, delay, true);
