@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { Consumer } from '@platformatic/kafka';
 import kafkajs from 'kafkajs';
+import BrokerPool from 'kafkajs/src/cluster/brokerPool.js';
 import OffsetManager from 'kafkajs/src/consumer/offsetManager/index.js';
 import pg from 'pg';
 import { createIdem, fromPg } from '../dist/index.js';
@@ -97,6 +98,21 @@ suite('a client', () => {
     await stop();
     assert.match(logged.join('\n'), /^idem: t\/0: Kafka has deleted offsets 10 to 19 .*$/);
     assert.deepEqual([resets, client.committed], [['member', 'stranger'], { 0: 20 }]);
+  });
+
+  it('of KafkaJS closes a broker that its pool has dropped', async () => {
+    const brokerPool = new BrokerPool({ logger: { namespace: () => logger } });
+    const coordinator = { isConnected: () => true, disconnect: async () => { coordinator.isClosed = true; } };
+    brokerPool.brokers[1] = coordinator;
+    const client = Object.assign(new FakeKafkaJs(), {
+      connect: () => brokerPool.findBroker({ nodeId: 1 }),
+      disconnect: () => brokerPool.disconnect(),
+    });
+    const stop = start(newInbox(), () => client);
+    await until(() => client.eachBatch);
+    delete brokerPool.brokers[1];
+    await stop();
+    assert.equal(coordinator.isClosed, true);
   });
 
   it('is replaced if its commits keep failing', async () => {

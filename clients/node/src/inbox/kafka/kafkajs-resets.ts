@@ -5,6 +5,7 @@
 
 import type { Policy } from '../../common/policy.js';
 import type { Offset, TopicPartition } from '../partition.js';
+import { loadedPrototypes } from './kafkajs-modules.js';
 
 const MODULE = /kafkajs[\\/]src[\\/]consumer[\\/]offsetManager[\\/]index\.js$/;
 
@@ -24,7 +25,7 @@ export const resetListeners = new Map<string, (next: Offset, oldest: bigint) => 
 const wrapped = new WeakSet<OffsetManager>();
 
 export function observeResets(policy: Policy): void {
-  const prototypes = loadedPrototypes();
+  const prototypes = loadedPrototypes<OffsetManager>(MODULE, 'setDefaultOffset', 'nextOffset');
   if (prototypes.length === 0) {
     policy.guardIsOff("KafkaJS's OffsetManager can't be found, as in a bundle",
       'only KafkaJS logs that Kafka has deleted unread records, and without their offsets');
@@ -33,15 +34,6 @@ export function observeResets(policy: Policy): void {
     wrapped.add(prototype);
     wrap(prototype);
   }
-}
-
-/** Of each copy of KafkaJS.  It is CommonJS, and so in this cache even if it was imported. */
-function loadedPrototypes(): OffsetManager[] {
-  const modules = typeof require === 'function' ? { ...require.cache } : {};
-  return Object.entries(modules)
-    .filter(([path]) => MODULE.test(path))
-    .map(([, module]) => (module?.exports as { prototype?: Partial<OffsetManager> } | undefined)?.prototype)
-    .filter((prototype): prototype is OffsetManager => Boolean(prototype?.setDefaultOffset && prototype.nextOffset));
 }
 
 function wrap(prototype: OffsetManager): void {

@@ -6,6 +6,7 @@ import type { Backlog } from '../backlog.js';
 import type { Client } from '../client.js';
 import type { Membership } from '../groups.js';
 import type { KafkaRecord } from '../message.js';
+import { trackBrokers } from './kafkajs-brokers.js';
 import { observeResets, resetListeners } from './kafkajs-resets.js';
 import { logOutOfRange } from './out-of-range.js';
 
@@ -94,6 +95,7 @@ export function onKafkaJs(consumer: KafkaJsConsumer, policy: Policy): Client {
       checkGroup(membership);
       whileOpen('HEARTBEAT', () => { membership.confirm(); });
       keepInformed(backlog);
+      trackBrokers();
       await consumer.connect();
       await consumer.subscribe({ topics, fromBeginning: true });
       if (!isOpen()) {
