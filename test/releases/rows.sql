@@ -79,3 +79,14 @@ UPDATE idem.inbox SET applied_at = '2020-01-01';
 	SELECT inbox_fail('c', 't', 0, n, 'bad', value => '\x00ff', max_attempts => n - 1) FROM generate_series(2, 3) AS n;
 	UPDATE idem.topic SET partitioner = 'crc32';
 \endif
+
+-- A letter that is held behind a dead one, and scheduled calls: one that is long due, and one that is not
+SELECT to_regproc('inbox_hold') IS NOT NULL AS has_hold \gset
+\if :has_hold
+	SELECT inbox_fail('ordered', 't', 0, 21, 'bad', 'first', 'k', '1', max_attempts => 1);
+	SELECT inbox_hold('ordered', 't', 0, 22, 'second', 'k', '2', '{ce_type,paid}');
+	SELECT idem_schedule('p', key, 'refund', '{"order": 2}', namespace => 'shop/live') FROM unnest('{due,delayed}'::text[]) AS key;
+	UPDATE idem.idempotency SET lease_expires_at = due_at, sweep_at = due_at
+	FROM (VALUES ('due', timestamptz '2020-01-01'), ('delayed', '2080-01-01')) AS scheduled (key, due_at)
+	WHERE idempotency_key = key;
+\endif

@@ -140,6 +140,19 @@ $node->value('ALTER EXTENSION idem UPDATE', $to);
 is(audit('t')->{found}, '1 failing=retrying', 'and after its update');
 ($from, $to) = qw(postgres plain);
 
+# ---- the command lines of the releases ----
+
+$node->value('CREATE DATABASE audited');
+$node->safe_psql('audited', slurp_file('clients/python/idem/idem-plain.sql') . slurp_file('test/releases/audit-rows.sql'));
+my @recordings = glob 'test/releases/*/recorded-audit' or die 'no release has recorded the audit';
+foreach my $recorded (@recordings)
+{
+	local @ENV{qw(PGHOST PGPORT)} = ($node->host, $node->port);
+
+	IPC::Run::run([ 'test/releases/ask-audit', $ENV{IDEM_AUDIT}, $recorded ], '>', \my $printed) or die 'ask-audit failed';
+	is($printed, slurp_file($recorded), "flags, output and exit statuses are those of $recorded");
+}
+
 # ---- types, ranges and pages ----
 
 event('types', 'a', event_type => q{'a,"b"'});
