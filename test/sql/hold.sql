@@ -61,6 +61,19 @@ SELECT inbox_requeue('held');
 :take;
 SELECT inbox_apply_ordered('held', '{e,f}', '{t,t}', '{k,k}');
 
+-- A discard releases the next letter of its own topic and key.
+SELECT dead FROM (VALUES ('t', 30, 'a1'::bytea, 'a'::bytea), ('t', 31, 'b1', 'b'), ('u', 30, 'u1', 'a')) AS m (topic, n, id, key),
+	inbox_fail('held', topic, 0, n, 'bug', id, key, max_attempts => 1);
+SELECT inbox_hold('held', 't', 0, 32, 'a2', 'a', '{}');
+SELECT inbox_discard('held', 'a1', reason => 'wrong');
+
+-- A discarded event is held if it is resent, but not if it is only redelivered.
+SELECT inbox_hold('held', 't', 0, 30, 'a1', 'a', '{}');
+:letters;
+SELECT inbox_hold('held', 't', 0, 33, 'a1', 'a', '{}');
+:take;
+:take;
+
 -- With 100,000 open letters, an unaffected message and an idle check read only a few pages of them.
 INSERT INTO idem.dead_letter (consumer, event_id, state, topic, kafka_partition, kafka_offset, error, attempts, masked, maybe_applied, key, held)
 SELECT 'held', lpad(n::text, 32, '0')::uuid, 'dead', 't', 0, n, '', 0, false, false, int4send(n % 1000), n > 1000 FROM generate_series(1, 100000) AS n;

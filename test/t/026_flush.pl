@@ -96,6 +96,8 @@ is($session->query("SELECT state FROM idem.idempotency WHERE idempotency_key = '
 is(flushed("SELECT inbox_apply('c', 'one')"), 't', 'a new inbox id is flushed');
 is(flushed("SELECT inbox_apply_many('c', '{one,two}')"), 't', 'so is one among repeats');
 is(flushed("SAVEPOINT s; SELECT inbox_apply('c', 3); RELEASE SAVEPOINT s"), 't', 'and one in a savepoint');
+is(flushed("SELECT dead FROM inbox_fail('c', 't', 0, 1, 'bug', 'failed', 'k', max_attempts => 1)"), 't', 'a dead letter is flushed');
+is(flushed("SELECT inbox_hold('c', 't', 0, 2, 'held', 'k', '{}')"), 't', 'a held letter is flushed');
 
 # Nothing that follows the call takes that back.
 $session->query(q{CREATE FUNCTION claim_without_waiting(key text) RETURNS text LANGUAGE plpgsql SET synchronous_commit = off

@@ -77,11 +77,12 @@ END
 sub all_done
 {
 	my ($last, $what) = @_;
-	my $state = 'SELECT count(*), count(DISTINCT n), (SELECT count(*) FROM idem.dead_letter WHERE state = \'dead\') FROM credit';
-	my $wanted = join '|', ($last - $last / 25) x 2, $last / 25;
+	my $outcomes = q{SELECT 'credit ' || n FROM credit
+		UNION ALL SELECT 'dead ' || encode(message_id, 'escape') FROM idem.dead_letter WHERE state = 'dead'};
+	my @wanted = map { $_ % 25 ? "credit $_" : "dead event-$_" } 1 .. $last;
 
-	wait_until($what, sub { my $seen = $node->value($state); return ($seen eq $wanted, $seen) });
-	return is($node->value('SELECT count(*) FROM credit WHERE n % 25 = 0 OR n > ' . $last), 0, $what);
+	wait_until($what, sub { my $seen = $node->value("SELECT count(*) FROM ($outcomes) AS o"); return ($seen >= $last, $seen) });
+	return is_deeply([ sort split /\n/, $node->value($outcomes) ], [ sort @wanted ], $what);
 }
 
 sub try_client
