@@ -50,12 +50,15 @@ esac
 
 # Says which language a file is in: by its name, or by its first line.
 language_of() {
+	local first
+
 	case $1 in
 		*.sh) echo shell ;;
 		*.pl | *.pm) echo perl ;;
 		*.py) echo python ;;
 		*)
-			case $(head -c 64 "$1" | head -n 1 | tr -d '\0') in
+			LC_ALL=C read -r -n 64 first <"$1" || true
+			case $first in
 				'#!'*bash* | '#!/bin/sh'*) echo shell ;;
 				'#!'*perl*) echo perl ;;
 				'#!'*python*) echo python ;;

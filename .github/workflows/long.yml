@@ -16,7 +16,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - id: table
-        run: echo "names=$(awk '!/^#/ && $2 ~ /^long-/ { print $2 }' test/parts | sort -u | jq -Rnc '[inputs]')" >>"$GITHUB_OUTPUT"
+        run: echo "names=$(awk '!/^#/ && $2 ~ /^long-/ { print $2 } !/^#/ && $2 == "soak" { print $1 }' test/parts | sort -u | jq -Rnc '[inputs]')" >>"$GITHUB_OUTPUT"
 
   long:
     name: ${{ matrix.group }}

@@ -72,7 +72,8 @@ suite_released() {
 	once released build_released
 	cd "$WORK/released" || return
 	TESTS_OF=-released
-	export IDEM_LONG=1
+	# The long form of that file only repeats its tests on another Spring Boot.
+	[ "$1" = tap:102_java_package ] || export IDEM_LONG=1
 	run_suite "$1"
 }
 

@@ -31,7 +31,8 @@ packages_for() {
 		psutil) echo python3-psutil ;;
 		psycopg) echo "${DEMO_PACKAGES[@]}" ;;
 		rails) echo "${RAILS_PACKAGES[@]}" ;;
-		audit | newest | relay | root) ;;
+		root) echo debootstrap ;;
+		audit | newest | relay) ;;
 		*) die "test/parts names the need \"$1\", which test/harness/needs.sh lacks" ;;
 	esac
 }
