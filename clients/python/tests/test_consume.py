@@ -15,6 +15,7 @@ from unittest.mock import Mock, patch
 import idem
 import idem.sqlalchemy
 import pytest
+from django.db import DatabaseError
 from idem._common.warnings import warn_once
 from sqlalchemy import NullPool, create_engine, event, orm
 from stand_in import client_with
@@ -150,20 +151,36 @@ def test_failing_hook_cancels_no_other(library, stack, caplog):
 def replica(stack):
     from django.db import connections
 
-    connections.settings['replica'] = {**connections.settings['default'], 'OPTIONS': {}, 'CONN_MAX_AGE': None}
+    connections.settings['replica'] = {**connections.settings['default'], 'OPTIONS': {}, 'CONN_MAX_AGE': 0}
     yield connections['replica']
     connections['replica'].close()
+    del connections['replica']
 
 
-def test_other_alias_is_renewed(stack, replica, caplog):
+def test_other_alias_keeps_a_connection_that_works(stack, replica):
+    def reading(db, received):
+        path, = replica.cursor().execute('SHOW search_path').fetchone()
+        with pytest.raises(DatabaseError):
+            replica.cursor().execute('TABLE absent')
+        effect(db, received._replace(value=path.encode()))
+
+    replica.cursor().execute('SET search_path = tenant')
+    messages = [message(0, 'a'), message(1, 'b')]
+    consume(idem.Inbox('c', stack.database, reading), messages, until=lambda: len(effects()) == 2)
+    assert effects() == ['tenant', 'tenant']
+
+
+@pytest.mark.parametrize(('has_health_checks', 'retries'), [(False, 1), (True, 0)])
+def test_other_alias_is_renewed(has_health_checks, retries, stack, replica, caplog):
     def reading(db, received):
         replica.cursor().execute('SELECT')
         effect(db, received)
 
+    replica.settings_dict['CONN_HEALTH_CHECKS'] = has_health_checks
     replica.ensure_connection()
     sql(f'SELECT pg_terminate_backend({replica.connection.info.backend_pid}, 60000)')
-    consume(idem.Inbox('c', stack.database, reading), [message(0, 'a')], until=effects)
-    assert effects() == ['good']
+    consume(idem.Inbox('c', stack.database, reading, max_attempts=1), [message(0, 'a')], until=effects)
+    assert (effects(), caplog.text.count('trying again')) == (['good'], retries)
     assert 'alias' not in caplog.text
 
 

@@ -14,10 +14,15 @@ WRITE = re.compile(r'\s*(INSERT|UPDATE|DELETE|MERGE)\b', re.IGNORECASE)
 
 
 def renew_others(own_alias: str) -> None:
-    """As Django does before and after a request."""
+    """Has Django replace broken connections.  One that works is kept at any age, since it may have session settings."""
     for wrapper in connections.all(initialized_only=True):
-        if wrapper.alias != own_alias and not wrapper.in_atomic_block:
-            wrapper.close_if_unusable_or_obsolete()
+        if wrapper.alias == own_alias or wrapper.connection is None or wrapper.in_atomic_block:
+            continue
+        if wrapper.errors_occurred and not wrapper.is_usable():
+            wrapper.close()
+        wrapper.errors_occurred = False
+        # With CONN_HEALTH_CHECKS, its next use then checks it.
+        wrapper.health_check_done = False       # type: ignore[attr-defined]
 
 
 @contextmanager
