@@ -12,7 +12,7 @@ import pytest
 from idem._common.runtime import run_blocking
 from idem._inbox.consumer import ConsumerLoop
 from psycopg_pool import AsyncConnectionPool
-from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
+from sqlalchemy.ext.asyncio import AsyncSession, async_scoped_session, create_async_engine
 from stacks import STACKS
 from stand_in import client_with
 from test_batches import effect, message
@@ -84,6 +84,28 @@ def test_concurrency_refuses_a_single_connection():
                         await task
 
     asyncio.run(main())
+
+
+@pytest.mark.parametrize('scope', [asyncio.current_task, threading.get_ident])
+@patch('idem._inbox.stopping.GRACE_SECONDS', 600)
+@patch('idem._inbox.kafka.aio.AioClient', client_with([message(0, 'a')]))
+def test_scoped_session_is_that_of_the_caller(scope):
+    async def main():
+        async def note_tenant(session, _):
+            caller.cancel()
+            for one in session, scoped:
+                stack.write(one, '0', one.info.get('tenant', 'none'))
+
+        caller, own_session = asyncio.current_task(), scoped(info={'tenant': 'asha'})
+        with suppress(asyncio.CancelledError):
+            await idem.aio.Inbox('c', scoped, note_tenant).consume({}, ['t'])
+        await stack.close()
+        assert list(scoped.registry.registry.values()) == [own_session]
+
+    stack = STACKS['async-sqlalchemy-asyncpg']()
+    scoped = async_scoped_session(stack.database.sessions, scope)
+    asyncio.run(asyncio.wait_for(main(), 90))
+    assert effects() == ['asha', 'asha']
 
 
 def test_fault_of_the_deployment_lets_other_steps_finish(caplog):

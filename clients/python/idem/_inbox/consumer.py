@@ -10,7 +10,7 @@ import logging
 import threading
 import time
 from collections.abc import Awaitable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from typing import Protocol
 
 from idem._common.faults import Misuse
@@ -65,7 +65,7 @@ class ConsumerLoop:
         self.runtime = steps.database._runtime
         self.topics = list(topics)
         self.batch_size = batch_size
-        self.concurrency = concurrency
+        self.scopes = [steps.database._callers_scope() for _ in range(concurrency)]     # one for each worker
         self.polling = asyncio.Lock()       # a single worker never waits for it, so it needs no event loop
         self.busy: set[Partition] = set()
         self.queues: dict[Partition, PartitionQueue] = {}
@@ -93,9 +93,13 @@ class ConsumerLoop:
             self.health.begin('kafka', 'waiting_for_kafka')
 
     async def run(self, client: Client, stop: threading.Event) -> None:
+        async def work_in(scope: AbstractContextManager[None]) -> None:
+            with scope:
+                await self.work(client, stop)
+
         self.is_working = True
         try:
-            await self.runtime.together([self.work(client, stop) for _ in range(self.concurrency)], FINISH_SECONDS)
+            await self.runtime.together([work_in(scope) for scope in self.scopes], FINISH_SECONDS)
         finally:
             self.is_working = False
             await client.close()

@@ -90,7 +90,11 @@ class BaseDatabase(ABC, Generic[Handle]):
         return self
 
     def _like_a_request(self) -> AbstractContextManager[None]:
-        """Around a step of consume: what the framework does for its other connections around a request."""
+        """Around a step of consume: replaces the framework's other connections if they are broken."""
+        return nullcontext()
+
+    def _callers_scope(self) -> AbstractContextManager[None]:
+        """For another task to enter, in which a scoped session then stands for the session of this one."""
         return nullcontext()
 
     def _belongs_to_caller(self) -> bool:

@@ -1,7 +1,7 @@
 """The databases of idem.sqlalchemy, which also stand for a request's own session."""
 
-from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager
+from collections.abc import AsyncIterator, Iterator
+from contextlib import AbstractContextManager, AsyncExitStack, asynccontextmanager, contextmanager
 from copy import copy
 from dataclasses import KW_ONLY, dataclass
 from typing import TYPE_CHECKING, Any, Self, TypeVar
@@ -95,6 +95,9 @@ class AsyncDatabase(SessionDatabase[AsyncS], AsyncioDatabase[AsyncS]):
             return AsyncDatabase(async_sessionmaker(AsyncEngine(engine_of(self.sessions))))
         return self
 
+    def _callers_scope(self) -> AbstractContextManager[None]:
+        return standing_for(self.sessions, current(self.sessions))
+
 
 def database_for_session(session: Any) -> Database | AsyncDatabase:
     kind = Database if isinstance(session, Session | scoped_session) else AsyncDatabase
@@ -104,6 +107,19 @@ def database_for_session(session: Any) -> Database | AsyncDatabase:
 def current(sessions: Any) -> Any:
     """The session behind a scoped one, such as Flask's db.session."""
     return sessions() if hasattr(sessions, 'session_factory') else sessions
+
+
+@contextmanager
+def standing_for(sessions: Any, session: Any) -> Iterator[None]:
+    """Registers the session in the current scope, because a callback may also write through the scoped session."""
+    is_new_scope = sessions is not session and not sessions.registry.has()
+    if is_new_scope:
+        sessions.registry.set(session)
+    try:
+        yield
+    finally:
+        if is_new_scope:
+            sessions.registry.clear()
 
 
 def engine_of(session: Any) -> Engine:
