@@ -4,7 +4,6 @@ idem.aio has the same for asyncio.  idem.sqlalchemy and idem.django have the ada
 """
 
 import importlib
-import sys
 from types import ModuleType
 from typing import TYPE_CHECKING
 
@@ -14,22 +13,25 @@ from idem._api.call import Call
 from idem._api.emit import emit
 from idem._api.inbox import Inbox
 from idem._api.once import once
-from idem._common.faults import Unavailable
+from idem._common.faults import Misuse, Unavailable
 from idem._inbox.message import Message
 from idem._inbox.status import ConsumerStatus
 from idem._requests.call import Attempt
 from idem._requests.response import BadRequest, Response
 
-__all__ = ['Attempt', 'BadRequest', 'Call', 'Connection', 'ConsumerStatus', 'Database', 'Inbox', 'Message', 'Response',
-           'Unavailable', 'aio', 'emit', 'once']
+__all__ = ['Attempt', 'BadRequest', 'Call', 'Connection', 'ConsumerStatus', 'Database', 'Inbox', 'Message', 'Misuse',
+           'Response', 'Unavailable', 'aio', 'emit', 'once']
 
-# Up to 0.5.0, these modules defined the public names.  Pickles name them, and so may an import that an editor wrote.
-_FORMER_MODULES = ('call', 'database', 'faults', 'inbox', 'message', 'outbox', 'record', 'response')
-sys.modules.update({f'{__name__}.{name}': sys.modules[__name__] for name in _FORMER_MODULES})
+# A pickle names the module of its class, and another release may load it.
+for _public in Attempt, BadRequest, Call, ConsumerStatus, Database, Inbox, Message, Response:
+    _public.__module__ = __name__
+
+# The modules of earlier releases come last.  Most were aliases of this one in 0.6.0, so they import all of its names.
+from idem import call, database, faults, inbox, inbox_steps, message, outbox, record, response, runtime  # noqa: E402, F401
 
 if not TYPE_CHECKING:       # a checker would accept any name
     def __getattr__(name: str) -> ModuleType:
         """Imports the adapters when they are first used, since their libraries may be absent."""
-        if name in ('django', 'runtime', 'sqlalchemy', *_FORMER_MODULES):
+        if name in ('django', 'sqlalchemy'):
             return importlib.import_module(f'.{name}', __name__)
         raise AttributeError(f'module {__name__!r} has no attribute {name!r}')

@@ -3,3 +3,5 @@
 from idem._adapters.django.database import Database
 
 __all__ = ['Database']
+
+Database.__module__ = __name__      # for pickles

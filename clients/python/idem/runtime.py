@@ -1,5 +1,5 @@
-"""Only for the conformance services of earlier releases, which import run_blocking from here."""
+"""A module of earlier releases, kept for their imports and pickles."""
 
-from idem._common.runtime import run_blocking
+from idem._common.runtime import WrongKind, run_blocking
 
-__all__ = ['run_blocking']
+__all__ = ['WrongKind', 'run_blocking']

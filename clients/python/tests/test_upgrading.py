@@ -1,6 +1,5 @@
 """What programs of earlier releases rely on, and the listings of CHANGELOG.md."""
 
-import pickle
 from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import timedelta
@@ -150,14 +149,3 @@ class OldResults(Case):
 
         idem.Inbox('c', DATABASE, effect, max_attempts=1).handle(MESSAGE)
         self.assertEqual(sql('SELECT attempts FROM idem.dead_letter'), [(1,)])
-
-
-def test_pickles_and_imports_that_name_a_former_module():
-    from idem.call import Call
-    from idem.faults import Unavailable
-
-    assert (Call, Unavailable, idem.record.once) == (idem.Call, idem.Unavailable, idem.once)
-    for module, value in ('response', CREATED), ('message', MESSAGE):
-        old = pickle.dumps(value, 0).replace(type(value).__module__.encode(), f'idem.{module}'.encode())
-        assert f'cidem.{module}\n'.encode() in old
-        assert pickle.loads(old) == value

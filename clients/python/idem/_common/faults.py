@@ -46,6 +46,8 @@ class Advice(str):
 class Misuse(RuntimeError):
     """The application uses the package in a way that could lose work."""
 
+    __module__ = 'idem.faults'      # for pickles, since 0.5.0 has no idem.Misuse
+
 
 class CommitRefused(Misuse, psycopg.ProgrammingError):
     """psycopg's own refusal is a ProgrammingError."""
