@@ -26,6 +26,27 @@ def test_mistakes_are_refused_at_once(given, options, advice):
         idem.Inbox('c', DATABASE, given, **options)
 
 
+def test_mapping_that_is_an_effect_is_called():
+    class Router(dict):
+        def __call__(self, db, received):
+            effect(db, received._replace(value=b'routed'))
+
+    idem.Inbox('c', DATABASE, Router(paid=effect)).handle_batch([message(0, 'a'), message(1, 'b', event_type='other')])
+    idem.Inbox('c', DATABASE, Router(), event_type='paid').handle(message(2, 'c'))
+    assert effects() == ['routed'] * 3
+
+
+def test_mapping_that_is_a_decorator_stays_a_mapping():
+    class Registry(dict):
+        def __call__(self, event_type):
+            return lambda function: self.setdefault(event_type, function)
+
+    registry = Registry()
+    registry('paid')(effect)
+    idem.Inbox('c', DATABASE, registry, max_attempts=1).handle(message(0, 'a'))
+    assert effects() == ['good']
+
+
 def test_skipped_types_are_logged_once_up_to_a_limit(caplog):
     inbox = idem.Inbox('skipping', DATABASE, {'paid': effect})
     inbox.handle_batch([message(n, f'e{n}', event_type=f'type {n // 2}') for n in range(300)])
@@ -35,17 +56,20 @@ def test_skipped_types_are_logged_once_up_to_a_limit(caplog):
 @pytest.mark.parametrize(('event_type', 'topic', 'is_refused'),
                          [('b', 't', True), ('a', 't', False), ('b', 'u', False)])
 def test_second_inbox_in_a_group(event_type, topic, is_refused):
-    def start_second():
-        consume(idem.Inbox('c', DATABASE, {event_type: nothing}), [], until=lambda: True, topics=[topic])
-        return True
+    def run_second():
+        messages = [message(0, 'e', 'second', event_type)._replace(topic=topic)]
+        consume(idem.Inbox('c', DATABASE, {event_type: effect}), messages, until=effects, topics=[topic])
+        return effects()
 
     first = idem.Inbox('c', DATABASE, nothing, event_type='a')
     if is_refused:
-        with pytest.raises(RuntimeError, match='a group for each inbox'):
-            consume(first, [], until=start_second)
-        assert start_second()
+        with pytest.raises(idem.Misuse, match='a group for each inbox'):
+            consume(first, [], until=run_second)
+        assert effects() == []
+        run_second()        # the first has left the group
     else:
-        consume(first, [], until=start_second)
+        consume(first, [], until=run_second)
+    assert effects() == ['second']
 
 
 def test_ordered_batch_gives_the_results_of_single_messages():
@@ -53,12 +77,26 @@ def test_ordered_batch_gives_the_results_of_single_messages():
     keys = {'e0': b'a', 'e1': b'a', 'e2': b'b', 'e3': b'b', 'e4': b'b', None: b'b'}
     for seed in range(10):
         messages = [one._replace(key=keys.get(one.event_id)) for one in random_messages(seed)]
+        messages.append(message(100, 'behind', 'behind')._replace(key=b'a'))
         results = []
         for batches in [messages], [[one] for one in messages]:
             sql('SELECT idem.test_reset(); DELETE FROM effect')
             inbox.handle(message(99, 'ahead', 'malformed')._replace(key=b'a'))
             results.append(([outcome for batch in batches for outcome in inbox.handle_batch(batch)], sql(STATE)))
+            assert 'behind' not in effects(), seed
+            assert sql('SELECT held FROM idem.dead_letter WHERE kafka_offset = 100') == [(True,)], seed
         assert results[0] == results[1], seed
+
+
+def test_held_letter_comes_back_whole():
+    watched = Mock(side_effect=effect)
+    inbox = idem.Inbox('c', DATABASE, watched, ordered=True)
+    held = idem.Message('t', 0, 1, b'b', b'k', b'held', [b'ce_id', b'b', b'tenant', b'asha', b'empty', None])
+    assert inbox.handle_batch([message(0, 'a', 'malformed')._replace(key=b'k'), held]) == ['dead', 'dead']
+    sql("SELECT inbox_discard('c', event_id => 'a', reason => 'test')")
+    inbox.handle_requeued()
+    assert effects() == ['held']
+    assert tuple(watched.call_args.args[1]) == tuple(held)
 
 
 def test_masked_message_holds_up_only_its_partition(caplog):
@@ -127,3 +165,21 @@ def test_schedule_in_a_transaction_of_django(stack):    # noqa: F811
     call.recover()
     (prepared,), (sent,) = prepare.call_args_list, send.call_args_list
     assert (prepared.args[1].call_key, sent.args[0].context['n']) == (sent.args[0].call_key, 1)
+
+
+def test_scheduled_call_waits_for_its_delay():
+    send = Mock(return_value='receipt')
+    call = payment(send=send)
+    with DATABASE.connect() as db:
+        call.schedule(db, 'p', 'later', delay=timedelta(days=1))
+        call.schedule(db, 'p', 'now')
+    call.recover()
+    assert [sent.args[0].key for sent in send.call_args_list] == ['now']
+
+
+def test_scheduled_call_has_its_retention():
+    call = payment(retention=timedelta(days=30))
+    with DATABASE.connect() as db:
+        call.schedule(db, 'p', 'k')
+    call.recover()
+    assert sql('SELECT round(extract(epoch FROM expires_at - now()) / 86400) FROM idem.idempotency') == [(30,)]

@@ -1,9 +1,10 @@
 """Which events an inbox wants, and the effect of each."""
 
+import inspect
 import logging
 from collections import defaultdict
 from collections.abc import Callable, Mapping
-from typing import Any
+from typing import Any, cast
 
 from idem._common.redaction import safe_to_log
 from idem._inbox.message import Message
@@ -22,11 +23,11 @@ class Handlers:
         if not isinstance(event_type, str | None):
             raise safe_to_log(TypeError("event_type is one type: for several, pass a mapping in place of the effect, "
                                         "like {'order-placed': credit, 'order-cancelled': debit}"))
-        if isinstance(effect, Mapping):
+        if isinstance(effect, Mapping) and not is_effect(effect):
             check_mapping(effect, event_type)
             effects: dict[bytes | None, Effect] = {name.encode(): one for name, one in effect.items()}
         else:
-            effects = {None if event_type is None else event_type.encode(): effect}
+            effects = {None if event_type is None else event_type.encode(): cast(Effect, effect)}
         self.effects = effects
         self.takes_all = None in effects
 
@@ -39,6 +40,17 @@ class Handlers:
 
     def apply(self, db: Any, message: Message) -> object:
         return self.effects[None if self.takes_all else message.header('ce_type')](db, message)
+
+
+def is_effect(mapping: object) -> bool:
+    """Whether it can be called as an effect.  Its __call__ may also be a decorator that registers effects."""
+    if not callable(mapping):
+        return False
+    try:
+        inspect.signature(mapping).bind('db', 'message')
+    except TypeError:
+        return False
+    return True
 
 
 def check_mapping(effects: Mapping[str, Effect], event_type: str | None) -> None:
