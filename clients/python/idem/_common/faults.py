@@ -48,6 +48,10 @@ class Misuse(RuntimeError):
 
     __module__ = 'idem.faults'      # for pickles, since 0.5.0 has no idem.Misuse
 
+    def __init__(self, *args: object) -> None:
+        """Unlike RuntimeError's, it has a signature, which is recorded for each public class."""
+        super().__init__(*args)
+
 
 class CommitRefused(Misuse, psycopg.ProgrammingError):
     """psycopg's own refusal is a ProgrammingError."""
