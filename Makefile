@@ -57,6 +57,7 @@ OBJS = \
 	src/outbox/idem_note.o \
 	src/outbox/idem_outbox.o \
 	src/outbox/idem_pause.o \
+	src/outbox/idem_position.o \
 	src/outbox/idem_prepared.o \
 	src/outbox/idem_shmem.o \
 	src/outbox/idem_topic.o \
@@ -80,6 +81,7 @@ OBJS = \
 	src/status/idem_waiting.o \
 	src/sweep/idem_sweep.o \
 	src/sweep/kept_leaves.o \
+	src/sweep/missed_events.o \
 	src/sweep/sweep_leaf.o \
 	src/sweep/sweep_rows.o \
 	src/sweep/sweep_time.o \

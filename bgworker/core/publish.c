@@ -52,9 +52,19 @@ peek(RelayWorker *w, const RelayRead *read)
 
 	RELAY_TEST_POINT("relay-look");
 	found = relay_outbox_first(read, false, &seq, &looked_to);
-	/* when the worker starts, the leaf may be full of published rows, and all of it is searched */
+	/* without a position, the leaf may be full of published rows, and all of it is searched */
 	if (!found && looked_to != RELAY_SEQ_MAX && read->from == RELAY_SEQ_MIN)
+	{
+		/* that can take minutes, so the status says it first, and the next iteration comes back here */
+		if (!w->scanning)
+		{
+			relay_host_log(RELAY_LOG, "scanning the whole outbox for unpublished events", NULL, NULL);
+			w->scanning = true;
+			return false;
+		}
+		RELAY_TEST_POINT("relay-scan");
 		found = relay_outbox_first(read, true, &seq, &looked_to);
+	}
 	relay_rules_peeked(&w->rules, read, found, seq, looked_to);
 	return found || looked_to == RELAY_SEQ_MAX;
 }

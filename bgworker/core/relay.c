@@ -101,6 +101,8 @@ note_look(RelayWorker *w, bool busy)
 
 	if (!w->scanned && (!busy || (w->looked && !relay_rules_next_unread(&w->rules, &unread))))
 		w->scanned = true;
+	if (w->scanning && !relay_rules_next_unread(&w->rules, &unread))
+		w->scanning = false;
 }
 
 /*

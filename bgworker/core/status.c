@@ -46,6 +46,8 @@ current_state(RelayWorker *w)
 static const char *
 current_hint(const RelayWorker *w, IdemRelayState state)
 {
+	if (w->scanning && (state == RELAY_RUNNING || state == RELAY_NOT_RUNNING))
+		return "The relay is scanning the whole outbox for unpublished events, and publishes when it has finished.";
 	if (state == RELAY_RUNNING && w->refused_config)
 		return relay_format("The relay keeps the old connection to Kafka, since the new one does not work. %s",
 						w->remedy != NULL ? w->remedy : "See last_error, correct the file, and run SELECT pg_reload_conf().");

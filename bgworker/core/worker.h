@@ -51,6 +51,7 @@ typedef struct RelayWorker
 	int			nstopped;
 	int64_t		oldest;			/* no row below it waits, of the commits that were heard */
 	bool		scanned;		/* it has looked for events in the whole outbox, or can't go on with that */
+	bool		scanning;		/* it has no position, and reads a large outbox from the start */
 	RelayConfig *config;		/* how to connect to Kafka; NULL: the file has a mistake */
 	RelayConfig *next_config;	/* the changed configuration, until a client has tested it */
 	int64_t		try_at;			/* when to test it next */

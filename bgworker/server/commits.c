@@ -30,6 +30,8 @@ StaticAssertDecl(RELAY_OLD_ROWS >= IDEM_OLD_ROWS, "there must be room for all ol
  */
 #define LOOK_AGAIN_USEC		INT64CONST(60000000)
 
+bool		relay_position_maybe_erased = false;
+
 static int64
 look_again_usec(void)
 {
@@ -126,6 +128,7 @@ relay_commits_hear(RelayWorker *w)
 	}
 	if (pg_atomic_exchange_u32(&relay_slot->sweep, 0) != 0)
 	{
+		relay_position_maybe_erased = true;
 		relay_oldest_lower(w, RELAY_SEQ_MIN);
 		relay_rules_sweep(&w->rules);
 		relay_look_at_pause_again(w);
@@ -133,6 +136,7 @@ relay_commits_hear(RelayWorker *w)
 	/* a change of a parked row may open a key, or hold one */
 	if (pg_atomic_exchange_u32(&relay_slot->holds_changed, 0) != 0)
 	{
+		relay_position_maybe_erased = true;
 		relay_rules_holds_changed(&w->rules);
 		relay_stopped_look_again(w);
 		relay_look_at_pause_again(w);
@@ -222,6 +226,28 @@ relay_commits_pending(RelayWorker *w)
 			counted[i] = counts[i];
 	if (pg_atomic_read_u32(&relay_slot->sweep) != 0)
 		relay_rules_sweep(&w->rules);
+}
+
+/* The lowest seq of the transactions that are committing, or whose commit was not heard yet. */
+int64
+relay_commits_lowest_unheard(void)
+{
+	uint64		lowest = IDEM_NO_HINT;
+
+	for (int i = 0; i < relay_shared->nbackends; i++)
+	{
+		IdemCommitting *committing = &relay_shared->committing[i];
+
+		if (pg_atomic_read_u64(&committing->leaves) == 0)
+			continue;
+		pg_read_barrier();
+		if (committing->database == MyDatabaseId)
+			lowest = idem_lower_of(lowest, pg_atomic_read_u64(&committing->hint));
+	}
+
+	/* a transaction lowers the hints first, and then removes its announcement */
+	pg_read_barrier();
+	return idem_seq_from_hint(idem_lower_of(lowest, idem_lowest_untaken(relay_slot)));
 }
 
 /*

@@ -39,6 +39,8 @@ relay_host_turn(RelayWorker *w)
 	MemoryContextSwitchTo(turn);
 	QueryCancelPending = false; /* there is no query here to cancel */
 	CHECK_FOR_INTERRUPTS();
+	if (relay_position_due_at(w) <= relay_now_usec())
+		relay_position_store(w);
 	if (!ConfigReloadPending)
 		return false;
 	ConfigReloadPending = false;
@@ -86,6 +88,8 @@ relay_host_sleep(RelayWorker *w, int64 until, bool resting)
 
 	if (!w->restart && was_called())
 		return;
+	if (!w->restart)
+		until = Min(until, relay_position_due_at(w));
 	if (until != RELAY_NEVER)
 		timeout = (long) Max((until - relay_now_usec() + 999) / 1000, 0);
 

@@ -20,6 +20,7 @@
 #include "nodes/makefuncs.h"
 #include "pgstat.h"
 #include "utils/builtins.h"
+#include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/rel.h"
 #include "utils/snapmgr.h"
@@ -52,6 +53,20 @@ lock_outbox(Oid known)
 	return OidIsValid(found) && idem_is_member(found) ? found : InvalidOid;
 }
 
+/* For a worker that has inherited no positions.  The stored one covers all hints that it has heard so far. */
+static void
+start_at_stored_position(RelayWorker *w, Oid root)
+{
+	int64		position = relay_outbox_position();
+
+	relay_rules_forget(&w->rules);
+	relay_topics_changed();
+	for (int leaf = 0; leaf < IDEM_LEAVES; leaf++)
+		relay_rules_start_at(&w->rules, leaf, position);
+	w->oldest = position;
+	w->outbox = root;
+}
+
 /*
  * Begins a transaction, and returns the oid of idem.outbox.  It is another one after DROP and
  * CREATE EXTENSION, and invalid if the extension is missing.
@@ -70,6 +85,8 @@ relay_outbox_begin(RelayWorker *w, bool sends)
 	root = lock_outbox(w->outbox);
 	SPI_connect();
 	PushActiveSnapshot(GetTransactionSnapshot());
+	if (!OidIsValid(w->outbox) && OidIsValid(root))
+		start_at_stored_position(w, root);
 	if (sends)
 		relay_commits_pending(w);
 	return root;
@@ -216,6 +233,33 @@ get_seq(int column, int64 *seq)
 	if (!isnull)
 		*seq = DatumGetInt64(value);
 	return !isnull;
+}
+
+/* Runs a statement that selects a seq.  False: it has returned none. */
+bool
+relay_outbox_select_seq(SPIPlanPtr *plan, const char *sql, int64 *seq)
+{
+	relay_outbox_run(plan, sql, 0, 0, NULL, NULL, false, NULL, SPI_OK_SELECT);
+	return SPI_processed > 0 && get_seq(1, seq);
+}
+
+/* A sequence of the extension; invalid: its SQL is of a release without it. */
+Oid
+relay_outbox_sequence(const char *name)
+{
+	return get_relname_relid(name, get_namespace_oid("idem", false));
+}
+
+/* The stored position (see position.c); RELAY_SEQ_MIN: there is none. */
+int64
+relay_outbox_position(void)
+{
+	static SPIPlanPtr plan = NULL;
+	int64		position = RELAY_SEQ_MIN;
+
+	if (OidIsValid(relay_outbox_sequence("relay_position")))
+		(void) relay_outbox_select_seq(&plan, "SELECT idem.stored_position()", &position);
+	return position;
 }
 
 bool

@@ -24,9 +24,16 @@ extern void relay_slot_attach(RelayWorker *w);
 extern void relay_set_window(RelayWorker *w);
 
 /* server/commits.c */
+extern bool relay_position_maybe_erased;	/* by a commit that was heard */
+
+extern int64 relay_commits_lowest_unheard(void);
 extern void relay_commits_pending(RelayWorker *w);
 extern void relay_commits_hand_over(RelayWorker *w);
 extern void relay_commits_take_over(RelayWorker *w);
+
+/* server/position.c */
+extern int64 relay_position_due_at(const RelayWorker *w);
+extern void relay_position_store(RelayWorker *w);
 
 /* server/paused.c */
 extern void relay_paused_published(Oid outbox);

@@ -30,6 +30,7 @@ typedef struct Report
 	int64_t		oldest;			/* w->oldest, as it was last written */
 
 	IdemRelayState shown;		/* the state at the last try to write */
+	bool		shown_scanning; /* and w->scanning */
 	int64_t		not_before;		/* of the next try, unless the state changes */
 	int64_t		failing_since;	/* 0: the last try has succeeded */
 
@@ -247,13 +248,14 @@ report_write(RelayWorker *w, void *arg)
 void
 relay_host_show(RelayWorker *w)
 {
-	if (relay_now_usec() < report.not_before && w->figures.state == report.shown)
+	if (relay_now_usec() < report.not_before && w->figures.state == report.shown && w->scanning == report.shown_scanning)
 		return;
 	(void) relay_attempt(w, report_write, NULL);
 	db_note_vital(w->error, &report.failing_since);
 	if (w->figures.state == RELAY_RUNNING && report.shown != RELAY_RUNNING)
 		log_forget_warnings();
 	report.shown = w->figures.state;
+	report.shown_scanning = w->scanning;
 	report.not_before = relay_now_usec() + RELAY_SECOND;
 #ifdef IDEM_TEST
 	/* tests that run against both hosts expect figures as fresh as those in shared memory */

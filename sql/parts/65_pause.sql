@@ -99,5 +99,6 @@ COMMENT ON FUNCTION @extschema@.idem_pause(text, text) IS 'pauses the relay of t
 -- call it again.
 CREATE OR REPLACE FUNCTION @extschema@.idem_resume(topic text DEFAULT NULL) RETURNS void
 	AS 'MODULE_PATHNAME', 'idem_resume'
-	LANGUAGE C VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET deadlock_timeout = '10ms' SET lock_timeout = '2s';
+	LANGUAGE C VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET deadlock_timeout = '10ms' SET lock_timeout = '2s'
+	SET jit = off;
 COMMENT ON FUNCTION @extschema@.idem_resume(text) IS 'ends the pause of the relay of this database, or of one topic';

@@ -176,7 +176,7 @@ COMMENT ON COLUMN idem.relay_status.stalled IS 'for how long events have waited 
 --	* The relay has published an event within max_age, or idem-relay is running without a hint.
 --	* Each transaction with an exclusive lock on a table or index of idem is younger than max_age, and the relay
 --	  waits for neither Kafka nor a standby.  Call it as a member of pg_monitor, who can see that age.
---	* Nothing is locked, and the relay is still scanning a large outbox after a restart.
+--	* Nothing is locked, and the relay is still scanning a large outbox.
 --
 -- Raises ID007, with the reason and what to do; 22004, 22023.  On a standby there is nothing to
 -- publish, so no event counts as waiting.
@@ -263,7 +263,7 @@ COMMENT ON FUNCTION @extschema@.idem_health(interval, boolean) IS 'raises an err
 -- idem_relay_sweep() -> boolean
 --
 -- Has the relay of this database read the whole outbox again, to find unpublished rows.  It begins when this
--- transaction has committed.  The relay does that by itself after a server start.  Call this only if rows were
+-- transaction has committed.  The relay does that by itself if it has no stored position.  Call this only if rows were
 -- added in a way that it can't notice.  Returns whether there is a relay to do it.  No event is published
 -- meanwhile, for 0.4 seconds for each million rows.  So only a superuser can call it.
 CREATE OR REPLACE FUNCTION @extschema@.idem_relay_sweep() RETURNS boolean
@@ -272,6 +272,6 @@ CREATE OR REPLACE FUNCTION @extschema@.idem_relay_sweep() RETURNS boolean
 COMMENT ON FUNCTION @extschema@.idem_relay_sweep() IS 'asks the relay to read the whole outbox for unpublished rows';
 
 -- extension only
--- If a relay runs already, it starts to work now.
-SELECT @extschema@.idem_relay_sweep();
+-- A new install calls for its relay.  After an update, the relay goes on where it is.
+SELECT @extschema@.idem_relay_sweep() WHERE to_regclass('idem.routines_before') IS NULL;
 -- end of extension only

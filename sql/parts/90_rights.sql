@@ -39,7 +39,7 @@ DECLARE
 		WHEN 'consumer' THEN '{inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_hold,inbox_fail,inbox_take,inbox_take_from,idem_event_id,test_reset}'::text[]
 		WHEN 'operator' THEN '{idem_resolve,idem_erase,idem_withdraw,idem_take_unresolved,idem_lookup,idem_claim_stale,idem_sweep,sweep_part,idem_pause,idem_resume,idem_requeue,idem_discard,idem_resend,inbox_requeue,inbox_discard,idem_health,relay_mismatch,hash_key_add,hash_key_retire,relay_state,relay_figures,relay_stopped,outbox_waiting,outbox_parked,kept_leaves,kafka_topic_valid,extra_rights}'::text[]
 		WHEN 'backup' THEN '{}'::text[]
-		-- plain: WHEN 'relay' THEN '{relay_accepts,relay_protocol,relay_start,relay_stopped,relay_poll,relay_lock,relay_look,relay_window,relay_begin_topic,relay_flush,relay_barrier,has_standby,relay_tell,relay_sweep_due,idem_sweep,sweep_part,outbox_valid}'::text[]
+		-- plain: WHEN 'relay' THEN '{relay_accepts,relay_protocol,relay_start,relay_stopped,relay_poll,relay_lock,relay_look,relay_window,relay_begin_topic,relay_flush,relay_barrier,has_standby,relay_tell,relay_sweep_due,daily_sweep,find_missed_events,idem_sweep,sweep_part,outbox_valid}'::text[]
 	END;
 BEGIN
 	IF names IS NULL THEN

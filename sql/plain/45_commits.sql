@@ -2,7 +2,7 @@
 -- Commit notifications
 --
 -- The relay compares two snapshots, and looks up the transactions that ended between them: in the column xid of
--- today's leaf for new events, and in idem.relay_note for all other changes.
+-- today's leaf for new events, and in idem.relay_note for all other changes.  One row there is no note: see 71_position.sql.
 --
 
 DO $$

@@ -152,9 +152,20 @@ END
 $$;
 COMMENT ON FUNCTION idem.take_possession() IS 'internal: makes the tables this database''s own';
 
+CREATE OR REPLACE FUNCTION idem.has_foreign_events() RETURNS boolean
+	LANGUAGE plpgsql VOLATILE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	RETURN EXISTS (SELECT FROM idem.paused WHERE reason <> 'operator')
+		OR EXISTS (SELECT FROM pg_subscription_rel WHERE pg_partition_root(srrelid) = 'idem.outbox'::regclass)
+		OR (SELECT max(seq) > idem.last_seq() FROM idem.outbox) IS TRUE;
+END
+$$;
+COMMENT ON FUNCTION idem.has_foreign_events() IS 'internal: whether events may have come from another database';
+
 CREATE OR REPLACE FUNCTION @extschema@.idem_resume(topic text DEFAULT NULL) RETURNS void
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-	SET lock_timeout = '2s'
+	SET lock_timeout = '2s' SET jit = off
 AS $$
 DECLARE
 	copied	CONSTANT boolean := topic IS NULL AND idem.copy_reason() IS NOT NULL;
@@ -166,7 +177,8 @@ BEGIN
 				HINT = 'To remove the mark, the owner runs DELETE FROM idem.paused WHERE reason = ''tests''.';
 	END IF;
 	-- Rows may have come without notes: in a restore before the triggers, or on a read-only subscriber.
-	INSERT INTO idem.relay_note (what) VALUES (CASE WHEN topic IS NULL THEN 'all' ELSE 'holds' END);
+	INSERT INTO idem.relay_note (what)
+	VALUES (CASE WHEN topic IS NULL AND (copied OR idem.has_foreign_events()) THEN 'all' ELSE 'holds' END);
 	FOR ended IN
 		DELETE FROM idem.paused AS p WHERE p.topic IS NOT DISTINCT FROM idem_resume.topic RETURNING *
 	LOOP

@@ -2,7 +2,7 @@
 -- What the relay is doing
 --
 
--- In place of shared memory.  Unlogged, so that after a crash or a failover nothing is assumed about the outbox.
+-- In place of shared memory.  Unlogged, so that a crash or a failover leaves only the position of 71_position.sql.
 CREATE UNLOGGED TABLE IF NOT EXISTS idem.relay_report (
 	origin		text PRIMARY KEY,
 	pid			integer,
@@ -139,11 +139,11 @@ CREATE OR REPLACE FUNCTION idem.waiting_from() RETURNS bigint
 	LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan SET jit = off
 AS $$
 DECLARE
-	relay	CONSTANT idem.relay_report := idem.last_report();
+	relay	CONSTANT record := idem.last_position();
 	running	CONSTANT xid8[] := ARRAY(SELECT pg_snapshot_xip(relay.seen));
 BEGIN
 	RETURN least(
-		coalesce(relay.oldest, -9223372036854775808),
+		relay.oldest,
 		(SELECT min(seq) FROM idem.relay_note),
 		(SELECT min(seq) FROM (
 			SELECT seq FROM idem.outbox
@@ -157,7 +157,9 @@ END
 $$;
 COMMENT ON FUNCTION idem.waiting_from() IS 'internal: the seq from which events may wait';
 
--- Counts among 10,000 rows.  The estimate for further rows assumes the same share as among the last 1,000.
+-- Looks for the first waiting row among 100,000, since the report of a busy relay is a second old, and gives NULL if
+-- it is further on.  From there it counts among 10,000 rows.  The estimate for further rows assumes the same share as
+-- among the last 1,000.
 CREATE OR REPLACE FUNCTION idem.outbox_waiting(OUT waiting bigint, OUT oldest timestamptz, OUT seen_at timestamptz)
 	LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 	SET lock_timeout = '1ms' SET plan_cache_mode = force_generic_plan SET enable_sort = off SET jit = off
@@ -165,15 +167,25 @@ AS $$
 DECLARE
 	reached	bigint;
 	counted	bigint;
+	gave_up	boolean;
 BEGIN
 	seen_at := clock_timestamp();
 	IF pg_is_in_recovery() THEN
 		RETURN;
 	END IF;
-	SELECT seq INTO reached
-	FROM idem.outbox
-	WHERE seq >= (SELECT idem.waiting_from()) AND published_at IS NULL AND parked_at IS NULL
+	-- The filter is above the merge of the leaves.  Below it, each leaf would be read up to a waiting row of its own.
+	SELECT seq, NOT waits INTO reached, gave_up
+	FROM (
+		SELECT seq, published_at IS NULL AND parked_at IS NULL AS waits,
+			row_number() OVER (ORDER BY seq ROWS CURRENT ROW) AS n
+		FROM idem.outbox
+		WHERE seq >= (SELECT idem.waiting_from())
+	) AS r
+	WHERE waits OR n = 100000
 	ORDER BY seq LIMIT 1;
+	IF gave_up THEN
+		RETURN;
+	END IF;
 	SELECT count(*) FILTER (WHERE waits),
 		min(created_at) FILTER (WHERE waits AND isfinite(created_at)),
 		max(seq),

@@ -22,7 +22,7 @@ $$;
 COMMENT ON FUNCTION idem.relay_accepts(integer) IS 'internal: compares the protocol of a relay with that of this SQL';
 
 -- Takes the relay's lock for this session, if it is free, and returns who has it.  A new holder continues from the
--- last report.  Its session ends when it falls silent, so that another instance can take over.
+-- last position.  Its session ends when it falls silent, so that another instance can take over.
 CREATE OR REPLACE FUNCTION idem.relay_start(OUT holder integer, OUT backend integer, OUT outbox oid,
 	OUT seen text, OUT oldest bigint, OUT source text)
 	LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = 0
@@ -45,9 +45,7 @@ BEGIN
 		WHERE origin <> idem.origin()::text
 			OR pg_snapshot_xmax(r.seen) > pg_snapshot_xmax(pg_current_snapshot());
 		DELETE FROM idem.relay_note WHERE xid >= pg_snapshot_xmax(pg_current_snapshot());	-- of another server
-		SELECT backend, coalesce(r.seen, pg_current_snapshot()), coalesce(r.oldest, -9223372036854775808)
-		INTO holder, seen, oldest
-		FROM idem.last_report() AS r;
+		SELECT backend, p.seen, p.oldest INTO holder, seen, oldest FROM idem.last_position() AS p;
 	END IF;
 END
 $$;
@@ -183,14 +181,15 @@ BEGIN
 	IF idem.relay_pid() IS DISTINCT FROM pg_backend_pid() THEN
 		RETURN false;
 	END IF;
+	oldest := least(oldest, idem.last_seq());
 	INSERT INTO idem.relay_report (origin, pid, report, unsent, seen, oldest)
 	VALUES (idem.origin()::text, pg_backend_pid(), report,
 		ARRAY(SELECT s ->> 'topic' FROM jsonb_array_elements(report -> 'stopped') AS s WHERE s -> 'unsent' = 'true'),
-		seen, least(oldest, idem.last_seq()))
+		seen, oldest)
 	ON CONFLICT (origin) DO UPDATE
 		SET (pid, report, unsent, seen, oldest) =
 			(excluded.pid, excluded.report, excluded.unsent, excluded.seen, excluded.oldest);
-	DELETE FROM idem.relay_note WHERE xid < pg_snapshot_xmax(seen) AND pg_visible_in_snapshot(xid, seen);
+	PERFORM idem.log_position(seen, oldest);
 	-- Without waiting: idem_take_unresolved() locks the row until the end of an operator's transaction.
 	UPDATE idem.installation
 	SET published = true
@@ -203,21 +202,6 @@ BEGIN
 END
 $$;
 COMMENT ON FUNCTION idem.relay_tell(jsonb, pg_snapshot, bigint) IS 'internal: stores the report of the relay';
-
--- The command of the daily sweep, if retention_at has passed since the last one.  done: one has just ended.
-CREATE OR REPLACE FUNCTION idem.relay_sweep_due(done boolean) RETURNS text
-	LANGUAGE SQL VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-BEGIN ATOMIC
-	UPDATE idem.relay_report SET swept_at = now() WHERE done;
-	-- finds rows that were written with triggers disabled
-	INSERT INTO idem.relay_note (what) SELECT 'all' WHERE done;
-	SELECT 'CALL @extschema@.idem_sweep()'
-	FROM idem.relay_report,
-		current_setting('log_timezone') AS zone,
-		CAST(idem.setting('retention_at') AS interval) AS daily
-	WHERE (timezone(zone, swept_at) - daily)::date < (timezone(zone, now()) - daily)::date;
-END;
-COMMENT ON FUNCTION idem.relay_sweep_due(boolean) IS 'internal: whether the relay is to start the daily sweep';
 
 -- The relay names leaves: a statement on idem.outbox would lock all of them.
 CREATE OR REPLACE FUNCTION idem.relay_table_rights() RETURNS TABLE (object text, privilege text)

@@ -31,6 +31,8 @@ BEGIN
 				('relay_start', 'relay_protocol'),
 				('relay_start', 'relay_barrier'),
 				('relay_start', 'has_standby'),
+				('relay_sweep_due', 'daily_sweep'),
+				('relay_sweep_due', 'find_missed_events'),
 				('idem_health', 'relay_mismatch'))
 			END,
 		aclexplode(b.acl) AS a

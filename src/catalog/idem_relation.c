@@ -38,6 +38,7 @@ static const char *const names[] = {
 	[IDEM_OUTBOX_ONCE] = "outbox_once",
 	[IDEM_OUTBOX_SEQ] = "outbox_seq",
 	[IDEM_PAUSED] = "paused",
+	[IDEM_RELAY_POSITION] = "relay_position",
 	[IDEM_TOPIC] = "topic"
 };
 

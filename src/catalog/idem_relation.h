@@ -25,6 +25,7 @@ typedef enum IdemRelation
 	IDEM_OUTBOX_ONCE,
 	IDEM_OUTBOX_SEQ,
 	IDEM_PAUSED,
+	IDEM_RELAY_POSITION,
 	IDEM_TOPIC
 } IdemRelation;
 

@@ -4,7 +4,7 @@
  *		What sessions, the launcher and the workers tell each other in shared memory.
  *
  * All of it is hints and figures, which may be lost at any time.  Only the tables are reliable.  The
- * first worker of a database reads the whole outbox, so it finds all that was noted here before a crash.
+ * first worker of a database reads from the stored position, so it finds all that was noted here before a crash.
  *
  * The library idem_relay does not link to the library idem.  It finds this struct through a
  * rendezvous variable.
@@ -99,8 +99,8 @@ typedef struct IdemRelay
 	pg_atomic_uint64 position[IDEM_LEAVES];
 
 	/*
-	 * The outbox in which the next worker may start at these positions; invalid: it reads all rows.  Set by a
-	 * worker that ends in order, cleared by the next one, or by the launcher while none runs.
+	 * The outbox in which the next worker may start at these positions; invalid: at the stored position.  Set
+	 * by a worker that ends in order, cleared by the next one, or by the launcher while none runs.
 	 */
 	Oid			handed_over;
 
@@ -234,6 +234,30 @@ static inline int64
 idem_seq_from_hint(uint64 hint)
 {
 	return (int64) (hint ^ (UINT64CONST(1) << 63));
+}
+
+/* Min would read a value in shared memory twice. */
+static inline uint64
+idem_lower_of(uint64 a, uint64 b)
+{
+	return Min(a, b);
+}
+
+/* The lowest of the hints and old rows that the worker has not taken, in the form of a hint. */
+static inline uint64
+idem_lowest_untaken(IdemRelay *relay)
+{
+	uint64		lowest = IDEM_NO_HINT;
+
+	if (pg_atomic_read_u32(&relay->sweep) != 0)
+		return idem_hint_from_seq(PG_INT64_MIN);
+	for (int leaf = 0; leaf < IDEM_LEAVES; leaf++)
+		lowest = idem_lower_of(lowest, pg_atomic_read_u64(&relay->hint[leaf]));
+	SpinLockAcquire(&relay->old_mutex);
+	for (int i = 0; i < relay->nold; i++)
+		lowest = Min(lowest, idem_hint_from_seq(relay->old[i].from));
+	SpinLockRelease(&relay->old_mutex);
+	return lowest;
 }
 
 /*

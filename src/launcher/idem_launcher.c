@@ -389,7 +389,7 @@ free_place(Oid oid)
 }
 
 /*
- * When the worker in a place has worked for long enough, if others wait.  It first looks for events in the
+ * When the worker in a place has worked for long enough, if others wait.  It may first have to scan the
  * whole outbox, which takes long if that is large.  A worker that were told to end before would leave the
  * same work to the next one, and the database would never publish anything.
  */

@@ -8,7 +8,8 @@
  * without the CHECK.
  *
  * After the commit, a callback lowers the hints in shared memory, and wakes the relay.  If a hint
- * is lost, an event is late, but not lost: after a server start, the relay reads the whole outbox.
+ * is lost, an event is late, but not lost: after a server start, the relay reads from its stored
+ * position, which is below every row that waits.
  *
  * Some rows are far behind the position of the relay by then: a parked one that is requeued, or the
  * first ones of a long transaction.  The relay is told where they are.  So it need not read again
@@ -49,6 +50,7 @@
 #include "idem_commit_prepared.h"
 #include "common/idem_guc.h"
 #include "idem_note.h"
+#include "idem_position.h"
 #include "idem_prepared.h"
 #include "catalog/idem_relation.h"
 #include "idem_shmem.h"
@@ -63,6 +65,10 @@ static bool committed = false;	/* and the relay has not been told yet */
 static int64 drawn_lowest = PG_INT64_MAX;
 static int64 drawn_highest = PG_INT64_MIN;
 static int64 drawn = 0;
+
+/* the transaction has written a row that waits, with a seq that it has not drawn; it has asked for a full scan */
+static bool has_undrawn = false;
+static bool wants_scan = false;
 
 /* name of the transaction that is being prepared; the apply worker's have none here */
 static char preparing[GIDSIZE] = "";
@@ -196,6 +202,14 @@ forget_notes(void)
 	committed = false;
 }
 
+/* Erases the relay's stored position if a row below it may wait after this transaction.  Follows note_xid. */
+static void
+protect_old_rows(void)
+{
+	if (wants_scan || (has_undrawn && noted.leaves != 0))
+		idem_position_erase();
+}
+
 /*
  * Resources of a transaction are released, phase by phase.  The last phase of one that
  * committed is the time to tell the relay.
@@ -242,6 +256,8 @@ xact_callback(XactEvent event, void *arg)
 		drawn_lowest = PG_INT64_MAX;
 		drawn_highest = PG_INT64_MIN;
 		drawn = 0;
+		has_undrawn = false;
+		wants_scan = false;
 	}
 	if (noted.leaves == 0 && !noted.sweep && !noted.holds && !noted.settings)
 		return;
@@ -249,17 +265,24 @@ xact_callback(XactEvent event, void *arg)
 	{
 		case XACT_EVENT_PRE_PREPARE:
 			note_xid();
+			protect_old_rows();
 			if (IsLogicalWorker())
 				idem_before_prepare();
 			return;
 		case XACT_EVENT_PRE_COMMIT:
 			note_xid();
 			announce_noted();
+			protect_old_rows();
 			return;
 		case XACT_EVENT_COMMIT:
 			committed = true;	/* see release_callback */
 			return;
 		case XACT_EVENT_ABORT:
+			/* COMMIT PREPARED can fail after its rows have become visible */
+			if (TransactionIdIsValid(noted.xid))
+				tell_relay();
+			forget_notes();
+			return;
 		case XACT_EVENT_PREPARE:
 			forget_notes();
 			return;
@@ -342,6 +365,7 @@ void
 idem_note_sweep(void)
 {
 	noted.sweep = true;
+	wants_scan = true;
 }
 
 /*
@@ -455,7 +479,8 @@ idem_note_row(int64 seq, int leaf)
 	{
 		require_right_to_change();
 		/* the row may be of another server, whose numbers are beyond those given here */
-		noted.holds |= !idem_note_by_relay();
+		has_undrawn = !idem_note_by_relay();
+		noted.holds |= has_undrawn;
 	}
 	else
 		drawn--;

@@ -215,7 +215,7 @@ make_call(Oid database, IdemRelayState state)
 }
 
 /*
- * Asks the launcher for a worker in a database.  The worker has the hints of its place or reads the whole outbox,
+ * Asks the launcher for a worker in a database.  The worker has the hints of its place or the stored position,
  * so a call tells nothing else, and it stays until a worker is asked for.
  */
 void

@@ -267,18 +267,12 @@ look_at_leaf(Leaf *leaf, int64 from, Waiting *waiting)
 static int64
 lowest_seq(IdemRelay *relay)
 {
-	uint64		lowest;
+	uint64		untaken;
 
-	if (relay == NULL || pg_atomic_read_u32(&relay->sweep) != 0)
+	if (relay == NULL)
 		return PG_INT64_MIN;
-	lowest = pg_atomic_read_u64(&relay->oldest);
-	for (int leaf = 0; leaf < IDEM_LEAVES; leaf++)
-		lowest = Min(lowest, pg_atomic_read_u64(&relay->hint[leaf]));
-	SpinLockAcquire(&relay->old_mutex);
-	for (int i = 0; i < relay->nold; i++)
-		lowest = Min(lowest, idem_hint_from_seq(relay->old[i].from));
-	SpinLockRelease(&relay->old_mutex);
-	return idem_seq_from_hint(lowest);
+	untaken = idem_lowest_untaken(relay);
+	return idem_seq_from_hint(idem_lower_of(untaken, pg_atomic_read_u64(&relay->oldest)));
 }
 
 /*

@@ -135,6 +135,7 @@ sweep_main(Datum database_oid)
 	pgstat_report_activity(STATE_RUNNING, "removing what has expired");
 	if (OidIsValid(idem_relation_by_name(IDEM_INBOX_FORGOTTEN)))
 	{
+		sweep_missed_events();
 		sweep_all(&sweep);
 		ereport(LOG,
 				(errmsg("idem sweep of database \"%s\" removed %lld records, %lld responses, %lld events, %lld event ids and %lld once keys",

@@ -34,6 +34,7 @@ typedef bool (*SweepPart) (void *arg);
 /* sweep_transaction.c */
 extern void sweep_commit(void);
 extern void sweep_set(const char *name, const char *value);
+extern ErrorData *sweep_try_parts(SweepPart part, void *arg);
 extern bool sweep_parts(const char *table, SweepPart part, void *arg);
 
 /* sweep_leaf.c */
@@ -44,6 +45,9 @@ extern Oid	sweep_lock_leaf(IdemRelation root, int slot, LOCKMODE mode);
 extern bool sweep_leaf_rows(IdemRelation root, int slot, const char *name, TimestampTz before, int64 *deleted);
 extern void sweep_once_keys(int64 *deleted);
 extern void sweep_letters(void);
+
+/* missed_events.c */
+extern void sweep_missed_events(void);
 
 /* sweep_time.c */
 extern TimestampTz sweep_next_time(TimestampTz after);

@@ -91,14 +91,9 @@ try_part(SweepPart part, void *arg, bool *more)
 	return error;
 }
 
-/*
- * Does the work on a table, each part in a transaction of its own.  An error undoes its part and ends
- * the work on this table, with a warning; false then.
- *
- * Commits before it says a word: a client may be slow to hear it, and nobody else should wait for that.
- */
-bool
-sweep_parts(const char *table, SweepPart part, void *arg)
+/* Runs parts, each in a transaction of its own, until the last one or the first error.  Returns that, or NULL. */
+ErrorData *
+sweep_try_parts(SweepPart part, void *arg)
 {
 	ErrorData  *error;
 	bool		more = false;
@@ -109,6 +104,19 @@ sweep_parts(const char *table, SweepPart part, void *arg)
 		error = try_part(part, arg, &more);
 		sweep_commit();
 	} while (error == NULL && more);
+	return error;
+}
+
+/*
+ * Does the work on a table, each part in a transaction of its own.  An error undoes its part and ends
+ * the work on this table, with a warning; false then.
+ *
+ * Commits before it says a word: a client may be slow to hear it, and nobody else should wait for that.
+ */
+bool
+sweep_parts(const char *table, SweepPart part, void *arg)
+{
+	ErrorData  *error = sweep_try_parts(part, arg);
 
 	if (error != NULL)
 		ereport(WARNING,

@@ -89,7 +89,7 @@ my $at_the_end = rows_read();
 $session->quit;
 $node->stop_relay('postgres');
 $node->restart;
-$node->value('DELETE FROM idem.relay_report') if $node->{plain};
+$node->value('DELETE FROM idem.relay_report; DELETE FROM idem.relay_note') if $node->{plain};
 $node->start_relay('postgres');
 $session = $node->session;
 wait_published('what comes after the restart', write_rows('live', q('one'), 1));

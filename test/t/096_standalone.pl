@@ -223,7 +223,7 @@ sub hide_event
 hide_event(1);
 $session->query('BEGIN;' . event('between', 1));
 pass_marker() foreach 1, 2;
-wait_true('SELECT oldest = idem.last_seq() AND NOT EXISTS (SELECT FROM idem.relay_note) FROM idem.relay_report');
+wait_true(q{SELECT oldest = idem.last_seq() AND NOT EXISTS (SELECT FROM idem.relay_note WHERE xid > '0') FROM idem.relay_report});
 $relay->end('KILL');
 $node->wait_state('not running');
 $session->query('COMMIT');
@@ -237,9 +237,10 @@ is(scalar values_of('hidden'), 0, 'without a full scan');
 $node->value('SELECT idem_relay_sweep()');
 arrived('hidden', 1, 'idem_relay_sweep() causes one');
 hide_event(2);
+$node->value('DELETE FROM idem.relay_note');
 $node->stop('immediate');
 $node->start;
-arrived('hidden', '1 2', 'so does a crash of the server');
+arrived('hidden', '1 2', 'so does a crash of the server, if no position is logged');
 wait_true('SELECT oldest > 0 FROM idem.relay_report');
 is($relay->end('INT'), 0, 'SIGINT: exit status 0');
 
@@ -284,7 +285,7 @@ $relay->wait_logged(qr/the daily sweep has finished/);
 is($node->value($old), 'published late', 'it removes the expired events of a leaf, and not the one beside them');
 is_deeply([ split /\n/, $node->value($recent) ], \@recent, 'nor any of the ' . @recent . ' recent ones');
 wait_true('SELECT idem.relay_sweep_due(false) IS NULL');
-arrived('hidden', '1 2 3', 'and is followed by a full scan');
+arrived('hidden', '1 2 3', 'and finds an event that was loaded with triggers disabled');
 
 write_private($file, "nonsense\n");
 kill 'HUP', $relay->pid;

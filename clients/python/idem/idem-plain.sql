@@ -2007,6 +2007,47 @@ COMMENT ON FUNCTION idem.idem_resend_text(uuid, text, text, timestamptz, timesta
 	IS 'internal: sends published events again, with the same event ids';
 $idem_file$;
 
+-- sql/parts/44_position.sql
+EXECUTE $idem_file$
+--
+-- The stored position, from which a new relay reads the outbox
+--
+-- bgworker/README.md has its invariant.  That of the plain SQL install is in plain/71_position.sql.
+--
+
+
+-- The safety net, for the daily sweep: reads a whole leaf, and has the relay send the events that it has missed there.
+CREATE OR REPLACE FUNCTION idem.find_missed_events(slot integer) RETURNS void
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET jit = off
+	SECURITY DEFINER
+AS $$
+DECLARE
+	leaf			CONSTANT regclass := 'idem.outbox_' || lpad(slot::text, 2, '0');
+	waiting			CONSTANT text := format('FROM ONLY %s WHERE published_at IS NULL AND parked_at IS NULL', leaf);
+	range_ends		bigint[];
+	known_from		bigint;
+	missed			uuid;
+BEGIN
+	-- idem-relay reads all rows between two notes of the same thousand.
+	EXECUTE format('SELECT ARRAY(SELECT unnest(ARRAY[min(seq), max(seq)]) %s GROUP BY seq / 1000)', waiting) INTO range_ends;
+	IF range_ends = '{}' THEN
+		RETURN;
+	END IF;
+
+	-- The relay has gone on meanwhile.  It has missed only a row that still waits after the position has passed it.
+	known_from := idem.waiting_from();
+	EXECUTE format('SELECT event_id %s AND seq = ANY ($1) AND seq < $2 ORDER BY seq LIMIT 1', waiting) INTO missed USING range_ends, known_from;
+	IF missed IS NOT NULL THEN
+		RAISE WARNING 'the relay has missed event % in %, and sends it now', missed, leaf
+			USING HINT = 'Later events of its key may have overtaken it. '
+				'If you write events with triggers or constraints disabled, call idem_relay_sweep() in the same transaction.';
+	END IF;
+	INSERT INTO idem.relay_note (what, slot, seq) SELECT 'holds', slot, unnest(range_ends);
+END
+$$;
+COMMENT ON FUNCTION idem.find_missed_events(integer) IS 'internal: looks for events that wait without the relay knowing';
+$idem_file$;
+
 -- sql/parts/50_inbox.sql
 EXECUTE $idem_file$
 --
@@ -2988,7 +3029,8 @@ COMMENT ON FUNCTION "public".idem_pause(text, text) IS 'pauses the relay of this
 -- call it again.
 CREATE OR REPLACE FUNCTION "public".idem_resume(topic text DEFAULT NULL) RETURNS void
 	AS $$ BEGIN RAISE feature_not_supported USING MESSAGE = 'the plain SQL install of idem does not have idem_resume'; END $$
-	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '2s';
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '2s'
+	SET jit = off;
 COMMENT ON FUNCTION "public".idem_resume(text) IS 'ends the pause of the relay of this database, or of one topic';
 $idem_file$;
 
@@ -3164,7 +3206,7 @@ COMMENT ON VIEW idem.relay_status IS 'the relay of this database: one row, also 
 --	* The relay has published an event within max_age, or idem-relay is running without a hint.
 --	* Each transaction with an exclusive lock on a table or index of idem is younger than max_age, and the relay
 --	  waits for neither Kafka nor a standby.  Call it as a member of pg_monitor, who can see that age.
---	* Nothing is locked, and the relay is still scanning a large outbox after a restart.
+--	* Nothing is locked, and the relay is still scanning a large outbox.
 --
 -- Raises ID007, with the reason and what to do; 22004, 22023.  On a standby there is nothing to
 -- publish, so no event counts as waiting.
@@ -3242,7 +3284,7 @@ COMMENT ON FUNCTION "public".idem_health(interval, boolean) IS 'raises an error 
 -- idem_relay_sweep() -> boolean
 --
 -- Has the relay of this database read the whole outbox again, to find unpublished rows.  It begins when this
--- transaction has committed.  The relay does that by itself after a server start.  Call this only if rows were
+-- transaction has committed.  The relay does that by itself if it has no stored position.  Call this only if rows were
 -- added in a way that it can't notice.  Returns whether there is a relay to do it.  No event is published
 -- meanwhile, for 0.4 seconds for each million rows.  So only a superuser can call it.
 CREATE OR REPLACE FUNCTION "public".idem_relay_sweep() RETURNS boolean
@@ -3499,7 +3541,7 @@ DECLARE
 		WHEN 'consumer' THEN '{inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_hold,inbox_fail,inbox_take,inbox_take_from,idem_event_id,test_reset}'::text[]
 		WHEN 'operator' THEN '{idem_resolve,idem_erase,idem_withdraw,idem_take_unresolved,idem_lookup,idem_claim_stale,idem_sweep,sweep_part,idem_pause,idem_resume,idem_requeue,idem_discard,idem_resend,inbox_requeue,inbox_discard,idem_health,relay_mismatch,hash_key_add,hash_key_retire,relay_state,relay_figures,relay_stopped,outbox_waiting,outbox_parked,kept_leaves,kafka_topic_valid,extra_rights}'::text[]
 		WHEN 'backup' THEN '{}'::text[]
-		WHEN 'relay' THEN '{relay_accepts,relay_protocol,relay_start,relay_stopped,relay_poll,relay_lock,relay_look,relay_window,relay_begin_topic,relay_flush,relay_barrier,has_standby,relay_tell,relay_sweep_due,idem_sweep,sweep_part,outbox_valid}'::text[]
+		WHEN 'relay' THEN '{relay_accepts,relay_protocol,relay_start,relay_stopped,relay_poll,relay_lock,relay_look,relay_window,relay_begin_topic,relay_flush,relay_barrier,has_standby,relay_tell,relay_sweep_due,daily_sweep,find_missed_events,idem_sweep,sweep_part,outbox_valid}'::text[]
 	END;
 BEGIN
 	IF names IS NULL THEN
@@ -6877,7 +6919,7 @@ EXECUTE $idem_file$
 -- Commit notifications
 --
 -- The relay compares two snapshots, and looks up the transactions that ended between them: in the column xid of
--- today's leaf for new events, and in idem.relay_note for all other changes.
+-- today's leaf for new events, and in idem.relay_note for all other changes.  One row there is no note: see 71_position.sql.
 --
 
 DO $$
@@ -7552,9 +7594,20 @@ END
 $$;
 COMMENT ON FUNCTION idem.take_possession() IS 'internal: makes the tables this database''s own';
 
+CREATE OR REPLACE FUNCTION idem.has_foreign_events() RETURNS boolean
+	LANGUAGE plpgsql VOLATILE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	RETURN EXISTS (SELECT FROM idem.paused WHERE reason <> 'operator')
+		OR EXISTS (SELECT FROM pg_subscription_rel WHERE pg_partition_root(srrelid) = 'idem.outbox'::regclass)
+		OR (SELECT max(seq) > idem.last_seq() FROM idem.outbox) IS TRUE;
+END
+$$;
+COMMENT ON FUNCTION idem.has_foreign_events() IS 'internal: whether events may have come from another database';
+
 CREATE OR REPLACE FUNCTION "public".idem_resume(topic text DEFAULT NULL) RETURNS void
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-	SET lock_timeout = '2s'
+	SET lock_timeout = '2s' SET jit = off
 AS $$
 DECLARE
 	copied	CONSTANT boolean := topic IS NULL AND idem.copy_reason() IS NOT NULL;
@@ -7566,7 +7619,8 @@ BEGIN
 				HINT = 'To remove the mark, the owner runs DELETE FROM idem.paused WHERE reason = ''tests''.';
 	END IF;
 	-- Rows may have come without notes: in a restore before the triggers, or on a read-only subscriber.
-	INSERT INTO idem.relay_note (what) VALUES (CASE WHEN topic IS NULL THEN 'all' ELSE 'holds' END);
+	INSERT INTO idem.relay_note (what)
+	VALUES (CASE WHEN topic IS NULL AND (copied OR idem.has_foreign_events()) THEN 'all' ELSE 'holds' END);
 	FOR ended IN
 		DELETE FROM idem.paused AS p WHERE p.topic IS NOT DISTINCT FROM idem_resume.topic RETURNING *
 	LOOP
@@ -7608,7 +7662,7 @@ EXECUTE $idem_file$
 -- What the relay is doing
 --
 
--- In place of shared memory.  Unlogged, so that after a crash or a failover nothing is assumed about the outbox.
+-- In place of shared memory.  Unlogged, so that a crash or a failover leaves only the position of 71_position.sql.
 CREATE UNLOGGED TABLE IF NOT EXISTS idem.relay_report (
 	origin		text PRIMARY KEY,
 	pid			integer,
@@ -7742,11 +7796,11 @@ CREATE OR REPLACE FUNCTION idem.waiting_from() RETURNS bigint
 	LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan SET jit = off
 AS $$
 DECLARE
-	relay	CONSTANT idem.relay_report := idem.last_report();
+	relay	CONSTANT record := idem.last_position();
 	running	CONSTANT xid8[] := ARRAY(SELECT pg_snapshot_xip(relay.seen));
 BEGIN
 	RETURN least(
-		coalesce(relay.oldest, -9223372036854775808),
+		relay.oldest,
 		(SELECT min(seq) FROM idem.relay_note),
 		(SELECT min(seq) FROM (
 			SELECT seq FROM idem.outbox
@@ -7760,7 +7814,9 @@ END
 $$;
 COMMENT ON FUNCTION idem.waiting_from() IS 'internal: the seq from which events may wait';
 
--- Counts among 10,000 rows.  The estimate for further rows assumes the same share as among the last 1,000.
+-- Looks for the first waiting row among 100,000, since the report of a busy relay is a second old, and gives NULL if
+-- it is further on.  From there it counts among 10,000 rows.  The estimate for further rows assumes the same share as
+-- among the last 1,000.
 CREATE OR REPLACE FUNCTION idem.outbox_waiting(OUT waiting bigint, OUT oldest timestamptz, OUT seen_at timestamptz)
 	LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 	SET lock_timeout = '1ms' SET plan_cache_mode = force_generic_plan SET enable_sort = off SET jit = off
@@ -7768,15 +7824,25 @@ AS $$
 DECLARE
 	reached	bigint;
 	counted	bigint;
+	gave_up	boolean;
 BEGIN
 	seen_at := clock_timestamp();
 	IF pg_is_in_recovery() THEN
 		RETURN;
 	END IF;
-	SELECT seq INTO reached
-	FROM idem.outbox
-	WHERE seq >= (SELECT idem.waiting_from()) AND published_at IS NULL AND parked_at IS NULL
+	-- The filter is above the merge of the leaves.  Below it, each leaf would be read up to a waiting row of its own.
+	SELECT seq, NOT waits INTO reached, gave_up
+	FROM (
+		SELECT seq, published_at IS NULL AND parked_at IS NULL AS waits,
+			row_number() OVER (ORDER BY seq ROWS CURRENT ROW) AS n
+		FROM idem.outbox
+		WHERE seq >= (SELECT idem.waiting_from())
+	) AS r
+	WHERE waits OR n = 100000
 	ORDER BY seq LIMIT 1;
+	IF gave_up THEN
+		RETURN;
+	END IF;
 	SELECT count(*) FILTER (WHERE waits),
 		min(created_at) FILTER (WHERE waits AND isfinite(created_at)),
 		max(seq),
@@ -7834,6 +7900,68 @@ BEGIN ATOMIC
 END;
 $idem_file$;
 
+-- sql/plain/71_position.sql
+EXECUTE $idem_file$
+--
+-- The stored position, from which a new relay reads the outbox
+--
+-- bgworker/README.md has its invariant.  It has no table of its own, because a logical subscriber would stop at one
+-- that it lacks.  It is JSON in the row of idem.relay_note whose xid is 0, which no poll asks for.
+--
+
+-- A row that came through a restore or logical replication has another xmin than its writer's, even in a copy of the
+-- same server.
+CREATE OR REPLACE FUNCTION idem.logged_position(OUT seen pg_snapshot, OUT oldest bigint)
+	LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	note	record;
+BEGIN
+	FOR note IN SELECT what::jsonb AS stored, xmin FROM idem.relay_note WHERE xid = '0' LOOP
+		IF note.stored ->> 'origin' = idem.origin()::text AND note.stored ->> 'writer' = note.xmin::text THEN
+			seen := note.stored ->> 'seen';
+			oldest := note.stored ->> 'oldest';
+		END IF;
+	END LOOP;
+END
+$$;
+COMMENT ON FUNCTION idem.logged_position() IS 'internal: the position that survives a crash; NULL: there is none';
+
+CREATE OR REPLACE FUNCTION idem.last_position(OUT seen pg_snapshot, OUT oldest bigint)
+	LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	SELECT r.seen, r.oldest INTO seen, oldest FROM idem.last_report() AS r;
+	IF seen IS NULL THEN
+		SELECT p.seen, p.oldest INTO seen, oldest FROM idem.logged_position() AS p;
+	END IF;
+	IF seen IS NULL THEN
+		seen := pg_current_snapshot();
+		oldest := -9223372036854775808;
+	END IF;
+END
+$$;
+COMMENT ON FUNCTION idem.last_position()
+	IS 'internal: the position of the last report, or the logged one, or else the start of the outbox';
+
+-- The logged position relies on the notes that its snapshot does not see.  So it is replaced when any of them goes.
+CREATE OR REPLACE FUNCTION idem.log_position(seen pg_snapshot, oldest bigint) RETURNS void
+	LANGUAGE plpgsql VOLATILE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	DELETE FROM idem.relay_note WHERE xid > '0' AND xid < pg_snapshot_xmax(seen) AND pg_visible_in_snapshot(xid, seen);
+	IF FOUND OR oldest / 1000 IS DISTINCT FROM (idem.logged_position()).oldest / 1000 THEN
+		DELETE FROM idem.relay_note WHERE xid = '0';
+		INSERT INTO idem.relay_note (xid, what)
+		VALUES ('0', jsonb_build_object(
+			'origin', idem.origin()::text, 'writer', pg_current_xact_id()::xid, 'seen', seen, 'oldest', oldest));
+	END IF;
+END
+$$;
+COMMENT ON FUNCTION idem.log_position(pg_snapshot, bigint)
+	IS 'internal: deletes the notes that the relay has seen, and makes its position survive a crash';
+$idem_file$;
+
 -- sql/plain/72_relay.sql
 EXECUTE $idem_file$
 --
@@ -7860,7 +7988,7 @@ $$;
 COMMENT ON FUNCTION idem.relay_accepts(integer) IS 'internal: compares the protocol of a relay with that of this SQL';
 
 -- Takes the relay's lock for this session, if it is free, and returns who has it.  A new holder continues from the
--- last report.  Its session ends when it falls silent, so that another instance can take over.
+-- last position.  Its session ends when it falls silent, so that another instance can take over.
 CREATE OR REPLACE FUNCTION idem.relay_start(OUT holder integer, OUT backend integer, OUT outbox oid,
 	OUT seen text, OUT oldest bigint, OUT source text)
 	LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = 0
@@ -7883,9 +8011,7 @@ BEGIN
 		WHERE origin <> idem.origin()::text
 			OR pg_snapshot_xmax(r.seen) > pg_snapshot_xmax(pg_current_snapshot());
 		DELETE FROM idem.relay_note WHERE xid >= pg_snapshot_xmax(pg_current_snapshot());	-- of another server
-		SELECT backend, coalesce(r.seen, pg_current_snapshot()), coalesce(r.oldest, -9223372036854775808)
-		INTO holder, seen, oldest
-		FROM idem.last_report() AS r;
+		SELECT backend, p.seen, p.oldest INTO holder, seen, oldest FROM idem.last_position() AS p;
 	END IF;
 END
 $$;
@@ -8021,14 +8147,15 @@ BEGIN
 	IF idem.relay_pid() IS DISTINCT FROM pg_backend_pid() THEN
 		RETURN false;
 	END IF;
+	oldest := least(oldest, idem.last_seq());
 	INSERT INTO idem.relay_report (origin, pid, report, unsent, seen, oldest)
 	VALUES (idem.origin()::text, pg_backend_pid(), report,
 		ARRAY(SELECT s ->> 'topic' FROM jsonb_array_elements(report -> 'stopped') AS s WHERE s -> 'unsent' = 'true'),
-		seen, least(oldest, idem.last_seq()))
+		seen, oldest)
 	ON CONFLICT (origin) DO UPDATE
 		SET (pid, report, unsent, seen, oldest) =
 			(excluded.pid, excluded.report, excluded.unsent, excluded.seen, excluded.oldest);
-	DELETE FROM idem.relay_note WHERE xid < pg_snapshot_xmax(seen) AND pg_visible_in_snapshot(xid, seen);
+	PERFORM idem.log_position(seen, oldest);
 	-- Without waiting: idem_take_unresolved() locks the row until the end of an operator's transaction.
 	UPDATE idem.installation
 	SET published = true
@@ -8041,21 +8168,6 @@ BEGIN
 END
 $$;
 COMMENT ON FUNCTION idem.relay_tell(jsonb, pg_snapshot, bigint) IS 'internal: stores the report of the relay';
-
--- The command of the daily sweep, if retention_at has passed since the last one.  done: one has just ended.
-CREATE OR REPLACE FUNCTION idem.relay_sweep_due(done boolean) RETURNS text
-	LANGUAGE SQL VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-BEGIN ATOMIC
-	UPDATE idem.relay_report SET swept_at = now() WHERE done;
-	-- finds rows that were written with triggers disabled
-	INSERT INTO idem.relay_note (what) SELECT 'all' WHERE done;
-	SELECT 'CALL "public".idem_sweep()'
-	FROM idem.relay_report,
-		current_setting('log_timezone') AS zone,
-		CAST(idem.setting('retention_at') AS interval) AS daily
-	WHERE (timezone(zone, swept_at) - daily)::date < (timezone(zone, now()) - daily)::date;
-END;
-COMMENT ON FUNCTION idem.relay_sweep_due(boolean) IS 'internal: whether the relay is to start the daily sweep';
 
 -- The relay names leaves: a statement on idem.outbox would lock all of them.
 CREATE OR REPLACE FUNCTION idem.relay_table_rights() RETURNS TABLE (object text, privilege text)
@@ -8071,6 +8183,51 @@ AS $$
 $$;
 COMMENT ON FUNCTION idem.relay_table_rights()
 	IS 'internal: the part of idem.rights_of for the tables that idem-relay uses';
+$idem_file$;
+
+-- sql/plain/73_daily_sweep.sql
+EXECUTE $idem_file$
+--
+-- The daily sweep, which idem-relay runs on a second connection
+--
+
+-- The command of the daily sweep, if retention_at has passed since the last one.  done: one has just ended.
+CREATE OR REPLACE FUNCTION idem.relay_sweep_due(done boolean) RETURNS text
+	LANGUAGE SQL VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+BEGIN ATOMIC
+	UPDATE idem.relay_report SET swept_at = now() WHERE done;
+	SELECT 'CALL idem.daily_sweep()'
+	FROM idem.relay_report,
+		current_setting('log_timezone') AS zone,
+		CAST(idem.setting('retention_at') AS interval) AS daily
+	WHERE (timezone(zone, swept_at) - daily)::date < (timezone(zone, now()) - daily)::date;
+END;
+COMMENT ON FUNCTION idem.relay_sweep_due(boolean) IS 'internal: whether the relay is to start the daily sweep';
+
+-- It has a result because the relay expects a row.  Like idem_sweep, it runs with the caller's rights.  The search comes
+-- first, so that a sweep that fails every day strands no event.
+CREATE OR REPLACE PROCEDURE idem.daily_sweep(INOUT records bigint DEFAULT NULL)
+	LANGUAGE plpgsql
+AS $$
+DECLARE
+	other	bigint;
+BEGIN
+	FOR slot IN 0 .. 63 LOOP
+		COMMIT;
+		SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+		SET LOCAL lock_timeout = '500ms';
+		SET LOCAL synchronous_commit = off;		-- no leaf stays locked for a standby
+		BEGIN
+			PERFORM idem.find_missed_events(slot);
+		EXCEPTION WHEN OTHERS THEN
+			RAISE WARNING 'could not search "idem.outbox_%" for missed events: %', pg_catalog.to_char(slot, 'FM00'), SQLERRM
+				USING ERRCODE = SQLSTATE;
+		END;
+	END LOOP;
+	CALL "public".idem_sweep(records, other, other, other, other, other);
+END
+$$;
+COMMENT ON PROCEDURE idem.daily_sweep(bigint) IS 'internal: looks for events that the relay has missed, and runs idem_sweep';
 $idem_file$;
 
 -- sql/plain/80_id.sql
@@ -8657,6 +8814,8 @@ BEGIN
 				('relay_start', 'relay_protocol'),
 				('relay_start', 'relay_barrier'),
 				('relay_start', 'has_standby'),
+				('relay_sweep_due', 'daily_sweep'),
+				('relay_sweep_due', 'find_missed_events'),
 				('idem_health', 'relay_mismatch'))
 			END,
 		aclexplode(b.acl) AS a

@@ -1,0 +1,58 @@
+--
+-- The stored position, from which a new relay reads the outbox
+--
+-- bgworker/README.md has its invariant.  It has no table of its own, because a logical subscriber would stop at one
+-- that it lacks.  It is JSON in the row of idem.relay_note whose xid is 0, which no poll asks for.
+--
+
+-- A row that came through a restore or logical replication has another xmin than its writer's, even in a copy of the
+-- same server.
+CREATE OR REPLACE FUNCTION idem.logged_position(OUT seen pg_snapshot, OUT oldest bigint)
+	LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	note	record;
+BEGIN
+	FOR note IN SELECT what::jsonb AS stored, xmin FROM idem.relay_note WHERE xid = '0' LOOP
+		IF note.stored ->> 'origin' = idem.origin()::text AND note.stored ->> 'writer' = note.xmin::text THEN
+			seen := note.stored ->> 'seen';
+			oldest := note.stored ->> 'oldest';
+		END IF;
+	END LOOP;
+END
+$$;
+COMMENT ON FUNCTION idem.logged_position() IS 'internal: the position that survives a crash; NULL: there is none';
+
+CREATE OR REPLACE FUNCTION idem.last_position(OUT seen pg_snapshot, OUT oldest bigint)
+	LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	SELECT r.seen, r.oldest INTO seen, oldest FROM idem.last_report() AS r;
+	IF seen IS NULL THEN
+		SELECT p.seen, p.oldest INTO seen, oldest FROM idem.logged_position() AS p;
+	END IF;
+	IF seen IS NULL THEN
+		seen := pg_current_snapshot();
+		oldest := -9223372036854775808;
+	END IF;
+END
+$$;
+COMMENT ON FUNCTION idem.last_position()
+	IS 'internal: the position of the last report, or the logged one, or else the start of the outbox';
+
+-- The logged position relies on the notes that its snapshot does not see.  So it is replaced when any of them goes.
+CREATE OR REPLACE FUNCTION idem.log_position(seen pg_snapshot, oldest bigint) RETURNS void
+	LANGUAGE plpgsql VOLATILE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	DELETE FROM idem.relay_note WHERE xid > '0' AND xid < pg_snapshot_xmax(seen) AND pg_visible_in_snapshot(xid, seen);
+	IF FOUND OR oldest / 1000 IS DISTINCT FROM (idem.logged_position()).oldest / 1000 THEN
+		DELETE FROM idem.relay_note WHERE xid = '0';
+		INSERT INTO idem.relay_note (xid, what)
+		VALUES ('0', jsonb_build_object(
+			'origin', idem.origin()::text, 'writer', pg_current_xact_id()::xid, 'seen', seen, 'oldest', oldest));
+	END IF;
+END
+$$;
+COMMENT ON FUNCTION idem.log_position(pg_snapshot, bigint)
+	IS 'internal: deletes the notes that the relay has seen, and makes its position survive a crash';

@@ -1,0 +1,397 @@
+# The relay resumes at its stored position, which is never above an event that waits, and scans the outbox when in doubt.
+#
+# A canary is an old event that waits without the relay's knowledge.  It is published only if the relay reads old rows.
+
+use strict;
+use warnings FATAL => 'all';
+
+use PostgreSQL::Test::Utils;
+use Test::More;
+
+use Idem::Cluster;
+use Idem::Consumer;
+use Idem::Kafka;
+use Idem::Wait;
+
+my $kafka = Idem::Kafka->new;
+$kafka->create_topic('t', 1);
+my $node = Idem::Cluster->start_new('main', kafka => $kafka, databases => 'postgres,other', conf => <<'END');
+fsync = off
+autovacuum = off
+wal_level = replica
+max_wal_senders = 4
+wal_keep_size = 256MB
+idem.max_workers = 1
+END
+my $is_plain = $node->{plain};
+my $POSITION = $is_plain ? '(idem.logged_position()).oldest' : 'idem.stored_position()';
+my @sent;
+
+$node->set('idem.test_points' => join ', ', map { "$_=wait" } qw(relay-read relay-marked relay-scan relay-store relay-stored prepared-visible));
+$node->value(q{CREATE TABLE flushes (); CREATE ROLE operator; SELECT idem.grant_rights('operator', 'operator')});
+add_history(12_000);
+my $canary = old_event();
+
+resumes();
+open_transactions();
+undone_marks();
+old_rows_without_relay();
+commits_during_a_store() unless $is_plain;
+doubts();
+safety_net();
+promotion();
+
+my %in_kafka = map { $_ => 1 } event_ids(read_topic($kafka, 't'));
+is_deeply([ grep { !$in_kafka{$_} } @sent ], [], 'Kafka has each of these ' . @sent . ' events');
+$node->stop;
+done_testing;
+
+# ---- steps ----
+
+sub wait_true
+{
+	my ($sql) = @_;
+
+	return wait_until($sql, sub { return $node->value($sql) eq 't' });
+}
+
+sub wait_logged
+{
+	my ($pattern, $offset) = @_;
+
+	return wait_until("the log has $pattern", sub { return scalar(slurp_file($node->logfile, $offset) =~ $pattern) });
+}
+
+sub add_history
+{
+	my ($rows) = @_;
+
+	return $node->value("INSERT INTO idem.outbox (topic, payload, published_at) SELECT 't', '0', now() FROM generate_series(1, $rows)");
+}
+
+# An event that Kafka has never had.  The column says whether it counts as published or as parked.
+sub old_event
+{
+	my ($column) = @_;
+
+	$column //= 'published_at';
+	return $node->value("INSERT INTO idem.outbox (topic, partition_key, payload, $column) VALUES ('t', gen_random_uuid(), '1', now()) RETURNING event_id");
+}
+
+sub emit { return $node->emit('t', key => 'k', payload => '1') }
+
+sub wait_sent
+{
+	my ($id) = @_;
+
+	push @sent, $id;
+	return wait_true("SELECT published_at IS NOT NULL FROM idem.outbox WHERE event_id = '$id'");
+}
+
+# The relay publishes an event that is far ahead, and tries to store its position.
+sub publish_ahead
+{
+	add_history(2500);
+	my $offset = -s $node->logfile;
+
+	wait_sent(emit());
+	return $is_plain ? wait_position() : wait_logged(qr/test point relay-store:/, $offset);
+}
+
+sub wait_position { return wait_true("SELECT $POSITION > last_value - 1100 FROM idem.outbox_seq") }
+
+sub advance
+{
+	publish_ahead();
+	return wait_position();
+}
+
+# Whoever comes to a test point waits there until the returned session ends.
+sub hold
+{
+	my ($point) = @_;
+	my $session = $node->session;
+
+	$session->query("SELECT pg_advisory_lock(7357, hashtext('$point'))");
+	return $session;
+}
+
+sub wait_held
+{
+	my ($point) = @_;
+
+	return wait_true("SELECT count(*) > 0 FROM pg_locks WHERE NOT granted AND classid = 7357 AND objid = hashtext('$point')::oid");
+}
+
+sub stop_relay
+{
+	return $node->stop_relay('postgres') if $is_plain;
+	$node->set('idem.databases' => '');
+	return wait_true(q{SELECT count(*) = 0 FROM pg_stat_activity WHERE backend_type = 'idem relay'});
+}
+
+sub start_relay { return $is_plain ? $node->start_relay('postgres') : $node->reset('idem.databases') }
+
+# idem-relay goes first, or it would send what it holds as soon as its test point is gone.
+sub crash_without_flush
+{
+	$node->stop_relay('postgres');
+	$node->crash;
+	$node->start;
+	return start_relay();
+}
+
+# The worst case: the latest position is on disk.
+sub crash
+{
+	$node->value('INSERT INTO flushes DEFAULT VALUES');
+	return crash_without_flush();
+}
+
+sub write_unnoticed
+{
+	my ($sql) = @_;
+	my $check = $node->value(q{SELECT pg_get_constraintdef(oid) FROM pg_constraint WHERE conname = 'outbox_valid' AND conrelid = 'idem.outbox'::regclass});
+	my ($off, $on) = $is_plain
+	  ? ('DISABLE TRIGGER event_changed, DISABLE TRIGGER event_loaded', 'ENABLE ALWAYS TRIGGER event_changed, ENABLE ALWAYS TRIGGER event_loaded')
+	  : ('DROP CONSTRAINT outbox_valid', "ADD CONSTRAINT outbox_valid $check NOT VALID");
+
+	return $node->alter("BEGIN; ALTER TABLE idem.outbox $off; $sql; ALTER TABLE idem.outbox $on; COMMIT");
+}
+
+# A relay that starts above the canary has no reason to look back at it.
+sub hide_canary
+{
+	advance();
+	crash();
+	wait_sent(emit());
+	return write_unnoticed("UPDATE idem.outbox SET published_at = NULL WHERE event_id = '$canary'");
+}
+
+sub reads_old_rows
+{
+	wait_sent(emit());
+	return $node->value("SELECT published_at IS NOT NULL FROM idem.outbox WHERE event_id = '$canary'") eq 't';
+}
+
+sub daily_sweep
+{
+	my $offset = -s $node->logfile;
+
+	if ($is_plain)
+	{
+		stop_relay();
+		$node->value(q{UPDATE idem.relay_report SET swept_at = now() - interval '1 d'});
+		start_relay();
+	}
+	else
+	{
+		$node->set('idem.retention_at' => $node->value(q{SELECT to_char(now() + interval '65 s', 'HH24:MI')}));
+	}
+	wait_logged(qr/the daily sweep has finished|idem sweep of database "postgres" removed/, $offset);
+	return slurp_file($node->logfile, $offset);
+}
+
+# ---- cases ----
+
+sub resumes
+{
+	hide_canary();
+	$node->restart;
+	ok(!reads_old_rows(), 'the relay resumes after a restart');
+	crash();
+	ok(!reads_old_rows(), 'after a crash');
+
+	$node->value('SELECT idem_pause()');
+	$node->wait_state('paused');
+	$node->value('SELECT idem_resume()');
+	ok(!reads_old_rows(), 'after a pause');
+
+	$is_plain ? $node->install('postgres') : $node->value(q{UPDATE pg_extension SET extversion = '0.6.0' WHERE extname = 'idem'; ALTER EXTENSION idem UPDATE});
+	ok(!reads_old_rows(), 'after an update');
+
+	my $too_large = $node->value(q{SELECT outbox_emit('t', 'parked', 'e', NULL, payload_bytes => string_agg(sha512(n::text::bytea), '')) FROM generate_series(1, 20000) AS n});
+	wait_true("SELECT parked_at IS NOT NULL FROM idem.outbox WHERE event_id = '$too_large'");
+	ok(advance(), 'a parked event does not hold the position back');
+
+	my $follower = $node->emit('t', key => 'parked', payload => '1');
+	add_history(2500);
+	wait_sent(emit());
+	$node->restart;
+	crash();
+	$node->value("SELECT idem_discard('$too_large', reason => 'test')");
+	ok(wait_sent($follower), 'an event behind it does');
+	ok(!reads_old_rows(), 'and the relay reads only from there');
+	return if $is_plain;
+
+	$node->value('CREATE DATABASE other');
+	$node->install('other');
+	$node->emit('t', payload => '1', database => 'other');
+	$node->wait_published('other');
+	ok(!reads_old_rows(), "after another database's turn");
+	$node->leave('other');
+	$node->value('DROP DATABASE other');
+	return;
+}
+
+# Each transaction is open while the relay goes far ahead, and commits when the relay can send no more.
+sub open_transactions
+{
+	foreach my $case ('a long transaction', 'a prepared transaction', 'a long resend', 'a prepared resend')
+	{
+		my $id = old_event();
+		advance();
+
+		my $session = $node->session;
+		$session->query('BEGIN');
+		$session->query("SELECT idem_resend('$id')") if $case =~ /resend/;
+		$id = $session->query(q{SELECT outbox_emit('t', 'late', 'e', '1')}) if $case =~ /transaction/;
+		$session->query(q{PREPARE TRANSACTION 'late'}) if $case =~ /prepared/;
+		publish_ahead() foreach 1, 2;
+
+		my $holder = hold('relay-read');
+		$session->query($case =~ /prepared/ ? q{COMMIT PREPARED 'late'} : 'COMMIT');
+		wait_held('relay-read');
+		crash();
+		ok(wait_sent($id), "$case that commits just before a crash");
+		ok(!reads_old_rows(), 'without a scan') if $case =~ /transaction/;
+	}
+	return;
+}
+
+# Without the WAL writer, the marks stay in memory.
+sub undone_marks
+{
+	advance();
+	kill 'STOP', $node->value(q{SELECT pid FROM pg_stat_activity WHERE backend_type = 'walwriter'});
+	my @ids = split /\n/, $node->value(q{SELECT outbox_emit('t', 'k', 'e', to_jsonb(setval('idem.outbox_seq', nextval('idem.outbox_seq') + 1500))) FROM generate_series(1, 3)});
+	wait_sent($_) foreach @ids;
+	wait_position();
+	crash_without_flush();
+	ok(wait_sent($_), 'an event whose mark a crash may have undone') foreach @ids;
+	return;
+}
+
+sub old_rows_without_relay
+{
+	my %ways = (
+		'a requeue' => q{SET ROLE operator; SELECT idem_requeue('ID')},
+		'a resend' => q{SET ROLE operator; SELECT idem_resend('ID')},
+		'an UPDATE in a subtransaction' => q{BEGIN; SAVEPOINT s; UPDATE idem.outbox SET published_at = NULL WHERE event_id = 'ID'; SET TRANSACTION READ ONLY; COMMIT},
+		'an INSERT with an old seq' => q{DELETE FROM idem.outbox WHERE event_id = 'ID'; INSERT INTO idem.outbox (seq, event_id, topic) VALUES (-1, 'ID', 't')});
+
+	foreach my $way (sort keys %ways)
+	{
+		my $id = old_event($way eq 'a requeue' ? 'parked_at' : 'published_at');
+
+		advance();
+		stop_relay();
+		$node->value($ways{$way} =~ s/ID/$id/gr);
+		crash();
+		ok(wait_sent($id), "$way while no relay runs");
+		ok(wait_position(), 'after which the position is up to date again');
+	}
+	return;
+}
+
+# The transaction has erased the position and released its lock, and the worker is about to write without having heard of it.
+sub commits_during_a_store
+{
+	foreach my $sign ('a hint', 'an announcement')
+	{
+		my $id = old_event();
+		advance();
+
+		my ($before, $after, $committer) = map { hold($_) } qw(relay-store relay-stored prepared-visible);
+		add_history(2500);
+		emit();
+		wait_held('relay-store');
+		$node->value("BEGIN; SELECT idem_resend('$id'); PREPARE TRANSACTION 'late'");
+		my $session = $node->session;
+		$session->send(q{COMMIT PREPARED 'late'});
+		wait_held('prepared-visible');
+		if ($sign eq 'a hint')
+		{
+			$committer->quit;
+			$session->answer;
+		}
+		$before->quit;
+		wait_held('relay-stored');
+		crash();
+		ok(wait_sent($id), "a resend of which there is only $sign while the position is stored");
+	}
+	return;
+}
+
+sub doubts
+{
+	hide_canary();
+	my $holder = hold('relay-scan');
+	$node->value('SELECT idem_relay_sweep()');
+	wait_held('relay-scan');
+	like($node->relay_status->{hint}, qr/is scanning the whole outbox/, 'the status says that the relay scans');
+	crash();
+	ok(reads_old_rows(), 'a scan that a crash has interrupted is repeated');
+	ok(wait_true('SELECT hint IS NULL FROM idem.relay_status'), 'and then the hint goes');
+
+	# as logical replication does, or a tool that copies all sequences with a margin
+	hide_canary();
+	stop_relay();
+	$node->value($is_plain ? 'UPDATE idem.relay_note SET what = what'
+		: q{SELECT setval('idem.' || sequencename, last_value + 1000) FROM pg_sequences WHERE schemaname = 'idem'});
+	crash();
+	ok(reads_old_rows(), 'a position that another program has written does not count');
+
+	advance();
+	stop_relay();
+	$node->leave('postgres');
+	$node->safe_psql('template1', 'CREATE DATABASE clone TEMPLATE postgres; CREATE DATABASE restored');
+	system_or_bail('bash', '-o', 'pipefail', '-c', 'pg_dump "$0" | psql -Xq -v ON_ERROR_STOP=1 "$1"', map { $node->connstr($_) } qw(postgres restored));
+	is($node->safe_psql($_, "SELECT ($POSITION > 0) IS TRUE"), $_ eq 'postgres' ? 't' : 'f', "only the original has a position: $_") foreach qw(postgres clone restored);
+	$node->value("DROP DATABASE $_") foreach qw(clone restored);
+	return start_relay();
+}
+
+sub safety_net
+{
+	advance();
+	unlike(daily_sweep(), qr/WARNING|is scanning|scanning the whole/, 'the daily sweep causes neither a warning nor a scan');
+
+	hide_canary();
+	like(daily_sweep(), qr/WARNING:  the relay has missed event $canary/, 'it warns of an event that waits below the position');
+	ok(wait_sent($canary), 'and has it sent');
+	return unless $is_plain;
+
+	my $id = write_unnoticed(q{INSERT INTO idem.outbox (topic, xid) VALUES ('t', '3') RETURNING event_id});
+	$node->value('CALL idem.daily_sweep()');
+	return ok(wait_sent($id), 'also one that was loaded above the position');
+}
+
+# The standby gets an event, but neither its mark nor the positions that follow.
+sub promotion
+{
+	my $standby = Idem::Cluster->new('standby');
+
+	hide_canary();
+	$node->backup('b');
+	$standby->init_from_backup($node, 'b', has_streaming => 1);
+	$standby->start;
+	my $holder = hold('relay-marked');
+	my $id = emit();
+	wait_held('relay-marked');
+	$node->wait_for_catchup($standby, 'replay', $node->lsn('flush'));
+	$standby->stop;
+	$holder->quit;
+	advance();
+	$node->stop_relay('postgres');
+	$node->crash;
+
+	@$standby{qw(plain kafka)} = @$node{qw(plain kafka)};
+	$node = $standby;
+	$node->start;
+	is($node->value("SELECT published_at IS NULL FROM idem.outbox WHERE event_id = '$id'"), 't', 'an asynchronous standby lacks a mark');
+	$node->promote;
+	start_relay();
+	ok(wait_sent($id), 'it sends that event after its promotion');
+	return ok(!reads_old_rows(), 'without a scan');
+}
