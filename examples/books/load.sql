@@ -14,6 +14,42 @@ RETURN ltrim(CASE WHEN reference ~ '^[0-9][0-9., '']*$' THEN regexp_replace(refe
 CREATE OR REPLACE FUNCTION books.folded(reference text) RETURNS text IMMUTABLE
 RETURN CASE WHEN reference ~ '^[0-9][0-9., '']*$' THEN left(books.unformatted(reference), 15) ELSE lower(reference) END;
 
+-- What spreadsheets make of a reference, apart from its format.  Some cut a number off after 15 digits, and others round it.
+CREATE OR REPLACE FUNCTION books.resaved(reference text) RETURNS text[] IMMUTABLE
+RETURN (SELECT CASE WHEN plain ~ '^[0-9]{16,}$'
+		THEN ARRAY[plain, trunc(plain::numeric, 15 - length(plain))::text, round(plain::numeric, 15 - length(plain))::text]
+		ELSE ARRAY[plain] END
+	FROM books.unformatted(reference) AS plain);
+
+-- A line would count twice if its ids differ from a stored line's only because either file has been through a spreadsheet.
+-- A file that has both lines shows that they are two.
+CREATE OR REPLACE PROCEDURE books.refuse_resaved_lines() LANGUAGE plpgsql AS $$
+BEGIN
+	PERFORM books.refuse(format('line %s: %s is a rounded number; load only original files', line, id))
+	FROM incoming, LATERAL (VALUES (acquirer_ref), (entry_ref)) AS ids (id) WHERE id ~ '^[0-9.,]+[Ee][+][0-9]+$';
+
+	CREATE TEMP TABLE stored ON COMMIT DROP AS
+	SELECT * FROM (
+		SELECT kind, entry_ref, acquirer_ref, payment_id, amount_cents, booked_on FROM books.movement
+		UNION ALL
+		SELECT 'capture', coalesce(e.entry_ref, ''), acquirer_ref, c.payment_id,
+			coalesce(e.amount_cents, c.amount_cents), coalesce(e.captured_on, c.captured_on)
+		FROM books.capture AS c LEFT JOIN books.capture_entry AS e USING (acquirer_ref)
+	) AS all_days WHERE booked_on IN (SELECT booked_on FROM incoming);
+	ANALYZE stored;
+
+	PERFORM books.refuse(format('line %s: %s is another spelling of %s; load only original files', i.line,
+		concat_ws('/', i.acquirer_ref, nullif(i.entry_ref, '')), concat_ws('/', s.acquirer_ref, nullif(s.entry_ref, ''))))
+	FROM incoming AS i JOIN stored AS s USING (kind, amount_cents, booked_on)
+	WHERE coalesce(i.payment_id::text, nullif(i.acquirer_ref, '')) = coalesce(s.payment_id::text, s.acquirer_ref)
+		AND (i.acquirer_ref, i.entry_ref) <> (s.acquirer_ref, s.entry_ref)
+		AND (books.unformatted(i.acquirer_ref) = ANY (books.resaved(s.acquirer_ref)) AND books.unformatted(i.entry_ref) = ANY (books.resaved(s.entry_ref))
+			OR books.unformatted(s.acquirer_ref) = ANY (books.resaved(i.acquirer_ref)) AND books.unformatted(s.entry_ref) = ANY (books.resaved(i.entry_ref)))
+		AND NOT EXISTS (SELECT FROM incoming AS o WHERE (o.kind, o.acquirer_ref, o.entry_ref) = (s.kind, s.acquirer_ref, s.entry_ref))
+		AND NOT EXISTS (SELECT FROM stored AS o
+			WHERE (o.kind, o.acquirer_ref, o.entry_ref, o.amount_cents) = (i.kind, i.acquirer_ref, i.entry_ref, i.amount_cents));
+END $$;
+
 CREATE OR REPLACE PROCEDURE books.load(first_day date, last_day date, total numeric) LANGUAGE plpgsql AS $$
 DECLARE
 	today date := now() AT TIME ZONE 'UTC';
@@ -46,6 +82,8 @@ BEGIN
 		AND (books.unformatted(known.ref) = books.unformatted(i.acquirer_ref) OR i.acquirer_ref LIKE '%0'
 			OR known.ref LIKE '%0' AND i.payment_id IS NOT NULL)
 		AND NOT EXISTS (SELECT FROM books.capture AS c WHERE c.acquirer_ref = i.acquirer_ref);
+
+	CALL books.refuse_resaved_lines();
 
 	-- Overwriting such a capture would leave its payment "not captured".
 	PERFORM books.refuse(format('line %s: %s is already loaded for another payment, %s', line, i.acquirer_ref, c.payment_id))

@@ -2,6 +2,9 @@
 
 \set ON_ERROR_STOP on
 SELECT to_regclass('books.period') IS NULL AS lacks_tables, to_regclass('books.capture_entry') IS NULL AS outdated \gset
+-- compare.sql runs this file too, maybe as a role that can't replace the procedures.
+SELECT to_regproc('books.refuse_resaved_lines') IS NULL
+	AND EXISTS (SELECT FROM pg_proc WHERE oid = to_regproc('books.load') AND pg_has_role(proowner, 'USAGE')) AS lacks_checks \gset
 \if :outdated
 BEGIN;
 SET LOCAL client_min_messages = warning;
@@ -53,6 +56,10 @@ CREATE TYPE books.entry AS (line bigint, kind text, entry_ref text, acquirer_ref
 \endif
 
 \ir comparison.sql
+\ir load.sql
+COMMIT;
+\elif :lacks_checks
+BEGIN;
 \ir load.sql
 COMMIT;
 \endif

@@ -10,7 +10,7 @@ use Test::More;
 use Idem::Cluster;
 use Idem::Release qw(release_source);
 
-my %release = map { $_ => release_source($_) . '/examples/books' } qw(0.2.0 0.3.0);
+my %release = map { $_ => release_source($_) . '/examples/books' } qw(0.2.0 0.3.0 0.5.0);
 my $folder = PostgreSQL::Test::Utils::tempdir('books');
 system_or_bail('cp', '-R', 'examples/books', 'examples/lib', 'test/data/settlement-paypal.csv', $folder);
 my $node = Idem::Cluster->start_new('main', preload => 0, extension => 0, conf => "fsync = off\n");
@@ -183,6 +183,30 @@ foreach my $case ([ 'disagree about PSP1', adyen('M8', 'Settled', '1.00', '', 1)
 }
 
 #
+# Ids that a spreadsheet has changed
+#
+
+my $long = '88000000000000';
+my %line_with = (
+	'an entry id of Adyen' => sub { return ('adyen', adyen($_[0], 'Settled', '49.90', '', 1)) },
+	"a reversal's entry id" => sub { return ('stripe', stripe($_[0], 'charge_failure', '-10.00', 1)) },
+	"a reversal's reference" => sub { return ('default', $unnumbered[0], "${key}1,$_[0],-1000,2026-11-30,reversal") },
+	"a refund's reference" => sub { return ('paypal', "SB,$_[0],${key}1,T1107,2026/11/30 04:00:00 -0800,DR,1000,EUR,S") });
+foreach my $id (sort keys %line_with)
+{
+	payments(qw(AUTHORIZED:PSP1));
+	like(try_load($line_with{$id}->("${long}26")), qr/status 0$/, "$id has 16 digits");
+	like(try_load($line_with{$id}->($_)), qr/line 2: .*load only original files.*status 1$/s, "refused: $id as $_") foreach "${long}20", "${long}30", '8.8E+15';
+}
+
+payments(qw(AUTHORIZED:PSP1));
+my %part = map { $_ => adyen("$long$_", 'Settled', '10.00', '', 1) } 20, 21, 31, 32;
+loads('an id may end in 0', 'p1 other amount 1000', 'adyen', $part{20});
+like(try_load('adyen', $part{21}), qr/another spelling of PSP1\/${long}20.*status 1$/s, 'refused: the original after its copy');
+loads('a file with both shows that they are two', 'p1 other amount 3000', 'adyen', @part{ 20, 21, 31 });
+loads('known ids, the next id and another amount are no copies', '', 'adyen', @part{ 20, 32 }, adyen("${long}30", 'Settled', '9.90', '', 1));
+
+#
 # Stripe's total, and PayPal
 #
 
@@ -241,6 +265,11 @@ is(value(q{SELECT count(*) FROM books.comparison WHERE result = 'matched'}), 2, 
 loads('its capture, which has no id, is replaced', '', 'adyen', adyen('M1', 'Settled', '49.90', '', 2));
 loads('loaded again, the failure counts', 'p1 ours only 0', 'stripe', @failed);
 is(value('SELECT string_agg(kind, $$ $$) FROM books.movement'), 'reversal', 'and is stored once');
+
+new_books($release{'0.5.0'}, $day);
+like(run_in("$folder/books", 'psql -f schema.sql'), qr/status 0$/, '0.5.0: schema.sql updates them');
+is($definition->(), $today, '0.5.0: to what new books have');
+like(run_in($release{'0.5.0'}, $day), qr/status 0$/, '0.5.0: its program still works');
 
 $node->stop;
 done_testing;
