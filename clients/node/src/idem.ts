@@ -3,9 +3,8 @@ import { requireKnown, warnOfUnknown } from './common/options.js';
 import { type Logger, Policy } from './common/policy.js';
 import type { Response } from './common/response.js';
 import type { Id } from './common/values.js';
-import type { Effects } from './inbox/handlers.js';
+import type { Effect, Effects } from './inbox/handlers.js';
 import { defineInbox, type Inbox, type InboxClient } from './inbox/inbox.js';
-import type { Message } from './inbox/message.js';
 import type { InboxOptions } from './inbox/steps.js';
 import { emit, type EmitOptions } from './outbox.js';
 import type { CallOptions, ScheduledCallOptions } from './requests/attempt.js';
@@ -32,7 +31,7 @@ export interface Idem<Tx> {
   ): UnlessVoid<Result, Call<Context, Result>>;
 
   /** Defines a consumer that runs effect once per event. */
-  inbox(consumer: string, effect: (tx: Tx, message: Message) => unknown, options?: InboxOptions): Inbox;
+  inbox(consumer: string, effect: Effect<Tx>, options?: InboxOptions): Inbox;
 
   /** Writes an event in tx, and returns its id.  Bytes are sent as they are, null is a tombstone, the rest is JSON. */
   emit(
@@ -40,7 +39,12 @@ export interface Idem<Tx> {
   ): Promise<string>;
 }
 
-/** What createIdem returns.  It may gain members, unlike Idem, which an application may implement. */
+/* eslint-disable @typescript-eslint/unified-signatures -- the last overloads are there for derived types */
+/**
+ * What createIdem returns.  It may gain members, unlike Idem, which an application may implement.
+ *
+ * Parameters and ReturnType see only a method's last overload, so that one has the parameters of Idem's method.
+ */
 export interface IdemClient<Tx> extends Idem<Tx> {
   /** Defines one kind of external call.  Its type is never if send returns nothing, which would mean no answer. */
   call<Context extends object, Result>(
@@ -52,9 +56,16 @@ export interface IdemClient<Tx> extends Idem<Tx> {
     operation: string, options: ScheduledCallOptions<Tx, Context, Result>,
   ): UnlessVoid<Result, ScheduledCall<Tx, Context, Result>>;
 
+  call<Context extends object, Result>(
+    operation: string, options: CallOptions<Tx, Context, Result>,
+  ): UnlessVoid<Result, Call<Context, Result>> & ScheduledCall<Tx, Context, Result>;
+
   /** Defines a consumer that runs an effect once per event: the only one, or the one for the event's ce_type. */
   inbox(consumer: string, effects: Effects<Tx>, options?: InboxOptions): InboxClient;
+
+  inbox(consumer: string, effect: Effect<Tx>, options?: InboxOptions): InboxClient;
 }
+/* eslint-enable @typescript-eslint/unified-signatures */
 
 export interface IdemOptions {
   /** Default: the console. */
@@ -83,7 +94,7 @@ export function createIdem<Tx>(database: Database<Tx>, idemOptions: IdemOptions 
       return call as typeof call & UnlessVoid<Result, typeof call>;
     },
 
-    inbox(consumer, effects, options = {}) {
+    inbox(consumer: string, effects: Effects<Tx>, options: InboxOptions = {}) {
       requireKnown(options, 'eventType', 'maxAttempts', 'mask', 'ordered', 'eventId');
       return defineInbox(transactions, consumer, effects, options);
     },

@@ -1,7 +1,7 @@
 package idem;
 
 /** The application uses the package in a way that could lose work. */
-final class Misuse extends IllegalStateException {
+public final class Misuse extends IllegalStateException {
     private static final long serialVersionUID = 1;
 
     Misuse(String message) {
