@@ -111,6 +111,13 @@ suite('schedule', () => {
     });
   }
 
+  it("gives the record the call's retention", async () => {
+    const sms = idem.call('sms', { ...terms, send: () => 'receipt', retention: '17d' });
+    await fromPg(pool).transaction((tx) => sms.schedule(tx, 7, 'k'));
+    await sms.recover();
+    assert.equal(await value('SELECT round(extract(epoch FROM expires_at - now()) / 86400) FROM idem.idempotency'), '17');
+  });
+
   it('leaves a call without an answer to reconcile', async () => {
     const sms = idem.call('sms', { ...terms, send: nothing });
     await fromPg(pool).transaction((tx) => sms.schedule(tx, 7, 'k'));
