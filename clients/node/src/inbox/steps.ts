@@ -172,7 +172,7 @@ export class InboxSteps<Tx> {
     };
     return this.#attempt(retries, takeAndRecord, (error) => {
       if (error instanceof ForeignLetter) {
-        return { ...NOTHING_DONE, hasPassedOver: !error.blocksOthers };
+        return { ...NOTHING_DONE, hasPassedOver: !error.endsTurn };
       }
       if (!letter) {
         throw error;

@@ -12,6 +12,7 @@ import java.util.HashSet;
 import java.util.List;
 import java.util.Optional;
 import java.util.Set;
+import java.util.function.LongSupplier;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
 
@@ -19,6 +20,8 @@ import org.apache.commons.logging.LogFactory;
 final class LetterQueue {
     private static final Log LOG = LogFactory.getLog("idem");
     private static final Duration PASS_OVER_FOR = Duration.ofMinutes(1);
+    private static final Duration OTHER_TOPICS_PERIOD = Duration.ofSeconds(20);
+    private static final Duration UNCLAIMED_AFTER = Duration.ofMinutes(1);
     private static final int MAX_MISSES = 5;
 
     private static final String TAKE = "SELECT * FROM inbox_take(?::text)";
@@ -26,6 +29,7 @@ final class LetterQueue {
     private static final String MAY_CALL = "SELECT has_function_privilege(to_regprocedure(?), 'EXECUTE') IS TRUE";
 
     private final InboxName name;
+    private final LongSupplier nanoTime;
     private final Set<String> warnings = new HashSet<>();
     private Set<ByteBuffer> passedOver = new HashSet<>();
     private Set<ByteBuffer> passedOverBefore = Set.of();
@@ -33,9 +37,18 @@ final class LetterQueue {
     private boolean canTakeByTopic;
     private ByteBuffer lastMissed;
     private int misses;
+    private long otherTopicsCheckedAt;
+    private ByteBuffer waiting;
+    private long waitingSince;
 
     LetterQueue(InboxName name) {
+        this(name, System::nanoTime);
+    }
+
+    LetterQueue(InboxName name, LongSupplier nanoTime) {
         this.name = name;
+        this.nanoTime = nanoTime;
+        otherTopicsCheckedAt = nanoTime.getAsLong();
     }
 
     /** Takes the next letter of any topic, if there is one. The commit settles it. */
@@ -65,13 +78,16 @@ final class LetterQueue {
                 if (!taken.isEmpty()) {
                     throw new PutBack(taken.get(0));
                 }
+                checkOtherTopicsIfDue(transaction, topics);
                 return Optional.empty();
             });
         } catch (PutBack found) {
             if (topics.contains(found.letter().topic()) && !passedOver.contains(idOf(found.letter()))) {
                 return Optional.of(found.letter());
             }
-            warnOnce("wait behind one that is not for this listener; update idem's SQL, and run idem.grant_rights");
+            if (!canTakeByTopic) {
+                warnOnce("wait behind one that is not for this listener; update idem's SQL, and run idem.grant_rights");
+            }
             return Optional.empty();
         } catch (Exception error) {
             throw new Unhandled(InboxFailures.about(Batch.REQUEUED, error), error);
@@ -105,7 +121,7 @@ final class LetterQueue {
     /** Leaves a letter requeued, and lets the others pass it. The cause may be null. */
     void passOver(Message letter, String reason, Throwable cause) {
         if (passedOver.isEmpty()) {
-            passingOverSince = System.nanoTime();
+            passingOverSince = nanoTime.getAsLong();
         }
         passedOver.add(idOf(letter));
         if (passedOverBefore.contains(idOf(letter))) {
@@ -120,10 +136,33 @@ final class LetterQueue {
     }
 
     void retryPassedOverIfDue() {
-        if (!passedOver.isEmpty() && System.nanoTime() - passingOverSince > PASS_OVER_FOR.toNanos()) {
+        if (!passedOver.isEmpty() && nanoTime.getAsLong() - passingOverSince > PASS_OVER_FOR.toNanos()) {
             passedOverBefore = passedOver;
             passedOver = new HashSet<>();
         }
+    }
+
+    /** A consumer may not read the table, so it takes the next letter of any topic, and puts it back. */
+    private void checkOtherTopicsIfDue(Transaction transaction, List<String> topics) {
+        long now = nanoTime.getAsLong();
+        if (!canTakeByTopic || now - otherTopicsCheckedAt < OTHER_TOPICS_PERIOD.toNanos()) {
+            return;
+        }
+        otherTopicsCheckedAt = now;
+        List<Message> taken = take(transaction, null);
+        if (taken.isEmpty()) {
+            waiting = null;
+            return;
+        }
+        Message letter = taken.get(0);
+        if (!idOf(letter).equals(waiting)) {
+            waiting = idOf(letter);
+            waitingSince = now;
+        } else if (now - waitingSince >= UNCLAIMED_AFTER.toNanos() && !topics.contains(letter.topic())) {
+            warnOnce("have waited for a minute, and this listener is not reading their topic " + letter.topic()
+                + "; if no other one does, schedule handleRequeued");
+        }
+        throw new PutBack(letter);
     }
 
     private boolean mayTake() {
