@@ -22,8 +22,8 @@ RETURN (SELECT CASE WHEN plain ~ '^[0-9]{16,}$'
 	FROM books.unformatted(reference) AS plain);
 
 -- A line would count twice if its ids differ from a stored line's only because either file has been through a spreadsheet.
--- A file that has both lines shows that they are two.
-CREATE OR REPLACE PROCEDURE books.refuse_resaved_lines() LANGUAGE plpgsql AS $$
+-- A file that has both lines shows that they are two.  The planner expects few new lines, and would compare all pairs in a nested loop.
+CREATE OR REPLACE PROCEDURE books.refuse_resaved_lines() LANGUAGE plpgsql SET enable_nestloop = off SET jit = off AS $$
 BEGIN
 	PERFORM books.refuse(format('line %s: %s is a rounded number; load only original files', line, id))
 	FROM incoming, LATERAL (VALUES (acquirer_ref), (entry_ref)) AS ids (id) WHERE id ~ '^[0-9.,]+[Ee][+][0-9]+$';
