@@ -7,7 +7,7 @@ RELAY_TOP = .
 .DEFAULT_GOAL = all
 include common.mk
 
-HOST_OBJS = commits.o convert.o crashes.o json.o loop.o main.o mark.o outbox.o parked.o paused.o position.o process.o read.o settings.o slot.o standby.o
+HOST_OBJS = commits.o convert.o crashes.o json.o loop.o main.o mark.o missed_sweep.o outbox.o parked.o paused.o position.o process.o read.o settings.o slot.o standby.o
 OBJS = $(RELAY_OBJS) $(HOST_OBJS:%=server/%)
 EXTRA_CLEAN = idem-kafka $(PROGRAM_OBJS)
 

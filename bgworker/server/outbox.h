@@ -39,4 +39,7 @@ extern bool relay_outbox_select_seq(SPIPlanPtr *plan, const char *sql, int64 *se
 extern Oid	relay_outbox_sequence(const char *name);
 extern int64 relay_outbox_position(void);
 
+/* missed_sweep.c */
+extern void relay_report_missed_sweep(void);
+
 #endif							/* RELAY_OUTBOX_H */

@@ -105,7 +105,10 @@ relay_paused(void)
 	if (!has_table())
 		return false;
 	relay_outbox_run(&plan, FIND_PAUSE, 0, 0, NULL, NULL, false, NULL, SPI_OK_SELECT);
-	return SPI_processed > 0;
+	if (SPI_processed > 0)
+		return true;
+	relay_report_missed_sweep();
+	return false;
 }
 
 /* When the files of this database were made. */

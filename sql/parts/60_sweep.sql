@@ -70,3 +70,26 @@ CREATE OR REPLACE FUNCTION @extschema@.idem_sweep(max_rows integer, OUT records 
 	AS 'MODULE_PATHNAME', 'sweep_records'
 	LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION @extschema@.idem_sweep(integer) IS 'deletes expired records and responses, a batch per call';
+
+-- VACUUM gives back the pages of a leaf whose rows were deleted, but not those of its indexes.  Others wait for a rebuild,
+-- so only a leaf of a few pages gets one.  A new index is well below the limit, and is not rebuilt again.
+CREATE OR REPLACE FUNCTION idem.shrink_indexes(leaf regclass) RETURNS void
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET lock_timeout = '50ms'
+AS $$
+DECLARE
+	few_pages	CONSTANT bigint := 32 * current_setting('block_size')::integer;
+	leaf_bytes	CONSTANT bigint := pg_relation_size(leaf);
+	leaf_index	regclass;
+BEGIN
+	IF leaf_bytes > few_pages THEN
+		RETURN;
+	END IF;
+	FOR leaf_index IN SELECT indexrelid FROM pg_index WHERE indrelid = leaf AND indisvalid LOOP
+		CONTINUE WHEN pg_relation_size(leaf_index) <= few_pages + 2 * leaf_bytes;
+		EXECUTE format('REINDEX INDEX %s', leaf_index);
+	END LOOP;
+EXCEPTION WHEN OTHERS THEN
+	RAISE WARNING '"%" keeps the space of its indexes until the next sweep: %', leaf, SQLERRM USING ERRCODE = SQLSTATE;
+END
+$$;
+COMMENT ON FUNCTION idem.shrink_indexes(regclass) IS 'internal: rebuilds the large indexes of a leaf that is nearly empty';

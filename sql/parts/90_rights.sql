@@ -37,9 +37,9 @@ DECLARE
 	names	CONSTANT text[] := CASE kind
 		WHEN 'application' THEN '{idem_try_insert,idem_try_insert_many,idem_renew,idem_before_call,idem_complete,idem_mark_unknown,idem_yield,idem_schedule,idem_claim_stale,idem_lookup,idem_http_problem,idem_key,idem_step_key,idem_call_key,idem_confirm,idem_list_unknown,test_reset,test_events,test_end_lease,idem_canonical,idem_hash,idem_request_hash,idem_request_hmac,hash_hmac,idem_uuid7,idem_event_id,outbox_emit,outbox_next_seq,outbox_slot,outbox_valid}'::text[]
 		WHEN 'consumer' THEN '{inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_hold,inbox_fail,inbox_take,inbox_take_from,idem_event_id,test_reset}'::text[]
-		WHEN 'operator' THEN '{idem_resolve,idem_erase,idem_withdraw,idem_take_unresolved,idem_lookup,idem_claim_stale,idem_sweep,sweep_part,idem_pause,idem_resume,idem_requeue,idem_discard,idem_resend,inbox_requeue,inbox_discard,idem_health,relay_mismatch,hash_key_add,hash_key_retire,relay_state,relay_figures,relay_stopped,outbox_waiting,outbox_parked,kept_leaves,kafka_topic_valid,extra_rights}'::text[]
+		WHEN 'operator' THEN '{idem_resolve,idem_erase,idem_withdraw,idem_take_unresolved,idem_lookup,idem_claim_stale,idem_sweep,sweep_part,sweep_batch,idem_pause,idem_resume,idem_requeue,idem_discard,idem_resend,inbox_requeue,inbox_discard,idem_health,relay_mismatch,hash_key_add,hash_key_retire,relay_state,relay_figures,relay_stopped,outbox_waiting,outbox_parked,kept_leaves,kafka_topic_valid,extra_rights}'::text[]
 		WHEN 'backup' THEN '{}'::text[]
-		-- plain: WHEN 'relay' THEN '{relay_accepts,relay_protocol,relay_start,relay_stopped,relay_poll,relay_lock,relay_look,relay_window,relay_begin_topic,relay_flush,relay_barrier,has_standby,relay_tell,relay_sweep_due,daily_sweep,find_missed_events,idem_sweep,sweep_part,outbox_valid}'::text[]
+		-- plain: WHEN 'relay' THEN '{relay_accepts,relay_protocol,relay_start,relay_stopped,relay_poll,relay_lock,relay_look,relay_window,relay_begin_topic,relay_flush,relay_barrier,has_standby,relay_tell,relay_sweep_due,daily_sweep,find_missed_events,idem_sweep,sweep_part,sweep_batch,outbox_valid}'::text[]
 	END;
 BEGIN
 	IF names IS NULL THEN
@@ -148,7 +148,7 @@ BEGIN
 	-- pg_dump reads these sequences even with --schema-only, which the owner of the database must be able to run.
 	RETURN QUERY VALUES ('pg_database_owner', 'SCHEMA idem', 'USAGE');
 	RETURN QUERY SELECT 'pg_database_owner', 'TABLE idem.' || unnest('{attempt,outbox_seq,resolution_resolution_id_seq}'::text[]), 'SELECT';
-	-- plain: RETURN QUERY VALUES ('pg_database_owner', 'TABLE idem.barrier_seq', 'SELECT');
+	-- plain: RETURN QUERY SELECT 'pg_database_owner', 'TABLE idem.' || unnest('{barrier_seq,last_sweep}'::text[]), 'SELECT';
 END
 $$;
 COMMENT ON FUNCTION idem.built_in_rights() IS 'internal: the privileges of PUBLIC, pg_monitor and pg_database_owner';

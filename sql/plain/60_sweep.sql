@@ -2,8 +2,10 @@
 -- The sweep, as in src/sweep
 --
 
-CREATE OR REPLACE FUNCTION idem.sweep_records(max_rows integer DEFAULT 1000,
-	OUT records bigint, OUT responses bigint, OUT more boolean)
+-- reached is the sweep_at at which the last batch has ended.  While any older snapshot is open, the index keeps the entries
+-- of deleted records, so a batch that began at its head would read all of them again.
+CREATE OR REPLACE FUNCTION idem.sweep_batch(max_rows integer, INOUT reached timestamptz,
+	OUT removed bigint, OUT responses bigint, OUT more boolean)
 	LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 	SET enable_seqscan = off SET enable_sort = off SET jit = off
 AS $$
@@ -13,9 +15,9 @@ DECLARE
 BEGIN
 	max_rows := idem.count_arg(max_rows, 'max_rows', 10000);
 	WITH due AS MATERIALIZED (
-		SELECT ctid AS place, expires_at <= now AS expired
+		SELECT ctid AS place, sweep_at, expires_at <= now AS expired
 		FROM idem.idempotency
-		WHERE sweep_at <= now
+		WHERE sweep_at BETWEEN reached AND now
 			AND (expires_at <= now
 				OR (response_expires_at <= now AND num_nonnulls(response_body, response_digest) > 0))
 		ORDER BY sweep_at
@@ -32,16 +34,24 @@ BEGIN
 		RETURNING 1
 	)
 	SELECT (SELECT count(*) FROM deleted), (SELECT count(*) FROM dropped), count(*) = max_rows,
-		(SELECT count(*) FROM deleted WHERE state = 'IN_PROGRESS')
-	INTO records, responses, more, unfinished
+		(SELECT count(*) FROM deleted WHERE state = 'IN_PROGRESS'), max(sweep_at)
+	INTO removed, responses, more, unfinished, reached
 	FROM due;
 	IF unfinished > 0 THEN
 		RAISE WARNING 'the sweep removed unfinished records: %', unfinished
 			USING HINT = 'No retry or recovery took them before they expired. A record of idem_schedule would have stayed.';
 	END IF;
-	more := more AND records + responses > 0;	-- a trigger may keep them all
+	more := more AND removed + responses > 0;	-- a trigger may keep them all
 END
 $$;
+COMMENT ON FUNCTION idem.sweep_batch(integer, timestamptz) IS 'internal: deletes the next expired records and responses';
+
+CREATE OR REPLACE FUNCTION idem.sweep_records(max_rows integer DEFAULT 1000,
+	OUT records bigint, OUT responses bigint, OUT more boolean)
+	LANGUAGE SQL VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+BEGIN ATOMIC
+	SELECT removed, responses, more FROM idem.sweep_batch(max_rows, '-infinity');
+END;
 
 CREATE OR REPLACE FUNCTION @extschema@.idem_sweep(max_rows integer,
 	OUT records bigint, OUT responses bigint, OUT more boolean)
@@ -158,14 +168,15 @@ DECLARE
 BEGIN
 	-- an old snapshot could miss an unpublished event, which TRUNCATE would remove
 	PERFORM idem.require('transaction_isolation', NOT idem.keeps_snapshot(), 'Use CALL idem_sweep().');
-	IF name = 'idempotency' THEN
+	IF name = 'idempotency' THEN	-- for a sweep that began before the update to 0.7.0
 		SELECT * INTO removed, responses, more FROM idem.sweep_records();
 		RETURN;
 	END IF;
 	SELECT 0, 0, false INTO removed, responses, more;
-	IF (slot < 64 AND idem.leaf_day(slot) >= least(idem.utc_day(cutoff), idem.utc_day(idem.clock()) - 1))
-		OR pg_relation_size(target) = 0
-	THEN
+	IF slot < 64 AND idem.leaf_day(slot) >= least(idem.utc_day(cutoff), idem.utc_day(idem.clock()) - 1) THEN
+		RETURN;
+	ELSIF pg_relation_size(target) = 0 THEN
+		PERFORM idem.shrink_indexes(target) WHERE slot IS NOT NULL;
 		RETURN;
 	ELSIF name = 'outbox' AND part = 0 THEN
 		removed := idem.sweep_truncate(target, cutoff, first_day => idem.leaf_day(slot) = idem.utc_day(cutoff) - 1);
@@ -190,6 +201,7 @@ BEGIN
 		GET DIAGNOSTICS removed = ROW_COUNT;
 	END IF;
 	more := (part + 1) * 32 < pg_relation_size(target) / current_setting('block_size')::integer;
+	PERFORM idem.shrink_indexes(target) WHERE slot IS NOT NULL AND NOT more;
 END
 $$;
 COMMENT ON FUNCTION idem.sweep_part(text, integer, integer) IS 'internal: one transaction of idem_sweep';
@@ -206,6 +218,7 @@ DECLARE
 	name	pg_catalog.text;
 	slot	integer;
 	part	integer;
+	reached	pg_catalog.timestamptz := '-infinity';
 	swept	pg_catalog.record;
 BEGIN
 	-- This COMMIT always fails.  Only the message tells whether the later ones would, with 2D000 and no hint.
@@ -235,7 +248,14 @@ BEGIN
 			SET LOCAL synchronous_commit = off;		-- no leaf stays locked for a standby
 			SET CONSTRAINTS ALL IMMEDIATE;			-- a foreign key fails here, not in COMMIT
 			BEGIN
-				SELECT * INTO swept FROM idem.sweep_part(name, slot, part);
+				IF name = 'idempotency' THEN
+					SET LOCAL lock_timeout = '500ms';
+					SET LOCAL row_security = off;
+					SELECT * INTO swept FROM idem.sweep_batch(1000, reached);
+					reached := swept.reached;
+				ELSE
+					SELECT * INTO swept FROM idem.sweep_part(name, slot, part);
+				END IF;
 			EXCEPTION
 				WHEN invalid_schema_name THEN		-- idem was dropped
 					RAISE;
@@ -262,25 +282,42 @@ BEGIN
 END
 $$;
 
--- One block of an inbox leaf may stay, since autovacuum leaves so small a table alone.
+-- Reads the first block, which has the oldest rows, and the last, which a sweep reaches last.  An unpublished event has no time.
+CREATE OR REPLACE FUNCTION idem.has_old_rows(leaf regclass, time_column text, cutoff timestamptz, OUT has_any boolean)
+	LANGUAGE plpgsql VOLATILE PARALLEL SAFE SET enable_seqscan = off SET jit = off
+AS $$
+DECLARE
+	last_block	CONSTANT bigint := greatest(pg_relation_size(leaf) / current_setting('block_size')::integer - 1, 0);
+BEGIN
+	EXECUTE format($sql$
+		SELECT EXISTS (SELECT FROM ONLY %1$s WHERE ctid < '(1,0)' AND (%2$I < $1) IS NOT FALSE)
+			OR EXISTS (SELECT FROM ONLY %1$s WHERE ctid >= $2 AND (%2$I < $1) IS NOT FALSE)
+		$sql$, leaf, time_column)
+		INTO has_any USING cutoff, format('(%s,0)', last_block)::tid;
+END
+$$;
+COMMENT ON FUNCTION idem.has_old_rows(regclass, text, timestamptz) IS 'internal: whether a leaf begins or ends with rows from before a time';
+
+-- One block of an inbox leaf may stay, since open letters keep their ids.
 CREATE OR REPLACE FUNCTION idem.kept_leaves(OUT outbox integer, OUT inbox integer)
 	LANGUAGE SQL VOLATILE PARALLEL SAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 BEGIN ATOMIC
 	SELECT count(*) FILTER (WHERE name = 'outbox'), count(*) FILTER (WHERE name = 'inbox')
 	FROM (VALUES
-		('outbox', idem.duration('event_retention'), 0),
-		('inbox', idem.duration('inbox_retention'), 1)
-	) AS roots (name, retention, blocks),
+		('outbox', 'published_at', idem.duration('event_retention'), 0),
+		('inbox', 'applied_at', idem.duration('inbox_retention'), 1)
+	) AS roots (name, time_column, retention, blocks),
 		generate_series(0, 63) AS slot,
 		to_regclass('idem.' || name || to_char(slot, 'FM_00')) AS leaf
 	WHERE idem.leaf_day(slot) < idem.utc_day(idem.clock() - retention) - 1
-		-- pg_relation_size would wait for a leaf that is locked exclusively
+		-- a look at a leaf would wait while it or one of its indexes is locked exclusively
 		AND CASE
 			WHEN leaf = ANY (ARRAY(
-				SELECT relation
+				SELECT coalesce((SELECT indrelid FROM pg_index WHERE indexrelid = relation), relation)
 				FROM pg_locks JOIN pg_database AS d ON d.oid = database
 				WHERE mode = 'AccessExclusiveLock' AND datname = current_database())
 			) THEN false
-			ELSE pg_relation_size(leaf) > blocks * current_setting('block_size')::integer
+			WHEN pg_relation_size(leaf) > blocks * current_setting('block_size')::integer
+				THEN idem.has_old_rows(leaf, time_column, idem.clock() - retention - interval '24 hours')
 		END;
 END;

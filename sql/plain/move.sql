@@ -66,7 +66,8 @@ CREATE TEMP TABLE moved ON COMMIT DROP AS
 	SELECT relname AS name, relkind = 'S' AS is_sequence, string_agg(quote_ident(attname), ', ') AS columns
 	FROM pg_class AS c JOIN pg_attribute ON attrelid = c.oid AND attnum > 0 AND NOT attisdropped AND (relname, attname) <> ('outbox', 'xid')
 	WHERE relnamespace = 'idem'::regnamespace AND relkind IN ('r', 'p', 'S') AND NOT relispartition
-		AND relname NOT IN ('installation', 'settings', 'attempt_intact', 'barrier_seq', 'inbox_swept') AND NOT starts_with(relname, 'relay_')
+		AND relname NOT IN ('installation', 'settings', 'attempt_intact', 'barrier_seq', 'inbox_swept', 'last_sweep')
+		AND NOT starts_with(relname, 'relay_')
 	GROUP BY relname, relkind;
 SELECT format('LOCK TABLE idem.%I', name) FROM moved WHERE NOT is_sequence \gexec
 SELECT format('CREATE TEMP TABLE %1$I ON COMMIT DROP AS TABLE idem.%1$I', name) FROM moved \gexec

@@ -33,6 +33,7 @@ BEGIN
 				('relay_start', 'has_standby'),
 				('relay_sweep_due', 'daily_sweep'),
 				('relay_sweep_due', 'find_missed_events'),
+				('sweep_part', 'sweep_batch'),
 				('idem_health', 'relay_mismatch'))
 			END,
 		aclexplode(b.acl) AS a
@@ -91,13 +92,13 @@ END
 $$;
 DROP TABLE idem.routines_before;
 
--- plain: -- pg_dump reads every sequence, so whoever could dump needs the one that came with 0.4.0.
+-- plain: -- pg_dump reads every sequence, so whoever could dump needs those that came with 0.4.0 and 0.7.0.
 -- plain: DO $$
 -- plain: DECLARE
 -- plain: 	reader text;
 -- plain: BEGIN
 -- plain: 	FOR reader IN SELECT role FROM idem.rights_held() WHERE (object, privilege) = ('TABLE idem.attempt', 'SELECT') LOOP
--- plain: 		EXECUTE format('GRANT SELECT ON SEQUENCE idem.barrier_seq TO %s', reader);
+-- plain: 		EXECUTE format('GRANT SELECT ON SEQUENCE idem.barrier_seq, idem.last_sweep TO %s', reader);
 -- plain: 	END LOOP;
 -- plain: END
 -- plain: $$;

@@ -34,6 +34,7 @@ static const char *const names[] = {
 	[IDEM_INBOX] = "inbox",
 	[IDEM_INBOX_ATTEMPT] = "inbox_attempt",
 	[IDEM_INBOX_FORGOTTEN] = "inbox_forgotten",
+	[IDEM_LAST_SWEEP] = "last_sweep",
 	[IDEM_OUTBOX] = "outbox",
 	[IDEM_OUTBOX_ONCE] = "outbox_once",
 	[IDEM_OUTBOX_SEQ] = "outbox_seq",

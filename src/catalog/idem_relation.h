@@ -21,6 +21,7 @@ typedef enum IdemRelation
 	IDEM_INBOX,
 	IDEM_INBOX_ATTEMPT,
 	IDEM_INBOX_FORGOTTEN,
+	IDEM_LAST_SWEEP,
 	IDEM_OUTBOX,
 	IDEM_OUTBOX_ONCE,
 	IDEM_OUTBOX_SEQ,
@@ -48,6 +49,13 @@ static inline bool
 idem_has_sql_0_3(void)
 {
 	return idem_has_letters();
+}
+
+/* Whether the database has the SQL of 0.7.0 or later. */
+static inline bool
+idem_has_sql_0_7(void)
+{
+	return OidIsValid(idem_relation_by_name(IDEM_LAST_SWEEP));
 }
 
 #endif							/* IDEM_RELATION_H */

@@ -76,6 +76,7 @@ typedef struct IdemRelayRun
 	bool		idle;			/* it has ended, and nothing was left to publish */
 	bool		in_vain;		/* it has ended, and could publish nothing of what was left */
 	bool		no_extension;	/* the database has no extension idem */
+	bool		sweep_missed;	/* the database has missed its daily sweep; the launcher clears this */
 	bool		ended;
 	TimestampTz settings_at;	/* at its end: when it had last read the settings */
 	IdemRelayState state;		/* at its end; until then, what the last worker in the database has logged; or NOT_RUNNING */

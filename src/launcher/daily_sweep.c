@@ -3,7 +3,8 @@
  * launcher/daily_sweep.c
  *		Removing what has expired, once a day, in all databases.
  *
- * At idem.retention_at, the launcher starts a worker in one database after the other.
+ * At idem.retention_at, the launcher starts a worker in one database after the other.  A database that
+ * has missed that time is swept when its relay says so: see bgworker/server/missed_sweep.c.
  *
  *-------------------------------------------------------------------------
  */
@@ -97,6 +98,24 @@ any_to_sweep(void)
 	return false;
 }
 
+/* Has the databases wait for a sweep that have missed one.  The sweep that is running may not have noted its time yet. */
+static void
+hear_missed_sweeps(IdemShared *shared, Oid being_swept)
+{
+	for (int p = 0; p < shared->nrelays; p++)
+	{
+		IdemRelay  *relay = &shared->relay[p];
+		Database   *owner;
+
+		if (!relay->run.sweep_missed)
+			continue;
+		relay->run.sweep_missed = false;
+		owner = find_database(relay->database);
+		if (owner != NULL && owner->oid != being_swept)
+			owner->to_sweep = true;
+	}
+}
+
 /*
  * Sweeps all databases that have the extension, one after the other, when it is time.  Returns when the
  * launcher has to call this again.
@@ -105,7 +124,7 @@ any_to_sweep(void)
  * longer goes first.  *refused is set if it is the turn of a sweep, and the server has no room.
  */
 TimestampTz
-sweep_databases(const IdemShared *shared, bool reloaded, TimestampTz relay_since, bool *refused)
+sweep_databases(IdemShared *shared, TimestampTz relay_since, bool *refused)
 {
 	static TimestampTz next_time = 0;
 	static BackgroundWorkerHandle *handle = NULL;	/* NULL: no sweep runs */
@@ -114,15 +133,16 @@ sweep_databases(const IdemShared *shared, bool reloaded, TimestampTz relay_since
 	static TimestampTz ends_at; /* when that sweep has to end */
 	TimestampTz now = GetCurrentTimestamp();
 
+	if (!any_to_sweep())
+		waits_since = now;
 	if (next_time != 0 && next_time <= now)
 	{
-		waits_since = now;
 		list_databases();		/* nobody tells of a RENAME that was prepared */
 		for (int i = 0; i < ndatabases; i++)
 			database[i].to_sweep = database[i].extension || has_relay(shared, database[i].oid);
 	}
-	if (reloaded || next_time <= now)
-		next_time = sweep_next_time(now);
+	next_time = sweep_next_time(now);	/* each time, since the setting may change, and the clock may be put back */
+	hear_missed_sweeps(shared, handle != NULL ? swept : InvalidOid);
 
 	if (handle != NULL && sweep_runs(shared, handle, swept))
 	{

@@ -12,6 +12,6 @@
 
 #include "common/idem_shared.h"
 
-extern TimestampTz sweep_databases(const IdemShared *shared, bool reloaded, TimestampTz relay_since, bool *refused);
+extern TimestampTz sweep_databases(IdemShared *shared, TimestampTz relay_since, bool *refused);
 
 #endif							/* LAUNCHER_DAILY_SWEEP_H */

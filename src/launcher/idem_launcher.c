@@ -475,12 +475,12 @@ start_workers(void)
 
 /* Starts the daily sweep and the relays.  When it is the sweep's turn, no relay takes the worker that ends for it. */
 static void
-take_turns(bool reloaded)
+take_turns(void)
 {
 	Database   *next = crowded ? next_database() : NULL;
 	bool		refused = false;
 
-	wake_by(sweep_databases(shared, reloaded, next != NULL ? next->waits_since : NEVER, &refused));
+	wake_by(sweep_databases(shared, next != NULL ? next->waits_since : NEVER, &refused));
 	if (refused)
 		make_room_in_server();
 	else
@@ -560,7 +560,7 @@ launcher_main(Datum arg)
 		hear_calls(reloaded);
 		look_at_places();
 		forget_databases();
-		take_turns(reloaded);
+		take_turns();
 		sleep_until_woken();
 	}
 }

@@ -44,7 +44,7 @@ sweep_records(PG_FUNCTION_ARGS)
 
 	SPI_connect();
 	idem_retry_hint_push(&hint);
-	swept = record_sweep(idem_now(), max_rows);
+	swept = record_sweep(DT_NOBEGIN, idem_now(), max_rows);
 	idem_retry_hint_pop(&hint);
 	SPI_finish();
 

@@ -34,8 +34,8 @@
  */
 #define SWEEP \
 	"WITH due AS MATERIALIZED (" \
-	"SELECT ctid AS tid, expires_at OPERATOR(pg_catalog.<=) $1 AS over" \
-	" FROM idem.idempotency WHERE sweep_at OPERATOR(pg_catalog.<=) $1" \
+	"SELECT ctid AS tid, sweep_at, expires_at OPERATOR(pg_catalog.<=) $1 AS over" \
+	" FROM idem.idempotency WHERE sweep_at OPERATOR(pg_catalog.>=) $3 AND sweep_at OPERATOR(pg_catalog.<=) $1" \
 	" AND (expires_at OPERATOR(pg_catalog.<=) $1 OR response_expires_at OPERATOR(pg_catalog.<=) $1" \
 	" AND (response_body IS NOT NULL OR response_digest IS NOT NULL))" \
 	" ORDER BY sweep_at LIMIT $2 FOR UPDATE SKIP LOCKED)," \
@@ -46,7 +46,8 @@
 	" WHERE ctid OPERATOR(pg_catalog.=) ANY (ARRAY(SELECT tid FROM due WHERE NOT over)) RETURNING 1)" \
 	" SELECT (SELECT pg_catalog.count(*) FROM deleted), (SELECT pg_catalog.count(*) FROM dropped)," \
 	" (SELECT pg_catalog.count(*) FROM due)," \
-	" (SELECT pg_catalog.count(*) FROM deleted WHERE state OPERATOR(pg_catalog.=) 'IN_PROGRESS')"
+	" (SELECT pg_catalog.count(*) FROM deleted WHERE state OPERATOR(pg_catalog.=) 'IN_PROGRESS')," \
+	" (SELECT pg_catalog.max(sweep_at) FROM due)"
 
 /*
  * Locks the rows of an operation whose lease is over and that nobody else holds,
@@ -80,19 +81,23 @@ record_lock_stale(text *operation, TimestampTz now, int max_rows, RecordKey *key
  * Deletes records that have expired and drops responses that are no longer kept,
  * of at most max_rows records.  If nothing of a full batch could be deleted, because a trigger
  * prevents it, there is no more to sweep: otherwise the caller would never end.
+ *
+ * The batch begins at the sweep_at in from.  While any older snapshot is open, the index keeps the
+ * entries of deleted records, so a batch that began at its head would read all of them again.
  */
 RecordSwept
-record_sweep(TimestampTz now, int max_rows)
+record_sweep(TimestampTz from, TimestampTz now, int max_rows)
 {
 	static SPIPlanPtr plan = NULL;
-	Oid			types[2] = {TIMESTAMPTZOID, INT4OID};
-	Datum		values[2];
+	Oid			types[3] = {TIMESTAMPTZOID, INT4OID, TIMESTAMPTZOID};
+	Datum		values[3];
 	RecordSwept swept;
 	bool		isnull;
 
 	values[0] = TimestampTzGetDatum(now);
 	values[1] = Int32GetDatum(max_rows);
-	record_run(&plan, SWEEP, 2, types, values, NULL, SPI_OK_SELECT);
+	values[2] = TimestampTzGetDatum(from);
+	record_run(&plan, SWEEP, 3, types, values, NULL, SPI_OK_SELECT);
 
 #define COUNT(i) DatumGetInt64(SPI_getbinval(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, (i), &isnull))
 	swept.deleted = COUNT(1);
@@ -103,5 +108,9 @@ record_sweep(TimestampTz now, int max_rows)
 				(errmsg("the sweep removed unfinished records: %lld", (long long) COUNT(4)),
 				 errhint("No retry or recovery took them before they expired. A record of idem_schedule would have stayed.")));
 #undef COUNT
+	swept.reached = from;
+	if (swept.more)
+		swept.reached = DatumGetTimestampTz(SPI_getbinval(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 5, &isnull));
+	SPI_freetuptable(SPI_tuptable);
 	return swept;
 }

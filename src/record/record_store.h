@@ -60,6 +60,7 @@ typedef struct RecordSwept
 	int64		deleted;
 	int64		dropped;		/* their responses, that is */
 	bool		more;			/* there may be more to sweep */
+	TimestampTz reached;		/* if so, the sweep_at from which the next batch reads */
 } RecordSwept;
 
 /* record_read.c */
@@ -87,6 +88,6 @@ extern void record_add_resolution(const RecordKey *key, int64 attempt, Jsonb *ev
 
 /* record_due.c */
 extern int	record_lock_stale(text *operation, TimestampTz now, int max_rows, RecordKey *keys);
-extern RecordSwept record_sweep(TimestampTz now, int max_rows);
+extern RecordSwept record_sweep(TimestampTz from, TimestampTz now, int max_rows);
 
 #endif							/* RECORD_STORE_H */

@@ -47,10 +47,11 @@ static bool
 sweep_record_batch(void *arg)
 {
 	Sweep	   *sweep = arg;
-	RecordSwept swept = record_sweep(idem_now(), BATCH_RECORDS);
+	RecordSwept swept = record_sweep(sweep->reached, idem_now(), BATCH_RECORDS);
 
 	sweep->records += swept.deleted;
 	sweep->responses += swept.dropped;
+	sweep->reached = swept.reached;
 	return swept.more;
 }
 
@@ -70,6 +71,7 @@ sweep_all(Sweep *sweep)
 		sweep_leaf(IDEM_INBOX, slot, &sweep->event_ids, &sweep->kept_leaves);
 	}
 	sweep_leaf(IDEM_INBOX, IDEM_TIMELESS_LEAF, &sweep->event_ids, &sweep->kept_leaves);
+	sweep->reached = DT_NOBEGIN;
 	(void) sweep_parts("idempotency", sweep_record_batch, sweep);
 	sweep_once_keys(&sweep->once_keys);
 	sweep_letters();
@@ -112,6 +114,34 @@ idem_sweep_all(PG_FUNCTION_ARGS)
 	PG_RETURN_DATUM(HeapTupleGetDatum(heap_form_tuple(BlessTupleDesc(tupdesc), values, nulls)));
 }
 
+static bool
+note_time(void *arg)
+{
+	(void) arg;
+	sweep_set("synchronous_commit", "local");
+	if (SPI_execute("SELECT idem.note_sweep()", false, 0) != SPI_OK_SELECT)
+		elog(ERROR, "unexpected result of a statement of the sweep");
+	return false;
+}
+
+/*
+ * Notes the daily sweep before it begins.  Otherwise one that crashes the server, as on a full disk, or that the launcher
+ * ends for a relay, would count as missed, and begin again at once.
+ */
+static void
+note_sweep(void)
+{
+	ErrorData  *error;
+
+	SPI_connect_ext(SPI_OPT_NONATOMIC);
+	error = sweep_try_parts(note_time, NULL);
+	if (error != NULL)
+		ereport(WARNING,
+				(errcode(error->sqlerrcode),
+				 errmsg("could not note the time of the sweep: %s", error->message)));
+	SPI_finish();
+}
+
 /*
  * A background worker that sweeps a database once, and ends.  It does nothing where the extension
  * is missing, or its SQL is older than the sweep.  The server logs an error, and ends the worker.
@@ -135,6 +165,8 @@ sweep_main(Datum database_oid)
 	pgstat_report_activity(STATE_RUNNING, "removing what has expired");
 	if (OidIsValid(idem_relation_by_name(IDEM_INBOX_FORGOTTEN)))
 	{
+		if (idem_has_sql_0_7())
+			note_sweep();
 		sweep_missed_events();
 		sweep_all(&sweep);
 		ereport(LOG,

@@ -7,12 +7,16 @@
  */
 #include "postgres.h"
 
+#include "access/heapam.h"
 #include "access/htup_details.h"
 #include "access/table.h"
+#include "access/tableam.h"
 #include "fmgr.h"
 #include "funcapi.h"
 #include "storage/bufmgr.h"
+#include "utils/lsyscache.h"
 #include "utils/rel.h"
+#include "utils/snapmgr.h"
 
 #include "common/compat.h"
 #include "common/idem_clock.h"
@@ -20,21 +24,47 @@
 #include "catalog/idem_relation.h"
 #include "common/idem_shared.h"
 
+/* Whether a block has a row whose time is before the given one, or NULL, as that of an unpublished event is. */
+static bool
+block_has_old_row(Relation leaf, BlockNumber block, AttrNumber column, TimestampTz before)
+{
+	TupleTableSlot *row = table_slot_create(leaf, NULL);
+	TableScanDesc scan = table_beginscan_strat(leaf, GetActiveSnapshot(), 0, NULL, false, false);
+	bool		found = false;
+
+	heap_setscanlimits(scan, block, 1);
+	while (!found && table_scan_getnextslot(scan, ForwardScanDirection, row))
+	{
+		bool		never;
+		Datum		time = slot_getattr(row, column, &never);
+
+		found = never || DatumGetTimestampTz(time) < before;
+	}
+	table_endscan(scan);
+	ExecDropSingleTupleTableSlot(row);
+	return found;
+}
+
 /*
- * Whether a leaf has rows.  One that another session has locked is taken to have none.  Ids of the inbox are
- * deleted by rows.  Of a few of them a block stays, since autovacuum leaves so small a table alone.
+ * Whether a leaf has old rows in its first block, which has the oldest, or in its last, which a sweep reaches last.  One
+ * that another session has locked is taken to have none.  So is one block of the inbox: open letters keep their ids.
  */
 static bool
-has_rows(IdemRelation root, int slot)
+has_old_rows(IdemRelation root, int slot, TimestampTz before)
 {
 	Oid			relation = idem_try_leaf(root, slot, AccessShareLock);
 	Relation	leaf;
+	AttrNumber	column;
+	BlockNumber blocks;
 	bool		any;
 
 	if (!OidIsValid(relation))
 		return false;
 	leaf = table_open(relation, NoLock);
-	any = RelationGetNumberOfBlocks(leaf) > (root == IDEM_INBOX ? 1 : 0);
+	column = get_attnum(relation, root == IDEM_INBOX ? "applied_at" : "published_at");
+	blocks = RelationGetNumberOfBlocks(leaf);
+	any = blocks > (root == IDEM_INBOX ? 1 : 0) &&
+		(block_has_old_row(leaf, 0, column, before) || block_has_old_row(leaf, blocks - 1, column, before));
 	table_close(leaf, NoLock);
 	return any;
 }
@@ -45,11 +75,11 @@ count_kept(IdemRelation root, int retention)
 {
 	TimestampTz now = idem_now();
 	int64		today = idem_day(now);
-	int64		since = idem_day(now - idem_retention_usec(retention)) - 1;
+	TimestampTz before = now - idem_retention_usec(retention) - USECS_PER_DAY;
 	int			kept = 0;
 
-	for (int64 day = today - IDEM_LEAVES + 1; day < since; day++)
-		kept += has_rows(root, (int) (day % IDEM_LEAVES));
+	for (int64 day = today - IDEM_LEAVES + 1; day < idem_day(before); day++)
+		kept += has_old_rows(root, (int) (day % IDEM_LEAVES), before);
 	return kept;
 }
 

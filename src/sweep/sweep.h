@@ -26,6 +26,7 @@ typedef struct Sweep
 	int64		event_ids;
 	int64		once_keys;
 	int64		kept_leaves;	/* those of which expired rows could not be removed */
+	TimestampTz reached;		/* the sweep_at from which the next batch of records reads */
 } Sweep;
 
 /* does the next part of the work on a table; false: it was the last */

@@ -21,6 +21,7 @@
 #include "access/tableam.h"
 #include "catalog/heap.h"
 #include "catalog/pg_publication.h"
+#include "catalog/pg_type.h"
 #include "executor/spi.h"
 #include "miscadmin.h"
 #include "storage/bufmgr.h"
@@ -50,6 +51,7 @@
 /* a leaf, and what is known of it */
 typedef struct Leaf
 {
+	IdemRelation root;
 	int			slot;
 	const char *name;
 	TimestampTz before;			/* rows that were published or applied before this have expired */
@@ -180,6 +182,25 @@ empty_leaf(void *arg)
 	return false;
 }
 
+/* Rebuilds the large indexes of a leaf that is nearly empty, as its owner. */
+static bool
+shrink_indexes(void *arg)
+{
+	Leaf	   *leaf = arg;
+	Relation	rel = table_open(sweep_lock_leaf(leaf->root, leaf->slot, AccessShareLock), NoLock);
+	Oid			type = REGCLASSOID;
+	Datum		value = ObjectIdGetDatum(RelationGetRelid(rel));
+	RecordRights rights;
+
+	record_rights_take(&rights, rel->rd_rel->relowner);
+	table_close(rel, NoLock);
+	if (SPI_execute_with_args("SELECT idem.shrink_indexes($1)", 1, &type, &value, NULL, false, 0) != SPI_OK_SELECT)
+		elog(ERROR, "unexpected result of a statement of the sweep");
+	SPI_freetuptable(SPI_tuptable);
+	record_rights_give_back(&rights);
+	return false;
+}
+
 /*
  * Removes the expired rows of a leaf of the outbox or of the inbox.  rows grows by their number, and
  * kept by 1 when some had to stay because of an error, or of another session.
@@ -189,7 +210,7 @@ sweep_leaf(IdemRelation root, int slot, int64 *rows, int64 *kept)
 {
 	TimestampTz now = idem_now();
 	int			retention = root == IDEM_OUTBOX ? idem_event_retention : idem_inbox_retention;
-	Leaf		leaf = {.slot = slot,.before = now - idem_retention_usec(retention)};
+	Leaf		leaf = {.root = root,.slot = slot,.before = now - idem_retention_usec(retention)};
 	bool		done = true;
 
 	leaf.name = psprintf("%s_%02d", root == IDEM_OUTBOX ? "outbox" : "inbox", slot);
@@ -207,6 +228,8 @@ sweep_leaf(IdemRelation root, int slot, int64 *rows, int64 *kept)
 	}
 	if (done && leaf.by_rows)
 		done = sweep_leaf_rows(root, slot, leaf.name, leaf.before, &leaf.rows);
+	if (done && idem_has_sql_0_7())
+		(void) sweep_parts(leaf.name, shrink_indexes, &leaf);
 
 	if (leaf.rows > 0)
 		ereport(MyBackendType == B_BG_WORKER ? LOG : NOTICE,

@@ -86,7 +86,7 @@ SELECT attrelid::regclass, attname, collname FROM pg_attribute JOIN pg_collation
  ORDER BY 1, 2;
 -- pg_dump takes along all that can hold rows, but neither secrets nor pauses, and the sequences
 SELECT c.oid::regclass AS not_dumped FROM pg_class AS c JOIN member ON classid = 'pg_class'::regclass AND objid = c.oid
- WHERE relkind IN ('r', 'S') AND NOT EXISTS (SELECT FROM pg_extension WHERE extname = 'idem' AND c.oid = ANY (extconfig));
+ WHERE relkind IN ('r', 'S') AND NOT EXISTS (SELECT FROM pg_extension WHERE extname = 'idem' AND c.oid = ANY (extconfig)) ORDER BY relname;
 SELECT cardinality(extconfig) AS dumped, (SELECT string_agg(DISTINCT condition, ',') FROM unnest(extcondition) AS condition) AS conditions FROM pg_extension WHERE extname = 'idem';
 -- no constraint can fail when a dump is restored in any order
 SELECT conrelid::regclass, conname FROM pg_constraint WHERE contype = 'f' AND connamespace = 'idem'::regnamespace;

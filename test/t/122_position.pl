@@ -178,16 +178,9 @@ sub daily_sweep
 {
 	my $offset = -s $node->logfile;
 
-	if ($is_plain)
-	{
-		stop_relay();
-		$node->value(q{UPDATE idem.relay_report SET swept_at = now() - interval '1 d'});
-		start_relay();
-	}
-	else
-	{
-		$node->set('idem.retention_at' => $node->value(q{SELECT to_char(now() + interval '65 s', 'HH24:MI')}));
-	}
+	stop_relay();
+	$node->value(q{SELECT setval('idem.last_sweep', last_value - 86400) FROM idem.last_sweep});
+	start_relay();
 	wait_logged(qr/the daily sweep has finished|idem sweep of database "postgres" removed/, $offset);
 	return slurp_file($node->logfile, $offset);
 }

@@ -2930,6 +2930,60 @@ CREATE OR REPLACE FUNCTION "public".idem_sweep(max_rows integer, OUT records big
 	AS $$ BEGIN RAISE feature_not_supported USING MESSAGE = 'the plain SQL install of idem does not have sweep_records'; END $$
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION "public".idem_sweep(integer) IS 'deletes expired records and responses, a batch per call';
+
+-- VACUUM gives back the pages of a leaf whose rows were deleted, but not those of its indexes.  Others wait for a rebuild,
+-- so only a leaf of a few pages gets one.  A new index is well below the limit, and is not rebuilt again.
+CREATE OR REPLACE FUNCTION idem.shrink_indexes(leaf regclass) RETURNS void
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET lock_timeout = '50ms'
+AS $$
+DECLARE
+	few_pages	CONSTANT bigint := 32 * current_setting('block_size')::integer;
+	leaf_bytes	CONSTANT bigint := pg_relation_size(leaf);
+	leaf_index	regclass;
+BEGIN
+	IF leaf_bytes > few_pages THEN
+		RETURN;
+	END IF;
+	FOR leaf_index IN SELECT indexrelid FROM pg_index WHERE indrelid = leaf AND indisvalid LOOP
+		CONTINUE WHEN pg_relation_size(leaf_index) <= few_pages + 2 * leaf_bytes;
+		EXECUTE format('REINDEX INDEX %s', leaf_index);
+	END LOOP;
+EXCEPTION WHEN OTHERS THEN
+	RAISE WARNING '"%" keeps the space of its indexes until the next sweep: %', leaf, SQLERRM USING ERRCODE = SQLSTATE;
+END
+$$;
+COMMENT ON FUNCTION idem.shrink_indexes(regclass) IS 'internal: rebuilds the large indexes of a leaf that is nearly empty';
+$idem_file$;
+
+-- sql/parts/61_last_sweep.sql
+EXECUTE $idem_file$
+--
+-- The time of the last daily sweep, by which a missed one is made up
+--
+
+-- A sequence survives a crash and a failover, and no subscriber misses it.  A new install has missed no sweep.
+DO $$ BEGIN IF to_regclass('idem.last_sweep') IS NULL THEN
+	CREATE SEQUENCE idem.last_sweep;
+	PERFORM setval('idem.last_sweep', floor(extract(epoch FROM now()))::bigint);
+END IF; END $$;
+COMMENT ON SEQUENCE idem.last_sweep IS 'internal: the time of the last daily sweep, in seconds since 1970';
+
+CREATE OR REPLACE FUNCTION idem.note_sweep() RETURNS void
+	LANGUAGE SQL VOLATILE SET search_path = pg_catalog, pg_temp
+BEGIN ATOMIC
+	SELECT setval('idem.last_sweep', floor(extract(epoch FROM now()))::bigint);
+END;
+COMMENT ON FUNCTION idem.note_sweep() IS 'internal: records that the daily sweep has run';
+
+-- A time in the future comes from a clock that was ahead, and must not put off the sweeps until then.
+CREATE OR REPLACE FUNCTION idem.sweep_due_since(swept_at timestamptz) RETURNS boolean
+	LANGUAGE SQL VOLATILE SET search_path = pg_catalog, pg_temp
+BEGIN ATOMIC
+	SELECT (timezone(zone, swept_at) - daily)::date < (timezone(zone, now()) - daily)::date OR swept_at > clock_timestamp()
+	FROM current_setting('log_timezone') AS zone,
+		CAST(idem.setting('retention_at') AS interval) AS daily;
+END;
+COMMENT ON FUNCTION idem.sweep_due_since(timestamptz) IS 'internal: whether retention_at has passed since a sweep';
 $idem_file$;
 
 -- sql/parts/65_pause.sql
@@ -3539,9 +3593,9 @@ DECLARE
 	names	CONSTANT text[] := CASE kind
 		WHEN 'application' THEN '{idem_try_insert,idem_try_insert_many,idem_renew,idem_before_call,idem_complete,idem_mark_unknown,idem_yield,idem_schedule,idem_claim_stale,idem_lookup,idem_http_problem,idem_key,idem_step_key,idem_call_key,idem_confirm,idem_list_unknown,test_reset,test_events,test_end_lease,idem_canonical,idem_hash,idem_request_hash,idem_request_hmac,hash_hmac,idem_uuid7,idem_event_id,outbox_emit,outbox_next_seq,outbox_slot,outbox_valid}'::text[]
 		WHEN 'consumer' THEN '{inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_hold,inbox_fail,inbox_take,inbox_take_from,idem_event_id,test_reset}'::text[]
-		WHEN 'operator' THEN '{idem_resolve,idem_erase,idem_withdraw,idem_take_unresolved,idem_lookup,idem_claim_stale,idem_sweep,sweep_part,idem_pause,idem_resume,idem_requeue,idem_discard,idem_resend,inbox_requeue,inbox_discard,idem_health,relay_mismatch,hash_key_add,hash_key_retire,relay_state,relay_figures,relay_stopped,outbox_waiting,outbox_parked,kept_leaves,kafka_topic_valid,extra_rights}'::text[]
+		WHEN 'operator' THEN '{idem_resolve,idem_erase,idem_withdraw,idem_take_unresolved,idem_lookup,idem_claim_stale,idem_sweep,sweep_part,sweep_batch,idem_pause,idem_resume,idem_requeue,idem_discard,idem_resend,inbox_requeue,inbox_discard,idem_health,relay_mismatch,hash_key_add,hash_key_retire,relay_state,relay_figures,relay_stopped,outbox_waiting,outbox_parked,kept_leaves,kafka_topic_valid,extra_rights}'::text[]
 		WHEN 'backup' THEN '{}'::text[]
-		WHEN 'relay' THEN '{relay_accepts,relay_protocol,relay_start,relay_stopped,relay_poll,relay_lock,relay_look,relay_window,relay_begin_topic,relay_flush,relay_barrier,has_standby,relay_tell,relay_sweep_due,daily_sweep,find_missed_events,idem_sweep,sweep_part,outbox_valid}'::text[]
+		WHEN 'relay' THEN '{relay_accepts,relay_protocol,relay_start,relay_stopped,relay_poll,relay_lock,relay_look,relay_window,relay_begin_topic,relay_flush,relay_barrier,has_standby,relay_tell,relay_sweep_due,daily_sweep,find_missed_events,idem_sweep,sweep_part,sweep_batch,outbox_valid}'::text[]
 	END;
 BEGIN
 	IF names IS NULL THEN
@@ -3637,7 +3691,7 @@ BEGIN
 	-- pg_dump reads these sequences even with --schema-only, which the owner of the database must be able to run.
 	RETURN QUERY VALUES ('pg_database_owner', 'SCHEMA idem', 'USAGE');
 	RETURN QUERY SELECT 'pg_database_owner', 'TABLE idem.' || unnest('{attempt,outbox_seq,resolution_resolution_id_seq}'::text[]), 'SELECT';
-	RETURN QUERY VALUES ('pg_database_owner', 'TABLE idem.barrier_seq', 'SELECT');
+	RETURN QUERY SELECT 'pg_database_owner', 'TABLE idem.' || unnest('{barrier_seq,last_sweep}'::text[]), 'SELECT';
 END
 $$;
 COMMENT ON FUNCTION idem.built_in_rights() IS 'internal: the privileges of PUBLIC, pg_monitor and pg_database_owner';
@@ -7154,8 +7208,10 @@ EXECUTE $idem_file$
 -- The sweep, as in src/sweep
 --
 
-CREATE OR REPLACE FUNCTION idem.sweep_records(max_rows integer DEFAULT 1000,
-	OUT records bigint, OUT responses bigint, OUT more boolean)
+-- reached is the sweep_at at which the last batch has ended.  While any older snapshot is open, the index keeps the entries
+-- of deleted records, so a batch that began at its head would read all of them again.
+CREATE OR REPLACE FUNCTION idem.sweep_batch(max_rows integer, INOUT reached timestamptz,
+	OUT removed bigint, OUT responses bigint, OUT more boolean)
 	LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 	SET enable_seqscan = off SET enable_sort = off SET jit = off
 AS $$
@@ -7165,9 +7221,9 @@ DECLARE
 BEGIN
 	max_rows := idem.count_arg(max_rows, 'max_rows', 10000);
 	WITH due AS MATERIALIZED (
-		SELECT ctid AS place, expires_at <= now AS expired
+		SELECT ctid AS place, sweep_at, expires_at <= now AS expired
 		FROM idem.idempotency
-		WHERE sweep_at <= now
+		WHERE sweep_at BETWEEN reached AND now
 			AND (expires_at <= now
 				OR (response_expires_at <= now AND num_nonnulls(response_body, response_digest) > 0))
 		ORDER BY sweep_at
@@ -7184,16 +7240,24 @@ BEGIN
 		RETURNING 1
 	)
 	SELECT (SELECT count(*) FROM deleted), (SELECT count(*) FROM dropped), count(*) = max_rows,
-		(SELECT count(*) FROM deleted WHERE state = 'IN_PROGRESS')
-	INTO records, responses, more, unfinished
+		(SELECT count(*) FROM deleted WHERE state = 'IN_PROGRESS'), max(sweep_at)
+	INTO removed, responses, more, unfinished, reached
 	FROM due;
 	IF unfinished > 0 THEN
 		RAISE WARNING 'the sweep removed unfinished records: %', unfinished
 			USING HINT = 'No retry or recovery took them before they expired. A record of idem_schedule would have stayed.';
 	END IF;
-	more := more AND records + responses > 0;	-- a trigger may keep them all
+	more := more AND removed + responses > 0;	-- a trigger may keep them all
 END
 $$;
+COMMENT ON FUNCTION idem.sweep_batch(integer, timestamptz) IS 'internal: deletes the next expired records and responses';
+
+CREATE OR REPLACE FUNCTION idem.sweep_records(max_rows integer DEFAULT 1000,
+	OUT records bigint, OUT responses bigint, OUT more boolean)
+	LANGUAGE SQL VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+BEGIN ATOMIC
+	SELECT removed, responses, more FROM idem.sweep_batch(max_rows, '-infinity');
+END;
 
 CREATE OR REPLACE FUNCTION "public".idem_sweep(max_rows integer,
 	OUT records bigint, OUT responses bigint, OUT more boolean)
@@ -7310,14 +7374,15 @@ DECLARE
 BEGIN
 	-- an old snapshot could miss an unpublished event, which TRUNCATE would remove
 	PERFORM idem.require('transaction_isolation', NOT idem.keeps_snapshot(), 'Use CALL idem_sweep().');
-	IF name = 'idempotency' THEN
+	IF name = 'idempotency' THEN	-- for a sweep that began before the update to 0.7.0
 		SELECT * INTO removed, responses, more FROM idem.sweep_records();
 		RETURN;
 	END IF;
 	SELECT 0, 0, false INTO removed, responses, more;
-	IF (slot < 64 AND idem.leaf_day(slot) >= least(idem.utc_day(cutoff), idem.utc_day(idem.clock()) - 1))
-		OR pg_relation_size(target) = 0
-	THEN
+	IF slot < 64 AND idem.leaf_day(slot) >= least(idem.utc_day(cutoff), idem.utc_day(idem.clock()) - 1) THEN
+		RETURN;
+	ELSIF pg_relation_size(target) = 0 THEN
+		PERFORM idem.shrink_indexes(target) WHERE slot IS NOT NULL;
 		RETURN;
 	ELSIF name = 'outbox' AND part = 0 THEN
 		removed := idem.sweep_truncate(target, cutoff, first_day => idem.leaf_day(slot) = idem.utc_day(cutoff) - 1);
@@ -7342,6 +7407,7 @@ BEGIN
 		GET DIAGNOSTICS removed = ROW_COUNT;
 	END IF;
 	more := (part + 1) * 32 < pg_relation_size(target) / current_setting('block_size')::integer;
+	PERFORM idem.shrink_indexes(target) WHERE slot IS NOT NULL AND NOT more;
 END
 $$;
 COMMENT ON FUNCTION idem.sweep_part(text, integer, integer) IS 'internal: one transaction of idem_sweep';
@@ -7358,6 +7424,7 @@ DECLARE
 	name	pg_catalog.text;
 	slot	integer;
 	part	integer;
+	reached	pg_catalog.timestamptz := '-infinity';
 	swept	pg_catalog.record;
 BEGIN
 	-- This COMMIT always fails.  Only the message tells whether the later ones would, with 2D000 and no hint.
@@ -7387,7 +7454,14 @@ BEGIN
 			SET LOCAL synchronous_commit = off;		-- no leaf stays locked for a standby
 			SET CONSTRAINTS ALL IMMEDIATE;			-- a foreign key fails here, not in COMMIT
 			BEGIN
-				SELECT * INTO swept FROM idem.sweep_part(name, slot, part);
+				IF name = 'idempotency' THEN
+					SET LOCAL lock_timeout = '500ms';
+					SET LOCAL row_security = off;
+					SELECT * INTO swept FROM idem.sweep_batch(1000, reached);
+					reached := swept.reached;
+				ELSE
+					SELECT * INTO swept FROM idem.sweep_part(name, slot, part);
+				END IF;
 			EXCEPTION
 				WHEN invalid_schema_name THEN		-- idem was dropped
 					RAISE;
@@ -7414,26 +7488,43 @@ BEGIN
 END
 $$;
 
--- One block of an inbox leaf may stay, since autovacuum leaves so small a table alone.
+-- Reads the first block, which has the oldest rows, and the last, which a sweep reaches last.  An unpublished event has no time.
+CREATE OR REPLACE FUNCTION idem.has_old_rows(leaf regclass, time_column text, cutoff timestamptz, OUT has_any boolean)
+	LANGUAGE plpgsql VOLATILE PARALLEL SAFE SET enable_seqscan = off SET jit = off
+AS $$
+DECLARE
+	last_block	CONSTANT bigint := greatest(pg_relation_size(leaf) / current_setting('block_size')::integer - 1, 0);
+BEGIN
+	EXECUTE format($sql$
+		SELECT EXISTS (SELECT FROM ONLY %1$s WHERE ctid < '(1,0)' AND (%2$I < $1) IS NOT FALSE)
+			OR EXISTS (SELECT FROM ONLY %1$s WHERE ctid >= $2 AND (%2$I < $1) IS NOT FALSE)
+		$sql$, leaf, time_column)
+		INTO has_any USING cutoff, format('(%s,0)', last_block)::tid;
+END
+$$;
+COMMENT ON FUNCTION idem.has_old_rows(regclass, text, timestamptz) IS 'internal: whether a leaf begins or ends with rows from before a time';
+
+-- One block of an inbox leaf may stay, since open letters keep their ids.
 CREATE OR REPLACE FUNCTION idem.kept_leaves(OUT outbox integer, OUT inbox integer)
 	LANGUAGE SQL VOLATILE PARALLEL SAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 BEGIN ATOMIC
 	SELECT count(*) FILTER (WHERE name = 'outbox'), count(*) FILTER (WHERE name = 'inbox')
 	FROM (VALUES
-		('outbox', idem.duration('event_retention'), 0),
-		('inbox', idem.duration('inbox_retention'), 1)
-	) AS roots (name, retention, blocks),
+		('outbox', 'published_at', idem.duration('event_retention'), 0),
+		('inbox', 'applied_at', idem.duration('inbox_retention'), 1)
+	) AS roots (name, time_column, retention, blocks),
 		generate_series(0, 63) AS slot,
 		to_regclass('idem.' || name || to_char(slot, 'FM_00')) AS leaf
 	WHERE idem.leaf_day(slot) < idem.utc_day(idem.clock() - retention) - 1
-		-- pg_relation_size would wait for a leaf that is locked exclusively
+		-- a look at a leaf would wait while it or one of its indexes is locked exclusively
 		AND CASE
 			WHEN leaf = ANY (ARRAY(
-				SELECT relation
+				SELECT coalesce((SELECT indrelid FROM pg_index WHERE indexrelid = relation), relation)
 				FROM pg_locks JOIN pg_database AS d ON d.oid = database
 				WHERE mode = 'AccessExclusiveLock' AND datname = current_database())
 			) THEN false
-			ELSE pg_relation_size(leaf) > blocks * current_setting('block_size')::integer
+			WHEN pg_relation_size(leaf) > blocks * current_setting('block_size')::integer
+				THEN idem.has_old_rows(leaf, time_column, idem.clock() - retention - interval '24 hours')
 		END;
 END;
 $idem_file$;
@@ -8192,15 +8283,21 @@ EXECUTE $idem_file$
 --
 
 -- The command of the daily sweep, if retention_at has passed since the last one.  done: one has just ended.
+--
+-- The report begins anew after a crash and in a copy, so only idem.last_sweep shows a sweep that was missed before.  That
+-- one is not made up during a pause: a copy may have been restored for the sake of its old rows.
 CREATE OR REPLACE FUNCTION idem.relay_sweep_due(done boolean) RETURNS text
 	LANGUAGE SQL VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 BEGIN ATOMIC
 	UPDATE idem.relay_report SET swept_at = now() WHERE done;
+	SELECT idem.note_sweep() WHERE done;
 	SELECT 'CALL idem.daily_sweep()'
-	FROM idem.relay_report,
-		current_setting('log_timezone') AS zone,
-		CAST(idem.setting('retention_at') AS interval) AS daily
-	WHERE (timezone(zone, swept_at) - daily)::date < (timezone(zone, now()) - daily)::date;
+	FROM idem.relay_report, idem.last_sweep
+	WHERE CASE
+		WHEN idem.sweep_due_since(swept_at) THEN true
+		WHEN idem.sweep_due_since(to_timestamp(last_value))
+			THEN NOT EXISTS (SELECT FROM idem.paused WHERE topic IS NULL) AND idem.copy_reason() IS NULL
+	END;
 END;
 COMMENT ON FUNCTION idem.relay_sweep_due(boolean) IS 'internal: whether the relay is to start the daily sweep';
 
@@ -8816,6 +8913,7 @@ BEGIN
 				('relay_start', 'has_standby'),
 				('relay_sweep_due', 'daily_sweep'),
 				('relay_sweep_due', 'find_missed_events'),
+				('sweep_part', 'sweep_batch'),
 				('idem_health', 'relay_mismatch'))
 			END,
 		aclexplode(b.acl) AS a
@@ -8874,13 +8972,13 @@ END
 $$;
 DROP TABLE idem.routines_before;
 
--- pg_dump reads every sequence, so whoever could dump needs the one that came with 0.4.0.
+-- pg_dump reads every sequence, so whoever could dump needs those that came with 0.4.0 and 0.7.0.
 DO $$
 DECLARE
 	reader text;
 BEGIN
 	FOR reader IN SELECT role FROM idem.rights_held() WHERE (object, privilege) = ('TABLE idem.attempt', 'SELECT') LOOP
-		EXECUTE format('GRANT SELECT ON SEQUENCE idem.barrier_seq TO %s', reader);
+		EXECUTE format('GRANT SELECT ON SEQUENCE idem.barrier_seq, idem.last_sweep TO %s', reader);
 	END LOOP;
 END
 $$;
