@@ -37,7 +37,8 @@ enum
  * index in order, and no other condition that an index could serve.
  */
 #define MARKS \
-	"unnest($1::bigint[], $2::uuid[], $3::integer[], $4::bigint[]) AS m (seq, event_id, partition, kafka_offset)"
+	"(SELECT unnest($1::bigint[]), unnest($2::uuid[]), unnest($3::integer[]), unnest($4::bigint[]))" \
+	" AS m (seq, event_id, partition, kafka_offset)"
 #define UNMARKED \
 	"o.seq BETWEEN m.seq AND m.seq AND o.event_id IS NOT DISTINCT FROM m.event_id" \
 	" AND coalesce(o.published_at, o.parked_at) IS NULL"

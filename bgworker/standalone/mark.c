@@ -25,6 +25,15 @@ typedef struct Marking
 
 static Marking marking;
 
+static int
+compare_seqs(const void *a, const void *b)
+{
+	int64_t		first = ((const RelayMark *) a)->seq;
+	int64_t		second = ((const RelayMark *) b)->seq;
+
+	return (first > second) - (first < second);
+}
+
 static void
 fill_arrays(const RelayMark *marks, int n)
 {
@@ -62,6 +71,7 @@ relay_outbox_mark(RelayWorker *w, int leaf, RelayMark *marks, int n)
 	int			left;
 
 	(void) w;
+	qsort(marks, n, sizeof(*marks), compare_seqs);	/* Kafka's order would visit a page once for each partition */
 	fill_arrays(marks, n);
 	left = n - run_mark(MARK_ROWS, leaf);
 	if (left > 0 && run_mark(FIND_UNMARKED, leaf) > 0)

@@ -3,9 +3,9 @@
  * standalone/read.c
  *		Reading rows of the outbox, over libpq.
  *
- * A read fetches one batch, whose size batch.c chooses.  A value is left out if it exceeds its share of the batch,
- * or if another pass reads its topic; it is fetched alone if its row can be sent after all.  So are all values of a
- * batch that has failed: the error of an unreadable value then hits its own row only.
+ * A read fetches one batch, whose size batch.c chooses.  Of a row that is published, or whose topic another pass reads,
+ * it has only seq and topic.  A value is left out if it exceeds its share of the batch, and is fetched alone if its row
+ * can be sent.  So are all values of a batch that has failed: the error of an unreadable value then hits its own row only.
  *
  *-------------------------------------------------------------------------
  */
@@ -22,6 +22,7 @@
 #define ARRAY_HEADER	20
 #define ARRAY_COUNT		12
 
+#define WAITS			"published_at IS NULL AND parked_at IS NULL"
 #define VALUE			"coalesce(textsend(payload::text), payload_bytes)"
 #define KEY_HASH		"hashtextextended(partition_key COLLATE \"C\", pg_backend_pid()) | 1"
 
@@ -29,19 +30,22 @@
 #define ARE_PAIRS \
 	"NOT headers @? 'strict $[*] ? (@.type() != \"array\" || @.size() != 2 || @[0].type() != \"string\")'"
 
+/* Each column that is not NULL costs about as much as finding the row. */
+#define IF_WANTED(column)	", CASE WHEN wanted THEN " column " END"
+
 /*
- * At most $3 rows from seq $1 to $2, with the values of up to $4 bytes, except those of the topics $5.
+ * At most $3 rows from seq $1 to $2, with the values of up to $4 bytes.  Those of the topics $5 are not wanted.
  * OFFSET 0 has a value converted once.  Published rows count towards the limit, which bounds the time.
  */
 #define READ_ROWS \
-	"SELECT seq, CASE WHEN waits THEN topic END, event_id, attempts," \
-	" partition_key, " KEY_HASH ", event_type, aggregate_id, created_at," \
-	" payload IS NOT NULL, coalesce(length(value), stored), CASE WHEN length(value) <= $4 THEN value END," \
-	" CASE WHEN waits AND " ARE_PAIRS " THEN" \
+	"SELECT seq, CASE WHEN waits THEN topic END" IF_WANTED("event_id") ", nullif(attempts, 0)" \
+	IF_WANTED("partition_key") IF_WANTED(KEY_HASH) IF_WANTED("event_type") IF_WANTED("aggregate_id") IF_WANTED("created_at") \
+	IF_WANTED("payload IS NOT NULL") IF_WANTED("coalesce(length(value), stored)") ", CASE WHEN length(value) <= $4 THEN value END," \
+	" CASE WHEN wanted AND " ARE_PAIRS " THEN" \
 	" ARRAY(SELECT jsonb_array_elements_text(pair) FROM jsonb_array_elements(headers) AS pair) END," \
-	" headers IS NOT NULL" \
-	" FROM (SELECT *, CASE WHEN waits AND stored <= $4::integer AND topic <> ALL ($5) THEN " VALUE " END AS value" \
-	" FROM (SELECT *, published_at IS NULL AND parked_at IS NULL AS waits," \
+	" nullif(headers IS NOT NULL, false)" \
+	" FROM (SELECT *, CASE WHEN wanted AND stored <= $4::integer THEN " VALUE " END AS value" \
+	" FROM (SELECT *, " WAITS " AS waits, " WAITS " AND topic <> ALL ($5) AS wanted," \
 	" coalesce(pg_column_size(payload), length(payload_bytes)) AS stored" \
 	" FROM ONLY idem.outbox_## WHERE seq BETWEEN $1 AND $2) AS o ORDER BY seq LIMIT $3 OFFSET 0) AS o"
 
@@ -150,14 +154,12 @@ send_row(RelayReading *reading, const PGresult *rows, int i)
 		reading->stopped = true;
 }
 
-/* Takes a row through the steps of core/reading.h.  Returns the bytes that it needs in a batch. */
+/* Takes a wanted row through the further steps of core/reading.h.  Returns the bytes that it needs in a batch. */
 static int64_t
 read_row(RelayReading *reading, const PGresult *rows, int i)
 {
 	RelayRow   *row = &reading->row;
 
-	if (!relay_reading_wants(reading, db_int(rows, i, COL_SEQ), db_bytes(rows, i, COL_TOPIC).data))
-		return 0;
 	reading->in_row = true;
 	reading->record.key = db_bytes(rows, i, COL_KEY);
 	memcpy(row->event_id, PQgetvalue(rows, i, COL_EVENT_ID), sizeof(row->event_id));
@@ -170,14 +172,14 @@ read_row(RelayReading *reading, const PGresult *rows, int i)
 	return row->bytes;
 }
 
-/* The topics whose rows this read will most likely leave to a backlog. */
+/* Up to so many topics whose rows this read will most likely leave to a backlog. */
 static RelayBytes
-list_passed_over(const RelayRules *rules, const RelayRead *read)
+list_passed_over(const RelayRules *rules, const RelayRead *read, int most)
 {
 	const char *names[MAX_PASSED_OVER];
 	int			n = 0;
 
-	for (int t = 0; rules->any_backlog && t < rules->ntopics && n < MAX_PASSED_OVER; t++)
+	for (int t = 0; rules->any_backlog && t < rules->ntopics && n < most; t++)
 		if (rules->topic[t].deferred.backlog && rules->topic[t].backlog != read->backlog)
 			names[n++] = rules->topic[t].name;
 	array_begin(&reader.passed_over, TYPE_TEXT, n);
@@ -188,16 +190,18 @@ list_passed_over(const RelayRules *rules, const RelayRead *read)
 
 /* The result stays valid while values are fetched. */
 static PGresult *
-fetch_batch(const RelayRules *rules, const RelayRead *read, int limit)
+fetch_batch(const RelayReading *reading, int limit, int most_passed_over)
 {
+	const RelayRules *rules = &reading->w->rules;
+	const RelayRead *read = reading->read;
 	int64_t		suspects = reader.suspects;
 	bool		without_values = read->probe || suspects > 0;
 	int64_t		share = without_values ? 0 : batch_value_bytes(rules, limit);
 
 	reader.suspects = Min(limit, MAX_SUSPECTS);	/* stays if the statement raises an error */
 	db_queue(READ_ROWS, read->leaf,
-			 DB_WITH(DB_NUMBER(read->from), DB_NUMBER(read->upto), DB_NUMBER(limit), DB_NUMBER(share),
-					 list_passed_over(rules, read)));
+			 DB_WITH(DB_NUMBER(reading->next), DB_NUMBER(read->upto), DB_NUMBER(limit), DB_NUMBER(share),
+					 list_passed_over(rules, read, most_passed_over)));
 	db_keep();
 	db_sync();
 	reader.suspects = suspects;
@@ -209,14 +213,27 @@ relay_outbox_read(RelayReading *reading)
 {
 	const RelayRules *rules = &reading->w->rules;
 	int			limit = batch_rows(rules, reading->read);
-	PGresult   *rows = fetch_batch(rules, reading->read, limit);
+	PGresult   *rows = fetch_batch(reading, limit, MAX_PASSED_OVER);
 	int64_t		bytes = 0;
 	int			used = 0;
 
 	reading->now = relay_now_usec();	/* the round trip does not count towards READ_USEC */
 	while (used < PQntuples(rows) && !reading->stopped)
 	{
-		bytes += read_row(reading, rows, used);
+		int64_t		seq = db_int(rows, used, COL_SEQ);
+		bool		wanted = relay_reading_wants(reading, seq, db_bytes(rows, used, COL_TOPIC).data);
+
+		if (wanted && PQgetisnull(rows, used, COL_EVENT_ID))
+		{
+			/* its topic is not left to a backlog after all, so the read goes on with whole rows */
+			reading->next = seq;
+			limit = Min(limit, batch_most_sent(rules));
+			rows = fetch_batch(reading, limit, 0);
+			bytes = used = 0;
+			continue;
+		}
+		if (wanted)
+			bytes += read_row(reading, rows, used);
 		used++;
 		if (reading->sent >= batch_most_sent(rules))
 			reading->stopped = true;
