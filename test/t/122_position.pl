@@ -36,6 +36,7 @@ resumes();
 open_transactions();
 undone_marks();
 old_rows_without_relay();
+heard_but_unsent();
 commits_during_a_store() unless $is_plain;
 doubts();
 safety_net();
@@ -285,6 +286,23 @@ sub old_rows_without_relay
 		ok(wait_position(), 'after which the position is up to date again');
 	}
 	return;
+}
+
+# The event is just below the position, so the relay has no other reason to store a new one.
+sub heard_but_unsent
+{
+	$node->value(q{SELECT setval('idem.outbox_seq', (nextval('idem.outbox_seq') / 1000 + 2) * 1000)});
+	my $id = old_event();
+	wait_sent(emit());
+	wait_position();
+
+	$node->value("SELECT idem_pause(), idem_resend('$id')");
+	$node->wait_state('paused');
+	wait_true(q{SELECT count(*) = 0 FROM idem.relay_note WHERE xid > '0'}) if $is_plain;
+	wait_position();
+	crash();
+	$node->value('SELECT idem_resume()');
+	return ok(wait_sent($id), 'a resend of which a paused relay had heard before a crash');
 }
 
 # The transaction has erased the position and released its lock, and the worker is about to write without having heard of it.
