@@ -21,6 +21,10 @@ RETURN (SELECT CASE WHEN plain ~ '^[0-9]{16,}$'
 		ELSE ARRAY[plain] END
 	FROM books.unformatted(reference) AS plain);
 
+-- Two lines of one payment have one of these in common, also after a spreadsheet.
+CREATE OR REPLACE FUNCTION books.payment_names(payment_id uuid, reference text) RETURNS text[] IMMUTABLE
+RETURN CASE WHEN payment_id IS NOT NULL THEN ARRAY[payment_id::text] ELSE books.resaved(nullif(reference, '')) END;
+
 -- A line would count twice if its ids differ from a stored line's only because either file has been through a spreadsheet.
 -- A file that has both lines shows that they are two.  The planner expects few new lines, and would compare all pairs in a nested loop.
 CREATE OR REPLACE PROCEDURE books.refuse_resaved_lines() LANGUAGE plpgsql SET enable_nestloop = off SET jit = off AS $$
@@ -40,9 +44,9 @@ BEGIN
 
 	PERFORM books.refuse(format('line %s: %s is another spelling of %s; load only original files', i.line,
 		concat_ws('/', i.acquirer_ref, nullif(i.entry_ref, '')), concat_ws('/', s.acquirer_ref, nullif(s.entry_ref, ''))))
-	FROM incoming AS i JOIN stored AS s USING (kind, amount_cents, booked_on)
-	WHERE coalesce(i.payment_id::text, nullif(i.acquirer_ref, '')) = coalesce(s.payment_id::text, s.acquirer_ref)
-		AND (i.acquirer_ref, i.entry_ref) <> (s.acquirer_ref, s.entry_ref)
+	FROM (SELECT *, unnest(books.payment_names(payment_id, acquirer_ref)) AS payment FROM incoming) AS i
+		JOIN (SELECT *, unnest(books.payment_names(payment_id, acquirer_ref)) AS payment FROM stored) AS s USING (payment, kind, amount_cents, booked_on)
+	WHERE (i.acquirer_ref, i.entry_ref) <> (s.acquirer_ref, s.entry_ref)
 		AND (books.unformatted(i.acquirer_ref) = ANY (books.resaved(s.acquirer_ref)) AND books.unformatted(i.entry_ref) = ANY (books.resaved(s.entry_ref))
 			OR books.unformatted(s.acquirer_ref) = ANY (books.resaved(i.acquirer_ref)) AND books.unformatted(s.entry_ref) = ANY (books.resaved(i.entry_ref)))
 		AND NOT EXISTS (SELECT FROM incoming AS o WHERE (o.kind, o.acquirer_ref, o.entry_ref) = (s.kind, s.acquirer_ref, s.entry_ref))

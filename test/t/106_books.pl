@@ -199,6 +199,10 @@ foreach my $id (sort keys %line_with)
 	like(try_load($line_with{$id}->($_)), qr/line 2: .*load only original files.*status 1$/s, "refused: $id as $_") foreach "${long}20", "${long}30", '8.8E+15';
 }
 
+my %of_till = map { $_ => adyen('M1', 'Settled', '49.90', '', 9) =~ s/PSP9/$long$_/r } 26, 30;
+like(try_load('adyen', $of_till{26}), qr/status 0$/, 'a line without a payment id');
+like(try_load('adyen', $of_till{30}), qr/line 2: .*load only original files.*status 1$/s, 'refused: its reference, rounded up');
+
 payments(qw(AUTHORIZED:PSP1));
 my %part = map { $_ => adyen("$long$_", 'Settled', '10.00', '', 1) } 20, 21, 31, 32;
 loads('an id may end in 0', 'p1 other amount 1000', 'adyen', $part{20});
@@ -267,6 +271,7 @@ loads('loaded again, the failure counts', 'p1 ours only 0', 'stripe', @failed);
 is(value('SELECT string_agg(kind, $$ $$) FROM books.movement'), 'reversal', 'and is stored once');
 
 new_books($release{'0.5.0'}, $day);
+like(run_in("$folder/books", "cp $release{'0.5.0'}/settlement.csv . && $day"), qr/run schema.sql as their owner.*status 0$/s, '0.5.0: reconcile says that they lack a check');
 like(run_in("$folder/books", 'psql -f schema.sql'), qr/status 0$/, '0.5.0: schema.sql updates them');
 is($definition->(), $today, '0.5.0: to what new books have');
 like(run_in($release{'0.5.0'}, $day), qr/status 0$/, '0.5.0: its program still works');
