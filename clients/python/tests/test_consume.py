@@ -170,6 +170,17 @@ def test_other_alias_keeps_a_connection_that_works(stack, replica):
     assert effects() == ['tenant', 'tenant']
 
 
+def test_other_alias_without_autocommit_keeps_no_transaction(stack, replica):
+    def reading(db, received):
+        began_at, = replica.cursor().execute('SELECT now()::text').fetchone()
+        effect(db, received._replace(value=began_at.encode()))
+
+    replica.settings_dict['AUTOCOMMIT'] = False
+    messages = [message(0, 'a'), message(1, 'b')]
+    consume(idem.Inbox('c', stack.database, reading), messages, until=lambda: len(effects()) == 2)
+    assert len(set(effects())) == 2
+
+
 @pytest.mark.parametrize(('has_health_checks', 'retries'), [(False, 1), (True, 0)])
 def test_other_alias_is_renewed(has_health_checks, retries, stack, replica, caplog):
     def reading(db, received):

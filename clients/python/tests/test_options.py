@@ -47,6 +47,16 @@ def test_mapping_that_is_a_decorator_stays_a_mapping():
     assert effects() == ['good']
 
 
+def test_mapping_that_could_be_either_stays_a_mapping_and_is_logged(caplog):
+    class Undecided(dict):
+        def __call__(self, *event_types):
+            return lambda function: self.update(dict.fromkeys(event_types, function))
+
+    idem.Inbox('c', DATABASE, Undecided(paid=effect)).handle(message(0, 'a'))
+    assert effects() == ['good']
+    assert 'takes it for a mapping of effects' in caplog.text
+
+
 def test_skipped_types_are_logged_once_up_to_a_limit(caplog):
     inbox = idem.Inbox('skipping', DATABASE, {'paid': effect})
     inbox.handle_batch([message(n, f'e{n}', event_type=f'type {n // 2}') for n in range(300)])

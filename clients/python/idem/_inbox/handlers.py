@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, cast
 
 from idem._common.redaction import safe_to_log
+from idem._common.warnings import warn_once
 from idem._inbox.message import Message
 
 log = logging.getLogger('idem')
@@ -43,11 +44,18 @@ class Handlers:
 
 
 def is_effect(mapping: object) -> bool:
-    """Whether it can be called as an effect.  Its __call__ may also be a decorator that registers effects."""
-    if not callable(mapping):
+    """Whether it is to be called as an effect.  Its __call__ may also be a decorator, which takes a type alone."""
+    if not callable(mapping) or not accepts(mapping, 'db', 'message'):
         return False
+    is_called = not accepts(mapping, 'event_type')
+    warn_once(f'{type(mapping).__name__} is both a mapping and callable, and the inbox takes it for '
+              f'{"one effect" if is_called else "a mapping of effects"}: to choose, pass a function or a plain dict')
+    return is_called
+
+
+def accepts(function: Callable[..., object], *arguments: str) -> bool:
     try:
-        inspect.signature(mapping).bind('db', 'message')
+        inspect.signature(function).bind(*arguments)
     except TypeError:
         return False
     return True

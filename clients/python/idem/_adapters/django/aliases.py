@@ -18,7 +18,9 @@ def renew_others(own_alias: str) -> None:
     for wrapper in connections.all(initialized_only=True):
         if wrapper.alias == own_alias or wrapper.connection is None or wrapper.in_atomic_block:
             continue
-        if wrapper.errors_occurred and not wrapper.is_usable():
+        if not wrapper.autocommit:      # or its transaction, with its snapshot and locks, would never end
+            wrapper.close_if_unusable_or_obsolete()
+        elif wrapper.errors_occurred and not wrapper.is_usable():
             wrapper.close()
         wrapper.errors_occurred = False
         # With CONN_HEALTH_CHECKS, its next use then checks it.
