@@ -13,6 +13,14 @@ FORMS = 'extension', 'idem-relay'
 # Each side gets a backlog that takes it over ten seconds.
 BACKLOGS = {'extension': 1_500_000, 'idem-relay': 400_000, 'Debezium': 900_000}
 
+# The times of an event that live.c prints, and the figures between them, each with its goal.
+WRITTEN, COMMITTED, RECEIVED = 1, 2, 3
+LATENCIES = [
+    ('INSERT to consumer', WRITTEN, RECEIVED, p50, 1),
+    ('INSERT to consumer', WRITTEN, RECEIVED, p99, 1),
+    ("the writer's transaction", WRITTEN, COMMITTED, p50, None),
+]
+
 
 class Relays(Relay):
     def __init__(self, quick):
@@ -66,14 +74,15 @@ class Relays(Relay):
             times = {side: [] for side in BACKLOGS}
             for _ in range(self.rounds):
                 for form, relay in zip(FORMS, (self, self.standalone), strict=True):
-                    _, received = relay.live_relay(rate, self.live_seconds, connections=connections)
-                    times[form].append(received)
-                times['Debezium'].append(self.live_debezium(rate, self.live_seconds, connections))
+                    times[form].append(relay.times_of_relay(rate, self.live_seconds, connections))
+                times['Debezium'].append(self.times_of_debezium(rate, self.live_seconds, connections))
             for form in FORMS:
-                for part, measure in ('p50', p50), ('p99', p99):
+                for name, start, end, measure, goal in LATENCIES:
+                    ours, theirs = ([measure([(event[end] - event[start]) * 1000 for event in events])
+                                     for events in times[side]] for side in (form, 'Debezium'))
                     self.figure_of_rounds(
-                        f'{form}: INSERT to consumer at {rate:,} events/s (ms), {part}, against Debezium',
-                        list(map(measure, times[form])), list(map(measure, times['Debezium'])), 1, less_is_better=True)
+                        f'{form}: {name} at {rate:,} events/s (ms), {measure.__name__}, against Debezium',
+                        ours, theirs, goal, less_is_better=True)
 
 
 if __name__ == '__main__':

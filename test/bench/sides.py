@@ -289,11 +289,17 @@ class Sides(Turns):
         return ([(marked[n] - committed) * 1000 for n, _, committed, _ in times],
                 [(received - written) * 1000 for _, written, _, received in times])
 
+    def times_of_relay(self, rate, seconds, connections):
+        return self.live(rate, self.topic(partitions=1), seconds, f'dbname={self.database}', connections=connections)
+
+    def times_of_debezium(self, rate, seconds, connections):
+        return self.live(rate, self.topic(partitions=1, prefix=DEBEZIUM_PREFIX), seconds, emit=DEBEZIUM_EMIT,
+                         connections=connections,
+                         conninfo=(f'host={LOGICAL["host"]} port={LOGICAL["port"]} dbname={LOGICAL["name"]} '
+                                   f'user={LOGICAL["user"]}'))
+
     def live_debezium(self, rate, seconds, connections=4):
-        times = self.live(rate, self.topic(partitions=1, prefix=DEBEZIUM_PREFIX), seconds, emit=DEBEZIUM_EMIT,
-                          connections=connections,
-                          conninfo=(f'host={LOGICAL["host"]} port={LOGICAL["port"]} dbname={LOGICAL["name"]} '
-                                    f'user={LOGICAL["user"]}'))
+        times = self.times_of_debezium(rate, seconds, connections)
         return [(received - written) * 1000 for _, written, _, received in times]
 
 
