@@ -49,9 +49,11 @@ DO $$ BEGIN IF to_regclass('idem.idempotency') IS NULL THEN
 	);
 	PERFORM pg_extension_config_dump('idem.idempotency', '');
 
-	-- For idem_claim_stale and the view idem.unresolved.  It stays small, since completed records are
-	-- not in it.
-	CREATE INDEX idempotency_unsettled ON idem.idempotency (lease_expires_at) WHERE state <> 'COMPLETED';
+	-- For idem_claim_stale and the view idem.unresolved.  A completed record leaves it with the next vacuum.
+	-- It has the hash of the operation, since the name may be too long for an index.  An updated database may still
+	-- have it on lease_expires_at alone: see 82_index_update.sql.
+	CREATE INDEX idempotency_unsettled ON idem.idempotency ((state = 'UNKNOWN'), hashtext(operation), lease_expires_at)
+		WHERE state <> 'COMPLETED';
 
 	-- For idem_sweep.  The claim sets sweep_at to the earliest time at which something of the record can
 	-- expire.  So this index need not change when the record is completed.

@@ -54,6 +54,8 @@ DECLARE
 	ids		jsonb;
 	unsent	text[];
 	oldest	timestamptz;
+	lowest	bigint;
+	highest	bigint;
 BEGIN
 	IF dry_run THEN
 		LOCK TABLE idem.outbox IN ACCESS SHARE MODE;
@@ -92,7 +94,8 @@ BEGIN
 			ELSE 'published_at IS NULL AND parked_at IS NOT NULL'
 		END;
 
-	EXECUTE 'SELECT count(*) FROM idem.outbox' || chosen INTO events USING event_id, topic, key, since, until, false, unsent;
+	EXECUTE 'SELECT count(*), min(seq), max(seq) FROM idem.outbox' || chosen
+		INTO events, lowest, highest USING event_id, topic, key, since, until, false, unsent;
 	IF dry_run THEN
 		RETURN events;
 	ELSIF events = 0 THEN
@@ -108,6 +111,10 @@ BEGIN
 			USING ERRCODE = 'invalid_parameter_value', COLUMN = 'expected', HINT = format('If you want to change all of them, add expected => %s.', events);
 	END IF;
 
+	-- The count had to read every leaf: an event of any day may have been published, or resent, in that time.
+	IF verdict = 'resent' AND event_id IS NULL THEN
+		chosen := chosen || format(' AND seq BETWEEN %s AND %s', lowest, highest);
+	END IF;
 	EXECUTE 'WITH changed AS (' || change || chosen || ' RETURNING event_id, created_at)'
 		|| ' SELECT count(*), CASE WHEN $6 THEN jsonb_agg(event_id) END, min(created_at) FILTER (WHERE NOT $6) FROM changed'
 		INTO events, ids, oldest USING event_id, topic, key, since, until, verdict = 'discarded', unsent;

@@ -61,15 +61,21 @@ CREATE OR REPLACE VIEW idem.metrics AS
 		UNION ALL
 		SELECT f.*
 		FROM (
-			SELECT count(unknown_at) AS unknown, min(unknown_at) AS oldest,
-				count(*) FILTER (WHERE unknown_at IS NULL AND lease_expires_at <= clock_timestamp()) AS stale,
-				min(lease_expires_at) FILTER (WHERE unknown_at IS NULL AND is_call) AS first_due
-			-- A view can't turn scans off.  With a limit that it does not know, the planner prefers the index that has the order.
+			SELECT least(count(unknown_at), 10000) AS unknown, min(unknown_at) AS oldest,
+				least(count(due_at), 10000) AS stale, min(due_at) FILTER (WHERE is_call) AS first_due
+			-- All that are UNKNOWN or due, since any of them may be the oldest.  A view can't turn scans off.  With a limit
+			-- that it does not know, the planner prefers the index that has the order.
 			FROM (
+				(SELECT unknown_at, NULL::timestamptz AS due_at, false AS is_call
+				FROM idem.idempotency WHERE state = 'UNKNOWN'
+				ORDER BY hashtext(operation) LIMIT (SELECT NULL::bigint))
+				UNION ALL
 				-- A call was marked or scheduled, or else yielded for recovery: with a context, or without a request.
-				SELECT unknown_at, lease_expires_at,
+				(SELECT NULL::timestamptz AS unknown_at, lease_expires_at AS due_at,
 					expires_at IS NULL OR (yielded AND (context IS NOT NULL OR request_hash = sha256(''))) AS is_call
-				FROM idem.idempotency WHERE state <> 'COMPLETED' ORDER BY lease_expires_at LIMIT (SELECT 10000)) AS r
+				FROM idem.idempotency
+				WHERE state = 'IN_PROGRESS' AND (state = 'UNKNOWN') IS FALSE AND lease_expires_at <= (SELECT clock_timestamp())
+				ORDER BY hashtext(operation) LIMIT (SELECT NULL::bigint))) AS r
 		) AS r, LATERAL (VALUES
 			('idem_records_unknown', '{}'::jsonb, r.unknown, 'gauge', 'records whose outcome is UNKNOWN, up to 10,000'),
 			('idem_records_oldest_unknown_seconds', '{}', coalesce(extract(epoch FROM clock_timestamp() - r.oldest), 0), 'gauge',

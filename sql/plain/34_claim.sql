@@ -244,6 +244,8 @@ BEGIN
 			WHERE r.state = 'IN_PROGRESS'
 				AND r.lease_expires_at <= terms.now
 				AND r.operation = terms.operation
+				AND (r.state = 'UNKNOWN') IS FALSE		-- these two lead the index idempotency_unsettled
+				AND hashtext(r.operation) = hashtext(terms.operation)
 				AND (r.expires_at IS NULL OR r.expires_at > terms.now)
 				AND NOT idem.is_mine(r.claim_xid)
 			ORDER BY r.lease_expires_at

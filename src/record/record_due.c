@@ -15,10 +15,13 @@
 #include "record_statement.h"
 #include "record_store.h"
 
+/* The state and the operation are tested a second time, in the form that the index idempotency_unsettled has. */
 #define LOCK_STALE_RECORDS \
 	"SELECT principal_id, idempotency_key FROM idem.idempotency" \
 	" WHERE state OPERATOR(pg_catalog.=) 'IN_PROGRESS' AND lease_expires_at OPERATOR(pg_catalog.<=) $1" \
 	" AND operation OPERATOR(pg_catalog.=) $2" \
+	" AND (state OPERATOR(pg_catalog.=) 'UNKNOWN') IS FALSE" \
+	" AND pg_catalog.hashtext(operation) OPERATOR(pg_catalog.=) pg_catalog.hashtext($2)" \
 	" AND (expires_at IS NULL OR expires_at OPERATOR(pg_catalog.>) $1)" \
 	" AND (pg_catalog.pg_current_xact_id_if_assigned() IS NULL" \
 	" OR claim_xid OPERATOR(pg_catalog.<>) pg_catalog.pg_current_xact_id_if_assigned())" \

@@ -17,7 +17,9 @@ use Idem::Relay;
 use Idem::Release qw(plain_releases plain_file release_source);
 use Idem::Wait;
 
-my %changed_tables = ('0.3.0' => 'dead_letter idempotency outbox', '0.4.0' => 'dead_letter', '0.5.0' => 'dead_letter', '0.6.0' => '');
+my %changed_tables = (
+	'0.3.0' => 'dead_letter idempotency outbox', '0.4.0' => 'dead_letter idempotency', '0.5.0' => 'dead_letter idempotency',
+	'0.6.0' => 'idempotency');
 my %file = map { $_ => plain_file($_) } plain_releases();
 
 my $kafka = Idem::Kafka->new;

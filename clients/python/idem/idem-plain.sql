@@ -191,7 +191,7 @@ EXECUTE $idem_file$
 -- From 0.6.0 to 0.7.0
 --
 
--- No table changes.
+-- No column changes.  parts/82_index_update.sql replaces an index, since that must follow the views.
 $idem_file$;
 END IF;
 
@@ -704,9 +704,11 @@ DO $$ BEGIN IF to_regclass('idem.idempotency') IS NULL THEN
 		PRIMARY KEY (principal_id, idempotency_key)
 	);
 
-	-- For idem_claim_stale and the view idem.unresolved.  It stays small, since completed records are
-	-- not in it.
-	CREATE INDEX idempotency_unsettled ON idem.idempotency (lease_expires_at) WHERE state <> 'COMPLETED';
+	-- For idem_claim_stale and the view idem.unresolved.  A completed record leaves it with the next vacuum.
+	-- It has the hash of the operation, since the name may be too long for an index.  An updated database may still
+	-- have it on lease_expires_at alone: see 82_index_update.sql.
+	CREATE INDEX idempotency_unsettled ON idem.idempotency ((state = 'UNKNOWN'), hashtext(operation), lease_expires_at)
+		WHERE state <> 'COMPLETED';
 
 	-- For idem_sweep.  The claim sets sweep_at to the earliest time at which something of the record can
 	-- expire.  So this index need not change when the record is completed.
@@ -1864,6 +1866,8 @@ DECLARE
 	ids		jsonb;
 	unsent	text[];
 	oldest	timestamptz;
+	lowest	bigint;
+	highest	bigint;
 BEGIN
 	IF dry_run THEN
 		LOCK TABLE idem.outbox IN ACCESS SHARE MODE;
@@ -1894,7 +1898,8 @@ BEGIN
 			ELSE 'published_at IS NULL AND parked_at IS NOT NULL'
 		END;
 
-	EXECUTE 'SELECT count(*) FROM idem.outbox' || chosen INTO events USING event_id, topic, key, since, until, false, unsent;
+	EXECUTE 'SELECT count(*), min(seq), max(seq) FROM idem.outbox' || chosen
+		INTO events, lowest, highest USING event_id, topic, key, since, until, false, unsent;
 	IF dry_run THEN
 		RETURN events;
 	ELSIF events = 0 THEN
@@ -1910,6 +1915,10 @@ BEGIN
 			USING ERRCODE = 'invalid_parameter_value', COLUMN = 'expected', HINT = format('If you want to change all of them, add expected => %s.', events);
 	END IF;
 
+	-- The count had to read every leaf: an event of any day may have been published, or resent, in that time.
+	IF verdict = 'resent' AND event_id IS NULL THEN
+		chosen := chosen || format(' AND seq BETWEEN %s AND %s', lowest, highest);
+	END IF;
 	EXECUTE 'WITH changed AS (' || change || chosen || ' RETURNING event_id, created_at)'
 		|| ' SELECT count(*), CASE WHEN $6 THEN jsonb_agg(event_id) END, min(created_at) FILTER (WHERE NOT $6) FROM changed'
 		INTO events, ids, oldest USING event_id, topic, key, since, until, verdict = 'discarded', unsent;
@@ -3412,15 +3421,21 @@ DECLARE
 		UNION ALL
 		SELECT f.*
 		FROM (
-			SELECT count(unknown_at) AS unknown, min(unknown_at) AS oldest,
-				count(*) FILTER (WHERE unknown_at IS NULL AND lease_expires_at <= clock_timestamp()) AS stale,
-				min(lease_expires_at) FILTER (WHERE unknown_at IS NULL AND is_call) AS first_due
-			-- A view can't turn scans off.  With a limit that it does not know, the planner prefers the index that has the order.
+			SELECT least(count(unknown_at), 10000) AS unknown, min(unknown_at) AS oldest,
+				least(count(due_at), 10000) AS stale, min(due_at) FILTER (WHERE is_call) AS first_due
+			-- All that are UNKNOWN or due, since any of them may be the oldest.  A view can't turn scans off.  With a limit
+			-- that it does not know, the planner prefers the index that has the order.
 			FROM (
+				(SELECT unknown_at, NULL::timestamptz AS due_at, false AS is_call
+				FROM idem.idempotency WHERE state = 'UNKNOWN'
+				ORDER BY hashtext(operation) LIMIT (SELECT NULL::bigint))
+				UNION ALL
 				-- A call was marked or scheduled, or else yielded for recovery: with a context, or without a request.
-				SELECT unknown_at, lease_expires_at,
+				(SELECT NULL::timestamptz AS unknown_at, lease_expires_at AS due_at,
 					expires_at IS NULL OR (yielded AND (context IS NOT NULL OR request_hash = sha256(''))) AS is_call
-				FROM idem.idempotency WHERE state <> 'COMPLETED' ORDER BY lease_expires_at LIMIT (SELECT 10000)) AS r
+				FROM idem.idempotency
+				WHERE state = 'IN_PROGRESS' AND (state = 'UNKNOWN') IS FALSE AND lease_expires_at <= (SELECT clock_timestamp())
+				ORDER BY hashtext(operation) LIMIT (SELECT NULL::bigint))) AS r
 		) AS r, LATERAL (VALUES
 			('idem_records_unknown', '{}'::jsonb, r.unknown, 'gauge', 'records whose outcome is UNKNOWN, up to 10,000'),
 			('idem_records_oldest_unknown_seconds', '{}', coalesce(extract(epoch FROM clock_timestamp() - r.oldest), 0), 'gauge',
@@ -3547,6 +3562,42 @@ BEGIN ATOMIC
 	SELECT idem.require('idempotency_key', count(*) > 0, 'Give the principal and key of a record that is in progress or UNKNOWN.') FROM ended;
 END;
 COMMENT ON FUNCTION idem.test_end_lease(text, text) IS 'in a test database: ends the lease of a record';
+$idem_file$;
+
+-- sql/parts/82_index_update.sql
+EXECUTE $idem_file$
+--
+-- Replaces the index idempotency_unsettled of 0.6.0 and earlier, if that holds claims up only for a moment
+--
+-- This is no migration, because it must follow the views.  A reader locks a view and then its table, so the opposite
+-- order would deadlock.
+--
+
+DO $$
+DECLARE
+	callers_timeout	CONSTANT text := current_setting('lock_timeout');
+BEGIN
+	IF NOT EXISTS (SELECT FROM pg_index WHERE indexrelid = to_regclass('idem.idempotency_unsettled') AND indnatts = 1) THEN
+		RETURN;
+	ELSIF pg_relation_size('idem.idempotency') >= pg_size_bytes('32 MB') THEN
+		RAISE program_limit_exceeded USING MESSAGE = 'the table is large';
+	END IF;
+
+	-- It gives up before an application would check for a deadlock.
+	PERFORM set_config('lock_timeout', ceil(1000 * extract(epoch FROM least(
+		current_setting('deadlock_timeout')::interval / 5, nullif(callers_timeout::interval, '0'))))::text, true);
+	DROP INDEX idem.idempotency_unsettled;
+	CREATE INDEX idempotency_unsettled ON idem.idempotency ((state = 'UNKNOWN'), hashtext(operation), lease_expires_at)
+		WHERE state <> 'COMPLETED';
+	COMMENT ON INDEX idem.idempotency_unsettled IS 'finds records that are in progress or UNKNOWN';
+	PERFORM set_config('lock_timeout', callers_timeout, true);
+EXCEPTION WHEN program_limit_exceeded OR lock_not_available THEN
+	RAISE WARNING 'idem.idempotency keeps an index of an earlier release, because the table is %',
+			CASE SQLSTATE WHEN '55P03' THEN 'in use' ELSE 'large' END
+		USING DETAIL = 'Everything works, but many scheduled calls slow down recovery and idem.metrics.',
+			HINT = 'See "Replace the index of open records" in docs/upgrading.md.';
+END
+$$;
 $idem_file$;
 
 -- sql/parts/90_rights.sql
@@ -5929,6 +5980,8 @@ BEGIN
 			WHERE r.state = 'IN_PROGRESS'
 				AND r.lease_expires_at <= terms.now
 				AND r.operation = terms.operation
+				AND (r.state = 'UNKNOWN') IS FALSE		-- these two lead the index idempotency_unsettled
+				AND hashtext(r.operation) = hashtext(terms.operation)
 				AND (r.expires_at IS NULL OR r.expires_at > terms.now)
 				AND NOT idem.is_mine(r.claim_xid)
 			ORDER BY r.lease_expires_at
