@@ -179,9 +179,11 @@ sub daily_sweep
 {
 	my $offset = -s $node->logfile;
 
-	stop_relay();
+	# The next relay finds that a sweep was missed.
+	$node->stop_relay('postgres');
 	$node->value(q{SELECT setval('idem.last_sweep', last_value - 86400) FROM idem.last_sweep});
-	start_relay();
+	$node->value(q{SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE backend_type = 'idem relay'});
+	$node->start_relay('postgres');
 	wait_logged(qr/the daily sweep has finished|idem sweep of database "postgres" removed/, $offset);
 	return slurp_file($node->logfile, $offset);
 }
