@@ -155,13 +155,15 @@ def disk(server: Server, count: int) -> Costs:
 
 def fill(server: Server, rows: int) -> None:
     """The state before a daily sweep.  Meanwhile, the server writes no WAL for the rows."""
-    scripts = [f'CALL size.fill_records({rows}, {rows // 4}); VACUUM ANALYZE idem.idempotency',
-               f'CALL size.fill_events({rows}, 5); VACUUM ANALYZE idem.outbox',
-               f'CALL size.fill_ids({rows}); VACUUM ANALYZE idem.inbox']
+    loads = [f'CALL size.fill_records({rows}, {rows // 4})', f'CALL size.fill_events({rows}, 5)',
+             f'CALL size.fill_ids({rows})']
+    # After all loads, whose snapshots would keep pages from becoming all-visible.
+    vacuums = [f'VACUUM ANALYZE idem.{table}' for table in ('idempotency', 'outbox', 'inbox')]
     server.configure('wal_level', 'minimal')
     server.restart('fast')
     with ThreadPoolExecutor() as pool:
-        list(pool.map(lambda script: psql(server.database, script), scripts))
+        for scripts in loads, vacuums:
+            list(pool.map(lambda script: psql(server.database, script), scripts))
     server.configure('wal_level', 'replica')
     server.restart('fast')
 
