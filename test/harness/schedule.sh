@@ -47,7 +47,7 @@ begin() {
 			set -e
 			run_part "$part"
 		) >"$LOGS/$part.log" 2>&1 3>"$LOGS/$part.counted" 8>&- </dev/null
-		echo "$part $?" >&8
+		echo "$part $?." >&8
 	) &
 	set +m
 	GROUP[$part]=$!
@@ -122,14 +122,17 @@ tell() {
 
 # Waits until there is room for another part, or until none runs any more.
 await() {
-	local most=$1 part status
+	local most=$1 piece line=''
 	shift
 
 	while [ ${#GROUP[@]} -gt "$most" ]; do
-		if read -r -t "$TICK" part status <&8; then
-			ended "$part" "$status"
-		else
-			tell "$@"
+		# A read that times out may have taken a part of the line, so a line ends with a full stop.
+		piece=''
+		IFS= read -r -t "$TICK" piece <&8 || tell "$@"
+		line+=$piece
+		if [[ $line =~ ^(.+)\ ([0-9]+)\.$ ]]; then
+			line=''
+			ended "${BASH_REMATCH[1]}" "${BASH_REMATCH[2]}"
 		fi
 	done
 }
