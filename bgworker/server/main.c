@@ -128,9 +128,7 @@ leave(RelayWorker *w)
 	run->settings_at = PgReloadTime;
 	run->state = w->restart ? RELAY_NOT_RUNNING : w->figures.state;
 	relay_drain(w, idem_needed_alone(relay_shared, MyDatabaseId) ? HURRY_USEC : DRAIN_USEC);
-	w->oldest = relay_rules_oldest(&w->rules, w->oldest);
-	if (relay_position_due_at(w) != RELAY_NEVER)
-		relay_position_store(w);
+	relay_position_store_last(w);
 	relay_commits_hand_over(w);
 	proc_exit(0);
 }

@@ -41,6 +41,7 @@ static Horizon horizon;
 static int64 last_seq = 0;		/* of the sequence, when the position was last stored */
 static int64 stored_step = NO_STEP;
 static int64 not_before = 0;
+static bool had_old_sql = false;	/* at the last try; nothing tells the worker of an update */
 
 /* ---- the horizon ---- */
 
@@ -111,7 +112,8 @@ store(const RelayWorker *w)
 	int64		unheard;
 	int64		position;
 
-	if (!OidIsValid(sequence) || !relay_outbox_select_seq(&last_seq_plan, LAST_SEQ, &last_seq))
+	had_old_sql = !OidIsValid(sequence);
+	if (had_old_sql || !relay_outbox_select_seq(&last_seq_plan, LAST_SEQ, &last_seq))
 		return true;
 
 	/* In this order: a transaction that has passed one of these is found by the next. */
@@ -156,4 +158,13 @@ relay_position_store(RelayWorker *w)
 {
 	(void) relay_attempt(w, store_in_transaction, NULL);
 	not_before = relay_now_usec() + RELAY_SECOND;
+}
+
+/* For a worker that ends in order, after its last marks. */
+void
+relay_position_store_last(RelayWorker *w)
+{
+	w->oldest = relay_rules_oldest(&w->rules, w->oldest);
+	if (had_old_sql || relay_position_due_at(w) != RELAY_NEVER)
+		relay_position_store(w);
 }

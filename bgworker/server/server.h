@@ -34,6 +34,7 @@ extern void relay_commits_take_over(RelayWorker *w);
 /* server/position.c */
 extern int64 relay_position_due_at(const RelayWorker *w);
 extern void relay_position_store(RelayWorker *w);
+extern void relay_position_store_last(RelayWorker *w);
 
 /* server/paused.c */
 extern void relay_paused_published(Oid outbox);

@@ -54,13 +54,13 @@ AS $$
 DECLARE
 	leaf			CONSTANT regclass := 'idem.outbox_' || lpad(slot::text, 2, '0');
 	waiting			CONSTANT text := format('FROM ONLY %s WHERE published_at IS NULL AND parked_at IS NULL', leaf);
-	range_ends		bigint[];
+	lowest			bigint;
 	known_from		bigint;
 	missed			uuid;
 BEGIN
-	-- idem-relay reads all rows between two notes of the same thousand.
-	EXECUTE format('SELECT ARRAY(SELECT unnest(ARRAY[min(seq), max(seq)]) %s GROUP BY seq / 1000)', waiting) INTO range_ends;
-	IF range_ends = '{}' THEN
+	-- With "+ 0", it is a sequential scan, which is faster than the index.
+	EXECUTE format('SELECT min(seq + 0) %s', waiting) INTO lowest;
+	IF lowest IS NULL THEN
 		RETURN;
 	END IF;
 
@@ -69,16 +69,14 @@ BEGIN
 	known_from := idem.stored_position();
 	-- end of extension only
 	-- plain: known_from := idem.waiting_from();
-	EXECUTE format('SELECT event_id %s AND seq = ANY ($1) AND seq < $2 ORDER BY seq LIMIT 1', waiting) INTO missed USING range_ends, known_from;
+	EXECUTE format('SELECT event_id %s AND seq >= $1 AND seq < $2 ORDER BY seq LIMIT 1', waiting) INTO missed USING lowest, known_from;
 	IF missed IS NOT NULL THEN
 		RAISE WARNING 'the relay has missed event % in %, and sends it now', missed, leaf
 			USING HINT = 'Later events of its key may have overtaken it. '
 				'If you write events with triggers or constraints disabled, call idem_relay_sweep() in the same transaction.';
-		-- extension only
 		PERFORM @extschema@.idem_relay_sweep();
-		-- end of extension only
+	-- plain: ELSE PERFORM idem.note_waiting_events(slot, lowest);
 	END IF;
-	-- plain: INSERT INTO idem.relay_note (what, slot, seq) SELECT 'holds', slot, unnest(range_ends);
 END
 $$;
 COMMENT ON FUNCTION idem.find_missed_events(integer) IS 'internal: looks for events that wait without the relay knowing';

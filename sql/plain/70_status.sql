@@ -149,8 +149,9 @@ BEGIN
 			SELECT seq FROM idem.outbox
 			WHERE xid = ANY (running)
 			ORDER BY xid LIMIT 1000) AS late),
-		(SELECT min(seq) FROM (
-			SELECT seq FROM idem.outbox
+		-- published rows of another server may have any xid
+		(SELECT min(seq) FILTER (WHERE published_at IS NULL) FROM (
+			SELECT seq, published_at FROM idem.outbox
 			WHERE xid >= pg_snapshot_xmax(relay.seen) AND xid < pg_snapshot_xmax(pg_current_snapshot())
 			ORDER BY xid LIMIT 1000) AS new));
 END

@@ -167,8 +167,8 @@ sweep_main(Datum database_oid)
 	{
 		if (idem_has_sql_0_7())
 			note_sweep();
-		sweep_missed_events();
 		sweep_all(&sweep);
+		sweep_missed_events();	/* last, since the launcher may end a sweep that takes too long */
 		ereport(LOG,
 				(errmsg("idem sweep of database \"%s\" removed %lld records, %lld responses, %lld events, %lld event ids and %lld once keys",
 						get_database_name(MyDatabaseId), (long long) sweep.records, (long long) sweep.responses,

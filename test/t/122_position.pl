@@ -377,7 +377,15 @@ sub safety_net
 
 	my $id = write_unnoticed(q{INSERT INTO idem.outbox (topic, xid) VALUES ('t', '3') RETURNING event_id});
 	$node->value('CALL idem.daily_sweep()');
-	return ok(wait_sent($id), 'also one that was loaded above the position');
+	ok(wait_sent($id), 'also one that was loaded above the position');
+
+	$node->value(q{SELECT idem_pause('t')});
+	emit();
+	stop_relay();
+	$node->value('CALL idem.daily_sweep()');
+	is($node->value("SELECT count(*) FROM idem.relay_note WHERE seq = idem.last_seq()"), 0, 'but the relay need not reread a paused topic');
+	$node->value(q{SELECT idem_resume('t')});
+	return start_relay();
 }
 
 # The standby gets an event, but neither its mark nor the positions that follow.

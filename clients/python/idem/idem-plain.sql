@@ -2033,25 +2033,26 @@ AS $$
 DECLARE
 	leaf			CONSTANT regclass := 'idem.outbox_' || lpad(slot::text, 2, '0');
 	waiting			CONSTANT text := format('FROM ONLY %s WHERE published_at IS NULL AND parked_at IS NULL', leaf);
-	range_ends		bigint[];
+	lowest			bigint;
 	known_from		bigint;
 	missed			uuid;
 BEGIN
-	-- idem-relay reads all rows between two notes of the same thousand.
-	EXECUTE format('SELECT ARRAY(SELECT unnest(ARRAY[min(seq), max(seq)]) %s GROUP BY seq / 1000)', waiting) INTO range_ends;
-	IF range_ends = '{}' THEN
+	-- With "+ 0", it is a sequential scan, which is faster than the index.
+	EXECUTE format('SELECT min(seq + 0) %s', waiting) INTO lowest;
+	IF lowest IS NULL THEN
 		RETURN;
 	END IF;
 
 	-- The relay has gone on meanwhile.  It has missed only a row that still waits after the position has passed it.
 	known_from := idem.waiting_from();
-	EXECUTE format('SELECT event_id %s AND seq = ANY ($1) AND seq < $2 ORDER BY seq LIMIT 1', waiting) INTO missed USING range_ends, known_from;
+	EXECUTE format('SELECT event_id %s AND seq >= $1 AND seq < $2 ORDER BY seq LIMIT 1', waiting) INTO missed USING lowest, known_from;
 	IF missed IS NOT NULL THEN
 		RAISE WARNING 'the relay has missed event % in %, and sends it now', missed, leaf
 			USING HINT = 'Later events of its key may have overtaken it. '
 				'If you write events with triggers or constraints disabled, call idem_relay_sweep() in the same transaction.';
+		PERFORM "public".idem_relay_sweep();
+	ELSE PERFORM idem.note_waiting_events(slot, lowest);
 	END IF;
-	INSERT INTO idem.relay_note (what, slot, seq) SELECT 'holds', slot, unnest(range_ends);
 END
 $$;
 COMMENT ON FUNCTION idem.find_missed_events(integer) IS 'internal: looks for events that wait without the relay knowing';
@@ -7950,8 +7951,9 @@ BEGIN
 			SELECT seq FROM idem.outbox
 			WHERE xid = ANY (running)
 			ORDER BY xid LIMIT 1000) AS late),
-		(SELECT min(seq) FROM (
-			SELECT seq FROM idem.outbox
+		-- published rows of another server may have any xid
+		(SELECT min(seq) FILTER (WHERE published_at IS NULL) FROM (
+			SELECT seq, published_at FROM idem.outbox
 			WHERE xid >= pg_snapshot_xmax(relay.seen) AND xid < pg_snapshot_xmax(pg_current_snapshot())
 			ORDER BY xid LIMIT 1000) AS new));
 END
@@ -8353,6 +8355,23 @@ BEGIN ATOMIC
 	END;
 END;
 COMMENT ON FUNCTION idem.relay_sweep_due(boolean) IS 'internal: whether the relay is to start the daily sweep';
+
+-- An event that was loaded with triggers disabled may be above the position, where it looks like any other.  The relay
+-- reads all rows between two notes of the same thousand.  Rereading those of a stopped topic would only hold up the others.
+CREATE OR REPLACE FUNCTION idem.note_waiting_events(leaf integer, lowest bigint) RETURNS void
+	LANGUAGE plpgsql VOLATILE SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_custom_plan
+AS $$
+DECLARE
+	stopped	CONSTANT text[] := ARRAY(SELECT topic FROM idem.stopped_topics);
+BEGIN
+	INSERT INTO idem.relay_note (what, slot, seq)
+	SELECT 'holds', leaf, unnest(ARRAY[min(seq), max(seq)])
+	FROM idem.outbox
+	WHERE slot = leaf AND seq >= lowest AND published_at IS NULL AND parked_at IS NULL AND topic <> ALL (stopped)
+	GROUP BY seq / 1000;
+END
+$$;
+COMMENT ON FUNCTION idem.note_waiting_events(integer, bigint) IS 'internal: tells the relay of the events that wait in a leaf';
 
 -- It has a result because the relay expects a row.  Like idem_sweep, it runs with the caller's rights.  The search comes
 -- first, so that a sweep that fails every day strands no event.
