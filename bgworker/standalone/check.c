@@ -35,16 +35,20 @@ enum
 	OFFER_ACCEPTED
 };
 
+/* The SQL of earlier releases works without these. */
+#define ROUTINES_OF_0_7_0	"'{daily_sweep, find_missed_events, sweep_batch}'::name[]"
+
 /* What the role lacks of idem.grant_rights('relay', ...), or NULL.  It reads only catalogs. */
 #define FIND_MISSING_RIGHTS \
 	"WITH routines AS (" \
 	"  SELECT name, p.oid, p.pronamespace" \
 	"  FROM unnest('{relay_accepts, relay_protocol, relay_start, relay_stopped, relay_poll, relay_lock, relay_look," \
 	"    relay_window, relay_begin_topic, relay_flush, relay_barrier, has_standby, relay_tell, relay_sweep_due," \
-	"    idem_sweep, sweep_part, outbox_valid}'::name[]) AS name" \
+	"    idem_sweep, sweep_part, outbox_valid}'::name[] || " ROUTINES_OF_0_7_0 ") AS name" \
 	"  JOIN pg_namespace AS n ON n.nspname = 'idem'" \
 	"  LEFT JOIN pg_proc AS p ON p.proname = name AND p.proowner = n.nspowner" \
-	"    AND (p.pronamespace = n.oid OR name = 'idem_sweep'))," \
+	"    AND (p.pronamespace = n.oid OR name = 'idem_sweep')" \
+	"  WHERE p.oid IS NOT NULL OR name <> ALL (" ROUTINES_OF_0_7_0 "))," \
 	" outbox AS (" \
 	"  SELECT 'idem.outbox'::regclass AS rel" \
 	"  UNION ALL SELECT inhrelid FROM pg_inherits WHERE inhparent = 'idem.outbox'::regclass)" \

@@ -39,6 +39,7 @@ foreach my $version (plain_releases())
 {
 	install($version);
 	is(locked_tables(), $changed_tables{$version}, "$version: the file locks only the tables that it changes");
+	relay_comes_first($version) if $version ne '0.3.0';
 	keeps_publishing($version);
 	updates_extension($version) if $ENV{IDEM_LONG};
 }
@@ -144,6 +145,25 @@ sub updates_at_once
 	install($version);
 	under_load("$version, $script", 't', [$script], \&run_file);
 	return isnt($node->value('SELECT idem.plain_version()'), $version, "$version, $script: the file alone updates");
+}
+
+# Today's relay on the installed SQL of a release, and then the file.
+sub relay_comes_first
+{
+	my ($version) = @_;
+	my $topic = 'before-' . $version =~ tr/./-/r;
+	my @arguments = ('--dbname', 'user=relay', '--brokers', $kafka->brokers);
+
+	$kafka->create_topic($topic, 1);
+	is(Idem::Relay->start([ '--check', @arguments ])->end, 0, "$version: today's relay passes its check");
+	my $relay = Idem::Relay->start(\@arguments);
+	$node->emit($topic, payload => '1');
+	$node->wait_published;
+	run_file();
+	$node->emit($topic, payload => '2');
+	$node->wait_published;
+	delivered_ok(compare($node, $kafka, $topic), "$version, the relay first", rows => 2, published => 2);
+	return $relay->end('TERM');
 }
 
 # The file, the new relay, and then the old one goes.  In the end it comes back.
