@@ -84,35 +84,27 @@ others_go_on('the backlog of a key', $last, @with_release);
 
 # One of the first events is to be sent again: by a worker that has just started, and so was not
 # there when the others were published.  It does not look at all that came since.
-my $at_the_end = rows_read();
+my $position = $node->{plain} ? '(idem.logged_position()).oldest' : 'idem.stored_position()';
+wait_until('the stored position has passed the backlogs', sub { return $node->value("SELECT $position > $last - 1000") eq 't' });
 # The server restarts, since a worker that ends alone hands its position to the next.
 $session->quit;
 $node->stop_relay('postgres');
 $node->restart;
-$node->value('DELETE FROM idem.relay_report; DELETE FROM idem.relay_note') if $node->{plain};
 $node->start_relay('postgres');
 $session = $node->session;
 wait_published('what comes after the restart', write_rows('live', q('one'), 1));
-wait_until('the new worker has looked at all rows', sub { my $read = rows_read() - $at_the_end; return ($read >= $many, $read) });
 # An event of a topic that the new worker does not know yet is deferred, and resumed with the backlog.
 wait_published('an event of the topic', write_rows('held', q('key'), 1));
-# On a busy machine the new worker may still be looking at all rows, since figures of the last one have come late.
-# An old row has it begin anew then.  So it is sent again until the worker has done that.
 my $again = 0;
 foreach my $way (q{}, q{PREPARE TRANSACTION 'again'; COMMIT PREPARED 'again'})
 {
 	my $name = 'an old event that is sent again' . ($way ? ' by a prepared transaction' : '');
-	my $read = $many;
+	my $before = rows_read();
 
-	for (my $tries = 0; $read >= $many / 2 && $tries < 30; $tries++)
-	{
-		my $before = rows_read();
-
-		$session->query("BEGIN; UPDATE idem.outbox SET published_at = NULL WHERE seq = $held; " . ($way || 'COMMIT'));
-		$again++;
-		wait_published($name, $held);
-		$read = rows_read() - $before;
-	}
+	$session->query("BEGIN; UPDATE idem.outbox SET published_at = NULL WHERE seq = $held; " . ($way || 'COMMIT'));
+	$again++;
+	wait_published($name, $held);
+	my $read = rows_read() - $before;
 	cmp_ok($read, '<', $many / 2, "$name: the relay did not look at all that came since ($read rows)");
 }
 
