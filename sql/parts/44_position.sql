@@ -54,8 +54,12 @@ AS $$
 DECLARE
 	leaf			CONSTANT regclass := 'idem.outbox_' || lpad(slot::text, 2, '0');
 	waiting			CONSTANT text := format('FROM ONLY %s WHERE published_at IS NULL AND parked_at IS NULL', leaf);
+	-- extension only
+	known_from		CONSTANT text := 'idem.stored_position()';
+	-- end of extension only
+	-- plain: known_from	CONSTANT text := 'idem.waiting_from()';
+	passed			bigint;
 	lowest			bigint;
-	known_from		bigint;
 	missed			uuid;
 BEGIN
 	-- With "+ 0", it is a sequential scan, which is faster than the index.
@@ -65,11 +69,10 @@ BEGIN
 	END IF;
 
 	-- The relay has gone on meanwhile.  It has missed only a row that still waits after the position has passed it.
-	-- extension only
-	known_from := idem.stored_position();
-	-- end of extension only
-	-- plain: known_from := idem.waiting_from();
-	EXECUTE format('SELECT event_id %s AND seq >= $1 AND seq < $2 ORDER BY seq LIMIT 1', waiting) INTO missed USING lowest, known_from;
+	-- The search reads the position again, since a transaction that has committed in between may have lowered it.
+	EXECUTE format('SELECT %s', known_from) INTO passed;
+	EXECUTE format('SELECT event_id %s AND seq >= $1 AND seq < least($2, (SELECT %s)) ORDER BY seq LIMIT 1', waiting, known_from)
+		INTO missed USING lowest, passed;
 	IF missed IS NOT NULL THEN
 		RAISE WARNING 'the relay has missed event % in %, and sends it now', missed, leaf
 			USING HINT = 'Later events of its key may have overtaken it. '

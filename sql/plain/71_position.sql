@@ -7,7 +7,7 @@
 
 -- A row that came through a restore or logical replication has another xmin than its writer's, even in a copy of the
 -- same server.
-CREATE OR REPLACE FUNCTION idem.logged_position(OUT seen pg_snapshot, OUT oldest bigint)
+CREATE OR REPLACE FUNCTION idem.logged_position(OUT seen pg_snapshot, OUT oldest bigint, OUT newest bigint)
 	LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
@@ -17,6 +17,7 @@ BEGIN
 		IF note.stored ->> 'origin' = idem.origin()::text AND note.stored ->> 'writer' = note.xmin::text THEN
 			seen := note.stored ->> 'seen';
 			oldest := note.stored ->> 'oldest';
+			newest := note.stored ->> 'newest';
 		END IF;
 	END LOOP;
 END
@@ -41,16 +42,21 @@ COMMENT ON FUNCTION idem.last_position()
 	IS 'internal: the position of the last report, or the logged one, or else the start of the outbox';
 
 -- The logged position relies on the notes that its snapshot does not see.  So it is replaced when any of them goes.
+-- It also follows the newest seq while a stuck event holds the oldest back, since a new relay first reads the rows
+-- that the snapshot does not see.
 CREATE OR REPLACE FUNCTION idem.log_position(seen pg_snapshot, oldest bigint) RETURNS void
 	LANGUAGE plpgsql VOLATILE SET search_path = pg_catalog, pg_temp
 AS $$
+DECLARE
+	logged	CONSTANT record := idem.logged_position();
+	newest	CONSTANT bigint := idem.last_seq();
 BEGIN
 	DELETE FROM idem.relay_note WHERE xid > '0' AND xid < pg_snapshot_xmax(seen) AND pg_visible_in_snapshot(xid, seen);
-	IF FOUND OR oldest / 1000 IS DISTINCT FROM (idem.logged_position()).oldest / 1000 THEN
+	IF FOUND OR (oldest / 1000, newest / 1000) IS DISTINCT FROM (logged.oldest / 1000, logged.newest / 1000) THEN
 		DELETE FROM idem.relay_note WHERE xid = '0';
 		INSERT INTO idem.relay_note (xid, what)
 		VALUES ('0', jsonb_build_object(
-			'origin', idem.origin()::text, 'writer', pg_current_xact_id()::xid, 'seen', seen, 'oldest', oldest));
+			'origin', idem.origin()::text, 'writer', pg_current_xact_id()::xid, 'seen', seen, 'oldest', oldest, 'newest', newest));
 	END IF;
 END
 $$;

@@ -40,6 +40,7 @@ heard_but_unsent();
 commits_during_a_store() unless $is_plain;
 doubts();
 safety_net();
+no_false_alarm() if $is_plain;
 promotion();
 
 my %in_kafka = map { $_ => 1 } event_ids(read_topic($kafka, 't'));
@@ -212,7 +213,10 @@ sub resumes
 
 	my $follower = $node->emit('t', key => 'parked', payload => '1');
 	add_history(2500);
-	wait_sent(emit());
+	my $later = emit();
+	wait_sent($later);
+	ok(wait_true("SELECT pg_visible_in_snapshot(xid, (idem.logged_position()).seen) FROM idem.outbox WHERE event_id = '$later'"),
+		'the snapshot of the position advances while an event is stuck') if $is_plain;
 	$node->restart;
 	crash();
 	$node->value("SELECT idem_discard('$too_large', reason => 'test')");
@@ -386,6 +390,30 @@ sub safety_net
 	is($node->value("SELECT count(*) FROM idem.relay_note WHERE seq = idem.last_seq()"), 0, 'but the relay need not reread a paused topic');
 	$node->value(q{SELECT idem_resume('t')});
 	return start_relay();
+}
+
+# A long transaction commits while the safety net works out the position, which is far above its event.
+sub no_false_alarm
+{
+	hide_canary();
+	my ($writer, $locker, $net) = map { $node->session } 1 .. 3;
+
+	$writer->query('BEGIN');
+	my $id = $writer->query(q{SELECT outbox_emit('t', 'late', 'e', '1')});
+	advance();
+	stop_relay();
+
+	my $offset = -s $node->logfile;
+	$net->query('SET client_min_messages = error');
+	$locker->query('BEGIN; LOCK idem.relay_report');
+	$net->send("SELECT idem.find_missed_events(slot) FROM idem.outbox WHERE event_id = '$canary'");
+	wait_true(q{SELECT count(*) > 0 FROM pg_locks WHERE NOT granted AND relation = 'idem.relay_report'::regclass});
+	$writer->query("UPDATE idem.outbox SET published_at = now() WHERE event_id = '$canary'; COMMIT");
+	$locker->query('COMMIT');
+	$net->answer;
+	unlike(slurp_file($node->logfile, $offset), qr/has missed/, 'an event that has just committed does not count as missed');
+	start_relay();
+	return ok(wait_sent($id), 'and is sent');
 }
 
 # The standby gets an event, but neither its mark nor the positions that follow.

@@ -1458,8 +1458,33 @@ EXECUTE $idem_file$
 -- Scheduled calls: records that begin without an owner, and wait for recovery
 --
 
--- The rest of idem_schedule after its claim, whose outcome and attempt it gets.  idem_schedule has locked
--- idem.idempotency by its OID.
+-- The claim of idem_schedule, which has locked idem.idempotency by its OID.  With a random hash, a record that exists
+-- is a MISMATCH, and so is never taken over.
+--
+-- A transaction that rolls back releases its locks one by one.  So the one that idem_schedule has waited for may hold
+-- the key a moment longer, and a busy key is tried again for a quarter of a second.
+CREATE OR REPLACE FUNCTION idem.claim_to_schedule(principal_id text, idempotency_key text, operation text, context jsonb, retention interval)
+	RETURNS idem.idem_claim
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	claim		idem.idem_claim;
+	pause_ms	integer := 1;
+BEGIN
+	LOOP
+		claim := "public".idem_try_insert(
+			principal_id, idempotency_key, uuid_send(gen_random_uuid()), operation, context => context, retention => retention);
+		IF claim.outcome <> 'IN_PROGRESS' OR pause_ms > 128 THEN
+			RETURN claim;
+		END IF;
+		PERFORM pg_sleep(pause_ms / 1000.0);
+		pause_ms := 2 * pause_ms;
+	END LOOP;
+END
+$$;
+COMMENT ON FUNCTION idem.claim_to_schedule(text, text, text, jsonb, interval) IS 'internal: use idem_schedule';
+
+-- The rest of idem_schedule after its claim, whose outcome and attempt it gets.
 CREATE OR REPLACE FUNCTION idem.leave_to_recovery(principal_id text, idempotency_key text, operation text, delay interval, outcome text, attempt bigint)
 	RETURNS boolean
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
@@ -1521,9 +1546,8 @@ BEGIN ATOMIC
 	-- A claim never waits, but this call must not be lost if the other transaction rolls back.
 	SELECT pg_advisory_xact_lock(hashtextextended(
 		concat_ws(E'\n', 'idem_schedule', lower(principal_id::text), "public".idem_key(idempotency_key::text)), 0));
-	-- With a random hash, a record that exists is a MISMATCH, and so is never taken over.
 	SELECT c.attempt, c.resource_id, c.context
-	FROM "public".idem_try_insert(principal_id, idempotency_key, uuid_send(gen_random_uuid()), operation, retention => retention,
+	FROM idem.claim_to_schedule(principal_id, idempotency_key, operation, retention => retention,
 		context => coalesce(context, '{}') || CASE WHEN namespace IS NULL THEN '{}' ELSE jsonb_build_object('call_key',
 			"public".idem_call_key(namespace, principal_id, idempotency_key, sha256(convert_to(operation, 'UTF8')))) END) AS c
 	WHERE idem.leave_to_recovery(
@@ -2033,8 +2057,9 @@ AS $$
 DECLARE
 	leaf			CONSTANT regclass := 'idem.outbox_' || lpad(slot::text, 2, '0');
 	waiting			CONSTANT text := format('FROM ONLY %s WHERE published_at IS NULL AND parked_at IS NULL', leaf);
+	known_from	CONSTANT text := 'idem.waiting_from()';
+	passed			bigint;
 	lowest			bigint;
-	known_from		bigint;
 	missed			uuid;
 BEGIN
 	-- With "+ 0", it is a sequential scan, which is faster than the index.
@@ -2044,8 +2069,10 @@ BEGIN
 	END IF;
 
 	-- The relay has gone on meanwhile.  It has missed only a row that still waits after the position has passed it.
-	known_from := idem.waiting_from();
-	EXECUTE format('SELECT event_id %s AND seq >= $1 AND seq < $2 ORDER BY seq LIMIT 1', waiting) INTO missed USING lowest, known_from;
+	-- The search reads the position again, since a transaction that has committed in between may have lowered it.
+	EXECUTE format('SELECT %s', known_from) INTO passed;
+	EXECUTE format('SELECT event_id %s AND seq >= $1 AND seq < least($2, (SELECT %s)) ORDER BY seq LIMIT 1', waiting, known_from)
+		INTO missed USING lowest, passed;
 	IF missed IS NOT NULL THEN
 		RAISE WARNING 'the relay has missed event % in %, and sends it now', missed, leaf
 			USING HINT = 'Later events of its key may have overtaken it. '
@@ -8057,7 +8084,7 @@ EXECUTE $idem_file$
 
 -- A row that came through a restore or logical replication has another xmin than its writer's, even in a copy of the
 -- same server.
-CREATE OR REPLACE FUNCTION idem.logged_position(OUT seen pg_snapshot, OUT oldest bigint)
+CREATE OR REPLACE FUNCTION idem.logged_position(OUT seen pg_snapshot, OUT oldest bigint, OUT newest bigint)
 	LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
@@ -8067,6 +8094,7 @@ BEGIN
 		IF note.stored ->> 'origin' = idem.origin()::text AND note.stored ->> 'writer' = note.xmin::text THEN
 			seen := note.stored ->> 'seen';
 			oldest := note.stored ->> 'oldest';
+			newest := note.stored ->> 'newest';
 		END IF;
 	END LOOP;
 END
@@ -8091,16 +8119,21 @@ COMMENT ON FUNCTION idem.last_position()
 	IS 'internal: the position of the last report, or the logged one, or else the start of the outbox';
 
 -- The logged position relies on the notes that its snapshot does not see.  So it is replaced when any of them goes.
+-- It also follows the newest seq while a stuck event holds the oldest back, since a new relay first reads the rows
+-- that the snapshot does not see.
 CREATE OR REPLACE FUNCTION idem.log_position(seen pg_snapshot, oldest bigint) RETURNS void
 	LANGUAGE plpgsql VOLATILE SET search_path = pg_catalog, pg_temp
 AS $$
+DECLARE
+	logged	CONSTANT record := idem.logged_position();
+	newest	CONSTANT bigint := idem.last_seq();
 BEGIN
 	DELETE FROM idem.relay_note WHERE xid > '0' AND xid < pg_snapshot_xmax(seen) AND pg_visible_in_snapshot(xid, seen);
-	IF FOUND OR oldest / 1000 IS DISTINCT FROM (idem.logged_position()).oldest / 1000 THEN
+	IF FOUND OR (oldest / 1000, newest / 1000) IS DISTINCT FROM (logged.oldest / 1000, logged.newest / 1000) THEN
 		DELETE FROM idem.relay_note WHERE xid = '0';
 		INSERT INTO idem.relay_note (xid, what)
 		VALUES ('0', jsonb_build_object(
-			'origin', idem.origin()::text, 'writer', pg_current_xact_id()::xid, 'seen', seen, 'oldest', oldest));
+			'origin', idem.origin()::text, 'writer', pg_current_xact_id()::xid, 'seen', seen, 'oldest', oldest, 'newest', newest));
 	END IF;
 END
 $$;
@@ -8888,6 +8921,15 @@ AS $$ BEGIN PERFORM "public".idem_confirm(idem.id_text(principal_id), idem.id_te
 CREATE OR REPLACE FUNCTION "public".idem_erase(principal_id idem.id, reason text DEFAULT NULL, dry_run boolean DEFAULT false) RETURNS bigint
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$ BEGIN RETURN "public".idem_erase(idem.id_text(principal_id), reason, dry_run); END $$;
+CREATE OR REPLACE FUNCTION idem.claim_to_schedule(principal_id idem.id, idempotency_key text, operation text, context jsonb, retention interval) RETURNS idem.idem_claim
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$ BEGIN RETURN idem.claim_to_schedule(idem.id_text(principal_id), idempotency_key, operation, context, retention); END $$;
+CREATE OR REPLACE FUNCTION idem.claim_to_schedule(principal_id text, idempotency_key idem.id, operation text, context jsonb, retention interval) RETURNS idem.idem_claim
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$ BEGIN RETURN idem.claim_to_schedule(principal_id, idem.id_text(idempotency_key), operation, context, retention); END $$;
+CREATE OR REPLACE FUNCTION idem.claim_to_schedule(principal_id idem.id, idempotency_key idem.id, operation text, context jsonb, retention interval) RETURNS idem.idem_claim
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$ BEGIN RETURN idem.claim_to_schedule(idem.id_text(principal_id), idem.id_text(idempotency_key), operation, context, retention); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_schedule(principal_id idem.id, idempotency_key text, operation text, context jsonb DEFAULT NULL, delay interval DEFAULT NULL, retention interval DEFAULT NULL, namespace text DEFAULT NULL) RETURNS TABLE (attempt bigint, resource_id uuid, claim_context jsonb)
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE ROWS 1 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$ BEGIN RETURN QUERY SELECT * FROM "public".idem_schedule(idem.id_text(principal_id), idempotency_key, operation, context, delay, retention, namespace); END $$;
