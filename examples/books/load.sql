@@ -30,7 +30,7 @@ RETURN CASE WHEN payment_id IS NOT NULL THEN ARRAY[payment_id::text] ELSE books.
 CREATE OR REPLACE PROCEDURE books.refuse_resaved_lines() LANGUAGE plpgsql SET enable_nestloop = off SET jit = off AS $$
 BEGIN
 	PERFORM books.refuse(format('line %s: %s is a rounded number; load only original files', line, id))
-	FROM incoming, LATERAL (VALUES (acquirer_ref), (entry_ref)) AS ids (id) WHERE id ~ '^[0-9.,]+[Ee][+][0-9]+$';
+	FROM incoming, LATERAL (VALUES (acquirer_ref), (entry_ref)) AS ids (id) WHERE id ~ '^([0-9.,]+[Ee][+]|[0-9][.,][0-9]+[Ee])[0-9]+$';
 
 	CREATE TEMP TABLE stored ON COMMIT DROP AS
 	SELECT * FROM (
@@ -67,7 +67,7 @@ BEGIN
 		WHEN kind = 'reversal' AND amount_cents > 0 THEN 'the amount of a reversal must be negative, or a debit'
 		WHEN kind <> 'capture' THEN NULL
 		WHEN amount_cents < 1 THEN 'the amount of a capture must be positive; a refund needs its own kind'
-		WHEN acquirer_ref !~ '^[A-Za-z0-9][ -~]*$' OR acquirer_ref ~ '^[0-9.,]+[Ee][+][0-9]+$'
+		WHEN acquirer_ref !~ '^[A-Za-z0-9][ -~]*$' OR acquirer_ref ~ '^([0-9.,]+[Ee][+]|[0-9][.,][0-9]+[Ee])[0-9]+$'
 			THEN format('reference %L is malformed', acquirer_ref) END) AS checked (fault)
 	WHERE fault IS NOT NULL;
 

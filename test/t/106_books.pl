@@ -196,7 +196,7 @@ foreach my $id (sort keys %line_with)
 {
 	payments(qw(AUTHORIZED:PSP1));
 	like(try_load($line_with{$id}->("${long}26")), qr/status 0$/, "$id has 16 digits");
-	like(try_load($line_with{$id}->($_)), qr/line 2: .*load only original files.*status 1$/s, "refused: $id as $_") foreach "${long}20", "${long}30", '8.8E+15';
+	like(try_load($line_with{$id}->($_)), qr/line 2: .*load only original files.*status 1$/s, "refused: $id as $_") foreach "${long}20", "${long}30", '8.8E+15', '8.80000000000002E15';
 }
 
 my %of_till = map { $_ => adyen('M1', 'Settled', '49.90', '', 9) =~ s/PSP9/$long$_/r } 26, 30;
