@@ -11,7 +11,7 @@ from standalone import Standalone
 
 FORMS = 'extension', 'idem-relay'
 # Each side gets a backlog that takes it over ten seconds.
-BACKLOGS = {'extension': 1_500_000, 'idem-relay': 400_000, 'Debezium': 900_000}
+BACKLOGS = {'extension': 1_500_000, 'idem-relay': 900_000, 'Debezium': 900_000}
 
 # The times of an event that live.c prints, and the figures between them, each with its goal.
 WRITTEN, COMMITTED, RECEIVED = 1, 2, 3
