@@ -7,7 +7,7 @@
 --
 -- A transaction that rolls back releases its locks one by one.  So the one that idem_schedule has waited for may hold
 -- the key a moment longer, and a busy key is tried again for a quarter of a second.
-CREATE OR REPLACE FUNCTION idem.claim_to_schedule(principal_id idem.id, idempotency_key idem.id, operation text, context jsonb, retention interval)
+CREATE OR REPLACE FUNCTION idem.claim_to_schedule(principal_id text, idempotency_key text, operation text, context jsonb, retention interval)
 	RETURNS idem.idem_claim
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 AS $$
@@ -16,8 +16,9 @@ DECLARE
 	pause_ms	integer := 1;
 BEGIN
 	LOOP
-		claim := @extschema@.idem_try_insert(
-			principal_id, idempotency_key, uuid_send(gen_random_uuid()), operation, context => context, retention => retention);
+		-- With the exact types, no other function of this name can be a better match.
+		claim := @extschema@.idem_try_insert(principal_id::idem.id, idempotency_key::idem.id, uuid_send(gen_random_uuid()), operation,
+			context => context, retention => retention);
 		IF claim.outcome <> 'IN_PROGRESS' OR pause_ms > 128 THEN
 			RETURN claim;
 		END IF;
@@ -26,7 +27,7 @@ BEGIN
 	END LOOP;
 END
 $$;
-COMMENT ON FUNCTION idem.claim_to_schedule(idem.id, idem.id, text, jsonb, interval) IS 'internal: use idem_schedule';
+COMMENT ON FUNCTION idem.claim_to_schedule(text, text, text, jsonb, interval) IS 'internal: use idem_schedule';
 
 -- The rest of idem_schedule after its claim, whose outcome and attempt it gets.
 CREATE OR REPLACE FUNCTION idem.leave_to_recovery(principal_id text, idempotency_key text, operation text, delay interval, outcome text, attempt bigint)
@@ -91,7 +92,7 @@ BEGIN ATOMIC
 	SELECT pg_advisory_xact_lock(hashtextextended(
 		concat_ws(E'\n', 'idem_schedule', lower(principal_id::text), @extschema@.idem_key(idempotency_key::text)), 0));
 	SELECT c.attempt, c.resource_id, c.context
-	FROM idem.claim_to_schedule(principal_id, idempotency_key, operation, retention => retention,
+	FROM idem.claim_to_schedule(principal_id::text, idempotency_key::text, operation, retention => retention,
 		context => coalesce(context, '{}') || CASE WHEN namespace IS NULL THEN '{}' ELSE jsonb_build_object('call_key',
 			@extschema@.idem_call_key(namespace, principal_id, idempotency_key, sha256(convert_to(operation, 'UTF8')))) END) AS c
 	WHERE idem.leave_to_recovery(

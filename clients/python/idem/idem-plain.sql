@@ -1472,8 +1472,9 @@ DECLARE
 	pause_ms	integer := 1;
 BEGIN
 	LOOP
-		claim := "public".idem_try_insert(
-			principal_id, idempotency_key, uuid_send(gen_random_uuid()), operation, context => context, retention => retention);
+		-- With the exact types, no other function of this name can be a better match.
+		claim := "public".idem_try_insert(principal_id::text, idempotency_key::text, uuid_send(gen_random_uuid()), operation,
+			context => context, retention => retention);
 		IF claim.outcome <> 'IN_PROGRESS' OR pause_ms > 128 THEN
 			RETURN claim;
 		END IF;
@@ -1547,7 +1548,7 @@ BEGIN ATOMIC
 	SELECT pg_advisory_xact_lock(hashtextextended(
 		concat_ws(E'\n', 'idem_schedule', lower(principal_id::text), "public".idem_key(idempotency_key::text)), 0));
 	SELECT c.attempt, c.resource_id, c.context
-	FROM idem.claim_to_schedule(principal_id, idempotency_key, operation, retention => retention,
+	FROM idem.claim_to_schedule(principal_id::text, idempotency_key::text, operation, retention => retention,
 		context => coalesce(context, '{}') || CASE WHEN namespace IS NULL THEN '{}' ELSE jsonb_build_object('call_key',
 			"public".idem_call_key(namespace, principal_id, idempotency_key, sha256(convert_to(operation, 'UTF8')))) END) AS c
 	WHERE idem.leave_to_recovery(
@@ -8921,15 +8922,6 @@ AS $$ BEGIN PERFORM "public".idem_confirm(idem.id_text(principal_id), idem.id_te
 CREATE OR REPLACE FUNCTION "public".idem_erase(principal_id idem.id, reason text DEFAULT NULL, dry_run boolean DEFAULT false) RETURNS bigint
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$ BEGIN RETURN "public".idem_erase(idem.id_text(principal_id), reason, dry_run); END $$;
-CREATE OR REPLACE FUNCTION idem.claim_to_schedule(principal_id idem.id, idempotency_key text, operation text, context jsonb, retention interval) RETURNS idem.idem_claim
-	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN idem.claim_to_schedule(idem.id_text(principal_id), idempotency_key, operation, context, retention); END $$;
-CREATE OR REPLACE FUNCTION idem.claim_to_schedule(principal_id text, idempotency_key idem.id, operation text, context jsonb, retention interval) RETURNS idem.idem_claim
-	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN idem.claim_to_schedule(principal_id, idem.id_text(idempotency_key), operation, context, retention); END $$;
-CREATE OR REPLACE FUNCTION idem.claim_to_schedule(principal_id idem.id, idempotency_key idem.id, operation text, context jsonb, retention interval) RETURNS idem.idem_claim
-	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN idem.claim_to_schedule(idem.id_text(principal_id), idem.id_text(idempotency_key), operation, context, retention); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_schedule(principal_id idem.id, idempotency_key text, operation text, context jsonb DEFAULT NULL, delay interval DEFAULT NULL, retention interval DEFAULT NULL, namespace text DEFAULT NULL) RETURNS TABLE (attempt bigint, resource_id uuid, claim_context jsonb)
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE ROWS 1 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$ BEGIN RETURN QUERY SELECT * FROM "public".idem_schedule(idem.id_text(principal_id), idempotency_key, operation, context, delay, retention, namespace); END $$;
