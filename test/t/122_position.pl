@@ -25,6 +25,7 @@ idem.max_workers = 1
 END
 my $is_plain = $node->{plain};
 my $POSITION = $is_plain ? '(idem.logged_position()).oldest' : 'idem.stored_position()';
+my $IS_UP_TO_DATE = "SELECT $POSITION > last_value - 1100 FROM idem.outbox_seq";
 my @sent;
 
 $node->set('idem.test_points' => join ', ', map { "$_=wait" } qw(relay-read relay-marked relay-scan relay-store relay-stored prepared-visible));
@@ -90,17 +91,18 @@ sub wait_sent
 	return wait_true("SELECT published_at IS NOT NULL FROM idem.outbox WHERE event_id = '$id'");
 }
 
-# The relay publishes an event that is far ahead, and tries to store its position.
+# The relay publishes an event that is far ahead, and tries to store its position.  It may have stored that before the event came.
 sub publish_ahead
 {
 	add_history(2500);
 	my $offset = -s $node->logfile;
 
 	wait_sent(emit());
-	return $is_plain ? wait_position() : wait_logged(qr/test point relay-store:/, $offset);
+	return wait_until('the relay has tried to store its position',
+		sub { return $node->value($IS_UP_TO_DATE) eq 't' || scalar(slurp_file($node->logfile, $offset) =~ /test point relay-store:/) });
 }
 
-sub wait_position { return wait_true("SELECT $POSITION > last_value - 1100 FROM idem.outbox_seq") }
+sub wait_position { return wait_true($IS_UP_TO_DATE) }
 
 sub advance
 {
