@@ -214,9 +214,10 @@ sub resumes
 	ok(advance(), 'a parked event does not hold the position back');
 
 	my $follower = $node->emit('t', key => 'parked', payload => '1');
-	add_history(2500);
 	my $later = emit();
 	wait_sent($later);
+	add_history(2500);
+	wait_sent(emit());
 	ok(wait_true("SELECT pg_visible_in_snapshot(xid, (idem.logged_position()).seen) FROM idem.outbox WHERE event_id = '$later'"),
 		'the snapshot of the position advances while an event is stuck') if $is_plain;
 	$node->restart;
