@@ -23,9 +23,10 @@ BEGIN
 		WHERE state <> 'COMPLETED';
 	COMMENT ON INDEX idem.idempotency_unsettled IS 'finds records that are in progress or UNKNOWN';
 	PERFORM set_config('lock_timeout', callers_timeout, true);
-EXCEPTION WHEN program_limit_exceeded OR lock_not_available THEN
+-- If a migration has locked the table, and a claim that has read it waits to write, the DROP is a deadlock at once.
+EXCEPTION WHEN program_limit_exceeded OR lock_not_available OR deadlock_detected THEN
 	RAISE WARNING 'idem.idempotency keeps an index of an earlier release, because the table is %',
-			CASE SQLSTATE WHEN '55P03' THEN 'in use' ELSE 'large' END
+			CASE SQLSTATE WHEN '54000' THEN 'large' ELSE 'in use' END
 		USING DETAIL = 'Everything works, but many scheduled calls slow down recovery and idem.metrics.',
 			HINT = 'See "Replace the index of open records" in docs/upgrading.md.';
 END
