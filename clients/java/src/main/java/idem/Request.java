@@ -21,6 +21,7 @@ public final class Request {
     private final byte[] body;
     private Mode mode = Mode.EXACT;
     private byte[] hash;
+    private byte[][] alsoAccept = {};
     private Duration retention;
 
     private Request(String principal, String key, byte[] body) {
@@ -54,6 +55,12 @@ public final class Request {
         return this;
     }
 
+    /** Further hashes, of 16 to 64 bytes each, that count as the same request. */
+    public Request alsoAccept(byte[]... hashes) {
+        alsoAccept = hashes;
+        return this;
+    }
+
     /** How long the key is remembered. */
     public Request retention(Duration value) {
         retention = value;
@@ -61,6 +68,6 @@ public final class Request {
     }
 
     RequestValues values() {
-        return new RequestValues(principal, key, body, mode, hash, retention);
+        return new RequestValues(principal, key, body, mode, hash, alsoAccept, retention);
     }
 }

@@ -28,7 +28,7 @@ public record Claim(String outcome, boolean run, boolean changed, Owner owner, R
             principal AS principal_id, idem_key(key) AS idempotency_key
         FROM (SELECT ?::text, ?::text, ?::text, coalesce(?::bytea, idem_hash(?::bytea, ?::text)))
                 AS request (principal, key, namespace, hash),
-            idem_try_insert(principal, key, hash, ?::text,
+            idem_try_insert(principal, key, hash, ?::text, also_accept => ?::bytea[],
                 retention => ?::interval, call_timeout => ?::interval, dedup_window => ?::interval,
                 context => ?::jsonb || CASE WHEN namespace IS NULL THEN '{}'
                     ELSE jsonb_build_object('call_key', idem_call_key(namespace, principal, key, hash)) END)""";
@@ -42,8 +42,8 @@ public record Claim(String outcome, boolean run, boolean changed, Owner owner, R
             return transaction.queryOne(CLAIM, (row, n) -> of(row),
                 request.principal(), request.key(), terms.namespace(),
                 request.hash(), empty ? new byte[0] : request.body(), mode.name().toLowerCase(Locale.ROOT),
-                operation, Values.interval(request.retention()), Values.interval(terms.timeout()),
-                Values.interval(terms.dedupWindow()), terms.context());
+                operation, request.alsoAccept(), Values.interval(request.retention()),
+                Values.interval(terms.timeout()), Values.interval(terms.dedupWindow()), terms.context());
         } catch (DataAccessException error) {
             throw asBadRequest(error);
         }

@@ -5,5 +5,5 @@ import java.time.Duration;
 
 /** What a {@link Request} has been given. */
 public record RequestValues(String principal, String key, byte[] body, Request.Mode mode, byte[] hash,
-        Duration retention) {
+        byte[][] alsoAccept, Duration retention) {
 }
