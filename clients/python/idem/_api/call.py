@@ -2,7 +2,7 @@
 
 import asyncio
 import threading
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import Any, ClassVar
@@ -59,9 +59,11 @@ class Call(BaseCall[Result, Db]):
     _runtime = BLOCKING
 
     def run(self, principal: Id, key: Id | None, request: bytes | None, context: Mapping[str, Any] | None = None, *,
-            request_hash: bytes | None = None, database: Blocking[Db] | None = None) -> Response:
+            request_hash: bytes | None = None, also_accept: Collection[bytes] | None = None,
+            database: Blocking[Db] | None = None) -> Response:
         """Handles one request, with at most one call.  database may be the request's own session."""
-        return run_blocking(steps_in_session(self, database).run(principal, key, request, context, request_hash))
+        steps = steps_in_session(self, database)
+        return run_blocking(steps.run(principal, key, request, context, request_hash, also_accept))
 
     @yields_to_subclass
     def schedule(self, db: Db | ScopedSession[Db] | DjangoConnection, principal: Id, key: Id, *,
@@ -121,13 +123,14 @@ class AsyncCall(BaseCall[Result, Db]):
     _runtime = ASYNCIO
 
     async def run(self, principal: Id, key: Id | None, request: bytes | None, context: Mapping[str, Any] | None = None,
-                  *, request_hash: bytes | None = None, database: Asyncio[Db] | None = None) -> Response:
+                  *, request_hash: bytes | None = None, also_accept: Collection[bytes] | None = None,
+                  database: Asyncio[Db] | None = None) -> Response:
         """Handles one request, with at most one call.  database may be the request's own session.
 
         If the caller is cancelled, it goes on: in the background, or in a session before the cancellation arrives.
         """
         steps = steps_in_session(self, database)
-        return await steps.shielded(steps.run(principal, key, request, context, request_hash))
+        return await steps.shielded(steps.run(principal, key, request, context, request_hash, also_accept))
 
     @yields_to_subclass
     async def schedule(self, db: Db, principal: Id, key: Id, *,

@@ -1,6 +1,6 @@
 """idem.once and idem.aio.once."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from datetime import timedelta
 from uuid import UUID
 
@@ -15,18 +15,19 @@ from idem._transactions.protocols import Asyncio, Blocking
 
 def once(database: Blocking[Handle], operation: str, principal: Id, key: Id | None,
          request: bytes | None, work: Callable[[Handle, UUID], Response], *,
-         mode: Mode = 'exact', request_hash: bytes | None = None, retention: timedelta | None = None) -> Response:
+         mode: Mode = 'exact', request_hash: bytes | None = None, also_accept: Collection[bytes] | None = None,
+         retention: timedelta | None = None) -> Response:
     """Runs work(db, resource_id) once per key, in one transaction.  An exception leaves the key unused."""
     return run_blocking(run_once(
         database_of(BLOCKING, database),
-        Request(operation, principal, key, request, mode, request_hash, retention), work))
+        Request(operation, principal, key, request, mode, request_hash, retention, also_accept), work))
 
 
 async def async_once(database: Asyncio[Handle], operation: str, principal: Id, key: Id | None,
                      request: bytes | None, work: Callable[[Handle, UUID], Awaitable[Response]], *,
                      mode: Mode = 'exact', request_hash: bytes | None = None,
-                     retention: timedelta | None = None) -> Response:
+                     also_accept: Collection[bytes] | None = None, retention: timedelta | None = None) -> Response:
     """Awaits work(db, resource_id) once per key, in one transaction.  An exception leaves the key unused."""
     return await run_once(
         database_of(ASYNCIO, database),
-        Request(operation, principal, key, request, mode, request_hash, retention), work)
+        Request(operation, principal, key, request, mode, request_hash, retention, also_accept), work)

@@ -4,7 +4,7 @@ import logging
 import random
 import re
 import time
-from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Mapping
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import timedelta
 from typing import Any, Generic, TypeVar
@@ -116,12 +116,13 @@ class CallSteps:
     # A request
 
     async def run(self, principal: Id, key: Id | None, body: bytes | None, context: Mapping[str, Any] | None,
-                  request_hash: bytes | None) -> Response:
+                  request_hash: bytes | None, also_accept: Collection[bytes] | None) -> Response:
         missing = [name for name in OPTIONAL_CALLBACKS if is_omitted(getattr(self.call, name))]
         if missing:
             raise safe_to_log(TypeError(f'run needs {", ".join(missing)}: only a scheduled call can do without'))
         check_context(context)
-        request = Request(self.call.operation, principal, key, body, self.call.mode, request_hash, self.call.retention)
+        request = Request(self.call.operation, principal, key, body, self.call.mode, request_hash, self.call.retention,
+                          also_accept)
         deadline = 0.0
 
         async def claim_and_prepare(transaction: Transaction) -> Attempt | Response:

@@ -1,7 +1,7 @@
 """Claiming a key and storing its response."""
 
 import hashlib
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any, Literal
@@ -20,6 +20,7 @@ from idem._transactions.transaction import Transaction, query_alone
 
 Mode = Literal['exact', 'jcs', 'raw']
 
+BINARY = bytes | bytearray | memoryview
 INTERIM_CODES = ('operation_in_progress', 'operation_uncertain')
 
 # No statement returns a time or an interval, whose text depends on the settings of the session.
@@ -31,6 +32,7 @@ FROM (
         coalesce(CAST(:hash AS bytea), idem_hash(CAST(:body AS bytea), CAST(:mode AS text)))
 ) AS request (principal, key, namespace, hash), idem_try_insert(
     principal, key, hash, CAST(:operation AS text), retention => CAST(:retention AS interval),
+    also_accept => CAST(:also_accept AS bytea[]),
     call_timeout => CAST(:call_timeout AS interval), dedup_window => CAST(:dedup_window AS interval),
     context => CAST(:context AS jsonb) || CASE WHEN namespace IS NULL THEN '{}'
         ELSE jsonb_build_object('call_key', idem_call_key(namespace, principal, key, hash)) END)"""
@@ -49,6 +51,7 @@ class Request:
     mode: Mode
     hash: bytes | None
     retention: timedelta | None
+    also_accept: Collection[bytes] | None = None
 
 
 class NotFinal(Exception):
@@ -96,12 +99,13 @@ async def claim(transaction: Transaction, request: Request, *, namespace: str | 
     request_hash = request.hash
     if request_hash is None and not request.body:
         request_hash = hashlib.sha256().digest()    # that of no bytes in mode raw
+    also_accept = list_of_hashes(request.also_accept)
     key, body = sendable(text_of(request.key)), bytes_of(request.body) or None
     try:
         with explaining(principal=(request.principal, PRINCIPAL), key=(key, KEY), request=(body, REQUEST)):
             row, = await transaction.query(
                 CLAIM, principal=text_of(request.principal), key=key, hash=request_hash, body=body, mode=request.mode,
-                operation=request.operation, retention=request.retention, namespace=namespace,
+                operation=request.operation, retention=request.retention, also_accept=also_accept, namespace=namespace,
                 call_timeout=call_timeout, dedup_window=dedup_window,
                 context=None if context is None else Jsonb(dict(context)))
     except Exception as error:
@@ -123,6 +127,16 @@ async def complete(transaction: Transaction, response: Response, principal: str,
             COMPLETE, principal=principal, key=key, attempt=attempt, status=int(response.status),
             body=bytes_of(response.body), headers=Jsonb(response.headers))
     return response_of(row)
+
+
+def list_of_hashes(hashes: Collection[bytes] | None) -> list[bytes]:
+    """psycopg2 returns a hash as a memoryview.  A str is refused, since its hex digits would pass for a longer hash."""
+    if hashes is None:
+        return []
+    is_list = isinstance(hashes, Collection) and not isinstance(hashes, BINARY | str)
+    if not is_list or not all(isinstance(one, BINARY) for one in hashes):
+        raise safe_to_log(TypeError('also_accept is a list of hashes, each as bytes: write also_accept=[old_hash]'))
+    return [bytes(one) for one in hashes]
 
 
 def bytes_of(body: bytes | str | None) -> bytes | None:
