@@ -162,6 +162,13 @@ for (const [name, open] of Object.entries(orms)) {
       assert.deepEqual(await stored(), ONE);
     });
 
+    it('replays a request whose first hash is in alsoAccept', async () => {
+      const requestHash = Buffer.alloc(32);
+      const first = await orm.idem.once('order', 1, 'k', null, work, { requestHash });
+      const again = await orm.idem.once('order', 1, 'k', '{}', work, { alsoAccept: [requestHash] });
+      assert.deepEqual([again.body, await stored()], [first.body, ONE]);
+    });
+
     it('rolls back, and leaves the key unused', async () => {
       await assert.rejects(orm.idem.once('order', 1, 'k', '{}', (tx) => work(tx).then(() => assert.fail('sold out'))), /sold out/);
       assert.deepEqual([await stored(), await value('SELECT count(*) FROM idem.idempotency')], [NONE, '0']);

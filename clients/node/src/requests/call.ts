@@ -15,7 +15,7 @@ import { reconcile, recover, type RecoveryOptions } from './recovery.js';
 import { cancel, type Cancellation, schedule } from './schedule.js';
 import { work, type WorkOptions } from './work.js';
 
-export type RunOptions = Pick<OnceOptions, 'requestHash'>;
+export type RunOptions = Pick<OnceOptions, 'requestHash' | 'alsoAccept'>;
 
 /** The context may be left out only if it needs no member. */
 type ContextAnd<Context, Options> = object extends Context
@@ -66,9 +66,10 @@ export function defineCall<Tx, Context extends object, Result>(
   const { policy } = transactions;
   return {
     run(principal, key, body, ...[context, how = {}]) {
-      warnOfUnknown(policy, 'run', how, 'requestHash');
-      const { requestHash } = how;
-      return run(attempts, { operation, principal, key, body, mode, retention, requestHash }, context ?? {});
+      warnOfUnknown(policy, 'run', how, 'requestHash', 'alsoAccept');
+      const { requestHash, alsoAccept } = how;
+      const request = { operation, principal, key, body, mode, retention, requestHash, alsoAccept };
+      return run(attempts, request, context ?? {});
     },
 
     async schedule(tx, principal, key, ...[context, how = {}]) {

@@ -1,7 +1,7 @@
 /** Claiming a key and storing its response. */
 
 import { type Duration, intervalOf } from '../common/duration.js';
-import { columnOf, sqlstateOf } from '../common/faults.js';
+import { columnOf, Misuse, sqlstateOf } from '../common/faults.js';
 import type { Policy } from '../common/policy.js';
 import {
   BadRequest, checked, codeOf, type NewResponse, type Response, responseOf, type ResponseRow,
@@ -24,6 +24,8 @@ export interface OnceOptions {
   mode?: 'exact' | 'jcs' | 'raw';
   /** A hash of your own, 16 to 64 bytes, in place of the request. */
   requestHash?: Uint8Array;
+  /** Further hashes that count as the same request, while you rotate the secret of a keyed hash. */
+  alsoAccept?: readonly Uint8Array[];
   /** How long the key is remembered. */
   retention?: Duration;
 }
@@ -122,6 +124,7 @@ export async function claim(sql: Sql, request: Request, call: CallTerms): Promis
       ) AS request (principal, key, namespace, hash), idem_try_insert(
         principal, key, hash, ${operation}::text, retention => ${intervalOf('retention', retention)}::text::interval,
         call_timeout => ${call.timeout}::text::interval, dedup_window => ${call.dedupWindow}::text::interval,
+        also_accept => ARRAY(SELECT decode(jsonb_array_elements_text(${acceptedOf(request)}::text::jsonb), 'base64')),
         context => ${call.context}::text::jsonb || CASE WHEN namespace IS NULL THEN '{}'
           ELSE jsonb_build_object('call_key', idem_call_key(namespace, principal, key, hash)) END)`);
   } catch (cause) {
@@ -160,6 +163,14 @@ function keyOf(key: Key): string | null {
     throw new BadRequest('idempotency_key_malformed');
   }
   return text;
+}
+
+/** As a JSON array of base64.  The server checks the length of each hash. */
+function acceptedOf({ alsoAccept = [] }: Request): string {
+  if (!Array.isArray(alsoAccept) || !alsoAccept.every((hash) => hash instanceof Uint8Array)) {
+    throw new Misuse('alsoAccept is an array of hashes, each as bytes, like [oldHash]');
+  }
+  return JSON.stringify(alsoAccept.map(base64Of));
 }
 
 function bodyOf({ body, requestHash }: Request): string | null {
