@@ -1,4 +1,4 @@
-# The TypeScript package's consume on three brokers, with KafkaJS, both versions of Platformatic and the README's settings:
+# The TypeScript package's consume on three brokers, with KafkaJS, both versions of Platformatic and the documented settings:
 # deleted records, added partitions, moved leaders, a moved and a stopped coordinator, and a clean stop of two consumers in a process.
 
 use strict;
@@ -23,8 +23,9 @@ my $produced = 0;
 my $deleted = 0;
 my %pid;
 
-my $readme = slurp_file('clients/node/README.md');
-my %listing = (kafkajs => $readme =~ /kafka\.consumer\((\{.*?\})/, platformatic => $readme =~ /^const settings = (.*)/m);
+my %listing = (
+	kafkajs => slurp_file('clients/node/src/inbox/inbox-client.ts') =~ /kafka\.consumer\((\{.*?\})/,
+	platformatic => slurp_file('clients/node/README.md') =~ /^const settings = (.*)/m);
 my $python = (library('python') // die 'no Python libraries') . '/bin/python';
 my $kafka = Idem::Kafka->new(nodes => 3, conf => "auto.leader.rebalance.enable=false\ntransaction.state.log.num.partitions=1\n");
 my $node = Idem::Cluster->start_new('main', preload => 0, conf => "listen_addresses = '127.0.0.1'\n");

@@ -7,22 +7,13 @@ import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { after, beforeEach, it } from 'node:test';
-import ts from 'typescript';
 
 const mock = spawn('python3', ['test/providers/mock.py'], { stdio: ['ignore', 'pipe', 'inherit'] });
 process.once('exit', () => mock.kill());
 const [port] = await once(createInterface(mock.stdout), 'line');
 
-const PRELUDE = `
-import { PrismaPg } from '@prisma/adapter-pg';
-import { PrismaClient } from '@prisma/client';
-import pg from 'pg';
-import { createIdem, fromPrisma, json } from 'pg-idem';
-
-export const pool = new pg.Pool();
-const prisma = new PrismaClient({ adapter: new PrismaPg(pool), transactionOptions: { maxWait: 180000, timeout: 180000 } });
-export { pay };
-`;
+const readme = readFileSync('clients/node/README.md', 'utf8');
+const listingUnder = (heading) => new RegExp(`^## ${heading}\n.*?^\`{3}js\n(.*?)^\`{3}$`, 'ms').exec(readme)[1];
 
 function replaced(text, old, replacement) {
   assert.ok(text.includes(old), `the listing has ${old}`);
@@ -31,16 +22,19 @@ function replaced(text, old, replacement) {
 
 /** The listing as it is, but for the client's address and the call's timeout. */
 function load(timeout) {
-  const [, listing] = /^## An external call\n.*?^```ts\n(.*?)^```$/ms.exec(readFileSync('clients/node/README.md', 'utf8'));
-  const onLoopback = replaced(listing, 'maxNetworkRetries:', `host: '127.0.0.1', port: ${port}, protocol: 'http', telemetry: false, $&`);
-  const source = PRELUDE + replaced(onLoopback, "timeout: '10s'", `timeout: '${timeout}'`);
-  const file = new URL(`listing-${timeout}.mjs`, import.meta.url);
-  writeFileSync(file, ts.transpile(source, { module: ts.ModuleKind.ES2022, target: ts.ScriptTarget.ES2022 }));
+  const onLoopback = replaced(listingUnder('An external call'), 'maxNetworkRetries:', `host: '127.0.0.1', port: ${port}, protocol: 'http', telemetry: false, $&`);
+  return importAs(`payments-${timeout}.js`, replaced(onLoopback, "timeout: '10s'", `timeout: '${timeout}'`));
+}
+
+function importAs(name, source) {
+  const file = new URL(name, import.meta.url);
+  writeFileSync(file, source);
   return import(file);
 }
 
 process.env.STRIPE_API_KEY = 'sk_test_mock';
-const { pay, pool, response } = await load('3min');
+const { pool } = await importAs('shop.js', listingUnder('A request'));
+const { pay } = await load('3min');
 after(() => {
   mock.kill();
   return pool.end();
@@ -57,7 +51,7 @@ const charge = (method = 'pm_card_visa', amount = 4990) => pay.run(42, 'k', '{}'
 beforeEach(() => Promise.all([control('reset'), pool.query('SELECT idem.test_reset(); TRUNCATE payment')]));
 
 it('charges once, with the call key in the metadata', async () => {
-  assert.deepEqual([response.status, (await charge()).status, (await charge()).status], [201, 201, 201]);
+  assert.deepEqual([(await charge()).status, (await charge()).status], [201, 201]);
   const { requests, intents } = await control('state');
   assert.deepEqual([requests, await payments(), await events()], [1, ['succeeded'], ['succeeded']]);
   assert.deepEqual([intents[0].metadata.call_key], await column("SELECT context->>'call_key' FROM idem.idempotency"));
@@ -105,7 +99,6 @@ for (const [callback, statement] of [['settle', 'SELECT'], ['unknown', 'UPDATE i
 
 it('waits for a Stripe that hangs only until the deadline', async (t) => {
   const impatient = await load('1s');
-  t.after(() => impatient.pool.end());
   const warnings = t.mock.method(console, 'warn', () => {});
   const timers = t.mock.method(globalThis, 'setTimeout');
   // On a busy machine, the deadline can pass before the request.

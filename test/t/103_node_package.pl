@@ -1,4 +1,4 @@
-# The TypeScript package passes its own tests, and its tarball runs the README's first listing in a project of its own.
+# The TypeScript package passes its own tests, and its tarball runs the README's consumer and test in a project of its own.
 
 use strict;
 use warnings FATAL => 'all';
@@ -66,6 +66,9 @@ system_or_bail('cp', '-R', "$ENV{IDEM_NODE}/cache", $folder);
 system_or_bail('cp', '-R', '--parents', glob('clients/node/{LICENSE,README.md,package.json,tsconfig.json,src,test/package.json}'),
 	'clients/python/idem/idem-plain.sql', "$folder/idem");
 my ($pack, $install) = $readme =~ /^    (\(cd idem.*)\n    (npm install .*)$/m or BAIL_OUT('the README has no commands');
+my ($install_client) = $readme =~ /`(npm install \@platformatic.*?)`/ or BAIL_OUT('the README installs no Kafka client');
+my ($set_type) = $readme =~ /`(npm pkg set .*?)`/ or BAIL_OUT('the README sets no type');
+$install = "$install && $install_client && $set_type";
 # The cache has the versions that are installed, which may be newer than the pinned ones.
 my $cached = decode_json(slurp_file("$ENV{IDEM_NODE}/package-lock.json"))->{packages};
 my %version = map { s{^node_modules/}{}r => $cached->{$_}{version} } keys %$cached;
@@ -83,16 +86,24 @@ succeeds($node, "$folder/project", 'echo {} >package.json && ' . $install =~ s{i
 
 ok(succeeds($node, "$folder/project", 'npx --no pg-idem sql') eq $node->plain_sql . "\n", 'it prints the plain SQL install');
 
-append_to_file("$folder/project/cashback.mjs", $readme =~ /^## A consumer\n.*?^```js\n(.*?)^```$/ms);
-$node->value(($readme =~ /^```sql\n(.*?)^```$/ms)[0]);
-$node->value(q{CREATE ROLE service LOGIN; GRANT ALL ON wallet TO service; SELECT idem.grant_rights('consumer', 'service')});
+my %headings = ('shop.js' => 'A request', 'cashback.js' => 'A consumer', 'shop.test.js' => 'Tests');
+append_to_file("$folder/project/$_", $readme =~ /^## $headings{$_}\n.*?^```js\n(.*?)^```$/ms) foreach keys %headings;
+my ($tables) = $readme =~ /^```sql\n(.*?)^```$/ms;
+append_to_file("$folder/project/shop.sql", $tables);
+$node->value($tables);
+$node->value(q{CREATE ROLE service LOGIN CREATEDB; GRANT ALL ON wallet TO service; SELECT idem.grant_rights('consumer', 'service')});
+
+my @test_commands = $readme =~ /^## Tests\n.*?^    (\N*)\n    (\N*)\n.*?run `(.*?)`/ms or BAIL_OUT('the README has no commands for tests');
+like(succeeds($node, "$folder/project", join ' && ', @test_commands), qr/\bpass 1$/m, "the README's test passes, for an ordinary owner");
+
+$node->value(q{SELECT outbox_emit('shop.orders', key => 'order-8812', event_type => 'order-placed', payload => '{"customer": 42}')});
 $node->wait_published;
 is($node->value(q{SELECT idem_resend(topic => 'shop.orders', since => '-infinity')}), 1, 'the event is delivered twice');
 $node->wait_published;
 $node->value(q{INSERT INTO wallet VALUES (43, 0);
 	SELECT outbox_emit('shop.orders', key => 'order-8812', event_type => 'order-placed', payload => '{"customer": 43}')});
 
-my $consumer = IPC::Run::start([ qw(setpriv --pdeathsig KILL env), connection($node), 'node', "$folder/project/cashback.mjs", $kafka->brokers ], '<', \undef);
+my $consumer = IPC::Run::start([ qw(setpriv --pdeathsig KILL env), connection($node), 'node', "$folder/project/cashback.js", $kafka->brokers ], '<', \undef);
 wait_until('the last event is applied', sub { return $node->value('SELECT balance FROM wallet WHERE customer_id = 43') });
 is($node->value('SELECT array_agg(balance) FROM wallet'), '{50,50}', 'each order is credited once');
 $node->value(q{SELECT outbox_emit('shop.orders', key => 'order-8812', event_type => 'order-cancelled', payload => '{"customer": 42}')});

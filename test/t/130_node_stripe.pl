@@ -17,10 +17,10 @@ my $folder = PostgreSQL::Test::Utils::tempdir('stripe');
 mkdir "$folder/$_" or die "$_: $!" foreach qw(node_modules shop);
 my %links = (
 	'node_modules/pg-idem' => $ENV{IDEM_NODE_PACKAGE},
-	'node_modules/typescript' => "$ENV{IDEM_NODE}/node_modules/typescript",
 	'shop/node_modules' => "$ENV{IDEM_NODE_PACKAGE}/test/node_modules");
 symlink $links{$_}, "$folder/$_" or die "$_: $!" foreach keys %links;
 system_or_bail('cp', 'test/providers/node-readme.test.mjs', "$folder/shop");
+append_to_file("$folder/shop/package.json", '{"type": "module"}');
 
 local @ENV{qw(PGHOST PGPORT PGDATABASE PGUSER)} = ('127.0.0.1', $node->port, 'postgres', $node->value('SELECT current_user'));
 my $said;

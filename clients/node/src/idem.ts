@@ -1,81 +1,68 @@
 import { replaceDrizzleClient } from './adapters/drizzle.js';
+import type { IdemClient } from './client.js';
 import { requireKnown, warnOfUnknown } from './common/options.js';
 import { type Logger, Policy } from './common/policy.js';
-import type { Response } from './common/response.js';
-import type { Id } from './common/values.js';
-import type { Effect, Effects } from './inbox/handlers.js';
-import { defineInbox, type Inbox, type InboxClient } from './inbox/inbox.js';
-import type { InboxOptions } from './inbox/steps.js';
-import { emit, type EmitOptions } from './outbox.js';
-import type { CallOptions, ScheduledCallOptions } from './requests/attempt.js';
-import { type Call, type CallClient, defineCall } from './requests/call.js';
-import { type Body, type Key, once, type OnceOptions, type Work } from './requests/record.js';
+import type { Effects } from './inbox/handlers.js';
+import type { InboxOptions } from './inbox/inbox-options.js';
+import { defineInbox } from './inbox/inbox.js';
+import { emit } from './outbox.js';
+import type { ScheduledCallOptions } from './requests/call-options.js';
+import { defineCall } from './requests/call.js';
+import { once } from './requests/record.js';
 import type { Database } from './transactions/database.js';
 import { Transactions } from './transactions/transactions.js';
 
-/* eslint-disable @typescript-eslint/no-invalid-void-type -- it is about that type */
-type UnlessVoid<Result, Type> = unknown extends Result ? Type
-  : [Result, void] extends [void, Result] ? never : Type;
-/* eslint-enable @typescript-eslint/no-invalid-void-type */
-
-/** idem on one database.  Tx is the type of the transaction that callbacks get. */
-export interface Idem<Tx> {
-  /** Runs work once per key, in one transaction.  An exception leaves the key unused. */
-  once(
-    operation: string, principal: Id, key: Key, request: Body, work: Work<Tx>, options?: OnceOptions,
-  ): Promise<Response>;
-
-  /** Defines one kind of external call.  Its type is never if send returns nothing, which would mean no answer. */
-  call<Context extends object, Result>(
-    operation: string, options: CallOptions<Tx, Context, Result>,
-  ): UnlessVoid<Result, Call<Context, Result>>;
-
-  /** Defines a consumer that runs effect once per event. */
-  inbox(consumer: string, effect: Effect<Tx>, options?: InboxOptions): Inbox;
-
-  /** Writes an event in tx, and returns its id.  Bytes are sent as they are, null is a tombstone, the rest is JSON. */
-  emit(
-    tx: Tx, topic: string, key: Id | null, eventType: string, payload: unknown, options?: EmitOptions,
-  ): Promise<string>;
-}
-
-/* eslint-disable @typescript-eslint/unified-signatures -- the last overloads are there for derived types */
-/**
- * What createIdem returns.  It may gain members, unlike Idem, which an application may implement.
- *
- * Parameters and ReturnType see only a method's last overload, so that one has the parameters of Idem's method.
- */
-export interface IdemClient<Tx> extends Idem<Tx> {
-  /** Defines one kind of external call.  Its type is never if send returns nothing, which would mean no answer. */
-  call<Context extends object, Result>(
-    operation: string, options: CallOptions<Tx, Context, Result>,
-  ): UnlessVoid<Result, Call<Context, Result>> & CallClient<Tx, Context, Result>;
-
-  /** Without prepare, respond, settle or unknown, a call can only be scheduled. */
-  call<Context extends object, Result>(
-    operation: string, options: ScheduledCallOptions<Tx, Context, Result>,
-  ): UnlessVoid<Result, CallClient<Tx, Context, Result>>;
-
-  call<Context extends object, Result>(
-    operation: string, options: CallOptions<Tx, Context, Result>,
-  ): UnlessVoid<Result, Call<Context, Result>> & CallClient<Tx, Context, Result>;
-
-  /** Defines a consumer that runs an effect once per event: the only one, or the one for the event's ce_type. */
-  inbox(consumer: string, effects: Effects<Tx>, options?: InboxOptions): InboxClient;
-
-  inbox(consumer: string, effect: Effect<Tx>, options?: InboxOptions): InboxClient;
-}
-/* eslint-enable @typescript-eslint/unified-signatures */
-
+/** The options of {@link createIdem}. */
 export interface IdemOptions {
-  /** Default: the console. */
+  /**
+   * Where the package logs. It never logs the body of a request or a message.
+   *
+   * @defaultValue `console`
+   */
   logger?: Logger;
-  /** Refuses what is otherwise logged once, such as a callback that takes a second connection from the pool. */
+
+  /**
+   * Whether to throw a {@link Misuse} for three mistakes that are otherwise logged once. Set it in new programs.
+   * {@link Inbox.consume} always behaves as if it were set.
+   *
+   * - A callback uses the pool, or the ORM's client, in place of `tx`. That is another transaction, which a retry would
+   *   repeat. A nested `once` or `run` is allowed.
+   * - A statement is sent between the callback's return and the COMMIT, because nothing awaited it.
+   * - A request's body is `undefined` and there is no `requestHash`, so that a reused key would go unnoticed.
+   *
+   * @defaultValue `false`
+   */
   strict?: boolean;
-  /** For an error tracker: gets each error of send, work or an effect that the package handles and doesn't throw. */
+
+  /**
+   * Gets each error that the package handles instead of throwing it, for an error tracker: those of a call's `send`, of
+   * {@link CallClient.work} and of an inbox's handlers. Unlike the log, these errors may quote a body. Nothing waits
+   * for the function, and if it fails, that is only logged.
+   *
+   * @param error - The error, as it was thrown.
+   * @defaultValue None.
+   */
   onError?: (error: unknown) => unknown;
 }
 
+/**
+ * Sets up idem on a database. Call it once, and share the result. It does not connect yet.
+ *
+ * @typeParam Tx - The database library's transaction, which callbacks get.
+ * @param database - The result of {@link fromPg} or {@link fromPrisma}, or a {@link Database} for another library.
+ * @param idemOptions - Strict mode, a logger and a hook for errors.
+ * @returns An object with the methods `once`, `emit`, `call` and `inbox`.
+ * @throws {@link Misuse} if `database` is something else, such as a bare pool, or if its pool is not a `pg.Pool`.
+ *
+ * @example
+ * ```ts
+ * import pg from 'pg';
+ * import { createIdem, fromPg } from 'pg-idem';
+ *
+ * const pool = new pg.Pool({ connectionTimeoutMillis: 5000 });
+ * export const idem = createIdem(fromPg(pool), { strict: true });
+ * ```
+ */
 export function createIdem<Tx>(database: Database<Tx>, idemOptions: IdemOptions = {}): IdemClient<Tx> {
   const { logger = console, strict = false, onError } = idemOptions;
   const policy = new Policy(logger, strict, onError);
@@ -90,8 +77,8 @@ export function createIdem<Tx>(database: Database<Tx>, idemOptions: IdemOptions 
     call<Context extends object, Result>(operation: string, options: ScheduledCallOptions<Tx, Context, Result>) {
       requireKnown(options, 'namespace', 'timeout', 'dedupWindow', 'backoff', 'mode', 'retention',
         'prepare', 'send', 'respond', 'settle', 'unknown');
-      const call = defineCall<Tx, Context, Result>(transactions, operation, options);
-      return call as typeof call & UnlessVoid<Result, typeof call>;
+      // The declared type is conditional on Result, so no value can be shown to have it.
+      return defineCall<Tx, Context, Result>(transactions, operation, options) as never;
     },
 
     inbox(consumer: string, effects: Effects<Tx>, options: InboxOptions = {}) {

@@ -1,26 +1,38 @@
-/** All that is public.  No other module can be imported from outside. */
+/**
+ * Idempotency keys, external calls, an outbox and an inbox, on the SQL functions of idem in PostgreSQL.
+ *
+ * Start with {@link createIdem}, whose result has a method for each job:
+ *
+ * - {@link IdemClient.once | once} handles a request once, however often the client retries it.
+ * - {@link IdemClient.emit | emit} writes an event that is published to Kafka if the transaction commits.
+ * - {@link IdemClient.call | call} defines a call to an external service, such as a payment or an SMS.
+ * - {@link IdemClient.inbox | inbox} defines a Kafka consumer that applies each event once.
+ *
+ * This module exports all that is public. No other module of the package can be imported.
+ *
+ * @packageDocumentation
+ */
 
 export { fromPg } from './adapters/node-postgres.js';
 export { fromPrisma } from './adapters/prisma.js';
+export type { Idem, IdemClient } from './client.js';
 export type { Duration } from './common/duration.js';
 export { Misuse } from './common/faults.js';
 export type { Logger } from './common/policy.js';
 export { BadRequest, json, type NewResponse, type Response, Unavailable } from './common/response.js';
 export type { Id } from './common/values.js';
-export { createIdem, type Idem, type IdemClient, type IdemOptions } from './idem.js';
-export type { ConsumeOptions } from './inbox/consumer.js';
+export { createIdem, type IdemOptions } from './idem.js';
 export type { Effect, Effects } from './inbox/handlers.js';
-export type { Inbox, InboxClient } from './inbox/inbox.js';
-export type { CreateConsumer } from './inbox/kafka/clients.js';
+export type { ConsumeOptions, CreateConsumer, Inbox, InboxClient } from './inbox/inbox-client.js';
+export type { InboxOptions } from './inbox/inbox-options.js';
 export type { KafkaRecord, Message } from './inbox/message.js';
 export type { Outcome } from './inbox/statements.js';
 export type { ConsumerStatus } from './inbox/status.js';
-export type { InboxOptions } from './inbox/steps.js';
 export type { EmitOptions } from './outbox.js';
-export type { Attempt, CallOptions, MaybeResult, ScheduledCallOptions } from './requests/attempt.js';
-export type { Call, CallClient, RunOptions, ScheduledCall } from './requests/call.js';
+export type {
+  Call, CallClient, RecoveryOptions, RunOptions, ScheduledCall, WorkOptions,
+} from './requests/call-client.js';
+export type { Attempt, CallOptions, MaybeResult, ScheduledCallOptions } from './requests/call-options.js';
 export { NotSent } from './requests/not-sent.js';
-export type { Body, Key, OnceOptions, Work } from './requests/record.js';
-export type { RecoveryOptions } from './requests/recovery.js';
-export type { WorkOptions } from './requests/work.js';
+export type { Body, Key, OnceOptions, Work } from './requests/once-options.js';
 export type { Database } from './transactions/database.js';

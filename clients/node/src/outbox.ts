@@ -6,12 +6,51 @@ import { base64Of, type Id, textOf } from './common/values.js';
 import { only, requireTransaction } from './transactions/sql.js';
 import type { Transactions } from './transactions/transactions.js';
 
-/** The further arguments of outbox_emit. */
+/** The options of {@link Idem.emit}. */
 export interface EmitOptions {
+  /**
+   * Further headers of the Kafka record. `null` makes a header without a value, and `undefined` leaves it out.
+   * `ce_type`, `ce_source`, `ce_subject`, `ce_time` and `content-type` replace what the relay would write, and `ce_id`
+   * and `ce_specversion` are refused.
+   *
+   * @defaultValue None, apart from those of the current OpenTelemetry trace, if the event has no `onceKey`.
+   */
   headers?: Record<string, string | null | undefined>;
+
+  /**
+   * A name of up to 255 characters under which the event is written only once, such as `'invoice-due:2026-11:42'`. It
+   * is for code that may run twice, like a nightly job. Inside `once` or an inbox's handler, you don't need it.
+   *
+   * For 90 days, another `emit` with this name and the same content writes nothing, and returns the first event's id.
+   * With other content, it fails with the SQLSTATE ID005.
+   *
+   * @defaultValue None, so that each call writes an event.
+   */
   onceKey?: string;
+
+  /**
+   * The kind of thing that the event is about, such as `'order'`. It is stored with the event in the outbox.
+   *
+   * @defaultValue None.
+   */
   aggregateType?: string;
+
+  /**
+   * The id of the thing that the event is about, which is sent as the header `ce_subject`. If the event's key is not
+   * the `resourceId` of the request that caused it, pass that id here, so that an operator can find the request's
+   * events.
+   *
+   * @defaultValue None.
+   */
   aggregateId?: Id;
+
+  /**
+   * Whether events of this topic and key are published in the order in which their transactions commit, even if those
+   * overlap. For that, `emit` waits for other open transactions with an ordered event of the same topic and key.
+   * Without it, events of overlapping transactions may be published in either order.
+   *
+   * @defaultValue `false`
+   */
   ordered?: boolean;
 }
 

@@ -1,22 +1,24 @@
-// The README's listings, but for the consumer, which needs Kafka, and its probe, which status.test.js runs.
+// Runs the README's listings, but for the consumer, which needs Kafka, and the longer examples of the doc comments.
 
 import assert from 'node:assert/strict';
-import { execFile } from 'node:child_process';
+import { execFile, spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { join } from 'node:path';
+import { createInterface } from 'node:readline';
 import { after, before, beforeEach, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import ts from 'typescript';
 import { fromPrisma, json } from '../dist/index.js';
+import { example } from './examples.js';
 import { nothing, payment, reset, rows, until, value } from './support.js';
 
 const here = fileURLToPath(new URL('.', import.meta.url));
 const listings = [...readFileSync(join(here, '../README.md'), 'utf8').matchAll(/^```[jt]s\n(.*?)^```$/gms)].map((match) => match[1]);
-const [express, fastify, , , call, scheduled, working, adapters, typeorm, prisma8] = listings;
+const [shop, server, payments, serverOfPayments, , shopTest, prisma8] = listings;
 const folder = mkdtempSync(join(here, 'listings-'));
 after(() => rmSync(folder, { recursive: true }));
 
@@ -24,6 +26,16 @@ function save(name, text) {
   const source = text.replaceAll("'pg-idem'", "'../../dist/index.js'").replace(/new pg\.Pool\((?:{(.*)})?\)/, 'new pg.Pool({ allowExitOnIdle: true, $1 })');
   writeFileSync(join(folder, name), source);
   return join(folder, name);
+}
+
+/** examples.test.js has checked its types. */
+function saveExample(title) {
+  return save(`${title}.js`, ts.transpile(example(title), { module: ts.ModuleKind.ES2022, target: ts.ScriptTarget.ES2022 }));
+}
+
+function replaced(text, old, replacement) {
+  assert.ok(text.includes(old), `the listing has ${old}`);
+  return text.replace(old, replacement);
 }
 
 function compile(...files) {
@@ -39,12 +51,17 @@ const PRISMA = `
 import { PrismaPg } from '@prisma/adapter-pg';
 import { PrismaClient } from '@prisma/client';
 import pg from 'pg';
-import { createIdem, fromPrisma, json, NotSent } from 'pg-idem';
+import { createIdem, fromPrisma, json } from 'pg-idem';
 import type { Call, CallClient, ConsumerStatus, Idem, Inbox, ScheduledCall, WorkOptions } from 'pg-idem';
 import type { ConsumeOptions, EmitOptions, IdemOptions, Logger, NewResponse, OnceOptions, Outcome, RecoveryOptions, Work } from 'pg-idem';
 
 const pool = new pg.Pool();
 const prisma = new PrismaClient({ adapter: new PrismaPg(pool), transactionOptions: { maxWait: 180000, timeout: 180000 } });
+const idem = createIdem(fromPrisma(prisma, pool), { strict: true });
+const pay = idem.call<{ amount: number; method: string }, string>('payment', {
+  namespace: null, timeout: '10min', send: () => 'paid', respond: () => json(201, {}), settle() {}, unknown() {},
+  prepare: (tx, { resourceId }) => tx.payment.create({ data: { id: resourceId, state: 'PENDING' } }),
+});
 export const notified: number[] = [];
 export const failures: Error[] = [];
 const gateway = {
@@ -88,6 +105,13 @@ const ownCall: Call<{ amount: number; method: string }, unknown> = { run: pay.ru
 (other: Idem<null>): Idem<null> => ({ ...other, inbox: (name, effect) => other.inbox(name, (tx, message) => effect(tx, message)) });
 `;
 
+const SHOP_TYPES = `
+import type { PoolClient } from 'pg';
+import type { IdemClient } from 'pg-idem';
+
+export const idem: IdemClient<PoolClient>;
+`;
+
 const ENTITIES = `
 import { EntitySchema } from 'typeorm';
 
@@ -107,8 +131,8 @@ export const contract = defineContract({ requiredCapabilities: [...postgres15, .
 /** write inserts a row into payment, in tx or else outside it. */
 const orms = {
   async TypeORM() {
-    compile(save('typeorm.ts', typeorm), save('entities.ts', ENTITIES));
-    const { idem, dataSource } = await import(join(folder, 'typeorm.js'));
+    save('entities.js', ENTITIES);
+    const { idem, dataSource } = await import(saveExample('TypeORM'));
     const repository = dataSource.getRepository('payment');
     return {
       idem,
@@ -134,7 +158,7 @@ const orms = {
 };
 
 for (const [name, open] of Object.entries(orms)) {
-  describe(`the README's listing for ${name}`, () => {
+  describe(`the listing for ${name}`, () => {
     let orm;
     before(async () => { orm = await open(); });
     after(() => orm.close());
@@ -222,55 +246,71 @@ for (const [name, open] of Object.entries(orms)) {
   });
 }
 
-describe('the README', () => {
+describe('the listings', () => {
+  before(() => save('shop.js', shop));
   beforeEach(async () => {
     await reset();
     await rows('TRUNCATE orders, payment');
   });
 
-  it('sends the same response from Express and Fastify', async (t) => {
-    const { app, server } = await import(save('http.js', `${express}${fastify}export { app, server };`));
-    const listener = app.listen(0, '127.0.0.1');
-    await once(listener, 'listening');
-    t.after(() => Promise.all([listener.close(), server.close()]));
-    const urls = [`http://127.0.0.1:${listener.address().port}`, await server.listen({ port: 0, host: '127.0.0.1' })];
-    const post = async (url, headers) => {
-      const reply = await fetch(`${url}/orders`, { method: 'POST', body: '{}', headers: { 'content-type': 'application/json', ...headers } });
-      return [reply.status, reply.headers.get('idempotent-replayed'), await reply.json()];
-    };
+  async function post(url, key, body = '{}') {
+    const headers = { 'content-type': 'application/json', ...key && { 'idempotency-key': key } };
+    const reply = await fetch(url, { method: 'POST', body, headers });
+    return [reply.status, reply.headers.get('idempotent-replayed'), await reply.json()];
+  }
 
-    const first = await post(urls[0], { 'idempotency-key': 'k' });
-    const [[order]] = await rows('SELECT order_id FROM orders');
-    assert.deepEqual(first, [201, null, { order }]);
-    for (const url of urls) {
-      assert.deepEqual(await post(url, { 'idempotency-key': 'k' }), [201, 'true', { order }]);
-      assert.equal((await post(url))[2].code, 'idempotency_key_missing');
-    }
-  });
+  async function placesOneOrder(url) {
+    const first = await post(`${url}/orders`, 'k');
+    const orders = await rows('SELECT order_id FROM orders');
+    assert.deepEqual(first, [201, null, { order: orders[0][0] }]);
+    assert.deepEqual(await post(`${url}/orders`, 'k'), [201, 'true', first[2]]);
+    assert.equal((await post(`${url}/orders`))[2].code, 'idempotency_key_missing');
+    assert.deepEqual(await rows('SELECT order_id FROM orders'), orders);
+  }
 
-  it('passes the test of docs/testing.md', async () => {
-    const [, recipe] = /^### Node's test runner$.*?^```js\n(.*?)^```$/ms.exec(readFileSync(join(here, '../../../docs/testing.md'), 'utf8'));
-    save('shop.js', `${express}export { placeOrder, pool };`);
-    const { stdout } = await promisify(execFile)(process.execPath, [save('recipe.js', recipe)], { env: { ...process.env, NODE_TEST_CONTEXT: undefined } });
-    assert.match(stdout, /^# pass 1$/m);
-  });
-
-  it('type-checks in a strict project, and runs', async (t) => {
+  it('of the README make a server that takes an order and a payment, and stops', async (t) => {
     const stripe = createServer((request, reply) => reply.end('{"id": "pi_1", "status": "succeeded"}')).listen(0, '127.0.0.1');
     await once(stripe, 'listening');
     t.after(() => stripe.close());
-    process.env.STRIPE_API_KEY = 'sk_test_mock';
-    const [top, options] = call.split('maxNetworkRetries: 0,');
-    assert.ok(options, 'the client can be pointed at the mock');
-    const onLoopback = `${top}host: '127.0.0.1', port: ${stripe.address().port}, protocol: 'http', maxNetworkRetries: 0,${options}`;
-    const work = `export async function work() {\n${working}}\n`;
-    compile(save('call.ts', PRISMA + onLoopback + scheduled + work + MISTAKES), save('adapters.ts', adapters));
+    const onLoopback = replaced(payments, 'maxNetworkRetries:', `host: '127.0.0.1', port: ${stripe.address().port}, protocol: 'http', $&`);
+    const typed = replaced(onLoopback, 'idem.call', '$&<{ amount: number; method: string }, { state: string; intent?: string }>');
+    save('shop.d.ts', SHOP_TYPES);
+    compile(save('payments.ts', replaced(typed, "'10s'", "'3min'")));
+    const program = replaced(server, 'listen(3000)', "listen(0, '127.0.0.1', () => console.log(server.address().port))");
+    const child = spawn(process.execPath, [save('server.js', program + serverOfPayments)],
+      { env: { ...process.env, STRIPE_API_KEY: 'sk_test_mock' }, stdio: ['ignore', 'pipe', 'inherit'] });
+    t.after(() => child.kill('SIGKILL'));
+    const exit = once(child, 'exit');
+    const [port] = await Promise.race([once(createInterface(child.stdout), 'line'), exit]);
 
+    await placesOneOrder(`http://127.0.0.1:${port}`);
+    const [status, , { state }] = await post(`http://127.0.0.1:${port}/payments`, 'p', '{"amount": 4990, "card": "pm_card_visa"}');
+    assert.deepEqual([status, state], [201, 'succeeded']);
+    assert.deepEqual(await rows("SELECT state, event_type FROM payment, idem.outbox WHERE topic = 'payments'"), [['succeeded', 'payment-changed']]);
+    child.kill('SIGTERM');
+    assert.deepEqual(await exit, [0, null]);
+  });
+
+  it('take an order in Fastify too', async (t) => {
+    const { server: fastify } = await import(saveExample('Fastify'));
+    t.after(() => fastify.close());
+    await placesOneOrder(await fastify.listen({ port: 0, host: '127.0.0.1' }));
+  });
+
+  it('pass the tests of the README and of docs/testing.md', async () => {
+    const [, recipe] = /^### Node's test runner$.*?^```js\n(.*?)^```$/ms.exec(readFileSync(join(here, '../../../docs/testing.md'), 'utf8'));
+    for (const source of [shopTest, recipe]) {
+      const { stdout } = await promisify(execFile)(process.execPath, [save('recipe.js', source)], { env: { ...process.env, NODE_TEST_CONTEXT: undefined } });
+      assert.match(stdout, /^# pass 1$/m);
+    }
+  });
+
+  it('for scheduled calls run on Prisma, where wrong types are refused', async (t) => {
+    const work = `export async function work() {\n${example('Two kinds of call in one process')}}\n`;
+    compile(save('call.ts', PRISMA + example('An SMS') + example('A reminder') + work + MISTAKES));
     const listing = await import(join(folder, 'call.js'));
-    assert.equal(listing.response.status, 201);
-    assert.deepEqual(await rows('SELECT state, event_type FROM payment, idem.outbox'), [['succeeded', 'payment-changed']]);
 
-    await listing.reminders.handle({ topic: 't', partition: 0, offset: 0, value: '{"order": 8812, "customer": 42}', headers: { id: 'own' } });
+    await listing.reminders.handle({ topic: 't', partition: 0, offset: 0, value: '{"order": 8812, "customer": 42}', eventId: 'id' });
     await listing.sms.recover();
     assert.deepEqual(listing.notified, []);
 
@@ -286,9 +326,13 @@ describe('the README', () => {
     handlers.mock.calls.find(({ arguments: [signal] }) => signal === 'SIGTERM').arguments[1]();
     await ended;
     assert.deepEqual([listing.notified, await value('SELECT array_agg(DISTINCT state::text) FROM idem.idempotency')], [[42], ['COMPLETED']]);
-
-    for (const idem of Object.values(await import(join(folder, 'adapters.js')))) {
-      assert.equal((await idem.once('order', 1, 'k', null, () => ({ status: 204, body: '' }))).status, 204);
-    }
   });
+
+  for (const library of ['Drizzle', 'Kysely']) {
+    it(`for ${library} store a response`, async () => {
+      const { idem } = await import(saveExample(library));
+      assert.equal((await idem.once('order', 1, 'k', null, () => ({ status: 204, body: '' }))).status, 204);
+      assert.equal(await value('SELECT state FROM idem.idempotency'), 'COMPLETED');
+    });
+  }
 });

@@ -1,15 +1,14 @@
-// An inbox's status, as the README's liveness probe reports it, and the log of slow steps.
+// An inbox's status, as the liveness probe of its doc comment reports it, and the log of slow steps.
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { readFileSync } from 'node:fs';
 import { it } from 'node:test';
 import { createIdem, fromPg } from '../dist/index.js';
 import { FakeKafkaJs, heldEffect, newInbox, pool, start, untilApplied, write } from './consumers.js';
+import { example } from './examples.js';
 import { logged, logger, newPool, stub, suite, until } from './support.js';
 
-const readme = readFileSync(new URL('../README.md', import.meta.url), 'utf8');
-const [, imports, listing] = /^### A liveness probe$.*?^```js\n(.*?)\n\n(.*?)^```$/ms.exec(readme);
+const [imports, listing] = example('A liveness probe').split('\n\n');
 const source = `${imports} export function serve(inbox) { ${listing.replace('8081', "0, '127.0.0.1'")} return probe; }`;
 const { serve } = await import(`data:text/javascript,${encodeURIComponent(source)}`);
 const singlePool = newPool({ max: 1 });

@@ -1,7 +1,22 @@
 import type { Pool, PoolClient } from 'pg';
 import type { Database } from '../transactions/database.js';
 
-/** For node-postgres.  Callbacks get a client of the pool. */
+/**
+ * Adapts a pool of node-postgres for {@link createIdem}. Callbacks then get a `PoolClient` with an open transaction,
+ * which they must not release.
+ *
+ * @param pool - The service's pool. Give it a `connectionTimeoutMillis`, or a request can wait for ever for a
+ *   connection.
+ * @returns The argument `database` of `createIdem`.
+ *
+ * @example
+ * ```ts
+ * import pg from 'pg';
+ * import { createIdem, fromPg } from 'pg-idem';
+ *
+ * export const idem = createIdem(fromPg(new pg.Pool({ connectionTimeoutMillis: 5000 })), { strict: true });
+ * ```
+ */
 export function fromPg(pool: Pool): Database<PoolClient> {
   return {
     pool,

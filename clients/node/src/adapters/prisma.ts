@@ -2,15 +2,40 @@ import type { Pool } from 'pg';
 import { Misuse } from '../common/faults.js';
 import type { Database } from '../transactions/database.js';
 
+/** What the package needs of an interactive transaction. */
 interface PrismaTransaction {
   $queryRaw(strings: TemplateStringsArray, ...values: unknown[]): PromiseLike<unknown>;
 }
 
+/** What the package needs of a `PrismaClient`. */
 interface PrismaClient<Tx> {
   $transaction<T>(body: (tx: Tx) => Promise<T>): Promise<T>;
 }
 
-/** For Prisma 7, with the pool that its PrismaPg adapter was given.  Callbacks get an interactive transaction. */
+/**
+ * Adapts a client of Prisma 7 for {@link createIdem}. Callbacks then get an interactive transaction.
+ *
+ * By default, Prisma waits 2 seconds for a connection, and ends a transaction after 5 seconds. A request gets
+ * {@link Unavailable} in both cases. The client's `transactionOptions` changes these limits.
+ *
+ * @typeParam Tx - The client's interactive transaction, which is inferred.
+ * @param prisma - The `PrismaClient`, which may have extensions.
+ * @param pool - The pool that the client's `PrismaPg` adapter was given.
+ * @returns The argument `database` of `createIdem`.
+ * @throws {@link Misuse} for a client of Prisma 8, which needs the listing under "Prisma 8" in the README.
+ *
+ * @example
+ * ```ts
+ * import { PrismaPg } from '@prisma/adapter-pg';
+ * import { PrismaClient } from '@prisma/client';
+ * import pg from 'pg';
+ * import { createIdem, fromPrisma } from 'pg-idem';
+ *
+ * const pool = new pg.Pool();
+ * const prisma = new PrismaClient({ adapter: new PrismaPg(pool) });
+ * export const idem = createIdem(fromPrisma(prisma, pool), { strict: true });
+ * ```
+ */
 export function fromPrisma<Tx extends PrismaTransaction>(prisma: PrismaClient<Tx>, pool: Pool): Database<Tx> {
   if (isPrisma8(prisma)) {
     throw new Misuse('the argument prisma of fromPrisma must be a PrismaClient of Prisma 7: '

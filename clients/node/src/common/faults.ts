@@ -9,7 +9,13 @@ export type Fault =
   | 'input'
   | 'malformed';    // the input's, and no retry can help
 
-/** The application uses the package in a way that could lose work. */
+/**
+ * The program uses the package in a way that is invalid or could lose work, such as an unknown option or a COMMIT in a
+ * callback. The message says what to change.
+ *
+ * A retry does not help, so let it become a 500. It stops {@link Inbox.consume}. Its `name` is `'TypeError'`, so test
+ * for it with `instanceof`.
+ */
 export class Misuse extends TypeError {}
 
 /** The session ended during a callback, which may be to blame. */

@@ -1,9 +1,26 @@
 import { Misuse, nameOf } from './faults.js';
 
+/** Takes the package's log. `console`, pino and winston all fit. */
 export interface Logger {
+  /**
+   * Logs a fault that the package handles, such as a retry or a dead letter, or a probable mistake in the program.
+   *
+   * @param line - The text, which may end in a stack trace.
+   */
   warn(line: string): void;
+
+  /**
+   * Logs a fault that somebody must look at, such as a payment whose result could not be stored.
+   *
+   * @param line - The text, which may end in a stack trace.
+   */
   error(line: string): void;
-  /** For what needs no attention.  Without it, such lines are left out. */
+
+  /**
+   * Logs what needs no attention. Without this method, such lines are left out.
+   *
+   * @param line - The text.
+   */
   info?(line: string): void;
 }
 

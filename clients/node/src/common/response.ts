@@ -3,16 +3,74 @@
 import { ENCODED_TWICE, holdsJsonObject, jsonOf } from './json.js';
 import { safeToLog } from './safe-to-log.js';
 
+/**
+ * An HTTP response, as {@link Idem.once} and {@link Call.run} return it. Send its status, headers and body unchanged.
+ * It is a plain object, not the `Response` of `fetch`.
+ *
+ * In NestJS, create the application with `{ rawBody: true }`, and send the response through `@Res()`, as in Express. If
+ * a controller returns it, Nest sends the object itself as JSON, with a status of its own.
+ *
+ * @example Express
+ * ```ts
+ * for (const [name, value] of response.headers) res.appendHeader(name, value);
+ * res.status(response.status).end(response.body);
+ * ```
+ *
+ * @example Fastify
+ * ```ts
+ * import fastify from 'fastify';
+ * import { BadRequest, Unavailable } from 'pg-idem';
+ * import { placeOrder } from './shop.js';
+ *
+ * export const server = fastify();
+ * server.addContentTypeParser('application/json', { parseAs: 'buffer' }, (request, body, done) => done(null, body));
+ * server.post<{ Body?: Buffer }>('/orders', async (request, reply) => {
+ *   const key = request.headers['idempotency-key'];
+ *   const { status, headers, body } = await placeOrder(42, key, request.body ?? null).catch((error) => {
+ *     if (error instanceof BadRequest || error instanceof Unavailable) return error.response;
+ *     throw error;
+ *   });
+ *   for (const [name, value] of headers) reply.header(name, value);
+ *   return reply.code(status).send(body);
+ * });
+ * ```
+ */
 export interface Response {
+  /** The HTTP status code. */
   status: number;
+  /** The headers, as pairs. A name may occur more than once. A replay has `idempotent-replayed: true`. */
   headers: [name: string, value: string][];
+  /** The bytes of the body, which may be none. */
   body: Buffer;
 }
 
-/** What a callback may return.  Without headers, the body is JSON. */
+/**
+ * The response that a callback returns, to be stored and replayed to each retry. {@link json} makes the usual one.
+ *
+ * @example A body that is not JSON, and a Location header
+ * ```ts
+ * await idem.once('report', customerId, key, rawBody, (tx, reportId) => ({
+ *   status: 201,
+ *   headers: [['content-type', 'text/csv'], ['location', `/reports/${reportId}`]],
+ *   body: 'item,price\ntea,4.90\n',
+ * }));
+ * ```
+ */
 export interface NewResponse {
+  /** The HTTP status code, below 500. In place of a 5xx, which every retry would get too, throw an error. */
   status: number;
+
+  /**
+   * The headers, as pairs. They replace the default, so include `content-type`.
+   *
+   * @defaultValue `[['content-type', 'application/json']]`
+   */
   headers?: readonly (readonly [name: string, value: string])[];
+
+  /**
+   * The body. A string is sent as UTF-8. A body over the setting `idem.max_response_bytes`, by default 1 MB, is sent
+   * once but not stored, and retries get a 409.
+   */
   body: string | Uint8Array;
 }
 
@@ -38,26 +96,48 @@ const BAD_REQUESTS = {
 const RESPONSE_FORMS = 'json(status, document), or { status, body: string or bytes, headers: pairs }';
 const PROBLEM_START = '{"type":"urn:idem:problem:';
 
-/** The client's key or body is at fault: send its response, a 400. */
+/**
+ * The client's idempotency key is missing or malformed, or its body is not valid JSON. Nothing has been stored. Catch
+ * it around `once` and `run`, and send its {@link BadRequest.response | response}, a 400.
+ */
 export class BadRequest extends Error {
+  /** The name of the class. */
   override readonly name = 'BadRequest';
+
+  /** What is wrong: `idempotency_key_missing`, `idempotency_key_malformed` or, for the body, `request_malformed`. */
   readonly code: keyof typeof BAD_REQUESTS;
 
-  constructor(code: keyof typeof BAD_REQUESTS, options?: { cause?: unknown }) {
+  /**
+   * Makes the error. Your own code can throw one to refuse a body in the same way.
+   *
+   * @param code - What is wrong. It is also the error's message.
+   * @param options - The error that has led to this one, as `cause`.
+   */
+  constructor(code: keyof typeof BAD_REQUESTS, options?: {
+    /** The error that has led to this one. */
+    cause?: unknown;
+  }) {
     super(code, options);
     this.code = code;
   }
 
+  /** The 400 to send, a problem document (RFC 9457) with the `code`. */
   get response(): Response {
     const [title, detail] = BAD_REQUESTS[this.code];
     return problem(400, this.code, title, detail);
   }
 }
 
-/** The database is away or busy.  Send its response, a 503: retrying with the same key is safe. */
+/**
+ * The database could not complete the transaction just now, as in an outage or a deadlock, or the commit is in doubt. A
+ * retry with the same key is safe. Catch it around `once` and `run`, and send its
+ * {@link Unavailable.response | response}, a 503. The driver's error, if any, is its `cause`.
+ */
 export class Unavailable extends Error {
+  /** The name of the class. */
   override readonly name = 'Unavailable';
 
+  /** The 503 to send, a problem document (RFC 9457) with the code `try_again`, and `retry-after: 1`. */
   get response(): Response {
     return tryAgain();
   }
@@ -65,6 +145,23 @@ export class Unavailable extends Error {
 
 let hasWarned = false;
 
+/**
+ * Makes a response with a JSON body, for a callback to return. For another kind of body, see {@link NewResponse}.
+ *
+ * @param status - The HTTP status code.
+ * @param document - The value to encode, not text that is JSON already. Convert a bigint to a string first.
+ * @returns A response with `content-type: application/json`, to whose `headers` you can add others.
+ * @throws `TypeError` if the document is `undefined`, or holds a value that JSON lacks: a bigint, `NaN`, an infinity, a
+ *   `Map`, a `Set`, an `ArrayBuffer` or a promise.
+ *
+ * @example
+ * ```ts
+ * import { json } from 'pg-idem';
+ *
+ * const created = json(201, { order: orderId });
+ * created.headers.push(['location', `/orders/${orderId}`]);
+ * ```
+ */
 export function json(status: number, document: unknown): Response {
   if (!hasWarned && holdsJsonObject(document)) {
     hasWarned = true;

@@ -2,6 +2,10 @@
 
 import { safeToLog } from './safe-to-log.js';
 
+/**
+ * An identifier, such as a user's id or an event's key. A number must be a safe integer. It stands for its digits, so
+ * `42` and `'42'` are the same.
+ */
 export type Id = string | number | bigint;
 
 /** An id as idem's functions read it. */

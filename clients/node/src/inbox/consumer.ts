@@ -11,6 +11,7 @@ import { aborted, within } from '../common/waiting.js';
 import { Backlog } from './backlog.js';
 import type { Client } from './client.js';
 import { Membership } from './groups.js';
+import type { ConsumeOptions } from './inbox-client.js';
 import { OwnLetters } from './letters.js';
 import { Scheduler } from './scheduler.js';
 import type { Monitor } from './status.js';
@@ -20,15 +21,6 @@ const PERIOD_MS = 1000;   // between two commits, two checks of the monitor, and
 const STOP_MS = 3000;     // for the last transactions, and for the last commit
 const LEAVE_MS = 8000;    // KafkaJS first waits for its fetch, by default for up to five seconds
 const MAX_FAILED_COMMITS = 3;   // in a row, for a rebalance may cost one
-
-export interface ConsumeOptions {
-  topics: readonly string[];
-  /** How many messages of a partition one transaction may apply.  Default: 1. */
-  batchSize?: number;
-  /** How many partitions are applied at once, each in order.  The pool needs one more connection.  Default: 1. */
-  concurrency?: number;
-  signal?: AbortSignal;
-}
 
 export async function consume<Tx>(
   steps: InboxSteps<Tx>, newClient: () => Client, monitor: Monitor, options: ConsumeOptions,

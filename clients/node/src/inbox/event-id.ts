@@ -4,6 +4,7 @@ import { Misuse } from '../common/faults.js';
 import { type Id, textOf } from '../common/values.js';
 import { type KafkaRecord, Message } from './message.js';
 
+/** @inline */
 export type FindId = (message: Message) => Uint8Array | Id | null | undefined;
 
 export function withId(message: Message, eventId: KafkaRecord['eventId']): Message {

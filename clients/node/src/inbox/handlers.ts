@@ -8,9 +8,35 @@ import type { Message } from './message.js';
 const LOGGED_TYPES = 100;   // for each consumer, since a producer could make up any number
 const EXAMPLE = "{ 'order-placed': credit, 'order-cancelled': debit }";
 
+/**
+ * An inbox's handler, which applies one event in the transaction that also stores the event's id. It may run several
+ * times, but commits only once, so it must do nothing outside `tx`. The rules of {@link Work} hold for it.
+ *
+ * If it throws, the transaction is rolled back, and the error decides what follows:
+ *
+ * - After a `SyntaxError`, a `RangeError` or a data exception of the database, the message becomes a dead letter at
+ *   once.
+ * - An outage of the database or a deadlock is retried without limit.
+ * - A timeout, a failed `fetch` or system call, or an error with a `response` gets at least 20 attempts, which take
+ *   about 15 minutes.
+ * - A configuration error stops the consumer: a missing table, privilege or module, a `ReferenceError` or a
+ *   {@link Misuse}.
+ * - After any other error, the message becomes a dead letter when it has had `maxAttempts`.
+ *
+ * @typeParam Tx - The database library's transaction, which callbacks get.
+ * @param tx - The open transaction.
+ * @param message - The Kafka record.
+ * @returns A promise if it is asynchronous. Its value is ignored.
+ */
 export type Effect<Tx> = (tx: Tx, message: Message) => unknown;
 
-/** One effect, or one for each ce_type. */
+/**
+ * The handlers of an inbox: one {@link Effect} for all events, or a plain object with one for each event type. The type
+ * is in the header `ce_type`. With an object, an event without that header becomes a dead letter, and
+ * {@link InboxOptions.ignoredTypes} decides about the other types.
+ *
+ * @typeParam Tx - The database library's transaction, which callbacks get.
+ */
 export type Effects<Tx> = Effect<Tx> | Readonly<Record<string, Effect<Tx>>>;
 
 /** By consumer. */

@@ -3,37 +3,16 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Misuse } from '../common/faults.js';
 import type { Transactions } from '../transactions/transactions.js';
-import { consume, type ConsumeOptions } from './consumer.js';
+import { consume } from './consumer.js';
 import { type Effects, Handlers } from './handlers.js';
-import { clientOf, type CreateConsumer } from './kafka/clients.js';
+import type { InboxClient } from './inbox-client.js';
+import type { InboxOptions } from './inbox-options.js';
+import { clientOf } from './kafka/clients.js';
 import { OwnLetters } from './letters.js';
 import { type KafkaRecord, Message } from './message.js';
 import type { Outcome } from './statements.js';
-import { type ConsumerStatus, Monitor, statusOf, worseOf } from './status.js';
-import { type InboxOptions, InboxSteps, Queue, type Retries } from './steps.js';
-
-export interface Inbox {
-  /**
-   * Reads the topics until the signal aborts, and rejects after a fault of the deployment.  create makes a consumer of
-   * KafkaJS or @platformatic/kafka, and is called again if that one fails.
-   */
-  consume(create: CreateConsumer, options: ConsumeOptions): Promise<void>;
-
-  /** Resolves when the record's offset may be committed. */
-  handle(record: KafkaRecord): Promise<void>;
-
-  /** Like handle for each record, but in one transaction unless that fails. */
-  handleBatch(records: readonly KafkaRecord[]): Promise<Outcome[]>;
-
-  /** Applies the requeued letters that are due.  Call it every second or so. */
-  handleRequeued(): Promise<void>;
-}
-
-/** What IdemClient.inbox returns.  It may gain members, unlike Inbox, which an application may implement. */
-export interface InboxClient extends Inbox {
-  /** What consume is doing, or the worst of several calls.  It is answered from memory. */
-  status(): ConsumerStatus;
-}
+import { Monitor, statusOf, worseOf } from './status.js';
+import { InboxSteps, Queue, type Retries } from './steps.js';
 
 export function defineInbox<Tx>(
   transactions: Transactions<Tx>, consumer: string, effects: Effects<Tx>, options: InboxOptions,

@@ -3,28 +3,69 @@
 import { Misuse } from '../common/faults.js';
 import { type Id, textOf } from '../common/values.js';
 
+/** @inline */
 type Bytes = Uint8Array | string | null | undefined;
 
-/** A record as Kafka's clients give it, without deserializers. */
+/**
+ * A record as Kafka clients give it, for {@link Inbox.handle}. Its parts must be bytes or strings, so use no
+ * deserializers. In NestJS, that takes `parser: { keepBinary: true }`.
+ */
 export interface KafkaRecord {
+  /** The topic from which the record was read. */
   topic: string;
+
+  /** The number of its partition. */
   partition: number;
+
+  /** Its offset in the partition. */
   offset: bigint | number | string;
-  /** Default: the header ce_id.  An integer stands for its digits, as a key too. */
+
+  /**
+   * The id by which duplicates are recognized. An integer stands for its digits.
+   *
+   * @defaultValue The header `ce_id`.
+   */
   eventId?: Bytes | Id;
+
+  /** The record's key, if it has one. An integer stands for its digits. */
   key?: Bytes | Id;
+
+  /** The record's value, or `null` for a tombstone. */
   value: Bytes;
-  /** A Map, pairs, or an object whose values may be arrays. */
+
+  /** The record's headers, if it has any: a `Map`, pairs, or an object whose values may be arrays. */
   headers?: Iterable<readonly [Bytes, Bytes]> | Record<string, Bytes | Bytes[]> | null;
 }
 
+/**
+ * A Kafka record as an inbox's handler gets it, in the same form from every Kafka client.
+ *
+ * @example
+ * ```ts
+ * const order = JSON.parse(String(message.value));
+ * const type = message.header('ce_type')?.toString();
+ * ```
+ */
 export class Message {
+  /** The topic from which the record was read. */
   readonly topic: string;
+
+  /** The number of its partition. */
   readonly partition: number;
+
+  /** Its offset in the partition. A second copy of an event may have another. */
   readonly offset: bigint;
+
+  /** The id by which duplicates are recognized: the header `ce_id`, or the result of the inbox's option `eventId`. */
   readonly eventId: Buffer | null;
+
+  /** The record's key, or `null` if it has none. */
   readonly key: Buffer | null;
+
+  /** The record's value, or `null` for a tombstone. */
   readonly value: Buffer | null;
+
+  /** All headers, as pairs. {@link Message.header} finds one by its name. */
   readonly headers: [name: Buffer | null, value: Buffer | null][];
 
   constructor(record: KafkaRecord) {
@@ -40,12 +81,21 @@ export class Message {
     this.eventId = record.eventId === undefined ? this.header('ce_id') : bufferOfId('eventId', record.eventId);
   }
 
-  /** The last header of that name. */
+  /**
+   * Finds a header.
+   *
+   * @param name - Its name, which is case-sensitive.
+   * @returns The value of the last header with that name, or `null` if there is none.
+   */
   header(name: string): Buffer | null {
     return this.headers.findLast(([other]) => other?.toString() === name)?.[1] ?? null;
   }
 
-  /** Safe to log: it has no payload. */
+  /**
+   * Describes the message for a log, without its key or value.
+   *
+   * @returns The event's id, topic, partition and offset.
+   */
   toString(): string {
     const id = JSON.stringify(this.eventId?.toString('utf8', 0, 80) ?? '');
     return `event ${id} from ${this.topic}/${String(this.partition)}/${String(this.offset)}`;

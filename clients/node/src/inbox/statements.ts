@@ -5,6 +5,14 @@ import { base64Of } from '../common/values.js';
 import { only, type Sql } from '../transactions/sql.js';
 import { Message } from './message.js';
 
+/**
+ * What {@link Inbox.handleBatch} has done with a record. Its offset may be committed in each case.
+ *
+ * - `'applied'`: the handler has run, and its transaction has committed.
+ * - `'duplicate'`: the event had been applied before.
+ * - `'skipped'`: the inbox does not want events of this type.
+ * - `'dead'`: it is stored as a dead letter, because it has failed, or because it waits behind one with `ordered`.
+ */
 export type Outcome = 'applied' | 'duplicate' | 'skipped' | 'dead';
 
 const ORDERED_OUTCOMES = { new: 'applied', duplicate: 'duplicate', hold: 'dead' } as const;

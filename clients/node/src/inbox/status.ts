@@ -8,9 +8,21 @@ const SLOW_MS = 60_000;
 const SILENCE_MS = 45_000;   // without a heartbeat; it is Kafka's default session timeout
 const STATES = ['stopped', 'stalled', 'waiting_for_database', 'waiting_for_kafka', 'retrying', 'working'] as const;
 
+/** What a consumer is doing, as {@link InboxClient.status} returns it. */
 export interface ConsumerStatus {
-  /** The first that applies.  A restart can cure only stopped and stalled. */
+  /**
+   * The first of these states that applies. A restart can cure only the first two.
+   *
+   * - `'stopped'`: `consume` has not started, or has ended.
+   * - `'stalled'`: a transaction has been open for over a minute, and is in one of your handlers.
+   * - `'waiting_for_database'`: the database is away, or has kept idem waiting for a minute.
+   * - `'waiting_for_kafka'`: the consumer is not in its group, because it is starting or can't reach the brokers.
+   * - `'retrying'`: a message or a requeued dead letter has failed or is blocked, and waits for its next try.
+   * - `'working'`: all is well, also when there is nothing to do.
+   */
   readonly state: (typeof STATES)[number];
+
+  /** When that state began. */
   readonly since: Date;
 }
 

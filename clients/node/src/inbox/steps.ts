@@ -11,9 +11,10 @@ import type { Transaction } from '../transactions/transaction.js';
 import type { Transactions } from '../transactions/transactions.js';
 import { bounded, LockedOut } from './bounded-wait.js';
 import { DrainCheck, Draining } from './draining.js';
-import { type FindId, identified, identifiedLetter, withId } from './event-id.js';
+import { identified, identifiedLetter, withId } from './event-id.js';
 import { type Handlers, logSkipped } from './handlers.js';
 import { HeldKeys } from './held-keys.js';
+import type { InboxOptions } from './inbox-options.js';
 import { ForeignLetter, type OwnLetters } from './letters.js';
 import type { Message } from './message.js';
 import { apply, applyOrdered, fail, type Failure, hold, type Outcome, take } from './statements.js';
@@ -23,24 +24,6 @@ const CANNOT_HOLD = 'ID008';    // a mask would change a message that has to wai
 const HOLD_MS = 2000;           // between two tries of such a message, or of one that another transaction has locked
 const DRAIN_MS = 500;           // between two tries of a message whose key's letters are being applied
 const LAZY_QUERY = 'a query of Prisma or Drizzle runs only if it is awaited or returned';
-
-export interface InboxOptions {
-  /** Events of another ce_type are skipped; one without any becomes a dead letter. */
-  eventType?: string;
-  /**
-   * The types to skip, of those without an effect; it may be empty.  Any other becomes a dead letter, to be requeued
-   * once it has an effect.  Default: all are skipped.
-   */
-  ignoredTypes?: readonly string[];
-  /** Default: 5. */
-  maxAttempts?: number;
-  /** The members and headers that a dead letter must not keep. */
-  mask?: readonly string[];
-  /** A message waits behind a dead letter of its topic and key, as a held letter. */
-  ordered?: boolean;
-  /** Finds a record's id, if that is not in the header ce_id. */
-  eventId?: FindId;
-}
 
 /** What one step leaves for the next, and shows while it is open. */
 export interface Retries {

@@ -2,7 +2,7 @@
 
 import { randomInt } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type Duration, intervalOf, millisecondsOf } from '../common/duration.js';
+import { intervalOf, millisecondsOf } from '../common/duration.js';
 import { classify, Misuse, nameOf, sqlstateOf } from '../common/faults.js';
 import { hasGetters, jsonOf } from '../common/json.js';
 import { redacted } from '../common/redaction.js';
@@ -13,59 +13,13 @@ import { only } from '../transactions/sql.js';
 import type { Transaction } from '../transactions/transaction.js';
 import type { Transactions } from '../transactions/transactions.js';
 import { type Answer, answerOfError, answerOfResult } from './answer.js';
-import { complete, markUnknown, type OnceOptions, type Owner, type RecordRow } from './record.js';
+import { type Attempt, CALLBACKS_OF_RUN, type ScheduledCallOptions } from './call-options.js';
+import { complete, markUnknown, type Owner, type RecordRow } from './record.js';
 
 const RETRY_MS = 60_000;   // for which transaction two is repeated
 const LATE_RETRY_MS = 5000;   // between its tries after that, in work
 const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
 const NO_CONTENT: NewResponse = { status: 204, headers: [], body: '' };
-
-/** A call that is only scheduled can do without them. */
-export const CALLBACKS_OF_RUN = ['prepare', 'respond', 'settle', 'unknown'] as const;
-type CallbackOfRun = typeof CALLBACKS_OF_RUN[number];
-
-export interface Attempt<Context> {
-  /** As the record has it, and so the same in every attempt.  So is key. */
-  readonly principal: string;
-  readonly key: string;
-  /** The fencing token. */
-  readonly number: number;
-  readonly resourceId: string;
-  /** The key for the bank: the same in every attempt of a record. */
-  readonly callKey: string;
-  /** That of the first claim, after a round trip through JSON. */
-  readonly context: Context;
-}
-
-/** The bank's definite yes or no.  Null or undefined: it gave none. */
-export type MaybeResult<Result> = Result | null | undefined | PromiseLike<Result | null | undefined>;
-
-/** The bank's status query. */
-export type Ask<Context, Result> = (attempt: Attempt<Context>) => MaybeResult<Result>;
-
-export interface CallOptions<Tx, Context, Result> extends Pick<OnceOptions, 'mode' | 'retention'> {
-  /** Service and environment, for idem_call_key.  With null, callKey is resourceId, which a lost claim changes. */
-  namespace: string | null;
-  /** The claim's call_timeout.  It starts just before the claim, after the wait for a connection. */
-  timeout: Duration;
-  /** How long the bank remembers keys.  Default: it does not, and no call is repeated. */
-  dedupWindow?: Duration;
-  /** The delay before the next attempt after no answer.  Default: 5 seconds. */
-  backoff?: Duration;
-
-  /** Inserts your PENDING row, in transaction one of the first attempt. */
-  prepare: (tx: Tx, attempt: Attempt<Context>) => unknown;
-  /** Calls the bank with attempt.callKey.  The signal aborts at the deadline. */
-  send: (attempt: Attempt<Context>, signal: AbortSignal, millisecondsLeft: number) => MaybeResult<Result>;
-  respond: (attempt: Attempt<Context>, result: Result) => NewResponse | PromiseLike<NewResponse>;
-  /** Updates your row and emits events, in transaction two. */
-  settle: (tx: Tx, attempt: Attempt<Context>, result: Result) => unknown;
-  /** Sets your row to UNKNOWN. */
-  unknown: (tx: Tx, resourceId: string) => unknown;
-}
-
-export type ScheduledCallOptions<Tx, Context, Result> = Omit<CallOptions<Tx, Context, Result>, CallbackOfRun>
-  & Partial<Pick<CallOptions<Tx, Context, Result>, CallbackOfRun>>;
 
 /** An attempt whose claim has committed. */
 export interface Claimed<Context> {

@@ -1,62 +1,17 @@
 /** The two transactions around an external call, as docs/calls.md describes them. */
 
-import type { Duration } from '../common/duration.js';
 import { Misuse } from '../common/faults.js';
 import { requireKnown, warnOfUnknown } from '../common/options.js';
 import { codeOf, type Response, responseOf, tryAgain } from '../common/response.js';
-import type { Id } from '../common/values.js';
 import type { Transaction } from '../transactions/transaction.js';
 import type { Transactions } from '../transactions/transactions.js';
-import {
-  type Attempt, attemptOf, Attempts, CALLBACKS_OF_RUN, contextJsonOf, type MaybeResult, type ScheduledCallOptions,
-} from './attempt.js';
-import { type Body, claim, type Key, type OnceOptions, type Request, requireBody } from './record.js';
-import { reconcile, recover, type RecoveryOptions } from './recovery.js';
-import { cancel, type Cancellation, schedule } from './schedule.js';
-import { work, type WorkOptions } from './work.js';
-
-export type RunOptions = Pick<OnceOptions, 'requestHash' | 'alsoAccept'>;
-
-/** The context may be left out only if it needs no member. */
-type ContextAnd<Context, Options> = object extends Context
-  ? [context?: Context, options?: Options]
-  : [context: Context, options?: Options];
-
-/** One kind of external call. */
-export interface Call<Context, Result> {
-  /** Handles one request, with at most one call.  Operators can read the context. */
-  run(principal: Id, key: Key, request: Body, ...rest: ContextAnd<Context, RunOptions>): Promise<Response>;
-
-  /** Resumes up to limit records, by default 100, whose client did not come back. */
-  recover(limit?: number, options?: RecoveryOptions): Promise<void>;
-
-  /** Settles the UNKNOWN records for which ask, the bank's status query, has a definite result. */
-  reconcile(ask: (attempt: Attempt<Context>) => MaybeResult<Result>, options?: RecoveryOptions): Promise<void>;
-}
-
-/** A call that recovery makes, after a transaction has asked for it. */
-export interface ScheduledCall<Tx, Context, Result> extends Omit<Call<Context, Result>, 'run'> {
-  /**
-   * Records the call in tx, and runs prepare.  work or recover makes it when the delay is over.  Resolves to false, and
-   * changes nothing, if the key has been used for this operation before.
-   */
-  schedule(tx: Tx, principal: Id, key: Id, ...rest: ContextAnd<Context, { delay?: Duration }>): Promise<boolean>;
-}
-
-/** What IdemClient.call returns.  It may gain members, unlike ScheduledCall, which an application may implement. */
-export interface CallClient<Tx, Context, Result> extends ScheduledCall<Tx, Context, Result> {
-  /**
-   * Removes a scheduled call in tx, and frees its key.  The rows of prepare stay.  Resolves to 'cancelled', to 'absent'
-   * if there is none, or to 'too_late' if it may have been sent.
-   */
-  cancel(tx: Tx, principal: Id, key: Id): Promise<Cancellation>;
-
-  /**
-   * Makes due calls until the signal aborts, and rejects after a fault of the deployment.  In both cases, it first
-   * finishes the calls that are open.
-   */
-  work(options?: WorkOptions<Context, Result>): Promise<void>;
-}
+import { attemptOf, Attempts, contextJsonOf } from './attempt.js';
+import type { Call, CallClient } from './call-client.js';
+import { type Attempt, CALLBACKS_OF_RUN, type ScheduledCallOptions } from './call-options.js';
+import { claim, type Request, requireBody } from './record.js';
+import { reconcile, recover } from './recovery.js';
+import { cancel, schedule } from './schedule.js';
+import { work } from './work.js';
 
 export function defineCall<Tx, Context extends object, Result>(
   transactions: Transactions<Tx>, operation: string, options: ScheduledCallOptions<Tx, Context, Result>,

@@ -1,22 +1,62 @@
 import type { Duration } from '../common/duration.js';
 
+/** @inline */
 interface NotSentOptions {
-  /** The client's error or response.  Operators see its kind in the record's reason, but never its message. */
+  /**
+   * The client's error or response. Operators see its class and HTTP status, but never its message.
+   *
+   * @defaultValue None.
+   */
   cause?: unknown;
-  /** Replaces the call's backoff for the next try, as for a Retry-After header. */
+
+  /**
+   * The time until the next try, as from a `Retry-After` header. It is kept between a second and 365 days.
+   *
+   * @defaultValue The call's `backoff`.
+   */
   delay?: Duration | undefined;
 }
 
 /**
- * Throw it in send if the provider has certainly not acted, so that recovery tries the call again.  That holds after a
- * refused connection or a 429, with the SDK's own retries off, but never after a reset or a read timeout.
+ * Throw it in `send` if the provider has certainly not acted. The call then stays due and is tried again, instead of
+ * becoming UNKNOWN. It needs the SQL of idem 0.7.0 or later.
+ *
+ * That is certain after a refused connection or a 429, if the client does not retry by itself. It is not after a reset,
+ * a read timeout or a 5xx, where `NotSent` could make the call happen twice. Only {@link CallClient.work} and
+ * {@link Call.recover} treat it specially. In {@link Call.run}, it is an error like any other.
+ *
+ * @example An SMS
+ * ```ts
+ * import { NotSent } from 'pg-idem';
+ *
+ * export const sms = idem.call<{ customer: number }, string>('sms', {
+ *   namespace: 'shop/live', timeout: '10s',
+ *   send: ({ callKey, context }, signal) => gateway.send(callKey, context.customer, signal).catch((cause) => {
+ *     throw cause.code === 'ECONNREFUSED' || cause.status === 429 ? new NotSent({ cause, delay: '30s' }) : cause;
+ *   }),
+ * });
+ * ```
  */
 export class NotSent extends Error {
+  /** The name of the class. */
   override readonly name = 'NotSent';
-  /** Until the next try.  Undefined: the call's backoff. */
+
+  /** The time until the next try, or `undefined` for the call's `backoff`. */
   readonly delay: Duration | undefined;
 
+  /**
+   * Makes the error with a standard message.
+   *
+   * @param options - The client's error, and the time until the next try.
+   */
   constructor(options?: NotSentOptions);
+
+  /**
+   * Makes the error with a message of your own.
+   *
+   * @param message - The error's message, which is neither logged nor stored.
+   * @param options - The client's error, and the time until the next try.
+   */
   constructor(message: string | undefined, options?: NotSentOptions);
   // It checks nothing, because any other exception would make the call UNKNOWN.
   constructor(first?: string | NotSentOptions, second?: NotSentOptions) {

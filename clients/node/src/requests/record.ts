@@ -1,34 +1,14 @@
 /** Claiming a key and storing its response. */
 
-import { type Duration, intervalOf } from '../common/duration.js';
+import { intervalOf } from '../common/duration.js';
 import { columnOf, Misuse, sqlstateOf } from '../common/faults.js';
 import type { Policy } from '../common/policy.js';
-import {
-  BadRequest, checked, codeOf, type NewResponse, type Response, responseOf, type ResponseRow,
-} from '../common/response.js';
+import { BadRequest, checked, codeOf, type Response, responseOf, type ResponseRow } from '../common/response.js';
 import { base64Of, type Id, textOf } from '../common/values.js';
 import { only, type Sql } from '../transactions/sql.js';
 import type { Transaction } from '../transactions/transaction.js';
 import type { Transactions } from '../transactions/transactions.js';
-
-/** The Idempotency-Key header, as frameworks give it. */
-export type Key = Id | string[] | null | undefined;
-
-/** The request's body as it was received, or null for none.  Undefined is for use with requestHash. */
-export type Body = Uint8Array | string | null | undefined;
-
-export type Work<Tx> = (tx: Tx, resourceId: string) => NewResponse | PromiseLike<NewResponse>;
-
-export interface OnceOptions {
-  /** How the request is hashed: 'exact' (default) or 'jcs' for JSON, 'raw' for any bytes. */
-  mode?: 'exact' | 'jcs' | 'raw';
-  /** A hash of your own, 16 to 64 bytes, in place of the request. */
-  requestHash?: Uint8Array;
-  /** Further hashes that count as the same request, while you rotate the secret of a keyed hash. */
-  alsoAccept?: readonly Uint8Array[];
-  /** How long the key is remembered. */
-  retention?: Duration;
-}
+import type { Body, Key, OnceOptions, Work } from './once-options.js';
 
 export interface Request extends OnceOptions {
   operation: string;

@@ -4,15 +4,11 @@ import { type Duration, millisecondsOf } from '../common/duration.js';
 import { classify } from '../common/faults.js';
 import { safeToLog } from '../common/safe-to-log.js';
 import type { Sql } from '../transactions/sql.js';
-import { type Ask, attemptOf, type Attempts } from './attempt.js';
+import { attemptOf, type Attempts } from './attempt.js';
+import type { Ask } from './call-options.js';
 import { adviceForCopy, copyReason, hasCurrentSql } from './copy.js';
 import type { RecordRow } from './record.js';
 import { claimNext, makeCall, type Progress } from './stale.js';
-
-export interface RecoveryOptions {
-  /** Once so much time has passed, no other record is begun. */
-  budget?: Duration;
-}
 
 /** It claims one record at a time, so that no lease runs out in a queue. */
 export async function recover<Tx, Context, Result>(

@@ -6,9 +6,8 @@ import { only, requireTransaction, type Sql } from '../transactions/sql.js';
 import { requireExecuted } from '../transactions/transaction.js';
 import type { Transactions } from '../transactions/transactions.js';
 import { attemptOf, type Attempts, contextJsonOf } from './attempt.js';
+import type { Cancellation } from './call-client.js';
 import type { RecordRow } from './record.js';
-
-export type Cancellation = 'cancelled' | 'absent' | 'too_late';
 
 interface DueCall {
   principal: Id;

@@ -6,7 +6,8 @@ import type { Policy } from '../common/policy.js';
 import { only, type Sql } from '../transactions/sql.js';
 import type { Transaction } from '../transactions/transaction.js';
 import type { NoAnswer } from './answer.js';
-import { type Attempt, attemptOf, type Attempts, type Claimed, ownerOf } from './attempt.js';
+import { attemptOf, type Attempts, type Claimed, ownerOf } from './attempt.js';
+import type { Attempt } from './call-options.js';
 import { NotSent } from './not-sent.js';
 import type { RecordRow } from './record.js';
 

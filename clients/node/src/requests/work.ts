@@ -6,7 +6,9 @@ import type { Policy } from '../common/policy.js';
 import { redacted } from '../common/redaction.js';
 import { aborted, Pause, within } from '../common/waiting.js';
 import type { Sql } from '../transactions/sql.js';
-import { type Ask, Attempts, type Claimed } from './attempt.js';
+import { Attempts, type Claimed } from './attempt.js';
+import type { WorkOptions } from './call-client.js';
+import type { Ask } from './call-options.js';
 import { adviceForCopy, copyReason } from './copy.js';
 import { Pace } from './pace.js';
 import { reconcile } from './recovery.js';
@@ -20,16 +22,6 @@ const SKIP_MS = 60_000;        // for which records are passed over whose claim 
 const MOST_SKIPPED = 1000;     // the limit of idem_claim_stale
 const CLAIMS_IN_BACKLOG = 2;   // at once, since each round trip of a claim waits for the event loop
 const LONGEST_BACKOFF = '10min';
-
-/** The options of CallClient.work. */
-export interface WorkOptions<Context, Result> {
-  /** How many calls may be open at once.  None holds a connection during send.  Default: 1. */
-  concurrency?: number;
-  /** The bank's status query.  With it, work also reconciles: at the start, and then once a minute. */
-  ask?: Ask<Context, Result>;
-  /** When it aborts, work finishes the open calls, begins no other, and resolves. */
-  signal?: AbortSignal;
-}
 
 export async function work<Tx, Context, Result>(
   attempts: Attempts<Tx, Context, Result>, options: WorkOptions<Context, Result>,

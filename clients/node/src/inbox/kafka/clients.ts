@@ -6,9 +6,6 @@ import type { Client } from '../client.js';
 import { type KafkaJsConsumer, onKafkaJs } from './kafkajs.js';
 import { onPlatformatic, type PlatformaticConsumer } from './platformatic.js';
 
-/** Makes a consumer of KafkaJS or @platformatic/kafka. */
-export type CreateConsumer = () => { connect: unknown; run: unknown } | { consume: unknown; close: unknown };
-
 export function clientOf(consumer: unknown, policy: Policy): Client {
   const has = (member: string): boolean => typeof consumer === 'object' && consumer !== null && member in consumer;
   if (has('run')) {

@@ -1,0 +1,173 @@
+/** The methods of an inbox, and their options. */
+
+import type { KafkaRecord } from './message.js';
+import type { Outcome } from './statements.js';
+import type { ConsumerStatus } from './status.js';
+
+/**
+ * A Kafka consumer that applies each event once: an {@link InboxClient} without `status`. It never gains a required
+ * member, so an application may implement it.
+ */
+export interface Inbox {
+  /**
+   * Reads the topics and applies their events, until the signal aborts. A new group starts at the oldest records. It
+   * commits an offset about a second after its transaction, applies the dead letters that an operator has requeued, and
+   * outlasts outages of both the database and Kafka.
+   *
+   * When the signal aborts, each open transaction gets 3 seconds to finish, and is otherwise rolled back. `consume`
+   * then commits its offsets and leaves the group. Await it before you end the pool. In NestJS, start it without
+   * awaiting it, and abort and await it in `beforeApplicationShutdown`.
+   *
+   * @param create - Makes the Kafka consumer, and is called again to replace one that has failed. Give each inbox a
+   *   `groupId` of its own, or each misses the events that the other gets.
+   * @param options - The topics, the signal, and how much to apply at once.
+   * @returns A promise that resolves after the signal has aborted.
+   * @throws A configuration error, such as a missing table or privilege, or a refusal by Kafka that a new client would
+   *   meet too. The message's offset is not committed. Let that end the program.
+   * @throws {@link Misuse} if an option is invalid, if `create` returns another kind of consumer, or if a handler
+   *   breaks a rule of {@link Work}.
+   *
+   * @example
+   * ```ts
+   * import { Consumer } from '@platformatic/kafka';
+   *
+   * const stop = new AbortController();
+   * process.once('SIGTERM', () => stop.abort());
+   * const settings = { bootstrapBrokers: ['kafka1:9092'], groupId: 'cashback', clientId: 'cashback' };
+   * await inbox.consume(() => new Consumer({ ...settings, sessionTimeout: 15000 }), {
+   *   topics: ['shop.orders'], signal: stop.signal,
+   * });
+   * await pool.end();
+   * ```
+   */
+  consume(create: CreateConsumer, options: ConsumeOptions): Promise<void>;
+
+  /**
+   * Applies one record, for a poll loop of your own or a client that `consume` does not take, such as Confluent's.
+   * Commit the record's offset only after it has resolved, and call {@link Inbox.handleRequeued} too.
+   *
+   * It retries a failing record until that is applied or has become a dead letter, which can take minutes. It sends no
+   * heartbeats to Kafka meanwhile.
+   *
+   * @param record - The record, without deserializers.
+   * @returns A promise that resolves when the record's offset may be committed.
+   * @throws A configuration error, such as a missing table or privilege. Don't commit the offset then.
+   * @throws {@link Misuse} if the record lacks its topic, partition or offset, or a part of it has been deserialized.
+   *
+   * @example
+   * ```ts
+   * await consumer.run({
+   *   eachMessage: ({ topic, partition, message }) => inbox.handle({ topic, partition, ...message }),
+   * });
+   * ```
+   */
+  handle(record: KafkaRecord): Promise<void>;
+
+  /**
+   * Like {@link Inbox.handle}, but applies several records in one transaction. If that fails, it takes them one by one.
+   *
+   * @param records - Up to 10,000 records, in the order in which they were read.
+   * @returns What has become of each record, once all their offsets may be committed. Use it only for metrics: after a
+   *   crash, an event that was applied comes back as a duplicate.
+   * @throws The same errors as `handle`.
+   */
+  handleBatch(records: readonly KafkaRecord[]): Promise<Outcome[]>;
+
+  /**
+   * Applies the dead letters of this inbox's name that an operator has requeued, whatever their topic. In a poll loop
+   * of your own, call it about every second. `consume` does that itself.
+   *
+   * @returns A promise that resolves when none is due any more.
+   * @throws A configuration error, such as a missing table or privilege.
+   */
+  handleRequeued(): Promise<void>;
+}
+
+/**
+ * A Kafka consumer that applies each event once, as {@link IdemClient.inbox} returns it. Later releases may add
+ * members, so implement {@link Inbox} instead if you need a substitute.
+ */
+export interface InboxClient extends Inbox {
+  /**
+   * Tells what `consume` is doing, without asking the database or Kafka. A liveness probe should fail only for
+   * `stopped` and `stalled`, since a restart cures no other state. Start the probe before you await `consume`.
+   *
+   * @returns The state and when it began. If `consume` runs several times at once, it is the worst of their states.
+   *
+   * @example A liveness probe
+   * ```ts
+   * import { createServer } from 'node:http';
+   *
+   * const probe = createServer((request, response) => {
+   *   const status = inbox.status();
+   *   response.statusCode = ['stopped', 'stalled'].includes(status.state) ? 503 : 200;
+   *   response.end(JSON.stringify(status));
+   * });
+   * probe.listen(8081).unref();
+   * ```
+   */
+  status(): ConsumerStatus;
+}
+
+/**
+ * Makes a new consumer of `@platformatic/kafka` or KafkaJS, for {@link Inbox.consume}. Don't connect or subscribe it
+ * yourself, and give it no deserializers.
+ *
+ * Keep `sessionTimeout` short: the group waits that long after a member has died, and sometimes when its coordinator
+ * moves to another broker. KafkaJS finds added partitions only after `metadataMaxAge`, and waits for up to
+ * `maxWaitTimeInMs` before it rejoins or leaves the group. All three are in milliseconds.
+ *
+ * @returns The consumer itself, not a promise.
+ *
+ * @example KafkaJS
+ * ```ts
+ * import { Kafka } from 'kafkajs';
+ *
+ * const kafka = new Kafka({ brokers: ['kafka1:9092'] });
+ * const create = () =>
+ *   kafka.consumer({ groupId: 'cashback', sessionTimeout: 15000, maxWaitTimeInMs: 1000, metadataMaxAge: 60000 });
+ * await inbox.consume(create, { topics: ['shop.orders'] });
+ * ```
+ */
+export type CreateConsumer = () => {
+  /** A method of KafkaJS's consumer. */
+  connect: unknown;
+  /** A method of KafkaJS's consumer. */
+  run: unknown;
+} | {
+  /** A method of Platformatic's consumer. */
+  consume: unknown;
+  /** A method of Platformatic's consumer. */
+  close: unknown;
+};
+
+/** The options of {@link Inbox.consume}. */
+export interface ConsumeOptions {
+  /** The topics to read, at least one. */
+  topics: readonly string[];
+
+  /**
+   * The most messages of a partition that one transaction applies, up to 10,000. Batches are several times as fast, but
+   * hold their locks until all their handlers have run. If a batch fails, its messages are taken one by one.
+   *
+   * @defaultValue `1`
+   */
+  batchSize?: number;
+
+  /**
+   * How many partitions are applied at once, each in order. Give the pool a `max` of at least `concurrency + 1`: one
+   * connection is left free, so a smaller pool lowers the concurrency. Batches of different partitions can deadlock if
+   * they update the same rows, and are then repeated one by one.
+   *
+   * @defaultValue `1`
+   */
+  concurrency?: number;
+
+  /**
+   * When it aborts, `consume` finishes its transactions, commits, leaves the group and resolves. Several consumers can
+   * share one signal.
+   *
+   * @defaultValue None, so that only a configuration error ends it.
+   */
+  signal?: AbortSignal;
+}

@@ -1,0 +1,65 @@
+/** How an application describes an inbox. */
+
+import type { FindId } from './event-id.js';
+
+/** The options of {@link IdemClient.inbox}. */
+export interface InboxOptions {
+  /**
+   * The only event type that a single handler gets. Events with another `ce_type` header are treated as `ignoredTypes`
+   * says, and one without that header becomes a dead letter. For several types, pass an object of handlers instead.
+   *
+   * @defaultValue None, so that a single handler gets every event.
+   */
+  eventType?: string;
+
+  /**
+   * The event types to skip, which may be none. An event of any other type without a handler becomes a dead letter,
+   * which you can requeue once you have deployed its handler. It needs an object of handlers, or `eventType`.
+   *
+   * @defaultValue Every type without a handler is skipped, and logged once. A rolling deploy that adds a type then
+   *   loses those of its events that an old instance reads.
+   */
+  ignoredTypes?: readonly string[];
+
+  /**
+   * How often a failing message is tried before it becomes a dead letter. The delay between attempts doubles from a
+   * second to a minute, and the message's partition waits meanwhile. {@link Effect} lists the errors that get fewer or
+   * more attempts.
+   *
+   * @defaultValue `5`
+   */
+  maxAttempts?: number;
+
+  /**
+   * The names of JSON members and headers whose values a dead letter must not store, such as `['card_number']`.
+   * Operators can read dead letters, and dumps contain them. With a mask, a body that is not JSON is left out
+   * altogether. A dead letter that the mask has changed can't be requeued.
+   *
+   * @defaultValue None.
+   */
+  mask?: readonly string[];
+
+  /**
+   * Whether later messages of a topic and key wait behind its dead letter, instead of overtaking it. They are stored as
+   * *held* dead letters, and are applied in order once an operator has requeued or discarded the failed one. Other keys
+   * go on. It needs the SQL of idem 0.6.0 or later.
+   *
+   * @defaultValue `false`
+   */
+  ordered?: boolean;
+
+  /**
+   * Finds an event's id, for a producer that does not set the header `ce_id`. It must return the same id for each copy
+   * of an event, and not a promise. If it returns nothing, the message becomes a dead letter. An error counts like one
+   * of the handler.
+   *
+   * @param message - The record.
+   * @defaultValue The header `ce_id` is the id.
+   *
+   * @example
+   * ```ts
+   * idem.inbox('cashback', credit, { eventId: (message) => message.header('id') });
+   * ```
+   */
+  eventId?: FindId;
+}

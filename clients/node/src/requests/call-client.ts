@@ -1,0 +1,236 @@
+/** The methods of an external call, and their options. */
+
+import type { Duration } from '../common/duration.js';
+import type { Response } from '../common/response.js';
+import type { Id } from '../common/values.js';
+import type { Ask, Attempt, MaybeResult } from './call-options.js';
+import type { Body, Key, OnceOptions } from './once-options.js';
+
+/**
+ * The options of {@link Call.run}. `mode` and `retention` are the same for all requests, and so are among the
+ * {@link CallOptions}.
+ *
+ * @interface
+ */
+export type RunOptions = Pick<OnceOptions, 'requestHash' | 'alsoAccept'>;
+
+/** The arguments `context` and `options`. The context may be left out only if it needs no member. */
+type ContextAnd<Context, Options> = object extends Context
+  ? [context?: Context, options?: Options]
+  : [context: Context, options?: Options];
+
+/**
+ * One kind of external call that requests make, as {@link IdemClient.call} defines it. That also has the methods of
+ * {@link CallClient}. This interface never gains a required member, so an application may implement it.
+ *
+ * @typeParam Context - The data that is stored with a call, for its callbacks.
+ * @typeParam Result - The provider's answer, as `send` returns it.
+ */
+export interface Call<Context, Result> {
+  /**
+   * Handles one request, for which it calls the provider at most once. A retry gets the stored response, or continues a
+   * call that had no answer. If the database fails after the provider has answered, it tries for a minute to store the
+   * result.
+   *
+   * @param principal - Whose key it is, such as the authenticated user or tenant.
+   * @param key - The `Idempotency-Key` header. Pass it on even if it is missing.
+   * @param request - The body as it was received, not parsed, or `null` if there is none.
+   * @param rest - The context, and then optionally {@link RunOptions}. The context is a plain object with all that the
+   *   callbacks need, by default `{}`. It is stored as JSON, so that another process can finish the call. Operators can
+   *   read it, so keep secrets out of it.
+   * @returns The response to send: that of `respond`, a 503 if there was no answer and a retry will call again, a 202
+   *   if the outcome is unknown, or one of the 409s of {@link Idem.once}.
+   * @throws {@link BadRequest} if the key is missing or malformed, or the body is not valid JSON. Send its `response`.
+   * @throws {@link Unavailable} if the database is away or busy. Send its `response`.
+   * @throws `TypeError` if the body is parsed already, or the context is no JSON object or has a member `call_key`.
+   * @throws The error of `prepare`, unchanged. That of `respond` or `settle` is the `cause` of an `Error`, and the call
+   *   is left to a retry or a worker. An error of `send` is logged, and not thrown.
+   *
+   * @example
+   * ```ts
+   * const response = await pay.run(customerId, key, rawBody, { amount: 4990 });
+   * ```
+   */
+  run(principal: Id, key: Key, request: Body, ...rest: ContextAnd<Context, RunOptions>): Promise<Response>;
+
+  /**
+   * Makes the calls that are due, one after the other, and returns. These are scheduled calls, and those that a request
+   * has left unfinished. A call that can't be repeated safely becomes UNKNOWN instead. Use it in a test or a cron job,
+   * and {@link CallClient.work} in a service.
+   *
+   * @param limit - The most calls to handle. The default is 100.
+   * @param options - A time limit.
+   * @throws `AggregateError` at the end, with an error for each call that could not be handled. To get past such a
+   *   call, it needs a second connection. A call that merely gets no answer is no error.
+   *
+   * @example
+   * ```ts
+   * await pay.recover(100, { budget: '50s' });
+   * ```
+   */
+  recover(limit?: number, options?: RecoveryOptions): Promise<void>;
+
+  /**
+   * Asks the provider about each UNKNOWN call, and runs `respond` and `settle` for those with a definite answer. A call
+   * is included once its `timeout` and the setting `idem.call_grace`, by default a minute, have passed.
+   * {@link CallClient.work} does this regularly if it has the option `ask`.
+   *
+   * @param ask - Looks a call up, and returns a result like that of `send`, or `null` to leave it UNKNOWN. It must
+   *   never send the call again. "Not found" is rarely a definite no, since a search may lag.
+   * @param options - A time limit. With one, the calls are taken in random order, so that each gets its turn.
+   * @throws `AggregateError` at the end, with an error for each call for which `ask` or storing the result has failed.
+   * @throws {@link Unavailable} if the database is away at the start.
+   *
+   * @example
+   * ```ts
+   * await pay.reconcile(({ callKey }) => bank.find(callKey, AbortSignal.timeout(10_000)));
+   * ```
+   */
+  reconcile(ask: (attempt: Attempt<Context>) => MaybeResult<Result>, options?: RecoveryOptions): Promise<void>;
+}
+
+/**
+ * One kind of external call that transactions schedule: a {@link CallClient} without `work` and `cancel`. It never
+ * gains a required member, so an application may implement it.
+ *
+ * @typeParam Tx - The database library's transaction, which callbacks get.
+ * @typeParam Context - The data that is stored with a call, for its callbacks.
+ * @typeParam Result - The provider's answer, as `send` returns it.
+ */
+export interface ScheduledCall<Tx, Context, Result> extends Omit<Call<Context, Result>, 'run'> {
+  /**
+   * Records in your transaction that a call is due, and runs `prepare` in it. {@link CallClient.work} or
+   * {@link Call.recover} makes the call after the commit, in no particular order. This is how a handler, which may run
+   * several times, sends one SMS. It needs the SQL of idem 0.6.0 or later.
+   *
+   * @param tx - The transaction that a callback got, or one of your own. The pool itself is refused.
+   * @param principal - Whose key it is. A fixed name for the purpose will do, such as `'reminder'`.
+   * @param key - Identifies the call among those of the principal, such as the order's id.
+   * @param rest - The context, and then optionally `{ delay }`, a {@link Duration} until the call is due. The context
+   *   is a plain object with all that the callbacks need, by default `{}`. Operators can read it, so keep secrets out
+   *   of it.
+   * @returns `true`, or `false` if this principal and key have been scheduled before, in which case nothing changes.
+   * @throws {@link Misuse} if `tx` is not in a transaction, or an option is unknown.
+   * @throws `TypeError` if the context is no JSON object, or has a member `call_key`.
+   * @throws The database's error if the principal and key belong to another operation, or the error of `prepare`.
+   *
+   * @example A reminder
+   * ```ts
+   * export const reminders = idem.inbox('reminders', async (tx, message) => {
+   *   const { order, customer } = JSON.parse(String(message.value));
+   *   await sms.schedule(tx, 'reminder', order, { customer }, { delay: '1h' });
+   * });
+   * ```
+   */
+  schedule(tx: Tx, principal: Id, key: Id, ...rest: ContextAnd<Context, {
+    /**
+     * How long to wait before the call is due, up to 100 years.
+     *
+     * @defaultValue None, so that it is due at the commit.
+     */
+    delay?: Duration;
+  }>): Promise<boolean>;
+}
+
+/**
+ * One kind of external call, as {@link IdemClient.call} returns it. If it has all five callbacks, it is also a
+ * {@link Call}, with `run`. Later releases may add members, so implement {@link ScheduledCall} instead if you need a
+ * substitute.
+ *
+ * @typeParam Tx - The database library's transaction, which callbacks get.
+ * @typeParam Context - The data that is stored with a call, for its callbacks.
+ * @typeParam Result - The provider's answer, as `send` returns it.
+ */
+export interface CallClient<Tx, Context, Result> extends ScheduledCall<Tx, Context, Result> {
+  /**
+   * Removes a scheduled call in your transaction, and frees its key. The rows that `prepare` wrote stay. To move a
+   * call, cancel it and schedule it again. It needs the SQL of idem 0.7.0 or later.
+   *
+   * @param tx - The transaction that a callback got, or one of your own. The pool itself is refused.
+   * @param principal - The principal that was passed to `schedule`.
+   * @param key - The key that was passed to `schedule`.
+   * @returns `'cancelled'` if the call will not be sent, `'absent'` if there is none, or `'too_late'` if it may have
+   *   been sent, in which case nothing changes.
+   * @throws {@link Misuse} if `tx` is not in a transaction.
+   * @throws The database's error if the principal and key belong to another operation.
+   *
+   * @example
+   * ```ts
+   * const isStopped = await sms.cancel(tx, 'reminder', orderId) === 'cancelled';
+   * ```
+   */
+  cancel(tx: Tx, principal: Id, key: Id): Promise<Cancellation>;
+
+  /**
+   * Makes due calls until the signal aborts: scheduled calls, and those that a request has left unfinished. Run it for
+   * each kind of call, in one process or in several. It needs the SQL of idem 0.7.0 or later.
+   *
+   * It looks for due calls twice a second, and outlasts outages of the database. While call after call gets no answer,
+   * it slows down to one try in 30 seconds. In a restored copy of the database, it makes no calls until an operator
+   * runs `idem_resume`. Before it ends, it finishes the open calls, so give the process more time to stop than
+   * `timeout`.
+   *
+   * @param options - How many calls to make at once, a status query, and the signal that stops it.
+   * @returns A promise that resolves after the signal has aborted.
+   * @throws A configuration error, such as a missing table or privilege, after logging it. Other errors are logged and
+   *   passed to `onError`, and the work goes on.
+   * @throws {@link Misuse} if an option is unknown or invalid.
+   *
+   * @example Two kinds of call in one process
+   * ```ts
+   * const stop = new AbortController();
+   * process.once('SIGTERM', () => stop.abort());
+   * const workers = [pay.work({ signal: stop.signal }), sms.work({ concurrency: 8, signal: stop.signal })];
+   * // If one ends, so does the other.  The promise of an inbox's consume can join the list.
+   * const ends = await Promise.allSettled(workers.map((worker) => worker.finally(() => stop.abort())));
+   * await pool.end();
+   * if (ends.some(({ status }) => status === 'rejected')) process.exitCode = 1;
+   * ```
+   */
+  work(options?: WorkOptions<Context, Result>): Promise<void>;
+}
+
+/** @inline */
+export type Cancellation = 'cancelled' | 'absent' | 'too_late';
+
+/** The options of {@link Call.recover} and {@link Call.reconcile}. */
+export interface RecoveryOptions {
+  /**
+   * The time after which no further call is begun. The one under way is finished, so a run can take longer.
+   *
+   * @defaultValue No limit.
+   */
+  budget?: Duration;
+}
+
+/**
+ * The options of {@link CallClient.work}.
+ *
+ * @typeParam Context - The data that is stored with a call, for its callbacks.
+ * @typeParam Result - The provider's answer, as `send` returns it.
+ */
+export interface WorkOptions<Context, Result> {
+  /**
+   * How many calls may be open at once. None holds a connection during `send`, so the pool can be much smaller.
+   *
+   * @defaultValue `1`
+   */
+  concurrency?: number;
+
+  /**
+   * Asks the provider what has become of an UNKNOWN call, as in {@link Call.reconcile}, at the start and then once a
+   * minute. It returns a result like that of `send`, or `null` if there is no definite one. It must never send the call
+   * again. Give its request a timeout, since a stop waits for it.
+   *
+   * @param attempt - The call's ids and context.
+   * @defaultValue None, which leaves UNKNOWN calls to `reconcile` or an operator.
+   */
+  ask?: Ask<Context, Result>;
+
+  /**
+   * When it aborts, `work` finishes the open calls, begins no other, and resolves.
+   *
+   * @defaultValue None, so that only a configuration error ends it.
+   */
+  signal?: AbortSignal;
+}

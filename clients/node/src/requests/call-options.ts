@@ -1,0 +1,182 @@
+/** How an application describes an external call, and what its callbacks get. */
+
+import type { Duration } from '../common/duration.js';
+import type { NewResponse } from '../common/response.js';
+import type { OnceOptions } from './once-options.js';
+
+/** A call that is only scheduled can do without them. */
+export const CALLBACKS_OF_RUN = ['prepare', 'respond', 'settle', 'unknown'] as const;
+
+/** @inline */
+type CallbackOfRun = typeof CALLBACKS_OF_RUN[number];
+
+/**
+ * One attempt to make an external call, as its callbacks get it. Only `number` differs between the attempts of a call.
+ *
+ * @typeParam Context - The data that is stored with a call, for its callbacks.
+ */
+export interface Attempt<Context> {
+  /** The principal that was passed to `run` or `schedule`, as text. A UUID is in lower case. */
+  readonly principal: string;
+
+  /**
+   * The key that was passed to `run` or `schedule`, as it is stored. It is not the key for the provider, which is
+   * `callKey`.
+   */
+  readonly key: string;
+
+  /** A fencing token: a later attempt has a higher number. It is not a count, and does not start at 1. */
+  readonly number: number;
+
+  /**
+   * A UUID for your own row, such as the payment. Don't send it to the provider: if a failover loses the first
+   * transaction, the retry gets another.
+   */
+  readonly resourceId: string;
+
+  /**
+   * The idempotency key to send to the provider. It is derived from `namespace` and the first request, so it stays the
+   * same even if a failover loses the first transaction.
+   */
+  readonly callKey: string;
+
+  /**
+   * The context of the first `run`, or of `schedule`. It has been stored as JSON, so a `Date` comes back as a string.
+   */
+  readonly context: Context;
+}
+
+/**
+ * What `send` and `ask` return, or a promise of it: the provider's definite yes or no, or `null` or `undefined` if it
+ * gave none. Any other value is a result, even `false`.
+ *
+ * @typeParam Result - The provider's answer, as `send` returns it.
+ */
+export type MaybeResult<Result> = Result | null | undefined | PromiseLike<Result | null | undefined>;
+
+/**
+ * Asks the provider what has become of a call.
+ *
+ * @inline
+ */
+export type Ask<Context, Result> = (attempt: Attempt<Context>) => MaybeResult<Result>;
+
+/**
+ * Describes one kind of external call for {@link IdemClient.call}. A request runs `prepare` in a first transaction,
+ * then `send` and `respond` outside any, and `settle` in a second. The rules of {@link Work} hold for the callbacks
+ * that get a transaction.
+ *
+ * Choose a `retention` that is longer than the provider may remember a key. Otherwise its replay for an expired request
+ * looks like a new payment.
+ *
+ * @typeParam Tx - The database library's transaction, which callbacks get.
+ * @typeParam Context - The data that is stored with a call, for its callbacks.
+ * @typeParam Result - The provider's answer, as `send` returns it.
+ */
+export interface CallOptions<Tx, Context, Result> extends Pick<OnceOptions, 'mode' | 'retention'> {
+  /**
+   * Names your service and environment, such as `'payments/live'`. It goes into each {@link Attempt.callKey}, so that
+   * services which share an account at the provider don't share keys.
+   *
+   * With `null`, the call key is the `resourceId`, which changes if a failover loses the first transaction. That is for
+   * a service that sends this id already: deploy `null` to all instances and workers first, and a namespace after that.
+   */
+  namespace: string | null;
+
+  /**
+   * The time that an attempt has for its call. It starts with the first transaction, after the wait for a connection,
+   * and `send` is never started after it has passed. No other attempt starts meanwhile, and retries get a 409.
+   */
+  timeout: Duration;
+
+  /**
+   * How long after the first attempt a call without an answer may be repeated. It must be shorter than the time for
+   * which the provider remembers idempotency keys. It is also how late a first charge can be, so give a checkout
+   * minutes rather than hours. After it, the call becomes UNKNOWN.
+   *
+   * @defaultValue `'0s'`, for a provider without idempotency keys. A call that may have been sent is then never
+   *   repeated.
+   */
+  dedupWindow?: Duration;
+
+  /**
+   * The delay before the next attempt, after one without an answer. In {@link CallClient.work}, it doubles for a call
+   * that keeps failing, up to 10 minutes.
+   *
+   * @defaultValue `'5s'`
+   */
+  backoff?: Duration;
+
+  /**
+   * Writes your own row before the call, such as a payment in the state PENDING. It runs only in the first attempt, or
+   * in the transaction of `schedule`. To refuse the request, throw here: nothing is stored then, and the key stays
+   * unused.
+   *
+   * @param tx - The first transaction.
+   * @param attempt - The call's ids and context.
+   */
+  prepare: (tx: Tx, attempt: Attempt<Context>) => unknown;
+
+  /**
+   * Calls the provider, with `attempt.callKey` as the idempotency key. No transaction is open meanwhile. Give your
+   * client `signal` or `millisecondsLeft`, since nothing else ends the wait, and turn off its own retries.
+   *
+   * Return a result only if the provider has clearly said yes or no, and at least `true`. Otherwise throw, or return
+   * `null`. The call is then repeated within `dedupWindow`, or else becomes UNKNOWN. To keep a scheduled call due that
+   * has certainly not been sent, throw {@link NotSent}.
+   *
+   * `fetch` also resolves for an error status, so check the status. The package takes a returned 5xx of `fetch` for no
+   * answer. If the call has neither `respond` nor `settle`, it also examines the responses of fetch, ky, axios, got and
+   * undici, and the `{ data: null, error }` of Resend and Supabase. A 401, 408, 429, 5xx or an error without a status
+   * is then no answer, and any other 4xx is logged and counts as the result.
+   *
+   * @param attempt - The call's ids and context.
+   * @param signal - Aborts when `timeout` has passed.
+   * @param millisecondsLeft - The time until then, for a client that takes no signal.
+   * @returns The provider's definite answer, or `null` or `undefined` if there is none.
+   */
+  send: (attempt: Attempt<Context>, signal: AbortSignal, millisecondsLeft: number) => MaybeResult<Result>;
+
+  /**
+   * Builds the response that the client and its retries get. It runs before `settle`, so build it from the result
+   * rather than from your row. It may run more than once. A scheduled call without it stores a 204.
+   *
+   * @param attempt - The call's ids and context.
+   * @param result - What `send` or `ask` has returned.
+   * @returns The response, with a status below 500.
+   */
+  respond: (attempt: Attempt<Context>, result: Result) => NewResponse | PromiseLike<NewResponse>;
+
+  /**
+   * Records the provider's answer in your own rows, and emits events. It commits together with the response. If the
+   * database fails, that transaction is repeated, so do nothing outside it. It can't refuse the request, because the
+   * provider has acted already.
+   *
+   * @param tx - The second transaction.
+   * @param attempt - The call's ids and context.
+   * @param result - What `send` or `ask` has returned.
+   */
+  settle: (tx: Tx, attempt: Attempt<Context>, result: Result) => unknown;
+
+  /**
+   * Marks your own row when the call becomes UNKNOWN: it may have been made, but there is no answer and it can't be
+   * repeated safely. The client gets a 202 until a status query or an operator finds the outcome.
+   *
+   * @param tx - The transaction that makes the call UNKNOWN.
+   * @param resourceId - The call's {@link Attempt.resourceId}.
+   */
+  unknown: (tx: Tx, resourceId: string) => unknown;
+}
+
+/**
+ * The {@link CallOptions} of a call that is only scheduled, in which `prepare`, `respond`, `settle` and `unknown` are
+ * optional.
+ *
+ * @typeParam Tx - The database library's transaction, which callbacks get.
+ * @typeParam Context - The data that is stored with a call, for its callbacks.
+ * @typeParam Result - The provider's answer, as `send` returns it.
+ *
+ * @interface
+ */
+export type ScheduledCallOptions<Tx, Context, Result> = Omit<CallOptions<Tx, Context, Result>, CallbackOfRun>
+  & Partial<Pick<CallOptions<Tx, Context, Result>, CallbackOfRun>>;
