@@ -40,10 +40,11 @@ export interface Idem<Tx> {
    * @returns The response to send: that of `work`, or for a retry the stored one with `idempotent-replayed: true`. It
    *   is a 409 while the first request is still running, if the key was used for another body or operation, or if the
    *   response is no longer kept.
-   * @throws {@link BadRequest} if the key is missing or malformed, or the body is not valid JSON. Send its `response`.
-   * @throws {@link Unavailable} if the database is away or busy, or the commit is in doubt. Send its `response`.
-   * @throws {@link Misuse} for an unknown option, or if `work` breaks a rule of {@link Work}.
-   * @throws `TypeError` if the body is parsed already, or if `work` returns a 5xx or no response.
+   * @throws A {@link BadRequest} if the key is missing or malformed, or the body is not valid JSON. Send its
+   *   `response`.
+   * @throws An {@link Unavailable} if the database is away or busy, or the commit is in doubt. Send its `response`.
+   * @throws A {@link Misuse} for an unknown option, or if `work` breaks a rule of {@link Work}.
+   * @throws A `TypeError` if the body is parsed already, or if `work` returns a 5xx or no response.
    * @throws Any other error of `work` or of the database, unchanged.
    *
    * @example
@@ -70,7 +71,7 @@ export interface Idem<Tx> {
    * @param operation - The name of this kind of call, such as `'payment'`.
    * @param options - The time limits and the five callbacks.
    * @returns The call, whose `run` handles a request.
-   * @throws {@link Misuse} if an option is unknown or invalid.
+   * @throws A {@link Misuse} if an option is unknown or invalid.
    */
   call<Context extends object, Result>(
     operation: string, options: CallOptions<Tx, Context, Result>,
@@ -83,7 +84,7 @@ export interface Idem<Tx> {
    * @param effect - The handler, which applies one event in the transaction that it gets.
    * @param options - Which events are wanted, and what happens to those that fail.
    * @returns The inbox, whose `consume` reads from Kafka.
-   * @throws {@link Misuse} if an option is unknown or invalid.
+   * @throws A {@link Misuse} if an option is unknown or invalid.
    */
   inbox(consumer: string, effect: Effect<Tx>, options?: InboxOptions): Inbox;
 
@@ -99,8 +100,8 @@ export interface Idem<Tx> {
    *   as JSON. A string becomes a JSON string, so pass text that is JSON already as bytes.
    * @param options - Further headers, and other optional parts of the event.
    * @returns The event's id, a UUID, which consumers get in the header `ce_id`.
-   * @throws {@link Misuse} if `tx` is not in a transaction, or an option is unknown.
-   * @throws `TypeError` if the payload is `undefined`, or holds a value that JSON lacks, such as a bigint or a `Map`.
+   * @throws A {@link Misuse} if `tx` is not in a transaction, or an option is unknown.
+   * @throws A `TypeError` if the payload is `undefined`, or holds a value that JSON lacks, such as a bigint or a `Map`.
    * @throws The database's error for an invalid topic or header, or an event of more than 16 MB.
    *
    * @example
@@ -140,7 +141,7 @@ export interface IdemClient<Tx> extends Idem<Tx> {
    * @param operation - The name of this kind of call, such as `'payment'`. Workers find their calls by this name.
    * @param options - The time limits and the five callbacks.
    * @returns The call. Its type is `never` if `send` returns nothing, because that means "no answer".
-   * @throws {@link Misuse} if an option is unknown, `namespace` or a callback is missing, or a duration has no unit.
+   * @throws A {@link Misuse} if an option is unknown, `namespace` or a callback is missing, or a duration has no unit.
    *
    * @example
    * ```ts
@@ -171,7 +172,7 @@ export interface IdemClient<Tx> extends Idem<Tx> {
    * @param operation - The name of this kind of call, such as `'sms'`. Workers find their calls by this name.
    * @param options - The time limits, `send`, and any other callbacks.
    * @returns The call. Its type is `never` if `send` returns nothing, because that means "no answer".
-   * @throws {@link Misuse} if an option is unknown, `namespace` or `send` is missing, or a duration has no unit.
+   * @throws A {@link Misuse} if an option is unknown, `namespace` or `send` is missing, or a duration has no unit.
    *
    * @example
    * ```ts
@@ -211,7 +212,7 @@ export interface IdemClient<Tx> extends Idem<Tx> {
    * @param effects - An object with a handler for each event type, or one handler for all events.
    * @param options - Which events are wanted, and what happens to those that fail.
    * @returns The inbox. It reads nothing until you call its {@link Inbox.consume | consume}.
-   * @throws {@link Misuse} if an option is unknown or invalid, or if `effects` is an empty object.
+   * @throws A {@link Misuse} if an option is unknown or invalid, or if `effects` is an empty object.
    *
    * @example
    * ```ts

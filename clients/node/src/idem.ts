@@ -52,7 +52,7 @@ export interface IdemOptions {
  * @param database - The result of {@link fromPg} or {@link fromPrisma}, or a {@link Database} for another library.
  * @param idemOptions - Strict mode, a logger and a hook for errors.
  * @returns An object with the methods `once`, `emit`, `call` and `inbox`.
- * @throws {@link Misuse} if `database` is something else, such as a bare pool, or if its pool is not a `pg.Pool`.
+ * @throws A {@link Misuse} if `database` is something else, such as a bare pool, or if its pool is not a `pg.Pool`.
  *
  * @example
  * ```ts

@@ -10,6 +10,7 @@
  *
  * This module exports all that is public. No other module of the package can be imported.
  *
+ * @sortStrategy alphabetical-ignoring-documents
  * @packageDocumentation
  */
 

@@ -6,7 +6,7 @@ const MILLISECONDS = { ms: 1, s: 1000, min: 60_000, h: 3_600_000, d: 86_400_000 
  * A length of time, as a number with its unit: `'500ms'`, `'10s'`, `'5min'`, `'24h'` or `'35d'`. A bare number is
  * refused.
  */
-export type Duration = `${number}${'ms' | 's' | 'min' | 'h' | 'd'}`;
+export type Duration = `${number}ms` | `${number}s` | `${number}min` | `${number}h` | `${number}d`;
 
 export function millisecondsOf(option: string, duration: Duration): number {
   const [, amount, unit] = /^(\d{1,12}(?:\.\d+)?) ?(ms|s|min|h|d)$/.exec(duration) ?? [];

@@ -24,7 +24,7 @@ export interface Inbox {
    * @returns A promise that resolves after the signal has aborted.
    * @throws A configuration error, such as a missing table or privilege, or a refusal by Kafka that a new client would
    *   meet too. The message's offset is not committed. Let that end the program.
-   * @throws {@link Misuse} if an option is invalid, if `create` returns another kind of consumer, or if a handler
+   * @throws A {@link Misuse} if an option is invalid, if `create` returns another kind of consumer, or if a handler
    *   breaks a rule of {@link Work}.
    *
    * @example
@@ -52,7 +52,7 @@ export interface Inbox {
    * @param record - The record, without deserializers.
    * @returns A promise that resolves when the record's offset may be committed.
    * @throws A configuration error, such as a missing table or privilege. Don't commit the offset then.
-   * @throws {@link Misuse} if the record lacks its topic, partition or offset, or a part of it has been deserialized.
+   * @throws A {@link Misuse} if the record lacks its topic, partition or offset, or a part of it has been deserialized.
    *
    * @example
    * ```ts

@@ -40,9 +40,10 @@ export interface Call<Context, Result> {
    *   read it, so keep secrets out of it.
    * @returns The response to send: that of `respond`, a 503 if there was no answer and a retry will call again, a 202
    *   if the outcome is unknown, or one of the 409s of {@link Idem.once}.
-   * @throws {@link BadRequest} if the key is missing or malformed, or the body is not valid JSON. Send its `response`.
-   * @throws {@link Unavailable} if the database is away or busy. Send its `response`.
-   * @throws `TypeError` if the body is parsed already, or the context is no JSON object or has a member `call_key`.
+   * @throws A {@link BadRequest} if the key is missing or malformed, or the body is not valid JSON. Send its
+   *   `response`.
+   * @throws An {@link Unavailable} if the database is away or busy. Send its `response`.
+   * @throws A `TypeError` if the body is parsed already, or the context is no JSON object or has a member `call_key`.
    * @throws The error of `prepare`, unchanged. That of `respond` or `settle` is the `cause` of an `Error`, and the call
    *   is left to a retry or a worker. An error of `send` is logged, and not thrown.
    *
@@ -60,7 +61,7 @@ export interface Call<Context, Result> {
    *
    * @param limit - The most calls to handle. The default is 100.
    * @param options - A time limit.
-   * @throws `AggregateError` at the end, with an error for each call that could not be handled. To get past such a
+   * @throws An `AggregateError` at the end, with an error for each call that could not be handled. To get past such a
    *   call, it needs a second connection. A call that merely gets no answer is no error.
    *
    * @example
@@ -78,8 +79,9 @@ export interface Call<Context, Result> {
    * @param ask - Looks a call up, and returns a result like that of `send`, or `null` to leave it UNKNOWN. It must
    *   never send the call again. "Not found" is rarely a definite no, since a search may lag.
    * @param options - A time limit. With one, the calls are taken in random order, so that each gets its turn.
-   * @throws `AggregateError` at the end, with an error for each call for which `ask` or storing the result has failed.
-   * @throws {@link Unavailable} if the database is away at the start.
+   * @throws An `AggregateError` at the end, with an error for each call for which `ask` or storing the result has
+   *   failed.
+   * @throws An {@link Unavailable} if the database is away at the start.
    *
    * @example
    * ```ts
@@ -110,8 +112,8 @@ export interface ScheduledCall<Tx, Context, Result> extends Omit<Call<Context, R
    *   is a plain object with all that the callbacks need, by default `{}`. Operators can read it, so keep secrets out
    *   of it.
    * @returns `true`, or `false` if this principal and key have been scheduled before, in which case nothing changes.
-   * @throws {@link Misuse} if `tx` is not in a transaction, or an option is unknown.
-   * @throws `TypeError` if the context is no JSON object, or has a member `call_key`.
+   * @throws A {@link Misuse} if `tx` is not in a transaction, or an option is unknown.
+   * @throws A `TypeError` if the context is no JSON object, or has a member `call_key`.
    * @throws The database's error if the principal and key belong to another operation, or the error of `prepare`.
    *
    * @example A reminder
@@ -151,7 +153,7 @@ export interface CallClient<Tx, Context, Result> extends ScheduledCall<Tx, Conte
    * @param key - The key that was passed to `schedule`.
    * @returns `'cancelled'` if the call will not be sent, `'absent'` if there is none, or `'too_late'` if it may have
    *   been sent, in which case nothing changes.
-   * @throws {@link Misuse} if `tx` is not in a transaction.
+   * @throws A {@link Misuse} if `tx` is not in a transaction.
    * @throws The database's error if the principal and key belong to another operation.
    *
    * @example
@@ -174,7 +176,7 @@ export interface CallClient<Tx, Context, Result> extends ScheduledCall<Tx, Conte
    * @returns A promise that resolves after the signal has aborted.
    * @throws A configuration error, such as a missing table or privilege, after logging it. Other errors are logged and
    *   passed to `onError`, and the work goes on.
-   * @throws {@link Misuse} if an option is unknown or invalid.
+   * @throws A {@link Misuse} if an option is unknown or invalid.
    *
    * @example Two kinds of call in one process
    * ```ts
