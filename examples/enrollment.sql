@@ -1,6 +1,14 @@
 -- The enrollment side: database "enrollment".
 
-CREATE EXTENSION idem;
+\set ON_ERROR_STOP on
+
+-- Unless the database has idem already, in either form, this takes a superuser and the extension.
+DO $$ BEGIN
+	IF to_regclass('idem.outbox') IS NULL THEN CREATE EXTENSION idem; END IF;
+EXCEPTION WHEN OTHERS THEN
+	RAISE 'cannot use idem in this database: %', SQLERRM
+		USING HINT = 'As the database''s owner, run idem-plain.sql first (docs/install.md), and then this file.';
+END $$;
 
 CREATE SCHEMA enrollment;
 
@@ -21,7 +29,7 @@ CREATE TABLE enrollment.refund (
 	principal_id	text NOT NULL
 );
 
-CREATE ROLE enrollment_service LOGIN;
+SELECT $$CREATE ROLE enrollment_service LOGIN$$ WHERE to_regrole('enrollment_service') IS NULL \gexec
 SELECT idem.grant_rights('consumer', 'enrollment_service');
 GRANT USAGE ON SCHEMA enrollment TO enrollment_service;
 GRANT SELECT, INSERT ON enrollment.seat TO enrollment_service;

@@ -3,7 +3,15 @@
 -- It shares no transaction with the enrollment side; all that goes from here to
 -- there is the event "payments.payment-authorized".
 
-CREATE EXTENSION idem;
+\set ON_ERROR_STOP on
+
+-- Unless the database has idem already, in either form, this takes a superuser and the extension.
+DO $$ BEGIN
+	IF to_regclass('idem.outbox') IS NULL THEN CREATE EXTENSION idem; END IF;
+EXCEPTION WHEN OTHERS THEN
+	RAISE 'cannot use idem in this database: %', SQLERRM
+		USING HINT = 'As the database''s owner, run idem-plain.sql first (docs/install.md), and then this file.';
+END $$;
 
 CREATE SCHEMA payments;
 
@@ -27,13 +35,13 @@ CREATE TABLE payments.payment (
 CREATE INDEX ON payments.payment (principal_id, idempotency_key);
 
 -- The service claims, completes and emits, and reads nothing of idem's tables.
-CREATE ROLE payments_service LOGIN;
+SELECT $$CREATE ROLE payments_service LOGIN$$ WHERE to_regrole('payments_service') IS NULL \gexec
 SELECT idem.grant_rights('application', 'payments_service');
 GRANT USAGE ON SCHEMA payments TO payments_service;
 GRANT SELECT, INSERT, UPDATE ON payments.payment TO payments_service;
 
 -- Who settles what nobody could know: the program "resolve".
-CREATE ROLE payments_operator LOGIN;
+SELECT $$CREATE ROLE payments_operator LOGIN$$ WHERE to_regrole('payments_operator') IS NULL \gexec
 SELECT idem.grant_rights('operator', 'payments_operator');
 -- The signatures of outbox_emit differ between the extension and the plain SQL install.
 DO $$ BEGIN
@@ -42,3 +50,10 @@ DO $$ BEGIN
 END $$;
 GRANT USAGE ON SCHEMA payments TO payments_operator;
 GRANT SELECT, UPDATE ON payments.payment TO payments_operator;
+
+-- For idem-relay, which publishes the events of the plain SQL install.
+SELECT to_regproc('idem.plain_version') IS NOT NULL AS plain \gset
+\if :plain
+	SELECT $$CREATE ROLE payments_relay LOGIN$$ WHERE to_regrole('payments_relay') IS NULL \gexec
+	SELECT idem.grant_rights('relay', 'payments_relay');
+\endif

@@ -1,6 +1,14 @@
 -- The shop of fastapi, express and spring: database "shop".
 
-CREATE EXTENSION idem;
+\set ON_ERROR_STOP on
+
+-- Unless the database has idem already, in either form, this takes a superuser and the extension.
+DO $$ BEGIN
+	IF to_regclass('idem.outbox') IS NULL THEN CREATE EXTENSION idem; END IF;
+EXCEPTION WHEN OTHERS THEN
+	RAISE 'cannot use idem in this database: %', SQLERRM
+		USING HINT = 'As the database''s owner, run idem-plain.sql first (docs/install.md), and then this file.';
+END $$;
 
 CREATE TABLE orders (
 	order_id		uuid PRIMARY KEY,
@@ -23,10 +31,17 @@ CREATE TABLE parcel (
 );
 
 -- For the service and its consumer.  Where they are two programs, give each a role of its own.
-CREATE ROLE shop_app LOGIN PASSWORD 'shop';
+SELECT $$CREATE ROLE shop_app LOGIN PASSWORD 'shop'$$ WHERE to_regrole('shop_app') IS NULL \gexec
 -- A session whose client has vanished would hold its locks, and so block the retry.
 ALTER ROLE shop_app SET idle_in_transaction_session_timeout = '1 min';
 SELECT idem.grant_rights('application', 'shop_app');
 SELECT idem.grant_rights('consumer', 'shop_app');
 GRANT SELECT ON customer TO shop_app;
 GRANT SELECT, INSERT ON orders, parcel TO shop_app;
+
+-- For idem-relay, which publishes the events of the plain SQL install.
+SELECT to_regproc('idem.plain_version') IS NOT NULL AS plain \gset
+\if :plain
+	SELECT $$CREATE ROLE shop_relay LOGIN PASSWORD 'shop'$$ WHERE to_regrole('shop_relay') IS NULL \gexec
+	SELECT idem.grant_rights('relay', 'shop_relay');
+\endif

@@ -1,7 +1,15 @@
 -- The payments of examples/payments, with the time at which each was made; what the acquirer says that it
 -- has captured; and what differs.  Also writes the acquirer's file of these days: settlement.csv.
 
-CREATE EXTENSION IF NOT EXISTS idem;
+\set ON_ERROR_STOP on
+
+-- Unless the database has idem already, in either form, this takes a superuser and the extension.
+DO $$ BEGIN
+	IF to_regclass('idem.outbox') IS NULL THEN CREATE EXTENSION idem; END IF;
+EXCEPTION WHEN OTHERS THEN
+	RAISE 'cannot use idem in this database: %', SQLERRM
+		USING HINT = 'As the database''s owner, run idem-plain.sql first (docs/install.md), and then this file.';
+END $$;
 
 CREATE SCHEMA payments;
 CREATE TABLE payments.payment (

@@ -2,11 +2,23 @@
 
 \set ON_ERROR_STOP on
 
-CREATE EXTENSION IF NOT EXISTS idem;
+-- Unless the database has idem already, in either form, this takes a superuser and the extension.
+DO $$ BEGIN
+	IF to_regclass('idem.outbox') IS NULL THEN CREATE EXTENSION idem; END IF;
+EXCEPTION WHEN OTHERS THEN
+	RAISE 'cannot use idem in this database: %', SQLERRM
+		USING HINT = 'As the database''s owner, run idem-plain.sql first (docs/install.md), and then this file.';
+END $$;
 
 -- The university may send a line again until the term is over.  So long its key and its answer are kept.
-ALTER DATABASE :"DBNAME" SET idem.record_retention = '200d';
-ALTER DATABASE :"DBNAME" SET idem.response_retention = '200d';
+SELECT to_regproc('idem.plain_version') IS NOT NULL AS plain \gset
+\if :plain
+	INSERT INTO idem.settings VALUES ('record_retention', '200d'), ('response_retention', '200d')
+	ON CONFLICT (name) DO UPDATE SET value = excluded.value;
+\else
+	ALTER DATABASE :"DBNAME" SET idem.record_retention = '200d';
+	ALTER DATABASE :"DBNAME" SET idem.response_retention = '200d';
+\endif
 
 CREATE SCHEMA IF NOT EXISTS partner;
 

@@ -1,4 +1,4 @@
-"""What the demo and the lab run on: a throwaway cluster, a broker, and programs.
+"""What the demo, the lab and examples/start run on: a throwaway cluster, a broker, and programs.
 
 Every program is a child of ours with its own log file, and is stopped by its
 own process id.
@@ -176,7 +176,14 @@ include_if_exists = '{self.folder}/extension.conf'
 
     def load(self, database, script):
         self.query('postgres', f'CREATE DATABASE {database}')
-        self.query(database, script.read_text())
+        self.run_script(database, script)
+
+    def run_script(self, database, script, user='postgres'):
+        psql = subprocess.run(
+            [self.bin / 'psql', '-Xq', '-v', 'ON_ERROR_STOP=1', '-d', self.dsn(database, user), '-f', script],
+            stdin=subprocess.DEVNULL, capture_output=True, text=True)
+        if psql.returncode != 0:
+            raise Failed(psql.stderr.strip())
 
     def kill(self):
         """Ends the postmaster and all of its children with -9, like a power cut."""

@@ -34,7 +34,14 @@
             <goals><goal>add-source</goal><goal>add-resource</goal></goals>
             <configuration>
               <sources><source>../../clients/java/src/main/java</source></sources>
-              <resources><resource><directory>../../clients/java/src/main/resources</directory></resource></resources>
+              <resources>
+                <resource><directory>../../clients/java/src/main/resources</directory></resource>
+                <resource>
+                  <directory>../../clients/python/idem</directory>
+                  <includes><include>idem-plain.sql</include></includes>
+                  <targetPath>idem</targetPath>
+                </resource>
+              </resources>
             </configuration>
           </execution>
         </executions>

@@ -115,11 +115,11 @@ sub start
 
 sub service
 {
-	my ($name) = @_;
+	my ($name, @options) = @_;
 
 	return start($name, 'java', '-jar', "$folder/examples/spring/target/shop-1.jar", "--spring.profiles.active=$name", "--server.port=$port",
 		"--spring.datasource.url=$server/school_$name", '--spring.kafka.bootstrap-servers=' . $kafka->brokers,
-		"--spring.kafka.consumer.properties.group.instance.id=$name", "--bank.url=http://127.0.0.1:$bank", '--bank.recover-every=1s');
+		"--spring.kafka.consumer.properties.group.instance.id=$name", "--bank.url=http://127.0.0.1:$bank", '--bank.recover-every=1s', @options);
 }
 
 sub kill_hard
@@ -161,7 +161,8 @@ IPC::Run::run([ qw(kcat -P -p 0 -H ce_id=card-old -t), $TOPIC, '-b', $kafka->bro
 system_or_bail(qw(kcat -q -e -X auto.offset.reset=earliest -b), $kafka->brokers, '-G', 'enrollment', $TOPIC);
 
 my $acquirer = start('bank', 'python3', 'examples/acquirer', '--port', $bank);
-my ($payments, $enrollment) = map { service($_) } qw(payments enrollment);
+# At first with the migrations of 0.6.0 alone.
+my ($payments, $enrollment) = (service('payments', '--spring.flyway.target=1'), service('enrollment', '--spring.flyway.target=2'));
 my $paid = 1;
 pay_until_done('first');
 wait_until('enrollment has its tables', sub { return $node->value(q{SELECT to_regclass('refund')}, 'school_enrollment') });
@@ -211,6 +212,8 @@ is($node->value("$ids seat", 'school_enrollment'), $node->value("$ids payment", 
 is($node->value('SELECT count(*) FROM refund', 'school_enrollment'), 0, 'a duplicate event is no second payment');
 is($node->value(q{SELECT count(*) FROM idem.dead_letter WHERE message_id = 'card-old'}, 'school_enrollment'), 0, 'the consumer went on at the offsets of its group');
 is($node->value(q{SELECT DISTINCT convert_from(value, 'UTF8') FROM idem.dead_letter}, 'school_enrollment'), '{"pan": "***"}', 'letters keep no card data');
+my $history = q{SELECT string_agg(version, ' ' ORDER BY installed_rank), to_regproc('idem.plain_version') FROM flyway_schema_history WHERE success};
+is(join(', ', map { $node->value($history, "school_$_") } qw(payments enrollment)), '0 1 3|, 0 2 4|', 'the restarts have applied the later migrations, which left the extension alone');
 
 kill_hard($_) foreach $payments, $enrollment, $acquirer;
 $locker->quit;

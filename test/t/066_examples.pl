@@ -26,13 +26,12 @@ system_or_bail('cp', '-R', (map { "examples/$_" } qw(partner-file refund books l
 
 command_ok([ '/usr/bin/python3', '-B', 'test/harness/files.py' ], 'the file readers: cases, properties and a fuzz');
 
-# The blocks of commands in the README of an example.
+# The blocks of commands in the README of an example, for the extension.  135_example_setups has the plain SQL install.
 sub commands
 {
 	my ($example) = @_;
-	my ($title) = slurp_file("examples/$example/README.md") =~ /\A# (.*)/;
 
-	return blocks($title);
+	return map { s/^.*idem-plain\.sql\n//mr } example_commands($example);
 }
 
 # partner-file has the database partner, the others have those of their names.
@@ -87,7 +86,8 @@ sub killed
 #
 
 my ($refunds, $kills, $later) = commands('refund');
-my ($settings) = $kills =~ /(export PGOPTIONS.*)/;
+my ($settings) = slurp_file('examples/refund/README.md') =~ /`(export PGOPTIONS.*?)`/;
+$kills =~ s/psql .*idem\.settings.*/$settings/;
 
 run('refund', $refunds);
 run('refund', './refund payment-99');	# there is none, so the bank must not hear of it

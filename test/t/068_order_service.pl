@@ -339,7 +339,7 @@ sub check_cashback
 	return;
 }
 
-# Starts the example's own tests, on the database that its README makes, and without the mistakes of the copy.
+# Starts the example's own tests, on the database that the README of 0.6.0 makes, and without the mistakes of the copy.
 sub start_npm_test
 {
 	my ($node) = @_;
@@ -362,7 +362,7 @@ sub try_example
 	# JDBC and Node know no Unix sockets.
 	my $node = Idem::Cluster->start_new(lc $name, kafka => $kafka, databases => 'shop', extension => 0, conf => "listen_addresses = '127.0.0.1'\n");
 	$node->value('CREATE DATABASE shop');
-	$node->value(slurp_file('examples/shop.sql'), 'shop');
+	$node->set_up('shop', 'examples/shop.sql');
 	# As a database of 0.4.0 is upgraded.
 	$node->value('DROP TABLE customer;' . (blocks('Examples of 0.4.0', 'sql'))[0], 'shop') if $name eq 'Express';
 	# The topic may have events that are not for the consumer, such as the first one of the README.
@@ -510,7 +510,7 @@ SKIP:
 	skip 'Spring only with IDEM_LONG', 1 unless $ENV{IDEM_LONG};
 	my $maven = library('maven') // die 'no Java libraries';
 
-	system_or_bail('cp', '-R', '--parents', 'examples/spring', 'clients/java', $folder);
+	system_or_bail('cp', '-R', '--parents', 'examples/spring', 'clients/java', 'clients/python/idem/idem-plain.sql', $folder);
 	edit('examples/spring/src/main/java/shop/Parcels.java', qr/db\.update\("INSERT INTO parcel.*/, sub { return <<"END" });
 try { $_[0] }
 catch (org.springframework.dao.DuplicateKeyException ignored) {}

@@ -19,7 +19,8 @@ my $kafka = Idem::Kafka->new;
 my $brokers = $kafka->brokers;
 $kafka->create_topic($_, 1, 'max.message.bytes' => 20_000_000) foreach qw(shop.orders payments.payment-authorized);
 my $node = Idem::Cluster->start_new('main', preload => 0, extension => 0);
-$node->value(slurp_file('examples/enrollment.sql') . 'CREATE TABLE effect (n integer CHECK (n >= 0))');
+$node->set_up('postgres', 'examples/enrollment.sql');
+$node->value('CREATE TABLE effect (n integer CHECK (n >= 0))');
 my $log = "$PostgreSQL::Test::Utils::log_path/075_bad_messages_consumers.log";
 my $consumer;
 

@@ -1,8 +1,10 @@
 # examples/django and the Python package: the example's own tests, which publish nothing, and then the service itself.
+# The extension is set up with the commands of 0.6.0, and the plain SQL install with those of the README.
 
 use strict;
 use warnings FATAL => 'all';
 
+use Cwd qw(getcwd);
 use HTTP::Tiny;
 use IPC::Run ();
 use PostgreSQL::Test::Utils;
@@ -11,6 +13,7 @@ use Test::More;
 use Idem::Cluster;
 use Idem::Consumer;
 use Idem::Kafka;
+use Idem::Readme;
 use Idem::Shop ();
 use Idem::Wait;
 
@@ -19,9 +22,8 @@ my $topic = 'payments.payment-authorized';
 my $kafka = Idem::Kafka->new;
 $kafka->create_topic($topic, 1);
 my $node = Idem::Cluster->start_new('main', kafka => $kafka, databases => '*', extension => 0, conf => "fsync = off\n");
-$node->set_up('postgres', 'examples/django/setup.sql');
 my ($bank, $port) = map { PostgreSQL::Test::Cluster::get_free_port() } 1, 2;
-local @ENV{qw(PGHOST PGPORT PYTHONPATH BANK_URL)} = ($node->host, $node->port, 'clients/python', "http://127.0.0.1:$bank");
+local @ENV{qw(PGHOST PGPORT PYTHONPATH BANK_URL)} = ($node->host, $node->port, getcwd() . '/clients/python', "http://127.0.0.1:$bank");
 
 sub manage
 {
@@ -30,9 +32,34 @@ sub manage
 	return [ 'env', "PGUSER=courses_$role", $python, 'examples/django/manage.py', @arguments ];
 }
 
-my $said;
-ok(IPC::Run::run(manage(qw(test test courses --keepdb)), '>&', \$said), 'manage.py test passes') or diag $said;
-like($said, qr/^Ran \d\d tests/m, 'and finds the tests');
+# Runs commands in the example's folder, with the tests' libraries in place of a new venv.
+sub follow
+{
+	my ($commands, $name) = @_;
+	my $script = qq{cd examples/django; python() { "$python" "\$@"; }\n} . $commands =~ s/^.*(?:-m venv|pip install).*\n//mgr;
+	my $said;
+
+	ok(IPC::Run::run([ qw(bash -e -o pipefail -c), $script ], '<', \undef, '>&', \$said), $name) or diag $said;
+	return $said;
+}
+
+my ($set_up, $test) = map { example_commands('django', $_) } 'Set up', 'Test';
+if ($node->{plain})
+{
+	$node->value('CREATE ROLE admin LOGIN CREATEROLE CREATEDB');
+	follow("export PGUSER=admin\n$set_up", 'an administrator sets it up');
+}
+else
+{
+	$node->set_up('postgres', 'examples/django/setup.sql');
+	follow('PGUSER=courses_owner python manage.py migrate courses 0001', 'the migrations of 0.6.0 are applied');
+	follow($set_up =~ s/^.*setup\.sql\n//mr, 'the owner migrates');
+	$test =~ s/^.*mark_for_tests.*\n//m;
+}
+my $form = q{SELECT (SELECT count(*) FROM pg_extension WHERE extname = 'idem'), nspowner::regrole = 'courses_owner'::regrole,
+	(SELECT max(name) FROM django_migrations) FROM pg_namespace WHERE nspname = 'idem'};
+is($node->value($form, "courses_$_"), $node->{plain} ? '0|t|0002_idem' : '1|f|0002_idem', "$_ has that form of idem") foreach qw(payments enrollment);
+like(follow($test =~ s/manage\.py test/$& --keepdb/r, 'manage.py test passes'), qr/^Ran \d\d tests/m, 'and finds the tests');
 
 my $clone = 'test_courses_payments';
 my $marks = "SELECT count(*) FROM idem.paused WHERE reason = 'tests'";
@@ -42,9 +69,12 @@ IPC::Run::run([ 'pg_dump', 'courses_template' ], '>', \my $dump) or die 'pg_dump
 $node->safe_psql('postgres', $dump);
 is($node->value($marks), $node->{plain} ? 1 : 0, 'a dump omits it, unless it is of the plain SQL install');
 
-$node->start_relay($_) foreach $clone, 'courses_payments';
-$node->wait_state('paused', $clone) if $node->{plain};
-command_ok(manage(qw(owner migrate --database), $_), "the owner migrates $_") foreach qw(default enrollment);
+if ($node->{plain})
+{
+	$node->value("GRANT $_ TO idem_owner") foreach qw(courses_owner courses_test);
+	$node->start_relay($_) foreach $clone, 'courses_payments';
+	$node->wait_state('paused', $clone);
+}
 my $log = "$PostgreSQL::Test::Utils::log_path/078_django_programs.log";
 my $http = HTTP::Tiny->new(no_proxy => '127.0.0.1');
 

@@ -3,7 +3,6 @@
 import os
 import signal
 
-import psycopg
 from parts import EXAMPLES, Cluster
 
 DATABASES = ('payments', 'enrollment')
@@ -49,13 +48,10 @@ class Managed:
         self.cluster.query('postgres', 'CREATE ROLE owner LOGIN CREATEROLE')
         for database in DATABASES:
             self.cluster.query('postgres', f'CREATE DATABASE {database} OWNER owner')
-            with psycopg.connect(self.cluster.dsn(database, 'owner')) as db:
-                db.execute((EXAMPLES.parent / 'idem-plain.sql').read_bytes())
-                db.commit()
-                db.cursor().executemany('INSERT INTO idem.settings VALUES (%s, %s)', SETTINGS.items())
-                db.execute((EXAMPLES / f'{database}.sql').read_bytes().replace(b'CREATE EXTENSION idem;', b''))
-                if database == 'payments':
-                    db.execute("CREATE ROLE payments_relay LOGIN; SELECT idem.grant_rights('relay', 'payments_relay')")
+            for script in EXAMPLES.parent / 'idem-plain.sql', EXAMPLES / f'{database}.sql':
+                self.cluster.run_script(database, script, 'owner')
+            for setting in SETTINGS.items():
+                self.cluster.query(database, 'INSERT INTO idem.settings VALUES (%s, %s)', setting)
         self.start_relay()
 
     def start_relay(self) -> None:

@@ -152,15 +152,13 @@ sub install
 	return $self->safe_psql($database, qq{ALTER DATABASE "$database" OWNER TO idem_owner; SET SESSION AUTHORIZATION idem_owner;\n} . $self->plain_sql);
 }
 
-# Runs a script that has CREATE EXTENSION idem, with the form that the server was started for.
+# Runs an example's setup file from psql's standard input, as a superuser.  It creates the extension, unless the plain SQL install is there.
 sub set_up
 {
 	my ($self, $database, $path) = @_;
-	my $script = PostgreSQL::Test::Utils::slurp_file($path);
-	my $become_owner = 'GRANT CREATE ON DATABASE :"DBNAME" TO idem_owner; GRANT CREATE ON SCHEMA public TO idem_owner; SET ROLE idem_owner;';
 
-	$script =~ s/^CREATE EXTENSION idem;/$become_owner . $self->plain_sql . 'RESET ROLE;'/gme if $self->{plain};
-	return $self->safe_psql($database, $script);
+	$self->install($database) if $self->{plain};
+	return $self->safe_psql($database, PostgreSQL::Test::Utils::slurp_file($path));
 }
 
 # Makes a plain install honour SET idem.NAME and idem.test_clock.

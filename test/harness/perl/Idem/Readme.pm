@@ -12,7 +12,7 @@ use Exporter 'import';
 use File::Basename qw(dirname);
 use PostgreSQL::Test::Utils;
 
-our @EXPORT = qw(blocks);
+our @EXPORT = qw(blocks example_commands);
 
 # The blocks of a language below a heading, in their order; without a language the
 # commands, which are indented.  Only one page may have the heading.  (docs/design.md has
@@ -29,6 +29,17 @@ sub blocks
 	die scalar(@sections) . " headings \"$heading\" in the documentation" unless @sections == 1;
 	die 'no ' . ($language // 'commands') . " below \"$heading\"" unless @blocks;
 	return @blocks;
+}
+
+# The blocks of commands below a heading in the README of an example, or below its title.
+sub example_commands
+{
+	my ($example, $heading) = @_;
+	my $title = $heading ? quotemeta $heading : '[^\n]+';
+	my ($section) = slurp_file(dirname(__FILE__) . "/../../../../examples/$example/README.md") =~ /^#+ $title\n(.*?)(?=^##|\z)/ms;
+	my @blocks = ($section // '') =~ /^\n((?:    .+\n)+)/mg;
+
+	return @blocks ? @blocks : die "examples/$example/README.md has no commands below $title";
 }
 
 1;

@@ -1,0 +1,106 @@
+# The examples' setup files.  With the extension, a superuser runs them as the READMEs of 0.6.0 say.  On a server without it, an
+# administrator follows today's READMEs.  078_django and 136_start have those of the frameworks.
+
+use strict;
+use warnings FATAL => 'all';
+
+use IPC::Run ();
+use PostgreSQL::Test::Utils;
+use Test::More;
+
+use Idem::Cluster;
+use Idem::Readme;
+use Idem::Wait;
+
+my $node = Idem::Cluster->start_new('main', extension => 0, conf => "fsync = off\n");
+my $folder = PostgreSQL::Test::Utils::tempdir('setups');
+system_or_bail('cp', '-R', '--parents', 'examples', 'clients/python/idem/idem-plain.sql', $folder);
+local @ENV{qw(PGHOST PGPORT)} = ($node->host, $node->port);
+$node->value($_) foreach 'CREATE ROLE admin LOGIN CREATEROLE CREATEDB', 'CREATE DATABASE neither OWNER admin';
+
+# Runs commands in an example's folder, and gives all that they print, with the exit status.
+sub run_in
+{
+	my ($example, $commands) = @_;
+
+	IPC::Run::run([ 'bash', '-c', "cd $folder/examples/$example; $commands\necho status \$?" ], '<', \undef, '>&', \my $said);
+	return $said;
+}
+
+sub runs_ok
+{
+	my ($example, $commands, $name) = @_;
+
+	return like(run_in($example, "set -e; $commands"), qr/\A(?!.*(?:ERROR|Traceback)).*^status 0\n\z/ms, $name);
+}
+
+sub refusals
+{
+	my ($who, $option) = @_;
+
+	foreach my $file (qw(shop.sql payments.sql enrollment.sql books/setup.sql refund/setup.sql partner-file/setup.sql))
+	{
+		like(run_in('.', "psql $option -d neither <$file"), qr/\AERROR:  cannot use idem .*\nHINT: .*idem-plain\.sql.*\nCONTEXT: .*\nstatus 3\n\z/,
+			"$file tells $who to install idem, and stops");
+	}
+	return;
+}
+
+sub released_commands
+{
+	runs_ok('fastapi', 'createdb shop; psql -d shop <../shop.sql', 'shop.sql');
+	runs_ok('fastapi', 'dropdb --force shop; createdb shop; psql -d shop -c "CREATE EXTENSION idem"; psql -d shop <../shop.sql',
+		'shop.sql, where the extension and the role exist');
+	runs_ok('express', 'psql -d shop <payments.sql; psql -d shop <cashback.sql', "Express's tables");
+	runs_ok($_, 'psql <setup.sql', "$_/setup.sql") foreach qw(django spring);
+	runs_ok('.', "createdb $_; psql -d $_ <$_.sql", "$_.sql") foreach qw(payments enrollment);
+	runs_ok($_, 'createdb ' . s/-.*//r . '; psql -f setup.sql -d ' . s/-.*//r, "$_/setup.sql") foreach qw(books refund partner-file);
+
+	is($node->safe_psql($_, q{SELECT count(*) FROM pg_extension WHERE extname = 'idem'}), 1, "$_ has the extension")
+	  foreach qw(shop payments enrollment books refund partner courses_template school_test), glob '{courses,school}_{payments,enrollment}';
+	is($node->safe_psql($_, 'SHOW idem.record_retention'), '200d', "$_ keeps its records longer") foreach qw(refund partner);
+	is($node->value(q{SELECT count(*) FROM pg_roles WHERE rolname LIKE '%relay'}), 0, 'there is no role for idem-relay');
+	return;
+}
+
+sub readme_commands
+{
+	local $ENV{PGUSER} = 'admin';
+	my %blocks = map { $_ => [ example_commands($_) ] } qw(books partner-file refund);
+
+	runs_ok('books', $blocks{books}[0], 'books');
+	run_in('books', "export PGDATABASE=books; $blocks{books}[1]");
+	is($node->value(q{SELECT state, (SELECT count(*) FROM idem.outbox) FROM payments.payment WHERE principal_id = 'dana'}, 'books'),
+		'AUTHORIZED|1', 'books: the difference is repaired once');
+
+	runs_ok('partner-file', $blocks{'partner-file'}[0], 'partner-file');
+	is($node->value('SELECT count(*), sum(amount_cents) FROM partner.charge', 'partner'), '5|31960', 'partner-file: each line is charged once');
+
+	my ($refunds, $kills, $later) = @{ $blocks{refund} };
+	run_in('refund', $refunds);
+	is($node->value(q{SELECT bool_and(response_expires_at > now() + interval '199 days') FROM idem.idempotency}, $_), 't', "$_ keeps its responses longer")
+	  foreach qw(partner refund);
+	run_in('refund', "export PGDATABASE=refund; $kills");
+	my $mails = q{SELECT string_agg(right(payment_id, 1) || ' ' || state, ', ' ORDER BY payment_id) FROM payments.mail};
+	wait_until('all mails are sent', sub {
+		my $said = run_in('refund', "export PGDATABASE=refund; $later");
+		die $said if $said =~ /Traceback/;
+		my $seen = $node->value($mails, 'refund');
+		return ($seen eq join(', ', map { "$_ SENT" } 1 .. 5), $seen);
+	});
+	is(scalar(() = slurp_file("$folder/examples/refund/outside.log") =~ /^mail\t/mg), 5, 'refund: each mail is sent once, also that of the killed mailer');
+	return;
+}
+
+refusals('an owner', '-U admin');
+if ($node->{plain})
+{
+	refusals('a superuser', '');
+	readme_commands();
+}
+else
+{
+	released_commands();
+}
+
+done_testing();
