@@ -1,8 +1,9 @@
 # shellcheck shell=bash
-# What examples/demo and examples/lab run on.  Source it after tools/lib.sh.  It works in bash 3.2, which macOS has.
+# What examples/demo, lab and start run on.  Source it after tools/lib.sh.  It works in bash 3.2, which macOS has.
 #
 #	require [kafka]		finds PostgreSQL, librdkafka, Python and the rest, with "kafka" also Java, and sets
 #						PG_CONFIG and PYTHON.  What is missing it installs with apt, or else names, and exits
+#	require_tools_of EXAMPLE	the same for what builds a framework's example; call it after require
 
 require() {
 	local kafka=${1:-} missing=()
@@ -24,6 +25,31 @@ require() {
 		fi
 	fi
 	"$IDEM_ROOT/bgworker/check-librdkafka" || exit
+}
+
+require_tools_of() {
+	command -v curl >/dev/null || install_or_name curl curl
+	case $1 in
+		django | fastapi)
+			"$PYTHON" -c 'import ensurepip' 2>/dev/null || install_or_name "Python's modules venv and ensurepip" python3-venv
+			;;
+		express)
+			# Not with apt: Debian 12 and Ubuntu 24.04 have version 18.
+			node -e 'process.exitCode = +(process.versions.node.localeCompare("20.19.4", "en", { numeric: true }) < 0)' 2>/dev/null ||
+				die "This system lacks Node.js 20.19.4 or later, in $PATH"
+			command -v npm >/dev/null || install_or_name npm npm
+			;;
+		spring)
+			javac -version >/dev/null 2>&1 || install_or_name 'a JDK, version 17 or later' default-jdk-headless
+			command -v mvn >/dev/null || install_or_name Maven maven
+			;;
+	esac
+}
+
+# install_or_name WHAT DEBIAN_PACKAGE
+install_or_name() {
+	has_apt || die "This system lacks $1."
+	need "$2"
 }
 
 # Before anything is installed: the one that pkg-config finds, or else the one that apt would install.

@@ -1,4 +1,4 @@
-# Shell functions that examples/demo and examples/lab share.  Source it, from bash, after requirements.sh.
+# Shell functions that examples/demo, lab and start share.  Source it, from bash, after requirements.sh.
 #
 #	build_in_folder NAME [TARGET...]	builds idem, and targets of examples/Makefile, in a
 #										folder that goes with the script.  Sets "folder",
@@ -52,7 +52,7 @@ run_program() {
 	local name=$1 status=0
 	shift
 
-	PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=$examples/showcase:$examples/lib \
+	PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=$examples/showcase:$examples/lib${PYTHONPATH:+:$PYTHONPATH} \
 		forward_signals "$PYTHON" "$examples/showcase/$name" --folder "$folder" --bin "$STAGE_BIN" "$@" || status=$?
 	# What was kept running lives in the folder, with a script that removes it.
 	if [ -e "$folder/stop" ]; then
