@@ -205,9 +205,11 @@
             <artifactId>maven-javadoc-plugin</artifactId>
             <version>3.11.2</version>
             <configuration>
-              <doclint>all,-missing</doclint>
+              <bottom>idem is released under the PostgreSQL Licence.</bottom>
+              <doclint>all</doclint>
               <excludePackageNames>idem.internal.*</excludePackageNames>
               <failOnWarnings>true</failOnWarnings>
+              <noqualifier>all</noqualifier>
             </configuration>
             <executions>
               <execution>

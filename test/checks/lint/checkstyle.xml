@@ -15,7 +15,10 @@
     <module name="MemberName"/>
     <module name="MethodName"/>
     <module name="ParameterName"/>
-    <module name="TypeName"/>
+    <module name="TypeName">
+      <!-- Flyway takes a migration's version from its name. -->
+      <property name="format" value="^([A-Z][a-zA-Z0-9]*|V[0-9]+__[a-z_]+)$"/>
+    </module>
     <module name="ModifierOrder"/>
     <module name="RedundantModifier"/>
     <module name="NeedBraces"/>
@@ -34,5 +37,26 @@
     <module name="OneTopLevelClass"/>
     <module name="WhitespaceAfter"/>
     <module name="ParenPad"/>
+
+    <module name="MissingJavadocType"/>
+    <module name="MissingJavadocMethod">
+      <property name="allowedAnnotations" value=""/>
+    </module>
+    <module name="JavadocVariable">
+      <property name="accessModifiers" value="public"/>
+    </module>
+    <module name="JavadocType">
+      <property name="scope" value="public"/>
+      <property name="allowUnknownTags" value="true"/>
+    </module>
+    <module name="JavadocMethod">
+      <property name="accessModifiers" value="public"/>
+      <property name="allowedAnnotations" value=""/>
+    </module>
+  </module>
+  <!-- Only the public package of clients/java needs doc comments. -->
+  <module name="SuppressionSingleFilter">
+    <property name="checks" value="Javadoc"/>
+    <property name="files" value="^(?!(.*/)?src/main/java/idem/[^/]+$)"/>
   </module>
 </module>

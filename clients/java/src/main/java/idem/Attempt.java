@@ -9,7 +9,12 @@ import java.util.Objects;
 import java.util.UUID;
 import java.util.regex.Pattern;
 
-/** One attempt at a call. All but its number is the same in every attempt of a record. */
+/**
+ * One attempt at an external call, as the callbacks of a {@link Call} get it. A retry or a worker may make further
+ * attempts at the same call, in which everything but the {@link #number number} is the same.
+ *
+ * @param <C> the type of the context, which is the data that was passed to {@code run} or {@code schedule}
+ */
 public final class Attempt<C> {
     private static final Pattern UUID_TEXT = Pattern.compile("\\p{XDigit}{8}(-\\p{XDigit}{4}){3}-\\p{XDigit}{12}");
 
@@ -25,33 +30,62 @@ public final class Attempt<C> {
         callKey = Objects.requireNonNullElse(storedKey, owner.resourceId()).toString();
     }
 
-    /** As the record has it. */
+    /**
+     * Returns the owner of the idempotency key, as it was passed to {@code run} or {@code schedule}.
+     *
+     * @return the principal as text, in lower case if it is a UUID
+     */
     public String principal() {
         String principal = owner.principal();
         return UUID_TEXT.matcher(principal).matches() ? principal.toLowerCase(Locale.ROOT) : principal;
     }
 
-    /** As the record has it. */
+    /**
+     * Returns the idempotency key that was passed to {@code run} or {@code schedule}. Don't send it to the provider,
+     * because two principals may use the same key. Send {@link #callKey() callKey} instead.
+     *
+     * @return the key as it is stored, without the quotes that its header may have had
+     */
     public String key() {
         return owner.key();
     }
 
-    /** The fencing token. */
+    /**
+     * Returns a number that is higher in each later attempt at the same call. It is a fencing token and not a count, so
+     * it does not start at 1.
+     *
+     * @return the attempt's number
+     */
     public long number() {
         return owner.attempt();
     }
 
-    /** The id for your row. */
+    /**
+     * Returns the id to give the row that the call creates, such as your payment. Don't let what you send to the
+     * provider depend on it, because a retry gets a new one if a failover has lost the first transaction.
+     *
+     * @return a UUID that idem generated for the first attempt
+     */
     public UUID resourceId() {
         return owner.resourceId();
     }
 
-    /** That of the first claim. */
+    /**
+     * Returns the data that was passed to {@code run} or {@code schedule} for the first attempt. The context of a retry
+     * is ignored.
+     *
+     * @return the context, read back from its stored JSON
+     */
     public C context() {
         return context;
     }
 
-    /** The idempotency key for the bank. */
+    /**
+     * Returns the idempotency key to send to the provider, so that it can recognize a repeated call. It is derived from
+     * the call's {@link Call.Builder#namespace(String) namespace} and the request.
+     *
+     * @return a UUID as text, which is the resource id if the namespace is null
+     */
     public String callKey() {
         return callKey;
     }

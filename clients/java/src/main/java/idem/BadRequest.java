@@ -2,23 +2,51 @@ package idem;
 
 import idem.internal.common.Responses;
 
-/** The client's key or body is at fault. */
+/**
+ * Thrown when the client's idempotency key is missing or malformed, or its body is not valid JSON. Nothing has been
+ * stored.
+ *
+ * <p>Spring MVC answers it with a 400 by itself. A catch-all {@code @ExceptionHandler} of yours would get it first, so
+ * put this one beside that:
+ *
+ * <pre>{@code
+ * @ExceptionHandler
+ * ResponseEntity<byte[]> badRequest(BadRequest error) {
+ *     return error.response().toEntity();
+ * }
+ * }</pre>
+ */
 public final class BadRequest extends RuntimeException {
     private static final long serialVersionUID = 1;
 
+    /** What is wrong with the request. */
     private final String code;
 
-    /** The package's own codes are idempotency_key_missing, idempotency_key_malformed and request_malformed. */
+    /**
+     * Creates the exception, for example for a mock in a test.
+     *
+     * @param code what is wrong with the request: one of the values of {@link #code()}, or a code of your own
+     */
     public BadRequest(String code) {
         super(code);
         this.code = code;
     }
 
+    /**
+     * Returns what is wrong with the request.
+     *
+     * @return {@code idempotency_key_missing}, {@code idempotency_key_malformed} or {@code request_malformed}, if the
+     *     package has thrown the exception
+     */
     public String code() {
         return code;
     }
 
-    /** A 400. Those about the key are as in idem_http_problem. */
+    /**
+     * Returns the response to send to the client.
+     *
+     * @return a 400 with a problem document (RFC 9457) that has the code
+     */
     public Response response() {
         return switch (code) {
             case "idempotency_key_missing" -> Responses.problem(400, code, "Idempotency-Key missing",

@@ -19,55 +19,176 @@ import java.util.UUID;
 import org.springframework.context.SmartLifecycle;
 
 /**
- * One kind of external call, such as a payment at a bank. It holds no connection while the bank works.
+ * One kind of call to an external service that can't be rolled back, such as a payment or an SMS. idem records the call
+ * before it is made, and repeats it after a crash or a lost answer only if the provider deduplicates it. Build it once
+ * with {@link Idem#call}. It is thread-safe.
  *
- * @param <C> the context, which the record keeps as a JSON object
- * @param <R> the bank's definite result
+ * <pre>{@code
+ * record Purchase(long cents, String paymentMethod) { }
+ *
+ * Call<Purchase, Boolean> pay = idem.call("payment", Purchase.class)
+ *     .namespace("payments/live").timeout(Duration.ofSeconds(10)).dedupWindow(Duration.ofMinutes(5))
+ *     .prepare(attempt -> db.update("INSERT INTO payment VALUES (?, 'PENDING')", attempt.resourceId()))
+ *     .send((attempt, left) -> bank.charge(attempt.callKey(), attempt.context().cents(), left))
+ *     .respond((attempt, paid) -> Response.json(paid ? 201 : 402, Map.of("payment", attempt.resourceId())))
+ *     .settle((attempt, paid) -> db.update(
+ *         "UPDATE payment SET state = ? WHERE payment_id = ?", paid ? "PAID" : "DECLINED", attempt.resourceId()))
+ *     .unknown(id -> db.update("UPDATE payment SET state = 'UNKNOWN' WHERE payment_id = ?", id))
+ *     .build();
+ *
+ * Response response = pay.run(customer, key, body, new Purchase(4990, "pm_card_visa"));
+ * }</pre>
+ *
+ * <p>A call has three steps:
+ * <ul>
+ * <li>The first transaction stores the idempotency key and runs {@link Prepare prepare}.
+ * <li>{@link Send send} calls the provider, while no transaction is open and no connection is held.
+ * <li>The second transaction stores the response that {@link Respond respond} builds, and runs {@link Settle settle} to
+ *     write the result to your tables.
+ * </ul>
+ *
+ * <p>If {@code send} gets no definite answer, the call is repeated within its
+ * {@link Builder#dedupWindow(Duration) dedupWindow}. Otherwise its state becomes UNKNOWN, until a status query
+ * ({@link Ask}) or an operator supplies the result.
+ *
+ * <p>Use {@link #run(Request, Object) run} to make a call during a request, and
+ * {@link #schedule(Object, Object, Object) schedule} to have it made after your transaction. Either way, run a
+ * {@link #work(int) worker}, which makes the scheduled calls and finishes those that a crash has interrupted.
+ *
+ * @param <C> the type of the context, which is the data that the callbacks need. It is stored as a JSON object
+ * @param <R> the type of the provider's definite result
  */
 public final class Call<C, R> {
-    /** Inserts your PENDING row, in transaction one of the first attempt. */
+    /**
+     * The callback that runs before a call is made, usually to validate the request and insert a pending row.
+     *
+     * @param <C> the type of the call's context
+     */
     @FunctionalInterface
     public interface Prepare<C> {
+        /**
+         * Writes what must exist before the provider is called. It runs only in the first attempt, in the transaction
+         * that stores the idempotency key. For a scheduled call, that is the transaction of {@code schedule}.
+         *
+         * @param attempt the call's context, and the resource id for your row
+         * @throws Exception to refuse the request. In {@code run}, that rolls back and leaves the key unused
+         */
         void prepare(Attempt<C> attempt) throws Exception;
     }
 
-    /** Calls the bank within the time that is left. Returns only a definite yes or no; see {@link NotSent}. */
+    /**
+     * The callback that calls the provider.
+     *
+     * @param <C> the type of the call's context
+     * @param <R> the type of the provider's definite result
+     */
     @FunctionalInterface
     public interface Send<C, R> {
+        /**
+         * Calls the provider, outside any transaction. Send {@link Attempt#callKey()} as the idempotency key, and turn
+         * off the SDK's own retries.
+         *
+         * <p><strong>Return a result only if the provider has clearly said yes or no.</strong> A declined card is a
+         * result, but a timeout, a 429 or a 5xx is not. Wait for the answer: returning a {@code Future} or a
+         * {@code Mono} is a {@link Misuse}.
+         *
+         * <p>If the call has neither {@code respond} nor {@code settle}, the package examines a returned response of
+         * the JDK's {@code HttpClient}, Spring's clients, OkHttp or Apache HttpClient. A 401, 408, 429 or 5xx then
+         * counts as no answer, and any other 4xx is logged and counts as the result.
+         *
+         * @param attempt the call's context and its idempotency key for the provider
+         * @param left what remains of the call's timeout. Give it to the HTTP client, since idem can't interrupt the
+         *     call
+         * @return the definite result, or null or an empty {@code Optional} if there is none
+         * @throws Exception if there is no definite answer. Throw {@link NotSent} if the provider has certainly not
+         *     acted
+         */
         R send(Attempt<C> attempt, Duration left) throws Exception;
     }
 
-    /** Builds the response. It may run more than once. */
+    /**
+     * The callback that turns the provider's result into the response for the client.
+     *
+     * @param <C> the type of the call's context
+     * @param <R> the type of the provider's definite result
+     */
     @FunctionalInterface
     public interface Respond<C, R> {
+        /**
+         * Builds the response that is stored and replayed. It runs before {@code settle}, so build the response from
+         * the result and not from your row. It may run more than once.
+         *
+         * @param attempt the call's context and resource id
+         * @param result what {@code send} or the status query has returned
+         * @return the response, which must be neither null nor a 5xx
+         * @throws Exception if it fails, which leaves the call unfinished. It can't refuse the request, because the
+         *     provider has already acted
+         */
         Response respond(Attempt<C> attempt, R result) throws Exception;
     }
 
-    /** Updates your row and emits events, in transaction two. It may run more than once. */
+    /**
+     * The callback that writes the provider's result to your tables.
+     *
+     * @param <C> the type of the call's context
+     * @param <R> the type of the provider's definite result
+     */
     @FunctionalInterface
     public interface Settle<C, R> {
+        /**
+         * Updates your rows and emits events, in the transaction that stores the response. That transaction is repeated
+         * if the database fails, so do nothing here that a rollback can't undo.
+         *
+         * @param attempt the call's context, and the resource id of your row
+         * @param result what {@code send} or the status query has returned
+         * @throws Exception if it fails, which rolls back and leaves the call unfinished. It can't refuse the request,
+         *     because the provider has already acted
+         */
         void settle(Attempt<C> attempt, R result) throws Exception;
     }
 
-    /** Sets your row to UNKNOWN. */
+    /**
+     * The callback for a call whose outcome is unknown, because it got no definite answer and can't safely be repeated.
+     */
     @FunctionalInterface
     public interface Unknown {
+        /**
+         * Notes in your row that the outcome is unknown, in the transaction that gives the call the state UNKNOWN.
+         *
+         * @param resourceId the {@link Attempt#resourceId resourceId} that {@code prepare} got
+         * @throws Exception if it fails, which rolls that transaction back
+         */
         void unknown(UUID resourceId) throws Exception;
     }
 
-    /** The bank's status query. Returns null unless the bank has a definite result. */
+    /**
+     * A status query, which asks the provider what has become of a call whose outcome is unknown. Pass it to
+     * {@link Call#work(int, Ask) work} or {@link Call#reconcile(Ask) reconcile}.
+     *
+     * @param <C> the type of the call's context
+     * @param <R> the type of the provider's definite result
+     */
     @FunctionalInterface
     public interface Ask<C, R> {
+        /**
+         * Looks the call up at the provider, outside any transaction. Never do that by sending the call again. Give the
+         * query a timeout, because a worker waits for it when it stops.
+         *
+         * @param attempt the call's context, and the call key that {@code send} used
+         * @return the definite result, with which {@code respond} and {@code settle} run, or null if there is none.
+         *     "Not found" is a result only if the provider guarantees that it will never act on the call
+         * @throws Exception if the query fails, in which case the outcome stays unknown
+         */
         R ask(Attempt<C> attempt) throws Exception;
     }
 
-    /** The outcome of {@link #cancel}. */
+    /** The outcome of {@link Call#cancel}. */
     public enum Cancellation {
-        /** The call will not be made, and its key is free. */
+        /** The call will not be made, and its key can be used again. */
         CANCELLED,
-        /** The key has no record. */
+        /** No call is stored for this principal and key. */
         ABSENT,
-        /** The call may have been sent, so nothing has changed. */
+        /** The call may have been sent already, so nothing has changed. */
         TOO_LATE
     }
 
@@ -85,16 +206,65 @@ public final class Call<C, R> {
         flow = new CallFlow<>(shared, plan, AnswerStore.forRequests(shared, plan));
     }
 
-    /** Like {@link #run(Request, Object)}, for {@link Request#of}. */
+    /**
+     * Handles an idempotent request by making this call, and replays its response to retries. Call it outside
+     * {@code @Transactional}, and with JPA set {@code spring.jpa.open-in-view=false}.
+     *
+     * <pre>{@code
+     * ResponseEntity<byte[]> entity = pay.run(customer, key, body, new Purchase(4990, "pm_card_visa")).toEntity();
+     * }</pre>
+     *
+     * <p>This is short for {@link #run(Request, Object)}, which takes options, and has the details of the context, the
+     * responses and the exceptions.
+     *
+     * @param principal the owner of the key, usually the authenticated user, as a {@code String}, a {@code UUID} or an
+     *     integer
+     * @param key the value of the header {@code Idempotency-Key}, or null if it is missing
+     * @param body the JSON body as it was received, or null if there is none
+     * @param context the data that the callbacks need, or null for none. It is stored as JSON, which operators can read
+     * @return the response to send unchanged: that of {@code respond}, its replay, or a problem document
+     * @throws BadRequest if the key is missing or malformed, or the body is not valid JSON
+     * @throws Unavailable if the database could not complete a transaction, so that the client should retry
+     * @throws Misuse if a callback is missing, or the thread has a transaction or an open {@code EntityManager}
+     * @throws IllegalStateException if the provider has answered, but {@code respond} or {@code settle} has failed
+     */
     public Response run(Object principal, Object key, byte[] body, C context) {
         return run(Request.of(principal, key, body), context);
     }
 
     /**
-     * Handles one request, with at most one call. Put what the callbacks need in the context; operators can read it.
+     * Handles an idempotent request by making this call, with the options of a {@link Request}. It calls the provider
+     * at most once. Call it outside {@code @Transactional}, and with JPA set {@code spring.jpa.open-in-view=false},
+     * since the request must not hold a connection while it waits for the provider.
      *
-     * @throws BadRequest if the client's key or body is at fault
-     * @throws Unavailable if a retry with the same key may help
+     * <pre>{@code
+     * Request request = Request.of(customer, key, body).retention(Duration.ofDays(30));
+     * Response response = pay.run(request, new Purchase(4990, "pm_card_visa"));
+     * }</pre>
+     *
+     * <p>Retries get the same responses as from {@link Idem#once(String, Request, Idem.Work) Idem.once}. An exception
+     * of {@code send} is logged and not thrown. Without a definite answer, the response is a 503 if the call may be
+     * repeated, and otherwise a 202 {@code operation_uncertain}. If the database fails after the provider has answered,
+     * this method tries to store the result for up to a minute.
+     *
+     * <p>The context is stored, so that another process can finish the call. Later versions of its class must still be
+     * able to read the JSON of unfinished calls. A field that the JSON lacks is read as null, 0 or false, and a class
+     * in which Jackson finds no property is refused.
+     *
+     * @param request the key, its owner, the body and the options
+     * @param context the data that the callbacks need, or null for none. Operators can read it, so leave out card
+     *     numbers and credentials
+     * @return the response to send unchanged: that of {@code respond}, its replay, or a problem document
+     * @throws BadRequest if the key is missing or malformed, or the body is not valid in the request's mode
+     * @throws Unavailable if the database could not complete a transaction, so that the client should retry
+     * @throws Misuse if one of {@code prepare}, {@code respond}, {@code settle} and {@code unknown} is missing, or the
+     *     thread has a transaction or an open {@code EntityManager}
+     * @throws IllegalArgumentException if the context is not written as a JSON object, or has the member
+     *     {@code call_key}
+     * @throws IllegalStateException if the provider has answered, but {@code respond} or {@code settle} has failed.
+     *     Their exception is attached as a suppressed one, and the call is left to a retry or a worker
+     * @throws java.lang.reflect.UndeclaredThrowableException around a checked exception of {@code prepare} or
+     *     {@code unknown}. An unchecked one is thrown as it is
      */
     public Response run(Request request, C context) {
         if (!hasAllCallbacks) {
@@ -110,15 +280,63 @@ public final class Call<C, R> {
         }
     }
 
-    /** Like {@link #schedule(Object, Object, Object, Duration)}, for a call that is due at once. */
+    /**
+     * Records in the open transaction that this call is due, so that a {@link #work(int) worker} makes it after the
+     * commit. Use it wherever a transaction must lead to a call, as in the handler of an inbox or in a
+     * {@code @Transactional} method. The call needs no callback but {@code send}, and {@code prepare} runs at once if
+     * it has one.
+     *
+     * <pre>{@code
+     * Call<Sms, String> sms = idem.call("sms", Sms.class)
+     *     .namespace("shop/live").timeout(Duration.ofSeconds(10))
+     *     .send((attempt, left) -> gateway.send(attempt.context(), left))
+     *     .build();
+     *
+     * Inbox inbox = idem.inbox("notifications", message -> {
+     *     Order order = json.readValue(message.value(), Order.class);
+     *     sms.schedule("order-sms", order.id(), new Sms(order.phone(), "Your order is on its way."));
+     * });
+     * }</pre>
+     *
+     * <p>Calls are made in no particular order, and never expire before they are finished. Scheduling needs the SQL of
+     * idem 0.6.0 or later, and a role with the rights of an {@code application}, also in a consumer.
+     *
+     * @param principal a name for a group of keys, such as {@code "order-sms"}, as a {@code String}, a {@code UUID} or
+     *     an integer
+     * @param key what identifies the call in that group, such as the order's id, as one of the same types
+     * @param context the data that the callbacks need, or null for none. It is stored as JSON, which operators can read
+     * @return true if the call was scheduled, or false if the principal and key were used for this call before, in
+     *     which case nothing changes
+     * @throws Misuse if no transaction is open on this data source, or the principal or key has another type
+     * @throws IllegalArgumentException if the context is not written as a JSON object, or has the member
+     *     {@code call_key}
+     * @throws org.springframework.dao.DataAccessException if the principal and key belong to another operation
+     * @throws java.lang.reflect.UndeclaredThrowableException around a checked exception of {@code prepare}
+     */
     public boolean schedule(Object principal, Object key, C context) {
         return schedule(principal, key, context, Duration.ZERO);
     }
 
     /**
-     * Records the call in the open transaction, and runs prepare. A worker or recover makes it after the delay.
+     * Records in the open transaction that this call is due after a delay, when a {@link #work(int) worker} makes it.
+     * In all else, it is like {@link #schedule(Object, Object, Object)}.
      *
-     * @return false if the key has been used for this operation before, in which case nothing changes
+     * <pre>{@code
+     * sms.schedule("reminders", orderId, new Sms("+15555550100", "Please rate your order."), Duration.ofDays(7));
+     * }</pre>
+     *
+     * @param principal a name for a group of keys, such as {@code "reminders"}, as a {@code String}, a {@code UUID} or
+     *     an integer
+     * @param key what identifies the call in that group, such as the order's id, as one of the same types
+     * @param context the data that the callbacks need, or null for none. It is stored as JSON, which operators can read
+     * @param delay how long from now the call is due
+     * @return true if the call was scheduled, or false if the principal and key were used for this call before, in
+     *     which case nothing changes
+     * @throws Misuse if no transaction is open on this data source, or the principal or key has another type
+     * @throws IllegalArgumentException if the context is not written as a JSON object, or has the member
+     *     {@code call_key}
+     * @throws org.springframework.dao.DataAccessException if the principal and key belong to another operation
+     * @throws java.lang.reflect.UndeclaredThrowableException around a checked exception of {@code prepare}
      */
     public boolean schedule(Object principal, Object key, C context, Duration delay) {
         shared.requireTransaction("a scheduled call");
@@ -129,21 +347,67 @@ public final class Call<C, R> {
         }
     }
 
-    /** Removes a scheduled call in the open transaction, and frees its key. The rows of prepare stay. */
+    /**
+     * Removes a scheduled call in the open transaction, unless it may have been sent. The rows that {@code prepare}
+     * wrote stay. To move a call to another time, cancel it and schedule it again, which runs {@code prepare} with a
+     * new resource id. Cancelling needs the SQL of idem 0.7.0 or later.
+     *
+     * @param principal the principal that was passed to {@code schedule}
+     * @param key the key that was passed to {@code schedule}
+     * @return whether the call was cancelled, was not found, or may have been sent already
+     * @throws Misuse if no transaction is open on this data source, or the principal or key has another type
+     * @throws org.springframework.dao.DataAccessException if the principal and key belong to another operation
+     */
     public Cancellation cancel(Object principal, Object key) {
         shared.requireTransaction("a cancellation");
         return flow.cancel(Request.of(principal, key, null).values());
     }
 
     /**
-     * A worker that makes due calls, up to concurrency at once. Declare it as a bean, or start and stop it yourself.
-     * A stop finishes the open calls. It waits out an outage of the database and a fault of the deployment.
+     * Creates a worker that makes the scheduled calls, and finishes the calls of requests that crashed or got no
+     * answer. Declare it as a bean, and it starts and stops with the application. Any number of processes can run one.
+     *
+     * <pre>{@code
+     * @Bean
+     * SmartLifecycle paymentWorker() {
+     *     return pay.work(8);
+     * }
+     * }</pre>
+     *
+     * <p>The worker begins a due call within a second. When it stops, it begins no other, and waits for the open calls
+     * for up to the call's timeout plus one minute. Its threads keep an application without a web server alive. They
+     * have no security context, so the callbacks must not depend on one, as they would with {@code @PreAuthorize}.
+     *
+     * <p>The worker logs errors, passes them to {@link Idem#onError}, and goes on. While the database is unavailable,
+     * it keeps the results that it has until it can store them. It slows down to one call in 30 seconds while call
+     * after call gets no answer, and after a configuration error such as a missing table. It needs the SQL of idem
+     * 0.7.0 or later.
+     *
+     * @param concurrency how many calls may be under way at once. No connection is held during {@code send}, so the
+     *     pool can be much smaller than this
+     * @return a worker that has not started yet. If it is not a bean, call its {@code start} and {@code stop} yourself
+     * @throws IllegalArgumentException if {@code concurrency} is less than 1
      */
     public SmartLifecycle work(int concurrency) {
         return work(concurrency, null);
     }
 
-    /** Like {@link #work(int)}. Unless ask is null, the worker also reconciles, at its start and once a minute. */
+    /**
+     * Creates a worker that makes due calls, and also asks the provider about calls whose outcome is unknown. It is
+     * like {@link #work(int)}, and runs {@link #reconcile(Ask) reconcile} at its start and then once a minute.
+     *
+     * <pre>{@code
+     * @Bean
+     * SmartLifecycle paymentWorker() {
+     *     return pay.work(8, attempt -> bank.findCharge(attempt.callKey()));
+     * }
+     * }</pre>
+     *
+     * @param concurrency how many calls may be under way at once
+     * @param ask the status query, or null for none
+     * @return a worker that has not started yet. If it is not a bean, call its {@code start} and {@code stop} yourself
+     * @throws IllegalArgumentException if {@code concurrency} is less than 1
+     */
     public SmartLifecycle work(int concurrency, Ask<C, ? extends R> ask) {
         if (concurrency < 1) {
             throw safeToLog(new IllegalArgumentException("concurrency must be 1 or more"));
@@ -152,30 +416,77 @@ public final class Call<C, R> {
     }
 
     /**
-     * Resumes up to 100 records whose client did not come back, or whose scheduled call is due. After an interrupt, or
-     * once the application is closing, it stores the present call and begins no other.
+     * Makes up to 100 due calls, one after the other on this thread, and returns. Those are scheduled calls, and the
+     * calls of requests that crashed or got no answer. Use it in a job that has to end or in a test, and otherwise
+     * prefer {@link #work(int) work}.
+     *
+     * <p>If one call fails, it goes on with the next, for which it needs a second connection. It ends early when the
+     * thread is interrupted or the application closes. An interrupt can cut off the current {@code send}, so prefer
+     * {@link #recover(int, Duration) a time budget} to {@code shutdownNow}.
+     *
+     * @throws IllegalStateException at the end, if the database or a callback other than {@code send} has failed. Each
+     *     failure is attached as a suppressed exception
+     * @throws Misuse if the thread has a transaction or an open {@code EntityManager}
      */
     public void recover() {
         recover(RECOVER_LIMIT);
     }
 
-    /** It goes on after a record's failure, and throws at the end, with each failure as a suppressed exception. */
+    /**
+     * Makes due calls like {@link #recover()}, up to another number than 100.
+     *
+     * @param limit the most calls to handle
+     * @throws IllegalStateException at the end, if the database or a callback other than {@code send} has failed. Each
+     *     failure is attached as a suppressed exception
+     * @throws Misuse if the thread has a transaction or an open {@code EntityManager}
+     */
     public void recover(int limit) {
         recover(limit, null);
     }
 
-    /** Like {@link #recover(int)}. Once the budget is spent, it begins no other record; null sets none. */
+    /**
+     * Makes due calls like {@link #recover()}, within a time budget.
+     *
+     * @param limit the most calls to handle
+     * @param budget the time after which no further call begins, so that the run can take one call longer, or null for
+     *     no limit
+     * @throws IllegalStateException at the end, if the database or a callback other than {@code send} has failed. Each
+     *     failure is attached as a suppressed exception
+     * @throws Misuse if the thread has a transaction or an open {@code EntityManager}
+     */
     public void recover(int limit, Duration budget) {
         shared.requireNoConnection();
         new Recovery<>(shared, plan).recover(limit, budget);
     }
 
-    /** Settles the UNKNOWN records for which the status query has a result. It ends and fails like recover. */
+    /**
+     * Asks the provider about each call whose outcome is unknown, and runs {@code respond} and {@code settle} for those
+     * that have a result. It leaves out a call until its timeout has been over for the database's
+     * {@code idem.call_grace}, one minute by default. Use it in a job that has to end, and otherwise prefer
+     * {@link #work(int, Ask) work}.
+     *
+     * <p>If one call fails, it goes on with the next. It ends early when the database is unavailable, the thread is
+     * interrupted or the application closes.
+     *
+     * @param ask the status query
+     * @throws IllegalStateException at the end, if the query or the storing of its result has failed for any call. Each
+     *     failure is attached as a suppressed exception
+     * @throws Misuse if the thread has a transaction or an open {@code EntityManager}
+     */
     public void reconcile(Ask<C, ? extends R> ask) {
         reconcile(ask, null);
     }
 
-    /** Like {@link #reconcile(Ask)}, with a budget as in {@link #recover(int, Duration)}. */
+    /**
+     * Asks the provider about calls whose outcome is unknown like {@link #reconcile(Ask)}, within a time budget. With a
+     * budget, the calls are taken in random order, so that the same ones don't use it up in each run.
+     *
+     * @param ask the status query
+     * @param budget the time after which no further query begins, or null for no limit
+     * @throws IllegalStateException at the end, if the query or the storing of its result has failed for any call. Each
+     *     failure is attached as a suppressed exception
+     * @throws Misuse if the thread has a transaction or an open {@code EntityManager}
+     */
     public void reconcile(Ask<C, ? extends R> ask, Duration budget) {
         shared.requireNoConnection();
         new Recovery<>(shared, plan).reconcile(ask, budget);
@@ -191,8 +502,16 @@ public final class Call<C, R> {
     }
 
     /**
-     * A call needs namespace, timeout and send, and for run also the other callbacks. Give send before respond and
-     * settle.
+     * Collects the options and callbacks of a {@link Call}. Get one from {@link Idem#call}.
+     *
+     * <p>Every call needs {@link #namespace(String) namespace}, {@link #timeout(Duration) timeout} and
+     * {@link #send(Call.Send) send}. For {@code run}, it also needs {@link #prepare(Call.Prepare) prepare},
+     * {@link #respond(Call.Respond) respond}, {@link #settle(Call.Settle) settle} and
+     * {@link #unknown(Call.Unknown) unknown}. Set {@code send} before {@code respond} and {@code settle}, because it
+     * determines the type of the result.
+     *
+     * @param <C> the type of the call's context
+     * @param <R> the type of the provider's definite result, which is {@code Object} until {@code send} is set
      */
     public static final class Builder<C, R> {
         private static final Duration BACKOFF = Duration.ofSeconds(5);
@@ -218,37 +537,82 @@ public final class Call<C, R> {
             this.contextType = contextType;
         }
 
-        /** Service and environment, for idem_call_key. With null, the bank's key is the resource id. */
+        /**
+         * Sets the name of your service and environment, from which {@link Attempt#callKey()} is derived. It keeps the
+         * keys of two systems that share an account at the provider apart. This option is required.
+         *
+         * <p>With null, the call key is the resource id, which changes if a failover loses the first transaction. If a
+         * running service already sends that id to its provider, first deploy null to all instances and workers, and
+         * set a name in a second deployment. Otherwise an old instance could repeat a new call under another key.
+         *
+         * @param value a name such as {@code "payments/live"}, or null
+         * @return this builder
+         */
         public Builder<C, R> namespace(String value) {
             hasNamespace = true;
             namespace = value;
             return this;
         }
 
-        /** How long a call may take. It starts just before the claim, after the wait for a connection. */
+        /**
+         * Sets the time within which each attempt must reach the provider, or not be sent at all. It starts just before
+         * the transaction that records the attempt, after the wait for a connection. {@code send} gets what is left of
+         * it, and is not called if nothing is. This option is required.
+         *
+         * @param value a positive duration, such as 10 seconds
+         * @return this builder
+         */
         public Builder<C, R> timeout(Duration value) {
             timeout = value;
             return this;
         }
 
-        /** How long the bank remembers keys. By default it does not, and no call is repeated. */
+        /**
+         * Sets for how long after the first attempt idem may repeat a call that got no definite answer. It must be
+         * shorter than the time for which the provider remembers idempotency keys. It is also how late a first charge
+         * can happen, so give a checkout minutes and a refund hours.
+         *
+         * @param value the duration, by default zero. Zero is for a provider without idempotency keys: a call that may
+         *     have been sent is never repeated, and its outcome becomes unknown
+         * @return this builder
+         */
         public Builder<C, R> dedupWindow(Duration value) {
             dedupWindow = value;
             return this;
         }
 
-        /** The delay before the next attempt after no answer; by default 5 seconds. */
+        /**
+         * Sets the delay before a call that got no definite answer is tried again. In a worker, the delay doubles while
+         * the call keeps failing, up to ten minutes.
+         *
+         * @param value the duration, by default 5 seconds
+         * @return this builder
+         */
         public Builder<C, R> backoff(Duration value) {
             backoff = value;
             return this;
         }
 
+        /**
+         * Sets the callback that runs before the first attempt, usually to validate the request and insert a pending
+         * row. It runs in the transaction that stores the idempotency key, and can refuse the request by throwing.
+         *
+         * @param callback the callback, which {@code run} requires and {@code schedule} does not
+         * @return this builder
+         */
         public Builder<C, R> prepare(Prepare<C> callback) {
             prepare = callback;
             return this;
         }
 
-        /** Its result gives the call its type. */
+        /**
+         * Sets the callback that calls the provider, which is required. It must return a result only if the provider
+         * has clearly said yes or no, and otherwise throw or return null. {@link Send#send} has the rules.
+         *
+         * @param <T> the type of the provider's definite result
+         * @param callback the callback, which gets the attempt and the time that is left
+         * @return this builder, with that type of result
+         */
         @SuppressWarnings("unchecked")
         public <T extends R> Builder<C, T> send(Send<C, T> callback) {
             var narrowed = (Builder<C, T>) this;
@@ -256,21 +620,49 @@ public final class Call<C, R> {
             return narrowed;
         }
 
+        /**
+         * Sets the callback that turns the provider's result into the response, which is stored and replayed. It runs
+         * before {@code settle}, and may run more than once.
+         *
+         * @param callback the callback, which {@code run} requires. A scheduled call without one stores an empty 204
+         * @return this builder
+         */
         public Builder<C, R> respond(Respond<C, R> callback) {
             respond = callback;
             return this;
         }
 
+        /**
+         * Sets the callback that writes the provider's result to your tables and emits events, in the transaction that
+         * stores the response. It may run more than once, but commits only once.
+         *
+         * @param callback the callback, which {@code run} requires and {@code schedule} does not
+         * @return this builder
+         */
         public Builder<C, R> settle(Settle<C, R> callback) {
             settle = callback;
             return this;
         }
 
+        /**
+         * Sets the callback that notes in your row that the outcome is unknown. It runs when a call has had no definite
+         * answer and can't safely be repeated.
+         *
+         * @param callback the callback, which {@code run} requires and {@code schedule} does not
+         * @return this builder
+         */
         public Builder<C, R> unknown(Unknown callback) {
             unknown = callback;
             return this;
         }
 
+        /**
+         * Creates the call, without using the database.
+         *
+         * @return a call that you can keep and share between threads
+         * @throws IllegalStateException if {@code namespace}, {@code timeout} or {@code send} was not set, or a
+         *     duration is null
+         */
         public Call<C, R> build() {
             if (!hasNamespace) {
                 throw new IllegalStateException("a call needs namespace(...), such as \"payments/live\"");

@@ -2,21 +2,33 @@ package idem;
 
 import java.time.Instant;
 
-/** What the consumer of an inbox is doing, and since when. */
+/**
+ * What a consumer is doing, as {@link InboxConsumer#status} and {@link Inbox#status} report it. A liveness probe should
+ * fail only for {@link State#STOPPED} and {@link State#STALLED}, since a restart cures no other state.
+ *
+ * @param state what the consumer is doing
+ * @param since when that state began
+ */
 public record ConsumerStatus(State state, Instant since) {
-    /** The first one that applies to any listener or thread is that of the inbox. */
+    /**
+     * The states of a consumer. If several apply, as to different threads or partitions, the one that is declared first
+     * is reported.
+     */
     public enum State {
-        /** It has not started yet, or has ended. */
+        /** The consumer has not started yet, or has ended. */
         STOPPED,
-        /** An effect, a hook or the listener has not returned for over a minute. */
+        /** Your code has not returned for over a minute: a handler, a transaction hook or a listener. */
         STALLED,
         /** The database is unavailable, or has not answered for over a minute. */
         WAITING_FOR_DATABASE,
-        /** It is not in its group. */
+        /** The consumer is not in its group, because it is starting, can't reach the brokers or can't log in. */
         WAITING_FOR_KAFKA,
-        /** A message has failed or is blocked, and is not done yet. */
+        /**
+         * A message waits for its next try, because it has failed, is blocked by another transaction, or has met a
+         * configuration error such as a missing table.
+         */
         RETRYING,
-        /** Also when it is idle or has no partitions. */
+        /** All is well. This includes a consumer that is idle or has no partitions. */
         WORKING
     }
 }

@@ -9,7 +9,17 @@ import java.util.Map;
 import java.util.UUID;
 import org.springframework.jdbc.core.JdbcTemplate;
 
-/** An event for {@link Idem#emit(Event)}. Its methods set the further arguments of outbox_emit, and return it. */
+/**
+ * An event with options, for {@link Idem#emit(Event)}. It becomes a Kafka record with CloudEvents headers.
+ *
+ * <pre>{@code
+ * idem.emit(Event.of("billing.invoices", customer, "invoice-due", Map.of("invoice", invoiceId))
+ *     .onceKey("invoice-due:" + invoiceId)
+ *     .aggregateType("invoice").aggregateId(invoiceId));
+ * }</pre>
+ *
+ * <p>Each option changes this object and returns it, so don't share one between threads.
+ */
 public final class Event {
     private static final String EMIT = """
         SELECT outbox_emit(?::text, ?::text, ?::text, ?::jsonb, ?::jsonb, ?::text, ?::text, ?::text, ?::bytea,
@@ -32,31 +42,87 @@ public final class Event {
         this.payload = payload;
     }
 
-    /** A byte[] is sent as it is, a String is JSON text, null is a tombstone, and Jackson writes any other payload. */
+    /**
+     * Creates an event without options. Nothing is written until you pass it to {@link Idem#emit(Event)}.
+     *
+     * @param topic the Kafka topic, which must exist
+     * @param key the key of the Kafka record, as a {@code String}, a {@code UUID} or an integer, or null. Events with
+     *     the same topic and key are published in order, so use the id of the thing that changed
+     * @param eventType what has happened, such as {@code "order-placed"}, which is sent as the header {@code ce_type}
+     * @param payload the value of the Kafka record. A {@code String} must be JSON text, a {@code byte[]} is sent as it
+     *     is, and null is a tombstone. Jackson writes any other object as JSON, following its annotations but not
+     *     {@code spring.jackson.*}
+     * @return a new event
+     * @throws Misuse if the key has another type
+     */
     public static Event of(String topic, Object key, String eventType, Object payload) {
         return new Event(topic, Values.id("the event's key", key), eventType, payload);
     }
 
+    /**
+     * Sets headers of your own, which the Kafka record gets after idem's. With Micrometer Tracing, the headers of the
+     * current trace are added too, unless you give one of them yourself or set a {@link #onceKey(String) onceKey}.
+     *
+     * @param value the names and values, by default none. {@code content-type}, {@code ce_type}, {@code ce_source},
+     *     {@code ce_subject} and {@code ce_time} replace idem's header of that name, and {@code ce_id} and
+     *     {@code ce_specversion} are refused
+     * @return this event
+     */
     public Event headers(Map<String, String> value) {
         headers = new LinkedHashMap<>(value);
         return this;
     }
 
+    /**
+     * Gives the event a name under which it is written only once. Use it in code that may run twice, such as a nightly
+     * job. You don't need it in the handler of an idempotent request or of an inbox.
+     *
+     * <p>For 90 days, emitting the same name with the same content writes nothing, and returns the first event's id.
+     * With different content, {@code emit} throws a {@code DataAccessException} with the SQLSTATE ID005.
+     *
+     * @param value a name of 1 to 255 characters, such as {@code "invoice-due:2026-11:42"}, or null for none, which is
+     *     the default
+     * @return this event
+     */
     public Event onceKey(String value) {
         onceKey = value;
         return this;
     }
 
+    /**
+     * Records what kind of thing the event is about. It is stored in the table {@code idem.outbox}, and is not sent to
+     * Kafka.
+     *
+     * @param value a name such as {@code "order"}, or null for none, which is the default
+     * @return this event
+     */
     public Event aggregateType(String value) {
         aggregateType = value;
         return this;
     }
 
+    /**
+     * Records the id of the thing that the event is about, which is sent as the header {@code ce_subject}. If the
+     * event's key is something else, such as the customer, pass the request's resource id here, so that an operator can
+     * find the events of that request.
+     *
+     * @param value a {@code String}, a {@code UUID} or an integer, or null for none, which is the default
+     * @return this event
+     * @throws Misuse if the id has another type
+     */
     public Event aggregateId(Object value) {
         aggregateId = Values.id("aggregateId", value);
         return this;
     }
 
+    /**
+     * Makes {@code emit} wait for other open transactions that have emitted an ordered event with the same topic and
+     * key, so that these events are published in the order of their commits. You don't need it if the transactions
+     * already update or lock the same row before they emit.
+     *
+     * @param value whether to wait, by default false
+     * @return this event
+     */
     public Event ordered(boolean value) {
         ordered = value;
         return this;

@@ -53,9 +53,49 @@ import org.springframework.util.backoff.FixedBackOff;
 import org.springframework.web.bind.annotation.ExceptionHandler;
 import org.springframework.web.bind.annotation.RestControllerAdvice;
 
-/** Makes the {@link Idem} bean, and tells Spring MVC and spring-kafka what to do with the package's exceptions. */
+/**
+ * Spring Boot's auto-configuration of the package. It applies by itself, except in a test slice such as
+ * {@code @JdbcTest} or {@code @WebMvcTest}, which needs {@code @ImportAutoConfiguration(IdemAutoConfiguration.class)}.
+ *
+ * <h2>Beans</h2>
+ * <ul>
+ * <li>An {@link Idem} for the application's {@code DataSource} and transaction manager, unless you declare one.
+ * <li>With {@code spring-web}, a controller advice that answers {@link BadRequest} with a 400 and {@link Unavailable}
+ *     with a 503. Your own advice comes first.
+ * <li>With {@code spring-kafka}, a {@code CommonErrorHandler} and an {@code AfterRollbackProcessor}, unless you declare
+ *     them. They retry a listener's record each second after {@link Unhandled} or {@link Unavailable}, and never skip
+ *     it.
+ * <li>With a {@code MeterRegistry} bean, the gauge {@code idem.consumer.status}. It has the tags {@code consumer} and
+ *     {@code state}, and is 1 for the current {@link ConsumerStatus.State state}, in lower case, and 0 for the others.
+ * <li>With Micrometer Tracing's {@code Tracer} and {@code Propagator} beans, events carry the current trace, and
+ *     inboxes continue it.
+ * </ul>
+ *
+ * <h2>Properties</h2>
+ *
+ * <p>The package has no properties of its own. These Spring Boot properties affect it:
+ * <ul>
+ * <li>{@code spring.datasource.*} names the database. Give the driver a {@code socketTimeout}, or a request can wait
+ *     for ever on a connection whose server is gone.
+ * <li>{@code spring.datasource.hikari.transaction-isolation} sets the isolation level of the package's transactions.
+ *     Spring ignores the {@code isolation} and {@code timeout} of a {@code @Transactional} method that joins one.
+ * <li>{@code spring.jpa.open-in-view} must be false if a request uses {@code Call.run}.
+ * <li>{@code spring.jpa.properties.hibernate.connection.handling_mode} may keep its default, or be
+ *     {@code DELAYED_ACQUISITION_AND_RELEASE_AFTER_TRANSACTION}, as is usual with a read replica. The two modes that
+ *     release the connection before the commit are refused.
+ * <li>{@code spring.kafka.*} gives an {@link InboxConsumer} its brokers, login and client settings, through the
+ *     {@code ConsumerFactory}. If {@code spring.kafka.consumer.group-id} differs from the inbox's name, you must set
+ *     {@link InboxConsumer#group(String)}.
+ * <li>{@code spring.kafka.listener.*} applies only to a {@code @KafkaListener}, and not to an {@code InboxConsumer}.
+ * <li>{@code spring.jackson.*} does not apply to responses, events and the contexts of calls, because the package has a
+ *     mapper of its own.
+ * </ul>
+ */
 @AutoConfiguration
 public class IdemAutoConfiguration {
+    /** Creates the configuration. Only Spring calls this. */
+    public IdemAutoConfiguration() { }
+
     @Bean
     @ConditionalOnMissingBean
     Idem idem(DataSource dataSource, PlatformTransactionManager transactionManager) {

@@ -11,17 +11,30 @@ import org.springframework.context.SmartLifecycle;
 import org.springframework.kafka.core.ConsumerFactory;
 
 /**
- * Reads Kafka topics into an inbox, and commits an offset only when its event is applied, skipped or a dead letter. It
- * also applies the requeued letters of its topics. Declare it as a bean, and it starts and stops with the application.
+ * Reads Kafka topics into an {@link Inbox}, which applies each event once. Declare it as a bean, and it starts and
+ * stops with the application. It needs {@code spring-kafka}.
  *
  * <pre>{@code
  * @Bean
  * InboxConsumer warehouse(Idem idem, ConsumerFactory<?, ?> kafka) {
- *     return InboxConsumer.of(idem.inboxByType("warehouse", effects), kafka, "shop.orders");
+ *     Inbox inbox = idem.inboxByType("warehouse", Map.of("order-placed", message -> parcels.pack(message.value())))
+ *         .ignoredTypes("order-cancelled");
+ *     return InboxConsumer.of(inbox, kafka, "shop.orders").concurrency(4);
  * }
  * }</pre>
  *
- * <p>Its methods set an option, and return it. An option takes effect at the next start.
+ * <p>It commits an offset about a second after the event has been applied, skipped or stored as a dead letter. A
+ * message that has to wait holds up only its own partition. During an outage of the database or of Kafka, and after a
+ * configuration error such as a missing table, the consumer logs why it is waiting and keeps retrying. Only an
+ * {@code Error} makes it stop by itself.
+ *
+ * <p>It also retries the dead letters of its topics that an operator has requeued. It takes them from each partition in
+ * turn, and one that is blocked by a lock holds up only its key. With {@link Inbox#ordered}, a new message waits in
+ * Kafka while the held messages of its key are being applied, and so does the rest of its partition.
+ *
+ * <p>The properties under {@code spring.kafka.listener} don't apply, including {@code auto-startup}. To keep the
+ * consumer from starting in a test, put a {@code @Profile} or a condition on its bean. An option that you set while it
+ * runs takes effect at the next start.
  */
 public final class InboxConsumer implements SmartLifecycle {
     /** That of spring-kafka's containers. */
@@ -44,47 +57,92 @@ public final class InboxConsumer implements SmartLifecycle {
     }
 
     /**
-     * Makes a consumer that has not started yet.
+     * Creates a consumer that has not started yet. Return it from a {@code @Bean} method, or call {@link #start}
+     * yourself.
      *
-     * @param kafka gives the brokers, the login and other settings of Kafka's client. Whatever it says, the consumer
-     *     reads committed records as bytes, commits the offsets itself, and starts a new group at the earliest record
-     * @param topics at least one name
+     * @param inbox the inbox that applies the events
+     * @param kafka the source of the brokers, the login and the other client settings, usually Spring Boot's bean.
+     *     Whatever it says, the consumer reads only committed records, reads them as bytes, commits the offsets itself,
+     *     and starts a new group at the earliest record
+     * @param topics the names of the topics
+     * @return a new consumer, on which you can set options
+     * @throws IllegalArgumentException if no topic is given
      */
     public static InboxConsumer of(Inbox inbox, ConsumerFactory<?, ?> kafka, String... topics) {
         require(topics.length > 0, "a consumer needs at least one topic");
         return new InboxConsumer(inbox, new KafkaClients(kafka), List.of(topics));
     }
 
-    /** The consumer group, by default the inbox's name. It is required if the factory names another group. */
+    /**
+     * Sets the Kafka consumer group. This is required if {@code spring.kafka.consumer.group-id} is set and differs from
+     * the inbox's name. A group belongs to one inbox: two inboxes that read a topic in the same group would each miss
+     * events.
+     *
+     * @param name the group's id, by default the inbox's name
+     * @return this consumer
+     * @throws IllegalArgumentException if the name is null or blank
+     */
     public InboxConsumer group(String name) {
         require(name != null && !name.isBlank(), "the group needs a name");
         group = name;
         return this;
     }
 
-    /** How many partitions are worked on at once, each in order and with a connection of its own; by default 1. */
+    /**
+     * Sets how many partitions are worked on at once. The messages of each partition stay in order. Give the connection
+     * pool two connections more than this number: one for requeued dead letters, and one to spare.
+     *
+     * @param partitions 1 or more, by default 1
+     * @return this consumer
+     * @throws IllegalArgumentException if it is less than 1
+     */
     public InboxConsumer concurrency(int partitions) {
         require(partitions >= 1, "concurrency must be 1 or more");
         concurrency = partitions;
         return this;
     }
 
-    /** How many events of a partition may share a transaction, from 1, the default, to 10,000. */
+    /**
+     * Sets how many events of a partition may share one transaction, which is faster than one for each. If a batch
+     * fails, its messages are tried one by one.
+     *
+     * <p>The handlers of a batch share its locks, {@code SET LOCAL} and {@code now()}. JPA's persistence context is
+     * cleared between them, but <strong>with MyBatis, set
+     * {@code mybatis.configuration.local-cache-scope=statement}.</strong>
+     *
+     * @param events from 1 to 10,000, by default 1
+     * @return this consumer
+     * @throws IllegalArgumentException if it is outside that range
+     */
     public InboxConsumer batchSize(int events) {
         require(events >= 1 && events <= LARGEST_BATCH, "batchSize must be from 1 to 10,000");
         batchSize = events;
         return this;
     }
 
-    /** The same as {@link Inbox#status} of its inbox. */
+    /**
+     * Tells what the consumer is doing, for example for a liveness probe. Any thread may call it, and it never waits.
+     * It is the same as {@link Inbox#status}.
+     *
+     * <pre>{@code
+     * ConsumerStatus.State state = consumer.status().state();
+     * boolean needsRestart = state == ConsumerStatus.State.STOPPED || state == ConsumerStatus.State.STALLED;
+     * }</pre>
+     *
+     * @return the current state, and when it began
+     */
     public ConsumerStatus status() {
         return inbox.status();
     }
 
     /**
-     * Joins the group. From then on it waits out outages and faults of the deployment, and only an Error ends it.
+     * Starts to consume on threads of its own, which keep an application without a web server alive. It does not wait
+     * for the brokers, and does nothing if the consumer is running. Spring calls it for a bean.
      *
-     * @throws Misuse if the group is in doubt, or another inbox reads one of the topics in the same group
+     * @throws Misuse if the {@code ConsumerFactory} has a group other than the inbox's name and
+     *     {@link #group(String) group} is not set, or if another consumer of the same {@link Idem} reads one of the
+     *     topics into another inbox in the same group
+     * @throws org.apache.kafka.common.KafkaException if the settings of Kafka's client are invalid
      */
     @Override
     public synchronized void start() {
@@ -95,7 +153,10 @@ public final class InboxConsumer implements SmartLifecycle {
         }
     }
 
-    /** Gives the open transactions up to 15 seconds, commits the offsets of all that is done, and leaves the group. */
+    /**
+     * Stops the consumer, and waits until it has left its group. Open transactions get up to 15 seconds to finish, and
+     * the offsets of all finished messages are committed. The consumer can be started again.
+     */
     @Override
     public void stop() {
         if (loop != null) {
@@ -103,6 +164,11 @@ public final class InboxConsumer implements SmartLifecycle {
         }
     }
 
+    /**
+     * Stops the consumer like {@link #stop()}, but without waiting. Spring calls it when the application closes.
+     *
+     * @param callback what to run once the consumer has left its group
+     */
     @Override
     public void stop(Runnable callback) {
         if (loop == null) {
@@ -112,11 +178,21 @@ public final class InboxConsumer implements SmartLifecycle {
         }
     }
 
+    /**
+     * Tells whether the consumer has started and not yet ended. For its health, use {@link #status}.
+     *
+     * @return true while it runs, also during an outage
+     */
     @Override
     public boolean isRunning() {
         return loop != null && loop.isRunning();
     }
 
+    /**
+     * Returns the lifecycle phase, which determines when Spring starts and stops this bean.
+     *
+     * @return the default phase of spring-kafka's listener containers, {@code Integer.MAX_VALUE - 100}
+     */
     @Override
     public int getPhase() {
         return PHASE;

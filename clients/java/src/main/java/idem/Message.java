@@ -10,7 +10,19 @@ import java.util.List;
 import org.apache.commons.logging.LogFactory;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 
-/** A message as it was received. The id, the key, the value and a header's value may be null. */
+/**
+ * A Kafka record, or a message from another source, as an {@link Inbox} passes it to your handler. Its parts are bytes,
+ * so the handler parses them:
+ *
+ * <pre>{@code
+ * Inbox.Effect pack = message -> {
+ *     Order order = json.readValue(message.value(), Order.class);
+ *     db.update("INSERT INTO parcel (order_id) VALUES (?)", order.id());
+ * };
+ * }</pre>
+ *
+ * <p>The arrays are not copied. Don't change them, because a retry and a dead letter use the same ones.
+ */
 public final class Message {
     private static final int LOGGED_ID_BYTES = 80;
 
@@ -22,7 +34,19 @@ public final class Message {
     private final byte[] value;
     private final List<byte[]> headers;
 
-    /** The headers are name, value, name, value, and so on. */
+    /**
+     * Creates a message from bytes, for a test or for a source other than Kafka. Pass it to {@link Inbox#handle}.
+     *
+     * @param topic the topic, or a name for your source. With the partition and the offset, it tells where a failed
+     *     message came from
+     * @param partition the partition, or 0 if the source has none
+     * @param offset the offset, or 0 if the source has none
+     * @param eventId the id by which duplicates are recognized, or null if {@link Inbox#eventId} finds it
+     * @param key the key, or null
+     * @param value the payload, or null
+     * @param headers the names and values in turn, of which a value may be null. An inbox that selects by type needs
+     *     {@code ce_type} among them
+     */
     public Message(String topic, int partition, long offset, byte[] eventId, byte[] key, byte[] value,
             List<byte[]> headers) {
         this.topic = topic;
@@ -34,13 +58,40 @@ public final class Message {
         this.headers = Collections.unmodifiableList(new ArrayList<>(headers));
     }
 
-    /** The id and the key may each be bytes, or a String, a UUID or an integer, which stands for its text. */
+    /**
+     * Creates a message whose id and key may be text, for a test or for a source other than Kafka.
+     *
+     * <pre>{@code
+     * List<byte[]> headers = List.of("ce_type".getBytes(), "order-placed".getBytes());
+     * inbox.handle(new Message("shop.orders", 0, 0, "event-1", orderId, "{}".getBytes(), headers));
+     * }</pre>
+     *
+     * @param topic the topic, or a name for your source. With the partition and the offset, it tells where a failed
+     *     message came from
+     * @param partition the partition, or 0 if the source has none
+     * @param offset the offset, or 0 if the source has none
+     * @param eventId the id by which duplicates are recognized, as bytes, or as a {@code String}, a {@code UUID} or an
+     *     integer, which stands for its text in UTF-8. It may be null if {@link Inbox#eventId} finds it
+     * @param key the key, as one of the same types, or null
+     * @param value the payload, or null
+     * @param headers the names and values in turn, of which a value may be null. An inbox that selects by type needs
+     *     {@code ce_type} among them
+     * @throws Unhandled if the id or the key has another type
+     */
     public Message(String topic, int partition, long offset, Object eventId, Object key, byte[] value,
             List<byte[]> headers) {
         this(topic, partition, offset, Messages.bytesOfId(eventId), Messages.bytesOfId(key), value, headers);
     }
 
-    /** Converts a record whose value is bytes. Only this method needs Kafka's client. */
+    /**
+     * Converts a Kafka record, for a poll loop of your own. The event's id is taken from the header {@code ce_id}.
+     *
+     * @param record a record whose value was read with {@code ByteArrayDeserializer}. Its key may also be a
+     *     {@code String}, a {@code UUID} or an integer
+     * @return the message to pass to {@link Inbox#handle}
+     * @throws Unhandled if the key or the value has another type, or an {@code ErrorHandlingDeserializer} has failed on
+     *     the record
+     */
     public static Message from(ConsumerRecord<?, ?> record) {
         try {
             return Messages.convert(record);
@@ -50,40 +101,85 @@ public final class Message {
         }
     }
 
+    /**
+     * Returns the topic that the message was read from.
+     *
+     * @return the topic's name
+     */
     public String topic() {
         return topic;
     }
 
+    /**
+     * Returns the partition that the message was read from.
+     *
+     * @return the partition's number
+     */
     public int partition() {
         return partition;
     }
 
+    /**
+     * Returns the position of the message in its partition. Two copies of an event can have different offsets.
+     *
+     * @return the offset
+     */
     public long offset() {
         return offset;
     }
 
+    /**
+     * Returns the id by which the inbox recognizes duplicates. It is the header {@code ce_id}, unless the inbox has an
+     * {@link Inbox#eventId eventId} function.
+     *
+     * @return the id, usually text in UTF-8, or null if the message has none
+     */
     public byte[] eventId() {
         return eventId;
     }
 
+    /**
+     * Returns the key of the Kafka record.
+     *
+     * @return the key, or null if the record has none
+     */
     public byte[] key() {
         return key;
     }
 
+    /**
+     * Returns the value of the Kafka record, which is the event's payload.
+     *
+     * @return the value, or null for a tombstone
+     */
     public byte[] value() {
         return value;
     }
 
+    /**
+     * Returns all headers. To read one, use {@link #header(String)}.
+     *
+     * @return an unmodifiable list of names and values in turn, of which a value may be null
+     */
     public List<byte[]> headers() {
         return headers;
     }
 
-    /** The last value of that header, or null. */
+    /**
+     * Returns the value of a header. If the name occurs more than once, the last one counts.
+     *
+     * @param name the header's name, such as {@code "ce_type"}, which is case-sensitive
+     * @return the value, or null if the header is missing or has no value
+     */
     public byte[] header(String name) {
         return Messages.find(headers, name);
     }
 
-    /** Safe to log: it has no payload. */
+    /**
+     * Describes the message without its key and payload, so that it is safe to log.
+     *
+     * @return the event's id, the topic, the partition and the offset
+     */
     @Override
     public String toString() {
         String id = eventId == null ? "" : new String(eventId, 0, Math.min(eventId.length, LOGGED_ID_BYTES), UTF_8);

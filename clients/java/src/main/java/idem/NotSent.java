@@ -3,38 +3,73 @@ package idem;
 import java.time.Duration;
 
 /**
- * Throw it in send if the provider has certainly not acted, so that recovery tries the call again. That holds after a
- * refused connection or a 429, with the SDK's own retries off, but never after a reset or a read timeout.
+ * Throw this from a call's {@link Call.Send send} if the provider has certainly not acted, so that the call is tried
+ * again later. That is so after a refused connection, a 401 or a 429, provided that the SDK's own retries are off.
+ * <strong>Never throw it after a reset, a read timeout or a 5xx,</strong> or the provider may act twice.
+ *
+ * <pre>{@code
+ * Call.Send<Sms, String> send = (attempt, left) -> {
+ *     try {
+ *         return gateway.send(attempt.context(), left);
+ *     } catch (ConnectException refused) {
+ *         throw new NotSent(refused);
+ *     }
+ * };
+ * }</pre>
+ *
+ * <p>It has this effect in {@link Call#work(int) Call.work} and {@link Call#recover() Call.recover}, and needs the SQL
+ * of idem 0.7.0 or later. In {@code Call.run}, it counts like any other exception of {@code send}.
  */
 public final class NotSent extends RuntimeException {
     private static final long serialVersionUID = 1;
     private static final Duration SHORTEST_DELAY = Duration.ofSeconds(1);
     private static final Duration LONGEST_DELAY = Duration.ofDays(365);
 
+    /** The time until the next try as it was given, or null. */
     private final Duration delay;
 
-    /** The next try comes after the call's backoff. */
+    /** Creates the exception. The next try comes after the call's {@link Call.Builder#backoff(Duration) backoff}. */
     public NotSent() {
         this(null, null);
     }
 
-    /** Operators see the class of the cause and the kind of failure, but not its message. */
+    /**
+     * Creates the exception with a cause. The next try comes after the call's
+     * {@link Call.Builder#backoff(Duration) backoff}.
+     *
+     * @param cause the client's error, or null. Its class and the kind of failure are stored for operators, but not its
+     *     message
+     */
     public NotSent(Throwable cause) {
         this(cause, null);
     }
 
-    /** The delay replaces the call's backoff for the next try, as for a Retry-After header. */
+    /**
+     * Creates the exception with the time until the next try, for example from a {@code Retry-After} header.
+     *
+     * @param delay the time to wait, which is limited to between a second and a year, or null for the call's backoff
+     */
     public NotSent(Duration delay) {
         this(null, delay);
     }
 
-    /** With both a cause and a delay, either of which may be null. */
+    /**
+     * Creates the exception with a cause and the time until the next try.
+     *
+     * @param cause the client's error, or null. Its class and the kind of failure are stored for operators, but not its
+     *     message
+     * @param delay the time to wait, which is limited to between a second and a year, or null for the call's backoff
+     */
     public NotSent(Throwable cause, Duration delay) {
         super(null, cause);
         this.delay = delay;
     }
 
-    /** The time until the next try, limited to between a second and a year, or null if the backoff applies. */
+    /**
+     * Returns the time until the next try.
+     *
+     * @return the delay, limited to between a second and a year, or null if the call's backoff applies
+     */
     public Duration delay() {
         if (delay == null) {
             return null;

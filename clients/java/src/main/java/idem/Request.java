@@ -4,15 +4,31 @@ import idem.internal.common.Values;
 import idem.internal.requests.RequestValues;
 import java.time.Duration;
 
-/** A request, as far as it matters for its record. Its methods set an option, and return it. */
+/**
+ * An idempotent request with options, for {@link Idem#once(String, Request, Idem.Work) Idem.once} and
+ * {@link Call#run(Request, Object) Call.run}. idem stores a hash of the body with the key, so that it can refuse a key
+ * that is reused for a different request. The URL is not hashed.
+ *
+ * <pre>{@code
+ * Request request = Request.of(customer, key, body).mode(Request.Mode.RAW).retention(Duration.ofDays(30));
+ * }</pre>
+ *
+ * <p>Each option changes this object and returns it, so don't share one between threads.
+ */
 public final class Request {
-    /** How a body is hashed. */
+    /** How the body of a request is hashed, and so which bodies count as the same request. */
     public enum Mode {
-        /** As JSON, with exact numbers. */
+        /**
+         * The body is JSON, and is compared by content, so whitespace and the order of members don't matter. Numbers
+         * keep all their digits. This is the default.
+         */
         EXACT,
-        /** As JSON, by RFC 8785. */
+        /**
+         * The body is JSON, and is canonicalized by RFC 8785, which treats numbers as doubles. Use it if other programs
+         * compute the same hash with a library for that RFC.
+         */
         JCS,
-        /** As bytes. */
+        /** The body is compared byte for byte. Use it for forms, files, XML and anything else that is not JSON. */
         RAW
     }
 
@@ -31,22 +47,43 @@ public final class Request {
     }
 
     /**
-     * Makes a request whose body is hashed in mode EXACT.
+     * Creates a request with the default options: its body is hashed as JSON, and its key is remembered for the
+     * database's default period.
      *
-     * @param principal whose key it is: a String, a UUID or an integer, such as the getName() of a Principal
-     * @param key the header Idempotency-Key, or null if it is missing
-     * @param body as it was received, or null
+     * @param principal the owner of the key, usually the authenticated user, as a {@code String}, a {@code UUID}, an
+     *     {@code Integer}, a {@code Long} or a {@code BigInteger}. Two principals can use the same key without seeing
+     *     each other's responses. With Spring Security, pass {@code principal.getName()}
+     * @param key the value of the header {@code Idempotency-Key}, or an id of one of those types. Pass null if the
+     *     header is missing, and running the request throws {@link BadRequest}
+     * @param body the body as it was received, or null if there is none or you give a {@link #requestHash requestHash}
+     * @return a new request
+     * @throws Misuse if the principal or the key has another type
      */
     public static Request of(Object principal, Object key, byte[] body) {
         return new Request(Values.id("the principal", principal), Values.id("the idempotency key", key), body);
     }
 
+    /**
+     * Sets how the body is hashed. An empty or null body is accepted in every mode.
+     *
+     * @param value the mode, by default {@link Mode#EXACT}. Use {@link Mode#RAW} for a body that is not JSON
+     * @return this request
+     */
     public Request mode(Mode value) {
         mode = value;
         return this;
     }
 
-    /** A hash of your own, of 16 to 64 bytes, for a request whose body is null. */
+    /**
+     * Identifies the request by a hash of your own, in place of its body. Use it to include the path, to leave out
+     * fields that change between retries, or to protect card numbers with a keyed hash. The manual's page on hashes
+     * explains the SQL functions for that, and {@link #alsoAccept(byte[]...) alsoAccept} has an example.
+     *
+     * @param value a hash of 16 to 64 bytes. With another length, running the request throws a
+     *     {@code DataAccessException}
+     * @return this request
+     * @throws IllegalArgumentException if the request was created with a body that is not null
+     */
     public Request requestHash(byte[] value) {
         if (body != null) {
             throw new IllegalArgumentException("give either a body or a requestHash");
@@ -55,13 +92,39 @@ public final class Request {
         return this;
     }
 
-    /** Further hashes, of 16 to 64 bytes each, that count as the same request. */
+    /**
+     * Sets further hashes that count as the same request, so that a retry is still replayed while you change how
+     * requests are hashed. A new key is always stored with the hash of the body, or with the
+     * {@link #requestHash requestHash}. A second call of this method replaces the hashes of the first.
+     *
+     * <p>To rotate the secret of a keyed hash, first deploy a version that uses the old hash and also accepts the new
+     * one. Then deploy the reverse, as here. Remove the option once the old keys have expired.
+     *
+     * <pre>{@code
+     * String hmac = "SELECT idem_request_hmac(?, 'POST', '/cards', ?::bytea)";
+     * Request request = Request.of(customer, key, null)
+     *     .requestHash(db.queryForObject(hmac, byte[].class, "2027-01", body))
+     *     .alsoAccept(db.queryForObject(hmac, byte[].class, "2026-11", body));
+     * }</pre>
+     *
+     * @param hashes hashes of 16 to 64 bytes each, by default none. If one is null or has another length, running the
+     *     request throws a {@code DataAccessException}
+     * @return this request
+     */
     public Request alsoAccept(byte[]... hashes) {
         alsoAccept = hashes;
         return this;
     }
 
-    /** How long the key is remembered. */
+    /**
+     * Sets how long the key is remembered after the request has been completed. A retry that comes later runs as a new
+     * request. The response itself is kept for at most the database's {@code idem.response_retention}, 3 days by
+     * default, after which a retry gets a 409 {@code operation_result_expired}.
+     *
+     * @param value a positive duration, or null for the default, which is the database's setting
+     *     {@code idem.record_retention}: 3 days, unless it has been changed
+     * @return this request
+     */
     public Request retention(Duration value) {
         retention = value;
         return this;

@@ -9,7 +9,22 @@ import java.util.List;
 import java.util.Map;
 import org.springframework.http.ResponseEntity;
 
-/** What is sent to the client. Send status, headers and body unchanged. */
+/**
+ * An immutable HTTP response, which idem stores with the idempotency key and replays to retries. Your handler returns
+ * one, and you send the one that {@link Idem#once(String, Request, Idem.Work) Idem.once} or
+ * {@link Call#run(Request, Object) Call.run} returns, usually with {@link #toEntity}.
+ *
+ * <pre>{@code
+ * Response json = Response.json(201, Map.of("order", orderId));
+ *
+ * Response withLocation = new Response(201, json.body(), List.of(
+ *     Map.entry("Content-Type", "application/json"),
+ *     Map.entry("Location", "/orders/" + orderId)));
+ *
+ * Response csv = new Response(200, "item,price\ntea,4.90\n".getBytes(StandardCharsets.UTF_8),
+ *     List.of(Map.entry("Content-Type", "text/csv; charset=utf-8")));
+ * }</pre>
+ */
 public final class Response {
     private static final byte[] PROBLEM_START = ("{\"type\":\"" + Responses.PROBLEM_TYPE).getBytes(UTF_8);
     private static final Map.Entry<String, String> JSON = Map.entry("content-type", "application/json");
@@ -18,13 +33,38 @@ public final class Response {
     private final byte[] body;
     private final List<Map.Entry<String, String>> headers;
 
+    /**
+     * Creates a response with any body and headers, such as a {@code Location} header or a body that is not JSON.
+     *
+     * <pre>{@code
+     * Response created = new Response(201, "Thank you".getBytes(StandardCharsets.UTF_8), List.of(
+     *     Map.entry("Content-Type", "text/plain; charset=utf-8"),
+     *     Map.entry("Location", "/orders/" + orderId)));
+     * }</pre>
+     *
+     * @param status the HTTP status. A handler must not return a 5xx, and should throw an exception instead
+     * @param body the bytes of the body, which are copied, or an empty array for none. A body over the database's
+     *     {@code idem.max_response_bytes}, 1 MB by default, is sent once but not replayed
+     * @param headers the names and values of the headers, in which a name may repeat. No {@code Content-Type} is added
+     */
     public Response(int status, byte[] body, List<Map.Entry<String, String>> headers) {
         this.status = status;
         this.body = body.clone();
         this.headers = List.copyOf(headers);
     }
 
-    /** A String or a byte[] is taken as JSON text. Jackson writes anything else. */
+    /**
+     * Creates a response with a JSON body and the header {@code content-type: application/json}. For further headers,
+     * use {@link #Response(int, byte[], List) the constructor}.
+     *
+     * <p>The package's own Jackson mapper follows annotations, but not {@code spring.jackson.*}. If you need those
+     * settings, pass the text that your mapper has written.
+     *
+     * @param status the HTTP status. A handler must not return a 5xx, and should throw an exception instead
+     * @param document the body. A {@code String} or a {@code byte[]} must be JSON already, and Jackson writes any other
+     *     object, such as a record or a {@code Map}
+     * @return a new response
+     */
     public static Response json(int status, Object document) {
         byte[] body = document instanceof byte[] bytes
             ? bytes
@@ -32,19 +72,39 @@ public final class Response {
         return new Response(status, body, List.of(JSON));
     }
 
+    /**
+     * Returns the HTTP status.
+     *
+     * @return the status, such as 201
+     */
     public int status() {
         return status;
     }
 
+    /**
+     * Returns the body.
+     *
+     * @return a copy of its bytes, which is empty if there is no body
+     */
     public byte[] body() {
         return body.clone();
     }
 
+    /**
+     * Returns the headers. A replayed response also has {@code idempotent-replayed: true}.
+     *
+     * @return an unmodifiable list of names and values
+     */
     public List<Map.Entry<String, String>> headers() {
         return headers;
     }
 
-    /** The code of one of idem's problem documents, such as operation_in_progress; or else null. */
+    /**
+     * Returns the code of a problem document (RFC 9457) that idem has made, which tells its responses from yours.
+     *
+     * @return a code such as {@code operation_in_progress}, {@code idempotency_key_reused} or
+     *     {@code operation_uncertain}, or null for any other response
+     */
     public String code() {
         int length = PROBLEM_START.length;
         if (body.length < length || !Arrays.equals(body, 0, length, PROBLEM_START, 0, length)) {
@@ -53,7 +113,11 @@ public final class Response {
         return Json.read(new String(body, UTF_8), Responses.Problem.class).code();
     }
 
-    /** What a controller returns. Only this method needs spring-web. */
+    /**
+     * Converts this response to what a Spring controller returns. This method needs {@code spring-web}.
+     *
+     * @return an entity with the same status, headers and body
+     */
     public ResponseEntity<byte[]> toEntity() {
         ResponseEntity.BodyBuilder entity = ResponseEntity.status(status);
         for (Map.Entry<String, String> header : headers) {

@@ -1,2 +1,36 @@
-/** Control flow around idem's SQL functions, for Spring. Start at {@link idem.Idem}. */
+/**
+ * Makes request handlers, calls to external services and Kafka consumers safe to retry, in Spring Boot on PostgreSQL.
+ * Start at {@link idem.Idem}, which Spring Boot provides as a bean.
+ * <ul>
+ * <li>{@link idem.Idem#once(String, Request, Idem.Work) Idem.once} runs a request's handler once for each
+ *     {@code Idempotency-Key}, and replays its response to retries.
+ * <li>{@link idem.Idem#emit(Event) Idem.emit} writes an event in your transaction, which is published to Kafka after
+ *     the commit.
+ * <li>{@link idem.Call} guards a call that can't be rolled back, such as a payment or an SMS.
+ * <li>{@link idem.Inbox} applies each Kafka event once, and {@link idem.InboxConsumer} reads topics into it.
+ * </ul>
+ *
+ * <p>The database must have idem installed, as the extension or from the resource {@code idem/idem-plain.sql} of this
+ * jar. {@link idem.IdemAutoConfiguration} lists the beans, and the Spring properties that matter. The package logs to
+ * the logger {@code idem}. The classes under {@code idem.internal} are not for use, and any release may change them.
+ *
+ * <h2>Transactions</h2>
+ *
+ * <p>The package opens and commits its transactions through Spring's transaction manager, so {@code JdbcTemplate}, JPA
+ * and jOOQ all take part in them. A callback's writes are protected only if they commit in that transaction, so follow
+ * these rules. Where the package detects a violation, it throws {@link idem.Misuse}.
+ * <ul>
+ * <li>Call the package outside {@code @Transactional}, also in tests. The exceptions are {@code emit}, {@code schedule}
+ *     and {@code cancel}, which need an open transaction.
+ * <li>A method that a callback calls may be {@code @Transactional}, and then joins the transaction. With
+ *     {@code REQUIRES_NEW}, or on another thread, it writes outside the transaction, and a retry would repeat those
+ *     writes.
+ * <li>Don't commit in a callback.
+ * <li>Don't catch a database error and carry on, because PostgreSQL has already aborted the transaction. Use
+ *     {@code ON CONFLICT} or, without JPA, {@code Propagation.NESTED}.
+ * <li>JPA is flushed before the commit. Flush it yourself before you read its rows with SQL.
+ * </ul>
+ *
+ * <p>The manual's page "Limits" has the rare cases, under "Limits of the Java package".
+ */
 package idem;
