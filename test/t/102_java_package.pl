@@ -1,6 +1,7 @@
 # The Java package compiles without a warning, and passes its own tests: with Spring Boot 3.5, with IDEM_LONG also with 4,
 # and with IDEM_NEWEST on the newest libraries.  "mvn test" leaves nothing on the server, and fails without one.
-# The listings with an inbox, of the README and of docs/spring-listeners.md, are compiled along with the tests, and their liveness probes are run.
+# The listings of the README and of docs/spring-listeners.md are compiled along with the tests, and their liveness probes and the README's
+# own tests are run.  129_java_stripe has the README's payment.
 
 use strict;
 use warnings FATAL => 'all';
@@ -21,6 +22,11 @@ my $libraries = library('java') // die 'no Java libraries';
 my $node = Idem::Cluster->start_new('main', extension => 0,
 	conf => "listen_addresses = '127.0.0.1'\nfsync = off\nwal_level = replica\nmax_wal_senders = 1\nsynchronous_commit = local\n");
 $node->value('CREATE ROLE developer LOGIN CREATEDB CREATEROLE');
+
+my $readme = slurp_file('clients/java/README.md');
+$node->value('CREATE DATABASE shop_test');
+$node->value($node->plain_sql, 'shop_test');
+$node->value('CREATE ROLE shop_app LOGIN; SELECT idem.mark_for_tests();' . ($readme =~ /^```sql\n(.*?)^```/ms)[0], 'shop_test');
 my $objects = $node->value($OBJECTS);
 
 local $ENV{JAVA_TOOL_OPTIONS} = '-XX:TieredStopAtLevel=1 -XX:+UseSerialGC';
@@ -49,60 +55,56 @@ sub passes
 	return is($node->value($OBJECTS), $objects, 'its database and its role are gone');
 }
 
-# A listing that is no class becomes the body of one.
-sub classes_of
+# The README's first listing is a whole file, and the others are in its package.
+sub readme_sources
 {
-	my ($page) = @_;
-	my @listings = grep { /Inbox inbox|record Liveness/ } slurp_file($page) =~ /^```java\n(.*?)^```/msg;
+	my ($shop, @others) = grep { !/Stripe/ } $readme =~ /^```java\n(.*?)^```/msg;
+	my @imports = (qw(idem java.util javax.sql org.junit.jupiter.api), 'static org.junit.jupiter.api.Assertions',
+		map { "org.springframework.$_" } qw(context.annotation http jdbc.core jdbc.datasource jdbc.support kafka.core web.bind.annotation));
+	my $header = join '', "package shop;\n", map { "import $_.*;\n" } @imports;
+	my $server = '//127.0.0.1:' . $node->port . '/';
 
-	cmp_ok(scalar @listings, '>=', 2, "$page has its listings with an inbox");
-	return join '', map { $listings[$_] =~ /^\@/ ? $listings[$_] : "class Listing$_ {\n$listings[$_]}\n" } keys @listings;
+	return (Shop => $shop, map { /^(?:class|record) (\w+)/m => $header . s{//localhost/}{$server}r } @others, <<~"JAVA");
+		class LivenessTest {
+			\@Test
+			void theProbePassesWhileItsConsumerRuns() throws java.io.IOException {
+				try (var silentBroker = new java.net.ServerSocket(0, 0, java.net.InetAddress.getByName("127.0.0.1"))) {
+					var kafka = new DefaultKafkaConsumerFactory<>(Map.<String, Object>of("bootstrap.servers", "127.0.0.1:" + silentBroker.getLocalPort()));
+					var test = new ShopTest();
+					InboxConsumer consumer = new Warehouse(test.idem, test.db).warehouseConsumer(kafka);
+					consumer.start();
+					int running = new Liveness(consumer).live().getStatusCode().value();
+					consumer.stop();
+					int stopped = new Liveness(consumer).live().getStatusCode().value();
+					assertArrayEquals(new int[] {200, 503}, new int[] {running, stopped});
+				}
+			}
+		}
+		JAVA
 }
 
-sub listings_source
+# A listing that is no class becomes the body of one.
+sub listeners_source
 {
-	my ($readme, $classes) = map { classes_of($_) } qw(clients/java/README.md docs/spring-listeners.md);
+	my @listings = slurp_file('docs/spring-listeners.md') =~ /^```java\n(.*?)^```/msg;
+	my $classes = join '', map { $listings[$_] =~ /^\@/ ? $listings[$_] : "class Listing$_ {\n$listings[$_]}\n" } keys @listings;
 
 	return <<~"JAVA";
 		import idem.*;
-		import java.time.Duration;
 		import java.util.Map;
 		import org.apache.kafka.clients.consumer.ConsumerRecord;
-		import org.springframework.context.SmartLifecycle;
-		import org.springframework.context.annotation.*;
 		import org.springframework.http.ResponseEntity;
 		import org.springframework.kafka.annotation.KafkaListener;
-		import org.springframework.kafka.core.*;
 		import org.springframework.stereotype.Component;
 		import org.springframework.web.bind.annotation.*;
 
 		class ListingsTest extends ProbeCase {
-			record Purchase(long id) { }
-			record Verdict(boolean approved) { }
 			interface Parcels { void pack(byte[] order); void unpack(byte[] order); }
-			interface Bank { Verdict refund(String key, Purchase purchase, Duration left); }
 
 			Idem idem;
 			Parcels parcels;
-			Bank bank;
-			com.fasterxml.jackson.databind.ObjectMapper json;
 
 			$classes
-
-			class Readme {
-				$readme
-			}
-
-			\@org.junit.jupiter.api.Test
-			void theProbeOfTheReadmePassesWhileItsConsumerRuns() {
-				var kafka = new DefaultKafkaConsumerFactory<>(Map.<String, Object>of("bootstrap.servers", "127.0.0.1:1"));
-				InboxConsumer consumer = new Readme().new Consumers().warehouse(database(), parcels, kafka);
-				consumer.start();
-				int running = new Readme.Liveness(consumer).live().getStatusCode().value();
-				consumer.stop();
-				int stopped = new Readme.Liveness(consumer).live().getStatusCode().value();
-				org.junit.jupiter.api.Assertions.assertArrayEquals(new int[] {200, 503}, new int[] {running, stopped});
-			}
 
 			\@Override
 			protected Probed serviceWith(Idem database, Runnable effect) {
@@ -129,7 +131,10 @@ foreach my $options ([], $ENV{IDEM_LONG} && !$ENV{IDEM_NEWEST} ? ["-Dboot.versio
 	$folder = PostgreSQL::Test::Utils::tempdir('java');
 	system_or_bail(qw(cp -R --parents clients/java clients/python/idem/idem-plain.sql test/conformance/schema.sql), $folder);
 	system_or_bail(qw(rm -rf), "$folder/clients/java/target");
-	append_to_file("$folder/clients/java/src/test/java/ListingsTest.java", listings_source());
+	append_to_file("$folder/clients/java/src/test/java/ListingsTest.java", listeners_source());
+	my %sources = readme_sources();
+	system_or_bail('mkdir', "$folder/clients/java/src/test/java/shop");
+	append_to_file("$folder/clients/java/src/test/java/shop/$_.java", $sources{$_}) foreach keys %sources;
 	if ($ENV{IDEM_NEWEST})
 	{
 		system_or_bail('cp', "$libraries/pom.xml", "$folder/clients/java");
@@ -137,6 +142,7 @@ foreach my $options ([], $ENV{IDEM_LONG} && !$ENV{IDEM_NEWEST} ? ["-Dboot.versio
 	}
 
 	passes(qr/\d{2,}/, @$options);
+	like(slurp_file("$folder/clients/java/target/surefire-reports/shop.ShopTest.txt"), qr/Tests run: 2, Failures: 0/, "the README's tests have run");
 	ok(slurp_file("$folder/clients/java/target/classes/idem/idem-plain.sql") eq $node->plain_sql . "\n", 'the plain SQL install is a resource');
 	names_ok('java.txt', 'test/releases/java-names', "$folder/clients/java/target/classes");
 

@@ -15,17 +15,17 @@ use Idem::Shop qw(library);
 
 my @IMPORTS = (
 	qw(com.stripe com.stripe.exception com.stripe.model com.stripe.net com.stripe.param idem java.time java.util),
-	map { "org.springframework.$_" } qw(context context.annotation jdbc.core stereotype));
+	map { "org.springframework.$_" } qw(beans.factory.annotation context context.annotation http jdbc.core stereotype web.bind.annotation));
 
 my $folder = PostgreSQL::Test::Utils::tempdir('stripe');
 my $class_path = join ':', $folder, slurp_file((library('java') // die 'no Java libraries') . '/boot3'),
   (library('java_sdks') // die 'no SDKs') . '/*';
 
 my $readme = slurp_file('clients/java/README.md');
-my ($listing) = grep { /^class Payments/m } $readme =~ /^```java\n(.*?)^```/msg;
-my ($table) = $readme =~ /`(payment \(.*?\))`/;
+my @listings = grep { /Stripe/ } $readme =~ /^```java\n(.*?)^```/msg;
+my ($table) = $readme =~ /^CREATE TABLE (payment .*);$/m;
 my ($option) = $readme =~ /Start Java with `(.*?)`/;
-append_to_file("$folder/Payments.java", join '', (map { "import $_.*;\n" } @IMPORTS), $listing);
+append_to_file("$folder/Payments.java", join '', (map { "import $_.*;\n" } @IMPORTS), @listings);
 system_or_bail(qw(javac -J-XX:TieredStopAtLevel=1 -proc:none -parameters -sourcepath clients/java/src/main/java -d), $folder,
 	'-cp', $class_path, "$folder/Payments.java", 'test/providers/JavaSdks.java');
 

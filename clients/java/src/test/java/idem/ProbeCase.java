@@ -15,10 +15,6 @@ public abstract class ProbeCase extends ContainerCase {
 
     protected abstract Probed serviceWith(Idem database, Runnable effect);
 
-    protected Idem database() {
-        return own;
-    }
-
     @Test
     public void itFailsForAHungEffectAndADeadListenerButNotForAnOutage() {
         var fault = new AtomicReference<>("outage");
