@@ -79,7 +79,7 @@ def test_resumed_call_keeps_its_call_key(first, retry):
 
 
 @pytest.mark.parametrize('name', STACKS)
-def test_each_driver_and_orm(name):
+def test_each_driver_and_orm(name, request):
     def retries(api, database, callback):
         return [api.once(database, 'card', 'p', 'k', None, callback, **rotated),
                 payment(api.Call, database, callback).run('p', 'paid', None, **rotated)]
@@ -94,6 +94,8 @@ def test_each_driver_and_orm(name):
     idem.once(DATABASE, 'card', 'p', 'k', None, nothing, **original)
     payment().run('p', 'paid', None, **original)
     stack = django() if name == 'django' else STACKS[name]()
+    if name == 'django':
+        request.addfinalizer(stack.connection.close)    # its pool is small
     if stack.api is idem.aio:
         responses = asyncio.run(async_retries())
     else:
