@@ -1,6 +1,16 @@
-"""Makes request handlers and Kafka consumers safe to retry.
+"""Makes request handlers, calls to other services and Kafka consumers safe to retry, with PostgreSQL.
 
-idem.aio has the same for asyncio.  idem.sqlalchemy and idem.django have the adapters for these ORMs.
+- `once` runs a request's handler once for each idempotency key, and replays its `Response` to retries.
+- `emit` writes an event in your transaction, which a relay publishes to Kafka after the commit.
+- `Call` makes a call that can't be rolled back, such as a payment or an SMS, in a request or in the background.
+- `Inbox` consumes Kafka topics, and applies each event once.
+- `Database` tells them how to get a connection of psycopg.  `idem.django` and `idem.sqlalchemy` do that for these ORMs.
+
+These names block.  `idem.aio` has the same ones for asyncio.  The package logs to the logger `idem`.
+
+The database needs idem's SQL.  Unless it has the extension, install that as the database's owner:
+
+    python -m idem sql | psql -v ON_ERROR_STOP=1 -d shop
 """
 
 import importlib

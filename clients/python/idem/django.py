@@ -1,4 +1,7 @@
-"""idem for Django on psycopg 3.  Callbacks may use the ORM, and get its connection."""
+"""idem for Django on psycopg 3.  `Database` shows a view, and a consumer in a management command.
+
+Import this module by name, so that a type checker knows it.
+"""
 
 from idem._adapters.django.database import Database
 

@@ -1,6 +1,5 @@
-"""The listings of the package's README, the guides, the webhook recipe, and the FastAPI example."""
+"""The listings of the guides, the webhook recipe, and the FastAPI example."""
 
-import asyncio
 import os
 import re
 import runpy
@@ -15,26 +14,11 @@ import psycopg
 from fastapi.testclient import TestClient
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.trace import SpanKind
-from sqlalchemy.dialects.postgresql import JSONB
-from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
-from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 from test_package import DATABASE, Case, sql
 
 ROOT = Path(__file__).parents[3]
 ORDERS = 'DROP TABLE IF EXISTS orders; CREATE TABLE orders (order_id uuid, customer_id bigint, details jsonb)'
 POINTS = 'DROP TABLE IF EXISTS points; CREATE TABLE points AS SELECT 0 AS balance'
-
-
-class Base(DeclarativeBase):
-    pass
-
-
-class Order(Base):
-    __tablename__ = 'orders'
-
-    order_id: Mapped[UUID] = mapped_column(primary_key=True)
-    customer_id: Mapped[int]
-    details: Mapped[object] = mapped_column(JSONB)
 
 
 def listing_of(page, heading, language):
@@ -50,21 +34,6 @@ def run_listing(page, heading, tables='', **names):
 
 
 class Listings(Case):
-    def test_one_transaction(self):
-        async def twice():
-            engine = create_async_engine('postgresql+asyncpg://')
-            async with AsyncSession(engine) as session:
-                answers = [await listing.place_order(session, SimpleNamespace(customer_id=42), 'k', b'{}')
-                           for _ in range(2)]
-            await engine.dispose()
-            return answers
-
-        listing = run_listing('clients/python/README.md', 'A request', ORDERS, Order=Order)
-        first, second = asyncio.run(twice())
-        self.assertEqual(first[:2], second[:2])
-        self.assertEqual(sql('SELECT customer_id FROM orders JOIN idem.outbox ON partition_key = order_id::text'),
-                         [(42,)])
-
     def test_guides_on_requests_and_events(self):
         def post(body='{"item": "tea"}', key='key-1'):
             return client.post('/orders', data=body, headers={'Idempotency-Key': key} if key else {})
@@ -85,17 +54,6 @@ class Listings(Case):
         run_listing('docs/events.md', 'Write an event').cancel_order(UUID(first.json['order']))
         self.assertEqual(sql('SELECT state, event_type FROM orders JOIN idem.outbox ON partition_key = order_id::text'
                              ' ORDER BY seq'), [('cancelled', 'order-placed'), ('cancelled', 'order-cancelled')])
-
-    def test_asynchronous_consumer(self):
-        async def twice():
-            async with listing.pool:
-                return await listing.inbox.handle_batch(
-                    idem.Message('t', 0, offset, kind, None, b'{}', {'ce_type': kind})
-                    for offset, kind in enumerate(['order-placed', 'order-placed', 'order-shipped', 'order-lost']))
-
-        listing = run_listing('clients/python/README.md', 'A consumer', POINTS)
-        self.assertEqual(asyncio.run(twice()), ['applied', 'duplicate', 'skipped', 'dead'])
-        self.assertEqual(sql('TABLE points'), [(1,)])
 
     def test_fastapi_example_takes_any_json(self):
         def post(key, body):

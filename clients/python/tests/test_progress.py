@@ -9,6 +9,7 @@ from unittest.mock import Mock, patch
 import idem
 import psycopg
 import pytest
+from fastapi import FastAPI, Response
 from idem._common.runtime import run_blocking
 from idem._inbox.consumer import ConsumerLoop
 from psycopg_pool import AsyncConnectionPool
@@ -217,7 +218,8 @@ def test_status_and_the_probe_of_the_readme(caplog):
 
     network, may_return, outage = asyncio.Event(), asyncio.Event(), {'host': '/no-server'}
     inbox = idem.aio.Inbox('c', idem.aio.Database(connect), hang)
-    listing = run_listing('clients/python/README.md', 'A liveness probe', inbox=inbox)
+    listing = run_listing('clients/python/README.md', 'A liveness probe', inbox=inbox,
+                          app=FastAPI(), Response=Response)
     asyncio.run(main())
 
 

@@ -10,6 +10,7 @@ from urllib.error import HTTPError
 import idem
 import idem.sqlalchemy
 import psycopg
+from docstrings import run_example
 from sqlalchemy import create_engine, orm
 from test_listings import run_listing
 from test_package import (
@@ -27,8 +28,7 @@ from test_package import (
 
 PAGE = 'CHANGELOG.md'
 
-TenantDatabase = run_listing('clients/python/README.md', 'Databases', idem=idem,
-                             current_tenant=lambda: 'asha').TenantDatabase
+TenantDatabase = run_example(idem.Database.transaction, idem=idem, current_tenant=lambda: 'asha').TenantDatabase
 
 
 class OwnDatabase(idem.Database):

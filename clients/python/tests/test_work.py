@@ -298,7 +298,7 @@ def test_cancelled_task_finishes_its_calls():
 
 
 @pytest.mark.parametrize(('layout', 'ending'), [
-    ('alone', signal.SIGTERM), ('alone', signal.SIGINT), ('readme', signal.SIGTERM), ('readme', signal.SIGINT),
+    ('alone', signal.SIGTERM), ('alone', signal.SIGINT), ('threads', signal.SIGTERM), ('threads', signal.SIGINT),
     ('tasks', signal.SIGTERM),
 ])
 def test_signal_lets_the_open_call_finish(layout, ending):

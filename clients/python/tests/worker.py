@@ -1,17 +1,16 @@
-"""A program whose call is open until the process begins to stop.  Usage: worker.py alone | readme | tasks"""
+"""A program whose call is open until the process begins to stop.  Usage: worker.py alone | threads | tasks"""
 
 import asyncio
 import os
-import re
 import signal
 import sys
 import time
 from datetime import timedelta
-from pathlib import Path
 from unittest.mock import patch
 
 import idem
 import psycopg
+from docstrings import examples_of
 from idem._common.stopping import running
 from idem._requests.work import Worker
 from stand_in import async_effect, client_with, effect
@@ -48,9 +47,8 @@ options = {'namespace': 'test', 'timeout': timedelta(hours=1)}
 sms = idem.Call(idem.Database(psycopg.connect), 'sms', send=send, **options)
 if sys.argv[1] == 'alone':
     sms.work()
-elif sys.argv[1] == 'readme':
-    section = (Path(__file__).parents[1] / 'README.md').read_text().partition('## External calls\n')[2]
-    listing = re.search('^```python$(.*?)^```$', section, re.M | re.S)[1].replace('concurrency=8', 'concurrency=1')
+elif sys.argv[1] == 'threads':
+    listing = examples_of(idem.Call.work)[0].replace('concurrency=8', 'concurrency=1')
     exec(listing, {'sms': sms, 'inbox': idem.Inbox('c', psycopg.connect, effect)})
 else:
     asyncio.run(in_tasks())

@@ -51,58 +51,285 @@ async def schedule(call: BaseCall[Any, Any], db: object, principal: Id, key: Id,
 
 @dataclass(frozen=True)
 class Call(BaseCall[Result, Db]):
-    """One kind of external call, with plain functions as callbacks."""
+    """One kind of call to another service that can't be rolled back, such as a payment, an SMS or an email.
+
+    Create it once, at the start of the program.  `run` makes the call within a request, and `schedule` has it made in
+    the background.  In both cases, keep `work` running in some process: it makes the scheduled calls, and finishes
+    those that a crash has interrupted.
+
+    A call takes three steps.  A first transaction records it and runs `prepare`.  Then `send` calls the provider,
+    while no connection is held.  A second transaction stores the response that `respond` builds, and runs `settle`.
+    If `send` gets no answer, the call is repeated within `dedup_window`.  Otherwise its outcome is *UNKNOWN*, until
+    `reconcile` or an operator finds out what has happened.
+
+    `run` needs all five callbacks, and a call that is only scheduled needs just `send`.  For annotations,
+    `Call[Result, Db]` is generic in what `send` returns and in the connection or session that the callbacks get.
+
+    Args:
+        database: An `idem.Database`, an `idem.django.Database` or an `idem.sqlalchemy.Database`.  A SQLAlchemy session
+            also serves, but not for `work`.
+        operation: The name of this kind of call, such as `'payment'`.  `work` finds its calls by this name, so give
+            each `Call` its own, and don't rename it while calls are open.
+        namespace: The name of your service and environment, such as `'payments/live'`.  `idem.Attempt.call_key` is
+            derived from it and the request, so it stays the same even if a failover loses the first transaction.
+            With None, the call key is the `resource_id`, which a failover can change.
+        timeout: The time within which the call is sent, or not at all.  It starts with the first transaction, after
+            the wait for a connection.  idem can't interrupt `send`, which has to keep this limit itself.
+        dedup_window: How long after the first attempt idem may repeat a call that got no answer.  It must be shorter
+            than the time for which the provider remembers an idempotency key.  The default is zero: never.
+        backoff: The delay before a call without an answer is tried again, 5 seconds by default.  In `work`, it doubles
+            with each failure, up to ten minutes.
+        mode: How `run` hashes the body: as JSON with `'exact'`, the default, or `'jcs'`, and as bytes with `'raw'`.
+            See `idem.once`.
+        retention: How long the key of a finished call is remembered.  The default is the setting
+            `idem.record_retention`, 3 days.  Make it longer than the provider may keep an idempotency key.
+        prepare: Called as `prepare(db, attempt)` in the first transaction, and only in the first attempt.  It writes
+            your pending row, or raises an exception to refuse the request.
+        send: Called as `send(attempt, seconds)`.  Give the provider `attempt.call_key` as its idempotency key, give
+            your HTTP client `seconds` as its timeout, and turn off the client's own retries.  Return a result only if
+            the provider has clearly said yes or no.  None or an exception means that there is no answer, and the
+            exception is logged but not raised.  See also `idem.NotSent`.  If the call has neither `respond` nor
+            `settle`, a returned HTTP response with the status 401, 408, 429 or 5xx counts as no answer too.
+        respond: Called as `respond(attempt, result)`, and returns the `idem.Response` for the client and its retries,
+            which must not be a 5xx.  It runs before `settle`, so build the response from the result.
+        settle: Called as `settle(db, attempt, result)` in the second transaction, to write the result to your rows and
+            emit events.  If the database fails, that transaction is repeated for up to a minute, so `respond` and
+            `settle` must have no effects outside the database.
+        unknown: Called as `unknown(db, resource_id)` in the transaction that makes the outcome UNKNOWN, to mark your
+            row.
+        on_error: Called with each error that idem logs instead of raising it, such as those of `send`.  The log leaves
+            out their messages, so pass a function like `sentry_sdk.capture_exception`.  By default there is none.
+
+    Raises:
+        idem.Misuse: The database or a callback is asynchronous: use `idem.aio.Call`.
+
+    Example:
+        ```python
+        def prepare(db, attempt):
+            db.execute("INSERT INTO payments VALUES (%s, 'pending')", [attempt.resource_id])
+
+        def send(attempt, seconds):     # returns 'paid' or 'declined'
+            return bank.charge(attempt.context['cents'], idempotency_key=attempt.call_key, timeout=seconds)
+
+        def respond(attempt, state):
+            return idem.Response.json(201 if state == 'paid' else 402, {'payment': attempt.resource_id})
+
+        def settle(db, attempt, state):
+            db.execute('UPDATE payments SET state = %s WHERE payment_id = %s', [state, attempt.resource_id])
+
+        def unknown(db, payment_id):
+            db.execute("UPDATE payments SET state = 'unknown' WHERE payment_id = %s", [payment_id])
+
+        pay = idem.Call(database, 'payment', namespace='payments/live',
+                        timeout=timedelta(seconds=10), dedup_window=timedelta(minutes=5),
+                        prepare=prepare, send=send, respond=respond, settle=settle, unknown=unknown)
+        ```
+    """
 
     database: Blocking[Db]
+    """Where the call's transactions run."""
     send: Callable[[Attempt, float], Result | None] = field(kw_only=True)
+    """`send(attempt, seconds)` calls the provider, and returns a result only for a clear yes or no."""
 
     _runtime = BLOCKING
 
     def run(self, principal: Id, key: Id | None, request: bytes | None, context: Mapping[str, Any] | None = None, *,
             request_hash: bytes | None = None, also_accept: Collection[bytes] | None = None,
             database: Blocking[Db] | None = None) -> Response:
-        """Handles one request, with at most one call.  database may be the request's own session."""
+        """Makes the call for a request, and returns the stored response to every retry of that request.
+
+        One `run` calls `send` at most once.  If the result can't be stored, it logs the `resource_id` as an error,
+        raises the exception, and leaves the call to `work`.
+
+        Args:
+            principal: Whoever owns the key, such as the id of the authenticated user: a string, an integer or a UUID.
+            key: The value of the header `Idempotency-Key`.  Pass None if it is missing, which raises `idem.BadRequest`.
+            request: The body as it was received, or None if there is none.  Only its hash is stored.
+            context: What the callbacks need, such as the amount; by default nothing.  It is stored as JSON, so that
+                another process can finish the call, and operators can read it, so it must have no secrets.  The
+                callbacks find it in `attempt.context`.  The name `call_key` is reserved.
+            request_hash: A hash of your own, of 16 to 64 bytes.  `request` must then be None.  By default, idem hashes
+                the body.
+            also_accept: Further hashes that count as the same request, as in `idem.once`; by default there are none.
+                A call that is resumed through one of them keeps the call key of its first attempt.
+            database: The request's own SQLAlchemy session, or another database in place of the call's.  Changes that
+                the session already has are committed only in the call's first attempt.
+
+        Returns:
+            The response to send, unchanged.  It is that of `respond`, or for a retry the stored one.  Without an answer
+            from the provider, it is a 503 if the call may be repeated, and a 202 if the outcome is UNKNOWN.  A retry
+            gets a 409 while the call is under way.  See `idem.Response.code`.
+
+        Raises:
+            idem.BadRequest: The key is missing or malformed, or the body is not valid JSON.  Send its `response`.
+            idem.Unavailable: The database could not complete a transaction just now.  Answer with a 503.
+            idem.Misuse: A transaction is already open, or a callback has committed.
+            TypeError: The call lacks one of its five callbacks, or `also_accept` is not a list of bytes.
+            ValueError: `context` has a `call_key`, `respond` has returned a 5xx, or both `request` and `request_hash`
+                are given.
+
+        Example:
+            ```python
+            response = pay.run(42, 'key-1', b'{"cents": 4990}', context={'cents': 4990})
+            assert response.status == 201
+            ```
+        """
         steps = steps_in_session(self, database)
         return run_blocking(steps.run(principal, key, request, context, request_hash, also_accept))
 
     @yields_to_subclass
     def schedule(self, db: Db | ScopedSession[Db] | DjangoConnection, principal: Id, key: Id, *,
                  context: Mapping[str, Any] | None = None, delay: timedelta | None = None) -> bool:
-        """Records the call in the transaction of db, and runs prepare.  work or recover makes it after the delay.
+        """Records in your transaction that the call is due, and runs `prepare`.  `work` makes the call later.
 
-        Returns False, and changes nothing, if the key has been used for this operation before.
+        So the call is made only if your transaction commits.  Scheduled calls are made in no particular order, and
+        never expire before they are finished.  This needs idem 0.6.0 or later in the database.
+
+        Args:
+            db: What a callback of idem was given, or the psycopg connection, SQLAlchemy session or Django `connection`
+                of a transaction of your own.
+            principal: Whoever owns the key: a user's id, or a name for this purpose, such as `'order-sms'`.
+            key: What identifies the call among those of the principal, such as the id of an order.
+            context: What the callbacks need, which they find in `attempt.context`; by default nothing.  It is stored as
+                JSON, and must have no secrets.
+            delay: How long from now the call is due.  By default it is due at once.
+
+        Returns:
+            True if the call was recorded.  False if this principal and key already have a call of this operation, open
+            or finished, in which case nothing changes.
+
+        Raises:
+            idem.Misuse: `db` is no connection or session, or it is in autocommit mode without an open transaction.
+            TypeError: `delay` is not a `timedelta`.
+            ValueError: `context` has a `call_key`.
+            Exception: The driver's error, if the principal and key belong to another operation.
+
+        Example:
+            ```python
+            def send(attempt, seconds):     # returns the gateway's receipt
+                return gateway.send(attempt.context['phone'], 'Your order is on its way.', timeout=seconds)
+
+            sms = idem.Call(database, 'sms', namespace='shop/live', timeout=timedelta(seconds=10), send=send)
+
+            with database.transaction() as db:
+                sms.schedule(db, 'order-sms', 7, context={'phone': '+15550100'})
+            ```
         """
         return run_blocking(schedule(self, db, principal, key, context, delay))
 
     @yields_to_subclass
     def cancel(self, db: Db | ScopedSession[Db] | DjangoConnection, principal: Id, key: Id) -> Cancellation:
-        """Removes a scheduled call in the transaction of db, and frees its key.  The rows of prepare stay.
+        """Removes a scheduled call in your transaction, and frees its key.  The rows that `prepare` wrote stay.
 
-        Returns 'cancelled', 'absent' if there is none, or 'too_late' if it may have been sent.
+        To move a call, cancel it and schedule it again.  This needs idem 0.7.0 or later in the database.
+
+        Args:
+            db: The connection or session of your transaction, as for `schedule`.
+            principal: The principal with which the call was scheduled.
+            key: The key with which the call was scheduled.
+
+        Returns:
+            `'cancelled'` if the call will not be sent, `'absent'` if the key has no call, or `'too_late'` if the call
+            may have been sent, in which case nothing changes.
+
+        Raises:
+            idem.Misuse: `db` is no connection or session, or it is in autocommit mode without an open transaction.
         """
         return run_blocking(remove_call(query_on(BLOCKING, db, 'cancel'), self, principal, key))
 
     @yields_to_subclass
     def work(self, *, concurrency: int = 1, ask: Callable[[Attempt], Result | None] | None = None,
              stop: threading.Event | None = None) -> None:
-        """Makes due calls until stop is set, the program ends, or the deployment is at fault.
+        """Makes scheduled calls when they are due, and finishes interrupted ones, until it is stopped.
 
-        Up to concurrency calls run at once, each in a thread of its own, and a stop lets them finish.
-        With ask, it also reconciles once a minute.
+        Run it in one process or in several.  It begins a due call within a second, and outlasts outages of the
+        database.  While call after call gets no answer, it slows down to one try in 30 seconds.  In a restored copy of
+        the database, it makes no call until an operator runs `idem_resume()`.  It needs idem 0.7.0 or later there.
+
+        SIGTERM, Ctrl-C and `stop` let the open calls finish, so give the process more time to stop than `timeout`.
+        After SIGTERM, the program ends with status 0.  That needs `work` or `idem.Inbox.consume` in the main thread,
+        and no SIGTERM handler of your own.
+
+        Args:
+            concurrency: How many calls may be under way at once, each in a thread of its own; 1 by default.  No
+                connection is held during `send`, so the pool can be much smaller, but it needs at least two.
+            ask: A function that asks the provider what became of a call, as for `reconcile`, which `work` then runs
+                once a minute.  A stop waits for it, so give it a timeout.  By default, UNKNOWN calls are left alone.
+            stop: An event that makes `work` return when it is set.  By default there is none.
+
+        Raises:
+            ValueError: `concurrency` is not an integer of 1 or more.
+            idem.Misuse: The call's database is a session, or a callback breaks a rule, for example by committing.
+            Exception: A configuration error that every call would meet, such as a missing table or privilege.  Other
+                errors are logged and passed to `on_error`, and the work goes on.
+
+        Example:
+            A process that only makes calls needs just `sms.work(concurrency=8)`.  To share one with a consumer, keep
+            that in the main thread, and submit the `work` of each call to another:
+
+            ```python
+            import threading
+            from concurrent.futures import ThreadPoolExecutor
+
+            stop = threading.Event()
+            with ThreadPoolExecutor() as threads:
+                worker = threads.submit(sms.work, concurrency=8, stop=stop)
+                worker.add_done_callback(lambda _: stop.set())      # if one of the two ends, so does the other
+                try:
+                    inbox.consume({'bootstrap.servers': 'kafka1:9092'}, ['shop.orders'], stop=stop)
+                finally:
+                    stop.set()
+                worker.result()
+            ```
         """
         worker = Worker(self, database_of(BLOCKING, self.database), concurrency, ask, stop)
         run_until_stopped(worker, worker.run(), has_own_stop=stop is not None)
 
     def recover(self, limit: int = 100, *, budget: timedelta | None = None) -> None:
-        """Resumes abandoned records.  Once the budget is spent, it begins no other."""
+        """Makes the calls that are due or were interrupted, one after the other, and returns.
+
+        It is the alternative to `work` for a scheduler, such as cron or Celery.  To get past a call that fails, it
+        needs a second connection.
+
+        Args:
+            limit: The most calls to handle, 100 by default.
+            budget: The time after which it begins no further call, so it can take one call longer.  By default there is
+                no such limit.  Keep it below your scheduler's time limit, such as Celery's soft one, whose exception
+                would count as a failure of `send`.
+
+        Raises:
+            ExceptionGroup: The errors of the calls that could not be handled, after it has gone on with the others.
+                Errors of `send` are only logged.
+            TypeError: `budget` is not a `timedelta`.
+        """
         run_blocking(Recovery(steps_of(self)).recover(limit, budget))
 
     def reconcile(self, ask: Callable[[Attempt], Result | None], *, budget: timedelta | None = None) -> None:
-        """Settles the UNKNOWN records for which ask, the bank's status query, has a definite result."""
+        """Asks the provider about each call whose outcome is UNKNOWN, and stores the results that it gets.
+
+        It takes the calls whose deadline passed at least a minute ago, which is the setting `idem.call_grace`.  For
+        each result, `respond` and `settle` run as they do after `send`.
+
+        Args:
+            ask: Called as `ask(attempt)`.  It looks the call up at the provider, usually by `attempt.call_key`, and
+                returns what `send` would have returned.  It must never send the call again.  If the provider doesn't
+                find the call, return None, which leaves it UNKNOWN.
+            budget: The time after which it begins no further call.  It then takes the calls in random order.  By
+                default there is no such limit.
+
+        Raises:
+            ExceptionGroup: The errors of `ask` and of the callbacks, after it has gone on with the other calls.
+            idem.Unavailable: The database could not list the calls just now.
+            TypeError: `budget` is not a `timedelta`.
+        """
         run_blocking(Recovery(steps_of(self)).reconcile(ask, budget))
 
     def sweep(self, limit: int = 100) -> None:
-        """The name of recover in 0.3.0.  It raises only the first failure, and not in a group."""
+        """Does the same as `recover`, but raises only the first error, and not in a group.  Prefer `recover`.
+
+        Args:
+            limit: The most calls to handle, 100 by default.
+        """
         try:
             return self.recover(limit)
         except ExceptionGroup as errors:
@@ -112,22 +339,79 @@ class Call(BaseCall[Result, Db]):
 
 @dataclass(frozen=True)
 class AsyncCall(BaseCall[Result, Db]):
-    """One kind of external call.  All callbacks but respond are coroutine functions."""
+    """One kind of call to another service that can't be rolled back, such as a payment or an SMS, for asyncio.
+
+    `run` makes the call within a request, and `schedule` has it made in the background.  In both cases, keep `work`
+    running in some task.  `run` needs all five callbacks, and a call that is only scheduled needs just `send`.
+
+    The steps of a call, the rules for its callbacks and the other arguments are those of `idem.Call`.
+
+    Args:
+        database: An `idem.aio.Database` or an `idem.sqlalchemy.AsyncDatabase`.  Pass a request's session to `run`.
+        operation: The name of this kind of call, such as `'payment'`.
+        namespace: The name of your service and environment, from which the call key is derived.
+        timeout: The time within which the call is sent, or not at all.
+        dedup_window: How long idem may repeat a call that got no answer.  The default is zero: never.
+        prepare: An `async def prepare(db, attempt)`, which writes your pending row before the call.
+        send: An `async def send(attempt, seconds)`, which calls the provider with the idempotency key
+            `attempt.call_key` and the timeout `seconds`.  It returns a result only for a clear yes or no.
+        respond: A plain `def respond(attempt, result)`, which returns the `idem.Response` to store.
+        settle: An `async def settle(db, attempt, result)`, which writes the result to your rows.
+        unknown: An `async def unknown(db, resource_id)`, which marks your row if the outcome can't be known.
+
+    Raises:
+        idem.Misuse: The database is a blocking one, or a callback is of the wrong kind.
+
+    Example:
+        ```python
+        async def send(attempt, seconds):       # returns the gateway's receipt
+            return await gateway.send(attempt.context['phone'], 'Your order is on its way.', timeout=seconds)
+
+        sms = idem.aio.Call(database, 'sms', namespace='shop/live', timeout=timedelta(seconds=10), send=send)
+
+        async with await psycopg.AsyncConnection.connect() as db:
+            await sms.schedule(db, 'order-sms', 7, context={'phone': '+15550100'})
+
+        await sms.work(concurrency=8)
+        ```
+    """
 
     database: Asyncio[Db]
+    """Where the call's transactions run."""
     prepare: Callable[[Db, Attempt], Awaitable[object]] = field(default=async_omitted, kw_only=True)
+    """`prepare(db, attempt)` writes your pending row before the call, in the first attempt only."""
     send: Callable[[Attempt, float], Awaitable[Result | None]] = field(kw_only=True)
+    """`send(attempt, seconds)` calls the provider, and returns a result only for a clear yes or no."""
     settle: Callable[[Db, Attempt, Result], Awaitable[object]] = field(default=async_omitted, kw_only=True)
+    """`settle(db, attempt, result)` writes the provider's result to your rows."""
     unknown: Callable[[Db, UUID], Awaitable[object]] = field(default=async_omitted, kw_only=True)
+    """`unknown(db, resource_id)` marks your row when the call got no answer and may not be repeated."""
 
     _runtime = ASYNCIO
 
     async def run(self, principal: Id, key: Id | None, request: bytes | None, context: Mapping[str, Any] | None = None,
                   *, request_hash: bytes | None = None, also_accept: Collection[bytes] | None = None,
                   database: Asyncio[Db] | None = None) -> Response:
-        """Handles one request, with at most one call.  database may be the request's own session.
+        """Makes the call for a request, and returns the stored response to every retry of that request.
 
-        If the caller is cancelled, it goes on: in the background, or in a session before the cancellation arrives.
+        If the caller is cancelled, the call goes on in the background.  In a request's session, the cancellation is
+        delayed until the call is done.  The other arguments and exceptions are those of `idem.Call.run`.
+
+        Args:
+            principal: Whoever owns the key, such as the id of the authenticated user.
+            key: The value of the header `Idempotency-Key`, or None if it is missing.
+            request: The body as it was received, or None if there is none.
+            context: What the callbacks need, which they find in `attempt.context`.  It must have no secrets.
+            database: The request's own `AsyncSession`, in place of the call's database.  Changes that the session
+                already has are committed only in the call's first attempt.
+
+        Returns:
+            The response to send: that of `respond`, the stored one, or one of idem's own, such as a 503 or a 202 if the
+            provider has not answered.
+
+        Raises:
+            idem.BadRequest: The key is missing or malformed, or the body is not valid JSON.  Send its `response`.
+            idem.Unavailable: The database could not complete a transaction just now.  Answer with a 503.
         """
         steps = steps_in_session(self, database)
         return await steps.shielded(steps.run(principal, key, request, context, request_hash, also_accept))
@@ -135,35 +419,60 @@ class AsyncCall(BaseCall[Result, Db]):
     @yields_to_subclass
     async def schedule(self, db: Db, principal: Id, key: Id, *,
                        context: Mapping[str, Any] | None = None, delay: timedelta | None = None) -> bool:
-        """Records the call in the transaction of db, and runs prepare.  work or recover makes it after the delay.
+        """Records in the transaction of `db` that the call is due, and runs `prepare`.  `work` makes it after `delay`.
 
-        Returns False, and changes nothing, if the key has been used for this operation before.
+        `db` is what a callback was given, or an `AsyncConnection` or `AsyncSession` of your own.  `principal` and `key`
+        identify the call.  The arguments and exceptions are those of `idem.Call.schedule`.
+
+        Returns:
+            True if the call was recorded, and False if this principal and key already have one.
         """
         return await schedule(self, db, principal, key, context, delay)
 
     @yields_to_subclass
     async def cancel(self, db: Db, principal: Id, key: Id) -> Cancellation:
-        """Removes a scheduled call in the transaction of db, and frees its key.  The rows of prepare stay.
+        """Removes a scheduled call in the transaction of `db`, and frees its key.  The rows that `prepare` wrote stay.
 
-        Returns 'cancelled', 'absent' if there is none, or 'too_late' if it may have been sent.
+        The arguments and exceptions are those of `idem.Call.cancel`.
+
+        Returns:
+            `'cancelled'`, `'absent'` if the key has no call, or `'too_late'` if the call may have been sent.
         """
         return await remove_call(query_on(ASYNCIO, db, 'cancel'), self, principal, key)
 
     @yields_to_subclass
     async def work(self, *, concurrency: int = 1,
                    ask: Callable[[Attempt], Awaitable[Result | None]] | None = None) -> None:
-        """Makes due calls until it is cancelled, the program is ended, or the deployment is at fault.
+        """Makes scheduled calls when they are due, and finishes interrupted ones, until its task is cancelled.
 
-        Up to concurrency calls run at once, and a stop lets them finish.  With ask, it also reconciles once a minute.
+        A cancellation or SIGTERM lets the open calls finish.  To share a process with consumers or other calls, run
+        them all in an `asyncio.TaskGroup`, or start a task in FastAPI's lifespan.  The treatment of outages and
+        SIGTERM, and the exceptions, are those of `idem.Call.work`.
+
+        Args:
+            concurrency: How many calls may be under way at once, 1 by default.
+            ask: An `async def ask(attempt)` as for `reconcile`, which `work` then runs once a minute.  By default,
+                calls with an UNKNOWN outcome are left alone.
         """
         worker = Worker(self, database_of(ASYNCIO, self.database), concurrency, ask, None)
         await run_until_cancelled(worker, asyncio.create_task(worker.run()))
 
     async def recover(self, limit: int = 100, *, budget: timedelta | None = None) -> None:
-        """Resumes abandoned records.  Once the budget is spent, it begins no other."""
+        """Makes up to `limit` calls that are due or were interrupted, one after the other, and returns.
+
+        It is the alternative to `work` for a scheduler, and raises its failures together in an `ExceptionGroup`.  The
+        arguments are those of `idem.Call.recover`.
+        """
         await Recovery(steps_in_session(self)).recover(limit, budget)
 
     async def reconcile(self, ask: Callable[[Attempt], Awaitable[Result | None]], *,
                         budget: timedelta | None = None) -> None:
-        """Settles the UNKNOWN records for which ask, the bank's status query, has a definite result."""
+        """Asks the provider about each call whose outcome is UNKNOWN, and stores the results that it gets.
+
+        The other arguments and the exceptions are those of `idem.Call.reconcile`.
+
+        Args:
+            ask: An `async def ask(attempt)`, which looks the call up at the provider without sending it again.  It
+                returns what `send` would have returned, or None if it can't tell.
+        """
         await Recovery(steps_of(self)).reconcile(ask, budget)

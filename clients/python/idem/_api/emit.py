@@ -20,23 +20,90 @@ AsyncWriter = database.AsyncConnection | protocols.AsyncSession[Any] | protocols
 
 
 class Options(TypedDict, total=False):
-    """The further arguments of outbox_emit."""
+    """The keyword arguments of emit, which describes them in full."""
 
     headers: Mapping[str, str | None]
+    """Further headers of the Kafka record."""
     once_key: str
+    """A name under which the event is written only once in 90 days."""
     aggregate_type: str
+    """The kind of thing that the event is about.  It is stored, but not sent."""
     aggregate_id: Id
+    """The id of the thing that the event is about, which is sent as the header `ce_subject`."""
     ordered: bool
+    """Whether to wait for other open transactions that have emitted to this topic and key with `ordered`."""
 
 
 def emit(db: Writer, topic: str, key: Id | None, event_type: str, payload: object, **options: Unpack[Options]) -> UUID:
-    """Writes an event through a connection or a session.  Bytes are sent as they are, anything else as JSON."""
+    """Writes an event in your transaction.  If that commits, idem's relay publishes the event to Kafka at least once.
+
+    If the program has imported OpenTelemetry, the current trace is added to the headers, unless there is a `once_key`.
+
+    Args:
+        db: What a callback of idem was given, or the psycopg connection, SQLAlchemy session or Django `connection` of
+            a transaction of your own.
+        topic: The Kafka topic, which must exist.
+        key: The key of the Kafka record, usually the id of the thing that has changed: a string, an integer or a UUID.
+            Events with the same topic and key are published in order.  With None, the event has no order.
+        event_type: What has happened, such as `'order-placed'`.  It is sent as the header `ce_type`.
+        payload: The value of the record.  Bytes are sent as they are, and None makes a tombstone.  Anything else is
+            sent as JSON, in which a UUID, a `Decimal`, a date or a time becomes a string.  A `str` becomes a JSON
+            string, so pass text that is already JSON as bytes.
+        headers: Further headers of the record, by name.  `ce_id` and `ce_specversion` are refused.
+        once_key: A name of up to 255 characters, under which the event is written only once.  It is for code that may
+            run twice outside an idempotent request, such as a nightly job.  For 90 days, another `emit` with this name
+            and the same content writes nothing, and returns the first event's id.  By default, each `emit` writes.
+        aggregate_type: The kind of thing that the event is about, such as `'order'`.  It is stored with the event in
+            the table `idem.outbox`, but not sent.  By default there is none.
+        aggregate_id: The id of the thing that the event is about.  It is stored too, and sent as the header
+            `ce_subject`.  Unlike `key`, it affects neither the partition nor the order.  By default there is none.
+        ordered: With True, waits for other open transactions that have emitted to this topic and key with `ordered`,
+            so that the events are published in the order of their commits.  The default is False, which is enough if
+            your transactions lock a common row before they emit.
+
+    Returns:
+        The event's id, which consumers get in the header `ce_id`.
+
+    Raises:
+        idem.Misuse: `db` is no connection or session, or it is in autocommit mode without an open transaction.
+        TypeError: The payload can't be written as JSON.
+        Exception: The driver's error, with SQLSTATE ID005 if the `once_key` was used with other content.
+
+    Example:
+        ```python
+        with database.transaction() as db:
+            db.execute('INSERT INTO invoices (invoice_id) VALUES (7)')
+            idem.emit(db, 'shop.invoices', 7, 'invoice-due', {'amount': Decimal('49.90')},
+                      once_key='invoice-due:7', aggregate_type='invoice', aggregate_id=7)
+        ```
+    """
     return run_blocking(write(query_on(BLOCKING, db), topic, key, event_type, payload, **options))
 
 
 async def async_emit(db: AsyncWriter, topic: str, key: Id | None, event_type: str, payload: object,
                      **options: Unpack[Options]) -> UUID:
-    """Writes an event through a connection or a session.  Bytes are sent as they are, anything else as JSON."""
+    """Writes an event in your transaction.  If that commits, idem's relay publishes the event to Kafka at least once.
+
+    The options `headers`, `once_key`, `aggregate_type`, `aggregate_id` and `ordered`, and the exceptions, are those of
+    `idem.emit`.
+
+    Args:
+        db: What a callback of idem was given, or the `AsyncConnection` or `AsyncSession` of a transaction of your own.
+        topic: The Kafka topic, which must exist.
+        key: The key of the Kafka record, or None.  Events with the same topic and key are published in order.
+        event_type: What has happened, such as `'order-placed'`.  It is sent as the header `ce_type`.
+        payload: The value of the record.  Bytes are sent as they are, None as a tombstone, and anything else as JSON.
+
+    Returns:
+        The event's id, which consumers get in the header `ce_id`.
+
+    Example:
+        ```python
+        async with await psycopg.AsyncConnection.connect() as db:
+            await db.execute('INSERT INTO invoices (invoice_id) VALUES (7)')
+            await idem.aio.emit(db, 'shop.invoices', 7, 'invoice-due', {'invoice': 7})
+        ```
+    """
     return await write(query_on(ASYNCIO, db), topic, key, event_type, payload, **options)
 
 

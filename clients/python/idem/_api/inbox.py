@@ -40,16 +40,25 @@ def opens_connections(connect: object) -> bool:
 @dataclass
 class BaseInbox(WithDefaults, Generic[Db]):
     consumer: str
+    """The name under which the ids of applied events are stored."""
     connect: Any
     effect: Callable[[Db, Message], object] | Mapping[str, Callable[[Db, Message], object]]
+    """The handler, `effect(db, message)`, or a mapping from event types to handlers."""
     _: KW_ONLY
     event_type: str | None = None
+    """The only event type that a single handler gets.  None means all."""
     max_attempts: int = 5
+    """How often a failing message is tried before it is stored as a dead letter, for an operator to requeue."""
     mask: Sequence[str] = ()
+    """The names of JSON members and headers whose values must not be stored with a message that has failed."""
     on_error: ErrorHook | None = None
+    """A plain function that gets each error of a handler that counts as an attempt."""
     ordered: bool = False
+    """Whether later messages of a key wait behind one that has failed for good, instead of overtaking it."""
     event_id: FindId | None = None
+    """A plain function that finds a message's id.  None means the header `ce_id`."""
     ignored_types: Collection[str] | None = None
+    """The event types to skip, so that any other type without a handler fails.  None skips all such types."""
     _keeps_order: bool = field(init=False, repr=False)
     _find_id: FindId | None = field(init=False, repr=False)
     _ignored_types: frozenset[bytes] | None = field(default=None, init=False, repr=False)
@@ -93,7 +102,21 @@ class BaseInbox(WithDefaults, Generic[Db]):
 
     @yields_to_subclass
     def status(self) -> ConsumerStatus:
-        """What consume is doing, and since when.  Any thread may ask, and it never waits."""
+        """Tells what `consume` is doing, for a liveness probe.  Any thread may call it, and it never waits.
+
+        With a blocking inbox, keep `consume` in the main thread, and answer the probe from a daemon thread.
+
+        Returns:
+            The `idem.ConsumerStatus`.  If `consume` runs several times at once, it is the worst of their states.
+
+        Example:
+            ```python
+            def is_alive():
+                return inbox.status().state not in ('stopped', 'stalled')
+
+            assert not is_alive()       # consume is not running
+            ```
+        """
         return worst([health.status() for health in self._loop_healths] or [self._unstarted])
 
     @contextmanager
@@ -142,22 +165,108 @@ class BaseInbox(WithDefaults, Generic[Db]):
 
 @dataclass
 class Inbox(BaseInbox[Db]):
-    """Runs effect once per event.  connect is a Database, or opens a connection that the inbox keeps.
+    """A Kafka consumer that applies each event once, however often Kafka delivers it.
 
-    effect may also map event types to functions, and then other types are skipped.  With ignored_types, which may be
-    empty, only those are, and any other becomes a dead letter.  With ordered, a key's messages wait behind its letter.
-    event_id finds a record's id, if that is not in ce_id.  Not thread-safe.
+    The inbox stores an event's id in the same transaction as all that your handler writes, and skips an id that it has
+    seen before.  idem calls the handler an *effect*.  `consume` runs the poll loop.  For a test or a loop of your own,
+    use `handle`.  An inbox is not thread-safe.  For annotations, `Inbox[Db]` is generic in what its effects get.
+
+    If an effect raises an exception, its transaction is rolled back.  A message that keeps failing becomes a *dead
+    letter*: it is stored in the table `idem.dead_letter`, from where an operator can requeue it, and its partition goes
+    on.
+
+    - After an outage of the database or a deadlock, the message is retried without limit.
+    - After a `ValueError`, or a data error of SQLSTATE class 22, it becomes a dead letter at once.
+    - After a configuration error, such as a missing table or privilege, an `ImportError`, a `NameError` or most kinds
+      of `OSError`, the consumer stops with that error.
+    - After a `TimeoutError`, a statement timeout or an error of httpx or aiohttp, it gets 20 attempts, about 15
+      minutes.
+    - After any other error, it gets `max_attempts`.
+
+    The manual's page "What all packages do" has the complete table.
+
+    Args:
+        consumer: The name under which the ids are stored, and the default name of the Kafka group.  Use the same name
+            in all instances of a consumer, and another for each consumer that should see the same events.
+        connect: An `idem.Database`, an `idem.django.Database` or an `idem.sqlalchemy.Database`.  It can also be a
+            function that opens a psycopg connection, such as `psycopg.connect`, which the inbox then keeps.  Leave a
+            spare connection in a pool, with which the inbox checks on a database that has gone silent.
+        effect: A function `effect(db, message)`, which gets every event as an `idem.Message`, or a mapping from event
+            types, as in the header `ce_type`, to such functions.  Write only through `db`, and don't commit.  An
+            effect may run several times before it commits, so send an SMS or a refund with `idem.Call.schedule`.
+        event_type: The only type that a single function gets.  By default it gets all.  With this or with a mapping,
+            an event without `ce_type` becomes a dead letter.
+        max_attempts: How often a failing message is tried before it becomes a dead letter.  The default is 5, which
+            takes 15 seconds of exponential backoff.  The message's partition waits meanwhile.
+        mask: The names of JSON members and headers whose values are replaced in a dead letter, such as
+            `['card_number']`; by default none.  A dead letter in which something was replaced can't be requeued.
+        on_error: Called with each error of an effect that counts as an attempt, and with those of commit hooks.  The
+            log leaves out their messages, so pass a function like `sentry_sdk.capture_exception`.  By default there
+            is none.
+        ordered: With True, while a topic and key have a dead letter, their later messages are stored behind it, and
+            are applied in order once it has been requeued or discarded.  This needs idem 0.6.0 or later in the
+            database.  The default is False, with which they overtake it.
+        event_id: A function that returns a message's id, such as `lambda message: message.header('id')`.  It must give
+            the same id for each copy of an event.  By default, the id is the header `ce_id`.  A message without an id
+            becomes a dead letter.
+        ignored_types: The event types that an inbox with a mapping or an `event_type` skips, which may be an empty
+            list.  Any other type without an effect then becomes a dead letter, which you can requeue once a newer
+            version handles it.  By default, all types without an effect are skipped, and each is logged once.
+
+    Raises:
+        idem.Misuse: The database or a callback is asynchronous: use `idem.aio.Inbox`.
+        TypeError: An option has the wrong type, or doesn't go with the kind of `effect`.
+        ValueError: A type is in `ignored_types` although it has an effect.
+
+    Example:
+        ```python
+        def add_point(db, message):
+            db.execute('UPDATE points SET balance = balance + 1')
+
+        inbox = idem.Inbox('loyalty', psycopg.connect, {'order-placed': add_point}, ignored_types=['order-shipped'])
+        ```
     """
 
     connect: Blocking[Db] | Callable[[], Opened[Db]]
+    """The database, or a function that opens a psycopg connection for the inbox to keep."""
 
     _runtime = BLOCKING
 
     def consume(self, config: Mapping[str, Any], topics: Sequence[str], *, batch_size: int = 1,
                 stop: threading.Event | None = None) -> None:
-        """Reads the topics with confluent-kafka, until stop is set, the program ends, or the deployment is at fault.
+        """Reads the topics with confluent-kafka, and applies their events until it is stopped.
 
-        config is that of its Consumer.  The group is named like this inbox, unless it has a group.id.
+        It commits an offset about a second after the message's transaction, and outlasts outages of the database and of
+        Kafka.  It also applies the dead letters of these topics that an operator has requeued.  To work on several
+        partitions at once, run more processes.  It needs the package's extra `confluent-kafka`.
+
+        On SIGTERM, each consumer of the process gets five seconds to finish its transaction, and 15 more for its commit
+        hooks.  Then it commits its offsets and leaves its group, and the program ends with status 0.  That needs
+        `consume` or `idem.Call.work` in the main thread, and no SIGTERM handler of your own.  Otherwise use `stop`.
+
+        Args:
+            config: The settings of confluent-kafka's `Consumer`.  `group.id` defaults to the inbox's name.  idem sets
+                `enable.auto.commit` and `enable.auto.offset.store` itself.  `auto.offset.reset` defaults to `earliest`:
+                if Kafka has deleted unread records, the consumer logs an error and goes on.  With `error`, it stops
+                instead, and also at a partition for which its group has no offset yet.
+            topics: The names of the topics.  One that begins with `^` is a regular expression.
+            batch_size: The most messages of one partition to apply in one transaction, 1 by default.  If a batch
+                fails, its messages are tried one by one.
+            stop: An event that makes `consume` return when it is set, after the open transaction, however long that
+                takes.  By default there is none.
+
+        Raises:
+            TypeError: `topics` is a string or empty.
+            ValueError: `batch_size` is less than 1, or `auto.offset.reset` would start at the latest record.
+            idem.Misuse: Another inbox of this process reads one of the topics in the same group, or an effect breaks a
+                rule, for example by committing.
+            Exception: A configuration error that every message would meet, such as a missing table, or a fatal error of
+                Kafka, such as a missing right to read a topic.  The offset is not committed.  Let it end the program.
+
+        Example:
+            ```python
+            inbox.consume({'bootstrap.servers': 'kafka1:9092'}, ['shop.orders'], batch_size=100)
+            ```
         """
         from idem._inbox.kafka.confluent import ConfluentClient  # an optional dependency
 
@@ -167,33 +276,113 @@ class Inbox(BaseInbox[Db]):
             run_until_stopped(loop, ConfluentClient(settings, loop), stop)
 
     def handle(self, message: Message) -> None:
-        """Returns when the message's offset may be committed."""
+        """Applies one message, in a test or in a poll loop of your own.
+
+        It returns when the message's offset may be committed: the message is applied, a duplicate, skipped, or stored
+        as a dead letter.  Until then it retries, and sleeps in between.  In a loop of your own, turn off the Kafka
+        client's auto-commit, and also call `handle_requeued`.
+
+        Args:
+            message: The message, for example from `idem.Message.from_confluent`.
+
+        Raises:
+            Exception: A configuration error that every message would meet, such as a missing table, or `idem.Misuse`.
+                Don't commit the offset then.
+        """
         run_blocking(self._handle([message]))
 
     def handle_batch(self, messages: Iterable[Message]) -> list[Outcome]:
-        """Like handle for each message, but in one transaction unless that fails."""
+        """Applies several messages in one transaction, or one by one if that fails.  Otherwise it is like `handle`.
+
+        Args:
+            messages: Up to 10,000 messages, in order.
+
+        Returns:
+            For each message, `'applied'`, `'duplicate'`, `'skipped'` for its type, or `'dead'` if it is stored as a
+            dead letter or behind one.  Use these only for metrics and tests: after a crash, an event that was applied
+            comes back as a duplicate, so an action that depends on `'applied'` could be lost.
+
+        Raises:
+            Exception: A configuration error that every message would meet, such as a missing table, or `idem.Misuse`.
+
+        Example:
+            ```python
+            message = idem.Message('shop.orders', 0, 0, 'event-1', None, b'{}', {'ce_type': 'order-placed'})
+            assert inbox.handle_batch([message, message]) == ['applied', 'duplicate']
+            ```
+        """
         return run_blocking(self._handle(messages))
 
     def handle_requeued(self) -> None:
-        """Call it before each poll.  It works for up to a second, and then rests for one."""
+        """Applies the failed messages of this inbox's name that an operator has requeued, whatever their topic.
+
+        In a poll loop of your own, call it before each poll.  It works for about a second at most, and then returns at
+        once for a second.  `consume` does this itself, for its own topics.
+
+        Raises:
+            Exception: A configuration error that every message would meet, such as a missing table, or `idem.Misuse`.
+        """
         run_blocking(self._handle_requeued())
 
 
 @dataclass
 class AsyncInbox(BaseInbox[Db]):
-    """Awaits effect once per event.  connect is an asynchronous Database.  The options are those of idem.Inbox."""
+    """A Kafka consumer for asyncio that applies each event once, however often Kafka delivers it.
+
+    The inbox stores an event's id in the same transaction as all that your handler writes, and skips an id that it has
+    seen before.  A message that keeps failing is stored as a *dead letter*, which an operator can requeue.
+
+    The treatment of errors, and options such as `ignored_types`, `ordered` and `max_attempts`, are those of
+    `idem.Inbox`.
+
+    Args:
+        consumer: The name under which the ids are stored, and the default name of the Kafka group.
+        connect: An `idem.aio.Database` or an `idem.sqlalchemy.AsyncDatabase`.
+        effect: The handler, an `async def effect(db, message)` that writes only through `db`, or a mapping from event
+            types to such handlers.
+
+    Raises:
+        idem.Misuse: The database is a blocking one, or a callback is of the wrong kind.
+
+    Example:
+        ```python
+        async def add_point(db, message):
+            await db.execute('UPDATE points SET balance = balance + 1')
+
+        inbox = idem.aio.Inbox('loyalty', database, {'order-placed': add_point}, ignored_types=['order-shipped'])
+        await inbox.consume({'bootstrap_servers': 'kafka1:9092'}, ['shop.orders'], concurrency=4)
+        ```
+    """
 
     connect: Asyncio[Db]
+    """The asynchronous database."""
     effect: Callable[[Db, Message], Awaitable[object]] | Mapping[str, Callable[[Db, Message], Awaitable[object]]]
+    """The handler, `effect(db, message)`, or a mapping from event types to handlers."""
 
     _runtime = ASYNCIO
 
     async def consume(self, config: Mapping[str, Any], topics: Sequence[str], *, batch_size: int = 1,
                       concurrency: int = 1) -> None:
-        """Reads the topics with aiokafka, until it is cancelled, the program is ended, or the deployment is at fault.
+        """Reads the topics with aiokafka, and applies their events until its task is cancelled.
 
-        config has the keywords of AIOKafkaConsumer.  The group is named like this inbox, unless it has a group_id.
-        It works on up to concurrency partitions at once, each in order.
+        It needs the package's extra `aiokafka`.  To stop it, cancel its task and await that.  The open transactions
+        then get five seconds to finish, and 15 more for their commit hooks.  The treatment of offsets, outages and
+        SIGTERM, and the other exceptions, are those of `idem.Inbox.consume`.
+
+        Args:
+            config: The keyword arguments of `AIOKafkaConsumer`.  `group_id` defaults to the inbox's name.  idem commits
+                the offsets itself.  `auto_offset_reset` defaults to `earliest`: if Kafka has deleted unread records,
+                the consumer logs an error and goes on.  With `none`, it stops instead, and also at a partition for
+                which its group has no offset yet.
+            topics: The names of the topics.
+            batch_size: The most messages of one partition to apply in one transaction, 1 by default.
+            concurrency: How many partitions it works on at once, each in order; 1 by default.  Give the pool one
+                connection more than that.
+
+        Raises:
+            ValueError: `config` has a deserializer or would start at the latest record, a topic is a pattern, or
+                `batch_size` or `concurrency` is less than 1.
+            idem.Misuse: `concurrency` is more than 1, but the inbox has a single session as its database.
         """
         from idem._inbox.kafka.aio import AioClient  # an optional dependency
 
@@ -203,13 +392,27 @@ class AsyncInbox(BaseInbox[Db]):
             await run_until_cancelled(loop, AioClient(settings, loop))
 
     async def handle(self, message: Message) -> None:
-        """Returns when the message's offset may be committed."""
+        """Applies one message, in a test or in a poll loop of your own, and returns when its offset may be committed.
+
+        The argument and the exceptions are those of `idem.Inbox.handle`.
+        """
         await self._handle([message])
 
     async def handle_batch(self, messages: Iterable[Message]) -> list[Outcome]:
-        """Like handle for each message, but in one transaction unless that fails."""
+        """Applies up to 10,000 messages in one transaction, or one by one if that fails.
+
+        The argument and the exceptions are those of `idem.Inbox.handle_batch`.
+
+        Returns:
+            For each message, `'applied'`, `'duplicate'`, `'skipped'` or `'dead'`.  Use these only for metrics and
+            tests.
+        """
         return await self._handle(messages)
 
     async def handle_requeued(self) -> None:
-        """Call it before each poll.  It works for up to a second, and then rests for one."""
+        """Applies the failed messages of this inbox's name that an operator has requeued, whatever their topic.
+
+        In a poll loop of your own, await it before each poll.  Its timing and exceptions are those of
+        `idem.Inbox.handle_requeued`.
+        """
         await self._handle_requeued()

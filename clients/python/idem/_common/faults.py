@@ -29,6 +29,13 @@ NOT_INSTALLED = ('This database lacks idem, or its functions are not in the sear
                  'To install idem, run as the owner: python -m idem sql | psql -v ON_ERROR_STOP=1 -d DATABASE')
 
 Unavailable = psycopg.OperationalError
+"""The database could not complete the transaction just now, or its commit is in doubt.
+
+The causes include an outage and a deadlock.  Answer the request with a 503: a retry with the same key is safe.
+
+This is another name of `psycopg.OperationalError`, and is raised with every driver and ORM.  A handler for it also gets
+that error from your own code.
+"""
 
 
 class Fault(Enum):
@@ -44,12 +51,19 @@ class Advice(str):
 
 
 class Misuse(RuntimeError):
-    """The application uses the package in a way that could lose work."""
+    """The program uses idem in a way that could lose work.  The message says what to change.
+
+    For example, a callback has committed or is of the wrong kind, or a transaction was already open when idem had to
+    begin its own.  No retry can help, so let a request fail with a 500.  `consume` and `work` stop with this error.
+
+    Args:
+        *args: The arguments of any exception, such as a message.
+    """
 
     __module__ = 'idem.faults'      # for pickles, since 0.5.0 has no idem.Misuse
 
+    # Unlike RuntimeError's, it has a signature, which is recorded for each public class.
     def __init__(self, *args: object) -> None:
-        """Unlike RuntimeError's, it has a signature, which is recorded for each public class."""
         super().__init__(*args)
 
 

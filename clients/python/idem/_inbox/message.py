@@ -13,15 +13,46 @@ Headers = Sequence[Part] | Sequence[tuple[str | bytes, Part]] | Mapping[str, Par
 
 class Fields(NamedTuple):
     topic: str
+    """The record's topic."""
     partition: int
+    """The number of the record's partition."""
     offset: int
+    """The record's offset in its partition."""
     event_id: bytes | None
+    """The id by which duplicates are recognized, by default from the header `ce_id`."""
     key: bytes | None
+    """The record's key, or None."""
     value: bytes | None
-    headers: list[bytes | None]     # name, value, name, value, ...
+    """The payload, or None for a tombstone.  For JSON, use `json.loads(message.value)`."""
+    headers: list[bytes | None]
+    """Names and values in turn, in one flat list.  `header` finds one by name."""
 
 
 class Message(Fields):
+    """A Kafka record, as an `idem.Inbox` gives it to your handler.
+
+    It is a named tuple, whose `repr` leaves out the payload and so is safe to log.  Build one yourself for a test, or
+    for a poll loop of your own.  The id and the key may then also be strings, integers or UUIDs, and the headers a
+    mapping, a list of pairs or None.
+
+    Attributes:
+        topic: The record's topic.
+        partition: The number of its partition.
+        offset: Its offset in that partition.
+        event_id: The id by which duplicates are recognized: the header `ce_id`, or what the inbox's `event_id` function
+            has found.  A message without one becomes a dead letter, which means that it is stored for an operator.
+        key: The record's key as bytes, or None.
+        value: The payload as bytes, or None for a tombstone.  For JSON, use `json.loads(message.value)`.
+        headers: Names and values in turn, in one flat list.  `header` finds one by name.
+
+    Example:
+        ```python
+        message = idem.Message('shop.orders', 0, 0, 'event-1', None, b'{"order": 7}', {'ce_type': 'order-placed'})
+        assert message.header('ce_type') == b'order-placed'
+        assert json.loads(message.value) == {'order': 7}
+        ```
+    """
+
     __slots__ = ()
 
     if TYPE_CHECKING:       # a loop of your own may give more than an effect usually reads
@@ -30,6 +61,14 @@ class Message(Fields):
 
     @classmethod
     def from_confluent(cls, record: Any) -> 'Message':
+        """Converts a record of confluent-kafka, for `idem.Inbox.handle` in a poll loop of your own.
+
+        Args:
+            record: What `Consumer.poll` has returned, after you have checked that it is neither None nor an error.
+
+        Returns:
+            The message, with the header `ce_id` as its `event_id`.
+        """
         try:
             # With a name that is not UTF-8, the client returns a broken list; an indirect call always detects that.
             pairs = methodcaller('headers')(record) or []
@@ -39,6 +78,14 @@ class Message(Fields):
         return cls(record.topic(), record.partition(), record.offset(), event_id, record.key(), record.value(), headers)
 
     def header(self, name: str) -> bytes | None:
+        """Finds one of the record's headers.
+
+        Args:
+            name: The header's name, such as `'ce_type'`.  It is case-sensitive.
+
+        Returns:
+            The value as bytes, or None if there is no such header.  If the name occurs several times, the last counts.
+        """
         parts = flat(self.headers)
         return dict(zip(parts[::2], parts[1::2], strict=True)).get(name.encode())
 

@@ -20,10 +20,27 @@ State = Literal['stopped', 'stalled', 'waiting_for_database', 'waiting_for_kafka
 
 @dataclass(frozen=True)
 class ConsumerStatus:
-    """A restart may cure the states "stopped" and "stalled", but no other.  An idle consumer is "working"."""
+    """What a consumer is doing, as `idem.Inbox.status` returns it.
+
+    A liveness probe should fail only for `stopped` and `stalled`, since a restart cures no other state.
+
+    Attributes:
+        state: The first of these that applies:
+
+            - `stopped`: `consume` has not started, or has ended.
+            - `stalled`: a transaction is still in your code after a minute, or the loop itself hangs.
+            - `waiting_for_database`: the database is away, or has kept idem waiting for a minute.
+            - `waiting_for_kafka`: the consumer is starting, can't reach the brokers or can't log in, or none of its
+              topics exists.
+            - `retrying`: a partition waits for a message that has failed or is blocked.
+            - `working`: all is well, also when there is nothing to do.
+        since: When this state began, in UTC.
+    """
 
     state: State
+    """`stopped`, `stalled`, `waiting_for_database`, `waiting_for_kafka`, `retrying` or `working`."""
     since: datetime
+    """When this state began, in UTC."""
 
 
 def from_now(state: State) -> ConsumerStatus:

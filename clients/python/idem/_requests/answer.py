@@ -13,10 +13,27 @@ NO_ANSWER = (401, 408, 429)
 
 
 class NotSent(Exception):
-    """Raise it in send if the provider has certainly not acted, so that recovery tries the call again.
+    """Raise it in a call's `send` if the provider has certainly not acted, so that the call is tried again.
 
-    That holds after a refused connection or a 429, with the SDK's own retries off, but never after a reset or a read
-    timeout.  delay replaces the call's backoff for the next try, as for a Retry-After header.
+    That holds after a refused connection, a 401 or a 429, with the client's own retries off.  Never raise it after a
+    reset, a read timeout or a 5xx, or the call can be made twice.
+
+    In `work` and `recover`, the call then stays due, even without a `dedup_window`.  That needs idem 0.7.0 or later in
+    the database.  In `run`, this is an exception like any other.
+
+    Args:
+        *args: The arguments of any exception, such as a message.
+        delay: The time until the next try, for example from a `Retry-After` header.  It counts as at least a second
+            and at most a year.  The default is the call's backoff.
+
+    Example:
+        ```python
+        def send(attempt, seconds):
+            try:
+                return gateway.send(attempt.context['phone'], 'Your order is on its way.', timeout=seconds)
+            except ConnectionRefusedError as error:
+                raise idem.NotSent(delay=timedelta(minutes=1)) from error
+        ```
     """
 
     def __init__(self, *args: object, delay: timedelta | None = None) -> None:
@@ -25,6 +42,7 @@ class NotSent(Exception):
             warn_once('the delay of NotSent must be a timedelta, so the backoff is used in its place')
             delay = None
         self.delay = delay
+        """The time until the next try, or None for the call's backoff."""
 
 
 @dataclass(frozen=True)

@@ -38,17 +38,38 @@ YIELD = f'SELECT * FROM idem_yield({OWNER}, CAST(:backoff AS interval))'
 
 @dataclass(frozen=True)
 class Attempt:
-    """principal and key are as the record has them, so they are the same in every attempt."""
+    """One try at an external call, which the callbacks of an `idem.Call` are given.
+
+    Only `number` differs between the attempts of a call.  Give the provider `call_key` as its idempotency key.
+
+    Attributes:
+        principal: The owner of the key, as stored: always a string, and a UUID in lower case.
+        key: The idempotency key of the request or of `schedule`, as stored.
+        number: A fencing token, which is higher in each later attempt.  It is no count, and does not start at 1.
+        resource_id: A UUID that idem has made for the call.  Use it as the primary key of your row, but don't send it
+            to the provider, since a failover can change it.
+        context: The `context` of the first `run` or `schedule`, as read back from JSON, so a UUID or a `Decimal` has
+            become a string.  If the call has a namespace, idem has added `call_key`.
+    """
 
     principal: str
+    """The owner of the key, as a string."""
     key: str
+    """The idempotency key of the request or of `schedule`.  The provider gets `call_key` instead."""
     number: int
+    """A fencing token, which is higher in each later attempt.  It does not start at 1."""
     resource_id: UUID
+    """A UUID that idem has made for the call, to use as the primary key of your row."""
     context: Mapping[str, Any] = field(repr=False)
+    """The `context` of the first `run` or `schedule`, as read back from JSON."""
 
     @property
     def call_key(self) -> str:
-        """The key for the bank: the same in every attempt of a record."""
+        """The idempotency key to give the provider, which is the same in each attempt of a call.
+
+        It is a UUID that is derived from the call's namespace and the request.  Without a namespace, it is
+        `resource_id`.
+        """
         return str(self.context.get('call_key') or self.resource_id)
 
 
@@ -81,23 +102,35 @@ def is_omitted(callback: object) -> bool:
 
 @dataclass(frozen=True)
 class CallDefinition(WithDefaults, Generic[Result, Db]):
-    """One kind of external call.  docs/calls.md describes the callbacks."""
+    """The fields of idem.Call and idem.aio.Call.  The former describes them in full."""
 
     database: Any
     operation: str
+    """The name of this kind of call, by which `work` finds its calls."""
     _: KW_ONLY
     namespace: str | None
+    """The name of your service and environment, from which the call key is derived."""
     timeout: timedelta
+    """The time within which the call is sent, or not at all."""
     dedup_window: timedelta = timedelta(0)
+    """How long after the first attempt a call without an answer may be repeated.  Zero means never."""
     backoff: timedelta = timedelta(seconds=5)
+    """The delay before a call without an answer is tried again."""
     mode: Mode = 'exact'
+    """How `run` hashes the body: as JSON with `'exact'` or `'jcs'`, and as bytes with `'raw'`."""
     retention: timedelta | None = None
+    """How long the key of a finished call is remembered.  None means the setting `idem.record_retention`."""
     prepare: Callable[[Db, Attempt], object] = omitted
+    """`prepare(db, attempt)` writes your pending row before the call, in the first attempt only."""
     send: Callable[[Attempt, float], object]
     respond: Callable[[Attempt, Result], Response] = omitted
+    """`respond(attempt, result)` returns the response to store for the client and its retries."""
     settle: Callable[[Db, Attempt, Result], object] = omitted
+    """`settle(db, attempt, result)` writes the provider's result to your rows."""
     unknown: Callable[[Db, UUID], object] = omitted
+    """`unknown(db, resource_id)` marks your row when the call got no answer and may not be repeated."""
     on_error: ErrorHook | None = None
+    """A plain function that gets the errors that idem logs instead of raising them, such as those of `send`."""
 
 
 class CallSteps:

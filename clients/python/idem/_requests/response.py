@@ -23,33 +23,106 @@ BAD_REQUESTS = {
 
 
 class Response(NamedTuple):
+    """An HTTP response, which your callback returns and idem stores, and which you then send to the client.
+
+    It is a named tuple.  A body that is larger than the setting `idem.max_response_bytes`, 1 MB by default, is sent
+    once but not stored, so a retry gets a 409.
+
+    Attributes:
+        status: The HTTP status.  A callback must not return a 5xx, which would be replayed to every retry: raise an
+            exception instead.
+        body: The body as bytes, in any format.  `Response.json` builds one from a document.
+        headers: Pairs of name and value, which are stored and replayed too.  The default is
+            `content-type: application/json`, and your own headers replace it.  For a framework that wants a mapping,
+            write `{name: value for name, value in response.headers}`.
+
+    Example:
+        JSON with a `Location` header:
+
+        ```python
+        created = idem.Response.json(201, {'order': 7})
+        created = created._replace(headers=[*created.headers, ('location', '/orders/7')])
+        ```
+
+        A body that is not JSON, and none at all:
+
+        ```python
+        receipt = idem.Response(200, b'item,cents\\ntea,490\\n', [('content-type', 'text/csv')])
+        deleted = idem.Response(204, b'', [])
+        ```
+    """
+
     status: int
+    """The HTTP status."""
     body: bytes
+    """The body as bytes, in any format."""
     headers: Sequence[Sequence[str]] = (('content-type', 'application/json'),)
+    """Pairs of name and value.  The default is `content-type: application/json`."""
 
     @classmethod
     def json(cls, status: int, document: object) -> 'Response':
-        """UUIDs, decimals, dates and times become strings."""
+        """Builds a response with a JSON body, and the header `content-type: application/json`.
+
+        Args:
+            status: The HTTP status.
+            document: Dicts, lists and plain values.  A UUID, a `Decimal`, a date or a time becomes a string, so no
+                amount passes through a float.
+
+        Returns:
+            The response.  To add a header, see the example of `idem.Response`.
+
+        Raises:
+            TypeError: The document contains another kind of object, such as a model.
+        """
         warn_if_encoded(document)
         return cls(status, json_of(document, 'document').encode())
 
     @property
     def code(self) -> str | None:
-        """The code of one of idem's problem documents, such as operation_in_progress."""
+        """The `code` of a response that idem has made itself, or None for one of your own.
+
+        Such a response is a problem document (RFC 9457).  Besides those of `idem.BadRequest`, the codes are:
+
+        - `operation_in_progress`: the first request is still running (409), or an external call got no answer and may
+          be repeated (503).  The client should retry.
+        - `idempotency_key_reused` (409 by default): the key was used for another body or operation.
+        - `operation_result_expired`, `operation_result_too_large` (409): the work is done, but its response is not
+          kept.
+        - `operation_uncertain` (202): an external call has an unknown outcome, and the client should retry later.
+        - `try_again` (503): another attempt has taken an external call over, and the client should retry.
+        """
         if not isinstance(self.body, bytes) or not self.body.startswith(b'{"type":"urn:idem:problem:'):
             return None
         return str(json.loads(self.body)['code'])
 
 
 class BadRequest(Exception):
-    """The client's key or body is at fault: send its response."""
+    """The client's idempotency key or body is invalid.  Catch it in an error handler, and send its `response`.
+
+    `idem.once` and `idem.Call.run` raise it, and your `work` or `prepare` may too.  The key stays unused.
+
+    Args:
+        code: What is wrong, which is also the attribute `code`.  idem's own are `idempotency_key_missing`,
+            `idempotency_key_malformed` and `request_malformed`.  Any other code gets a general title.
+
+    Example:
+        ```python
+        try:
+            response = idem.once(database, 'order', 42, None, b'{}', work)
+        except idem.BadRequest as error:
+            response = error.response
+        assert (response.status, response.code) == (400, 'idempotency_key_missing')
+        ```
+    """
 
     def __init__(self, code: str) -> None:
         super().__init__(code)
         self.code = code
+        """What is wrong, such as `idempotency_key_missing`."""
 
     @property
     def response(self) -> Response:
+        """The 400 to send, whose body is a problem document (RFC 9457) with the `code`."""
         title, detail = BAD_REQUESTS.get(self.code, ('Bad request', 'The request is not valid.'))
         return Response(400, problem(400, self.code, title, detail), (PROBLEM,))
 

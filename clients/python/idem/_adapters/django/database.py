@@ -21,9 +21,77 @@ from idem._transactions.hooks import IsolatedHook
 
 @dataclass(frozen=True)
 class Database(BlockingDatabase[Connection]):
-    """using names one of the DATABASES."""
+    """Runs idem's transactions on one of Django's databases, so that callbacks can use the ORM.
+
+    Pass it to `idem.once`, `idem.Call` and `idem.Inbox`.  Callbacks get the ORM's psycopg connection as `db`, and
+    models write in the same transaction.  A write through another alias commits by itself, so a retry repeats it.
+
+    idem has to commit, and raises `idem.Misuse` inside `atomic`.  With `ATOMIC_REQUESTS`, decorate the view with
+    `transaction.non_atomic_requests`.  In tests, use `TransactionTestCase`.
+
+    `on_commit` hooks work, and may still use the callback's connection.  If one raises an error, the work is already
+    stored: a request raises that error, and an inbox logs it.
+
+    Args:
+        using: The alias in the setting `DATABASES`, `'default'` by default.
+
+    Example:
+        A view that places one order for each `Idempotency-Key`:
+
+        ```python
+        import idem
+        import idem.django
+        from django.db import transaction
+        from django.http import HttpResponse
+
+        from shop.models import Order
+
+        @transaction.non_atomic_requests
+        def place_order(request):       # for a user who is signed in
+            def work(db, order_id):
+                Order.objects.create(order_id=order_id, customer=request.user.pk)
+                idem.emit(db, 'shop.orders', order_id, 'order-placed', {'customer': request.user.pk})
+                return idem.Response.json(201, {'order': order_id})
+
+            key = request.headers.get('Idempotency-Key')
+            try:
+                response = idem.once(idem.django.Database(), 'order', request.user.pk, key, request.body, work)
+            except idem.BadRequest as error:
+                response = error.response
+            except idem.Unavailable:
+                return HttpResponse(status=503, headers={'Retry-After': '1'})
+            headers = {name: value for name, value in response.headers}
+            return HttpResponse(response.body, status=response.status, headers=headers)
+        ```
+
+        A consumer that adds a point for each order.  Save it as `shop/management/commands/consume.py`, install the
+        extra `confluent-kafka`, and run `python manage.py consume`:
+
+        ```python
+        import json
+
+        import idem
+        import idem.django
+        from django.core.management.base import BaseCommand
+        from django.db.models import F
+
+        from shop.models import Wallet
+
+        def add_point(db, message):
+            customer = json.loads(message.value)['customer']
+            Wallet.objects.get_or_create(customer=customer)
+            Wallet.objects.filter(customer=customer).update(points=F('points') + 1)
+
+        inbox = idem.Inbox('loyalty', idem.django.Database(), {'order-placed': add_point}, ignored_types=[])
+
+        class Command(BaseCommand):
+            def handle(self, *args, **options):
+                inbox.consume({'bootstrap.servers': 'kafka1:9092'}, ['shop.orders'])
+        ```
+    """
 
     using: str = db.DEFAULT_DB_ALIAS
+    """The alias in the setting `DATABASES`."""
 
     @asynccontextmanager
     async def _borrow(self) -> AsyncIterator[BorrowedConnection]:

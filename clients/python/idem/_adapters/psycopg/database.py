@@ -24,6 +24,10 @@ from idem._transactions.protocols import is_sessionmaker
 from idem._transactions.transaction import Transaction
 
 Connection = psycopg.Connection[Any]
+"""The type of the `db` that callbacks get from `idem.Database` and `idem.django.Database`, for annotations.
+
+It is a psycopg connection with rows of any type.  Within a callback, it refuses to commit.
+"""
 AsyncConnection = psycopg.AsyncConnection[Any]
 Atomic = Callable[[], AbstractContextManager[object]]
 
@@ -32,14 +36,60 @@ JSONB_OID = psycopg.adapters.types['jsonb'].oid
 
 @dataclass(frozen=True)
 class Database(BlockingDatabase[Connection]):
-    """connect lends a connection; atomic is an ORM's own way to open a transaction on it."""
+    """Tells idem how to get a blocking psycopg connection.  Callbacks get an `idem.Connection`.
+
+    Create it once, and pass it to `idem.once`, `idem.Call` and `idem.Inbox`.  For the ORMs, there are
+    `idem.django.Database` and `idem.sqlalchemy.Database`.
+
+    Args:
+        connect: A function that returns a context manager with a connection, such as the method `connection` of a
+            pool.  It can also be one that opens a connection, such as `psycopg.connect`.  idem then closes that
+            after use, so don't return a cached one, such as Flask's `g.db`.  No transaction may be open on it.
+        atomic: A function that returns a context manager for a transaction on that connection, if an ORM has its own
+            way to open one.  By default, idem uses the connection's `transaction()`.
+
+    Example:
+        ```python
+        from psycopg_pool import ConnectionPool
+
+        with ConnectionPool(min_size=2, max_size=10) as pool:       # it connects through PGHOST, PGDATABASE and so on
+            database = idem.Database(pool.connection)
+            response = idem.once(database, 'order', 42, 'key-1', b'{}', work)
+        ```
+    """
 
     connect: Callable[[], AbstractContextManager[Connection]]
+    """The function that lends or opens a connection."""
     atomic: Atomic | None = None
+    """An ORM's own way to open a transaction on that connection, or None."""
 
     @contextmanager
     def transaction(self) -> Iterator[Connection]:
-        """A transaction with the package's checks.  If a subclass overrides this, the package uses that for its own."""
+        """Opens a transaction of your own, for example for `idem.emit`, and commits it at the end of the `with` block.
+
+        An exception rolls it back.  If a subclass overrides this method, idem opens all of its transactions with it.
+
+        Returns:
+            A context manager that gives the connection.
+
+        Raises:
+            idem.Misuse: The connection already had an open transaction, or the block has ended this one.
+            idem.Unavailable: The database could not complete the transaction just now.
+
+        Example:
+            This sets a tenant at the start of each transaction:
+
+            ```python
+            from contextlib import contextmanager
+
+            class TenantDatabase(idem.Database):
+                @contextmanager
+                def transaction(self):
+                    with super().transaction() as db:
+                        db.execute("SELECT set_config('app.tenant', %s, true)", [current_tenant()])
+                        yield db
+            ```
+        """
         manager = verified(Database(self.connect, self.atomic))
         db = run_blocking(manager.__aenter__())
         try:
@@ -62,9 +112,26 @@ class Database(BlockingDatabase[Connection]):
 
 @dataclass(frozen=True)
 class AsyncDatabase(AsyncioDatabase[AsyncConnection]):
-    """connect lends a connection, like the method connection of a pool, or opens one."""
+    """Tells idem how to get an asynchronous psycopg connection.  Callbacks get a `psycopg.AsyncConnection`.
+
+    Create it once, and pass it to `idem.aio.once`, `idem.aio.Call` and `idem.aio.Inbox`.
+
+    Args:
+        connect: The method `connection` of an `AsyncConnectionPool`, or a function that opens a connection, such as
+            `psycopg.AsyncConnection.connect`.  idem then closes that after use, so don't return a cached one.
+
+    Example:
+        ```python
+        from psycopg_pool import AsyncConnectionPool
+
+        async with AsyncConnectionPool(min_size=2, max_size=10, open=False) as pool:
+            database = idem.aio.Database(pool.connection)
+            response = await idem.aio.once(database, 'order', 42, 'key-1', b'{}', work)
+        ```
+    """
 
     connect: Callable[[], AbstractAsyncContextManager[AsyncConnection] | Awaitable[AsyncConnection]]
+    """The function that lends or opens a connection."""
 
     @asynccontextmanager
     async def _borrow(self) -> AsyncIterator[BorrowedConnection]:

@@ -33,6 +33,7 @@ class SessionDatabase(BaseDatabase[Handle]):
     sessions: Any
     _: KW_ONLY
     strict: bool = False
+    """Whether a callback that takes a second connection from the engine is refused, and not just logged."""
 
     def __post_init__(self) -> None:
         drop_default(self, 'strict')
@@ -74,9 +75,42 @@ class SessionDatabase(BaseDatabase[Handle]):
 
 @dataclass(frozen=True)
 class Database(SessionDatabase[S], BlockingDatabase[S]):
-    """With strict, a callback may not take a second connection from the engine."""
+    """Runs each of idem's transactions in a new SQLAlchemy `Session`, which the callbacks get as `db`.
+
+    Use it for an `idem.Inbox` or an `idem.Call`.  In a request that has a session already, pass that session itself
+    to `idem.once` or `idem.Call.run`, so that the request needs only one connection.  Before a callback changes an
+    object that was loaded earlier, lock and reload it with `session.refresh(customer, with_for_update=True)`.
+
+    idem flushes and commits the session.  It raises `idem.Misuse` for a session inside `with session.begin()`, an
+    engine in `AUTOCOMMIT`, and a session that uses a second engine.  If an `after_commit` hook raises an error, the
+    work is already stored: a request raises that error, and an inbox logs it.
+
+    Args:
+        sessions: A `sessionmaker` that is bound to an engine.  A `Session` or a `scoped_session` is used as it is.
+        strict: With True, a callback that takes a second connection from the same engine gets `idem.Misuse`, since a
+            retry would repeat what it writes there.  The default is False, which logs it once.  `consume`, and a
+            session that you pass in place of a database, are always strict.  For a deliberate second transaction, use
+            another engine.
+
+    Example:
+        ```python
+        import idem.sqlalchemy
+        from sqlalchemy import create_engine, text
+        from sqlalchemy.orm import sessionmaker
+
+        engine = create_engine('postgresql+psycopg://')
+        database = idem.sqlalchemy.Database(sessionmaker(engine), strict=True)
+
+        def add_point(session, message):
+            session.execute(text('UPDATE points SET balance = balance + 1'))
+
+        inbox = idem.Inbox('loyalty', database, {'order-placed': add_point})
+        inbox.consume({'bootstrap.servers': 'kafka1:9092'}, ['shop.orders'])
+        ```
+    """
 
     sessions: sessionmaker[S] | S | scoped_session[S]
+    """The factory of the sessions, or the one session to use."""
 
     def _for_second_connection(self) -> 'Database[Any]':
         return Database(sessionmaker(engine_of(self.sessions))) if is_session(self.sessions) else self
@@ -84,9 +118,36 @@ class Database(SessionDatabase[S], BlockingDatabase[S]):
 
 @dataclass(frozen=True)
 class AsyncDatabase(SessionDatabase[AsyncS], AsyncioDatabase[AsyncS]):
-    """With strict, a callback may not take a second connection from the engine."""
+    """Runs each of idem's transactions in a new SQLAlchemy `AsyncSession`, which the callbacks get as `db`.
+
+    Use it for an `idem.aio.Inbox` or an `idem.aio.Call`.  In a request that has a session already, pass that session
+    itself to `idem.aio.once` or `idem.aio.Call.run`.  The rules for sessions are those of `idem.sqlalchemy.Database`.
+
+    Args:
+        sessions: An `async_sessionmaker` that is bound to an engine.  An `AsyncSession` or an `async_scoped_session`
+            is used as it is.
+        strict: With True, a callback that takes a second connection from the same engine gets `idem.Misuse`.  The
+            default is False, which logs it once.
+
+    Example:
+        ```python
+        import idem.sqlalchemy
+        from sqlalchemy import text
+        from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
+
+        engine = create_async_engine('postgresql+psycopg://')
+        database = idem.sqlalchemy.AsyncDatabase(async_sessionmaker(engine), strict=True)
+
+        async def add_point(session, message):
+            await session.execute(text('UPDATE points SET balance = balance + 1'))
+
+        inbox = idem.aio.Inbox('loyalty', database, {'order-placed': add_point})
+        await inbox.consume({'bootstrap_servers': 'kafka1:9092'}, ['shop.orders'])
+        ```
+    """
 
     sessions: 'async_sessionmaker[AsyncS] | AsyncS | async_scoped_session[AsyncS]'
+    """The factory of the sessions, or the one session to use."""
 
     def _for_second_connection(self) -> 'AsyncDatabase[Any]':
         from sqlalchemy.ext.asyncio import AsyncEngine, async_sessionmaker

@@ -1,0 +1,67 @@
+"""The README's listings, pasted into files in their order, as a new user would."""
+
+import os
+import re
+import subprocess
+import sys
+from importlib.resources import files
+from pathlib import Path
+from unittest.mock import patch
+
+import idem
+import pytest
+from databases import administer, empty_database
+from fastapi.testclient import TestClient
+from stand_in import client_with
+from test_package import sql
+from test_work import wait_until
+
+README = Path(__file__).parents[1] / 'README.md'
+
+
+def listings(language):
+    return re.findall(f'^```{language}\n(.*?)^```$', README.read_text(), re.M | re.S)
+
+
+*SERVICE, TESTS = listings('python')
+
+
+@pytest.fixture(scope='module', autouse=True)
+def shop_database():
+    with empty_database() as name, patch.dict(os.environ, PGDATABASE=name):
+        administer(files('idem').joinpath('idem-plain.sql').read_bytes(), name)
+        administer(f'{"".join(listings("sql"))} SELECT idem.mark_for_tests()', name)
+        yield
+
+
+def test_service():
+    def post(path, key):
+        return client.post(path, content='{"item": "tea"}', headers={'Idempotency-Key': key} if key else {})
+
+    messages = [idem.Message('shop.orders', 0, offset, kind, None, b'{}', {'ce_type': kind})
+                for offset, kind in enumerate(['order-placed', 'order-placed', 'order-shipped', 'order-lost'])]
+    sql('SELECT idem.test_reset(); TRUNCATE orders, payments; UPDATE points SET balance = 0')
+    shop = {}
+    exec('\n'.join(SERVICE), shop)
+    with patch('idem._inbox.kafka.aio.AioClient', client_with(messages)), TestClient(shop['app']) as client:
+        for path in '/orders', '/payments':
+            first, retry = post(path, path), post(path, path)
+            assert (first.status_code, first.json()) == (201, retry.json())
+            assert retry.headers['idempotent-replayed'] == 'true'
+            assert post(path, None).status_code == 400
+        assert sql('SELECT customer FROM orders JOIN idem.outbox ON partition_key = order_id::text') == [(42,)]
+        assert sql('SELECT state FROM payments') == [('paid',)]
+
+        sql("SELECT idem_schedule(42, 'due', 'payment')")
+        wait_until(lambda: sql("SELECT state FROM idem.idempotency WHERE idempotency_key = 'due'") == [('COMPLETED',)])
+        wait_until(lambda: sql('SELECT message_id FROM idem.dead_letter') == [(b'order-lost',)])
+        assert sql('TABLE points') == [(1,)]
+        assert client.get('/live').status_code == 200
+    assert shop['inbox'].status().state == 'stopped'
+
+
+def test_its_tests_pass(tmp_path):
+    (tmp_path / 'shop.py').write_text('\n'.join(SERVICE))
+    (tmp_path / 'test_shop.py').write_text(TESTS)
+    done = subprocess.run([sys.executable, '-m', 'pytest', '-q'], cwd=tmp_path, text=True, capture_output=True)
+    assert '\n2 passed' in done.stdout, done.stdout + done.stderr
