@@ -212,8 +212,8 @@ is($node->value("$ids seat", 'school_enrollment'), $node->value("$ids payment", 
 is($node->value('SELECT count(*) FROM refund', 'school_enrollment'), 0, 'a duplicate event is no second payment');
 is($node->value(q{SELECT count(*) FROM idem.dead_letter WHERE message_id = 'card-old'}, 'school_enrollment'), 0, 'the consumer went on at the offsets of its group');
 is($node->value(q{SELECT DISTINCT convert_from(value, 'UTF8') FROM idem.dead_letter}, 'school_enrollment'), '{"pan": "***"}', 'letters keep no card data');
-my $history = q{SELECT string_agg(version, ' ' ORDER BY installed_rank), to_regproc('idem.plain_version') FROM flyway_schema_history WHERE success};
-is(join(', ', map { $node->value($history, "school_$_") } qw(payments enrollment)), '0 1 3|, 0 2 4|', 'the restarts have applied the later migrations, which left the extension alone');
+my $history = q{SELECT string_agg(version, ' ' ORDER BY installed_rank), to_regproc('idem.plain_version') FROM flyway_schema_history WHERE type <> 'BASELINE'};
+is(join(', ', map { $node->value($history, "school_$_") } qw(payments enrollment)), '1 3|, 2 4|', 'the restarts have applied the later migrations, which left the extension alone');
 
 kill_hard($_) foreach $payments, $enrollment, $acquirer;
 $locker->quit;

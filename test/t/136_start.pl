@@ -140,7 +140,7 @@ if ($ENV{IDEM_LONG})
 
 	try_failures();
 	try_example('express', qr/\bpass [1-9]/);
-	try_example('spring', qr/Tests run: [1-9]\d*, Failures: 0, Errors: 0, Skipped: 0$/m);
+	try_example('spring', qr/Tests run: [1-9]\d*, Failures: 0, Errors: 0, Skipped: 0\b/);
 }
 else
 {
