@@ -111,7 +111,7 @@ override with_llvm = no
 EXTRA_CLEAN = idem-plain.sql idem-relay bgworker/standalone/build idem-audit audit/build
 
 # The plain SQL install and the two programs need nothing of the server, and the scripts install what they need.
-ifneq ($(filter-out idem-plain.sql idem-relay install-idem-relay idem-audit install-idem-audit packaged-sql deb demo test dist release,$(or $(MAKECMDGOALS),all)),)
+ifneq ($(filter-out idem-plain.sql idem-relay install-idem-relay idem-audit install-idem-audit packaged-sql deb demo test dist api-docs release,$(or $(MAKECMDGOALS),all)),)
 PGXS := $(shell $(PG_CONFIG) --pgxs)
 include $(PGXS)
 
@@ -165,7 +165,7 @@ idem-audit:
 install-idem-audit: idem-audit
 	$(MAKE) -C audit install
 
-.PHONY: relay install-relay uninstall-relay clean-relay demo test deb dist release
+.PHONY: relay install-relay uninstall-relay clean-relay demo test deb dist api-docs release
 
 all: relay
 relay:
@@ -197,6 +197,10 @@ dist:
 	git -C $(srcdir) archive HEAD sql | tar -C "$$built" -xf - && \
 	"$$built/sql/plain/build" $(IDEM_VERSION) public >"$$built/idem-plain.sql" && \
 	git -C $(srcdir) archive --format=zip --prefix=idem-$(IDEM_VERSION)/ --add-file="$$built/idem-plain.sql" HEAD >idem-$(IDEM_VERSION).zip
+
+# The reference of the three packages, in api-docs/.
+api-docs:
+	$(srcdir)/tools/api-docs
 
 # All artifacts, in dist/.
 release:

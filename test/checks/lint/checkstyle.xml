@@ -40,6 +40,8 @@
 
     <module name="MissingJavadocType"/>
     <module name="MissingJavadocMethod">
+      <!-- A body on one line counts as -1 lines, which the default would let pass. -->
+      <property name="minLineCount" value="-2"/>
       <property name="allowedAnnotations" value=""/>
     </module>
     <module name="JavadocVariable">
