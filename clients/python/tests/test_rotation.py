@@ -10,6 +10,7 @@ import psycopg
 import pytest
 from stacks import STACKS
 from test_connections import django
+from test_listings import run_listing
 from test_package import ASYNC_DATABASE, CREATED, DATABASE, async_nothing, nothing, payment, sql
 
 CARD = '{"number": "4111111111111111"}'
@@ -56,6 +57,14 @@ def test_retry_without_the_option_is_refused():
     add_card('k', STEPS[0])
     retry = add_card('k', STEPS[-1])
     assert (retry.status, retry.code) == (409, 'idempotency_key_reused')
+    assert sql('SELECT count(*) FROM effect') == [(1,)]
+
+
+def test_listing_of_the_manual():
+    sql("SELECT idem.hash_key_add('2026-11'), idem.hash_key_add('2027-01')")
+    before = add_card('k', ('2026-11', []))
+    retry = run_listing('docs/hashing.md', 'Keyed hashes').add_card(DATABASE, 'p', 'k', CARD.encode(), write)
+    assert retry[:2] == (201, before.body)
     assert sql('SELECT count(*) FROM effect') == [(1,)]
 
 
