@@ -36,7 +36,7 @@ sub manage
 sub follow
 {
 	my ($commands, $name) = @_;
-	my $script = qq{cd examples/django; python() { "$python" "\$@"; }\n} . $commands =~ s/^.*(?:-m venv|pip install).*\n//mgr;
+	my $script = qq{cd examples/django; python() { "$python" "\$@"; }\n} . $commands =~ s/^.*(?:venv|pip install).*\n//mgr;
 	my $said;
 
 	ok(IPC::Run::run([ qw(bash -e -o pipefail -c), $script ], '<', \undef, '>&', \$said), $name) or diag $said;
