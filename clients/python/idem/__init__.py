@@ -4,11 +4,11 @@
 - `emit` writes an event in your transaction, which a relay publishes to Kafka after the commit.
 - `Call` makes a call that can't be rolled back, such as a payment or an SMS, in a request or in the background.
 - `Inbox` consumes Kafka topics, and applies each event once.
-- `Database` tells them how to get a connection of psycopg.  `idem.django` and `idem.sqlalchemy` do that for these ORMs.
+- `Database` tells them how to get a psycopg connection.  `idem.django` and `idem.sqlalchemy` do that for these ORMs.
 
-These names block.  `idem.aio` has the same ones for asyncio.  The package logs to the logger `idem`.
+This API is synchronous, and `idem.aio` has the same names for asyncio.  The package logs to the logger `idem`.
 
-The database needs idem's SQL.  Unless it has the extension, install that as the database's owner:
+The database needs idem's SQL.  Unless it has the extension, install the SQL as the database's owner:
 
     python -m idem sql | psql -v ON_ERROR_STOP=1 -d shop
 """

@@ -45,7 +45,7 @@ class Attempt:
     Attributes:
         principal: The owner of the key, as stored: always a string, and a UUID in lower case.
         key: The idempotency key of the request or of `schedule`, as stored.
-        number: A fencing token, which is higher in each later attempt.  It is no count, and does not start at 1.
+        number: A fencing token, which is higher in each later attempt.  It is not a count, and does not start at 1.
         resource_id: A UUID that idem has made for the call.  Use it as the primary key of your row, but don't send it
             to the provider, since a failover can change it.
         context: The `context` of the first `run` or `schedule`, as read back from JSON, so a UUID or a `Decimal` has
