@@ -141,7 +141,7 @@ export interface IdemClient<Tx> extends Idem<Tx> {
    * @param operation - The name of this kind of call, such as `'payment'`. Workers find their calls by this name.
    * @param options - The time limits and the five callbacks.
    * @returns The call. Its type is `never` if `send` returns nothing, because that means "no answer".
-   * @throws A {@link Misuse} if an option is unknown, `namespace` or a callback is missing, or a duration has no unit.
+   * @throws A {@link Misuse} if an option is unknown, `namespace` or `send` is missing, or a duration has no unit.
    *
    * @example
    * ```ts

@@ -53,6 +53,8 @@ export interface InboxOptions {
    * of an event, and not a promise. If it returns nothing, the message becomes a dead letter. An error counts like one
    * of the handler.
    *
+   * If two sources can use the same id, put the source in front of it, or the second event is skipped as a duplicate.
+   *
    * @param message - The record.
    * @defaultValue The header `ce_id` is the id.
    *

@@ -57,7 +57,8 @@ export interface Call<Context, Result> {
   /**
    * Makes the calls that are due, one after the other, and returns. These are scheduled calls, and those that a request
    * has left unfinished. A call that can't be repeated safely becomes UNKNOWN instead. Use it in a test or a cron job,
-   * and {@link CallClient.work} in a service.
+   * and {@link CallClient.work} in a service. Unlike `work`, it also makes calls in a restored copy of the database,
+   * which the original may have made already, so stop the job before a restore.
    *
    * @param limit - The most calls to handle. The default is 100.
    * @param options - A time limit.
@@ -111,7 +112,9 @@ export interface ScheduledCall<Tx, Context, Result> extends Omit<Call<Context, R
    * @param rest - The context, and then optionally `{ delay }`, a {@link Duration} until the call is due. The context
    *   is a plain object with all that the callbacks need, by default `{}`. Operators can read it, so keep secrets out
    *   of it.
-   * @returns `true`, or `false` if this principal and key have been scheduled before, in which case nothing changes.
+   * @returns `true`, or `false` if this principal and key have been scheduled before, in which case nothing changes. A
+   *   finished call is remembered for its `retention`, 3 days by default. After that, the same key schedules the call
+   *   again.
    * @throws A {@link Misuse} if `tx` is not in a transaction, or an option is unknown.
    * @throws A `TypeError` if the context is no JSON object, or has a member `call_key`.
    * @throws The database's error if the principal and key belong to another operation, or the error of `prepare`.

@@ -66,7 +66,8 @@ export interface OnceOptions {
    * refuses another length.
    *
    * To rotate a secret, first let all instances accept the new hash. Then swap the two, as in the example. Remove the
-   * option when the retention of the old keys has passed.
+   * option when the retention of the old keys has passed. The package does not see the body then, so answer your own
+   * query's error for invalid JSON with a 400.
    *
    * @defaultValue None.
    *
@@ -81,7 +82,9 @@ export interface OnceOptions {
   alsoAccept?: readonly Uint8Array[];
 
   /**
-   * How long the key is remembered after its response is stored. After that, a retry counts as a new request.
+   * How long the key is remembered after its response is stored. After that, a retry counts as a new request. The
+   * response itself is kept for at most `idem.response_retention`, 3 days by default, after which a retry gets the 409
+   * `operation_result_expired`.
    *
    * @defaultValue The setting `idem.record_retention`, which is 3 days unless it was changed.
    */

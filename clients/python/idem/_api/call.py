@@ -76,13 +76,16 @@ class Call(BaseCall[Result, Db]):
         timeout: The time within which the call is sent, or not at all.  It starts with the first transaction, after
             the wait for a connection.  idem can't interrupt `send`, which has to keep this limit itself.
         dedup_window: How long after the first attempt idem may repeat a call that got no answer.  It must be shorter
-            than the time for which the provider remembers an idempotency key.  The default is zero: never.
+            than the time for which the provider remembers an idempotency key.  The default is zero: never.  A repeat
+            begins only if its whole `timeout` fits into the window, so make the window several times as long.
         backoff: The delay before a call without an answer is tried again, 5 seconds by default.  In `work`, it doubles
             with each failure, up to ten minutes.
         mode: How `run` hashes the body: as JSON with `'exact'`, the default, or `'jcs'`, and as bytes with `'raw'`.
             See `idem.once`.
         retention: How long the key of a finished call is remembered.  The default is the setting
-            `idem.record_retention`, 3 days.  Make it longer than the provider may keep an idempotency key.
+            `idem.record_retention`, 3 days.  Make it longer than the provider may keep an idempotency key.  The
+            response itself is kept for at most `idem.response_retention`, 3 days by default, after which a retry gets
+            the 409 `operation_result_expired`.
         prepare: Called as `prepare(db, attempt)` in the first transaction, and only in the first attempt.  It writes
             your pending row, or raises an exception to refuse the request.
         send: Called as `send(attempt, seconds)`.  Give the provider `attempt.call_key` as its idempotency key, give
@@ -91,7 +94,8 @@ class Call(BaseCall[Result, Db]):
             exception is logged but not raised.  See also `idem.NotSent`.  If the call has neither `respond` nor
             `settle`, a returned HTTP response with the status 401, 408, 429 or 5xx counts as no answer too.
         respond: Called as `respond(attempt, result)`, and returns the `idem.Response` for the client and its retries,
-            which must not be a 5xx.  It runs before `settle`, so build the response from the result.
+            which must not be a 5xx.  It runs before `settle`, so build the response from the result.  Don't return a
+            429, which would be stored and replayed.
         settle: Called as `settle(db, attempt, result)` in the second transaction, to write the result to your rows and
             emit events.  If the database fails, that transaction is repeated for up to a minute, so `respond` and
             `settle` must have no effects outside the database.
@@ -196,7 +200,8 @@ class Call(BaseCall[Result, Db]):
 
         Returns:
             True if the call was recorded.  False if this principal and key already have a call of this operation, open
-            or finished, in which case nothing changes.
+            or finished, in which case nothing changes.  A finished call is remembered for its `retention`, 3 days by
+            default.  After that, the same key schedules the call again.
 
         Raises:
             idem.Misuse: `db` is no connection or session, or it is in autocommit mode without an open transaction.
@@ -289,7 +294,8 @@ class Call(BaseCall[Result, Db]):
         """Makes the calls that are due or were interrupted, one after the other, and returns.
 
         It is the alternative to `work` for a scheduler, such as cron or Celery.  To get past a call that fails, it
-        needs a second connection.
+        needs a second connection.  Unlike `work`, it also makes calls in a restored copy of the database, which the
+        original may have made already, so stop the job before a restore.
 
         Args:
             limit: The most calls to handle, 100 by default.
@@ -351,10 +357,12 @@ class AsyncCall(BaseCall[Result, Db]):
         operation: The name of this kind of call, such as `'payment'`.
         namespace: The name of your service and environment, from which the call key is derived.
         timeout: The time within which the call is sent, or not at all.
-        dedup_window: How long idem may repeat a call that got no answer.  The default is zero: never.
+        dedup_window: How long idem may repeat a call that got no answer.  The default is zero: never.  It must be
+            shorter than the time for which the provider remembers an idempotency key.
         prepare: An `async def prepare(db, attempt)`, which writes your pending row before the call.
         send: An `async def send(attempt, seconds)`, which calls the provider with the idempotency key
-            `attempt.call_key` and the timeout `seconds`.  It returns a result only for a clear yes or no.
+            `attempt.call_key` and the timeout `seconds`.  It returns a result only for a clear yes or no.  Turn off the
+            HTTP client's own retries.
         respond: A plain `def respond(attempt, result)`, which returns the `idem.Response` to store.
         settle: An `async def settle(db, attempt, result)`, which writes the result to your rows.
         unknown: An `async def unknown(db, resource_id)`, which marks your row if the outcome can't be known.
@@ -461,7 +469,8 @@ class AsyncCall(BaseCall[Result, Db]):
         """Makes up to `limit` calls that are due or were interrupted, one after the other, and returns.
 
         It is the alternative to `work` for a scheduler, and raises its failures together in an `ExceptionGroup`.  The
-        arguments are those of `idem.Call.recover`.
+        arguments are those of `idem.Call.recover`.  Unlike `work`, it also makes calls in a restored copy of the
+        database, so stop the job before a restore.
         """
         await Recovery(steps_in_session(self)).recover(limit, budget)
 

@@ -178,7 +178,8 @@ class Inbox(BaseInbox[Db]):
     - After an outage of the database or a deadlock, the message is retried without limit.
     - After a `ValueError`, or a data error of SQLSTATE class 22, it becomes a dead letter at once.
     - After a configuration error, such as a missing table or privilege, an `ImportError`, a `NameError` or most kinds
-      of `OSError`, the consumer stops with that error.
+      of `OSError`, the consumer stops with that error.  A timeout or connection error of the library requests is such
+      an `OSError`, and so is a failure of its `json()`.
     - After a `TimeoutError`, a statement timeout or an error of httpx or aiohttp, it gets 20 attempts, about 15
       minutes.
     - After any other error, it gets `max_attempts`.
@@ -208,7 +209,8 @@ class Inbox(BaseInbox[Db]):
             database.  The default is False, with which they overtake it.
         event_id: A function that returns a message's id, such as `lambda message: message.header('id')`.  It must give
             the same id for each copy of an event.  By default, the id is the header `ce_id`.  A message without an id
-            becomes a dead letter.
+            becomes a dead letter.  If two sources can use the same id, put the source in front of it, or the second
+            event is skipped as a duplicate.
         ignored_types: The event types that an inbox with a mapping or an `event_type` skips, which may be an empty
             list.  Any other type without an effect then becomes a dead letter, which you can requeue once a newer
             version handles it.  By default, all types without an effect are skipped, and each is logged once.

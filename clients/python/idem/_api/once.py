@@ -51,7 +51,9 @@ def once(database: Blocking[Handle], operation: str, principal: Id, key: Id | No
             "Hashes" describes.  They are only compared: a new key is stored with the hash of the body or
             `request_hash`.
         retention: How long the key is remembered.  The default is the setting `idem.record_retention`, which is
-            3 days unless you have changed it.  A later retry runs as a new request.
+            3 days unless you have changed it.  A later retry runs as a new request.  The response itself is kept for at
+            most `idem.response_retention`, 3 days by default, after which a retry gets the 409
+            `operation_result_expired`.
 
     Returns:
         The response to send, unchanged.  It is that of `work`, or for a retry the stored one with the header

@@ -21,7 +21,7 @@ import org.springframework.context.SmartLifecycle;
 /**
  * One kind of call to an external service that can't be rolled back, such as a payment or an SMS. idem records the call
  * before it is made, and repeats it after a crash or a lost answer only if the provider deduplicates it. Build it once
- * with {@link Idem#call}. It is thread-safe.
+ * with {@link Idem#call Idem.call}. It is thread-safe.
  *
  * <pre>{@code
  * record Purchase(long cents, String paymentMethod) { }
@@ -54,6 +54,10 @@ import org.springframework.context.SmartLifecycle;
  * <p>Use {@link #run(Request, Object) run} to make a call during a request, and
  * {@link #schedule(Object, Object, Object) schedule} to have it made after your transaction. Either way, run a
  * {@link #work(int) worker}, which makes the scheduled calls and finishes those that a crash has interrupted.
+ *
+ * <p>Have idem remember a key for longer than the provider may, or the provider's replay of an old charge looks like a
+ * new one. For {@code run}, set {@link Request#retention retention}. A scheduled call always has the database's
+ * {@code idem.record_retention}.
  *
  * @param <C> the type of the context, which is the data that the callbacks need. It is stored as a JSON object
  * @param <R> the type of the provider's definite result
@@ -120,7 +124,8 @@ public final class Call<C, R> {
          *
          * @param attempt the call's context and resource id
          * @param result what {@code send} or the status query has returned
-         * @return the response, which must be neither null nor a 5xx
+         * @return the response, which must be neither null nor a 5xx. Don't return a 429, which would be stored and
+         *     replayed
          * @throws Exception if it fails, which leaves the call unfinished. It can't refuse the request, because the
          *     provider has already acted
          */
@@ -182,7 +187,7 @@ public final class Call<C, R> {
         R ask(Attempt<C> attempt) throws Exception;
     }
 
-    /** The outcome of {@link Call#cancel}. */
+    /** The outcome of {@link Call#cancel Call.cancel}. */
     public enum Cancellation {
         /** The call will not be made, and its key can be used again. */
         CANCELLED,
@@ -299,7 +304,9 @@ public final class Call<C, R> {
      * }</pre>
      *
      * <p>Calls are made in no particular order, and never expire before they are finished. Scheduling needs the SQL of
-     * idem 0.6.0 or later, and a role with the rights of an {@code application}, also in a consumer.
+     * idem 0.6.0 or later, and a role with the rights of an {@code application}, also in a consumer. A finished call is
+     * remembered for the database's {@code idem.record_retention}, 3 days by default. After that, the same key
+     * schedules the call again.
      *
      * @param principal a name for a group of keys, such as {@code "order-sms"}, as a {@code String}, a {@code UUID} or
      *     an integer
@@ -378,10 +385,11 @@ public final class Call<C, R> {
      * for up to the call's timeout plus one minute. Its threads keep an application without a web server alive. They
      * have no security context, so the callbacks must not depend on one, as they would with {@code @PreAuthorize}.
      *
-     * <p>The worker logs errors, passes them to {@link Idem#onError}, and goes on. While the database is unavailable,
-     * it keeps the results that it has until it can store them. It slows down to one call in 30 seconds while call
-     * after call gets no answer, and after a configuration error such as a missing table. It needs the SQL of idem
-     * 0.7.0 or later.
+     * <p>The worker logs errors, passes them to {@link Idem#onError Idem.onError}, and goes on. While the database is
+     * unavailable, it keeps the results that it has until it can store them. It slows down to one call in 30 seconds
+     * while call after call gets no answer, and after a configuration error such as a missing table. In a restored copy
+     * of the database, it makes no call until an operator runs {@code idem_resume()}. It needs the SQL of idem 0.7.0 or
+     * later.
      *
      * @param concurrency how many calls may be under way at once. No connection is held during {@code send}, so the
      *     pool can be much smaller than this
@@ -418,7 +426,8 @@ public final class Call<C, R> {
     /**
      * Makes up to 100 due calls, one after the other on this thread, and returns. Those are scheduled calls, and the
      * calls of requests that crashed or got no answer. Use it in a job that has to end or in a test, and otherwise
-     * prefer {@link #work(int) work}.
+     * prefer {@link #work(int) work}. Unlike a worker, it also makes calls in a restored copy of the database, which
+     * the original may have made already, so stop the job before a restore.
      *
      * <p>If one call fails, it goes on with the next, for which it needs a second connection. It ends early when the
      * thread is interrupted or the application closes. An interrupt can cut off the current {@code send}, so prefer
@@ -502,7 +511,7 @@ public final class Call<C, R> {
     }
 
     /**
-     * Collects the options and callbacks of a {@link Call}. Get one from {@link Idem#call}.
+     * Collects the options and callbacks of a {@link Call}. Get one from {@link Idem#call Idem.call}.
      *
      * <p>Every call needs {@link #namespace(String) namespace}, {@link #timeout(Duration) timeout} and
      * {@link #send(Call.Send) send}. For {@code run}, it also needs {@link #prepare(Call.Prepare) prepare},
@@ -570,7 +579,8 @@ public final class Call<C, R> {
         /**
          * Sets for how long after the first attempt idem may repeat a call that got no definite answer. It must be
          * shorter than the time for which the provider remembers idempotency keys. It is also how late a first charge
-         * can happen, so give a checkout minutes and a refund hours.
+         * can happen, so give a checkout minutes and a refund hours. A repeat begins only if its whole timeout fits
+         * into the window, so make the window several times as long.
          *
          * @param value the duration, by default zero. Zero is for a provider without idempotency keys: a call that may
          *     have been sent is never repeated, and its outcome becomes unknown
@@ -607,7 +617,7 @@ public final class Call<C, R> {
 
         /**
          * Sets the callback that calls the provider, which is required. It must return a result only if the provider
-         * has clearly said yes or no, and otherwise throw or return null. {@link Send#send} has the rules.
+         * has clearly said yes or no, and otherwise throw or return null. {@link Send#send Send.send} has the rules.
          *
          * @param <T> the type of the provider's definite result
          * @param callback the callback, which gets the attempt and the time that is left

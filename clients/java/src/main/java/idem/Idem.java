@@ -212,7 +212,7 @@ public final class Idem implements AutoCloseable {
      * the header {@code ce_type}. {@link Inbox} has an example.
      *
      * <p>An event without that header is stored as a dead letter. An event of a type that is not in the map is skipped,
-     * unless you call {@link Inbox#ignoredTypes}, which is recommended.
+     * unless you call {@link Inbox#ignoredTypes Inbox.ignoredTypes}, which is recommended.
      *
      * @param consumer the name under which the ids of applied events are stored. Use the same name in all instances of
      *     a service, and a different one for each consumer that should get the same events

@@ -65,7 +65,7 @@ public final class Inbox {
         void apply(Message message) throws Exception;
     }
 
-    /** A function that finds the id of an event, for {@link Inbox#eventId}. */
+    /** A function that finds the id of an event, for {@link Inbox#eventId Inbox.eventId}. */
     @FunctionalInterface
     public interface EventId {
         /**
@@ -89,7 +89,7 @@ public final class Inbox {
         SKIPPED,
         /**
          * The message is stored as a dead letter in {@code idem.dead_letter}, because it has failed, or because it is
-         * held behind an earlier one with {@link Inbox#ordered}.
+         * held behind an earlier one with {@link Inbox#ordered Inbox.ordered}.
          */
         DEAD
     }
@@ -109,13 +109,13 @@ public final class Inbox {
     }
 
     /**
-     * Limits an inbox from {@link Idem#inbox} to one event type. Events of other types are skipped, unless you call
-     * {@link #ignoredTypes ignoredTypes} afterwards. An event without the header {@code ce_type} is stored as a dead
-     * letter.
+     * Limits an inbox from {@link Idem#inbox Idem.inbox} to one event type. Events of other types are skipped, unless
+     * you call {@link #ignoredTypes ignoredTypes} afterwards. An event without the header {@code ce_type} is stored as
+     * a dead letter.
      *
      * @param type the value of {@code ce_type}, or null for all events, which is the default
      * @return this inbox
-     * @throws Misuse if the inbox is from {@link Idem#inboxByType}, whose map already names its types
+     * @throws Misuse if the inbox is from {@link Idem#inboxByType Idem.inboxByType}, whose map already names its types
      */
     public Inbox eventType(String type) {
         core.eventType(type);
@@ -131,7 +131,8 @@ public final class Inbox {
      *
      * @param types the values of the header {@code ce_type} to skip, which may be none
      * @return this inbox
-     * @throws Misuse if one of the types is null, is empty or has a handler, or if the inbox is from {@link Idem#inbox}
+     * @throws Misuse if one of the types is null, is empty or has a handler, or if the inbox is from
+     *     {@link Idem#inbox Idem.inbox}
      *     and has no {@link #eventType eventType} yet
      */
     public Inbox ignoredTypes(String... types) {
@@ -260,7 +261,7 @@ public final class Inbox {
      * <p>In such a loop, turn off Kafka's auto-commit. This method also returns normally when it has stored the message
      * as a dead letter. So for a webhook, whose sender should retry after a failure, use {@code Idem.once} instead.
      *
-     * @param message the message, from {@link Message#from} or one of its constructors
+     * @param message the message, from {@link Message#from Message.from} or one of its constructors
      * @throws Unhandled after a configuration error such as a missing table, in an open transaction, or if the thread
      *     is interrupted or the application closes. The message must then be delivered again
      */

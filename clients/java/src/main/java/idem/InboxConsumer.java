@@ -29,8 +29,8 @@ import org.springframework.kafka.core.ConsumerFactory;
  * {@code Error} makes it stop by itself.
  *
  * <p>It also retries the dead letters of its topics that an operator has requeued. It takes them from each partition in
- * turn, and one that is blocked by a lock holds up only its key. With {@link Inbox#ordered}, a new message waits in
- * Kafka while the held messages of its key are being applied, and so does the rest of its partition.
+ * turn, and one that is blocked by a lock holds up only its key. With {@link Inbox#ordered Inbox.ordered}, a new
+ * message waits in Kafka while the held messages of its key are being applied, and so does the rest of its partition.
  *
  * <p>The properties under {@code spring.kafka.listener} don't apply, including {@code auto-startup}. To keep the
  * consumer from starting in a test, put a {@code @Profile} or a condition on its bean. An option that you set while it

@@ -35,13 +35,14 @@ public final class Message {
     private final List<byte[]> headers;
 
     /**
-     * Creates a message from bytes, for a test or for a source other than Kafka. Pass it to {@link Inbox#handle}.
+     * Creates a message from bytes, for a test or for a source other than Kafka. Pass it to
+     * {@link Inbox#handle Inbox.handle}.
      *
      * @param topic the topic, or a name for your source. With the partition and the offset, it tells where a failed
      *     message came from
      * @param partition the partition, or 0 if the source has none
      * @param offset the offset, or 0 if the source has none
-     * @param eventId the id by which duplicates are recognized, or null if {@link Inbox#eventId} finds it
+     * @param eventId the id by which duplicates are recognized, or null if {@link Inbox#eventId Inbox.eventId} finds it
      * @param key the key, or null
      * @param value the payload, or null
      * @param headers the names and values in turn, of which a value may be null. An inbox that selects by type needs
@@ -71,7 +72,7 @@ public final class Message {
      * @param partition the partition, or 0 if the source has none
      * @param offset the offset, or 0 if the source has none
      * @param eventId the id by which duplicates are recognized, as bytes, or as a {@code String}, a {@code UUID} or an
-     *     integer, which stands for its text in UTF-8. It may be null if {@link Inbox#eventId} finds it
+     *     integer, which stands for its text in UTF-8. It may be null if {@link Inbox#eventId Inbox.eventId} finds it
      * @param key the key, as one of the same types, or null
      * @param value the payload, or null
      * @param headers the names and values in turn, of which a value may be null. An inbox that selects by type needs
@@ -88,7 +89,7 @@ public final class Message {
      *
      * @param record a record whose value was read with {@code ByteArrayDeserializer}. Its key may also be a
      *     {@code String}, a {@code UUID} or an integer
-     * @return the message to pass to {@link Inbox#handle}
+     * @return the message to pass to {@link Inbox#handle Inbox.handle}
      * @throws Unhandled if the key or the value has another type, or an {@code ErrorHandlingDeserializer} has failed on
      *     the record
      */

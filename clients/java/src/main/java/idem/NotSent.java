@@ -18,7 +18,8 @@ import java.time.Duration;
  * }</pre>
  *
  * <p>It has this effect in {@link Call#work(int) Call.work} and {@link Call#recover() Call.recover}, and needs the SQL
- * of idem 0.7.0 or later. In {@code Call.run}, it counts like any other exception of {@code send}.
+ * of idem 0.7.0 or later. In {@code Call.run}, it counts like any other exception of {@code send}. A call with a
+ * {@code dedupWindow} is tried again only until that window ends, and then becomes UNKNOWN even if no attempt was sent.
  */
 public final class NotSent extends RuntimeException {
     private static final long serialVersionUID = 1;

@@ -98,7 +98,8 @@ public final class Request {
      * {@link #requestHash requestHash}. A second call of this method replaces the hashes of the first.
      *
      * <p>To rotate the secret of a keyed hash, first deploy a version that uses the old hash and also accepts the new
-     * one. Then deploy the reverse, as here. Remove the option once the old keys have expired.
+     * one. Then deploy the reverse, as here. Remove the option once the old keys have expired. The package does not see
+     * the body then, so answer your own query's error for invalid JSON with a 400.
      *
      * <pre>{@code
      * String hmac = "SELECT idem_request_hmac(?, 'POST', '/cards', ?::bytea)";

@@ -5,7 +5,7 @@ package idem;
  * message's offset,</strong> because it has to be delivered again.
  *
  * <p>The cause is a configuration error, such as a missing table or privilege, or else an interrupt or the end of the
- * application. You get it from {@link Inbox#handle} and the other methods for a poll loop of your own.
+ * application. You get it from {@link Inbox#handle Inbox.handle} and the other methods for a poll loop of your own.
  * {@link InboxConsumer} and {@code Inbox.consume} instead log such an error, and retry until it is repaired.
  */
 public final class Unhandled extends RuntimeException {
