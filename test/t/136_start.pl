@@ -70,7 +70,11 @@ sub try_lines
 
 	like($first, qr/\AHTTP\S+ 201(?!.*idempotent-replayed: true)/si, "$example: the request succeeds");
 	like($second, qr/\AHTTP\S+ 201.*idempotent-replayed: true.*\r\n\r\n\Q$body\E\z/si, "$example: and is replayed");
-	my $rows = wait_until("$example: the consumer's row", sub { my $seen = output_of($psql); return ($seen =~ /$id/ && $seen, $seen) });
+	my $rows = wait_until("$example: the consumer's row", sub {
+		die $run->{said} if has_ended($run->{process});
+		my $seen = output_of($psql);
+		return ($seen =~ /$id/ && $seen, $seen);
+	});
 	like($rows, qr/^\(1 row\)$/m, "$example: the consumer has written one row");
 	is(output_of($psql =~ s/-c .*//r . q{-Atc "SELECT rolsuper, (SELECT count(*) FROM pg_available_extensions WHERE name = 'idem')
 		FROM pg_roles JOIN pg_namespace ON nspowner = pg_roles.oid WHERE nspname = 'idem'"}), "f|0\n", "$example: without a superuser or the extension");

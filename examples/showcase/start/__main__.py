@@ -119,6 +119,8 @@ def start(options: argparse.Namespace, example: Example, programs: Programs) -> 
     # Last, because Spring installs idem when it starts.
     relay = EXAMPLES.parent / 'idem-relay'
     programs.start('idem-relay', [relay, '--dbname', url(*example.relay), '--brokers', at.brokers])
+    running = "SELECT 1 FROM idem.relay_status WHERE state = 'running'"
+    wait_until('idem-relay to run', lambda: bool(cluster.query(example.relay[1], running)), programs)
 
     psql = 'psql' if shutil.which('psql') else shlex.quote(str(cluster.bin / 'psql'))
     print(f"""
@@ -160,8 +162,8 @@ def main() -> int:
     options = parse_options()
     for number in SIGNALS:
         signal.signal(number, interrupt)
-    # Variables such as PGSERVICE or PGHOSTADDR would lead to the user's own server.
-    for name in [name for name in os.environ if name.startswith('PG')]:
+    # Variables such as PGSERVICE or SPRING_FLYWAY_URL would lead to the user's own server.
+    for name in [name for name in os.environ if name.startswith(('PG', 'SPRING_', 'TEST_DATABASE_URL'))]:
         del os.environ[name]
     os.environ.update(TMPDIR=str(options.folder), PSQLRC=os.devnull, PYTHONUNBUFFERED='1')
     programs = Programs(options.folder, keep=False)
