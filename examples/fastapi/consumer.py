@@ -17,5 +17,6 @@ def pack(db, message):
 
 
 if __name__ == '__main__':
-    inbox = Inbox(NAME, psycopg.connect, {'order-placed': pack}, ignored_types=[])    # other types: dead letters
+    # An event of any other type becomes a dead letter.
+    inbox = Inbox(NAME, psycopg.connect, {'order-placed': pack}, ignored_types=['order-cancelled', 'test'])
     inbox.consume({'bootstrap.servers': sys.argv[1]}, ['shop.orders'])
