@@ -30,8 +30,7 @@ export function createCashback(idem, gateway) {
 
   return {
     // Without ordered, a cancellation could overtake the dead letter of its order, and find nothing to take back.
-    // A type that is neither handled nor ignored becomes a dead letter.  test is that of the install guide's event.
-    inbox: idem.inbox('wallet', { 'order-placed': credit, 'order-cancelled': takeBack }, { ordered: true, ignoredTypes: ['test'] }),
+    inbox: idem.inbox('wallet', { 'order-placed': credit, 'order-cancelled': takeBack }, { ordered: true }),
     work: (signal) => sms.work({ concurrency: 4, signal }),
     sendDueSms: () => sms.recover(),
   };

@@ -17,6 +17,5 @@ def pack(db, message):
 
 
 if __name__ == '__main__':
-    # An event of any other type becomes a dead letter.
-    inbox = Inbox(NAME, psycopg.connect, {'order-placed': pack}, ignored_types=['order-cancelled', 'test'])
+    inbox = Inbox(NAME, psycopg.connect, pack, event_type='order-placed')
     inbox.consume({'bootstrap.servers': sys.argv[1]}, ['shop.orders'])

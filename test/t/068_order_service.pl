@@ -366,7 +366,7 @@ sub try_example
 	# As a database of 0.4.0 is upgraded.
 	$node->value('DROP TABLE customer;' . (blocks('Examples of 0.4.0', 'sql'))[0], 'shop') if $name eq 'Express';
 	# The topic may have events that are not for the consumer, such as the first one of the README.
-	$node->value(q{SELECT outbox_emit('shop.orders', key => 'test', event_type => 'test', payload => '{}')}, 'shop');
+	$node->value(q{SELECT outbox_emit('shop.orders', key => 'test', event_type => type, payload => '{}') FROM unnest('{test,order-returned}'::text[]) AS type}, 'shop');
 	$node->wait_published('shop');
 	$node->value('TRUNCATE idem.outbox', 'shop');
 

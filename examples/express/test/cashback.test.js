@@ -59,8 +59,8 @@ describe('the cashback', { skip: missing && 'the database lacks cashback.sql' },
     assert.deepEqual(notified, ['42']);
   });
 
-  test('an event of a type that it does not know is kept as a dead letter', async () => {
-    assert.deepEqual(await inbox.handleBatch([event(0, 'test'), event(1, 'order-returned')]), ['skipped', 'dead']);
+  test('an event of a type that it does not know is skipped', async () => {
+    assert.deepEqual(await inbox.handleBatch([event(0, 'test'), event(1, 'order-returned')]), ['skipped', 'skipped']);
   });
 
   test('an SMS that the gateway has refused goes out later', { timeout: 180_000 }, async (t) => {

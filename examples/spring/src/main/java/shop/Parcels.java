@@ -22,7 +22,7 @@ class Parcels {
 
     Parcels(Idem idem, JdbcTemplate db) {
         this.db = db;
-        inbox = idem.inbox(NAME, this::pack).eventType("order-placed").ignoredTypes("order-cancelled", "test");
+        inbox = idem.inbox(NAME, this::pack).eventType("order-placed");
     }
 
     @Bean
