@@ -31,7 +31,11 @@ CREATE TABLE parcel (
 );
 
 -- For the service and its consumer.  Where they are two programs, give each a role of its own.
-SELECT $$CREATE ROLE shop_app LOGIN PASSWORD 'shop'$$ WHERE to_regrole('shop_app') IS NULL \gexec
+DO $$ BEGIN
+	CREATE ROLE shop_app LOGIN PASSWORD 'shop';
+EXCEPTION WHEN duplicate_object THEN
+	RAISE NOTICE 'the role shop_app exists, and keeps its password' USING HINT = 'The READMEs assume the password "shop".';
+END $$;
 -- A session whose client has vanished would hold its locks, and so block the retry.
 ALTER ROLE shop_app SET idle_in_transaction_session_timeout = '1 min';
 SELECT idem.grant_rights('application', 'shop_app');
@@ -42,6 +46,10 @@ GRANT SELECT, INSERT ON orders, parcel TO shop_app;
 -- For idem-relay, which publishes the events of the plain SQL install.
 SELECT to_regproc('idem.plain_version') IS NOT NULL AS plain \gset
 \if :plain
-	SELECT $$CREATE ROLE shop_relay LOGIN PASSWORD 'shop'$$ WHERE to_regrole('shop_relay') IS NULL \gexec
+	DO $$ BEGIN
+		CREATE ROLE shop_relay LOGIN PASSWORD 'shop';
+	EXCEPTION WHEN duplicate_object THEN
+		RAISE NOTICE 'the role shop_relay exists, and keeps its password' USING HINT = 'The READMEs assume the password "shop".';
+	END $$;
 	SELECT idem.grant_rights('relay', 'shop_relay');
 \endif

@@ -47,7 +47,10 @@ my ($set_up, $test) = map { example_commands('django', $_) } 'Set up', 'Test';
 if ($node->{plain})
 {
 	$node->value('CREATE ROLE admin LOGIN CREATEROLE CREATEDB');
+	# One database has idem before its migration, which must still grant the consumer's rights.
+	$set_up =~ s/^(?=.*--database enrollment)/python -m idem sql | psql -U courses_owner -d courses_enrollment -v ON_ERROR_STOP=1\n/m or die 'no such command';
 	follow("export PGUSER=admin\n$set_up", 'an administrator sets it up');
+	is($node->safe_psql('courses_enrollment', q{SELECT has_schema_privilege('courses_enrollment', 'idem', 'USAGE')}), 't', 'an install by hand gets its rights too');
 }
 else
 {

@@ -51,6 +51,7 @@ sub released_commands
 	runs_ok('fastapi', 'createdb shop; psql -d shop <../shop.sql', 'shop.sql');
 	runs_ok('fastapi', 'dropdb --force shop; createdb shop; psql -d shop -c "CREATE EXTENSION idem"; psql -d shop <../shop.sql',
 		'shop.sql, where the extension and the role exist');
+	like(run_in('fastapi', 'createdb other; psql -d other <../shop.sql'), qr/NOTICE: .*shop_app exists, and keeps its password/, 'shop.sql says that it leaves a role as it is');
 	runs_ok('express', 'psql -d shop <payments.sql; psql -d shop <cashback.sql', "Express's tables");
 	runs_ok($_, 'psql <setup.sql', "$_/setup.sql") foreach qw(django spring);
 	runs_ok('.', "createdb $_; psql -d $_ <$_.sql", "$_.sql") foreach qw(payments enrollment);
@@ -69,7 +70,7 @@ sub readme_commands
 	my %blocks = map { $_ => [ example_commands($_) ] } qw(books partner-file refund);
 
 	runs_ok('books', $blocks{books}[0], 'books');
-	run_in('books', "export PGDATABASE=books; $blocks{books}[1]");
+	unlike(run_in('books', "export PGDATABASE=books; $blocks{books}[1]"), qr/Traceback/, 'books: the repairs run');
 	is($node->value(q{SELECT state, (SELECT count(*) FROM idem.outbox) FROM payments.payment WHERE principal_id = 'dana'}, 'books'),
 		'AUTHORIZED|1', 'books: the difference is repaired once');
 
@@ -77,7 +78,7 @@ sub readme_commands
 	is($node->value('SELECT count(*), sum(amount_cents) FROM partner.charge', 'partner'), '5|31960', 'partner-file: each line is charged once');
 
 	my ($refunds, $kills, $later) = @{ $blocks{refund} };
-	run_in('refund', $refunds);
+	unlike(run_in('refund', $refunds), qr/Traceback/, 'refund: the refunds run');
 	is($node->value(q{SELECT bool_and(response_expires_at > now() + interval '199 days') FROM idem.idempotency}, $_), 't', "$_ keeps its responses longer")
 	  foreach qw(partner refund);
 	run_in('refund', "export PGDATABASE=refund; $kills");

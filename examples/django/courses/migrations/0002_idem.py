@@ -14,11 +14,13 @@ RIGHTS = {
 
 def install(_apps: Apps, editor: BaseDatabaseSchemaEditor) -> None:
     with editor.connection.cursor() as cursor:
-        cursor.execute("SELECT 1 FROM pg_proc WHERE proname = 'idem_try_insert'")
+        cursor.execute("SELECT 1 FROM pg_extension WHERE extname = 'idem'")
         if cursor.fetchone():
-            return      # the database has the extension, or an install that was made by hand
+            return      # a superuser has installed it, and granted the rights
         cursor.execute(files('idem').joinpath('idem-plain.sql').read_text(encoding='utf-8'))
-        cursor.executemany('SELECT idem.grant_rights(%s, %s)', RIGHTS[editor.connection.alias])
+        # A database that began with the extension has no role for the relay.
+        cursor.executemany('SELECT idem.grant_rights(%s, rolname) FROM pg_roles WHERE rolname = %s',
+                           RIGHTS[editor.connection.alias])
 
 
 class Migration(migrations.Migration):
