@@ -8,13 +8,19 @@
 #include "standalone.h"
 #include "core/statements.h"
 
+#define LOCK_PARENT		"LOCK TABLE ONLY idem.outbox IN ACCESS SHARE MODE"
 #define LOCK_PAUSES		"SELECT idem.relay_lock(NULL, true)"
 #define LOOK_FOR_PAUSE	"SELECT idem.relay_look()"
 
 /* the open transaction is one that sends; its poll has locked today's leaf */
 static bool sending;
 
-/* The outbox is always the same table: a poll that finds another one starts the process over. */
+/*
+ * The outbox is always the same table: a poll that finds another one starts the process over.
+ *
+ * The parent is locked before any leaf, as by DDL.  An UPDATE of a leaf may need the parent too, and would deadlock
+ * with DDL if it asked only then.  A poll takes this lock by itself.
+ */
 uint32_t
 relay_outbox_begin(RelayWorker *w, bool sends)
 {
@@ -25,6 +31,8 @@ relay_outbox_begin(RelayWorker *w, bool sends)
 		commits_poll(w);
 		relay_rules_begin(&w->rules);	/* the snapshot shows the rows of these hints */
 	}
+	else
+		db_queue(LOCK_PARENT, NO_LEAF, DB_NONE);
 	return w->outbox;
 }
 

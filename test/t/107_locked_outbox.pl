@@ -114,6 +114,24 @@ like($node->value('SET ROLE watcher;' . (blocks('When the lag is unknown', 'sql'
 like(health('1 ms'), $unknown, "today's partition: a lock that has lasted for longer than max_age fails");
 recovers("today's partition");
 
+# ---- DDL locks the parent before its partitions, and so does the relay ----
+
+$locker->query(q{SELECT pg_advisory_lock(7357, hashtext('relay-before-mark'))});
+$node->set('idem.test_points' => 'relay-before-mark=wait');
+emit();
+wait_until('the mark is due', sub { return $node->value(q{SELECT count(*) FROM pg_locks WHERE classid = 7357 AND NOT granted}) });
+$node->reset('idem.test_points');
+
+# After a change of the partition, an UPDATE of it reads the parent's definition again.
+$node->value("ALTER TABLE $today RESET (autovacuum_enabled)");
+$locker->query('BEGIN; LOCK TABLE ONLY idem.outbox; SELECT pg_advisory_unlock_all()');
+my $held = wait_until('the relay waits for the parent', sub {
+	return $node->value(qq{SELECT bool_or(relation = '$today'::regclass) FROM pg_locks GROUP BY pid
+		HAVING bool_or(relation = 'idem.outbox'::regclass AND NOT granted)});
+});
+is($held, 'f', 'a mark holds no partition while it waits for the parent, which would be a deadlock');
+recovers('DDL');
+
 # ---- a short lock in a quiet database ----
 
 wait_until('nothing was published for a while', sub {
