@@ -123,7 +123,7 @@ EOF_SQL
 my $id = $node->emit('t', payload => '"triggered"');
 $node->wait_published;
 is($node->value("SELECT count(*) FROM seen JOIN idem.outbox USING (seq, published_at) WHERE event_id = '$id'"), '1', 'a trigger fires for a mark');
-$node->value('DROP TRIGGER see ON idem.outbox');
+$node->drop_trigger('see');
 
 $node->alter(q(ALTER TABLE idem.outbox ADD CONSTRAINT never CHECK (event_type <> 'never' OR published_at IS NULL)));
 $node->emit('t', key => 'never', event_type => 'never', payload => '1');
@@ -140,7 +140,7 @@ CREATE CONSTRAINT TRIGGER object AFTER UPDATE ON idem.outbox INITIALLY DEFERRED 
 EOF_SQL
 $id = $node->emit('t', key => 'late', payload => '1');
 wait_until('a deferred trigger refuses a mark', sub { my $seen = $node->relay_status->{last_error}; return ($seen eq 'not at the commit', $seen) });
-$node->value('DROP TRIGGER object ON idem.outbox');
+$node->drop_trigger('object');
 $node->wait_published;
 is(scalar(grep { header($_, 'ce_id') eq $id } read_topic($kafka, 't')), 1, 'its event is not sent again');
 is($node->relay_status->{pid}, $worker, 'and the relay goes on');

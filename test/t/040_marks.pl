@@ -96,7 +96,7 @@ CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE EXCE
 CREATE TRIGGER refuse BEFORE UPDATE ON idem.outbox FOR EACH ROW EXECUTE FUNCTION refuse();
 EOF_SQL
 kept('trigger', qr/no marks today/);
-$node->value('DROP TRIGGER refuse ON idem.outbox');
+$node->drop_trigger('refuse');
 marked_later('trigger');
 
 # A disk on which no file can grow, for the worker: full pages make each mark need
@@ -155,7 +155,7 @@ is(scalar(() = delivered($kafka, 't')), $read + 200, 'no more of them were sent'
 kill 'KILL', $node->relay_process;
 $node->wait_new_worker($worker);
 $node->wait_up;
-$node->value('DROP TRIGGER refuse ON idem.outbox');
+$node->drop_trigger('refuse');
 $node->wait_published;
 window_is(200);
 delivered_ok(compare($node, $kafka, 't'), 'a worker that dies with 200 rows acknowledged', rows => $rows, published => $rows, repeats => 200);

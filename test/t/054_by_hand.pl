@@ -57,7 +57,7 @@ foreach my $n (1 .. 3)
 	$node->emit('t', payload => $n);
 	wait_until("event $n is published, and the one that a trigger wrote then", sub { my $seen = $session->query(q{SELECT count(published_at) FROM idem.outbox WHERE topic = 'alerts'}); return ($seen == $n, $seen) });
 }
-$session->query('DROP TRIGGER follow ON idem.outbox');
+$node->drop_trigger('follow');
 
 # Parked rows that are done with in ways of which the relay isn't told: the next events,
 # a while later, let their keys go.
@@ -115,7 +115,7 @@ wait_until('the view says that they can not be marked', sub { my $seen = $node->
 $node->emit('alerts', payload => '1');
 wait_topic('alerts', 'events that can be marked are');
 is(unpublished('kept'), 20, 'the others are not');
-$session->query('DROP TRIGGER keep ON idem.outbox');
+$node->drop_trigger('keep');
 wait_topic('kept', 'events are marked once the trigger is gone');
 delivered_ok(compare($node, $kafka, 'kept'), 'events that a trigger kept', published => 20, repeats => 0);
 is($node->relay_status->{pid}, $worker, 'one worker did it all');

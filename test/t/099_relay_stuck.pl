@@ -157,7 +157,7 @@ emit($node);
 wait_until('the marks have failed three times', sub { return scalar slurp_file($node->logfile) =~ /(?:ERROR:  no room.*){3}/s });
 is($node->relay_status->{state}, 'retrying', 'marks that fail show in the status');
 is(times_logged($relay, 'WARNING:  idem relay: no room'), 1, 'and are logged once');
-$node->value('DROP TRIGGER refuse ON idem.outbox');
+$node->drop_trigger('refuse');
 publishes($node, 'it recovers');
 end($relay);
 

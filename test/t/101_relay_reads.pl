@@ -100,7 +100,8 @@ sub least_of
 cmp_ok(least_of(\&entries_per_event, 6), '>=', 2, 'a few index entries are read for each event on a leaf that was analyzed while empty');
 
 # idem-relay loses the rest of a batch a few times while it learns its size, which weighs in so short a burst.
-$node->value('DROP INDEX idem.by_published_at; DROP TRIGGER unchanged ON idem.outbox');
+$node->value('DROP INDEX idem.by_published_at');
+$node->drop_trigger('unchanged');
 cmp_ok(least_of(\&fetches_per_event, 1.7), '>=', 1, 'a payload is fetched about once');
 
 delivered_ok(compare($node, $kafka, $_), "all bursts, topic $_", repeats => 0) foreach qw(t rare);

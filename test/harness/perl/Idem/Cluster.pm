@@ -450,6 +450,16 @@ sub alter
 	return $self->value("SET session_replication_role = replica; $sql", $database);
 }
 
+# Drops a trigger of the outbox while the relay runs.  DROP TRIGGER alone locks the partitions before their parent,
+# and so can deadlock with any session that reads the table.
+sub drop_trigger
+{
+	my ($self, $name) = @_;
+
+	$self->value("BEGIN; LOCK TABLE idem.outbox; DROP TRIGGER $name ON idem.outbox; COMMIT");
+	return;
+}
+
 # Writes rows that the CHECK of the outbox refuses, such as an older version may have taken.
 sub write_unchecked
 {
