@@ -20,6 +20,8 @@ $kafka->create_topic('wide', $partitions);
 # autovacuum would read the table as well, and so does the relay when there are more new rows than half of its window
 my $node = Idem::Cluster->start_new('main', kafka => $kafka, conf => "autovacuum = off\nidem.relay_window_bytes = '64MB'\n");
 my $worker = $node->wait_state('running')->{pid};
+# what one pass over the rows fetches: besides reading a row, idem-relay finds it by an index when it polls and when it marks
+my $one_pass = $rows * ($node->{plain} ? 3 : 1);
 
 sub statistics
 {
@@ -53,9 +55,9 @@ sub publish
 	});
 
 	wait_told($marked + $rows);
-	wait_until('the worker has told what it read', sub { my $n = statistics('idx_tup_fetch') - $read; return ($n >= $rows, $n) });
+	wait_until('the worker has told what it read', sub { my $n = statistics('idx_tup_fetch') - $read; return ($n >= $one_pass, $n) });
 	$all += $rows;
-	my $again = statistics('idx_tup_fetch') - $read - $rows;
+	my $again = statistics('idx_tup_fetch') - $read - $one_pass;
 	cmp_ok($again, '<=', $rows / 2 + ($seconds < 1 ? 0 : 100_000 * $seconds), sprintf '%s: %d rows were read again in %.1f seconds', $name, $again, $seconds);
 	return;
 }
