@@ -20,8 +20,7 @@ $kafka->create_topic("t$_", 3) foreach 1 .. 3;
 my $node = Idem::Cluster->start_new('main', kafka => $kafka, conf => <<'EOF_CONF');
 autovacuum_naptime = '1s'
 autovacuum_vacuum_scale_factor = 0
-# the server removes many old versions by itself, the more the longer the marks take
-autovacuum_vacuum_threshold = 50
+autovacuum_vacuum_threshold = 5000
 autovacuum_vacuum_insert_threshold = -1
 max_wal_size = '2GB'
 EOF_CONF
@@ -46,13 +45,17 @@ sub statistics
 	return $node->value(qq{SELECT coalesce(sum($column), 0) FROM pg_stat_all_tables WHERE schemaname = 'idem' AND relname LIKE 'outbox_%'});
 }
 
-# All updates are marks: nobody else writes.
+# All updates are marks: nobody else writes.  An open snapshot keeps the old versions, since any
+# scan of the outbox would prune them, and so take them out of the count that autovacuum goes by.
+my $holder = $node->session;
+$holder->query('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1');
 publish(20_000);
 wait_until('the worker has told what it wrote', sub { my $n = statistics('n_tup_upd'); return ($n == 20_000, $n) });
 is(statistics('n_tup_upd'), 20_000, 'each mark is counted');
 cmp_ok(statistics('n_tup_hot_upd'), '>', 19_000, 'nearly all of them are HOT');
 wait_until('autovacuum has come for them', sub { my $n = statistics('autovacuum_count'); return ($n > 0, $n) });
 pass('autovacuum comes when only the worker writes');
+$holder->quit;
 
 # The worker reads the parked rows by their index, and of a topic that skips them only the first.
 sub parked_read
