@@ -1,4 +1,4 @@
-"""The listings of docs/calls.md, as they stand there.  test/t/131_provider_sdks.pl runs this."""
+"""The listings of docs/calls.md and docs/scheduled-calls.md, as they stand there.  test/t/131_provider_sdks.pl runs this."""
 
 import hashlib
 import hmac
@@ -18,7 +18,7 @@ import pytest
 import requests
 from mock import Mock  # noqa: UP026
 
-GUIDE = (Path(__file__).parents[2] / 'docs/calls.md').read_text()
+DOCS = Path(__file__).parents[2] / 'docs'
 RECORDS = 'SELECT state, unknown_reason FROM idem.idempotency'
 EVENTS = "SELECT payload ->> 'state' FROM idem.outbox ORDER BY seq"
 
@@ -29,10 +29,11 @@ def sql(statement):
         return cursor.fetchall() if cursor.description else []
 
 
-def run_listings(*headings):
+def run_listings(page, *headings):
+    guide = (DOCS / page).read_text()
     names = {}
     for heading in headings:
-        exec(re.search('^```python$(.*?)^```$', GUIDE.partition(f'## {heading}\n')[2], re.M | re.S)[1], names)
+        exec(re.search('^```python$(.*?)^```$', guide.partition(f'## {heading}\n')[2], re.M | re.S)[1], names)
     return SimpleNamespace(**names)
 
 
@@ -61,7 +62,7 @@ def bank(monkeypatch):
 
 @pytest.fixture
 def shop(bank):
-    listing = run_listings('A payment', 'Unknown outcomes', 'A webhook')
+    listing = run_listings('calls.md', 'A payment', 'Unknown outcomes', 'A webhook')
     assert (listing.response.status, sql('SELECT state FROM payment')) == (201, [('succeeded',)])
     sql('SELECT idem.test_reset(); DELETE FROM payment')
     bank.providers = type(bank.providers)()
@@ -175,7 +176,7 @@ def test_webhook_that_comes_first_stays(bank, shop):
 
 
 def schedule_sms(phone='+15005550006'):
-    listing = run_listings('Schedule a call')
+    listing = run_listings('scheduled-calls.md', 'Schedule an SMS')
     order = json.dumps({'id': 'a', 'customer': 7, 'phone': phone}).encode()
     for offset in range(2):
         listing.inbox.handle(idem.Message('t', 0, offset, 'event', None, order, {'ce_type': 'order-placed'}))

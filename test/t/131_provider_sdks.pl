@@ -1,4 +1,4 @@
-# The listings of docs/calls.md, with the SDKs of Stripe and Twilio, against the mock of test/providers.
+# The listings of docs/calls.md and docs/scheduled-calls.md, with the SDKs of Stripe and Twilio, against the mock of test/providers.
 
 use strict;
 use warnings FATAL => 'all';
