@@ -11,6 +11,7 @@ import idem.internal.listener.ContainerRoute;
 import idem.internal.listener.ContainerRoutes;
 import idem.internal.listener.RequeuedLetters;
 import idem.internal.transactions.SharedState;
+import idem.internal.web.IdempotentAdapter;
 import io.micrometer.core.instrument.Gauge;
 import io.micrometer.core.instrument.MeterRegistry;
 import io.micrometer.tracing.Tracer;
@@ -27,9 +28,11 @@ import org.springframework.beans.factory.BeanFactoryUtils;
 import org.springframework.beans.factory.ListableBeanFactory;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.SmartInitializingSingleton;
+import org.springframework.beans.factory.annotation.Qualifier;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnWebApplication;
 import org.springframework.context.ApplicationContext;
 import org.springframework.context.ApplicationListener;
 import org.springframework.context.SmartLifecycle;
@@ -50,8 +53,10 @@ import org.springframework.kafka.support.serializer.DeserializationException;
 import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.util.backoff.BackOff;
 import org.springframework.util.backoff.FixedBackOff;
+import org.springframework.util.function.SingletonSupplier;
 import org.springframework.web.bind.annotation.ExceptionHandler;
 import org.springframework.web.bind.annotation.RestControllerAdvice;
+import org.springframework.web.servlet.HandlerAdapter;
 
 /**
  * Spring Boot's auto-configuration of the package. It applies by itself, except in a test slice such as
@@ -62,6 +67,7 @@ import org.springframework.web.bind.annotation.RestControllerAdvice;
  * <li>An {@link Idem} for the application's {@code DataSource} and transaction manager, unless you declare one.
  * <li>With {@code spring-web}, a controller advice that answers {@link BadRequest} with a 400 and {@link Unavailable}
  *     with a 503. Your own advice comes first.
+ * <li>With Spring MVC, the {@code HandlerAdapter} that runs {@link Idempotent} methods.
  * <li>With {@code spring-kafka}, a {@code CommonErrorHandler} and an {@code AfterRollbackProcessor}, unless you declare
  *     them. They retry a listener's record each second after {@link Unhandled} or {@link Unavailable}, and never skip
  *     it.
@@ -145,6 +151,18 @@ public class IdemAutoConfiguration {
                     .tag("consumer", String.valueOf(name.consumer()))
                     .tag("state", state.name().toLowerCase(Locale.ROOT)).register(registry);
             }
+        }
+    }
+
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnClass(HandlerAdapter.class)
+    @ConditionalOnWebApplication(type = ConditionalOnWebApplication.Type.SERVLET)
+    static class Controllers {
+        @Bean
+        IdempotentAdapter idemHandlerAdapter(ObjectProvider<Idem> idem,
+                @Qualifier("requestMappingHandlerAdapter") ObjectProvider<HandlerAdapter> spring) {
+            return new IdempotentAdapter(SingletonSupplier.of(idem::getObject), SingletonSupplier.of(spring::getObject),
+                Request::target);
         }
     }
 

@@ -31,8 +31,8 @@ import org.apache.kafka.clients.consumer.ConsumerRecord;
  * }</pre>
  *
  * <p>Pass the inbox to an {@link InboxConsumer}, which reads Kafka. Alternatively, call
- * {@link #consume(ConsumerRecord) consume} in a {@code @KafkaListener}, or {@link #handle handle} in a test or in a
- * poll loop of your own. Set the options first. After that, the inbox is thread-safe.
+ * {@link #consume(ConsumerRecord) consume} in a {@code @KafkaListener}, or {@link #handle handle} in a poll loop of
+ * your own. Tests use {@link Testing}. Set the options first. After that, the inbox is thread-safe.
  *
  * <p>A message that keeps failing becomes a dead letter: it is stored with its error in the table
  * {@code idem.dead_letter}, and its partition moves on. Once the cause is fixed, an operator can requeue it with the
@@ -247,8 +247,9 @@ public final class Inbox {
     }
 
     /**
-     * Applies one message, and returns when its offset may be committed. Use it in a test, or in a poll loop of your
-     * own. It waits through the message's retries and through outages of the database.
+     * Applies one message, and returns when its offset may be committed. Use it in a poll loop of your own. It waits
+     * through the message's retries and through outages of the database, and does not throw the handler's exception. So
+     * in a test, use {@link Testing} instead.
      *
      * <pre>{@code
      * for (ConsumerRecord<byte[], byte[]> record : kafka.poll(Duration.ofSeconds(1))) {
@@ -322,6 +323,14 @@ public final class Inbox {
 
     InboxCore core() {
         return core;
+    }
+
+    SharedState shared() {
+        return shared;
+    }
+
+    Outcome tryOnce(Message message) throws Exception {
+        return stepsOfHandle().tryOnce(message);
     }
 
     private InboxSteps stepsOfHandle() {

@@ -39,6 +39,7 @@ public final class Request {
     private byte[] hash;
     private byte[][] alsoAccept = {};
     private Duration retention;
+    private RequestValues.Target target;
 
     private Request(String principal, String key, byte[] body) {
         this.principal = principal;
@@ -131,7 +132,12 @@ public final class Request {
         return this;
     }
 
+    Request target(RequestValues.Target value) {
+        target = value;
+        return this;
+    }
+
     RequestValues values() {
-        return new RequestValues(principal, key, body, mode, hash, alsoAccept, retention);
+        return new RequestValues(principal, key, body, mode, hash, alsoAccept, retention, target);
     }
 }

@@ -3,7 +3,8 @@
  * Start at {@link idem.Idem}, which Spring Boot provides as a bean.
  * <ul>
  * <li>{@link idem.Idem#once(String, Request, Idem.Work) Idem.once} runs a request's handler once for each
- *     {@code Idempotency-Key}, and replays its response to retries.
+ *     {@code Idempotency-Key}, and replays its response to retries. {@link idem.Idempotent} does that for an existing
+ *     controller method.
  * <li>{@link idem.Idem#emit(Event) Idem.emit} writes an event in your transaction, which is published to Kafka after
  *     the commit.
  * <li>{@link idem.Call} guards a call that can't be rolled back, such as a payment or an SMS.

@@ -22,17 +22,19 @@ class PartsTest {
     @Test
     void eachPartUsesOnlyThoseBelowIt() {
         layeredArchitecture().consideringOnlyDependenciesInLayers().ensureAllClassesAreContainedInArchitecture()
+            .layer("web").definedBy("idem.internal.web")
             .layer("listener").definedBy("idem.internal.listener")
             .layer("consumer").definedBy("idem.internal.consumer")
             .layer("inbox").definedBy("idem.internal.inbox")
             .layer("requests").definedBy("idem.internal.requests")
             .layer("transactions").definedBy("idem.internal.transactions")
             .layer("common").definedBy("idem.internal.common")
+            .whereLayer("web").mayNotBeAccessedByAnyLayer()
             .whereLayer("listener").mayNotBeAccessedByAnyLayer()
             .whereLayer("consumer").mayNotBeAccessedByAnyLayer()
             .whereLayer("inbox").mayOnlyBeAccessedByLayers("listener", "consumer")
-            .whereLayer("requests").mayNotBeAccessedByAnyLayer()
-            .whereLayer("transactions").mayOnlyBeAccessedByLayers("listener", "consumer", "inbox", "requests")
+            .whereLayer("requests").mayOnlyBeAccessedByLayers("web")
+            .whereLayer("transactions").mayOnlyBeAccessedByLayers("web", "listener", "consumer", "inbox", "requests")
             .check(PARTS);
     }
 

@@ -1,10 +1,16 @@
 package idem.internal.common;
 
+import idem.Misuse;
+import java.sql.DatabaseMetaData;
 import java.sql.SQLException;
 import java.util.regex.Pattern;
 import javax.sql.DataSource;
+import org.postgresql.util.PSQLException;
 import org.springframework.dao.DataAccessException;
 import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.jdbc.support.JdbcUtils;
+import org.springframework.jdbc.support.MetaDataAccessException;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /** Runs the package's own statements, and explains their failure in a database without idem. */
 public final class Statements extends JdbcTemplate {
@@ -31,9 +37,30 @@ public final class Statements extends JdbcTemplate {
         return queryForObject(MAY_CALL, Boolean.class, signature);
     }
 
+    /**
+     * Explains a failure if the database is of another kind. It asks only a connection that this thread already has,
+     * since the pool may make it wait.
+     */
+    public void requirePostgres(SQLException failure) {
+        if (failure instanceof PSQLException || !TransactionSynchronizationManager.hasResource(obtainDataSource())) {
+            return;
+        }
+        try {
+            String product =
+                JdbcUtils.extractDatabaseMetaData(obtainDataSource(), DatabaseMetaData::getDatabaseProductName);
+            if (!"PostgreSQL".equals(product)) {
+                throw new Misuse("idem needs PostgreSQL, but the data source is " + product
+                    + "; use PostgreSQL in tests too", failure);
+            }
+        } catch (MetaDataAccessException another) {
+            failure.addSuppressed(another);
+        }
+    }
+
     /** The exception's message begins with the task. */
     @Override
     protected DataAccessException translateException(String task, String sql, SQLException error) {
+        requirePostgres(error);
         boolean lacksIdem = "42883".equals(error.getSQLState()) && OWN_FUNCTION.matcher(error.getMessage()).lookingAt();
         return super.translateException(lacksIdem ? NOT_INSTALLED : task, sql, error);
     }

@@ -91,6 +91,11 @@ public final class InboxSteps {
         return together.isEmpty() ? applyOneByOne(messages) : together;
     }
 
+    /** For tests: it throws any error, and counts no attempt. */
+    public Outcome tryOnce(Message message) throws Exception {
+        return applyDelivered(new Batch(shared.transaction(), List.of(message))).get(0);
+    }
+
     private List<Outcome> applyOneByOne(List<Message> messages) {
         List<Outcome> outcomes = new ArrayList<>();
         for (Message message : messages) {

@@ -53,6 +53,9 @@ public final class Transaction {
     /** It takes the round trip of the manager's ROLLBACK, which the driver then leaves out. */
     private static final String ROLL_BACK_AND_ASK = "ROLLBACK; SELECT pg_xact_status(?::text::xid8) = 'committed'";
 
+    private static final String ROLLBACK_ONLY = "a callback has asked for a rollback, or has hidden an error";
+    private static final String ALREADY_ABORTED = "25P02";
+
     private final SharedState shared;
     private final PlatformTransactionManager manager;
 
@@ -100,6 +103,13 @@ public final class Transaction {
             rollBack(error);
             throw error;
         }
+    }
+
+    /** Whether {@link #run} has failed because a callback caught a database error, or asked for a rollback. */
+    public static boolean wasDoomedByCallback(RuntimeException error) {
+        boolean wasAborted = Fault.causes(error).stream()
+            .anyMatch(cause -> cause instanceof SQLException sql && ALREADY_ABORTED.equals(sql.getSQLState()));
+        return !(error instanceof Misuse) && (wasAborted || ROLLBACK_ONLY.equals(error.getMessage()));
     }
 
     public <T> List<T> query(String sql, RowMapper<T> mapper, Object... values) {
@@ -244,16 +254,19 @@ public final class Transaction {
         } catch (RuntimeException error) {
             throw Fault.of(error) == Fault.DEPLOYMENT ? error : new Unavailable("no connection could be had", error);
         }
-        onDriver(() -> {
+        try {
             PGConnection postgres = connection.unwrap(PGConnection.class);
             driver = (Connection) postgres;
             pid = postgres.getBackendPID();
-        });
+        } catch (SQLException error) {
+            shared.jdbc().requirePostgres(error);
+            throw new UncategorizedSQLException("idem's transaction", null, error);
+        }
     }
 
     private void commit() {
         if (status.isRollbackOnly()) {
-            throw safeToLog(new IllegalStateException("a callback has asked for a rollback, or has hidden an error"));
+            throw safeToLog(new IllegalStateException(ROLLBACK_ONLY));
         }
         if (calledBack && !flushed) {
             status.flush();

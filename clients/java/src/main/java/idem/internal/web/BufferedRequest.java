@@ -1,0 +1,82 @@
+package idem.internal.web;
+
+import static java.nio.charset.StandardCharsets.ISO_8859_1;
+
+import idem.Misuse;
+import jakarta.servlet.AsyncContext;
+import jakarta.servlet.ReadListener;
+import jakarta.servlet.ServletInputStream;
+import jakarta.servlet.ServletRequest;
+import jakarta.servlet.ServletResponse;
+import jakarta.servlet.http.HttpServletRequest;
+import jakarta.servlet.http.HttpServletRequestWrapper;
+import java.io.BufferedReader;
+import java.io.ByteArrayInputStream;
+import java.io.IOException;
+import java.io.InputStreamReader;
+import java.util.Objects;
+
+/** The request as the handler sees it: its body can still be read, and it can't become asynchronous. */
+final class BufferedRequest extends HttpServletRequestWrapper {
+    private final ByteArrayInputStream body;
+    private BufferedReader reader;
+
+    BufferedRequest(HttpServletRequest request, byte[] body) {
+        super(request);
+        this.body = new ByteArrayInputStream(body);
+    }
+
+    @Override
+    public ServletInputStream getInputStream() {
+        return new ServletInputStream() {
+            @Override
+            public int read() {
+                return body.read();
+            }
+
+            @Override
+            public int read(byte[] target, int offset, int length) {
+                return body.read(target, offset, length);
+            }
+
+            @Override
+            public boolean isFinished() {
+                return body.available() == 0;
+            }
+
+            @Override
+            public boolean isReady() {
+                return true;
+            }
+
+            @Override
+            public void setReadListener(ReadListener listener) {
+                throw notSynchronous();
+            }
+        };
+    }
+
+    @Override
+    public BufferedReader getReader() throws IOException {
+        if (reader == null) {
+            String encoding = Objects.requireNonNullElse(getCharacterEncoding(), ISO_8859_1.name());
+            reader = new BufferedReader(new InputStreamReader(body, encoding));
+        }
+        return reader;
+    }
+
+    @Override
+    public AsyncContext startAsync() {
+        throw notSynchronous();
+    }
+
+    @Override
+    public AsyncContext startAsync(ServletRequest request, ServletResponse response) {
+        throw notSynchronous();
+    }
+
+    private static Misuse notSynchronous() {
+        return new Misuse("an @Idempotent method can't have an asynchronous or streaming result, "
+            + "since its response is stored before the commit; return the finished body");
+    }
+}
