@@ -26,6 +26,7 @@ my $new = definition('postgres');
 like($new, $_, 'a dump has the members of the extension') foreach qr/^CREATE TABLE idem\.outbox /m, qr/^CREATE FUNCTION public\.outbox_emit/m;
 refuses_altered('0.1.0');
 works_and_updates($_) foreach @earlier;
+needs_no_grant($_) foreach grep { $_ ge '0.4.0' } @earlier;
 first_release();
 chains_to($_) foreach sort keys %chained;
 $node->stop;
@@ -110,6 +111,26 @@ sub works_and_updates
 	wait_until('its event is published', sub { return $node->value('SELECT count(*) FROM idem.outbox WHERE published_at IS NOT NULL', 'earlier') eq '2' });
 	$node->value('SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = \'earlier\'') if @earlier > 1;
 	$node->value('DROP DATABASE earlier WITH (FORCE)') if @earlier > 1;
+	return;
+}
+
+# The steps of docs/upgrading.md have no idem.grant_rights, so it must have nothing left to give after an update.
+sub needs_no_grant
+{
+	my ($version) = @_;
+	my @kinds = qw(application consumer operator backup);
+	my $grant = join '', map { "SELECT idem.grant_rights('$_', 'has_$_');" } @kinds;
+
+	$node->value("CREATE ROLE has_$_") foreach @kinds;
+	$node->value('CREATE DATABASE granted');
+	$node->safe_psql('granted', "CREATE EXTENSION idem VERSION '$version'; $grant ALTER EXTENSION idem UPDATE");
+	my $updated = definition('granted');
+	like($updated, qr/^GRANT .* ON FUNCTION public\.outbox_emit\(.* TO has_application;/m, "$version: a definition has the rights");
+	$node->safe_psql('granted', $grant);
+	is(differences(definition('granted'), $updated), '', "$version: idem.grant_rights adds nothing after the update");
+	$node->leave('granted');
+	$node->value('DROP DATABASE granted WITH (FORCE)');
+	$node->value("DROP ROLE has_$_") foreach @kinds;
 	return;
 }
 
