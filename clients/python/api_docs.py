@@ -15,10 +15,11 @@ from typing import Any, Unpack, get_origin
 
 import idem.django
 import idem.sqlalchemy
+import idem.testing
 import pdoc  # type: ignore[import-not-found, unused-ignore]
 import sqlalchemy.ext.asyncio
 
-PUBLIC_MODULES = idem, idem.aio, idem.django, idem.sqlalchemy
+PUBLIC_MODULES = idem, idem.aio, idem.django, idem.sqlalchemy, idem.testing
 PRIVATE_MODULES = [module for name, module in sys.modules.items() if name.startswith('idem._')]
 PRIVATE_NAME = re.compile(r'\bidem\._[\w.]+\.(\w+)')
 
@@ -96,7 +97,7 @@ def build(folder: Path) -> None:
             else:
                 members[name] = alias_page(module.__name__, name, value)
     pdoc.render.configure(docformat='google', show_source=False)
-    pdoc.pdoc('idem', 'idem.django', 'idem.sqlalchemy', output_directory=folder)        # idem brings idem.aio
+    pdoc.pdoc('idem', 'idem.django', 'idem.sqlalchemy', 'idem.testing', output_directory=folder)    # idem has idem.aio
 
 
 if len(sys.argv) != 2:

@@ -41,7 +41,8 @@ def send(url, key, body, patience=300):
 
 def is_open(answer):
     """Whether the same request has to be sent again.  A 409 for a key that was reused is final."""
-    return answer.status_code in (202, 429) or answer.status_code >= 500 or (
+    return answer.status_code == 429 or answer.status_code >= 500 or (
+        answer.status_code == 202 and 'operation_uncertain' in answer.text) or (
         answer.status_code == 409 and 'operation_in_progress' in answer.text)
 
 

@@ -5,6 +5,7 @@
 - `Call` makes a call that can't be rolled back, such as a payment or an SMS, in a request or in the background.
 - `Inbox` consumes Kafka topics, and applies each event once.
 - `Database` tells them how to get a psycopg connection.  `idem.django` and `idem.sqlalchemy` do that for these ORMs.
+- `idem.django.idempotent` wraps an existing view in `once`, and `idem.testing.deliver` tests a consumer without Kafka.
 
 This API is synchronous, and `idem.aio` has the same names for asyncio.  The package logs to the logger `idem`.
 

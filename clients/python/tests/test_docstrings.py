@@ -17,6 +17,7 @@ from uuid import uuid4
 import idem
 import idem.django
 import idem.sqlalchemy
+import idem.testing
 import psycopg
 import pytest
 from docstrings import examples_of, run_example
@@ -47,12 +48,14 @@ CASES = [
     ([idem.aio.Call], STATES, 'COMPLETED'),
     ([idem.Message, idem.Inbox, idem.Inbox.status, idem.Inbox.handle_batch], POINTS, 1),
     ([idem.Inbox, idem.Inbox.consume], POINTS, 1),
+    ([idem.Inbox, idem.testing.deliver], POINTS, 2),
     ([idem.aio.Inbox], POINTS, 1),
     ([idem.sqlalchemy.Database], POINTS, 1),
     ([idem.sqlalchemy.AsyncDatabase], POINTS, 1),
 ]
-# These have tests of their own: below, in test_upgrading.py and in worker.py.
-OTHERS = [idem.Response, idem.NotSent, idem.django.Database, idem.Database.transaction, idem.Call.work]
+# These have tests of their own: below, in test_upgrading.py, in worker.py and in django_shop.
+OTHERS = [idem.Response, idem.NotSent, idem.django.Database, idem.Database.transaction, idem.Call.work,
+          idem.django.idempotent]
 
 
 class Done(Exception):

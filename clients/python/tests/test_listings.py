@@ -9,6 +9,7 @@ from types import SimpleNamespace
 from unittest.mock import patch
 from uuid import UUID
 
+import httpx
 import idem
 import psycopg
 from fastapi.testclient import TestClient
@@ -67,6 +68,13 @@ class Listings(Case):
             self.assertEqual([post('a', '[1.10]'), post('a', '[1.1]'), post('b', ''), post('c', '[')],
                              [201, 201, 400, 400])
         self.assertEqual(sql('SELECT details::text, event_type FROM orders, idem.outbox'), [('[1.10]', 'order-placed')])
+
+    def test_example_client_retries_only_an_uncertain_202(self):
+        send = runpy.run_path(str(ROOT / 'examples/fastapi/client.py'))['send']
+        answers = [httpx.Response(202, json={'code': 'operation_uncertain'}), httpx.Response(503),
+                   httpx.Response(202, json={'job': 7})]
+        with patch('httpx.post', side_effect=answers), patch('time.sleep'):
+            self.assertEqual(send('unused', 'key-1', '{}').json(), {'job': 7})
 
     def test_sampler_drops_idle_checks(self):
         tracer = TracerProvider(run_listing('docs/recipes.md', 'Propagate a trace').sampler).get_tracer('driver')

@@ -16,7 +16,7 @@ from importlib import import_module
 from itertools import pairwise
 from typing import get_args
 
-PUBLIC_MODULES = 'idem', 'idem.aio', 'idem.django', 'idem.sqlalchemy'
+PUBLIC_MODULES = 'idem', 'idem.aio', 'idem.django', 'idem.sqlalchemy', 'idem.testing'
 
 
 def is_ours(thing):

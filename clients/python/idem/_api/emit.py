@@ -8,7 +8,7 @@ from uuid import UUID
 import psycopg
 
 from idem._adapters.psycopg import database
-from idem._common.faults import Misuse
+from idem._common.faults import Misuse, require_postgresql
 from idem._common.ids import Id
 from idem._common.runtime import ASYNCIO, BLOCKING, Runtime, run_blocking
 from idem._outbox import write
@@ -109,6 +109,7 @@ async def async_emit(db: AsyncWriter, topic: str, key: Id | None, event_type: st
 
 def driver_or_session(db: Any) -> Any:
     if hasattr(db, 'ensure_connection'):    # Django's
+        require_postgresql(db.vendor)
         db.ensure_connection()
         return db.connection
     return db

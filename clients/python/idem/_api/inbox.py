@@ -168,8 +168,9 @@ class Inbox(BaseInbox[Db]):
     """A Kafka consumer that applies each event once, however often Kafka delivers it.
 
     The inbox stores an event's id in the same transaction as all that your handler writes, and skips an id that it has
-    seen before.  idem calls the handler an *effect*.  `consume` runs the poll loop.  For a test or a loop of your own,
-    use `handle`.  An inbox is not thread-safe.  For annotations, `Inbox[Db]` is generic in what its effects get.
+    seen before.  idem calls the handler an *effect*.  `consume` runs the poll loop.  For a loop of your own, use
+    `handle`, and for a test `idem.testing.deliver`.  An inbox is not thread-safe.  For annotations, `Inbox[Db]` is
+    generic in what its effects get.
 
     If an effect raises an exception, its transaction is rolled back.  A message that keeps failing becomes a *dead
     letter*: it is stored in the table `idem.dead_letter`, from where an operator can requeue it, and its partition goes
@@ -278,7 +279,7 @@ class Inbox(BaseInbox[Db]):
             run_until_stopped(loop, ConfluentClient(settings, loop), stop)
 
     def handle(self, message: Message) -> None:
-        """Applies one message, in a test or in a poll loop of your own.
+        """Applies one message, in a poll loop of your own.  To test an effect, use `idem.testing.deliver`.
 
         It returns when the message's offset may be committed: the message is applied, a duplicate, skipped, or stored
         as a dead letter.  Until then it retries, and sleeps in between.  In a loop of your own, turn off the Kafka
@@ -394,7 +395,7 @@ class AsyncInbox(BaseInbox[Db]):
             await run_until_cancelled(loop, AioClient(settings, loop))
 
     async def handle(self, message: Message) -> None:
-        """Applies one message, in a test or in a poll loop of your own, and returns when its offset may be committed.
+        """Applies one message, in a poll loop of your own, and returns when its offset may be committed.
 
         The argument and the exceptions are those of `idem.Inbox.handle`.
         """

@@ -156,6 +156,11 @@ def calling_idem() -> Iterator[None]:
         raise
 
 
+def require_postgresql(vendor: str) -> None:
+    if vendor != 'postgresql':
+        raise Misuse(f'idem needs PostgreSQL, also in tests, but this database is {vendor}')
+
+
 def name_of(error: BaseException) -> str:
     """Safe to log, unlike the message, which may quote data."""
     return sqlstate_of(error) or type(error).__name__

@@ -40,7 +40,8 @@ def as_string(value: object, argument: str) -> str:
         return value.isoformat()
     raise safe_to_log(TypeError(
         f'Object of type {type(value).__name__} is not JSON serializable: build {argument} from dicts, lists and plain '
-        "values, as with Pydantic's model_dump(mode='json'), dataclasses.asdict or Django's model_to_dict"))
+        "values, with only the fields that may leave the service. Use a serializer's data, or convert the row to your "
+        "response model and call its model_dump(mode='json'): nothing filters the fields afterwards"))
 
 
 def warn_if_encoded(document: object) -> None:

@@ -72,7 +72,7 @@ class InboxSteps:
     inbox_is_draining: OptionalFunction | None = field(init=False, default=None)
 
     def __post_init__(self) -> None:
-        self.transactions = OpenTransactions(self.database, self.second_database, strict=self.in_consume)
+        self.transactions = OpenTransactions(self.database, self.second_database, self.in_consume)
         if self.in_consume:     # another loop could take no letters while its message waits
             self.inbox_is_draining = OptionalFunction('inbox_is_draining(text, text, bytea[])')
 
@@ -90,6 +90,17 @@ class InboxSteps:
         """Handles one requeued letter, if there is any.  Raises the faults of the deployment."""
         work = self._count(letters) if letters.uncounted else self._attempt_letter(letters)
         return await self._unless_transient(letters, work)
+
+    async def try_once(self, message: Message) -> Outcome:
+        """For a test: raises the error that a step would count, or try again after."""
+        queue = Queue([message])
+        step = await self._attempt_batch(queue, [message])
+        if queue.uncounted:
+            raise queue.uncounted.error
+        if not step.done:
+            raise RuntimeError(f'{message} has to wait for the dead letter of its key')
+        (_, outcome), = step.done
+        return outcome
 
     async def _unless_transient(self, backlog: Backlog, work: Awaitable[Step]) -> Step:
         try:

@@ -16,18 +16,18 @@ NEEDS_POOL = 'concurrency needs a connection for each partition: give the inbox 
 
 
 class OpenTransactions:
-    def __init__(self, database: BaseDatabase[Any], second_database: BaseDatabase[Any], strict: bool) -> None:
+    def __init__(self, database: BaseDatabase[Any], second_database: BaseDatabase[Any], in_consume: bool) -> None:
         self.database = database
         self.second_database = second_database
-        self.strict = strict
+        self.in_consume = in_consume
         self.in_use: dict[Backlog, Transaction] = {}
 
     @asynccontextmanager
     async def new(self, backlog: Backlog) -> AsyncIterator[Transaction]:
-        async with borrow(self.database) as borrowed:
+        async with borrow(self.database, may_join_test=not self.in_consume) as borrowed:
             if borrowed.driver is not None and borrowed.driver in self.connections():
                 raise Misuse(NEEDS_POOL)
-            transaction = self.in_use[backlog] = Transaction(borrowed, self.strict)
+            transaction = self.in_use[backlog] = Transaction(borrowed, strict=self.in_consume)
             search = backlog.blocker.searching(transaction, self.second_database) if backlog.blocker else nullcontext()
             try:
                 with Watchdog(transaction, self.second_database), search:

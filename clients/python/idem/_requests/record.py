@@ -4,7 +4,7 @@ import hashlib
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import Any, Literal
+from typing import Any, Literal, NamedTuple
 from uuid import UUID
 
 from psycopg.types.json import Jsonb
@@ -23,23 +23,35 @@ Mode = Literal['exact', 'jcs', 'raw']
 BINARY = bytes | bytearray | memoryview
 INTERIM_CODES = ('operation_in_progress', 'operation_uncertain')
 
+BODY_HASH = 'idem_hash(CAST(:body AS bytea), CAST(:mode AS text))'
+TARGET_HASH = """idem_request_hash(
+            CAST(:method AS text), CAST(:path AS text), CAST(:body AS bytea), mode => CAST(:mode AS text))"""
 # No statement returns a time or an interval, whose text depends on the settings of the session.
-CLAIM = """
+CLAIM = f"""
 SELECT outcome, run, changed, attempt, CAST(resource_id AS text), context, status, headers, body,
     principal AS principal_id, idem_key(key) AS idempotency_key
 FROM (
     SELECT CAST(:principal AS text), CAST(:key AS text), CAST(:namespace AS text),
-        coalesce(CAST(:hash AS bytea), idem_hash(CAST(:body AS bytea), CAST(:mode AS text)))
+        coalesce(CAST(:hash AS bytea), {BODY_HASH})
 ) AS request (principal, key, namespace, hash), idem_try_insert(
     principal, key, hash, CAST(:operation AS text), retention => CAST(:retention AS interval),
     also_accept => CAST(:also_accept AS bytea[]),
     call_timeout => CAST(:call_timeout AS interval), dedup_window => CAST(:dedup_window AS interval),
-    context => CAST(:context AS jsonb) || CASE WHEN namespace IS NULL THEN '{}'
+    context => CAST(:context AS jsonb) || CASE WHEN namespace IS NULL THEN '{{}}'
         ELSE jsonb_build_object('call_key', idem_call_key(namespace, principal, key, hash)) END)"""
+# A statement of its own, since the server would check the right to both functions.
+CLAIM_FOR_TARGET = CLAIM.replace(BODY_HASH, TARGET_HASH)
 OWNER = 'CAST(:principal AS text), CAST(:key AS text), CAST(:attempt AS bigint)'
 COMPLETE = f"""
 SELECT * FROM idem_complete({OWNER}, CAST(:status AS integer), CAST(:body AS bytea), CAST(:headers AS jsonb))"""
 MARK_UNKNOWN = f'SELECT * FROM idem_mark_unknown({OWNER}, CAST(:reason AS text))'
+
+
+class Target(NamedTuple):
+    """What a wrapper hashes besides the body."""
+
+    method: str
+    path: str
 
 
 @dataclass(frozen=True)
@@ -52,6 +64,7 @@ class Request:
     hash: bytes | None
     retention: timedelta | None
     also_accept: Collection[bytes] | None = None
+    target: Target | None = None
 
 
 class NotFinal(Exception):
@@ -77,7 +90,7 @@ async def run_once(database: BaseDatabase[Any], request: Request, work: Callable
         require_response('work', response, 'code')
         return await complete(transaction, response, **owner)
 
-    async with borrow(database) as borrowed:
+    async with borrow(database, may_join_test=True) as borrowed:
         transaction = Transaction(borrowed)
         try:
             return await transaction.run(claim_and_work)
@@ -97,16 +110,17 @@ async def claim(transaction: Transaction, request: Request, *, namespace: str | 
     if request.hash is not None and request.body is not None:
         raise safe_to_log(ValueError('give either a request or a request_hash'))
     request_hash = request.hash
-    if request_hash is None and not request.body:
+    if request_hash is None and not request.body and not request.target:
         request_hash = hashlib.sha256().digest()    # that of no bytes in mode raw
     also_accept = list_of_hashes(request.also_accept)
     key, body = sendable(text_of(request.key)), bytes_of(request.body) or None
+    statement, target = (CLAIM_FOR_TARGET, request.target._asdict()) if request.target else (CLAIM, {})
     try:
         with explaining(principal=(request.principal, PRINCIPAL), key=(key, KEY), request=(body, REQUEST)):
             row, = await transaction.query(
-                CLAIM, principal=text_of(request.principal), key=key, hash=request_hash, body=body, mode=request.mode,
-                operation=request.operation, retention=request.retention, also_accept=also_accept, namespace=namespace,
-                call_timeout=call_timeout, dedup_window=dedup_window,
+                statement, principal=text_of(request.principal), key=key, hash=request_hash, body=body, **target,
+                mode=request.mode, operation=request.operation, retention=request.retention, also_accept=also_accept,
+                namespace=namespace, call_timeout=call_timeout, dedup_window=dedup_window,
                 context=None if context is None else Jsonb(dict(context)))
     except Exception as error:
         if column_of(error) == 'body':

@@ -66,7 +66,8 @@ class Response(NamedTuple):
         Args:
             status: The HTTP status.
             document: Dicts, lists and plain values.  A UUID, a `Decimal`, a date or a time becomes a string, so no
-                amount passes through a float.
+                amount passes through a float.  No framework filters it afterwards, so build it from your response model
+                or serializer, and not from a database row.
 
         Returns:
             The response.  To add a header, see the example of `idem.Response`.

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, nullcontext
 from typing import Any, ClassVar, Generic, TypeVar
 
-from idem._common.faults import Unavailable, is_stale, needs_new_connection
+from idem._common.faults import Misuse, Unavailable, is_stale, needs_new_connection
 from idem._common.redaction import ErrorHook, safe_to_log
 from idem._common.runtime import ASYNCIO, BLOCKING, Runtime
 from idem._transactions import drivers
@@ -30,6 +30,10 @@ class BorrowedConnection(ABC):
     @abstractmethod
     def begin(self, guard: Guard) -> AbstractAsyncContextManager[None]:
         """The library's own transaction."""
+
+    def is_in_test(self) -> bool:
+        """Whether a test has opened a transaction that it will roll back, in which ours are savepoints."""
+        return False
 
     @abstractmethod
     def has_own_begin(self) -> bool:
@@ -115,8 +119,12 @@ class AsyncioDatabase(BaseDatabase[Handle]):
 
 
 @asynccontextmanager
-async def borrow(database: BaseDatabase[Any]) -> AsyncIterator[BorrowedConnection]:
+async def borrow(database: BaseDatabase[Any], may_join_test: bool = False) -> AsyncIterator[BorrowedConnection]:
+    """may_join_test is for work that a rollback undoes completely, unlike a call or the commit of an offset."""
     async with database._borrow() as borrowed:
+        if borrowed.is_in_test() and not may_join_test:
+            raise Misuse('idem has to commit, but a transaction is already open: '
+                         'test a Call, or consume, in a TransactionTestCase')
         try:
             yield borrowed
         except Exception as error:

@@ -1,7 +1,7 @@
 """idem.django.Database, and the connection that it lends."""
 
 from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import asynccontextmanager, contextmanager, nullcontext
 from dataclasses import dataclass
 from typing import Any
 
@@ -10,7 +10,7 @@ from django.db.transaction import atomic, get_autocommit, get_rollback
 
 from idem._adapters.django.aliases import other_writes_logged, renew_others
 from idem._adapters.psycopg.database import BorrowedPsycopg, Connection
-from idem._common.faults import Fault, Misuse, Unavailable, classify, name_of
+from idem._common.faults import Fault, Misuse, Unavailable, classify, name_of, require_postgresql
 from idem._common.redaction import ErrorHook, safe_to_log
 from idem._common.runtime import BLOCKING
 from idem._common.warnings import warn_guard_is_off
@@ -26,8 +26,11 @@ class Database(BlockingDatabase[Connection]):
     Pass it to `idem.once`, `idem.Call` and `idem.Inbox`.  Callbacks get the ORM's psycopg connection as `db`, and
     models write in the same transaction.  A write through another alias commits by itself, so a retry repeats it.
 
-    idem has to commit, and raises `idem.Misuse` inside `atomic`.  With `ATOMIC_REQUESTS`, decorate the view with
-    `transaction.non_atomic_requests`.  In tests, use `TransactionTestCase`.
+    For a view, `idem.django.idempotent` is shorter than `once`.  idem has to commit, and raises `idem.Misuse` inside
+    `atomic`.  With `ATOMIC_REQUESTS`, decorate a view function with `transaction.non_atomic_requests`.  On a class,
+    that works only for `dispatch`, and takes the transaction from all handlers, so put the others into `atomic`.
+
+    `once` and `Inbox.handle` work inside Django's `TestCase`.  A `Call` needs a `TransactionTestCase`.
 
     `on_commit` hooks work, and may still use the callback's connection.  If one raises an error, the work is already
     stored: a request raises that error, and an inbox logs it.
@@ -117,12 +120,20 @@ class Database(BlockingDatabase[Connection]):
 
 
 def connect(wrapper: Any) -> None:
+    require_postgresql(wrapper.vendor)
     if wrapper.connection is not None and wrapper.connection.closed:
         wrapper.close()     # outside a request, Django would never open another
     wrapper.cursor().close()    # it connects, after the health check that is due
-    if not get_autocommit(wrapper.alias):
-        raise Misuse('idem has to commit, but a transaction is already open; '
-                     'use non_atomic_requests, and TransactionTestCase in tests')
+    if not get_autocommit(wrapper.alias) and not is_in_test_case(wrapper):
+        raise Misuse('idem has to commit, but a transaction is already open: call it outside atomic. '
+                     'With ATOMIC_REQUESTS, make non_atomic_requests the top decorator of a view function. On a class, '
+                     'use idem.django.idempotent with method=, which leaves the other handlers their transaction')
+
+
+def is_in_test_case(wrapper: Any) -> bool:
+    """Whether the innermost atomic block is a TestCase's.  atomic(durable=True) reads the same mark."""
+    blocks = getattr(wrapper, 'atomic_blocks', [])
+    return bool(blocks) and getattr(blocks[-1], '_from_testcase', False)
 
 
 class BorrowedDjango(BorrowedPsycopg):
@@ -140,6 +151,14 @@ class BorrowedDjango(BorrowedPsycopg):
             yield
             if get_rollback(self.wrapper.alias):
                 raise safe_to_log(RuntimeError('a callback has asked for a rollback, or has hidden an error'))
+
+    def is_in_test(self) -> bool:
+        return is_in_test_case(self.wrapper)
+
+    @asynccontextmanager
+    async def autocommit(self) -> AsyncIterator[None]:
+        async with nullcontext() if self.is_in_test() else super().autocommit():
+            yield
 
     @contextmanager
     def isolating_hooks(self, report: ErrorHook) -> Iterator[None]:

@@ -221,7 +221,7 @@ class BorrowedPsycopg(BorrowedConnection):
     def require_idle(self) -> None:
         if self.driver.pgconn.transaction_status in (TransactionStatus.INTRANS, TransactionStatus.INERROR):
             raise Misuse('idem has to commit, but a transaction is already open; '
-                         'in Django, use non_atomic_requests and TransactionTestCase')
+                         'in Django, use idem.django.Database, which explains non_atomic_requests and TestCase')
 
 
 class BorrowedFromSubclass(BorrowedConnection):

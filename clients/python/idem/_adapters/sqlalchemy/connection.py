@@ -24,7 +24,7 @@ from idem._adapters.sqlalchemy.internals import (
     has_other_connection,
     hide_parameters,
 )
-from idem._common.faults import Misuse
+from idem._common.faults import Misuse, require_postgresql
 from idem._common.json import json_of
 from idem._common.redaction import ErrorHook, safe_to_log
 from idem._common.runtime import ASYNCIO, Runtime, WrongKind
@@ -151,6 +151,7 @@ class BorrowedSession(BorrowedConnection):
             with pool.connecting():
                 self.connection = self.session.connection()
             self.held.enter_context(close_deferred(self.connection))
+        require_postgresql(self.connection.dialect.name)
         pooled = self.connection.connection
         self.has_autocommit = hasattr(pooled.dbapi_connection, 'autocommit')
         if not self.has_autocommit:
@@ -163,7 +164,8 @@ class BorrowedSession(BorrowedConnection):
     def listen(self, guard: Guard, listeners: ExitStack) -> None:
         def refuse_commit(session: Session) -> None:
             if guard.phase is not Phase.COMMITTING and not session.in_nested_transaction():
-                guard.refuse(Misuse('a callback must not commit: call session.flush() instead'))
+                guard.refuse(Misuse('a callback must not commit: call session.flush() instead. If code without idem '
+                                    'shares that commit, see "Add idem to an existing service" in the manual'))
 
         def refuse_other_bind(session: Session, _: object, connection: Connection) -> None:
             if connection is not self.connection:

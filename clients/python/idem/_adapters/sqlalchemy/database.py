@@ -11,7 +11,7 @@ from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
 from idem._adapters.sqlalchemy.connection import BorrowedSession, execute, sync_session_of
 from idem._adapters.sqlalchemy.pool import connecting
-from idem._common.faults import Fault, Unavailable, classify, name_of
+from idem._common.faults import Fault, Unavailable, classify, name_of, require_postgresql
 from idem._common.options import drop_default, option_of
 from idem._common.redaction import safe_to_log
 from idem._common.runtime import ASYNCIO, Runtime, WrongKind
@@ -191,6 +191,8 @@ def engine_of(session: Any) -> Engine:
 async def query(runtime: Runtime, session: Any, sql: str, values: dict[str, object]) -> list[Any]:
     session = current(session)
     sync_session = sync_session_of(runtime, session)
+    if sync_session.bind is not None:
+        require_postgresql(sync_session.bind.dialect.name)
     rows: list[Any] = (await session.run_sync(execute, sql, values) if runtime is ASYNCIO
                        else execute(sync_session, sql, values))
     return rows

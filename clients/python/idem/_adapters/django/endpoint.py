@@ -1,0 +1,125 @@
+"""Runs a view as the work of once, and turns the outcome into one of Django's responses."""
+
+import logging
+from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
+from dataclasses import dataclass
+from typing import Any
+
+from django.db import connections, transaction
+from django.http import HttpResponse
+from psycopg.pq import TransactionStatus
+
+from idem._adapters.django.content import content_of, is_of_rest_framework
+from idem._adapters.django.database import Database
+from idem._common.faults import Misuse, Unavailable, name_of
+from idem._common.ids import Id
+from idem._common.runtime import run_blocking
+from idem._requests.record import Request, Target, run_once
+from idem._requests.response import TRY_AGAIN, BadRequest, Response
+
+log = logging.getLogger('idem')
+
+SAFE_METHODS = ('GET', 'HEAD', 'OPTIONS', 'TRACE')
+BEFORE_AUTHENTICATION = ("idempotent would replay a response before REST framework's authentication: "
+                         'put it below @api_view, or on the class with method=')
+
+
+class RolledBack(Exception):
+    """Rolls back the view's writes.  Its response is sent, but not stored."""
+
+
+@dataclass(frozen=True)
+class Endpoint:
+    operation: str
+    principal: Callable[[Any], Id | None] | None
+    required: bool
+    using: str
+
+    def serve(self, request: Any, view: Callable[[], Any]) -> Any:
+        key = request.headers.get('Idempotency-Key')
+        if request.method in SAFE_METHODS or (key is None and not self.required):
+            with self.as_configured():
+                return view()
+        try:
+            return self._serve_once(request, key, view)
+        except BadRequest as error:
+            return http_response_of(error.response)
+        except Unavailable as error:
+            log.warning('%s: the database is unavailable (%s); answering 503', self.operation, name_of(error))
+            return http_response_of(TRY_AGAIN)
+
+    def as_configured(self) -> AbstractContextManager[None]:
+        """The transaction that Django would have begun, had the wrapper not turned ATOMIC_REQUESTS off for the view."""
+        is_atomic = connections[self.using].settings_dict['ATOMIC_REQUESTS']
+        return transaction.atomic(self.using) if is_atomic else nullcontext()
+
+    def _serve_once(self, request: Any, key: str | None, view: Callable[[], Any]) -> Any:
+        own_response = None
+
+        def work(db: Any, _: object) -> Response:
+            nonlocal own_response
+            own_response = view()
+            status = require_storable(request, own_response).status_code
+            is_broken = transaction.get_rollback(self.using) or db.info.transaction_status == TransactionStatus.INERROR
+            if status >= 500 or (status >= 400 and is_broken):
+                raise RolledBack
+            own_response = rendered(request, own_response)
+            headers = [(name, value) for name, value in own_response.items() if name.lower() != 'set-cookie']
+            return Response(own_response.status_code, own_response.content, headers)
+
+        if key is None:
+            raise BadRequest('idempotency_key_missing')
+        principal = self._principal_of(request)
+        body, mode = content_of(request)
+        claim = Request(self.operation, principal, key, body, mode, hash=None, retention=None,
+                        target=Target(request.method, request.get_full_path()))
+        try:
+            response = run_blocking(run_once(Database(self.using), claim, work))
+        except RolledBack:
+            return own_response
+        return http_response_of(response) if own_response is None else own_response
+
+    def _principal_of(self, request: Any) -> Id:
+        user = getattr(request, 'user', None)
+        principal = self.principal(request) if self.principal else getattr(user, 'pk', None)
+        if principal is None or principal == '':
+            raise Misuse(f'a request to "{self.operation}" has a key but no principal to own it: '
+                         'require a login before idempotent, or give it a function as principal=')
+        return principal
+
+
+def require_storable(request: Any, response: Any) -> Any:
+    if not isinstance(response, HttpResponse):
+        raise Misuse(f"idempotent can store only an HttpResponse, but the view has returned {type(response).__name__}")
+    if hasattr(response, 'accepted_renderer') and not is_of_rest_framework(request):
+        raise Misuse(BEFORE_AUTHENTICATION)
+    return response
+
+
+def rendered(request: Any, response: Any) -> Any:
+    """Both frameworks would render it only after the transaction."""
+    if is_of_rest_framework(request):
+        response = finalized(request, response)
+    return response.render() if hasattr(response, 'render') else response
+
+
+def finalized(request: Any, response: Any) -> Any:
+    """Has a view of REST framework finalize the response now, and not again when its handler has returned."""
+    view = request.parser_context['view']
+    finalize = view.finalize_response
+    final = finalize(request, response, *view.args, **view.kwargs)
+
+    def finalize_another(request: Any, response: Any, *args: object, **kwargs: object) -> Any:
+        return response if response is final else finalize(request, response, *args, **kwargs)
+
+    view.finalize_response = finalize_another
+    return final
+
+
+def http_response_of(response: Response) -> HttpResponse:
+    result = HttpResponse(response.body, status=response.status)
+    del result['Content-Type']      # Django's default
+    for name, value in response.headers:
+        result[name] = value
+    return result

@@ -1,0 +1,94 @@
+"""idem.django.idempotent."""
+
+from collections.abc import Callable
+from typing import Any, TypeVar, cast
+
+from django.db import DEFAULT_DB_ALIAS
+
+from idem._adapters.django.endpoint import Endpoint
+from idem._adapters.django.views import ON_A_CLASS, wrap_class, wrap_function
+from idem._common.faults import Misuse
+from idem._common.ids import Id
+
+View = TypeVar('View', bound=Callable[..., Any])
+
+
+def idempotent(operation: str, *, method: str | None = None, principal: Callable[[Any], Id | None] | None = None,
+               required: bool = True, using: str = DEFAULT_DB_ALIAS) -> Callable[[View], View]:
+    """Runs a view once for each `Idempotency-Key`.  **The whole view becomes one transaction.**
+
+    So don't wrap a view that calls a provider, hands work to another thread or to a task queue before the commit, or
+    must keep a write when it raises an exception.  Start a task from `transaction.on_commit`.  For a payment, use
+    `idem.Call` instead of this decorator.
+
+    A response below 500 that the view returns, also a redirect or a refusal, commits together with the view's rows, and
+    is replayed to each retry.  Only the first response has the cookies.  An exception, a 429 or a 5xx rolls everything
+    back, and leaves the key unused.  So does a 4xx after a caught database error or `set_rollback`, which is still
+    sent.  A missing key gets a 400, a key that is in use or was used for another request a 409, and an outage of the
+    database a 503.  Requests with a safe method, such as GET, pass through.
+
+    A request is identified by its method, its path with the query, and its body.  JSON counts by its content, and a
+    form by its fields and files.  Any other body counts by its bytes, as does a form in a PUT or PATCH without REST
+    framework.  Except for uploads, the body must fit into `DATA_UPLOAD_MAX_MEMORY_SIZE`.
+
+    Put the decorator below `@api_view`, `@login_required` and whatever else must check a retry too.  With
+    `ATOMIC_REQUESTS`, other requests to the view keep their transaction.  `@api_view` hides the decorator from that
+    setting, so add `@transaction.non_atomic_requests` above `@api_view`.  The view works inside Django's `TestCase`.
+
+    These are its limits:
+
+    - Checks inside the view, such as REST framework's object permissions, don't run before a replay.
+    - The principal's id must be unique across all tenants that share the database.  Otherwise pass `principal`.
+    - `atomic(durable=True)` fails inside the view.
+    - With `ATOMIC_REQUESTS`, other requests to the view get a transaction even if it had `non_atomic_requests`.
+    - A write through another alias commits by itself, so a retry may repeat it.
+    - A `TemplateResponse` is rendered inside the transaction, before any `process_template_response`.
+    - The response is stored in clear, for 3 days by default.
+
+    Args:
+        operation: The name of this kind of request, such as `'order'`.  Don't rename it while its keys are remembered.
+        method: For a class, the handler to wrap: `'post'`, `'put'`, `'patch'` or `'delete'`, or for a viewset an action
+            such as `'create'`.  For several handlers, repeat the decorator.  For a function, leave it out.
+        principal: A function that gets the request, and returns the id of whoever owns the key, such as a guest's
+            session key.  Each principal has keys of its own.  The default is `request.user.pk`.
+        required: With False, a request without a key runs as it did without the decorator, so that old clients go on
+            working.  The default is True, with which it gets a 400.
+        using: The alias in the setting `DATABASES`, `'default'` by default.
+
+    Returns:
+        The decorator, for a synchronous view function or a view class, of Django or of REST framework.
+
+    Raises:
+        idem.Misuse: The view is asynchronous, `method` is not one of its handlers, or the decorator stands above
+            `@api_view`.  A request raises it if it has a key but no principal, if a transaction is already open, or if
+            the response is a stream.
+
+    Example:
+        ```python
+        import idem.django
+        from django.contrib.auth.decorators import login_required
+        from django.http import JsonResponse
+        from rest_framework import viewsets
+
+        @login_required
+        @idem.django.idempotent('order')
+        def place_order(request):
+            order = Order.objects.create(customer=request.user, item=request.POST['item'])
+            return JsonResponse({'order': order.pk}, status=201)
+
+        @idem.django.idempotent('order', method='create')
+        class OrderViewSet(viewsets.ModelViewSet):
+            queryset = Order.objects.all()
+            serializer_class = OrderSerializer
+        ```
+    """
+    if not isinstance(operation, str):
+        raise Misuse("idempotent needs the name of the operation, as in @idempotent('order')")
+    endpoint = Endpoint(operation, principal, required, using)
+
+    def decorate(view: View) -> View:
+        if isinstance(view, type) != (method is not None):
+            raise Misuse(ON_A_CLASS)
+        return cast(View, wrap_function(view, endpoint) if method is None else wrap_class(view, method, endpoint))
+
+    return decorate

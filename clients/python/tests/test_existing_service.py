@@ -1,0 +1,110 @@
+"""The FastAPI listings of docs/existing-service.md, around a small service that was written without idem."""
+
+import re
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+import idem
+import pytest
+from fastapi import Depends, FastAPI, Header
+from fastapi.testclient import TestClient
+from pydantic import BaseModel
+from sqlalchemy import NullPool, create_engine
+from sqlalchemy.exc import IntegrityError
+from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, sessionmaker
+from test_listings import ROOT
+from test_package import sql
+
+TABLES = """
+SELECT idem.test_reset();
+DROP TABLE IF EXISTS shopper, purchase;
+CREATE TABLE shopper AS SELECT id, 0 AS orders FROM generate_series(1, 2) AS id;
+CREATE TABLE purchase (id serial PRIMARY KEY, item text UNIQUE DEFERRABLE INITIALLY DEFERRED, margin int)"""
+COUNTS = 'SELECT (SELECT count(*) FROM purchase), sum(orders) FROM shopper'
+
+
+class Base(DeclarativeBase):
+    pass
+
+
+class Shopper(Base):
+    __tablename__ = 'shopper'
+    id: Mapped[int] = mapped_column(primary_key=True)
+    orders: Mapped[int]
+
+
+class Purchase(Base):
+    __tablename__ = 'purchase'
+    id: Mapped[int] = mapped_column(primary_key=True)
+    item: Mapped[str]
+    margin: Mapped[int]
+
+
+class OrderCreate(BaseModel):
+    item: str
+
+
+class OrderPublic(OrderCreate):
+    id: int
+
+
+def create_order(session, user, data):
+    user.orders += 1
+    session.commit()
+    order = Purchase(item=data.item, margin=31337)
+    session.add(order)
+    session.commit()
+    if data.item == 'mistake':
+        raise KeyError
+    return order
+
+
+def get_session():
+    with Session(create_engine('postgresql+psycopg://', poolclass=NullPool)) as session:
+        yield session
+
+
+def current_user(user: int = Header(), session=Depends(get_session)):       # noqa: B008
+    return session.get(Shopper, user)
+
+
+@pytest.fixture
+def shop():
+    def post(item='tea', key='key-1', user=1, path='/orders'):
+        headers = {'User': str(user), **({'Idempotency-Key': key} if key else {})}
+        return TestClient(names['app']).post(path, json={'item': item}, headers=headers)
+
+    sql(TABLES)
+    names = {**globals(), 'app': FastAPI(), 'crud': SimpleNamespace(create_order=create_order),
+             'send_confirmation': Mock()}
+    section = (ROOT / 'docs/existing-service.md').read_text().partition('### FastAPI\n')[2].partition('\n#')[0]
+    exec('\n'.join(re.findall('^```python$(.*?)^```$', section, re.M | re.S)), names)
+    return SimpleNamespace(post=post, **names)
+
+
+def test_retry_is_replayed_without_hidden_fields_or_a_second_task(shop):
+    first, retry = shop.post(), shop.post()
+    assert (first.status_code, first.json(), retry.json()) == (201, {'id': 1, 'item': 'tea'}, first.json())
+    assert retry.headers['idempotent-replayed'] == 'true'
+    shop.send_confirmation.assert_called_once_with(1)
+    assert [shop.post('cake').status_code, shop.post(path='/orders?gift').status_code] == [409, 409]
+    assert shop.post(key=None).status_code == 400
+    assert shop.post('cake', user=2).json()['id'] == 2
+    assert sql(COUNTS) == [(2, 2)]
+
+
+def test_failure_undoes_what_the_helper_has_committed(shop):
+    shop.post()
+    with pytest.raises(KeyError):
+        shop.post('mistake', 'key-2')
+    with pytest.raises(IntegrityError):     # at COMMIT
+        shop.post('tea', 'key-2')
+    assert (sql(COUNTS), shop.send_confirmation.call_count) == ([(1, 1)], 1)
+
+
+def test_sqlite_is_named():
+    sessions = sessionmaker(create_engine('sqlite://', poolclass=NullPool))
+    with sessions() as session, pytest.raises(idem.Misuse, match='needs PostgreSQL.*sqlite'):
+        idem.once(session, 'order', 1, 'key-1', None, Mock())
+    with sessions() as session, pytest.raises(idem.Misuse, match='needs PostgreSQL.*sqlite'):
+        idem.emit(session, 'shop.orders', 1, 'order-placed', {})
