@@ -25,9 +25,12 @@ async function send(url, key, body, patience = 300_000) {
   }
 }
 
-// Whether the same request has to be sent again.  A 409 for a key that was reused is final.
+// Whether the same request has to be sent again.  A 409 for a key that was reused is final, and so is
+// a 202 of the service's own, such as one for a job that it has queued.
 function isOpen(status, text) {
-  return status === 202 || status === 429 || status >= 500 || (status === 409 && text.includes('operation_in_progress'));
+  if (status === 202) return text.includes('operation_uncertain');
+  if (status === 409) return text.includes('operation_in_progress');
+  return status === 429 || status >= 500;
 }
 
 // The header has seconds or a date.
