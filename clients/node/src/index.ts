@@ -8,10 +8,11 @@
  * - {@link IdemClient.call | call} defines a call to an external service, such as a payment or an SMS.
  * - {@link IdemClient.inbox | inbox} defines a Kafka consumer that applies each event once.
  *
- * This module exports all that is public. No other module of the package can be imported.
+ * This module exports all that is public, apart from `deliver`, which tests import from `pg-idem/testing`. No other
+ * module of the package can be imported.
  *
  * @sortStrategy alphabetical-ignoring-documents
- * @packageDocumentation
+ * @module pg-idem
  */
 
 export { fromPg } from './adapters/node-postgres.js';

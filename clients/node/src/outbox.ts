@@ -72,12 +72,18 @@ export async function emit<Tx>(transactions: Transactions<Tx>, tx: Tx, event: Ev
   if (!transactions.isOpen(tx)) {
     await requireTransaction(sql, 'an event belongs in the transaction of its cause, but emit was given none');
   }
-  const bytes = payload instanceof Uint8Array ? base64Of(payload) : null;
-  const json = payload === null || bytes !== null ? null : jsonOf('payload', payload);
+  const { json, bytes } = encodePayload(payload);
   const { id } = only(await sql<{ id: string }>`
     SELECT outbox_emit(${event.topic}::text, ${textOf('key', event.key)}::text, ${event.eventType}::text,
       ${json}::text::jsonb, ${headers ? jsonOf('headers', headers) : null}::text::jsonb, ${onceKey}::text,
       ${event.aggregateType ?? null}::text, ${textOf('aggregateId', event.aggregateId)}::text,
       decode(${bytes}, 'base64'), ${String(event.ordered ?? false)}::text::boolean)::text AS id`);
   return id;
+}
+
+/** As JSON text or as base64.  A tombstone has neither. */
+export function encodePayload(payload: unknown): { json: string | null; bytes: string | null } {
+  const bytes = payload instanceof Uint8Array ? base64Of(payload) : null;
+  const json = payload === null || bytes !== null ? null : jsonOf('payload', payload);
+  return { json, bytes };
 }

@@ -1,7 +1,8 @@
-// What an application can import and derive.  It has the package in node_modules, where only the index can be named.
+// What an application can import and derive.  It has the package in node_modules, where only what it exports can be named.
 
 import assert from 'node:assert/strict';
 import { cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { it } from 'node:test';
 import { fileURLToPath } from 'node:url';
@@ -52,16 +53,31 @@ export const info: ((line: string) => void) | undefined = withLine.info;
 export const line: Parameters<NonNullable<Logger['info']>> = ['a line'];
 `;
 
-function errorsOfCompiling(t, source) {
+const TESTS = `
+import type { Inbox, Outcome } from 'pg-idem';
+import { deliver } from 'pg-idem/testing';
+
+declare const inbox: Inbox;
+export const outcome: Promise<Outcome> = deliver(inbox, { eventId: 'id' });
+deliver(inbox, { eventType: 'paid', payload: {}, key: 42, eventId: 'id' });
+// @ts-expect-error: no payload
+deliver(inbox, { eventType: 'paid' });
+`;
+
+function newProject(t) {
   const folder = mkdtempSync(join(here, 'listings-'));
   t.after(() => rmSync(folder, { recursive: true }));
   for (const part of ['package.json', 'dist']) {
     cpSync(join(here, '..', part), join(folder, 'node_modules/pg-idem', part), { recursive: true });
   }
-  const file = join(folder, 'application.ts');
+  return folder;
+}
+
+function errorsOfCompiling(t, source, module = ts.ModuleKind.Node16) {
+  const file = join(newProject(t), 'application.ts');
   writeFileSync(file, source);
   const program = ts.createProgram([file], {
-    strict: true, declaration: true, skipLibCheck: true, module: ts.ModuleKind.Node16, target: ts.ScriptTarget.ES2022, types: [],
+    strict: true, declaration: true, skipLibCheck: true, module, target: ts.ScriptTarget.ES2022, types: [],
   });
   return ts.getPreEmitDiagnostics(program).map((error) => ts.flattenDiagnosticMessageText(error.messageText, '\n'));
 }
@@ -72,6 +88,17 @@ it('compiles derived and exported types, with declarations', (t) => {
 
 it('compiles loggers whose info takes a line, or fields and a text', (t) => {
   assert.deepEqual(errorsOfCompiling(t, LOGGERS), []);
+});
+
+it('has the types of pg-idem/testing, also for a project that ignores "exports"', (t) => {
+  assert.deepEqual(errorsOfCompiling(t, TESTS), []);
+  assert.deepEqual(errorsOfCompiling(t, TESTS, ts.ModuleKind.CommonJS), []);
+});
+
+it('loads pg-idem/testing with import and with require', async (t) => {
+  const file = join(newProject(t), 'application.js');
+  writeFileSync(file, "export { deliver } from 'pg-idem/testing';");
+  assert.equal((await import(file)).deliver, createRequire(file)('pg-idem/testing').deliver);
 });
 
 it('exports Misuse, which is a TypeError', () => {

@@ -2,10 +2,11 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Misuse } from '../common/faults.js';
+import type { Sql } from '../transactions/sql.js';
 import type { Transactions } from '../transactions/transactions.js';
 import { consume } from './consumer.js';
 import { type Effects, Handlers } from './handlers.js';
-import type { InboxClient } from './inbox-client.js';
+import type { Inbox, InboxClient } from './inbox-client.js';
 import type { InboxOptions } from './inbox-options.js';
 import { clientOf } from './kafka/clients.js';
 import { OwnLetters } from './letters.js';
@@ -13,6 +14,14 @@ import { type KafkaRecord, Message } from './message.js';
 import type { Outcome } from './statements.js';
 import { Monitor, statusOf, worseOf } from './status.js';
 import { InboxSteps, Queue, type Retries } from './steps.js';
+
+/** What deliver needs of an inbox, which is no part of its public type. */
+export interface TestAccess {
+  read: <T>(query: (sql: Sql) => Promise<T>) => Promise<T>;
+  attemptOnce: (message: Message) => Promise<Outcome>;
+}
+
+export const testAccess = new WeakMap<Inbox, TestAccess>();
 
 export function defineInbox<Tx>(
   transactions: Transactions<Tx>, consumer: string, effects: Effects<Tx>, options: InboxOptions,
@@ -58,7 +67,7 @@ export function defineInbox<Tx>(
     }
   }
 
-  return {
+  const inbox: InboxClient = {
     async consume(create, how) {
       if (typeof create !== 'function') {
         throw new Misuse('consume needs a function that makes a consumer, like () => kafka.consumer({ groupId })');
@@ -80,4 +89,9 @@ export function defineInbox<Tx>(
     handleBatch,
     handleRequeued: () => handleRequeued(letters),
   };
+  testAccess.set(inbox, {
+    read: (query) => transactions.run(({ sql }) => query(sql)),
+    attemptOnce: (message) => new InboxSteps(transactions, consumer, handlers, options, 'deliver').attemptOnce(message),
+  });
+  return inbox;
 }

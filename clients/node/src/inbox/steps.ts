@@ -7,7 +7,7 @@ import { redacted } from '../common/redaction.js';
 import { Unavailable } from '../common/response.js';
 import { safeToLog } from '../common/safe-to-log.js';
 import { inEffectSpan } from '../common/tracing.js';
-import type { Sql } from '../transactions/sql.js';
+import { only, type Sql } from '../transactions/sql.js';
 import type { Transaction } from '../transactions/transaction.js';
 import type { Transactions } from '../transactions/transactions.js';
 import { bounded, LockedOut } from './bounded-wait.js';
@@ -81,7 +81,7 @@ export class InboxSteps<Tx> {
     readonly consumer: string,
     readonly handlers: Handlers<Tx>,
     private readonly options: InboxOptions,
-    private readonly caller: 'consume' | 'handle' = 'handle',
+    private readonly caller: 'consume' | 'handle' | 'deliver' = 'handle',
   ) {
     this.#heldKeys = new HeldKeys(transactions.logger);
     this.#drainCheck = new DrainCheck(consumer);
@@ -106,6 +106,25 @@ export class InboxSteps<Tx> {
     const step = await this.#countOrAttempt(retries, undefined, () => this.#attemptRequeued(retries, own));
     const isIdle = step.done.length === 0 && step.waitMs === 0 && !retries.uncounted && !step.hasPassedOver;
     return { ...step, isIdle };
+  }
+
+  /** One attempt, for a test.  Throws whatever makes it fail, and counts nothing. */
+  async attemptOnce(message: Message): Promise<Outcome> {
+    if (this.handlers.skips(message)) {
+      return 'skipped';
+    }
+    const identifyAndRecord = async (sql: Sql): Promise<Step['done']> => {
+      const batch = [message];
+      this.#identify(batch);
+      const recorded = await this.#record(sql, batch, this.options.ordered);
+      if (recorded.some(([, outcome]) => outcome === 'dead')) {   // the rollback removes the held letter
+        throw new Error(`${String(message)} would be held, because its key has a dead letter`);
+      }
+      return recorded;
+    };
+    const { done } = await this.#attempt({ uncounted: undefined }, identifyAndRecord, (error) => { throw error; });
+    const [, outcome] = only(done);
+    return outcome;
   }
 
   async #countOrAttempt(retries: Retries, first: Message | undefined, attempt: () => Promise<Step>): Promise<Step> {
@@ -218,6 +237,9 @@ export class InboxSteps<Tx> {
       });
       return { done: committed, waitMs: 0 };
     } catch (error) {
+      if (this.caller === 'deliver') {   // which leaves no letter, not even after an early commit
+        return onRollback(error);
+      }
       if (started?.tx.committedEarly) {   // with their ids, so no redelivery would show that effects are missing
         for (const message of started.fresh) {
           // As a transient fault, its failure would have the batch repeated, as duplicates.
