@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import pg from 'pg';
-import { createIdem, fromPg, fromPrisma, json } from '../dist/index.js';
+import { createIdem, fromPg, fromPrisma, json, Misuse } from '../dist/index.js';
 import { created, logged, logger, newPool, nothing, payment, stub, suite, until, value } from './support.js';
 
 const pool = newPool();
@@ -36,6 +36,30 @@ suite('a mistake', () => {
       await assert.rejects(idem.once('order', 1, 'k', '{}', () => result), /^TypeError: work must return json\(status, document\)/);
     }
     await assert.rejects(payment(idem, { respond: nothing }).run(1, 'k', '{}'), ({ cause }) => /^respond must return json/.test(cause.message));
+  });
+
+  it('with the types of fetch is named', async () => {
+    const request = new Request('http://shop.test/orders', { method: 'POST', body: '{}' });
+    for (const body of [request.clone().body, await request.arrayBuffer()]) {
+      await assert.rejects(idem.once('order', 1, 'k', body, created), /^TypeError: .* not an ArrayBuffer or a stream.*new Uint8Array/);
+    }
+    for (const response of [Response.json({}), new Response(null, { status: 204 })]) {
+      await assert.rejects(idem.once('order', 1, 'k', '{}', () => response), /^TypeError: work must .* a Response of fetch/);
+    }
+  });
+
+  it('of returning a row gets no advice that would send its hidden fields', async () => {
+    await assert.rejects(idem.once('order', 1, 'k', '{}', () => ({ id: 1, password: 'secret' })), /only the fields that the client may see/);
+  });
+
+  it('of using a driver without a pg.Pool names such drivers', async () => {
+    const namesDrivers = (error) => error instanceof Misuse && /postgres\.js, Bun\.SQL and PGlite/.test(error.message);
+    const sql = Object.assign(() => {}, { begin: (body) => body(sql) });   // the shape of postgres.js and Bun.SQL
+    const withoutPool = { transaction: sql.begin, query: nothing };
+    for (const database of [sql, fromPg(sql), withoutPool]) {
+      assert.throws(() => createIdem(database), namesDrivers);
+    }
+    await assert.rejects(createIdem({ ...withoutPool, pool }).once('order', 1, 'k', '{}', created), namesDrivers);
   });
 
   it("in a model's bigint is named", async () => {

@@ -12,12 +12,20 @@ CREATE TABLE payment (id uuid PRIMARY KEY, state text);
 CREATE FUNCTION fail(state text) RETURNS void LANGUAGE plpgsql
 AS $$ BEGIN RAISE EXCEPTION 'scripted' USING ERRCODE = state; END $$;
 
+-- For the wrappers of existing handlers.  An item such as 'fail 40001' makes the COMMIT fail with that SQLSTATE.
+CREATE TABLE purchase (
+	id uuid DEFAULT gen_random_uuid(), customer text, item text, margin text DEFAULT 'hidden margin');
+CREATE FUNCTION fail_purchase() RETURNS trigger LANGUAGE plpgsql
+AS $$ BEGIN PERFORM fail(right(NEW.item, 5)); RETURN NULL; END $$;
+CREATE CONSTRAINT TRIGGER at_commit AFTER INSERT ON purchase INITIALLY DEFERRED
+FOR EACH ROW WHEN (NEW.item LIKE 'fail %') EXECUTE FUNCTION fail_purchase();
+
 -- To act out older SQL, a restore, and time that has passed.
 CREATE FUNCTION as_owner(statement text) RETURNS void LANGUAGE plpgsql SECURITY DEFINER
 AS $$ BEGIN EXECUTE statement; END $$;
 
 SELECT idem.grant_rights(kind, ':role') FROM unnest(ARRAY['application', 'consumer', 'operator']) AS kind;
-GRANT ALL ON effect, orders, payment TO :role;
+GRANT ALL ON effect, orders, payment, purchase TO :role;
 GRANT SELECT ON ALL TABLES IN SCHEMA idem TO :role;
 
 -- No result may depend on these.

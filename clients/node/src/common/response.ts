@@ -5,15 +5,22 @@ import { safeToLog } from './safe-to-log.js';
 
 /**
  * An HTTP response, as {@link Idem.once} and {@link Call.run} return it. Send its status, headers and body unchanged.
- * It is a plain object, not the `Response` of `fetch`.
  *
- * In NestJS, create the application with `{ rawBody: true }`, and send the response through `@Res()`, as in Express. If
- * a controller returns it, Nest sends the object itself as JSON, with a status of its own.
+ * It is a plain object, not the `Response` of `fetch`, so a handler in Next.js or Hono must convert it. If a controller
+ * of NestJS returns it, Nest sends the object itself as JSON, and `@Res()` would bypass the serializer that hides
+ * fields. `docs/existing-typescript-service.md` has a wrapper for the former, and an interceptor for NestJS.
  *
  * @example Express
  * ```ts
  * for (const [name, value] of response.headers) res.appendHeader(name, value);
  * res.status(response.status).end(response.body);
+ * ```
+ *
+ * @example Next.js and Hono
+ * ```ts
+ * const { status, headers, body } = response;
+ * // fetch refuses even an empty body for a 204.
+ * const converted = new Response(body.length > 0 ? new Uint8Array(body) : null, { status, headers });
  * ```
  *
  * @example Fastify
@@ -94,6 +101,9 @@ const BAD_REQUESTS = {
 } as const;
 
 const RESPONSE_FORMS = 'json(status, document), or { status, body: string or bytes, headers: pairs }';
+const NOT_OF_FETCH = 'It returned a Response of fetch, whose body has to be read first: '
+  + 'docs/existing-typescript-service.md has a wrapper for such handlers';
+const NOT_FILTERED = 'No serializer filters the document, so pass only the fields that the client may see';
 const PROBLEM_START = '{"type":"urn:idem:problem:';
 
 /**
@@ -148,6 +158,9 @@ let hasWarned = false;
 /**
  * Makes a response with a JSON body, for a callback to return. For another kind of body, see {@link NewResponse}.
  *
+ * **Every field of the document is stored and sent,** since neither NestJS's `@Exclude` nor a response schema of
+ * Fastify applies to it. So pass only what the client may see, and not a whole row or entity.
+ *
  * @param status - The HTTP status code.
  * @param document - The value to encode, not text that is JSON already. Convert a bigint to a string first.
  * @returns A response with `content-type: application/json`, to whose `headers` you can add others.
@@ -200,10 +213,16 @@ export function checked(callback: string, response: NewResponse | undefined): Re
   const { status, body, headers = [['content-type', 'application/json']] } = response ?? {};
   if (typeof status !== 'number' || !(typeof body === 'string' || body instanceof Uint8Array)
     || !Array.isArray(headers)) {
-    throw safeToLog(new TypeError(`${callback} must return ${RESPONSE_FORMS}`));
+    const advice = isOfFetch(response) ? NOT_OF_FETCH : NOT_FILTERED;
+    throw safeToLog(new TypeError(`${callback} must return ${RESPONSE_FORMS}. ${advice}`));
   }
   if (status >= 500) {
     throw safeToLog(new TypeError('a stored 5xx would be replayed to every retry: throw an error instead'));
   }
   return { status, headers: headers as Response['headers'], body: Buffer.from(body) };
+}
+
+/** By its shape, since frameworks replace the global class. */
+function isOfFetch(response: unknown): boolean {
+  return typeof (response as { arrayBuffer?: unknown } | null | undefined)?.arrayBuffer === 'function';
 }

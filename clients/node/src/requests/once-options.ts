@@ -15,7 +15,8 @@ export type Key = Id | string[] | null | undefined;
  * with a `requestHash`, since it usually means that the framework has not kept the bytes.
  *
  * In Express, keep them with `express.json({ verify })`, as the README shows. TypeScript then needs `declare module
- * 'http' { interface IncomingMessage { rawBody?: Buffer } }`.
+ * 'http' { interface IncomingMessage { rawBody?: Buffer } }`. Of a fetch `Request`, pass
+ * `new Uint8Array(await request.arrayBuffer())`.
  */
 export type Body = Uint8Array | string | null | undefined;
 

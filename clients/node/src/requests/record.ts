@@ -157,6 +157,10 @@ function bodyOf({ body, requestHash }: Request): string | null {
   if (body === undefined || body === null) {
     return null;
   }
+  if (body instanceof ArrayBuffer || body instanceof ReadableStream) {
+    throw new TypeError('the argument request must be the body as bytes or a string, not an ArrayBuffer or a stream: '
+      + 'of a fetch Request, pass new Uint8Array(await request.arrayBuffer())');
+  }
   if (typeof body !== 'string' && !(body instanceof Uint8Array)) {
     throw new TypeError(`the argument request must be the body as bytes or a string, not parsed: ${RAW_BODY}`);
   }

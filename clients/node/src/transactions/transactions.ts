@@ -5,7 +5,7 @@ import type { Logger, Policy } from '../common/policy.js';
 import { explainMissingFunction } from '../common/redaction.js';
 import { Unavailable } from '../common/response.js';
 import { BorrowedConnection } from './borrowed-connection.js';
-import { type Database, type ReplaceClient, requireDatabase } from './database.js';
+import { type Database, OTHER_DRIVERS, type ReplaceClient, requireDatabase } from './database.js';
 import { Guard } from './guard.js';
 import { observe, type Scope, scopes } from './pool.js';
 import type { Sql } from './sql.js';
@@ -69,7 +69,8 @@ export class Transactions<Tx> {
     try {
       const result = await scopes.run(scope, () => this.#database.transaction(async (given) => {
         if (!connection) {
-          throw new Misuse("the transaction is nested in another, or its connection is not from the Database's pool");
+          throw new Misuse("the transaction is nested in another, or its connection is not from the Database's pool. "
+            + OTHER_DRIVERS);
         }
         const handle = connection.confine(given, this.#replaceClient);
         tx = new Transaction(handle, this.sqlIn(handle), connection, scope, new Guard(connection, this.policy));
