@@ -7,8 +7,9 @@ const { createRequire } = require('node:module');
 const { resolve } = require('node:path');
 
 const index = resolve(process.argv[2], 'dist/index.d.ts');
+const testing = resolve(index, '../testing.d.ts');
 const ts = createRequire(index)('typescript');
-const program = ts.createProgram([index], { strict: true, module: ts.ModuleKind.Node16, target: ts.ScriptTarget.ES2022 });
+const program = ts.createProgram([index, testing], { strict: true, module: ts.ModuleKind.Node16, target: ts.ScriptTarget.ES2022 });
 const checker = program.getTypeChecker();
 const names = new Set();
 
@@ -50,16 +51,22 @@ function listType(path, type, above) {
   }
 }
 
-const values = require(resolve(index, '../index.js'));
-for (const alias of checker.getExportsOfModule(checker.getSymbolAtLocation(program.getSourceFile(index)))) {
-  const symbol = alias.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(alias) : alias;
-  if (symbol.flags & ts.SymbolFlags.Type) {
-    names.add(`type ${alias.name}`);
-    listType(alias.name, checker.getDeclaredTypeOfSymbol(symbol), []);
-  }
-  if (alias.name in values) {
-    names.add(`value ${alias.name}`);
-    listType(alias.name, checker.getTypeOfSymbol(symbol), []);
+function listModule(declarations, prefix) {
+  const values = require(declarations.replace(/\.d\.ts$/, '.js'));
+  for (const alias of checker.getExportsOfModule(checker.getSymbolAtLocation(program.getSourceFile(declarations)))) {
+    const symbol = alias.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(alias) : alias;
+    const name = prefix + alias.name;
+    if (symbol.flags & ts.SymbolFlags.Type) {
+      names.add(`type ${name}`);
+      listType(name, checker.getDeclaredTypeOfSymbol(symbol), []);
+    }
+    if (alias.name in values) {
+      names.add(`value ${name}`);
+      listType(name, checker.getTypeOfSymbol(symbol), []);
+    }
   }
 }
+
+listModule(index, '');
+listModule(testing, 'testing/');
 console.log([...names].sort().join('\n'));

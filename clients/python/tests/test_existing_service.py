@@ -1,5 +1,6 @@
 """The FastAPI listings of docs/existing-service.md, around a small service that was written without idem."""
 
+import asyncio
 import re
 from types import SimpleNamespace
 from unittest.mock import Mock
@@ -11,6 +12,7 @@ from fastapi.testclient import TestClient
 from pydantic import BaseModel
 from sqlalchemy import NullPool, create_engine
 from sqlalchemy.exc import IntegrityError
+from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, sessionmaker
 from test_listings import ROOT
 from test_package import sql
@@ -100,6 +102,22 @@ def test_failure_undoes_what_the_helper_has_committed(shop):
     with pytest.raises(IntegrityError):     # at COMMIT
         shop.post('tea', 'key-2')
     assert (sql(COUNTS), shop.send_confirmation.call_count) == ([(1, 1)], 1)
+
+
+def test_helper_serves_an_asynchronous_session(shop):
+    async def work(db, _):
+        with shop.commits_deferred(db):
+            db.add(order := Purchase(item='tea', margin=1))
+            await db.commit()
+        return idem.Response.json(201, order.id)
+
+    async def main():
+        engine = create_async_engine('postgresql+psycopg://', poolclass=NullPool)
+        async with AsyncSession(engine, expire_on_commit=False) as session:
+            return await idem.aio.once(session, 'order', 1, 'key-1', None, work)
+
+    assert [asyncio.run(main()).body for _ in range(2)] == [b'1', b'1']
+    assert sql(COUNTS) == [(1, 0)]
 
 
 def test_sqlite_is_named():

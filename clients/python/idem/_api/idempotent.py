@@ -29,7 +29,8 @@ def idempotent(operation: str, *, method: str | None = None, principal: Callable
 
     A request is identified by its method, its path with the query, and its body.  JSON counts by its content, and a
     form by its fields and files.  Any other body counts by its bytes, as does a form in a PUT or PATCH without REST
-    framework.  Except for uploads, the body must fit into `DATA_UPLOAD_MAX_MEMORY_SIZE`.
+    framework.  No header counts, not even the file name for a `FileUploadParser`.  Except for a form's files, the body
+    must fit into `DATA_UPLOAD_MAX_MEMORY_SIZE`.  A plain HTML form can't send the key, so submit it with a script.
 
     Put the decorator below `@api_view`, `@login_required` and whatever else must check a retry too.  With
     `ATOMIC_REQUESTS`, other requests to the view keep their transaction.  `@api_view` hides the decorator from that
@@ -40,15 +41,20 @@ def idempotent(operation: str, *, method: str | None = None, principal: Callable
     - Checks inside the view, such as REST framework's object permissions, don't run before a replay.
     - The principal's id must be unique across all tenants that share the database.  Otherwise pass `principal`.
     - `atomic(durable=True)` fails inside the view.
-    - With `ATOMIC_REQUESTS`, other requests to the view get a transaction even if it had `non_atomic_requests`.
+    - Code before the handler, such as `dispatch` or a permission, is outside the transaction, even with
+      `ATOMIC_REQUESTS`.  Its writes commit by themselves, and its locks and `SET LOCAL` don't last.
+    - A view that catches a database error and answers below 400 fails, unless an `atomic` of its own is around that
+      statement.  Foreign keys are checked at the commit, where the view can't catch their errors.
     - A write through another alias commits by itself, so a retry may repeat it.
-    - A `TemplateResponse` is rendered inside the transaction, before any `process_template_response`.
+    - The response is rendered inside the transaction.  A later change to its data or context, as in `dispatch` or
+      `process_template_response`, is lost, so don't remove hidden fields there.
     - The response is stored in clear, for 3 days by default.
 
     Args:
         operation: The name of this kind of request, such as `'order'`.  Don't rename it while its keys are remembered.
         method: For a class, the handler to wrap: `'post'`, `'put'`, `'patch'` or `'delete'`, or for a viewset an action
-            such as `'create'`.  For several handlers, repeat the decorator.  For a function, leave it out.
+            such as `'create'`.  For several, such as `'update'` and `'partial_update'`, repeat the decorator.  For a
+            function, leave it out.
         principal: A function that gets the request, and returns the id of whoever owns the key, such as a guest's
             session key.  Each principal has keys of its own.  The default is `request.user.pk`.
         required: With False, a request without a key runs as it did without the decorator, so that old clients go on

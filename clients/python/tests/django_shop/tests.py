@@ -30,7 +30,7 @@ from django_shop import views
 from django_shop.models import Order
 
 IS_ATOMIC = connection.settings_dict['ATOMIC_REQUESTS']
-WRAPPED = '/orders', '/optional', '/class', '/api/function', '/api/orders'
+WRAPPED = '/orders', '/optional', '/class', '/subclass', '/api/function', '/api/orders'
 
 
 def sql(statement):
@@ -86,8 +86,8 @@ class Rules(Shop):
             first, retry = self.post(path, key=path), self.post(path, '{ "item":"tea" }', key=path)
             self.assertEqual(first.status_code, 201)
             self.assert_replay(first, retry)
-        self.assert_stored(5, 5)
-        self.assertEqual(sql('SELECT count(*) FROM idem.test_events()'), [(3,)])
+        self.assert_stored(6, 6)
+        self.assertEqual(sql('SELECT count(*) FROM idem.test_events()'), [(4,)])
 
     def test_hash_is_that_of_the_sql_function(self):
         self.post('/orders?gift=1')
@@ -114,7 +114,7 @@ class Rules(Shop):
         other = client_of(User.objects.create(id=2, username='customer-2'))
         for path in WRAPPED:
             self.assertNotEqual(self.post(path, key=path).json(), self.post(path, key=path, client=other).json())
-        self.assert_stored(10, 10)
+        self.assert_stored(12, 12)
 
     def test_no_principal_is_made_up(self):
         for path, headers in ('/orders', {}), ('/guests', {}), ('/guests', {'Guest': ''}):
@@ -141,6 +141,16 @@ class Rules(Shop):
             with afterwards(KeyError), self.assertRaises(KeyError):
                 self.post(**request)
         self.assert_stored(6 if IS_ATOMIC else 9, 0)
+
+    def test_request_without_a_key_has_dispatch_in_its_transaction(self):
+        with afterwards(KeyError), self.assertRaises(KeyError):
+            self.post('/subclass', key=None, Fee='yes')
+        self.assert_stored(0 if IS_ATOMIC else 2, 0)
+
+    def test_view_that_had_no_transaction_gets_none(self):
+        with afterwards(KeyError), self.assertRaises(KeyError):
+            self.post('/non-atomic', method='PUT')
+        self.assert_stored(1, 0)
 
     def test_other_action_that_calls_a_wrapped_one_keeps_its_transaction(self):
         path = f'/api/orders/{self.post("/api/orders").json()["result"]["id"]}'
@@ -279,12 +289,15 @@ class InTestCase(Rules, TestCase):
         self.assert_replay(*(example.place_order(self.form_with('key-1')) for _ in range(2)))
         self.assert_stored(1, 1)
 
-    def test_listing_of_the_guide(self):
-        guide = run_listing('docs/existing-service.md', 'Django', **vars(views), login_required=login_required)
-        for key, view in ('a', guide.place_order), ('b', guide.OrderViewSet.as_view({'post': 'create'})):
-            first, retry = (view(self.form_with(key)) for _ in range(2))
+    def test_listings_of_the_guide_and_the_readme(self):
+        names = {**vars(views), 'login_required': login_required}
+        guide = run_listing('docs/existing-service.md', 'Django', **names)
+        readme = run_listing('README.md', 'In your service', **names)
+        for key, view in enumerate([guide.place_order, guide.OrderViewSet.as_view({'post': 'create'}),
+                                    readme.place_order]):
+            first, retry = (view(self.form_with(str(key))) for _ in range(2))
             self.assert_replay(first, retry)
-        self.assert_stored(2, 2)
+        self.assert_stored(3, 3)
 
     def form_with(self, key):
         request = RequestFactory().post('/', {'item': 'tea'}, headers={'Idempotency-Key': key})

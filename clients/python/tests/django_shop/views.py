@@ -3,8 +3,10 @@
 import json
 
 import idem.django
+from django.contrib.auth.mixins import LoginRequiredMixin
 from django.db import connection, transaction
 from django.http import JsonResponse
+from django.utils.decorators import method_decorator
 from django.views import View
 from rest_framework import decorators, parsers, serializers, viewsets
 from rest_framework.response import Response
@@ -35,6 +37,20 @@ class Orders(View):
 
     def put(self, request):
         return place(request)
+
+
+@idem.django.idempotent('order', method='post', required=False)
+class OptionalOrders(LoginRequiredMixin, Orders):
+    def dispatch(self, request):
+        if 'Fee' in request.headers:
+            Order.objects.create(customer=request.user, item='fee')
+        return super().dispatch(request)
+
+
+@idem.django.idempotent('order', method='post')
+@method_decorator(transaction.non_atomic_requests, name='dispatch')
+class NonAtomicOrders(View):
+    post, put = Orders.post, Orders.put
 
 
 @transaction.non_atomic_requests
@@ -80,6 +96,6 @@ class OrderViewSet(viewsets.ModelViewSet):
         afterwards(self.request)
 
     def finalize_response(self, request, response, *args, **kwargs):
-        if isinstance(response, Response) and response.data is not None:
+        if response.data is not None:
             response.data = {'result': response.data}
         return super().finalize_response(request, response, *args, **kwargs)

@@ -126,8 +126,9 @@ def connect(wrapper: Any) -> None:
     wrapper.cursor().close()    # it connects, after the health check that is due
     if not get_autocommit(wrapper.alias) and not is_in_test_case(wrapper):
         raise Misuse('idem has to commit, but a transaction is already open: call it outside atomic. '
-                     'With ATOMIC_REQUESTS, make non_atomic_requests the top decorator of a view function. On a class, '
-                     'use idem.django.idempotent with method=, which leaves the other handlers their transaction')
+                     'With ATOMIC_REQUESTS, put non_atomic_requests on top of a view function. For a class, '
+                     'put idem.django.idempotent on the class that the URL names, and not only on its base, or '
+                     'decorate dispatch with non_atomic_requests and the other handlers with atomic')
 
 
 def is_in_test_case(wrapper: Any) -> bool:

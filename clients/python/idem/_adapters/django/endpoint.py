@@ -2,11 +2,11 @@
 
 import logging
 from collections.abc import Callable
-from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
-from django.db import connections, transaction
+from django.db import transaction
 from django.http import HttpResponse
 from psycopg.pq import TransactionStatus
 
@@ -21,8 +21,6 @@ from idem._requests.response import TRY_AGAIN, BadRequest, Response
 log = logging.getLogger('idem')
 
 SAFE_METHODS = ('GET', 'HEAD', 'OPTIONS', 'TRACE')
-BEFORE_AUTHENTICATION = ("idempotent would replay a response before REST framework's authentication: "
-                         'put it below @api_view, or on the class with method=')
 
 
 class RolledBack(Exception):
@@ -36,31 +34,27 @@ class Endpoint:
     required: bool
     using: str
 
-    def serve(self, request: Any, view: Callable[[], Any]) -> Any:
-        key = request.headers.get('Idempotency-Key')
-        if request.method in SAFE_METHODS or (key is None and not self.required):
-            with self.as_configured():
-                return view()
+    def applies_to(self, request: Any) -> bool:
+        return request.method not in SAFE_METHODS and (self.required or 'Idempotency-Key' in request.headers)
+
+    def serve(self, view: Callable[..., Any], request: Any, /, *args: object, **kwargs: object) -> Any:
         try:
-            return self._serve_once(request, key, view)
+            return self._serve_once(request, partial(view, request, *args, **kwargs))
         except BadRequest as error:
-            return http_response_of(error.response)
+            return http_response_of(request, error.response)
         except Unavailable as error:
             log.warning('%s: the database is unavailable (%s); answering 503', self.operation, name_of(error))
-            return http_response_of(TRY_AGAIN)
+            return http_response_of(request, TRY_AGAIN)
 
-    def as_configured(self) -> AbstractContextManager[None]:
-        """The transaction that Django would have begun, had the wrapper not turned ATOMIC_REQUESTS off for the view."""
-        is_atomic = connections[self.using].settings_dict['ATOMIC_REQUESTS']
-        return transaction.atomic(self.using) if is_atomic else nullcontext()
-
-    def _serve_once(self, request: Any, key: str | None, view: Callable[[], Any]) -> Any:
+    def _serve_once(self, request: Any, view: Callable[[], Any]) -> Any:
         own_response = None
 
         def work(db: Any, _: object) -> Response:
             nonlocal own_response
             own_response = view()
-            status = require_storable(request, own_response).status_code
+            if not isinstance(own_response, HttpResponse):
+                raise Misuse(f'idempotent can store only an HttpResponse, not a {type(own_response).__name__}')
+            status = own_response.status_code
             is_broken = transaction.get_rollback(self.using) or db.info.transaction_status == TransactionStatus.INERROR
             if status >= 500 or (status >= 400 and is_broken):
                 raise RolledBack
@@ -68,6 +62,7 @@ class Endpoint:
             headers = [(name, value) for name, value in own_response.items() if name.lower() != 'set-cookie']
             return Response(own_response.status_code, own_response.content, headers)
 
+        key = request.headers.get('Idempotency-Key')
         if key is None:
             raise BadRequest('idempotency_key_missing')
         principal = self._principal_of(request)
@@ -78,7 +73,7 @@ class Endpoint:
             response = run_blocking(run_once(Database(self.using), claim, work))
         except RolledBack:
             return own_response
-        return http_response_of(response) if own_response is None else own_response
+        return http_response_of(request, response) if own_response is None else own_response
 
     def _principal_of(self, request: Any) -> Id:
         user = getattr(request, 'user', None)
@@ -89,37 +84,30 @@ class Endpoint:
         return principal
 
 
-def require_storable(request: Any, response: Any) -> Any:
-    if not isinstance(response, HttpResponse):
-        raise Misuse(f"idempotent can store only an HttpResponse, but the view has returned {type(response).__name__}")
-    if hasattr(response, 'accepted_renderer') and not is_of_rest_framework(request):
-        raise Misuse(BEFORE_AUTHENTICATION)
-    return response
-
-
 def rendered(request: Any, response: Any) -> Any:
     """Both frameworks would render it only after the transaction."""
     if is_of_rest_framework(request):
-        response = finalized(request, response)
+        view = request.parser_context['view']
+        response = view.finalize_response(request, response, *view.args, **view.kwargs)
+        keep_as_final(view, response)
     return response.render() if hasattr(response, 'render') else response
 
 
-def finalized(request: Any, response: Any) -> Any:
-    """Has a view of REST framework finalize the response now, and not again when its handler has returned."""
-    view = request.parser_context['view']
+def http_response_of(request: Any, response: Response) -> HttpResponse:
+    result = HttpResponse(response.body, status=response.status)
+    del result['Content-Type']      # Django's default
+    for name, value in response.headers:
+        result[name] = value
+    if is_of_rest_framework(request):
+        keep_as_final(request.parser_context['view'], result)
+    return result
+
+
+def keep_as_final(view: Any, final: HttpResponse) -> None:
+    """A view of REST framework may override finalize_response, which then expects unrendered data, and only once."""
     finalize = view.finalize_response
-    final = finalize(request, response, *view.args, **view.kwargs)
 
     def finalize_another(request: Any, response: Any, *args: object, **kwargs: object) -> Any:
         return response if response is final else finalize(request, response, *args, **kwargs)
 
     view.finalize_response = finalize_another
-    return final
-
-
-def http_response_of(response: Response) -> HttpResponse:
-    result = HttpResponse(response.body, status=response.status)
-    del result['Content-Type']      # Django's default
-    for name, value in response.headers:
-        result[name] = value
-    return result

@@ -5,12 +5,14 @@ from functools import partial, wraps
 from typing import Any
 
 from asgiref.sync import iscoroutinefunction
-from django.db import transaction
+from django.db import connections, transaction
 
 from idem._adapters.django.content import is_of_rest_framework
-from idem._adapters.django.endpoint import BEFORE_AUTHENTICATION, Endpoint
+from idem._adapters.django.endpoint import Endpoint
 from idem._common.faults import Misuse
 
+BEFORE_AUTHENTICATION = ("idempotent would replay a response before REST framework's authentication: "
+                         'put it below @api_view, or on the class with method=')
 ON_A_CLASS = "for a class, put idempotent on the class itself, and name its handler, as in method='post' or 'create'"
 SYNCHRONOUS = 'idempotent needs a synchronous view, since Django has no transactions in asynchronous code'
 
@@ -20,35 +22,44 @@ def wrap_function(view: Callable[..., Any], endpoint: Endpoint) -> Any:
         raise Misuse(BEFORE_AUTHENTICATION)
     if iscoroutinefunction(view):
         raise Misuse(SYNCHRONOUS)
+    run_as_before = as_before(view, endpoint.using)
 
     @wraps(view)
     def wrapped(request: Any, /, *args: object, **kwargs: object) -> Any:
         if not hasattr(request, 'META'):
             raise Misuse(ON_A_CLASS)
         if is_of_rest_framework(request):
-            contain_rollback(request.parser_context['view'], endpoint)
-        return endpoint.serve(request, partial(view, request, *args, **kwargs))
+            contain_rollback(request.parser_context['view'], endpoint.using)
+        elif request.resolver_match and hasattr(request.resolver_match.func, 'cls'):    # it stands on dispatch
+            raise Misuse(BEFORE_AUTHENTICATION)
+        if endpoint.applies_to(request):
+            return endpoint.serve(view, request, *args, **kwargs)
+        return run_as_before(request, *args, **kwargs)
 
     return transaction.non_atomic_requests(endpoint.using)(wrapped)
 
 
 def wrap_class(cls: Any, method: str, endpoint: Endpoint) -> Any:
-    """It wraps the handler that a request is routed to, so another handler may still call that one as a method."""
+    """It wraps the handler that a request is routed to, so another handler may still call that one as a method.
+
+    A class and its bases may have several decorators.  Each one wraps dispatch, and the last for a handler counts.
+    """
     require_handler(cls, method)
     dispatch = cls.dispatch
+    dispatch_as_before = as_before(dispatch, endpoint.using)
 
     @wraps(dispatch)
     def wrapped_dispatch(self: Any, request: Any, /, *args: object, **kwargs: object) -> Any:
         verb = request.method.lower()
-        routed_to = getattr(self, 'action_map', {}).get(verb, verb)     # only a viewset has that map
-        if routed_to == method:
-            setattr(self, verb, partial(serve_handler, endpoint, getattr(self, verb)))
-            contain_rollback(self, endpoint)
-        if (routed_to, endpoint.using) in self._idempotent_handlers:    # by this decorator, or by another
-            return dispatch(self, request, *args, **kwargs)
-        return call_as_configured(endpoint, dispatch, self, request, *args, **kwargs)
+        routed_to = self._idempotent_endpoints.get(getattr(self, 'action_map', {}).get(verb, verb))
+        if routed_to is None or routed_to.using != endpoint.using or not routed_to.applies_to(request):
+            return dispatch_as_before(self, request, *args, **kwargs)
+        if routed_to is endpoint:
+            setattr(self, verb, partial(endpoint.serve, getattr(self, verb)))
+            contain_rollback(self, endpoint.using)
+        return dispatch(self, request, *args, **kwargs)
 
-    cls._idempotent_handlers = {*getattr(cls, '_idempotent_handlers', ()), (method, endpoint.using)}
+    cls._idempotent_endpoints = {**getattr(cls, '_idempotent_endpoints', {}), method: endpoint}
     cls.dispatch = transaction.non_atomic_requests(endpoint.using)(wrapped_dispatch)    # as_view copies that mark
     return cls
 
@@ -69,19 +80,22 @@ def require_handler(cls: Any, method: str) -> None:
         raise Misuse(SYNCHRONOUS)
 
 
-def serve_handler(endpoint: Endpoint, handler: Any, request: Any, /, *args: object, **kwargs: object) -> Any:
-    return endpoint.serve(request, partial(handler, request, *args, **kwargs))
+def as_before(view: Callable[..., Any], using: str) -> Callable[..., Any]:
+    """The view with the transaction that Django would begin, had the wrapper not turned ATOMIC_REQUESTS off for it."""
+    has_opted_out = using in getattr(view, '_non_atomic_requests', ())
+    return view if has_opted_out else partial(call_as_configured, using, view)
 
 
-def contain_rollback(view: Any, endpoint: Endpoint) -> None:
+def contain_rollback(view: Any, using: str) -> None:
     """With ATOMIC_REQUESTS, REST framework's exception handler asks for a rollback of whichever block is open.
 
     In a TestCase, that would be the test's own, so the exception handler gets a block for itself.
     """
     if hasattr(view, 'handle_exception'):
-        view.handle_exception = partial(call_as_configured, endpoint, view.handle_exception)
+        view.handle_exception = partial(call_as_configured, using, view.handle_exception)
 
 
-def call_as_configured(endpoint: Endpoint, function: Callable[..., Any], /, *args: object, **kwargs: object) -> Any:
-    with endpoint.as_configured():
-        return function(*args, **kwargs)
+def call_as_configured(using: str, function: Callable[..., Any], /, *args: object, **kwargs: object) -> Any:
+    if connections[using].settings_dict['ATOMIC_REQUESTS']:
+        function = transaction.atomic(using)(function)
+    return function(*args, **kwargs)
