@@ -40,13 +40,15 @@ wait_until('the test event is published', sub {
 });
 pass('install: the event is published, and the relay says that all is well');
 
-my ($order) = blocks('The same in SQL', 'sql');
+my ($order, $published, $receipt) = blocks('An order, from request to consumer', 'sql');
 my ($response) = $node->value($order, 'shop') =~ /^[0-9a-f-]{36}\nSTARTED\|201\|(\{"order": "[0-9a-f-]{36}"\})$/;
 ok($response, 'the first order is placed');
 is($node->value($order, 'shop'), "REPLAY|201|$response", 'a retry gets its response');
 is($node->value($order =~ s/4\.90/4.9/r, 'shop'), "REPLAY|201|$response", 'also if it is written in another way');
 like($node->value($order =~ s/4\.90/99/r, 'shop'), qr/^MISMATCH\|409\|/, 'another request is refused');
 is($node->value('SELECT count(*) FROM orders', 'shop'), 1, 'there is one order');
+wait_until('both events have a published_at', sub { return scalar $node->value($published, 'shop') =~ /^(?:[0-9a-f-]{36}\|\d.*\n?){2}\z/ });
+is($node->value($receipt x 2, 'shop'), "t\nf", 'inbox_apply is true once');
 
 # The consumer passes over the test event, which is of another type.  It is killed and starts anew at the beginning of
 # the topic, as after the loss of its offsets: nothing is applied again.
@@ -92,16 +94,10 @@ $node->command_ok([ 'env', 'PYTHONPATH=clients/python', '/usr/bin/python3', '-c'
 	'a consumer takes a letter of a type that it skips');
 is($node->value('SELECT state FROM idem.dead_letter', 'wallet'), 'dead', 'which does not count as applied');
 
-# The README's consumer has another name, so it applies the same three orders.
-my ($once, $loyalty) = blocks('Use it', 'python');
+# The README's consumer has another name, so it applies the same three orders.  The Python package's tests run its view.
+my (undef, $loyalty) = blocks('In your service', 'python');
 $node->value('UPDATE points SET balance = 0', 'wallet');
 consume_orders('loyalty', $loyalty);
 is($node->value(q{SELECT count(*), (TABLE points) FROM idem.inbox WHERE consumer = 'loyalty'}, 'wallet'), '3|3', "the README's consumer adds a point for each order");
-
-# The README's request in Python, twice with one key.
-$node->value('CREATE TABLE orders (order_id uuid)', 'wallet');
-$node->command_like([ 'env', 'PYTHONPATH=clients/python', 'PGDATABASE=wallet', '/usr/bin/python3', '-c', "${once}print(place_order('ann', 'k-1', b'{}').status)" ],
-	qr/^201$/, "idem.once answers, call $_") foreach 1, 2;
-is($node->value('SELECT count(*) FROM orders', 'wallet'), 1, 'and places one order');
 
 done_testing();
