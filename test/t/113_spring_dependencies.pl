@@ -31,6 +31,9 @@ $node->value(q{CREATE TABLE parcel (name text); CREATE ROLE service LOGIN; GRANT
 	SELECT idem.grant_rights('consumer', 'service')});
 local @ENV{qw(SPRING_DATASOURCE_URL SPRING_DATASOURCE_USERNAME)} = ('jdbc:postgresql://127.0.0.1:' . $node->port . '/postgres', 'service');
 
+# With spring-web and the tests' Tomcat, the service also starts a web server.
+local @ENV{qw(SERVER_ADDRESS SERVER_PORT)} = ('127.0.0.1', 0);
+
 sub packs_parcel
 {
 	my ($name, @jars) = @_;
