@@ -48,6 +48,7 @@ def idempotent(operation: str, *, method: str | None = None, principal: Callable
     - A write through another alias commits by itself, so a retry may repeat it.
     - The response is rendered inside the transaction.  A later change to its data or context, as in `dispatch` or
       `process_template_response`, is lost, so don't remove hidden fields there.
+    - JSON that idem can't hash, such as a string with a NUL, gets idem's 400.
     - The response is stored in clear, for 3 days by default.
 
     Args:

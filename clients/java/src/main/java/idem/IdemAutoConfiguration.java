@@ -12,6 +12,7 @@ import idem.internal.listener.ContainerRoutes;
 import idem.internal.listener.RequeuedLetters;
 import idem.internal.transactions.SharedState;
 import idem.internal.web.IdempotentAdapter;
+import idem.internal.web.ServiceFlush;
 import io.micrometer.core.instrument.Gauge;
 import io.micrometer.core.instrument.MeterRegistry;
 import io.micrometer.tracing.Tracer;
@@ -24,11 +25,11 @@ import org.apache.commons.logging.LogFactory;
 import org.apache.kafka.clients.consumer.Consumer;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.ConsumerRecords;
+import org.springframework.beans.factory.BeanFactory;
 import org.springframework.beans.factory.BeanFactoryUtils;
 import org.springframework.beans.factory.ListableBeanFactory;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.SmartInitializingSingleton;
-import org.springframework.beans.factory.annotation.Qualifier;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
@@ -158,10 +159,21 @@ public class IdemAutoConfiguration {
     @ConditionalOnClass(HandlerAdapter.class)
     @ConditionalOnWebApplication(type = ConditionalOnWebApplication.Type.SERVLET)
     static class Controllers {
+        private static final String SPRINGS_ADAPTER = "requestMappingHandlerAdapter";
+
         @Bean
-        IdempotentAdapter idemHandlerAdapter(ObjectProvider<Idem> idem,
-                @Qualifier("requestMappingHandlerAdapter") ObjectProvider<HandlerAdapter> spring) {
-            return new IdempotentAdapter(SingletonSupplier.of(idem::getObject), SingletonSupplier.of(spring::getObject),
+        static ServiceFlush idemServiceFlush() {
+            return new ServiceFlush();
+        }
+
+        /** None if Spring's own is no bean, since a DispatcherServlet that finds ours would not make its defaults. */
+        @Bean
+        IdempotentAdapter idemHandlerAdapter(ObjectProvider<Idem> idem, BeanFactory beans) {
+            if (!beans.containsBean(SPRINGS_ADAPTER)) {
+                return null;
+            }
+            return new IdempotentAdapter(SingletonSupplier.of(idem::getObject),
+                SingletonSupplier.of(() -> beans.getBean(SPRINGS_ADAPTER, HandlerAdapter.class)),
                 Request::target);
         }
     }

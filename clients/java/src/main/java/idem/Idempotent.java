@@ -43,13 +43,18 @@ import java.lang.annotation.Target;
  *     permissions don't.
  * <li>The names of principals must be unique across tenants.
  * <li>A {@code @Transactional} method joins the transaction, so its {@code isolation} and {@code timeout} are ignored.
- *     With {@code REQUIRES_NEW} it commits by itself, and is repeated by a retry after a rollback.
- * <li>JPA is flushed after the handler has returned. That writes each entity that it has changed, even without
- *     {@code save}, and a constraint may fail only then.
+ *     JPA is flushed when it returns, but not after a {@code TransactionTemplate}, so flush there yourself. If the
+ *     handler catches its exception and answers below 400, the request fails, unless {@code noRollbackFor} names it.
+ * <li>A method with {@code REQUIRES_NEW} commits by itself, and is repeated by a retry after a rollback. It does not
+ *     see the handler's rows, and waits for ever for one that the handler has changed.
+ * <li>Entities stay managed until the commit, so each change that the handler makes to one is written, even without
+ *     {@code save}. Don't blank an entity's field in order to hide it from the response.
+ * <li>JSON that idem can't hash, such as a string with a NUL, gets idem's 400.
  * <li>These are a {@link Misuse}: a key without a principal, a transaction that is already open, a body that a filter
  *     has consumed, an asynchronous or streaming result, and a view, which includes {@code "redirect:"}.
  * <li>With several {@link Idem} beans, one must be {@code @Primary}.
- * <li>The annotation has no effect without {@link IdemAutoConfiguration}, as in MockMvc's {@code standaloneSetup}.
+ * <li>The annotation has no effect on a service's method, or without {@link IdemAutoConfiguration}, as in MockMvc's
+ *     {@code standaloneSetup}.
  * </ul>
  */
 @Documented

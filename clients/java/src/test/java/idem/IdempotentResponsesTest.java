@@ -6,6 +6,7 @@ import static org.junit.jupiter.api.Assertions.assertNotNull;
 import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
+import idem.store.Checkout;
 import idem.store.Orders.Script;
 import jakarta.servlet.http.Cookie;
 import jakarta.servlet.http.HttpServletResponse;
@@ -51,6 +52,20 @@ class IdempotentResponsesTest extends StoreCase {
         assertAnswer(402, "no money", first);
         assertReplay(first, retry());
         assertStored(1, 1);
+    }
+
+    @Test
+    void aServiceIsFlushedWhereItWouldHaveCommitted() {
+        Checkout checkout = store.getBean(Checkout.class);
+        var first = run(response -> {
+            checkout.buy("tea");
+            int found = jdbc.update("UPDATE effect SET callback = 'paid' WHERE ref = 'tea'");
+            checkout.buy("cake");
+            checkout.emptyCart();
+            return found + " found";
+        });
+        assertAnswer(200, "1 found", first);
+        assertStored(3, 1);
     }
 
     @Test

@@ -108,7 +108,8 @@ public final class IdempotentAdapter implements HandlerAdapter, Ordered {
     }
 
     private Response invoke(HttpServletRequest request, HeldResponse held, Object handler) throws Exception {
-        ModelAndView view = CurrentRequest.with(request, held, () -> spring.get().handle(request, held, handler));
+        ModelAndView view = CurrentRequest.with(request, held,
+            () -> ServiceFlush.during(() -> spring.get().handle(request, held, handler)));
         if (view != null) {
             throw new Misuse("an @Idempotent method can't return a view, which is rendered only after the commit; "
                 + "return a body or a ResponseEntity, also for a redirect");

@@ -1,0 +1,25 @@
+package idem.store;
+
+import jakarta.persistence.EntityManager;
+import org.springframework.stereotype.Service;
+import org.springframework.transaction.annotation.Transactional;
+
+@Service
+public class Checkout {
+    private final EntityManager entities;
+
+    Checkout(EntityManager entities) {
+        this.entities = entities;
+    }
+
+    @Transactional
+    public void buy(String item) {
+        entities.persist(Purchase.of(item));
+    }
+
+    /** As a query with clearAutomatically does. */
+    @Transactional
+    public void emptyCart() {
+        entities.clear();
+    }
+}
