@@ -8,6 +8,7 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicInteger;
@@ -35,6 +36,7 @@ abstract class OwnConsumerCase extends ContainerCase {
     @SuppressWarnings({"deprecation", "removal"})   // Kafka 3 has only this constructor
     final class Client extends MockConsumer<byte[], byte[]> {
         final AtomicInteger polls = new AtomicInteger();
+        final Map<TopicPartition, OffsetAndMetadata> commits = new ConcurrentHashMap<>();
 
         Client() {
             super(OffsetResetStrategy.EARLIEST);
@@ -65,7 +67,13 @@ abstract class OwnConsumerCase extends ContainerCase {
 
         @Override
         public void commitSync(Map<TopicPartition, OffsetAndMetadata> given, Duration timeout) {
+            commits.putAll(given);
             given.forEach((partition, offset) -> offsets.put(partition.partition(), offset.offset()));
+        }
+
+        @Override
+        public Map<TopicPartition, OffsetAndMetadata> committed(Set<TopicPartition> partitions, Duration timeout) {
+            return Map.copyOf(commits);
         }
 
         @Override
@@ -81,9 +89,13 @@ abstract class OwnConsumerCase extends ContainerCase {
     }
 
     Client consume(Inbox inbox, int concurrency, int batchSize) {
+        return consume(inbox, concurrency, batchSize, List.of("paid"));
+    }
+
+    Client consume(Inbox inbox, int concurrency, int batchSize, List<String> topics) {
         String group = inbox.core().name().consumer();
         loops.add(ConsumerLoop.start(
-            new ConsumerPlan(inbox.core(), NO_BROKER, group, List.of("paid"), concurrency, batchSize), () -> {
+            new ConsumerPlan(inbox.core(), NO_BROKER, group, topics, concurrency, batchSize), () -> {
                 var client = new Client();
                 clients.add(client);
                 return client;
@@ -97,6 +109,12 @@ abstract class OwnConsumerCase extends ContainerCase {
             id.substring(0, 1).getBytes(UTF_8), BODY);
         record.headers().add("ce_id", id.getBytes(UTF_8)).add("ce_type", type.getBytes(UTF_8));
         return record;
+    }
+
+    /** Whether the poll thread waits for the open transaction. */
+    static boolean isLeaving() {
+        return Thread.getAllStackTraces().values().stream().flatMap(frames -> List.of(frames).stream())
+            .anyMatch(frame -> frame.getClassName().endsWith("LaneThreads") && "finish".equals(frame.getMethodName()));
     }
 
     static void requeueAll() {

@@ -70,7 +70,7 @@ class OwnConsumerTest extends OwnConsumerCase {
         var inEffect = new CountDownLatch(1);
         Inbox inbox = own.inbox("wallet", message -> {
             inEffect.countDown();
-            await(this::isLeaving);
+            await(OwnConsumerCase::isLeaving);
             write("credit", text(message.value()));
         });
         consume(inbox, 1, 1).receive(FIRST, 0, "a", "b");
@@ -238,12 +238,6 @@ class OwnConsumerTest extends OwnConsumerCase {
         assertThrows(IllegalArgumentException.class, () -> InboxConsumer.of(inbox, kafka(Map.of())));
         assertThrows(IllegalArgumentException.class, () -> consumer.concurrency(0));
         assertThrows(IllegalArgumentException.class, () -> consumer.batchSize(10_001));
-    }
-
-    /** Whether the poll thread waits for the open transaction. */
-    private boolean isLeaving() {
-        return Thread.getAllStackTraces().values().stream().flatMap(frames -> List.of(frames).stream())
-            .anyMatch(frame -> frame.getClassName().endsWith("LaneThreads") && "finish".equals(frame.getMethodName()));
     }
 
     private Inbox failingAtB(AtomicBoolean isBroken) {

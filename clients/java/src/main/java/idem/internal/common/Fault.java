@@ -51,8 +51,12 @@ public enum Fault {
     private static final List<String> HTTP_ERRORS = List.of(
         "org.springframework.web.client.RestClientException",
         "org.springframework.web.reactive.function.client.WebClientException");
-    private static final List<String> JSON_ERRORS = List.of(
-        "com.fasterxml.jackson.core.JacksonException", "tools.jackson.core.JacksonException");
+    private static final List<String> PARSER_ERRORS = List.of(
+        "com.fasterxml.jackson.core.JacksonException", "tools.jackson.core.JacksonException",
+        "com.google.protobuf.InvalidProtocolBufferException");
+
+    /** A schema registry's deserializers raise these too, while the registry is unavailable. */
+    private static final List<String> KAFKA_RETRIABLE = List.of("org.apache.kafka.common.errors.RetriableException");
 
     /** A bad query or mapping; the libraries raise them like faults of the input. */
     private static final List<String> PROGRAM_ERRORS = List.of(
@@ -75,12 +79,12 @@ public enum Fault {
         if (isLikeTimeout(error) || hasAny(error, HTTP_ERRORS)) {
             return DOUBTFUL;
         }
-        if (MALFORMED_STATES.matcher(state).matches() || hasAny(error, JSON_ERRORS)
+        if (MALFORMED_STATES.matcher(state).matches() || hasAny(error, PARSER_ERRORS)
                 || error instanceof IllegalArgumentException || error instanceof DateTimeException) {
             return MALFORMED;
         }
         if (has(error, IOException.class) || has(error, TimeoutException.class)
-                || has(error, OptimisticLockingFailureException.class)) {
+                || has(error, OptimisticLockingFailureException.class) || hasAny(error, KAFKA_RETRIABLE)) {
             return DOUBTFUL;
         }
         return INPUT;

@@ -112,6 +112,7 @@ public final class ConsumerLoop {
                 membership.pollOnce();
             }
             letters.end();
+            membership.followPositions();
         } catch (KafkaException error) {
             logFaultOfKafka(error);
         } finally {
@@ -137,9 +138,12 @@ public final class ConsumerLoop {
         plan.shared().callErrorHook(error);
     }
 
+    /** The hook runs once the consumer has ended, so that it can end the process without waiting for itself. */
     private void fail(Throwable error) {
-        LOG.error(plan.name().consumer() + " stops after " + Fault.nameOf(error), redacted(error));
         stopping.countDown();
+        Exception forHook = error instanceof Exception exception ? exception : new IllegalStateException(error);
+        ended.thenRun(() -> plan.shared().callErrorHook(forHook));
+        LOG.error(plan.name().consumer() + " stops after " + Fault.nameOf(error), redacted(error));
     }
 
     private List<ConsumerStatus> statusesOf(InboxName name) {

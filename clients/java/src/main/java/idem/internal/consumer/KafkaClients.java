@@ -4,8 +4,12 @@ import static org.apache.kafka.clients.consumer.ConsumerConfig.AUTO_OFFSET_RESET
 import static org.apache.kafka.clients.consumer.ConsumerConfig.BOOTSTRAP_SERVERS_CONFIG;
 import static org.apache.kafka.clients.consumer.ConsumerConfig.CLIENT_ID_CONFIG;
 import static org.apache.kafka.clients.consumer.ConsumerConfig.ENABLE_AUTO_COMMIT_CONFIG;
+import static org.apache.kafka.clients.consumer.ConsumerConfig.FETCH_MAX_BYTES_CONFIG;
+import static org.apache.kafka.clients.consumer.ConsumerConfig.FETCH_MAX_WAIT_MS_CONFIG;
 import static org.apache.kafka.clients.consumer.ConsumerConfig.GROUP_ID_CONFIG;
 import static org.apache.kafka.clients.consumer.ConsumerConfig.ISOLATION_LEVEL_CONFIG;
+import static org.apache.kafka.clients.consumer.ConsumerConfig.MAX_PARTITION_FETCH_BYTES_CONFIG;
+import static org.apache.kafka.clients.consumer.ConsumerConfig.MAX_POLL_RECORDS_CONFIG;
 import static org.apache.kafka.clients.consumer.ConsumerConfig.METADATA_MAX_AGE_CONFIG;
 
 import idem.Misuse;
@@ -24,6 +28,14 @@ import org.springframework.kafka.core.ConsumerFactory.Listener;
 public final class KafkaClients {
     private static final int METADATA_MILLIS = 60_000;  // for added partitions; Kafka would take five minutes
     private static final AtomicInteger OPENED = new AtomicInteger();
+
+    /**
+     * The client keeps a paused partition's fetch, and with it the whole response, and a poll may overfill a lane. So
+     * all three are smaller than Kafka's defaults. The shorter wait keeps up the rate of a busy partition, whose next
+     * fetch has to wait for that of the idle ones.
+     */
+    private static final Map<String, Integer> SMALL_FETCHES = Map.of(MAX_PARTITION_FETCH_BYTES_CONFIG, 256 << 10,
+        FETCH_MAX_BYTES_CONFIG, 2 << 20, MAX_POLL_RECORDS_CONFIG, 100, FETCH_MAX_WAIT_MS_CONFIG, 100);
 
     private final ConsumerFactory<?, ?> factory;
 
@@ -58,6 +70,7 @@ public final class KafkaClients {
         settings.put(AUTO_OFFSET_RESET_CONFIG, "earliest");
         settings.put(ISOLATION_LEVEL_CONFIG, "read_committed");
         settings.putIfAbsent(METADATA_MAX_AGE_CONFIG, METADATA_MILLIS);
+        SMALL_FETCHES.forEach(settings::putIfAbsent);
         settings.computeIfPresent(CLIENT_ID_CONFIG, (key, id) -> id + "-idem-" + OPENED.incrementAndGet());
         return settings;
     }

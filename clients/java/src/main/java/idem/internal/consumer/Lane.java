@@ -5,6 +5,7 @@ import idem.internal.inbox.Caller;
 import idem.internal.inbox.InboxSteps;
 import idem.internal.inbox.Progress;
 import java.time.Duration;
+import java.util.concurrent.Callable;
 import java.util.concurrent.Semaphore;
 
 /**
@@ -15,6 +16,7 @@ abstract class Lane implements Caller {
     private final ConsumerPlan plan;
     private final Semaphore turns;
     private final Pauses ownPauses = new Pauses();
+    private volatile boolean isAbandoned;
     private boolean hasTurn;
     private long turnBegan;     // of System.nanoTime
 
@@ -33,6 +35,12 @@ abstract class Lane implements Caller {
     /** Lets the open transaction finish, and cuts every wait short. */
     final void end() {
         ownPauses.end();
+    }
+
+    /** Ends it when nobody waits for it any longer, so that its open transaction begins no further effect. */
+    final void abandon() {
+        end();
+        isAbandoned = true;
     }
 
     final boolean hasEnded() {
@@ -77,6 +85,19 @@ abstract class Lane implements Caller {
     @Override
     public final boolean isLane() {
         return true;
+    }
+
+    /** No one interrupts a lane's thread, and an overflow has unwound by now, so both are failures of the message. */
+    @Override
+    public final <T> T callHandler(Callable<T> handler) throws Exception {
+        if (isAbandoned) {
+            throw new InterruptedException("the consumer has stopped, or has given up this partition");
+        }
+        try {
+            return handler.call();
+        } catch (InterruptedException | StackOverflowError error) {
+            throw new IllegalStateException(error);
+        }
     }
 
     @Override

@@ -60,6 +60,8 @@ final class LaneThreads implements AutoCloseable {
             }
         } catch (InterruptedException interrupted) {
             Thread.currentThread().interrupt();
+        } finally {
+            lanes.forEach(Lane::abandon);
         }
     }
 

@@ -2,6 +2,7 @@ package idem.internal.inbox;
 
 import idem.internal.common.Pauses;
 import java.time.Duration;
+import java.util.concurrent.Callable;
 
 /** The thread that runs an inbox's steps, which may have other duties while a message waits. */
 public interface Caller {
@@ -15,6 +16,11 @@ public interface Caller {
     default void enterConsume() { }
 
     default void leaveConsume() { }
+
+    /** Runs an effect, or the function that finds an event's id. */
+    default <T> T callHandler(Callable<T> handler) throws Exception {
+        return handler.call();
+    }
 
     default void pause(Pauses pauses, Duration time) throws InterruptedException {
         pauses.pause(time);

@@ -106,7 +106,7 @@ public final class InboxSteps {
     }
 
     /** Empty if the batch has failed. */
-    private List<Outcome> applyTogether(List<Message> messages) {
+    public List<Outcome> applyTogether(List<Message> messages) {
         var batch = new Batch(shared.transaction(), messages);
         try {
             while (true) {
@@ -131,7 +131,7 @@ public final class InboxSteps {
         }
     }
 
-    private Outcome applyAlone(Message message) {
+    public Outcome applyAlone(Message message) {
         try {
             Step step = failures.retry(message, () -> step(message));
             while (step.outcome() == null) {
@@ -233,7 +233,7 @@ public final class InboxSteps {
             Message message = messages.get(i);
             if (plan.eventId() != null && !skips(message)) {
                 messages.set(i, withId(message, null));      // for its letter, if the function throws
-                messages.set(i, withId(message, plan.eventId().find(message)));
+                messages.set(i, withId(message, findId(message)));
             }
         }
     }
@@ -243,8 +243,12 @@ public final class InboxSteps {
         if (plan.eventId() == null) {
             return letter;
         }
-        Message found = withId(letter, plan.eventId().find(withId(letter, letter.header("ce_id"))));
+        Message found = withId(letter, findId(withId(letter, letter.header("ce_id"))));
         return found.eventId() == null || found.eventId().length == 0 ? letter : found;
+    }
+
+    private Object findId(Message message) throws Exception {
+        return progress.callHandler(() -> plan.eventId().find(message));
     }
 
     /** Notes the outcomes, given those of the messages that are not skipped, and runs the effects. */
@@ -255,10 +259,11 @@ public final class InboxSteps {
         }
         var hooks = new CommitHooks((message, error) -> failures.reportHook(message, "it is applied", error));
         for (Message message : batch.applied()) {
-            Inbox.Effect effect = same -> {
+            Inbox.Effect effect = same -> progress.callHandler(() -> {
                 plan.handlers().effectOf(message).apply(message);
                 batch.transaction().flush();    // within the effect's span
-            };
+                return null;
+            });
             progress.turnTo(message, batch.transaction());
             batch.transaction().performAfresh(() -> shared.tracing().apply(plan.consumer(), message, effect));
             if (ofWanted.size() > 1) {

@@ -38,14 +38,26 @@ public final class OffsetGaps {
         var partition = new TopicPartition(record.topic(), record.partition());
         long next = nextOffsets.getOrDefault(partition, 0L);
         nextOffsets.put(partition, record.offset() + 1);
-        if (!inThisPoll.add(partition) || record.offset() <= next) {    // a position is only reset between polls
-            return;
+        if (inThisPoll.add(partition) && record.offset() > next) {      // a position is only reset between polls
+            noteJump(partition, next, record.offset(), consumer);
         }
+    }
+
+    /** Call it before that position is committed, since it may have been reset past deleted records. */
+    public void notePosition(TopicPartition partition, long position, Consumer<?, ?> consumer) {
+        long next = nextOffsets.getOrDefault(partition, 0L);
+        nextOffsets.put(partition, position);
+        if (position > next) {
+            noteJump(partition, next, position, consumer);
+        }
+    }
+
+    private void noteJump(TopicPartition partition, long next, long found, Consumer<?, ?> consumer) {
         try {
             // Another member may have read on meanwhile. A new group has no offset, and has missed nothing.
             OffsetAndMetadata committed = consumer.committed(Set.of(partition), TIMEOUT).get(partition);
-            if (committed != null && committed.offset() < record.offset()) {
-                unchecked.add(new Gap(partition, Math.max(next, committed.offset()), record.offset()));
+            if (committed != null && committed.offset() < found) {
+                unchecked.add(new Gap(partition, Math.max(next, committed.offset()), found));
             }
         } catch (RuntimeException error) {
             LOG.warn("could not check " + partition + " for deleted records: " + Fault.nameOf(error));

@@ -8,6 +8,7 @@ import idem.internal.transactions.Transaction;
 import idem.internal.transactions.Watchdog;
 import java.time.Duration;
 import java.time.Instant;
+import java.util.concurrent.Callable;
 import org.apache.commons.logging.LogFactory;
 
 /** Where one call of an inbox stands. Its own thread writes it, and a {@link ConsumerMonitor} reads that of consume. */
@@ -59,6 +60,10 @@ public final class Progress implements AutoCloseable {
 
     boolean isInLane() {
         return caller.isLane();
+    }
+
+    <T> T callHandler(Callable<T> handler) throws Exception {
+        return caller.callHandler(handler);
     }
 
     /** Starts the clock anew, so that a long batch of quick effects is not stalled. */
