@@ -23,13 +23,20 @@ CREATE EXTENSION idem;
 CREATE TABLE wallet (customer integer PRIMARY KEY, balance bigint NOT NULL DEFAULT 0);
 INSERT INTO wallet SELECT generate_series(0, 999);
 CREATE TABLE handwritten_inbox (consumer text, event_id uuid, PRIMARY KEY (consumer, event_id))"""
+SLOW_EFFECT = """
+CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(0.05); RETURN NEW; END $$;
+CREATE TRIGGER slow BEFORE UPDATE ON wallet FOR EACH ROW EXECUTE FUNCTION slow()"""
 GOALS = {'one': ('one by one', 0.7), 'batch': ('in batches of 100', 3)}
 GOAL_AGAINST_LISTENER = 0.9
 # The second tier would compile for most of a minute, on the cores that are measured.
 JAVA = ['java', '-XX:TieredStopAtLevel=1', '-cp', os.environ['BENCH_CLASS_PATH'], 'InboxBench']
+PYTHON = [os.environ['BENCH_PYTHON'], 'test/bench/consumers/inbox.py']
+ASYNCIO = [os.environ['BENCH_PYTHON'], 'test/bench/consumers/inbox_aio.py']
+NODE = ['node', 'test/bench/consumers/inbox.cjs']
 PARTITIONS = 6
 DELAY_MS = 2
 BACKLOGS = {'short': 100_000, 'long': 1_000_000}
+WIDE_PARTITIONS, WIDE_RECORDS, WIDE_PAYLOAD = 48, 2600, b'x' * 1000       # records in each partition
 PAYLOAD = b'{"note": "%s"}' % (b'x' * 388)
 
 
@@ -46,29 +53,30 @@ class Inboxes(Bench):
         self.db = psycopg.connect(autocommit=True)
         self.kafka = Kafka(os.environ['BENCH_FOLDER'], os.environ['BENCH_KAFKA_JARS'])
         for topic, count in BACKLOGS.items():
-            self.fill(topic, count)
+            self.fill(topic, count, PARTITIONS, PAYLOAD)
+        self.fill('wide', WIDE_PARTITIONS * WIDE_RECORDS, WIDE_PARTITIONS, WIDE_PAYLOAD)
 
     def clean_up(self):
         if self.kafka:
             self.kafka.stop()
 
-    def fill(self, topic, count):
-        self.kafka.create_topic(topic, PARTITIONS)
+    def fill(self, topic, count, partitions, payload):
+        self.kafka.create_topic(topic, partitions)
         producer = Producer({'bootstrap.servers': self.kafka.brokers, 'queue.buffering.max.messages': count})
         for number in range(count):
             customer = number % 1000
-            producer.produce(topic, PAYLOAD, str(customer), customer % PARTITIONS, headers={'ce_id': str(uuid.uuid4())})
+            producer.produce(topic, payload, str(customer), customer % partitions, headers={'ce_id': str(uuid.uuid4())})
         if producer.flush(PATIENCE) > 0:
             raise Failed('Kafka did not take the backlog')
 
     def python(self):
-        self.measure('Python', [os.environ['BENCH_PYTHON'], 'test/bench/consumers/inbox.py'], concurrency=1)
+        self.measure('Python', PYTHON, concurrency=1)
 
     def asyncio(self):
-        self.measure('asyncio', [os.environ['BENCH_PYTHON'], 'test/bench/consumers/inbox_aio.py'])
+        self.measure('asyncio', ASYNCIO)
 
     def typescript(self):
-        self.measure('TypeScript', ['node', 'test/bench/consumers/inbox.cjs'])
+        self.measure('TypeScript', NODE)
 
     def java(self):
         self.measure('Java', JAVA)
@@ -79,6 +87,17 @@ class Inboxes(Bench):
         self.compare_with_listener('InboxConsumer, loopback', port)
         with Link(port, DELAY_MS) as link:
             self.compare_with_listener(f'InboxConsumer, {DELAY_MS} ms', link.port)
+
+    def wide(self):
+        """The memory of one member with a backlog on 48 partitions and a slow effect.  Java has a heap of 128 MB."""
+        small_java = [JAVA[0], '-Xmx128m', '-XX:+ExitOnOutOfMemoryError', *JAVA[1:]]
+        self.db.execute(SLOW_EFFECT)
+        for name, command, way, concurrency in (('Python', PYTHON, 'one', 1), ('asyncio', ASYNCIO, 'one', PARTITIONS),
+                                                ('TypeScript', NODE, 'one', PARTITIONS),
+                                                ('InboxConsumer', small_java, 'own-one', PARTITIONS)):
+            wide, usual = (self.peak_megabytes(command, concurrency, topic, way) for topic in ('wide', 'short'))
+            self.figure(f'{name}, MB with a backlog on 48 partitions, against 6', wide, usual, usual / wide, None)
+        self.db.execute('DROP FUNCTION slow CASCADE')
 
     def measure(self, language, command, concurrency=PARTITIONS):
         port = os.environ['PGPORT']
@@ -115,8 +134,8 @@ class Inboxes(Bench):
         self.figure_of_rounds(f'{title}, µs of CPU one by one', cpu['one'], cpu['handwritten'], None,
                               less_is_better=True)
 
-    def peak_megabytes(self, command, concurrency, topic):
-        with self.consuming(command, 'one', concurrency, topic, os.environ['PGPORT']) as program:
+    def peak_megabytes(self, command, concurrency, topic, way='one'):
+        with self.consuming(command, way, concurrency, topic, os.environ['PGPORT']) as program:
             self.watch(program, seconds=8)
             return status_bytes(program.pid, 'VmHWM') / 2**20
 
@@ -138,6 +157,8 @@ class Inboxes(Bench):
             raise Failed(f'{program.args} has ended')
         start, applied, cpu = time.monotonic(), self.applied(), cpu_usec(program.pid)
         wait_for('a round', lambda: time.monotonic() > start + seconds and self.applied() > applied, pause=0.1)
+        if program.poll() is not None:
+            raise Failed(f'{program.args} has ended during the round')
         count = self.applied() - applied
         return Round(round(count / (time.monotonic() - start)), round((cpu_usec(program.pid) - cpu) / count))
 
@@ -145,4 +166,4 @@ class Inboxes(Bench):
         return int(self.db.execute('SELECT sum(balance) FROM wallet').fetchone()[0])
 
 
-sys.exit(main(Inboxes, ['python', 'asyncio', 'typescript', 'java', 'java_own']))
+sys.exit(main(Inboxes, ['python', 'asyncio', 'typescript', 'java', 'java_own', 'wide']))

@@ -11,7 +11,7 @@ from contextlib import contextmanager, suppress
 import idem
 import psycopg
 import pytest
-from confluent_kafka import Producer, TopicPartition
+from confluent_kafka import ConsumerGroupTopicPartitions, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from waiting import pause, wait_until
 
@@ -27,6 +27,7 @@ class Service:
     def __init__(self, client, name=None):
         self.client = client
         self.name = name or f'{client}-{uuid.uuid4()}'
+        self.topics = [self.name]
         self.inbox = None
         self.applied = []
         self.may_return = threading.Event()
@@ -55,7 +56,7 @@ class Service:
     def consume(self, config, stop):
         if self.client == 'confluent':
             self.inbox = idem.Inbox(self.name, lambda: psycopg.connect(DATABASE), self.effect)
-            self.inbox.consume(config, [self.name], stop=stop)
+            self.inbox.consume(config, self.topics, stop=stop)
         else:
             asyncio.run(self.consume_async({name.replace('.', '_'): value for name, value in config.items()}, stop))
 
@@ -65,7 +66,7 @@ class Service:
 
         database = idem.aio.Database(lambda: psycopg.AsyncConnection.connect(DATABASE))
         self.inbox = idem.aio.Inbox(self.name, database, effect)
-        task = asyncio.create_task(self.inbox.consume(config, [self.name]))
+        task = asyncio.create_task(self.inbox.consume(config, self.topics))
         while not stop.is_set() and not task.done():
             await asyncio.wait([task], timeout=0.1)
         task.cancel()
@@ -144,6 +145,38 @@ def test_gaps_that_are_no_loss(service, caplog):
         (producer.abort_transaction if number == 4 else producer.commit_transaction)()
     service.read_up_to(5)
     assert (service.applied, errors(caplog)) == ([2, 3, 5], [])
+
+
+def test_deleted_markers_are_no_loss(service, caplog):
+    def committed():
+        request = ConsumerGroupTopicPartitions(service.name)
+        return ADMIN.list_consumer_group_offsets([request])[service.name].result().topic_partitions
+
+    producer = Producer(KAFKA | {'transactional.id': service.name})
+    producer.init_transactions()
+    for numbers, end in ([0], producer.commit_transaction), ([1, 2, 3], producer.abort_transaction):
+        producer.begin_transaction()
+        service.produce(numbers, producer)
+        end()
+    with service.running():
+        wait_until('the lag is zero', lambda: service.applied and [one.offset for one in committed()] == [6])
+    assert service.client == 'aiokafka' or committed()[0].leader_epoch is not None
+    service.delete_before(6)
+    service.produce([4])
+    service.read_up_to(4)
+    assert (service.applied, errors(caplog)) == ([0, 4], [])
+
+
+@pytest.mark.parametrize(('client', 'config'), [('aiokafka', {}), ('confluent', {}), ('confluent', NEW_PROTOCOL)])
+def test_misspelt_topic_beside_another(client, config, caplog):
+    service = Service(client)
+    service.topics.append(f'{service.name}-typo')
+    service.create_topic()
+    service.produce([0])
+    with service.running(config):
+        wait_until('the event is applied', lambda: service.applied)
+        wait_until('the topic is named', lambda: f'waits for the topic {service.name}-typo' in caplog.text)
+        assert service.inbox.status().state == 'waiting_for_kafka'
 
 
 def test_member_that_hangs_leaves_its_group(service):

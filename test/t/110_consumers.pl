@@ -91,6 +91,27 @@ sys.exit(producer.flush(120))
 END
 }
 
+# In each partition, a transaction with one of the events from FIRST on, and then one that is aborted.
+sub produce_in_transactions
+{
+	my ($topic, $first) = @_;
+
+	return system_or_bail($python, '-c', <<'END', $kafka->brokers, $topic, $first, $PARTITIONS);
+import sys
+from confluent_kafka import Producer
+
+first, partitions = map(int, sys.argv[3:])
+producer = Producer({'bootstrap.servers': sys.argv[1], 'transactional.id': sys.argv[2]})
+producer.init_transactions()
+for start, end in (first, producer.commit_transaction), (first + partitions, producer.abort_transaction):
+    producer.begin_transaction()
+    for n in range(start, start + partitions):
+        producer.produce(sys.argv[2], str(n), headers={'ce_id': f'event-{n}'}, partition=n % partitions)
+    producer.flush(120)
+    end()
+END
+}
+
 sub all_done
 {
 	my ($last, $what) = @_;
@@ -156,6 +177,14 @@ sub try_client
 	  unless $client =~ /auto-commit/;
 	my $last = start($client, 20);
 	all_done(400, "$client: which has committed the offsets of what it did, and no others");
+
+	# A listener's container commits the offsets itself.
+	if (!$in_spring || $client =~ /-own/)
+	{
+		produce_in_transactions($client, 401);
+		wait_for_group($client, 1, '0 0 0 0');
+		all_done(404, "$client: the lag reaches zero after a transactional producer, whose aborted events have no effect");
+	}
 	kill 'TERM', $last->{pid};
 	exit_status($last);
 	return;

@@ -11,6 +11,7 @@ import confluent_kafka
 import idem
 import pytest
 from aiokafka.errors import NoOffsetForPartitionError, OffsetOutOfRangeError
+from confluent_kafka import KafkaError, KafkaException
 from test_batches import effect
 from test_consume import LETTERS, effects, empty_tables, requeue  # noqa: F401
 from test_package import ASYNC_DATABASE, DATABASE, sql
@@ -58,7 +59,16 @@ class ConfluentConsumer:
     def __init__(self, *records):
         self.records = list(records)
         self.partitions = []
-        self.pause, self.resume, self.close = Mock(), Mock(), Mock()
+        self.pause, self.resume, self.close, self.store_offsets = Mock(), Mock(), Mock(), Mock()
+        self.end = confluent_kafka.OFFSET_INVALID       # the position in each partition, after the last record
+        self.topics = {'t': None}
+
+    def position(self, partitions):
+        offset = confluent_kafka.OFFSET_INVALID if self.records else self.end
+        return [confluent_kafka.TopicPartition('t', one.partition, offset) for one in partitions]
+
+    def list_topics(self, timeout):
+        return self
 
     def subscribe(self, _, on_assign, on_revoke):
         self.on_assign, self.on_revoke = on_assign, on_revoke
@@ -81,10 +91,16 @@ class ConfluentConsumer:
         del self.partitions[0]
 
 
-def consume(inbox, consumer, topics, until):
+def confluent_record(partition=0):
+    fields = {'topic': 't', 'partition': partition, 'offset': 0, 'key': None, 'value': b'%d' % partition,
+              'headers': [('ce_id', b'%d' % partition)]}
+    return Mock(error=lambda: None, **{name: Mock(return_value=value) for name, value in fields.items()})
+
+
+def consume(inbox, consumer, topics, until, config=None):
     deadline = time.monotonic() + 60
     with patch('idem._inbox.kafka.confluent.Consumer', return_value=consumer):
-        inbox.consume({}, topics, stop=Mock(is_set=lambda: until() or time.monotonic() > deadline))
+        inbox.consume(config or {}, topics, stop=Mock(is_set=lambda: until() or time.monotonic() > deadline))
 
 
 @pytest.mark.parametrize(('committed', 'error'), [(None, ''), (2, 'deleted offsets 2 to 4'), (9, 'has no offset 9')])
@@ -111,9 +127,7 @@ def test_revoked_partition_is_no_longer_retrying():
             states.append(inbox.status().state)
         return bool(states)
 
-    fields = {'topic': 't', 'partition': 0, 'offset': 0, 'key': None, 'value': b'', 'headers': [('ce_id', b'a')]}
-    record = Mock(error=lambda: None, **{name: Mock(return_value=value) for name, value in fields.items()})
-    consumer, states = ConfluentConsumer(record), []
+    consumer, states = ConfluentConsumer(confluent_record()), []
     inbox = idem.Inbox('c', DATABASE, Mock(side_effect=KeyError))
     consume(inbox, consumer, ['t'], until=revoke_once_paused)
     assert states == ['retrying', 'working']
@@ -125,3 +139,107 @@ def test_pattern_gets_the_letters_of_its_topics():
     consume(idem.Inbox('c', DATABASE, effect), ConfluentConsumer(), ['^t.*'], until=effects)
     assert effects() == ['t paid']
     assert sql(LETTERS) == [('requeued',), ('applied',)]
+
+
+def test_position_is_stored_only_where_all_records_are_done():
+    def fail_in_partition_0(db, message):
+        if message.partition == 0:
+            raise KeyError
+
+    def stored():
+        return [call.kwargs for call in consumer.store_offsets.call_args_list]
+
+    failing, applied = confluent_record(0), confluent_record(1)
+    consumer = ConfluentConsumer(failing, applied)
+    consumer.end, consumer.get_watermark_offsets = 2, Mock(return_value=(0, 2))     # past a transaction's marker
+    inbox = idem.Inbox('c', DATABASE, fail_in_partition_0, max_attempts=100)
+    consume(inbox, consumer, ['t'], until=lambda: len(stored()) > 1)
+    by_record, by_position = stored()
+    assert by_record == {'message': applied}        # which has the leader epoch
+    assert [(one.partition, one.offset) for one in by_position['offsets']] == [(1, 2)]
+
+
+def test_aiokafka_commits_its_position_only_when_all_records_are_done():
+    class Consumer(AioConsumer):
+        """Its last record is followed by a marker.  The base class has an attribute where aiokafka has a method."""
+
+        def __init__(self):
+            self.inner = AioConsumer(self.OLDEST)
+            self.start, self.stop, self.pause, self.resume = AsyncMock(), AsyncMock(), Mock(), Mock()
+            self.getmany, self.commit = self.inner.getmany, self.inner.commit
+            self.highwater, self.partitions_for_topic = Mock(return_value=9), Mock(return_value={0})
+
+        def subscribe(self, topics, listener):
+            self.joining = asyncio.create_task(listener.on_partitions_assigned([self.PARTITION]))
+
+        async def position(self, _):
+            return self.inner.position + (self.inner.position == self.END)
+
+    async def effect(db, message):
+        if message.offset == 7 and not is_repaired.is_set():
+            raise KeyError
+
+    async def main():
+        inbox = idem.aio.Inbox('c', ASYNC_DATABASE, effect, max_attempts=100)
+        task = asyncio.create_task(inbox.consume({}, ['t']))
+        await asyncio.wait_for(until(lambda: sql('SELECT 1 FROM idem.inbox_attempt WHERE attempts >= 3')), 120)
+        await asyncio.wait_for(until(lambda: consumer.inner.committed >= 7), 120)
+        assert consumer.inner.committed == 7
+        is_repaired.set()
+        await asyncio.wait_for(until(lambda: consumer.inner.committed == 9), 120)
+        task.cancel()
+        with suppress(asyncio.CancelledError):
+            await task
+
+    consumer, is_repaired = Consumer(), asyncio.Event()
+    with patch('idem._inbox.kafka.aio.AIOKafkaConsumer', return_value=consumer):
+        asyncio.run(main())
+
+
+def test_one_missing_topic_shows_in_the_status(caplog):
+    def create_once_the_other_is_read():
+        if consumer.store_offsets.called and not states:
+            states.append(inbox.status().state)
+            consumer.topics['typo'] = None
+        if states and inbox.status().state == 'working':
+            states.append('working')
+        return len(states) > 1
+
+    consumer, states, inbox = ConfluentConsumer(confluent_record()), [], idem.Inbox('c', DATABASE, Mock())
+    with patch('idem._inbox.kafka.confluent_status.RECHECK_SECONDS', 0):
+        consume(inbox, consumer, ['t', 'typo'], create_once_the_other_is_read)
+    assert states[:2] == ['waiting_for_kafka', 'working']
+    assert caplog.messages == ['c waits for the topic typo, which does not exist']
+
+
+@pytest.mark.parametrize(('config', 'errors'), [
+    ({'default.topic.config': {'auto.offset.reset': 'latest'}}, 1),
+    ({'topic.auto.offset.reset': 'end'}, 1),
+    ({'default.topic.config': {'auto.offset.reset': 'smallest'}}, 0),
+])
+def test_other_spellings_of_latest_are_logged(config, errors, caplog):
+    consume(idem.Inbox('c', DATABASE, Mock()), ConfluentConsumer(), ['t'], lambda: True, config)
+    assert ['skips the events' in line.message for line in caplog.records
+            if line.levelname == 'ERROR'] == [True] * errors
+
+
+def error_of(module, name, **attributes):
+    """Of a library that the tests don't install."""
+    return type(name, (Exception,), {'__module__': module, **attributes})()
+
+
+@pytest.mark.parametrize(('error', 'attempts'), [
+    (error_of('google.protobuf.message', 'DecodeError'), 1),
+    (RecursionError(), 2),
+    (error_of('confluent_kafka.schema_registry.error', 'SchemaRegistryError', http_status_code=404), 2),
+    (error_of('confluent_kafka.schema_registry.error', 'SchemaRegistryError', http_status_code=503), 20),
+    (KafkaException(KafkaError(KafkaError._TIMED_OUT, retriable=True)), 20),
+    (KafkaException(KafkaError(KafkaError.MSG_SIZE_TOO_LARGE)), 2),
+    (aiokafka.errors.KafkaConnectionError(), 20),
+    (aiokafka.errors.MessageSizeTooLargeError(), 2),
+], ids=repr)
+def test_attempts_after_errors_of_formats_and_of_kafka(error, attempts):
+    inbox = idem.Inbox('c', DATABASE, Mock(side_effect=error), max_attempts=2)
+    with patch('time.sleep'):
+        inbox.handle(idem.Message('t', 0, 0, 'id', None, b'', []))
+    assert sql('SELECT attempts FROM idem.dead_letter') == [(attempts,)]

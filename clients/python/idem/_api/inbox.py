@@ -177,12 +177,13 @@ class Inbox(BaseInbox[Db]):
     on.
 
     - After an outage of the database or a deadlock, the message is retried without limit.
-    - After a `ValueError`, or a data error of SQLSTATE class 22, it becomes a dead letter at once.
+    - After a `ValueError`, Protobuf's `DecodeError`, or a data error of SQLSTATE class 22, it becomes a dead letter at
+      once.
     - After a configuration error, such as a missing table or privilege, an `ImportError`, a `NameError` or most kinds
       of `OSError`, the consumer stops with that error.  A timeout or connection error of the library requests is such
       an `OSError`, and so is a failure of its `json()`.
-    - After a `TimeoutError`, a statement timeout or an error of httpx or aiohttp, it gets 20 attempts, about 15
-      minutes.
+    - After a `TimeoutError`, a statement timeout, an error of httpx or aiohttp, or a retriable error of Kafka or of a
+      schema registry, it gets 20 attempts, about 15 minutes.
     - After any other error, it gets `max_attempts`.
 
     The manual's page "What all packages do" has the complete table.
@@ -376,7 +377,8 @@ class AsyncInbox(BaseInbox[Db]):
             config: The keyword arguments of `AIOKafkaConsumer`.  `group_id` defaults to the inbox's name.  idem commits
                 the offsets itself.  `auto_offset_reset` defaults to `earliest`: if Kafka has deleted unread records,
                 the consumer logs an error and goes on.  With `none`, it stops instead, and also at a partition for
-                which its group has no offset yet.
+                which its group has no offset yet.  The client reads up to `max_partition_fetch_bytes` ahead in each
+                partition, 1 MB by default.
             topics: The names of the topics.
             batch_size: The most messages of one partition to apply in one transaction, 1 by default.
             concurrency: How many partitions it works on at once, each in order; 1 by default.  Give the pool one

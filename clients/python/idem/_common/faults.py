@@ -20,6 +20,7 @@ STALE_STATEMENT = {'0A000': ('RevalidateCachedQuery',),
                    '26000': ('FetchPreparedStatement', 'exec_bind_message', 'exec_describe_statement_message')}
 DEPLOYMENT = ('42', '28', '3D', '3F', '55000', 'XX')
 MALFORMED = ('22', 'ID006')
+KAFKA_CLIENTS = ('aiokafka', 'confluent_kafka', 'cimpl')     # the last is the C module of confluent-kafka
 # libpq reports no SQLSTATE for an error of connecting.
 REFUSED_LOGIN = re.compile('authentication failed|no password supplied|pg_hba.conf|does not exist'
                            '|not permitted to log in|permission denied for database|no such (user|database)')
@@ -127,7 +128,7 @@ def classify(error: BaseException) -> Fault:
         return Fault.DOUBTFUL
     if isinstance(error, OSError):
         return Fault.DEPLOYMENT
-    if isinstance(error, ValueError) or state.startswith(MALFORMED):
+    if isinstance(error, ValueError) or is_bad_protobuf(error) or state.startswith(MALFORMED):
         return Fault.MALFORMED
     return Fault.INPUT
 
@@ -142,7 +143,23 @@ def is_of_service(error: BaseException) -> bool:
     if isinstance(error, OSError) and getattr(error, 'response', None) is not None:     # as in requests
         return True
     library = type(error).__module__.partition('.')[0]
+    if library in KAFKA_CLIENTS and is_retriable_in_kafka(error):
+        return True
     return isinstance(error, HTTPError | TimeoutError) or library in ('httpx', 'aiohttp')
+
+
+def is_retriable_in_kafka(error: BaseException) -> bool:
+    """For an error of a Kafka client, or of the schema registry's client that comes with confluent-kafka."""
+    status = getattr(error, 'http_status_code', None)
+    if isinstance(status, int):
+        return status >= 500 or status in (408, 429)
+    if hasattr(error, 'retriable'):     # aiokafka
+        return bool(error.retriable)
+    return any(hasattr(reason, 'retriable') and reason.retriable() for reason in error.args)
+
+
+def is_bad_protobuf(error: BaseException) -> bool:
+    return (type(error).__module__, type(error).__name__) == ('google.protobuf.message', 'DecodeError')
 
 
 @contextmanager

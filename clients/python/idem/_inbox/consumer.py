@@ -28,6 +28,7 @@ REST_SECONDS = 0.02     # between two polls of a worker that is idle while other
 FINISH_SECONDS = 20     # for the other workers, when one has ended
 REQUEUED_SECONDS = 1    # between two checks for requeued letters
 CLOSE_SECONDS = 5       # for the last commit, and to leave the group
+POSITION_SECONDS = 1    # between two looks at how far the client has read
 METADATA_MS = 60_000    # between two checks for added partitions; both clients would take five minutes
 
 Partition = tuple[str, int]
@@ -36,7 +37,11 @@ LETTERS: Partition = ('', -1)       # stands for the requeued letters, among the
 
 class Client(Protocol):
     async def poll(self, limit: int, seconds: float) -> None:
-        """Calls the loop's receive, revoke and set_in_group.  It delivers nothing for a busy partition."""
+        """Calls the loop's receive, revoke and setters.  It delivers nothing for a busy partition.
+
+        Where the loop is done with a partition, it also marks the client's position, which is past the markers of
+        transactions and past aborted records.  Otherwise the group's lag would never reach zero.
+        """
 
     def mark(self, message: Message) -> None:
         """The offset after this message may be committed."""
@@ -75,6 +80,7 @@ class ConsumerLoop:
         self.outage_until = 0.0
         self.is_working = False
         self.has_worker_ended = False
+        self.missing_topics: set[str] = set()
         self.health = Health(topics)
         self.set_in_group(False)
 
@@ -92,6 +98,19 @@ class ConsumerLoop:
             self.health.end('kafka')
         else:
             self.health.begin('kafka', 'waiting_for_kafka')
+
+    def set_missing_topics(self, topics: set[str]) -> None:
+        for topic in sorted(topics - self.missing_topics):
+            log.warning('%s waits for the topic %s, which does not exist', self.steps.consumer, topic)
+        self.missing_topics = topics
+        if topics:
+            self.health.begin('topics', 'waiting_for_kafka')
+        else:
+            self.health.end('topics')
+
+    def is_done_with(self, partition: Partition) -> bool:
+        """Whether each message that was received is done.  A queue keeps its messages until their commit."""
+        return partition not in self.queues
 
     async def run(self, client: Client, stop: threading.Event) -> None:
         async def work_in(scope: AbstractContextManager[None]) -> None:

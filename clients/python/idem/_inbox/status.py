@@ -30,8 +30,8 @@ class ConsumerStatus:
             - `stopped`: `consume` has not started, or has ended.
             - `stalled`: a transaction is still in your code after a minute, or the loop itself hangs.
             - `waiting_for_database`: the database is away, or has kept idem waiting for a minute.
-            - `waiting_for_kafka`: the consumer is starting, can't reach the brokers or can't log in, or none of its
-              topics exists.
+            - `waiting_for_kafka`: the consumer is starting, can't reach the brokers or can't log in, or one of its
+              topics does not exist.  It still reads the others.
             - `retrying`: a partition waits for a message that has failed or is blocked.
             - `working`: all is well, also when there is nothing to do.
         since: When this state began, in UTC.

@@ -36,6 +36,7 @@ class AioClient(ConsumerRebalanceListener):     # type: ignore[misc]
         self.loop = loop
         self.consumer: Any = None
         self.offsets: dict[TopicPartition, int] = {}
+        self.committed: dict[TopicPartition, int] = {}
         self.next_commit = 0.0
         self.has_joined = False
 
@@ -44,7 +45,10 @@ class AioClient(ConsumerRebalanceListener):     # type: ignore[misc]
             if self.consumer is None:
                 await self.start()
             if time.monotonic() >= self.next_commit:
-                self.loop.set_in_group(self.has_joined and has_coordinator(self.consumer) and self.has_topic())
+                if self.has_joined:
+                    self.loop.set_missing_topics(self.missing_topics())
+                    await self.mark_positions()
+                self.loop.set_in_group(self.has_joined and has_coordinator(self.consumer))
                 await self.commit()
             fetched = await self.fetch(limit, seconds)
         except KafkaError as error:
@@ -59,9 +63,14 @@ class AioClient(ConsumerRebalanceListener):     # type: ignore[misc]
                 self.loop.receive(
                     Message(record.topic, record.partition, record.offset, event_id, record.key, record.value, headers))
 
-    def has_topic(self) -> bool:
-        """aiokafka joins its group even if none of its topics exists, unlike confluent-kafka."""
-        return any(map(self.consumer.partitions_for_topic, self.loop.topics))
+    def missing_topics(self) -> set[str]:
+        return {topic for topic in self.loop.topics if not self.consumer.partitions_for_topic(topic)}
+
+    async def mark_positions(self) -> None:
+        """After a partition's first fetch, position does not wait, so no rebalance can come in between."""
+        for partition in self.consumer.assignment():
+            if self.loop.is_done_with(partition) and self.consumer.highwater(partition) is not None:
+                self.offsets[partition] = await self.consumer.position(partition)
 
     async def fetch(self, limit: int, seconds: float) -> Any:
         free = self.consumer.assignment() - self.loop.busy     # a pause would drop what the client has fetched
@@ -116,6 +125,7 @@ class AioClient(ConsumerRebalanceListener):     # type: ignore[misc]
 
     async def on_partitions_assigned(self, assigned: Iterable[TopicPartition]) -> None:
         self.offsets.clear()    # of a transaction that ended during the rebalance; another member may be further
+        self.committed.clear()
         self.has_joined = True
 
     def mark(self, message: Message) -> None:
@@ -126,7 +136,9 @@ class AioClient(ConsumerRebalanceListener):     # type: ignore[misc]
 
     async def commit(self) -> None:
         self.next_commit = time.monotonic() + COMMIT_SECONDS
-        offsets = {partition: self.offsets[partition] for partition in self.consumer.assignment() & self.offsets.keys()}
+        assignment = self.consumer.assignment()
+        offsets = {partition: offset for partition, offset in self.offsets.items() - self.committed.items()
+                   if partition in assignment}
         if not offsets:
             return
         try:
@@ -135,7 +147,7 @@ class AioClient(ConsumerRebalanceListener):     # type: ignore[misc]
         except (KafkaError, TimeoutError) as error:     # at worst, the messages come again
             log.warning('Kafka: could not commit offsets: %s', type(error).__name__)
         else:
-            self.offsets = dict(self.offsets.items() - offsets.items())
+            self.committed.update(offsets)
 
     async def close(self) -> None:
         if self.consumer is None:

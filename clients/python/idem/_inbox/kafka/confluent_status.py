@@ -1,30 +1,31 @@
-"""Whether confluent-kafka is in its group, with group.protocol=consumer.
-
-No callback then tells of an empty assignment or of brokers that are away.  Only the client's statistics do.
-"""
+"""What confluent-kafka tells no callback: whether it is in its group, and whether its topics exist."""
 
 import json
 import logging
-from collections.abc import Sequence
+import math
+import time
 from typing import Any
 
 from confluent_kafka import Consumer, KafkaException
+
+from idem._inbox.consumer import ConsumerLoop
 
 log = logging.getLogger('idem')
 
 STATISTICS_MS = 2000
 METADATA_SECONDS = 1
+RECHECK_SECONDS = 10    # while a topic is missing
 
 
 class GroupStatistics:
-    def __init__(self, config: dict[str, Any], topics: Sequence[str]) -> None:
+    """With group.protocol=consumer, only the statistics tell of an empty assignment, or of brokers that are away."""
+
+    def __init__(self, config: dict[str, Any]) -> None:
         own_interval = int(config.get('statistics.interval.ms', 0))     # the application's statistics stay as they are
         self.own_callback = config.get('stats_cb') if own_interval else None
         self.settings = {'statistics.interval.ms': own_interval or STATISTICS_MS, 'stats_cb': self.receive}
-        self.topics = topics
         self.is_fresh = False
         self.has_coordinator = False
-        self.has_topic = False
 
     def receive(self, statistics: str) -> None:
         self.has_coordinator = json.loads(statistics).get('cgrp', {}).get('state') == 'up'
@@ -32,23 +33,34 @@ class GroupStatistics:
         if self.own_callback:
             self.own_callback(statistics)
 
-    def is_in_group(self, consumer: Consumer) -> bool:
-        """A member without partitions is a spare one, unless none of its topics exists."""
+    def take_is_in_group(self) -> bool:
         self.is_fresh = False
-        if not self.has_coordinator:
-            return False
-        if consumer.assignment():
-            self.has_topic = False      # it may lose them because the topic is deleted
-            return True
-        self.has_topic = self.has_topic or self.finds_topic(consumer)
-        return self.has_topic
+        return self.has_coordinator
 
-    def finds_topic(self, consumer: Consumer) -> bool:
-        if any(topic.startswith('^') for topic in self.topics):     # only the broker can match a pattern
-            return True
+
+class TopicCheck:
+    """Looks for the topics at the start, after each rebalance, and again while one is missing."""
+
+    def __init__(self, loop: ConsumerLoop) -> None:
+        self.loop = loop
+        self.names = {topic for topic in loop.topics if not topic.startswith('^')}      # a pattern may match none
+        self.due = 0.0
+        loop.health.begin('topics', 'waiting_for_kafka')
+
+    def repeat(self) -> None:
+        self.due = 0.0
+
+    def run_if_due(self, consumer: Consumer) -> None:
+        if time.monotonic() < self.due:
+            return
+        self.due = time.monotonic() + RECHECK_SECONDS
+        missing = self.names - {partition.topic for partition in consumer.assignment()}
         try:
-            existing = consumer.list_topics(timeout=METADATA_SECONDS).topics    # a request by name could create it
+            if missing:     # a request by name could create the topic
+                missing -= consumer.list_topics(timeout=METADATA_SECONDS).topics.keys()
         except KafkaException as error:
             log.warning('Kafka: could not list the topics: %s', error)
-            return False
-        return any(topic in existing for topic in self.topics)
+            return
+        self.loop.set_missing_topics(missing)
+        if not missing:
+            self.due = math.inf
