@@ -55,16 +55,25 @@ sub passes
 	return is($node->value($OBJECTS), $objects, 'its database and its role are gone');
 }
 
-# The README's first listing is a whole file, and the others are in its package.
+# The README's first listing is a whole file, and the others are in its package.  Confluent's libraries are not on Maven Central,
+# so the listing for Avro is left out.  Spring Boot 3 and 4 have Actuator's two types in different artifacts, so those are stand-ins.
 sub readme_sources
 {
-	my ($shop, @others) = grep { !/Stripe/ } $readme =~ /^```java\n(.*?)^```/msg;
+	my ($shop, @others) = grep { !/Stripe|Avro/ } $readme =~ /^```java\n(.*?)^```/msg;
 	my @imports = (qw(idem java.util javax.sql org.junit.jupiter.api), 'static org.junit.jupiter.api.Assertions',
-		map { "org.springframework.$_" } qw(context.annotation http jdbc.core jdbc.datasource jdbc.support kafka.core web.bind.annotation));
+		map { "org.springframework.$_" } qw(context.annotation http jdbc.core jdbc.datasource jdbc.support kafka.core stereotype web.bind.annotation));
 	my $header = join '', "package shop;\n", map { "import $_.*;\n" } @imports;
 	my $server = '//127.0.0.1:' . $node->port . '/';
 
-	return (Shop => $shop, map { /^(?:class|record) (\w+)/m => $header . s{//localhost/}{$server}r } @others, <<~"JAVA");
+	return (Shop => $shop, map { /^(?:class|interface|record) (\w+)/m => $header . s{//localhost/}{$server}r } @others, <<~"HEALTH", <<~"INDICATOR", <<~"JAVA");
+		record Health(boolean isUp) {
+			static Health up() { return new Health(true); }
+			static Health down() { return new Health(false); }
+			Health build() { return this; }
+		}
+		HEALTH
+		interface HealthIndicator { Health health(); }
+		INDICATOR
 		class LivenessTest {
 			\@Test
 			void theProbePassesWhileItsConsumerRuns() throws java.io.IOException {
@@ -73,10 +82,10 @@ sub readme_sources
 					var test = new ShopTest();
 					InboxConsumer consumer = new Warehouse(test.idem, test.db).warehouseConsumer(kafka);
 					consumer.start();
-					int running = new Liveness(consumer).live().getStatusCode().value();
+					Health running = new WarehouseHealthIndicator(consumer).health();
 					consumer.stop();
-					int stopped = new Liveness(consumer).live().getStatusCode().value();
-					assertArrayEquals(new int[] {200, 503}, new int[] {running, stopped});
+					Health stopped = new WarehouseHealthIndicator(consumer).health();
+					assertEquals(List.of(Health.up(), Health.down()), List.of(running, stopped));
 				}
 			}
 		}

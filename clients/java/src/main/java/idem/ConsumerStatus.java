@@ -21,7 +21,10 @@ public record ConsumerStatus(State state, Instant since) {
         STALLED,
         /** The database is unavailable, or has not answered for over a minute. */
         WAITING_FOR_DATABASE,
-        /** The consumer is not in its group, because it is starting, can't reach the brokers or can't log in. */
+        /**
+         * The consumer is not in its group, because it is starting, can't reach the brokers or can't log in. An
+         * {@link InboxConsumer} also reports this while one of its topics does not exist.
+         */
         WAITING_FOR_KAFKA,
         /**
          * A message waits for its next try, because it has failed, is blocked by another transaction, or has met a

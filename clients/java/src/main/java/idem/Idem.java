@@ -282,8 +282,12 @@ public final class Idem implements AutoCloseable {
      *
      * <p>The hook gets the exceptions of a call's {@code send}, of a worker, and of a consumer's Kafka client, and each
      * failure of an inbox's handler that counts as an attempt. When a consumer or worker waits because of a
-     * configuration error, such as a missing table, the hook gets that error once. Unlike those in the package's log,
-     * these exceptions have their messages, which may quote personal data.
+     * configuration error, such as a missing table, the hook gets that error once, whereas an error of Kafka's client
+     * comes again with each try. Unlike those in the package's log, these exceptions have their messages, which may
+     * quote personal data.
+     *
+     * <p>An {@code Error} comes as the cause of an {@code IllegalStateException}. If it stops an {@link InboxConsumer},
+     * the hook is called once that consumer has ended, and may call {@code System.exit}.
      *
      * @param hook a function such as {@code Sentry::captureException}, which several threads may call at once. If it
      *     throws, that is logged and changes no outcome

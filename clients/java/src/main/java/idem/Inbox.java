@@ -43,14 +43,17 @@ import org.apache.kafka.clients.consumer.ConsumerRecord;
  * <li>A configuration error, such as a missing table or privilege, would fail every message, so it makes no dead
  *     letter. A consumer logs it and retries until it is repaired, and {@code handle} throws {@link Unhandled}.
  * <li>A malformed message becomes a dead letter at once. That is assumed for an {@code IllegalArgumentException}, a
- *     {@code DateTimeException}, JSON that Jackson can't read, and SQLSTATE class 22.
- * <li>A timeout, an {@code IOException}, an error of Spring's HTTP clients or a failed optimistic lock gets at least 20
- *     attempts, which take about 15 minutes.
+ *     {@code DateTimeException}, input that Jackson or Protobuf can't parse, and SQLSTATE class 22.
+ * <li>A timeout, an {@code IOException}, an error of Spring's HTTP clients, Kafka's {@code RetriableException} or a
+ *     failed optimistic lock gets at least 20 attempts, which take about 15 minutes.
  * <li>Any other exception gets {@link #maxAttempts maxAttempts}, by default 5.
  * </ul>
  */
 public final class Inbox {
-    /** The handler of an inbox, which writes what an event does to your tables. */
+    /**
+     * The handler of an inbox, which writes what an event does to your tables. In Kotlin, write each one in a map as
+     * <code>Inbox.Effect { message -&gt; ... }</code>.
+     */
     @FunctionalInterface
     public interface Effect {
         /**
@@ -58,7 +61,7 @@ public final class Inbox {
          * once. So don't commit here, and use {@link Call#schedule(Object, Object, Object) Call.schedule} for anything
          * that a rollback can't undo, such as an SMS.
          *
-         * @param message the message, whose key and value are bytes
+         * @param message the message, whose key and value are bytes. Either may be null
          * @throws Exception to roll back. The message is retried, and in the end stored as a dead letter. Throw an
          *     {@code IllegalArgumentException} for a malformed message, which is not retried
          */

@@ -25,8 +25,16 @@ import org.springframework.kafka.core.ConsumerFactory;
  *
  * <p>It commits an offset about a second after the event has been applied, skipped or stored as a dead letter. A
  * message that has to wait holds up only its own partition. During an outage of the database or of Kafka, and after a
- * configuration error such as a missing table, the consumer logs why it is waiting and keeps retrying. Only an
- * {@code Error} makes it stop by itself.
+ * configuration error such as a missing table, the consumer logs why it is waiting and keeps retrying. While one of its
+ * topics does not exist, it consumes the others, and its status is {@code WAITING_FOR_KAFKA}. A missing right to read
+ * one topic holds up all of them.
+ *
+ * <p>Only an {@code Error} makes it stop by itself, and {@link Idem#onError Idem.onError} is then told. A handler's
+ * {@code StackOverflowError} or {@code InterruptedException} merely counts as an attempt. After a rebalance, a failed
+ * message is tried again at once, so its attempts may be used up sooner.
+ *
+ * <p>It reads about 16 MB ahead, divided among its partitions. Kafka's client holds up to one more fetch for each
+ * partition, which is 256 kB, or one of the producer's batches if that is larger.
  *
  * <p>It also retries the dead letters of its topics that an operator has requeued. It takes them from each partition in
  * turn, and one that is blocked by a lock holds up only its key. With {@link Inbox#ordered Inbox.ordered}, a new
@@ -63,8 +71,11 @@ public final class InboxConsumer implements SmartLifecycle {
      * @param inbox the inbox that applies the events
      * @param kafka the source of the brokers, the login and the other client settings, usually Spring Boot's bean.
      *     Whatever it says, the consumer reads only committed records, reads them as bytes, commits the offsets itself,
-     *     and starts a new group at the earliest record
-     * @param topics the names of the topics
+     *     and starts a new group at the earliest record. To save memory, the defaults are 256 kB for
+     *     {@code max.partition.fetch.bytes}, 2 MB for {@code fetch.max.bytes}, and 100 for {@code max.poll.records} and
+     *     {@code fetch.max.wait.ms}. The factory's {@code ConsumerPostProcessor}s are not applied
+     * @param topics the names of the topics. If the brokers create topics on demand, Kafka's client has them create a
+     *     misspelt one too, unless you set {@code allow.auto.create.topics=false}
      * @return a new consumer, on which you can set options
      * @throws IllegalArgumentException if no topic is given
      */
@@ -76,7 +87,8 @@ public final class InboxConsumer implements SmartLifecycle {
     /**
      * Sets the Kafka consumer group. This is required if {@code spring.kafka.consumer.group-id} is set and differs from
      * the inbox's name. A group belongs to one inbox: two inboxes that read a topic in the same group would each miss
-     * events.
+     * events. With a {@code group.instance.id} in the factory, give each consumer a group of its own, or they keep
+     * expelling each other.
      *
      * @param name the group's id, by default the inbox's name
      * @return this consumer
@@ -155,7 +167,8 @@ public final class InboxConsumer implements SmartLifecycle {
 
     /**
      * Stops the consumer, and waits until it has left its group. Open transactions get up to 15 seconds to finish, and
-     * the offsets of all finished messages are committed. The consumer can be started again.
+     * the offsets of all finished messages are committed. No handler begins after this method has returned. The
+     * consumer can be started again.
      */
     @Override
     public void stop() {

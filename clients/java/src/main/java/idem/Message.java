@@ -21,6 +21,8 @@ import org.apache.kafka.clients.consumer.ConsumerRecord;
  * };
  * }</pre>
  *
+ * <p>{@link #key()}, {@link #value()}, {@link #eventId()} and a header's value may be null. A message has no timestamp.
+ *
  * <p>The arrays are not copied. Don't change them, because a retry and a dead letter use the same ones.
  */
 public final class Message {

@@ -15,6 +15,9 @@
  * jar. {@link idem.IdemAutoConfiguration} lists the beans, and the Spring properties that matter. The package logs to
  * the logger {@code idem}. The classes under {@code idem.internal} are not for use, and any release may change them.
  *
+ * <p>There are no nullability annotations. Pass null only where a parameter's description allows it. Where a result may
+ * be null, as the key and the value of a {@link idem.Message} may, its description says so.
+ *
  * <h2>Transactions</h2>
  *
  * <p>The package opens and commits its transactions through Spring's transaction manager, so {@code JdbcTemplate}, JPA
