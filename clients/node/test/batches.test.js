@@ -3,7 +3,8 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { createIdem, fromPg } from '../dist/index.js';
-import { logger, newPool, reset, rows, stub, suite, until, value } from './support.js';
+import { FakeKafkaJs, start } from './consumers.js';
+import { logged, logger, newPool, reset, rows, stub, suite, until, value } from './support.js';
 
 const STATE = `SELECT ARRAY(SELECT ref FROM effect ORDER BY callback::integer), ARRAY(SELECT event_id::text FROM idem.inbox ORDER BY 1),
   ARRAY(SELECT (event_id, kafka_offset, attempts, error)::text FROM idem.dead_letter ORDER BY 1)`;
@@ -56,6 +57,40 @@ suite('batches', () => {
     stop.abort();
     await consuming;
     assert.deepEqual(committed, [[1, 6n]]);
+  });
+
+  it('are taken singly after a failure, with their offsets, and without the dead letter', async () => {
+    const tried = [];
+    const inbox = idem.inbox('c', (tx, message) => {
+      tried.push(String(message.eventId));
+      if (String(message.value) === 'bad') throw new SyntaxError();
+      return String(message.value) === 'locked' ? tx.query("SELECT fail('55P03')") : effect(tx, message);
+    });
+    const client = new FakeKafkaJs();
+    const stop = start(inbox, () => client, { batchSize: 4 });
+    const messages = [record(0, 'a'), record(1, 'b', 'bad'), record(2, 'c'), record(3, 'd', 'locked')];
+    await until(() => client.eachBatch);
+    await client.eachBatch({ batch: { topic: 't', partition: 0, messages }, isRunning: () => true });
+    await until(() => tried.filter((id) => id === 'd').length >= 2);
+    await stop();
+    assert.deepEqual([tried.slice(0, 7).join(''), client.committed], ['ababcdd', { 0: 3 }]);
+  });
+
+  it('begin no effect after the stop', async () => {
+    const begun = [];
+    let letGo;
+    const inbox = idem.inbox('c', (tx, message) => {
+      begun.push(String(message.eventId));
+      return letGo ? undefined : new Promise((resolve) => { letGo = resolve; });
+    });
+    const client = new FakeKafkaJs();
+    const stop = start(inbox, () => client, { batchSize: 2 });
+    await client.deliver(0, [0, 1]);
+    await until(() => letGo);
+    await stop();
+    letGo();
+    await until(() => logged.some((line) => line.includes('has stopped in a transaction')));
+    assert.deepEqual([begun, client.committed], [['0/0'], {}]);
   });
 
   it('are strict in consume', async () => {

@@ -280,6 +280,9 @@ export class InboxSteps<Tx> {
     if (messages.length > 0) {
       const { consumer, handlers, transactions: { policy } } = this;
       await tx.callEach(async (handle, message) => {
+        if (this.transactions.isAbandoned) {   // the last effect of this batch need not have noticed
+          throw new Unavailable('the consumer has stopped');
+        }
         retries.inEffect = message;
         try {
           return await inEffectSpan(policy, consumer, message, () => handlers.apply(handle, message));
