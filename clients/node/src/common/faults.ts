@@ -100,10 +100,11 @@ export function classify(error: unknown): Fault {
   if (error instanceof Unavailable) {
     return 'transient';
   }
-  if (causesOf(error).some(isOfService)) {
+  if (causesOf(error).some((cause) => isOfService(cause) || isRetriableInKafka(cause) || isOfBusyRegistry(cause))) {
     return 'doubtful';
   }
-  if (error instanceof SyntaxError || error instanceof RangeError || MALFORMED.test(state)) {
+  if (error instanceof SyntaxError || error instanceof RangeError || lacksProtobufField(error)
+    || MALFORMED.test(state)) {
     return 'malformed';
   }
   return 'input';
@@ -114,4 +115,29 @@ function isOfService({ name, message, code, syscall, response, getStatus }: Caus
   return name === 'TimeoutError' || name === 'AbortError' || message === 'fetch failed'
     || syscall !== undefined || /^(ECONN|ETIMEDOUT|EPIPE|UND_ERR_)/.test(String(code))
     || (isObject(response) && name !== 'BadRequest' && getStatus === undefined);
+}
+
+/** For an effect that produces records.  Platformatic gathers the errors of its tries, and of a response's parts. */
+function isRetriableInKafka({ name, retriable, code, canRetry, errors }: Cause): boolean {
+  if (String(name).startsWith('KafkaJS')) {
+    return retriable === true;
+  }
+  if (!String(code).startsWith('PLT_KFK_')) {
+    return false;
+  }
+  if (Array.isArray(errors)) {
+    return errors.filter(isObject).some(isRetriableInKafka);
+  }
+  return canRetry === true || code === 'PLT_KFK_NETWORK' || code === 'PLT_KFK_TIMEOUT';
+}
+
+/** The name is that of @kafkajs/confluent-schema-registry, and errorCode is of @confluentinc/schemaregistry. */
+function isOfBusyRegistry({ name, errorCode, status }: Cause): boolean {
+  const isOfRegistry = name === 'ResponseError' || typeof errorCode === 'number';
+  return isOfRegistry && typeof status === 'number' && (status === 429 || status >= 500);
+}
+
+/** protobufjs throws this for a record without a required field. */
+function lacksProtobufField(error: unknown): boolean {
+  return isObject(error) && error.name === 'ProtocolError' && isObject(error.instance);
 }

@@ -15,10 +15,11 @@ const EXAMPLE = "{ 'order-placed': credit, 'order-cancelled': debit }";
  * If it throws, the transaction is rolled back, and the error decides what follows:
  *
  * - After a `SyntaxError`, a `RangeError` or a data exception of the database, the message becomes a dead letter at
- *   once.
+ *   once. That includes a stack overflow, and a Protobuf record that is cut off or lacks a required field. For other
+ *   damage, protobufjs and `@bufbuild/protobuf` throw a plain `Error`, which gets `maxAttempts`.
  * - An outage of the database or a deadlock is retried without limit.
  * - A timeout, a failed `fetch` or system call, or an error with a `response` gets at least 20 attempts, which take
- *   about 15 minutes.
+ *   about 15 minutes. So do Kafka's retriable errors, and a schema registry's status 429 or 5xx.
  * - A configuration error stops the consumer: a missing table, privilege or module, a `ReferenceError` or a
  *   {@link Misuse}.
  * - After any other error, the message becomes a dead letter when it has had `maxAttempts`.
