@@ -41,7 +41,7 @@ export function heldEffect() {
 }
 
 export class FakeKafkaJs extends EventEmitter {
-  events = { CRASH: 'crash', GROUP_JOIN: 'join', HEARTBEAT: 'heartbeat', END_BATCH_PROCESS: 'end' };
+  events = { CRASH: 'crash', GROUP_JOIN: 'join', HEARTBEAT: 'heartbeat', FETCH_START: 'fetch', END_BATCH_PROCESS: 'end' };
   committed = {};
   connect = nothing;
   subscribe = nothing;

@@ -11,6 +11,8 @@ const READY_BYTES = 2 ** 20;
  */
 const FETCH_BYTES = 16 * 2 ** 20;
 const MAX_BYTES = 256 * 2 ** 20;
+/** Beyond the budget, for what partitions had been sent by the time that they were found to be blocked. */
+const RESERVE_BYTES = 2 * FETCH_BYTES;
 
 export type Assignment = readonly { topic: string; partitions: number[] }[];
 
@@ -83,10 +85,20 @@ export class Backlog {
   isFull(): boolean {
     const all = this.assignedPartitions();
     const now = performance.now();
-    const total = all.reduce((sum, { bytes }) => sum + bytes, 0);
+    const budget = this.#budget(all.length);
+    const moving = all.filter(({ isBlocked }) => !isBlocked);
     const ready = all.filter(({ due }) => due <= now).reduce((sum, { bytes }) => sum + Math.min(bytes, READY_BYTES), 0);
-    const fetches = Math.min(this.concurrency, all.length) + 1;
-    return total > Math.min(fetches * FETCH_BYTES, MAX_BYTES) || ready >= this.concurrency * READY_BYTES;
+    return ready >= this.concurrency * READY_BYTES || bytesOf(moving) > budget || bytesOf(all) > budget + RESERVE_BYTES;
+  }
+
+  /**
+   * The partitions that a client must leave out of its next fetch: they are blocked, and have their share of the
+   * budget.  Others may exceed theirs, since a fetch without them could wait for seconds while they run dry.
+   */
+  partitionsToPause(): Partition[] {
+    const all = this.assignedPartitions();
+    const share = this.#budget(all.length) / (all.length + 1);   // one is for those that have had no message yet
+    return all.filter(({ isBlocked, bytes }) => isBlocked && bytes >= share);
   }
 
   async commit(send: (offsets: Offset[]) => Promise<void>): Promise<void> {
@@ -122,6 +134,11 @@ export class Backlog {
     });
   }
 
+  #budget(partitions: number): number {
+    const fetches = Math.min(this.concurrency, partitions) + 1;
+    return Math.min(fetches * FETCH_BYTES, MAX_BYTES);
+  }
+
   #applyAssignment(one: Partition): void {
     const { topic, partition } = one.id;
     if (this.#assignment?.some((part) => part.topic === topic && part.partitions.includes(partition)) ?? true) {
@@ -130,4 +147,8 @@ export class Backlog {
       one.revoke();
     }
   }
+}
+
+function bytesOf(partitions: Partition[]): number {
+  return partitions.reduce((sum, { bytes }) => sum + bytes, 0);
 }

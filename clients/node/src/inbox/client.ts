@@ -12,3 +12,10 @@ export interface Client {
   /** Whether a new client would fail in the same way. */
   isPermanent(error: unknown): boolean;
 }
+
+/** Neither library reads any topic while one of them is missing. */
+export class MissingTopics extends Error {
+  constructor(topics: string[]) {
+    super(`waiting for topics that do not exist: ${topics.join(', ')}`);
+  }
+}

@@ -9,7 +9,7 @@ import { warnOfUnknown } from '../common/options.js';
 import type { Logger } from '../common/policy.js';
 import { aborted, within } from '../common/waiting.js';
 import { Backlog } from './backlog.js';
-import type { Client } from './client.js';
+import { type Client, MissingTopics } from './client.js';
 import { Membership } from './groups.js';
 import type { ConsumeOptions } from './inbox-client.js';
 import { OwnLetters } from './letters.js';
@@ -70,6 +70,7 @@ async function read(
 ): Promise<void> {
   const ended = applied.then(() => 'ended' as const);
   const logFailure = (error: unknown): void => { logger.warn(`idem: Kafka: ${describe(error)}`); };
+  let lastFailure = '';
   for (;;) {
     const client = newClient();
     const closing = new AbortController();
@@ -84,7 +85,10 @@ async function read(
       if (client.isPermanent(error)) {
         throw new Error(`Kafka: ${describe(error)}`);   // the error itself can hold records
       }
-      logFailure(error);
+      if (!(error instanceof MissingTopics) || error.message !== lastFailure) {
+        logFailure(error);
+      }
+      lastFailure = describe(error);
     } finally {
       closing.abort();
       membership.lose();

@@ -14,6 +14,10 @@ export interface Inbox {
    * commits an offset about a second after its transaction, applies the dead letters that an operator has requeued, and
    * outlasts outages of both the database and Kafka.
    *
+   * All partitions share one budget for reading ahead: 32 MB, and 16 MB for each further one that is applied at once.
+   * A blocked partition is no longer fetched once it has its share, so the others go on. It keeps what it was already
+   * sent, and if many are blocked and together hold 32 MB more than the budget, all reading waits.
+   *
    * When the signal aborts, each open transaction gets 3 seconds to finish, and is otherwise rolled back. `consume`
    * then commits its offsets and leaves the group. Await it before you end the pool. In NestJS, start it without
    * awaiting it, and abort and await it in `beforeApplicationShutdown`.
@@ -116,6 +120,8 @@ export interface InboxClient extends Inbox {
  * Keep `sessionTimeout` short: the group waits that long after a member has died, and sometimes when its coordinator
  * moves to another broker. KafkaJS finds added partitions only after `metadataMaxAge`, and waits for up to
  * `maxWaitTimeInMs` before it rejoins or leaves the group. All three are in milliseconds.
+ *
+ * Only Platformatic's commits carry the leader epoch, since KafkaJS can't send one.
  *
  * @returns The consumer itself, not a promise.
  *

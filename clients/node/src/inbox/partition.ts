@@ -12,6 +12,7 @@ import { Queue } from './steps.js';
 const BYTES_PER_MESSAGE = 1000;
 /** How long a revoked partition keeps its messages.  Much later, the inbox would not know them as duplicates. */
 const KEEP_MS = 60_000;
+const BLOCKED_MS = 5000;   // in which no try has finished a message
 
 export interface TopicPartition {
   topic: string;
@@ -27,11 +28,15 @@ export class Partition extends Queue {
   readonly label: string;
   /** On the clock of performance.now(). */
   due = 0;
+  /** When the first try of the first message began, on the same clock. */
+  triedSince: number | undefined;
   wasContended = false;
   bytes = 0;
   uncommitted: Offset | undefined;
   /** Where the client reads on, if it has delivered anything since the partition was assigned. */
   position: bigint | undefined;
+  /** The client has fetched something since the partition was assigned, if only the markers of transactions. */
+  hasFetched = false;
   hasDropped = false;
 
   #revokedAt: number | undefined;
@@ -49,6 +54,12 @@ export class Partition extends Queue {
 
   get hasWork(): boolean {
     return this.isAssigned && this.messages.length > 0;
+  }
+
+  /** It is in a backoff, or its first message takes long. */
+  get isBlocked(): boolean {
+    const now = performance.now();
+    return this.due > now || now - (this.triedSince ?? now) > BLOCKED_MS;
   }
 
   add(message: Message): void {
@@ -75,6 +86,7 @@ export class Partition extends Queue {
   /** For the messages that a step has taken off the queue. */
   markDone(messages: Message[]): void {
     for (const message of messages) {
+      this.triedSince = undefined;
       this.bytes -= sizeOf(message);
       if (this.#leftOver > 0) {
         this.#leftOver -= 1;
@@ -97,7 +109,9 @@ export class Partition extends Queue {
     this.uncounted = undefined;
     this.isDraining = false;
     this.position = undefined;
+    this.hasFetched = false;
     this.due = 0;
+    this.triedSince = undefined;
   }
 
   dropIfExpired(): void {

@@ -53,6 +53,7 @@ export class Scheduler<Tx> {
 
   async #applyPartition(partition: Partition): Promise<void> {
     const start = performance.now();
+    partition.triedSince ??= start;
     this.monitor.beginStep(partition, partition.messages[0]);
     const step = await this.steps.step(partition, this.batchSize);
     this.#endStep(partition, step);

@@ -16,7 +16,8 @@ export interface ConsumerStatus {
    * - `'stopped'`: `consume` has not started, or has ended.
    * - `'stalled'`: a transaction has been open for over a minute, and is in one of your handlers.
    * - `'waiting_for_database'`: the database is away, or has kept idem waiting for a minute.
-   * - `'waiting_for_kafka'`: the consumer is not in its group, because it is starting or can't reach the brokers.
+   * - `'waiting_for_kafka'`: the consumer is not in its group, because it is starting, can't reach the brokers, or
+   *   names a topic that does not exist. By default, KafkaJS creates such a topic if the brokers allow that.
    * - `'retrying'`: a message or a requeued dead letter has failed or is blocked, and waits for its next try.
    * - `'working'`: all is well, also when there is nothing to do.
    */

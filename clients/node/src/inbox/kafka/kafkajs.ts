@@ -2,10 +2,11 @@
 
 import { causesOf } from '../../common/faults.js';
 import type { Policy } from '../../common/policy.js';
-import type { Backlog } from '../backlog.js';
-import type { Client } from '../client.js';
+import type { Assignment, Backlog } from '../backlog.js';
+import { type Client, MissingTopics } from '../client.js';
 import type { Membership } from '../groups.js';
 import type { KafkaRecord } from '../message.js';
+import type { Partition } from '../partition.js';
 import { trackBrokers } from './kafkajs-brokers.js';
 import { observeResets, resetListeners } from './kafkajs-resets.js';
 import { logOutOfRange } from './out-of-range.js';
@@ -23,6 +24,7 @@ interface Payloads {
   CRASH: { error: Error };
   GROUP_JOIN: { groupId: string; leaderId: string; memberId: string; memberAssignment: Record<string, number[]> };
   HEARTBEAT: unknown;
+  FETCH_START: unknown;
   END_BATCH_PROCESS: { topic: string; partition: number; lastOffset: string };
 }
 
@@ -32,6 +34,8 @@ export interface KafkaJsConsumer {
   connect(): Promise<void>;
   subscribe(options: { topics: string[]; fromBeginning: boolean }): Promise<void>;
   run(options: { autoCommit: boolean; eachBatch: (payload: EachBatch) => Promise<void> }): Promise<void>;
+  pause(partitions: Assignment): void;
+  resume(partitions: Assignment): void;
   commitOffsets(offsets: { topic: string; partition: number; offset: string }[]): Promise<void>;
   disconnect(): Promise<void>;
 }
@@ -80,6 +84,21 @@ export function onKafkaJs(consumer: KafkaJsConsumer, policy: Policy): Client {
     whileOpen('END_BATCH_PROCESS', (batch) => { backlog.partitionOf(batch).advance(BigInt(batch.lastOffset) + 1n); });
   }
 
+  function pauseBlocked(backlog: Backlog): void {
+    const listed = ({ id }: Partition): Assignment => [{ topic: id.topic, partitions: [id.partition] }];
+    let paused: Partition[] = [];
+    whileOpen('FETCH_START', () => {
+      const wanted = backlog.partitionsToPause();
+      for (const partition of paused.filter((one) => !wanted.includes(one))) {
+        consumer.resume(listed(partition));
+      }
+      for (const partition of wanted.filter((one) => !paused.includes(one))) {
+        consumer.pause(listed(partition));
+      }
+      paused = wanted;
+    });
+  }
+
   async function close(): Promise<void> {
     closed = true;
     await Promise.allSettled([joining]);   // during a join, disconnect would leave a member that nothing can stop
@@ -95,9 +114,10 @@ export function onKafkaJs(consumer: KafkaJsConsumer, policy: Policy): Client {
       checkGroup(membership);
       whileOpen('HEARTBEAT', () => { membership.confirm(); });
       keepInformed(backlog);
+      pauseBlocked(backlog);
       trackBrokers();
       await consumer.connect();
-      await consumer.subscribe({ topics, fromBeginning: true });
+      await subscribe(consumer, topics);
       if (!isOpen()) {
         return consumer.disconnect();
       }
@@ -138,4 +158,33 @@ export function onKafkaJs(consumer: KafkaJsConsumer, policy: Policy): Client {
     isPermanent: (error) =>
       causesOf(error).some(({ name, type }) => PERMANENT.test(String(name)) || PERMANENT.test(String(type))),
   };
+}
+
+/** The client's error does not say which topic is missing, so each is then tried by itself. */
+async function subscribe(consumer: KafkaJsConsumer, topics: string[]): Promise<void> {
+  if (await trySubscribe(consumer, topics)) {
+    return;
+  }
+  const missing: string[] = [];
+  for (const topic of topics) {
+    if (!await trySubscribe(consumer, [topic])) {
+      missing.push(topic);
+    }
+  }
+  if (missing.length > 0) {
+    throw new MissingTopics(missing);
+  }
+}
+
+/** Tells whether all the topics exist. */
+async function trySubscribe(consumer: KafkaJsConsumer, topics: string[]): Promise<boolean> {
+  try {
+    await consumer.subscribe({ topics, fromBeginning: true });
+    return true;
+  } catch (error) {
+    if (causesOf(error).some(({ type }) => type === 'UNKNOWN_TOPIC_OR_PARTITION')) {
+      return false;
+    }
+    throw error;
+  }
 }

@@ -4,18 +4,18 @@ import type { EventEmitter } from 'node:events';
 import type { Readable } from 'node:stream';
 import type { Policy } from '../../common/policy.js';
 import type { Assignment, Backlog } from '../backlog.js';
-import type { Client } from '../client.js';
+import { type Client, MissingTopics } from '../client.js';
 import type { Membership } from '../groups.js';
 import type { KafkaRecord } from '../message.js';
 import type { Offset, TopicPartition } from '../partition.js';
 import { logOutOfRange } from './out-of-range.js';
+import { type Fetch, Fetches, NO_EPOCH } from './platformatic-fetches.js';
 
 const EARLIEST = -2n;
 const LATEST = -1n;
 const OFFSET_OUT_OF_RANGE = 1;
 const LACKS = 'this version of @platformatic/kafka lacks';
 const WAIT_MS = 500;
-const PARTITION_BYTES = 2 ** 20;   // as in other clients; in this one, a single partition may fill a whole fetch
 const PERMANENT = /^PLT_KFK_(UNSUPPORTED_COMPRESSION|AUTHENTICATION)$|AUTHORIZATION_FAILED$/;
 
 interface Metadata {
@@ -40,7 +40,7 @@ export interface PlatformaticConsumer extends EventEmitter {
   memberId?: string | null;
   connections?: Connections;
   consume(options: { topics: string[]; mode: string; fallbackMode: string; autocommit: boolean }): Promise<Stream>;
-  fetch?(options: unknown, callback?: (error: Error | null, response?: unknown) => void): unknown;
+  fetch?: Fetch;
   commit(options: { offsets: (Offset & { leaderEpoch: number })[] }): Promise<void>;
   listOffsets(options: { topics: string[]; timestamp: bigint }): Promise<Map<string, bigint[]>>;
   listCommittedOffsets(options: { topics: Assignment }): Promise<Map<string, bigint[]>>;
@@ -61,6 +61,24 @@ interface Layer {
 export function onPlatformatic(consumer: PlatformaticConsumer, policy: Policy): Client {
   let closed = false;
   const isOpen = (): boolean => !closed;
+  const fetches = new Fetches();
+
+  function commit(offsets: Offset[]): Promise<void> {
+    return consumer.commit({ offsets: offsets.map((one) => ({ ...one, leaderEpoch: fetches.epochBefore(one) })) });
+  }
+
+  function steerFetches(backlog: Backlog): void {
+    consumer.on('client:metadata', ({ topics }: Metadata) => {
+      for (const [name, topic] of topics) {
+        if (topic) {
+          fetches.topics.set(topic.id, name);
+        }
+      }
+    });
+    if (consumer.fetch) {
+      consumer.fetch = fetches.wrap(consumer.fetch.bind(consumer), backlog, isOpen);
+    }
+  }
 
   function reportAssignment(backlog: Backlog): void {
     if (consumer.assignments === undefined) {
@@ -105,7 +123,7 @@ export function onPlatformatic(consumer: PlatformaticConsumer, policy: Policy): 
         await backlog.changed(WAIT_MS);
       }
       if (isOpen() && backlog.partitionOf(id).isAssigned) {
-        await backlog.commit((offsets) => commit(consumer, offsets));
+        await backlog.commit(commit);
         await resetIfOutOfRange(consumer, id, policy);
       }
     }
@@ -114,8 +132,10 @@ export function onPlatformatic(consumer: PlatformaticConsumer, policy: Policy): 
   async function read(topics: string[], backlog: Backlog, membership: Membership): Promise<void> {
     refuseMissingBrokers(consumer);
     preventSilentResets(consumer);
+    steerFetches(backlog);
     if (consumer.groupId !== undefined) {
       membership.enter({ name: consumer.groupId, cluster: await clusterOf(consumer) });
+      await requireTopics(consumer, topics);
     }
     if (!isOpen()) {
       return;
@@ -131,9 +151,7 @@ export function onPlatformatic(consumer: PlatformaticConsumer, policy: Policy): 
         }
       });
     }
-    const share = backlog.concurrency > 1 ? { maxBytesPerPartition: PARTITION_BYTES } : {};
-    const stream =
-      await consumer.consume({ topics, mode: 'committed', fallbackMode: 'earliest', autocommit: false, ...share });
+    const stream = await consumer.consume({ topics, mode: 'committed', fallbackMode: 'earliest', autocommit: false });
     try {
       await fill(backlog, stream);
     } catch (error) {
@@ -145,7 +163,7 @@ export function onPlatformatic(consumer: PlatformaticConsumer, policy: Policy): 
   return {
     read: (topics, backlog, membership) => Promise.race([untilUnfit(consumer), read(topics, backlog, membership)]),
 
-    commit: (offsets) => commit(consumer, offsets),
+    commit,
 
     async close() {
       closed = true;
@@ -168,6 +186,27 @@ async function clusterOf(consumer: PlatformaticConsumer): Promise<string> {
   const { id, brokers } = await consumer.metadata({ topics: [] });
   const addresses = [...brokers.values()].map(({ host, port }) => `${host}:${String(port)}`);
   return [id, ...addresses.sort()].join(' ');
+}
+
+/** Asking creates a topic only if reading it would too, which takes the client's option autocreateTopics. */
+async function requireTopics(consumer: PlatformaticConsumer, topics: string[]): Promise<void> {
+  const found = await Promise.all(topics.map((topic) => exists(consumer, topic)));
+  const missing = topics.filter((_, index) => !found[index]);
+  if (missing.length > 0) {
+    throw new MissingTopics(missing);
+  }
+}
+
+async function exists(consumer: PlatformaticConsumer, topic: string): Promise<boolean> {
+  try {
+    await consumer.metadata({ topics: [topic] });
+    return true;
+  } catch (error) {
+    if ((error as Layer).code === 'PLT_KFK_USER') {   // the client puts this in place of the broker's error
+      return false;
+    }
+    throw error;
+  }
 }
 
 /** Rejects when the client needs to be replaced although its stream goes on. */
@@ -217,14 +256,15 @@ function preventSilentResets(consumer: PlatformaticConsumer): void {
 function passMarkers(backlog: Backlog, { offsetsToFetch }: Stream): void {
   for (const partition of backlog.assignedPartitions()) {
     const next = offsetsToFetch?.get(`${partition.id.topic}:${String(partition.id.partition)}`);
-    if (next !== undefined && next > (partition.position ?? next)) {
+    if (next === undefined) {
+      continue;
+    }
+    // Until a partition has been fetched, the stream's offset may be older than the group's.
+    const hasMoved = partition.position === undefined ? partition.hasFetched : next > partition.position;
+    if (hasMoved) {
       partition.advance(next);
     }
   }
-}
-
-function commit(consumer: PlatformaticConsumer, offsets: Offset[]): Promise<void> {
-  return consumer.commit({ offsets: offsets.map((one) => ({ ...one, leaderEpoch: -1 })) });
 }
 
 /** Those of which a fetch has failed for that reason. */
@@ -256,7 +296,7 @@ async function resetIfOutOfRange(
   const end = pick(await consumer.listOffsets({ topics: [topic], timestamp: LATEST }));
   if (offset >= 0n && (offset < oldest || offset > end)) {
     logOutOfRange(policy.logger, { topic, partition, offset }, oldest);
-    await commit(consumer, [{ topic, partition, offset: oldest }]);
+    await consumer.commit({ offsets: [{ topic, partition, offset: oldest, leaderEpoch: NO_EPOCH }] });
   }
 }
 
