@@ -1,0 +1,99 @@
+package idem
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+// ErrMalformed is what an effect wraps or returns for a message that can never be applied.
+var ErrMalformed = errors.New("malformed message")
+
+var (
+	errUnavailable    = errors.New("unavailable")
+	errSessionLost    = errors.New("the session was lost during a callback")
+	errEnded          = errors.New("a callback has ended the transaction")
+	errCommittedEarly = errors.New("a callback ran COMMIT, so a part of its work is stored")
+)
+
+// A fault is a kind of error, as in "How faults are treated" (docs/packages.md).
+type fault int
+
+const (
+	other      fault = iota
+	transient        // passes by itself
+	doubtful         // may be caused by the message or by the environment
+	deployment       // needs a repair, such as a missing grant
+	malformed        // is caused by the message
+)
+
+func classify(err error) fault {
+	switch {
+	case errors.Is(err, errCommittedEarly), hasState(err, "55000", "28", "3D", "3F", "42", "XX"):
+		return deployment
+	case errors.Is(err, errUnavailable), hasState(err, "40001", "40P01", "55P03", "25006", "57P", "08", "53", "58"):
+		return transient
+	case errors.Is(err, errSessionLost), hasState(err, "57014", "25P03", "25P04"), isStaleStatement(err):
+		return doubtful
+	case errors.Is(err, ErrMalformed), hasState(err, "ID006", "22"):
+		return malformed
+	default:
+		return other
+	}
+}
+
+// MayRetry tells whether the same request may succeed later, so that its client should get a 503.
+func MayRetry(err error) bool {
+	kind := classify(err)
+	return kind == transient || kind == doubtful
+}
+
+// Describe is the text of err for a log. It leaves out a message of the server that may quote data.
+func Describe(err error) string {
+	message := serverError(err).Message
+	if message == "" || hasState(err, "22004", "42501", "42P01", "42703", "28", "3D", "57") {
+		return err.Error()
+	}
+	return strings.ReplaceAll(err.Error(), message, "message left out")
+}
+
+// connectionError makes a failed or lost connection transient, unless the server has refused the login.
+func connectionError(err error) error {
+	if classify(err) == deployment {
+		return err
+	}
+	return fmt.Errorf("%w: %s", errUnavailable, Describe(err))
+}
+
+// isSuperseded tells whether the attempt no longer owns its record.
+func isSuperseded(err error) bool {
+	return hasState(err, "ID001", "ID002")
+}
+
+func isStaleStatement(err error) bool {
+	routine := serverError(err).Routine
+	return hasState(err, "0A000") && routine == "RevalidateCachedQuery" ||
+		hasState(err, "26000") && routine == "FetchPreparedStatement"
+}
+
+// hasState tells whether the SQLSTATE of err begins with one of the prefixes.
+func hasState(err error, prefixes ...string) bool {
+	state := serverError(err).Code
+	for _, prefix := range prefixes {
+		if strings.HasPrefix(state, prefix) {
+			return true
+		}
+	}
+	return false
+}
+
+// serverError is the error of PostgreSQL that err wraps, or else an empty one.
+func serverError(err error) *pgconn.PgError {
+	var found *pgconn.PgError
+	if errors.As(err, &found) {
+		return found
+	}
+	return &pgconn.PgError{}
+}

@@ -1,0 +1,117 @@
+package idem
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"strings"
+	"time"
+	"unicode/utf8"
+)
+
+// Request is what identifies a client's request.
+type Request struct {
+	Principal string // who has signed in
+	Key       string // the header Idempotency-Key
+	Body      []byte // JSON, as it was received
+}
+
+// Attempt is one try at a request. It owns the record until another takes over.
+type Attempt struct {
+	Principal  string
+	Key        string
+	ResourceID string          // a UUID for your row, which a failover can change
+	CallKey    string          // the idempotency key for the provider, which never changes
+	Context    json.RawMessage // the parameters of the call, as the first attempt stored them
+
+	number   int64
+	deadline time.Time // of its call
+}
+
+// attemptColumns are the columns that Attempt.fields scans.
+const attemptColumns = `principal_id, idempotency_key, coalesce(attempt, 0), coalesce(resource_id::text, ''),
+	coalesce(context ->> 'call_key', resource_id::text, ''), context`
+
+func (a *Attempt) fields() []any {
+	return []any{&a.Principal, &a.Key, &a.number, &a.ResourceID, &a.CallKey, &a.Context}
+}
+
+// A claim is what idem_try_insert returns: an attempt if run is true, and otherwise the response to send.
+type claim struct {
+	Attempt
+	outcome      string
+	run, changed bool
+	response     Response
+}
+
+// A mark says that an external call follows the claim. Its fields are nil if none does.
+type mark struct {
+	namespace            *string
+	timeout, dedupWindow *time.Duration
+	context              json.RawMessage
+}
+
+// A badRequest is the code of a problem with the client's key or body.
+type badRequest string
+
+func (code badRequest) Error() string { return string(code) }
+
+func (tx *Tx) claim(ctx context.Context, operation string, request Request, call mark) (claim, error) {
+	const sql = `
+		SELECT outcome, run, changed, coalesce(status, 0), headers, body, ` + attemptColumns + `
+		FROM (SELECT $1::text, $2::text, idem_key($2::text), idem_hash($3::bytea), $5::text)
+				AS request (principal_id, sent_key, idempotency_key, hash, namespace),
+			idem_try_insert(principal_id, sent_key, hash, $4::text,
+				call_timeout => $6::interval, dedup_window => $7::interval,
+				context => CASE WHEN namespace IS NOT NULL THEN $8::jsonb ||
+					jsonb_build_object('call_key', idem_call_key(namespace, principal_id, sent_key, hash)) END)`
+
+	var c claim
+	switch {
+	case request.Key == "":
+		return c, badRequest("idempotency_key_missing")
+	case !utf8.ValidString(request.Key), strings.ContainsRune(request.Key, 0): // these can't be sent as text
+		return c, badRequest("idempotency_key_malformed")
+	case len(request.Body) == 0:
+		return c, badRequest("request_malformed")
+	}
+	fields := []any{&c.outcome, &c.run, &c.changed, &c.response.Status, &c.response.Headers, &c.response.Body}
+	err := tx.conn.QueryRow(ctx, sql, request.Principal, request.Key, request.Body, operation,
+		call.namespace, call.timeout, call.dedupWindow, call.context).Scan(append(fields, c.fields()...)...)
+	switch serverError(err).ColumnName {
+	case "idempotency_key":
+		return c, badRequest("idempotency_key_malformed")
+	case "body":
+		return c, badRequest("request_malformed")
+	}
+	return c, err
+}
+
+// refuse turns a badRequest into its response, and passes on any other error.
+func (db *DB) refuse(ctx context.Context, err error) (Response, error) {
+	var code badRequest
+	if !errors.As(err, &code) {
+		return Response{}, err
+	}
+	if code == "request_malformed" {
+		return Problem(http.StatusBadRequest, string(code), "The body is not valid JSON."), nil
+	}
+	var response Response
+	err = db.Transact(ctx, func(ctx context.Context, tx *Tx) (err error) {
+		response, err = tx.response(ctx, "idem_http_problem($1::text)", string(code))
+		return err
+	})
+	return response, err
+}
+
+// complete stores a response, and returns it as each retry will get it.
+func (tx *Tx) complete(ctx context.Context, a Attempt, r Response) (Response, error) {
+	return tx.response(ctx, "idem_complete($1::text, $2::text, $3::bigint, $4::integer, $5::bytea, coalesce($6::jsonb, '[]'))",
+		a.Principal, a.Key, a.number, r.Status, r.Body, r.Headers)
+}
+
+func (tx *Tx) markUnknown(ctx context.Context, a Attempt, reason string) (Response, error) {
+	return tx.response(ctx, "idem_mark_unknown($1::text, $2::text, $3::bigint, $4::text)",
+		a.Principal, a.Key, a.number, reason)
+}

@@ -1,0 +1,182 @@
+// The conformance service (../README.md) around the transactions of examples/go.
+// test/long/go_example.pl builds it inside a copy of that module.
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"log"
+	"net/http"
+	"os"
+	"strings"
+	"time"
+
+	"shop/internal/idem"
+)
+
+// An id is text or a number in JSON.
+type id string
+
+func (i *id) UnmarshalJSON(raw []byte) error {
+	if raw[0] >= '0' && raw[0] <= '9' {
+		*i = id(raw)
+		return nil
+	}
+	return json.Unmarshal(raw, (*string)(i))
+}
+
+// An order is what the runner posts to any route.
+type order struct {
+	Principal, Key     id
+	Body, Topic, Value string
+	Outer              bool
+	Timeout            float64
+	DedupWindow        float64 `json:"dedup_window"`
+	Partition          int
+	Offset             int64
+	EventID            *string `json:"event_id"`
+	EventType          string  `json:"event_type"`
+	Headers            []string
+	MaxAttempts        int `json:"max_attempts"`
+}
+
+func (o order) request() idem.Request {
+	return idem.Request{Principal: string(o.Principal), Key: string(o.Key), Body: []byte(o.Body)}
+}
+
+func (o order) message() idem.Message {
+	message := idem.Message{Topic: o.Topic, Partition: o.Partition, Offset: o.Offset, Key: []byte(o.Key), Value: []byte(o.Value)}
+	if o.EventID != nil {
+		message.EventID = []byte(*o.EventID)
+	}
+	for _, text := range o.Headers {
+		message.Headers = append(message.Headers, []byte(text))
+	}
+	return message
+}
+
+type service struct {
+	db *idem.DB
+}
+
+func main() {
+	db, err := idem.Open(context.Background(), "pool_max_conns="+os.Getenv("POOL_SIZE"))
+	if err != nil {
+		log.Fatal(err)
+	}
+	log.Fatal(http.ListenAndServe("127.0.0.1:"+os.Getenv("PORT"), service{db}))
+}
+
+func (s service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	response, err := s.respond(r)
+	if err != nil {
+		response = idem.Failure(err)
+	}
+	response.Send(w)
+}
+
+func (s service) respond(r *http.Request) (idem.Response, error) {
+	ctx := r.Context()
+	var o order
+	if err := json.NewDecoder(r.Body).Decode(&o); err != nil {
+		return idem.Response{}, err
+	}
+	if o.Outer {
+		outer, err := s.db.Pool.Begin(ctx)
+		if err != nil {
+			return idem.Response{}, err
+		}
+		defer func() { log.Printf("rolled back the outer transaction: %v", outer.Rollback(ctx)) }()
+	}
+
+	switch strings.TrimPrefix(r.URL.Path, "/") {
+	case "once":
+		return s.once(ctx, o)
+	case "call":
+		return s.call(o).Run(o.request(), struct{}{})
+	case "recover":
+		return outcome(s.call(o).Recover(ctx))
+	case "reconcile":
+		return outcome(s.call(o).Reconcile(ctx))
+	case "message":
+		return outcome(s.inbox(o).Handle(ctx, o.message()))
+	case "requeued":
+		return outcome(s.inbox(o).HandleRequeued(ctx))
+	default:
+		return idem.Response{Status: http.StatusNotFound}, nil
+	}
+}
+
+// outcome answers for the routes that know only 200 and 500.
+func outcome(err error) (idem.Response, error) {
+	if err != nil {
+		log.Print(err)
+		return idem.Response{Status: http.StatusInternalServerError}, nil
+	}
+	return idem.Response{Status: http.StatusOK}, nil
+}
+
+func withRef(status int, ref string) idem.Response {
+	return idem.JSON(status, fmt.Sprintf(`{"ref": %q}`, ref))
+}
+
+func (s service) once(ctx context.Context, o order) (idem.Response, error) {
+	return s.db.Once(ctx, "order", o.request(), func(ctx context.Context, tx *idem.Tx, ref string) (idem.Response, error) {
+		script, err := callback(ctx, tx, "work", ref, string(o.Key))
+		switch {
+		case err != nil:
+			return idem.Response{}, err
+		case script.Do == "respond":
+			return withRef(script.Status, ref), nil
+		case script.Do == "respond_in_progress":
+			return s.once(ctx, o)
+		default:
+			return withRef(http.StatusCreated, ref), nil
+		}
+	})
+}
+
+func (s service) call(o order) *idem.Call[string] {
+	writing := func(name string) func(context.Context, *idem.Tx, idem.Attempt) error {
+		return func(ctx context.Context, tx *idem.Tx, attempt idem.Attempt) error {
+			_, err := callback(ctx, tx, name, attempt.ResourceID, "")
+			return err
+		}
+	}
+	return &idem.Call[string]{
+		DB:          s.db,
+		Operation:   "payment",
+		Namespace:   "conformance",
+		Timeout:     time.Duration(o.Timeout * float64(time.Second)),
+		DedupWindow: time.Duration(o.DedupWindow * float64(time.Second)),
+		Prepare:     writing("prepare"),
+		Unknown:     writing("unknown"),
+		Send:        send,
+		Ask: func(ctx context.Context, attempt idem.Attempt) (*string, error) {
+			return askBank(ctx, "ask", attempt)
+		},
+		Respond: func(attempt idem.Attempt, result string) idem.Response {
+			if result == "approved" {
+				return withRef(http.StatusCreated, attempt.ResourceID)
+			}
+			return withRef(http.StatusPaymentRequired, attempt.ResourceID)
+		},
+		Settle: func(ctx context.Context, tx *idem.Tx, attempt idem.Attempt, _ string) error {
+			return writing("settle")(ctx, tx, attempt)
+		},
+	}
+}
+
+func (s service) inbox(o order) *idem.Inbox {
+	return &idem.Inbox{
+		DB:          s.db,
+		Consumer:    "wallet",
+		EventType:   o.EventType,
+		MaxAttempts: o.MaxAttempts,
+		Effect: func(ctx context.Context, tx *idem.Tx, message idem.Message) error {
+			_, err := callback(ctx, tx, "effect", string(message.Value), "")
+			return err
+		},
+	}
+}

@@ -1,0 +1,185 @@
+# examples/go: gofmt and go vet, the conformance cases on its transactions in both forms, and its real program with
+# Kafka and the example bank.  test/conformance/go has the conformance service, and the cases that are left out.
+
+use strict;
+use warnings FATAL => 'all';
+
+use HTTP::Tiny ();
+use IPC::Run ();
+use JSON::PP qw(decode_json encode_json);
+use PostgreSQL::Test::Utils;
+use Test::More;
+
+use Idem::Cluster;
+use Idem::Kafka;
+use Idem::Shop;
+use Idem::Wait;
+
+my $folder = PostgreSQL::Test::Utils::tempdir('go');
+my $http = HTTP::Tiny->new(timeout => $Idem::Wait::deadline, keep_alive => 0, http_proxy => undef);
+my $consumer_log = "$PostgreSQL::Test::Utils::log_path/go_example_consumer.log";
+my ($kafka, $node, $shop, $bank);
+
+# The conformance service imports an internal package of the example, so it is built inside a copy of that.
+sub build
+{
+	my $library = library('go') // die 'no Go libraries';
+	local @ENV{qw(PATH GOPATH GOCACHE GOFLAGS)} = ("$ENV{PATH}:/usr/local/go/bin", "$library/path", "$library/cache", '-modcacherw -buildvcs=false');
+
+	system_or_bail('cp', '-R', 'examples/go', "$folder/module");
+	system_or_bail('cp', '-R', 'test/conformance/go', "$folder/module/conformance");
+	system_or_bail('env', '--chdir', "$folder/module", 'go', 'build', '-o', "$folder/", './...');
+	ok(run_log([ 'env', '--chdir', "$folder/module", 'go', 'vet', './...' ]), 'go vet finds nothing');
+	is(join('', run_command([ 'gofmt', '-l', "$folder/module" ])), '', 'nor does gofmt');
+	return;
+}
+
+sub conforms
+{
+	my ($form, @options) = @_;
+	my $passed = IPC::Run::run(
+		[ '/usr/bin/python3', '-B', 'test/conformance/run', '--without', 'test/conformance/go/left-out.toml', @options, "$folder/conformance" ],
+		'>&', \my $said);
+
+	note $said;
+	ok($passed, "it passes the conformance cases on $form") or diag $said =~ s/^ok .*\n//mgr;
+	return;
+}
+
+sub in_shop { return $node->value($_[0], 'shop') }
+
+sub comes_to
+{
+	my ($query, $expected, $name) = @_;
+
+	wait_until($name, sub { my $seen = in_shop($query); return ($seen eq $expected, $seen) });
+	return pass($name);
+}
+
+sub start_shop { return Idem::Shop->new('Go', $node, 'PORT=' . PORT, "BANK_URL=http://127.0.0.1:$bank->{port}", "$folder/shop", 'serve') }
+
+sub start_consumer
+{
+	return IPC::Run::start([ 'setpriv', '--pdeathsig', 'KILL', 'env', environment($node), "$folder/shop", 'consume', $kafka->brokers ],
+		'<', \undef, '>>', $consumer_log, '2>&1');
+}
+
+sub exit_status
+{
+	my ($process) = @_;
+
+	wait_until('the consumer ends', sub { $process->reap_nb; return !$process->pumpable });
+	$process->finish;
+	return $process->full_result >> 8;
+}
+
+sub place_orders
+{
+	my (@keys) = @_;
+
+	return is(scalar(grep { $shop->answer_to(key($_)) =~ /^201 no / } @keys), scalar @keys, 'orders are placed');
+}
+
+sub control_bank
+{
+	my (%settings) = @_;
+
+	return decode_json($http->put("http://127.0.0.1:$bank->{port}/control", { content => encode_json(\%settings) })->{content});
+}
+
+sub payment { return (key($_[0]), path => '/payments', body => '{"amount_cents": 490, "currency": "EUR", "payment_method_token": "tok_1"}') }
+sub end_leases { return in_shop(q{UPDATE idem.idempotency SET lease_expires_at = '2000-01-01' WHERE state = 'IN_PROGRESS'}) }
+
+sub check_consumer
+{
+	my $parcels = 'SELECT count(*), count(DISTINCT order_id) FROM parcel';
+	my $letters = q{SELECT string_agg(state || ' ' || attempts, ', ' ORDER BY state, attempts) FROM idem.dead_letter};
+
+	$shop->check_readme('examples/go/README.md');
+	place_orders(map { "early-$_" } 1 .. 20);
+	comes_to('SELECT count(*) FROM idem.outbox WHERE published_at IS NULL', 0, 'their events are in Kafka before the group exists');
+
+	in_shop('REVOKE INSERT ON parcel FROM shop_app');
+	is(exit_status(start_consumer()), 1, "without its grant, the consumer ends at start $_") foreach 1 .. 3;
+	like(slurp_file($consumer_log), qr/permission denied for table parcel/, 'and says why');
+	in_shop('GRANT INSERT ON parcel TO shop_app');
+	my $consumer = start_consumer();
+	comes_to($parcels, '21|21', 'after the repair, each order has one parcel');
+	is(in_shop($letters), '', 'and there is no dead letter');
+
+	$kafka->produce_with_java('shop.orders', [ 'k', 'secret-1' ]);
+	in_shop(q{SELECT outbox_emit('shop.orders', 'k', 'order-placed', '{"order": "secret-2"}'),
+		outbox_emit('shop.orders', 'k', 'order-cancelled', '{}')});
+	comes_to($letters, 'dead 1, dead 1', 'a message that is no event, and one with a bad id, become dead letters at once');
+	in_shop(q{SELECT inbox_discard('parcels', reason => 'no orders')});
+
+	in_shop('ALTER TABLE parcel ADD CONSTRAINT closed CHECK (false) NOT VALID');
+	place_orders('refused');
+	comes_to($letters, 'dead 5, discarded 1, discarded 1', 'an effect that keeps failing makes a dead letter');
+	in_shop(q{ALTER TABLE parcel DROP CONSTRAINT closed; SELECT inbox_requeue('parcels')});
+	comes_to($letters, 'applied 5, discarded 1, discarded 1', 'which is applied when it is requeued');
+	is(in_shop($parcels), '22|22', 'with its parcel');
+
+	$node->restart;
+	wait_until('the service takes orders again', sub { my $seen = $shop->answer_to(key('restarted')); return (scalar($seen =~ /^201 /), $seen) });
+	comes_to($parcels, '23|23', 'both programs outlast a restart of the database');
+	$consumer->signal('TERM');
+	is(exit_status($consumer), 0, 'the consumer stops when it is told to');
+	unlike(slurp_file($consumer_log), qr/secret-/, 'its log quotes no message');
+	return;
+}
+
+sub check_payments
+{
+	my $states = q{SELECT string_agg(state, ' ' ORDER BY payment_id) FROM payment};
+	my $first = $shop->answer_to(payment('paid'));
+
+	like($first, qr/^201 no .*"AUTHORIZED"/, 'a payment is authorized');
+	is($shop->answer_to(payment('paid')), $first =~ s/no/yes/r, 'and replayed');
+	like($shop->answer_to(payment('bad'), body => '{"amount_cents": 0}'), qr/^400 .*request_malformed/, 'one without an amount is refused');
+	control_bank(decision => 'decline');
+	like($shop->answer_to(payment('declined')), qr/^402 no .*"DECLINED"/, 'a payment is declined');
+	in_shop('TRUNCATE payment');
+
+	control_bank(decision => 'approve', reply => 'drop');
+	like($shop->answer_to(payment('dropped')), qr/^503 /, 'without an answer from the bank, the client gets 503');
+	$shop->stop;
+	control_bank(reply => 'at once');
+	end_leases();
+	$shop = start_shop();
+	comes_to($states, 'AUTHORIZED', 'recovery finishes that payment');
+	in_shop('TRUNCATE payment');
+
+	control_bank(reply => 'drop');
+	like($shop->answer_to(payment('late')), qr/^503 /, 'another gets no answer');
+	$shop->stop;
+	my $calls = control_bank(reply => 'at once')->{calls};
+	in_shop(q{UPDATE idem.idempotency SET call_deadline = '2000-01-01', dedup_until = '2000-01-01' WHERE idempotency_key = 'late'});
+	end_leases();
+	$shop = start_shop();
+	comes_to($states, 'AUTHORIZED', 'after its window, the bank is asked');
+	is(control_bank()->{calls}, $calls, 'and not called again');
+
+	is(control_bank()->{captures}, 3, 'each authorized payment has one charge');
+	is(in_shop(q{SELECT count(*) FROM idem.outbox WHERE topic = 'shop.payments'}), 3, 'and one event');
+	return;
+}
+
+build();
+conforms('the extension');
+conforms('the plain SQL install', '--quick', '--plain', 'clients/python/idem/idem-plain.sql');
+
+$kafka = Idem::Kafka->new;
+$kafka->create_topics([ 'shop.orders', 'shop.payments' ], 3);
+$node = Idem::Cluster->start_new('main', kafka => $kafka, databases => 'shop', extension => 0, conf => "listen_addresses = '127.0.0.1'\n");
+$node->value('CREATE DATABASE shop');
+$node->set_up('shop', 'examples/shop.sql');
+in_shop(slurp_file('examples/express/payments.sql'));
+$bank = Idem::Shop->new('bank', $node, 'PYTHONDONTWRITEBYTECODE=1', 'examples/acquirer', '--port', PORT);
+$shop = start_shop();
+
+check_consumer();
+check_payments();
+
+$_->stop foreach $shop, $bank, $node;
+done_testing();
