@@ -19,6 +19,9 @@ HERE = Path(__file__).resolve().parent
 PACKAGES = HERE.parents[1] / 'clients'
 ORDERED = 'IDEM_STORM_ORDERED' in os.environ    # the members read it too
 CLIENTS = ('confluent', 'aiokafka', 'kafkajs', 'platformatic', 'spring', 'spring-own')
+PROTOCOLS = ('classic', 'consumer')     # the values of group.protocol
+PROTOCOL_VARIABLE = 'IDEM_GROUP_PROTOCOL'
+WITH_BOTH_PROTOCOLS = ('confluent', 'spring', 'spring-own')
 BATCH_SIZES = {'single': 1, 'batch': 10}
 UNUSED_JARS = re.compile('jooq|r2dbc|-data-|aspect|spring-web|hibernate|persistence|spring-orm|tracing|opentelemetry')
 
@@ -49,7 +52,8 @@ class System:
         self.parts.append(Part(name, self.folder, self.network, list(command)))
         return self.parts[-1]
 
-    def start(self, install: Path) -> None:
+    def start(self, install: Path, protocol: str) -> None:
+        os.environ[PROTOCOL_VARIABLE] = protocol
         self.kafka = Brokers(self.add, self.folder, self.network, (), {'auto.leader.rebalance.enable': 'false'})
         self.start_database(install)
         commands = {client: build_member(client, self.folder) for client in self.clients}
@@ -88,6 +92,21 @@ class System:
         return self.add(name, 'env', f'PYTHONPATH={PACKAGES}/python', f'PGHOST={HOST}', f'PGPORT={self.port}',
                         'PGUSER=service', 'PGDATABASE=postgres', f'PGAPPNAME={name}',
                         *command, client, self.kafka.bootstrap['direct'], str(BATCH_SIZES[mode]))
+
+    def use_protocol(self, protocol: str) -> None:
+        """Restarts the members whose client has that choice.  They inherit it from this process."""
+        if protocol == os.environ[PROTOCOL_VARIABLE]:
+            return
+        os.environ[PROTOCOL_VARIABLE] = protocol
+        members = [member for of_mode in self.members.values()
+                   for client, member in zip(self.clients, of_mode, strict=True) if client in WITH_BOTH_PROTOCOLS]
+        for member in members:
+            member.ask_to_end()
+        for member in members:
+            member.exit_status()
+        for member in members:
+            member.start()
+        self.wait_for_members()
 
     def require_running(self) -> None:
         for part in self.parts:

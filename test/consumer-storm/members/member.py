@@ -31,6 +31,7 @@ async def consume_async() -> None:
 
 if client == 'confluent':
     inbox = idem.Inbox(client, psycopg.connect, effect, ordered=ordered)
-    inbox.consume({'bootstrap.servers': brokers}, ['events'], batch_size=int(batch_size))
+    settings = {'bootstrap.servers': brokers, 'group.protocol': os.environ.get('IDEM_GROUP_PROTOCOL', 'classic')}
+    inbox.consume(settings, ['events'], batch_size=int(batch_size))
 else:
     asyncio.run(consume_async())
