@@ -106,3 +106,17 @@ class Consume(Case):
             run_blocking(loop.run(client, Mock(is_set=lambda: client.mark.called)))
         client.mark.assert_called_once_with(message(0, 'c', partition=1))
         client.set_paused.assert_called_once_with(('t', 0), True)
+
+    def test_failed_batch_is_taken_singly_with_offsets_and_a_stop(self):
+        async def poll(*_):
+            while fetched:
+                loop.receive(fetched.pop(0))
+
+        fetched = [message(0, 'a', 'malformed'), message(1, 'b'), message(2, 'c')]
+        tried = Mock(side_effect=effect)
+        loop = ConsumerLoop(idem.Inbox('c', DATABASE, tried)._steps(), ['t'], 100)
+        client = Mock(poll=poll, close=async_nothing)
+        with self.assertLogs('idem', 'WARNING'):
+            run_blocking(loop.run(client, Mock(is_set=lambda: client.mark.call_count == 2)))
+        self.assertEqual([call.args[1].offset for call in tried.call_args_list], [0, 0, 1])
+        self.assertEqual([call.args[0].offset for call in client.mark.call_args_list], [0, 1])
