@@ -5,8 +5,10 @@ use strict;
 use warnings FATAL => 'all';
 
 use HTTP::Tiny ();
+use IPC::Open3 qw(open3);
 use IPC::Run ();
 use JSON::PP qw(decode_json encode_json);
+use POSIX qw(:sys_wait_h);
 use PostgreSQL::Test::Utils;
 use Test::More;
 
@@ -58,19 +60,24 @@ sub comes_to
 
 sub start_shop { return Idem::Shop->new('Go', $node, 'PORT=' . PORT, "BANK_URL=http://127.0.0.1:$bank->{port}", "$folder/shop", 'serve') }
 
+# Gives its process id.
 sub start_consumer
 {
-	return IPC::Run::start([ 'setpriv', '--pdeathsig', 'KILL', 'env', environment($node), "$folder/shop", 'consume', $kafka->brokers ],
-		'<', \undef, '>>', $consumer_log, '2>&1');
+	open my $log, '>>', $consumer_log or die "$consumer_log: $!";
+	my $pid = open3(my $input, '>&' . fileno $log, undef,
+		'setpriv', '--pdeathsig', 'KILL', 'env', environment($node), "$folder/shop", 'consume', $kafka->brokers);
+
+	close $log or die "$consumer_log: $!";
+	return $pid;
 }
 
 sub exit_status
 {
-	my ($process) = @_;
+	my ($pid) = @_;
+	my $status;
 
-	wait_until('the consumer ends', sub { $process->reap_nb; return !$process->pumpable });
-	$process->finish;
-	return $process->full_result >> 8;
+	wait_until('the consumer ends', sub { my $ended = waitpid($pid, WNOHANG); $status = $?; return $ended == $pid });
+	return WIFEXITED($status) ? WEXITSTATUS($status) : 'killed';
 }
 
 sub place_orders
@@ -123,7 +130,7 @@ sub check_consumer
 	$node->restart;
 	wait_until('the service takes orders again', sub { my $seen = $shop->answer_to(key('restarted')); return (scalar($seen =~ /^201 /), $seen) });
 	comes_to($parcels, '23|23', 'both programs outlast a restart of the database');
-	$consumer->signal('TERM');
+	kill 'TERM', $consumer;
 	is(exit_status($consumer), 0, 'the consumer stops when it is told to');
 	unlike(slurp_file($consumer_log), qr/secret-/, 'its log quotes no message');
 	return;
@@ -166,8 +173,6 @@ sub check_payments
 }
 
 build();
-conforms('the extension');
-conforms('the plain SQL install', '--quick', '--plain', 'clients/python/idem/idem-plain.sql');
 
 $kafka = Idem::Kafka->new;
 $kafka->create_topics([ 'shop.orders', 'shop.payments' ], 3);
@@ -180,6 +185,9 @@ $shop = start_shop();
 
 check_consumer();
 check_payments();
-
 $_->stop foreach $shop, $bank, $node;
+
+conforms('the extension');
+conforms('the plain SQL install', '--quick', '--plain', 'clients/python/idem/idem-plain.sql');
+
 done_testing();
