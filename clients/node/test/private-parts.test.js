@@ -213,7 +213,7 @@ suite('the Kafka clients', () => {
     const consumer = Object.assign(failingWith(undefined, committed), {
       fetch: (options, callback) => callback(fetchError(1)),
       async* consume() {   // as in version 2
-        const error = await new Promise((resolve) => { this.fetch({}, resolve); });
+        const error = await new Promise((resolve) => { this.fetch({ topics: [{ topicId: TOPIC_ID, partitions: [{ partition: 1 }] }] }, resolve); });
         yield error.response ? RECORD : await Promise.reject(error);
       },
     });
