@@ -48,7 +48,12 @@ sub conforms
 	return;
 }
 
-sub in_shop { return $node->value($_[0], 'shop') }
+sub in_shop
+{
+	my ($sql) = @_;
+
+	return $node->value($sql, 'shop');
+}
 
 sub comes_to
 {
@@ -94,7 +99,13 @@ sub control_bank
 	return decode_json($http->put("http://127.0.0.1:$bank->{port}/control", { content => encode_json(\%settings) })->{content});
 }
 
-sub payment { return (key($_[0]), path => '/payments', body => '{"amount_cents": 490, "currency": "EUR", "payment_method_token": "tok_1"}') }
+sub payment
+{
+	my ($key) = @_;
+
+	return (key($key), path => '/payments', body => '{"amount_cents": 490, "currency": "EUR", "payment_method_token": "tok_1"}');
+}
+
 sub end_leases { return in_shop(q{UPDATE idem.idempotency SET lease_expires_at = '2000-01-01' WHERE state = 'IN_PROGRESS'}) }
 
 sub check_consumer
