@@ -23,9 +23,6 @@ CREATE EXTENSION idem;
 CREATE TABLE wallet (customer integer PRIMARY KEY, balance bigint NOT NULL DEFAULT 0);
 INSERT INTO wallet SELECT generate_series(0, 999);
 CREATE TABLE handwritten_inbox (consumer text, event_id uuid, PRIMARY KEY (consumer, event_id))"""
-SLOW_EFFECT = """
-CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(0.05); RETURN NEW; END $$;
-CREATE TRIGGER slow BEFORE UPDATE ON wallet FOR EACH ROW EXECUTE FUNCTION slow()"""
 GOALS = {'one': ('one by one', 0.7), 'batch': ('in batches of 100', 3)}
 GOAL_AGAINST_LISTENER = 0.9
 # The second tier would compile for most of a minute, on the cores that are measured.
@@ -89,15 +86,13 @@ class Inboxes(Bench):
             self.compare_with_listener(f'InboxConsumer, {DELAY_MS} ms', link.port)
 
     def wide(self):
-        """The memory of one member with a backlog on 48 partitions and a slow effect.  Java has a heap of 128 MB."""
+        """The memory of one member with a backlog on 48 partitions.  Java has a heap of 128 MB."""
         small_java = [JAVA[0], '-Xmx128m', '-XX:+ExitOnOutOfMemoryError', *JAVA[1:]]
-        self.db.execute(SLOW_EFFECT)
         for name, command, way, concurrency in (('Python', PYTHON, 'one', 1), ('asyncio', ASYNCIO, 'one', PARTITIONS),
                                                 ('TypeScript', NODE, 'one', PARTITIONS),
                                                 ('InboxConsumer', small_java, 'own-one', PARTITIONS)):
             wide, usual = (self.peak_megabytes(command, concurrency, topic, way) for topic in ('wide', 'short'))
             self.figure(f'{name}, MB with a backlog on 48 partitions, against 6', wide, usual, usual / wide, None)
-        self.db.execute('DROP FUNCTION slow CASCADE')
 
     def measure(self, language, command, concurrency=PARTITIONS):
         port = os.environ['PGPORT']

@@ -10,6 +10,10 @@
 # shellcheck source=assertions.sh
 . "$IDEM_ROOT/test/harness/assertions.sh"
 
+go_packages() {
+	[ -x /usr/local/go/bin/go ] || echo golang-go
+}
+
 packages_for() {
 	case $1 in
 		assertions) echo "${ASSERTIONS_PACKAGES[@]}" ;;
@@ -18,11 +22,11 @@ packages_for() {
 		cloudevents | debezium | flyway | liquibase | java | java_sdks | maven) echo "${JAVA_PACKAGES[@]}" ;;
 		curl | faketime | pgbouncer | pgpool2 | spin | valgrind) echo "$1" ;;
 		fuzzer) echo "${FUZZ_PACKAGES[@]}" ;;
-		go) [ -x /usr/local/go/bin/go ] || echo golang-go ;;
+		go) go_packages ;;
 		jdbc) echo libpostgresql-jdbc-java "${JAVA_PACKAGES[@]}" ;;
 		kafka) echo "${KAFKA_PACKAGES[@]}" ;;
 		kubernetes | python | zig) echo python3-venv ;;
-		linters) echo "${LINT_PACKAGES[@]}" && node_packages ;;
+		linters) echo "${LINT_PACKAGES[@]}" && node_packages && go_packages ;;
 		node | typescript) node_packages ;;
 		patroni) echo "${STORM_PACKAGES[@]}" ;;
 		peers) hash_peers_packages all ;;

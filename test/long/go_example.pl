@@ -1,4 +1,4 @@
-# examples/go: gofmt and go vet, the conformance cases on its transactions in both forms, and its real program with
+# examples/go: go vet, the conformance cases on its transactions in both forms, and its real program with
 # Kafka and the example bank.  test/conformance/go has the conformance service, and the cases that are left out.
 
 use strict;
@@ -32,7 +32,7 @@ sub build
 	system_or_bail('cp', '-R', 'test/conformance/go', "$folder/module/conformance");
 	system_or_bail('env', '--chdir', "$folder/module", 'go', 'build', '-o', "$folder/", './...');
 	ok(run_log([ 'env', '--chdir', "$folder/module", 'go', 'vet', './...' ]), 'go vet finds nothing');
-	is(join('', run_command([ 'gofmt', '-l', "$folder/module" ])), '', 'nor does gofmt');
+	ok(run_log([ 'env', '--chdir', "$folder/module", 'go', 'test', './...' ]), 'its own tests pass');
 	return;
 }
 

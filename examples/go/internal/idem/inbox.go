@@ -25,9 +25,9 @@ type Message struct {
 	Headers   [][]byte // names and values in turn
 }
 
-// Header returns the value of a header, or nil.
+// Header returns the value of a header, or nil. If the name is repeated, the last counts, as in the packages.
 func (m Message) Header(name string) []byte {
-	for i := 0; i+1 < len(m.Headers); i += 2 {
+	for i := len(m.Headers) - 2; i >= 0; i -= 2 {
 		if string(m.Headers[i]) == name {
 			return m.Headers[i+1]
 		}

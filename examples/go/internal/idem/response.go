@@ -2,6 +2,7 @@ package idem
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"log"
 	"net/http"
@@ -50,10 +51,10 @@ func (r Response) Send(w http.ResponseWriter) {
 
 // isFinal is false for a response that asks for a retry. If it were stored, each retry would get it again.
 func (r Response) isFinal() bool {
-	for _, header := range r.Headers {
-		if http.CanonicalHeaderKey(header[0]) == "Retry-After" {
-			return false
-		}
+	var problem struct{ Code string }
+	isProblem := json.Unmarshal(r.Body, &problem) == nil
+	if isProblem && (problem.Code == "operation_in_progress" || problem.Code == "operation_uncertain") {
+		return false
 	}
 	return r.Status < 500 && r.Status != http.StatusTooManyRequests
 }

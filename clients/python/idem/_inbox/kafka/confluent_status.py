@@ -60,6 +60,7 @@ class TopicCheck:
                 missing -= consumer.list_topics(timeout=METADATA_SECONDS).topics.keys()
         except KafkaException as error:
             log.warning('Kafka: could not list the topics: %s', error)
+            self.loop.set_missing_topics(self.loop.missing_topics)      # a slow listing is no missing topic
             return
         self.loop.set_missing_topics(missing)
         if not missing:

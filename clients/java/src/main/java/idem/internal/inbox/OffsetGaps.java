@@ -31,6 +31,7 @@ public final class OffsetGaps {
     private final Map<TopicPartition, Long> nextOffsets = new HashMap<>();
     private final Set<TopicPartition> inThisPoll = new HashSet<>();
     private final List<Gap> unchecked = new ArrayList<>();
+    private boolean hasLookupFailed;    // in this poll, whose other partitions would each wait as long
     private long nextCheck = System.nanoTime();
 
     /** Call it before the record's offset is committed. */
@@ -53,6 +54,9 @@ public final class OffsetGaps {
     }
 
     private void noteJump(TopicPartition partition, long next, long found, Consumer<?, ?> consumer) {
+        if (hasLookupFailed) {
+            return;
+        }
         try {
             // Another member may have read on meanwhile. A new group has no offset, and has missed nothing.
             OffsetAndMetadata committed = consumer.committed(Set.of(partition), TIMEOUT).get(partition);
@@ -61,11 +65,13 @@ public final class OffsetGaps {
             }
         } catch (RuntimeException error) {
             LOG.warn("could not check " + partition + " for deleted records: " + Fault.nameOf(error));
+            hasLookupFailed = true;
         }
     }
 
     public void endPoll(Consumer<?, ?> consumer) {
         inThisPoll.clear();
+        hasLookupFailed = false;
         if (unchecked.isEmpty() || System.nanoTime() - nextCheck < 0) {
             return;
         }
