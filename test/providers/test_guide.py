@@ -1,4 +1,7 @@
-"""The listings of docs/calls.md and docs/scheduled-calls.md, as they stand there.  test/t/131_provider_sdks.pl runs this."""
+"""The listings of docs/calls.md and docs/scheduled-calls.md, as they stand there.
+
+test/t/131_provider_sdks.pl runs this.
+"""
 
 import hashlib
 import hmac
