@@ -21,13 +21,22 @@
 	"  --to CONNINFO     the consumer's database\n" \
 	"  --topic NAME      the topic in the outbox\n" \
 	"  --consumer NAME   the name of the consumer's inbox\n" \
-	"  --type NAME       a type that the consumer handles; repeat it for each (default: all)\n" \
-	"  --since TIME      only events written since then, like 1h (ago) or '2026-11-30 14:00',\n" \
-	"                    in UTC unless it has a zone (default: all that the outbox has)\n" \
-	"  --grace DURATION  leave out events written or published this recently (default: 5min)\n" \
+	"  --type NAME       a type that the consumer handles; repeat it for each (default: all).\n" \
+	"                    Without it, events that the consumer skips are reported as missing\n" \
+	"  --since TIME      only events written since then (default: all that the outbox has):\n" \
+	"                    a duration such as 1h or 2d, or a time such as '2026-11-30 14:00' or\n" \
+	"                    yesterday. A time is in UTC unless it has a zone. Write a zone as\n" \
+	"                    +03:00, since PostgreSQL reads UTC+3 as west of Greenwich\n" \
+	"  --grace DURATION  leave out events written or last published this recently, such as 30s\n" \
+	"                    or 1h (default: 5min); keep it above the consumer's usual lag\n" \
 	"  --format FORMAT   table, csv or prometheus (default: table)\n" \
 	"  --version         print the version\n" \
 	"  -h, --help        print this help\n" \
+	"\n" \
+	"The time range and all notes go to standard error. In an event's type or key, a control\n" \
+	"character is shown as \\xNN, and a backslash is doubled. With --format csv, the summary\n" \
+	"goes to standard error too, the output is UTF-8, and each type and key starts with an\n" \
+	"apostrophe, so that a spreadsheet keeps it as text.\n" \
 	"\n" \
 	"It only reads, and needs operator rights in both databases. A consumer with its own\n" \
 	"event_id can't be audited.\n" \
