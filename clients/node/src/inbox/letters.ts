@@ -6,8 +6,6 @@ import type { Message } from './message.js';
 import { mayTakeAfter, mayTakeFrom, take, takeAfter, takeFrom } from './statements.js';
 
 const PASS_OVER_MS = 60_000;
-const PEEK_MS = 20_000;        // between two checks for letters of other topics
-const UNCLAIMED_MS = 60_000;   // after which such a letter is logged
 
 /** Rolls back the transaction that has taken another inbox's letter. */
 export class ForeignLetter extends Error {
@@ -30,8 +28,6 @@ export class OwnLetters {
   #mayTakeFrom = false;
   #passedOver: Message['eventId'][] = [];
   #forgetAt = 0;
-  #peekAt = performance.now() + PEEK_MS;
-  #waiting: { id: string; since: number } | undefined;
 
   /** topics gives null for all. */
   constructor(private readonly topics: () => string[] | null, private readonly policy: Policy) {}
@@ -68,9 +64,6 @@ export class OwnLetters {
       this.#passOver(letter, consumer);
       throw new ForeignLetter(!this.#mayTakeFrom);
     }
-    if (!letter && topics && this.#mayTakeFrom && performance.now() >= this.#peekAt) {
-      await this.#peekAtOtherTopics(sql, consumer, topics);
-    }
     // Not before the end of the queue, which a long run of others' letters would otherwise hide.
     if (!letter && performance.now() > this.#forgetAt) {
       this.#passedOver = [];
@@ -96,25 +89,6 @@ export class OwnLetters {
       }
     }
     return takeFrom(sql, consumer, topics, this.#exceptIds);
-  }
-
-  /** A consumer may not read the table, so it takes the next letter of any topic, and rolls back. */
-  async #peekAtOtherTopics(sql: Sql, consumer: string, topics: string[]): Promise<void> {
-    const now = performance.now();
-    this.#peekAt = now + PEEK_MS;
-    const letter = await takeFrom(sql, consumer, null, this.#exceptIds);
-    if (!letter) {
-      this.#waiting = undefined;
-      return;
-    }
-    const id = String(letter.eventId);
-    if (this.#waiting?.id !== id) {
-      this.#waiting = { id, since: now };
-    } else if (now - this.#waiting.since >= UNCLAIMED_MS && !topics.includes(letter.topic)) {
-      this.policy.warnOnce(`a requeued letter of ${consumer} has waited for a minute, and this consumer does not read `
-        + `its topic ${letter.topic}: if no other one does, call handleRequeued`);
-    }
-    throw new ForeignLetter(true);
   }
 
   #passOver(letter: Message, consumer: string): void {

@@ -13,8 +13,6 @@ from idem._inbox.waits import Blocker
 from idem._transactions.transaction import Transaction
 
 FORGET_SECONDS = 60
-PEEK_SECONDS = 20           # between two checks for letters of other topics
-UNCLAIMED_SECONDS = 60      # after which such a letter is logged
 TAKE = 'SELECT * FROM inbox_take(CAST(:consumer AS text))'
 TAKE_FROM = """
 SELECT * FROM inbox_take_from(CAST(:consumer AS text), CAST(:topics AS text[]), CAST(:except_ids AS bytea[]))"""
@@ -88,9 +86,6 @@ class OwnLetters(RequeuedLetters):
         self.inbox_take_from = OptionalFunction('inbox_take_from(text, text[], bytea[])')
         self.foreign_ids: list[bytes | None] = []
         self.forget_at = 0.0
-        self.peek_at = time.monotonic() + PEEK_SECONDS
-        self.waiting_id: bytes | None = None    # of the letter that the last peek found
-        self.waiting_since = 0.0
 
     async def take(self, transaction: Transaction) -> list[Message]:
         if time.monotonic() > self.forget_at:       # their own inbox has probably taken them by now
@@ -101,8 +96,6 @@ class OwnLetters(RequeuedLetters):
             if (self.topics and letter.topic not in self.topics) or self.handlers.lacks_effect(letter):
                 self.pass_over(letter)
                 raise ForeignLetter
-        if not letters and self.topics and may_take_from and time.monotonic() >= self.peek_at:
-            await self.peek_at_other_topics(transaction)
         return letters
 
     async def take_from(self, transaction: Transaction) -> list[Message]:
@@ -111,22 +104,6 @@ class OwnLetters(RequeuedLetters):
 
     def except_ids(self) -> list[bytes | None]:
         return self.foreign_ids
-
-    async def peek_at_other_topics(self, transaction: Transaction) -> None:
-        """A consumer may not read the table, so it takes the next letter of any topic, and rolls back."""
-        now = time.monotonic()
-        self.peek_at = now + PEEK_SECONDS
-        rows = await transaction.query(TAKE_FROM, consumer=self.consumer, topics=None, except_ids=self.except_ids())
-        if not rows:
-            self.waiting_id = None
-            return
-        letter, = rows
-        if encoded(letter.event_id) != self.waiting_id:
-            self.waiting_id, self.waiting_since = encoded(letter.event_id), now
-        elif now - self.waiting_since >= UNCLAIMED_SECONDS and letter.topic not in self.topics:
-            warn_once(f'{self.consumer}: a requeued letter has waited for a minute, and this consumer does not read '
-                      f'its topic {letter.topic}: if no other one does, call handle_requeued')
-        raise ForeignLetter
 
     def pass_over(self, letter: Message) -> None:
         if self.inbox_take_from.is_allowed:

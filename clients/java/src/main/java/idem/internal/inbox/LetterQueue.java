@@ -17,7 +17,6 @@ import java.util.List;
 import java.util.Optional;
 import java.util.Set;
 import java.util.function.BooleanSupplier;
-import java.util.function.LongSupplier;
 import java.util.stream.Stream;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
@@ -27,8 +26,6 @@ public final class LetterQueue {
     private static final Log LOG = LogFactory.getLog("idem");
     private static final Duration TURN = Duration.ofSeconds(1);
     private static final Duration PASS_OVER_FOR = Duration.ofMinutes(1);
-    private static final Duration OTHER_TOPICS_PERIOD = Duration.ofSeconds(20);
-    private static final Duration UNCLAIMED_AFTER = Duration.ofMinutes(1);
     private static final int MAX_MISSES = 5;
 
     private static final String TAKE = "SELECT * FROM inbox_take(?::text)";
@@ -37,7 +34,6 @@ public final class LetterQueue {
         "SELECT * FROM inbox_take_after(?::text, ?::text[], ?::bytea[], ?::text, ?::integer)";
 
     private final InboxName name;
-    private final LongSupplier nanoTime;
     private final Set<String> warnings = new HashSet<>();
     private final Set<ByteBuffer> setAside = new HashSet<>();
     private Set<ByteBuffer> passedOver = new HashSet<>();
@@ -48,18 +44,9 @@ public final class LetterQueue {
     private Message lastTaken;      // null unless the partitions take turns
     private ByteBuffer lastMissed;
     private int misses;
-    private long otherTopicsCheckedAt;
-    private ByteBuffer waiting;
-    private long waitingSince;
 
     public LetterQueue(InboxName name) {
-        this(name, System::nanoTime);
-    }
-
-    public LetterQueue(InboxName name, LongSupplier nanoTime) {
         this.name = name;
-        this.nanoTime = nanoTime;
-        otherTopicsCheckedAt = nanoTime.getAsLong();
     }
 
     /** Repeats a step while it finds a letter, for about a second. Tells whether more may be waiting. */
@@ -88,18 +75,17 @@ public final class LetterQueue {
         return name;
     }
 
-    /** The next letter of these topics, which stays requeued. Those of other topics are logged if they wait long. */
+    /** The next letter of these topics, which stays requeued. */
     public Optional<Message> peek(List<String> topics) {
-        if (topics.isEmpty() && !isCheckOfOtherTopicsDue()) {
+        if (topics.isEmpty()) {
             return Optional.empty();
         }
         try {
             return Watchdog.run(name.shared(), name.shared().transaction(), transaction -> {
-                List<Message> taken = mayTake() && !topics.isEmpty() ? take(transaction, topics) : List.of();
+                List<Message> taken = mayTake() ? take(transaction, topics) : List.of();
                 if (!taken.isEmpty()) {
                     throw new PutBack(taken.get(0));
                 }
-                checkOtherTopicsIfDue(transaction, topics);
                 return Optional.empty();
             });
         } catch (PutBack found) {
@@ -159,7 +145,7 @@ public final class LetterQueue {
     /** Leaves a letter requeued, and lets the others pass it. The cause may be null. */
     public void passOver(Message letter, String reason, Throwable cause) {
         if (passedOver.isEmpty()) {
-            passingOverSince = nanoTime.getAsLong();
+            passingOverSince = System.nanoTime();
         }
         passedOver.add(idOf(letter));
         if (passedOverBefore.contains(idOf(letter))) {
@@ -174,37 +160,10 @@ public final class LetterQueue {
     }
 
     public void retryPassedOverIfDue() {
-        if (!passedOver.isEmpty() && nanoTime.getAsLong() - passingOverSince > PASS_OVER_FOR.toNanos()) {
+        if (!passedOver.isEmpty() && System.nanoTime() - passingOverSince > PASS_OVER_FOR.toNanos()) {
             passedOverBefore = passedOver;
             passedOver = new HashSet<>();
         }
-    }
-
-    /** A consumer may not read the table, so it takes the next letter of any topic, and puts it back. */
-    private void checkOtherTopicsIfDue(Transaction transaction, List<String> topics) {
-        if (!isCheckOfOtherTopicsDue()) {
-            return;
-        }
-        long now = nanoTime.getAsLong();
-        otherTopicsCheckedAt = now;
-        List<Message> taken = canTakeByTopic ? takeFrom(transaction, name.consumer(), null, exceptIds()) : List.of();
-        if (taken.isEmpty()) {
-            waiting = null;
-            return;
-        }
-        Message letter = taken.get(0);
-        if (!idOf(letter).equals(waiting)) {
-            waiting = idOf(letter);
-            waitingSince = now;
-        } else if (now - waitingSince >= UNCLAIMED_AFTER.toNanos() && !topics.contains(letter.topic())) {
-            warnOnce("have waited for a minute, and this consumer does not take those of the topic " + letter.topic()
-                + "; if no other one will, schedule handleRequeued");
-        }
-        throw new PutBack(letter);
-    }
-
-    private boolean isCheckOfOtherTopicsDue() {
-        return nanoTime.getAsLong() - otherTopicsCheckedAt >= OTHER_TOPICS_PERIOD.toNanos();
     }
 
     private boolean mayTake() {
