@@ -55,6 +55,7 @@ it('charges once, with the call key in the metadata', async () => {
   const { requests, intents } = await control('state');
   assert.deepEqual([requests, await payments(), await events()], [1, ['succeeded'], ['succeeded']]);
   assert.deepEqual([intents[0].metadata.call_key], await column("SELECT context->>'call_key' FROM idem.idempotency"));
+  assert.deepEqual([intents[0].metadata.call_key], await column('SELECT call_key FROM payment'));
 });
 
 for (const [method, amount, status, state] of [

@@ -104,6 +104,7 @@ sub listeners_source
 		import org.apache.kafka.clients.consumer.ConsumerRecord;
 		import org.springframework.http.ResponseEntity;
 		import org.springframework.kafka.annotation.KafkaListener;
+		import org.springframework.scheduling.annotation.*;
 		import org.springframework.stereotype.Component;
 		import org.springframework.web.bind.annotation.*;
 

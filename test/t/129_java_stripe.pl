@@ -112,6 +112,7 @@ foreach my $reason ('RateLimitException: HTTP 429', 'AuthenticationException: HT
 recover();
 is(outcome(), 'succeeded 5 1', 'the next attempt gets the first answer, without a second charge');
 is(provider()->{intents}[0]{metadata}{call_key}, $node->value(q{SELECT context->>'call_key' FROM idem.idempotency}), 'the intent has the call key');
+is(provider()->{intents}[0]{metadata}{call_key}, $node->value('SELECT call_key FROM payment'), 'and so has the payment');
 
 # The SDK's own timeout is 80 seconds.
 begin_with_faults(qw(429 hang));

@@ -10,7 +10,8 @@ use Test::More;
 use Idem::Cluster;
 
 my $node = Idem::Cluster->start_new('main', preload => 0, conf => "listen_addresses = '127.0.0.1'\nfsync = off\n");
-$node->value('SELECT idem.mark_for_tests(); CREATE TABLE payment (id uuid PRIMARY KEY, state text)');
+my ($table) = slurp_file('clients/node/README.md') =~ /^CREATE TABLE (payment .*);$/m;
+$node->value("SELECT idem.mark_for_tests(); CREATE TABLE $table");
 
 # Node looks for a library in each folder above the program.
 my $folder = PostgreSQL::Test::Utils::tempdir('stripe');

@@ -17,8 +17,10 @@ type UnlessVoid<Result, Type> = unknown extends Result ? Type
 /* eslint-enable @typescript-eslint/no-invalid-void-type */
 
 /**
- * The basic methods of {@link IdemClient}, without scheduled calls and without handlers by event type. It never gains a
- * required member, so an application may implement it, for example in a test.
+ * Handles requests, emits events, and defines calls and consumers. Use it as the type of a substitute, as in a test.
+ *
+ * {@link createIdem} returns an {@link IdemClient}, which also has scheduled calls and handlers by event type. This
+ * smaller interface never gains a required member, so an application may implement it.
  *
  * @typeParam Tx - The database library's transaction, which callbacks get.
  */
@@ -42,7 +44,7 @@ export interface Idem<Tx> {
    *   response is no longer kept.
    * @throws A {@link BadRequest} if the key is missing or malformed, or the body is not valid JSON. Send its
    *   `response`.
-   * @throws An {@link Unavailable} if the database is away or busy, or the commit is in doubt. Send its `response`.
+   * @throws An {@link Unavailable} if the database is down or busy, or the commit is in doubt. Send its `response`.
    * @throws A {@link Misuse} for an unknown option, or if `work` breaks a rule of {@link Work}.
    * @throws A `TypeError` if the body is parsed already, or if `work` returns a 5xx or no response.
    * @throws Any other error of `work` or of the database, unchanged.
@@ -121,8 +123,10 @@ export interface Idem<Tx> {
 
 /* eslint-disable @typescript-eslint/unified-signatures -- the last overloads are there for derived types */
 /**
- * idem on one database, as {@link createIdem} returns it. Later releases may add members, so implement {@link Idem}
- * instead if you need a substitute.
+ * The object that {@link createIdem} returns, with a method for each task: `once` for requests, `emit` for events,
+ * `call` for external calls and `inbox` for consumers.
+ *
+ * Later releases may add members, so implement {@link Idem} instead if you need a substitute.
  *
  * @typeParam Tx - The database library's transaction, which callbacks get.
  */

@@ -30,6 +30,10 @@ export interface IdemOptions {
    * - A statement is sent between the callback's return and the COMMIT, because nothing awaited it.
    * - A request's body is `undefined` and there is no `requestHash`, so that a reused key would go unnoticed.
    *
+   * It also refuses a Prisma extension that moves each query into its own transaction, as the usual one for row-level
+   * security does, because that takes a second connection. Rarely, it refuses another request's `findUnique`, if that
+   * request and the callback have awaited the same promise.
+   *
    * @defaultValue `false`
    */
   strict?: boolean;
@@ -47,6 +51,12 @@ export interface IdemOptions {
 
 /**
  * Sets up idem on a database. Call it once, and share the result. It does not connect yet.
+ *
+ * When a statement of a request, a consumer or a call's `work` has had no answer for 20 to 40 seconds, idem asks
+ * through a second connection whether the server is still working on it, and reconnects if not. Behind a pooler, it
+ * can't find that out for a transaction's first statement, so it reconnects.
+ *
+ * In a bundle that has no `require`, such as Rollup's ES output, OpenTelemetry traces are not continued.
  *
  * @typeParam Tx - The database library's transaction, which callbacks get.
  * @param database - The result of {@link fromPg} or {@link fromPrisma}, or a {@link Database} for another library.

@@ -60,7 +60,7 @@ interface EventRow {
 
 /**
  * Hands one event to an inbox in a test, and tries it once. Where `handle` would retry a failing handler and then store
- * a dead letter, this rejects with the handler's error, and leaves neither a counted attempt nor a letter.
+ * a dead letter, this rejects with the handler's error, and leaves neither a counted attempt nor a dead letter.
  *
  * An emitted event is read from `idem.test_events()`, so the inbox's database must be marked with
  * `idem.mark_for_tests()`, and the event must have committed. Its message has the topic, key, payload and headers that

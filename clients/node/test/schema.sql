@@ -7,7 +7,7 @@ CREATE TABLE effect (id uuid PRIMARY KEY, callback text NOT NULL, ref text NOT N
 
 -- For the README's listings.
 CREATE TABLE orders (order_id uuid);
-CREATE TABLE payment (id uuid PRIMARY KEY, state text);
+CREATE TABLE payment (id uuid PRIMARY KEY, state text, call_key text UNIQUE);
 
 CREATE FUNCTION fail(state text) RETURNS void LANGUAGE plpgsql
 AS $$ BEGIN RAISE EXCEPTION 'scripted' USING ERRCODE = state; END $$;

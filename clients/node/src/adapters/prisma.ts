@@ -22,7 +22,7 @@ interface PrismaClient<Tx> {
  * @param prisma - The `PrismaClient`, which may have extensions.
  * @param pool - The pool that the client's `PrismaPg` adapter was given.
  * @returns The argument `database` of `createIdem`.
- * @throws A {@link Misuse} for a client of Prisma 8, which needs the listing under "Prisma 8" in the README.
+ * @throws A {@link Misuse} for a client of Prisma 8, which needs the example under "Prisma 8" in the README.
  *
  * @example
  * ```ts

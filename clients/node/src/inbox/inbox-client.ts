@@ -5,8 +5,10 @@ import type { Outcome } from './statements.js';
 import type { ConsumerStatus } from './status.js';
 
 /**
- * A Kafka consumer that applies each event once: an {@link InboxClient} without `status`. It never gains a required
- * member, so an application may implement it.
+ * Reads Kafka and applies each event once, with `consume` or in a poll loop of your own.
+ *
+ * {@link IdemClient.inbox} returns an {@link InboxClient}, which also has `status`. This smaller interface never gains
+ * a required member, so an application may implement it.
  */
 export interface Inbox {
   /**
@@ -14,9 +16,11 @@ export interface Inbox {
    * commits an offset about a second after its transaction, applies the dead letters that an operator has requeued, and
    * outlasts outages of both the database and Kafka.
    *
-   * All partitions share one budget for reading ahead: 32 MB, and 16 MB for each further one that is applied at once.
-   * A blocked partition is no longer fetched once it has its share, so the others go on. It keeps what it was already
-   * sent, and if many are blocked and together hold 32 MB more than the budget, all reading waits.
+   * A message in its backoff holds up only its own partition, and the consumer stays in its group meanwhile.
+   *
+   * All partitions share one budget for reading ahead: 32 MB, and 16 MB for each further one that is applied at once,
+   * up to 256 MB. A blocked partition is no longer fetched once it has its share, so the others go on. It keeps what it
+   * was already sent, and if many are blocked and together hold 32 MB more than the budget, all reading waits.
    *
    * When the signal aborts, each open transaction gets 3 seconds to finish, and is otherwise rolled back. `consume`
    * then commits its offsets and leaves the group. Await it before you end the pool. In NestJS, start it without
@@ -47,8 +51,8 @@ export interface Inbox {
   consume(create: CreateConsumer, options: ConsumeOptions): Promise<void>;
 
   /**
-   * Applies one record, for a poll loop of your own or a client that `consume` does not take, such as Confluent's.
-   * Commit the record's offset only after it has resolved, and call {@link Inbox.handleRequeued} too.
+   * Applies one Kafka record, for a poll loop of your own or a client that `consume` does not take, such as
+   * Confluent's. Commit the record's offset only after it has resolved, and call {@link Inbox.handleRequeued} too.
    *
    * It retries a failing record until that is applied or has become a dead letter, which can take minutes. It sends no
    * heartbeats to Kafka meanwhile.
@@ -68,7 +72,15 @@ export interface Inbox {
   handle(record: KafkaRecord): Promise<void>;
 
   /**
-   * Like {@link Inbox.handle}, but applies several records in one transaction. If that fails, it takes them one by one.
+   * Like {@link Inbox.handle}, but applies several Kafka records in one transaction. If that fails, it takes them one
+   * by one and only then counts attempts, so a handler may run once more.
+   *
+   * The handlers of a batch share a transaction, which differs from single messages in these ways:
+   *
+   * - Locks are held, and deferred constraints and any commit hooks of your ORM wait, until the batch commits.
+   * - `now()` is the same for all, and a `SET LOCAL` lasts into the next handler. If one handler sets a tenant that
+   *   way, every handler must.
+   * - A cache that lasts for a transaction spans the batch.
    *
    * @param records - Up to 10,000 records, in the order in which they were read.
    * @returns What has become of each record, once all their offsets may be committed. Use it only for metrics: after a
@@ -88,8 +100,9 @@ export interface Inbox {
 }
 
 /**
- * A Kafka consumer that applies each event once, as {@link IdemClient.inbox} returns it. Later releases may add
- * members, so implement {@link Inbox} instead if you need a substitute.
+ * A Kafka consumer that applies each event once, as {@link IdemClient.inbox} returns it. Start it with `consume`.
+ *
+ * Later releases may add members, so implement {@link Inbox} instead if you need a substitute.
  */
 export interface InboxClient extends Inbox {
   /**
@@ -123,6 +136,19 @@ export interface InboxClient extends Inbox {
  *
  * Only Platformatic's commits carry the leader epoch, since KafkaJS can't send one.
  *
+ * idem limits the `maxBytesPerPartition` of `@platformatic/kafka` to 1 MB, so that each fetch serves several
+ * partitions. In TypeScript, that client also needs `@types/debug`. **Don't use its version 1.35 on a topic with
+ * transactional producers,** where it can lose committed Kafka records.
+ *
+ * With KafkaJS, `consume` patches two of that library's prototypes for the whole process. It wraps
+ * `OffsetManager.setDefaultOffset`, to log the records that Kafka has deleted unread, which changes nothing for other
+ * consumers. It also wraps `findBroker` and `disconnect` of `BrokerPool`, so that every KafkaJS client of the process
+ * closes all its connections when it disconnects.
+ *
+ * If KafkaJS is bundled, the package can't patch it. Only KafkaJS's own log then reports records that Kafka has deleted
+ * unread, without their offsets. After a broker's restart, a connection can also outlive `consume`, so end such a
+ * program with `process.exit()`.
+ *
  * @returns The consumer itself, not a promise.
  *
  * @example KafkaJS
@@ -155,6 +181,7 @@ export interface ConsumeOptions {
   /**
    * The most messages of a partition that one transaction applies, up to 10,000. Batches are several times as fast, but
    * hold their locks until all their handlers have run. If a batch fails, its messages are taken one by one.
+   * {@link Inbox.handleBatch} says what else the handlers of a batch share.
    *
    * @defaultValue `1`
    */
@@ -164,6 +191,9 @@ export interface ConsumeOptions {
    * How many partitions are applied at once, each in order. Give the pool a `max` of at least `concurrency + 1`: one
    * connection is left free, so a smaller pool lowers the concurrency. Batches of different partitions can deadlock if
    * they update the same rows, and are then repeated one by one.
+   *
+   * Handlers then run concurrently, as they do in several instances, so lock a row that events of different keys
+   * change.
    *
    * @defaultValue `1`
    */

@@ -31,9 +31,11 @@ export interface InboxOptions {
   maxAttempts?: number;
 
   /**
-   * The names of JSON members and headers whose values a dead letter must not store, such as `['card_number']`.
-   * Operators can read dead letters, and dumps contain them. With a mask, a body that is not JSON is left out
-   * altogether. A dead letter that the mask has changed can't be requeued.
+   * The exact names of headers, and of JSON members at any depth, whose values a dead letter must not store, such as
+   * `['card_number']`. Operators can read dead letters, and dumps contain them. With a mask, a body that is not JSON is
+   * left out altogether. A dead letter that the mask has changed can't be requeued.
+   *
+   * The handler still gets the whole message, and has to throw an error itself if such an event should be refused.
    *
    * @defaultValue None.
    */
@@ -44,18 +46,32 @@ export interface InboxOptions {
    * *held* dead letters, and are applied in order once an operator has requeued or discarded the failed one. Other keys
    * go on. It needs the SQL of idem 0.6.0 or later.
    *
+   * - If a held dead letter fails in its turn, it holds the rest.
+   * - Duplicates and messages without a key are never held. If the producer sends the failed event again with the same
+   *   id, the inbox tries that duplicate at once. If it succeeds, the old dead letter counts as applied, and the held
+   *   ones follow.
+   * - While the held dead letters of a key are being applied, `consume` lets its new messages wait in Kafka, and with
+   *   them the rest of their partition. Otherwise a busy key could collect dead letters faster than they are applied.
+   *   The partition goes on when the last one is applied, when one fails, or when none has been applied for 10 seconds.
+   *   `handle` does not wait, so new messages are held too.
+   * - A message without an id can't be held, and becomes a failed dead letter of its own. If a key has several failed
+   *   ones, requeue them one at a time, the oldest first.
+   * - A message that `mask` would change can't be held, because it would be stored without the masked values. Its whole
+   *   partition waits until you resolve the dead letter ahead of it, and the log says so. If that one is masked too,
+   *   make its change by hand and call the SQL function `inbox_mark_applied`.
+   *
    * @defaultValue `false`
    */
   ordered?: boolean;
 
   /**
-   * Finds an event's id, for a producer that does not set the header `ce_id`. It must return the same id for each copy
-   * of an event, and not a promise. If it returns nothing, the message becomes a dead letter. An error counts like one
-   * of the handler.
+   * Finds an event's id, for a producer that does not set the header `ce_id`. It must return the same id for each
+   * delivery of an event, and not a promise. If it returns nothing, the message becomes a dead letter. An error counts
+   * like one of the handler.
    *
    * If two sources can use the same id, put the source in front of it, or the second event is skipped as a duplicate.
    *
-   * @param message - The record.
+   * @param message - The Kafka record.
    * @defaultValue The header `ce_id` is the id.
    *
    * @example

@@ -15,11 +15,16 @@ export interface ConsumerStatus {
    *
    * - `'stopped'`: `consume` has not started, or has ended.
    * - `'stalled'`: a transaction has been open for over a minute, and is in one of your handlers.
-   * - `'waiting_for_database'`: the database is away, or has kept idem waiting for a minute.
-   * - `'waiting_for_kafka'`: the consumer is not in its group, because it is starting, can't reach the brokers, or
-   *   names a topic that does not exist. By default, KafkaJS creates such a topic if the brokers allow that.
-   * - `'retrying'`: a message or a requeued dead letter has failed or is blocked, and waits for its next try.
+   * - `'waiting_for_database'`: the database is down, or has kept idem waiting for a minute.
+   * - `'waiting_for_kafka'`: the consumer is not in its group, because it is starting, can't reach the brokers or can't
+   *   log in, or names a topic that does not exist. A client can take a minute to notice an outage. By default, KafkaJS
+   *   creates a missing topic if the brokers allow that.
+   * - `'retrying'`: a message or a requeued dead letter has failed or is blocked, and waits for its next try, or a
+   *   partition waits for the held dead letters of a key.
    * - `'working'`: all is well, also when there is nothing to do.
+   *
+   * If a handler or a batch may rightly take over a minute, let a liveness probe look at `since` too. Such a step is
+   * logged each minute.
    */
   readonly state: (typeof STATES)[number];
 

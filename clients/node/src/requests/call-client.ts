@@ -20,8 +20,10 @@ type ContextAnd<Context, Options> = object extends Context
   : [context: Context, options?: Options];
 
 /**
- * One kind of external call that requests make, as {@link IdemClient.call} defines it. That also has the methods of
- * {@link CallClient}. This interface never gains a required member, so an application may implement it.
+ * Makes an external call within a request, such as a payment, with `run`.
+ *
+ * What {@link IdemClient.call} returns also has the methods of {@link CallClient}. This interface never gains a
+ * required member, so an application may implement it.
  *
  * @typeParam Context - The data that is stored with a call, for its callbacks.
  * @typeParam Result - The provider's answer, as `send` returns it.
@@ -42,7 +44,7 @@ export interface Call<Context, Result> {
    *   if the outcome is unknown, or one of the 409s of {@link Idem.once}.
    * @throws A {@link BadRequest} if the key is missing or malformed, or the body is not valid JSON. Send its
    *   `response`.
-   * @throws An {@link Unavailable} if the database is away or busy. Send its `response`.
+   * @throws An {@link Unavailable} if the database is down or busy. Send its `response`.
    * @throws A `TypeError` if the body is parsed already, or the context is no JSON object or has a member `call_key`.
    * @throws The error of `prepare`, unchanged. That of `respond` or `settle` is the `cause` of an `Error`, and the call
    *   is left to a retry or a worker. An error of `send` is logged, and not thrown.
@@ -83,7 +85,7 @@ export interface Call<Context, Result> {
    * @param options - A time limit. With one, the calls are taken in random order, so that each gets its turn.
    * @throws An `AggregateError` at the end, with an error for each call for which `ask` or storing the result has
    *   failed.
-   * @throws An {@link Unavailable} if the database is away at the start.
+   * @throws An {@link Unavailable} if the database is down at the start.
    *
    * @example
    * ```ts
@@ -94,8 +96,10 @@ export interface Call<Context, Result> {
 }
 
 /**
- * One kind of external call that transactions schedule: a {@link CallClient} without `work` and `cancel`. It never
- * gains a required member, so an application may implement it.
+ * Records an external call in your transaction with `schedule`, so that it is made after the commit.
+ *
+ * {@link IdemClient.call} returns a {@link CallClient}, which also has `work` and `cancel`. This smaller interface
+ * never gains a required member, so an application may implement it.
  *
  * @typeParam Tx - The database library's transaction, which callbacks get.
  * @typeParam Context - The data that is stored with a call, for its callbacks.
@@ -139,9 +143,10 @@ export interface ScheduledCall<Tx, Context, Result> extends Omit<Call<Context, R
 }
 
 /**
- * One kind of external call, as {@link IdemClient.call} returns it. If it has all five callbacks, it is also a
- * {@link Call}, with `run`. Later releases may add members, so implement {@link ScheduledCall} instead if you need a
- * substitute.
+ * Schedules, cancels and makes one kind of external call in the background, as {@link IdemClient.call} returns it.
+ *
+ * If it has all five callbacks, it is also a {@link Call}, with `run`. Later releases may add members, so implement
+ * {@link ScheduledCall} instead if you need a substitute.
  *
  * @typeParam Tx - The database library's transaction, which callbacks get.
  * @typeParam Context - The data that is stored with a call, for its callbacks.
@@ -172,7 +177,8 @@ export interface CallClient<Tx, Context, Result> extends ScheduledCall<Tx, Conte
    * each kind of call, in one process or in several. It needs the SQL of idem 0.7.0 or later.
    *
    * It looks for due calls twice a second, and outlasts outages of the database, also those that leave its connections
-   * silent. In a restored copy of the database, it makes no calls until an operator runs `idem_resume`.
+   * silent. While the database is down, it keeps the results that it has until it can store them or is stopped. In a
+   * restored copy of the database, it makes no calls until an operator runs `idem_resume`.
    *
    * It takes the oldest due call first. While call after call gets no answer, it slows down to one try in 30 seconds.
    * With the SQL of 0.8.0 or later, it then prefers the newest call of the last five minutes, so that new calls pass a
@@ -223,7 +229,8 @@ export interface RecoveryOptions {
  */
 export interface WorkOptions<Context, Result> {
   /**
-   * How many calls may be open at once. None holds a connection during `send`, so the pool can be much smaller.
+   * How many calls may be open at once. None holds a connection during `send`, so the pool can be much smaller. To get
+   * past a call that fails, `work` needs a second connection.
    *
    * @defaultValue `1`
    */

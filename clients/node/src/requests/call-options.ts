@@ -87,6 +87,7 @@ export interface CallOptions<Tx, Context, Result> extends Pick<OnceOptions, 'mod
    *
    * With `null`, the call key is the `resourceId`, which changes if a failover loses the first transaction. That is for
    * a service that sends this id already: deploy `null` to all instances and workers first, and a namespace after that.
+   * Otherwise an old instance could resume a new call under another key.
    */
   namespace: string | null;
 
@@ -141,6 +142,13 @@ export interface CallOptions<Tx, Context, Result> extends Pick<OnceOptions, 'mod
    * result. Most clients follow a redirect by themselves, and turn a POST into a GET after a 301, so turn that off, for
    * `fetch` with `redirect: 'manual'`.
    *
+   * A returned error never counts as {@link NotSent}, because idem can't tell whether the client has retried.
+   *
+   * `send` starts only after the SQL function `idem_confirm` has succeeded. In `work` and `recover`, a call stays due
+   * if idem itself never ran `send`, as when the deadline passed first. For a call without an answer, operators see a
+   * reason that has the error's class and, where that is known, `connection refused`, `timeout` or the HTTP status. It
+   * never has the error's message.
+   *
    * @param attempt - The call's ids and context.
    * @param signal - Aborts when `timeout` has passed.
    * @param millisecondsLeft - The time until then, for a client that takes no signal.
@@ -170,7 +178,7 @@ export interface CallOptions<Tx, Context, Result> extends Pick<OnceOptions, 'mod
   settle: (tx: Tx, attempt: Attempt<Context>, result: Result) => unknown;
 
   /**
-   * Marks your own row when the call becomes UNKNOWN: it may have been made, but there is no answer and it can't be
+   * Updates your own row when the call becomes UNKNOWN: it may have been made, but there is no answer and it can't be
    * repeated safely. The client gets a 202 until a status query or an operator finds the outcome.
    *
    * @param tx - The transaction that makes the call UNKNOWN.

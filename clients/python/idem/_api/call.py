@@ -65,6 +65,16 @@ class Call(BaseCall[Result, Db]):
     `run` needs all five callbacks, and a call that is only scheduled needs just `send`.  For annotations,
     `Call[Result, Db]` is generic in what `send` returns and in the connection or session that the callbacks get.
 
+    `send` starts only after the SQL function `idem_confirm` has succeeded, and never after the deadline.  In `work` and
+    `recover`, a call stays due if idem itself never ran `send`, as when the deadline passed first.  For a call without
+    an answer, operators see a reason that has the error's class and, where that is known, `connection refused`,
+    `timeout` or the HTTP status.  It never has the error's message.
+
+    If a call has neither `respond` nor `settle`, idem examines a response of requests, httpx, aiohttp, urllib3 or the
+    standard library that `send` returns.  A 301, 307, 308, 401, 408, 429 or 5xx then counts as no answer, but never as
+    `idem.NotSent`, because idem can't tell whether the client has retried.  Any other 3xx or 4xx is logged, and counts
+    as the result.  Turn off redirects, since requests follows a 301 or 302 with a GET, whose 200 looks like a success.
+
     Args:
         database: An `idem.Database`, an `idem.django.Database` or an `idem.sqlalchemy.Database`.  A SQLAlchemy session
             also serves, but not for `work`.
@@ -72,7 +82,9 @@ class Call(BaseCall[Result, Db]):
             each `Call` its own, and don't rename it while calls are open.
         namespace: The name of your service and environment, such as `'payments/live'`.  `idem.Attempt.call_key` is
             derived from it and the request, so it stays the same even if a failover loses the first transaction.
-            With None, the call key is the `resource_id`, which a failover can change.
+            With None, the call key is the `resource_id`, which a failover can change.  If a running service already
+            sends that id to its provider, first deploy None to all instances and recovery jobs, and set a name in a
+            second deployment.  Otherwise an old instance could resume a new call under another key.
         timeout: The time within which the call is sent, or not at all.  It starts with the first transaction, after
             the wait for a connection.  idem can't interrupt `send`, which has to keep this limit itself.
         dedup_window: How long after the first attempt idem may repeat a call that got no answer.  It must be shorter
@@ -91,17 +103,15 @@ class Call(BaseCall[Result, Db]):
         send: Called as `send(attempt, seconds)`.  Give the provider `attempt.call_key` as its idempotency key, give
             your HTTP client `seconds` as its timeout, and turn off the client's own retries.  Return a result only if
             the provider has clearly said yes or no.  None or an exception means that there is no answer, and the
-            exception is logged but not raised.  See also `idem.NotSent`.  If the call has neither `respond` nor
-            `settle`, a returned HTTP response with the status 301, 307, 308, 401, 408, 429 or 5xx counts as no
-            answer too.
+            exception is logged but not raised.  See also `idem.NotSent`, and above for returned HTTP errors.
         respond: Called as `respond(attempt, result)`, and returns the `idem.Response` for the client and its retries,
             which must not be a 5xx.  It runs before `settle`, so build the response from the result.  Don't return a
             429, which would be stored and replayed.
         settle: Called as `settle(db, attempt, result)` in the second transaction, to write the result to your rows and
             emit events.  If the database fails, that transaction is repeated for up to a minute, so `respond` and
             `settle` must have no effects outside the database.
-        unknown: Called as `unknown(db, resource_id)` in the transaction that makes the outcome UNKNOWN, to mark your
-            row.
+        unknown: Called as `unknown(db, resource_id)` in the transaction that makes the outcome UNKNOWN, to note that
+            in your row.
         on_error: Called with each error that idem logs instead of raising it, such as those of `send`.  The log leaves
             out their messages, so pass a function like `sentry_sdk.capture_exception`.  By default there is none.
 
@@ -252,6 +262,9 @@ class Call(BaseCall[Result, Db]):
         database, also those that leave its connections silent.  In a restored copy of the database, it makes no call
         until an operator runs `idem_resume()`.  It needs idem 0.7.0 or later there.
 
+        While the database is down, it keeps the results that it has until it can store them or is stopped.  It logs a
+        `send` that outlasts its timeout.
+
         While call after call gets no answer, it slows down to one try in 30 seconds.  With the SQL of 0.8.0 or later,
         it then prefers the newest call of the last five minutes, so that new calls pass a backlog that always fails.  A
         call that failing ones follow, or that has been due for longer, can still wait.
@@ -373,7 +386,7 @@ class AsyncCall(BaseCall[Result, Db]):
             HTTP client's own retries.
         respond: A plain `def respond(attempt, result)`, which returns the `idem.Response` to store.
         settle: An `async def settle(db, attempt, result)`, which writes the result to your rows.
-        unknown: An `async def unknown(db, resource_id)`, which marks your row if the outcome can't be known.
+        unknown: An `async def unknown(db, resource_id)`, which notes in your row that the outcome is unknown.
 
     Raises:
         idem.Misuse: The database is a blocking one, or a callback is of the wrong kind.
@@ -401,7 +414,7 @@ class AsyncCall(BaseCall[Result, Db]):
     settle: Callable[[Db, Attempt, Result], Awaitable[object]] = field(default=async_omitted, kw_only=True)
     """`settle(db, attempt, result)` writes the provider's result to your rows."""
     unknown: Callable[[Db, UUID], Awaitable[object]] = field(default=async_omitted, kw_only=True)
-    """`unknown(db, resource_id)` marks your row when the call got no answer and may not be repeated."""
+    """`unknown(db, resource_id)` updates your row when the call got no answer and may not be repeated."""
 
     _runtime = ASYNCIO
 

@@ -106,6 +106,9 @@ class BaseInbox(WithDefaults, Generic[Db]):
 
         With a blocking inbox, keep `consume` in the main thread, and answer the probe from a daemon thread.
 
+        With `group.protocol=consumer`, it relies on confluent-kafka's statistics, which idem asks for every two
+        seconds.  If you set `statistics.interval.ms` yourself, the state can be that much out of date.
+
         Returns:
             The `idem.ConsumerStatus`.  If `consume` runs several times at once, it is the worst of their states.
 
@@ -188,12 +191,30 @@ class Inbox(BaseInbox[Db]):
 
     The manual's page "What all packages do" has the complete table.
 
+    With `ordered`, the messages that wait behind a dead letter are stored as *held* dead letters.  These rules apply:
+
+    - If a held dead letter fails in its turn, it holds the rest.
+    - Duplicates and messages without a key are never held.  If the producer sends the failed event again with the same
+      id, the inbox tries that duplicate at once.  If it succeeds, the old dead letter counts as applied, and the held
+      ones follow.
+    - While the held dead letters of a key are being applied, `consume` lets its new messages wait in Kafka, and with
+      them the rest of their partition.  Otherwise a busy key could collect dead letters faster than they are applied.
+      The partition goes on when the last one is applied, when one fails, or when none has been applied for 10 seconds.
+      `handle` does not wait, so new messages are held too.
+    - A message without an id can't be held, and becomes a failed dead letter of its own.  If a key has several failed
+      ones, requeue them one at a time, the oldest first.
+    - A message that `mask` would change can't be held, because it would be stored without the masked values.  Its whole
+      partition waits until you resolve the dead letter ahead of it, and the log says so.  If that one is masked too,
+      make its change by hand and call the SQL function `inbox_mark_applied`.
+
     Args:
         consumer: The name under which the ids are stored, and the default name of the Kafka group.  Use the same name
             in all instances of a consumer, and another for each consumer that should see the same events.
         connect: An `idem.Database`, an `idem.django.Database` or an `idem.sqlalchemy.Database`.  It can also be a
             function that opens a psycopg connection, such as `psycopg.connect`, which the inbox then keeps.  Leave a
-            spare connection in a pool, with which the inbox checks on a database that has gone silent.
+            spare connection in a pool, with which the inbox checks on a database that has gone silent.  Without one, it
+            can't check on a statement that takes over 40 seconds, and reconnects.  Don't let the pool ping its
+            connections, because that check does not cover a ping, and one that gets no answer holds up the consumer.
         effect: A function `effect(db, message)`, which gets every event as an `idem.Message`, or a mapping from event
             types, as in the header `ce_type`, to such functions.  Write only through `db`, and don't commit.  An
             effect may run several times before it commits, so send an SMS or a refund with `idem.Call.schedule`.
@@ -201,8 +222,11 @@ class Inbox(BaseInbox[Db]):
             an event without `ce_type` becomes a dead letter.
         max_attempts: How often a failing message is tried before it becomes a dead letter.  The default is 5, which
             takes 15 seconds of exponential backoff.  The message's partition waits meanwhile.
-        mask: The names of JSON members and headers whose values are replaced in a dead letter, such as
-            `['card_number']`; by default none.  A dead letter in which something was replaced can't be requeued.
+        mask: The exact names of headers, and of JSON members at any depth, whose values are replaced in a dead letter,
+            such as `['card_number']`; by default none.  Operators can read dead letters, and dumps contain them.  With
+            a mask, a payload that is not JSON is left out.  A dead letter that the mask has changed can't be requeued.
+            The effect still gets the whole message, and has to raise an error itself if such an event should be
+            refused.
         on_error: Called with each error of an effect that counts as an attempt, and with those of commit hooks.  The
             log leaves out their messages, so pass a function like `sentry_sdk.capture_exception`.  By default there
             is none.
@@ -210,8 +234,8 @@ class Inbox(BaseInbox[Db]):
             are applied in order once it has been requeued or discarded.  This needs idem 0.6.0 or later in the
             database.  The default is False, with which they overtake it.
         event_id: A function that returns a message's id, such as `lambda message: message.header('id')`.  It must give
-            the same id for each copy of an event.  By default, the id is the header `ce_id`.  A message without an id
-            becomes a dead letter.  If two sources can use the same id, put the source in front of it, or the second
+            the same id for each delivery of an event.  By default, the id is the header `ce_id`.  A message without an
+            id becomes a dead letter.  If two sources can use the same id, put the source in front of it, or the second
             event is skipped as a duplicate.
         ignored_types: The event types that an inbox with a mapping or an `event_type` skips, which may be an empty
             list.  Any other type without an effect then becomes a dead letter, which you can requeue once a newer
@@ -244,9 +268,19 @@ class Inbox(BaseInbox[Db]):
         Kafka.  It also applies the dead letters of these topics that an operator has requeued.  To work on several
         partitions at once, run more processes.  It needs the package's extra `confluent-kafka`.
 
+        A message in its backoff holds up only its own partition, and the consumer stays in its group meanwhile.  But
+        one transaction must take less than the client's `max.poll.interval.ms`, or the consumer loses its partitions.
+
         On SIGTERM, each consumer of the process gets five seconds to finish its transaction, and 15 more for its commit
         hooks.  Then it commits its offsets and leaves its group, and the program ends with status 0.  That needs
         `consume` or `idem.Call.work` in the main thread, and no SIGTERM handler of your own.  Otherwise use `stop`.
+
+        Commit hooks that have not run after those 20 seconds are lost, so keep batches small if your hooks are slow.  A
+        stop can't interrupt an effect that hangs outside the database in a thread other than the main one, so give its
+        calls a timeout.
+
+        confluent-kafka can't read any header of a Kafka record in which one header's name is not UTF-8, so its dead
+        letter has neither headers nor the event's id.
 
         Args:
             config: The settings of confluent-kafka's `Consumer`.  `group.id` defaults to the inbox's name.  idem sets
@@ -254,8 +288,8 @@ class Inbox(BaseInbox[Db]):
                 if Kafka has deleted unread records, the consumer logs an error and goes on.  With `error`, it stops
                 instead, and also at a partition for which its group has no offset yet.
             topics: The names of the topics.  One that begins with `^` is a regular expression.
-            batch_size: The most messages of one partition to apply in one transaction, 1 by default.  If a batch
-                fails, its messages are tried one by one.
+            batch_size: The most messages of one partition to apply in one transaction, 1 by default.  If a batch fails,
+                its messages are tried one by one.  `handle_batch` says what the effects of a batch share.
             stop: An event that makes `consume` return when it is set, after the open transaction, however long that
                 takes.  By default there is none.
 
@@ -298,6 +332,15 @@ class Inbox(BaseInbox[Db]):
     def handle_batch(self, messages: Iterable[Message]) -> list[Outcome]:
         """Applies several messages in one transaction, or one by one if that fails.  Otherwise it is like `handle`.
 
+        Attempts are counted only when the messages are taken one by one, so an effect may run once more.  The effects
+        of a batch share a transaction, which differs from single messages in these ways:
+
+        - Locks are held, and deferred constraints and commit hooks wait, until the batch commits.  If one message's
+          hook fails, those of the others still run.
+        - `now()` is the same for all, and a `SET LOCAL` lasts into the next effect.  If one effect sets a tenant that
+          way, every effect must.
+        - A cache that lasts for a transaction spans the batch.  idem clears that of SQLAlchemy between effects.
+
         Args:
             messages: Up to 10,000 messages, in order.
 
@@ -318,7 +361,7 @@ class Inbox(BaseInbox[Db]):
         return run_blocking(self._handle(messages))
 
     def handle_requeued(self) -> None:
-        """Applies the failed messages of this inbox's name that an operator has requeued, whatever their topic.
+        """Applies the dead letters of this inbox's name that an operator has requeued, whatever their topic.
 
         In a poll loop of your own, call it before each poll.  It works for about a second at most, and then returns at
         once for a second.  `consume` does this itself, for its own topics.
@@ -373,6 +416,9 @@ class AsyncInbox(BaseInbox[Db]):
         then get five seconds to finish, and 15 more for their commit hooks.  The treatment of offsets, outages and
         SIGTERM, and the other exceptions, are those of `idem.Inbox.consume`.
 
+        A stop can't interrupt an effect that blocks the event loop, so give its calls a timeout.  A Kafka record with a
+        header whose name is not UTF-8 stops the consumer.
+
         Args:
             config: The keyword arguments of `AIOKafkaConsumer`.  `group_id` defaults to the inbox's name.  idem commits
                 the offsets itself.  `auto_offset_reset` defaults to `earliest`: if Kafka has deleted unread records,
@@ -381,8 +427,10 @@ class AsyncInbox(BaseInbox[Db]):
                 partition, 1 MB by default.
             topics: The names of the topics.
             batch_size: The most messages of one partition to apply in one transaction, 1 by default.
+                `idem.Inbox.handle_batch` says what the effects of a batch share.
             concurrency: How many partitions it works on at once, each in order; 1 by default.  Give the pool one
-                connection more than that.
+                connection more than that, since a smaller pool slows the consumer down.  Effects then run concurrently,
+                as they do in several instances, so lock a row that events of different keys change.
 
         Raises:
             ValueError: `config` has a deserializer or would start at the latest record, a topic is a pattern, or
@@ -415,7 +463,7 @@ class AsyncInbox(BaseInbox[Db]):
         return await self._handle(messages)
 
     async def handle_requeued(self) -> None:
-        """Applies the failed messages of this inbox's name that an operator has requeued, whatever their topic.
+        """Applies the dead letters of this inbox's name that an operator has requeued, whatever their topic.
 
         In a poll loop of your own, await it before each poll.  Its timing and exceptions are those of
         `idem.Inbox.handle_requeued`.

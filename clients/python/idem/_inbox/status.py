@@ -22,17 +22,20 @@ State = Literal['stopped', 'stalled', 'waiting_for_database', 'waiting_for_kafka
 class ConsumerStatus:
     """What a consumer is doing, as `idem.Inbox.status` returns it.
 
-    A liveness probe should fail only for `stopped` and `stalled`, since a restart cures no other state.
+    A liveness probe should fail only for `stopped` and `stalled`, since a restart cures no other state.  If an effect
+    or a batch may rightly take over a minute, let the probe look at `since` too.  Such a step is logged each minute.
 
     Attributes:
         state: The first of these that applies:
 
             - `stopped`: `consume` has not started, or has ended.
             - `stalled`: a transaction is still in your code after a minute, or the loop itself hangs.
-            - `waiting_for_database`: the database is away, or has kept idem waiting for a minute.
+            - `waiting_for_database`: the database is down, or has kept idem waiting for a minute.
             - `waiting_for_kafka`: the consumer is starting, can't reach the brokers or can't log in, or one of its
-              topics does not exist.  It still reads the others.
-            - `retrying`: a partition waits for a message that has failed or is blocked.
+              topics does not exist, in which case it still reads the others.  A client can take a minute to notice an
+              outage.  Brokers that create topics on demand may create a misspelt one instead.
+            - `retrying`: a partition waits for a message that has failed or is blocked, or for the held dead letters of
+              a key, or a requeued dead letter is blocked.
             - `working`: all is well, also when there is nothing to do.
         since: When this state began, in UTC.
     """

@@ -35,6 +35,10 @@ class Database(BlockingDatabase[Connection]):
     `on_commit` hooks work, and may still use the callback's connection.  If one raises an error, the work is already
     stored: a request raises that error, and an inbox logs it.
 
+    `consume` keeps the connections of the other aliases open whatever their `CONN_MAX_AGE`, and replaces one that
+    breaks.  Put session settings such as `search_path` into the alias's `OPTIONS`, so that a new connection has them
+    too.  What `idem.Database` says about PgBouncer and logins applies here as well.
+
     Args:
         using: The alias in the setting `DATABASES`, `'default'` by default.
 

@@ -41,6 +41,14 @@ class Database(BlockingDatabase[Connection]):
     Create it once, and pass it to `idem.once`, `idem.Call` and `idem.Inbox`.  For the ORMs, there are
     `idem.django.Database` and `idem.sqlalchemy.Database`.
 
+    Behind a PgBouncer without `max_prepared_statements`, turn off prepared statements with `prepare_threshold=None`.
+
+    A consumer stops when the database refuses its login, which idem recognizes by the server's English message.
+    psycopg's pool hides that message, so with a pool the consumer keeps trying, and logs each failure.
+
+    On a read-only server, a request raises psycopg's `ReadOnlySqlTransaction` instead of `idem.Unavailable`.  That is
+    also safe to retry.
+
     Args:
         connect: A function that returns a context manager with a connection, such as the method `connection` of a
             pool.  It can also be one that opens a connection, such as `psycopg.connect`.  idem then closes that
@@ -114,7 +122,8 @@ class Database(BlockingDatabase[Connection]):
 class AsyncDatabase(AsyncioDatabase[AsyncConnection]):
     """Tells idem how to get an asynchronous psycopg connection.  Callbacks get a `psycopg.AsyncConnection`.
 
-    Create it once, and pass it to `idem.aio.once`, `idem.aio.Call` and `idem.aio.Inbox`.
+    Create it once, and pass it to `idem.aio.once`, `idem.aio.Call` and `idem.aio.Inbox`.  What `idem.Database` says
+    about PgBouncer, logins and read-only servers applies here too.
 
     Args:
         connect: The method `connection` of an `AsyncConnectionPool`, or a function that opens a connection, such as

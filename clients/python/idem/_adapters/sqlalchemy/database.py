@@ -85,6 +85,16 @@ class Database(SessionDatabase[S], BlockingDatabase[S]):
     engine in `AUTOCOMMIT`, and a session that uses a second engine.  If an `after_commit` hook raises an error, the
     work is already stored: a request raises that error, and an inbox logs it.
 
+    The drivers differ in rare cases:
+
+    - Behind a PgBouncer without `max_prepared_statements`, turn off prepared statements, which in psycopg is
+      `prepare_threshold=None`.  For asyncpg, follow "Prepared Statement Name with PGBouncer" in SQLAlchemy's manual.
+    - A consumer stops when the database refuses its login.  Except with asyncpg, idem recognizes that by the server's
+      English message.
+    - psycopg2 and asyncpg 0.30 never report why a session ended, so a server shutdown during an effect counts as one of
+      20 attempts.  asyncpg 0.32 does report it.
+    - With psycopg2, any warning during a COMMIT raises `idem.Unavailable`.
+
     Args:
         sessions: A `sessionmaker` that is bound to an engine.  A `Session` or a `scoped_session` is used as it is.
         strict: With True, a callback that takes a second connection from the same engine gets `idem.Misuse`, since a

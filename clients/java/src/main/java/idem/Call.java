@@ -100,6 +100,12 @@ public final class Call<C, R> {
          * the JDK's {@code HttpClient}, Spring's clients, OkHttp or Apache HttpClient. A 301, 307, 308, 401, 408, 429
          * or 5xx then counts as no answer. Any other 3xx or 4xx is logged and counts as the result, so throw
          * {@link NotSent} for a 403 that concerns your account and not this call.
+         * A returned error never counts as {@code NotSent}, because idem can't tell whether the client has retried.
+         *
+         * <p>This callback starts only after the SQL function {@code idem_confirm} has succeeded. In {@code work} and
+         * {@code recover}, a call stays due if idem itself never ran it, as when the deadline passed first. For a call
+         * without an answer, operators see a reason that has the exception's class and, where that is known,
+         * {@code connection refused}, {@code timeout} or the HTTP status. It never has the exception's message.
          *
          * @param attempt the call's context and its idempotency key for the provider
          * @param left what remains of the call's timeout. Give it to the HTTP client, since idem can't interrupt the

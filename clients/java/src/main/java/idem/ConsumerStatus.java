@@ -6,6 +6,9 @@ import java.time.Instant;
  * What a consumer is doing, as {@link InboxConsumer#status} and {@link Inbox#status} report it. A liveness probe should
  * fail only for {@link State#STOPPED} and {@link State#STALLED}, since a restart cures no other state.
  *
+ * <p>If a handler or a batch may rightly take over a minute, let the probe look at {@code since} too. Such a step is
+ * logged each minute.
+ *
  * @param state what the consumer is doing
  * @param since when that state began
  */
@@ -23,12 +26,14 @@ public record ConsumerStatus(State state, Instant since) {
         WAITING_FOR_DATABASE,
         /**
          * The consumer is not in its group, because it is starting, can't reach the brokers or can't log in. An
-         * {@link InboxConsumer} also reports this while one of its topics does not exist.
+         * {@link InboxConsumer} also reports this while one of its topics does not exist. Kafka's client can take a
+         * minute to notice an outage.
          */
         WAITING_FOR_KAFKA,
         /**
          * A message waits for its next try, because it has failed, is blocked by another transaction, or has met a
-         * configuration error such as a missing table.
+         * configuration error such as a missing table. That includes a requeued dead letter that is blocked, and a
+         * partition that waits for the held dead letters of a key.
          */
         RETRYING,
         /** All is well. This includes a consumer that is idle or has no partitions. */

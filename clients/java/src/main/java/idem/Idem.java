@@ -263,6 +263,7 @@ public final class Idem implements AutoCloseable {
      *
      * <p>To emit for one of Spring's application events, use a plain {@code @EventListener}. A
      * {@code @TransactionalEventListener} runs after the commit, where this method throws and Spring only logs that.
+     * With {@code phase = BEFORE_COMMIT}, Spring never calls it for an event that another such listener has published.
      *
      * @param event the event and its options
      * @return the event's id, which is sent as the header {@code ce_id}. If its {@link Event#onceKey(String) onceKey}

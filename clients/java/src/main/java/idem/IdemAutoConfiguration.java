@@ -69,9 +69,11 @@ import org.springframework.web.servlet.HandlerAdapter;
  * <li>With {@code spring-web}, a controller advice that answers {@link BadRequest} with a 400 and {@link Unavailable}
  *     with a 503. Your own advice comes first.
  * <li>With Spring MVC, the {@code HandlerAdapter} that runs {@link Idempotent} methods.
- * <li>With {@code spring-kafka}, a {@code CommonErrorHandler} and an {@code AfterRollbackProcessor}, unless you declare
- *     them. They retry a listener's record each second after {@link Unhandled} or {@link Unavailable}, and never skip
- *     it.
+ * <li>With {@code spring-kafka}, a {@code CommonErrorHandler} and, for Kafka transactions, an
+ *     {@code AfterRollbackProcessor}, unless you declare them. They retry a listener's Kafka record each second after
+ *     {@link Unhandled} or {@link Unavailable}, and never skip it. They do the same after an outage of the database if
+ *     the listener uses an inbox, which the package assumes once it has called {@code consume}, or if it infers an
+ *     inbox from the listener's bean. A container factory that you build yourself gets neither.
  * <li>With a {@code MeterRegistry} bean, the gauge {@code idem.consumer.status}. It has the tags {@code consumer} and
  *     {@code state}, and is 1 for the current {@link ConsumerStatus.State state}, in lower case, and 0 for the others.
  * <li>With Micrometer Tracing's {@code Tracer} and {@code Propagator} beans, events carry the current trace, and
@@ -82,8 +84,9 @@ import org.springframework.web.servlet.HandlerAdapter;
  *
  * <p>The package has no properties of its own. These Spring Boot properties affect it:
  * <ul>
- * <li>{@code spring.datasource.*} names the database. Give the driver a {@code socketTimeout}, or a request can wait
- *     for ever on a connection whose server is gone.
+ * <li>{@code spring.datasource.*} names the database. Give the driver a {@code socketTimeout}, or a request or
+ *     {@code Call.recover} can wait for ever on a connection whose server is gone. Only inboxes and {@code Call.work}
+ *     detect that by themselves.
  * <li>{@code spring.datasource.hikari.transaction-isolation} sets the isolation level of the package's transactions.
  *     Spring ignores the {@code isolation} and {@code timeout} of a {@code @Transactional} method that joins one.
  * <li>{@code spring.jpa.open-in-view} must be false if a request uses {@code Call.run}.

@@ -72,7 +72,7 @@ public final class Inbox {
     @FunctionalInterface
     public interface EventId {
         /**
-         * Returns the id by which duplicates are recognized. It must be the same for each copy of an event.
+         * Returns the id by which duplicates are recognized. It must be the same for each delivery of an event.
          *
          * @param message the message as it was received
          * @return the id as bytes, a {@code String}, a {@code UUID} or an integer, or null if there is none, which
@@ -151,7 +151,7 @@ public final class Inbox {
      * inbox.eventId(message -> json.readTree(message.value()).required("id").asText());
      * }</pre>
      *
-     * @param function a function that returns the same id for each copy of an event. By default, the id is that of
+     * @param function a function that returns the same id for each delivery of an event. By default, the id is that of
      *     {@link Message#eventId()}, which comes from {@code ce_id}
      * @return this inbox
      */
@@ -165,7 +165,25 @@ public final class Inbox {
      * messages are stored as held dead letters, without running the handler, and other keys go on. Once the failed one
      * has been requeued and applied, or discarded, the held ones follow by themselves, in order.
      *
-     * <p>Messages without a key are never held. The option needs the SQL of idem 0.6.0 or later.
+     * <p>The option needs the SQL of idem 0.6.0 or later. These rules apply:
+     * <ul>
+     * <li>If a held dead letter fails in its turn, it holds the rest.
+     * <li>Duplicates and messages without a key are never held. If the producer sends the failed event again with the
+     *     same id, the inbox tries that duplicate at once. If it succeeds, the old dead letter counts as applied, and
+     *     the held ones follow.
+     * <li>While the held dead letters of a key are being applied, an {@link InboxConsumer} lets its new messages wait
+     *     in Kafka, and with them the rest of their partition. The partition goes on when the last one is applied, when
+     *     one fails, or when none has been applied for 10 seconds. {@code handle} and a {@code @KafkaListener} don't
+     *     wait, so new messages are held too, and a busy key may never catch up.
+     * <li>A message without an id can't be held, and becomes a failed dead letter of its own. If a key has several
+     *     failed ones, requeue them one at a time, the oldest first.
+     * <li>A message that the {@link #mask mask} would change can't be held, because it would be stored without the
+     *     masked values. Its whole partition waits until you resolve the dead letter ahead of it, and the log says so.
+     *     If that one is masked too, make its change by hand and call the SQL function {@code inbox_mark_applied}.
+     * <li>In a {@code @KafkaListener}, such a message may wait in {@code consume} while the dead letter ahead of it
+     *     passes through the same listener. That listener must not be {@code synchronized}, keep the Kafka record in a
+     *     field, or call {@code consume} on another thread.
+     * </ul>
      *
      * @param value whether to keep the order of each key, by default false
      * @return this inbox
@@ -191,8 +209,10 @@ public final class Inbox {
     /**
      * Keeps secrets out of the table {@code idem.dead_letter}, in which failed messages are stored and which operators
      * can read. The values of the JSON members and headers with these names are replaced there, and a payload that is
-     * not JSON is left out. Your handler still gets the whole message. A dead letter that was changed in this way can't
-     * be requeued.
+     * not JSON is left out. A dead letter that was changed in this way can't be requeued.
+     *
+     * <p>Your handler still gets the whole message, and has to throw an exception itself if such an event should be
+     * refused. See {@link #ordered ordered} for an inbox that has both options.
      *
      * @param names the exact names of headers, and of JSON members at any depth, such as {@code "card_number"}. By
      *     default there are none
@@ -204,9 +224,9 @@ public final class Inbox {
     }
 
     /**
-     * Applies a record in a {@code @KafkaListener}, and returns only when its offset may be committed. It waits through
-     * retries, outages and configuration errors, so no error handler can skip the record. For a new service, prefer
-     * {@link InboxConsumer}.
+     * Applies a Kafka record in a {@code @KafkaListener}, and returns only when its offset may be committed. It waits
+     * through retries, outages and configuration errors, so no error handler can skip the record. For a new service,
+     * prefer {@link InboxConsumer}.
      *
      * <pre>{@code
      * @KafkaListener(id = "warehouse", topics = "shop.orders")
@@ -216,11 +236,66 @@ public final class Inbox {
      * }</pre>
      *
      * <p><strong>Call it only in a listener.</strong> Elsewhere, it can block for ever after a fault, so use
-     * {@link #handle handle} there. If the application stops while it waits, it throws an {@code Error}, which stops
-     * the container and leaves the offset uncommitted. Don't catch that.
+     * {@link #handle handle} there. Also call {@link #handleRequeued handleRequeued} every second from a scheduler. The
+     * manual's page "An inbox in a {@code @KafkaListener}" has a complete example, with the required settings.
      *
-     * <p>A dead letter that an operator requeues passes through the same listener, on a thread of the package. The
-     * manual's page "An inbox in a {@code @KafkaListener}" has the required settings and the limits.
+     * <p>If Kafka has deleted records that the group had not read, the package logs their offsets when the next record
+     * arrives.
+     *
+     * <h4>While a record waits</h4>
+     *
+     * <p>A listener's thread runs one transaction at a time, so all its partitions wait with the record. With a
+     * concurrency of 1, so do the dead letters that would pass through the listener. To go faster, use a batch
+     * listener, raise its {@code concurrency}, or start more instances, up to one thread for each partition. A step
+     * that takes over a minute is logged each minute.
+     * <ul>
+     * <li>If the handler fails, the record waits until {@link #maxAttempts maxAttempts} are used up, which takes 15
+     *     seconds by default, and about 15 minutes after timeouts.
+     * <li>If another consumer has the same event in an open transaction, it waits until that ends, so give the role an
+     *     {@code idle_in_transaction_session_timeout}. The log has the session's pid.
+     * <li>If the database is down or there is a configuration error, it waits until that is repaired.
+     * </ul>
+     *
+     * <p>Between tries, the thread polls without taking records, so it stays in its group and the other threads go on.
+     * If a rebalance moves the partition, its new thread waits too. The thread can't poll where that might commit the
+     * record's offset: with {@code enable.auto.commit}, a rebalance listener of your own, Kafka transactions,
+     * {@code asyncAcks} or {@code fixTxOffsets}. Nor does it poll after you have paused the container, in a container
+     * that was created after the application's start, or while a handler hangs. Kafka then moves the partition to
+     * another thread after each {@code max.poll.interval.ms}, and that thread waits too. Nothing is lost, but
+     * <strong>one record can stop the whole group.</strong>
+     *
+     * <h4>When the application stops</h4>
+     *
+     * <p>If the application stops while this method waits, it throws an {@code Error}, which stops the container. Don't
+     * catch that. The package has closed the Kafka consumer by then, so the offset stays uncommitted even if something
+     * does. Stopping only the container does not end the wait.
+     * <ul>
+     * <li>In a container that was created after the start, as Spring Cloud Stream's are, the package can't close the
+     *     consumer first. So don't acknowledge in a {@code finally} block there, and don't catch the {@code Error} with
+     *     an ack mode that commits at once.
+     * <li>Spring Cloud Stream catches the {@code Error} and calls the listener again. The package then parks the thread
+     *     until the process ends, so that it commits no offset. Set the binding's {@code max-attempts=1} to avoid that.
+     * <li>The package can't see a container that you create with {@code new} and that is not a bean, and logs that
+     *     once. It can't close that container's consumer either. Create containers with the container factory.
+     * </ul>
+     *
+     * <h4>Deserializers</h4>
+     *
+     * <p>To use {@code ByteArrayDeserializer} for one listener alone, set it in the {@code properties} of its
+     * annotation. If your consumer factory was given deserializer objects, which override those properties, use a
+     * second factory.
+     *
+     * <p>If an {@code ErrorHandlingDeserializer} fails on a record, the package keeps an inbox's event from being
+     * skipped. The partition then waits until you change the deserializer.
+     * <table class="striped">
+     * <caption>What happens to a record that can't be deserialized</caption>
+     * <tr><th>The listener</th><th>With the package's error handler</th><th>With another one</th></tr>
+     * <tr><td>has called {@code consume}, or has a {@code ConsumerRecord} parameter and holds an inbox that is named
+     *     like its group</td> <td>the partition waits</td> <td>it waits if the record has {@code ce_id}</td></tr>
+     * <tr><td>has such a parameter, and holds an inbox of another name</td> <td>it waits if the record has
+     *     {@code ce_id}</td> <td>the error handler decides</td></tr>
+     * <tr><td>any other</td> <td>the record is skipped</td> <td>the error handler decides</td></tr>
+     * </table>
      *
      * @param record a record that was read with {@code ByteArrayDeserializer}
      */
@@ -242,6 +317,12 @@ public final class Inbox {
     /**
      * Tells what the {@link InboxConsumer} or the listeners that use this inbox's name are doing in this process, for
      * example for a liveness probe. Any thread may call it, and it never waits.
+     *
+     * <p>For listeners, the state is {@code STOPPED} as soon as one has stopped, even if you stopped it, whereas a
+     * paused listener is {@code WORKING}. It is {@code WAITING_FOR_KAFKA} when no heartbeat has been answered for 45
+     * seconds. The inbox's listeners are those that have called {@code consume} on an inbox of this name. Until one
+     * has, the package infers them from the beans' fields, as described for {@link #handleRequeued handleRequeued}. If
+     * it finds none, the state is {@code WORKING} as long as any container runs.
      *
      * @return the current state, and when it began
      */
@@ -277,9 +358,17 @@ public final class Inbox {
      * Applies several messages in one transaction, and returns when all their offsets may be committed. If that
      * transaction fails, it takes them one by one like {@link #handle handle}, so a handler may run once more.
      *
-     * <p>The handlers of a batch share its locks, {@code SET LOCAL} and {@code now()}, and deferred constraints are
-     * checked only at its end. JPA's persistence context is cleared between them, but <strong>with MyBatis, set
-     * {@code mybatis.configuration.local-cache-scope=statement}.</strong>
+     * <p>The handlers of a batch share a transaction, which differs from single messages in these ways:
+     * <ul>
+     * <li>Locks are held, and deferred constraints and commit hooks wait, until the batch commits. If one message's
+     *     hook fails, those of the others still run.
+     * <li>{@code now()} is the same for all, and a {@code SET LOCAL} lasts into the next handler. If one handler sets a
+     *     tenant that way, every handler must.
+     * <li>A cache that lasts for a transaction spans the batch. Between handlers, the package clears only the JPA
+     *     persistence context of its own transaction manager. <strong>With MyBatis, set
+     *     {@code mybatis.configuration.local-cache-scope=statement},</strong> or a repeated {@code @Select} is answered
+     *     from the cache, even one that writes.
+     * </ul>
      *
      * @param messages up to 10,000 messages, in the order in which to apply them
      * @return the outcome of each message, in the same order. Use them only for metrics, because an event that was
@@ -297,13 +386,68 @@ public final class Inbox {
     }
 
     /**
-     * Retries the dead letters that an operator has requeued, for up to about a second. With a poll loop of your own,
-     * call it about every second. {@link InboxConsumer} and {@code consume} do this by themselves for their topics.
+     * Retries the dead letters that an operator has requeued, for up to about a second. With a {@code @KafkaListener}
+     * or a poll loop of your own, call it about every second. {@link InboxConsumer} does this by itself for its topics.
      *
-     * <p>It retries all dead letters with this inbox's name, whatever their topic, so give inboxes with different
-     * handlers different names. For two minutes after each call, the listeners of this process get no dead letters of
-     * this name. If you call {@code consume} outside a listener, the first call leaves these dead letters to you for
-     * good, so that their effects run on your thread. Keep calling it then.
+     * <p>It passes dead letters straight to the handler, on your thread, and waits through outages of the database. It
+     * retries all with this inbox's name, whatever their topic, so give inboxes with different handlers different
+     * names. With a routing data source, call it for each tenant, with that tenant set. By itself, the package looks
+     * for dead letters only in the default database.
+     *
+     * <p>For two minutes after each call, the listeners of this process get no dead letters of this name. If you call
+     * {@code consume} outside a listener, the first call leaves these dead letters to you for good, so that their
+     * handlers always run on your thread. Keep calling it then.
+     *
+     * <h4>A listener without this method</h4>
+     *
+     * <p>Otherwise a thread of the package turns each requeued dead letter back into a Kafka record. It passes that
+     * through the interceptors, the filter and the listener of its topic, so that your code sets the same tenant as the
+     * first time. A listener that is stopped or paused gets none. Only an inbox that has the dead letter's consumer
+     * name and handles its {@code ce_type} applies it. Dead letters are taken from the lowest partition first, and one
+     * that is blocked by a lock holds up the others.
+     *
+     * <p>The record has the key, value and headers that {@code consume} got, and the time of this delivery as its
+     * timestamp. The {@code Acknowledgment} and {@code Consumer} that come with it move no offset. With a concurrency
+     * of 1, the listener gets either a dead letter or a record from Kafka, never both at once, except in a container
+     * that was created after the application's start.
+     *
+     * <p>Until a listener has called {@code consume}, as on a quiet topic after a restart, the package has to infer
+     * which inbox it uses. That depends on whether the listener has a parameter for a {@code ConsumerRecord} or a batch
+     * of them.
+     * <table class="striped">
+     * <caption>Whose dead letters a listener gets</caption>
+     * <tr><th>Its bean, or a service in its fields, holds</th><th>With such a parameter</th><th>Without one</th></tr>
+     * <tr><td>an {@code Inbox}</td> <td>that inbox</td> <td>that inbox, if it is named like the listener's
+     *     group</td></tr>
+     * <tr><td>{@code Idem}</td> <td>the inbox that is named like its group</td> <td>no inbox</td></tr>
+     * <tr><td>neither</td> <td>no inbox</td> <td>no inbox</td></tr>
+     * </table>
+     *
+     * <p>If several listeners of a topic qualify, those with such a parameter come first. Of these, only the one whose
+     * group is named like the inbox gets the dead letters.
+     *
+     * <p>That way fails in the following cases, so they need this method. The alert {@code IdemLettersStayRequeued}
+     * reports a dead letter that stays requeued.
+     * <table class="striped">
+     * <caption>Where a listener can't take dead letters</caption>
+     * <tr><th>The listener</th><th>What happens to a dead letter</th></tr>
+     * <tr><td>passes other bytes to {@code consume} than it got, as when it unwraps or decrypts them</td> <td>stays
+     *     requeued</td></tr>
+     * <tr><td>has a filter or an interceptor that drops it, or that needs the broker or a Kafka transaction</td>
+     *     <td>stays requeued</td></tr>
+     * <tr><td>returns before it has called {@code consume}, as with a future</td> <td>may stay requeued</td></tr>
+     * <tr><td>gets its inbox from an {@code ObjectProvider} or a {@code @Lazy} bean, or has an advice chain</td>
+     *     <td>stays requeued until the listener's first record</td></tr>
+     * <tr><td>qualifies by the table above, but only another deployment calls {@code consume} on that inbox</td>
+     *     <td>stays requeued, and <strong>the listener repeats its own work</strong></td></tr>
+     * <tr><td>does more than call {@code consume}, such as {@code @SendTo} or keeping each key's latest value</td>
+     *     <td>is applied, and <strong>that code runs again,</strong> with the old record, and maybe in each
+     *     instance</td></tr>
+     * <tr><td>has a parameter that the dead letter can't be converted to, as with a {@code JsonDeserializer}, or runs
+     *     outside any container that the package can see</td> <td>goes straight to the handler, without a tenant that
+     *     the listener would set. After a restart, it also waits until the inbox has had two records or batches with
+     *     the same handler, which shows that the handler was not created for a single record</td></tr>
+     * </table>
      *
      * @throws Unhandled after a configuration error such as a missing table, in an open transaction, or if the thread
      *     is interrupted or the application closes

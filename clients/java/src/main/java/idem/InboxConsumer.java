@@ -33,6 +33,10 @@ import org.springframework.kafka.core.ConsumerFactory;
  * {@code StackOverflowError} or {@code InterruptedException} merely counts as an attempt. After a rebalance, a failed
  * message is tried again at once, so its attempts may be used up sooner.
  *
+ * <p>A handler that hangs keeps its partition, and its share of the {@link #concurrency concurrency}, until the process
+ * is restarted. The consumer goes on polling, so Kafka sees no reason to move the partition. Give the handler's calls a
+ * timeout, and use {@link #status status} in a liveness probe.
+ *
  * <p>It reads about 16 MB ahead, divided among its partitions. Kafka's client holds up to one more fetch for each
  * partition, which is 256 kB, or one of the producer's batches if that is larger.
  *
@@ -102,7 +106,11 @@ public final class InboxConsumer implements SmartLifecycle {
 
     /**
      * Sets how many partitions are worked on at once. The messages of each partition stay in order. Give the connection
-     * pool two connections more than this number: one for requeued dead letters, and one to spare.
+     * pool two connections more than this number: one for requeued dead letters, and one to spare. A smaller pool slows
+     * the consumer down.
+     *
+     * <p>Handlers then run concurrently, as they do in several instances, so lock a row that events of different keys
+     * change.
      *
      * @param partitions 1 or more, by default 1
      * @return this consumer
@@ -118,8 +126,8 @@ public final class InboxConsumer implements SmartLifecycle {
      * Sets how many events of a partition may share one transaction, which is faster than one for each. If a batch
      * fails, its messages are tried one by one.
      *
-     * <p>The handlers of a batch share its locks, {@code SET LOCAL} and {@code now()}. JPA's persistence context is
-     * cleared between them, but <strong>with MyBatis, set
+     * <p>The handlers of a batch share its locks, {@code SET LOCAL}, {@code now()} and caches, as
+     * {@link Inbox#handleBatch Inbox.handleBatch} describes. <strong>With MyBatis, set
      * {@code mybatis.configuration.local-cache-scope=statement}.</strong>
      *
      * @param events from 1 to 10,000, by default 1

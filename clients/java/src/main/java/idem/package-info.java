@@ -33,8 +33,13 @@
  * <li>Don't catch a database error and carry on, because PostgreSQL has already aborted the transaction. Use
  *     {@code ON CONFLICT} or, without JPA, {@code Propagation.NESTED}.
  * <li>JPA is flushed before the commit. Flush it yourself before you read its rows with SQL.
+ * <li>To lock an entity that is already loaded, call {@code entityManager.refresh(entity, PESSIMISTIC_WRITE)} in the
+ *     callback. A locking query would leave the entity with its old state.
  * </ul>
  *
- * <p>The manual's page "Limits" has the rare cases, under "Limits of the Java package".
+ * <p>If an {@code afterCommit} hook throws, the work is already stored. A request then throws too, and an inbox logs
+ * the error.
+ *
+ * <p>The manual's page "Limits" lists the mistakes that the package can't detect, under "Limits of the Java package".
  */
 package idem;

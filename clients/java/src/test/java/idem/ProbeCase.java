@@ -1,6 +1,7 @@
 package idem;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import idem.internal.inbox.ConsumerMonitors;
 import java.time.Duration;
@@ -8,12 +9,28 @@ import java.util.List;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.IntSupplier;
 import org.junit.jupiter.api.Test;
+import org.springframework.scheduling.annotation.EnableScheduling;
 
-/** The test of a listener's liveness probe. test/t/102_java_package.pl makes a subclass from the listings. */
+/** The tests of docs/spring-listeners.md. test/t/102_java_package.pl makes a subclass from its examples. */
 public abstract class ProbeCase extends ContainerCase {
     public record Probed(Object listener, IntSupplier httpStatus) { }
 
+    /** startWith registers a listener as a plain Object, so Spring does not see its class's annotation. */
+    @EnableScheduling
+    static class WithScheduling { }
+
     protected abstract Probed serviceWith(Idem database, Runnable effect);
+
+    @Test
+    public void itsSchedulerAppliesADeadLetterThatNoListenerWouldGet() {
+        Object listener = serviceWith(own, () -> write("packed", "parcel")).listener();
+        assertTrue(listener.getClass().isAnnotationPresent(EnableScheduling.class));
+        application.register(WithScheduling.class);
+        startWith(listener);
+
+        requeue("warehouse", "a.former.topic", 0, "order-placed");
+        awaitEffects("packed parcel");
+    }
 
     @Test
     public void itFailsForAHungEffectAndADeadListenerButNotForAnOutage() {
