@@ -1,6 +1,7 @@
 # Alerts of idem for Prometheus.  severity: page wakes somebody up, ticket can wait until the morning.
 #
-# The annotation "action" says what to do; docs/troubleshooting.md of idem has more.
+# The annotation "action" says what to do, and "runbook_url" names the section of idem's manual that has the steps.
+# In a checkout that is a path, which "make release" turns into a web address.
 
 groups:
   - name: idem
@@ -14,7 +15,10 @@ groups:
         labels: {severity: page}
         annotations:
           summary: Nobody knows whether events are published
-          action: Look whether PostgreSQL and postgres_exporter run. The log of the exporter has the errors of its queries. After a restore, look at idem.extra_rights().
+          action: >-
+            Check that PostgreSQL and postgres_exporter are running, and read the exporter's log for errors of its queries.
+            If it is denied access after a restore, "SELECT idem.revoke_extra_rights('PUBLIC');" gives pg_monitor its rights back.
+          runbook_url: docs/monitoring.md#when-metrics-are-missing
 
       - alert: IdemLagUnknown
         # Only NaN differs from itself. A standby never knows the lag, and a relay that publishes is not stalled.
@@ -26,15 +30,23 @@ groups:
         labels: {severity: page}
         annotations:
           summary: Nobody knows whether events wait in database {{ $labels.database }}, and none is published
-          action: Look in pg_locks for a transaction that has locked a partition of idem.outbox or one of its indexes, and let it end. Then SELECT state, hint FROM idem.relay_status.
+          action: >-
+            Look in pg_locks for a transaction that has locked a partition of idem.outbox or one of its indexes. Have its
+            owner end it, or call pg_terminate_backend.
+          runbook_url: docs/monitoring.md#when-the-lag-is-unknown
 
       - alert: IdemStalled
-        expr: idem_relay_stalled_seconds > 60
+        # Events that only wait behind a parked one are left to IdemEventsParked.
+        expr: idem_relay_stalled_seconds > 60 unless idem_outbox_all_held == 1
         for: 1m
         labels: {severity: page}
         annotations:
           summary: Events wait in database {{ $labels.database }}, and none has been published for {{ $value | humanizeDuration }}
-          action: SELECT state, hint, last_error FROM idem.relay_status; the hint says what to do.
+          action: >-
+            Run "SELECT state, hint, last_error FROM idem.relay_status;" and follow the hint. If the relay is paused, read
+            why before you call idem_resume; if idem-relay is not running, start it with "systemctl start idem-relay" or in
+            its container.
+          runbook_url: docs/troubleshooting.md#events-are-late
 
       - alert: IdemWaitingForStandby
         expr: idem_relay_info{state="waiting for standby"} > 0
@@ -42,14 +54,20 @@ groups:
         labels: {severity: page}
         annotations:
           summary: Events of database {{ $labels.database }} wait for a standby
-          action: Check pg_stat_replication and idem.standby_slots, and bring the standby back. If another server was promoted, stop this one.
+          action: >-
+            Check pg_stat_replication and the setting idem.standby_slots, and start the standby again, for example with
+            "pg_ctl start". If another server was promoted, stop this one instead.
+          runbook_url: docs/failover.md#when-the-standby-is-down
 
       - alert: IdemOrderViolated
         expr: idem_relay_order_violations_total > 0
         labels: {severity: page}
         annotations:
           summary: Events of database {{ $labels.database }} were stored behind later ones of their key
-          action: This should never happen. Keep the log of the server, and report it.
+          action: >-
+            This should never happen, and no function undoes it. Keep the relay's log, report it as a bug, and check what
+            the consumers have made of these events.
+          runbook_url: docs/troubleshooting.md#events-are-out-of-order
 
       - alert: IdemEventsLate
         expr: idem_outbox_oldest_seconds > 300
@@ -57,14 +75,21 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: An event of database {{ $labels.database }} has waited for {{ $value | humanizeDuration }}
-          action: Others may be published meanwhile. Look for a missing topic, and for parked events, which hold later ones of their keys.
+          action: >-
+            Run "SELECT * FROM idem_pending_events();" to see which topics wait. Create a missing topic, call idem_resume
+            for a paused one, and call idem_requeue or idem_discard for a parked event that holds back its key.
+          runbook_url: docs/troubleshooting.md#events-are-late
 
       - alert: IdemTopicStopped
         expr: idem_topic_stopped_seconds > 300 unless on (database, topic) idem_topic_parked_rows > 0
         labels: {severity: ticket}
         annotations:
           summary: Events of database {{ $labels.database }} have waited for topic {{ $labels.topic }} for {{ $value | humanizeDuration }}
-          action: SELECT * FROM idem.stopped_topics; says why. If the topic is misspelt, write the events again to the right one, and delete these with idem_discard.
+          action: >-
+            Run "SELECT topic, cause FROM idem.stopped_topics;", and then create the topic with "kafka-topics.sh --create",
+            or call idem_resume if it is paused. If it is misspelt, write its events to the right topic with outbox_emit and
+            remove the originals with idem_discard, in one transaction.
+          runbook_url: docs/troubleshooting.md#a-missing-or-misspelt-topic
 
       - alert: IdemPublishingSlow
         expr: histogram_quantile(0.99, sum by (database, le) (rate(idem_publish_seconds_bucket[5m]))) > 30
@@ -72,7 +97,11 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: One of 100 events of database {{ $labels.database }} takes longer than {{ $value | humanizeDuration }} to reach Kafka
-          action: Look at the brokers, and for long transactions. It is no fault after idem_resend, or when events were written with an old created_at.
+          action: >-
+            Run "SELECT state, hint, last_error FROM idem.relay_status;", check the brokers, and look in pg_stat_activity
+            for long transactions that write events. Nothing is wrong after idem_resend, or if events were written with an
+            old created_at.
+          runbook_url: docs/troubleshooting.md#events-are-late
 
       - alert: IdemPaused
         expr: idem_relay_paused > 0
@@ -80,56 +109,123 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: The relay of database {{ $labels.database }} is paused
-          action: SELECT reason, hint FROM idem.relay_status; then SELECT idem_resume().
+          action: >-
+            Run "SELECT reason, hint FROM idem.relay_status;", and call idem_resume once that reason is gone. If the
+            database is a copy, first make sure that it replaces the original or has a Kafka of its own.
+          runbook_url: docs/troubleshooting.md#when-the-relay-is-paused
 
       - alert: IdemEventsParked
         expr: idem_topic_parked_rows > 0
         labels: {severity: ticket}
         annotations:
           summary: Parked events of topic {{ $labels.topic }} in database {{ $labels.database }}, {{ $value }} in number
-          action: The column last_error of idem.outbox has the reason. Remove the cause, then release or delete the events.
+          action: >-
+            Run "SELECT event_id, topic, last_error FROM idem.outbox WHERE parked_at IS NOT NULL;", fix the cause, and call
+            idem_requeue, but not for an event on which the worker has crashed twice. Delete an event that can never be sent
+            with idem_discard.
+          runbook_url: docs/troubleshooting.md#parked-events
 
       - alert: IdemEventsMissed
         expr: idem_outbox_missed_rows > 0
         labels: {severity: ticket}
         annotations:
           summary: The relay of database {{ $labels.database }} had missed at least {{ $value }} events, which the daily sweep has found
-          action: They were sent late, so later events of their keys may have overtaken them. The sweep's warning in the log names the first. Find out who writes events with triggers or constraints disabled.
+          action: >-
+            They were sent late, so check whether later events of their keys have overtaken them; the sweep's warning in the
+            log names the first. Have whoever writes events with triggers or constraints disabled call idem_relay_sweep in
+            that transaction.
+          runbook_url: docs/troubleshooting.md#events-were-missed
 
       - alert: IdemDeadLetters
-        expr: idem_consumer_dead_letters > 0
+        # Once all of them are requeued, it is the consumer's turn, and IdemLettersStayRequeued watches that.
+        expr: idem_consumer_dead_letters > 0 unless idem_consumer_dead_letters == idem_consumer_requeued_letters
         labels: {severity: ticket}
         annotations:
           summary: Consumer {{ $labels.consumer }} in database {{ $labels.database }} has {{ $value }} open dead letters
-          action: The column error of idem.dead_letter has the reason. Fix the cause and call inbox_requeue, or call inbox_discard.
+          action: >-
+            Run "SELECT cause, count(*) FROM idem.open_letters WHERE consumer = '{{ $labels.consumer }}' AND state <>
+            'requeued' GROUP BY 1;". Fix each cause and call inbox_requeue for its letters, or give them up with
+            inbox_discard.
+          runbook_url: docs/troubleshooting.md#dead-letters
+
+      - record: idem:dead_letters_not_requeued
+        # The number of requeued letters is absent with an older postgres_exporter.yaml, and NaN with older SQL.
+        expr: idem_consumer_dead_letters - (idem_consumer_requeued_letters >= 0) or idem_consumer_dead_letters
+
+      - alert: IdemNewDeadLetters
+        # It ends ten minutes after the last new letter. Those of a consumer's first ten minutes are left to
+        # IdemDeadLetters, unless they were requeued and have failed again.
+        expr: >
+          idem:dead_letters_not_requeued - min_over_time(idem:dead_letters_not_requeued[10m]) > 0
+          and (idem_consumer_dead_letters offset 20m > 0 or resets(idem_consumer_requeued_letters[10m]) > 0)
+        labels: {severity: ticket}
+        annotations:
+          summary: Consumer {{ $labels.consumer }} in database {{ $labels.database }} has {{ $value }} dead letters that are new or have failed again
+          action: >-
+            Run "SELECT cause, count(*) FROM idem.open_letters WHERE consumer = '{{ $labels.consumer }}' AND state <>
+            'requeued' GROUP BY 1;". Fix the cause that is new or has grown, and call inbox_requeue for its letters, or give
+            them up with inbox_discard.
+          runbook_url: docs/troubleshooting.md#dead-letters
+
+      - alert: IdemLettersStayRequeued
+        # resets() counts how often the number has fallen. It can't fall while a consumer has more letters than the
+        # 10,000 that are counted, so such a backlog gets six hours.
+        expr: >
+          idem_consumer_requeued_letters > 0
+          unless resets(idem_consumer_requeued_letters[5m]) > 0
+          unless (idem_consumer_dead_letters >= 10000 unless idem_consumer_requeued_letters offset 6h > 0)
+        for: 30m
+        labels: {severity: ticket}
+        annotations:
+          summary: Consumer {{ $labels.consumer }} in database {{ $labels.database }} is not taking its {{ $value }} requeued letters
+          action: >-
+            Run "SELECT topic, event_type, count(*) FROM idem.open_letters WHERE consumer = '{{ $labels.consumer }}' AND
+            state = 'requeued' GROUP BY 1, 2;", and start a consumer of that name that reads these topics and types. If none
+            does any more, apply the letters with the package's handle_requeued, or give them up with inbox_discard.
+          runbook_url: docs/troubleshooting.md#dead-letters-stay-requeued
 
       - alert: IdemReconnects
         expr: increase(idem_relay_rebuilds_total[1h]) > 10
         labels: {severity: ticket}
         annotations:
           summary: The relay of database {{ $labels.database }} has replaced its connection to Kafka {{ $value | humanize }} times in an hour
-          action: SELECT last_error FROM idem.relay_status.
+          action: >-
+            Run "SELECT hint, last_error, last_error_at FROM idem.relay_status;" and check the brokers. If you correct the
+            Kafka configuration file, reload it with pg_reload_conf, or with "systemctl reload idem-relay".
+          runbook_url: docs/troubleshooting.md#the-relay-cant-reach-kafka
 
       - alert: IdemOutcomeUnknown
         expr: idem_records_oldest_unknown_seconds > 3600
         labels: {severity: ticket}
         annotations:
           summary: In database {{ $labels.database }}, the outcome of a call has been unknown for {{ $value | humanizeDuration }}
-          action: SELECT * FROM idem.unresolved; ask the called service, and settle the record with idem_resolve.
+          action: >-
+            Get the provider's list of the calls that it has carried out, and run the package's reconcile with an ask that
+            looks up each call in that list. If you use idem_resolve instead, write the service's rows and its event in the
+            same transaction.
+          runbook_url: docs/troubleshooting.md#settle-unknown-records
 
       - alert: IdemManyUnknown
         expr: idem_records_unknown - min_over_time(idem_records_unknown[10m]) >= 20
         labels: {severity: ticket}
         annotations:
           summary: In database {{ $labels.database }}, {{ $value }} calls have become UNKNOWN in ten minutes
-          action: SELECT operation, unknown_reason, count(*) FROM idem.unresolved WHERE state = 'UNKNOWN' GROUP BY 1, 2; check the provider, which may be failing only some calls.
+          action: >-
+            Once the provider works again, get its list of the calls that it has carried out, and run the package's
+            reconcile with an ask that looks up each call in that list. If you use idem_resolve instead, write the service's
+            rows and its event in the same transaction. To see what is failing, run "SELECT operation, unknown_reason,
+            count(*) FROM idem.unresolved WHERE state = 'UNKNOWN' GROUP BY 1, 2;".
+          runbook_url: docs/troubleshooting.md#settle-unknown-records
 
       - alert: IdemCallOverdue
         expr: idem_calls_overdue_seconds > 900
         labels: {severity: ticket}
         annotations:
           summary: In database {{ $labels.database }}, a call has waited for recovery for {{ $value | humanizeDuration }}
-          action: SELECT operation, min(lease_expires_at) FROM idem.idempotency WHERE state = 'IN_PROGRESS' GROUP BY 1; check that recovery runs for that operation.
+          action: >-
+            Run "SELECT operation, min(lease_expires_at) FROM idem.idempotency WHERE state = 'IN_PROGRESS' GROUP BY 1;".
+            Start the package's work or recover for the operation that is overdue, or read its log if it is running.
+          runbook_url: docs/troubleshooting.md#a-call-is-overdue
 
       - alert: IdemCallFailing
         # Three minutes are within a checkout's dedup_window. After it the call is UNKNOWN, and no longer counts here.
@@ -137,7 +233,11 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: In database {{ $labels.database }}, a call has kept failing for {{ $value | humanizeDuration }}
-          action: SELECT operation, state, unknown_reason, count(*) FROM idem.idempotency WHERE state <> 'COMPLETED' AND unknown_at IS NOT NULL GROUP BY 1, 2, 3; check the provider and the API key.
+          action: >-
+            Run "SELECT operation, state, unknown_reason, count(*) FROM idem.idempotency WHERE state <> 'COMPLETED' AND
+            unknown_at IS NOT NULL GROUP BY 1, 2, 3;", and check the provider and the API key. Recovery keeps trying until a
+            call's dedup_window ends, and idem_cancel stops one that can never succeed.
+          runbook_url: docs/troubleshooting.md#a-call-keeps-failing
 
       - alert: IdemOldRowsStay
         expr: idem_retention_kept_leaves > 0
@@ -145,14 +245,19 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: Old rows of idem.{{ $labels.table }} are not removed in database {{ $labels.database }}
-          action: CALL idem_sweep(); its notices say why.
+          action: >-
+            Run "CALL idem_sweep();", which removes them or says in its notices why it can't.
+          runbook_url: docs/administration.md#the-daily-sweep
 
       - alert: IdemOpenToPublic
         expr: idem_public_functions > 0
         labels: {severity: page}
         annotations:
           summary: Every role of database {{ $labels.database }} can call {{ $value }} functions of idem
-          action: SELECT * FROM idem.extra_rights(); SELECT idem.revoke_extra_rights('PUBLIC').
+          action: >-
+            List the grants with "SELECT * FROM idem.extra_rights();", and revoke them with "SELECT
+            idem.revoke_extra_rights('PUBLIC');".
+          runbook_url: docs/administration.md#rights
 
       - alert: IdemConsumerBehind
         # From kafka_exporter: the group has not committed what the partition had ten minutes ago. Without an offset,
@@ -164,7 +269,28 @@ groups:
         labels: {severity: page}
         annotations:
           summary: In group {{ $labels.consumergroup }}, {{ $value }} records of {{ $labels.topic }} have waited for over ten minutes
-          action: Look at the consumer's status and log. If it is working, raise its concurrency or batch size.
+          action: >-
+            Check that the consumer is running, and start it if not. If it is, run "SELECT consumer, count(*), max(attempts)
+            FROM idem.inbox_attempt WHERE attempts > 0 GROUP BY 1;" in its database, since each failing message holds up its
+            partition until you fix the bug or lower max_attempts. Raise its concurrency or batch size only if nothing
+            fails.
+          runbook_url: docs/troubleshooting.md#a-consumer-is-behind-or-stopped
+
+      - alert: IdemConsumerMissing
+        # kafka_exporter has reported the group's offsets within the last day, and no longer does, so IdemConsumerBehind
+        # can't fire. The labels of the exporter are left out, since they change when it moves.
+        expr: >
+          count by (consumergroup, topic) (count_over_time(kafka_consumergroup_current_offset[1d]))
+          unless on (consumergroup, topic) kafka_consumergroup_current_offset
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: Nobody knows whether group {{ $labels.consumergroup }} still reads {{ $labels.topic }}
+          action: >-
+            Check that the consumer and kafka_exporter are running, and start them if not; "kafka-consumer-groups.sh
+            --describe --group {{ $labels.consumergroup }}" shows the lag meanwhile. If the group or its topic was removed
+            on purpose, silence this alert for a day.
+          runbook_url: docs/monitoring.md#when-metrics-are-missing
 
       - alert: IdemAuditFails
         # For an hourly idem-audit: from its own metrics, or for a CronJob from kube-state-metrics.
@@ -176,4 +302,8 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: The audit of {{ $labels.consumer }}{{ $labels.cronjob }} has found events that are not applied, or has not completed
-          action: Run idem-audit, or read its job's log. docs/audit.md of idem explains each state.
+          action: >-
+            Run idem-audit, or read its job's log, and call inbox_requeue for dead letters whose cause is fixed. Send missing
+            events again with idem_resend only if the consumer has no lag, their order does not matter, and the topic is not
+            compacted.
+          runbook_url: docs/audit.md#what-the-states-mean

@@ -18,6 +18,7 @@ idem:
       max(value) FILTER (WHERE name = 'idem_outbox_in_flight_bytes') AS outbox_in_flight_bytes,
       max(value) FILTER (WHERE name = 'idem_outbox_published_total') AS outbox_published_total,
       max(value) FILTER (WHERE name = 'idem_outbox_parked_rows') AS outbox_parked_rows,
+      max(value) FILTER (WHERE name = 'idem_outbox_all_held') AS outbox_all_held,
       max(value) FILTER (WHERE name = 'idem_outbox_missed_rows') AS outbox_missed_rows,
       max(value) FILTER (WHERE name = 'idem_inbox_dead_letters') AS inbox_dead_letters,
       max(value) FILTER (WHERE name = 'idem_records_unknown') AS records_unknown,
@@ -41,6 +42,7 @@ idem:
     - outbox_in_flight_bytes: {usage: GAUGE, description: Bytes of the events that were sent and are not marked as published yet}
     - outbox_published_total: {usage: COUNTER, description: Events published}
     - outbox_parked_rows: {usage: GAUGE, description: Parked events}
+    - outbox_all_held: {usage: GAUGE, description: 1 while events wait only behind parked events of their keys}
     - outbox_missed_rows: {usage: GAUGE, description: Events that the relay had missed until the last daily sweep}
     - inbox_dead_letters: {usage: GAUGE, description: Open dead letters}
     - records_unknown: {usage: GAUGE, description: Records whose outcome is UNKNOWN}
@@ -94,12 +96,15 @@ idem_library:
 
 idem_consumer:
   query: |
-    SELECT labels->>'database' AS "database", labels->>'consumer' AS "consumer", value AS dead_letters
-    FROM idem.metrics WHERE name = 'idem_consumer_dead_letters'
+    SELECT labels->>'database' AS "database", labels->>'consumer' AS "consumer",
+      max(value) FILTER (WHERE name = 'idem_consumer_dead_letters') AS dead_letters,
+      max(value) FILTER (WHERE name = 'idem_consumer_requeued_letters') AS requeued_letters
+    FROM idem.metrics WHERE name IN ('idem_consumer_dead_letters', 'idem_consumer_requeued_letters') GROUP BY 1, 2
   metrics:
     - database: {usage: LABEL, description: Database}
     - consumer: {usage: LABEL, description: Consumer}
     - dead_letters: {usage: GAUGE, description: Open dead letters of a consumer}
+    - requeued_letters: {usage: GAUGE, description: Open dead letters of a consumer that are requeued}
 
 idem_topic:
   query: |
@@ -126,7 +131,7 @@ idem_retention:
   metrics:
     - database: {usage: LABEL, description: Database}
     - table: {usage: LABEL, description: Table}
-    - kept_leaves: {usage: GAUGE, description: Leaves that a sweep should have emptied}
+    - kept_leaves: {usage: GAUGE, description: Partitions that a sweep should have emptied}
 
 idem_public:
   query: |

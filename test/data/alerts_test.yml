@@ -81,6 +81,145 @@ tests:
           - {labels: '{alertname="IdemOutcomeUnknown"}', value: 1}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 110m, exp_samples: []}
 
+  - name: only held keys wait, and a real stall begins beside a parked event
+    interval: 1m
+    input_series:
+      - {series: 'idem_relay_stalled_seconds{database="held"}', values: '0+60x30'}
+      - {series: 'idem_outbox_all_held{database="held"}', values: '1x30'}
+      # one scrape sees another event on its way
+      - {series: 'idem_relay_stalled_seconds{database="passing"}', values: '0+60x10 0+60x19'}
+      - {series: 'idem_outbox_all_held{database="passing"}', values: '1x9 0 1x19'}
+      - {series: 'idem_relay_stalled_seconds{database="stalled"}', values: '0+60x30'}
+      - {series: 'idem_outbox_all_held{database="stalled"}', values: '1x15 0x14'}
+      - {series: 'idem_relay_stalled_seconds{database="older-file"}', values: '0+60x30'}
+      - {series: 'idem_relay_stalled_seconds{database="older-sql"}', values: '0+60x4'}
+      - {series: 'idem_outbox_all_held{database="older-sql"}', values: 'NaN NaN NaN NaN NaN'}
+    promql_expr_test:
+      - expr: 'count by (alertname, database) (count_over_time(ALERTS{alertname=~"IdemStalled", alertstate="firing"}[15m]))'
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="IdemStalled", database="older-file"}', value: 1}
+          - {labels: '{alertname="IdemStalled", database="older-sql"}', value: 1}
+      - expr: 'count by (alertname, database) (count_over_time(ALERTS{alertname=~"IdemStalled", alertstate="firing"}[15m]))'
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="IdemStalled", database="older-file"}', value: 1}
+          - {labels: '{alertname="IdemStalled", database="stalled"}', value: 1}
+
+  - name: each of two consumers has its own alert, however many letters the other has
+    interval: 1m
+    input_series:
+      - {series: 'idem_consumer_dead_letters{consumer="old-wallet"}', values: '_x10 10000x30'}
+      - {series: 'idem_consumer_requeued_letters{consumer="old-wallet"}', values: '_x10 0x30'}
+      - {series: 'idem_consumer_dead_letters{consumer="wallet"}', values: '38x20 stale'}
+      - {series: 'idem_consumer_requeued_letters{consumer="wallet"}', values: '0x20 stale'}
+    promql_expr_test:
+      - expr: 'count by (alertname, consumer) (ALERTS{alertname=~"Idem.*Letters.*", alertstate="firing"})'
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="IdemDeadLetters", consumer="old-wallet"}', value: 1}
+          - {labels: '{alertname="IdemDeadLetters", consumer="wallet"}', value: 1}
+      - expr: 'count by (alertname, consumer) (ALERTS{alertname=~"Idem.*Letters.*", alertstate="firing"})'
+        eval_time: 35m
+        exp_samples:
+          - {labels: '{alertname="IdemDeadLetters", consumer="old-wallet"}', value: 1}
+
+  - name: nobody is told to requeue letters that are all requeued
+    interval: 1m
+    input_series:
+      - {series: 'idem_consumer_dead_letters{consumer="all"}', values: '5x10'}
+      - {series: 'idem_consumer_requeued_letters{consumer="all"}', values: '0x4 5x5'}
+      - {series: 'idem_consumer_dead_letters{consumer="some"}', values: '5x10'}
+      - {series: 'idem_consumer_requeued_letters{consumer="some"}', values: '0x4 4x5'}
+      - {series: 'idem_consumer_dead_letters{consumer="older-file"}', values: '5x10'}
+      - {series: 'idem_consumer_dead_letters{consumer="older-sql"}', values: '5x10'}
+      - {series: 'idem_consumer_requeued_letters{consumer="older-sql"}', values: 'NaN NaN NaN NaN NaN NaN NaN NaN NaN NaN NaN'}
+    promql_expr_test:
+      - expr: 'count by (alertname, consumer) (ALERTS{alertname=~"Idem.*Letters.*", alertstate="firing"})'
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="IdemDeadLetters", consumer="some"}', value: 1}
+          - {labels: '{alertname="IdemDeadLetters", consumer="older-file"}', value: 1}
+          - {labels: '{alertname="IdemDeadLetters", consumer="older-sql"}', value: 1}
+
+  - name: requeued letters stay, grow, drain slowly, or stop draining
+    interval: 1m
+    input_series:
+      - {series: 'idem_consumer_dead_letters{consumer="gone"}', values: '5x60 stale'}
+      - {series: 'idem_consumer_requeued_letters{consumer="gone"}', values: '0x4 5x55 stale'}
+      - {series: 'idem_consumer_dead_letters{consumer="growing"}', values: '100x60 stale'}
+      - {series: 'idem_consumer_requeued_letters{consumer="growing"}', values: '0x4 1+1x55 stale'}
+      - {series: 'idem_consumer_dead_letters{consumer="draining"}', values: '9000-10x100'}
+      - {series: 'idem_consumer_requeued_letters{consumer="draining"}', values: '9000-10x100'}
+      - {series: 'idem_consumer_dead_letters{consumer="slow"}', values: '5x100'}
+      - {series: 'idem_consumer_requeued_letters{consumer="slow"}', values: '5x19 4x19 3x19 2x19 1x20'}
+      - {series: 'idem_consumer_dead_letters{consumer="stuck"}', values: '100-1x20 80x79'}
+      - {series: 'idem_consumer_requeued_letters{consumer="stuck"}', values: '100-1x20 80x79'}
+      - {series: 'idem_consumer_dead_letters{consumer="not-requeued"}', values: '5x100'}
+      - {series: 'idem_consumer_requeued_letters{consumer="not-requeued"}', values: '0x100'}
+    promql_expr_test:
+      - {expr: 'count by (alertname, consumer) (count_over_time(ALERTS{alertname=~"IdemLettersStayRequeued", alertstate="firing"}[34m]))', eval_time: 34m, exp_samples: []}
+      - expr: 'count by (alertname, consumer) (ALERTS{alertname=~"IdemLettersStayRequeued", alertstate="firing"})'
+        eval_time: 36m
+        exp_samples:
+          - {labels: '{alertname="IdemLettersStayRequeued", consumer="gone"}', value: 1}
+          - {labels: '{alertname="IdemLettersStayRequeued", consumer="growing"}', value: 1}
+      - expr: 'count by (alertname, consumer) (count_over_time(ALERTS{alertname=~"IdemLettersStayRequeued", alertstate="firing"}[30m]))'
+        eval_time: 100m
+        exp_samples:
+          - {labels: '{alertname="IdemLettersStayRequeued", consumer="stuck"}', value: 1}
+      - expr: 'count by (alertname, consumer) (count_over_time(ALERTS{alertname=~"IdemLettersStayRequeued", alertstate="firing"}[100m]))'
+        eval_time: 100m
+        exp_samples:
+          - {labels: '{alertname="IdemLettersStayRequeued", consumer="gone"}', value: 1}
+          - {labels: '{alertname="IdemLettersStayRequeued", consumer="growing"}', value: 1}
+          - {labels: '{alertname="IdemLettersStayRequeued", consumer="stuck"}', value: 1}
+
+  - name: more letters are requeued than are counted
+    interval: 4m
+    input_series:
+      - {series: 'idem_consumer_dead_letters{consumer="draining"}', values: '10000x60 9900-100x50'}
+      - {series: 'idem_consumer_requeued_letters{consumer="draining"}', values: '10000x60 9900-100x50'}
+      - {series: 'idem_consumer_dead_letters{consumer="gone"}', values: '10000x110'}
+      - {series: 'idem_consumer_requeued_letters{consumer="gone"}', values: '10000x110'}
+    promql_expr_test:
+      - expr: 'count by (alertname, consumer) (count_over_time(ALERTS{alertname=~"IdemLettersStayRequeued", alertstate="firing"}[7h]))'
+        eval_time: 7h
+        exp_samples:
+          - {labels: '{alertname="IdemLettersStayRequeued", consumer="gone"}', value: 1}
+
+  - name: letters arrive or fail again while an old one is open
+    interval: 1m
+    input_series:
+      - {series: 'idem_consumer_dead_letters{consumer="new"}', values: '1x39 2x30'}
+      - {series: 'idem_consumer_requeued_letters{consumer="new"}', values: '0x70'}
+      - {series: 'idem_consumer_dead_letters{consumer="again"}', values: '3x70'}
+      - {series: 'idem_consumer_requeued_letters{consumer="again"}', values: '0x37 2 2 0x30'}
+      - {series: 'idem_consumer_dead_letters{consumer="again-soon"}', values: '_x35 3x35'}
+      - {series: 'idem_consumer_requeued_letters{consumer="again-soon"}', values: '_x35 0 0 0 2 2 0x30'}
+      - {series: 'idem_consumer_dead_letters{consumer="after-discard"}', values: '50x36 10 10 10 11x30'}
+      - {series: 'idem_consumer_requeued_letters{consumer="after-discard"}', values: '0x70'}
+      - {series: 'idem_consumer_dead_letters{consumer="older-file"}', values: '1x39 2x30'}
+      - {series: 'idem_consumer_dead_letters{consumer="older-sql"}', values: '1x39 2x30'}
+      - {series: 'idem_consumer_requeued_letters{consumer="older-sql"}', values: '_x30 NaN NaN NaN NaN NaN NaN NaN NaN NaN NaN NaN NaN NaN NaN NaN NaN'}
+      # These have nothing new to tell.
+      - {series: 'idem_consumer_dead_letters{consumer="first"}', values: '_x38 1 20 90 140x30'}
+      - {series: 'idem_consumer_requeued_letters{consumer="first"}', values: '_x38 0x33'}
+      - {series: 'idem_consumer_dead_letters{consumer="applied"}', values: '3x39 1x30'}
+      - {series: 'idem_consumer_requeued_letters{consumer="applied"}', values: '0x37 2 2 0x30'}
+    promql_expr_test:
+      - {expr: 'count by (alertname, consumer) (count_over_time(ALERTS{alertname=~"IdemNewDeadLetters", alertstate="firing"}[39m]))', eval_time: 39m, exp_samples: []}
+      - expr: 'count by (alertname, consumer) (ALERTS{alertname=~"IdemNewDeadLetters", alertstate="firing"})'
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="IdemNewDeadLetters", consumer="new"}', value: 1}
+          - {labels: '{alertname="IdemNewDeadLetters", consumer="again"}', value: 1}
+          - {labels: '{alertname="IdemNewDeadLetters", consumer="again-soon"}', value: 1}
+          - {labels: '{alertname="IdemNewDeadLetters", consumer="after-discard"}', value: 1}
+          - {labels: '{alertname="IdemNewDeadLetters", consumer="older-file"}', value: 1}
+          - {labels: '{alertname="IdemNewDeadLetters", consumer="older-sql"}', value: 1}
+      - {expr: 'count by (alertname, consumer) (count_over_time(ALERTS{alertname=~"IdemNewDeadLetters", alertstate="firing"}[18m]))', eval_time: 70m, exp_samples: []}
+
   - name: records become UNKNOWN fast or slowly, or have been so for long
     interval: 1m
     input_series:
@@ -161,6 +300,38 @@ tests:
         eval_time: 15m
         exp_samples: [{labels: '{alertname="IdemConsumerBehind", consumergroup="stopped"}', value: 1}]
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 35m, exp_samples: []}
+
+  - name: the offsets of a stopped group vanish, while others are away briefly or move to another exporter
+    interval: 1m
+    input_series:
+      - {series: 'kafka_topic_partition_oldest_offset{instance="a", topic="t", partition="0"}', values: '0x90'}
+      - {series: 'kafka_topic_partition_current_offset{instance="a", topic="t", partition="0"}', values: '10x90'}
+      - {series: 'kafka_consumergroup_current_offset{instance="a", consumergroup="stopped", topic="t", partition="0"}', values: '5x15 stale _x53 10x20'}
+      - {series: 'kafka_consumergroup_current_offset{instance="a", consumergroup="stopped", topic="other", partition="0"}', values: '5x90'}
+      - {series: 'kafka_consumergroup_current_offset{instance="a", consumergroup="brief", topic="t", partition="0"}', values: '10x15 stale _x2 10x71'}
+      - {series: 'kafka_consumergroup_current_offset{instance="a", consumergroup="moved", topic="t", partition="0"}', values: '10x15 stale'}
+      - {series: 'kafka_consumergroup_current_offset{instance="b", consumergroup="moved", topic="t", partition="0"}', values: '_x17 10x73'}
+    promql_expr_test:
+      - expr: 'count by (alertname, consumergroup) (ALERTS{alertname=~"IdemConsumer.*", alertstate="firing"})'
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="IdemConsumerBehind", consumergroup="stopped"}', value: 1}
+      - expr: 'count by (alertname, consumergroup, topic) (count_over_time(ALERTS{alertname=~"IdemConsumer.*", alertstate="firing"}[50m]))'
+        eval_time: 68m
+        exp_samples:
+          - {labels: '{alertname="IdemConsumerMissing", consumergroup="stopped", topic="t"}', value: 1}
+      - {expr: 'count by (alertname, consumergroup) (ALERTS{alertname=~"IdemConsumer.*", alertstate="firing"})', eval_time: 75m, exp_samples: []}
+
+  - name: kafka_exporter stops
+    interval: 1m
+    input_series:
+      - {series: 'kafka_consumergroup_current_offset{instance="a", consumergroup="wallet", topic="t", partition="0"}', values: '5x10 stale'}
+    promql_expr_test:
+      - {expr: 'count by (alertname, consumergroup) (ALERTS{alertname=~"IdemConsumer.*", alertstate="firing"})', eval_time: 15m, exp_samples: []}
+      - expr: 'count by (alertname, consumergroup) (ALERTS{alertname=~"IdemConsumer.*", alertstate="firing"})'
+        eval_time: 17m
+        exp_samples:
+          - {labels: '{alertname="IdemConsumerMissing", consumergroup="wallet"}', value: 1}
 
   - name: an audit finds a loss, one stops running, a CronJob never passes, and another does
     interval: 10m

@@ -38,6 +38,10 @@ $node->emit('t', payload => 0);
 $node->wait_published;
 $node->value(q{SELECT inbox_fail('wallet', 't', 0, 0, 'bad', max_attempts => 1)});
 is(metric('idem_inbox_dead_letters') . ' ' . metric('idem_consumer_dead_letters'), '1 1', 'a dead letter is counted');
+my $letters = "SELECT consumer, dead_letters, requeued_letters FROM ($query{idem_consumer}) AS q";
+is($watcher->query($letters), 'wallet|1|0', 'the exporter has it as open');
+$node->value(q{SELECT inbox_requeue('wallet', topic => 't')});
+is($watcher->query($letters), 'wallet|1|1', 'and then as requeued too');
 my %rows = (idem_retention => 2, idem_relay_failures => 5, idem_topic => 0, idem_topic_stopped => 0);
 is(no_value($_), ($rows{$_} // 1) . ' rows, without a value: 0', "query $_") foreach sort keys %query;
 
@@ -51,10 +55,24 @@ foreach my $line (split /\n/, $queries)
 	push @given, map { "${part}_$1_$_" } qw(bucket count sum) if $line =~ /^    - (\w+): \{usage: HISTOGRAM/;
 }
 is(join(' ', sort @given), $watcher->query(q{SELECT string_agg(DISTINCT name, ' ' ORDER BY name) FROM (SELECT name COLLATE "C" FROM idem.metrics UNION VALUES ('idem_topic_parked_rows'), ('idem_topic_stopped_seconds')) AS m}), 'the exporter has all figures');
+my %known = map { $_ => 1 } @given, split ' ', $node->value(q{SELECT string_agg(proname, ' ') FROM pg_proc WHERE proname ~ '^(idem|inbox|outbox)_'});
 foreach my $file (qw(alerts.yml dashboard.json))
 {
-	my %known = map { $_ => 1 } @given;
-	is(join(' ', grep { !$known{$_} } slurp_file("$root/examples/monitoring/$file") =~ /\b(idem_(?!audit_)\w+_\w+)\b/g), '', "$file names no other");
+	my $text = slurp_file("$root/examples/monitoring/$file");
+
+	is(join(' ', grep { !$known{$_} } $text =~ /(?<![\w.])((?:idem|inbox|outbox)_(?!audit_)\w+)/g), '', "$file names no other figure or function");
+	$node->value(join "\n", map { "EXPLAIN $_" } $text =~ /\b(SELECT [^;]+;)/g);
+	pass("the statements of $file are valid");
+}
+
+# Each alert leads to a section of the manual.  In a release's archive, the path follows the repository's address.
+foreach my $rule (slurp_file("$root/examples/monitoring/alerts.yml") =~ /^ +- alert: (.*?)(?=^ +- |\z)/msg)
+{
+	my ($alert) = $rule =~ /^(\w+)/;
+	my ($page, $anchor) = $rule =~ m{^ +runbook_url: (?:https://\S+/)?(docs/[\w-]+\.md)#([\w-]+)$}m;
+	my @headings = $page && -f "$root/$page" ? slurp_file("$root/$page") =~ /^#+ (.*)$/mg : ();
+
+	ok(scalar(grep { (lc =~ s/[^\w\- ]//gr =~ tr/ /-/r) eq $anchor } @headings), "$alert has a runbook_url whose section exists");
 }
 
 $watcher->query($_) foreach map { blocks($_, 'sql') } 'Status and metrics', 'A health check for scripts';
