@@ -9,9 +9,10 @@ those that idem.aio renames for variables, and hide the members that come from p
 import inspect
 import re
 import sys
+import textwrap
 import warnings
 from pathlib import Path
-from typing import Any, Unpack, get_origin
+from typing import Any, NamedTuple, Unpack, get_origin
 
 import idem.django
 import idem.sqlalchemy
@@ -22,6 +23,27 @@ import sqlalchemy.ext.asyncio
 PUBLIC_MODULES = idem, idem.aio, idem.django, idem.sqlalchemy, idem.testing
 PRIVATE_MODULES = [module for name, module in sys.modules.items() if name.startswith('idem._')]
 PRIVATE_NAME = re.compile(r'\bidem\._[\w.]+\.(\w+)')
+ANY_DATABASE = re.compile(r'(Blocking|Asyncio)Database\[')      # in a union of private protocols
+ATTRIBUTES = re.compile(r'^Attributes:\n((?:    .*\n|\n)*)', re.M)
+
+
+class Task(NamedTuple):
+    title: str
+    names: str
+    guides: dict[str, str]
+
+
+# The order of each module's page.
+TASKS = [
+    Task('Requests', 'once idempotent Response BadRequest', {'requests.md': 'Idempotent requests'}),
+    Task('Events', 'emit', {'events.md': 'Publishing events'}),
+    Task('Calls', 'Call Attempt NotSent',
+         {'calls.md': 'Calling external APIs', 'scheduled-calls.md': 'Scheduled calls'}),
+    Task('Consumers', 'Inbox Message ConsumerStatus', {'consumers.md': 'Consuming events'}),
+    Task('Tests', 'deliver', {'testing.md': 'Migrations and tests'}),
+    Task('Databases', 'Database AsyncDatabase Connection', {'existing-service.md': 'Add idem to an existing service'}),
+    Task('Errors', 'Unavailable Misuse', {'packages.md': 'What all packages do'}),
+]
 
 
 class Text(str):
@@ -40,8 +62,10 @@ def restore_modules() -> None:
 def public_type(annotation: object) -> object:
     if annotation is inspect.Signature.empty or get_origin(annotation) is Unpack:     # the docstring has the options
         return inspect.Signature.empty
-    return Text(PRIVATE_NAME.sub(lambda found: f'idem.{found[1]}' if found[1] in idem.__all__ else found[1],
-                                 inspect.formatannotation(annotation)))
+    text = re.sub(r'[+~-](?=[A-Z])', '', inspect.formatannotation(annotation))      # the variance of type variables
+    if ANY_DATABASE.search(text):       # the docstring names the classes
+        return inspect.Signature.empty
+    return Text(PRIVATE_NAME.sub(lambda found: f'idem.{found[1]}' if found[1] in idem.__all__ else found[1], text))
 
 
 def tidy(member: Any) -> Any:
@@ -56,20 +80,31 @@ def tidy(member: Any) -> Any:
     return member
 
 
+def take_attributes(page: Any) -> dict[str, str]:
+    """Removes that section from a class's docstring, and returns the text of each attribute."""
+    section = ATTRIBUTES.search(page.docstring + '\n')
+    if not section:
+        return {}
+    page.docstring = ATTRIBUTES.sub('', page.docstring + '\n')
+    entries = re.findall(r'^    (\w+): (.*\n)((?:        .*\n|\n)*)', section[1], re.M)
+    return {name: first_line + textwrap.dedent(rest) for name, first_line, rest in entries}
+
+
 def class_page(module: str, name: str, kind: type) -> Any:
     page = pdoc.doc.Class(module, name, kind, (kind.__module__, kind.__qualname__))
     page.bases = [base for base in page.bases if base[0] == 'builtins']
     page.decorators = []
     page.inherited_members = {}
     fields = getattr(kind, '__dataclass_fields__', {})
+    # A field's own docstring is a summary for editors.  The page has its full text, or else the constructor's argument.
+    attributes = take_attributes(page)
+    for field in fields.keys() - attributes.keys():
+        page.members.pop(field, None)
+    for field, text in attributes.items():
+        page.members[field].docstring = text
     for member in [member for member in page.members.values() if member.kind == 'function']:
-        if member.name in fields:       # a callback, whose default pdoc takes for a method
-            page.members[member.name] = pdoc.doc.Variable(
-                module, member.qualname, taken_from=member.taken_from, docstring=member.docstring,
-                annotation=fields[member.name].type)
-        else:                           # getattr resolves yields_to_subclass
-            function = getattr(kind, member.name)
-            page.members[member.name] = pdoc.doc.Function(module, member.qualname, function, member.taken_from)
+        function = getattr(kind, member.name)       # which resolves yields_to_subclass
+        page.members[member.name] = pdoc.doc.Function(module, member.qualname, function, member.taken_from)
     ours = [tidy(member) for member in page.members.values() if member.taken_from[0].startswith('idem.')]
     page.own_members = sorted(ours, key=lambda member: (member.name != '__init__', member.kind == 'variable'))
     return page
@@ -80,6 +115,14 @@ def alias_page(module: str, name: str, value: object) -> Any:
     declarations = (pdoc.doc_ast.walk_tree(private).var_docstrings for private in PRIVATE_MODULES)
     docstring, = (declared[name] for declared in declarations if name in declared)
     return pdoc.doc.Variable(module, name, taken_from=(module, name), docstring=docstring, default_value=value)
+
+
+def by_task(module: Any) -> list[tuple[Task, list[Any]]]:
+    members = dict(module.members)
+    groups = [(task, [members.pop(name) for name in task.names.split() if name in members]) for task in TASKS]
+    if missing := [name for name, member in members.items() if member.kind != 'module']:
+        sys.exit(f'add {", ".join(missing)} to TASKS in {Path(__file__).name}')
+    return [group for group in groups if group[1]]
 
 
 def build(folder: Path) -> None:
@@ -96,7 +139,8 @@ def build(folder: Path) -> None:
                 members[name] = class_page(module.__name__, name, value)
             else:
                 members[name] = alias_page(module.__name__, name, value)
-    pdoc.render.configure(docformat='google', show_source=False)
+    pdoc.render.configure(docformat='google', show_source=False, template_directory=Path(__file__).parents[1] / 'pages')
+    pdoc.render.env.globals['by_task'] = by_task
     pdoc.pdoc('idem', 'idem.django', 'idem.sqlalchemy', 'idem.testing', output_directory=folder)    # idem has idem.aio
 
 

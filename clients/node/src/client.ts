@@ -23,6 +23,8 @@ type UnlessVoid<Result, Type> = unknown extends Result ? Type
  * smaller interface never gains a required member, so an application may implement it.
  *
  * @typeParam Tx - The database library's transaction, which callbacks get.
+ *
+ * @category Setup
  */
 export interface Idem<Tx> {
   /**
@@ -129,6 +131,8 @@ export interface Idem<Tx> {
  * Later releases may add members, so implement {@link Idem} instead if you need a substitute.
  *
  * @typeParam Tx - The database library's transaction, which callbacks get.
+ *
+ * @category Setup
  */
 export interface IdemClient<Tx> extends Idem<Tx> {
   /**

@@ -12,7 +12,11 @@ import { once } from './requests/record.js';
 import type { Database } from './transactions/database.js';
 import { Transactions } from './transactions/transactions.js';
 
-/** The options of {@link createIdem}. */
+/**
+ * The options of {@link createIdem}.
+ *
+ * @category Setup
+ */
 export interface IdemOptions {
   /**
    * Where the package logs. It never logs the body of a request or a message.
@@ -72,6 +76,8 @@ export interface IdemOptions {
  * const pool = new pg.Pool({ connectionTimeoutMillis: 5000 });
  * export const idem = createIdem(fromPg(pool), { strict: true });
  * ```
+ *
+ * @category Setup
  */
 export function createIdem<Tx>(database: Database<Tx>, idemOptions: IdemOptions = {}): IdemClient<Tx> {
   const { logger = console, strict = false, onError } = idemOptions;

@@ -11,7 +11,22 @@
  * This module exports all that is public, apart from `deliver`, which tests import from `pg-idem/testing`. No other
  * module of the package can be imported.
  *
- * @sortStrategy alphabetical-ignoring-documents
+ * @categoryDescription Setup
+ * Pass {@link createIdem} your database, and use the methods of the {@link IdemClient} that it returns.
+ *
+ * @categoryDescription Requests
+ * The arguments and the result of {@link IdemClient.once | once}, which handles a request once for each key.
+ *
+ * @categoryDescription Events
+ * The options of {@link IdemClient.emit | emit}, which writes an event in your transaction.
+ *
+ * @categoryDescription Calls
+ * Describe a call with {@link CallOptions}, and pass them to {@link IdemClient.call | call}.
+ *
+ * @categoryDescription Consumers
+ * Pass your handlers to {@link IdemClient.inbox | inbox}, and start its {@link Inbox.consume | consume}.
+ *
+ * @sortStrategy kind, alphabetical
  * @module pg-idem
  */
 

@@ -6,7 +6,11 @@ import { base64Of, type Id, textOf } from './common/values.js';
 import { only, requireTransaction } from './transactions/sql.js';
 import type { Transactions } from './transactions/transactions.js';
 
-/** The options of {@link Idem.emit}. */
+/**
+ * The options of {@link Idem.emit}.
+ *
+ * @category Events
+ */
 export interface EmitOptions {
   /**
    * Further headers of the Kafka record. `null` makes a header without a value, and `undefined` leaves it out.

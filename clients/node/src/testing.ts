@@ -17,13 +17,21 @@ import { only, type Sql } from './transactions/sql.js';
 
 const MADE_UP_TOPIC = 'test';
 
-/** An event that the test has emitted, for {@link deliver}. */
+/**
+ * An event that the test has emitted, for {@link deliver}.
+ *
+ * @category Tests
+ */
 export interface EmittedEvent {
   /** Its id, as `emit` returns it and `idem.test_events()` lists it. */
   eventId: string;
 }
 
-/** An event that {@link deliver} makes up, such as one of another service. Its topic is `test`. */
+/**
+ * An event that {@link deliver} makes up, such as one of another service. Its topic is `test`.
+ *
+ * @category Tests
+ */
 export interface MadeUpEvent {
   /** What happened, such as `'order-placed'`. It becomes the header `ce_type`. */
   eventType: string;
@@ -83,6 +91,8 @@ interface EventRow {
  * @throws The error of the handler, or any other that has made the attempt fail.
  * @throws A {@link Misuse} if no event with that id was emitted, or an argument is invalid.
  * @throws An `Error` if the inbox is `ordered`, and the event would be held behind a dead letter of its key.
+ *
+ * @category Tests
  */
 export async function deliver(inbox: Inbox, event: EmittedEvent | MadeUpEvent): Promise<Outcome> {
   const access = testAccess.get(inbox);

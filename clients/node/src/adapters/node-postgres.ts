@@ -16,6 +16,8 @@ import type { Database } from '../transactions/database.js';
  *
  * export const idem = createIdem(fromPg(new pg.Pool({ connectionTimeoutMillis: 5000 })), { strict: true });
  * ```
+ *
+ * @category Setup
  */
 export function fromPg(pool: Pool): Database<PoolClient> {
   return {

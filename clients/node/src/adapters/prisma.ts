@@ -35,6 +35,8 @@ interface PrismaClient<Tx> {
  * const prisma = new PrismaClient({ adapter: new PrismaPg(pool) });
  * export const idem = createIdem(fromPrisma(prisma, pool), { strict: true });
  * ```
+ *
+ * @category Setup
  */
 export function fromPrisma<Tx extends PrismaTransaction>(prisma: PrismaClient<Tx>, pool: Pool): Database<Tx> {
   if (isPrisma8(prisma)) {

@@ -5,6 +5,8 @@ const MILLISECONDS = { ms: 1, s: 1000, min: 60_000, h: 3_600_000, d: 86_400_000 
 /**
  * A length of time, as a number with its unit: `'500ms'`, `'10s'`, `'5min'`, `'24h'` or `'35d'`. A bare number is
  * refused.
+ *
+ * @category Setup
  */
 export type Duration = `${number}ms` | `${number}s` | `${number}min` | `${number}h` | `${number}d`;
 

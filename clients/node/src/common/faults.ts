@@ -15,6 +15,8 @@ export type Fault =
  *
  * A retry does not help, so let it become a 500. It stops {@link Inbox.consume}. Its `name` is `'TypeError'`, so test
  * for it with `instanceof`.
+ *
+ * @category Errors
  */
 export class Misuse extends TypeError {}
 

@@ -1,6 +1,10 @@
 import { Misuse, nameOf } from './faults.js';
 
-/** Takes the package's log. `console`, pino and winston all fit. */
+/**
+ * Takes the package's log. `console`, pino and winston all fit.
+ *
+ * @category Setup
+ */
 export interface Logger {
   /**
    * Logs a fault that the package handles, such as a retry or a dead letter, or a probable mistake in the program.

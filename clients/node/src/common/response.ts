@@ -41,6 +41,8 @@ import { safeToLog } from './safe-to-log.js';
  *   return reply.code(status).send(body);
  * });
  * ```
+ *
+ * @category Requests
  */
 export interface Response {
   /** The HTTP status code. */
@@ -62,6 +64,8 @@ export interface Response {
  *   body: 'item,price\ntea,4.90\n',
  * }));
  * ```
+ *
+ * @category Requests
  */
 export interface NewResponse {
   /** The HTTP status code, below 500. In place of a 5xx, which every retry would get too, throw an error. */
@@ -109,6 +113,8 @@ const PROBLEM_START = '{"type":"urn:idem:problem:';
 /**
  * The client's idempotency key is missing or malformed, or its body is not valid JSON. Nothing has been stored. Catch
  * it around `once` and `run`, and send its {@link BadRequest.response | response}, a 400.
+ *
+ * @category Errors
  */
 export class BadRequest extends Error {
   /** The name of the class. */
@@ -142,6 +148,8 @@ export class BadRequest extends Error {
  * The database could not complete the transaction just now, as in an outage or a deadlock, or the commit is in doubt. A
  * retry with the same key is safe. Catch it around `once` and `run`, and send its
  * {@link Unavailable.response | response}, a 503. The driver's error, if any, is its `cause`.
+ *
+ * @category Errors
  */
 export class Unavailable extends Error {
   /** The name of the class. */
@@ -174,6 +182,8 @@ let hasWarned = false;
  * const created = json(201, { order: orderId });
  * created.headers.push(['location', `/orders/${orderId}`]);
  * ```
+ *
+ * @category Requests
  */
 export function json(status: number, document: unknown): Response {
   if (!hasWarned && holdsJsonObject(document)) {

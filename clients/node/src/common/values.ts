@@ -5,6 +5,8 @@ import { safeToLog } from './safe-to-log.js';
 /**
  * An identifier, such as a user's id or an event's key. A number must be a safe integer. It stands for its digits, so
  * `42` and `'42'` are the same.
+ *
+ * @category Setup
  */
 export type Id = string | number | bigint;
 

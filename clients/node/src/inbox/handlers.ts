@@ -28,6 +28,8 @@ const EXAMPLE = "{ 'order-placed': credit, 'order-cancelled': debit }";
  * @param tx - The open transaction.
  * @param message - The Kafka record.
  * @returns A promise if it is asynchronous. Its value is ignored.
+ *
+ * @category Consumers
  */
 export type Effect<Tx> = (tx: Tx, message: Message) => unknown;
 
@@ -37,6 +39,8 @@ export type Effect<Tx> = (tx: Tx, message: Message) => unknown;
  * {@link InboxOptions.ignoredTypes} decides about the other types.
  *
  * @typeParam Tx - The database library's transaction, which callbacks get.
+ *
+ * @category Consumers
  */
 export type Effects<Tx> = Effect<Tx> | Readonly<Record<string, Effect<Tx>>>;
 

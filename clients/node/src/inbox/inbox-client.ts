@@ -9,6 +9,8 @@ import type { ConsumerStatus } from './status.js';
  *
  * {@link IdemClient.inbox} returns an {@link InboxClient}, which also has `status`. This smaller interface never gains
  * a required member, so an application may implement it.
+ *
+ * @category Consumers
  */
 export interface Inbox {
   /**
@@ -103,6 +105,8 @@ export interface Inbox {
  * A Kafka consumer that applies each event once, as {@link IdemClient.inbox} returns it. Start it with `consume`.
  *
  * Later releases may add members, so implement {@link Inbox} instead if you need a substitute.
+ *
+ * @category Consumers
  */
 export interface InboxClient extends Inbox {
   /**
@@ -160,6 +164,8 @@ export interface InboxClient extends Inbox {
  *   kafka.consumer({ groupId: 'cashback', sessionTimeout: 15000, maxWaitTimeInMs: 1000, metadataMaxAge: 60000 });
  * await inbox.consume(create, { topics: ['shop.orders'] });
  * ```
+ *
+ * @category Consumers
  */
 export type CreateConsumer = () => {
   /** A method of KafkaJS's consumer. */
@@ -173,7 +179,11 @@ export type CreateConsumer = () => {
   close: unknown;
 };
 
-/** The options of {@link Inbox.consume}. */
+/**
+ * The options of {@link Inbox.consume}.
+ *
+ * @category Consumers
+ */
 export interface ConsumeOptions {
   /** The topics to read, at least one. */
   topics: readonly string[];

@@ -2,7 +2,11 @@
 
 import type { FindId } from './event-id.js';
 
-/** The options of {@link IdemClient.inbox}. */
+/**
+ * The options of {@link IdemClient.inbox}.
+ *
+ * @category Consumers
+ */
 export interface InboxOptions {
   /**
    * The only event type that a single handler gets. Events with another `ce_type` header are treated as `ignoredTypes`

@@ -9,6 +9,8 @@ type Bytes = Uint8Array | string | null | undefined;
 /**
  * A record as Kafka clients give it, for {@link Inbox.handle}. Its parts must be bytes or strings, so use no
  * deserializers. In NestJS, that takes `parser: { keepBinary: true }`.
+ *
+ * @category Consumers
  */
 export interface KafkaRecord {
   /** The topic from which the record was read. */
@@ -45,6 +47,8 @@ export interface KafkaRecord {
  * const order = JSON.parse(String(message.value));
  * const type = message.header('ce_type')?.toString();
  * ```
+ *
+ * @category Consumers
  */
 export class Message {
   /** The topic from which the record was read. */

@@ -12,6 +12,8 @@ import { Message } from './message.js';
  * - `'duplicate'`: the event had been applied before.
  * - `'skipped'`: the inbox does not want events of this type.
  * - `'dead'`: it is stored as a dead letter, because it has failed, or because it waits behind one with `ordered`.
+ *
+ * @category Consumers
  */
 export type Outcome = 'applied' | 'duplicate' | 'skipped' | 'dead';
 

@@ -8,7 +8,11 @@ const SLOW_MS = 60_000;
 const SILENCE_MS = 45_000;   // without a heartbeat; it is Kafka's default session timeout
 const STATES = ['stopped', 'stalled', 'waiting_for_database', 'waiting_for_kafka', 'retrying', 'working'] as const;
 
-/** What a consumer is doing, as {@link InboxClient.status} returns it. */
+/**
+ * What a consumer is doing, as {@link InboxClient.status} returns it.
+ *
+ * @category Consumers
+ */
 export interface ConsumerStatus {
   /**
    * The first of these states that applies. A restart can cure only the first two.

@@ -11,6 +11,8 @@ import type { Body, Key, OnceOptions } from './once-options.js';
  * {@link CallOptions}.
  *
  * @interface
+ *
+ * @category Calls
  */
 export type RunOptions = Pick<OnceOptions, 'requestHash' | 'alsoAccept'>;
 
@@ -27,6 +29,8 @@ type ContextAnd<Context, Options> = object extends Context
  *
  * @typeParam Context - The data that is stored with a call, for its callbacks.
  * @typeParam Result - The provider's answer, as `send` returns it.
+ *
+ * @category Calls
  */
 export interface Call<Context, Result> {
   /**
@@ -104,6 +108,8 @@ export interface Call<Context, Result> {
  * @typeParam Tx - The database library's transaction, which callbacks get.
  * @typeParam Context - The data that is stored with a call, for its callbacks.
  * @typeParam Result - The provider's answer, as `send` returns it.
+ *
+ * @category Calls
  */
 export interface ScheduledCall<Tx, Context, Result> extends Omit<Call<Context, Result>, 'run'> {
   /**
@@ -151,6 +157,8 @@ export interface ScheduledCall<Tx, Context, Result> extends Omit<Call<Context, R
  * @typeParam Tx - The database library's transaction, which callbacks get.
  * @typeParam Context - The data that is stored with a call, for its callbacks.
  * @typeParam Result - The provider's answer, as `send` returns it.
+ *
+ * @category Calls
  */
 export interface CallClient<Tx, Context, Result> extends ScheduledCall<Tx, Context, Result> {
   /**
@@ -211,7 +219,11 @@ export interface CallClient<Tx, Context, Result> extends ScheduledCall<Tx, Conte
 /** @inline */
 export type Cancellation = 'cancelled' | 'absent' | 'too_late';
 
-/** The options of {@link Call.recover} and {@link Call.reconcile}. */
+/**
+ * The options of {@link Call.recover} and {@link Call.reconcile}.
+ *
+ * @category Calls
+ */
 export interface RecoveryOptions {
   /**
    * The time after which no further call is begun. The one under way is finished, so a run can take longer.
@@ -226,6 +238,8 @@ export interface RecoveryOptions {
  *
  * @typeParam Context - The data that is stored with a call, for its callbacks.
  * @typeParam Result - The provider's answer, as `send` returns it.
+ *
+ * @category Calls
  */
 export interface WorkOptions<Context, Result> {
   /**

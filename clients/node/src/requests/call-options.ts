@@ -15,6 +15,8 @@ type CallbackOfRun = typeof CALLBACKS_OF_RUN[number];
  * attempts of a call.
  *
  * @typeParam Context - The data that is stored with a call, for its callbacks.
+ *
+ * @category Calls
  */
 export interface Attempt<Context> {
   /** The principal that was passed to `run` or `schedule`, as text. A UUID is in lower case. */
@@ -58,6 +60,8 @@ export interface Attempt<Context> {
  * gave none. Any other value is a result, even `false`.
  *
  * @typeParam Result - The provider's answer, as `send` returns it.
+ *
+ * @category Calls
  */
 export type MaybeResult<Result> = Result | null | undefined | PromiseLike<Result | null | undefined>;
 
@@ -79,6 +83,8 @@ export type Ask<Context, Result> = (attempt: Attempt<Context>) => MaybeResult<Re
  * @typeParam Tx - The database library's transaction, which callbacks get.
  * @typeParam Context - The data that is stored with a call, for its callbacks.
  * @typeParam Result - The provider's answer, as `send` returns it.
+ *
+ * @category Calls
  */
 export interface CallOptions<Tx, Context, Result> extends Pick<OnceOptions, 'mode' | 'retention'> {
   /**
@@ -196,6 +202,8 @@ export interface CallOptions<Tx, Context, Result> extends Pick<OnceOptions, 'mod
  * @typeParam Result - The provider's answer, as `send` returns it.
  *
  * @interface
+ *
+ * @category Calls
  */
 export type ScheduledCallOptions<Tx, Context, Result> = Omit<CallOptions<Tx, Context, Result>, CallbackOfRun>
   & Partial<Pick<CallOptions<Tx, Context, Result>, CallbackOfRun>>;

@@ -38,6 +38,8 @@ interface NotSentOptions {
  *   }),
  * });
  * ```
+ *
+ * @category Calls
  */
 export class NotSent extends Error {
   /** The name of the class. */

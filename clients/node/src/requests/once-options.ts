@@ -7,6 +7,8 @@ import type { Id } from '../common/values.js';
 /**
  * A request's `Idempotency-Key` header, as web frameworks give it. A valid key has 1 to 255 characters, and no control
  * characters. A missing or invalid one, or an array of several, causes a {@link BadRequest}.
+ *
+ * @category Requests
  */
 export type Key = Id | string[] | null | undefined;
 
@@ -17,6 +19,8 @@ export type Key = Id | string[] | null | undefined;
  * In Express, keep them with `express.json({ verify })`, as the README shows. TypeScript then needs `declare module
  * 'http' { interface IncomingMessage { rawBody?: Buffer } }`. Of a fetch `Request`, pass
  * `new Uint8Array(await request.arrayBuffer())`.
+ *
+ * @category Requests
  */
 export type Body = Uint8Array | string | null | undefined;
 
@@ -35,10 +39,16 @@ export type Body = Uint8Array | string | null | undefined;
  * @param resourceId - A new UUID, for the row that the request creates.
  * @returns The response, which is stored and replayed even if it is a 4xx. A 429, and the `operation_in_progress` or
  *   `operation_uncertain` of a nested call, are sent but rolled back, so that the retry runs again.
+ *
+ * @category Requests
  */
 export type Work<Tx> = (tx: Tx, resourceId: string) => NewResponse | PromiseLike<NewResponse>;
 
-/** The options of {@link Idem.once}. */
+/**
+ * The options of {@link Idem.once}.
+ *
+ * @category Requests
+ */
 export interface OnceOptions {
   /**
    * How the body is hashed, and so which bodies count as the same request.

@@ -62,6 +62,8 @@ import { isNative } from './driver.js';
  *   query: (tx, strings, values) => tx.query(strings.reduce((before, after, n) => `${before}$${n}${after}`), values),
  * }, { strict: true });
  * ```
+ *
+ * @category Setup
  */
 export interface Database<Tx> {
   /** The node-postgres pool from which `transaction` borrows its connection. */
