@@ -131,7 +131,7 @@ COMMENT ON FUNCTION @extschema@.idem_complete(idem.id, idem.id, bigint, integer,
 --
 -- Makes a record UNKNOWN: nobody can know whether the work was done.  Use it if a call had no answer
 -- and can't be repeated.  An UNKNOWN record never expires, and its work never runs again by itself.
--- An operator settles it with idem_resolve, or a late answer completes it, with idem_complete and
+-- An operator settles it with idem_resolve, the service's rows and its event, or a late answer completes it, with idem_complete and
 -- the same attempt.  Returns the HTTP answer to send; later claims return it as well.
 --
 --	reason			why, for operators; never secrets.  If the call has a dedup_window and this attempt has not marked it,

@@ -40,8 +40,8 @@ COMMENT ON INDEX idem.resolution_record IS 'finds what was done with a record';
 --	headers) -> idem.idem_http, one row
 --
 -- For operators: settles an UNKNOWN record.  It becomes COMPLETED with the given response, and the
--- client's next retry gets that.  The work never runs again.  If it was done, write its business rows
--- and events in the same transaction, as the application does.
+-- client's next retry gets that.  The work never runs again, and no callback of the service runs.  So write its
+-- business rows and events in the same transaction, as the application does.  A package's reconcile does all of that.
 --
 --	verdict		'completed' (it was done) or 'not_applied' (it was not, and never
 --				will be)
@@ -100,7 +100,7 @@ COMMENT ON FUNCTION @extschema@.idem_resolve(idem.id, idem.id, text, jsonb, inte
 --
 -- For operators: deletes a response that was stored by mistake, such as a 500.  The client's next
 -- retry runs the work again, with the same resource_id.  The returned state is IN_PROGRESS.  It is
--- UNKNOWN if a call was marked that can't be repeated: then settle the record with idem_resolve.
+-- UNKNOWN if a call was marked that can't be repeated: then settle the record with idem_resolve, and correct its rows and events with it.
 -- Business rows and events of the attempt stay as they are.
 --
 -- It also undoes an idem_cancel that returned COMPLETED.  That call is due at its earlier time, and does not expire.

@@ -18,7 +18,7 @@ BEGIN
 		RAISE EXCEPTION 'the idempotency record does not wait for an attempt'
 			USING ERRCODE = 'ID002', HINT = CASE stored.state
 				WHEN 'IN_PROGRESS' THEN format('An attempt is running. Try again when it has ended, at the latest after %s.', stored.lease_expires_at)
-				WHEN 'UNKNOWN' THEN 'It is UNKNOWN. Settle it with idem_resolve.'
+				WHEN 'UNKNOWN' THEN 'It is UNKNOWN. Settle it with idem_resolve, and write the service''s rows and event in the same transaction.'
 				ELSE 'It is completed.'
 			END;
 	ELSIF state = 'COMPLETED' THEN
@@ -41,7 +41,8 @@ COMMENT ON FUNCTION idem.cancel_call(text, text, text) IS 'internal: use idem_ca
 --
 --	COMPLETED	the call was never sent, and the record has the response 410.  idem_withdraw undoes that,
 --				until the record expires
---	UNKNOWN		an earlier attempt may have got through.  Settle the record with idem_resolve
+--	UNKNOWN		an earlier attempt may have got through.  Settle the record with idem_resolve,
+--				together with the service's rows and event
 --
 -- Raises ID001 (there is no record), ID002 (it is UNKNOWN or completed, or an attempt is running), 22004, 22023, 40001.
 CREATE OR REPLACE FUNCTION @extschema@.idem_cancel(principal_id idem.id, idempotency_key idem.id, reason text)

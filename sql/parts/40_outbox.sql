@@ -15,6 +15,15 @@ CREATE OR REPLACE FUNCTION idem.outbox_slot() RETURNS smallint
 	LANGUAGE C VOLATILE PARALLEL SAFE;
 COMMENT ON FUNCTION idem.outbox_slot() IS 'number of the outbox partition for rows that are written now: UTC day modulo 64';
 
+CREATE OR REPLACE FUNCTION idem.outbox_slots(since timestamptz, until timestamptz) RETURNS SETOF smallint
+	LANGUAGE SQL IMMUTABLE PARALLEL SAFE ROWS 2
+BEGIN ATOMIC
+	SELECT (day % 64)::smallint
+	FROM floor(extract(epoch FROM until) / 86400) AS last_day,
+		generate_series(greatest(floor(extract(epoch FROM since) / 86400), last_day - 63), last_day) AS day;
+END;
+COMMENT ON FUNCTION idem.outbox_slots(timestamptz, timestamptz) IS 'internal: the outbox partitions for rows that were written in a range of time';
+
 -- idem.kafka_topic_valid(topic) -> boolean
 --
 -- Whether Kafka allows this name for a topic: 1 to 249 characters of a-z, A-Z, 0-9, dot, underscore

@@ -202,7 +202,8 @@ COMMENT ON FUNCTION idem.drop_outdated_letter(text, uuid, text, integer, bigint)
 -- idem.dead_letter, and its offset may be committed.  Otherwise try again after retry_after, which doubles from
 -- one second to one minute.  A rollback to a savepoint is enough, if it undoes inbox_apply.
 --
---	error			why it failed; the first 2,000 characters are kept
+--	error			why it failed; the first 2,000 characters are kept.  Write "Class: message", and idem.open_letters
+--					has the class as its cause
 --	event_id, key, value	the bytes of the message, whatever they are; NULL: it has none
 --	headers			name, value, name, value, ...; or an array of pairs
 --	max_attempts	1 or more

@@ -21,13 +21,35 @@ DECLARE
 	changed		uuid[] := '{}';
 	letter		record;
 	left_out	text;
+	was_requeued uuid[];
+	-- Requeuing a letter by its id also undoes a discard.
+	takes_back	boolean := false;
 BEGIN
 	PERFORM idem.require('consumer', consumer <> '', 'Give the name of the consumer, as in idem.dead_letter.'),
 		idem.require('reason', requeues OR dry_run IS TRUE OR reason <> '', 'Say why the letters are given up, for example reason => ''test data''.');
 
-	SELECT coalesce(array_agg(c.id) FILTER (WHERE c.obstacle IS NULL), '{}'), string_agg(DISTINCT c.obstacle, ' ') INTO ids, left_out
+	IF requeues AND event_id IS NOT NULL THEN
+		SELECT d.state, d.topic, CASE
+			WHEN d.error LIKE by_copy THEN 'Another copy of the event was applied.'
+			WHEN idem.inbox_has(consumer, event_id) THEN 'The inbox has its id, so the event was applied.'
+			WHEN d.masked THEN 'A masked letter is incomplete: have the event sent again.'
+			WHEN NOT has_evidence THEN 'Check that nobody has applied it by hand. If its effect is missing, say how you know in evidence.'
+			END AS obstacle
+		INTO letter
+		FROM idem.dead_letter AS d WHERE d.consumer = consumer AND d.event_id = event_id;
+		IF letter.state = 'discarded' AND letter.topic = coalesce(topic, letter.topic) THEN
+			takes_back := letter.obstacle IS NULL;
+			IF NOT takes_back AND dry_run IS NOT TRUE THEN
+				RAISE EXCEPTION 'dead letter % was discarded, and is not requeued', event_id USING ERRCODE = 'no_data_found', HINT = letter.obstacle;
+			END IF;
+		END IF;
+	END IF;
+
+	SELECT coalesce(array_agg(c.id) FILTER (WHERE c.obstacle IS NULL), '{}'), string_agg(DISTINCT c.obstacle, ' '),
+		array_agg(c.id) FILTER (WHERE c.state = 'requeued' AND event_id IS NULL)
+	INTO ids, left_out, was_requeued
 	FROM (
-		SELECT l.event_id, CASE
+		SELECT l.event_id, l.state, CASE
 			WHEN NOT requeues THEN NULL
 			WHEN l.masked THEN 'A masked letter is incomplete: discard it, and then have the event sent again.'
 			WHEN l.maybe_applied AND NOT has_evidence AND NOT idem.inbox_has(l.consumer, l.event_id) THEN
@@ -38,12 +60,18 @@ BEGIN
 			(SELECT * FROM idem.dead_letter AS d WHERE d.consumer = consumer AND d.event_id = event_id OFFSET 0)
 			UNION ALL
 			(SELECT * FROM idem.dead_letter AS d WHERE event_id IS NULL AND d.consumer = consumer AND d.settled_at IS NULL AND NOT d.held ORDER BY d.state)) AS l
-		WHERE (l.settled_at IS NULL OR (NOT requeues AND l.error LIKE by_copy)) AND l.state <> verdict AND (topic IS NULL OR l.topic = topic)) AS c (id, obstacle);
+		WHERE (l.settled_at IS NULL OR takes_back OR (NOT requeues AND l.error LIKE by_copy))
+			AND l.state <> verdict AND (topic IS NULL OR l.topic = topic)) AS c (id, state, obstacle);
 
 	IF left_out IS NOT NULL AND ids = '{}' AND dry_run IS NOT TRUE THEN
 		RAISE EXCEPTION 'none of these letters can be requeued' USING ERRCODE = 'ID002', HINT = left_out;
 	ELSIF left_out IS NOT NULL THEN
 		RAISE WARNING 'some letters cannot be requeued, and stay dead' USING HINT = left_out;
+	END IF;
+	IF was_requeued IS NOT NULL THEN
+		RAISE WARNING 'this discard includes requeued letters that their consumer has not applied yet: %', cardinality(was_requeued)
+			USING DETAIL = 'After the discard, its row in idem.resolution lists their ids as "was_requeued".',
+				HINT = 'To keep them, roll back and discard the others by id. Or take each back with inbox_requeue, its id and evidence.';
 	END IF;
 	IF dry_run THEN
 		RETURN cardinality(ids);
@@ -57,7 +85,8 @@ BEGIN
 	-- Each by its whole key: for a list of ids, or a test of settled_at, the planner could read all letters of the consumer.
 	FOR id IN SELECT unnest(ids) ORDER BY 1 LOOP
 		UPDATE idem.dead_letter AS l SET state = verdict, settled_at = CASE WHEN NOT requeues THEN clock_timestamp() END
-		WHERE l.consumer = consumer AND l.event_id = id AND (l.state IN ('dead', 'requeued') OR (NOT requeues AND l.error LIKE by_copy))
+		WHERE l.consumer = consumer AND l.event_id = id
+			AND (l.state IN ('dead', 'requeued') OR (takes_back AND l.state = 'discarded') OR (NOT requeues AND l.error LIKE by_copy))
 			AND l.state <> verdict AND NOT (requeues AND l.masked)
 		RETURNING l.topic, l.key, l.created_at INTO letter;
 		CONTINUE WHEN NOT FOUND;
@@ -67,7 +96,8 @@ BEGIN
 		END IF;
 	END LOOP;
 	INSERT INTO idem.resolution (verdict, evidence, reason, resolved_by, resolved_at)
-	VALUES (verdict, jsonb_strip_nulls(jsonb_build_object('consumer', consumer, 'topic', topic, 'letters', changed, 'never_applied', evidence)),
+	VALUES (verdict, jsonb_strip_nulls(jsonb_build_object(
+			'consumer', consumer, 'topic', topic, 'letters', changed, 'never_applied', evidence, 'was_requeued', was_requeued)),
 		reason, session_user, clock_timestamp());
 	RETURN cardinality(changed);
 END
@@ -80,10 +110,14 @@ COMMENT ON FUNCTION idem.change_letters(text, text, uuid, text, text, jsonb, boo
 -- need evidence, stay dead, with a warning.
 --
 --	event_id, topic		which letters; without them, all of the consumer.  A held letter is chosen only by its id
---	evidence			how the operator knows that events that are too old for the inbox (ID006) were never applied
+--	evidence			how the operator knows that the effect is missing.  A discarded letter needs it, and so does an event
+--						that is too old for the inbox (ID006)
 --	reason, dry_run, expected	as for idem_requeue
 --
--- Raises 22004, 22023, P0002 (no letter fits), ID002 (none of those that fit can be requeued).
+-- A discarded letter is chosen only by its id, until the sweep removes it.  It is refused if it is masked, if a copy of its
+-- event has settled it, or if the inbox has its id.  Later events of its key may have been applied meanwhile.
+--
+-- Raises 22004, 22023, P0002 (no letter fits, or it stays discarded), ID002 (none of those that fit can be requeued).
 CREATE OR REPLACE FUNCTION @extschema@.inbox_requeue(
 	consumer text,
 	event_id idem.id DEFAULT NULL,
@@ -102,7 +136,8 @@ COMMENT ON FUNCTION @extschema@.inbox_requeue(text, idem.id, text, text, jsonb, 
 
 -- inbox_discard(consumer, event_id, topic, reason, dry_run, expected) -> bigint, the number of letters
 --
--- Settles open letters without applying them.  reason is needed.  Raises 22004, 22023, P0002.
+-- Settles open letters without applying them.  reason is needed.  Without an event_id it also takes requeued letters, and
+-- warns if there are any.  Raises 22004, 22023, P0002.
 CREATE OR REPLACE FUNCTION @extschema@.inbox_discard(
 	consumer text,
 	event_id idem.id DEFAULT NULL,

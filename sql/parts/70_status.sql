@@ -64,14 +64,50 @@ CREATE OR REPLACE FUNCTION idem.kept_leaves(OUT outbox integer, OUT inbox intege
 	LANGUAGE C VOLATILE PARALLEL SAFE;
 COMMENT ON FUNCTION idem.kept_leaves() IS 'how many partitions still have rows that expired more than a day ago; use the view idem.metrics';
 
--- idem.relay_figures() -> rows: name, label, value
+-- idem.reported_figures() -> rows: name, label, value
 --
--- Figures of the relay of this database.  A figure with a label has several rows: one for each class of error,
+-- Figures that the relay of this database reports.  A figure with a label has several rows: one for each class of error,
 -- or one for each bucket of a histogram.
-CREATE OR REPLACE FUNCTION idem.relay_figures(OUT name text, OUT label text, OUT value double precision)
+CREATE OR REPLACE FUNCTION idem.reported_figures(OUT name text, OUT label text, OUT value double precision)
 	RETURNS SETOF record
 	AS 'MODULE_PATHNAME', 'relay_figures'
 	LANGUAGE C VOLATILE PARALLEL SAFE ROWS 25;
+COMMENT ON FUNCTION idem.reported_figures() IS 'internal: the figures that the relay reports';
+
+-- Whether each waiting event has a parked one of its key.  It asks the table, since a frozen relay can't tell.  While
+-- nothing is published, waiting events collect at the outbox's end, so the newest 1,000 rows stand for all.
+CREATE OR REPLACE FUNCTION idem.all_held() RETURNS boolean
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+	SET lock_timeout = '1ms' SET enable_seqscan = off SET enable_sort = off SET jit = off
+AS $$
+BEGIN
+	-- The owner of the database can drop idem and put objects of these names in its place.
+	LOCK TABLE idem.outbox IN ACCESS SHARE MODE;
+	IF NOT EXISTS (SELECT FROM pg_class WHERE oid = 'idem.outbox'::regclass AND pg_has_role(relowner, current_user, 'USAGE')) THEN
+		RAISE EXCEPTION 'the extension "idem" was dropped' USING ERRCODE = 'undefined_table';
+	END IF;
+	RETURN NOT EXISTS (
+		SELECT topic, partition_key
+		FROM (SELECT topic, partition_key, published_at, parked_at FROM idem.outbox ORDER BY seq DESC LIMIT 1000) AS newest
+		WHERE published_at IS NULL AND parked_at IS NULL
+		EXCEPT
+		(SELECT topic, partition_key FROM idem.outbox
+		WHERE parked_at IS NOT NULL AND published_at IS NULL AND partition_key IS NOT NULL LIMIT 10000));
+EXCEPTION WHEN lock_not_available THEN
+	RETURN false;		-- monitoring does not wait for a locked outbox
+END
+$$;
+COMMENT ON FUNCTION idem.all_held() IS 'internal: whether all waiting events are behind a parked one of their key';
+
+-- idem.metrics gets new figures through this function, since a new one would be denied to the roles of an earlier release's dump.
+CREATE OR REPLACE FUNCTION idem.relay_figures(OUT name text, OUT label text, OUT value double precision)
+	RETURNS SETOF record
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE ROWS 25 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+BEGIN ATOMIC
+	SELECT * FROM idem.reported_figures()
+	UNION ALL
+	SELECT 'idem_outbox_all_held', NULL, CASE WHEN held_keys > 0 THEN idem.all_held()::integer ELSE 0 END FROM idem.relay_state();
+END;
 COMMENT ON FUNCTION idem.relay_figures() IS 'figures of the relay; use the view idem.metrics';
 
 -- idem.relay_stopped() -> rows: topic, cause, since, next_try

@@ -4,6 +4,18 @@
 
 -- Figures for a monitoring system, with names and labels for Prometheus.  See examples/monitoring.
 CREATE OR REPLACE VIEW idem.metrics AS
+	-- The consumers that have open dead letters: this steps from one to the next in dead_letter_open.
+	WITH RECURSIVE consumers AS (
+		(SELECT consumer FROM idem.dead_letter WHERE settled_at IS NULL ORDER BY consumer, state LIMIT 1)
+		UNION ALL
+		SELECT next.consumer FROM consumers AS c, LATERAL (
+			SELECT consumer FROM idem.dead_letter WHERE settled_at IS NULL AND consumer > c.consumer ORDER BY consumer, state LIMIT 1) AS next
+	), letters AS (
+		SELECT c.consumer, count(*) AS open, count(*) FILTER (WHERE l.state = 'requeued') AS requeued
+		FROM consumers AS c, LATERAL (
+			SELECT state FROM idem.dead_letter WHERE settled_at IS NULL AND consumer = c.consumer ORDER BY state LIMIT (SELECT 10000)) AS l
+		GROUP BY c.consumer
+	)
 	SELECT m.name, jsonb_build_object('database', current_database()) || m.labels AS labels, m.value::double precision AS value, m.kind, m.help
 	FROM (
 		SELECT f.*
@@ -43,6 +55,7 @@ CREATE OR REPLACE VIEW idem.metrics AS
 		SELECT f.name, CASE WHEN f.label IS NULL THEN '{}' ELSE jsonb_build_object(d.label, f.label) END, f.value, d.kind, d.help
 		FROM idem.relay_figures() AS f JOIN (VALUES
 			('idem_outbox_in_flight_bytes', NULL, 'gauge', 'bytes of the events that were sent to Kafka and are not marked as published yet, with the memory that the relay needs for them'),
+			('idem_outbox_all_held', NULL, 'gauge', '1 while there are held keys, and none of the newest 1,000 events waits for any other reason'),
 			('idem_relay_program_failures_total', NULL, 'counter', 'Kafka programs that crashed, were killed, hung or could not be started'),
 			('idem_relay_failures_total', 'class', 'counter', 'delivery reports with an error, by class of error; these events are sent again'),
 			('idem_publish_seconds_bucket', 'le', 'histogram', 'events by the seconds from created_at until Kafka acknowledged them; an event with an old created_at counts as slow'),
@@ -97,11 +110,14 @@ CREATE OR REPLACE VIEW idem.metrics AS
 			WHERE state = 'IN_PROGRESS' AND (state = 'UNKNOWN') IS FALSE AND lease_expires_at <= (SELECT clock_timestamp() + interval '15 min')
 			ORDER BY hashtext(operation) LIMIT (SELECT NULL::bigint)) AS r
 		UNION ALL
-		SELECT CASE WHEN consumer IS NULL THEN 'idem_inbox_dead_letters' ELSE 'idem_consumer_dead_letters' END,
-			jsonb_strip_nulls(jsonb_build_object('consumer', consumer)), count(*), 'gauge',
-			CASE WHEN consumer IS NULL THEN 'open dead letters, up to 10,000' ELSE 'open dead letters of a consumer' END
-		FROM (SELECT consumer FROM idem.dead_letter WHERE settled_at IS NULL ORDER BY consumer, state LIMIT (SELECT 10000)) AS l
-		GROUP BY GROUPING SETS ((), (consumer))
+		SELECT 'idem_inbox_dead_letters', '{}', least(coalesce(sum(open), 0), 10000), 'gauge', 'open dead letters, up to 10,000'
+		FROM letters
+		UNION ALL
+		SELECT f.name, jsonb_build_object('consumer', l.consumer), f.value, 'gauge', f.help
+		FROM letters AS l, LATERAL (VALUES
+			('idem_consumer_dead_letters', l.open, 'open dead letters of a consumer, up to 10,000'),
+			('idem_consumer_requeued_letters', l.requeued, 'those of idem_consumer_dead_letters that are requeued, and wait for the consumer')
+		) AS f (name, value, help)
 		UNION ALL
 		SELECT 'idem_retention_kept_leaves', jsonb_build_object('table', f.name), f.leaves, 'gauge',
 			'partitions of the table with rows that expired more than a day ago, and that a sweep should have removed'

@@ -22,29 +22,33 @@ COMMENT ON FUNCTION idem.routines() IS 'internal: the functions and procedures o
 -- A role has REFERENCES, which allows nothing on a view, on the column of each kind that it was given.  Default privileges
 -- never name a column, so they can't imitate that.  Unlike a row in a table, it is dumped and dropped with the rights themselves.
 CREATE OR REPLACE VIEW idem.granted_kinds AS
-	SELECT true AS application, true AS consumer, true AS operator, true AS backup, true AS relay WHERE false;
+	SELECT true AS application, true AS consumer, true AS operator, true AS backup, true AS relay, true AS support WHERE false;
 COMMENT ON VIEW idem.granted_kinds IS 'internal: its privileges record the calls of idem.grant_rights';
 COMMENT ON COLUMN idem.granted_kinds.application IS 'internal: stands for the kind application';
 COMMENT ON COLUMN idem.granted_kinds.consumer IS 'internal: stands for the kind consumer';
 COMMENT ON COLUMN idem.granted_kinds.operator IS 'internal: stands for the kind operator';
 COMMENT ON COLUMN idem.granted_kinds.backup IS 'internal: stands for the kind backup';
 COMMENT ON COLUMN idem.granted_kinds.relay IS 'internal: stands for the kind relay';
+COMMENT ON COLUMN idem.granted_kinds.support IS 'internal: stands for the kind support';
 
 CREATE OR REPLACE FUNCTION idem.rights_of(kind text) RETURNS TABLE (object text, privilege text)
 	LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
+	-- These change nothing, and show no content of a request, a response or a message.
+	reading	CONSTANT text[] := '{idem_trace,idem_trace_event,idem_pending_events,readable,letter_cause,idem_health,relay_mismatch,relay_state,relay_figures,relay_stopped,outbox_waiting,outbox_parked,kept_leaves}';
 	names	CONSTANT text[] := CASE kind
 		WHEN 'application' THEN '{idem_try_insert,idem_try_insert_many,idem_renew,idem_before_call,idem_complete,idem_mark_unknown,idem_yield,idem_defer,idem_schedule,idem_unschedule,idem_copy_reason,idem_claim_stale,idem_claim_newest,idem_lookup,idem_http_problem,idem_key,idem_step_key,idem_call_key,idem_confirm,idem_list_unknown,test_reset,test_events,test_end_lease,idem_canonical,idem_hash,idem_request_hash,idem_request_hmac,hash_hmac,idem_uuid7,idem_event_id,outbox_emit,outbox_next_seq,outbox_slot,outbox_valid}'::text[]
 		WHEN 'consumer' THEN '{inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_hold,inbox_is_draining,inbox_fail,inbox_take,inbox_take_from,inbox_take_after,idem_event_id,test_reset}'::text[]
-		WHEN 'operator' THEN '{idem_resolve,idem_erase,idem_withdraw,idem_cancel,idem_retry,idem_copy_reason,idem_take_unresolved,idem_lookup,idem_claim_stale,idem_sweep,sweep_part,sweep_batch,idem_pause,idem_resume,idem_requeue,idem_discard,idem_resend,inbox_requeue,inbox_discard,inbox_mark_applied,idem_health,relay_mismatch,hash_key_add,hash_key_retire,relay_state,relay_figures,relay_stopped,outbox_waiting,outbox_parked,kept_leaves,kafka_topic_valid,extra_rights}'::text[]
+		WHEN 'operator' THEN reading || '{idem_resolve,idem_erase,idem_withdraw,idem_cancel,idem_retry,idem_copy_reason,idem_take_unresolved,idem_lookup,idem_claim_stale,idem_sweep,sweep_part,sweep_batch,idem_pause,idem_resume,idem_requeue,idem_discard,idem_resend,inbox_requeue,inbox_discard,inbox_mark_applied,hash_key_add,hash_key_retire,kafka_topic_valid,extra_rights}'::text[]
+		WHEN 'support' THEN reading
 		WHEN 'backup' THEN '{}'::text[]
 		-- plain: WHEN 'relay' THEN '{relay_accepts,relay_protocol,relay_start,relay_stopped,relay_poll,relay_lock,relay_look,relay_window,relay_begin_topic,relay_flush,relay_barrier,has_standby,relay_tell,relay_sweep_due,daily_sweep,find_missed_events,idem_sweep,sweep_part,sweep_batch,outbox_valid}'::text[]
 	END;
 BEGIN
 	IF names IS NULL THEN
 		RAISE EXCEPTION 'there is no kind of role "%"', kind
-			USING ERRCODE = 'invalid_parameter_value', HINT = 'Use application, consumer, operator'
+			USING ERRCODE = 'invalid_parameter_value', HINT = 'Use application, consumer, operator, support'
 				-- plain: || ', relay'
 				|| ' or backup.';
 	END IF;
@@ -66,9 +70,14 @@ BEGIN
 			unnest('{event_id,topic,partition_key,aggregate_type,aggregate_id,event_type,payload,payload_bytes,headers,created_at}'::text[]));
 	ELSIF kind = 'operator' THEN
 		RETURN QUERY SELECT 'TABLE idem.' ||
-			unnest('{idempotency,resolution,unresolved,outbox,outbox_once,inbox,inbox_forgotten,inbox_attempt,dead_letter,relay_status,stopped_topics,metrics,paused,hash_keys}'::text[]), 'SELECT';
+			unnest('{idempotency,resolution,unresolved,outbox,outbox_once,inbox,inbox_forgotten,inbox_attempt,dead_letter,open_letters,relay_status,stopped_topics,metrics,paused,hash_keys}'::text[]), 'SELECT';
 		RETURN QUERY SELECT 'TABLE idem.topic', unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]);
 		-- plain: RETURN QUERY SELECT 'TABLE idem.settings', 'SELECT';
+	ELSIF kind = 'support' THEN
+		RETURN QUERY SELECT 'TABLE idem.' || unnest('{relay_status,stopped_topics,metrics,paused}'::text[]), 'SELECT';
+		-- all columns but error and value
+		RETURN QUERY SELECT 'TABLE idem.open_letters', format('SELECT (%I)',
+			unnest('{consumer,event_id,state,held,cause,topic,event_type,key,created_at,attempts,kafka_partition,kafka_offset}'::text[]));
 	-- plain: ELSIF kind = 'relay' THEN RETURN QUERY SELECT * FROM idem.relay_table_rights();
 	ELSIF kind = 'backup' THEN
 		RETURN QUERY SELECT 'TABLE ' || oid::regclass, 'SELECT' FROM pg_class
@@ -94,7 +103,10 @@ COMMENT ON FUNCTION idem.rights_of(text) IS 'internal: the privileges that idem.
 --				idem_sweep, idem_pause, idem_resume, idem_requeue, idem_discard, idem_resend, idem_health,
 --				idem_erase, inbox_requeue, inbox_discard, inbox_mark_applied,
 --				idem.hash_key_add, idem.hash_key_retire, idem.extra_rights,
---				changing idem.topic, and reading tables and views of schema idem, but no secrets
+--				changing idem.topic, and reading tables and views of schema idem, but no secrets.
+--				Also all that support has
+--	support		idem_trace, idem_trace_event, idem_pending_events, idem_health, the views of the relay's status,
+--				idem.metrics, and idem.open_letters without its columns error and value
 --	backup		reading the tables and sequences that pg_dump saves
 --	relay		what idem-relay does; only in the plain SQL install
 --
@@ -125,7 +137,7 @@ BEGIN
 	END LOOP;
 END
 $$;
-COMMENT ON FUNCTION idem.grant_rights(text, text) IS 'gives a role the rights that its work needs: application, consumer, operator or backup';
+COMMENT ON FUNCTION idem.grant_rights(text, text) IS 'gives a role the rights that its work needs: application, consumer, operator, support or backup';
 
 -- What PostgreSQL's own roles have in every database with idem.
 CREATE OR REPLACE FUNCTION idem.built_in_rights() RETURNS TABLE (role text, object text, privilege text)

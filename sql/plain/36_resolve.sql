@@ -18,7 +18,8 @@ BEGIN
 				WHEN r.state = 'COMPLETED' THEN 'is completed'
 				ELSE 'is in progress'
 			END,
-			'Roll back. idem_resolve is for UNKNOWN records, and idem_withdraw for completed ones. '
+			'Roll back. idem_resolve is for UNKNOWN records, together with the service''s rows and event, '
+			'and idem_withdraw for completed ones. '
 			'idem_lookup returns the present answer.');
 	ELSIF r.verdict IS NOT NULL THEN
 		PERFORM idem.refuse_state('the answer was given by an operator, and is final',

@@ -93,7 +93,7 @@ BEGIN ATOMIC
 		stopped_topics bigint, parked bigint, rebuilds bigint, order_violations bigint);
 END;
 
-CREATE OR REPLACE FUNCTION idem.relay_figures(OUT name text, OUT label text, OUT value double precision)
+CREATE OR REPLACE FUNCTION idem.reported_figures(OUT name text, OUT label text, OUT value double precision)
 	RETURNS SETOF record
 	LANGUAGE SQL VOLATILE ROWS 25 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 BEGIN ATOMIC

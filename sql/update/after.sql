@@ -99,6 +99,23 @@ BEGIN
 	END LOOP;
 END
 $$;
+
+-- Since 0.8.0, which brought idem_trace, operators trace requests and events, and read idem.open_letters.
+DO $$
+DECLARE
+	command text;
+BEGIN
+	IF EXISTS (SELECT FROM idem.routines_before WHERE name = 'idem_trace') THEN
+		RETURN;
+	END IF;
+	FOR command IN
+		SELECT format('GRANT %s ON %s TO %s', privilege, object, role) FROM idem.rights_due()
+		WHERE object ~ '[.](idem_trace|idem_trace_event|idem_pending_events|readable|letter_cause)[(]' OR object = 'TABLE idem.open_letters'
+	LOOP
+		EXECUTE command;
+	END LOOP;
+END
+$$;
 DROP TABLE idem.routines_before;
 
 -- plain: -- pg_dump reads every sequence, so whoever could dump needs those that came with later releases.

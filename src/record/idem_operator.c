@@ -50,7 +50,7 @@ refuse_operator(RecordVerdict verdict, const RecordRow *row)
 			ereport(ERROR,
 					(errcode(ERRCODE_IDEM_WRONG_STATE),
 					 errmsg("the idempotency record has no answer to withdraw"),
-					 errhint("If the record is UNKNOWN, settle it with idem_resolve. If it is in progress, the client's next try does the work.")));
+					 errhint("If the record is UNKNOWN, settle it with idem_resolve, and write the service's rows and event in the same transaction. If it is in progress, the client's next try does the work.")));
 			break;
 		case RECORD_IS_SETTLED:
 			ereport(ERROR,

@@ -42,7 +42,7 @@ SELECT * FROM try(
 	'ALTER TABLE idem.idempotency ADD CONSTRAINT known FOREIGN KEY (operation) REFERENCES region',
 	'ALTER TABLE idem.idempotency DROP CONSTRAINT idempotency_valid',
 	'ALTER TABLE idem.idempotency DROP COLUMN response_size',
-	'ALTER TABLE idem.idempotency ALTER COLUMN response_status TYPE bigint',
+	'ALTER TABLE idem.idempotency ALTER COLUMN response_size TYPE integer',
 	'ALTER TABLE idem.idempotency ALTER COLUMN operation SET NOT NULL',
 	'ALTER TABLE idem.idempotency ALTER COLUMN request_hash DROP NOT NULL',
 	'ALTER TABLE idem.topic ALTER COLUMN on_failure SET DEFAULT ''skip''',

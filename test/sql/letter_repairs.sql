@@ -118,4 +118,46 @@ SELECT pg_temp.refused('SELECT ' || s) FROM unnest(ARRAY[
 	$$inbox_mark_applied('repair', NULL, 'by hand')$$, $$inbox_mark_applied('repair', 'a', '')$$]) AS s;
 
 :clear;
+
+-- A discard without an id warns if it takes requeued letters, also in a dry run, and the audit row names them.
+SELECT pg_temp.fail('wanted', NULL), pg_temp.fail('junk', NULL), pg_temp.fail('single', NULL), pg_temp.fail('elsewhere', NULL, 'u');
+SELECT inbox_requeue('repair', 'wanted'), inbox_requeue('repair', 'single');
+SELECT inbox_discard('repair', 'single', reason => 'by its id'), inbox_discard('repair', topic => 'u', reason => 'all dead');
+SELECT inbox_discard('repair', dry_run => true);
+SELECT inbox_discard('repair', topic => 't', reason => 'the rest');
+SELECT reason, evidence -> 'was_requeued' = to_jsonb(ARRAY[idem.inbox_id('wanted')]) FROM idem.resolution WHERE verdict = 'discarded' ORDER BY resolution_id;
+
+-- A discarded letter is taken back only by its id, with evidence, and then applied once.
+SELECT pg_temp.refused('SELECT ' || s) FROM unnest(ARRAY[
+	$$inbox_requeue('repair', 'wanted')$$, $$inbox_requeue('repair', 'wanted', evidence => '{}')$$,
+	$$inbox_requeue('repair', evidence => '1')$$, $$inbox_requeue('repair', 'wanted', 'u', evidence => '1')$$]) AS s;
+SELECT inbox_requeue('repair', 'wanted', dry_run => true), inbox_requeue('repair', 'wanted', evidence => '1', dry_run => true);
+:take;
+SELECT inbox_requeue('repair', 'wanted', evidence => '{"points": "none"}');
+SELECT evidence -> 'never_applied' FROM idem.resolution ORDER BY resolution_id DESC LIMIT 1;
+:take;
+:letters;
+SELECT pg_temp.refused($$SELECT inbox_requeue('repair', 'wanted', evidence => '1')$$);
+:clear;
+
+-- It stays discarded if it is masked, if a copy has settled it, even once the inbox has forgotten that, or if the inbox has its id.
+SELECT dead FROM inbox_fail('repair', 't', 0, 0, 'bug', 'masked', value => '{"pin": 1}', max_attempts => 1, mask => '{pin}');
+SELECT pg_temp.fail('copied', 'k'), pg_temp.fail('resent', NULL);
+SELECT inbox_apply_ordered('repair', '{copied}', '{t}', '{k}');
+DELETE FROM idem.inbox WHERE consumer = 'repair';
+SELECT sum(inbox_discard('repair', id, reason => 'no')) FROM unnest('{masked,copied,resent}'::text[]) AS id;
+SELECT inbox_apply('repair', 'resent');
+SELECT pg_temp.refused(format('SELECT inbox_requeue(''repair'', %L, evidence => ''1'')', id)) FROM unnest('{masked,copied,resent}'::text[]) AS id;
+:letters;
+:clear;
+
+-- A letter that is taken back keeps its place before the held ones of its key.  Evidence also covers an id that is too old.
+SELECT pg_temp.fail(:'old', 'k'), pg_temp.hold('{a,b}');
+SELECT inbox_discard('repair', :'old', reason => 'mistake');
+SELECT inbox_requeue('repair', :'old', evidence => '1');
+:take;
+:take;
+:take;
+
+:clear;
 TRUNCATE idem.inbox_forgotten;

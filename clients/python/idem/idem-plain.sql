@@ -256,7 +256,7 @@ BEGIN
 
 	-- With two functions of one name, a call could run the wrong one.  An update looks only at the names that it adds.
 	SELECT oid INTO stranger FROM pg_proc
-	WHERE pronamespace = '"public"'::regnamespace AND proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}'::name[])
+	WHERE pronamespace = '"public"'::regnamespace AND proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}'::name[])
 		AND proname NOT IN (SELECT proname FROM pg_proc WHERE oid = ANY (members))
 	LIMIT 1;
 	IF FOUND THEN
@@ -1162,7 +1162,7 @@ COMMENT ON FUNCTION "public".idem_complete(text, text, bigint, integer, jsonb, j
 --
 -- Makes a record UNKNOWN: nobody can know whether the work was done.  Use it if a call had no answer
 -- and can't be repeated.  An UNKNOWN record never expires, and its work never runs again by itself.
--- An operator settles it with idem_resolve, or a late answer completes it, with idem_complete and
+-- An operator settles it with idem_resolve, the service's rows and its event, or a late answer completes it, with idem_complete and
 -- the same attempt.  Returns the HTTP answer to send; later claims return it as well.
 --
 --	reason			why, for operators; never secrets.  If the call has a dedup_window and this attempt has not marked it,
@@ -1245,8 +1245,8 @@ COMMENT ON INDEX idem.resolution_record IS 'finds what was done with a record';
 --	headers) -> idem.idem_http, one row
 --
 -- For operators: settles an UNKNOWN record.  It becomes COMPLETED with the given response, and the
--- client's next retry gets that.  The work never runs again.  If it was done, write its business rows
--- and events in the same transaction, as the application does.
+-- client's next retry gets that.  The work never runs again, and no callback of the service runs.  So write its
+-- business rows and events in the same transaction, as the application does.  A package's reconcile does all of that.
 --
 --	verdict		'completed' (it was done) or 'not_applied' (it was not, and never
 --				will be)
@@ -1305,7 +1305,7 @@ COMMENT ON FUNCTION "public".idem_resolve(text, text, text, jsonb, integer, json
 --
 -- For operators: deletes a response that was stored by mistake, such as a 500.  The client's next
 -- retry runs the work again, with the same resource_id.  The returned state is IN_PROGRESS.  It is
--- UNKNOWN if a call was marked that can't be repeated: then settle the record with idem_resolve.
+-- UNKNOWN if a call was marked that can't be repeated: then settle the record with idem_resolve, and correct its rows and events with it.
 -- Business rows and events of the attempt stay as they are.
 --
 -- It also undoes an idem_cancel that returned COMPLETED.  That call is due at its earlier time, and does not expire.
@@ -1583,7 +1583,7 @@ BEGIN
 		RAISE EXCEPTION 'the idempotency record does not wait for an attempt'
 			USING ERRCODE = 'ID002', HINT = CASE stored.state
 				WHEN 'IN_PROGRESS' THEN format('An attempt is running. Try again when it has ended, at the latest after %s.', stored.lease_expires_at)
-				WHEN 'UNKNOWN' THEN 'It is UNKNOWN. Settle it with idem_resolve.'
+				WHEN 'UNKNOWN' THEN 'It is UNKNOWN. Settle it with idem_resolve, and write the service''s rows and event in the same transaction.'
 				ELSE 'It is completed.'
 			END;
 	ELSIF state = 'COMPLETED' THEN
@@ -1606,7 +1606,8 @@ COMMENT ON FUNCTION idem.cancel_call(text, text, text) IS 'internal: use idem_ca
 --
 --	COMPLETED	the call was never sent, and the record has the response 410.  idem_withdraw undoes that,
 --				until the record expires
---	UNKNOWN		an earlier attempt may have got through.  Settle the record with idem_resolve
+--	UNKNOWN		an earlier attempt may have got through.  Settle the record with idem_resolve,
+--				together with the service's rows and event
 --
 -- Raises ID001 (there is no record), ID002 (it is UNKNOWN or completed, or an attempt is running), 22004, 22023, 40001.
 CREATE OR REPLACE FUNCTION "public".idem_cancel(principal_id text, idempotency_key text, reason text)
@@ -2004,6 +2005,15 @@ CREATE OR REPLACE FUNCTION idem.outbox_slot() RETURNS smallint
 	AS $$ BEGIN RAISE feature_not_supported USING MESSAGE = 'the plain SQL install of idem does not have outbox_slot'; END $$
 	LANGUAGE plpgsql VOLATILE PARALLEL SAFE;
 COMMENT ON FUNCTION idem.outbox_slot() IS 'number of the outbox partition for rows that are written now: UTC day modulo 64';
+
+CREATE OR REPLACE FUNCTION idem.outbox_slots(since timestamptz, until timestamptz) RETURNS SETOF smallint
+	LANGUAGE SQL IMMUTABLE PARALLEL SAFE ROWS 2
+BEGIN ATOMIC
+	SELECT (day % 64)::smallint
+	FROM floor(extract(epoch FROM until) / 86400) AS last_day,
+		generate_series(greatest(floor(extract(epoch FROM since) / 86400), last_day - 63), last_day) AS day;
+END;
+COMMENT ON FUNCTION idem.outbox_slots(timestamptz, timestamptz) IS 'internal: the outbox partitions for rows that were written in a range of time';
 
 -- idem.kafka_topic_valid(topic) -> boolean
 --
@@ -2879,7 +2889,8 @@ COMMENT ON FUNCTION idem.drop_outdated_letter(text, uuid, text, integer, bigint)
 -- idem.dead_letter, and its offset may be committed.  Otherwise try again after retry_after, which doubles from
 -- one second to one minute.  A rollback to a savepoint is enough, if it undoes inbox_apply.
 --
---	error			why it failed; the first 2,000 characters are kept
+--	error			why it failed; the first 2,000 characters are kept.  Write "Class: message", and idem.open_letters
+--					has the class as its cause
 --	event_id, key, value	the bytes of the message, whatever they are; NULL: it has none
 --	headers			name, value, name, value, ...; or an array of pairs
 --	max_attempts	1 or more
@@ -3000,13 +3011,35 @@ DECLARE
 	changed		uuid[] := '{}';
 	letter		record;
 	left_out	text;
+	was_requeued uuid[];
+	-- Requeuing a letter by its id also undoes a discard.
+	takes_back	boolean := false;
 BEGIN
 	PERFORM idem.require('consumer', consumer <> '', 'Give the name of the consumer, as in idem.dead_letter.'),
 		idem.require('reason', requeues OR dry_run IS TRUE OR reason <> '', 'Say why the letters are given up, for example reason => ''test data''.');
 
-	SELECT coalesce(array_agg(c.id) FILTER (WHERE c.obstacle IS NULL), '{}'), string_agg(DISTINCT c.obstacle, ' ') INTO ids, left_out
+	IF requeues AND event_id IS NOT NULL THEN
+		SELECT d.state, d.topic, CASE
+			WHEN d.error LIKE by_copy THEN 'Another copy of the event was applied.'
+			WHEN idem.inbox_has(consumer, event_id) THEN 'The inbox has its id, so the event was applied.'
+			WHEN d.masked THEN 'A masked letter is incomplete: have the event sent again.'
+			WHEN NOT has_evidence THEN 'Check that nobody has applied it by hand. If its effect is missing, say how you know in evidence.'
+			END AS obstacle
+		INTO letter
+		FROM idem.dead_letter AS d WHERE d.consumer = consumer AND d.event_id = event_id;
+		IF letter.state = 'discarded' AND letter.topic = coalesce(topic, letter.topic) THEN
+			takes_back := letter.obstacle IS NULL;
+			IF NOT takes_back AND dry_run IS NOT TRUE THEN
+				RAISE EXCEPTION 'dead letter % was discarded, and is not requeued', event_id USING ERRCODE = 'no_data_found', HINT = letter.obstacle;
+			END IF;
+		END IF;
+	END IF;
+
+	SELECT coalesce(array_agg(c.id) FILTER (WHERE c.obstacle IS NULL), '{}'), string_agg(DISTINCT c.obstacle, ' '),
+		array_agg(c.id) FILTER (WHERE c.state = 'requeued' AND event_id IS NULL)
+	INTO ids, left_out, was_requeued
 	FROM (
-		SELECT l.event_id, CASE
+		SELECT l.event_id, l.state, CASE
 			WHEN NOT requeues THEN NULL
 			WHEN l.masked THEN 'A masked letter is incomplete: discard it, and then have the event sent again.'
 			WHEN l.maybe_applied AND NOT has_evidence AND NOT idem.inbox_has(l.consumer, l.event_id) THEN
@@ -3017,12 +3050,18 @@ BEGIN
 			(SELECT * FROM idem.dead_letter AS d WHERE d.consumer = consumer AND d.event_id = event_id OFFSET 0)
 			UNION ALL
 			(SELECT * FROM idem.dead_letter AS d WHERE event_id IS NULL AND d.consumer = consumer AND d.settled_at IS NULL AND NOT d.held ORDER BY d.state)) AS l
-		WHERE (l.settled_at IS NULL OR (NOT requeues AND l.error LIKE by_copy)) AND l.state <> verdict AND (topic IS NULL OR l.topic = topic)) AS c (id, obstacle);
+		WHERE (l.settled_at IS NULL OR takes_back OR (NOT requeues AND l.error LIKE by_copy))
+			AND l.state <> verdict AND (topic IS NULL OR l.topic = topic)) AS c (id, state, obstacle);
 
 	IF left_out IS NOT NULL AND ids = '{}' AND dry_run IS NOT TRUE THEN
 		RAISE EXCEPTION 'none of these letters can be requeued' USING ERRCODE = 'ID002', HINT = left_out;
 	ELSIF left_out IS NOT NULL THEN
 		RAISE WARNING 'some letters cannot be requeued, and stay dead' USING HINT = left_out;
+	END IF;
+	IF was_requeued IS NOT NULL THEN
+		RAISE WARNING 'this discard includes requeued letters that their consumer has not applied yet: %', cardinality(was_requeued)
+			USING DETAIL = 'After the discard, its row in idem.resolution lists their ids as "was_requeued".',
+				HINT = 'To keep them, roll back and discard the others by id. Or take each back with inbox_requeue, its id and evidence.';
 	END IF;
 	IF dry_run THEN
 		RETURN cardinality(ids);
@@ -3036,7 +3075,8 @@ BEGIN
 	-- Each by its whole key: for a list of ids, or a test of settled_at, the planner could read all letters of the consumer.
 	FOR id IN SELECT unnest(ids) ORDER BY 1 LOOP
 		UPDATE idem.dead_letter AS l SET state = verdict, settled_at = CASE WHEN NOT requeues THEN clock_timestamp() END
-		WHERE l.consumer = consumer AND l.event_id = id AND (l.state IN ('dead', 'requeued') OR (NOT requeues AND l.error LIKE by_copy))
+		WHERE l.consumer = consumer AND l.event_id = id
+			AND (l.state IN ('dead', 'requeued') OR (takes_back AND l.state = 'discarded') OR (NOT requeues AND l.error LIKE by_copy))
 			AND l.state <> verdict AND NOT (requeues AND l.masked)
 		RETURNING l.topic, l.key, l.created_at INTO letter;
 		CONTINUE WHEN NOT FOUND;
@@ -3046,7 +3086,8 @@ BEGIN
 		END IF;
 	END LOOP;
 	INSERT INTO idem.resolution (verdict, evidence, reason, resolved_by, resolved_at)
-	VALUES (verdict, jsonb_strip_nulls(jsonb_build_object('consumer', consumer, 'topic', topic, 'letters', changed, 'never_applied', evidence)),
+	VALUES (verdict, jsonb_strip_nulls(jsonb_build_object(
+			'consumer', consumer, 'topic', topic, 'letters', changed, 'never_applied', evidence, 'was_requeued', was_requeued)),
 		reason, session_user, clock_timestamp());
 	RETURN cardinality(changed);
 END
@@ -3059,10 +3100,14 @@ COMMENT ON FUNCTION idem.change_letters(text, text, uuid, text, text, jsonb, boo
 -- need evidence, stay dead, with a warning.
 --
 --	event_id, topic		which letters; without them, all of the consumer.  A held letter is chosen only by its id
---	evidence			how the operator knows that events that are too old for the inbox (ID006) were never applied
+--	evidence			how the operator knows that the effect is missing.  A discarded letter needs it, and so does an event
+--						that is too old for the inbox (ID006)
 --	reason, dry_run, expected	as for idem_requeue
 --
--- Raises 22004, 22023, P0002 (no letter fits), ID002 (none of those that fit can be requeued).
+-- A discarded letter is chosen only by its id, until the sweep removes it.  It is refused if it is masked, if a copy of its
+-- event has settled it, or if the inbox has its id.  Later events of its key may have been applied meanwhile.
+--
+-- Raises 22004, 22023, P0002 (no letter fits, or it stays discarded), ID002 (none of those that fit can be requeued).
 CREATE OR REPLACE FUNCTION idem.inbox_requeue_text(
 	consumer text,
 	event_id text DEFAULT NULL,
@@ -3081,7 +3126,8 @@ COMMENT ON FUNCTION idem.inbox_requeue_text(text, text, text, text, jsonb, boole
 
 -- inbox_discard(consumer, event_id, topic, reason, dry_run, expected) -> bigint, the number of letters
 --
--- Settles open letters without applying them.  reason is needed.  Raises 22004, 22023, P0002.
+-- Settles open letters without applying them.  reason is needed.  Without an event_id it also takes requeued letters, and
+-- warns if there are any.  Raises 22004, 22023, P0002.
 CREATE OR REPLACE FUNCTION idem.inbox_discard_text(
 	consumer text,
 	event_id text DEFAULT NULL,
@@ -3539,6 +3585,56 @@ END;
 COMMENT ON FUNCTION "public".inbox_is_draining(text, text, bytea[]) IS 'whether the held letters of a key are being applied';
 $idem_file$;
 
+-- sql/parts/55_open_letters.sql
+EXECUTE replace($idem_file$
+--
+-- Dead letters as a person reads them
+--
+
+CREATE OR REPLACE FUNCTION idem.readable(bytes bytea) RETURNS text
+	LANGUAGE plpgsql STABLE STRICT PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	RETURN convert_from(bytes, 'UTF8');
+EXCEPTION WHEN character_not_in_repertoire OR untranslatable_character THEN
+	RETURN encode(bytes, 'escape');
+END
+$$;
+COMMENT ON FUNCTION idem.readable(bytea) IS 'internal: UTF-8 as text, and other bytes with octal escapes';
+
+-- The packages write "Class: message".  Any other text may quote the message, which the kind "support" must not see.
+CREATE OR REPLACE FUNCTION idem.letter_cause(error text, held boolean) RETURNS text
+	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
+	RETURN CASE WHEN held THEN 'held' ELSE coalesce(substring(error FROM '^([[@colon@alnum:]_.$]{1,200}):'), 'other') END;
+COMMENT ON FUNCTION idem.letter_cause(text, boolean) IS 'internal: the class of the error of a dead letter';
+
+DO $view$
+DECLARE
+	query	CONSTANT text := $query$
+	SELECT l.consumer, l.event_id, l.state, l.held, idem.letter_cause(l.error, l.held) AS cause, l.topic,
+		-- As in the packages, the last header of that name counts.
+		idem.readable((
+			SELECT l.headers[n + 1] FROM generate_series(1, cardinality(l.headers), 2) AS n
+			WHERE l.headers[n] = 'ce_type' ORDER BY n DESC LIMIT 1)) AS event_type,
+		idem.readable(l.key) AS key, l.created_at, l.attempts, l.kafka_partition, l.kafka_offset,
+		l.error, idem.readable(l.value) AS value
+	FROM idem.dead_letter AS l
+	WHERE l.settled_at IS NULL$query$;
+	present	CONSTANT text := (SELECT pg_get_viewdef(oid) FROM pg_class WHERE oid = to_regclass('idem.open_letters') AND reloptions IS NULL);
+	printed	text;
+BEGIN
+	EXECUTE 'CREATE VIEW idem.wanted_view AS' || query;
+	printed := pg_get_viewdef(to_regclass('idem.wanted_view'));
+	EXECUTE 'CREATE OR REPLACE VIEW idem.wanted_view AS ' || printed;
+	IF present IS NULL OR present NOT IN (printed, pg_get_viewdef(to_regclass('idem.wanted_view'))) THEN
+		EXECUTE 'CREATE OR REPLACE VIEW idem.open_letters AS' || query;
+	END IF;
+	DROP VIEW idem.wanted_view;
+END
+$view$;
+COMMENT ON VIEW idem.open_letters IS 'dead letters that are neither applied nor discarded, as text';
+$idem_file$, '@colon@', chr(58));
+
 -- sql/parts/60_sweep.sql
 EXECUTE $idem_file$
 --
@@ -3898,14 +3994,50 @@ CREATE OR REPLACE FUNCTION idem.kept_leaves(OUT outbox integer, OUT inbox intege
 	LANGUAGE plpgsql VOLATILE PARALLEL SAFE;
 COMMENT ON FUNCTION idem.kept_leaves() IS 'how many partitions still have rows that expired more than a day ago; use the view idem.metrics';
 
--- idem.relay_figures() -> rows: name, label, value
+-- idem.reported_figures() -> rows: name, label, value
 --
--- Figures of the relay of this database.  A figure with a label has several rows: one for each class of error,
+-- Figures that the relay of this database reports.  A figure with a label has several rows: one for each class of error,
 -- or one for each bucket of a histogram.
-CREATE OR REPLACE FUNCTION idem.relay_figures(OUT name text, OUT label text, OUT value double precision)
+CREATE OR REPLACE FUNCTION idem.reported_figures(OUT name text, OUT label text, OUT value double precision)
 	RETURNS SETOF record
 	AS $$ BEGIN RAISE feature_not_supported USING MESSAGE = 'the plain SQL install of idem does not have relay_figures'; END $$
 	LANGUAGE plpgsql VOLATILE PARALLEL SAFE ROWS 25;
+COMMENT ON FUNCTION idem.reported_figures() IS 'internal: the figures that the relay reports';
+
+-- Whether each waiting event has a parked one of its key.  It asks the table, since a frozen relay can't tell.  While
+-- nothing is published, waiting events collect at the outbox's end, so the newest 1,000 rows stand for all.
+CREATE OR REPLACE FUNCTION idem.all_held() RETURNS boolean
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+	SET lock_timeout = '1ms' SET enable_seqscan = off SET enable_sort = off SET jit = off
+AS $$
+BEGIN
+	-- The owner of the database can drop idem and put objects of these names in its place.
+	LOCK TABLE idem.outbox IN ACCESS SHARE MODE;
+	IF NOT EXISTS (SELECT FROM pg_class WHERE oid = 'idem.outbox'::regclass AND pg_has_role(relowner, current_user, 'USAGE')) THEN
+		RAISE EXCEPTION 'the extension "idem" was dropped' USING ERRCODE = 'undefined_table';
+	END IF;
+	RETURN NOT EXISTS (
+		SELECT topic, partition_key
+		FROM (SELECT topic, partition_key, published_at, parked_at FROM idem.outbox ORDER BY seq DESC LIMIT 1000) AS newest
+		WHERE published_at IS NULL AND parked_at IS NULL
+		EXCEPT
+		(SELECT topic, partition_key FROM idem.outbox
+		WHERE parked_at IS NOT NULL AND published_at IS NULL AND partition_key IS NOT NULL LIMIT 10000));
+EXCEPTION WHEN lock_not_available THEN
+	RETURN false;		-- monitoring does not wait for a locked outbox
+END
+$$;
+COMMENT ON FUNCTION idem.all_held() IS 'internal: whether all waiting events are behind a parked one of their key';
+
+-- idem.metrics gets new figures through this function, since a new one would be denied to the roles of an earlier release's dump.
+CREATE OR REPLACE FUNCTION idem.relay_figures(OUT name text, OUT label text, OUT value double precision)
+	RETURNS SETOF record
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE ROWS 25 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+BEGIN ATOMIC
+	SELECT * FROM idem.reported_figures()
+	UNION ALL
+	SELECT 'idem_outbox_all_held', NULL, CASE WHEN held_keys > 0 THEN idem.all_held()::integer ELSE 0 END FROM idem.relay_state();
+END;
 COMMENT ON FUNCTION idem.relay_figures() IS 'figures of the relay; use the view idem.metrics';
 
 -- idem.relay_stopped() -> rows: topic, cause, since, next_try
@@ -4100,6 +4232,18 @@ EXECUTE $idem_file$
 DO $view$
 DECLARE
 	query	CONSTANT text := $query$
+	-- The consumers that have open dead letters: this steps from one to the next in dead_letter_open.
+	WITH RECURSIVE consumers AS (
+		(SELECT consumer FROM idem.dead_letter WHERE settled_at IS NULL ORDER BY consumer, state LIMIT 1)
+		UNION ALL
+		SELECT next.consumer FROM consumers AS c, LATERAL (
+			SELECT consumer FROM idem.dead_letter WHERE settled_at IS NULL AND consumer > c.consumer ORDER BY consumer, state LIMIT 1) AS next
+	), letters AS (
+		SELECT c.consumer, count(*) AS open, count(*) FILTER (WHERE l.state = 'requeued') AS requeued
+		FROM consumers AS c, LATERAL (
+			SELECT state FROM idem.dead_letter WHERE settled_at IS NULL AND consumer = c.consumer ORDER BY state LIMIT (SELECT 10000)) AS l
+		GROUP BY c.consumer
+	)
 	SELECT m.name, jsonb_build_object('database', current_database()) || m.labels AS labels, m.value::double precision AS value, m.kind, m.help
 	FROM (
 		SELECT f.*
@@ -4136,6 +4280,7 @@ DECLARE
 		SELECT f.name, CASE WHEN f.label IS NULL THEN '{}' ELSE jsonb_build_object(d.label, f.label) END, f.value, d.kind, d.help
 		FROM idem.relay_figures() AS f JOIN (VALUES
 			('idem_outbox_in_flight_bytes', NULL, 'gauge', 'bytes of the events that were sent to Kafka and are not marked as published yet, with the memory that the relay needs for them'),
+			('idem_outbox_all_held', NULL, 'gauge', '1 while there are held keys, and none of the newest 1,000 events waits for any other reason'),
 			('idem_relay_program_failures_total', NULL, 'counter', 'Kafka programs that crashed, were killed, hung or could not be started'),
 			('idem_relay_failures_total', 'class', 'counter', 'delivery reports with an error, by class of error; these events are sent again'),
 			('idem_publish_seconds_bucket', 'le', 'histogram', 'events by the seconds from created_at until Kafka acknowledged them; an event with an old created_at counts as slow'),
@@ -4190,11 +4335,14 @@ DECLARE
 			WHERE state = 'IN_PROGRESS' AND (state = 'UNKNOWN') IS FALSE AND lease_expires_at <= (SELECT clock_timestamp() + interval '15 min')
 			ORDER BY hashtext(operation) LIMIT (SELECT NULL::bigint)) AS r
 		UNION ALL
-		SELECT CASE WHEN consumer IS NULL THEN 'idem_inbox_dead_letters' ELSE 'idem_consumer_dead_letters' END,
-			jsonb_strip_nulls(jsonb_build_object('consumer', consumer)), count(*), 'gauge',
-			CASE WHEN consumer IS NULL THEN 'open dead letters, up to 10,000' ELSE 'open dead letters of a consumer' END
-		FROM (SELECT consumer FROM idem.dead_letter WHERE settled_at IS NULL ORDER BY consumer, state LIMIT (SELECT 10000)) AS l
-		GROUP BY GROUPING SETS ((), (consumer))
+		SELECT 'idem_inbox_dead_letters', '{}', least(coalesce(sum(open), 0), 10000), 'gauge', 'open dead letters, up to 10,000'
+		FROM letters
+		UNION ALL
+		SELECT f.name, jsonb_build_object('consumer', l.consumer), f.value, 'gauge', f.help
+		FROM letters AS l, LATERAL (VALUES
+			('idem_consumer_dead_letters', l.open, 'open dead letters of a consumer, up to 10,000'),
+			('idem_consumer_requeued_letters', l.requeued, 'those of idem_consumer_dead_letters that are requeued, and wait for the consumer')
+		) AS f (name, value, help)
 		UNION ALL
 		SELECT 'idem_retention_kept_leaves', jsonb_build_object('table', f.name), f.leaves, 'gauge',
 			'partitions of the table with rows that expired more than a day ago, and that a sweep should have removed'
@@ -4204,7 +4352,7 @@ DECLARE
 		SELECT 'idem_public_functions', '{}', count(*), 'gauge', 'functions of idem that every role may call, although they should be closed'
 		FROM pg_proc AS p
 		JOIN pg_namespace AS n ON n.nspname = 'idem' AND n.nspowner = p.proowner
-		WHERE (p.pronamespace = n.oid OR (p.pronamespace = to_regnamespace('"public"') AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}')))
+		WHERE (p.pronamespace = n.oid OR (p.pronamespace = to_regnamespace('"public"') AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}')))
 			AND has_function_privilege('public', p.oid, 'EXECUTE')
 	) AS m$query$;
 	present	CONSTANT text := (SELECT pg_get_viewdef(oid) FROM pg_class WHERE oid = to_regclass('idem.metrics') AND reloptions IS NULL);
@@ -4220,6 +4368,136 @@ BEGIN
 END
 $view$;
 COMMENT ON VIEW idem.metrics IS 'figures of this database for a monitoring system';
+$idem_file$;
+
+-- sql/parts/72_trace.sql
+EXECUTE $idem_file$
+--
+-- What became of a request or an event, for operators and for a support desk
+--
+-- The kind of rights "support" can call these functions, so they return no content of a request, a response or a message.
+--
+
+-- idem_trace(principal_id) -> rows, oldest first
+--
+-- The requests and scheduled calls of a principal.  Each has a row for each of its events, or one row without an event.
+-- An event belongs to a request if its aggregate_id, or without one its key, is the request's resource_id.
+--
+-- It reads only the outbox's partitions of the UTC days from a request's claim to its completion, so it does not find an
+-- event that was written on a later day.  Nor does it find what the sweep has removed.  Raises 22004, 22023.
+CREATE OR REPLACE FUNCTION "public".idem_trace(principal_id text)
+	RETURNS TABLE (idempotency_key text, operation text, created_at timestamptz, state text, response_status integer, resource_id uuid,
+		event_id uuid, event_type text, topic text, published_at timestamptz, kafka_partition integer, kafka_offset bigint)
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+	SET enable_nestloop = off SET jit = off
+BEGIN ATOMIC
+	SELECT idem.require('principal_id', principal_id::text <> '', 'Give the principal, as the service passes it to idem.');
+	WITH requests AS (
+		SELECT r.idempotency_key, r.operation, r.created_at, r.completed_at, r.state, r.response_status, r.resource_id
+		FROM idem.idempotency AS r
+		WHERE r.principal_id = ANY (idem.spellings(idem_trace.principal_id::text))
+	), days AS (
+		-- The transaction may write its event a little before the claim, or after the completion.
+		SELECT DISTINCT slot
+		FROM requests AS r, idem.outbox_slots(r.created_at - interval '1 min', coalesce(r.completed_at, now()) + interval '1 min') AS slot
+	), events AS (
+		-- OFFSET 0 keeps this a scan of one partition for each day, and IS TRUE keeps the requests in a hash table.
+		SELECT e.* FROM days, LATERAL (
+			SELECT coalesce(o.aggregate_id, o.partition_key) AS subject,
+				o.seq, o.event_id, o.event_type, o.topic, o.published_at, o.kafka_partition, o.kafka_offset
+			FROM idem.outbox AS o
+			WHERE o.slot = days.slot AND (coalesce(o.aggregate_id, o.partition_key) IN (SELECT r.resource_id::text FROM requests AS r)) IS TRUE
+			OFFSET 0) AS e
+	)
+	SELECT r.idempotency_key, r.operation, r.created_at, r.state, r.response_status, r.resource_id,
+		e.event_id, e.event_type, e.topic, e.published_at, e.kafka_partition, e.kafka_offset
+	FROM requests AS r
+	LEFT JOIN events AS e ON e.subject = r.resource_id::text
+	ORDER BY r.created_at, r.idempotency_key, e.seq;
+END;
+COMMENT ON FUNCTION "public".idem_trace(text) IS 'the requests of a principal, each with its events and where Kafka has them';
+
+-- idem_trace_event(event_id) -> rows
+--
+-- What this database knows of an event.  If the outbox has it, the first row has no consumer, and its state is:
+--
+--	waiting, parked, published
+--
+-- Each consumer that has met the event has a row, with the first of these states that applies:
+--
+--	applied				its effect has committed
+--	dead, held, requeued, discarded		it is a dead letter
+--	retrying			an attempt has failed, and "since" is the time of the next one
+--	forgotten			the inbox has deleted ids of that age, and no longer knows
+--
+-- cause is Kafka's error for an event of the outbox, and as in idem.open_letters for an open dead letter.
+--
+--	event_id	the id as the message has it, which need not be a UUID
+--
+-- Raises 22004, 22023.
+CREATE OR REPLACE FUNCTION "public".idem_trace_event(event_id text)
+	RETURNS TABLE (consumer text, state text, since timestamptz, cause text, topic text, kafka_partition integer, kafka_offset bigint)
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE ROWS 5 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+	SET enable_seqscan = off SET jit = off
+BEGIN ATOMIC
+	SELECT idem.require('event_id', event_id::text <> '', 'Give the id of the event, as idem_trace lists it.');
+	WITH RECURSIVE event AS (
+		SELECT id, idem.inbox_slot(id) AS slot FROM idem.inbox_id(idem_trace_event.event_id::text) AS id
+	), consumers (name) AS (
+		-- The indexes begin with the consumer, so this steps from one name to the next.
+		SELECT '' COLLATE "C"
+		UNION ALL
+		SELECT least(
+			(SELECT min(i.consumer) FROM idem.inbox AS i WHERE i.consumer > c.name AND i.slot = (SELECT slot FROM event)),
+			(SELECT min(l.consumer) FROM idem.dead_letter AS l WHERE l.consumer > c.name),
+			(SELECT min(a.consumer) FROM idem.inbox_attempt AS a WHERE a.consumer > c.name),
+			(SELECT min(f.consumer) FROM idem.inbox_forgotten AS f WHERE f.consumer > c.name))
+		FROM consumers AS c WHERE c.name IS NOT NULL
+	)
+	SELECT NULL, CASE WHEN o.published_at IS NOT NULL THEN 'published' WHEN o.parked_at IS NOT NULL THEN 'parked' ELSE 'waiting' END,
+		coalesce(o.published_at, o.parked_at, o.created_at), CASE WHEN o.published_at IS NULL THEN o.last_error END,
+		o.topic, o.kafka_partition, o.kafka_offset
+	FROM idem.outbox AS o WHERE o.event_id = (SELECT id FROM event)
+	UNION ALL
+	SELECT c.name, known.state, known.since, known.cause, known.topic, known.kafka_partition, known.kafka_offset
+	FROM consumers AS c, event, LATERAL (
+		SELECT 1, 'applied', i.applied_at, NULL::text, NULL::text, NULL::integer, NULL::bigint
+		FROM idem.inbox AS i WHERE i.consumer = c.name AND i.event_id = event.id AND i.slot = event.slot
+		UNION ALL
+		SELECT 2, CASE WHEN l.held AND l.state = 'dead' THEN 'held' ELSE l.state END, coalesce(l.settled_at, l.created_at),
+			CASE WHEN l.settled_at IS NULL THEN idem.letter_cause(l.error, l.held) END, l.topic, l.kafka_partition, l.kafka_offset
+		FROM idem.dead_letter AS l WHERE l.consumer = c.name AND l.event_id = event.id
+		UNION ALL
+		SELECT 3, 'retrying', a.retry_at, NULL, NULL, NULL, NULL
+		FROM idem.inbox_attempt AS a WHERE a.consumer = c.name AND a.event_id = event.id AND a.attempts > 0
+		UNION ALL
+		SELECT 4, 'forgotten', NULL, NULL, NULL, NULL, NULL
+		FROM idem.inbox_forgotten AS f WHERE f.consumer = c.name AND f.slot = event.slot AND event.id BETWEEN f.first_id AND f.last_id
+		ORDER BY 1 LIMIT 1) AS known (rank, state, since, cause, topic, kafka_partition, kafka_offset)
+	ORDER BY 1 NULLS FIRST;
+END;
+COMMENT ON FUNCTION "public".idem_trace_event(text) IS 'where an event is in the outbox, and what each consumer did with it';
+
+-- idem_pending_events() -> rows: topic, events, oldest
+--
+-- Counts the events that wait to be published, without parked ones.  It reads the outbox's partitions of the days since the
+-- oldest of them was written, or all if the lag is unknown.  So it is for people, and idem.metrics is for monitoring.
+CREATE OR REPLACE FUNCTION "public".idem_pending_events()
+	RETURNS TABLE (topic text, events bigint, oldest timestamptz)
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE ROWS 10 SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
+BEGIN ATOMIC
+	SELECT e.topic, count(*), min(e.created_at)
+	FROM idem.outbox_waiting() AS w,
+		idem.outbox_slots(coalesce(w.oldest - interval '1 min', '-infinity'), w.seen_at + interval '1 min') AS day (slot),
+		LATERAL (
+			SELECT o.topic, o.created_at FROM idem.outbox AS o
+			WHERE o.slot = day.slot AND o.published_at IS NULL AND o.parked_at IS NULL
+			OFFSET 0) AS e
+	WHERE w.waiting IS DISTINCT FROM 0
+	GROUP BY e.topic
+	ORDER BY min(e.created_at);
+END;
+COMMENT ON FUNCTION "public".idem_pending_events() IS 'the events that wait to be published, counted by topic';
 $idem_file$;
 
 -- sql/parts/75_test_support.sql
@@ -4359,7 +4637,7 @@ AS $$
 	FROM pg_proc AS p
 		JOIN pg_namespace AS n ON n.nspname = 'idem' AND n.nspowner = p.proowner
 	WHERE p.pronamespace = n.oid
-		OR (p.pronamespace = '"public"'::regnamespace AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}'))
+		OR (p.pronamespace = '"public"'::regnamespace AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}'))
 $$;
 COMMENT ON FUNCTION idem.routines() IS 'internal: the functions and procedures of idem';
 
@@ -4368,7 +4646,7 @@ COMMENT ON FUNCTION idem.routines() IS 'internal: the functions and procedures o
 DO $view$
 DECLARE
 	query	CONSTANT text := $query$
-	SELECT true AS application, true AS consumer, true AS operator, true AS backup, true AS relay WHERE false$query$;
+	SELECT true AS application, true AS consumer, true AS operator, true AS backup, true AS relay, true AS support WHERE false$query$;
 	present	CONSTANT text := (SELECT pg_get_viewdef(oid) FROM pg_class WHERE oid = to_regclass('idem.granted_kinds') AND reloptions IS NULL);
 	printed	text;
 BEGIN
@@ -4387,17 +4665,20 @@ CREATE OR REPLACE FUNCTION idem.rights_of(kind text) RETURNS TABLE (object text,
 	LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
+	-- These change nothing, and show no content of a request, a response or a message.
+	reading	CONSTANT text[] := '{idem_trace,idem_trace_event,idem_pending_events,readable,letter_cause,idem_health,relay_mismatch,relay_state,relay_figures,relay_stopped,outbox_waiting,outbox_parked,kept_leaves}';
 	names	CONSTANT text[] := CASE kind
 		WHEN 'application' THEN '{idem_try_insert,idem_try_insert_many,idem_renew,idem_before_call,idem_complete,idem_mark_unknown,idem_yield,idem_defer,idem_schedule,idem_unschedule,idem_copy_reason,idem_claim_stale,idem_claim_newest,idem_lookup,idem_http_problem,idem_key,idem_step_key,idem_call_key,idem_confirm,idem_list_unknown,test_reset,test_events,test_end_lease,idem_canonical,idem_hash,idem_request_hash,idem_request_hmac,hash_hmac,idem_uuid7,idem_event_id,outbox_emit,outbox_next_seq,outbox_slot,outbox_valid}'::text[]
 		WHEN 'consumer' THEN '{inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_hold,inbox_is_draining,inbox_fail,inbox_take,inbox_take_from,inbox_take_after,idem_event_id,test_reset}'::text[]
-		WHEN 'operator' THEN '{idem_resolve,idem_erase,idem_withdraw,idem_cancel,idem_retry,idem_copy_reason,idem_take_unresolved,idem_lookup,idem_claim_stale,idem_sweep,sweep_part,sweep_batch,idem_pause,idem_resume,idem_requeue,idem_discard,idem_resend,inbox_requeue,inbox_discard,inbox_mark_applied,idem_health,relay_mismatch,hash_key_add,hash_key_retire,relay_state,relay_figures,relay_stopped,outbox_waiting,outbox_parked,kept_leaves,kafka_topic_valid,extra_rights}'::text[]
+		WHEN 'operator' THEN reading || '{idem_resolve,idem_erase,idem_withdraw,idem_cancel,idem_retry,idem_copy_reason,idem_take_unresolved,idem_lookup,idem_claim_stale,idem_sweep,sweep_part,sweep_batch,idem_pause,idem_resume,idem_requeue,idem_discard,idem_resend,inbox_requeue,inbox_discard,inbox_mark_applied,hash_key_add,hash_key_retire,kafka_topic_valid,extra_rights}'::text[]
+		WHEN 'support' THEN reading
 		WHEN 'backup' THEN '{}'::text[]
 		WHEN 'relay' THEN '{relay_accepts,relay_protocol,relay_start,relay_stopped,relay_poll,relay_lock,relay_look,relay_window,relay_begin_topic,relay_flush,relay_barrier,has_standby,relay_tell,relay_sweep_due,daily_sweep,find_missed_events,idem_sweep,sweep_part,sweep_batch,outbox_valid}'::text[]
 	END;
 BEGIN
 	IF names IS NULL THEN
 		RAISE EXCEPTION 'there is no kind of role "%"', kind
-			USING ERRCODE = 'invalid_parameter_value', HINT = 'Use application, consumer, operator'
+			USING ERRCODE = 'invalid_parameter_value', HINT = 'Use application, consumer, operator, support'
 				|| ', relay'
 				|| ' or backup.';
 	END IF;
@@ -4415,9 +4696,14 @@ BEGIN
 			unnest('{event_id,topic,partition_key,aggregate_type,aggregate_id,event_type,payload,payload_bytes,headers,created_at}'::text[]));
 	ELSIF kind = 'operator' THEN
 		RETURN QUERY SELECT 'TABLE idem.' ||
-			unnest('{idempotency,resolution,unresolved,outbox,outbox_once,inbox,inbox_forgotten,inbox_attempt,dead_letter,relay_status,stopped_topics,metrics,paused,hash_keys}'::text[]), 'SELECT';
+			unnest('{idempotency,resolution,unresolved,outbox,outbox_once,inbox,inbox_forgotten,inbox_attempt,dead_letter,open_letters,relay_status,stopped_topics,metrics,paused,hash_keys}'::text[]), 'SELECT';
 		RETURN QUERY SELECT 'TABLE idem.topic', unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]);
 		RETURN QUERY SELECT 'TABLE idem.settings', 'SELECT';
+	ELSIF kind = 'support' THEN
+		RETURN QUERY SELECT 'TABLE idem.' || unnest('{relay_status,stopped_topics,metrics,paused}'::text[]), 'SELECT';
+		-- all columns but error and value
+		RETURN QUERY SELECT 'TABLE idem.open_letters', format('SELECT (%I)',
+			unnest('{consumer,event_id,state,held,cause,topic,event_type,key,created_at,attempts,kafka_partition,kafka_offset}'::text[]));
 	ELSIF kind = 'relay' THEN RETURN QUERY SELECT * FROM idem.relay_table_rights();
 	ELSIF kind = 'backup' THEN
 		RETURN QUERY SELECT 'TABLE ' || oid::regclass, 'SELECT' FROM pg_class
@@ -4440,7 +4726,10 @@ COMMENT ON FUNCTION idem.rights_of(text) IS 'internal: the privileges that idem.
 --				idem_sweep, idem_pause, idem_resume, idem_requeue, idem_discard, idem_resend, idem_health,
 --				idem_erase, inbox_requeue, inbox_discard, inbox_mark_applied,
 --				idem.hash_key_add, idem.hash_key_retire, idem.extra_rights,
---				changing idem.topic, and reading tables and views of schema idem, but no secrets
+--				changing idem.topic, and reading tables and views of schema idem, but no secrets.
+--				Also all that support has
+--	support		idem_trace, idem_trace_event, idem_pending_events, idem_health, the views of the relay's status,
+--				idem.metrics, and idem.open_letters without its columns error and value
 --	backup		reading the tables and sequences that pg_dump saves
 --	relay		what idem-relay does; only in the plain SQL install
 --
@@ -4471,7 +4760,7 @@ BEGIN
 	END LOOP;
 END
 $$;
-COMMENT ON FUNCTION idem.grant_rights(text, text) IS 'gives a role the rights that its work needs: application, consumer, operator or backup';
+COMMENT ON FUNCTION idem.grant_rights(text, text) IS 'gives a role the rights that its work needs: application, consumer, operator, support or backup';
 
 -- What PostgreSQL's own roles have in every database with idem.
 CREATE OR REPLACE FUNCTION idem.built_in_rights() RETURNS TABLE (role text, object text, privilege text)
@@ -7152,7 +7441,8 @@ BEGIN
 				WHEN r.state = 'COMPLETED' THEN 'is completed'
 				ELSE 'is in progress'
 			END,
-			'Roll back. idem_resolve is for UNKNOWN records, and idem_withdraw for completed ones. '
+			'Roll back. idem_resolve is for UNKNOWN records, together with the service''s rows and event, '
+			'and idem_withdraw for completed ones. '
 			'idem_lookup returns the present answer.');
 	ELSIF r.verdict IS NOT NULL THEN
 		PERFORM idem.refuse_state('the answer was given by an operator, and is final',
@@ -8662,7 +8952,7 @@ BEGIN ATOMIC
 		stopped_topics bigint, parked bigint, rebuilds bigint, order_violations bigint);
 END;
 
-CREATE OR REPLACE FUNCTION idem.relay_figures(OUT name text, OUT label text, OUT value double precision)
+CREATE OR REPLACE FUNCTION idem.reported_figures(OUT name text, OUT label text, OUT value double precision)
 	RETURNS SETOF record
 	LANGUAGE SQL VOLATILE ROWS 25 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 BEGIN ATOMIC
@@ -9439,6 +9729,20 @@ BEGIN
 			('idem.inbox_attempt', 'event_id', 'as in idem.dead_letter'),
 			('idem.inbox_attempt', 'attempts', 'failed attempts'),
 			('idem.inbox_attempt', 'retry_at', 'end of the backoff'),
+			('idem.open_letters', 'consumer', 'name of the consumer'),
+			('idem.open_letters', 'event_id', 'id of the event, for inbox_requeue and inbox_discard'),
+			('idem.open_letters', 'state', 'dead, or requeued: it waits for its consumer'),
+			('idem.open_letters', 'held', 'whether the message has not failed, but waits behind an earlier dead letter of its key'),
+			('idem.open_letters', 'cause', 'the class or SQLSTATE before the colon of error; or held, masked, or other'),
+			('idem.open_letters', 'topic', 'Kafka topic'),
+			('idem.open_letters', 'event_type', 'the header ce_type'),
+			('idem.open_letters', 'key', 'key of the message; with octal escapes if it is not UTF-8'),
+			('idem.open_letters', 'created_at', 'when the message first became a dead letter; it stays when a requeued one fails again'),
+			('idem.open_letters', 'attempts', 'failed attempts'),
+			('idem.open_letters', 'kafka_partition', 'partition of the message'),
+			('idem.open_letters', 'kafka_offset', 'offset of the message'),
+			('idem.open_letters', 'error', 'why the last attempt failed; it may quote the message'),
+			('idem.open_letters', 'value', 'value of the message; with octal escapes if it is not UTF-8'),
 			('idem.paused', NULL, 'pauses of the relay of this database: of the whole relay, or of one topic'),
 			('idem.paused', 'reason', 'operator: somebody called idem_pause; restored copy: the database was made from a dump; clone: another database was its template; sequence behind: the outbox has events of another server; died twice: the worker crashed twice, and no event is known to be the cause; tests: the database is marked for tests; recovered copy: the server was recovered to a point in time'),
 			('idem.paused', 'detail', 'reason that was given to idem_pause'),
@@ -9484,6 +9788,7 @@ BEGIN
 			('idem.granted_kinds', 'operator', 'internal: stands for the kind operator'),
 			('idem.granted_kinds', 'backup', 'internal: stands for the kind backup'),
 			('idem.granted_kinds', 'relay', 'internal: stands for the kind relay'),
+			('idem.granted_kinds', 'support', 'internal: stands for the kind support'),
 			('idem.settings', NULL, 'settings of the plain SQL install; one without a row has its default'),
 			('idem.settings', 'name', 'name of the setting, without "idem."'),
 			('idem.settings', 'value', 'its value; a time needs a unit'),
@@ -9740,6 +10045,13 @@ AS $$ BEGIN RETURN idem.inbox_discard_text(consumer, idem.id_text(event_id), top
 CREATE OR REPLACE FUNCTION "public".inbox_mark_applied(consumer text, event_id idem.id, reason text) RETURNS void
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$ BEGIN PERFORM "public".inbox_mark_applied(consumer, idem.id_text(event_id), reason); END $$;
+CREATE OR REPLACE FUNCTION "public".idem_trace(principal_id idem.id) RETURNS TABLE (idempotency_key text, operation text, created_at timestamptz, state text, response_status integer, resource_id uuid,
+		event_id uuid, event_type text, topic text, published_at timestamptz, kafka_partition integer, kafka_offset bigint)
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$ BEGIN RETURN QUERY SELECT * FROM "public".idem_trace(idem.id_text(principal_id)); END $$;
+CREATE OR REPLACE FUNCTION "public".idem_trace_event(event_id idem.id) RETURNS TABLE (consumer text, state text, since timestamptz, cause text, topic text, kafka_partition integer, kafka_offset bigint)
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE ROWS 5 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$ BEGIN RETURN QUERY SELECT * FROM "public".idem_trace_event(idem.id_text(event_id)); END $$;
 CREATE OR REPLACE FUNCTION idem.test_end_lease(principal_id idem.id, idempotency_key text) RETURNS void
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$ BEGIN PERFORM idem.test_end_lease(idem.id_text(principal_id), idempotency_key); END $$;
@@ -9861,6 +10173,23 @@ BEGIN
 	END IF;
 	FOR reader IN SELECT role FROM idem.rights_due() WHERE object = 'TABLE idem.inbox_attempt' LOOP
 		EXECUTE format('GRANT SELECT ON idem.inbox_attempt TO %s', reader);
+	END LOOP;
+END
+$$;
+
+-- Since 0.8.0, which brought idem_trace, operators trace requests and events, and read idem.open_letters.
+DO $$
+DECLARE
+	command text;
+BEGIN
+	IF EXISTS (SELECT FROM idem.routines_before WHERE name = 'idem_trace') THEN
+		RETURN;
+	END IF;
+	FOR command IN
+		SELECT format('GRANT %s ON %s TO %s', privilege, object, role) FROM idem.rights_due()
+		WHERE object ~ '[.](idem_trace|idem_trace_event|idem_pending_events|readable|letter_cause)[(]' OR object = 'TABLE idem.open_letters'
+	LOOP
+		EXECUTE command;
 	END LOOP;
 END
 $$;

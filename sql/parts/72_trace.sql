@@ -1,0 +1,126 @@
+--
+-- What became of a request or an event, for operators and for a support desk
+--
+-- The kind of rights "support" can call these functions, so they return no content of a request, a response or a message.
+--
+
+-- idem_trace(principal_id) -> rows, oldest first
+--
+-- The requests and scheduled calls of a principal.  Each has a row for each of its events, or one row without an event.
+-- An event belongs to a request if its aggregate_id, or without one its key, is the request's resource_id.
+--
+-- It reads only the outbox's partitions of the UTC days from a request's claim to its completion, so it does not find an
+-- event that was written on a later day.  Nor does it find what the sweep has removed.  Raises 22004, 22023.
+CREATE OR REPLACE FUNCTION @extschema@.idem_trace(principal_id idem.id)
+	RETURNS TABLE (idempotency_key text, operation text, created_at timestamptz, state text, response_status integer, resource_id uuid,
+		event_id uuid, event_type text, topic text, published_at timestamptz, kafka_partition integer, kafka_offset bigint)
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+	SET enable_nestloop = off SET jit = off
+BEGIN ATOMIC
+	SELECT idem.require('principal_id', principal_id::text <> '', 'Give the principal, as the service passes it to idem.');
+	WITH requests AS (
+		SELECT r.idempotency_key, r.operation, r.created_at, r.completed_at, r.state, r.response_status, r.resource_id
+		FROM idem.idempotency AS r
+		WHERE r.principal_id = ANY (idem.spellings(idem_trace.principal_id::text))
+	), days AS (
+		-- The transaction may write its event a little before the claim, or after the completion.
+		SELECT DISTINCT slot
+		FROM requests AS r, idem.outbox_slots(r.created_at - interval '1 min', coalesce(r.completed_at, now()) + interval '1 min') AS slot
+	), events AS (
+		-- OFFSET 0 keeps this a scan of one partition for each day, and IS TRUE keeps the requests in a hash table.
+		SELECT e.* FROM days, LATERAL (
+			SELECT coalesce(o.aggregate_id, o.partition_key) AS subject,
+				o.seq, o.event_id, o.event_type, o.topic, o.published_at, o.kafka_partition, o.kafka_offset
+			FROM idem.outbox AS o
+			WHERE o.slot = days.slot AND (coalesce(o.aggregate_id, o.partition_key) IN (SELECT r.resource_id::text FROM requests AS r)) IS TRUE
+			OFFSET 0) AS e
+	)
+	SELECT r.idempotency_key, r.operation, r.created_at, r.state, r.response_status, r.resource_id,
+		e.event_id, e.event_type, e.topic, e.published_at, e.kafka_partition, e.kafka_offset
+	FROM requests AS r
+	LEFT JOIN events AS e ON e.subject = r.resource_id::text
+	ORDER BY r.created_at, r.idempotency_key, e.seq;
+END;
+COMMENT ON FUNCTION @extschema@.idem_trace(idem.id) IS 'the requests of a principal, each with its events and where Kafka has them';
+
+-- idem_trace_event(event_id) -> rows
+--
+-- What this database knows of an event.  If the outbox has it, the first row has no consumer, and its state is:
+--
+--	waiting, parked, published
+--
+-- Each consumer that has met the event has a row, with the first of these states that applies:
+--
+--	applied				its effect has committed
+--	dead, held, requeued, discarded		it is a dead letter
+--	retrying			an attempt has failed, and "since" is the time of the next one
+--	forgotten			the inbox has deleted ids of that age, and no longer knows
+--
+-- cause is Kafka's error for an event of the outbox, and as in idem.open_letters for an open dead letter.
+--
+--	event_id	the id as the message has it, which need not be a UUID
+--
+-- Raises 22004, 22023.
+CREATE OR REPLACE FUNCTION @extschema@.idem_trace_event(event_id idem.id)
+	RETURNS TABLE (consumer text, state text, since timestamptz, cause text, topic text, kafka_partition integer, kafka_offset bigint)
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE ROWS 5 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+	SET enable_seqscan = off SET jit = off
+BEGIN ATOMIC
+	SELECT idem.require('event_id', event_id::text <> '', 'Give the id of the event, as idem_trace lists it.');
+	WITH RECURSIVE event AS (
+		SELECT id, idem.inbox_slot(id) AS slot FROM idem.inbox_id(idem_trace_event.event_id::text) AS id
+	), consumers (name) AS (
+		-- The indexes begin with the consumer, so this steps from one name to the next.
+		SELECT '' COLLATE "C"
+		UNION ALL
+		SELECT least(
+			(SELECT min(i.consumer) FROM idem.inbox AS i WHERE i.consumer > c.name AND i.slot = (SELECT slot FROM event)),
+			(SELECT min(l.consumer) FROM idem.dead_letter AS l WHERE l.consumer > c.name),
+			(SELECT min(a.consumer) FROM idem.inbox_attempt AS a WHERE a.consumer > c.name),
+			(SELECT min(f.consumer) FROM idem.inbox_forgotten AS f WHERE f.consumer > c.name))
+		FROM consumers AS c WHERE c.name IS NOT NULL
+	)
+	SELECT NULL, CASE WHEN o.published_at IS NOT NULL THEN 'published' WHEN o.parked_at IS NOT NULL THEN 'parked' ELSE 'waiting' END,
+		coalesce(o.published_at, o.parked_at, o.created_at), CASE WHEN o.published_at IS NULL THEN o.last_error END,
+		o.topic, o.kafka_partition, o.kafka_offset
+	FROM idem.outbox AS o WHERE o.event_id = (SELECT id FROM event)
+	UNION ALL
+	SELECT c.name, known.state, known.since, known.cause, known.topic, known.kafka_partition, known.kafka_offset
+	FROM consumers AS c, event, LATERAL (
+		SELECT 1, 'applied', i.applied_at, NULL::text, NULL::text, NULL::integer, NULL::bigint
+		FROM idem.inbox AS i WHERE i.consumer = c.name AND i.event_id = event.id AND i.slot = event.slot
+		UNION ALL
+		SELECT 2, CASE WHEN l.held AND l.state = 'dead' THEN 'held' ELSE l.state END, coalesce(l.settled_at, l.created_at),
+			CASE WHEN l.settled_at IS NULL THEN idem.letter_cause(l.error, l.held) END, l.topic, l.kafka_partition, l.kafka_offset
+		FROM idem.dead_letter AS l WHERE l.consumer = c.name AND l.event_id = event.id
+		UNION ALL
+		SELECT 3, 'retrying', a.retry_at, NULL, NULL, NULL, NULL
+		FROM idem.inbox_attempt AS a WHERE a.consumer = c.name AND a.event_id = event.id AND a.attempts > 0
+		UNION ALL
+		SELECT 4, 'forgotten', NULL, NULL, NULL, NULL, NULL
+		FROM idem.inbox_forgotten AS f WHERE f.consumer = c.name AND f.slot = event.slot AND event.id BETWEEN f.first_id AND f.last_id
+		ORDER BY 1 LIMIT 1) AS known (rank, state, since, cause, topic, kafka_partition, kafka_offset)
+	ORDER BY 1 NULLS FIRST;
+END;
+COMMENT ON FUNCTION @extschema@.idem_trace_event(idem.id) IS 'where an event is in the outbox, and what each consumer did with it';
+
+-- idem_pending_events() -> rows: topic, events, oldest
+--
+-- Counts the events that wait to be published, without parked ones.  It reads the outbox's partitions of the days since the
+-- oldest of them was written, or all if the lag is unknown.  So it is for people, and idem.metrics is for monitoring.
+CREATE OR REPLACE FUNCTION @extschema@.idem_pending_events()
+	RETURNS TABLE (topic text, events bigint, oldest timestamptz)
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE ROWS 10 SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
+BEGIN ATOMIC
+	SELECT e.topic, count(*), min(e.created_at)
+	FROM idem.outbox_waiting() AS w,
+		idem.outbox_slots(coalesce(w.oldest - interval '1 min', '-infinity'), w.seen_at + interval '1 min') AS day (slot),
+		LATERAL (
+			SELECT o.topic, o.created_at FROM idem.outbox AS o
+			WHERE o.slot = day.slot AND o.published_at IS NULL AND o.parked_at IS NULL
+			OFFSET 0) AS e
+	WHERE w.waiting IS DISTINCT FROM 0
+	GROUP BY e.topic
+	ORDER BY min(e.created_at);
+END;
+COMMENT ON FUNCTION @extschema@.idem_pending_events() IS 'the events that wait to be published, counted by topic';
