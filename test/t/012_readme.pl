@@ -241,7 +241,7 @@ SELECT idem_try_insert('emil', 'key-1', idem_hash('{}'), 'payment', lease => '1 
 UPDATE idem.idempotency SET lease_expires_at = '2000-01-01' WHERE principal_id = 'emil';
 UPDATE idem.idempotency SET expires_at = '2000-01-01', response_expires_at = '2000-01-01', sweep_at = '2000-01-01' WHERE principal_id = 'java';
 END
-my ($list, undef, $resolve) = map { "SET ROLE shop_operator;\n$_" } blocks('Settle UNKNOWN records', 'sql');
+my ($list, undef, $resolve) = map { "SET ROLE shop_operator;\n$_" } map { blocks($_, 'sql') } 'Settle UNKNOWN records', 'Settle a record in SQL';
 like($node->value($list), qr/^emil\|key-1\|IN_PROGRESS\|.*\n(?:asha\|.*\n)*dana\|key-9\|UNKNOWN\|.*\|sent-key\|no answer$/, 'unresolved: the list');
 my $before = $node->value('SELECT count(*) FROM idem.outbox');
 my ($attempt) = $node->value($list) =~ /^dana\|key-9\|UNKNOWN\|(\d+)\|/m;
@@ -259,10 +259,29 @@ unlike($node->value($list), qr/UNKNOWN/, 'unresolved: nothing is left');
 like($node->value("SET ROLE shop_operator; SELECT principal_id, idempotency_key, outcome, run, attempt, resource_id, context FROM idem_claim_stale('payment', 10)"),
 	qr/^emil\|key-1\|RESUMED\|t\|\d+\|[0-9a-f-]{36}\|\{"order": 7\}$/, 'what a crash left behind is claimed');
 
+# Somebody has settled a payment with idem_resolve alone.
+{
+	my ($repair) = blocks('A completed request without an event', 'sql');
+	my $payment = $node->value(q{SELECT resource_id FROM idem_try_insert('fay', 'key-1', idem_hash('{}'), 'payment')});
+	my $trace = "SET ROLE shop_operator; SELECT state, topic FROM idem_trace('fay')";
+
+	$node->value(<<"END");
+INSERT INTO payment VALUES ('$payment', 'UNKNOWN');
+SELECT idem_mark_unknown('fay', 'key-1', attempt) FROM idem.idempotency WHERE principal_id = 'fay';
+SELECT idem_resolve('fay', 'key-1', 'completed', '{}', 201, '{}');
+END
+	is($node->value($trace), 'COMPLETED|', 'a completed request lacks its event');
+	$node->value("SET ROLE shop_operator;\n" . $repair =~ s/[-0-9a-f]{36}/$payment/r) foreach 1, 2;
+	is($node->value($trace), 'COMPLETED|payments.payment-authorized', 'the repair writes it once');
+	is($node->value("SELECT state FROM payment WHERE payment_id = '$payment'"), 'AUTHORIZED', 'with the payment');
+}
+
 # An event that did not arrive.
-my ($event, $waiting) = blocks('An event did not arrive', 'sql');
-my $id = $node->value(q{SELECT event_id FROM idem.outbox ORDER BY seq LIMIT 1});
-like($node->value("SET ROLE shop_operator;\n" . ($event =~ s/(?<=event_id = ')[^']+/$id/r)), qr/^\d+\|payments\.payment-authorized\|{5}$/, 'an event that did not arrive is found');
+my ($event, $by_key) = blocks('An event did not arrive', 'sql');
+my ($waiting) = blocks('Events are late', 'sql');
+my ($id, $event_key) = split /\|/, $node->value(q{SELECT event_id, partition_key FROM idem.outbox ORDER BY seq LIMIT 1});
+like($node->value("SET ROLE shop_operator;\n" . ($event =~ s/[-0-9a-f]{36}/$id/r)), qr/^\|waiting\|[^|]+\|\|payments\.payment-authorized\|\|$/, 'an event that did not arrive is found');
+like($node->value("SET ROLE shop_operator;\n" . ($by_key =~ s/shop\.orders/payments.payment-authorized/r =~ s/order-7/$event_key/r)), qr/^$id\|/m, 'also by its key');
 like($node->value("SET ROLE shop_operator;\n$waiting"), qr/^payments\.payment-authorized\|\d+\|.*$/, 'so is what waits');
 
 # Retention: an operator removes what has expired.
@@ -276,7 +295,7 @@ $node->value("SET ROLE shop_consumer;\n$apply") foreach 1, 2;
 is($node->value('TABLE points'), 1, 'a message that comes twice has one effect');
 $node->value('TRUNCATE idem.inbox');
 $node->value("SET ROLE shop_consumer;\n$fail");
-like($node->value("SET ROLE shop_operator;\n$verbs$discard"), qr/\|dead\|f\|shop.orders\|0\|8812\|no such customer\n1\n1\n1$/, 'a letter is listed, requeued and discarded');
+like($node->value("SET ROLE shop_operator;\n$verbs$discard"), qr/\|dead\|\w+\|shop.orders\|.*no such customer\|.*\n1\n1\n1$/, 'a letter is listed, requeued and discarded');
 my ($old) = $evidence =~ /'([0-9a-f-]{36})'/;
 $node->value("INSERT INTO idem.inbox_forgotten (consumer, slot, first_id, last_id) VALUES ('wallet', idem.inbox_slot('$old'), '$old', '$old')");
 is($node->try("SELECT inbox_apply('wallet', '$old')")->{sqlstate}, 'ID006', 'an event is too old');
@@ -288,6 +307,27 @@ $node->value('UPDATE points SET balance = 0');
 $node->value("SET ROLE shop_consumer;\n$batch") foreach 1, 2;
 is($node->value(q{SELECT balance, kafka_offset, maybe_applied FROM points, idem.dead_letter WHERE state = 'dead'}),
 	'12|8814|f', 'of a batch that comes twice, the good messages take effect once, and the bad one is a letter');
+
+# Dead letters of mixed causes, and a message that keeps failing.
+{
+	my ($count, $requeue_some, $discard_some, $undo, $requeued, $failing) = map { "SET ROLE shop_operator;\n$_" }
+	  map { blocks($_, 'sql') } 'Dead letters', 'Undo a discard', 'Dead letters stay requeued', 'A consumer is behind or stopped';
+	my $states = q{SELECT string_agg(state, ' ' ORDER BY kafka_offset) FROM idem.dead_letter};
+
+	$node->value(<<'END');
+TRUNCATE idem.dead_letter, idem.inbox_attempt;
+SELECT inbox_fail('wallet', 'shop.orders', 0, n, error, ('mixed-' || n)::bytea, value => '\xff', max_attempts => 1)
+FROM unnest('{KeyError: a,KeyError: b,ValueError: c,ValueError: d,23503: e}'::text[]) WITH ORDINALITY AS e (error, n);
+SELECT inbox_requeue('wallet', 'mixed-4');
+END
+	like($node->value($count), qr/^wallet\|KeyError\|dead\|2\|[^|]+\|KeyError: a\|\\377$/m, 'dead letters are counted by cause');
+	is($node->value($requeue_some) . $node->value($discard_some), '21', 'and chosen by it');
+	is($node->value($states), 'requeued requeued discarded requeued dead', 'the discard spares one that is requeued');
+	is($node->value($undo), 1, 'it is undone');
+	is($node->value($requeued), 'wallet|shop.orders||4', 'and the requeued ones are listed');
+	$node->value("SELECT inbox_fail('wallet', 'shop.orders', 0, 9, 'KeyError: f', 'failing')") foreach 1, 2;
+	is($node->value($failing), 'wallet|1|2', 'so is a message that holds its partition');
+}
 
 # The bank charges and its answer is lost; then it refuses the connection; then it is back ("+").  It charges once
 # for each key that it sees.  One record is resumed, one loses its first claim, and one was claimed without a call key.
@@ -351,7 +391,7 @@ is(in_sql(request('retried'), 'approved') . states_of('retried'), 'UNKNOWN|UNKNO
 $node->value("DELETE FROM idem.idempotency WHERE idempotency_key = 'retried'");
 is(in_sql($recovery, 'approved') . states_of('ask'), 'UNKNOWN|UNKNOWN', 'recovery: the same');
 second_transactions();
-$node->value("SET ROLE shop_app;\n$_") foreach blocks('Ask the bank about UNKNOWN records', 'sql');
+$node->value("SET ROLE shop_app;\n$_") foreach blocks('Ask the provider about UNKNOWN records', 'sql');
 is($node->value("SELECT p.state, bank_ref, response_status FROM payment AS p JOIN idem.idempotency ON payment_id = resource_id WHERE idempotency_key = 'ask'"),
 	'AUTHORIZED|ch_2|201', 'the application settles an UNKNOWN record');
 again('asking the bank', 'shop_app', 1);

@@ -53,7 +53,7 @@ foreach my $key (7, 8)
 	$node->emit('shop.orders', key => "order-$key", payload => $key);
 }
 my ($health) = commands('What to alert on');
-my ($parked, $requeue, $discard) = commands('Parked events');
+my ($parked, $requeue, $shrink, $discard) = commands('Parked events');
 wait_until('both events are parked', sub { my $seen = $operator->query($health); return (scalar $seen =~ /^idem_outbox_parked_rows\|2$/m, $seen) });
 is(scalar(() = $operator->query($parked) =~ /\|shop\.orders\|order-[78]\|.*size/g), 2, 'the list has both, and why');
 is(values_read('shop.orders'), '', 'nothing passes a parked event');
@@ -63,6 +63,25 @@ $kafka->configure_topic('shop.orders', 'max.message.bytes' => 100000);
 is($operator->query($requeue), 1, 'the other is requeued');
 $node->wait_published;
 is(values_read('shop.orders'), '7 large 8', 'and goes before the one behind it');
+
+# One that is too large for a topic whose limit stays.
+$kafka->create_topic('shop.small', 1, 'max.message.bytes' => 2000);
+my $oversized = $node->value(q{INSERT INTO idem.outbox (topic, partition_key, payload, attempts)
+	SELECT 'shop.small', 'k', jsonb_build_object('n', 1, 'attachment', string_agg(sha512(i::text::bytea), '')), 4
+	FROM generate_series(1, 100) AS i RETURNING event_id});
+$node->emit('shop.small', key => 'k', payload => 2);
+wait_until('it is parked', sub { $operator->query("SELECT state FROM idem_trace_event('$oversized')") eq 'parked' });
+my $all_held = q{SELECT value FROM idem.metrics WHERE name = 'idem_outbox_all_held'};
+wait_until('only its key waits, which need not page', sub { $operator->query($all_held) == 1 });
+$node->while_relay_held(sub {
+	$node->emit('shop.small', key => 'free', payload => 0);
+	is($operator->query($all_held), 0, 'unless the relay stalls, and another key waits too');
+});
+wait_until('the other key is published', sub { values_read('shop.small') eq '0' });
+$node->value($shrink =~ s/[-0-9a-f]{36}/$oversized/r);
+$operator->query($requeue =~ s/shop\.orders/shop.small/r);
+$node->wait_published;
+is(values_read('shop.small'), '0 {"n": 1} 2', 'a shrunk event keeps its place');
 
 # The next events of the topic are tried alone, and none of them fails.
 my $failures = failures_logged();
@@ -211,7 +230,7 @@ is($node->value(q{SELECT string_agg((idem_try_insert('asha', k, sha256('x'))).ou
 
 # ---- several people at the list ----
 
-my (undef, $take) = commands('Settle UNKNOWN records');
+my ($take) = commands('Settle a record in SQL');
 $node->value(q{SELECT idem_mark_unknown('p', k, (idem_try_insert('p', k, sha256('x'))).attempt, 'no answer') FROM unnest('{1,2,3}'::text[]) AS k});
 my $other = Idem::Session->new($node->connstr('postgres') . ' user=shop_operator');
 $operator->query('BEGIN');
@@ -226,7 +245,7 @@ is($operator->query($take), '', 'until there is none left');
 
 my ($done) = commands('Who did what');
 is(join(' ', map { (split /\|/)[2] } split /\n/, $operator->query($done)),
-	'discarded requeued discarded discarded discarded paused resumed discarded paused resumed resent withdrawn withdrawn taken taken taken taken', 'each call has left a row');
+	'discarded requeued requeued discarded discarded discarded paused resumed discarded paused resumed resent withdrawn withdrawn taken taken taken taken', 'each call has left a row');
 
 $_->quit foreach $operator, $other;
 $node->stop;

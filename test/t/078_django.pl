@@ -125,6 +125,25 @@ wait_until('work finishes the payment', sub { $node->safe_psql('courses_payments
 like($http->get("$ENV{BANK_URL}/control")->{content}, qr/"captures": 2,/, 'work makes no second charge for it');
 $worker->signal('TERM');
 ok($worker->finish, 'and exits with 0 at SIGTERM');
+
+# Two payments become UNKNOWN, and the provider's list has one of them.
+set_reply('drop');
+pay($_) foreach qw(listed unlisted);
+my $call_key = $node->value(<<'END', 'courses_payments') =~ s/.*\n//sr;
+SELECT idem_mark_unknown(principal_id, idempotency_key, attempt) FROM idem.idempotency WHERE state = 'IN_PROGRESS';
+UPDATE idem.idempotency SET call_started_at = call_started_at - interval '1 h', call_deadline = call_deadline - interval '1 h' WHERE state = 'UNKNOWN';
+SELECT context ->> 'call_key' FROM idem.unresolved WHERE idempotency_key = 'listed';
+END
+my $folder = PostgreSQL::Test::Utils::tempdir();
+my ($command) = blocks('Settle UNKNOWN records');
+append_to_file("$folder/settle_unknown.py", (blocks('Settle UNKNOWN records', 'python'))[0] =~ s{captures\.csv}{$folder/captures.csv}r);
+append_to_file("$folder/captures.csv", "\xef\xbb\xbfidempotency_key,status,acquirer_ref\r\n$call_key,approved,ch_1\r\n");
+follow("export PGUSER=courses_payments PYTHONPATH=\$PYTHONPATH:$folder\n$command$command", 'an operator reconciles them, twice');
+my $trace = "FROM idem_trace('bela') WHERE idempotency_key LIKE '%listed'";
+is($node->value("SELECT idempotency_key, state, response_status, topic $trace", 'courses_payments'),
+	"listed|COMPLETED|201|$topic\nunlisted|UNKNOWN|202|", 'the one in the list has its response and one event');
+my $event = $node->value("SELECT event_id $trace AND event_id IS NOT NULL", 'courses_payments');
+wait_until('which is applied', sub { $node->value("SELECT state FROM idem_trace_event('$event')", 'courses_enrollment') eq 'applied' });
 $_->kill_kill foreach @programs;
 
 done_testing();

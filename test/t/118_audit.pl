@@ -324,13 +324,11 @@ $id = event('payments', 'customer', aggregate_id => q{(SELECT resource_id FROM i
 my ($in_producer, $in_consumer) = blocks('Charged, and nothing happened', 'sql');
 my ($repeated) = blocks('It happened twice', 'sql');
 my @as_operator = (extra_params => [qw(-U operator)]);
-like($node->safe_psql($from, $in_producer, @as_operator), qr/^k3\|.*\|$id\|payments\|.*\|3\|77$/m, 'from the customer to the offset');
+like($node->safe_psql($from, $in_producer, @as_operator), qr/^k3\|.*\|$id\|paid\|payments\|.*\|3\|77$/m, 'from the customer to the offset');
 $node->value("SELECT inbox_fail('dead', 't', 3, 77, 'bug', '$id', max_attempts => 1), inbox_fail('failing', 't', 3, 77, 'bug', '$id')", $to);
 apply($id);
-foreach my $case ([ c => qr/\Aapplied\|[^\n]*\z/ ], [ dead => qr/\Adead\|.*bug\z/ ], [ failing => qr/\Aretrying\|.*attempts: 1\z/ ])
-{
-	like($node->safe_psql($to, $in_consumer =~ s/[-0-9a-f]{36}/$id/gr =~ s/enrollment/$case->[0]/gr, @as_operator), $case->[1], "and on to $case->[0]");
-}
+is(join(' ', $node->safe_psql($to, $in_consumer =~ s/[-0-9a-f]{36}/$id/r, @as_operator) =~ /^(\w+\|\w+)/mg),
+	'c|applied dead|dead failing|retrying', 'and on to each consumer');
 like($node->safe_psql($from, $repeated, @as_operator), qr/\A42\|pay\|k1\|k2\|[^\n]*\z/, 'a request that was repeated under a fresh key');
 
 local @ENV{qw(PAYMENTS ENROLLMENT PATH)} = (login($from), login($to), dirname($ENV{IDEM_AUDIT}) . ":$ENV{PATH}");

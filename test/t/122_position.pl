@@ -395,7 +395,7 @@ END
 	my ($overtaken) = blocks('Events were missed', 'sql');
 	$node->value("INSERT INTO idem.outbox (topic, partition_key, payload, published_at, slot)
 		SELECT topic, partition_key, '2', published_at - interval '1 s', slot FROM idem.outbox WHERE event_id = '$hidden[0]'");
-	my $listed = $node->value($overtaken =~ s/(?<=event_id = ')[^']+/$hidden[0]/r);
+	my $listed = $node->value($overtaken);
 	is_deeply([ grep { $listed =~ /^$_\|/m } @hidden ], [ $hidden[0] ], 'the manual lists the one that was overtaken');
 
 	# A stuck event holds the position below the hidden ones.
