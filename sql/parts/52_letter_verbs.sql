@@ -30,10 +30,11 @@ BEGIN
 
 	IF requeues AND event_id IS NOT NULL THEN
 		SELECT d.state, d.topic, CASE
+			WHEN d.state <> 'discarded' THEN NULL
 			WHEN d.error LIKE by_copy THEN 'Another copy of the event was applied.'
 			WHEN idem.inbox_has(consumer, event_id) THEN 'The inbox has its id, so the event was applied.'
 			WHEN d.masked THEN 'A masked letter is incomplete: have the event sent again.'
-			WHEN NOT has_evidence THEN 'Check that nobody has applied it by hand. If its effect is missing, say how you know in evidence.'
+			WHEN NOT has_evidence THEN 'It may have been applied by hand, or before the inbox deleted its id. If its effect is missing, say how you know in evidence.'
 			END AS obstacle
 		INTO letter
 		FROM idem.dead_letter AS d WHERE d.consumer = consumer AND d.event_id = event_id;

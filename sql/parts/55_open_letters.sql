@@ -13,10 +13,14 @@ END
 $$;
 COMMENT ON FUNCTION idem.readable(bytea) IS 'internal: UTF-8 as text, and other bytes with octal escapes';
 
--- The packages write "Class: message".  Any other text may quote the message, which the kind "support" must not see.
+-- The packages write "Class: message" or "SQLSTATE: message".  Any other text may quote the message, which the kind "support" must not see.
 CREATE OR REPLACE FUNCTION idem.letter_cause(error text, held boolean) RETURNS text
 	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
-	RETURN CASE WHEN held THEN 'held' ELSE coalesce(substring(error FROM '^([[:alnum:]_.$]{1,200}):'), 'other') END;
+	RETURN CASE
+		WHEN held THEN 'held'
+		WHEN error ~ '^([[:alpha:]_][[:alnum:]_.$]*|[0-9A-Z]{5}):' THEN split_part(error, ':', 1)
+		ELSE 'other'
+	END;
 COMMENT ON FUNCTION idem.letter_cause(text, boolean) IS 'internal: the class of the error of a dead letter';
 
 CREATE OR REPLACE VIEW idem.open_letters AS

@@ -74,8 +74,8 @@ CREATE OR REPLACE FUNCTION idem.reported_figures(OUT name text, OUT label text, 
 	LANGUAGE C VOLATILE PARALLEL SAFE ROWS 25;
 COMMENT ON FUNCTION idem.reported_figures() IS 'internal: the figures that the relay reports';
 
--- Whether each waiting event has a parked one of its key.  It asks the table, since a frozen relay can't tell.  While
--- nothing is published, waiting events collect at the outbox's end, so the newest 1,000 rows stand for all.
+-- Whether each waiting event has a parked one of its key.  It asks the table, since a frozen relay can't tell.  It reads
+-- only the newest 10,000 rows, so the answer is false if an older event waits.
 CREATE OR REPLACE FUNCTION idem.all_held() RETURNS boolean
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 	SET lock_timeout = '1ms' SET enable_seqscan = off SET enable_sort = off SET jit = off
@@ -86,13 +86,12 @@ BEGIN
 	IF NOT EXISTS (SELECT FROM pg_class WHERE oid = 'idem.outbox'::regclass AND pg_has_role(relowner, current_user, 'USAGE')) THEN
 		RAISE EXCEPTION 'the extension "idem" was dropped' USING ERRCODE = 'undefined_table';
 	END IF;
-	RETURN NOT EXISTS (
-		SELECT topic, partition_key
-		FROM (SELECT topic, partition_key, published_at, parked_at FROM idem.outbox ORDER BY seq DESC LIMIT 1000) AS newest
-		WHERE published_at IS NULL AND parked_at IS NULL
-		EXCEPT
-		(SELECT topic, partition_key FROM idem.outbox
-		WHERE parked_at IS NOT NULL AND published_at IS NULL AND partition_key IS NOT NULL LIMIT 10000));
+	RETURN (
+		SELECT bool_and(is_held IS TRUE) AND min(created_at) <= (SELECT oldest FROM idem.outbox_waiting())
+		FROM (SELECT topic, partition_key, created_at, published_at, parked_at FROM idem.outbox ORDER BY seq DESC LIMIT 10000) AS newest,
+			LATERAL (SELECT (newest.topic, newest.partition_key) IN (
+				SELECT p.topic, p.partition_key FROM idem.outbox AS p WHERE p.parked_at IS NOT NULL AND p.published_at IS NULL LIMIT 10000)) AS k (is_held)
+		WHERE published_at IS NULL AND parked_at IS NULL) IS TRUE;
 EXCEPTION WHEN lock_not_available THEN
 	RETURN false;		-- monitoring does not wait for a locked outbox
 END

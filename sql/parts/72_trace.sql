@@ -7,7 +7,7 @@
 -- idem_trace(principal_id) -> rows, oldest first
 --
 -- The requests and scheduled calls of a principal.  Each has a row for each of its events, or one row without an event.
--- An event belongs to a request if its aggregate_id, or without one its key, is the request's resource_id.
+-- An event belongs to a request if its aggregate_id, or else its key, is the request's resource_id.
 --
 -- It reads only the outbox's partitions of the UTC days from a request's claim to its completion, so it does not find an
 -- event that was written on a later day.  Nor does it find what the sweep has removed.  Raises 22004, 22023.
@@ -26,19 +26,22 @@ BEGIN ATOMIC
 		-- The transaction may write its event a little before the claim, or after the completion.
 		SELECT DISTINCT slot
 		FROM requests AS r, idem.outbox_slots(r.created_at - interval '1 min', coalesce(r.completed_at, now()) + interval '1 min') AS slot
+	), resources AS (
+		-- The planner takes an array for small, so it keeps this list in a hash table however long it is.
+		SELECT unnest(ARRAY(SELECT r.resource_id::text FROM requests AS r))
 	), events AS (
-		-- OFFSET 0 keeps this a scan of one partition for each day, and IS TRUE keeps the requests in a hash table.
+		-- OFFSET 0 keeps this a scan of one partition for each day.
 		SELECT e.* FROM days, LATERAL (
-			SELECT coalesce(o.aggregate_id, o.partition_key) AS subject,
+			SELECT CASE WHEN o.aggregate_id IN (TABLE resources) THEN o.aggregate_id ELSE o.partition_key END AS resource_id,
 				o.seq, o.event_id, o.event_type, o.topic, o.published_at, o.kafka_partition, o.kafka_offset
 			FROM idem.outbox AS o
-			WHERE o.slot = days.slot AND (coalesce(o.aggregate_id, o.partition_key) IN (SELECT r.resource_id::text FROM requests AS r)) IS TRUE
+			WHERE o.slot = days.slot AND (o.aggregate_id IN (TABLE resources) OR o.partition_key IN (TABLE resources))
 			OFFSET 0) AS e
 	)
 	SELECT r.idempotency_key, r.operation, r.created_at, r.state, r.response_status, r.resource_id,
 		e.event_id, e.event_type, e.topic, e.published_at, e.kafka_partition, e.kafka_offset
 	FROM requests AS r
-	LEFT JOIN events AS e ON e.subject = r.resource_id::text
+	LEFT JOIN events AS e ON e.resource_id = r.resource_id::text
 	ORDER BY r.created_at, r.idempotency_key, e.seq;
 END;
 COMMENT ON FUNCTION @extschema@.idem_trace(idem.id) IS 'the requests of a principal, each with its events and where Kafka has them';
@@ -51,10 +54,12 @@ COMMENT ON FUNCTION @extschema@.idem_trace(idem.id) IS 'the requests of a princi
 --
 -- Each consumer that has met the event has a row, with the first of these states that applies:
 --
---	applied				its effect has committed
---	dead, held, requeued, discarded		it is a dead letter
---	retrying			an attempt has failed, and "since" is the time of the next one
---	forgotten			the inbox has deleted ids of that age, and no longer knows
+--	dead, held, requeued	it is an open dead letter.  As for idem-audit, that counts even if the inbox has the id, since
+--							an effect that committed too early may be incomplete
+--	applied					its effect has committed
+--	discarded				it was a dead letter
+--	retrying				an attempt has failed, and "since" is the time of the next one
+--	forgotten				the inbox has deleted ids of that age, and no longer knows.  Only a version 7 UUID tells its age
 --
 -- cause is Kafka's error for an event of the outbox, and as in idem.open_letters for an open dead letter.
 --
@@ -87,17 +92,18 @@ BEGIN ATOMIC
 	UNION ALL
 	SELECT c.name, known.state, known.since, known.cause, known.topic, known.kafka_partition, known.kafka_offset
 	FROM consumers AS c, event, LATERAL (
-		SELECT 1, 'applied', i.applied_at, NULL::text, NULL::text, NULL::integer, NULL::bigint
+		SELECT 2, 'applied', i.applied_at, NULL::text, NULL::text, NULL::integer, NULL::bigint
 		FROM idem.inbox AS i WHERE i.consumer = c.name AND i.event_id = event.id AND i.slot = event.slot
 		UNION ALL
-		SELECT 2, CASE WHEN l.held AND l.state = 'dead' THEN 'held' ELSE l.state END, coalesce(l.settled_at, l.created_at),
+		SELECT CASE WHEN l.settled_at IS NULL THEN 1 ELSE 3 END,
+			CASE WHEN l.held AND l.state = 'dead' THEN 'held' ELSE l.state END, coalesce(l.settled_at, l.created_at),
 			CASE WHEN l.settled_at IS NULL THEN idem.letter_cause(l.error, l.held) END, l.topic, l.kafka_partition, l.kafka_offset
 		FROM idem.dead_letter AS l WHERE l.consumer = c.name AND l.event_id = event.id
 		UNION ALL
-		SELECT 3, 'retrying', a.retry_at, NULL, NULL, NULL, NULL
+		SELECT 4, 'retrying', a.retry_at, NULL, NULL, NULL, NULL
 		FROM idem.inbox_attempt AS a WHERE a.consumer = c.name AND a.event_id = event.id AND a.attempts > 0
 		UNION ALL
-		SELECT 4, 'forgotten', NULL, NULL, NULL, NULL, NULL
+		SELECT 5, 'forgotten', NULL, NULL, NULL, NULL, NULL
 		FROM idem.inbox_forgotten AS f WHERE f.consumer = c.name AND f.slot = event.slot AND event.id BETWEEN f.first_id AND f.last_id
 		ORDER BY 1 LIMIT 1) AS known (rank, state, since, cause, topic, kafka_partition, kafka_offset)
 	ORDER BY 1 NULLS FIRST;

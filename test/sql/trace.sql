@@ -16,7 +16,7 @@ SELECT idem.grant_rights('support', 'regress_idem_support');
 -- An event of a request, which was written some time ago.
 CREATE FUNCTION pg_temp.event(key text, type text, ago interval, by_key boolean DEFAULT false) RETURNS void LANGUAGE SQL AS $$
 	INSERT INTO idem.outbox (topic, event_type, partition_key, aggregate_id, payload, created_at, slot)
-	SELECT 'shop', type, CASE WHEN by_key THEN resource_id::text ELSE 'customer' END, CASE WHEN NOT by_key THEN resource_id END,
+	SELECT 'shop', type, CASE WHEN by_key THEN resource_id::text ELSE 'customer' END, CASE WHEN by_key THEN 'account' ELSE resource_id::text END,
 		'"secret"', now() - ago, floor(extract(epoch FROM now() - ago) / 86400) % 64
 	FROM idem.idempotency WHERE idempotency_key = key
 $$;
@@ -51,9 +51,10 @@ SELECT idempotency_key, event_type FROM idem_trace('aaaaaaaa-0000-4000-8000-0000
 -- An event
 --
 SELECT inbox_apply('applied', :'paid'), inbox_apply('busy elsewhere', 'another id');
-SELECT count(*) FROM unnest('{dead,requeued,discarded,repaired}'::text[]) AS consumer,
+SELECT count(*) FROM unnest('{dead,requeued,discarded,committed early,resent}'::text[]) AS consumer,
 	inbox_fail(consumer, 'shop', 3, 77, 'KeyError: secret', :'paid', 'k', max_attempts => 1);
-SELECT inbox_requeue('requeued'), inbox_discard('discarded', reason => 'no'), inbox_apply('repaired', :'paid');
+SELECT inbox_requeue('requeued'), inbox_discard('discarded', reason => 'no'), inbox_apply('committed early', :'paid'),
+	inbox_discard('resent', reason => 'no'), inbox_apply('resent', :'paid');
 SELECT dead FROM inbox_fail('held', 'shop', 3, 76, 'KeyError: secret', 'ahead', 'k', max_attempts => 1);
 SELECT inbox_hold('held', 'shop', 3, 77, :'paid', 'k', '');
 SELECT dead FROM inbox_fail('retrying', 'shop', 3, 77, 'KeyError: secret', :'paid');
@@ -89,7 +90,7 @@ SELECT count(*) FROM (VALUES
 	(2, 'KeyError: ''size''', '\xff01', '\x00000000ff6162', ARRAY['ce_type', '\xfe']::bytea[]),
 	(3, '23503: key (card)=(4111) is not present', NULL, NULL, '{other,ce_type,ce_type,NULL}'),
 	(4, 'card 4111 was declined: no funds', '', 'a\\b', NULL),
-	(5, '4111', NULL, NULL, NULL),
+	(5, '4111111111111111: declined', NULL, NULL, NULL),
 	(6, 'KeyError: 4111', NULL, '{"pin": 1}', NULL),
 	(7, 'KeyError: settled', NULL, NULL, NULL)) AS m (n, error, key, value, headers),
 	inbox_fail('wallet', 't', 0, n, error, ('id ' || n)::bytea, key, value, headers, 1, CASE n WHEN 6 THEN '{pin}'::text[] END);

@@ -323,7 +323,9 @@ END
 	like($node->value($count), qr/^wallet\|KeyError\|dead\|2\|[^|]+\|KeyError: a\|\\377$/m, 'dead letters are counted by cause');
 	is($node->value($requeue_some) . $node->value($discard_some), '21', 'and chosen by it');
 	is($node->value($states), 'requeued requeued discarded requeued dead', 'the discard spares one that is requeued');
-	is($node->value($undo), 1, 'it is undone');
+	$node->value(q{SELECT inbox_fail('wallet', 'shop.orders', 0, 6, 'no', 'masked', value => '{"pin": 1}', max_attempts => 1, mask => '{pin}');
+		SELECT inbox_discard('wallet', 'masked', reason => 'test orders')});
+	is($node->value($undo), 1, 'it is undone, though a masked letter had the same reason');
 	is($node->value($requeued), 'wallet|shop.orders||4', 'and the requeued ones are listed');
 	$node->value("SELECT inbox_fail('wallet', 'shop.orders', 0, 9, 'KeyError: f', 'failing')") foreach 1, 2;
 	is($node->value($failing), 'wallet|1|2', 'so is a message that holds its partition');

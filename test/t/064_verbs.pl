@@ -76,6 +76,9 @@ wait_until('only its key waits, which need not page', sub { $operator->query($al
 $node->while_relay_held(sub {
 	$node->emit('shop.small', key => 'free', payload => 0);
 	is($operator->query($all_held), 0, 'unless the relay stalls, and another key waits too');
+	$node->value(q{INSERT INTO idem.outbox (topic, partition_key, payload) SELECT 'shop.small', 'k', '3' FROM generate_series(1, 10000)});
+	is($operator->query($all_held), 0, 'also behind many held events');
+	$node->value(q{DELETE FROM idem.outbox WHERE topic = 'shop.small' AND payload = '3'});
 });
 wait_until('the other key is published', sub { values_read('shop.small') eq '0' });
 $node->value($shrink =~ s/[-0-9a-f]{36}/$oversized/r);

@@ -3020,10 +3020,11 @@ BEGIN
 
 	IF requeues AND event_id IS NOT NULL THEN
 		SELECT d.state, d.topic, CASE
+			WHEN d.state <> 'discarded' THEN NULL
 			WHEN d.error LIKE by_copy THEN 'Another copy of the event was applied.'
 			WHEN idem.inbox_has(consumer, event_id) THEN 'The inbox has its id, so the event was applied.'
 			WHEN d.masked THEN 'A masked letter is incomplete: have the event sent again.'
-			WHEN NOT has_evidence THEN 'Check that nobody has applied it by hand. If its effect is missing, say how you know in evidence.'
+			WHEN NOT has_evidence THEN 'It may have been applied by hand, or before the inbox deleted its id. If its effect is missing, say how you know in evidence.'
 			END AS obstacle
 		INTO letter
 		FROM idem.dead_letter AS d WHERE d.consumer = consumer AND d.event_id = event_id;
@@ -3602,10 +3603,14 @@ END
 $$;
 COMMENT ON FUNCTION idem.readable(bytea) IS 'internal: UTF-8 as text, and other bytes with octal escapes';
 
--- The packages write "Class: message".  Any other text may quote the message, which the kind "support" must not see.
+-- The packages write "Class: message" or "SQLSTATE: message".  Any other text may quote the message, which the kind "support" must not see.
 CREATE OR REPLACE FUNCTION idem.letter_cause(error text, held boolean) RETURNS text
 	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
-	RETURN CASE WHEN held THEN 'held' ELSE coalesce(substring(error FROM '^([[@colon@alnum:]_.$]{1,200}):'), 'other') END;
+	RETURN CASE
+		WHEN held THEN 'held'
+		WHEN error ~ '^([[@colon@alpha:]_][[@colon@alnum:]_.$]*|[0-9A-Z]{5}):' THEN split_part(error, ':', 1)
+		ELSE 'other'
+	END;
 COMMENT ON FUNCTION idem.letter_cause(text, boolean) IS 'internal: the class of the error of a dead letter';
 
 DO $view$
@@ -4004,8 +4009,8 @@ CREATE OR REPLACE FUNCTION idem.reported_figures(OUT name text, OUT label text, 
 	LANGUAGE plpgsql VOLATILE PARALLEL SAFE ROWS 25;
 COMMENT ON FUNCTION idem.reported_figures() IS 'internal: the figures that the relay reports';
 
--- Whether each waiting event has a parked one of its key.  It asks the table, since a frozen relay can't tell.  While
--- nothing is published, waiting events collect at the outbox's end, so the newest 1,000 rows stand for all.
+-- Whether each waiting event has a parked one of its key.  It asks the table, since a frozen relay can't tell.  It reads
+-- only the newest 10,000 rows, so the answer is false if an older event waits.
 CREATE OR REPLACE FUNCTION idem.all_held() RETURNS boolean
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 	SET lock_timeout = '1ms' SET enable_seqscan = off SET enable_sort = off SET jit = off
@@ -4016,13 +4021,12 @@ BEGIN
 	IF NOT EXISTS (SELECT FROM pg_class WHERE oid = 'idem.outbox'::regclass AND pg_has_role(relowner, current_user, 'USAGE')) THEN
 		RAISE EXCEPTION 'the extension "idem" was dropped' USING ERRCODE = 'undefined_table';
 	END IF;
-	RETURN NOT EXISTS (
-		SELECT topic, partition_key
-		FROM (SELECT topic, partition_key, published_at, parked_at FROM idem.outbox ORDER BY seq DESC LIMIT 1000) AS newest
-		WHERE published_at IS NULL AND parked_at IS NULL
-		EXCEPT
-		(SELECT topic, partition_key FROM idem.outbox
-		WHERE parked_at IS NOT NULL AND published_at IS NULL AND partition_key IS NOT NULL LIMIT 10000));
+	RETURN (
+		SELECT bool_and(is_held IS TRUE) AND min(created_at) <= (SELECT oldest FROM idem.outbox_waiting())
+		FROM (SELECT topic, partition_key, created_at, published_at, parked_at FROM idem.outbox ORDER BY seq DESC LIMIT 10000) AS newest,
+			LATERAL (SELECT (newest.topic, newest.partition_key) IN (
+				SELECT p.topic, p.partition_key FROM idem.outbox AS p WHERE p.parked_at IS NOT NULL AND p.published_at IS NULL LIMIT 10000)) AS k (is_held)
+		WHERE published_at IS NULL AND parked_at IS NULL) IS TRUE;
 EXCEPTION WHEN lock_not_available THEN
 	RETURN false;		-- monitoring does not wait for a locked outbox
 END
@@ -4280,7 +4284,7 @@ DECLARE
 		SELECT f.name, CASE WHEN f.label IS NULL THEN '{}' ELSE jsonb_build_object(d.label, f.label) END, f.value, d.kind, d.help
 		FROM idem.relay_figures() AS f JOIN (VALUES
 			('idem_outbox_in_flight_bytes', NULL, 'gauge', 'bytes of the events that were sent to Kafka and are not marked as published yet, with the memory that the relay needs for them'),
-			('idem_outbox_all_held', NULL, 'gauge', '1 while there are held keys, and none of the newest 1,000 events waits for any other reason'),
+			('idem_outbox_all_held', NULL, 'gauge', '1 while all waiting events are behind a parked event of their key, and among the newest 10,000 of the outbox'),
 			('idem_relay_program_failures_total', NULL, 'counter', 'Kafka programs that crashed, were killed, hung or could not be started'),
 			('idem_relay_failures_total', 'class', 'counter', 'delivery reports with an error, by class of error; these events are sent again'),
 			('idem_publish_seconds_bucket', 'le', 'histogram', 'events by the seconds from created_at until Kafka acknowledged them; an event with an old created_at counts as slow'),
@@ -4381,7 +4385,7 @@ EXECUTE $idem_file$
 -- idem_trace(principal_id) -> rows, oldest first
 --
 -- The requests and scheduled calls of a principal.  Each has a row for each of its events, or one row without an event.
--- An event belongs to a request if its aggregate_id, or without one its key, is the request's resource_id.
+-- An event belongs to a request if its aggregate_id, or else its key, is the request's resource_id.
 --
 -- It reads only the outbox's partitions of the UTC days from a request's claim to its completion, so it does not find an
 -- event that was written on a later day.  Nor does it find what the sweep has removed.  Raises 22004, 22023.
@@ -4400,19 +4404,22 @@ BEGIN ATOMIC
 		-- The transaction may write its event a little before the claim, or after the completion.
 		SELECT DISTINCT slot
 		FROM requests AS r, idem.outbox_slots(r.created_at - interval '1 min', coalesce(r.completed_at, now()) + interval '1 min') AS slot
+	), resources AS (
+		-- The planner takes an array for small, so it keeps this list in a hash table however long it is.
+		SELECT unnest(ARRAY(SELECT r.resource_id::text FROM requests AS r))
 	), events AS (
-		-- OFFSET 0 keeps this a scan of one partition for each day, and IS TRUE keeps the requests in a hash table.
+		-- OFFSET 0 keeps this a scan of one partition for each day.
 		SELECT e.* FROM days, LATERAL (
-			SELECT coalesce(o.aggregate_id, o.partition_key) AS subject,
+			SELECT CASE WHEN o.aggregate_id IN (TABLE resources) THEN o.aggregate_id ELSE o.partition_key END AS resource_id,
 				o.seq, o.event_id, o.event_type, o.topic, o.published_at, o.kafka_partition, o.kafka_offset
 			FROM idem.outbox AS o
-			WHERE o.slot = days.slot AND (coalesce(o.aggregate_id, o.partition_key) IN (SELECT r.resource_id::text FROM requests AS r)) IS TRUE
+			WHERE o.slot = days.slot AND (o.aggregate_id IN (TABLE resources) OR o.partition_key IN (TABLE resources))
 			OFFSET 0) AS e
 	)
 	SELECT r.idempotency_key, r.operation, r.created_at, r.state, r.response_status, r.resource_id,
 		e.event_id, e.event_type, e.topic, e.published_at, e.kafka_partition, e.kafka_offset
 	FROM requests AS r
-	LEFT JOIN events AS e ON e.subject = r.resource_id::text
+	LEFT JOIN events AS e ON e.resource_id = r.resource_id::text
 	ORDER BY r.created_at, r.idempotency_key, e.seq;
 END;
 COMMENT ON FUNCTION "public".idem_trace(text) IS 'the requests of a principal, each with its events and where Kafka has them';
@@ -4425,10 +4432,12 @@ COMMENT ON FUNCTION "public".idem_trace(text) IS 'the requests of a principal, e
 --
 -- Each consumer that has met the event has a row, with the first of these states that applies:
 --
---	applied				its effect has committed
---	dead, held, requeued, discarded		it is a dead letter
---	retrying			an attempt has failed, and "since" is the time of the next one
---	forgotten			the inbox has deleted ids of that age, and no longer knows
+--	dead, held, requeued	it is an open dead letter.  As for idem-audit, that counts even if the inbox has the id, since
+--							an effect that committed too early may be incomplete
+--	applied					its effect has committed
+--	discarded				it was a dead letter
+--	retrying				an attempt has failed, and "since" is the time of the next one
+--	forgotten				the inbox has deleted ids of that age, and no longer knows.  Only a version 7 UUID tells its age
 --
 -- cause is Kafka's error for an event of the outbox, and as in idem.open_letters for an open dead letter.
 --
@@ -4461,17 +4470,18 @@ BEGIN ATOMIC
 	UNION ALL
 	SELECT c.name, known.state, known.since, known.cause, known.topic, known.kafka_partition, known.kafka_offset
 	FROM consumers AS c, event, LATERAL (
-		SELECT 1, 'applied', i.applied_at, NULL::text, NULL::text, NULL::integer, NULL::bigint
+		SELECT 2, 'applied', i.applied_at, NULL::text, NULL::text, NULL::integer, NULL::bigint
 		FROM idem.inbox AS i WHERE i.consumer = c.name AND i.event_id = event.id AND i.slot = event.slot
 		UNION ALL
-		SELECT 2, CASE WHEN l.held AND l.state = 'dead' THEN 'held' ELSE l.state END, coalesce(l.settled_at, l.created_at),
+		SELECT CASE WHEN l.settled_at IS NULL THEN 1 ELSE 3 END,
+			CASE WHEN l.held AND l.state = 'dead' THEN 'held' ELSE l.state END, coalesce(l.settled_at, l.created_at),
 			CASE WHEN l.settled_at IS NULL THEN idem.letter_cause(l.error, l.held) END, l.topic, l.kafka_partition, l.kafka_offset
 		FROM idem.dead_letter AS l WHERE l.consumer = c.name AND l.event_id = event.id
 		UNION ALL
-		SELECT 3, 'retrying', a.retry_at, NULL, NULL, NULL, NULL
+		SELECT 4, 'retrying', a.retry_at, NULL, NULL, NULL, NULL
 		FROM idem.inbox_attempt AS a WHERE a.consumer = c.name AND a.event_id = event.id AND a.attempts > 0
 		UNION ALL
-		SELECT 4, 'forgotten', NULL, NULL, NULL, NULL, NULL
+		SELECT 5, 'forgotten', NULL, NULL, NULL, NULL, NULL
 		FROM idem.inbox_forgotten AS f WHERE f.consumer = c.name AND f.slot = event.slot AND event.id BETWEEN f.first_id AND f.last_id
 		ORDER BY 1 LIMIT 1) AS known (rank, state, since, cause, topic, kafka_partition, kafka_offset)
 	ORDER BY 1 NULLS FIRST;
