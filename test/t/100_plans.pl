@@ -131,7 +131,7 @@ my @calls = (
 	[ 'idem_claim_newest', "SELECT idem_schedule('c', 'n#', 'newest')", "SELECT idem_claim_newest('newest')" ],
 	[ 'idem_defer', "SELECT idem_defer('c', 'j#', attempt, 'refused', '1 day', not_sent => true) FROM " . claim('j#') ],
 	[ 'inbox_discard', 'SELECT ' . fail_message('bad #', 1), "SELECT inbox_discard('c', 'bad #', reason => 'bad')" ],
-	[ 'a discard that is undone', "SELECT inbox_requeue('c', 'bad #', evidence => '1')" ]);
+	[ 'a discard that is undone', "SELECT inbox_requeue('c', 'bad #', evidence => '1')", "SELECT inbox_discard('c', 'bad #', reason => 'bad')" ]);
 
 # These read all that is open, but nothing that is settled.
 my @lists = (
