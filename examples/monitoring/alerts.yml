@@ -271,9 +271,9 @@ groups:
           summary: In group {{ $labels.consumergroup }}, {{ $value }} records of {{ $labels.topic }} have waited for over ten minutes
           action: >-
             Check that the consumer is running, and start it if not. If it is, run "SELECT consumer, count(*), max(attempts)
-            FROM idem.inbox_attempt WHERE attempts > 0 GROUP BY 1;" in its database, since each failing message holds up its
-            partition until you fix the bug or lower max_attempts. Raise its concurrency or batch size only if nothing
-            fails.
+            FROM idem.inbox_attempt WHERE attempts > 0 AND retry_at > now() - interval '2 min' GROUP BY 1;" in its database,
+            since each failing message holds up its partition until you fix the bug or lower max_attempts. Raise its
+            concurrency or batch size only if nothing fails.
           runbook_url: docs/troubleshooting.md#a-consumer-is-behind-or-stopped
 
       - alert: IdemConsumerMissing

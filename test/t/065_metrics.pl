@@ -66,7 +66,7 @@ foreach my $file (qw(alerts.yml dashboard.json))
 }
 
 # Each alert leads to a section of the manual.  In a release's archive, the path follows the repository's address.
-foreach my $rule (slurp_file("$root/examples/monitoring/alerts.yml") =~ /^ +- alert: (.*?)(?=^ +- |\z)/msg)
+foreach my $rule (slurp_file("$root/examples/monitoring/alerts.yml") =~ /^ +- alert: (.*?)(?=^ +- \w+: |\z)/msg)
 {
 	my ($alert) = $rule =~ /^(\w+)/;
 	my ($page, $anchor) = $rule =~ m{^ +runbook_url: (?:https://\S+/)?(docs/[\w-]+\.md)#([\w-]+)$}m;
