@@ -16,6 +16,7 @@
 . "$IDEM_ROOT/test/libraries/python.sh"
 
 DEBEZIUM_VERSION=3.6.1.Final
+CONNECT_VERSION=4.3.1 # that Debezium uses classes of Kafka that 4.4 no longer has
 CLOUDEVENTS_VERSION=4.0.1
 # The Java package is built with the Spring Boot of its pom.xml, and also run with this one.
 BOOT_4_VERSION=4.2.0
@@ -116,7 +117,7 @@ prepare_kafka() {
 debezium_jars() {
 	local folder
 
-	folder=$(cache_folder "debezium-$DEBEZIUM_VERSION" complete)
+	folder=$(cache_folder "debezium-$DEBEZIUM_VERSION-connect-$CONNECT_VERSION" complete)
 	cached "$folder" complete fetch_debezium "$folder"
 }
 
@@ -208,8 +209,8 @@ go_in() {
 
 # Debezium's connector and the Kafka Connect that runs it.
 fetch_debezium() {
-	fetch_jars "$1" "Debezium $DEBEZIUM_VERSION" "org.apache.kafka:connect-runtime:$KAFKA_VERSION" \
-		"org.apache.kafka:connect-json:$KAFKA_VERSION" "org.apache.kafka:connect-transforms:$KAFKA_VERSION" \
+	fetch_jars "$1" "Debezium $DEBEZIUM_VERSION" "org.apache.kafka:connect-runtime:$CONNECT_VERSION" \
+		"org.apache.kafka:connect-json:$CONNECT_VERSION" "org.apache.kafka:connect-transforms:$CONNECT_VERSION" \
 		"io.debezium:debezium-connector-postgres:$DEBEZIUM_VERSION" \
 		"io.debezium:debezium-embedded:$DEBEZIUM_VERSION" org.slf4j:slf4j-simple:1.7.36
 }

@@ -10,7 +10,7 @@ from sides import less
 from standalone import Standalone
 
 FORMS = 'extension', 'idem-relay'
-# Each side gets a backlog that takes it over ten seconds.
+# Each side gets a backlog that takes it over ten seconds.  On a slow machine, that of idem-relay is cut short.
 BACKLOGS = {'extension': 1_500_000, 'idem-relay': 900_000, 'Debezium': 900_000}
 
 # The times of an event that live.c prints, and the figures between them, each with its goal.
@@ -66,7 +66,7 @@ class Relays(Relay):
             self.faster(f'{form}: drain, against Debezium', results[form], results['Debezium'], 1.5)
             self.figure(f'{form}: memory in a drain (MB), against Debezium',
                         *less(megabytes[form], megabytes['Debezium']), None)
-        shortest = min(self.backlogs[side] / result.speed for side in results for result in results[side])
+        shortest = min(result.rows / result.speed for side in results for result in results[side])
         self.figure('the shortest drain (s), against ten seconds', shortest, 10, shortest / 10, 1)
 
     def latency(self):

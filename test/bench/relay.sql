@@ -27,16 +27,21 @@ BEGIN
 END
 $$;
 
--- hand.fill(target, rows, bytes, keys, topic): unpublished events, a thousand in a
--- transaction, with payloads of so many bytes; target is a table with the columns
--- of the outbox.
-CREATE PROCEDURE hand.fill(target regclass, rows bigint, bytes integer, keys bigint, topic text)
+-- hand.fill(target, rows, bytes, keys, topic, time_limit): unpublished events, a thousand
+-- in a transaction, with payloads of so many bytes; target is a table with the columns
+-- of the outbox.  It stops early when the time is up, and returns how many it wrote.
+CREATE PROCEDURE hand.fill(target regclass, INOUT rows bigint, bytes integer, keys bigint, topic text,
+	time_limit interval DEFAULT NULL)
 LANGUAGE plpgsql AS $$
 DECLARE
 	pad text := CASE WHEN bytes < 1000 THEN $sql$ repeat(md5(i::text), $3 / 32 + 1) $sql$
 		ELSE 'hand.pad(i, $3)' END;
 BEGIN
 	FOR n IN 0 .. rows - 1 BY 1000 LOOP
+		IF clock_timestamp() - statement_timestamp() > time_limit THEN
+			rows := n;
+			RETURN;
+		END IF;
 		EXECUTE format($sql$
 			INSERT INTO %s (topic, partition_key, aggregate_type, aggregate_id, event_type, payload)
 			SELECT $1, 'key-' || i %% $2, 'order', 'key-' || i %% $2, 'order-placed',

@@ -49,6 +49,7 @@ class Drain:
     """What a drain came to."""
 
     def __init__(self, rows, seconds, cpu_usec_per_row, memory=0, wal_bytes=0):
+        self.rows = rows
         self.speed = rows / seconds
         self.cpu = cpu_usec_per_row
         self.memory = memory
@@ -60,6 +61,7 @@ class Sides(Turns):
         super().__init__(quick)
         self.database = 'bench'
         self.topics = 0
+        self.longest_fill = None    # of the outbox, during which the relay is stopped
         self.kafka = self.db = self.logical = None
 
     # Before and after.
@@ -159,9 +161,15 @@ class Sides(Turns):
     # Drains: how fast a backlog goes out.
 
     def fill(self, table, rows, bytes=EVENT_BYTES, keys=KEYS, topic='t', keep=False):
+        """Returns the number of rows, which is lower if longest_fill has passed."""
         if not keep:
             self.db.execute(f'TRUNCATE {table}')
-        self.db.execute('CALL hand.fill(%s::regclass, %s, %s, %s, %s)', (table, rows, bytes, keys, topic))
+        time_limit = self.longest_fill if table == 'idem.outbox' else None
+        written, = self.db.execute('CALL hand.fill(%s::regclass, %s, %s, %s, %s, %s::interval)',
+                                   (table, rows, bytes, keys, topic, time_limit)).fetchone()
+        if written < rows:
+            say(f'the backlog has {written:,} rows instead of {rows:,}, which is what {time_limit} allowed')
+        return written
 
     def let_go(self, rows, patience=120):
         """Lets a relay that was stopped go on, and waits until that many rows are
@@ -193,7 +201,7 @@ class Sides(Turns):
         topic = topic or self.topic()
         progress = Progress(self.kafka, topic)
         with self.stopped():
-            self.fill('idem.outbox', rows, topic=topic, **shape)
+            rows = self.fill('idem.outbox', rows, topic=topic, **shape)
             result = self.let_go(rows)
         if progress.records() != rows:
             raise Failed(f'{progress.records()} records of {rows} rows')
@@ -223,7 +231,7 @@ class Sides(Turns):
             self.logical.execute(script('debezium.sql'))
             self.logical.execute('SET synchronous_commit = off')
         say('starting Debezium ...')
-        jars = [os.environ['BENCH_DEBEZIUM_JARS'], os.environ['BENCH_KAFKA_JARS']]
+        jars = [os.environ['BENCH_DEBEZIUM_JARS']]
         connector = Debezium(FOLDER, jars, self.kafka, dict(LOGICAL, port=port), 'public.outbox')
 
         def streams():

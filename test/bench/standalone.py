@@ -23,6 +23,7 @@ class Standalone(Relay):
         super().__init__(quick)
         self.program = None
         # The relay is stopped while a backlog is written, and would lose its session after 45 s.
+        self.longest_fill = '30 s'
         self.rows = 100_000 if quick else 200_000
         self.rounds = 3
         self.live_seconds = 5 if quick else 20
@@ -91,10 +92,10 @@ class Standalone(Relay):
                 self.fill('idem.outbox', 1, topic=topic, keep=True)
                 self.let_go(1)
             with self.stopped():
-                self.fill('idem.outbox', self.rows, topic=topic, keep=True)
+                rows = self.fill('idem.outbox', self.rows, topic=topic, keep=True)
                 if not when_empty:
                     self.db.execute('ANALYZE idem.outbox')
-                return self.let_go(self.rows)
+                return self.let_go(rows)
 
         results = self.turns('burst', {'empty': lambda: drain(True), 'full': lambda: drain(False)})
         self.faster('burst onto an empty leaf, against an ordinary drain', *results.values(), 0.8)
@@ -103,9 +104,9 @@ class Standalone(Relay):
         for partitions in 1, 6:
             with Link(PORT, 0) as link:
                 with self.through(link):
-                    self.drain(self.rows, self.topic(partitions))
+                    rows = self.drain(self.rows, self.topic(partitions)).rows
                 self.figure(f'payloads fetched per event, {plural(partitions, "partition")}, against its limit',
-                            *less([link.payloads() / self.rows], [1.1]), 1)
+                            *less([link.payloads() / rows], [1.1]), 1)
 
     def live_with_cpu(self, live, pid):
         """Latencies from INSERT to consumer at 300 events/s, and the per cent of a core that a process takes."""
@@ -161,8 +162,8 @@ class Standalone(Relay):
                 topic = self.topic()
                 self.db.execute('CHECKPOINT')
                 with self.stopped():
-                    self.fill('idem.outbox', self.rows, topic=topic, keep=True)
-                    yield self.let_go(self.rows)
+                    rows = self.fill('idem.outbox', self.rows, topic=topic, keep=True)
+                    yield self.let_go(rows)
 
         size = 200_000 if self.quick else 5_000_000
         self.db.execute('TRUNCATE idem.outbox')

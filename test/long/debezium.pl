@@ -57,7 +57,7 @@ sub start_debezium
 		transforms.outbox.type=io.debezium.transforms.outbox.EventRouter
 		END
 	my $connect = start(qw(java -Xmx512m -XX:TieredStopAtLevel=1 -Dorg.slf4j.simpleLogger.defaultLogLevel=warn -cp),
-		"$jars/*:$ENV{IDEM_KAFKA_JARS}/*", 'org.apache.kafka.connect.cli.ConnectStandalone', map { "$folder/$_.properties" } qw(worker connector));
+		"$jars/*", 'org.apache.kafka.connect.cli.ConnectStandalone', map { "$folder/$_.properties" } qw(worker connector));
 	wait_until('Debezium streams', sub { return $node->value(q{SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'}) });
 	return $connect;
 }
