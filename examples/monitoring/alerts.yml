@@ -144,8 +144,8 @@ groups:
           summary: Consumer {{ $labels.consumer }} in database {{ $labels.database }} has {{ $value }} open dead letters
           action: >-
             Run "SELECT cause, count(*) FROM idem.open_letters WHERE consumer = '{{ $labels.consumer }}' AND state <>
-            'requeued' GROUP BY 1;". Fix each cause and call inbox_requeue for its letters, or give them up with
-            inbox_discard.
+            'requeued' GROUP BY 1;". Fix each cause and call inbox_requeue for its letters. Give up the others with
+            inbox_discard and their ids, since without an id it also takes the requeued ones.
           runbook_url: docs/troubleshooting.md#dead-letters
 
       - record: idem:dead_letters_not_requeued
@@ -164,7 +164,7 @@ groups:
           action: >-
             Run "SELECT cause, count(*) FROM idem.open_letters WHERE consumer = '{{ $labels.consumer }}' AND state <>
             'requeued' GROUP BY 1;". Fix the cause that is new or has grown, and call inbox_requeue for its letters, or give
-            them up with inbox_discard.
+            them up with inbox_discard and their ids.
           runbook_url: docs/troubleshooting.md#dead-letters
 
       - alert: IdemLettersStayRequeued

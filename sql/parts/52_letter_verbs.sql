@@ -72,7 +72,7 @@ BEGIN
 	IF was_requeued IS NOT NULL THEN
 		RAISE WARNING 'this discard includes requeued letters that their consumer has not applied yet: %', cardinality(was_requeued)
 			USING DETAIL = 'After the discard, its row in idem.resolution lists their ids as "was_requeued".',
-				HINT = 'To keep them, roll back and discard the others by id. Or take each back with inbox_requeue, its id and evidence.';
+				HINT = 'To keep them, discard the others by id instead. If this has committed, see "Undo a discard" in docs/troubleshooting.md.';
 	END IF;
 	IF dry_run THEN
 		RETURN cardinality(ids);

@@ -271,7 +271,9 @@ SELECT idem_mark_unknown('fay', 'key-1', attempt) FROM idem.idempotency WHERE pr
 SELECT idem_resolve('fay', 'key-1', 'completed', '{}', 201, '{}');
 END
 	is($node->value($trace), 'COMPLETED|', 'a completed request lacks its event');
-	$node->value("SET ROLE shop_operator;\n" . $repair =~ s/[-0-9a-f]{36}/$payment/r) foreach 1, 2;
+	is($node->value("BEGIN; UPDATE idem.idempotency SET verdict = 'not_applied' WHERE principal_id = 'fay';\n${repair}ROLLBACK"), '',
+		'the repair authorizes no payment that was not charged');
+	$node->value("SET ROLE shop_operator;\n$repair") foreach 1, 2;
 	is($node->value($trace), 'COMPLETED|payments.payment-authorized', 'the repair writes it once');
 	is($node->value("SELECT state FROM payment WHERE payment_id = '$payment'"), 'AUTHORIZED', 'with the payment');
 }
