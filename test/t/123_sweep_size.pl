@@ -142,7 +142,7 @@ END
 sweep();
 is($node->value('SELECT count(*), max(bytes) - min(bytes) FROM memory'), '7|0', 'no batch leaves its result in memory');
 
-# ---- ids that only look like version 7: see docs/limits.md ----
+# ---- ids that only look like version 7: see docs/consumers.md ----
 
 # Their leaf is the same, and the last id lies between the others.
 my ($lowest, $highest, $between) = map { sprintf '%012x7abc9def0123456789ab', ($day - 64 * $_) * 86_400_000 } 300, 100, 200;
