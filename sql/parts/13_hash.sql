@@ -1,6 +1,8 @@
 --
 -- Canonical JSON and the request hash
 --
+-- In the plain SQL install, the hashes of text and bytea prevent parallel queries.
+--
 
 -- idem_canonical(body, mode) -> text
 --

@@ -8,6 +8,9 @@
 -- milliseconds, 12 bits of the fraction (section 6.2, method 3), 62 random
 -- bits.  In one session, each value is greater than the one before.  (PARALLEL RESTRICTED, since two
 -- workers of a parallel query do not know what the other has made.)
+--
+-- In the plain SQL install, the values increase only while the clock does not step back, and the function prevents
+-- parallel queries.
 CREATE OR REPLACE FUNCTION @extschema@.idem_uuid7() RETURNS uuid
 	AS 'MODULE_PATHNAME', 'idem_uuid7'
 	LANGUAGE C VOLATILE PARALLEL RESTRICTED;

@@ -103,7 +103,8 @@ COMMENT ON COLUMN idem.idem_http.body IS 'body to send';
 --
 -- In the plain SQL install, a new claim above READ COMMITTED uses a subtransaction, and raises 40001 after
 -- waiting 50 ms for a lock.  A 40001 may lack a hint there, and a bad SET idem.lease fails only at the next
--- claim.  Truncating idem.idempotency later in the same transaction raises 55006.
+-- claim.  Truncating idem.idempotency later in the same transaction raises 55006.  Attempt numbers jump to 16
+-- digits there after a crash, as well as after a failover.
 CREATE OR REPLACE FUNCTION @extschema@.idem_try_insert(
 	principal_id idem.id,
 	idempotency_key idem.id,

@@ -6,6 +6,9 @@
 -- 64 (the slot).  All leaves exist from the start.  So no insert fails because a leaf is missing, and
 -- pg_dump knows all of them.
 --
+-- In the plain SQL install, the table has one more column, xid.  With row_security = off, as in a restore, its CHECK
+-- skips the roles that may update it.
+--
 
 -- idem.outbox_slot() -> smallint
 --

@@ -30,7 +30,8 @@
 -- Raises 25001 (inside a transaction block, or called by a function), 42P01 (the extension was
 -- dropped meanwhile), 57014 (cancelled).
 --
--- The plain SQL install raises 2D000 in place of 25001 if lc_messages is not English.
+-- The plain SQL install raises 2D000 in place of 25001 if lc_messages is not English.  It blocks the writers of an expired
+-- partition of the outbox while it counts the rows, and its readers for up to 100 ms.
 CREATE OR REPLACE PROCEDURE @extschema@.idem_sweep(
 	INOUT records bigint DEFAULT NULL,
 	INOUT responses bigint DEFAULT NULL,

@@ -2,7 +2,7 @@
 -- For the tests of applications
 --
 -- The mark of a test database is a pause with the reason "tests".  So its relay publishes nothing, a clone
--- inherits it, and a dump leaves it out.
+-- inherits it, and a dump leaves it out.  A dump of the plain SQL install has the pauses, so there the database stays marked.
 --
 
 -- For superusers: marks this database as one for tests.  Raises 55000 if it is template1, or if idem has rows in it.

@@ -311,6 +311,8 @@ EXECUTE $idem_file$
 --
 -- Canonical JSON and the request hash
 --
+-- In the plain SQL install, the hashes of text and bytea prevent parallel queries.
+--
 
 -- idem_canonical(body, mode) -> text
 --
@@ -614,6 +616,9 @@ EXECUTE $idem_file$
 -- milliseconds, 12 bits of the fraction (section 6.2, method 3), 62 random
 -- bits.  In one session, each value is greater than the one before.  (PARALLEL RESTRICTED, since two
 -- workers of a parallel query do not know what the other has made.)
+--
+-- In the plain SQL install, the values increase only while the clock does not step back, and the function prevents
+-- parallel queries.
 CREATE OR REPLACE FUNCTION "public".idem_uuid7() RETURNS uuid
 	AS $$ BEGIN RAISE feature_not_supported USING MESSAGE = 'the plain SQL install of idem does not have idem_uuid7'; END $$
 	LANGUAGE plpgsql VOLATILE PARALLEL RESTRICTED;
@@ -869,7 +874,8 @@ COMMENT ON TYPE idem.idem_http IS 'an HTTP answer to send';
 --
 -- In the plain SQL install, a new claim above READ COMMITTED uses a subtransaction, and raises 40001 after
 -- waiting 50 ms for a lock.  A 40001 may lack a hint there, and a bad SET idem.lease fails only at the next
--- claim.  Truncating idem.idempotency later in the same transaction raises 55006.
+-- claim.  Truncating idem.idempotency later in the same transaction raises 55006.  Attempt numbers jump to 16
+-- digits there after a crash, as well as after a failover.
 CREATE OR REPLACE FUNCTION "public".idem_try_insert(
 	principal_id text,
 	idempotency_key text,
@@ -1996,6 +2002,9 @@ EXECUTE $idem_file$
 -- well.  A row goes to the leaf of the UTC day on which it is inserted: the number of the day modulo
 -- 64 (the slot).  All leaves exist from the start.  So no insert fails because a leaf is missing, and
 -- pg_dump knows all of them.
+--
+-- In the plain SQL install, the table has one more column, xid.  With row_security = off, as in a restore, its CHECK
+-- skips the roles that may update it.
 --
 
 -- idem.outbox_slot() -> smallint
@@ -3674,7 +3683,8 @@ EXECUTE $idem_file$
 -- Raises 25001 (inside a transaction block, or called by a function), 42P01 (the extension was
 -- dropped meanwhile), 57014 (cancelled).
 --
--- The plain SQL install raises 2D000 in place of 25001 if lc_messages is not English.
+-- The plain SQL install raises 2D000 in place of 25001 if lc_messages is not English.  It blocks the writers of an expired
+-- partition of the outbox while it counts the rows, and its readers for up to 100 ms.
 CREATE OR REPLACE PROCEDURE "public".idem_sweep(
 	INOUT records bigint DEFAULT NULL,
 	INOUT responses bigint DEFAULT NULL,
@@ -4516,7 +4526,7 @@ EXECUTE $idem_file$
 -- For the tests of applications
 --
 -- The mark of a test database is a pause with the reason "tests".  So its relay publishes nothing, a clone
--- inherits it, and a dump leaves it out.
+-- inherits it, and a dump leaves it out.  A dump of the plain SQL install has the pauses, so there the database stays marked.
 --
 
 -- For superusers: marks this database as one for tests.  Raises 55000 if it is template1, or if idem has rows in it.
