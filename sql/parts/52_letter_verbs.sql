@@ -21,6 +21,7 @@ DECLARE
 	changed		uuid[] := '{}';
 	letter		record;
 	left_out	text;
+	old_state	text;
 	was_requeued uuid[];
 	-- Requeuing a letter by its id also undoes a discard.
 	takes_back	boolean := false;
@@ -46,11 +47,9 @@ BEGIN
 		END IF;
 	END IF;
 
-	SELECT coalesce(array_agg(c.id) FILTER (WHERE c.obstacle IS NULL), '{}'), string_agg(DISTINCT c.obstacle, ' '),
-		array_agg(c.id) FILTER (WHERE c.state = 'requeued' AND event_id IS NULL)
-	INTO ids, left_out, was_requeued
+	SELECT coalesce(array_agg(c.id) FILTER (WHERE c.obstacle IS NULL), '{}'), string_agg(DISTINCT c.obstacle, ' ') INTO ids, left_out
 	FROM (
-		SELECT l.event_id, l.state, CASE
+		SELECT l.event_id, CASE
 			WHEN NOT requeues THEN NULL
 			WHEN l.masked THEN 'A masked letter is incomplete: discard it, and then have the event sent again.'
 			WHEN l.maybe_applied AND NOT has_evidence AND NOT idem.inbox_has(l.consumer, l.event_id) THEN
@@ -62,17 +61,12 @@ BEGIN
 			UNION ALL
 			(SELECT * FROM idem.dead_letter AS d WHERE event_id IS NULL AND d.consumer = consumer AND d.settled_at IS NULL AND NOT d.held ORDER BY d.state)) AS l
 		WHERE (l.settled_at IS NULL OR takes_back OR (NOT requeues AND l.error LIKE by_copy))
-			AND l.state <> verdict AND (topic IS NULL OR l.topic = topic)) AS c (id, state, obstacle);
+			AND l.state <> verdict AND (topic IS NULL OR l.topic = topic)) AS c (id, obstacle);
 
 	IF left_out IS NOT NULL AND ids = '{}' AND dry_run IS NOT TRUE THEN
 		RAISE EXCEPTION 'none of these letters can be requeued' USING ERRCODE = 'ID002', HINT = left_out;
 	ELSIF left_out IS NOT NULL THEN
 		RAISE WARNING 'some letters cannot be requeued, and stay dead' USING HINT = left_out;
-	END IF;
-	IF was_requeued IS NOT NULL THEN
-		RAISE WARNING 'this discard includes requeued letters that their consumer has not applied yet: %', cardinality(was_requeued)
-			USING DETAIL = 'After the discard, its row in idem.resolution lists their ids as "was_requeued".',
-				HINT = 'To keep them, discard the others by id instead. If this has committed, see "Undo a discard" in docs/troubleshooting.md.';
 	END IF;
 	IF dry_run THEN
 		RETURN cardinality(ids);
@@ -85,6 +79,7 @@ BEGIN
 
 	-- Each by its whole key: for a list of ids, or a test of settled_at, the planner could read all letters of the consumer.
 	FOR id IN SELECT unnest(ids) ORDER BY 1 LOOP
+		SELECT l.state INTO old_state FROM idem.dead_letter AS l WHERE l.consumer = consumer AND l.event_id = id FOR NO KEY UPDATE;
 		UPDATE idem.dead_letter AS l SET state = verdict, settled_at = CASE WHEN NOT requeues THEN clock_timestamp() END
 		WHERE l.consumer = consumer AND l.event_id = id
 			AND (l.state IN ('dead', 'requeued') OR (takes_back AND l.state = 'discarded') OR (NOT requeues AND l.error LIKE by_copy))
@@ -92,10 +87,18 @@ BEGIN
 		RETURNING l.topic, l.key, l.created_at INTO letter;
 		CONTINUE WHEN NOT FOUND;
 		changed := array_append(changed, id);
+		IF old_state = 'requeued' AND event_id IS NULL THEN
+			was_requeued := array_append(was_requeued, id);
+		END IF;
 		IF NOT requeues THEN
 			PERFORM idem.release_next_letter(consumer, letter.topic, letter.key, letter.created_at);
 		END IF;
 	END LOOP;
+	IF was_requeued IS NOT NULL THEN
+		RAISE WARNING 'discarded letters that were requeued, and not yet applied: %', cardinality(was_requeued)
+			USING DETAIL = 'The discard''s row in idem.resolution lists their ids as "was_requeued".',
+				HINT = 'To keep them, roll back and discard the others by id. If this has committed, see "Undo a discard" in docs/troubleshooting.md.';
+	END IF;
 	INSERT INTO idem.resolution (verdict, evidence, reason, resolved_by, resolved_at)
 	VALUES (verdict, jsonb_strip_nulls(jsonb_build_object(
 			'consumer', consumer, 'topic', topic, 'letters', changed, 'never_applied', evidence, 'was_requeued', was_requeued)),

@@ -119,7 +119,7 @@ SELECT pg_temp.refused('SELECT ' || s) FROM unnest(ARRAY[
 
 :clear;
 
--- A discard without an id warns if it takes requeued letters, also in a dry run, and the audit row names them.
+-- A discard without an id warns if it takes requeued letters, and the audit row names them.
 SELECT pg_temp.fail('wanted', NULL), pg_temp.fail('junk', NULL), pg_temp.fail('single', NULL), pg_temp.fail('elsewhere', NULL, 'u');
 SELECT inbox_requeue('repair', 'wanted'), inbox_requeue('repair', 'single');
 SELECT inbox_discard('repair', 'single', reason => 'by its id'), inbox_discard('repair', topic => 'u', reason => 'all dead');
