@@ -93,12 +93,15 @@ BEGIN ATOMIC
 		stopped_topics bigint, parked bigint, rebuilds bigint, order_violations bigint);
 END;
 
-CREATE OR REPLACE FUNCTION idem.reported_figures(OUT name text, OUT label text, OUT value double precision)
+CREATE OR REPLACE FUNCTION idem.relay_figures(OUT name text, OUT label text, OUT value double precision)
 	RETURNS SETOF record
 	LANGUAGE SQL VOLATILE ROWS 25 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 BEGIN ATOMIC
 	SELECT f ->> 0, f ->> 1, (f ->> 2)::double precision
-	FROM jsonb_array_elements((idem.last_report()).report -> 'figures') AS f;
+	FROM jsonb_array_elements((idem.last_report()).report -> 'figures') AS f
+	UNION ALL
+	SELECT 'idem_outbox_all_held', NULL, CASE WHEN (r.report -> 'held_keys')::bigint > 0 THEN idem.all_held()::integer ELSE 0 END
+	FROM idem.last_report() AS r;
 END;
 
 CREATE OR REPLACE FUNCTION idem.relay_stopped(OUT topic text, OUT cause text,

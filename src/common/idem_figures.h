@@ -157,7 +157,7 @@ idem_all_failures(const IdemRelayFigures *figures)
 	return all;
 }
 
-/* Calls add for each row of idem.reported_figures(). */
+/* Calls add for each row of idem.relay_figures(). */
 static inline void
 idem_list_figures(const IdemRelayFigures *figures,
 				  void (*add) (void *arg, const char *name, const char *label, double value), void *arg)

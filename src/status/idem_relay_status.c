@@ -9,12 +9,17 @@
 
 #include "access/htup_details.h"
 #include "access/xlog.h"
+#include "catalog/dependency.h"
+#include "catalog/namespace.h"
+#include "catalog/pg_proc.h"
 #include "commands/dbcommands.h"
+#include "commands/extension.h"
 #include "fmgr.h"
 #include "funcapi.h"
 #include "miscadmin.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
+#include "utils/syscache.h"
 #include "utils/timestamp.h"
 #include "utils/tuplestore.h"
 
@@ -214,6 +219,19 @@ add_figure(void *arg, const char *name, const char *label, double value)
 	tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 }
 
+/* Calls idem.all_held(), unless the SQL is too old to have it, or the function of that name is not the extension's. */
+static bool
+call_all_held(void)
+{
+	Oid			function = GetSysCacheOid3(PROCNAMEARGSNSP, Anum_pg_proc_oid, CStringGetDatum("all_held"),
+										   PointerGetDatum(buildoidvector(NULL, 0)), ObjectIdGetDatum(get_namespace_oid("idem", true)));
+	Oid			extension = OidIsValid(function) ? getExtensionOfObject(ProcedureRelationId, function) : InvalidOid;
+
+	if (!OidIsValid(extension) || extension != get_extension_oid("idem", true))
+		return false;
+	return DatumGetBool(OidFunctionCall0(function));
+}
+
 /*
  * relay_figures() -> setof record
  *
@@ -236,5 +254,6 @@ relay_figures(PG_FUNCTION_ARGS)
 	}
 	InitMaterializedSRF(fcinfo, 0);
 	idem_list_figures(&copy, add_figure, result);
+	add_figure(result, "idem_outbox_all_held", NULL, copy.held_keys > 0 && call_all_held());
 	return (Datum) 0;
 }

@@ -4012,20 +4012,10 @@ CREATE OR REPLACE FUNCTION idem.kept_leaves(OUT outbox integer, OUT inbox intege
 	LANGUAGE plpgsql VOLATILE PARALLEL SAFE;
 COMMENT ON FUNCTION idem.kept_leaves() IS 'how many partitions still have rows that expired more than a day ago; use the view idem.metrics';
 
--- idem.reported_figures() -> rows: name, label, value
---
--- Figures that the relay of this database reports.  A figure with a label has several rows: one for each class of error,
--- or one for each bucket of a histogram.
-CREATE OR REPLACE FUNCTION idem.reported_figures(OUT name text, OUT label text, OUT value double precision)
-	RETURNS SETOF record
-	AS $$ BEGIN RAISE feature_not_supported USING MESSAGE = 'the plain SQL install of idem does not have relay_figures'; END $$
-	LANGUAGE plpgsql VOLATILE PARALLEL SAFE ROWS 25;
-COMMENT ON FUNCTION idem.reported_figures() IS 'internal: the figures that the relay reports';
-
 -- Whether each waiting event has a parked one of its key.  It asks the table, since a frozen relay can't tell.  It reads
 -- only the newest 10,000 rows, so the answer is false if an older event waits.
 CREATE OR REPLACE FUNCTION idem.all_held() RETURNS boolean
-	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 	SET lock_timeout = '1ms' SET enable_seqscan = off SET enable_sort = off SET jit = off
 AS $$
 BEGIN
@@ -4046,15 +4036,15 @@ END
 $$;
 COMMENT ON FUNCTION idem.all_held() IS 'internal: whether all waiting events are behind a parked one of their key';
 
--- idem.metrics gets new figures through this function, since a new one would be denied to the roles of an earlier release's dump.
+-- idem.relay_figures() -> rows: name, label, value
+--
+-- Figures of the relay of this database.  A figure with a label has several rows: one for each class of error,
+-- or one for each bucket of a histogram.  One is the result of idem.all_held, which idem.metrics can't call itself:
+-- the roles of an earlier release's dump would be denied it.
 CREATE OR REPLACE FUNCTION idem.relay_figures(OUT name text, OUT label text, OUT value double precision)
 	RETURNS SETOF record
-	LANGUAGE SQL VOLATILE PARALLEL UNSAFE ROWS 25 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-BEGIN ATOMIC
-	SELECT * FROM idem.reported_figures()
-	UNION ALL
-	SELECT 'idem_outbox_all_held', NULL, CASE WHEN held_keys > 0 THEN idem.all_held()::integer ELSE 0 END FROM idem.relay_state();
-END;
+	AS $$ BEGIN RAISE feature_not_supported USING MESSAGE = 'the plain SQL install of idem does not have relay_figures'; END $$
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE ROWS 25;
 COMMENT ON FUNCTION idem.relay_figures() IS 'figures of the relay; use the view idem.metrics';
 
 -- idem.relay_stopped() -> rows: topic, cause, since, next_try
@@ -8975,12 +8965,15 @@ BEGIN ATOMIC
 		stopped_topics bigint, parked bigint, rebuilds bigint, order_violations bigint);
 END;
 
-CREATE OR REPLACE FUNCTION idem.reported_figures(OUT name text, OUT label text, OUT value double precision)
+CREATE OR REPLACE FUNCTION idem.relay_figures(OUT name text, OUT label text, OUT value double precision)
 	RETURNS SETOF record
 	LANGUAGE SQL VOLATILE ROWS 25 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 BEGIN ATOMIC
 	SELECT f ->> 0, f ->> 1, (f ->> 2)::double precision
-	FROM jsonb_array_elements((idem.last_report()).report -> 'figures') AS f;
+	FROM jsonb_array_elements((idem.last_report()).report -> 'figures') AS f
+	UNION ALL
+	SELECT 'idem_outbox_all_held', NULL, CASE WHEN (r.report -> 'held_keys')::bigint > 0 THEN idem.all_held()::integer ELSE 0 END
+	FROM idem.last_report() AS r;
 END;
 
 CREATE OR REPLACE FUNCTION idem.relay_stopped(OUT topic text, OUT cause text,
