@@ -261,7 +261,7 @@ END
 	my %additions = (
 		'a column' => 'ALTER TABLE idem.idempotency ADD COLUMN "My note" text DEFAULT \'x\'',
 		'a column with constraints' => 'ALTER TABLE idem.idempotency ADD COLUMN region text REFERENCES region UNIQUE DEFERRABLE',
-		'a column of another type' => 'ALTER TABLE idem.idempotency ALTER COLUMN response_status TYPE bigint',
+		'a column of another type' => 'ALTER TABLE idem.idempotency ALTER COLUMN response_size TYPE integer',
 		'a trigger' => 'CREATE TRIGGER "My trigger" BEFORE INSERT OR UPDATE ON idem.idempotency FOR EACH ROW EXECUTE FUNCTION swallow()',
 		'a constraint trigger' => 'CREATE CONSTRAINT TRIGGER later AFTER INSERT ON idem.idempotency DEFERRABLE FOR EACH ROW EXECUTE FUNCTION swallow()',
 		'a rule' => 'CREATE RULE "My rule" AS ON INSERT TO idem.idempotency DO ALSO NOTIFY records',
