@@ -144,7 +144,7 @@ groups:
           summary: Consumer {{ $labels.consumer }} in database {{ $labels.database }} has {{ $value }} open dead letters
           action: >-
             Run "SELECT cause, count(*) FROM idem.open_letters WHERE consumer = '{{ $labels.consumer }}' AND state <>
-            'requeued' GROUP BY 1;". Fix each cause and call inbox_requeue for its letters. Give up the others with
+            'requeued' GROUP BY 1;". Fix each cause and call inbox_requeue for its dead letters. Give up the others with
             inbox_discard and their ids, since without an id it also takes the requeued ones.
           runbook_url: docs/troubleshooting.md#dead-letters
 
@@ -163,7 +163,7 @@ groups:
           summary: Consumer {{ $labels.consumer }} in database {{ $labels.database }} has {{ $value }} dead letters that are new or have failed again
           action: >-
             Run "SELECT cause, count(*) FROM idem.open_letters WHERE consumer = '{{ $labels.consumer }}' AND state <>
-            'requeued' GROUP BY 1;". Fix the cause that is new or has grown, and call inbox_requeue for its letters, or give
+            'requeued' GROUP BY 1;". Fix the cause that is new or has grown, and call inbox_requeue for its dead letters, or give
             them up with inbox_discard and their ids.
           runbook_url: docs/troubleshooting.md#dead-letters
 
@@ -177,11 +177,11 @@ groups:
         for: 30m
         labels: {severity: ticket}
         annotations:
-          summary: Consumer {{ $labels.consumer }} in database {{ $labels.database }} is not taking its {{ $value }} requeued letters
+          summary: Consumer {{ $labels.consumer }} in database {{ $labels.database }} is not taking its {{ $value }} requeued dead letters
           action: >-
             Run "SELECT topic, event_type, count(*) FROM idem.open_letters WHERE consumer = '{{ $labels.consumer }}' AND
             state = 'requeued' GROUP BY 1, 2;", and start a consumer of that name that reads these topics and types. If none
-            does any more, apply the letters with the package's handle_requeued, or give them up with inbox_discard.
+            does any more, apply them with the package's handle_requeued, or give them up with inbox_discard.
           runbook_url: docs/troubleshooting.md#dead-letters-stay-requeued
 
       - alert: IdemReconnects
@@ -229,6 +229,7 @@ groups:
 
       - alert: IdemCallFailing
         # Three minutes are within a checkout's dedup_window. After it the call is UNKNOWN, and no longer counts here.
+        # Nor does a call count while its next try, or the end of its lease, is more than 15 minutes away.
         expr: max_over_time(idem_calls_failing_seconds[15m]) > 180
         labels: {severity: ticket}
         annotations:

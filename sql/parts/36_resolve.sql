@@ -108,6 +108,9 @@ COMMENT ON FUNCTION @extschema@.idem_resolve(idem.id, idem.id, text, jsonb, inte
 -- Evidence holds for one attempt.  Take the key from a subquery on the attempt that you have checked, so that it is
 -- NULL after a later one.
 --
+-- Evidence starts a new dedup_window under the same call key.  If the provider remembers a refusal under that key,
+-- wait until it has forgotten it.  Otherwise one attempt can store the old refusal while an overlapping one is charged.
+--
 --	reason		why; kept in idem.resolution
 --	evidence	how the operator knows that the call did nothing.  Then the work runs again, even if
 --				the call can't be repeated.  NULL: the operator does not know

@@ -6,7 +6,7 @@
 --
 -- For operators: erases responses, context and references of a principal's completed records, and the evidence and
 -- reasons in idem.resolution.  Principal, key and hash stay until they expire, so a retry is RESULT_GONE and does
--- not run again.  So does call_key: after idem_withdraw, the bank has to see the same key.  Raises 22004, 22023.
+-- not run again.  So does call_key: after idem_withdraw, the provider has to see the same key.  Raises 22004, 22023.
 CREATE OR REPLACE FUNCTION @extschema@.idem_erase(principal_id idem.id, reason text DEFAULT NULL, dry_run boolean DEFAULT false)
 	RETURNS bigint
 	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp

@@ -34,7 +34,7 @@ BEGIN
 			WHEN d.state <> 'discarded' THEN NULL
 			WHEN d.error LIKE by_copy THEN 'Another copy of the event was applied.'
 			WHEN idem.inbox_has(consumer, event_id) THEN 'The inbox has its id, so the event was applied.'
-			WHEN d.masked THEN 'A masked letter is incomplete: have the event sent again.'
+			WHEN d.masked THEN 'A masked dead letter is incomplete: have the event sent again.'
 			WHEN NOT has_evidence THEN 'It may have been applied by hand, or before the inbox deleted its id. If its effect is missing, say how you know in evidence.'
 			END AS obstacle
 		INTO letter
@@ -75,7 +75,7 @@ BEGIN
 			USING ERRCODE = 'no_data_found', HINT = 'SELECT consumer, event_id, state FROM idem.dead_letter lists the letters.';
 	END IF;
 	PERFORM idem.require('expected', cardinality(ids) = coalesce(expected, least(cardinality(ids), 10000)),
-		format('It must be the number of letters that would change. To change all of them, add expected => %s.', cardinality(ids)));
+		format('It must be the number of dead letters that would change. To change all of them, add expected => %s.', cardinality(ids)));
 
 	-- Each by its whole key: for a list of ids, or a test of settled_at, the planner could read all letters of the consumer.
 	FOR id IN SELECT unnest(ids) ORDER BY 1 LOOP
@@ -95,7 +95,7 @@ BEGIN
 		END IF;
 	END LOOP;
 	IF was_requeued IS NOT NULL THEN
-		RAISE WARNING 'discarded letters that were requeued, and not yet applied: %', cardinality(was_requeued)
+		RAISE WARNING 'discarded dead letters that were requeued, and not yet applied: %', cardinality(was_requeued)
 			USING DETAIL = 'The discard''s row in idem.resolution lists their ids as "was_requeued".',
 				HINT = 'To keep them, roll back and discard the others by id. If this has committed, see "Undo a discard" in docs/troubleshooting.md.';
 	END IF;
@@ -108,20 +108,20 @@ END
 $$;
 COMMENT ON FUNCTION idem.change_letters(text, text, uuid, text, text, jsonb, boolean, bigint) IS 'internal: use inbox_requeue or inbox_discard';
 
--- inbox_requeue(consumer, event_id, topic, reason, evidence, dry_run, expected) -> bigint, the number of letters
+-- inbox_requeue(consumer, event_id, topic, reason, evidence, dry_run, expected) -> bigint, the number of dead letters
 --
--- Offers dead letters to their consumer again, which fetches them with inbox_take.  Letters that are masked, or
+-- Offers dead letters to their consumer again, which fetches them with inbox_take.  Those that are masked, or
 -- need evidence, stay dead, with a warning.
 --
---	event_id, topic		which letters; without them, all of the consumer.  A held letter is chosen only by its id
---	evidence			how the operator knows that the effect is missing.  A discarded letter needs it, and so does an event
+--	event_id, topic		which ones; without them, all of the consumer.  A held one is chosen only by its id
+--	evidence			how the operator knows that the effect is missing.  A discarded one needs it, and so does an event
 --						that is too old for the inbox (ID006)
 --	reason, dry_run, expected	as for idem_requeue
 --
--- A discarded letter is chosen only by its id, until the sweep removes it.  It is refused if it is masked, if a copy of its
+-- A discarded dead letter is chosen only by its id, until the sweep removes it.  It is refused if it is masked, if a copy of its
 -- event has settled it, or if the inbox has its id.  Later events of its key may have been applied meanwhile.
 --
--- Raises 22004, 22023, P0002 (no letter fits, or it stays discarded), ID002 (none of those that fit can be requeued).
+-- Raises 22004, 22023, P0002 (no dead letter fits, or it stays discarded), ID002 (none of those that fit can be requeued).
 CREATE OR REPLACE FUNCTION @extschema@.inbox_requeue(
 	consumer text,
 	event_id idem.id DEFAULT NULL,
@@ -138,10 +138,12 @@ BEGIN ATOMIC
 END;
 COMMENT ON FUNCTION @extschema@.inbox_requeue(text, idem.id, text, text, jsonb, boolean, bigint) IS 'offers dead letters to their consumer again';
 
--- inbox_discard(consumer, event_id, topic, reason, dry_run, expected) -> bigint, the number of letters
+-- inbox_discard(consumer, event_id, topic, reason, dry_run, expected) -> bigint, the number of dead letters
 --
--- Settles open letters without applying them.  reason is needed.  Without an event_id it also takes requeued letters, and
--- warns if there are any.  Raises 22004, 22023, P0002.
+-- Settles open dead letters without applying them.  reason is needed.  Without an event_id it also takes requeued ones, and
+-- warns if there are any.  One that a corrected copy of its event has settled can still be discarded by its id.
+--
+-- Raises 22004, 22023, P0002.
 CREATE OR REPLACE FUNCTION @extschema@.inbox_discard(
 	consumer text,
 	event_id idem.id DEFAULT NULL,
@@ -196,7 +198,7 @@ COMMENT ON FUNCTION idem.mark_letter_applied(text, uuid, text) IS 'internal: use
 
 -- inbox_mark_applied(consumer, event_id, reason) -> void
 --
--- For an operator who applies the effect of a letter by hand, in the same transaction.  It settles the letter, which may
+-- For an operator who applies the effect of a dead letter by hand, in the same transaction.  It settles the dead letter, which may
 -- be open or discarded, and stores its id in the inbox, so that a rewind or a resend does not run the effect again.
 --
 -- Raises 22004, 22023, P0002, ID002 (the consumer has applied the event meanwhile).

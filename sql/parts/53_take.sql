@@ -1,5 +1,5 @@
 --
--- How consumers fetch requeued letters
+-- How consumers fetch requeued dead letters
 --
 
 -- Does the work of inbox_take, inbox_take_from and inbox_take_after, among the partitions that follow the given one.
@@ -79,9 +79,9 @@ COMMENT ON FUNCTION idem.take_letter(text, text[], bytea[]) IS 'internal: use in
 
 -- inbox_take(consumer) -> one row or none
 --
--- The consumer's next requeued letter, which is settled when this transaction commits.  Handle it in the same
+-- The consumer's next requeued dead letter, which is settled when this transaction commits.  Handle it in the same
 -- transaction like a message from Kafka, inbox_apply included; after a failure, roll back and call inbox_fail.
--- Skips letters that are in their backoff, or that another instance has taken, and the later letters of their
+-- Skips dead letters that are in their backoff, or that another instance has taken, and the later ones of their
 -- topic, partition and key.
 CREATE OR REPLACE FUNCTION @extschema@.inbox_take(consumer text)
 	RETURNS TABLE (topic text, kafka_partition integer, kafka_offset bigint, event_id bytea, key bytea, value bytea, headers bytea[])
@@ -98,8 +98,8 @@ COMMENT ON FUNCTION @extschema@.inbox_take(text) IS 'the next requeued letter of
 -- Like inbox_take, for a handler that shares its name with others.  event_id is the id as the message had it, unless
 -- that was not valid.
 --
---	topics		only letters of these topics; NULL: of all
---	except_ids	letters to pass over, by the event_id that this function has returned for them
+--	topics		only dead letters of these topics; NULL: of all
+--	except_ids	dead letters to pass over, by the event_id that this function has returned for them
 CREATE OR REPLACE FUNCTION @extschema@.inbox_take_from(consumer text, topics text[], except_ids bytea[] DEFAULT NULL)
 	RETURNS TABLE (topic text, kafka_partition integer, kafka_offset bigint, event_id bytea, key bytea, value bytea, headers bytea[])
 	LANGUAGE SQL VOLATILE PARALLEL UNSAFE ROWS 1 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -114,7 +114,7 @@ COMMENT ON FUNCTION @extschema@.inbox_take_from(text, text[], bytea[]) IS 'inbox
 
 -- inbox_take_after(consumer, topics, except_ids, last_topic, last_partition) -> one row or none
 --
--- Like inbox_take_from, but partitions take turns: it begins with the one after that of the caller's last letter, and
+-- Like inbox_take_from, but partitions take turns: it begins with the one after that of the caller's last dead letter, and
 -- wraps around.  Without a last_topic, it begins with the first.
 CREATE OR REPLACE FUNCTION @extschema@.inbox_take_after(consumer text, topics text[], except_ids bytea[], last_topic text, last_partition integer)
 	RETURNS TABLE (topic text, kafka_partition integer, kafka_offset bigint, event_id bytea, key bytea, value bytea, headers bytea[])

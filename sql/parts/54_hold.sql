@@ -1,5 +1,5 @@
 --
--- Ordered consumers: a message waits behind the open letters of its topic and key
+-- Ordered consumers: a message waits behind the open dead letters of its topic and key
 --
 -- The open letters of a key form a queue, in the order of created_at.  A held letter is dead until the one ahead of it
 -- is settled, which requeues it.  So a check for requeued letters does not read those that wait.

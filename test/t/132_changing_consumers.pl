@@ -174,7 +174,7 @@ sub apply_by_hand
 	my %id = map { $_ => (emit($_, 'paid'))[0] } qw(by-hand discarded open);
 	emit('open', 'refunded');
 	reach($open_letters, 4, 'three events have failed, and one is held');
-	operate((blocks('Apply a letter by hand', 'sql'))[0] =~ s/order-8812:placed/$id{'by-hand'}/r);
+	operate((blocks('Apply a dead letter by hand', 'sql'))[0] =~ s/order-8812:placed/$id{'by-hand'}/r);
 	operate("SELECT inbox_discard('wallet', '$id{discarded}', reason => 'test'); DELETE FROM bug");
 	stop($member);
 	rewind();

@@ -1319,6 +1319,9 @@ COMMENT ON FUNCTION "public".idem_resolve(text, text, text, jsonb, integer, json
 -- Evidence holds for one attempt.  Take the key from a subquery on the attempt that you have checked, so that it is
 -- NULL after a later one.
 --
+-- Evidence starts a new dedup_window under the same call key.  If the provider remembers a refusal under that key,
+-- wait until it has forgotten it.  Otherwise one attempt can store the old refusal while an overlapping one is charged.
+--
 --	reason		why; kept in idem.resolution
 --	evidence	how the operator knows that the call did nothing.  Then the work runs again, even if
 --				the call can't be repeated.  NULL: the operator does not know
@@ -1537,7 +1540,7 @@ EXECUTE replace($idem_file$
 --
 -- For operators: erases responses, context and references of a principal's completed records, and the evidence and
 -- reasons in idem.resolution.  Principal, key and hash stay until they expire, so a retry is RESULT_GONE and does
--- not run again.  So does call_key: after idem_withdraw, the bank has to see the same key.  Raises 22004, 22023.
+-- not run again.  So does call_key: after idem_withdraw, the provider has to see the same key.  Raises 22004, 22023.
 CREATE OR REPLACE FUNCTION "public".idem_erase(principal_id text, reason text DEFAULT NULL, dry_run boolean DEFAULT false)
 	RETURNS bigint
 	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -3033,7 +3036,7 @@ BEGIN
 			WHEN d.state <> 'discarded' THEN NULL
 			WHEN d.error LIKE by_copy THEN 'Another copy of the event was applied.'
 			WHEN idem.inbox_has(consumer, event_id) THEN 'The inbox has its id, so the event was applied.'
-			WHEN d.masked THEN 'A masked letter is incomplete: have the event sent again.'
+			WHEN d.masked THEN 'A masked dead letter is incomplete: have the event sent again.'
 			WHEN NOT has_evidence THEN 'It may have been applied by hand, or before the inbox deleted its id. If its effect is missing, say how you know in evidence.'
 			END AS obstacle
 		INTO letter
@@ -3074,7 +3077,7 @@ BEGIN
 			USING ERRCODE = 'no_data_found', HINT = 'SELECT consumer, event_id, state FROM idem.dead_letter lists the letters.';
 	END IF;
 	PERFORM idem.require('expected', cardinality(ids) = coalesce(expected, least(cardinality(ids), 10000)),
-		format('It must be the number of letters that would change. To change all of them, add expected => %s.', cardinality(ids)));
+		format('It must be the number of dead letters that would change. To change all of them, add expected => %s.', cardinality(ids)));
 
 	-- Each by its whole key: for a list of ids, or a test of settled_at, the planner could read all letters of the consumer.
 	FOR id IN SELECT unnest(ids) ORDER BY 1 LOOP
@@ -3094,7 +3097,7 @@ BEGIN
 		END IF;
 	END LOOP;
 	IF was_requeued IS NOT NULL THEN
-		RAISE WARNING 'discarded letters that were requeued, and not yet applied: %', cardinality(was_requeued)
+		RAISE WARNING 'discarded dead letters that were requeued, and not yet applied: %', cardinality(was_requeued)
 			USING DETAIL = 'The discard''s row in idem.resolution lists their ids as "was_requeued".',
 				HINT = 'To keep them, roll back and discard the others by id. If this has committed, see "Undo a discard" in docs/troubleshooting.md.';
 	END IF;
@@ -3107,20 +3110,20 @@ END
 $$;
 COMMENT ON FUNCTION idem.change_letters(text, text, uuid, text, text, jsonb, boolean, bigint) IS 'internal: use inbox_requeue or inbox_discard';
 
--- inbox_requeue(consumer, event_id, topic, reason, evidence, dry_run, expected) -> bigint, the number of letters
+-- inbox_requeue(consumer, event_id, topic, reason, evidence, dry_run, expected) -> bigint, the number of dead letters
 --
--- Offers dead letters to their consumer again, which fetches them with inbox_take.  Letters that are masked, or
+-- Offers dead letters to their consumer again, which fetches them with inbox_take.  Those that are masked, or
 -- need evidence, stay dead, with a warning.
 --
---	event_id, topic		which letters; without them, all of the consumer.  A held letter is chosen only by its id
---	evidence			how the operator knows that the effect is missing.  A discarded letter needs it, and so does an event
+--	event_id, topic		which ones; without them, all of the consumer.  A held one is chosen only by its id
+--	evidence			how the operator knows that the effect is missing.  A discarded one needs it, and so does an event
 --						that is too old for the inbox (ID006)
 --	reason, dry_run, expected	as for idem_requeue
 --
--- A discarded letter is chosen only by its id, until the sweep removes it.  It is refused if it is masked, if a copy of its
+-- A discarded dead letter is chosen only by its id, until the sweep removes it.  It is refused if it is masked, if a copy of its
 -- event has settled it, or if the inbox has its id.  Later events of its key may have been applied meanwhile.
 --
--- Raises 22004, 22023, P0002 (no letter fits, or it stays discarded), ID002 (none of those that fit can be requeued).
+-- Raises 22004, 22023, P0002 (no dead letter fits, or it stays discarded), ID002 (none of those that fit can be requeued).
 CREATE OR REPLACE FUNCTION idem.inbox_requeue_text(
 	consumer text,
 	event_id text DEFAULT NULL,
@@ -3137,10 +3140,12 @@ BEGIN ATOMIC
 END;
 COMMENT ON FUNCTION idem.inbox_requeue_text(text, text, text, text, jsonb, boolean, bigint) IS 'internal: offers dead letters to their consumer again';
 
--- inbox_discard(consumer, event_id, topic, reason, dry_run, expected) -> bigint, the number of letters
+-- inbox_discard(consumer, event_id, topic, reason, dry_run, expected) -> bigint, the number of dead letters
 --
--- Settles open letters without applying them.  reason is needed.  Without an event_id it also takes requeued letters, and
--- warns if there are any.  Raises 22004, 22023, P0002.
+-- Settles open dead letters without applying them.  reason is needed.  Without an event_id it also takes requeued ones, and
+-- warns if there are any.  One that a corrected copy of its event has settled can still be discarded by its id.
+--
+-- Raises 22004, 22023, P0002.
 CREATE OR REPLACE FUNCTION idem.inbox_discard_text(
 	consumer text,
 	event_id text DEFAULT NULL,
@@ -3195,7 +3200,7 @@ COMMENT ON FUNCTION idem.mark_letter_applied(text, uuid, text) IS 'internal: use
 
 -- inbox_mark_applied(consumer, event_id, reason) -> void
 --
--- For an operator who applies the effect of a letter by hand, in the same transaction.  It settles the letter, which may
+-- For an operator who applies the effect of a dead letter by hand, in the same transaction.  It settles the dead letter, which may
 -- be open or discarded, and stores its id in the inbox, so that a rewind or a resend does not run the effect again.
 --
 -- Raises 22004, 22023, P0002, ID002 (the consumer has applied the event meanwhile).
@@ -3211,7 +3216,7 @@ $idem_file$;
 -- sql/parts/53_take.sql
 EXECUTE $idem_file$
 --
--- How consumers fetch requeued letters
+-- How consumers fetch requeued dead letters
 --
 
 -- Does the work of inbox_take, inbox_take_from and inbox_take_after, among the partitions that follow the given one.
@@ -3291,9 +3296,9 @@ COMMENT ON FUNCTION idem.take_letter(text, text[], bytea[]) IS 'internal: use in
 
 -- inbox_take(consumer) -> one row or none
 --
--- The consumer's next requeued letter, which is settled when this transaction commits.  Handle it in the same
+-- The consumer's next requeued dead letter, which is settled when this transaction commits.  Handle it in the same
 -- transaction like a message from Kafka, inbox_apply included; after a failure, roll back and call inbox_fail.
--- Skips letters that are in their backoff, or that another instance has taken, and the later letters of their
+-- Skips dead letters that are in their backoff, or that another instance has taken, and the later ones of their
 -- topic, partition and key.
 CREATE OR REPLACE FUNCTION "public".inbox_take(consumer text)
 	RETURNS TABLE (topic text, kafka_partition integer, kafka_offset bigint, event_id bytea, key bytea, value bytea, headers bytea[])
@@ -3310,8 +3315,8 @@ COMMENT ON FUNCTION "public".inbox_take(text) IS 'the next requeued letter of a 
 -- Like inbox_take, for a handler that shares its name with others.  event_id is the id as the message had it, unless
 -- that was not valid.
 --
---	topics		only letters of these topics; NULL: of all
---	except_ids	letters to pass over, by the event_id that this function has returned for them
+--	topics		only dead letters of these topics; NULL: of all
+--	except_ids	dead letters to pass over, by the event_id that this function has returned for them
 CREATE OR REPLACE FUNCTION "public".inbox_take_from(consumer text, topics text[], except_ids bytea[] DEFAULT NULL)
 	RETURNS TABLE (topic text, kafka_partition integer, kafka_offset bigint, event_id bytea, key bytea, value bytea, headers bytea[])
 	LANGUAGE SQL VOLATILE PARALLEL UNSAFE ROWS 1 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -3326,7 +3331,7 @@ COMMENT ON FUNCTION "public".inbox_take_from(text, text[], bytea[]) IS 'inbox_ta
 
 -- inbox_take_after(consumer, topics, except_ids, last_topic, last_partition) -> one row or none
 --
--- Like inbox_take_from, but partitions take turns: it begins with the one after that of the caller's last letter, and
+-- Like inbox_take_from, but partitions take turns: it begins with the one after that of the caller's last dead letter, and
 -- wraps around.  Without a last_topic, it begins with the first.
 CREATE OR REPLACE FUNCTION "public".inbox_take_after(consumer text, topics text[], except_ids bytea[], last_topic text, last_partition integer)
 	RETURNS TABLE (topic text, kafka_partition integer, kafka_offset bigint, event_id bytea, key bytea, value bytea, headers bytea[])
@@ -3349,7 +3354,7 @@ $idem_file$;
 -- sql/parts/54_hold.sql
 EXECUTE $idem_file$
 --
--- Ordered consumers: a message waits behind the open letters of its topic and key
+-- Ordered consumers: a message waits behind the open dead letters of its topic and key
 --
 -- The open letters of a key form a queue, in the order of created_at.  A held letter is dead until the one ahead of it
 -- is settled, which requeues it.  So a check for requeued letters does not read those that wait.
