@@ -57,16 +57,25 @@ happens(const Message *message, int what, int per_mille)
 	return (int) (((message->luck >> what) & 1023) * 1000 / 1024) < per_mille;
 }
 
+/* Whether a call for this record would get the answer of an earlier one. */
+bool
+acquirer_remembers(const World *world, const Witness *record)
+{
+	const Config *config = &world->config;
+	int64_t		window = config->window[record->key];
+
+	return window > 0 && record->known &&
+		world->real < record->known_since + window + 2 * config->jitter + config->transit;
+}
+
 static Answer
 answer_to(World *world, const Message *message)
 {
 	Witness    *record = &world->records[message->record];
 	const Config *config = &world->config;
-	int64_t		window = config->window[record->key];
 
-	if (window > 0 && record->known &&
-		(FAULT != FAULT_new_call_key || record->known_job == message->job * MAX_WORKERS + message->worker) &&
-		world->real < record->known_since + window + 2 * config->jitter + config->transit)
+	if (acquirer_remembers(world, record) &&
+		(FAULT != FAULT_new_call_key || record->known_job == message->job * MAX_WORKERS + message->worker))
 	{
 		SEEN(deduplicated);
 		TRACE(world, "the acquirer knows record %d", message->record);

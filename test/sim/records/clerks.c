@@ -165,6 +165,16 @@ operator_write(World *world, Clerk *clerk)
 }
 
 /*
+ * Whether the operator may pass evidence to idem_withdraw: nothing was captured, and the acquirer
+ * has forgotten its refusal.  Evidence starts a new window, which the old memory would not outlast.
+ */
+static bool
+has_evidence(const World *world, const Witness *record)
+{
+	return record->captures == 0 && (FAULT == FAULT_evidence_early || !acquirer_remembers(world, record));
+}
+
+/*
  * The operator takes an answer back.  One that is right is the operator's own mistake, which no
  * rule can prevent, and is not made here.
  */
@@ -185,7 +195,7 @@ operator_withdraw(World *world, Clerk *clerk, Random *random)
 		return;
 	}
 	clerk->now = server_now(world);
-	nothing_done = row.present && world->records[row.record].captures == 0 && random_chance(random, 500);
+	nothing_done = row.present && has_evidence(world, &world->records[row.record]) && random_chance(random, 500);
 	verdict = rules_withdraw(&row, nothing_done, &world->config, clerk->now, &decision);
 	seen.verdicts[SEEN_WITHDRAW][verdict]++;
 	TRACE(world, "the operator withdraws the answer of key %d (%s)%s: %s", clerk->key, state_name(row.facts.state),

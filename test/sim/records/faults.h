@@ -53,6 +53,7 @@
 	F(sequence_lost, "attempts-grow", "a crash takes back attempt numbers that were told and not committed") \
 	F(call_late, "call-deadline", "an owner makes its call after the deadline") \
 	F(zombie_goes_on, "event-iff-completed", "an owner that is refused commits its business rows all the same") \
+	F(evidence_early, "verdicts-true", "an operator withdraws with evidence while the provider remembers its refusal") \
 	F(resolve_silent, "event-iff-completed", "an operator who settles as completed emits no event")
 
 enum

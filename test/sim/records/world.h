@@ -356,6 +356,7 @@ extern void operator_step(World *world, Random *random);
 extern void prepared_step(World *world, Random *random);
 extern void server_crash(World *world);
 extern bool acquirer_send(World *world, Worker *worker, Random *random);
+extern bool acquirer_remembers(const World *world, const Witness *record);
 extern void acquirer_deliver(World *world, Message *message);
 
 /* checks.c: what has to hold */
