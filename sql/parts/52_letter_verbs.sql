@@ -75,7 +75,7 @@ BEGIN
 			USING ERRCODE = 'no_data_found', HINT = 'SELECT consumer, event_id, state FROM idem.dead_letter lists the letters.';
 	END IF;
 	PERFORM idem.require('expected', cardinality(ids) = coalesce(expected, least(cardinality(ids), 10000)),
-		format('It must be the number of dead letters that would change. To change all of them, add expected => %s.', cardinality(ids)));
+		format('It must be the number of letters that would change. To change all of them, add expected => %s.', cardinality(ids)));
 
 	-- Each by its whole key: for a list of ids, or a test of settled_at, the planner could read all letters of the consumer.
 	FOR id IN SELECT unnest(ids) ORDER BY 1 LOOP
