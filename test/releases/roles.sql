@@ -2,3 +2,4 @@ CREATE ROLE shop_admin LOGIN SUPERUSER;
 CREATE ROLE shop_app LOGIN;
 CREATE ROLE shop_consumer LOGIN;
 CREATE ROLE shop_operator LOGIN;
+CREATE ROLE shop_support LOGIN;

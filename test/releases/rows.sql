@@ -109,3 +109,12 @@ SELECT to_regproc('idem_copy_reason') IS NOT NULL AS has_defer \gset
 	SELECT inbox_fail('manual', 't', 0, 31, 'bad', 'by hand', max_attempts => 1);
 	SELECT inbox_mark_applied('manual', 'by hand', 'applied with psql');
 \endif
+
+-- A role of the kind support, and a discarded letter that an operator has taken back
+SELECT to_regproc('idem_pending_events') IS NOT NULL AS has_trace \gset
+\if :has_trace
+	SELECT idem.grant_rights('support', 'shop_support');
+	SELECT inbox_fail('undone', 't', 0, 41, 'KeyError: price', 'taken back', max_attempts => 1);
+	SELECT inbox_discard('undone', 'taken back', reason => 'by mistake');
+	SELECT inbox_requeue('undone', 'taken back', evidence => '{"ticket": 2}');
+\endif
