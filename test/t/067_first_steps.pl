@@ -40,7 +40,7 @@ wait_until('the test event is published', sub {
 });
 pass('install: the event is published, and the relay says that all is well');
 
-my ($order, $published, $receipt) = blocks('An order, from request to consumer', 'sql');
+my ($order, $published, $status, $receipt) = blocks('An order, from request to consumer', 'sql');
 my ($response) = $node->value($order, 'shop') =~ /^[0-9a-f-]{36}\nSTARTED\|201\|(\{"order": "[0-9a-f-]{36}"\})$/;
 ok($response, 'the first order is placed');
 is($node->value($order, 'shop'), "REPLAY|201|$response", 'a retry gets its response');
@@ -99,5 +99,15 @@ my (undef, $loyalty) = blocks('In your service', 'python');
 $node->value('UPDATE points SET balance = 0', 'wallet');
 consume_orders('loyalty', $loyalty);
 is($node->value(q{SELECT count(*), (TABLE points) FROM idem.inbox WHERE consumer = 'loyalty'}, 'wallet'), '3|3', "the README's consumer adds a point for each order");
+
+# The README's order for a topic that nobody has created.  A plain SQL install needs no superuser for it.
+my $as_owner = $node->{plain} ? "SET ROLE idem_owner;\n" : '';
+$node->value("DROP TABLE orders;\n$as_owner" . ($order =~ s/key-1/key-2/gr =~ s/shop\.orders/shop.missing/r), 'shop');
+wait_until('the status names the missing topic', sub {
+	my $seen = $node->value($as_owner . $status, 'shop');
+
+	return (scalar $seen =~ /^\w+\|[^|]*topic[^|]*\|.*shop\.missing/, $seen);
+});
+pass("the README's status query says why an event stays unpublished");
 
 done_testing();
