@@ -21,9 +21,10 @@ class Payments {
     record Claim(boolean run, long attempt, UUID paymentId, String callKey, OffsetDateTime deadline, Answer answer) {}
 
     // dedup_window is also how late a first charge can be, so it is far shorter than the bank's memory of keys.
+    // OFFSET 0 keeps the planner from computing the hash for each of its uses.
     private static final String CLAIM = """
         SELECT claim.*, coalesce(context ->> 'call_key', resource_id::text) AS call_key
-        FROM (SELECT ? AS principal, ? AS key, idem_hash(?) AS hash) AS request,
+        FROM (SELECT ? AS principal, ? AS key, idem_hash(?) AS hash OFFSET 0) AS request,
             idem_try_insert(principal, key, hash, 'payment', call_timeout => '10 s', dedup_window => '5 min',
                 context => jsonb_build_object('call_key', idem_call_key('payments/live', principal, key, hash)))
             AS claim""";

@@ -146,6 +146,22 @@ END
 		'UNKNOWN', "In Java: and the payment is marked");
 }
 
+# Both claims name their hash twice.
+{
+	my ($in_sql) = $one =~ /^(SELECT .*?) \\gset/ms;
+	my ($in_java) = $jdbc =~ /CLAIM = """(.*?)"""/s;
+	my @values = (q{'java'::text}, q{'k-5'::text}, q{'{}'::bytea});
+	my %claims = ('In SQL' => $in_sql, 'In Java' => $in_java =~ s/\?/shift @values/ger);
+	my $calls = q{SELECT sum(calls) FROM pg_stat_xact_user_functions WHERE funcname = 'idem_hash'};
+
+	foreach my $name (sort keys %claims)
+	{
+		my $output = $node->safe_psql('postgres', "BEGIN; SET track_functions = 'all'; $claims{$name}; $calls");
+
+		is((split /\n/, $output)[-1], 1, "$name: the claim hashes the body once");
+	}
+}
+
 # Ids of other types, as ORMs have them.
 {
 	my ($out, $err) = java($jdbc, 'none', 'ids');

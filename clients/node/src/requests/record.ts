@@ -93,15 +93,19 @@ export function requireBody({ body, requestHash }: Request, policy: Policy): voi
 export async function claim(sql: Sql, request: Request, call: CallTerms): Promise<ClaimRow> {
   const { operation, principal, key, mode = 'exact', requestHash, retention } = request;
   try {
+    // OFFSET 0 keeps the planner from computing the hash for each of its uses.
     return only(await sql<ClaimRow>`
       SELECT outcome, run::text, changed::text, principal, idem_key(key) AS key, attempt::text,
         resource_id::text AS resource, context::text, status::text, headers::text, encode(body, 'base64') AS body
       FROM (
-        SELECT ${textOf('principal', principal)}::text, ${keyOf(key)}::text, ${call.namespace}::text, coalesce(
+        SELECT ${textOf('principal', principal)}::text, ${keyOf(key)}::text, ${call.namespace}::text
+      ) AS request (principal, key, namespace), (
+        SELECT coalesce(
           decode(${base64Of(requestHash)}, 'base64'),
           idem_hash(decode(${bodyOf(request)}, 'base64'), ${mode}::text),
           sha256(''))
-      ) AS request (principal, key, namespace, hash), idem_try_insert(
+        OFFSET 0
+      ) AS hashed (hash), idem_try_insert(
         principal, key, hash, ${operation}::text, retention => ${intervalOf('retention', retention)}::text::interval,
         call_timeout => ${call.timeout}::text::interval, dedup_window => ${call.dedupWindow}::text::interval,
         also_accept => ARRAY(SELECT decode(jsonb_array_elements_text(${acceptedOf(request)}::text::jsonb), 'base64')),

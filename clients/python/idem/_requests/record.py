@@ -27,13 +27,15 @@ BODY_HASH = 'idem_hash(CAST(:body AS bytea), CAST(:mode AS text))'
 TARGET_HASH = """idem_request_hash(
             CAST(:method AS text), CAST(:path AS text), CAST(:body AS bytea), mode => CAST(:mode AS text))"""
 # No statement returns a time or an interval, whose text depends on the settings of the session.
+# OFFSET 0 keeps the planner from computing the hash for each of its uses.
 CLAIM = f"""
 SELECT outcome, run, changed, attempt, CAST(resource_id AS text), context, status, headers, body,
     principal AS principal_id, idem_key(key) AS idempotency_key
 FROM (
-    SELECT CAST(:principal AS text), CAST(:key AS text), CAST(:namespace AS text),
-        coalesce(CAST(:hash AS bytea), {BODY_HASH})
-) AS request (principal, key, namespace, hash), idem_try_insert(
+    SELECT CAST(:principal AS text), CAST(:key AS text), CAST(:namespace AS text)
+) AS request (principal, key, namespace), (
+    SELECT coalesce(CAST(:hash AS bytea), {BODY_HASH}) OFFSET 0
+) AS hashed (hash), idem_try_insert(
     principal, key, hash, CAST(:operation AS text), retention => CAST(:retention AS interval),
     also_accept => CAST(:also_accept AS bytea[]),
     call_timeout => CAST(:call_timeout AS interval), dedup_window => CAST(:dedup_window AS interval),

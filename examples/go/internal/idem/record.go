@@ -58,10 +58,12 @@ type badRequest string
 func (code badRequest) Error() string { return string(code) }
 
 func (tx *Tx) claim(ctx context.Context, operation string, request Request, call mark) (claim, error) {
+	// OFFSET 0 keeps the planner from computing the hash for each of its uses.
 	const sql = `
 		SELECT outcome, run, changed, coalesce(status, 0), headers, body, ` + attemptColumns + `
-		FROM (SELECT $1::text, $2::text, idem_key($2::text), idem_hash($3::bytea), $5::text)
-				AS request (principal_id, sent_key, idempotency_key, hash, namespace),
+		FROM (SELECT $1::text, $2::text, idem_key($2::text), $5::text)
+				AS request (principal_id, sent_key, idempotency_key, namespace),
+			(SELECT idem_hash($3::bytea) OFFSET 0) AS hashed (hash),
 			idem_try_insert(principal_id, sent_key, hash, $4::text,
 				call_timeout => $6::interval, dedup_window => $7::interval,
 				context => CASE WHEN namespace IS NOT NULL THEN $8::jsonb ||

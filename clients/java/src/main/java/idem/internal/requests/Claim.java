@@ -26,11 +26,12 @@ public record Claim(String outcome, boolean run, boolean changed, Owner owner, R
         public static final Terms NONE = new Terms(null, null, null, null);
     }
 
+    /** OFFSET 0 keeps the planner from computing the hash for each of its uses. */
     private static final String CLAIM = """
         SELECT outcome, run, changed, attempt, resource_id, context, status, headers, body,
             principal AS principal_id, idem_key(key) AS idempotency_key
-        FROM (SELECT ?::text, ?::text, ?::text, coalesce(?::bytea, %s))
-                AS request (principal, key, namespace, hash),
+        FROM (SELECT ?::text, ?::text, ?::text) AS request (principal, key, namespace),
+            (SELECT coalesce(?::bytea, %s) OFFSET 0) AS hashed (hash),
             idem_try_insert(principal, key, hash, ?::text, also_accept => ?::bytea[],
                 retention => ?::interval, call_timeout => ?::interval, dedup_window => ?::interval,
                 context => ?::jsonb || CASE WHEN namespace IS NULL THEN '{}'
