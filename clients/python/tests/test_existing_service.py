@@ -6,11 +6,15 @@ from types import SimpleNamespace
 from unittest.mock import Mock
 
 import idem
+import idem.sqlalchemy
+import idem.testing
 import pytest
 from fastapi import Depends, FastAPI, Header
 from fastapi.testclient import TestClient
 from pydantic import BaseModel
 from sqlalchemy import NullPool, create_engine
+from sqlalchemy.dialects import registry
+from sqlalchemy.dialects.postgresql.psycopg import PGDialect_psycopg
 from sqlalchemy.exc import IntegrityError
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, sessionmaker
@@ -118,6 +122,35 @@ def test_helper_serves_an_asynchronous_session(shop):
 
     assert [asyncio.run(main()).body for _ in range(2)] == [b'1', b'1']
     assert sql(COUNTS) == [(1, 0)]
+
+
+class RenamedDialect(PGDialect_psycopg):
+    name = 'timescaledb'
+    supports_statement_cache = True
+
+
+def test_postgresql_under_another_dialect():
+    def work(db, resource_id):
+        return idem.Response.json(201, idem.emit(db, 'shop.orders', 1, 'order-placed', {}))
+
+    def effect(db, message):
+        db.add(Purchase(item='tea', margin=1))
+
+    sql(TABLES)
+    registry.register('timescaledb', __name__, 'RenamedDialect')
+    sessions = sessionmaker(create_engine('timescaledb://', poolclass=NullPool))
+    with sessions() as session:
+        assert idem.once(session, 'order', 1, 'key-1', None, work).status == 201
+    (event_id,), = sql('SELECT event_id FROM idem.outbox')
+    idem.testing.deliver(idem.Inbox('purchases', idem.sqlalchemy.Database(sessions), effect), event_id=event_id)
+    assert sql('SELECT item FROM purchase') == [('tea',)]
+
+
+@pytest.mark.parametrize('vendor', ['sqlite', 'mysql', 'mariadb', 'oracle', 'mssql', 'microsoft'])
+def test_other_databases_are_named(vendor):
+    django_connection = SimpleNamespace(vendor=vendor, ensure_connection=Mock())
+    with pytest.raises(idem.Misuse, match=f'needs PostgreSQL.*{vendor}'):
+        idem.emit(django_connection, 'shop.orders', 1, 'order-placed', {})
 
 
 def test_sqlite_is_named():

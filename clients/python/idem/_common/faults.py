@@ -174,7 +174,8 @@ def calling_idem() -> Iterator[None]:
 
 
 def require_postgresql(vendor: str) -> None:
-    if vendor != 'postgresql':
+    """Refuses only known names, since PostgreSQL also has dialects such as timescaledb."""
+    if vendor in ('sqlite', 'mysql', 'mariadb', 'oracle', 'mssql', 'microsoft'):
         raise Misuse(f'idem needs PostgreSQL, also in tests, but this database is {vendor}')
 
 
