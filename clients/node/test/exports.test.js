@@ -53,6 +53,31 @@ export const info: ((line: string) => void) | undefined = withLine.info;
 export const line: Parameters<NonNullable<Logger['info']>> = ['a line'];
 `;
 
+const INFERRED_LINE = `
+import type { Logger } from 'pg-idem';
+
+declare const logger: Logger;
+declare function write(text: string): void;
+
+export const splitting: Logger = { ...logger, info: (line) => line.split(',').map((part) => part.trim()) };
+export const asMethod: Logger = { ...logger, info(line) { line.split(',').forEach((part) => write(part)); } };
+export const forwarding: Logger = { ...logger, info: (...values) => write(...values) };
+export const derived = (...values: Parameters<NonNullable<Logger['info']>>) => write(...values);
+`;
+
+const CALLS_OF_INFO = `
+import type { Logger } from 'pg-idem';
+
+declare const logger: Logger;
+
+export const copy = { ...logger };
+logger.info?.({ order: 1 }, 'placed');
+logger.info?.('placed', { order: 1 });
+logger.info?.call(logger, 'placed');
+export const withMore = (line: string, ...more: unknown[]) => logger.info?.(line, ...more);
+export const derived = (...values: Parameters<NonNullable<Logger['info']>>) => logger.info?.(...values);
+`;
+
 const TESTS = `
 import type { Inbox, Outcome } from 'pg-idem';
 import { deliver } from 'pg-idem/testing';
@@ -88,6 +113,14 @@ it('compiles derived and exported types, with declarations', (t) => {
 
 it('compiles loggers whose info takes a line, or fields and a text', (t) => {
   assert.deepEqual(errorsOfCompiling(t, LOGGERS), []);
+});
+
+it('infers that info gets one string, as 0.7.0 did', (t) => {
+  assert.deepEqual(errorsOfCompiling(t, INFERRED_LINE), []);
+});
+
+it('compiles calls of info with any arguments, as 0.8.0 did', (t) => {
+  assert.deepEqual(errorsOfCompiling(t, CALLS_OF_INFO), []);
 });
 
 it('has the types of pg-idem/testing, also for a project that ignores "exports"', (t) => {

@@ -23,13 +23,23 @@ export interface Logger {
   /**
    * Logs what needs no attention. Without this method, such lines are left out. They are also left out if it takes
    * more parameters than `warn`, as `info(fields, text)` does. If it fails, that changes no outcome.
-   *
-   * @param line - The text, which is always a string.
-   * @param unused - The package passes nothing else.
+   * The package passes one string. If yours has other parameters, declare their types.
    */
-  // eslint-disable-next-line @typescript-eslint/no-explicit-any -- a logger may have an info of any signature
-  info?(line: any, ...unused: any[]): void;
+  info?: LineFunction | AnyFunction;
 }
+
+type LineFunction = (line: string) => void;
+
+/**
+ * Any function fits, and so does any call. TypeScript infers no parameter from a generic and a plain overload
+ * together, and `Parameters` of the last one is `never`. So in a union, both come from the other member.
+ */
+// eslint-disable-next-line @typescript-eslint/consistent-type-definitions -- so that declarations can inline it
+type AnyFunction = {
+  // eslint-disable-next-line @typescript-eslint/no-explicit-any -- with unknown, only some functions would fit
+  <Rest extends unknown[]>(first: any, ...rest: Rest): void;
+  (...values: never): void;
+};
 
 /** A logger needs only warn and error, so its member info may be meant for something else. */
 export function logInfo(logger: Logger, line: string): void {
