@@ -94,6 +94,9 @@ COMMENT ON COLUMN idem.idem_http.body IS 'body to send';
 -- resource_id is given only if changed is true: with it, the caller finds the business row of a
 -- record that has just become UNKNOWN.  Error bodies are problem documents (RFC 9457).
 --
+-- A dump keeps the id of the transaction that claimed an open record, so the one transaction of the new server that
+-- has the same id gets ALREADY_YOURS for it.  A retry gets the right outcome.
+--
 -- Never waits for another transaction.  If the claim has changed the record (STARTED, RESUMED, or
 -- UNKNOWN with changed), the commit waits until that is on disk, even if synchronous_commit is off.
 -- The other outcomes write nothing, and are possible in a read-only transaction.

@@ -120,7 +120,7 @@ BEGIN
 	IF records = 0 THEN
 		RAISE EXCEPTION 'there is no such UNKNOWN record that can be retried now'
 			USING ERRCODE = 'no_data_found',
-				HINT = 'idem.unresolved lists them. Those that another role has reserved are left out, and so are those whose call_deadline is less than idem.call_grace ago. Those that became UNKNOWN after until may have been sent again, so check them anew.';
+				HINT = 'idem.unresolved lists them. Those that another role has reserved are left out, and so are those whose call_deadline is less than idem.call_grace ago. Those that became UNKNOWN after until may have been sent again, so check them anew. unknown_reason must match in full, including a suffix such as "; last failure: HTTP 503".';
 	ELSIF records <> coalesce(expected, is_one::integer) THEN
 		RAISE EXCEPTION 'expected must be the number of records that would change, which is %', records
 			USING ERRCODE = 'invalid_parameter_value', COLUMN = 'expected', HINT = format('If you want to change all of them, add expected => %s.', records);

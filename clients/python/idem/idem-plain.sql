@@ -876,6 +876,9 @@ COMMENT ON TYPE idem.idem_http IS 'an HTTP answer to send';
 -- resource_id is given only if changed is true: with it, the caller finds the business row of a
 -- record that has just become UNKNOWN.  Error bodies are problem documents (RFC 9457).
 --
+-- A dump keeps the id of the transaction that claimed an open record, so the one transaction of the new server that
+-- has the same id gets ALREADY_YOURS for it.  A retry gets the right outcome.
+--
 -- Never waits for another transaction.  If the claim has changed the record (STARTED, RESUMED, or
 -- UNKNOWN with changed), the commit waits until that is on disk, even if synchronous_commit is off.
 -- The other outcomes write nothing, and are possible in a read-only transaction.
@@ -1705,7 +1708,7 @@ BEGIN
 	IF records = 0 THEN
 		RAISE EXCEPTION 'there is no such UNKNOWN record that can be retried now'
 			USING ERRCODE = 'no_data_found',
-				HINT = 'idem.unresolved lists them. Those that another role has reserved are left out, and so are those whose call_deadline is less than idem.call_grace ago. Those that became UNKNOWN after until may have been sent again, so check them anew.';
+				HINT = 'idem.unresolved lists them. Those that another role has reserved are left out, and so are those whose call_deadline is less than idem.call_grace ago. Those that became UNKNOWN after until may have been sent again, so check them anew. unknown_reason must match in full, including a suffix such as "; last failure: HTTP 503".';
 	ELSIF records <> coalesce(expected, is_one::integer) THEN
 		RAISE EXCEPTION 'expected must be the number of records that would change, which is %', records
 			USING ERRCODE = 'invalid_parameter_value', COLUMN = 'expected', HINT = format('If you want to change all of them, add expected => %s.', records);
