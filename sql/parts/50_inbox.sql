@@ -96,6 +96,9 @@ COMMENT ON FUNCTION idem.inbox_has(text, uuid) IS 'internal: whether the inbox h
 --				characters and no control characters.  The table has another text as the UUID
 --				idem_event_id('611a84fb-79f6-4f5d-b435-9aa34e877022', event_id)
 --
+-- In a WHERE clause, write (SELECT inbox_apply(...)).  A bare call runs for each row, and again after a concurrent
+-- update, so its one true can go to a row that is not changed.  The cost only puts it behind simple conditions.
+--
 -- If another transaction applies the same event at this moment, it waits for that one: false if it
 -- commits, true if it rolls back.  lock_timeout applies.
 --
@@ -107,14 +110,23 @@ COMMENT ON FUNCTION idem.inbox_has(text, uuid) IS 'internal: whether the inbox h
 -- since the snapshot.
 CREATE OR REPLACE FUNCTION @extschema@.inbox_apply(consumer text, event_id text) RETURNS boolean
 	AS 'MODULE_PATHNAME', 'inbox_apply'
-	LANGUAGE C VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp;
+	LANGUAGE C VOLATILE PARALLEL UNSAFE COST 100 SECURITY DEFINER SET search_path = pg_catalog, pg_temp;
 COMMENT ON FUNCTION @extschema@.inbox_apply(text, text) IS 'true the first time a consumer sees an event, false for a repeat';
 
 -- For an id that is a UUID, an integer or bytes; see outbox_emit.
 CREATE OR REPLACE FUNCTION @extschema@.inbox_apply(consumer text, event_id idem.id) RETURNS boolean
 	AS 'MODULE_PATHNAME', 'inbox_apply'
-	LANGUAGE C VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp;
+	LANGUAGE C VOLATILE PARALLEL UNSAFE COST 100 SECURITY DEFINER SET search_path = pg_catalog, pg_temp;
 COMMENT ON FUNCTION @extschema@.inbox_apply(text, idem.id) IS 'true the first time a consumer sees an event, false for a repeat';
+
+-- extension only
+CREATE OR REPLACE FUNCTION idem.inbox_apply_support(request internal) RETURNS internal
+	AS 'MODULE_PATHNAME', 'inbox_apply_support'
+	LANGUAGE C STRICT;
+COMMENT ON FUNCTION idem.inbox_apply_support(internal) IS 'internal: warns of inbox_apply as a bare condition';
+ALTER FUNCTION @extschema@.inbox_apply(text, text) SUPPORT idem.inbox_apply_support;
+ALTER FUNCTION @extschema@.inbox_apply(text, idem.id) SUPPORT idem.inbox_apply_support;
+-- end of extension only
 
 -- inbox_apply_many(consumer, event_ids) -> boolean[]
 --

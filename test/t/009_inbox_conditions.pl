@@ -1,0 +1,156 @@
+# inbox_apply inside a statement: the guide's safe forms apply each event once under a scan, a join and a concurrent
+# update, its wrong statements go wrong as it says, and the extension warns of a bare condition.
+
+use strict;
+use warnings FATAL => 'all';
+
+use Test::More;
+
+use Idem::Cluster;
+use Idem::Readme;
+
+# test/run fails a test whose server has logged the warning.
+my $node = Idem::Cluster->start_new('main', preload => 0, conf => "fsync = off\nlog_min_messages = error\n");
+my ($subquery, $batch, $wrong) = blocks('Where to call inbox_apply', 'sql');
+my ($bare, $two_rows, $exists, $unread) = split /\n\n/, $wrong;
+my $writer = $node->session;
+
+$node->value(<<'END');
+CREATE TABLE wallet (id integer PRIMARY KEY, balance integer);
+CREATE TABLE message AS SELECT n AS wallet_id, 'm' || n AS event_id FROM generate_series(1, 5) AS n
+END
+
+my %safe = (
+	'a subquery' => [ $subquery, '0 0 0 1 0' ],
+	'a subquery, for two rows' => [ $subquery =~ s/id = 4/id IN (2, 4)/r, '0 1 0 1 0' ],
+	'a subquery, in a join' =>
+	  [ $subquery =~ s/WHERE id = 4/FROM message WHERE id = wallet_id AND event_id > 'm3'/r, '0 0 0 1 1' ],
+	'a batch' => [ $batch, '0 0 0 3 7' ],
+	'IF' => [ <<'END', '0 0 0 1 1' ]);
+DO $$ BEGIN
+	IF inbox_apply('wallet', 'e') THEN
+		UPDATE wallet SET balance = balance + 1 FROM message WHERE id = wallet_id AND event_id > 'm3';
+	END IF;
+END $$
+END
+my %disabled = (
+	'a scan and a hash join' => [qw(indexscan bitmapscan nestloop mergejoin)],
+	'a scan and a nested loop' => [qw(indexscan bitmapscan hashjoin mergejoin material)],
+	'an index' => ['seqscan']);
+
+foreach my $plan (sort keys %disabled)
+{
+	my $session = $node->session;
+
+	$session->query("SET enable_$_ = off") foreach @{ $disabled{$plan} };
+	applies_once($session, "$_, $plan", @{ $safe{$_} }) foreach sort keys %safe;
+	$session->quit;
+}
+wrong_statements();
+warnings();
+$node->stop;
+done_testing;
+
+sub start_over
+{
+	return $node->value(<<'END');
+DELETE FROM idem.inbox;
+TRUNCATE wallet;
+INSERT INTO wallet SELECT generate_series(1, 5), 0;
+ANALYZE wallet, message
+END
+}
+
+sub balances { return $node->value(q{SELECT string_agg(balance::text, ' ' ORDER BY id) FROM wallet}) }
+sub stored_ids { return $node->value('SELECT count(*) FROM idem.inbox') }
+
+# Runs a statement that has to wait for an update of wallet 4, and then to check that row again.
+sub beside_update
+{
+	my ($session, $statement) = @_;
+
+	$writer->query('BEGIN; UPDATE wallet SET balance = balance WHERE id = 4');
+	$session->send($statement);
+	$node->wait_blocked($session, 'the statement waits for the update');
+	$writer->query('COMMIT');
+	return $session->answer;
+}
+
+sub applies_once
+{
+	my ($session, $name, $statement, $wanted) = @_;
+
+	start_over();
+	foreach my $delivery (1, 2)
+	{
+		is($session->try($statement)->{error}, '', "$name: no warning at delivery $delivery");
+		is(balances(), $wanted, "$name: one effect after delivery $delivery");
+	}
+	start_over();
+	beside_update($session, $statement);
+	return is(balances(), $wanted, "$name: one effect beside a concurrent update");
+}
+
+sub wrong_statements
+{
+	my $session = $node->session;
+
+	foreach my $id (q{'e1'}, 1)
+	{
+		start_over();
+		$session->query($bare =~ s/'e1'/$id/r);
+		is(balances(), '0 0 0 1 0', "a bare call with the id $id runs after a simple condition");
+	}
+	start_over();
+	beside_update($session, $bare);
+	is_deeply([ balances(), stored_ids() ], [ '0 0 0 0 0', 1 ], 'but loses its effect beside a concurrent update');
+
+	start_over();
+	$session->query($two_rows);
+	is(balances(), '1 0 0 0 0', 'and changes one row of two');
+
+	start_over();
+	$session->query($exists) foreach 1, 2;
+	is_deeply([ balances(), stored_ids() ], [ '0 0 0 2 0', 0 ], 'EXISTS is always true, and stores no id');
+
+	is($session->query($unread), 6, 'a row is written beside a WITH query that nothing reads');
+	is($node->value('SELECT count(*) FROM idem.outbox'), 0, 'without its event');
+	return $session->quit;
+}
+
+# How many warnings a new connection gets for running a statement twice.
+sub warnings_for
+{
+	my ($statement) = @_;
+	my $answer = $node->try("BEGIN;\n$statement;\nROLLBACK;\n" x 2);
+
+	die "$statement: $answer->{error}\n" if $answer->{error} =~ /ERROR/;
+	return scalar(() = $answer->{error} =~ /WARNING: .*inbox_apply as a bare condition/g);
+}
+
+sub warnings
+{
+	my @unsafe = (
+		$bare =~ s/^--.*\n//r,
+		q{DELETE FROM wallet WHERE id = 4 AND inbox_apply('c', 7) IS TRUE},
+		q{INSERT INTO wallet SELECT line, 0 FROM unnest('{7,8}'::integer[]) AS line WHERE inbox_apply('c', 'e')},
+		q{UPDATE wallet SET balance = 1 FROM message WHERE id = wallet_id AND inbox_apply('c', event_id)},
+		q{UPDATE message SET wallet_id = 0 WHERE inbox_apply('c', event_id)},
+		q{SELECT FROM message WHERE inbox_apply('c', event_id) FOR UPDATE},
+		q{SELECT FROM wallet JOIN message ON id >= wallet_id AND inbox_apply('c', event_id)},
+		q{MERGE INTO wallet USING message ON id = wallet_id AND inbox_apply('c', 'e') WHEN MATCHED THEN DELETE});
+	my @harmless = (
+		q{SELECT inbox_apply('c', event_id) FROM message},
+		q{INSERT INTO wallet SELECT 7, 0 WHERE inbox_apply('c', 'e')},
+		q{INSERT INTO wallet SELECT wallet_id + 10, 0 FROM message WHERE inbox_apply('c', event_id)},
+		q{WITH fresh AS (SELECT WHERE inbox_apply('c', 'e')) UPDATE wallet SET balance = 1 FROM fresh},
+		q{SELECT count(*) FILTER (WHERE inbox_apply('c', event_id)) FROM message});
+
+	is(warnings_for($_), $node->{plain} ? 0 : 1, "the extension warns once: $_") foreach @unsafe;
+	is(warnings_for($_), 0, "no warning: $_") foreach @harmless;
+
+	$node->value($_) foreach map {"CREATE FUNCTION $_->[0]() RETURNS void LANGUAGE SQL $_->[1]"}
+	  [ quoted => "AS \$\$$bare\$\$" ], [ parsed => "BEGIN ATOMIC $bare END" ], [ unrelated => q{AS ''} ];
+	my ($search) = blocks('From 0.8.0', 'sql');
+	return is($node->value($search), "parsed()\nquoted()", 'the upgrade notes find such functions');
+}
