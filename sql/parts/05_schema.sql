@@ -63,6 +63,13 @@ DO $$ BEGIN IF to_regnamespace('idem') IS NULL THEN
 END IF; END $$;
 COMMENT ON SCHEMA idem IS 'tables, types, views and internals of the extension idem';
 
+DO $$ BEGIN IF to_regrole('idem') IS NOT NULL THEN
+	RAISE WARNING 'role "idem" has the name of the schema that idem keeps for itself'
+		USING DETAIL = 'The default search_path begins with "$user", '
+				'so the tables and functions that this role creates go into that schema, or are refused.',
+			HINT = 'Rename the role, or run ALTER ROLE idem SET search_path = public.';
+END IF; END $$;
+
 --
 -- Errors
 --

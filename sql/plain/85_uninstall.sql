@@ -1,14 +1,43 @@
+-- sql/plain/build fills in the names.  A routine that only overloads one of idem's names counts as idem's.
+CREATE OR REPLACE FUNCTION idem.foreign_objects() RETURNS SETOF text
+	LANGUAGE SQL STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+	SELECT pg_describe_object(c.tableoid, c.oid, 0)
+	FROM pg_class AS c
+	WHERE c.relnamespace = 'idem'::regnamespace AND c.relname <> ALL ('{@relation_names@}')
+		-- An index, a partition or a column's sequence goes with its table.
+		AND c.relkind NOT IN ('i', 'I')
+		AND NOT EXISTS (
+			SELECT FROM pg_depend AS d
+				JOIN pg_class AS whole ON (whole.tableoid, whole.oid) = (d.refclassid, d.refobjid)
+			WHERE (d.classid, d.objid) = (c.tableoid, c.oid) AND d.deptype IN ('a', 'i')
+				AND whole.oid <> c.oid AND whole.relnamespace = c.relnamespace)
+	UNION ALL
+	SELECT pg_describe_object(tableoid, oid, 0)
+	FROM pg_proc
+	WHERE pronamespace = 'idem'::regnamespace AND oid NOT IN (SELECT idem.routines())
+$$;
+COMMENT ON FUNCTION idem.foreign_objects() IS 'internal: the relations and routines of others in the schema idem';
+
 -- idem.uninstall() -> void
 --
 -- Drops the plain SQL install with all its rows, as DROP EXTENSION does.  Raises 2BP01 if an object outside
--- the schema idem depends on it.
+-- the schema idem depends on it, or if that schema has a relation or a routine that is not idem's.
 CREATE OR REPLACE FUNCTION idem.uninstall() RETURNS void
 	LANGUAGE plpgsql VOLATILE SET search_path = pg_catalog, pg_temp SET client_min_messages = warning
 AS $$
 DECLARE
 	routines	CONSTANT oid[] := ARRAY(SELECT idem.routines());
+	strangers	CONSTANT text := (SELECT string_agg(object, ', ' ORDER BY object) FROM idem.foreign_objects() AS object);
 	dependents	text;
 BEGIN
+	IF strangers IS NOT NULL THEN
+		RAISE EXCEPTION 'cannot drop idem because its schema has other objects'
+			USING ERRCODE = 'dependent_objects_still_exist',
+				DETAIL = strangers,
+				HINT = 'Move these objects with ALTER ... SET SCHEMA, or drop them first.';
+	END IF;
+
 	WITH ours (classid, objid) AS (
 		SELECT tableoid, oid FROM pg_proc WHERE oid = ANY (routines)
 		UNION ALL

@@ -179,6 +179,21 @@ is($node->try('CREATE EXTENSION idem', 'shop')->{sqlstate}, '42710', 'the extens
 
 gives("BEGIN; CREATE $_; SELECT idem.uninstall()", '2BP01', "no removal with $_")
   foreach 'VIEW mine AS TABLE idem.unresolved', 'TABLE mine (id uuid DEFAULT idem_uuid7())', 'TABLE mine (answer idem.idem_http)', 'TABLE mine (t text REFERENCES idem.topic)';
+gives("BEGIN; CREATE $_; SELECT idem.uninstall()", '2BP01', "no removal with $_")
+  foreach 'TABLE idem.orders (id serial PRIMARY KEY)', 'TABLE idem.outbox_archive () INHERITS (idem.topic)',
+  'TABLE idem.mine (n integer) PARTITION BY LIST (n)', 'SEQUENCE idem.mine',
+  'TABLE mine (n integer) PARTITION BY LIST (n); CREATE TABLE idem.part PARTITION OF mine DEFAULT',
+  'VIEW idem.mine AS TABLE idem.unresolved', 'MATERIALIZED VIEW idem.mine AS SELECT 1',
+  'FUNCTION idem.mine() RETURNS integer RETURN 1', 'PROCEDURE idem.mine() BEGIN ATOMIC END';
+gives("BEGIN; CREATE FUNCTION idem.mine() RETURNS integer RETURN 1;\n$install"
+	  . q{SELECT has_function_privilege('public', 'idem.mine()', 'EXECUTE')},
+	't', "the file leaves the rights on a function that is not idem's");
+gives(<<'END', '', "an index, a trigger, a policy and statistics are added to idem's tables");
+CREATE INDEX ON idem.outbox (aggregate_id);
+CREATE TRIGGER mine BEFORE UPDATE ON idem.topic FOR EACH ROW EXECUTE FUNCTION suppress_redundant_updates_trigger();
+CREATE POLICY mine ON idem.topic USING (topic <> 't');
+CREATE STATISTICS idem.mine ON operation, state FROM idem.idempotency
+END
 gives(q{SELECT FROM idem.uninstall(); SELECT to_regnamespace('idem'), count(*) FROM pg_proc WHERE pronamespace = 'public'::regnamespace}, '|0', 'removal leaves nothing');
 gives('CREATE SCHEMA "order";' . $node->plain_sql('order') . q{SELECT outcome FROM "order".idem_try_insert(1, 1, "order".idem_hash('{}'))},
 	'STARTED', 'the functions work in another schema');
@@ -195,5 +210,9 @@ is(join("\n", sort split /\n/, dump_of_shop()), join("\n", sort split /\n/, $bef
 gives('SELECT FROM idem.uninstall();' . $install =~ s/\n/\r\n/gr
 		. q{SELECT FROM outbox_emit('t', 1, 'e', '1', '{"ce_source": "/shop"}'); SELECT headers FROM idem.outbox},
 	'[["ce_source", "/shop"]]', 'the file installs with CRLF too');
+
+$node->value($_) foreach 'CREATE ROLE idem', 'CREATE DATABASE namesake OWNER idem';
+like($node->try("BEGIN; $_", 'namesake')->{error}, qr/WARNING: .*role "idem" has the name of the schema/,
+	'each form warns of a role named idem') foreach 'CREATE EXTENSION idem', "SET ROLE idem;\n$install";
 
 done_testing();

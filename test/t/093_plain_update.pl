@@ -118,7 +118,18 @@ sub updates
 	$relay->end('TERM');
 	answers_ok($node, $version, $when);
 	last_answers_ok($node, $version, $when);
+	uninstalls("$version, $when");
 	return;
+}
+
+sub uninstalls
+{
+	my ($when) = @_;
+	my $uninstall = q{SET ROLE idem_owner; SELECT FROM idem.uninstall(); SELECT to_regnamespace('idem') IS NULL};
+
+	like($node->try("BEGIN; CREATE TABLE idem.orders (); $uninstall", 'shop')->{error},
+		qr/2BP01.*\nDETAIL:  table idem\.orders$/m, "$when: the removal refuses a table that is not idem's");
+	return is($node->try($uninstall, 'shop')->{output}, 't', "$when: and works without it");
 }
 
 sub keeps_relay_commands
