@@ -39,8 +39,10 @@ BEGIN
 		idem.require('keys', cardinality(keys) = cardinality(event_ids), 'Give the key of each message, or null if it has none.');
 
 	-- In one snapshot, so that no message of the list overtakes an earlier one that is held.
+	-- place has the type of free_places, or array_append would convert that whole array for each message.
 	FOR message IN
-		SELECT m.place, convert_from(m.event_id, 'UTF8') AS id, head.event_id AS head_id, head.held AS head_is_held
+		SELECT m.place::integer, convert_from(m.event_id, 'UTF8') AS id,
+			head.event_id AS head_id, head.held AS head_is_held
 		FROM unnest(event_ids, topics, keys) WITH ORDINALITY AS m (event_id, topic, key, place)
 		LEFT JOIN LATERAL (
 			SELECT l.event_id, l.held FROM idem.dead_letter AS l

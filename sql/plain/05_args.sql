@@ -70,9 +70,10 @@ END
 $$;
 COMMENT ON FUNCTION idem.require_arg(anyelement, text) IS 'internal: raises 22004 for NULL';
 
+-- ltrim would take 12 bytes of memory for each character.
 CREATE OR REPLACE FUNCTION idem.is_blank(value text) RETURNS boolean
 	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
-	RETURN ltrim(value, E' \t\n\013\f\r') = '';
+	RETURN translate(value, E' \t\n\013\f\r', '') = '';
 COMMENT ON FUNCTION idem.is_blank(text) IS 'internal: whether a text is only white space';
 
 CREATE OR REPLACE FUNCTION idem.is_no_value(value text) RETURNS boolean
@@ -163,22 +164,49 @@ END
 $$;
 COMMENT ON FUNCTION idem.count_arg(integer, text, integer) IS 'internal: checks a number of rows';
 
-CREATE OR REPLACE FUNCTION idem.limit_size(value text, argument text) RETURNS text
+CREATE OR REPLACE FUNCTION idem.limit_bytes(size bigint, argument text) RETURNS bigint
 	LANGUAGE plpgsql STABLE STRICT PARALLEL SAFE
 AS $$
 BEGIN
-	IF octet_length(value) <= 65536 THEN	-- the lowest value of the setting
-		RETURN value;
-	ELSIF octet_length(value) > pg_size_bytes(idem.setting('max_input_bytes')) THEN
+	IF size <= 65536 THEN	-- the lowest value of the setting
+		RETURN size;
+	ELSIF size > pg_size_bytes(idem.setting('max_input_bytes')) THEN
 		RAISE program_limit_exceeded
 			USING MESSAGE = format('argument "%s" is too large', argument),
 				COLUMN = argument,
 				HINT = 'Pass a smaller value, or raise max_input_bytes in idem.settings.';
 	END IF;
+	RETURN size;
+END
+$$;
+COMMENT ON FUNCTION idem.limit_bytes(bigint, text) IS 'internal: raises 54000 for a size over max_input_bytes';
+
+CREATE OR REPLACE FUNCTION idem.limit_size(value text, argument text) RETURNS text
+	LANGUAGE plpgsql STABLE STRICT PARALLEL SAFE
+AS $$
+DECLARE
+	size	CONSTANT bigint := idem.limit_bytes(octet_length(value), argument);
+BEGIN
 	RETURN value;
 END
 $$;
 COMMENT ON FUNCTION idem.limit_size(text, text) IS 'internal: raises 54000 for JSON text over max_input_bytes';
+
+CREATE OR REPLACE FUNCTION idem.repeated_names_size(headers jsonb) RETURNS bigint
+	LANGUAGE plpgsql IMMUTABLE PARALLEL SAFE
+AS $$
+BEGIN
+	IF (headers @? 'strict $.* ? (@.type() == "array")') IS NOT TRUE THEN
+		RETURN 0;
+	END IF;
+	RETURN (
+		SELECT sum(octet_length(key)::bigint * jsonb_array_length(value))
+		FROM jsonb_each(headers)
+		WHERE jsonb_typeof(value) = 'array');
+END
+$$;
+COMMENT ON FUNCTION idem.repeated_names_size(jsonb)
+	IS 'internal: the bytes that the names of {name: [value, ...]} take in the list of pairs';
 
 CREATE OR REPLACE FUNCTION idem.header_pairs(headers jsonb) RETURNS jsonb
 	LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL SAFE
@@ -210,6 +238,7 @@ BEGIN
 	IF headers = '[["content-type", "application/json"]]' THEN
 		RETURN headers;
 	END IF;
+	PERFORM idem.limit_bytes(idem.repeated_names_size(headers), 'headers');
 	headers := idem.header_pairs(idem.require_arg(headers, 'headers'));
 	PERFORM idem.limit_size(headers::text, 'headers');
 	IF NOT idem.headers_ok(headers) OR headers @> '[[null]]' THEN
@@ -218,10 +247,11 @@ BEGIN
 	END IF;
 	FOR i IN 0 .. jsonb_array_length(headers) - 1 LOOP
 		IF headers -> i ->> 0 ~ '[^-a-zA-Z0-9!#$%&''*+.^_`|~]' THEN
-			PERFORM idem.refuse_arg('headers', format('have the invalid name %s', headers -> i -> 0),
+			PERFORM idem.refuse_arg('headers', format('have the invalid name %s', left((headers -> i -> 0)::text, 255)),
 				'Give names without blanks and colons, such as content-type.');
 		ELSIF headers -> i ->> 1 ~ E'[\\x01-\\x08\\x0a-\\x1f\\x7f]' THEN
-			PERFORM idem.refuse_arg('headers', format('have a control character in the value of %s', headers -> i -> 0),
+			PERFORM idem.refuse_arg('headers',
+				format('have a control character in the value of %s', left((headers -> i -> 0)::text, 255)),
 				'Encode it, or leave it out: a line feed would end the header.');
 		END IF;
 	END LOOP;

@@ -3,10 +3,18 @@
 --
 
 CREATE OR REPLACE FUNCTION idem.trim_key(header text) RETURNS text
-	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
+	LANGUAGE plpgsql IMMUTABLE PARALLEL SAFE
+AS $body$
+BEGIN
+	-- Trimming takes many times the size of a text.  With its quotes and escapes, a key has at most 512 characters.
+	IF length(translate(split_part(left(header, 1024) COLLATE "C", '";', 1), E' \t', '')) > 512 THEN
+		PERFORM idem.refuse_arg('idempotency_key', 'is too long');
+	END IF;
 	RETURN regexp_replace(btrim(header, E' \t'),
 		replace($re$^(STRING)(?:; *[a-z*][a-z0-9_.*-]*(?:=(?:STRING|%"[ !#-~]*"|[!#-+\--:<-~]+))?)+$$re$,
 			'STRING', $re$"(?:[ !#-\[\]-~]|\\["\\])*"$re$), $re$\1$re$);
+END
+$body$;
 COMMENT ON FUNCTION idem.trim_key(text)
 	IS 'internal: a header without outer blanks, and without the parameters of a quoted key (RFC 9651)';
 

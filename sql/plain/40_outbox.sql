@@ -157,8 +157,11 @@ BEGIN
 	END IF;
 
 	beside := octet_length(concat(key, event_type, aggregate_type, aggregate_id)) + idem.jsonb_bytes(headers);
+	IF beside <= 65536 THEN
+		beside := beside + idem.repeated_names_size(headers);
+	END IF;
 	IF NOT idem.is_topic(topic) THEN
-		RAISE '"%" is not a valid name for a Kafka topic', topic
+		RAISE '"%" is not a valid name for a Kafka topic', left(topic, 255)
 			USING ERRCODE = code,
 				COLUMN = 'topic',
 				HINT = 'Use 1 to 249 characters of a-z, A-Z, 0-9, dot, underscore and hyphen.';

@@ -55,7 +55,10 @@ BEGIN
 		PERFORM idem.require_arg(topic, 'topic');
 	ELSIF headers IS NOT NULL THEN
 		-- Headers that are too large are not converted: idem.check_event refuses them.
-		pairs := CASE WHEN idem.jsonb_bytes(headers) <= 65536 THEN idem.header_pairs(headers) ELSE headers END;
+		pairs := CASE
+			WHEN idem.jsonb_bytes(headers) > 65536 OR idem.repeated_names_size(headers) > 65536 THEN headers
+			ELSE idem.header_pairs(headers)
+		END;
 	END IF;
 	checked := idem.check_event('22023', topic, key, event_type, aggregate_type, aggregate_id,
 		payload, payload_bytes, pairs);

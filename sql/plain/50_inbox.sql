@@ -32,7 +32,9 @@ DECLARE
 	given	CONSTANT text COLLATE "C" := event_id;
 BEGIN
 	-- the usual spelling, which is quicker to recognize, or another that the type uuid takes
-	IF idem.is_uuid(given) OR given ~* '^(([0-9a-f]{4}-?){7}[0-9a-f]{4}|[{]([0-9a-f]{4}-?){7}[0-9a-f]{4}[}])$' THEN
+	IF idem.is_uuid(given)
+		OR left(given, 64) ~* '^(([0-9a-f]{4}-?){7}[0-9a-f]{4}|[{]([0-9a-f]{4}-?){7}[0-9a-f]{4}[}])$'
+	THEN
 		IF given::uuid <> '00000000-0000-0000-0000-000000000000' THEN
 			RETURN given::uuid;
 		END IF;

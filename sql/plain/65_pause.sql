@@ -72,8 +72,9 @@ CREATE OR REPLACE FUNCTION @extschema@.idem_pause(topic text DEFAULT NULL, reaso
 AS $$
 BEGIN
 	INSERT INTO idem.paused (reason, topic, detail) VALUES ('operator', topic, reason);
-	IF topic IS NOT NULL AND NOT EXISTS (SELECT FROM idem.outbox AS o WHERE o.topic = idem_pause.topic) THEN
-		RAISE EXCEPTION 'there is no event of topic "%"', topic
+	-- Without the subquery, the plan would have a copy of the name, however long, for each partition.
+	IF topic IS NOT NULL AND NOT EXISTS (SELECT FROM idem.outbox AS o WHERE o.topic = (SELECT idem_pause.topic)) THEN
+		RAISE EXCEPTION 'there is no event of topic "%"', left(topic, 255)
 			USING ERRCODE = 'no_data_found',
 				HINT = 'Check the name of the topic. '
 					'To pause all topics and give a reason, call idem_pause(reason => ''...'').';
@@ -194,7 +195,7 @@ BEGIN
 				o.topic = idem_resume.topic,
 				NOT EXISTS (SELECT FROM idem.paused AS p WHERE p.topic = o.topic));
 	ELSIF topic IS NOT NULL THEN
-		RAISE EXCEPTION 'topic "%" is not paused', topic
+		RAISE EXCEPTION 'topic "%" is not paused', left(topic, 255)
 			USING ERRCODE = 'no_data_found',
 				HINT = 'The table idem.paused lists what is paused.';
 	END IF;

@@ -58,6 +58,9 @@ static const struct
 	{"event_ids", "Give the ids of the events, in the order of the events."}
 };
 
+/* what a message quotes of a text that was refused; a valid topic fits */
+#define EXCERPT_BYTES	255
+
 /* characters of a UUID */
 #define UUID_TEXT_LEN	36
 
@@ -72,6 +75,13 @@ idem_arg_hint(const char *name)
 		if (strcmp(hints[i].name, name) == 0)
 			return hints[i].hint;
 	elog(ERROR, "there is no hint for the argument %s", name);
+}
+
+/* The start of a text of any length, for a message. */
+char *
+idem_excerpt(const char *value, int len)
+{
+	return pnstrdup(value, pg_mbcliplen(value, len, EXCERPT_BYTES));
 }
 
 /* Raises 22004 when an argument is NULL. */

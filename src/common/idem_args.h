@@ -19,6 +19,7 @@
 #define IDEM_LONG_WINDOW		(90 * USECS_PER_DAY)
 
 extern const char *idem_arg_hint(const char *name);
+extern char *idem_excerpt(const char *value, int len);
 extern bool idem_is_blank(const text *value);
 extern void idem_check_name(text *value, const char *name);
 extern void idem_check_value(text *value, const char *name, const char *also);

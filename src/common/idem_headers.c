@@ -15,6 +15,7 @@
 #include "utils/json.h"
 
 #include "compat.h"
+#include "idem_args.h"
 #include "idem_errors.h"
 #include "idem_headers.h"
 #include "idem_limit.h"
@@ -38,6 +39,30 @@ append_pair(StringInfo list, const JsonbValue *name, const JsonbValue *value)
 	idem_limit_size("headers", list->len);	/* a name is repeated for each of its values */
 }
 
+/*
+ * The bytes that the names of {name: [value, ...]} take in the list of pairs, which repeats a name for each value.
+ * Raises 54000 if they alone exceed idem.max_input_bytes.
+ */
+int64
+idem_repeated_names_size(Jsonb *headers)
+{
+	int64		size = 0;
+	JsonbIterator *members = JsonbIteratorInit(&headers->root);
+	JsonbValue	name;
+	JsonbValue	value;
+
+	(void) JsonbIteratorNext(&members, &name, true);
+	while (JsonbIteratorNext(&members, &name, true) == WJB_KEY)
+	{
+		CHECK_FOR_INTERRUPTS();
+		(void) JsonbIteratorNext(&members, &value, true);
+		if (value.type == jbvBinary && JsonContainerIsArray(value.val.binary.data))
+			size += (int64) name.val.string.len * JsonContainerSize(value.val.binary.data);
+	}
+	idem_limit_size("headers", size);
+	return size;
+}
+
 /* The list for headers that are given as {name: value} or {name: [value, ...]}; anything else as it is. */
 Jsonb *
 idem_header_pairs(Jsonb *headers)
@@ -49,6 +74,7 @@ idem_header_pairs(Jsonb *headers)
 
 	if (!JB_ROOT_IS_OBJECT(headers))
 		return headers;
+	(void) idem_repeated_names_size(headers);
 	initStringInfo(&list);
 	appendStringInfoChar(&list, '[');
 	members = JsonbIteratorInit(&headers->root);
@@ -158,13 +184,15 @@ idem_check_http_headers(Jsonb *headers)
 		if (!is_token(name))
 			ereport(ERROR,
 					(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errargument("headers"),
-					 errmsg("\"%.*s\" is not the name of an HTTP header", name->val.string.len, name->val.string.val),
+					 errmsg("\"%s\" is not the name of an HTTP header",
+							idem_excerpt(name->val.string.val, name->val.string.len)),
 					 errdetail("A name can have only letters, digits and %s (RFC 9110, section 5.6.2).", TOKEN_MARKS),
 					 errhint("Give names without blanks and colons, such as content-type.")));
 		if (has_control_character(value))
 			ereport(ERROR,
 					(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errargument("headers"),
-					 errmsg("the value of header \"%.*s\" has a control character", name->val.string.len, name->val.string.val),
+					 errmsg("the value of header \"%s\" has a control character",
+							idem_excerpt(name->val.string.val, name->val.string.len)),
 					 errhint("Encode it, or leave it out: a line feed would end the header.")));
 	}
 	if (n < 0)

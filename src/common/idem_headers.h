@@ -10,6 +10,7 @@
 
 #include "utils/jsonb.h"
 
+extern int64 idem_repeated_names_size(Jsonb *headers);
 extern Jsonb *idem_header_pairs(Jsonb *headers);
 extern bool idem_headers_ok(Jsonb *headers);
 extern void idem_check_http_headers(Jsonb *headers);

@@ -147,6 +147,16 @@ headers_size_of(FunctionCallInfo fcinfo, int arg)
 	return idem_json_size(PG_GETARG_JSONB_P(arg), MAX_BESIDE_PAYLOAD);
 }
 
+static void
+check_beside_payload(int sqlstate, int64 size)
+{
+	if (size > MAX_BESIDE_PAYLOAD)
+		ereport(ERROR,
+				(errcode(sqlstate), errargument("headers"),
+				 errmsg("key, headers, type and aggregate of an event are too large: " INT64_FORMAT " bytes", size),
+				 errhint("They can have at most %d bytes together. Put other data into the payload.", MAX_BESIDE_PAYLOAD)));
+}
+
 /* Refuses an event that is too large to be sent, or has a string without a UTF-8 form. */
 static void
 check_size(int sqlstate, const EventArgs *event)
@@ -167,11 +177,7 @@ check_size(int sqlstate, const EventArgs *event)
 				(errcode(sqlstate), errargument("key"),
 				 errmsg("key of an event is too large: " INT64_FORMAT " bytes", size_of(fcinfo, event->texts[0])),
 				 errhint("A key can have at most %d bytes. Use a hash of a longer key.", MAX_KEY)));
-	if (size > MAX_BESIDE_PAYLOAD)
-		ereport(ERROR,
-				(errcode(sqlstate), errargument("headers"),
-				 errmsg("key, headers, type and aggregate of an event are too large: " INT64_FORMAT " bytes", size),
-				 errhint("They can have at most %d bytes together. Put other data into the payload.", MAX_BESIDE_PAYLOAD)));
+	check_beside_payload(sqlstate, size);
 	size += size_of(fcinfo, event->payload_bytes);
 	if (!PG_ARGISNULL(event->payload))
 		size += json_size_of(fcinfo, event->payload);
@@ -195,7 +201,8 @@ check_event(int sqlstate, const EventArgs *event)
 	if (!topic_ok(topic))
 		ereport(ERROR,
 				(errcode(sqlstate), errargument("topic"),
-				 errmsg("\"%s\" is not a valid name for a Kafka topic", text_to_cstring(topic)),
+				 errmsg("\"%s\" is not a valid name for a Kafka topic",
+						idem_excerpt(VARDATA_ANY(topic), VARSIZE_ANY_EXHDR(topic))),
 				 errhint("Use 1 to 249 characters of a-z, A-Z, 0-9, dot, underscore and hyphen.")));
 	if (!PG_ARGISNULL(event->payload) && !PG_ARGISNULL(event->payload_bytes))
 		ereport(ERROR,
@@ -479,7 +486,12 @@ outbox_emit(PG_FUNCTION_ARGS)
 	/* the executor keeps constant arguments for the next call, so they are changed in a copy */
 	fcinfo = memcpy(copy, fcinfo, SizeForFunctionCallInfo(ARG_ORDERED + 1));
 	if (!PG_ARGISNULL(ARG_HEADERS) && size_of(fcinfo, ARG_HEADERS) <= MAX_BESIDE_PAYLOAD)
-		fcinfo->args[ARG_HEADERS].value = JsonbPGetDatum(idem_header_pairs(PG_GETARG_JSONB_P(ARG_HEADERS)));
+	{
+		Jsonb	   *headers = PG_GETARG_JSONB_P(ARG_HEADERS);
+
+		check_beside_payload(ERRCODE_INVALID_PARAMETER_VALUE, idem_repeated_names_size(headers));
+		fcinfo->args[ARG_HEADERS].value = JsonbPGetDatum(idem_header_pairs(headers));
+	}
 	check_emit_args(fcinfo);
 	idem_uuid7_make(event_id);
 

@@ -23,6 +23,7 @@
 #include "utils/inval.h"
 
 #include "common/compat.h"
+#include "common/idem_args.h"
 #include "idem_note.h"
 #include "catalog/idem_relation.h"
 
@@ -181,7 +182,7 @@ idem_pause(PG_FUNCTION_ARGS)
 	if (topic != NULL && run_texts(FIND_TOPIC, 1, topic, NULL, NULL) == 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_NO_DATA_FOUND),
-				 errmsg("there is no event of topic \"%s\"", topic),
+				 errmsg("there is no event of topic \"%s\"", idem_excerpt(topic, strlen(topic))),
 				 errhint("Check the name of the topic: it can be paused only after an event was written to it. To pause all topics and give a reason, call idem_pause(reason => '...').")));
 	run_texts(ADD_PAUSE, 2, topic, reason, NULL);
 	note_pause("paused", topic, reason);
@@ -266,7 +267,7 @@ idem_resume(PG_FUNCTION_ARGS)
 	if (!paused && topic != NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_NO_DATA_FOUND),
-				 errmsg("topic \"%s\" is not paused", topic),
+				 errmsg("topic \"%s\" is not paused", idem_excerpt(topic, strlen(topic))),
 				 errhint("The table idem.paused lists what is paused.")));
 	if (topic == NULL && run("SELECT count(*) FROM idem.paused", 0, 0, 0) != 0)
 		ereport(NOTICE,

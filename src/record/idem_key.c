@@ -25,6 +25,9 @@
 
 #define KEY_NAME		"idempotency_key"
 
+/* a key with its quotes, if each character is escaped */
+#define QUOTED_MAX_BYTES	(2 * IDEM_NAME_MAX_CHARS + 2)
+
 /* as a principal it may be a system's own account; as a key it is none */
 #define NIL_UUID		"00000000-0000-0000-0000-000000000000"
 
@@ -68,7 +71,7 @@ trim(const char **start, const char **end)
 		(*start)++;
 	while (*end > *start && ((*end)[-1] == ' ' || (*end)[-1] == '\t'))
 		(*end)--;
-	if (*start < *end && **start == '"' && memchr(*start, ';', *end - *start) != NULL)
+	if (*start < *end && **start == '"' && memchr(*start, ';', Min(*end - *start, QUOTED_MAX_BYTES + 1)) != NULL)
 	{
 		Datum		string = DirectFunctionCall3Coll(textregexreplace_noopt, C_COLLATION_OID,
 													 PointerGetDatum(cstring_to_text_with_len(*start, *end - *start)),

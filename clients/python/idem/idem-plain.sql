@@ -283,6 +283,13 @@ DO $$ BEGIN IF to_regnamespace('idem') IS NULL THEN
 END IF; END $$;
 COMMENT ON SCHEMA idem IS 'tables, types, views and internals of the extension idem';
 
+DO $$ BEGIN IF to_regrole('idem') IS NOT NULL THEN
+	RAISE WARNING 'role "idem" has the name of the schema that idem keeps for itself'
+		USING DETAIL = 'The default search_path begins with "$user", '
+				'so the tables and functions that this role creates go into that schema, or are refused.',
+			HINT = 'Rename the role, or run ALTER ROLE idem SET search_path = public.';
+END IF; END $$;
+
 --
 -- Errors
 --
@@ -2691,6 +2698,9 @@ COMMENT ON FUNCTION idem.inbox_has(text, uuid) IS 'internal: whether the inbox h
 --				characters and no control characters.  The table has another text as the UUID
 --				idem_event_id('611a84fb-79f6-4f5d-b435-9aa34e877022', event_id)
 --
+-- In a WHERE clause, write (SELECT inbox_apply(...)).  A bare call runs for each row, and again after a concurrent
+-- update, so its one true can go to a row that is not changed.  The cost only puts it behind simple conditions.
+--
 -- If another transaction applies the same event at this moment, it waits for that one: false if it
 -- commits, true if it rolls back.  lock_timeout applies.
 --
@@ -2702,14 +2712,15 @@ COMMENT ON FUNCTION idem.inbox_has(text, uuid) IS 'internal: whether the inbox h
 -- since the snapshot.
 CREATE OR REPLACE FUNCTION "public".inbox_apply(consumer text, event_id text) RETURNS boolean
 	AS $$ BEGIN RAISE feature_not_supported USING MESSAGE = 'the plain SQL install of idem does not have inbox_apply'; END $$
-	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp;
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE COST 100 SECURITY DEFINER SET search_path = pg_catalog, pg_temp;
 COMMENT ON FUNCTION "public".inbox_apply(text, text) IS 'true the first time a consumer sees an event, false for a repeat';
 
 -- For an id that is a UUID, an integer or bytes; see outbox_emit.
 CREATE OR REPLACE FUNCTION "public".inbox_apply(consumer text, event_id text) RETURNS boolean
 	AS $$ BEGIN RAISE feature_not_supported USING MESSAGE = 'the plain SQL install of idem does not have inbox_apply'; END $$
-	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp;
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE COST 100 SECURITY DEFINER SET search_path = pg_catalog, pg_temp;
 COMMENT ON FUNCTION "public".inbox_apply(text, text) IS 'true the first time a consumer sees an event, false for a repeat';
+
 
 -- inbox_apply_many(consumer, event_ids) -> boolean[]
 --
@@ -3408,8 +3419,10 @@ BEGIN
 		idem.require('keys', cardinality(keys) = cardinality(event_ids), 'Give the key of each message, or null if it has none.');
 
 	-- In one snapshot, so that no message of the list overtakes an earlier one that is held.
+	-- place has the type of free_places, or array_append would convert that whole array for each message.
 	FOR message IN
-		SELECT m.place, convert_from(m.event_id, 'UTF8') AS id, head.event_id AS head_id, head.held AS head_is_held
+		SELECT m.place::integer, convert_from(m.event_id, 'UTF8') AS id,
+			head.event_id AS head_id, head.held AS head_is_held
 		FROM unnest(event_ids, topics, keys) WITH ORDINALITY AS m (event_id, topic, key, place)
 		LEFT JOIN LATERAL (
 			SELECT l.event_id, l.held FROM idem.dead_letter AS l
@@ -4668,7 +4681,7 @@ AS $$
 	SELECT p.oid
 	FROM pg_proc AS p
 		JOIN pg_namespace AS n ON n.nspname = 'idem' AND n.nspowner = p.proowner
-	WHERE p.pronamespace = n.oid
+	WHERE (p.pronamespace = n.oid AND p.proname = ANY ('{advance_sequences,all_held,arg_hint,as_duration,as_unknown,bare_key,barrier,barrier_clock,barrier_lock_class,built_in_rights,cancel_call,canonical_list,canonical_part,canonical_utf8,canonical_value,change_events,change_letters,check_event,check_event_headers,check_hash,check_lease,check_message,check_name,check_value,claim_args,claim_gives_up,claim_outcome,claim_to_schedule,claim_won,clock,commit_durably,copy_reason,count_all_quotes,count_arg,count_quotes,daily_sweep,defer_call,drop_outdated_letter,durable,duration,duration_in,ended_tries,event_changed,extra_rights,fast_complete,fast_start,find_missed_events,foreign_objects,grant_rights,has_foreign_events,has_inherited_calls,has_old_rows,has_standby,hash_hmac,hash_key_add,hash_key_import,hash_key_retire,header_pairs,headers_ok,hmac_sha256,hold_message,http_headers,id_from,id_read,id_text,idem_discard_text,idem_requeue_text,idem_resend_text,idem_retry_text,idem_try_insert_many_text,in_hours,inbox_apply_many_text,inbox_discard_text,inbox_forgot,inbox_has,inbox_id,inbox_insert,inbox_requeue_text,inbox_slot,interval_arg,is_blank,is_jcs,is_mine,is_no_value,is_odd,is_ordinary,is_own_row,is_stored,is_topic,is_uri_reference,is_uuid,is_waiting,json_children,jsonb_bytes,kafka_topic_valid,keep_rows,keeps_snapshot,kept_leaves,last_position,last_recovery,last_report,last_seq,leaf_day,leave_to_recovery,letter_cause,limit_bytes,limit_size,limits_in,lock_key,lock_last_letter,lock_open_letter,lock_schedule,log_position,logged_position,look_for_copy,mark_for_tests,mark_letter_applied,mask_json,mask_message,may_call,may_resume,maybe_applied,nearest_double,needs_quotes,next_attempt,note_answer,note_change,note_pause,note_sweep,numeric_word,objects,origin,outbox_emit_text,outbox_next_seq,outbox_parked,outbox_slot,outbox_slots,outbox_valid,outbox_waiting,owner_complete,parked_deleted,payload_size,plain_version,pointer_hits,pointer_token,pointers_into,problem,put_newest_first,random_bytes,read_limits,read_pointers,readable,record_answer,record_claim,record_complete,record_for_update,record_insert_unseen,record_key,record_lock,record_lock_new,record_owned,record_read,record_renew,record_to_settle,record_update,record_valid,records_to_retry,refuse_arg,refuse_attempt,refuse_depth,refuse_read_only,refuse_snapshot,refuse_state,refuse_unwritten,relay_accepts,relay_barrier,relay_begin_topic,relay_figures,relay_flush,relay_lock,relay_look,relay_mismatch,relay_pid,relay_poll,relay_protocol,relay_start,relay_state,relay_stopped,relay_sweep_due,relay_table_rights,relay_tell,relay_window,release_next_letter,remove_waiting_call,repeated_names_size,request_hash,require,require_arg,require_operation,require_tests,reread_events,response_args,retry_calls,retry_seconds,revoke_extra_rights,rights_due,rights_held,rights_of,routines,scientific,setting,setting_definitions,setting_value,settle_by_copy,sha1,shrink_indexes,spellings,status_arg,store_hash_key,sweep_batch,sweep_due_since,sweep_inbox,sweep_notes,sweep_part,sweep_records,sweep_truncate,take_letter,take_letter_after,take_once_key,take_possession,test_end_lease,test_events,test_reset,topic_changed,trim_key,uninstall,unquote,unsent_topics,utc_day,utf16_order,uuid7,uuid7_day,valid_inbox_id,waiting_from,warn_if_old,with_last_failure,with_lease}'))
 		OR (p.pronamespace = '"public"'::regnamespace AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}'))
 $$;
 COMMENT ON FUNCTION idem.routines() IS 'internal: the functions and procedures of idem';
@@ -5182,9 +5195,10 @@ END
 $$;
 COMMENT ON FUNCTION idem.require_arg(anyelement, text) IS 'internal: raises 22004 for NULL';
 
+-- ltrim would take 12 bytes of memory for each character.
 CREATE OR REPLACE FUNCTION idem.is_blank(value text) RETURNS boolean
 	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
-	RETURN ltrim(value, E' \t\n\013\f\r') = '';
+	RETURN translate(value, E' \t\n\013\f\r', '') = '';
 COMMENT ON FUNCTION idem.is_blank(text) IS 'internal: whether a text is only white space';
 
 CREATE OR REPLACE FUNCTION idem.is_no_value(value text) RETURNS boolean
@@ -5275,22 +5289,49 @@ END
 $$;
 COMMENT ON FUNCTION idem.count_arg(integer, text, integer) IS 'internal: checks a number of rows';
 
-CREATE OR REPLACE FUNCTION idem.limit_size(value text, argument text) RETURNS text
+CREATE OR REPLACE FUNCTION idem.limit_bytes(size bigint, argument text) RETURNS bigint
 	LANGUAGE plpgsql STABLE STRICT PARALLEL SAFE
 AS $$
 BEGIN
-	IF octet_length(value) <= 65536 THEN	-- the lowest value of the setting
-		RETURN value;
-	ELSIF octet_length(value) > pg_size_bytes(idem.setting('max_input_bytes')) THEN
+	IF size <= 65536 THEN	-- the lowest value of the setting
+		RETURN size;
+	ELSIF size > pg_size_bytes(idem.setting('max_input_bytes')) THEN
 		RAISE program_limit_exceeded
 			USING MESSAGE = format('argument "%s" is too large', argument),
 				COLUMN = argument,
 				HINT = 'Pass a smaller value, or raise max_input_bytes in idem.settings.';
 	END IF;
+	RETURN size;
+END
+$$;
+COMMENT ON FUNCTION idem.limit_bytes(bigint, text) IS 'internal: raises 54000 for a size over max_input_bytes';
+
+CREATE OR REPLACE FUNCTION idem.limit_size(value text, argument text) RETURNS text
+	LANGUAGE plpgsql STABLE STRICT PARALLEL SAFE
+AS $$
+DECLARE
+	size	CONSTANT bigint := idem.limit_bytes(octet_length(value), argument);
+BEGIN
 	RETURN value;
 END
 $$;
 COMMENT ON FUNCTION idem.limit_size(text, text) IS 'internal: raises 54000 for JSON text over max_input_bytes';
+
+CREATE OR REPLACE FUNCTION idem.repeated_names_size(headers jsonb) RETURNS bigint
+	LANGUAGE plpgsql IMMUTABLE PARALLEL SAFE
+AS $$
+BEGIN
+	IF (headers @@question_mark@ 'strict $.* @question_mark@ (@.type() == "array")') IS NOT TRUE THEN
+		RETURN 0;
+	END IF;
+	RETURN (
+		SELECT sum(octet_length(key)::bigint * jsonb_array_length(value))
+		FROM jsonb_each(headers)
+		WHERE jsonb_typeof(value) = 'array');
+END
+$$;
+COMMENT ON FUNCTION idem.repeated_names_size(jsonb)
+	IS 'internal: the bytes that the names of {name: [value, ...]} take in the list of pairs';
 
 CREATE OR REPLACE FUNCTION idem.header_pairs(headers jsonb) RETURNS jsonb
 	LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL SAFE
@@ -5322,6 +5363,7 @@ BEGIN
 	IF headers = '[["content-type", "application/json"]]' THEN
 		RETURN headers;
 	END IF;
+	PERFORM idem.limit_bytes(idem.repeated_names_size(headers), 'headers');
 	headers := idem.header_pairs(idem.require_arg(headers, 'headers'));
 	PERFORM idem.limit_size(headers::text, 'headers');
 	IF NOT idem.headers_ok(headers) OR headers @> '[[null]]' THEN
@@ -5330,10 +5372,11 @@ BEGIN
 	END IF;
 	FOR i IN 0 .. jsonb_array_length(headers) - 1 LOOP
 		IF headers -> i ->> 0 ~ '[^-a-zA-Z0-9!#$%&''*+.^_`|~]' THEN
-			PERFORM idem.refuse_arg('headers', format('have the invalid name %s', headers -> i -> 0),
+			PERFORM idem.refuse_arg('headers', format('have the invalid name %s', left((headers -> i -> 0)::text, 255)),
 				'Give names without blanks and colons, such as content-type.');
 		ELSIF headers -> i ->> 1 ~ E'[\\x01-\\x08\\x0a-\\x1f\\x7f]' THEN
-			PERFORM idem.refuse_arg('headers', format('have a control character in the value of %s', headers -> i -> 0),
+			PERFORM idem.refuse_arg('headers',
+				format('have a control character in the value of %s', left((headers -> i -> 0)::text, 255)),
 				'Encode it, or leave it out: a line feed would end the header.');
 		END IF;
 	END LOOP;
@@ -6411,10 +6454,18 @@ EXECUTE replace(replace($idem_file$
 --
 
 CREATE OR REPLACE FUNCTION idem.trim_key(header text) RETURNS text
-	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
+	LANGUAGE plpgsql IMMUTABLE PARALLEL SAFE
+AS $body$
+BEGIN
+	-- Trimming takes many times the size of a text.  With its quotes and escapes, a key has at most 512 characters.
+	IF length(translate(split_part(left(header, 1024) COLLATE "C", '";', 1), E' \t', '')) > 512 THEN
+		PERFORM idem.refuse_arg('idempotency_key', 'is too long');
+	END IF;
 	RETURN regexp_replace(btrim(header, E' \t'),
 		replace($re$^(STRING)(@question_mark@:; *[a-z*][a-z0-9_.*-]*(@question_mark@:=(@question_mark@@colon@STRING|%"[ !#-~]*"|[!#-+\--:<-~]+))@question_mark@)+$$re$,
 			'STRING', $re$"(@question_mark@:[ !#-\[\]-~]|\\["\\])*"$re$), $re$\1$re$);
+END
+$body$;
 COMMENT ON FUNCTION idem.trim_key(text)
 	IS 'internal: a header without outer blanks, and without the parameters of a quoted key (RFC 9651)';
 
@@ -7942,8 +7993,11 @@ BEGIN
 	END IF;
 
 	beside := octet_length(concat(key, event_type, aggregate_type, aggregate_id)) + idem.jsonb_bytes(headers);
+	IF beside <= 65536 THEN
+		beside := beside + idem.repeated_names_size(headers);
+	END IF;
 	IF NOT idem.is_topic(topic) THEN
-		RAISE '"%" is not a valid name for a Kafka topic', topic
+		RAISE '"%" is not a valid name for a Kafka topic', left(topic, 255)
 			USING ERRCODE = code,
 				COLUMN = 'topic',
 				HINT = 'Use 1 to 249 characters of a-z, A-Z, 0-9, dot, underscore and hyphen.';
@@ -8078,7 +8132,10 @@ BEGIN
 		PERFORM idem.require_arg(topic, 'topic');
 	ELSIF headers IS NOT NULL THEN
 		-- Headers that are too large are not converted: idem.check_event refuses them.
-		pairs := CASE WHEN idem.jsonb_bytes(headers) <= 65536 THEN idem.header_pairs(headers) ELSE headers END;
+		pairs := CASE
+			WHEN idem.jsonb_bytes(headers) > 65536 OR idem.repeated_names_size(headers) > 65536 THEN headers
+			ELSE idem.header_pairs(headers)
+		END;
 	END IF;
 	checked := idem.check_event('22023', topic, key, event_type, aggregate_type, aggregate_id,
 		payload, payload_bytes, pairs);
@@ -8236,7 +8293,9 @@ DECLARE
 	given	CONSTANT text COLLATE "C" := event_id;
 BEGIN
 	-- the usual spelling, which is quicker to recognize, or another that the type uuid takes
-	IF idem.is_uuid(given) OR given ~* '^(([0-9a-f]{4}-@question_mark@){7}[0-9a-f]{4}|[{]([0-9a-f]{4}-@question_mark@){7}[0-9a-f]{4}[}])$' THEN
+	IF idem.is_uuid(given)
+		OR left(given, 64) ~* '^(([0-9a-f]{4}-@question_mark@){7}[0-9a-f]{4}|[{]([0-9a-f]{4}-@question_mark@){7}[0-9a-f]{4}[}])$'
+	THEN
 		IF given::uuid <> '00000000-0000-0000-0000-000000000000' THEN
 			RETURN given::uuid;
 		END IF;
@@ -8748,8 +8807,9 @@ CREATE OR REPLACE FUNCTION "public".idem_pause(topic text DEFAULT NULL, reason t
 AS $$
 BEGIN
 	INSERT INTO idem.paused (reason, topic, detail) VALUES ('operator', topic, reason);
-	IF topic IS NOT NULL AND NOT EXISTS (SELECT FROM idem.outbox AS o WHERE o.topic = idem_pause.topic) THEN
-		RAISE EXCEPTION 'there is no event of topic "%"', topic
+	-- Without the subquery, the plan would have a copy of the name, however long, for each partition.
+	IF topic IS NOT NULL AND NOT EXISTS (SELECT FROM idem.outbox AS o WHERE o.topic = (SELECT idem_pause.topic)) THEN
+		RAISE EXCEPTION 'there is no event of topic "%"', left(topic, 255)
 			USING ERRCODE = 'no_data_found',
 				HINT = 'Check the name of the topic. '
 					'To pause all topics and give a reason, call idem_pause(reason => ''...'').';
@@ -8870,7 +8930,7 @@ BEGIN
 				o.topic = idem_resume.topic,
 				NOT EXISTS (SELECT FROM idem.paused AS p WHERE p.topic = o.topic));
 	ELSIF topic IS NOT NULL THEN
-		RAISE EXCEPTION 'topic "%" is not paused', topic
+		RAISE EXCEPTION 'topic "%" is not paused', left(topic, 255)
 			USING ERRCODE = 'no_data_found',
 				HINT = 'The table idem.paused lists what is paused.';
 	END IF;
@@ -9561,17 +9621,46 @@ $idem_file$;
 
 -- sql/plain/85_uninstall.sql
 EXECUTE $idem_file$
+-- sql/plain/build fills in the names.  A routine that only overloads one of idem's names counts as idem's.
+CREATE OR REPLACE FUNCTION idem.foreign_objects() RETURNS SETOF text
+	LANGUAGE SQL STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+	SELECT pg_describe_object(c.tableoid, c.oid, 0)
+	FROM pg_class AS c
+	WHERE c.relnamespace = 'idem'::regnamespace AND c.relname <> ALL ('{attempt,attempt_intact,barrier_seq,claim_terms,dead_letter,granted_kinds,hash_key,hash_keys,id,idem_claim,idem_http,idempotency,inbox,inbox_attempt,inbox_forgotten,inbox_swept,installation,last_sweep,metrics,open_letters,outbox,outbox_once,outbox_seq,paused,record_id,record_limits,relay_missed,relay_note,relay_report,relay_status,resolution,selection_step,settings,stopped_topics,topic,unresolved,wanted_view}')
+		-- An index, a partition or a column's sequence goes with its table.
+		AND c.relkind NOT IN ('i', 'I')
+		AND NOT EXISTS (
+			SELECT FROM pg_depend AS d
+				JOIN pg_class AS whole ON (whole.tableoid, whole.oid) = (d.refclassid, d.refobjid)
+			WHERE (d.classid, d.objid) = (c.tableoid, c.oid) AND d.deptype IN ('a', 'i')
+				AND whole.oid <> c.oid AND whole.relnamespace = c.relnamespace)
+	UNION ALL
+	SELECT pg_describe_object(tableoid, oid, 0)
+	FROM pg_proc
+	WHERE pronamespace = 'idem'::regnamespace AND oid NOT IN (SELECT idem.routines())
+$$;
+COMMENT ON FUNCTION idem.foreign_objects() IS 'internal: the relations and routines of others in the schema idem';
+
 -- idem.uninstall() -> void
 --
 -- Drops the plain SQL install with all its rows, as DROP EXTENSION does.  Raises 2BP01 if an object outside
--- the schema idem depends on it.
+-- the schema idem depends on it, or if that schema has a relation or a routine that is not idem's.
 CREATE OR REPLACE FUNCTION idem.uninstall() RETURNS void
 	LANGUAGE plpgsql VOLATILE SET search_path = pg_catalog, pg_temp SET client_min_messages = warning
 AS $$
 DECLARE
 	routines	CONSTANT oid[] := ARRAY(SELECT idem.routines());
+	strangers	CONSTANT text := (SELECT string_agg(object, ', ' ORDER BY object) FROM idem.foreign_objects() AS object);
 	dependents	text;
 BEGIN
+	IF strangers IS NOT NULL THEN
+		RAISE EXCEPTION 'cannot drop idem because its schema has other objects'
+			USING ERRCODE = 'dependent_objects_still_exist',
+				DETAIL = strangers,
+				HINT = 'Move these objects with ALTER ... SET SCHEMA, or drop them first.';
+	END IF;
+
 	WITH ours (classid, objid) AS (
 		SELECT tableoid, oid FROM pg_proc WHERE oid = ANY (routines)
 		UNION ALL
