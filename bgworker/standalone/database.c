@@ -36,12 +36,11 @@
 /* For one transaction each: behind a pooler, settings of the session would reach other clients. */
 #define PIN(name, value)	", pg_catalog.set_config('" name "', '" value "', true)"
 #define PIN_SETTINGS \
-	"SELECT NULL" \
+	"SELECT " LIFT_TIMEOUTS("true") \
 	PIN("search_path", "pg_catalog") \
 	PIN("idem_relay.writes", "on") \
 	PIN("row_security", "off") \
 	PIN("client_min_messages", "warning") \
-	PIN("statement_timeout", "0") \
 	PIN("lock_timeout", "1s") \
 	PIN("synchronous_commit", "off") \
 	PIN("plan_cache_mode", "force_generic_plan") \

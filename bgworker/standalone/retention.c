@@ -11,7 +11,7 @@
 
 /* $1: a sweep has ended.  Returns the command of a sweep that is due, or NULL. */
 #define SWEEP_DUE	"SELECT idem.relay_sweep_due($1)"
-#define PREPARE		ON_PRIMARY "SET statement_timeout = 0; " NAME_BACKEND
+#define PREPARE		ON_PRIMARY "SELECT " LIFT_TIMEOUTS("false") "; " NAME_BACKEND
 
 typedef enum Phase
 {

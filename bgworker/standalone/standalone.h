@@ -79,6 +79,12 @@ extern void connect_log_notice(void *cancelled, const PGresult *notice);
 /* Begins each query, or pgpool-II may send it to a standby, where the relay would miss new rows. */
 #define ON_PRIMARY			"/*NO LOAD BALANCE*/ "
 
+/* Items of a select list.  PostgreSQL has transaction_timeout from 17 on, and setting it to 0 stops a running timer. */
+#define LIFT_TIMEOUTS(is_local) \
+	"pg_catalog.set_config('statement_timeout', '0', " is_local ")," \
+	" CASE WHEN pg_catalog.current_setting('transaction_timeout', true) IS NOT NULL" \
+	" THEN pg_catalog.set_config('transaction_timeout', '0', " is_local ") END"
+
 extern PGconn *primary_connect(const char *application);
 
 /* ---- standalone/silence.c ---- */
