@@ -235,7 +235,7 @@ reading_failed(RelayWorker *w)
 {
 	RelayRow	row = reading.row;
 	bool		broken = reading.in_row && row.topic != RELAY_NONE;
-	RelayClass	class = relay_rows_at_fault(w->error) ? RELAY_CLASS_ROW : RELAY_CLASS_TRANSIENT;
+	RelayClass	class = relay_rows_at_fault(w->error->sqlstate) ? RELAY_CLASS_ROW : RELAY_CLASS_TRANSIENT;
 	/* an operator may cancel the statement while a row is converted: that is not the row's fault */
 	bool		interrupted = strncmp(w->error->sqlstate, "57", 2) == 0;
 	uint64_t	ticket;

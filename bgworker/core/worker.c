@@ -47,22 +47,6 @@ relay_cancelled(const RelayDbError *error)
 }
 
 /*
- * Whether one of the rows may have caused an error, for example through a trigger.  A lock, a
- * full disk or a shutdown is no row's fault.
- */
-bool
-relay_rows_at_fault(const RelayDbError *error)
-{
-	/* connection, rollback, resources, prerequisite state, operator, system */
-	static const char *const classes[] = {"08", "40", "53", "55", "57", "58", NULL};
-
-	for (int i = 0; classes[i] != NULL; i++)
-		if (strncmp(error->sqlstate, classes[i], 2) == 0)
-			return false;
-	return true;
-}
-
-/*
  * Runs one transaction.  False: it raised an error.  The error is then logged and kept in
  * w->error, and the transaction is aborted.
  */
@@ -74,7 +58,7 @@ relay_attempt(RelayWorker *w, void (*work) (RelayWorker *, void *), void *arg)
 	w->error = relay_host_try(w, work, arg, &error) ? NULL : &error;
 	if (w->error != NULL && !relay_cancelled(w->error))
 	{
-		relay_note_error(w, error.message);
+		relay_note_error(w, relay_format("%s%s%s", error.message, error.detail[0] != '\0' ? ": " : "", error.detail));
 		if (strcmp(error.sqlstate, SQLSTATE_LOCKED) == 0)
 			w->remedy = LOCKED_HINT;
 	}

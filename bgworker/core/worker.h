@@ -40,6 +40,7 @@ typedef struct RelayDbError
 {
 	char		sqlstate[6];
 	char		message[1024];
+	char		detail[IDEM_ERROR_LEN]; /* empty: there is none, or it could quote an event */
 } RelayDbError;
 
 /* why a worker reads many published rows before it gets to new ones */
@@ -112,13 +113,14 @@ extern void relay_drain(RelayWorker *w, int64_t usec);
 extern int64_t relay_now_usec(void);
 extern int64_t relay_timestamp(void);
 extern const char *relay_format(const char *format,...) __attribute__((format(printf, 1, 2)));
+extern bool relay_rows_at_fault(const char *sqlstate);
+extern bool relay_detail_is_safe(const char *sqlstate, const char *function);
 
 /* worker.c */
 extern void *relay_allocated(void *memory);
 extern void relay_note_error(RelayWorker *w, const char *text);
 extern void relay_note_cause(RelayWorker *w, const RelayConfig *config, const char *text);
 extern bool relay_cancelled(const RelayDbError *error);
-extern bool relay_rows_at_fault(const RelayDbError *error);
 extern bool relay_attempt(RelayWorker *w, void (*work) (RelayWorker *, void *), void *arg);
 extern void relay_note_standby_wait(RelayWorker *w, int64_t now);
 extern void relay_look_at_pause_again(RelayWorker *w);

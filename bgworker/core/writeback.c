@@ -68,7 +68,7 @@ mark(RelayWorker *w)
 			break;				/* drain writes the marks before the worker ends */
 		else
 			relay_rules_mark_failed(&w->rules, marking.leaf, marking.mark, marking.n,
-									relay_rows_at_fault(w->error), relay_now_usec());
+									relay_rows_at_fault(w->error->sqlstate), relay_now_usec());
 	}
 }
 

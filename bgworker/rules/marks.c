@@ -10,7 +10,8 @@
  * A mark that fails is tried again.  Its row stays acknowledged, and is not sent again.  If one
  * of the rows may be at fault, for example because a trigger raises an error for it, half of
  * them are tried, then half of those, until that row is found.  It is set aside for a while, and
- * the others are marked.
+ * the others are marked.  The server logs each error, so the first row that fails again renews
+ * the pause of all that are set aside, and goes behind them.
  *
  *-------------------------------------------------------------------------
  */
@@ -48,16 +49,6 @@ relay_rules_mark_due(const RelayRules *rules, int64_t now)
 	return relay_mark_at(rules) <= now;
 }
 
-/* Ends the pause of the rows that were set aside. */
-static void
-end_aside(RelayRules *rules)
-{
-	for (int leaf = 0; leaf < RELAY_LEAVES; leaf++)
-		for (int i = rules->leaf[leaf].acknowledged.first; i != NONE; i = rules->entry[i].next)
-			rules->entry[i].aside = false;
-	rules->aside = 0;
-}
-
 /*
  * The leaf whose rows have waited longest for their marks; leaves in done are left out (bit n:
  * leaf n).  RELAY_NONE: there is none.
@@ -90,14 +81,12 @@ relay_rules_to_mark(RelayRules *rules, int leaf, RelayMark *marks, int64_t now)
 	const RelayLeaf *l = &rules->leaf[leaf];
 	int			n = 0;
 
-	if (rules->aside > 0 && rules->aside_until <= now)
-		end_aside(rules);
 	for (int i = l->acknowledged.first; i != NONE && n < l->chunk; i = rules->entry[i].next)
 	{
 		const RelayEntry *entry = &rules->entry[i];
 		RelayMark  *mark = &marks[n];
 
-		if (entry->aside)
+		if (entry->aside && now < rules->aside_until)
 			continue;
 		*mark = (RelayMark) {.ticket = relay_ticket_of(rules, i),.seq = entry->row.seq,
 			.block = entry->row.block,.offset = entry->row.offset,
@@ -120,6 +109,8 @@ relay_rules_marked(RelayRules *rules, int leaf, const RelayMark *marks, int n)
 
 		if (i == NONE)
 			continue;			/* relay_rules_forget has freed it */
+		if (rules->entry[i].aside)
+			rules->aside--;
 		relay_list_remove(rules, &l->acknowledged, i);
 		relay_entry_free(rules, i);
 		rules->acknowledged--;
@@ -139,20 +130,26 @@ relay_rules_mark_failed(RelayRules *rules, int leaf, const RelayMark *marks, int
 	RelayLeaf  *l = &rules->leaf[leaf];
 	int			i = relay_entry_of(rules, marks[0].ticket);
 
-	/* the leaf may be locked for long: next time the others come first */
-	if (l->acknowledged.first != NONE)
-		rules->entry[l->acknowledged.first].since = now;
 	rules->mark_failed = true;
 	if (!rows_at_fault || i == NONE)
 		rules->mark_not_before = now + DATABASE_PAUSE;
 	else if (n > 1)
 		l->chunk = n / 2;
+	else if (rules->entry[i].aside)
+	{
+		rules->aside_until = now + ASIDE_PAUSE;
+		relay_list_remove(rules, &l->acknowledged, i);
+		relay_list_append(rules, &l->acknowledged, i);
+	}
 	else
 	{
 		if (rules->aside == 0)
 			rules->aside_until = now + ASIDE_PAUSE;
 		rules->entry[i].aside = true;
 		rules->aside++;
-		l->chunk = RELAY_MARKS_MAX;
+		l->chunk = 1;			/* the next row may well fail too */
 	}
+	/* the leaf may be locked for long: next time the others come first */
+	if (l->acknowledged.first != NONE)
+		rules->entry[l->acknowledged.first].since = now;
 }

@@ -121,6 +121,9 @@ relay_host_try(RelayWorker *w, void (*work) (RelayWorker *, void *), void *arg, 
 		strlcpy(error->sqlstate, unpack_sql_state(raised->sqlerrcode), sizeof(error->sqlstate));
 		relay_host_clip(error->message, raised->message != NULL ? raised->message : "unknown error",
 						sizeof(error->message));
+		error->detail[0] = '\0';
+		if (raised->detail != NULL && relay_detail_is_safe(error->sqlstate, raised->funcname))
+			relay_host_clip(error->detail, raised->detail, sizeof(error->detail));
 	}
 	PG_END_TRY();
 	HOLD_CANCEL_INTERRUPTS();	/* an error has let go of them as well */

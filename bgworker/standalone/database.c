@@ -147,7 +147,7 @@ is_install_gone(const char *sqlstate, const char *message)
 
 /* Logs an error and ends the running attempt.  Outside of one, it ends the process. */
 static void __attribute__((noreturn))
-raise_error(const char *sqlstate, const char *message, const char *hint)
+raise_error(const char *sqlstate, const char *message, const char *detail, const char *hint)
 {
 	RelayDbError *error = db.attempt_error;
 
@@ -156,11 +156,12 @@ raise_error(const char *sqlstate, const char *message, const char *hint)
 		db_give_up(IS_READ_ONLY);
 	if (hint == NULL && strcmp(sqlstate, SQLSTATE_NO_PRIVILEGE) == 0)
 		hint = "The owner of idem grants the privileges with SELECT idem.grant_rights('relay', 'ROLE').";
-	relay_host_log(error != NULL ? RELAY_WARNING : RELAY_FATAL, message, NULL, hint);
+	relay_host_log(error != NULL ? RELAY_WARNING : RELAY_FATAL, message, detail, hint);
 	if (is_install_gone(sqlstate, message))
 		process_restart();		/* the checks at the start say what has happened */
 	relay_host_clip(error->sqlstate, sqlstate, sizeof(error->sqlstate));
 	relay_host_clip(error->message, message, sizeof(error->message));
+	relay_host_clip(error->detail, detail != NULL ? detail : "", sizeof(error->detail));
 	longjmp(db.attempt, 1);
 }
 
@@ -182,7 +183,7 @@ db_note_vital(const RelayDbError *error, int64_t *failing_since)
 void
 relay_host_raise(const char *sqlstate, const char *message)
 {
-	raise_error(sqlstate, message, NULL);
+	raise_error(sqlstate, message, NULL, NULL);
 }
 
 /* ---- results ---- */
@@ -274,10 +275,12 @@ db_sync(void)
 	{
 		const char *sqlstate = PQresultErrorField(db.last, PG_DIAG_SQLSTATE);
 		const char *message = PQresultErrorField(db.last, PG_DIAG_MESSAGE_PRIMARY);
+		const char *detail = PQresultErrorField(db.last, PG_DIAG_MESSAGE_DETAIL);
+		const char *function = PQresultErrorField(db.last, PG_DIAG_SOURCE_FUNCTION);
 		const char *hint = PQresultErrorField(db.last, PG_DIAG_MESSAGE_HINT);
 
 		require_connection(sqlstate != NULL);	/* libpq's own errors have none */
-		raise_error(sqlstate, message, hint);
+		raise_error(sqlstate, message, relay_detail_is_safe(sqlstate, function) ? detail : NULL, hint);
 	}
 	return db.last;
 }

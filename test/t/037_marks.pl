@@ -123,6 +123,7 @@ $node->alter(q(ALTER TABLE idem.outbox ADD CONSTRAINT never CHECK (event_type <>
 $node->emit('t', key => 'never', event_type => 'never', payload => '1');
 wait_until('the mark is refused', sub { my $seen = $node->relay_status->{last_error}; return (scalar($seen =~ /"never"/), $seen) });
 is(unpublished(), '1', 'a constraint refuses a mark');
+unlike($node->relay_status->{last_error}, qr/Failing row/, 'the status does not quote the row');
 $node->alter('ALTER TABLE idem.outbox DROP CONSTRAINT never');
 $node->wait_published;
 pass('and the row is marked when it no longer does');
@@ -138,6 +139,65 @@ $node->drop_trigger('object');
 $node->wait_published;
 is(scalar(grep { header($_, 'ce_id') eq $id } read_topic($kafka, 't')), 1, 'its event is not sent again');
 is($node->relay_status->{pid}, $worker, 'and the relay goes on');
+
+# ---- marks that keep failing ----
+
+my $log_from;
+
+sub times_logged
+{
+	my ($pattern) = @_;
+
+	return scalar(() = PostgreSQL::Test::Utils::slurp_file($node->logfile, $log_from) =~ /$pattern/g);
+}
+
+# Writes 200 events, and returns the status once Kafka has them and their marks have met the error.
+sub fail_marks
+{
+	my ($error) = @_;
+
+	$log_from = -s $node->logfile;
+	$node->value(q{SELECT count(outbox_emit('t', 'stuck', 'stuck', '"private"')) FROM generate_series(1, 200)});
+	return wait_until("marks fail with $error", sub {
+		my ($seen) = $node->rows(q{SELECT unmarked, coalesce(last_error, '') AS last_error FROM idem.relay_status});
+		return ($seen->{unmarked} == 200 && $seen->{last_error} =~ $error && $seen, $seen);
+	});
+}
+
+my $began = time;
+$node->alter(q{SET client_min_messages = error;
+	CREATE PUBLICATION filtered FOR TABLE idem.outbox WHERE (topic = 't') WITH (publish_via_partition_root)});
+like(fail_marks(qr/cannot update table/)->{last_error}, qr/publication WHERE/, 'the status blames a publication');
+wait_until('the marks are tried again', sub { return times_logged(qr/ERROR:  cannot update/) >= 3 });
+cmp_ok(times_logged(qr/ERROR:  cannot update/), '<=', time - $began + 2, 'the server logs one error a second');
+is(times_logged(qr/Z DETAIL:  Column used in the publication/), 1, 'idem-relay logs the cause once') if $node->{plain};
+$node->alter('DROP PUBLICATION filtered');
+$node->wait_published;
+
+$node->alter(<<'EOF_SQL');
+CREATE FUNCTION quote() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN RAISE 'refused with %', TG_ARGV[0] USING ERRCODE = TG_ARGV[0], DETAIL = NEW.payload; END $$;
+CREATE TRIGGER quote BEFORE UPDATE ON idem.outbox FOR EACH ROW EXECUTE FUNCTION quote('55000');
+EOF_SQL
+is(fail_marks(qr/refused with 55000/)->{last_error}, 'refused with 55000', "a trigger's detail is not in the status");
+is(times_logged(qr/Z DETAIL:.*private/), 0, "nor in idem-relay's log") if $node->{plain};
+$node->drop_trigger('quote');
+$node->wait_published;
+
+$node->alter(q{CREATE TRIGGER quote BEFORE UPDATE ON idem.outbox FOR EACH ROW WHEN (OLD.event_type = 'stuck')
+	EXECUTE FUNCTION quote('P0001')});
+$began = time;
+fail_marks(qr/refused with P0001/);
+$node->emit('t', payload => '1');
+ok(wait_until('only they are left', sub { return unpublished() == 200 }), 'an event is marked behind 200 that fail');
+
+# All but the first can be marked now.
+my $first = $node->value('SELECT min(seq) FROM idem.outbox WHERE published_at IS NULL');
+$node->alter(qq{CREATE OR REPLACE TRIGGER quote BEFORE UPDATE ON idem.outbox FOR EACH ROW WHEN (OLD.seq = $first)
+	EXECUTE FUNCTION quote('P0001')});
+ok(wait_until('only it is left', sub { return unpublished() == 1 }), 'a row that fails again lets the others go first');
+cmp_ok(times_logged(qr/ERROR:  refused/), '<=', 220 + 2 * (time - $began), 'each row has cost about one error');
+is(scalar(grep { ($_->{key} // '') eq 'stuck' } read_topic($kafka, 't')), 600, 'none of these events was sent twice');
 
 $node->stop;
 done_testing;
