@@ -163,6 +163,36 @@ $node->wait_state('waiting for broker');
 $kafka->thaw;
 $node->wait_published;
 
+# ---- ports that are not a broker's ----
+
+sub try_port
+{
+	my ($port) = @_;
+
+	$node->stop_relay('postgres');
+	$node->set('idem.kafka_brokers' => "127.0.0.1:$port");
+	$node->restart;
+	$node->start_relay('postgres');
+	$node->emit('t', key => 'k', payload => '3');
+	return;
+}
+
+my $began = time;
+my ($controller) = map { $_->{controller_port} } values %{ $kafka->{nodes} };
+try_port($controller);
+my $refused = wait_until('the controller was asked for topics', sub {
+	my $seen = $node->relay_status;
+	my $was_asked = $seen->{last_error} =~ /could not ask.*:$controller/;
+	return ($was_asked && $seen->{state} eq 'waiting for broker' && $seen, $seen);
+});
+like($refused->{hint}, qr/KRaft controller/, "a controller's port: $refused->{last_error}");
+cmp_ok($refused->{last_error} =~ /for (\d+) s/ ? $1 : 0, '<=', time - $began, 'it overstates no wait');
+
+my $port = $node->port;
+$node->append_conf('postgresql.conf', "listen_addresses = '127.0.0.1'");
+try_port($port);
+says("PostgreSQL's port", qr/:$port\b.*APIVERSION_QUERY/, qr/not a broker's.*PostgreSQL/);
+
 unlike(slurp_file($node->logfile), qr/secret-|c2VjcmV0/, 'no token is in the log');
 $writer->quit;
 $node->stop;

@@ -15,18 +15,25 @@
 /* older versions can't log in to newer brokers by SCRAM */
 #define SCRAM_VERSION	0x020601ff
 
+#define OR_WRONG_PORT \
+	" Or the port is not a broker's: it may be that of a KRaft controller or of PostgreSQL."
+#define IS_CONTROLLER \
+	"This port is probably that of a KRaft controller: use one from the broker's advertised.listeners."
+
 #define WANTS_TLS \
-	"This port wants TLS: set security.protocol in idem.kafka_config_file to ssl, or to sasl_ssl with a user and a password."
+	"This port wants TLS: set security.protocol in idem.kafka_config_file to ssl, or to sasl_ssl with a user and a password." \
+	OR_WRONG_PORT
 #define WANTS_LOGIN \
 	"This port wants a login: set security.protocol in idem.kafka_config_file to sasl_ssl or sasl_plaintext, and sasl.mechanism, sasl.username and sasl.password."
 #define NO_TLS \
-	"This port does not speak TLS: use another port of Kafka, or set security.protocol to plaintext or sasl_plaintext."
+	"This port does not speak TLS: use another port of Kafka, or set security.protocol to plaintext or sasl_plaintext." \
+	OR_WRONG_PORT
 
 #define MISSPELT \
 	"If its name is misspelt, write the events again to the right topic, and delete these with idem_discard."
 
 #define SILENT \
-	"The broker does not answer, or a firewall drops what is sent to it or comes from it."
+	"The broker does not answer, or a firewall drops what is sent to it or comes from it." OR_WRONG_PORT
 
 /* a part of a message, and the hint for it; the first part that fits counts */
 static const char *const causes[][2] = {
@@ -35,6 +42,7 @@ static const char *const causes[][2] = {
 	{"the Kafka program ", "The relay starts another one, and no event is lost. If it happens again, see the server log, and try a newer librdkafka."},
 	{"idem.kafka_config_file, line", NULL}, /* the view has a hint for the file */
 	{"closed the connection while event", "The request may be too large for the broker. Set message.max.bytes in idem.kafka_config_file below the broker's limit, for Azure Event Hubs to 1046000, and reload: a larger event is then parked."},
+	{"metadata requests are not supported", IS_CONTROLLER},
 	{"connecting to a SSL listener", WANTS_TLS},
 	{"might require SASL", WANTS_LOGIN},
 	{"connecting to a PLAINTEXT broker listener", NO_TLS},

@@ -12,6 +12,8 @@
  *
  *-------------------------------------------------------------------------
  */
+#include <time.h>
+
 #include "private.h"
 
 /*
@@ -130,6 +132,15 @@ explain(Question *q, rd_kafka_t *rk, char *text, size_t size)
 	rd_kafka_queue_destroy(queue);
 }
 
+static int64_t
+now_msec(void)
+{
+	struct timespec now;
+
+	clock_gettime(CLOCK_MONOTONIC, &now);
+	return now.tv_sec * INT64_C(1000) + now.tv_nsec / 1000000;
+}
+
 /* Asks Kafka about all topics of a question. */
 static void
 ask(Question *q, rd_kafka_t *rk)
@@ -137,10 +148,10 @@ ask(Question *q, rd_kafka_t *rk)
 	rd_kafka_topic_t *topics[RELAY_ASK_TOPICS];
 	const rd_kafka_metadata_t *metadata;
 	rd_kafka_resp_err_t err;
-	char		text[RELAY_KAFKA_TEXT];
+	char		text[RELAY_KAFKA_TEXT] = "";
 	int			next = 0;
+	int64_t		began = now_msec();
 
-	snprintf(text, sizeof(text), "no answer from %s for %d s", q->brokers, ASK_MSEC / 1000);
 	for (int i = 0; i < q->ntopics; i++)
 		topics[i] = rd_kafka_topic_new(rk, q->name[i], NULL);
 	explain(q, rk, text, sizeof(text));
@@ -166,7 +177,13 @@ ask(Question *q, rd_kafka_t *rk)
 		rd_kafka_metadata_destroy(metadata);
 	}
 	else
+	{
+		if (err == RD_KAFKA_RESP_ERR__UNSUPPORTED_FEATURE)
+			snprintf(text, sizeof(text), "metadata requests are not supported by %s", q->brokers);
+		else if (text[0] == '\0')
+			snprintf(text, sizeof(text), "no answer from %s for %d s", q->brokers, (int) ((now_msec() - began) / 1000));
 		answer_all(q, text, false);
+	}
 	for (int i = 0; i < q->ntopics; i++)
 		if (topics[i] != NULL)
 			rd_kafka_topic_destroy(topics[i]);
