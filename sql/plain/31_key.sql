@@ -7,6 +7,7 @@ CREATE OR REPLACE FUNCTION idem.trim_key(header text) RETURNS text
 AS $body$
 BEGIN
 	-- Trimming takes many times the size of a text.  With its quotes and escapes, a key has at most 512 characters.
+	-- Its parameters and outer blanks have no limit, so a header that is long by those still takes that memory.
 	IF length(translate(split_part(left(header, 1024) COLLATE "C", '";', 1), E' \t', '')) > 512 THEN
 		PERFORM idem.refuse_arg('idempotency_key', 'is too long');
 	END IF;

@@ -184,6 +184,7 @@ gives("BEGIN; CREATE $_; SELECT idem.uninstall()", '2BP01', "no removal with $_"
   'TABLE idem.mine (n integer) PARTITION BY LIST (n)', 'SEQUENCE idem.mine',
   'TABLE mine (n integer) PARTITION BY LIST (n); CREATE TABLE idem.part PARTITION OF mine DEFAULT',
   'VIEW idem.mine AS TABLE idem.unresolved', 'MATERIALIZED VIEW idem.mine AS SELECT 1',
+  'TYPE idem.mine AS ENUM ()', 'COLLATION idem.mine FROM "C"; CREATE TABLE mine (t text COLLATE idem.mine)',
   'FUNCTION idem.mine() RETURNS integer RETURN 1', 'PROCEDURE idem.mine() BEGIN ATOMIC END';
 gives("BEGIN; CREATE FUNCTION idem.mine() RETURNS integer RETURN 1;\n$install"
 	  . q{SELECT has_function_privilege('public', 'idem.mine()', 'EXECUTE')},

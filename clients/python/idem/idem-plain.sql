@@ -6458,6 +6458,7 @@ CREATE OR REPLACE FUNCTION idem.trim_key(header text) RETURNS text
 AS $body$
 BEGIN
 	-- Trimming takes many times the size of a text.  With its quotes and escapes, a key has at most 512 characters.
+	-- Its parameters and outer blanks have no limit, so a header that is long by those still takes that memory.
 	IF length(translate(split_part(left(header, 1024) COLLATE "C", '";', 1), E' \t', '')) > 512 THEN
 		PERFORM idem.refuse_arg('idempotency_key', 'is too long');
 	END IF;
@@ -9625,27 +9626,27 @@ EXECUTE $idem_file$
 CREATE OR REPLACE FUNCTION idem.foreign_objects() RETURNS SETOF text
 	LANGUAGE SQL STABLE SET search_path = pg_catalog, pg_temp
 AS $$
-	SELECT pg_describe_object(c.tableoid, c.oid, 0)
-	FROM pg_class AS c
-	WHERE c.relnamespace = 'idem'::regnamespace AND c.relname <> ALL ('{attempt,attempt_intact,barrier_seq,claim_terms,dead_letter,granted_kinds,hash_key,hash_keys,id,idem_claim,idem_http,idempotency,inbox,inbox_attempt,inbox_forgotten,inbox_swept,installation,last_sweep,metrics,open_letters,outbox,outbox_once,outbox_seq,paused,record_id,record_limits,relay_missed,relay_note,relay_report,relay_status,resolution,selection_step,settings,stopped_topics,topic,unresolved,wanted_view}')
-		-- An index, a partition or a column's sequence goes with its table.
-		AND c.relkind NOT IN ('i', 'I')
+	SELECT pg_describe_object(member.classid, member.objid, 0)
+	FROM pg_depend AS member, pg_identify_object(member.classid, member.objid, 0) AS object
+	WHERE member.refclassid = 'pg_namespace'::regclass AND member.refobjid = 'idem'::regnamespace
+		AND member.deptype = 'n'
+		AND CASE member.classid::regclass
+			WHEN 'pg_proc'::regclass THEN member.objid NOT IN (SELECT idem.routines())
+			ELSE coalesce(object.name, '') <> ALL ('{attempt,attempt_intact,barrier_seq,claim_terms,dead_letter,granted_kinds,hash_key,hash_keys,id,idem_claim,idem_http,idempotency,inbox,inbox_attempt,inbox_forgotten,inbox_swept,installation,last_sweep,metrics,open_letters,outbox,outbox_once,outbox_seq,paused,record_id,record_limits,relay_missed,relay_note,relay_report,relay_status,resolution,selection_step,settings,stopped_topics,topic,unresolved,wanted_view}')
+		END
+		-- A partition, a column's sequence and statistics go with their table.
 		AND NOT EXISTS (
 			SELECT FROM pg_depend AS d
 				JOIN pg_class AS whole ON (whole.tableoid, whole.oid) = (d.refclassid, d.refobjid)
-			WHERE (d.classid, d.objid) = (c.tableoid, c.oid) AND d.deptype IN ('a', 'i')
-				AND whole.oid <> c.oid AND whole.relnamespace = c.relnamespace)
-	UNION ALL
-	SELECT pg_describe_object(tableoid, oid, 0)
-	FROM pg_proc
-	WHERE pronamespace = 'idem'::regnamespace AND oid NOT IN (SELECT idem.routines())
+			WHERE (d.classid, d.objid, d.objsubid) = (member.classid, member.objid, 0) AND d.deptype IN ('a', 'i')
+				AND whole.relnamespace = 'idem'::regnamespace)
 $$;
-COMMENT ON FUNCTION idem.foreign_objects() IS 'internal: the relations and routines of others in the schema idem';
+COMMENT ON FUNCTION idem.foreign_objects() IS 'internal: what others have created in the schema idem';
 
 -- idem.uninstall() -> void
 --
 -- Drops the plain SQL install with all its rows, as DROP EXTENSION does.  Raises 2BP01 if an object outside
--- the schema idem depends on it, or if that schema has a relation or a routine that is not idem's.
+-- the schema idem depends on it, or if that schema has an object that is not idem's.
 CREATE OR REPLACE FUNCTION idem.uninstall() RETURNS void
 	LANGUAGE plpgsql VOLATILE SET search_path = pg_catalog, pg_temp SET client_min_messages = warning
 AS $$
