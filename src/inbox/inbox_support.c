@@ -49,7 +49,8 @@ inbox_apply_support(PG_FUNCTION_ARGS)
 				(errmsg("inbox_apply as a bare condition can store an event's id and skip its effect"),
 				 errdetail("It is true only once, but a condition is evaluated for each row, "
 						   "and again after a concurrent update. This warning comes once for each connection."),
-				 errhint("Use IF inbox_apply(...) in PL/pgSQL, (SELECT inbox_apply(...)) for an id that is no column, "
+				 errhint("Use IF inbox_apply(...) in PL/pgSQL, "
+						 "one (SELECT inbox_apply(...)) that names no column and guards the whole statement, "
 						 "or unnest(inbox_apply_many(...), ...) in a MATERIALIZED WITH query for a batch. "
 						 "See \"Where to call inbox_apply\" in docs/other-languages.md.")));
 	}

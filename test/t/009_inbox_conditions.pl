@@ -11,7 +11,7 @@ use Idem::Readme;
 
 # test/run fails a test whose server has logged the warning.
 my $node = Idem::Cluster->start_new('main', preload => 0, conf => "fsync = off\nlog_min_messages = error\n");
-my ($subquery, $batch, $wrong) = blocks('Where to call inbox_apply', 'sql');
+my ($subquery, $upsert, $batch, $wrong) = blocks('Where to call inbox_apply', 'sql');
 my ($bare, $two_rows, $exists, $unread) = split /\n\n/, $wrong;
 my $writer = $node->session;
 
@@ -25,6 +25,7 @@ my %safe = (
 	'a subquery, for two rows' => [ $subquery =~ s/id = 4/id IN (2, 4)/r, '0 1 0 1 0' ],
 	'a subquery, in a join' =>
 	  [ $subquery =~ s/WHERE id = 4/FROM message WHERE id = wallet_id AND event_id > 'm3'/r, '0 0 0 1 1' ],
+	'an upsert' => [ $upsert, '0 0 0 1 0' ],
 	'a batch' => [ $batch, '0 0 0 3 7' ],
 	'IF' => [ <<'END', '0 0 0 1 1' ]);
 DO $$ BEGIN
@@ -46,6 +47,9 @@ foreach my $plan (sort keys %disabled)
 	applies_once($session, "$_, $plan", @{ $safe{$_} }) foreach sort keys %safe;
 	$session->quit;
 }
+start_over();
+$node->value($upsert =~ s/SELECT 4/SELECT 6/r) foreach 1, 2;
+is(balances(), '0 0 0 0 0 1', 'an upsert that has inserted its row is not applied again');
 wrong_statements();
 warnings();
 $node->stop;
