@@ -233,6 +233,70 @@ suite('work', () => {
   });
 });
 
+suite('work with independentFailures', () => {
+  const SLOWDOWN = 'idem: sms: call after call gets no answer; slowing down until one does. '
+    + 'If only some tenants or endpoints fail, set independentFailures';
+  const staysDue = {
+    'a NotSent': { fail: throwing(new NotSent()) },
+    'no answer within a window': { fail: nothing, dedupWindow: '1d' },
+  };
+  const slows = {
+    'the option is off': { independentFailures: undefined, send: throwing(new NotSent()) },
+    'calls become UNKNOWN': { send: nothing },
+    'settle fails': { dedupWindow: '1d', settle: throwing(new Error()) },
+    'attempts are superseded': {
+      dedupWindow: '1d',
+      async send({ key, number }) {
+        await rows("SELECT idem_complete('p', $1::text, $2::bigint, 200, '{}'::jsonb)", key, number);
+      },
+    },
+  };
+
+  for (const [name, { fail, dedupWindow }] of Object.entries(staysDue)) {
+    it(`changes its order but not its speed after ${name}`, async () => {
+      const keys = [];
+      function send({ key }) {
+        keys.push(key);
+        return key === 'e' ? 'sent' : fail();
+      }
+      await schedule(...'abcdef');
+      const stop = start(newSms({ independentFailures: true, dedupWindow, send }));
+      await until(() => keys.length === 6);
+      await stop();
+      assert.deepEqual([keys, linesWith(/slowing down/)], [[...'abcfed'], []]);
+      assert.deepEqual(await states(), [...Array(4).fill('IN_PROGRESS'), 'COMPLETED', 'IN_PROGRESS']);
+    });
+  }
+
+  for (const [name, options] of Object.entries(slows)) {
+    it(`slows down if ${name}`, async (t) => {
+      const send = t.mock.fn(options.send ?? (() => 'sent'));
+      await schedule('a', 'b', 'c');
+      const stop = start(newSms({ independentFailures: true, ...options, send }));
+      await until(() => send.mock.callCount() === 3);
+      await stop();
+      assert.deepEqual(linesWith(/slowing down/), [SLOWDOWN]);
+    });
+  }
+
+  it('warns once of a window under an hour', async () => {
+    const signal = AbortSignal.abort();
+    for (const [independentFailures, dedupWindow] of [[true, '0s'], [true, '1h'], [false, '59min']]) {
+      await newSms({ independentFailures, dedupWindow }).work({ signal });
+    }
+    const sms = newSms({ independentFailures: true, dedupWindow: '59min' });
+    assert.deepEqual(logged, []);
+    await sms.work({ signal });
+    await sms.work({ signal });
+    assert.deepEqual(logged, ['idem: sms has independentFailures and a dedupWindow of less than an hour, '
+      + 'so an outage of the provider can make all due calls UNKNOWN']);
+  });
+
+  it('takes only a boolean', () => {
+    assert.throws(() => newSms({ independentFailures: 'false' }), /must be true or false/);
+  });
+});
+
 suite('the order of work', () => {
   /** The first calls of a worker, in which only the key "healthy" gets an answer. */
   async function firstCalls(count, { database, unknown = nothing, onSend = nothing } = {}) {

@@ -65,6 +65,7 @@ export class Attempts<Tx, Context, Result> {
   readonly backoff: string | null;
   readonly mayRepeat: boolean;
   readonly timeoutMs: number;
+  readonly dedupWindowMs: number;
 
   constructor(
     readonly transactions: Transactions<Tx>,
@@ -73,7 +74,7 @@ export class Attempts<Tx, Context, Result> {
     /** Only work has it.  Until it aborts, transaction two outlasts an outage of any length. */
     private readonly ending?: AbortSignal,
   ) {
-    const { namespace, timeout, dedupWindow = '0s', backoff = '5s' } = options;
+    const { namespace, timeout, dedupWindow = '0s', backoff = '5s', independentFailures = false } = options;
     // A callback that is given as undefined would show only after the bank has acted.
     for (const name of ['send', ...CALLBACKS_OF_RUN.filter((one) => one in options)] as const) {
       if (typeof options[name] !== 'function') {
@@ -83,8 +84,12 @@ export class Attempts<Tx, Context, Result> {
     if (typeof namespace !== 'string' && namespace !== null) {
       throw new Misuse("the call needs a namespace, like 'payments/live'");
     }
+    if (typeof independentFailures !== 'boolean') {
+      throw new Misuse('independentFailures must be true or false');
+    }
     this.timeoutMs = millisecondsOf('timeout', timeout);
-    this.mayRepeat = millisecondsOf('dedupWindow', dedupWindow) > 0;
+    this.dedupWindowMs = millisecondsOf('dedupWindow', dedupWindow);
+    this.mayRepeat = this.dedupWindowMs > 0;
     this.timeout = intervalOf('timeout', timeout);
     this.dedupWindow = intervalOf('dedupWindow', dedupWindow);
     this.backoff = intervalOf('backoff', backoff);

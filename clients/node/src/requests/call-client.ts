@@ -190,7 +190,8 @@ export interface CallClient<Tx, Context, Result> extends ScheduledCall<Tx, Conte
    *
    * It takes the oldest due call first. While call after call gets no answer, it slows down to one try in 30 seconds.
    * With the SQL of 0.8.0 or later, it then prefers the newest call of the last five minutes, so that new calls pass a
-   * backlog that always fails. A call that failing ones follow, or that has been due for longer, can still wait.
+   * backlog that always fails. A call that failing ones follow, or that has been due for longer, can still wait. If
+   * only some tenants or endpoints fail, set {@link CallOptions.independentFailures}.
    *
    * Before it ends, it finishes the open calls, so give the process more time to stop than `timeout`. It waits for at
    * most `timeout` and a minute, also if `send` or `ask` hangs. It writes nothing for a call that is still open then,

@@ -123,6 +123,28 @@ export interface CallOptions<Tx, Context, Result> extends Pick<OnceOptions, 'mod
   backoff?: Duration;
 
   /**
+   * Set it if some calls can keep failing while others succeed, as with customers' webhooks or tenants' own keys. A
+   * failure of `send` that leaves its call due then does not slow {@link CallClient.work}, and only that call waits for
+   * its `backoff`. A call that becomes UNKNOWN still slows it, and so does an error of `respond` or `settle`.
+   *
+   * The cost is that every due call is tried during an outage of the provider, which starts its `dedupWindow`. So use
+   * the option without a window, or with one that outlasts an outage, and not for a checkout. `work` logs a warning if
+   * the window is shorter than an hour.
+   *
+   * For webhooks, use the tenant as the principal, a key that names the event and the endpoint, the call key as the
+   * webhook's id, and a window of a day. That window assumes that the receiver deduplicates by the id. In `send`,
+   * follow no redirect, and throw for a 5xx, 408 or 429. Return any other refusal, and let `respond` store it as a 4xx.
+   * Give each endpoint a circuit breaker, since calls that hang would fill all slots, and throw {@link NotSent} only
+   * for a call that the breaker has held back. Put a time into the context, well before the window's end, after which
+   * `send` gives up and returns a refusal, so that a dead endpoint leaves nothing UNKNOWN. Store that with a status of
+   * its own, because an earlier try may have arrived. Requests to a customer's URL need an egress filter. See "Send
+   * webhooks" in `docs/scheduled-calls.md`.
+   *
+   * @defaultValue `false`
+   */
+  independentFailures?: boolean;
+
+  /**
    * Writes your own row before the call, such as a payment in the state PENDING. It runs only in the first attempt, or
    * in the transaction of `schedule`. To refuse the request, throw here: nothing is stored then, and the key stays
    * unused.

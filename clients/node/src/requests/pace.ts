@@ -46,7 +46,8 @@ export class Pace {
     this.#countUnanswered();
     this.#failures += 1;
     if (this.#failures === FAILURES_TO_SLOW_DOWN) {
-      this.logger.warn(`idem: ${this.operation}: call after call gets no answer; slowing down until one does`);
+      this.logger.warn(`idem: ${this.operation}: call after call gets no answer; slowing down until one does. `
+        + 'If only some tenants or endpoints fail, set independentFailures');
       this.#pauseFor(FIRST_PAUSE_MS);
     }
   }

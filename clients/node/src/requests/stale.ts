@@ -23,7 +23,7 @@ export interface Progress<Context> {
   call?: Claimed<Context>;
 }
 
-/** 'failed again': an earlier attempt of the same call had failed too. */
+/** 'failed again': an earlier attempt of the same call had failed too, or it stays due with independentFailures. */
 export type Ending = 'answered' | 'failed' | 'failed again';
 
 interface StaleRow extends RecordRow {
@@ -77,16 +77,16 @@ export async function makeCall<Tx, Context, Result>(
   }
   const staysDue = answer.unsent !== undefined || attempts.mayRepeat;
   if (answer.unsent instanceof NotSent || (staysDue && hasDefer)) {   // on older SQL, NotSent has to fail
-    return await defer(attempts, call.attempt, answer, longestBackoff) ? 'failed again' : 'failed';
+    return await defer(attempts, call.attempt, answer, longestBackoff) ?? 'failed';
   }
   await attempts.finish(call.attempt, answer);
   return 'failed';
 }
 
-/** Whether the call had failed before. */
+/** Undefined: the attempt no longer owns the record. */
 function defer<Tx, Context, Result>(
   attempts: Attempts<Tx, Context, Result>, attempt: Attempt<Context>, answer: NoAnswer, longestBackoff?: Duration,
-): Promise<boolean | undefined> {
+): Promise<Ending | undefined> {
   const { transactions } = attempts;
   const owner = ownerOf(attempt);
   const ownDelay = delayOf(answer, transactions.policy);
@@ -97,7 +97,7 @@ function defer<Tx, Context, Result>(
       SELECT idem_defer(${owner.principal}::text, ${owner.key}::text, ${owner.attempt}::text::bigint,
         ${answer.reason}::text, ${ownDelay ?? attempts.backoff}::text::interval, ${maxDelay}::text::interval,
         ${String(answer.unsent !== undefined)}::text::boolean)::text AS failed`);
-    return failed === 'true';
+    return failed === 'true' || attempts.options.independentFailures ? 'failed again' : 'failed';
   }), answer.unsent !== undefined);
 }
 

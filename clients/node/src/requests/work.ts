@@ -23,6 +23,7 @@ const SKIP_MS = 60_000;        // for which records are passed over whose claim 
 const MOST_SKIPPED = 1000;     // the limit of idem_claim_stale
 const CLAIMS_IN_BACKLOG = 2;   // at once, since each round trip of a claim waits for the event loop
 const LONGEST_BACKOFF = '10min';
+const HOUR_MS = 3_600_000;
 
 export async function work<Tx, Context, Result>(
   attempts: Attempts<Tx, Context, Result>, options: WorkOptions<Context, Result>,
@@ -37,6 +38,10 @@ export async function work<Tx, Context, Result>(
   }
   if (ask !== undefined && typeof ask !== 'function') {
     throw new Misuse('ask is a function, like (attempt) => bank.status(attempt.callKey)');
+  }
+  if (attempts.options.independentFailures && attempts.mayRepeat && attempts.dedupWindowMs < HOUR_MS) {
+    attempts.transactions.policy.warnOnce(`${attempts.operation} has independentFailures and a dedupWindow of less `
+      + 'than an hour, so an outage of the provider can make all due calls UNKNOWN');
   }
   await new Worker(attempts, concurrency, signal).run(ask);
 }
