@@ -16,6 +16,7 @@ import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import java.util.UUID;
+import org.apache.commons.logging.LogFactory;
 import org.springframework.context.SmartLifecycle;
 
 /**
@@ -410,7 +411,8 @@ public final class Call<C, R> {
      * instead, so that a backlog of calls that always fail does not hold up the healthy ones. After an answer, it goes
      * back to the oldest. If those fail again, it keeps taking the newest until no call is due. A healthy call still
      * waits if it is older than the failing ones, or if new ones that fail keep arriving. This order needs the SQL and
-     * the rights of idem 0.8.0, without which the worker always takes the oldest.
+     * the rights of idem 0.8.0, without which the worker always takes the oldest. If the calls of some tenants or
+     * endpoints can fail while others succeed, set {@link Builder#independentFailures(boolean) independentFailures}.
      *
      * @param concurrency how many calls may be under way at once. No connection is held during {@code send}, so the
      *     pool can be much smaller than this
@@ -444,6 +446,10 @@ public final class Call<C, R> {
     public SmartLifecycle work(int concurrency, Ask<C, ? extends R> ask) {
         if (concurrency < 1) {
             throw safeToLog(new IllegalArgumentException("concurrency must be 1 or more"));
+        }
+        if (plan.independentFailures() && !plan.dedupWindow().isZero() && plan.dedupWindow().toHours() < 1) {
+            LogFactory.getLog("idem").warn(plan.operation() + " has independentFailures and a dedupWindow of less than "
+                + "an hour, so an outage of the provider can make all due calls UNKNOWN");
         }
         var waits = WorkLoop.Waits.forTimeout(plan.timeout());
         return new Worker(() -> new WorkLoop<>(shared, plan, concurrency, ask, waits));
@@ -563,6 +569,7 @@ public final class Call<C, R> {
         private Duration timeout;
         private Duration dedupWindow = Duration.ZERO;
         private Duration backoff = BACKOFF;
+        private boolean independentFailures;
         private Prepare<C> prepare;
         private Send<C, R> send;
         private Respond<C, R> respond;
@@ -629,6 +636,39 @@ public final class Call<C, R> {
          */
         public Builder<C, R> backoff(Duration value) {
             backoff = value;
+            return this;
+        }
+
+        /**
+         * Declares that one call's failure says nothing about the others, as with customers' webhooks or tenants' own
+         * API keys. A failure of {@code send} that leaves its call due then doesn't slow the
+         * {@link Call#work(int) worker} down, and only that call waits for its {@link #backoff(Duration) backoff}. A
+         * call that ends as UNKNOWN still slows the worker, and so does a failure of {@code respond} or {@code settle}.
+         *
+         * <p>The cost is that every due call is tried during an outage of the provider, which starts its
+         * {@link #dedupWindow(Duration) dedupWindow}. So use this option with a window that outlasts an outage, or with
+         * none, and not for a checkout. {@code work} logs a warning if there is a window of less than an hour.
+         *
+         * <p>For webhooks, follow these rules, which "Send webhooks" in {@code docs/scheduled-calls.md} explains:
+         * <ul>
+         * <li>Make the tenant the principal, and name the event and the endpoint in the key.
+         * <li>Send {@link Attempt#callKey()} as the webhook's id, and set a window of a day. That assumes a receiver
+         *     that deduplicates by this id.
+         * <li>In {@code send}, follow no redirect, and throw for a 5xx, 408 or 429. Return any other status, and have
+         *     {@code respond} store a refusal as a 4xx.
+         * <li>Give each endpoint a circuit breaker, so that one that hangs can't fill the worker's slots. Throw
+         *     {@link NotSent} only for a call that the breaker has held back.
+         * <li>Put a time into the context, well before the window ends, after which {@code send} gives up and returns a
+         *     refusal. A dead endpoint then leaves nothing UNKNOWN. Store that refusal with a status of its own, since
+         *     an earlier try may have arrived.
+         * <li>Call customers' URLs through an egress filter, so that they can't reach your own network.
+         * </ul>
+         *
+         * @param value whether calls fail independently, by default false
+         * @return this builder
+         */
+        public Builder<C, R> independentFailures(boolean value) {
+            independentFailures = value;
             return this;
         }
 
@@ -713,7 +753,7 @@ public final class Call<C, R> {
                 requireNonNullElse(respond, (attempt, result) -> NO_CONTENT),
                 requireNonNullElse(settle, (attempt, result) -> { }),
                 requireNonNullElse(unknown, resourceId -> { }),
-                respond != null || settle != null);
+                respond != null || settle != null, independentFailures);
             return new Call<>(shared, plan, prepare != null && respond != null && settle != null && unknown != null);
         }
 

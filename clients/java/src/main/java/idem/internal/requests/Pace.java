@@ -54,7 +54,8 @@ public final class Pace {
         countUnanswered();
         failures++;
         if (failures >= FAILURES_TO_SLOW_DOWN && pause == 0) {
-            LOG.warn(operation + ": call after call gets no answer; slowing down until one does");
+            LOG.warn(operation + ": call after call gets no answer; slowing down until one does. "
+                + "If only some tenants or endpoints fail, set independentFailures");
             pauseFor(FIRST_PAUSE);
         }
     }

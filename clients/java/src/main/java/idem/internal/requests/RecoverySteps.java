@@ -34,7 +34,7 @@ final class RecoverySteps<C, R> {
     enum Ending {
         ANSWERED,
         FAILED,
-        /** An earlier attempt of the same call had failed too. */
+        /** The call stays due, and either had failed before or has independentFailures. */
         FAILED_AGAIN
     }
 
@@ -156,10 +156,10 @@ final class RecoverySteps<C, R> {
     private Ending defer(Attempt<C> attempt, Answer<R> answer, Duration delay, Duration maxDelay) throws Exception {
         LogFactory.getLog("idem").warn(plan.about(attempt,
             Objects.requireNonNullElse(answer.reason(), "recovery was stopped before the call")));
-        boolean hadFailed = store.runAsOwner(attempt, answer, transaction ->
+        return store.runAsOwner(attempt, answer, transaction ->
             plan.ownerOf(attempt).defer(transaction, answer.reason(), delay, maxDelay, answer.isUnsent()))
-            .orElse(false);
-        return hadFailed ? Ending.FAILED_AGAIN : Ending.FAILED;
+            .map(hadFailed -> hadFailed || plan.independentFailures() ? Ending.FAILED_AGAIN : Ending.FAILED)
+            .orElse(Ending.FAILED);
     }
 
     /** Only a yes is remembered, so that an update of the SQL takes effect without a restart. */
