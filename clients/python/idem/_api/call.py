@@ -30,6 +30,7 @@ class BaseCall(CallDefinition[Result, Db]):
         self._runtime.require_callbacks(prepare=self.prepare, send=self.send, settle=self.settle, unknown=self.unknown)
         BLOCKING.require_callbacks(respond=self.respond, on_error=option_of(self, 'on_error'))
         drop_default(self, 'on_error')
+        drop_default(self, 'independent_failures')
 
 
 def steps_of(call: BaseCall[Any, Any]) -> CallSteps:
@@ -114,6 +115,11 @@ class Call(BaseCall[Result, Db]):
             in your row.
         on_error: Called with each error that idem logs instead of raising it, such as those of `send`.  The log leaves
             out their messages, so pass a function like `sentry_sdk.capture_exception`.  By default there is none.
+        independent_failures: Set it if one call's failure says nothing about the others, as with customers' webhooks or
+            tenants' own keys.  A failure of `send` that leaves its call due then does not slow `work` down, and only
+            that call waits for its backoff.  A call that becomes UNKNOWN still does.  In a real outage, every due call
+            is tried and its window begins, so use no `dedup_window`, or one that outlasts an outage.  Calls that hang
+            still fill the worker's slots: see "Send webhooks" in docs/scheduled-calls.md.  It is off by default.
 
     Raises:
         idem.Misuse: The database or a callback is asynchronous: use `idem.aio.Call`.
@@ -267,7 +273,11 @@ class Call(BaseCall[Result, Db]):
 
         While call after call gets no answer, it slows down to one try in 30 seconds.  With the SQL of 0.8.0 or later,
         it then prefers the newest call of the last five minutes, so that new calls pass a backlog that always fails.  A
-        call that failing ones follow, or that has been due for longer, can still wait.
+        call that failing ones follow, or that has been due for longer, can still wait.  If some tenants or endpoints
+        fail while others work, give the call `independent_failures`.
+
+        If `respond` or `settle` fails after `send`, a call with a `dedup_window` is repeated with its backoff until
+        that window ends, so a fix within the window completes it.  A call without a window becomes UNKNOWN.
 
         SIGTERM, Ctrl-C and `stop` let the open calls finish, so give the process more time to stop than `timeout`.  It
         waits for at most `timeout` and a minute, and leaves a call that is still open to the next worker's recovery.
@@ -276,7 +286,9 @@ class Call(BaseCall[Result, Db]):
 
         Args:
             concurrency: How many calls may be under way at once, each in a thread of its own; 1 by default.  No
-                connection is held during `send`, so the pool can be much smaller, but it needs at least two.
+                connection is held during `send`, so the pool can be much smaller, but it needs at least two.  While
+                the pool is full, a statement of 40 seconds is taken for a silent database.  A `settle` is then cut
+                off and repeated, each time with twice as long to finish.
             ask: A function that asks the provider what became of a call, as for `reconcile`.  `work` asks about a
                 new UNKNOWN call once a minute, and less often as it ages, down to once an hour.  A stop waits for it,
                 so give it a timeout.  By default, UNKNOWN calls are left alone.
@@ -477,6 +489,9 @@ class AsyncCall(BaseCall[Result, Db]):
         A cancellation or SIGTERM lets the open calls finish.  To share a process with consumers or other calls, run
         them all in an `asyncio.TaskGroup`, or start a task in FastAPI's lifespan.  The treatment of outages and
         SIGTERM, and the exceptions, are those of `idem.Call.work`.
+
+        A callback that awaits a cancelled task of its own has only failed, which in `send` means that there is no
+        answer.  `on_error` gets a `concurrent.futures.CancelledError` for it.
 
         Args:
             concurrency: How many calls may be under way at once, 1 by default.

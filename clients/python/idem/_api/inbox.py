@@ -419,6 +419,9 @@ class AsyncInbox(BaseInbox[Db]):
         A stop can't interrupt an effect that blocks the event loop, so give its calls a timeout.  A Kafka record with a
         header whose name is not UTF-8 stops the consumer.
 
+        An effect that awaits a cancelled task of its own has only failed, and that counts as an attempt.  `on_error`
+        gets a `concurrent.futures.CancelledError` for it.
+
         Args:
             config: The keyword arguments of `AIOKafkaConsumer`.  `group_id` defaults to the inbox's name.  idem commits
                 the offsets itself.  `auto_offset_reset` defaults to `earliest`: if Kafka has deleted unread records,

@@ -18,7 +18,7 @@ def option_of(owner: Any, name: str) -> Any:
 
 
 def initial_option(owner: Any, base: Any, name: str) -> Any:
-    """For __post_init__: what the constructor was given, unless a subclass has a field of that name too."""
+    """What the constructor was given, unless a subclass has a field of that name too."""
     declared = base.__dataclass_fields__[name]
     if owner.__dataclass_fields__[name] is not declared:
         return declared.default

@@ -8,9 +8,9 @@ import inspect
 import threading
 import time
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Callable, Coroutine
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
+from concurrent.futures import CancelledError, ThreadPoolExecutor
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager, suppress
 from typing import Any, Protocol, TypeVar
 
 from idem._common.faults import Misuse
@@ -64,6 +64,11 @@ class Runtime(ABC):
 
     @abstractmethod
     def require_callbacks(self, **callbacks: object) -> None: ...
+
+    @contextmanager
+    def stray_cancellation_as_error(self) -> Iterator[None]:
+        """Code that awaits a cancelled task or future gets a CancelledError, although its own task should go on."""
+        yield
 
     async def call(self, callback: Callable[..., object], *arguments: object) -> Any:
         result = await self.wait(callback(*arguments))
@@ -195,6 +200,18 @@ class AsyncioRuntime(Runtime):
             while wait and not task.done():
                 with suppress(asyncio.CancelledError):      # anyio cancels again and again
                     await asyncio.wait([task])
+
+    @contextmanager
+    def stray_cancellation_as_error(self) -> Iterator[None]:
+        task = asyncio.current_task()
+        assert task
+        earlier = task.cancelling()     # before Python 3.13, a TaskGroup that has failed can leave it above zero
+        try:
+            yield
+        except asyncio.CancelledError as error:
+            if task.cancelling() > earlier:
+                raise
+            raise CancelledError from error     # unlike asyncio's, this one is an Exception
 
     def require_callbacks(self, **callbacks: object) -> None:
         for name, callback in callbacks.items():

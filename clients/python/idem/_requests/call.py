@@ -5,7 +5,7 @@ import random
 import re
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Coroutine, Iterator, Mapping
-from contextlib import asynccontextmanager, contextmanager, nullcontext
+from contextlib import AbstractContextManager, asynccontextmanager, contextmanager, nullcontext
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import datetime, timedelta
 from typing import Any, Generic, TypeVar
@@ -23,7 +23,7 @@ from idem._transactions.connection import BaseDatabase, BorrowedConnection, borr
 from idem._transactions.guard import Phase
 from idem._transactions.protocols import Db, WithDefaults
 from idem._transactions.transaction import Transaction, query_alone
-from idem._transactions.watchdog import Watchdog
+from idem._transactions.watchdog import Period, Watchdog
 
 log = logging.getLogger('idem')
 Result = TypeVar('Result')
@@ -139,18 +139,21 @@ class CallDefinition(WithDefaults, Generic[Result, Db]):
     """`unknown(db, resource_id)` marks your row when the call got no answer and may not be repeated."""
     on_error: ErrorHook | None = None
     """A plain function that gets the errors that idem logs instead of raising them, such as those of `send`."""
+    independent_failures: bool = False
+    """Whether one call's failure says nothing about the others, as with webhooks, so that `work` need not slow down."""
 
 
 class CallSteps:
     """The steps of a call in one database.  Recovery takes some of them too.
 
-    Only work passes outlasts_outage, and is_watched, with which a step leaves a connection that has gone silent.
+    Only work passes outlasts_outage and in_work.  Its steps have no caller who would notice that they hang, or who
+    could take a callback's CancelledError.
     """
 
     def __init__(self, call: CallDefinition[Any, Any], database: BaseDatabase[Any],
-                 outlasts_outage: Callable[[], bool] = lambda: False, is_watched: bool = False) -> None:
+                 outlasts_outage: Callable[[], bool] = lambda: False, in_work: bool = False) -> None:
         self.call = call
-        self.is_watched = is_watched
+        self.in_work = in_work
         self.outlasts_outage = outlasts_outage
         self.database = database
         self.runtime = database._runtime
@@ -159,15 +162,21 @@ class CallSteps:
         return await self.runtime.shielded(flow, wait=self.database._belongs_to_caller())
 
     @asynccontextmanager
-    async def new_transaction(self, database: BaseDatabase[Any] | None = None) -> AsyncIterator[Transaction]:
+    async def new_transaction(self, database: BaseDatabase[Any] | None = None,
+                              period: Period | None = None) -> AsyncIterator[Transaction]:
         async with borrow(database or self.database) as borrowed:
-            transaction = Transaction(borrowed)
-            with Watchdog(transaction, self.database._for_second_connection()) if self.is_watched else nullcontext():
+            transaction = Transaction(borrowed, in_loop=self.in_work)
+            with (Watchdog(transaction, self.database._for_second_connection(), period) if self.in_work
+                  else nullcontext()):
                 yield transaction
 
     async def transact(self, body: Callable[[Transaction], Awaitable[Value]]) -> Value:
         async with self.new_transaction() as transaction:
             return await transaction.run(body)
+
+    def in_callback(self) -> AbstractContextManager[None]:
+        """Around those that get no connection.  A transaction does the same for the others."""
+        return self.runtime.stray_cancellation_as_error() if self.in_work else nullcontext()
 
     # A request
 
@@ -241,7 +250,7 @@ class CallSteps:
         if remaining <= 0:
             return Answer(None, 'the deadline passed before the call', is_tried=False)
         try:
-            with self._logging_overrun(attempt, remaining) if self.is_watched else nullcontext():
+            with self.in_callback(), self._logging_overrun(attempt, remaining) if self.in_work else nullcontext():
                 result = await self.runtime.call(self.call.send, attempt, remaining)
         except Misuse:
             raise
@@ -282,7 +291,8 @@ class CallSteps:
         async def settle(transaction: Transaction) -> Response:
             if answer.result is None:
                 return await self._leave_open(transaction, attempt, answer.reason)
-            response = await BLOCKING.call(self.call.respond, attempt, answer.result)
+            with self.in_callback():
+                response = await BLOCKING.call(self.call.respond, attempt, answer.result)
             require_response('respond', response)
             stored = await complete(transaction, response, **owner(attempt))    # first: it fences stale attempts
             transaction.borrowed.adopt_changes()
@@ -309,11 +319,11 @@ class CallSteps:
         if not is_repeated:
             return await self.transact(body)
         give_up = time.monotonic() + RETRY_SECONDS
-        transaction = None
+        transaction, period = None, Period()
         try:
             while True:
                 try:
-                    async with self.new_transaction() as transaction:
+                    async with self.new_transaction(period=period) as transaction:
                         return await transaction.run(body)
                 except Exception as error:
                     fault, is_late = classify(error), time.monotonic() > give_up

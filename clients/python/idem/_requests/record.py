@@ -43,6 +43,8 @@ FROM (
         ELSE jsonb_build_object('call_key', idem_call_key(namespace, principal, key, hash)) END)"""
 # A statement of its own, since the server would check the right to both functions.
 CLAIM_FOR_TARGET = CLAIM.replace(BODY_HASH, TARGET_HASH)
+# Drivers send a timedelta's days as such, and a day of the session's time zone may have 23 or 25 hours.
+DELAY = 'make_interval(secs => extract(epoch FROM CAST(:delay AS interval)))'
 OWNER = 'CAST(:principal AS text), CAST(:key AS text), CAST(:attempt AS bigint)'
 COMPLETE = f"""
 SELECT * FROM idem_complete({OWNER}, CAST(:status AS integer), CAST(:body AS bytea), CAST(:headers AS jsonb))"""

@@ -12,13 +12,13 @@ from enum import Enum, auto
 from functools import partial
 from typing import Any
 
-from idem._common.faults import Advice, Fault, classify, sqlstate_of
+from idem._common.faults import Advice, Fault, classify, name_of, sqlstate_of
 from idem._common.redaction import safe_to_log
 from idem._common.warnings import warn_once
 from idem._requests.answer import Answer
-from idem._requests.call import Attempt, CallSteps, attempt_of, owner
+from idem._requests.call import SUPERSEDED, Attempt, CallSteps, attempt_of, owner
 from idem._requests.questions import Questions
-from idem._requests.record import OWNER
+from idem._requests.record import DELAY, OWNER
 from idem._transactions.connection import BaseDatabase
 from idem._transactions.transaction import Transaction
 
@@ -36,7 +36,7 @@ SELECT {RECORD}, CAST(extract(epoch FROM since) AS double precision) AS since,
 FROM idem_list_unknown(CAST(:operation AS text))"""
 MARK_CALL = f'SELECT FROM idem_before_call({OWNER}, CAST(:timeout AS interval), CAST(:dedup_window AS interval))'
 DEFER = f"""
-SELECT idem_defer({OWNER}, CAST(:reason AS text), CAST(:delay AS interval), CAST(:max_delay AS interval),
+SELECT idem_defer({OWNER}, CAST(:reason AS text), {DELAY}, CAST(:max_delay AS interval),
     CAST(:not_sent AS boolean)) AS had_failed"""
 COPY_REASON = 'SELECT idem_copy_reason() AS reason'
 # Both it and idem_defer came with 0.7.0.
@@ -59,7 +59,7 @@ class Stale:
 class Ending(Enum):
     ANSWERED = auto()
     FAILED = auto()
-    FAILED_AGAIN = auto()       # an earlier attempt of the same call had failed too
+    FAILED_ALONE = auto()       # no sign of an outage: the call had failed before, or the program says so
 
 
 async def copy_reason(transaction: Transaction) -> str | None:
@@ -83,13 +83,14 @@ class Recovery:
     """work passes may_claim, which is asked in the transaction of each claim, and lets the backoff grow."""
 
     def __init__(self, steps: CallSteps, may_claim: Callable[[Transaction], Awaitable[bool]] | None = None,
-                 longest_backoff: timedelta | None = None) -> None:
+                 longest_backoff: timedelta | None = None, independent_failures: bool = False) -> None:
         self.steps = steps
         self.call = steps.call
         self.database = steps.database
         self.runtime = steps.runtime
         self.may_claim = may_claim or self._look_once
         self.longest_backoff = longest_backoff
+        self.independent_failures = independent_failures
         self.has_current_sql: bool | None = True if may_claim else None     # only recover runs on older SQL
         self.can_claim_newest = False                                       # as far as is known
 
@@ -144,20 +145,35 @@ class Recovery:
         answer = await self.steps.send(attempt, stale.confirmed, stale.deadline)
         stays_due = answer.result is None and (answer.is_unsent or self.call.dedup_window)
         if answer.not_sent or (stays_due and self.has_current_sql):     # on older SQL, NotSent has to fail
-            had_failed = await self.steps.store_as_owner(
+            ending = await self.steps.store_as_owner(
                 partial(self._defer, attempt, answer), attempt, answer, is_repeated=answer.is_unsent)
-            return Ending.FAILED_AGAIN if had_failed else Ending.FAILED
-        await self.steps.finish(attempt, answer)
+            return ending or Ending.FAILED
+        try:
+            await self.steps.finish(attempt, answer)
+        except Exception as error:
+            if self.steps.in_work and self.call.dedup_window and classify(error) is not Fault.TRANSIENT:
+                await self._defer_unsettled(attempt, error)
+            raise
         return Ending.FAILED if answer.result is None else Ending.ANSWERED
 
-    async def _defer(self, attempt: Attempt, answer: Answer, transaction: Transaction) -> bool:
+    async def _defer_unsettled(self, attempt: Attempt, cause: Exception) -> None:
+        """Left to its lease, the call would show no reason, and soon be UNKNOWN by idem.max_tries."""
+        answer = Answer(None, f'respond or settle failed: {type(cause).__name__}')
+        try:
+            await self.steps.transact(partial(self._defer, attempt, answer))
+        except Exception as error:
+            if sqlstate_of(error) not in SUPERSEDED:    # as when the result has committed after all
+                log.warning('%s %s: could not defer the call: %s',
+                            self.call.operation, attempt.resource_id, name_of(error))
+
+    async def _defer(self, attempt: Attempt, answer: Answer, transaction: Transaction) -> Ending:
         log.warning('%s %s: %s', self.call.operation, attempt.resource_id, answer.reason)
         delay, max_delay = self.call.backoff, self.longest_backoff
         if answer.not_sent and answer.not_sent.delay is not None:
             delay, max_delay = min(max(answer.not_sent.delay, SHORTEST_DELAY), LONGEST_DELAY), None
         row, = await transaction.query(DEFER, **owner(attempt), reason=answer.reason, delay=delay, max_delay=max_delay,
                                        not_sent=answer.is_unsent)
-        return bool(row.had_failed)
+        return Ending.FAILED_ALONE if row.had_failed or self.independent_failures else Ending.FAILED
 
     async def _look_once(self, transaction: Transaction) -> bool:
         """recover makes calls in a copy too, and only logs that."""
@@ -228,7 +244,8 @@ class Recovery:
             attempt = replace(attempt_of(row), unknown_since=datetime.fromtimestamp(row.since, UTC))
             questions.note_asked(attempt.number)
             try:
-                answer = self.steps.answer_of(attempt, await self.runtime.call(ask, attempt))
+                with self.steps.in_callback():
+                    answer = self.steps.answer_of(attempt, await self.runtime.call(ask, attempt))
                 if answer.result is not None:
                     await self.steps.finish(attempt, answer)
             except Exception as error:      # the oldest record must not block the others for ever

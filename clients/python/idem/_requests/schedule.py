@@ -11,13 +11,14 @@ from idem._common.faults import calling_idem
 from idem._common.ids import Id, text_of
 from idem._common.redaction import safe_to_log
 from idem._requests.call import Attempt, CallDefinition, attempt_of, check_context
+from idem._requests.record import DELAY
 from idem._transactions.protocols import Query
 
-SCHEDULE = """
+SCHEDULE = f"""
 SELECT principal AS principal_id, idem_key(key) AS idempotency_key, attempt, CAST(resource_id AS text),
     claim_context AS context
 FROM (SELECT CAST(:principal AS text), CAST(:key AS text)) AS request (principal, key), idem_schedule(
-    principal, key, CAST(:operation AS text), CAST(:context AS jsonb), CAST(:delay AS interval),
+    principal, key, CAST(:operation AS text), CAST(:context AS jsonb), {DELAY},
     CAST(:retention AS interval), CAST(:namespace AS text))"""
 UNSCHEDULE = 'SELECT idem_unschedule(CAST(:principal AS text), CAST(:key AS text), CAST(:operation AS text)) AS outcome'
 

@@ -10,10 +10,11 @@ from functools import partial
 from typing import Any
 
 from idem._common.faults import Fault, Misuse, classify, name_of
-from idem._common.options import option_of
+from idem._common.options import initial_option, option_of
 from idem._common.redaction import call_error_hook, redacted, safe_to_log
 from idem._common.runtime import Job
 from idem._common.stopping import RunningLoop
+from idem._common.warnings import warn_once
 from idem._requests.call import RETRY_SECONDS, Attempt, CallDefinition, CallSteps
 from idem._requests.pace import Pace
 from idem._requests.questions import Questions
@@ -31,6 +32,7 @@ MOST_SKIPPED = 1000         # the limit of idem_claim_stale
 BUSY_SECONDS = 0.005        # between two looks for a free slot
 WAIT_SECONDS = 0.05         # between two looks at whatever else it waits for
 LONGEST_BACKOFF = timedelta(minutes=10)
+SHORT_WINDOW = timedelta(hours=1)       # an ordinary outage can outlast one below this
 
 
 class Worker(RunningLoop):
@@ -43,14 +45,18 @@ class Worker(RunningLoop):
                          'sessionmaker(engine)) or an AsyncDatabase, and pass the session of a request to run')
         if ask is not None:
             database._runtime.require_callbacks(ask=ask)
+        independent_failures = initial_option(call, CallDefinition, 'independent_failures')
+        if independent_failures and call.dedup_window and call.dedup_window < SHORT_WINDOW:
+            warn_once(f'{call.operation} has independent_failures and a dedup_window of less than an hour, '
+                      'so an outage of the provider can make all due calls UNKNOWN')
         super().__init__(stop or threading.Event(), call.timeout.total_seconds() + RETRY_SECONDS)
         self.call = call
         self.database = database
         self.runtime = database._runtime
         self.concurrency = concurrency
         self.ask = ask
-        self.steps = CallSteps(call, database, self._is_running, is_watched=True)
-        self.recovery = Recovery(self.steps, self._is_original, LONGEST_BACKOFF)
+        self.steps = CallSteps(call, database, self._is_running, in_work=True)
+        self.recovery = Recovery(self.steps, self._is_original, LONGEST_BACKOFF, independent_failures)
         self.pace = Pace(call.operation)
         self.questions = Questions()
         self.jobs: set[Job] = set()

@@ -2,7 +2,7 @@
 
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import AbstractContextManager, ExitStack, asynccontextmanager
+from contextlib import AbstractContextManager, ExitStack, asynccontextmanager, nullcontext
 from contextvars import ContextVar
 from typing import Any, TypeVar
 
@@ -33,8 +33,9 @@ enclosing: ContextVar['Transaction | None'] = ContextVar('idem.enclosing', defau
 
 
 class Transaction:
-    def __init__(self, borrowed: BorrowedConnection, strict: bool = False) -> None:
+    def __init__(self, borrowed: BorrowedConnection, strict: bool = False, in_loop: bool = False) -> None:
         self.borrowed = borrowed
+        self.in_loop = in_loop              # of work or consume, which a callback's CancelledError must not end
         self.guard = Guard(strict or borrowed.strict)
         self.xid: str | None = None
         self.pid: int | None = None         # behind a pooler, the driver does not know it
@@ -116,7 +117,8 @@ class Transaction:
         self.guard.phase = Phase.IN_CALLBACK
         outer = enclosing.set(self)
         try:
-            result = await self.borrowed.runtime.call(callback, self.borrowed.handle(self.guard), *arguments)
+            with self.borrowed.runtime.stray_cancellation_as_error() if self.in_loop else nullcontext():
+                result = await self.borrowed.runtime.call(callback, self.borrowed.handle(self.guard), *arguments)
             await self.borrowed.flush()
             return result
         except psycopg.Rollback as error:   # psycopg's transaction would swallow it

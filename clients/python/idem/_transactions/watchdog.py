@@ -19,10 +19,22 @@ SELECT count(*) > 0 FROM pg_stat_activity
 WHERE pid = :pid AND (state = 'active' OR state_change > clock_timestamp() - make_interval(secs => :period))"""
 
 
+class Period:
+    """The tries of a transaction may share one, which doubles with each cut.
+
+    A full pool has no connection to ask through, so a slow statement looks like silence, and would be cut each time.
+    """
+
+    def __init__(self) -> None:
+        self.seconds = PERIOD
+
+
 class Watchdog:
     """A long statement is not silence: another connection asks whether the transaction's backend is still at work."""
 
-    def __init__(self, transaction: Transaction, second_database: BaseDatabase[object]) -> None:
+    def __init__(self, transaction: Transaction, second_database: BaseDatabase[object],
+                 period: Period | None = None) -> None:
+        self.period = period or Period()
         self.transaction = transaction
         self.borrowed = transaction.borrowed
         self.waiting = [self.borrowed]      # for the server
@@ -33,7 +45,7 @@ class Watchdog:
         self.timers: list[Cancellable] = []
 
     def __enter__(self) -> 'Watchdog':
-        self.start(PERIOD, self.check)
+        self.start(self.period.seconds, self.check)
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -49,7 +61,7 @@ class Watchdog:
 
     async def check(self) -> None:
         self.busy = not self.borrowed.is_waiting()
-        self.start(PERIOD, self.decide)
+        self.start(self.period.seconds, self.decide)
         for _ in range(2):      # a connection that was idle may have ended
             if not self.busy and self.watching:
                 await self.ask()
@@ -63,7 +75,7 @@ class Watchdog:
                 pid = self.transaction.pid or drivers.backend_pid(self.borrowed.driver)
                 with self.asking(other):
                     async with Transaction(other).open():
-                        (self.busy,), = await other.query(IS_BUSY, {'pid': pid, 'period': PERIOD / 2})
+                        (self.busy,), = await other.query(IS_BUSY, {'pid': pid, 'period': self.period.seconds / 2})
         except Exception as error:
             log.warning('could not ask whether the database is still at work: %s', name_of(error))
 
@@ -84,6 +96,7 @@ class Watchdog:
         with self.lock:
             if self.watching:
                 log.warning('the database is silent; closing the connection')
+                self.period.seconds *= 2
                 for borrowed in self.waiting:
                     if borrowed.driver is not None:
                         drivers.abort(borrowed.driver)
