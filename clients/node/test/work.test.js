@@ -297,6 +297,91 @@ suite('work with independentFailures', () => {
   });
 });
 
+suite('work, when respond or settle fails,', () => {
+  const error = new TypeError('secret');
+  const broken = { dedupWindow: '1d', settle: throwing(error) };
+  const UNTOUCHED = { state: 'IN_PROGRESS', reason: null, isMarked: true };
+  const deferredFor = (name) => ({ ...UNTOUCHED, reason: `respond or settle failed: ${name}` });
+  const failingSeconds = () => value("SELECT value::float FROM idem.metrics WHERE name = 'idem_calls_failing_seconds'");
+
+  /** Runs work for one call, and returns its call key. */
+  async function workOnce(options, database) {
+    const stop = new AbortController();
+    function send({ callKey }) {
+      stop.abort(callKey);
+      return 'sent';
+    }
+    await newSms({ ...options, send }, database).work({ signal: stop.signal });
+    return stop.signal.reason;
+  }
+
+  for (const name of ['respond', 'settle']) {
+    it(`keeps the call due beyond idem.max_tries, until a deploy repairs ${name}`, async () => {
+      const callKeys = new Set();
+      await schedule('k');
+      assert.equal(await failingSeconds(), 0);
+      for (let tries = 0; tries < 12; tries += 1) {
+        callKeys.add(await workOnce({ dedupWindow: '1d', backoff: '1min', [name]: throwing(error) }));
+        assert.deepEqual(await recordOf('k'), deferredFor('TypeError'));
+        await makeDue('k');
+      }
+      assert.ok(await failingSeconds() > 0);
+      assert.deepEqual(hooked.map(({ cause }) => cause), Array(12).fill(error));
+
+      callKeys.add(await workOnce({ dedupWindow: '1d' }));
+      assert.deepEqual([await states(), callKeys.size, await failingSeconds()], [['COMPLETED'], 1, 0]);
+      assert.doesNotMatch(logged.join(), /secret/);
+    });
+  }
+
+  it('lets the backoff grow', async () => {
+    await schedule('k');
+    await asOwner("UPDATE idem.idempotency SET unknown_at = now() - interval '1 hour'");
+    await workOnce({ ...broken, timeout: '1h', backoff: '1min' });
+    const waits = await minutesToWait('k') - 60;
+    assert.ok(waits >= 10 && waits < 13, `it waits ${waits} minutes`);
+  });
+
+  it('defers the call before it stops for a fault of the deployment', async () => {
+    await schedule('k');
+    const settle = (tx) => tx.query('SELECT FROM missing');
+    await assert.rejects(workOnce({ ...broken, settle }), ({ cause }) => cause.code === '42P01');
+    assert.deepEqual(await recordOf('k'), deferredFor('42P01'));
+  });
+
+  it('defers it after statement timeouts, but not after transient faults', async (t) => {
+    const advance = mockClock(t);
+    for (const [state, record] of [['57014', deferredFor('57014')], ['40001', UNTOUCHED]]) {
+      await schedule(state);
+      await workOnce({ ...broken, settle: (tx) => advance(61_000) ?? tx.query('SELECT fail($1)', [state]) });
+      assert.deepEqual(await recordOf(state), record);
+    }
+  });
+
+  it('leaves a record that settle has committed', async () => {
+    await schedule('k');
+    const settle = (tx) => tx.query('SELECT 1; COMMIT');
+    await assert.rejects(workOnce({ ...broken, settle }), ({ cause }) => cause instanceof Misuse);
+    assert.deepEqual(await recordOf('k'), { ...UNTOUCHED, state: 'COMPLETED' });
+    assert.deepEqual(linesWith(/superseded|deferred/), []);
+  });
+
+  it('logs a deferral that fails, and reports the first error', async () => {
+    await schedule('k');
+    await workOnce(broken, intercepting(/idem_defer\(/, (statement, tx) => tx.query("SELECT fail('40001')")));
+    assert.deepEqual([await recordOf('k'), hooked.map(({ cause }) => cause)], [UNTOUCHED, [error]]);
+    assert.equal(linesWith(/could not be deferred: 40001/).length, 1);
+  });
+
+  it('defers no call without a window, and recover defers none', async () => {
+    await schedule('a', 'b');
+    await workOnce({ ...broken, dedupWindow: '0s' });
+    await assert.rejects(newSms(broken).recover(), AggregateError);
+    assert.deepEqual([await recordOf('a'), await recordOf('b')], [UNTOUCHED, UNTOUCHED]);
+    assert.deepEqual(linesWith(/deferred/), []);
+  });
+});
+
 suite('the order of work', () => {
   /** The first calls of a worker, in which only the key "healthy" gets an answer. */
   async function firstCalls(count, { database, unknown = nothing, onSend = nothing } = {}) {

@@ -57,6 +57,11 @@ export function ownerOf({ principal, key, number }: Attempt<unknown>): Owner {
   return { principal, key, attempt: String(number) };
 }
 
+/** Whether the SQL has refused an attempt because its record has another owner, or is no longer in progress. */
+export function isSuperseded(error: unknown): boolean {
+  return ['ID001', 'ID002'].includes(sqlstateOf(error));
+}
+
 /** The steps that a request and recovery share. */
 export class Attempts<Tx, Context, Result> {
   /** As SQL intervals. */
@@ -72,7 +77,7 @@ export class Attempts<Tx, Context, Result> {
     readonly operation: string,
     readonly options: ScheduledCallOptions<Tx, Context, Result>,
     /** Only work has it.  Until it aborts, transaction two outlasts an outage of any length. */
-    private readonly ending?: AbortSignal,
+    readonly ending?: AbortSignal,
   ) {
     const { namespace, timeout, dedupWindow = '0s', backoff = '5s', independentFailures = false } = options;
     // A callback that is given as undefined would show only after the bank has acted.
@@ -174,7 +179,7 @@ export class Attempts<Tx, Context, Result> {
       try {
         return await step();
       } catch (error) {
-        if (!['ID001', 'ID002'].includes(sqlstateOf(error))) {
+        if (!isSuperseded(error)) {
           throw error;
         }
         this.warn(attempt, 'the attempt was superseded');

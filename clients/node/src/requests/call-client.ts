@@ -193,6 +193,10 @@ export interface CallClient<Tx, Context, Result> extends ScheduledCall<Tx, Conte
    * backlog that always fails. A call that failing ones follow, or that has been due for longer, can still wait. If
    * only some tenants or endpoints fail, set {@link CallOptions.independentFailures}.
    *
+   * If `respond` or `settle` fails after `send`, a call with a `dedupWindow` is repeated after its backoff, under the
+   * same call key, until that window ends. Operators see the error's class or code as its reason. The provider has
+   * acted, and a fix within the window completes the call.
+   *
    * Before it ends, it finishes the open calls, so give the process more time to stop than `timeout`. It waits for at
    * most `timeout` and a minute, also if `send` or `ask` hangs. It writes nothing for a call that is still open then,
    * which another worker takes over as after a crash.

@@ -1,12 +1,12 @@
 /** The step that recover and work share: claiming a record that is due or abandoned, and making its call. */
 
 import { type Duration, intervalOf, millisecondsOf } from '../common/duration.js';
-import { sqlstateOf } from '../common/faults.js';
+import { classify, nameOf, sqlstateOf } from '../common/faults.js';
 import type { Policy } from '../common/policy.js';
 import { only, type Sql } from '../transactions/sql.js';
 import type { Transaction } from '../transactions/transaction.js';
 import type { NoAnswer } from './answer.js';
-import { attemptOf, type Attempts, type Claimed, ownerOf } from './attempt.js';
+import { attemptOf, type Attempts, type Claimed, isSuperseded, ownerOf } from './attempt.js';
 import type { Attempt } from './call-options.js';
 import { NotSent } from './not-sent.js';
 import type { RecordRow } from './record.js';
@@ -72,33 +72,55 @@ export async function makeCall<Tx, Context, Result>(
 ): Promise<Ending> {
   const answer = await attempts.send(call);
   if ('result' in answer) {
-    await attempts.finish(call.attempt, answer);
+    try {
+      await attempts.finish(call.attempt, answer);
+    } catch (error) {
+      const isWorking = attempts.ending !== undefined && !attempts.transactions.isAbandoned;
+      if (isWorking && attempts.mayRepeat && classify(error) !== 'transient') {
+        await deferUnsettled(attempts, call.attempt, error, longestBackoff);
+      }
+      throw error;
+    }
     return 'answered';
   }
   const staysDue = answer.unsent !== undefined || attempts.mayRepeat;
   if (answer.unsent instanceof NotSent || (staysDue && hasDefer)) {   // on older SQL, NotSent has to fail
-    return await defer(attempts, call.attempt, answer, longestBackoff) ?? 'failed';
+    attempts.warn(call.attempt, answer.reason);
+    const ending = await attempts.storeAsOwner(
+      call.attempt, answer, () => defer(attempts, call.attempt, answer, longestBackoff), answer.unsent !== undefined);
+    return ending ?? 'failed';
   }
   await attempts.finish(call.attempt, answer);
   return 'failed';
 }
 
-/** Undefined: the attempt no longer owns the record. */
+/** Without this, the attempt would count towards idem.max_tries, and no metric would show that the call fails. */
+async function deferUnsettled<Tx, Context, Result>(
+  attempts: Attempts<Tx, Context, Result>, attempt: Attempt<Context>, cause: unknown, longestBackoff?: Duration,
+): Promise<void> {
+  try {
+    await defer(attempts, attempt, { reason: `respond or settle failed: ${nameOf(cause)}` }, longestBackoff);
+  } catch (error) {
+    if (!isSuperseded(error)) {
+      attempts.warn(attempt, `the call could not be deferred: ${nameOf(error)}`);
+    }
+  }
+}
+
 function defer<Tx, Context, Result>(
   attempts: Attempts<Tx, Context, Result>, attempt: Attempt<Context>, answer: NoAnswer, longestBackoff?: Duration,
-): Promise<Ending | undefined> {
+): Promise<Ending> {
   const { transactions } = attempts;
   const owner = ownerOf(attempt);
   const ownDelay = delayOf(answer, transactions.policy);
   const maxDelay = ownDelay ? null : intervalOf('backoff', longestBackoff);
-  attempts.warn(attempt, answer.reason);
-  return attempts.storeAsOwner(attempt, answer, () => transactions.run(async ({ sql }) => {
+  return transactions.run(async ({ sql }) => {
     const { failed } = only(await sql<{ failed: string }>`
       SELECT idem_defer(${owner.principal}::text, ${owner.key}::text, ${owner.attempt}::text::bigint,
         ${answer.reason}::text, ${ownDelay ?? attempts.backoff}::text::interval, ${maxDelay}::text::interval,
         ${String(answer.unsent !== undefined)}::text::boolean)::text AS failed`);
     return failed === 'true' || attempts.options.independentFailures ? 'failed again' : 'failed';
-  }), answer.unsent !== undefined);
+  });
 }
 
 /** The delay of a NotSent as an SQL interval.  One that is computed from a Retry-After header can be anything. */
