@@ -181,6 +181,28 @@ suite('work', () => {
     }
   });
 
+  // On any date, at least one of the two ends at another offset from UTC.
+  for (const days of [120, 240]) {
+    it(`keeps a delay of ${days} days exact across a change of the clocks`, async () => {
+      const delay = `${days}d`;
+      const database = fromPg(newPool({ options: '-c TimeZone=Europe/Berlin' }));
+      const sms = newSms({ send: throwing(new NotSent({ delay })) }, database);
+      const hoursToWait = () => value(`
+        SELECT round(extract(epoch FROM lease_expires_at - now()) / 3600)::integer FROM idem.idempotency`);
+      await database.transaction(async (tx) => {
+        assert.deepEqual((await tx.query('SHOW TimeZone')).rows, [{ TimeZone: 'Europe/Berlin' }]);
+        await sms.schedule(tx, 'p', 'k', {}, { delay });
+      });
+      assert.equal(await hoursToWait(), days * 24);
+
+      await makeDue('k');
+      const stop = start(sms);
+      await until(() => hooked.length > 0);
+      await stop();
+      assert.equal(await hoursToWait(), days * 24);
+    });
+  }
+
   it('slows down while call after call gets no answer, until one does', async () => {
     const times = [];
     await schedule('a', 'b', 'c', 'd', 'e');
@@ -556,6 +578,33 @@ suite('work, when something hangs,', () => {
       assert.deepEqual([send.mock.callCount(), silences()], [1, 1]);
     });
   }
+
+  it('lets a slow settle finish on a full pool', async (t) => {
+    let probes = 0;
+    class CountingClient extends pg.Client {
+      async end(...rest) {
+        await super.end(...rest);
+        probes += 1;
+      }
+    }
+    const full = newPool({ max: 2, idleTimeoutMillis: 0, Client: CountingClient });
+    const settle = t.mock.fn((tx) => tx.query('SELECT FROM effect'));
+    await schedule('a', 'b');
+    t.mock.timers.enable({ apis: ['setInterval'] });
+    const holder = new pg.Client();
+    await holder.connect();
+    try {
+      await holder.query('BEGIN; LOCK effect');
+      start(newSms({ settle }, fromPg(full)), { concurrency: 2 });
+      await until(() => value("SELECT count(*) = 2 FROM pg_locks WHERE NOT granted AND relation = 'effect'::regclass"));
+      t.mock.timers.tick(40_000);
+      await until(() => probes >= 2);
+    } finally {
+      await holder.end();
+    }
+    await untilStates('COMPLETED', 'COMPLETED');
+    assert.deepEqual([settle.mock.callCount(), logged], [2, []]);
+  });
 
   it('logs a send that is still running a second after its deadline, and stores its result', async (t) => {
     await schedule('k');
