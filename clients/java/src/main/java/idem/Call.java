@@ -403,6 +403,10 @@ public final class Call<C, R> {
      * of the database, it makes no call until an operator runs {@code idem_resume()}. It needs the SQL of idem 0.7.0 or
      * later.
      *
+     * <p>If {@code respond} or {@code settle} fails after {@code send}, the provider has already acted. A call with a
+     * {@code dedupWindow} is then repeated under the same call key until that window ends, so a fix within the window
+     * completes it. Meanwhile, operators see it as a failing call, with the exception's class in its reason.
+     *
      * <p>The worker replaces a connection that has gone silent, as after a failover behind a proxy. For that, it asks
      * through a second connection whether the server is still at work, so leave a spare one in the pool. It also logs a
      * {@code send} that is still running a second after its timeout.

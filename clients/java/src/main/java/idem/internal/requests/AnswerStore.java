@@ -109,7 +109,12 @@ public final class AnswerStore {
         return failure;
     }
 
-    private static boolean isSuperseded(Exception error) {
+    /** Undoes the wrapping of afterAnswer. */
+    static Throwable originalOf(Throwable error) {
+        return error instanceof IllegalStateException && !Fault.isRetryable(error) ? error.getSuppressed()[0] : error;
+    }
+
+    static boolean isSuperseded(Throwable error) {
         return error instanceof DataAccessException && SUPERSEDED.contains(Fault.sqlState(error));
     }
 

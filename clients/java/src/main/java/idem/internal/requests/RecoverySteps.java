@@ -1,5 +1,7 @@
 package idem.internal.requests;
 
+import static idem.internal.common.Redaction.redacted;
+
 import idem.Attempt;
 import idem.Call;
 import idem.internal.common.Fault;
@@ -45,6 +47,7 @@ final class RecoverySteps<C, R> {
         private Owner owner;
         private boolean run;
         private Attempt<C> attempt;
+        private boolean hasResult;
 
         /** Null: no record was found. */
         Owner owner() {
@@ -115,8 +118,34 @@ final class RecoverySteps<C, R> {
         if (answer.notSent() != null || staysDue && hasCurrentSql) {
             return defer(attempt, answer, plan.backoff(), longestBackoff);
         }
+        stale.hasResult = answer.result() != null;
         flow.finish(attempt, answer);
-        return answer.result() == null ? Ending.FAILED : Ending.ANSWERED;
+        return stale.hasResult ? Ending.ANSWERED : Ending.FAILED;
+    }
+
+    /**
+     * For an error of makeCall. A deferred call shows as failing, and does not use up idem.max_tries, so a fix within
+     * its window completes it.
+     */
+    void deferIfResultWasNotStored(Stale<C> stale, Throwable error) {
+        if (!stale.hasResult || plan.dedupWindow().isZero()) {
+            return;
+        }
+        Throwable original = AnswerStore.originalOf(error);
+        boolean wasCutShortByClose = original instanceof InterruptedException && shared.callPauses().hasEnded();
+        if (Fault.of(original) == Fault.TRANSIENT || wasCutShortByClose) {
+            return;
+        }
+        String reason = "respond or settle failed: " + original.getClass().getSimpleName();
+        try {
+            store.run(stale.attempt, Answer.none(reason),
+                transaction -> stale.owner.defer(transaction, reason, plan.backoff(), longestBackoff, false));
+        } catch (Exception | Error another) {
+            if (!AnswerStore.isSuperseded(another)) {       // a result that has committed gives that error too
+                LogFactory.getLog("idem").warn(
+                    plan.about(stale.attempt, "could not defer the call: " + Fault.nameOf(another)), redacted(another));
+            }
+        }
     }
 
     List<UnknownRecord> listUnknown() {

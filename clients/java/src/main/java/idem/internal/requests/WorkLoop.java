@@ -175,6 +175,7 @@ public final class WorkLoop<C, R> {
                 pace.noteFailure();
             }
         } catch (Exception | Error error) {
+            steps.deferIfResultWasNotStored(stale, error);
             if (failures.handle(stale.owner(), error)) {
                 pace.noteFaultOfDeployment();
             } else {

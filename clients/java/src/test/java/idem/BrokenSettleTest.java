@@ -1,0 +1,160 @@
+package idem;
+
+import static idem.ContainerCase.await;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertSame;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.sql.SQLException;
+import java.time.Duration;
+import java.util.Collections;
+import java.util.List;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.atomic.AtomicInteger;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
+import org.springframework.context.SmartLifecycle;
+import org.springframework.transaction.support.TransactionSynchronization;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
+
+/** A call whose respond or settle fails after the provider has acted. */
+class BrokenSettleTest extends CallCase {
+    private static final int MAX_TRIES = 10;
+    private static final String MARKED = "state = 'IN_PROGRESS' AND call_started_at IS NOT NULL";
+
+    private final RuntimeException bug = new UnsupportedOperationException("secret");
+    private final List<String> callKeys = new CopyOnWriteArrayList<>();
+    private final Call.Builder<Object, Object> call = sms((attempt, left) -> callKeys.add(attempt.callKey()))
+        .dedupWindow(Duration.ofDays(1)).backoff(Duration.ofMinutes(1)).settle((attempt, result) -> {
+            throw bug;
+        });
+
+    @BeforeEach
+    void scheduleOne() {
+        schedule("a");
+    }
+
+    @Test
+    void itOutlastsMaxTriesShowsInTheMetricAndIsCompletedAfterAFix() throws SQLException {
+        double failingFor = 0;
+        for (int tries = 0; tries <= MAX_TRIES; tries++) {
+            assertFalse(workUntilError().contains("secret"));
+            assertDeferredFor("UnsupportedOperationException");
+            assertSame(bug, errors.get(0).getSuppressed()[0]);
+            assertTrue(failingSeconds() > failingFor);
+            failingFor = failingSeconds();
+            asOwner("UPDATE idem.idempotency SET lease_expires_at = now()");
+        }
+        call.settle((attempt, result) -> { }).build().work(1).start();
+        awaitRecords(1, COMPLETED);
+        assertEquals(Collections.nCopies(MAX_TRIES + 2, callKeys.get(0)), callKeys);
+        assertEquals(0, failingSeconds());
+    }
+
+    @Test
+    void theBackoffGrows() throws SQLException {
+        asOwner("UPDATE idem.idempotency SET unknown_at = now() - interval '1 hour'");
+        workUntilError();
+        assertDelay(Duration.ofMinutes(10));
+    }
+
+    @Test
+    void aMissingTableDefersTheCall() {
+        call.settle((attempt, result) -> own.shared().jdbc().execute("TABLE gone"));
+        assertContains(workUntilError(), "waiting for a repair");
+        assertDeferredFor("BadSqlGrammarException");
+    }
+
+    @Test
+    void aMissingClassInRespondDefersTheCall() {
+        call.respond((attempt, result) -> {
+            throw new NoClassDefFoundError();
+        });
+        assertContains(workUntilError(), "waiting for a repair");
+        assertDeferredFor("NoClassDefFoundError");
+    }
+
+    @Test
+    void aFailedDeferralIsLoggedAndHidesNothing() {
+        var deferrals = new AtomicInteger();
+        observer = event -> {
+            if (event.contains("idem_defer")) {
+                deferrals.incrementAndGet();
+                throw outage();
+            }
+        };
+        assertContains(workUntilError(), "could not defer the call: 08006");
+        assertSame(bug, errors.get(0).getSuppressed()[0]);
+        assertEquals(1, deferrals.get());
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {true, false})
+    void aCommittedResultStays(boolean commitsEarly) {
+        call.settle((attempt, result) -> {
+            if (commitsEarly) {
+                own.shared().jdbc().execute("COMMIT");
+            }
+            TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
+                @Override
+                public void afterCommit() {
+                    throw bug;
+                }
+            });
+        });
+        String log = workUntilError();
+        assertFalse(log.contains("could not defer") || log.contains("superseded"), log);
+        assertEquals(1, records(COMPLETED + " AND unknown_reason IS NULL"));
+    }
+
+    @Test
+    void aTransientFaultUntilTheApplicationClosesDefersNothing() {
+        call.settle((attempt, result) -> {
+            throw outage();
+        }).build().work(1).start();
+        await(() -> !sent.isEmpty());
+        own.close();
+        assertEquals(1, errors.size());
+        assertNull(reason());
+    }
+
+    @Test
+    void aCallWithoutAWindowIsNotDeferred() {
+        call.dedupWindow(Duration.ZERO);
+        workUntilError();
+        assertEquals(1, records(MARKED + " AND unknown_reason IS NULL"));
+    }
+
+    @Test
+    void recoverDefersNothing() {
+        assertThrows(IllegalStateException.class, call.build()::recover);
+        assertEquals(1, records(MARKED + " AND unknown_reason IS NULL"));
+    }
+
+    /** Returns the log. Each worker is new, so that none has slowed down. */
+    private String workUntilError() {
+        errors.clear();
+        SmartLifecycle worker = call.build().work(1);
+        return logOf(() -> {
+            worker.start();
+            await(() -> !errors.isEmpty());
+            worker.stop();
+            assertEquals(1, errors.size());
+        });
+    }
+
+    private static void assertDeferredFor(String errorClass) {
+        assertEquals("respond or settle failed: " + errorClass, reason());
+        assertEquals(1, records(MARKED));
+    }
+
+    private static double failingSeconds() {
+        return jdbc.queryForObject("SELECT value FROM idem.metrics WHERE name = 'idem_calls_failing_seconds'",
+            Double.class);
+    }
+}
