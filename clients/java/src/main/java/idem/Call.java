@@ -408,8 +408,9 @@ public final class Call<C, R> {
      * completes it. Meanwhile, operators see it as a failing call, with the exception's class in its reason.
      *
      * <p>The worker replaces a connection that has gone silent, as after a failover behind a proxy. For that, it asks
-     * through a second connection whether the server is still at work, so leave a spare one in the pool. It also logs a
-     * {@code send} that is still running a second after its timeout.
+     * through a second connection whether the server is still at work, so leave a spare one in the pool. While the pool
+     * is full, a slow statement of {@code settle} looks like silence. It is cut off, and gets more time on each further
+     * try. The worker also logs a {@code send} that is still running a second after its timeout.
      *
      * <p>The worker takes the oldest due call first. After three calls in a row without an answer, it takes the newest
      * instead, so that a backlog of calls that always fail does not hold up the healthy ones. After an answer, it goes
@@ -419,7 +420,8 @@ public final class Call<C, R> {
      * endpoints can fail while others succeed, set {@link Builder#independentFailures(boolean) independentFailures}.
      *
      * @param concurrency how many calls may be under way at once. No connection is held during {@code send}, so the
-     *     pool can be much smaller than this
+     *     pool can be much smaller than this if {@code settle} is quick. If it can be slow, give the pool two
+     *     connections more than this number
      * @return a worker that has not started yet. If it is not a bean, call its {@code start} and {@code stop} yourself
      * @throws IllegalArgumentException if {@code concurrency} is less than 1
      */

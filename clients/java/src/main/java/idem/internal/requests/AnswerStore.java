@@ -8,6 +8,7 @@ import idem.internal.common.Pauses;
 import idem.internal.common.RedactedException;
 import idem.internal.transactions.SharedState;
 import idem.internal.transactions.Transaction;
+import idem.internal.transactions.Watchdog;
 import java.time.Duration;
 import java.util.Optional;
 import java.util.Set;
@@ -120,6 +121,7 @@ public final class AnswerStore {
 
     private final class Tries {
         private final Attempt<?> attempt;
+        private final Watchdog.Period period = new Watchdog.Period();
         private Transaction last;
         private boolean wasInterrupted;
 
@@ -131,7 +133,7 @@ public final class AnswerStore {
         <T> T once(Transaction.Body<T> body) throws Exception {
             wasInterrupted |= isRecovery && Thread.interrupted();
             last = shared.transaction();
-            return watch.run(last, body);
+            return watch.run(last, period, body);
         }
 
         <T> T repeat(Transaction.Body<T> body) throws Exception {

@@ -27,7 +27,11 @@ final class Watch {
     }
 
     <T> T run(Transaction transaction, Transaction.Body<T> body) throws Exception {
-        return isOn() ? Watchdog.run(shared, transaction, body) : transaction.run(body);
+        return run(transaction, new Watchdog.Period(), body);
+    }
+
+    <T> T run(Transaction transaction, Watchdog.Period period, Transaction.Body<T> body) throws Exception {
+        return isOn() ? Watchdog.run(shared, transaction, period, body) : transaction.run(body);
     }
 
     /** The plan's send, with a warning if it is still running a second after its deadline. */

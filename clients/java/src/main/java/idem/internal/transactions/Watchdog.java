@@ -20,8 +20,7 @@ import org.apache.commons.logging.LogFactory;
 public final class Watchdog {
     private static final Log LOG = LogFactory.getLog("idem");
 
-    /** Between two checks. */
-    private static final int PERIOD_MILLIS = 20_000;
+    private static final int FIRST_PERIOD_MILLIS = 20_000;
     private static final int ANSWER_MILLIS = 5_000;
     private static final String IS_BUSY = """
         SELECT pid FROM pg_stat_activity
@@ -30,11 +29,20 @@ public final class Watchdog {
     private static final String DRIVER_PACKAGE = "org.postgresql.";
     private static final AtomicBoolean WARNED = new AtomicBoolean();
 
+    /**
+     * The time between two checks, which doubles with each cut. On a full pool, a slow statement looks like silence, so
+     * tries of a transaction that share a period get more and more time.
+     */
+    public static final class Period {
+        private long millis = FIRST_PERIOD_MILLIS;
+    }
+
     private final SharedState shared;
     private final Transaction transaction;
     private final Thread thread = Thread.currentThread();
     private boolean suspect;
     private boolean watching = true;
+    private volatile boolean hasCut;
 
     private Watchdog(SharedState shared, Transaction transaction) {
         this.shared = shared;
@@ -43,8 +51,13 @@ public final class Watchdog {
 
     /** Runs a transaction, and watches it from when it has a connection. */
     public static <T> T run(SharedState shared, Transaction transaction, Transaction.Body<T> body) throws Exception {
+        return run(shared, transaction, new Period(), body);
+    }
+
+    public static <T> T run(SharedState shared, Transaction transaction, Period period, Transaction.Body<T> body)
+            throws Exception {
         var watchdog = new Watchdog(shared, transaction);
-        Future<?> checks = shared.timers().scheduleWithFixedDelay(watchdog::check, PERIOD_MILLIS, PERIOD_MILLIS,
+        Future<?> checks = shared.timers().scheduleWithFixedDelay(watchdog::check, period.millis, period.millis,
             TimeUnit.MILLISECONDS);
         try {
             return transaction.run(same -> {
@@ -54,6 +67,9 @@ public final class Watchdog {
         } finally {
             watchdog.stop();
             checks.cancel(false);
+            if (watchdog.hasCut) {
+                period.millis *= 2;
+            }
         }
     }
 
@@ -110,6 +126,7 @@ public final class Watchdog {
             return;
         }
         LOG.warn("the database is silent; closing the connection");
+        hasCut = true;
         try {
             transaction.abort();
         } catch (SQLException error) {
