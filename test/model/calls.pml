@@ -4,7 +4,13 @@
  * Two workers, two operators, a service and a provider act on the record, and a standby may be promoted once.  Each
  * d_step is one transaction or one message, and prints the SQL function that it stands for, so a counterexample reads
  * like a log.  The model follows the rules in sql/plain/33_rules.sql and sql/parts/37_call.sql.  It checks that design,
- * and not the code.  It leaves out liveness, clock skew, and the expiry of completed records.
+ * and not the code.  It leaves out:
+ *
+ *	- liveness, clock skew, and the expiry of completed records;
+ *	- idem.max_tries, which makes a record UNKNOWN sooner;
+ *	- a refusal that the provider stores under the call key, and later forgets;
+ *	- a second idem_before_call in one attempt.  The SQL accepts that, and idem_defer with not_sent then removes the
+ *	  mark of the first call too.  The packages mark one call in each attempt.
  *
  * Two macros choose the kind of call:
  *
@@ -98,6 +104,7 @@ bool	was_promoted;
 
 byte	acts;					/* how often the provider has acted */
 bool	is_promised;			/* the service was told that the call is scheduled, and nobody has ended it */
+bool	was_completed;			/* after that, idem_withdraw may let the record expire */
 bool	was_told_cancelled;		/* the service was told that the call will not be made */
 byte	due_at;					/* the time that the service has asked for */
 bool	was_early;
@@ -187,6 +194,7 @@ inline complete(with)
 {
 	record.state = COMPLETED;
 	record.response = with;
+	was_completed = true;
 	is_promised = false
 }
 
@@ -277,6 +285,12 @@ end:
 		complete(DONE);
 		go_idle()
 	}
+#ifdef DEDUP
+	:: d_step { me.step == ANSWERED && !me.is_in_request ->
+		printf("worker %d: settle fails, so it treats the answer as lost\n", id);
+		me.step = NO_ANSWER
+	}
+#endif
 	:: d_step { has_no_answer && is_running_owner ->
 		printf("worker %d: idem_complete with a 500, by mistake\n", id);
 		complete(MISTAKE);
@@ -360,12 +374,16 @@ proctype service()
 		printf("service: idem_schedule\n");
 		record.state = IN_PROGRESS;
 		yield(DELAY);
+#ifdef SCHEDULE_MAY_EXPIRE
+		record.may_expire = true;
+#endif
+		was_completed = false;
 		due_at = DELAY
 	}
 	:: d_step { record.state != ABSENT ->
 		printf("service: the COMMIT of idem_schedule returns, or that of its repeat\n");
 		commit_repeat();
-		is_promised = record.state != COMPLETED && !record.may_expire	/* unless it has been completed once */
+		is_promised = is_promised || !was_completed
 	};
 		break
 	od;
