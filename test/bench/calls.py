@@ -25,6 +25,8 @@ FAILING = 2_000
 SCHEDULE_FAILING = f"SELECT idem_schedule('bench', 'revoked-' || n, %s) FROM generate_series(1, {FAILING}) AS n"
 STREAM_RATE = 20
 STREAM_SECONDS = 90
+TENANT_RATE = 5             # calls a second, of which each tenth is healthy
+TENANT_SECONDS = 40
 ENQUEUE = 'INSERT INTO pgboss.job (name) SELECT %(operation)s FROM generate_series(1, %(count)s)'
 
 
@@ -124,6 +126,9 @@ class Calls(Bench):
             delay = self.longest_delay(command, self.queue(form, backlogs[-1]))
             self.figure(f'{language}, {form}, seconds until an idle worker calls', delay, 1, 1 / delay,
                         1 if has_goals else None)
+            if has_goals:
+                wait = self.delay_beside_failing_tenant(command, Queue(form, 0, f'{language}_tenant'))
+                self.figure(f'{language}, {form}, longest delay beside a failing tenant', wait, 2, 2 / wait, 1)
         if has_goals and not self.quick:
             for form, operation in ('extension', 'sms'), ('plain', 'payment'):
                 first, late = self.delays_behind_failing_calls(command, Queue(form, 0, language), operation)
@@ -191,6 +196,23 @@ class Calls(Bench):
             wait_for('the stream to end', lambda: len(ledger.read()) == len(scheduled))
         delays = [ledger.times[key] - moment for key, moment in scheduled.items()]
         return min(ledger.times.values()) - start, max(delays[-len(delays) // 3:])
+
+    def delay_beside_failing_tenant(self, command, queue):
+        """The longest delay of a healthy call, with independent_failures, while nine of ten calls always fail."""
+        scheduled = {}
+        with (FOLDER / 'failures.log').open('a') as log, self.working(command, queue, 'webhook', log) as ledger:
+            queue.add(1, 'webhook')
+            wait_for('the worker to start', ledger.read)
+            start = time.time()
+            for number in range(TENANT_RATE * TENANT_SECONDS):
+                wait_for('the next call', lambda due=start + number / TENANT_RATE: time.time() > due)
+                tenant = 'healthy' if number % 10 == 5 else 'revoked'
+                key = f'{tenant}-{number}'
+                if tenant == 'healthy':
+                    scheduled[key] = time.time()
+                queue.db.execute("SELECT idem_schedule(%s::text, %s::text, 'webhook')", [tenant, key])
+            wait_for('the healthy calls', lambda: len(ledger.read()) > len(scheduled))
+        return max(ledger.times[key] - moment for key, moment in scheduled.items())
 
     @contextmanager
     def working(self, command, queue, operation, log=sys.stderr):

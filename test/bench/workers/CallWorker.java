@@ -51,6 +51,7 @@ final class CallWorker {
         return idem.call(operation, Map.class).namespace("workers")
             .timeout(Duration.ofSeconds(5)).backoff(Duration.ofMillis(200))
             .dedupWindow(Duration.ofHours("payment".equals(operation) ? 1 : 0))
+            .independentFailures("webhook".equals(operation))
             .send(this::send).build().work(concurrency);
     }
 

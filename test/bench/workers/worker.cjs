@@ -23,7 +23,10 @@ function work(operation) {
   }
 
   const window = operation === 'payment' ? { dedupWindow: '1h' } : {};
-  const call = idem.call(operation, { namespace: 'workers', timeout: '5s', backoff: '200ms', ...window, send });
+  const call = idem.call(operation, {
+    namespace: 'workers', timeout: '5s', backoff: '200ms', ...window, send,
+    independentFailures: operation === 'webhook',
+  });
   return call.work({ concurrency: Number(concurrency), signal: stop.signal });
 }
 

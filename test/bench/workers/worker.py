@@ -1,4 +1,7 @@
-"""Usage: worker.py CONCURRENCY PORT OPERATION...  Makes due calls at provider.py.  Only payments have a window."""
+"""Usage: worker.py CONCURRENCY PORT OPERATION...  Makes due calls at provider.py.
+
+Only payments have a window, and only webhooks have independent_failures.
+"""
 
 import os
 import sys
@@ -16,7 +19,8 @@ CONNECTIONS = 10
 
 def options(operation):
     return {'namespace': 'workers', 'timeout': timedelta(seconds=5), 'backoff': timedelta(milliseconds=200),
-            'dedup_window': timedelta(hours=1 if operation == 'payment' else 0)}
+            'dedup_window': timedelta(hours=1 if operation == 'payment' else 0),
+            'independent_failures': operation == 'webhook'}
 
 
 def path(operation, attempt):
