@@ -24,6 +24,7 @@ from mock import Mock  # noqa: UP026
 DOCS = Path(__file__).parents[2] / 'docs'
 RECORDS = 'SELECT state, unknown_reason FROM idem.idempotency'
 EVENTS = "SELECT payload ->> 'state' FROM idem.outbox ORDER BY seq"
+RESPONSES = "SELECT response_status, convert_from(response_body, 'UTF8')::json FROM idem.idempotency"
 
 
 def sql(statement):
@@ -198,6 +199,7 @@ def test_sms_goes_out_after_an_outage(bank):
         end_lease()
     sms.recover()
     assert (sql(RECORDS)[0][0], len(bank.providers.messages)) == ('COMPLETED', 1)
+    assert sql(RESPONSES) == [(201, {'receipt': bank.providers.messages[0]['sid']})]
 
 
 @pytest.mark.parametrize(('fault', 'reason'), [
@@ -211,9 +213,10 @@ def test_sms_that_may_have_gone_out_is_not_repeated(bank, fault, reason):
 
 
 @pytest.mark.parametrize(('phone', 'code'), [('no number', 21211), ('+15005550003', 21408), ('+15005550004', 21610)])
-def test_sms_to_a_bad_number_is_done_and_logged(bank, caplog, phone, code):
+def test_sms_to_a_bad_number_is_stored_as_a_refusal_and_logged(bank, caplog, phone, code):
     schedule_sms(phone).recover()
     assert (sql(RECORDS), bank.providers.messages) == ([('COMPLETED', None)], [])
+    assert sql(RESPONSES) == [(422, {'refusal': code})]
     assert f'with code {code}' in caplog.text
 
 

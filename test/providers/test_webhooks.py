@@ -1,0 +1,166 @@
+"""The listing "Send webhooks" of docs/scheduled-calls.md, with the package's work and endpoints on loopback."""
+
+import json
+import socket
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor, wait
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import circuitbreaker
+import pytest
+from test_guide import end_lease, run_listings, sql
+
+CONCURRENCY = 8
+FAILURES_TO_OPEN = 5
+HELD_BACK = 'not sent: CircuitBreakerError'
+STATUSES = 'SELECT principal_id, response_status, count(*) FROM idem.idempotency GROUP BY 1, 2'
+REASONS = 'SELECT DISTINCT principal_id, unknown_reason FROM idem.idempotency'
+
+
+class Endpoint(BaseHTTPRequestHandler):
+    """Its path is the status with which it answers, "hangs", or "stalls" for a 200 whose body never comes."""
+
+    def do_POST(self):
+        name = self.path.removeprefix('/')
+        event = json.loads(self.rfile.read(int(self.headers['Content-Length'])))
+        self.server.received.append((name, self.headers['Webhook-Id'], event))
+        if name in self.server.repaired:
+            self.answer(200)
+        elif name == 'hangs':
+            self.rfile.read()       # until the sender hangs up
+        elif name == 'stalls':
+            self.answer(200)
+            self.rfile.read()
+        else:
+            self.answer(int(name))
+
+    def answer(self, status):
+        self.send_response(status)
+        self.send_header('Location', '/200')
+        self.end_headers()
+
+
+class Endpoints(ThreadingHTTPServer):
+    request_queue_size = 2 * CONCURRENCY
+
+    def __init__(self, closed_port):
+        super().__init__(('127.0.0.1', 0), Endpoint)
+        self.closed_port = closed_port
+        self.received = []
+        self.repaired = set()
+
+    def named(self, name):
+        port = self.closed_port if name == 'closed' else self.server_port
+        return {'id': name, 'url': f'http://127.0.0.1:{port}/{name}'}
+
+    def ids_at(self, name):
+        return [webhook_id for endpoint, webhook_id, _ in self.received if endpoint == name]
+
+
+@pytest.fixture
+def endpoints(monkeypatch):
+    monkeypatch.setenv('no_proxy', '127.0.0.1')
+    with socket.socket() as closed:
+        closed.bind(('127.0.0.1', 0))
+        with Endpoints(closed.getsockname()[1]) as server:
+            threading.Thread(target=server.serve_forever, args=[0.01]).start()
+            yield server
+            server.shutdown()
+
+
+@pytest.fixture
+def listing(monkeypatch):
+    monkeypatch.setattr(circuitbreaker, 'monotonic', lambda: 0)     # an open breaker stays open, however slow the test
+    sql('SELECT idem.test_reset()')
+    return run_listings('scheduled-calls.md', 'Send webhooks')
+
+
+def notify(listing, endpoints, names, events=1):
+    """Each endpoint belongs to a tenant of the same name."""
+    with listing.database.transaction() as db:
+        for name in names:
+            for number in range(events):
+                listing.notify(db, name, endpoints.named(name), {'id': number})
+
+
+def work_until(listing, query, rows):
+    """Runs a worker until the query returns this set of rows."""
+    stop, deadline = threading.Event(), time.monotonic() + 120
+    with ThreadPoolExecutor() as threads:
+        worker = threads.submit(listing.webhook.work, concurrency=CONCURRENCY, stop=stop)
+        try:
+            while (found := set(sql(query))) != rows and time.monotonic() < deadline and not worker.done():
+                wait([worker], timeout=0.1)
+        finally:
+            stop.set()
+    worker.result()
+    assert found == rows
+
+
+def test_each_endpoint_of_a_tenant_gets_each_event_once(listing, endpoints):
+    with listing.database.transaction() as db:
+        for number in 1, 2, 1:
+            for name in '200', '204':
+                listing.notify(db, 'tenant', endpoints.named(name), {'id': number})
+    work_until(listing, STATUSES, {('tenant', 200, 4)})
+    received = [(f"webhook:{event['id']}:{name}", webhook_id) for name, webhook_id, event in endpoints.received]
+    assert sorted(received) == sorted(sql("SELECT idempotency_key, context ->> 'call_key' FROM idem.idempotency"))
+
+
+def test_refusal_and_redirect_are_final(listing, endpoints):
+    names = ['301', '302', '307', '400', '401', '404', '410']
+    notify(listing, endpoints, names)
+    work_until(listing, STATUSES, {(name, 422, 1) for name in names})
+    assert sorted(name for name, _, _ in endpoints.received) == names
+    results = sql("SELECT principal_id, convert_from(response_body, 'UTF8')::json FROM idem.idempotency ORDER BY 1")
+    assert results == [(name, {'result': int(name)}) for name in names]
+
+
+def test_body_is_not_awaited(listing, endpoints):
+    notify(listing, endpoints, ['stalls'])
+    work_until(listing, STATUSES, {('stalls', 200, 1)})
+
+
+def test_temporary_error_is_repeated_with_the_same_id(listing, endpoints):
+    names = ['408', '429', '500', '503']
+    notify(listing, endpoints, names)
+    work_until(listing, REASONS, {(name, f'HTTPError: HTTP {name}') for name in names})
+    endpoints.repaired.update(names)
+    end_lease()
+    work_until(listing, STATUSES, {(name, 200, 1) for name in names})
+    for name in names:
+        first, *repeats = endpoints.ids_at(name)
+        assert set(repeats) == {first}
+
+
+def test_dead_endpoints_hold_up_nobody_and_leave_nothing_unknown(listing, endpoints, caplog, monkeypatch):
+    notify(listing, endpoints, ['closed', '500', '200', 'hangs'], events=15)
+    work_until(listing, "SELECT 1 FROM idem.idempotency WHERE state = 'IN_PROGRESS' AND unknown_at IS NULL", set())
+    end_lease()
+    work_until(listing, REASONS,
+               {('closed', HELD_BACK), ('500', 'HTTPError: HTTP 500'), ('200', None), ('hangs', HELD_BACK)})
+    assert 'slowing down' not in caplog.text
+    assert len(endpoints.ids_at('200')) == 15
+
+    # No call that went out counts as held back, not even the one that has opened the breaker.
+    timeouts = sum(message.endswith(': ReadTimeout') for message in caplog.messages)
+    refused = sum(message.endswith(': connection refused') and 'not sent' not in message for message in caplog.messages)
+    assert len(endpoints.ids_at('hangs')) == timeouts
+    assert {timeouts, refused} <= set(range(FAILURES_TO_OPEN, FAILURES_TO_OPEN + CONCURRENCY))
+
+    # Five minutes later, one endpoint is back.
+    endpoints.repaired.add('hangs')
+    monkeypatch.setattr(circuitbreaker, 'monotonic', lambda: 300)
+    end_lease()
+    delivered = {('200', 200, 15), ('hangs', 200, 15)}
+    work_until(listing, STATUSES, delivered | {('closed', None, 15), ('500', None, 15)})
+
+    # After twenty hours, the others are still dead.
+    sql("""UPDATE idem.idempotency SET dedup_until = dedup_until - interval '20 hours',
+               context = context || jsonb_build_object('give_up_at', context['give_up_at']::numeric - 20 * 3600)
+           WHERE state = 'IN_PROGRESS'""")
+    endpoints.received.clear()
+    end_lease()
+    work_until(listing, STATUSES, delivered | {('closed', 424, 15), ('500', 424, 15)})
+    assert endpoints.received == []
