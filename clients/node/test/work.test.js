@@ -257,7 +257,7 @@ suite('work', () => {
 
 suite('work with independentFailures', () => {
   const SLOWDOWN = 'idem: sms: call after call gets no answer; slowing down until one does. '
-    + 'If only some tenants or endpoints fail, set independentFailures';
+    + 'If only some tenants or endpoints fail, see independentFailures';
   const staysDue = {
     'a NotSent': { fail: throwing(new NotSent()) },
     'no answer within a window': { fail: nothing, dedupWindow: '1d' },

@@ -11,7 +11,7 @@ from test_work import HOUR, STATES, empty_tables, schedule, sms, wait_until, wor
 
 # A worker that slows down makes no further call.
 endless_pause = patch('idem._requests.pace.FIRST_PAUSE_SECONDS', 10**6)
-SLOWDOWN = 'slowing down until one does. If only some tenants or endpoints fail, set independent_failures'
+SLOWDOWN = 'slowing down until one does. If only some tenants or endpoints fail, see independent_failures'
 
 
 @endless_pause

@@ -47,7 +47,7 @@ export class Pace {
     this.#failures += 1;
     if (this.#failures === FAILURES_TO_SLOW_DOWN) {
       this.logger.warn(`idem: ${this.operation}: call after call gets no answer; slowing down until one does. `
-        + 'If only some tenants or endpoints fail, set independentFailures');
+        + 'If only some tenants or endpoints fail, see independentFailures');
       this.#pauseFor(FIRST_PAUSE_MS);
     }
   }

@@ -117,9 +117,10 @@ class Call(BaseCall[Result, Db]):
             out their messages, so pass a function like `sentry_sdk.capture_exception`.  By default there is none.
         independent_failures: Set it if one call's failure says nothing about the others, as with customers' webhooks or
             tenants' own keys.  A failure of `send` that leaves its call due then does not slow `work` down, and only
-            that call waits for its backoff.  A call that becomes UNKNOWN still does.  In a real outage, every due call
-            is tried and its window begins, so use no `dedup_window`, or one that outlasts an outage.  Calls that hang
-            still fill the worker's slots: see "Send webhooks" in docs/scheduled-calls.md.  It is off by default.
+            that call waits for its backoff.  A call that becomes UNKNOWN still slows it until the next success, and so
+            does an error of `respond` or `settle`.  In a real outage, every due call is tried and its window begins, so
+            use no `dedup_window`, or one that outlasts an outage.  Calls that hang still fill the worker's slots: see
+            "Send webhooks" in docs/scheduled-calls.md.  It is off by default.
 
     Raises:
         idem.Misuse: The database or a callback is asynchronous: use `idem.aio.Call`.
@@ -491,7 +492,9 @@ class AsyncCall(BaseCall[Result, Db]):
         SIGTERM, and the exceptions, are those of `idem.Call.work`.
 
         A callback that awaits a cancelled task of its own has only failed, which in `send` means that there is no
-        answer.  `on_error` gets a `concurrent.futures.CancelledError` for it.
+        answer.  `on_error` gets a `concurrent.futures.CancelledError` for it.  idem tells that from a real
+        cancellation by `Task.cancelling()`.  Before Python 3.13, a `TaskGroup` that has failed earlier in the same
+        callback can falsify that count, and `work` then ends.
 
         Args:
             concurrency: How many calls may be under way at once, 1 by default.

@@ -420,7 +420,7 @@ class AsyncInbox(BaseInbox[Db]):
         header whose name is not UTF-8 stops the consumer.
 
         An effect that awaits a cancelled task of its own has only failed, and that counts as an attempt.  `on_error`
-        gets a `concurrent.futures.CancelledError` for it.
+        gets a `concurrent.futures.CancelledError` for it.  `idem.aio.Call.work` describes a limit before Python 3.13.
 
         Args:
             config: The keyword arguments of `AIOKafkaConsumer`.  `group_id` defaults to the inbox's name.  idem commits

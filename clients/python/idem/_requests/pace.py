@@ -51,7 +51,7 @@ class Pace:
             self.failures += 1
             if self.failures == FAILURES_TO_SLOW_DOWN:
                 log.warning('%s: call after call gets no answer; slowing down until one does. '
-                            'If only some tenants or endpoints fail, set independent_failures', self.operation)
+                            'If only some tenants or endpoints fail, see independent_failures', self.operation)
                 self._pause_for(FIRST_PAUSE_SECONDS)
 
     def note_answer(self) -> None:

@@ -88,7 +88,7 @@ class IndependentFailuresTest extends CallCase {
         schedule("a", "b", "c");
         SmartLifecycle worker = call.build().work(1);
         awaitLog(worker::start,
-            "slowing down until one does\\. If only some tenants or endpoints fail, set independentFailures");
+            "slowing down until one does\\. If only some tenants or endpoints fail, see independentFailures");
         worker.stop();
     }
 }

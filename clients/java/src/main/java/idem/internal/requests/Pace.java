@@ -55,7 +55,7 @@ public final class Pace {
         failures++;
         if (failures >= FAILURES_TO_SLOW_DOWN && pause == 0) {
             LOG.warn(operation + ": call after call gets no answer; slowing down until one does. "
-                + "If only some tenants or endpoints fail, set independentFailures");
+                + "If only some tenants or endpoints fail, see independentFailures");
             pauseFor(FIRST_PAUSE);
         }
     }
