@@ -41,6 +41,16 @@ pfree(void *pointer)
 	free(pointer);
 }
 
+char *
+pnstrdup(const char *in, Size len)
+{
+	char	   *copy = palloc(len + 1);
+
+	memcpy(copy, in, len);
+	copy[len] = '\0';
+	return copy;
+}
+
 void
 server_reset(void)
 {
