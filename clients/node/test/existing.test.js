@@ -74,9 +74,10 @@ const frameworks = {
   },
 };
 
-async function postTo(service, { path = '/orders', user = 'asha', key = 'k', item = 'tea', type = 'application/json' } = {}) {
-  const headers = { 'content-type': type, ...user && { authorization: user }, ...key && { 'idempotency-key': key } };
-  const body = item === null ? null : JSON.stringify({ item });
+async function postTo(service, { path = '/orders', user = 'asha', key = 'k', item = 'tea', type = 'application/json', form } = {}) {
+  const headers = { ...user && { authorization: user }, ...key && { 'idempotency-key': key } };
+  if (!form) headers['content-type'] = type;
+  const body = form ?? (item === null ? null : JSON.stringify({ item }));
   const reply = await service.send(new Request(service.origin + path, { method: 'POST', headers, body, redirect: 'manual' }));
   return {
     status: reply.status,
@@ -162,7 +163,37 @@ function testAnyFramework(post) {
   }
 }
 
+function upload({ item = 'tea', byte = 0xfe, name = 'label.png' } = {}) {
+  const form = new FormData();
+  form.append('item', item);
+  form.append('label', new Blob([Uint8Array.of(byte)]), name);
+  return form;
+}
+
 function testFetch(post) {
+  it('replays a form under a new boundary, and refuses another field or file', async () => {
+    const first = await post({ form: upload() });
+    assert.equal(first.status, 201);
+    assert.deepEqual(await post({ form: upload() }), replayOf(first));
+    for (const change of [{ item: 'coffee' }, { byte: 0xff }, { name: 'other.png' }]) {
+      assert.deepEqual(problemOf(await post({ form: upload(change) })), problem(409, 'idempotency_key_reused'));
+    }
+    assert.deepEqual(await rows('SELECT item FROM purchase'), [['tea']]);
+  });
+
+  it('replays a URL-encoded form', async () => {
+    const first = await post({ form: new URLSearchParams('item=tea') });
+    assert.deepEqual(await post({ form: new URLSearchParams('item=tea') }), replayOf(first));
+    assert.equal((await post({ form: new URLSearchParams('item=coffee') })).status, 409);
+    assert.deepEqual(await rows('SELECT item FROM purchase'), [['tea']]);
+  });
+
+  it('keeps the hash that released copies have stored for other bodies', async () => {
+    await post({ path: '/orders?shop=2' });
+    assert.equal(await value("SELECT encode(request_hash, 'hex') FROM idem.idempotency"),
+      '0a7856709084799198a5f787f17ea712b936e5735110b1ff9613b9c0a42c6abf');
+  });
+
   it("sends the handler's own 5xx", async () => {
     assert.equal((await post({ item: 'status 502' })).status, 502);
   });

@@ -1,6 +1,7 @@
-"""The FastAPI listings of docs/existing-service.md, around a small service that was written without idem."""
+"""The listings of docs/existing-fastapi-service.md, around a small service that was written without idem."""
 
 import asyncio
+import json
 import re
 from types import SimpleNamespace
 from unittest.mock import Mock
@@ -9,7 +10,7 @@ import idem
 import idem.sqlalchemy
 import idem.testing
 import pytest
-from fastapi import Depends, FastAPI, Header
+from fastapi import Depends, FastAPI, Form, Header, Request, Response, UploadFile
 from fastapi.testclient import TestClient
 from pydantic import BaseModel
 from sqlalchemy import NullPool, create_engine
@@ -70,7 +71,8 @@ def get_session():
         yield session
 
 
-def current_user(user: int = Header(), session=Depends(get_session)):       # noqa: B008
+def current_user(response: Response, user: int = Header(), session=Depends(get_session)):       # noqa: B008
+    response.set_cookie('token', 'renewed')
     return session.get(Shopper, user)
 
 
@@ -83,8 +85,8 @@ def shop():
     sql(TABLES)
     names = {**globals(), 'app': FastAPI(), 'crud': SimpleNamespace(create_order=create_order),
              'send_confirmation': Mock()}
-    section = (ROOT / 'docs/existing-service.md').read_text().partition('### FastAPI\n')[2].partition('\n#')[0]
-    exec('\n'.join(re.findall('^```python$(.*?)^```$', section, re.M | re.S)), names)
+    page = (ROOT / 'docs/existing-fastapi-service.md').read_text()
+    exec('\n'.join(re.findall('^```python$(.*?)^```$', page, re.M | re.S)), names)
     return SimpleNamespace(post=post, **names)
 
 
@@ -106,6 +108,79 @@ def test_failure_undoes_what_the_helper_has_committed(shop):
     with pytest.raises(IntegrityError):     # at COMMIT
         shop.post('tea', 'key-2')
     assert (sql(COUNTS), shop.send_confirmation.call_count) == ([(1, 1)], 1)
+
+
+def test_cookie_of_a_dependency_is_sent_and_not_stored(shop):
+    assert [shop.post().cookies.get('token') for _ in range(2)] == ['renewed', 'renewed']
+    assert sql("SELECT headers::text LIKE '%%renewed%%' FROM idem_lookup('1', 'key-1')") == [(False,)]
+
+
+def route_with(shop, read_item):
+    """Returns a function that posts to a route, whose item is what that dependency has read."""
+    @shop.app.post('/items')
+    def place(session=Depends(get_session), content=Depends(shop.request_content),      # noqa: B008
+              item=Depends(read_item)):                                                 # noqa: B008
+        def work(db, _):
+            db.add(Purchase(item=item, margin=1))
+            return idem.Response.json(201, item)
+
+        return shop.reply(idem.once(session, 'order', 1, 'key-1', content, work, mode='raw'))
+
+    return lambda **body: TestClient(shop.app).post('/items?gift', **body).status_code
+
+
+def declared_field(item: str = Form()):
+    return item
+
+
+def declared_file(item: UploadFile):
+    return item.file.read().decode()
+
+
+async def undeclared_file(request: Request):
+    return declared_file((await request.form())['item'])
+
+
+async def whole_body(request: Request):
+    return (await request.body()).decode()
+
+
+@pytest.mark.parametrize('read_item, body, other', [
+    (declared_field, {'data': {'item': 'tea'}}, {'data': {'item': ['cake', 'tea']}}),
+    (declared_field, {'files': {'item': (None, 'tea')}}, {'files': {'item': (None, 'cake')}}),
+    (declared_file, {'files': {'item': ('a', b'tea')}}, {'files': {'item': ('a', b'cake')}}),
+    (undeclared_file, {'files': {'item': ('a', b'tea')}}, {'files': {'item': ('b', b'tea')}}),
+])
+def test_form_is_identified_by_its_fields_and_files(shop, read_item, body, other):
+    post = route_with(shop, read_item)
+    assert [post(**body), post(**body), post(**other)] == [201, 201, 409]
+    assert sql('SELECT item FROM purchase') == [('tea',)]
+
+
+def test_file_counts_after_a_dependency_has_read_it(shop):
+    shop.app.router.dependencies.append(Depends(declared_file))
+    post = route_with(shop, declared_file)
+    assert [post(files={'item': ('a', item)}) for item in (b'tea', b'cake')] == [201, 409]
+
+
+@pytest.mark.parametrize('content_type', ['application/json', 'text/plain', 'application/x-www-form-urlencoded'])
+def test_other_bodies_replay_what_a_released_copy_has_stored(shop, content_type):
+    for session in get_session():
+        idem.once(session, 'order', 1, 'key-1', b'POST /items?gift\n{"item": "a+b"}',
+                  lambda db, _: idem.Response.json(202, 'stored'), mode='raw')
+    assert route_with(shop, whole_body)(content='{"item": "a+b"}', headers={'Content-Type': content_type}) == 202
+
+
+def test_savepoint_keeps_the_request_after_a_database_error(shop):
+    def work(db, _):
+        with shop.commits_deferred(db):
+            added = [shop.add_if_new(db, Purchase(id=number, item='cake', margin=1)) for number in (1, 2)]
+        return idem.Response.json(201, added)
+
+    shop.post()
+    for session in get_session():
+        assert json.loads(idem.once(session, 'order', 1, 'key-2', None, work).body) == [False, True]
+    assert sql('SELECT item FROM purchase ORDER BY id') == [('tea',), ('cake',)]
 
 
 def test_helper_serves_an_asynchronous_session(shop):

@@ -14,12 +14,17 @@ interface Environment {
   Variables: { user: User };
 }
 
+async function itemOf(type: string | null | undefined, body: Pick<Request, 'json' | 'formData'>): Promise<string> {
+  if (type?.includes('form')) return String((await body.formData()).get('item'));
+  return (await body.json()).item;
+}
+
 export async function authenticate(request: Request): Promise<User | undefined> {
   return userOf(request.headers.get('Authorization'));
 }
 
 export async function placeOrder(user: User, request: Request): Promise<Response> {
-  const { item } = await request.json();
+  const item = await itemOf(request.headers.get('Content-Type'), request);
   const { id } = await insertPurchase(String(user.id), item);
   const headers = [['location', `/orders/${id}`], ['set-cookie', 'a=secret'], ['set-cookie', 'b=secret']];
   const options = { status: 201, headers: headers as [string, string][] };
@@ -31,12 +36,12 @@ export const requireUser = createMiddleware<Environment>(async (c, next) => {
   const user = userOf(c.req.header('Authorization'));
   if (!user) return c.body(null, 401);
   c.set('user', user);
-  await c.req.json();   // as a validator does
+  await itemOf(c.req.header('Content-Type'), c.req);   // as a validator does
   await next();
 });
 
 export async function createOrder(c: Context<Environment>): Promise<Response> {
-  const { item } = await c.req.json();
+  const item = await itemOf(c.req.header('Content-Type'), c.req);
   const { id } = await insertPurchase(String(c.get('user').id), item);
   c.header('location', `/orders/${id}`);
   setCookie(c, 'a', 'secret');
