@@ -40,7 +40,7 @@ TASKS = [
     Task('Calls', 'Call Attempt NotSent',
          {'calls.md': 'Calling external APIs', 'scheduled-calls.md': 'Scheduled calls'}),
     Task('Consumers', 'Inbox Message ConsumerStatus', {'consumers.md': 'Consuming events'}),
-    Task('Tests', 'deliver', {'testing.md': 'Migrations and tests'}),
+    Task('Tests', 'deliver', {'testing.md': 'Testing a service'}),
     Task('Databases', 'Database AsyncDatabase Connection', {'existing-service.md': 'Add idem to an existing service'}),
     Task('Errors', 'Unavailable Misuse', {'packages.md': 'What all packages do'}),
 ]

@@ -1,4 +1,4 @@
-# The recipes of docs/testing.md for Flyway, Liquibase and Rails.  test/t/104_migration_tools.pl has the quicker tools.
+# The recipes of docs/migration-tools.md for Flyway, Liquibase and Rails.  test/t/104_migration_tools.pl has the quicker tools.
 
 use strict;
 use warnings FATAL => 'all';

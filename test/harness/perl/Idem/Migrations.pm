@@ -1,4 +1,4 @@
-# A project that gets the plain SQL install from a migration tool, by the commands of docs/testing.md.
+# A project that gets the plain SQL install from a migration tool, by the commands of docs/migration-tools.md.
 # They run as idem_owner, who is no superuser, in the project's folder.
 #
 #	my $project = Idem::Migrations->new($node, 'Knex', programs => { knex => $path }, migration => sub { ... });
@@ -22,7 +22,7 @@ use Idem::Readme;
 
 our @EXPORT_OK = qw(inline);
 
-my $page = PostgreSQL::Test::Utils::slurp_file('docs/testing.md');
+my $page = join '', map { PostgreSQL::Test::Utils::slurp_file("docs/$_.md") } qw(migration-tools testing);
 my ($today) = PostgreSQL::Test::Utils::slurp_file('idem.control') =~ /^default_version = '(.*)'/m;
 my $emit = q{SELECT outbox_emit('shop.orders', 'k', 'migrated', '{}')};
 my $grant = q{SELECT idem.grant_rights('application', 'shop_app')};

@@ -15,19 +15,19 @@ use PostgreSQL::Test::Utils;
 our @EXPORT = qw(blocks example_commands);
 
 # The blocks of a language below a heading, in their order; without a language the
-# commands, which are indented.  Only one page may have the heading.  (docs/design.md has
-# nothing to run.)
+# commands, which are indented.  Only one page may have such blocks below that heading.
+# (docs/design.md has nothing to run.)
 sub blocks
 {
 	my ($heading, $language) = @_;
 	my $root = dirname(__FILE__) . '/../../../..';
 	my @pages = ("$root/README.md", "$root/CHANGELOG.md", grep { !/design/ } glob "$root/docs/*.md $root/examples/*/README.md");
-	my @sections = map { slurp_file($_) =~ /^#+ \Q$heading\E\n(.*?)(?=^##|\z)/msg } @pages;
 	my $block = $language ? qr/^```$language\n(.*?)^```$/ms : qr/^\n((?:    .+\n)+)/m;
+	my @sections = grep { /$block/ } map { slurp_file($_) =~ /^#+ \Q$heading\E\n(.*?)(?=^##|\z)/msg } @pages;
 	my @blocks = join('', @sections) =~ /$block/g;
 
-	die scalar(@sections) . " headings \"$heading\" in the documentation" unless @sections == 1;
 	die 'no ' . ($language // 'commands') . " below \"$heading\"" unless @blocks;
+	die scalar(@sections) . " headings \"$heading\" in the documentation" if @sections > 1;
 	return @blocks;
 }
 
