@@ -15,11 +15,12 @@ View = TypeVar('View', bound=Callable[..., Any])
 
 def idempotent(operation: str, *, method: str | None = None, principal: Callable[[Any], Id | None] | None = None,
                required: bool = True, using: str = DEFAULT_DB_ALIAS) -> Callable[[View], View]:
-    """Runs a view once for each `Idempotency-Key`.  **The whole view becomes one transaction.**
+    """Acts as `ATOMIC_REQUESTS` for one view, and replays its response to a retry with the same `Idempotency-Key`.
 
-    So don't wrap a view that calls a provider, hands work to another thread or to a task queue before the commit, or
-    must keep a write when it raises an exception.  Start a task from `transaction.on_commit`.  For a payment, use
-    `idem.Call` instead of this decorator.
+    **The whole view becomes one transaction, so whatever `ATOMIC_REQUESTS` would break, this breaks too.**  Don't wrap
+    a view that calls a provider, hands work to another thread or to a task queue before the commit, or must keep a
+    write when it raises an exception.  For a payment, use `idem.Call` instead of this decorator.  Start a task from
+    `transaction.on_commit`, or use `idem.emit` if it must not be lost, since a replay does not repeat a failed hook.
 
     A response below 500 that the view returns, also a redirect or a refusal, commits together with the view's rows, and
     is replayed to each retry.  Only the first response has the cookies.  An exception, a 429 or a 5xx rolls everything
@@ -29,12 +30,17 @@ def idempotent(operation: str, *, method: str | None = None, principal: Callable
 
     A request is identified by its method, its path with the query, and its body.  JSON counts by its content, and a
     form by its fields and files.  Any other body counts by its bytes, as does a form in a PUT or PATCH without REST
-    framework.  No header counts, not even the file name for a `FileUploadParser`.  Except for a form's files, the body
-    must fit into `DATA_UPLOAD_MAX_MEMORY_SIZE`.  A plain HTML form can't send the key, so submit it with a script.
+    framework.  Headers don't count, so don't rely on the file name for a `FileUploadParser`.  Except for a form's
+    files, the body must fit into `DATA_UPLOAD_MAX_MEMORY_SIZE`.  A plain HTML form can't send the key, so submit it
+    with a script.
 
-    Put the decorator below `@api_view`, `@login_required` and whatever else must check a retry too.  With
-    `ATOMIC_REQUESTS`, other requests to the view keep their transaction.  `@api_view` hides the decorator from that
-    setting, so add `@transaction.non_atomic_requests` above `@api_view`.  The view works inside Django's `TestCase`.
+    Put the decorator below `@api_view`, `@login_required` and whatever else must check a retry too.  On a class, such a
+    check needs a mixin or `method_decorator` with `name='dispatch'`.  With `name='post'`, it runs inside the wrapper,
+    wherever it stands.
+
+    With `ATOMIC_REQUESTS`, other requests to the view keep their transaction.  `@api_view` hides the decorator from
+    that setting, so add `@transaction.non_atomic_requests` above `@api_view`.  The view works inside Django's
+    `TestCase`.
 
     These are its limits:
 
@@ -43,23 +49,35 @@ def idempotent(operation: str, *, method: str | None = None, principal: Callable
     - `atomic(durable=True)` fails inside the view.
     - Code before the handler, such as `dispatch` or a permission, is outside the transaction, even with
       `ATOMIC_REQUESTS`.  Its writes commit by themselves, and its locks and `SET LOCAL` don't last.
-    - A view that catches a database error and answers below 400 fails, unless an `atomic` of its own is around that
-      statement.  Foreign keys are checked at the commit, where the view can't catch their errors.
-    - A write through another alias commits by itself, so a retry may repeat it.
+    - A view that catches a database error or calls `set_rollback`, and then answers below 400, fails.  Put
+      `@transaction.atomic` below this decorator, or an `atomic` around that statement.  Foreign keys are checked at the
+      commit, where the view can't catch their errors.
+    - If the view itself calls REST framework's `handle_exception`, that rolls back only with `ATOMIC_REQUESTS`.
+    - A write through another alias commits by itself, so a retry may repeat it.  A read through one, as from a replica,
+      does not see the view's own rows.
+    - A changed session is saved right after the commit, so outer code can't discard the change by resetting `modified`.
+      A crash between the two loses it, unless the view calls `save()` on a session in the same database.  A new session
+      key, or a session in a signed cookie, is lost if the first response is.
+    - A form is parsed before the view, which therefore can't set `upload_handlers` or rely on `request.body`.  In REST
+      framework, a form gets a 415 if the view has no parser for it.
     - The response is rendered inside the transaction.  A later change to its data or context, as in `dispatch` or
       `process_template_response`, is lost, so don't remove hidden fields there.
-    - JSON that idem can't hash, such as a string with a NUL, gets idem's 400.
-    - The response is stored in clear, for 3 days by default.
+    - JSON gets idem's 400 if it is malformed or not in UTF-8, or has a byte order mark, `NaN`, a duplicate name, a NUL
+      or half of a surrogate pair.  To accept such bodies, use `idem.once` with `mode='raw'`.
+    - The principal and the response are stored in clear, for 3 days by default.  The body's hash has no salt, and the
+      body can reach PostgreSQL's statement log, so don't wrap a view that receives a password.
 
     Args:
         operation: The name of this kind of request, such as `'order'`.  Don't rename it while its keys are remembered.
         method: For a class, the handler to wrap: `'post'`, `'put'`, `'patch'` or `'delete'`, or for a viewset an action
             such as `'create'`.  For several, such as `'update'` and `'partial_update'`, repeat the decorator.  For a
             function, leave it out.
-        principal: A function that gets the request, and returns the id of whoever owns the key, such as a guest's
-            session key.  Each principal has keys of its own.  The default is `request.user.pk`.
+        principal: A function that gets the request, and returns the id of whoever owns the key.  Each principal has
+            keys of its own.  The default is `request.user.pk`.  For a guest, use a random id in a signed cookie that
+            you set with the form.  Don't use the session key, which is a secret and can change before a retry.
         required: With False, a request without a key runs as it did without the decorator, so that old clients go on
-            working.  The default is True, with which it gets a 400.
+            working.  Its transaction from `ATOMIC_REQUESTS` begins only at this decorator, so a write by an outer one
+            survives the view's exception.  The default is True, with which such a request gets a 400.
         using: The alias in the setting `DATABASES`, `'default'` by default.
 
     Returns:

@@ -2,7 +2,10 @@
 
 import hashlib
 import json
+from datetime import date, time, timedelta
+from decimal import Decimal
 from typing import Any
+from uuid import UUID
 
 from django.http.request import RawPostDataException
 
@@ -33,9 +36,26 @@ def form_of(request: Any) -> bytes:
     """A client chooses a new boundary for each retry, so the bytes of a form would not do."""
     if not request.POST and not request.FILES and int(request.META.get('CONTENT_LENGTH') or 0) > empty_size(request):
         raise Misuse(ALREADY_READ)
-    fields = {name: values for name, values in request.POST.lists() if name != CSRF_FIELD}
-    files = {name: [[upload.name, digest_of(upload)] for upload in uploads] for name, uploads in request.FILES.lists()}
-    return json.dumps([fields, files], sort_keys=True).encode()
+    fields, files = with_all_values(request.POST), with_all_values(request.FILES)
+    if isinstance(fields, dict):
+        fields = {name: value for name, value in fields.items() if name != CSRF_FIELD}
+    return json.dumps([fields, files], sort_keys=True, default=as_json).encode()
+
+
+def with_all_values(parsed: Any) -> object:
+    """A QueryDict would show only the last value of each name.  A parser of REST framework may return anything."""
+    return dict(parsed.lists()) if hasattr(parsed, 'lists') else parsed
+
+
+def as_json(value: Any) -> object:
+    """The text of any other class might differ for a retry, or be the same for another request."""
+    if hasattr(value, 'chunks'):
+        return [value.name, digest_of(value)]
+    if isinstance(value, bytes):
+        return value.hex()
+    if isinstance(value, Decimal | UUID | date | time | timedelta):
+        return str(value)
+    raise TypeError(f"idem can't hash the {type(value).__name__} that a parser has returned: use idem.once")
 
 
 def empty_size(request: Any) -> int:
@@ -56,7 +76,7 @@ def parsed_body_of(request: Any) -> bytes:
     """REST framework reads the stream without keeping it, for its CSRF check or for a permission."""
     try:
         if is_of_rest_framework(request) and request.stream is not None:    # it raises if another has read it
-            return json.dumps(request.data).encode()
+            return json.dumps(request.data, default=as_json).encode()
     except (RawPostDataException, TypeError) as error:
         raise Misuse(ALREADY_READ) from error
     raise Misuse(ALREADY_READ)

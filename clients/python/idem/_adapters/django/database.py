@@ -128,11 +128,17 @@ def connect(wrapper: Any) -> None:
     if wrapper.connection is not None and wrapper.connection.closed:
         wrapper.close()     # outside a request, Django would never open another
     wrapper.cursor().close()    # it connects, after the health check that is due
-    if not get_autocommit(wrapper.alias) and not is_in_test_case(wrapper):
+    if is_in_transaction(wrapper):
         raise Misuse('idem has to commit, but a transaction is already open: call it outside atomic. '
                      'With ATOMIC_REQUESTS, put non_atomic_requests on top of a view function. For a class, '
                      'put idem.django.idempotent on the class that the URL names, and not only on its base, or '
-                     'decorate dispatch with non_atomic_requests and the other handlers with atomic')
+                     'decorate dispatch with non_atomic_requests and the other handlers with atomic. '
+                     "If a middleware opens the transaction, as django-reversion's does, have it skip this view")
+
+
+def is_in_transaction(wrapper: Any) -> bool:
+    """That of a TestCase does not count."""
+    return not get_autocommit(wrapper.alias) and not is_in_test_case(wrapper)
 
 
 def is_in_test_case(wrapper: Any) -> bool:

@@ -6,12 +6,13 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from django.db import transaction
+from django.db import connections, transaction
 from django.http import HttpResponse
 from psycopg.pq import TransactionStatus
 
 from idem._adapters.django.content import content_of, is_of_rest_framework
-from idem._adapters.django.database import Database
+from idem._adapters.django.database import Database, is_in_test_case
+from idem._adapters.django.session import save_session, warn_of_session_key
 from idem._common.faults import Misuse, Unavailable, name_of
 from idem._common.ids import Id
 from idem._common.runtime import run_blocking
@@ -48,17 +49,18 @@ class Endpoint:
 
     def _serve_once(self, request: Any, view: Callable[[], Any]) -> Any:
         own_response = None
+        is_in_test = is_in_test_case(connections[self.using])
 
         def work(db: Any, _: object) -> Response:
             nonlocal own_response
+            if not is_in_test:      # a TestCase never commits, and may count the view's hooks
+                transaction.on_commit(partial(save_session, self.operation, request), self.using)
             own_response = view()
             if not isinstance(own_response, HttpResponse):
                 raise Misuse(f'idempotent can store only an HttpResponse, not a {type(own_response).__name__}')
-            status = own_response.status_code
-            is_broken = transaction.get_rollback(self.using) or db.info.transaction_status == TransactionStatus.INERROR
-            if status >= 500 or (status >= 400 and is_broken):
-                raise RolledBack
+            self._roll_back_if_failed(db, own_response)
             own_response = rendered(request, own_response)
+            self._roll_back_if_failed(db, own_response)     # finalize_response may have changed the outcome
             headers = [(name, value) for name, value in own_response.items() if name.lower() != 'set-cookie']
             return Response(own_response.status_code, own_response.content, headers)
 
@@ -66,6 +68,7 @@ class Endpoint:
         if key is None:
             raise BadRequest('idempotency_key_missing')
         principal = self._principal_of(request)
+        warn_of_session_key(self.operation, request, principal)
         body, mode = content_of(request)
         claim = Request(self.operation, principal, key, body, mode, hash=None, retention=None,
                         target=Target(request.method, request.get_full_path()))
@@ -74,6 +77,13 @@ class Endpoint:
         except RolledBack:
             return own_response
         return http_response_of(request, response) if own_response is None else own_response
+
+    def _roll_back_if_failed(self, db: Any, response: HttpResponse) -> None:
+        # REST framework marks what its exception handler returns, which some services send with a 200.
+        is_refusal = response.status_code >= 400 or getattr(response, 'exception', False)
+        is_broken = transaction.get_rollback(self.using) or db.info.transaction_status == TransactionStatus.INERROR
+        if response.status_code >= 500 or (is_refusal and is_broken):
+            raise RolledBack
 
     def _principal_of(self, request: Any) -> Id:
         user = getattr(request, 'user', None)
@@ -89,6 +99,7 @@ def rendered(request: Any, response: Any) -> Any:
     if is_of_rest_framework(request):
         view = request.parser_context['view']
         response = view.finalize_response(request, response, *view.args, **view.kwargs)
+        view.response = response        # as dispatch would, since a renderer may read it
         keep_as_final(view, response)
     return response.render() if hasattr(response, 'render') else response
 

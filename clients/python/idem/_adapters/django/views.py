@@ -1,6 +1,7 @@
 """Puts an Endpoint around a view function, or around one handler of a view class."""
 
 from collections.abc import Callable
+from dataclasses import dataclass
 from functools import partial, wraps
 from typing import Any
 
@@ -8,6 +9,7 @@ from asgiref.sync import iscoroutinefunction
 from django.db import connections, transaction
 
 from idem._adapters.django.content import is_of_rest_framework
+from idem._adapters.django.database import is_in_transaction
 from idem._adapters.django.endpoint import Endpoint
 from idem._common.faults import Misuse
 
@@ -36,7 +38,7 @@ def wrap_function(view: Callable[..., Any], endpoint: Endpoint) -> Any:
             return endpoint.serve(view, request, *args, **kwargs)
         return run_as_before(request, *args, **kwargs)
 
-    return transaction.non_atomic_requests(endpoint.using)(wrapped)
+    return without_atomic_requests(wrapped, endpoint.using)
 
 
 def wrap_class(cls: Any, method: str, endpoint: Endpoint) -> Any:
@@ -45,23 +47,66 @@ def wrap_class(cls: Any, method: str, endpoint: Endpoint) -> Any:
     A class and its bases may have several decorators.  Each one wraps dispatch, and the last for a handler counts.
     """
     require_handler(cls, method)
-    dispatch = cls.dispatch
-    dispatch_as_before = as_before(dispatch, endpoint.using)
+    cls._idempotent_endpoints = {**vars(cls).get('_idempotent_endpoints', {}), method: endpoint}
+    cls.dispatch = Dispatch(cls, vars(cls).get('dispatch'), endpoint.using)
+    return cls
+
+
+@dataclass(frozen=True)
+class Dispatch:
+    """Wraps the dispatch that Python would have found without the decorator.
+
+    For a subclass with several bases, that may be another base's, with an access check, and with other marks for
+    as_view to copy, such as csrf_exempt.  So this is a descriptor, which learns the subclass at each lookup.
+    """
+
+    decorated: Any
+    own_dispatch: Any       # None if the decorated class inherits it
+    using: str
+
+    def __get__(self, view: Any, subclass: Any) -> Any:
+        if self.own_dispatch is None:
+            later_bases: Any = super(self.decorated, subclass)
+            dispatch = later_bases.dispatch
+        else:
+            dispatch = self.own_dispatch.__get__(None, subclass)
+        return wrap_dispatch(dispatch, self.using).__get__(view, subclass)
+
+
+def wrap_dispatch(dispatch: Callable[..., Any], using: str) -> Any:
+    dispatch_as_before = as_before(dispatch, using)
 
     @wraps(dispatch)
-    def wrapped_dispatch(self: Any, request: Any, /, *args: object, **kwargs: object) -> Any:
+    def wrapped(view: Any, request: Any, /, *args: object, **kwargs: object) -> Any:
         verb = request.method.lower()
-        routed_to = self._idempotent_endpoints.get(getattr(self, 'action_map', {}).get(verb, verb))
-        if routed_to is None or routed_to.using != endpoint.using or not routed_to.applies_to(request):
-            return dispatch_as_before(self, request, *args, **kwargs)
-        if routed_to is endpoint:
-            setattr(self, verb, partial(endpoint.serve, getattr(self, verb)))
-            contain_rollback(self, endpoint.using)
-        return dispatch(self, request, *args, **kwargs)
+        endpoint = endpoint_of(view, verb)
+        if endpoint is None or endpoint.using != using or not endpoint.applies_to(request):
+            return dispatch_as_before(view, request, *args, **kwargs)
+        setattr(view, verb, partial(serve_handler, view, endpoint, getattr(view, verb)))
+        contain_rollback(view, using)
+        return dispatch(view, request, *args, **kwargs)
 
-    cls._idempotent_endpoints = {**getattr(cls, '_idempotent_endpoints', {}), method: endpoint}
-    cls.dispatch = transaction.non_atomic_requests(endpoint.using)(wrapped_dispatch)    # as_view copies that mark
-    return cls
+    return without_atomic_requests(wrapped, using)
+
+
+def endpoint_of(view: Any, verb: str) -> Endpoint | None:
+    method = getattr(view, 'action_map', {}).get(verb, verb)
+    for cls in type(view).__mro__:
+        endpoints: dict[str, Endpoint] = vars(cls).get('_idempotent_endpoints', {})
+        if method in endpoints:
+            return endpoints[method]
+    return None
+
+
+def serve_handler(view: Any, endpoint: Endpoint, handler: Any, /, *args: object, **kwargs: object) -> Any:
+    """Each wrapped dispatch adds this, since it can't know whether another will run.  The outermost one serves."""
+    if getattr(view, '_idempotent_is_serving', False):
+        return handler(*args, **kwargs)
+    view._idempotent_is_serving = True
+    try:
+        return endpoint.serve(handler, *args, **kwargs)
+    finally:
+        view._idempotent_is_serving = False
 
 
 def require_handler(cls: Any, method: str) -> None:
@@ -80,6 +125,13 @@ def require_handler(cls: Any, method: str) -> None:
         raise Misuse(SYNCHRONOUS)
 
 
+def without_atomic_requests(wrapper: Any, using: str) -> Any:
+    """After wraps, it shares the set of such aliases with the original, whose other users need their transaction."""
+    for alias in {using, *vars(wrapper).pop('_non_atomic_requests', ())}:
+        wrapper = transaction.non_atomic_requests(alias)(wrapper)
+    return wrapper
+
+
 def as_before(view: Callable[..., Any], using: str) -> Callable[..., Any]:
     """The view with the transaction that Django would begin, had the wrapper not turned ATOMIC_REQUESTS off for it."""
     has_opted_out = using in getattr(view, '_non_atomic_requests', ())
@@ -91,8 +143,17 @@ def contain_rollback(view: Any, using: str) -> None:
 
     In a TestCase, that would be the test's own, so the exception handler gets a block for itself.
     """
-    if hasattr(view, 'handle_exception'):
-        view.handle_exception = partial(call_as_configured, using, view.handle_exception)
+    if not hasattr(view, 'handle_exception') or not connections[using].settings_dict['ATOMIC_REQUESTS']:
+        return
+    handle_exception = view.handle_exception
+
+    def contained(*args: object, **kwargs: object) -> Any:
+        if is_in_transaction(connections[using]):       # the view's, for which the rollback is meant
+            return handle_exception(*args, **kwargs)
+        with transaction.atomic(using):
+            return handle_exception(*args, **kwargs)
+
+    view.handle_exception = contained
 
 
 def call_as_configured(using: str, function: Callable[..., Any], /, *args: object, **kwargs: object) -> Any:
