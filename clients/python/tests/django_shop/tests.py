@@ -12,7 +12,6 @@ from unittest.mock import Mock, patch
 import idem
 import idem.django
 import idem.testing
-from django.contrib.auth.decorators import login_required
 from django.contrib.auth.models import User
 from django.core.files.uploadedfile import SimpleUploadedFile
 from django.db import DatabaseError, IntegrityError, connection, connections, transaction
@@ -24,19 +23,12 @@ from django.test.client import encode_multipart
 from docstrings import run_example
 from rest_framework import decorators, generics
 from rest_framework.exceptions import ValidationError
-from test_listings import run_listing
 
 from django_shop import views
 from django_shop.models import Order
+from django_shop.support import IS_ATOMIC, sql
 
-IS_ATOMIC = connection.settings_dict['ATOMIC_REQUESTS']
 WRAPPED = '/orders', '/optional', '/class', '/subclass', '/api/function', '/api/orders'
-
-
-def sql(statement):
-    with connection.cursor() as cursor:
-        cursor.execute(statement)
-        return cursor.fetchall()
 
 
 def afterwards(effect):
@@ -288,16 +280,6 @@ class InTestCase(Rules, TestCase):
         example = run_example(idem.django.idempotent, Order=Order, OrderSerializer=views.OrderSerializer)
         self.assert_replay(*(example.place_order(self.form_with('key-1')) for _ in range(2)))
         self.assert_stored(1, 1)
-
-    def test_listings_of_the_guide_and_the_readme(self):
-        names = {**vars(views), 'login_required': login_required}
-        guide = run_listing('docs/existing-service.md', 'Django', **names)
-        readme = run_listing('README.md', 'In your service', **names)
-        for key, view in enumerate([guide.place_order, guide.OrderViewSet.as_view({'post': 'create'}),
-                                    readme.place_order]):
-            first, retry = (view(self.form_with(str(key))) for _ in range(2))
-            self.assert_replay(first, retry)
-        self.assert_stored(3, 3)
 
     def form_with(self, key):
         request = RequestFactory().post('/', {'item': 'tea'}, headers={'Idempotency-Key': key})
