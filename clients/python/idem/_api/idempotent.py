@@ -52,7 +52,10 @@ def idempotent(operation: str, *, method: str | None = None, principal: Callable
     - A view that catches a database error or calls `set_rollback`, and then answers below 400, fails.  Put
       `@transaction.atomic` below this decorator, or an `atomic` around that statement.  Foreign keys are checked at the
       commit, where the view can't catch their errors.
-    - If the view itself calls REST framework's `handle_exception`, that rolls back only with `ATOMIC_REQUESTS`.
+    - If the view itself calls REST framework's `handle_exception`, that rolls back only with `ATOMIC_REQUESTS`.  If the
+      view then returns a response of its own below 400, its rows are committed, and idem logs a warning.
+    - A decorated class makes its `dispatch` anew at each lookup.  You can decorate or replace it, but you can't set an
+      attribute on it or mock it with `autospec`.
     - A write through another alias commits by itself, so a retry may repeat it.  A read through one, as from a replica,
       does not see the view's own rows.
     - A changed session is saved right after the commit, so outer code can't discard the change by resetting `modified`.

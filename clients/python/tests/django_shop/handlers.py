@@ -12,7 +12,7 @@ from django.contrib.auth.decorators import login_required, permission_required
 from django.contrib.auth.mixins import LoginRequiredMixin, UserPassesTestMixin
 from django.contrib.auth.models import User
 from django.core.files.uploadhandler import TemporaryFileUploadHandler
-from django.db import IntegrityError, transaction
+from django.db import DataError, IntegrityError, transaction
 from django.http import HttpResponse, HttpResponseRedirect
 from django.template import engines
 from django.template.response import TemplateResponse
@@ -27,7 +27,7 @@ from rest_framework.response import Response
 from rest_framework.views import APIView, exception_handler
 
 from django_shop.models import Order
-from django_shop.support import FORM, place
+from django_shop.support import FORM, place, sql
 
 # Views that place an order, and then do one more thing
 
@@ -123,6 +123,27 @@ def break_foreign_key(request):
 
 def handle_error(request):
     return request.parser_context['view'].handle_exception(ValidationError('sold out'))
+
+
+def handle_error_in_own_response(status):
+    return lambda request: Response({'error': handle_error(request).data}, status)
+
+
+def handle_error_and_go_on(request):
+    handle_error(request)
+    return place('cake', 207)
+
+
+def handle_error_in_savepoint(request):
+    with transaction.atomic():
+        place('cake')
+        handle_error(request)
+
+
+def handle_database_error(request):
+    with suppress(DataError):
+        sql('SELECT 1 / 0')
+    return handle_error(request)
 
 
 def call_exception_handler(request):

@@ -103,6 +103,11 @@ ERROR_HANDLERS = {
         h.rest_function(h.handle_error), 400, [], REST_FRAMEWORK_ROLLS_BACK_ONLY_WITH_THE_SETTING),
     'handled error as a 200': Row(h.rest(h.handle_error, get_exception_handler=h.errors_as_200), 200, [],
                                   REST_FRAMEWORK_ROLLS_BACK_ONLY_WITH_THE_SETTING),
+    'handled error in an own 409': Row(
+        h.rest(h.handle_error_in_own_response(409)), 409, [], REST_FRAMEWORK_ROLLS_BACK_ONLY_WITH_THE_SETTING),
+    'handled error in a savepoint': Row(
+        h.rest(h.handle_error_in_savepoint), 201, TEA, {} if IS_ATOMIC else {'rows': ['tea', 'cake']}),
+    'handled database error': Row(h.rest(h.handle_database_error), 400, []),
     'call of exception_handler': Row(
         h.rest(h.call_exception_handler), 400, [], REST_FRAMEWORK_ROLLS_BACK_ONLY_WITH_THE_SETTING),
     'set_rollback in finalize_response': Row(h.rest(h.conflict, finalize_response=h.finalize_with_rollback), 409, []),
@@ -183,6 +188,19 @@ class BothWays(Customer):
             middleware = {'append': ['django.middleware.csrf.CsrfViewMiddleware'] if row.checks_csrf else []}
             with self.subTest(name), modify_settings(MIDDLEWARE=middleware), self.assertNoLogs('idem'):
                 self.compare(row)
+
+    def test_own_success_after_a_handled_error_is_committed_with_a_warning(self):
+        cases = [(h.rest(h.handle_error_in_own_response(200)), 200, TEA),
+                 (h.rest(h.handle_error_and_go_on), 207, ['tea', 'cake']),
+                 (h.rest_function(h.handle_error_and_go_on), 207, ['tea', 'cake'])]
+        with atomic_requests(), self.assertLogs('idem') as logs:
+            for build, status, rows in cases:
+                self.start_over()
+                view = build(Wrapped())
+                first, retry = self.send(view), self.send(view)
+                self.assertEqual((first.status_code, is_replay(retry), items()), (status, True, rows))
+        [warning] = logs.output
+        self.assertIn('"order" calls handle_exception', warning)
 
     def compare(self, row):
         with atomic_requests():

@@ -143,8 +143,12 @@ def is_in_transaction(wrapper: Any) -> bool:
 
 def is_in_test_case(wrapper: Any) -> bool:
     """Whether the innermost atomic block is a TestCase's.  atomic(durable=True) reads the same mark."""
+    return getattr(innermost_block(wrapper), '_from_testcase', False)
+
+
+def innermost_block(wrapper: Any) -> object:
     blocks = getattr(wrapper, 'atomic_blocks', [])
-    return bool(blocks) and getattr(blocks[-1], '_from_testcase', False)
+    return blocks[-1] if blocks else None
 
 
 class BorrowedDjango(BorrowedPsycopg):

@@ -8,14 +8,15 @@ from typing import Any
 
 from django.db import connections, transaction
 from django.http import HttpResponse
-from psycopg.pq import TransactionStatus
 
 from idem._adapters.django.content import content_of, is_of_rest_framework
 from idem._adapters.django.database import Database, is_in_test_case
+from idem._adapters.django.rollback import Rollback
 from idem._adapters.django.session import save_session, warn_of_session_key
 from idem._common.faults import Misuse, Unavailable, name_of
 from idem._common.ids import Id
 from idem._common.runtime import run_blocking
+from idem._common.warnings import warn_once
 from idem._requests.record import Request, Target, run_once
 from idem._requests.response import TRY_AGAIN, BadRequest, Response
 
@@ -55,12 +56,20 @@ class Endpoint:
             nonlocal own_response
             if not is_in_test:      # a TestCase never commits, and may count the view's hooks
                 transaction.on_commit(partial(save_session, self.operation, request), self.using)
+            rollback = Rollback(self.using)
+            if is_of_rest_framework(request):
+                rollback.defer_for(request.parser_context['view'])
             own_response = view()
             if not isinstance(own_response, HttpResponse):
                 raise Misuse(f'idempotent can store only an HttpResponse, not a {type(own_response).__name__}')
-            self._roll_back_if_failed(db, own_response)
+            if rollback.is_due(own_response):
+                raise RolledBack
             own_response = rendered(request, own_response)
-            self._roll_back_if_failed(db, own_response)     # finalize_response may have changed the outcome
+            if rollback.is_due(own_response):       # finalize_response may have changed the outcome
+                raise RolledBack
+            if rollback.is_deferred:
+                warn_once(f'"{self.operation}" calls handle_exception and then answers below 400, so idem commits its '
+                          'writes: to roll them back, raise the error, or return the response of handle_exception')
             headers = [(name, value) for name, value in own_response.items() if name.lower() != 'set-cookie']
             return Response(own_response.status_code, own_response.content, headers)
 
@@ -77,13 +86,6 @@ class Endpoint:
         except RolledBack:
             return own_response
         return http_response_of(request, response) if own_response is None else own_response
-
-    def _roll_back_if_failed(self, db: Any, response: HttpResponse) -> None:
-        # REST framework marks what its exception handler returns, which some services send with a 200.
-        is_refusal = response.status_code >= 400 or getattr(response, 'exception', False)
-        is_broken = transaction.get_rollback(self.using) or db.info.transaction_status == TransactionStatus.INERROR
-        if response.status_code >= 500 or (is_refusal and is_broken):
-            raise RolledBack
 
     def _principal_of(self, request: Any) -> Id:
         user = getattr(request, 'user', None)
