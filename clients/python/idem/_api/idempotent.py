@@ -54,8 +54,8 @@ def idempotent(operation: str, *, method: str | None = None, principal: Callable
       commit, where the view can't catch their errors.
     - If the view itself calls REST framework's `handle_exception`, that rolls back only with `ATOMIC_REQUESTS`.  If the
       view then returns a response of its own below 400, its rows are committed, and idem logs a warning.
-    - A decorated class makes its `dispatch` anew at each lookup.  You can decorate or replace it, but you can't set an
-      attribute on it or mock it with `autospec`.
+    - A subclass takes the marks on `dispatch`, such as `csrf_exempt`, from the decorated class, and not from a later
+      base.
     - A write through another alias commits by itself, so a retry may repeat it.  A read through one, as from a replica,
       does not see the view's own rows.
     - A changed session is saved right after the commit, so outer code can't discard the change by resetting `modified`.

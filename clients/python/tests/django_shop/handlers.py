@@ -304,6 +304,10 @@ def wrapped_base_whose_dispatch_is_skipped(wrap):
     return subclass(on_dispatch(never_cache, orders(wrap)), wrap(method='put')(subclass(Puts)))
 
 
+def exempt_base(wrap):
+    return wrap(method='post')(subclass(on_dispatch(csrf_exempt, Posts)))
+
+
 def second_base_that_ends_an_exemption(wrap):
     exempt = on_dispatch(csrf_exempt, Posts)
     return subclass(wrap(method='post')(subclass(exempt)), subclass(LoginRequiredMixin, exempt))

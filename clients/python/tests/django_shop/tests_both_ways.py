@@ -6,7 +6,7 @@ from unittest.mock import patch
 
 from django.core.files.uploadedfile import SimpleUploadedFile
 from django.db import connection, transaction
-from django.http import Http404
+from django.http import Http404, HttpResponse
 from django.test import TestCase, TransactionTestCase, modify_settings
 from django.test.client import encode_multipart
 from django.views import View
@@ -156,8 +156,8 @@ TABLE = {
     'check in a second base of a viewset': Row(h.second_base_of_viewset, 403, []),
     'atomic in a second base': Row(
         h.second_base(h.on_dispatch(transaction.atomic, View)), 201, TEA, OPEN_TRANSACTION_IS_REFUSED),
-    'csrf_exempt in a second base': Row(h.second_base(h.on_dispatch(csrf_exempt, View)), 201, TEA, checks_csrf=True),
-    'second base that ends csrf_exempt': Row(h.second_base_that_ends_an_exemption, 403, [], checks_csrf=True),
+    'CSRF check': Row(h.orders, 403, [], checks_csrf=True),
+    'csrf_exempt in a base': Row(h.exempt_base, 201, TEA, checks_csrf=True),
     'first of two wrapped bases': Row(h.two_wrapped_bases, 201, TEA),
     'second of two wrapped bases': Row(h.two_wrapped_bases, 201, ['cake'], request=PUT),
     'wrapped base whose dispatch is skipped': Row(h.wrapped_base_whose_dispatch_is_skipped, 201, ['cake'], request=PUT),
@@ -253,6 +253,22 @@ class InTestCase(BothWays, TestCase):
         with atomic_requests(), self.assertRaises(KeyError):
             self.send(build(Wrapped()), **PUT)
         self.assertEqual(items(), ['cake'])
+
+    def test_dispatch_stays_an_ordinary_function(self):
+        orders = h.orders(Wrapped())
+        orders.dispatch.csrf_exempt = True
+        self.assertTrue(orders.as_view().csrf_exempt)
+        with patch.object(orders, 'dispatch', autospec=True, return_value=HttpResponse(status=202)):
+            self.assertEqual(self.send(orders).status_code, 202)
+        copy = type('Copy', orders.__bases__, dict(vars(orders)))
+        self.assertEqual([is_replay(self.send(copy)) for _ in range(2)], [False, True])
+
+    def test_marks_are_those_of_the_decorated_class(self):
+        def is_exempt(build):
+            return [hasattr(build(wrap).as_view(), 'csrf_exempt') for wrap in (Unwrapped(), Wrapped())]
+
+        self.assertEqual(is_exempt(h.second_base(h.on_dispatch(csrf_exempt, View))), [True, False])
+        self.assertEqual(is_exempt(h.second_base_that_ends_an_exemption), [False, True])
 
     def test_nearest_decorator_counts_in_a_diamond(self):
         root = idempotent('root', method='post')(h.subclass(h.Posts, h.Puts))

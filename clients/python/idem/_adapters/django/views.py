@@ -1,7 +1,6 @@
 """Puts an Endpoint around a view function, or around one handler of a view class."""
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from functools import partial, wraps
 from typing import Any
 
@@ -48,40 +47,23 @@ def wrap_class(cls: Any, method: str, endpoint: Endpoint) -> Any:
     """
     require_handler(cls, method)
     cls._idempotent_endpoints = {**vars(cls).get('_idempotent_endpoints', {}), method: endpoint}
-    cls.dispatch = Dispatch(cls, vars(cls).get('dispatch'), endpoint.using)
+    cls.dispatch = wrap_dispatch(cls, endpoint.using)
     return cls
 
 
-@dataclass(frozen=True)
-class Dispatch:
-    """Wraps the dispatch that Python would have found without the decorator.
+def wrap_dispatch(cls: Any, using: str) -> Any:
+    original = cls.dispatch
+    is_inherited = 'dispatch' not in vars(cls)
 
-    For a subclass with several bases, that may be another base's, with an access check, and with other marks for
-    as_view to copy, such as csrf_exempt.  So this is a descriptor, which learns the subclass at each lookup.
-    """
-
-    decorated: Any
-    own_dispatch: Any       # None if the decorated class inherits it
-    using: str
-
-    def __get__(self, view: Any, subclass: Any) -> Any:
-        if self.own_dispatch is None:
-            later_bases: Any = super(self.decorated, subclass)
-            dispatch = later_bases.dispatch
-        else:
-            dispatch = self.own_dispatch.__get__(None, subclass)
-        return wrap_dispatch(dispatch, self.using).__get__(view, subclass)
-
-
-def wrap_dispatch(dispatch: Callable[..., Any], using: str) -> Any:
-    dispatch_as_before = as_before(dispatch, using)
-
-    @wraps(dispatch)
+    @wraps(original)
     def wrapped(view: Any, request: Any, /, *args: object, **kwargs: object) -> Any:
+        dispatch = original
+        if is_inherited and isinstance(view, cls):      # a subclass may have a later base, with an access check
+            dispatch = super(cls, type(view)).dispatch
         verb = request.method.lower()
         endpoint = endpoint_of(view, verb)
         if endpoint is None or endpoint.using != using or not endpoint.applies_to(request):
-            return dispatch_as_before(view, request, *args, **kwargs)
+            return as_before(dispatch, using)(view, request, *args, **kwargs)
         setattr(view, verb, partial(serve_handler, view, endpoint, getattr(view, verb)))
         contain_rollback(view, using)
         return dispatch(view, request, *args, **kwargs)
