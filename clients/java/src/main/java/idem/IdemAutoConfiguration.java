@@ -12,11 +12,13 @@ import idem.internal.listener.ContainerRoutes;
 import idem.internal.listener.RequeuedLetters;
 import idem.internal.transactions.SharedState;
 import idem.internal.web.IdempotentAdapter;
+import idem.internal.web.PlacementCheck;
 import idem.internal.web.ServiceFlush;
 import io.micrometer.core.instrument.Gauge;
 import io.micrometer.core.instrument.MeterRegistry;
 import io.micrometer.tracing.Tracer;
 import io.micrometer.tracing.propagation.Propagator;
+import java.util.List;
 import java.util.Locale;
 import java.util.Objects;
 import java.util.stream.Stream;
@@ -36,6 +38,7 @@ import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean
 import org.springframework.boot.autoconfigure.condition.ConditionalOnWebApplication;
 import org.springframework.context.ApplicationContext;
 import org.springframework.context.ApplicationListener;
+import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.SmartLifecycle;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
@@ -177,7 +180,22 @@ public class IdemAutoConfiguration {
             }
             return new IdempotentAdapter(SingletonSupplier.of(idem::getObject),
                 SingletonSupplier.of(() -> beans.getBean(SPRINGS_ADAPTER, HandlerAdapter.class)),
-                Request::target);
+                Request::target, Idem::shared);
+        }
+
+        @Bean
+        PlacementCheck idemPlacementCheck(ConfigurableApplicationContext context) {
+            return new PlacementCheck(context.getBeanFactory(), () -> IdempotentAdapter.handlersIn(context));
+        }
+    }
+
+    /** WebFlux has no wrapper. */
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnWebApplication(type = ConditionalOnWebApplication.Type.REACTIVE)
+    static class ReactiveControllers {
+        @Bean
+        PlacementCheck idemReactivePlacementCheck(ConfigurableApplicationContext context) {
+            return new PlacementCheck(context.getBeanFactory(), List::of);
         }
     }
 

@@ -7,8 +7,10 @@ import java.lang.annotation.RetentionPolicy;
 import java.lang.annotation.Target;
 
 /**
- * <strong>The whole handler becomes one transaction,</strong> which runs once for each {@code Idempotency-Key}, and
- * whose response is replayed to retries. Put this on a Spring MVC controller method, and leave the method as it is.
+ * <strong>Acts as {@code @Transactional} on a Spring MVC controller's method, and replays its response</strong> to each
+ * retry with the same {@code Idempotency-Key}. If {@code @Transactional} in that place would break the handler, so does
+ * this annotation: its services no longer commit by themselves, and they share one persistence context. Go through the
+ * checklist in {@code docs/existing-spring-service.md} first.
  *
  * <pre>{@code
  * @Idempotent("order")
@@ -41,21 +43,38 @@ import java.lang.annotation.Target;
  * <ul>
  * <li>Filters and interceptors run before a replay, but {@code @PreAuthorize} and the handler's own checks of
  *     permissions don't.
- * <li>The names of principals must be unique across tenants.
+ * <li>The names of principals must be stable, and unique across tenants. Spring Security names a user of your own class
+ *     by its {@code toString()}, which is then stored, so override the token's {@code getName()} to return the id.
  * <li>A {@code @Transactional} method joins the transaction, so its {@code isolation} and {@code timeout} are ignored.
  *     JPA is flushed when it returns, but not after a {@code TransactionTemplate}, so flush there yourself. If the
- *     handler catches its exception and answers below 400, the request fails, unless {@code noRollbackFor} names it.
+ *     handler catches its exception, all writes are dropped, and an answer below 400 fails, unless
+ *     {@code noRollbackFor} names the exception.
  * <li>A method with {@code REQUIRES_NEW} commits by itself, and is repeated by a retry after a rollback. It does not
  *     see the handler's rows, and waits for ever for one that the handler has changed.
  * <li>Entities stay managed until the commit, so each change that the handler makes to one is written, even without
  *     {@code save}. Don't blank an entity's field in order to hide it from the response.
- * <li>JSON that idem can't hash, such as a string with a NUL, gets idem's 400.
+ * <li>A service gets an entity that was loaded earlier as it was then, even if it locks the row, and so can overwrite a
+ *     concurrent change. Call {@code EntityManager.clear()} or {@code detach} before that service.
+ * <li>JSON that idem can't hash gets idem's 400, even if your parser accepts it. That is JSON which is malformed or not
+ *     in UTF-8, or has a byte order mark, a duplicate name, a NUL or half a surrogate pair. To accept it, call
+ *     {@code Idem.once} with {@link Request.Mode#RAW} instead.
+ * <li>A form that the handler reads as a stream has been encoded again, so {@code a=x%20y} arrives as {@code a=x+y}.
+ *     Verify a signature of the body in a filter.
  * <li>These are a {@link Misuse}: a key without a principal, a transaction that is already open, a body that a filter
  *     has consumed, an asynchronous or streaming result, and a view, which includes {@code "redirect:"}.
  * <li>With several {@link Idem} beans, one must be {@code @Primary}.
- * <li>The annotation has no effect on a service's method, or without {@link IdemAutoConfiguration}, as in MockMvc's
- *     {@code standaloneSetup}.
+ * <li>The annotation has no effect on a service's method, on a delegate of OpenAPI Generator, in a
+ *     {@code @RepositoryRestController} or in WebFlux. Nor has it any without {@link IdemAutoConfiguration}, as in a
+ *     plain {@code @WebMvcTest} or MockMvc's {@code standaloneSetup}.
  * </ul>
+ *
+ * <h2>What is logged</h2>
+ *
+ * <p>At the start, the logger {@code idem} reports an error for each annotation that is misplaced, or whose method
+ * returns a future or a reactive type. During requests, it warns once of a user's class that is named by
+ * {@code toString()}, and of a handler that calls a service while entities are managed, at too weak an isolation level,
+ * or in a transaction that can only roll back. To see these, test each handler with a key and without
+ * {@code @Transactional}.
  */
 @Documented
 @Retention(RetentionPolicy.RUNTIME)

@@ -27,8 +27,13 @@ public final class OpenInView {
 
     private OpenInView() { }
 
-    static boolean isActive() {
+    public static boolean isActive() {
         return HAS_JPA && !Jpa.holders().isEmpty();
+    }
+
+    /** Whether the transaction's persistence context has any. JPA can't tell, so it is false without Hibernate. */
+    public static boolean hasManagedEntities() {
+        return HAS_JPA && HAS_HIBERNATE && Jpa.hasManagedEntities();
     }
 
     /** Commits without what the request has changed before its claim, and drops that, as a rollback would. */
@@ -62,6 +67,12 @@ public final class OpenInView {
             return holders().stream().filter(EntityManagerHolder::isSynchronizedWithTransaction)
                 .map(EntityManagerHolder::getEntityManager)
                 .max(Comparator.comparing(EntityManager::isJoinedToTransaction)).orElse(null);
+        }
+
+        static boolean hasManagedEntities() {
+            EntityManager entities = current();
+            return entities != null && entities.getDelegate() instanceof Session session
+                && session.getStatistics().getEntityCount() > 0;
         }
 
         static void flushAndClear() {

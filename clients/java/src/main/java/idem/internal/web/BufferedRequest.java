@@ -15,15 +15,23 @@ import java.io.ByteArrayInputStream;
 import java.io.IOException;
 import java.io.InputStreamReader;
 import java.util.Objects;
+import org.springframework.web.multipart.support.StandardMultipartHttpServletRequest;
 
 /** The request as the handler sees it: its body can still be read, and it can't become asynchronous. */
 final class BufferedRequest extends HttpServletRequestWrapper {
     private final ByteArrayInputStream body;
     private BufferedReader reader;
 
-    BufferedRequest(HttpServletRequest request, byte[] body) {
+    private BufferedRequest(HttpServletRequest request, byte[] body) {
         super(request);
         this.body = new ByteArrayInputStream(body);
+    }
+
+    /** Handlers look for files with instanceof or a cast, so Spring's multipart request stays the outermost. */
+    static HttpServletRequest of(HttpServletRequest request, byte[] body) {
+        var buffered = new BufferedRequest(request, body);
+        boolean isStandardMultipart = request.getClass() == StandardMultipartHttpServletRequest.class;
+        return isStandardMultipart ? new StandardMultipartHttpServletRequest(buffered) : buffered;
     }
 
     @Override

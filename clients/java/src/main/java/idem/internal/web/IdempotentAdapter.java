@@ -8,20 +8,25 @@ import idem.Request;
 import idem.Response;
 import idem.Unavailable;
 import idem.internal.requests.RequestValues.Target;
+import idem.internal.transactions.SharedState;
 import idem.internal.transactions.Transaction;
 import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
 import java.security.Principal;
+import java.sql.Connection;
 import java.util.Collections;
 import java.util.List;
 import java.util.Set;
 import java.util.function.BiFunction;
+import java.util.function.Function;
 import java.util.function.Supplier;
 import org.apache.commons.logging.LogFactory;
+import org.springframework.beans.factory.ListableBeanFactory;
 import org.springframework.core.Ordered;
 import org.springframework.web.method.HandlerMethod;
 import org.springframework.web.servlet.HandlerAdapter;
 import org.springframework.web.servlet.ModelAndView;
+import org.springframework.web.servlet.mvc.method.RequestMappingInfoHandlerMapping;
 
 /** Calls Spring's own adapter inside once, so that arguments and results are converted as for any other method. */
 public final class IdempotentAdapter implements HandlerAdapter, Ordered {
@@ -35,13 +40,23 @@ public final class IdempotentAdapter implements HandlerAdapter, Ordered {
     private final Supplier<Idem> idem;
     private final Supplier<? extends HandlerAdapter> spring;
     private final BiFunction<Request, Target, Request> withTarget;
+    private final Function<Idem, SharedState> sharedState;
+    private final Warnings warnings = new Warnings();
 
     /** The beans are looked up late, since an application that never uses the annotation may have several. */
     public IdempotentAdapter(Supplier<Idem> idem, Supplier<? extends HandlerAdapter> spring,
-            BiFunction<Request, Target, Request> withTarget) {
+            BiFunction<Request, Target, Request> withTarget, Function<Idem, SharedState> sharedState) {
         this.idem = idem;
         this.spring = spring;
         this.withTarget = withTarget;
+        this.sharedState = sharedState;
+    }
+
+    /** The annotated handlers that Spring MVC has mapped so far. */
+    public static List<HandlerMethod> handlersIn(ListableBeanFactory beans) {
+        return beans.getBeansOfType(RequestMappingInfoHandlerMapping.class).values().stream()
+            .flatMap(mapping -> mapping.getHandlerMethods().values().stream())
+            .filter(handler -> handler.hasMethodAnnotation(Idempotent.class)).toList();
     }
 
     /** Ahead of Spring's own, which comes last. */
@@ -94,9 +109,10 @@ public final class IdempotentAdapter implements HandlerAdapter, Ordered {
         String principal = principalOf(request);
         RequestContent content = RequestContent.read(request);
         Request claim = Request.of(principal, key, content.toHash()).mode(content.mode());
+        var checks = new ServiceChecks((HandlerMethod) handler, warnings, this::currentIsolation);
         try {
             return idem.get().once(operation, withTarget.apply(claim, targetOf(request)),
-                resourceId -> invoke(new BufferedRequest(request, content.body()), held, handler));
+                resourceId -> invoke(BufferedRequest.of(request, content.body()), held, handler, checks));
         } catch (ServerError rolledBack) {
             return held.toResponse();
         } catch (RuntimeException error) {
@@ -107,9 +123,10 @@ public final class IdempotentAdapter implements HandlerAdapter, Ordered {
         }
     }
 
-    private Response invoke(HttpServletRequest request, HeldResponse held, Object handler) throws Exception {
+    private Response invoke(HttpServletRequest request, HeldResponse held, Object handler, ServiceChecks checks)
+            throws Exception {
         ModelAndView view = CurrentRequest.with(request, held,
-            () -> ServiceFlush.during(() -> spring.get().handle(request, held, handler)));
+            () -> ServiceFlush.during(checks, () -> spring.get().handle(request, held, handler)));
         if (view != null) {
             throw new Misuse("an @Idempotent method can't return a view, which is rendered only after the commit; "
                 + "return a body or a ResponseEntity, also for a redirect");
@@ -121,18 +138,23 @@ public final class IdempotentAdapter implements HandlerAdapter, Ordered {
         return held.toResponse();
     }
 
+    private int currentIsolation() {
+        return sharedState.apply(idem.get()).jdbc().execute(Connection::getTransactionIsolation);
+    }
+
     /** Several headers are joined, as for a {@code @RequestHeader}. */
     private static String keyOf(HttpServletRequest request) {
         List<String> keys = Collections.list(request.getHeaders("Idempotency-Key"));
         return keys.isEmpty() ? null : String.join(",", keys);
     }
 
-    private static String principalOf(HttpServletRequest request) {
+    private String principalOf(HttpServletRequest request) {
         Principal user = request.getUserPrincipal();
         if (user == null || user.getName() == null || user.getName().isEmpty()) {
             throw new Misuse("an idempotency key belongs to a user, but this request has no getUserPrincipal() with a "
                 + "name; require a login for this @Idempotent method, or call Idem.once with a principal of your own");
         }
+        Warnings.tryCheck(() -> PrincipalCheck.check(user, warnings));
         return user.getName();
     }
 
