@@ -92,7 +92,7 @@ build_java() {
 
 # java_class_path STACK	without the optional libraries, and with JDBC without JPA
 java_class_path() {
-	local absent='/jooq|-data-|aspect|kafka|spring-web|micrometer-tracing'
+	local absent='/jooq|-data-|aspect|kafka|spring-web|spring-security|micrometer-tracing'
 
 	[[ $1 == jpa-* ]] || absent+='|hibernate|jakarta.persistence|spring-orm|-jpa'
 	tr : '\n' <"$(libraries_folder java)/${1#*-}" | grep -vE "($absent)[^/]*\$" | paste -sd:

@@ -68,21 +68,32 @@ $node->value('CREATE DATABASE shop_test');
 $node->value(q{CREATE EXTENSION idem; CREATE TABLE orders (order_id uuid PRIMARY KEY); GRANT ALL ON orders TO shop_app;
 	SELECT idem.grant_rights('application', 'shop_app'), idem.mark_for_tests()}, 'shop_test');
 
-# The listing of docs/testing.md, with the imports of that Spring Boot.
+my @guide = slurp_file('docs/existing-spring-service.md') =~ /^```java\n(.*?)^```/msg;
+append_to_file("$folder/first/src/main/java/shop/Orders.java", <<~"JAVA");
+	package shop; import idem.*; import org.springframework.http.*; import org.springframework.web.bind.annotation.*;
+	\@RestController
+	record Orders(org.springframework.jdbc.core.JdbcTemplate db) {
+		record Order(java.util.UUID id) { }
+		@{[ $guide[0] =~ s{"/orders"}{"/v1/orders"}r ]}
+	}
+	JAVA
+my @guide_tests = map { s{"/orders"}{"/v1/orders"}gr } grep { /\@Test/ } @guide;
+
+# The tests of docs/testing.md and docs/existing-spring-service.md, with the imports of that Spring Boot.
 sub save_slices
 {
 	my ($boot) = @_;
 	my @slices = $boot =~ /^3/ ? qw(test.autoconfigure.jdbc test.autoconfigure.web.servlet) : qw(jdbc.test.autoconfigure webmvc.test.autoconfigure);
 	my @imports = (
 		qw(idem java.util org.junit.jupiter.api),
-		(map { "org.springframework.$_" } qw(beans.factory.annotation boot.autoconfigure jdbc.core transaction.annotation test.web.servlet test.context.bean.override.mockito)),
+		(map { "org.springframework.$_" } qw(beans.factory.annotation boot.autoconfigure boot.test.context jdbc.core transaction.annotation test.web.servlet test.context.bean.override.mockito)),
 		(map { "org.springframework.boot.$_" } @slices),
 		(map { "static org.$_" } qw(junit.jupiter.api.Assertions mockito.Mockito)),
 		map { "static org.springframework.test.web.servlet.$_" } qw(request.MockMvcRequestBuilders result.MockMvcResultMatchers));
 
 	unlink "$folder/first/src/test/java/shop/OrdersTest.java";
 	return append_to_file("$folder/first/src/test/java/shop/OrdersTest.java",
-		join '', "package shop;\n", (map { "import $_.*;\n" } @imports), slurp_file('docs/testing.md') =~ /^```java\n(.*?)^```/ms);
+		join '', "package shop;\n", (map { "import $_.*;\n" } @imports), slurp_file('docs/testing.md') =~ /^```java\n(.*?)^```/ms, @guide_tests);
 }
 
 foreach my $boot (slurp_file('clients/java/pom.xml') =~ /<boot.version>(.*)</, slurp_file('test/lib.sh') =~ /^BOOT_4_VERSION=(\S+)/m)
@@ -90,7 +101,7 @@ foreach my $boot (slurp_file('clients/java/pom.xml') =~ /<boot.version>(.*)</, s
 	system_or_bail('rm', '-rf', "$folder/first/target");
 	save_slices($boot);
 	like(maven('first', "-Dboot.version=$boot", $boot =~ /^3/ ? () : '-Pboot4', "-Dspring.datasource.url=$server/shop_test", '-Dspring.datasource.username=shop_app', 'package'),
-		qr/Tests run: 2, Failures: 0, Errors: 0, Skipped: 0$/m, "Spring Boot $boot: the test slices pass");
+		qr/Tests run: 4, Failures: 0, Errors: 0, Skipped: 0$/m, "Spring Boot $boot: the test slices pass");
 	my $shop = Idem::Shop->new("boot$boot", $node, 'java', '-jar', "$folder/first/target/first-1.jar", '--server.address=127.0.0.1',
 		'--server.port=' . PORT, "--spring.datasource.url=$server/shop", '--spring.datasource.username=shop_app');
 	my $first = $shop->answer_to(key("key-$boot"));

@@ -1,0 +1,194 @@
+package idem;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+
+import java.net.http.HttpRequest;
+import java.net.http.HttpResponse;
+import java.util.ArrayList;
+import java.util.List;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.MethodSource;
+
+/** The wrapper's rule: a handler does with a key what it does under Transactional, except where the table says so. */
+class BothWaysTest extends BankCase {
+    private enum Difference {
+        FLUSHES_WHERE_A_SERVICE_WOULD_COMMIT, ROLLS_BACK_A_429_OR_5XX, ROLLS_BACK_A_CHECKED_EXCEPTION,
+        SENDS_THE_4XX_OF_A_DOOMED_TRANSACTION, DROPS_COOKIES_AFTER_AN_EXCEPTION, REFUSES_JSON_THAT_IT_CANNOT_HASH,
+        ENCODES_A_FORM_AGAIN
+    }
+
+    private static final String FORM = "application/x-www-form-urlencoded";
+    private static final String MULTIPART = "multipart/form-data; boundary=cut";
+    private static final String PARTS = """
+        --cut
+        Content-Disposition: form-data; name="debit"
+        Content-Type: application/json
+
+        {"amount": 3}
+        --cut
+        Content-Disposition: form-data; name="file"; filename="bill.txt"
+
+        tea
+        --cut--
+        """.replace("\n", "\r\n");
+
+    private static final String STALE = " while entities are managed.*EntityManager.clear";
+    private static final String DOOMED = " in a transaction that can only roll back.*noRollbackFor";
+    private static final String WEAKER = " at a weaker isolation level.*Lock the rows";
+
+    /** An outcome is the status, the body and the cookies, and after a bar the wallets and any new fee. */
+    private static final class Row {
+        final String path;
+        final String transactional;
+        final List<String> warnings = new ArrayList<>();
+        String wrapped;
+        String type = StoreCase.JSON;
+        String body = "{\"amount\": 3}";
+        Difference difference;
+
+        Row(String path, String outcome) {
+            this.path = path;
+            transactional = outcome;
+            wrapped = outcome;
+        }
+
+        Row with(String contentType, String content) {
+            type = contentType;
+            body = content;
+            return this;
+        }
+
+        Row but(Difference reason, String outcome) {
+            difference = reason;
+            wrapped = outcome;
+            return this;
+        }
+
+        Row warns(String ofService) {
+            warnings.add("WARN.* idem.bank.Handlers." + path + " calls idem.bank." + ofService);
+            return this;
+        }
+
+        @Override
+        public String toString() {
+            return difference == null ? path : path + ", where the wrapper " + difference;
+        }
+    }
+
+    static List<Row> table() {
+        return List.of(
+            // One persistence context
+            new Row("debit", "200 99 | 99 open"),
+            new Row("loadAndSave", "200 | 50 open"),
+            new Row("loadThenLock", "200 | 99 open").warns("Teller.debit" + STALE),
+            new Row("clearThenLock?id=1", "200 | 89 open"),
+            new Row("detachThenLock", "200 | 89 open"),
+            new Row("bulkUpdate", "200 | 100 blocked").warns("Wallets.chargeFees" + STALE),
+            new Row("compare", "200 0 | 99 open").warns("Teller.debit" + STALE),
+            new Row("oldVersion?detach=false", "200 | 100 open, fee 9"),
+            new Row("oldVersion?detach=true", "409 OptimisticLockException | 100 open"),
+            new Row("refuseUnsaved", "422 overdrawn | -400 open"),
+            new Row("preview", "200 80 | 80 open"),
+
+            // One transaction
+            new Row("isolation", "200 read committed | 100 open")
+                .warns("Teller.serializable" + WEAKER).warns("Teller.repeatable" + WEAKER),
+            new Row("isolationAfterError", "409 sorry | 100 open"),     // here the check itself fails
+            new Row("requiresNew", "409 WrongPin | 90 open").warns("Teller.refuse" + STALE),
+            new Row("noRollbackFor", "403 wrong PIN | 100 blocked"),
+            new Row("findOrCreate", "500 Internal Server Error | 100 open").warns("Teller.open" + DOOMED),
+            new Row("writeAfterCatch", "500 Internal Server Error | 100 open").warns("Teller.block" + DOOMED)
+                .but(Difference.SENDS_THE_4XX_OF_A_DOOMED_TRANSACTION, "403 wrong PIN | 100 open"),
+            new Row("onlyCatch", "500 Internal Server Error | 100 open")
+                .but(Difference.SENDS_THE_4XX_OF_A_DOOMED_TRANSACTION, "403 wrong PIN | 100 open"),
+
+            // Proxies
+            new Row("secondProxy", "200 | 100 open, fee 0").warns("Wallets.waiveFees" + STALE)
+                .but(Difference.FLUSHES_WHERE_A_SERVICE_WOULD_COMMIT, "200 | 100 open, 0 open, fee 0"),
+            new Row("circularService", "200 | 100 open")
+                .but(Difference.FLUSHES_WHERE_A_SERVICE_WOULD_COMMIT, "200 | 100 open, 0 open"),
+            new Row("supportingService", "200 | 100 open")
+                .but(Difference.FLUSHES_WHERE_A_SERVICE_WOULD_COMMIT, "200 | 100 open, 0 open"),
+            new Row("catchChecked", "202 in review | 100 open")
+                .but(Difference.FLUSHES_WHERE_A_SERVICE_WOULD_COMMIT, "202 in review | 100 open, 0 open"),
+
+            // Inheritance
+            new Row("inherited", "200 97 | 97 open"),
+            new Row("overridden", "200 97 | 97 open"),
+            new Row("annotatedInInterface", "200 99 | 99 open"),
+            new Row("mappedInInterface", "200 99 | 99 open"),
+
+            // Statuses and error handlers
+            new Row("status?code=201", "201 answer seen=1 | 99 open"),
+            new Row("status?code=402", "402 answer seen=1 | 99 open"),
+            new Row("status?code=429", "429 answer seen=1 | 99 open")
+                .but(Difference.ROLLS_BACK_A_429_OR_5XX, "429 answer seen=1 | 100 open"),
+            new Row("status?code=502", "502 answer seen=1 | 99 open")
+                .but(Difference.ROLLS_BACK_A_429_OR_5XX, "502 answer seen=1 | 100 open"),
+            new Row("statusException", "410 Gone | 100 open"),
+            new Row("statusWithReason", "410 Gone | 99 open"),
+            new Row("cookieThenThrow", "409 WrongPin seen=1 | 100 open")
+                .but(Difference.DROPS_COOKIES_AFTER_AN_EXCEPTION, "409 WrongPin | 100 open"),
+            new Row("throwChecked?id=2", "409 NeedsReview | 100 open, 0 open")
+                .but(Difference.ROLLS_BACK_A_CHECKED_EXCEPTION, "409 NeedsReview | 100 open"),
+            new Row("throwChecked?id=1", "500 Internal Server Error | 100 open")
+                .but(Difference.ROLLS_BACK_A_CHECKED_EXCEPTION, "409 NeedsReview | 100 open"),
+
+            // Parsers
+            new Row("json", "200 97 | 97 open"),
+            new Row("json", "400 Bad Request | 100 open").with(StoreCase.JSON, "{\"amount\": \"all\"}"),
+            new Row("json", "400 Bad Request | 100 open").with(StoreCase.JSON, ""),
+            new Row("json", "415 Unsupported Media Type | 100 open").with("text/plain", "3"),
+            new Row("json", "200 97 | 97 open").with(StoreCase.JSON, "\uFEFF{\"amount\": 3}")
+                .but(Difference.REFUSES_JSON_THAT_IT_CANNOT_HASH, "400 request_malformed | 100 open"),
+            unhashable("{"),
+            unhashable("{\"a\":1,\"a\":2}"),
+            unhashable("\"\\ud83d\""),
+            unhashable("\"\\u0000\""),
+            new Row("entity", "200 café | 100 open").with("text/plain", "café"),
+            new Row("entity", "200 a=x+y | 100 open").with(FORM, "a=x%20y"),
+            new Row("stream", "200 a=x%20y | 100 open").with(FORM, "a=x%20y")
+                .but(Difference.ENCODES_A_FORM_AGAIN, "200 a=x+y | 100 open"),
+            new Row("form", "200 97 | 97 open").with(FORM, "amount=3"),
+            new Row("form?amount=4", "200 96 | 96 open").with(MULTIPART, PARTS),
+            new Row("parts", "200 3 for bill.txt | 100 open").with(MULTIPART, PARTS),
+            new Row("cast", "200 3 bytes | 100 open").with(MULTIPART, PARTS));
+    }
+
+    private static Row unhashable(String json) {
+        return new Row("entity", "200 " + json + " | 100 open").with(StoreCase.JSON, json)
+            .but(Difference.REFUSES_JSON_THAT_IT_CANNOT_HASH, "400 request_malformed | 100 open");
+    }
+
+    @ParameterizedTest
+    @MethodSource("table")
+    void aHandlerDoesTheSameBothWays(Row row) {
+        var unwrapped = StoreCase.send(post("/transactional/" + row.path, row.type, row.body));
+        assertEquals(row.transactional, outcomeOf(unwrapped), "under Transactional: " + row);
+
+        reset();
+        HttpRequest.Builder request = post("/wrapped/" + row.path, row.type, row.body);
+        Exchange first = sendWithKey(request);
+        assertEquals(row.wrapped, outcomeOf(first.response()), "with a key: " + row);
+        assertLogged(row.warnings, first.log());
+        if (first.response().statusCode() < 400) {
+            StoreCase.assertReplay(first.response(), sendWithKey(request).response());
+            assertEquals(row.wrapped, outcomeOf(first.response()), "after a replay: " + row);
+        }
+        if (!row.warnings.isEmpty()) {
+            reset();
+            assertEquals(List.of(), sendWithKey(request).log(), "each warning comes once");
+        }
+    }
+
+    /** An error page has a timestamp and a path, so only its error counts. */
+    private static String outcomeOf(HttpResponse<String> response) {
+        String body = response.body().replaceAll(".*\"(?:error|code)\": ?\"([^\"]+)\".*", "$1");
+        String cookies = String.join(" ", response.headers().allValues("Set-Cookie"));
+        String rows = jdbc.queryForObject("""
+            SELECT concat_ws(', ', string_agg(balance || ' ' || state, ', ' ORDER BY id),
+                             (SELECT 'fee ' || fee FROM terms WHERE fee <> 5))
+            FROM wallet""", String.class);
+        return (response.statusCode() + " " + body + " " + cookies).strip() + " | " + rows;
+    }
+}

@@ -1,0 +1,157 @@
+package idem;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import idem.bank.Placements;
+import idem.internal.web.PlacementCheck;
+import java.io.File;
+import java.io.IOException;
+import java.lang.reflect.Proxy;
+import java.net.http.HttpRequest;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.sql.SQLException;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.UUID;
+import java.util.concurrent.TimeUnit;
+import java.util.regex.Pattern;
+import java.util.stream.Collectors;
+import java.util.stream.Stream;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.io.TempDir;
+import org.springframework.aop.framework.autoproxy.BeanNameAutoProxyCreator;
+import org.springframework.beans.factory.support.DefaultListableBeanFactory;
+import org.springframework.beans.factory.support.RootBeanDefinition;
+
+/** The wrapper's checks of users and annotations, and the listings of its guide and its upgrade notes. */
+class ExistingServiceTest extends BankCase {
+    private static final String GUIDE = "../../docs/existing-spring-service.md";
+
+    @Test
+    void theStartReportsEachAnnotationThatProtectsNothing() {
+        assertLogged(List.of(
+            "ERROR.*Placements.Delegate.place has no effect",
+            "ERROR.*Placements.NoController.place has no effect",
+            "ERROR.*Placements.Later.helper has no effect",
+            "ERROR.*Placements.Later.future can't store an asynchronous result",
+            "ERROR.*Placements.Later.deferred can't store an asynchronous result"), logOfStart);
+
+        HttpRequest.Builder registered = post("/registered", StoreCase.JSON, "");
+        StoreCase.assertReplay(sendWithKey(registered).response(), sendWithKey(registered).response());
+    }
+
+    @Test
+    void aBeanThatCannotBeExaminedStopsNeitherTheStartNorTheCheck() {
+        var beans = new DefaultListableBeanFactory();
+        beans.registerBeanDefinition("lazy", new RootBeanDefinition("of.an.absent.Library"));
+        beans.registerBeanDefinition("first", new RootBeanDefinition(Placements.Delegate.class));
+        beans.registerBeanDefinition("second", new RootBeanDefinition(Placements.Delegate.class));
+        assertLogged(List.of("Delegate.place has no effect"),
+            logOf(new PlacementCheck(beans, List::of)::afterSingletonsInstantiated));
+    }
+
+    @Test
+    void anAnnotationIsFoundBehindAnInterfacesProxy() {
+        var beans = new DefaultListableBeanFactory();
+        var proxies = new BeanNameAutoProxyCreator();
+        proxies.setBeanNames("delegate");
+        proxies.setBeanFactory(beans);
+        beans.addBeanPostProcessor(proxies);
+        beans.registerBeanDefinition("delegate", new RootBeanDefinition(Placements.Delegate.class));
+        assertTrue(Proxy.isProxyClass(beans.getBean("delegate").getClass()));
+        assertLogged(List.of("Delegate.place has no effect"),
+            logOf(new PlacementCheck(beans, List::of)::afterSingletonsInstantiated));
+    }
+
+    /** One test, since only the first request of each class of users can log. */
+    @Test
+    void aUserWithoutANameIsReportedAndTheUpgradeNotesMoveItsKeys() throws IOException, SQLException {
+        assertEquals(List.of(), order("named").log());
+        reset();
+        Exchange first = order("user");
+        assertLogged(List.of("WARN.* of idem.bank.Bank.User,.*getName"), first.log());
+        assertFalse(first.log().toString().contains("secret-"));
+        assertEquals(List.of(), order("user").log());
+        assertLogged(List.of("WARN.* of idem.bank.Bank.Guest,"), order("guest").log());
+        order("uuid");
+        String oldest = column("SELECT resource_id FROM idem.idempotency ORDER BY created_at").get(0);
+
+        List<String> steps = listings("../../docs/upgrade-notes.md", "### Security fixes in Spring's wrapper");
+        TestDatabase.execute(TestDatabase.NAME, """
+            CREATE TABLE suspects AS %s %s CREATE TABLE repeats AS %s %s
+            GRANT SELECT ON suspects, repeats TO PUBLIC""".formatted(steps.toArray()));
+
+        assertEquals(List.of("order 3"), column("SELECT operation || ' ' || records FROM suspects"));
+        assertEquals(List.of("7 " + first.response().body()), column("SELECT user_id || ' ' || response FROM repeats"));
+        assertEquals(List.of(new UUID(0, 7).toString(), "7", "Guest[id=7]"),
+            column("SELECT principal_id FROM idem.idempotency ORDER BY 1"));
+        assertEquals(List.of(oldest), column("SELECT resource_id FROM idem.idempotency WHERE principal_id = '7'"));
+        StoreCase.assertReplay(first.response(), order("named").response());
+        assertEquals(4, column("TABLE orders").size());
+    }
+
+    @Test
+    void theManualsHandlerLogsNothingForAUserWithAName() {
+        for (String login : List.of("named", "details", "authenticated", "principal", "number", "uuid", "text")) {
+            reset();
+            Exchange first = order(login);
+            assertEquals(List.of(), first.log(), login);
+            StoreCase.assertReplay(first.response(), order(login).response());
+            assertEquals(1, column("TABLE orders").size());
+        }
+    }
+
+    /** test/long/spring.pl runs the guide's tests. */
+    @Test
+    void theBankRunsTheManualsListings() throws IOException {
+        assertPartOf("Orders", listings("README.md", "## An existing endpoint").get(0).replace("/v1", ""));
+        assertPartOf("Orders", listings(GUIDE, "## Annotate the handler").get(0));
+        assertPartOf("Bank", listings(GUIDE, "### Name the user").get(0));
+        assertPartOf("Handlers", listings(GUIDE, "### Clear the entities").get(0));
+        assertPartOf("Teller", listings(GUIDE, "### Catch a service's exception").get(0));
+    }
+
+    @Test
+    void theChecksNeedNeitherJpaNorSpringSecurity(@TempDir Path folder) throws IOException, InterruptedException {
+        String absent = ".*(hibernate|persistence|spring-orm|jpa|-data-|aspect|security|jooq|spring-kafka)[^/]*\\.jar";
+        String classPath = Stream.of(System.getProperty("java.class.path").split(File.pathSeparator))
+            .filter(entry -> !entry.matches(absent)).collect(Collectors.joining(File.pathSeparator));
+        List<String> command = new ArrayList<>(List.of(System.getProperty("java.home") + "/bin/java", "-cp", classPath,
+            JdbcOnly.class.getName(), "--logging.level.idem=debug",
+            "--spring.datasource.hikari.transaction-isolation=TRANSACTION_REPEATABLE_READ"));
+        command.addAll(List.of(arguments()));
+        Path log = folder.resolve("log");
+
+        Process service = new ProcessBuilder(command).redirectErrorStream(true).redirectOutput(log.toFile()).start();
+        try {
+            assertTrue(service.waitFor(StoreCase.DEADLINE.toSeconds(), TimeUnit.SECONDS));
+        } finally {
+            service.destroyForcibly();
+        }
+        assertEquals(List.of("89"), column("SELECT balance FROM wallet"), Files.readString(log));
+        assertLogged(List.of("Ledger.debitSerializably at a weaker isolation level"),
+            Files.readAllLines(log).stream().filter(line -> line.contains("@Idempotent")).toList());
+    }
+
+    private static Exchange order(String login) {
+        String body = "{\"id\": \"" + new UUID(0, 1) + "\"}";
+        return sendWithKey(post("/orders", StoreCase.JSON, body).header("Login", login));
+    }
+
+    private static List<String> column(String query) {
+        return jdbc.queryForList(query, String.class);
+    }
+
+    private static List<String> listings(String page, String heading) throws IOException {
+        String section = Files.readString(Path.of(page)).split(Pattern.quote(heading + "\n"))[1].split("\n#")[0];
+        return Pattern.compile("(?s)```\\w+\n(.*?)```").matcher(section).results().map(code -> code.group(1)).toList();
+    }
+
+    private static void assertPartOf(String className, String listing) throws IOException {
+        String source = Files.readString(Path.of("src/test/java/idem/bank", className + ".java"));
+        assertTrue(source.replaceAll("\\s+", " ").contains(listing.replaceAll("\\s+", " ")), listing);
+    }
+}

@@ -1,0 +1,102 @@
+package idem.bank;
+
+import jakarta.servlet.Filter;
+import jakarta.servlet.http.HttpServletRequest;
+import jakarta.servlet.http.HttpServletRequestWrapper;
+import java.security.Principal;
+import java.util.List;
+import java.util.UUID;
+import org.aopalliance.intercept.MethodInterceptor;
+import org.springframework.aop.framework.ProxyFactory;
+import org.springframework.boot.autoconfigure.SpringBootApplication;
+import org.springframework.cache.CacheManager;
+import org.springframework.cache.annotation.EnableCaching;
+import org.springframework.cache.concurrent.ConcurrentMapCacheManager;
+import org.springframework.context.ConfigurableApplicationContext;
+import org.springframework.context.annotation.Bean;
+import org.springframework.security.authentication.UsernamePasswordAuthenticationToken;
+import org.springframework.security.core.AuthenticatedPrincipal;
+import org.springframework.security.core.GrantedAuthority;
+import org.springframework.transaction.TransactionManager;
+import org.springframework.transaction.interceptor.MatchAlwaysTransactionAttributeSource;
+import org.springframework.transaction.interceptor.TransactionInterceptor;
+import org.springframework.web.bind.annotation.RequestMapping;
+
+/** A web service with Spring Data, a cache and a login filter of its own, and without open-in-view. */
+@SpringBootApplication
+@EnableCaching
+public class Bank {
+    record User(long id, String password) { }
+
+    record Guest(long id) { }
+
+    /** Not static, so that the scan leaves it out. */
+    @RequestMapping("/transactional")
+    class Twin extends Handlers { }
+
+    /** The same handlers, each with the interceptor and the defaults of a Transactional annotation. */
+    @Bean
+    Twin twin(ConfigurableApplicationContext context, TransactionManager manager) {
+        var twin = new Twin();
+        context.getBeanFactory().autowireBean(twin);
+        var proxy = new ProxyFactory(twin);
+        proxy.setProxyTargetClass(true);
+        proxy.addAdvice(new TransactionInterceptor(manager, new MatchAlwaysTransactionAttributeSource()));
+        return (Twin) proxy.getProxy();
+    }
+
+    @Bean
+    CacheManager caches() {
+        return new ConcurrentMapCacheManager();
+    }
+
+    /** As an HTTP client that shares the controller's interface. */
+    @Bean
+    WalletApi client() {
+        return ProxyFactory.getProxy(WalletApi.class, (MethodInterceptor) call -> 0);
+    }
+
+    /** The header Login chooses the kind of token. */
+    @Bean
+    Filter login() {
+        return (request, response, chain) -> {
+            var http = (HttpServletRequest) request;
+            Principal token = tokenFor(String.valueOf(http.getHeader("Login")));
+            chain.doFilter(new HttpServletRequestWrapper(http) {
+                @Override
+                public Principal getUserPrincipal() {
+                    return token;
+                }
+            }, response);
+        };
+    }
+
+    private static Principal tokenFor(String login) {
+        var user = new User(7, "secret-" + UUID.randomUUID());
+        if ("named".equals(login)) {
+            return named(user, List.of());
+        }
+        Object principal = switch (login) {
+            case "user" -> user;
+            case "guest" -> new Guest(7);
+            case "details" -> new org.springframework.security.core.userdetails.User("7", "secret", List.of());
+            case "authenticated" -> (AuthenticatedPrincipal) () -> "7";
+            case "principal" -> (Principal) () -> "7";
+            case "number" -> 7L;
+            case "uuid" -> new UUID(0, 7);
+            default -> "7";
+        };
+        return new UsernamePasswordAuthenticationToken(principal, null, List.of());
+    }
+
+    @SuppressWarnings("PMD.MissingSerialVersionUID")
+    private static Principal named(User user, List<GrantedAuthority> roles) {
+        var token = new UsernamePasswordAuthenticationToken(user, null, roles) {
+            @Override
+            public String getName() {
+                return String.valueOf(user.id());
+            }
+        };
+        return token;
+    }
+}

@@ -1,0 +1,327 @@
+package idem.bank;
+
+import idem.Idempotent;
+import jakarta.persistence.EntityManager;
+import jakarta.persistence.OptimisticLockException;
+import jakarta.servlet.http.Cookie;
+import jakarta.servlet.http.HttpServletRequest;
+import jakarta.servlet.http.HttpServletResponse;
+import java.io.IOException;
+import org.springframework.beans.factory.annotation.Autowired;
+import org.springframework.dao.DataAccessException;
+import org.springframework.http.HttpEntity;
+import org.springframework.http.HttpStatus;
+import org.springframework.http.ResponseEntity;
+import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.web.bind.annotation.ExceptionHandler;
+import org.springframework.web.bind.annotation.ModelAttribute;
+import org.springframework.web.bind.annotation.PostMapping;
+import org.springframework.web.bind.annotation.RequestBody;
+import org.springframework.web.bind.annotation.RequestMapping;
+import org.springframework.web.bind.annotation.RequestParam;
+import org.springframework.web.bind.annotation.RequestPart;
+import org.springframework.web.bind.annotation.ResponseStatus;
+import org.springframework.web.bind.annotation.RestController;
+import org.springframework.web.multipart.MultipartFile;
+import org.springframework.web.multipart.MultipartHttpServletRequest;
+import org.springframework.web.server.ResponseStatusException;
+
+/** Ordinary handlers, not all of them right in one transaction. {@link Bank} also serves them without the wrapper. */
+@RestController
+@RequestMapping("/wrapped")
+public class Handlers extends BaseHandlers<Handlers.Debit> implements WalletApi {
+    public record Debit(int amount) { }
+
+    @Autowired Wallets wallets;
+    @Autowired Teller teller;
+    @Autowired Teller.Branch branch;
+    @Autowired EntityManager entityManager;
+    @Autowired JdbcTemplate db;
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/debit")
+    public int debit() {
+        return teller.debit(1, 1).balance;
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/loadAndSave")
+    public void loadAndSave() {
+        Wallet wallet = wallets.findById(1L).orElseThrow();
+        wallet.balance = 50;
+        wallets.save(wallet);
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/loadThenLock")
+    public void loadThenLock() {
+        wallets.findById(1L).orElseThrow();
+        teller.debitSeparately(10);
+        teller.debit(1, 1);
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/detachThenLock")
+    public void detachThenLock() {
+        Wallet wallet = wallets.findById(1L).orElseThrow();
+        teller.debitSeparately(10);
+        entityManager.detach(wallet);
+        teller.debit(1, 1);
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/clearThenLock")
+    public void clearThenLock(@RequestParam long id) {
+        Wallet wallet = wallets.findById(id).orElseThrow();
+        requireOpen(wallet);
+        entityManager.clear();
+        teller.debit(id, 1);    // locks the row, and now reads its current balance
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/bulkUpdate")
+    public void bulkUpdate() {
+        wallets.findById(1L).orElseThrow();
+        wallets.chargeFees();
+        teller.block();
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/compare")
+    public int compare() {
+        Wallet before = wallets.findById(1L).orElseThrow();
+        Wallet after = teller.debit(1, 1);
+        return before.balance - after.balance;
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/oldVersion")
+    public void oldVersion(@RequestParam boolean detach) {
+        Terms terms = entityManager.find(Terms.class, 1L);
+        if (detach) {
+            entityManager.detach(terms);
+        }
+        terms.version = 1;
+        terms.fee = 9;
+        entityManager.merge(terms);
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/refuseUnsaved")
+    public ResponseEntity<String> refuseUnsaved() {
+        wallets.findById(1L).orElseThrow().balance -= 500;
+        return ResponseEntity.status(422).body("overdrawn");
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/preview")
+    public int preview() {
+        wallets.findById(1L).orElseThrow();
+        return teller.preview(20);
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/isolation")
+    public String isolation() {
+        teller.serializable();
+        return teller.repeatable();
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/isolationAfterError")
+    public ResponseEntity<String> isolationAfterError() {
+        try {
+            return ResponseEntity.ok(db.queryForObject("SELECT 1 / 0", String.class));
+        } catch (DataAccessException error) {
+            return ResponseEntity.status(409).body(teller.apology());
+        }
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/writeAfterCatch")
+    public ResponseEntity<String> writeAfterCatch() {
+        try {
+            teller.refuse();
+            return ResponseEntity.ok("passed");
+        } catch (Teller.WrongPin error) {
+            teller.block();
+            return ResponseEntity.status(403).body("wrong PIN");
+        }
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/onlyCatch")
+    public ResponseEntity<String> onlyCatch() {
+        try {
+            teller.refuse();
+            return ResponseEntity.ok("passed");
+        } catch (Teller.WrongPin error) {
+            return ResponseEntity.status(403).body("wrong PIN");
+        }
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/findOrCreate")
+    public ResponseEntity<String> findOrCreate() {
+        try {
+            teller.refuse();
+            return ResponseEntity.ok("passed");
+        } catch (Teller.WrongPin error) {
+            teller.open(2);
+            return ResponseEntity.ok("created");
+        }
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/noRollbackFor")
+    public ResponseEntity<String> noRollbackFor() {
+        try {
+            teller.verify("0000");
+            return ResponseEntity.ok("passed");
+        } catch (Teller.WrongPin error) {
+            teller.block();
+            return ResponseEntity.status(403).body("wrong PIN");
+        }
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/secondProxy")
+    public void secondProxy() {
+        wallets.save(Wallet.numbered(2));
+        wallets.waiveFees();
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/circularService")
+    public void circularService() {
+        branch.open(2);
+        entityManager.clear();
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/supportingService")
+    public void supportingService() {
+        teller.coordinate(() -> teller.open(2));
+        entityManager.clear();
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/catchChecked")
+    public ResponseEntity<String> catchChecked() {
+        try {
+            teller.openForReview(2);
+            return ResponseEntity.ok("passed");
+        } catch (Teller.NeedsReview error) {
+            entityManager.clear();
+            return ResponseEntity.accepted().body("in review");
+        }
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/throwChecked")
+    public void throwChecked(@RequestParam long id) throws Teller.NeedsReview {
+        teller.openForReview(id);
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/requiresNew")
+    public void requiresNew() {
+        teller.debitSeparately(10);
+        teller.debit(1, 1);
+        teller.refuse();
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/status")
+    public ResponseEntity<String> status(@RequestParam int code, HttpServletResponse response) {
+        teller.debit(1, 1);
+        response.addCookie(new Cookie("seen", "1"));
+        return ResponseEntity.status(code).body("answer");
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/cookieThenThrow")
+    public void cookieThenThrow(HttpServletResponse response) {
+        response.addCookie(new Cookie("seen", "1"));
+        teller.refuse();
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/statusException")
+    public void statusException() {
+        teller.debit(1, 1);
+        throw new ResponseStatusException(HttpStatus.GONE);
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/statusWithReason")
+    @ResponseStatus(code = HttpStatus.GONE, reason = "closed")
+    public void statusWithReason() {
+        teller.debit(1, 1);
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/json")
+    public int json(@RequestBody Debit debit) {
+        return teller.debit(1, debit.amount()).balance;
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/form")
+    public int form(@ModelAttribute Debit debit) {
+        return json(debit);
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/entity")
+    public String entity(HttpEntity<String> request) {
+        return request.getBody();
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/stream")
+    public String stream(HttpServletRequest request) throws IOException {
+        return request.getReader().readLine();
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/parts")
+    public String parts(@RequestPart Debit debit, @RequestPart MultipartFile file) {
+        return debit.amount() + " for " + file.getOriginalFilename();
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/cast")
+    public String cast(HttpServletRequest request) {
+        return request instanceof MultipartHttpServletRequest form ? form.getFile("file").getSize() + " bytes" : "none";
+    }
+
+    @Override
+    public int overridden(Debit debit) {
+        return json(debit);
+    }
+
+    @Override
+    public int annotatedInInterface() {
+        return debit();
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @Override
+    public int mappedInInterface() {
+        return debit();
+    }
+
+    @ExceptionHandler({Teller.WrongPin.class, Teller.NeedsReview.class, OptimisticLockException.class})
+    public ResponseEntity<String> conflict(Exception error) {
+        return ResponseEntity.status(409).body(error.getClass().getSimpleName());
+    }
+
+    /** Another request debits the wallet meanwhile. */
+    private void requireOpen(Wallet wallet) {
+        teller.debitSeparately(10);
+        if (!"open".equals(wallet.state)) {
+            throw new ResponseStatusException(HttpStatus.GONE);
+        }
+    }
+}
