@@ -46,9 +46,9 @@ import java.lang.annotation.Target;
  * <li>The names of principals must be stable, and unique across tenants. Spring Security names a user of your own class
  *     by its {@code toString()}, which is then stored, so override the token's {@code getName()} to return the id.
  * <li>A {@code @Transactional} method joins the transaction, so its {@code isolation} and {@code timeout} are ignored.
- *     JPA is flushed when it returns, but not after a {@code TransactionTemplate}, so flush there yourself. If the
- *     handler catches its exception, all writes are dropped, and an answer below 400 fails, unless
- *     {@code noRollbackFor} names the exception.
+ *     JPA is flushed when it returns, but not when it throws or after a {@code TransactionTemplate}, so flush there
+ *     yourself. If the handler catches its unchecked exception, all writes are dropped, and an answer below 400 fails,
+ *     unless {@code noRollbackFor} names the exception.
  * <li>A method with {@code REQUIRES_NEW} commits by itself, and is repeated by a retry after a rollback. It does not
  *     see the handler's rows, and waits for ever for one that the handler has changed.
  * <li>Entities stay managed until the commit, so each change that the handler makes to one is written, even without

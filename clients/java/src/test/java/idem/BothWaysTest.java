@@ -109,8 +109,9 @@ class BothWaysTest extends BankCase {
                 .but(Difference.FLUSHES_WHERE_A_SERVICE_WOULD_COMMIT, "200 | 100 open, 0 open"),
             new Row("supportingService", "200 | 100 open")
                 .but(Difference.FLUSHES_WHERE_A_SERVICE_WOULD_COMMIT, "200 | 100 open, 0 open"),
-            new Row("catchChecked", "202 in review | 100 open")
-                .but(Difference.FLUSHES_WHERE_A_SERVICE_WOULD_COMMIT, "202 in review | 100 open, 0 open"),
+            new Row("catchChecked?flush=false", "202 in review | 100 open"),
+            new Row("catchChecked?flush=true", "202 in review | 100 open, 0 open"),
+            new Row("discardRefused", "422 overdrawn | 100 open").warns("Teller.requireCover" + STALE),
 
             // Inheritance
             new Row("inherited", "200 97 | 97 open"),
@@ -152,6 +153,7 @@ class BothWaysTest extends BankCase {
             new Row("form", "200 97 | 97 open").with(FORM, "amount=3"),
             new Row("form?amount=4", "200 96 | 96 open").with(MULTIPART, PARTS),
             new Row("parts", "200 3 for bill.txt | 100 open").with(MULTIPART, PARTS),
+            new Row("screened", "200 [] | 100 open").with(MULTIPART, PARTS),
             new Row("cast", "200 3 bytes | 100 open").with(MULTIPART, PARTS));
     }
 

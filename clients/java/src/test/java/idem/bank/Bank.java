@@ -3,6 +3,7 @@ package idem.bank;
 import jakarta.servlet.Filter;
 import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletRequestWrapper;
+import jakarta.servlet.http.HttpServletResponse;
 import java.security.Principal;
 import java.util.List;
 import java.util.UUID;
@@ -21,6 +22,9 @@ import org.springframework.transaction.TransactionManager;
 import org.springframework.transaction.interceptor.MatchAlwaysTransactionAttributeSource;
 import org.springframework.transaction.interceptor.TransactionInterceptor;
 import org.springframework.web.bind.annotation.RequestMapping;
+import org.springframework.web.multipart.MultipartRequest;
+import org.springframework.web.servlet.HandlerInterceptor;
+import org.springframework.web.servlet.handler.MappedInterceptor;
 
 /** A web service with Spring Data, a cache and a login filter of its own, and without open-in-view. */
 @SpringBootApplication
@@ -54,6 +58,18 @@ public class Bank {
     @Bean
     WalletApi client() {
         return ProxyFactory.getProxy(WalletApi.class, (MethodInterceptor) call -> 0);
+    }
+
+    /** As a virus scanner that removes an upload. */
+    @Bean
+    MappedInterceptor scanner() {
+        return new MappedInterceptor(new String[] {"/*/screened"}, new HandlerInterceptor() {
+            @Override
+            public boolean preHandle(HttpServletRequest request, HttpServletResponse response, Object handler) {
+                ((MultipartRequest) request).getMultiFileMap().remove("file");
+                return true;
+            }
+        });
     }
 
     /** The header Login chooses the kind of token. */

@@ -207,13 +207,30 @@ public class Handlers extends BaseHandlers<Handlers.Debit> implements WalletApi 
 
     @Idempotent(value = "bank", required = false)
     @PostMapping("/catchChecked")
-    public ResponseEntity<String> catchChecked() {
+    public ResponseEntity<String> catchChecked(@RequestParam boolean flush) {
         try {
             teller.openForReview(2);
             return ResponseEntity.ok("passed");
         } catch (Teller.NeedsReview error) {
+            if (flush) {
+                entityManager.flush();
+            }
             entityManager.clear();
             return ResponseEntity.accepted().body("in review");
+        }
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/discardRefused")
+    public ResponseEntity<String> discardRefused() {
+        Wallet wallet = wallets.findById(1L).orElseThrow();
+        wallet.balance -= 500;
+        try {
+            teller.requireCover(wallet);
+            return ResponseEntity.ok("passed");
+        } catch (Teller.NeedsReview error) {
+            entityManager.detach(wallet);
+            return ResponseEntity.status(422).body("overdrawn");
         }
     }
 
@@ -288,6 +305,12 @@ public class Handlers extends BaseHandlers<Handlers.Debit> implements WalletApi 
     @PostMapping("/parts")
     public String parts(@RequestPart Debit debit, @RequestPart MultipartFile file) {
         return debit.amount() + " for " + file.getOriginalFilename();
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/screened")
+    public String screened(MultipartHttpServletRequest form) {
+        return form.getFileMap().keySet().toString();
     }
 
     @Idempotent(value = "bank", required = false)

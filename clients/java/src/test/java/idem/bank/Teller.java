@@ -87,6 +87,13 @@ public class Teller {
     }
 
     @Transactional
+    public void requireCover(Wallet wallet) throws NeedsReview {
+        if (wallet.balance < 0) {
+            throw new NeedsReview();
+        }
+    }
+
+    @Transactional
     public void openForReview(long id) throws NeedsReview {
         entities.persist(Wallet.numbered(id));
         throw new NeedsReview();

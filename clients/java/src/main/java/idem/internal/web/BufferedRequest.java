@@ -15,6 +15,9 @@ import java.io.ByteArrayInputStream;
 import java.io.IOException;
 import java.io.InputStreamReader;
 import java.util.Objects;
+import org.springframework.util.MultiValueMap;
+import org.springframework.web.multipart.MultipartFile;
+import org.springframework.web.multipart.MultipartRequest;
 import org.springframework.web.multipart.support.StandardMultipartHttpServletRequest;
 
 /** The request as the handler sees it: its body can still be read, and it can't become asynchronous. */
@@ -30,8 +33,16 @@ final class BufferedRequest extends HttpServletRequestWrapper {
     /** Handlers look for files with instanceof or a cast, so Spring's multipart request stays the outermost. */
     static HttpServletRequest of(HttpServletRequest request, byte[] body) {
         var buffered = new BufferedRequest(request, body);
-        boolean isStandardMultipart = request.getClass() == StandardMultipartHttpServletRequest.class;
-        return isStandardMultipart ? new StandardMultipartHttpServletRequest(buffered) : buffered;
+        if (request.getClass() != StandardMultipartHttpServletRequest.class) {
+            return buffered;
+        }
+        return new StandardMultipartHttpServletRequest(buffered) {
+            /** An interceptor may have removed or replaced some of the files that were sent. */
+            @Override
+            protected MultiValueMap<String, MultipartFile> getMultipartFiles() {
+                return ((MultipartRequest) request).getMultiFileMap();
+            }
+        };
     }
 
     @Override

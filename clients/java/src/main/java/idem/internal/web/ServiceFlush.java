@@ -85,34 +85,14 @@ public final class ServiceFlush implements SmartInstantiationAwareBeanPostProces
             }
         }
 
+        /** There is no flush after an exception, since the handler may yet discard the change that was refused. */
         private static Object proceedAndFlush(MethodInvocation call, TransactionAttribute attribute) throws Throwable {
-            Object result;
-            try {
-                result = call.proceed();
-            } catch (Exception error) {
-                if (!attribute.rollbackOn(error)) {
-                    flushDespite(error, attribute);
-                }
-                throw error;
-            }
-            flush(attribute);
-            return result;
-        }
-
-        /** The handler still gets the service's exception. JPA marks the transaction for rollback if a flush fails. */
-        private static void flushDespite(Exception error, TransactionAttribute attribute) {
-            try {
-                flush(attribute);
-            } catch (RuntimeException another) {
-                error.addSuppressed(another);
-            }
-        }
-
-        private static void flush(TransactionAttribute attribute) {
+            Object result = call.proceed();
             TransactionStatus status = TransactionAspectSupport.currentTransactionStatus();
             if (status.hasTransaction() && !status.isRollbackOnly() && !attribute.isReadOnly()) {
                 status.flush();
             }
+            return result;
         }
 
         private TransactionAttribute attributeOf(MethodInvocation call) {
