@@ -267,7 +267,17 @@ BEGIN
 
 	-- With two functions of one name, a call could run the wrong one.  An update looks only at the names that it adds.
 	SELECT oid INTO stranger FROM pg_proc
-	WHERE pronamespace = '"public"'::regnamespace AND proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}'::name[])
+	WHERE pronamespace = '"public"'::regnamespace AND proname = ANY ('{
+			idem_before_call, idem_call_key, idem_cancel, idem_canonical, idem_claim_newest, idem_claim_stale,
+			idem_complete, idem_confirm, idem_copy_reason, idem_defer, idem_discard, idem_erase, idem_event_id,
+			idem_hash, idem_health, idem_http_problem, idem_key, idem_list_unknown, idem_lookup,
+			idem_mark_unknown, idem_pause, idem_pending_events, idem_relay_sweep, idem_renew, idem_request_hash,
+			idem_request_hmac, idem_requeue, idem_resend, idem_resolve, idem_resume, idem_retry, idem_schedule,
+			idem_step_key, idem_sweep, idem_take_unresolved, idem_trace, idem_trace_event, idem_try_insert,
+			idem_try_insert_many, idem_unschedule, idem_uuid7, idem_withdraw, idem_yield,
+			inbox_apply, inbox_apply_many, inbox_apply_ordered, inbox_discard, inbox_fail, inbox_hold,
+			inbox_is_draining, inbox_mark_applied, inbox_requeue, inbox_take, inbox_take_after, inbox_take_from,
+			outbox_emit}'::name[])
 		AND proname NOT IN (SELECT proname FROM pg_proc WHERE oid = ANY (members))
 	LIMIT 1;
 	IF FOUND THEN
@@ -4711,14 +4721,39 @@ CREATE OR REPLACE FUNCTION idem.rights_of(kind text) RETURNS TABLE (object text,
 AS $$
 DECLARE
 	-- These change nothing, and show no content of a request, a response or a message.
-	reading	CONSTANT text[] := '{idem_trace,idem_trace_event,idem_pending_events,readable,letter_cause,idem_health,relay_mismatch,relay_state,relay_figures,relay_stopped,outbox_waiting,outbox_parked,kept_leaves}';
+	reading	CONSTANT text[] := '{
+		idem_trace, idem_trace_event, idem_pending_events, readable, letter_cause,
+		idem_health, relay_mismatch, relay_state, relay_figures, relay_stopped, outbox_waiting, outbox_parked,
+		kept_leaves}';
 	names	CONSTANT text[] := CASE kind
-		WHEN 'application' THEN '{idem_try_insert,idem_try_insert_many,idem_renew,idem_before_call,idem_complete,idem_mark_unknown,idem_yield,idem_defer,idem_schedule,idem_unschedule,idem_copy_reason,idem_claim_stale,idem_claim_newest,idem_lookup,idem_http_problem,idem_key,idem_step_key,idem_call_key,idem_confirm,idem_list_unknown,test_reset,test_events,test_end_lease,idem_canonical,idem_hash,idem_request_hash,idem_request_hmac,hash_hmac,idem_uuid7,idem_event_id,outbox_emit,outbox_next_seq,outbox_slot,outbox_valid}'::text[]
-		WHEN 'consumer' THEN '{inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_hold,inbox_is_draining,inbox_fail,inbox_take,inbox_take_from,inbox_take_after,idem_event_id,test_reset}'::text[]
-		WHEN 'operator' THEN reading || '{idem_resolve,idem_erase,idem_withdraw,idem_cancel,idem_retry,idem_copy_reason,idem_take_unresolved,idem_lookup,idem_claim_stale,idem_sweep,sweep_part,sweep_batch,idem_pause,idem_resume,idem_requeue,idem_discard,idem_resend,inbox_requeue,inbox_discard,inbox_mark_applied,hash_key_add,hash_key_retire,kafka_topic_valid,extra_rights}'::text[]
+		WHEN 'application' THEN '{
+			idem_try_insert, idem_try_insert_many, idem_renew, idem_before_call, idem_complete,
+			idem_mark_unknown, idem_yield, idem_defer,
+			idem_schedule, idem_unschedule, idem_copy_reason, idem_claim_stale, idem_claim_newest,
+			idem_lookup, idem_http_problem, idem_key, idem_step_key, idem_call_key, idem_confirm,
+			idem_list_unknown,
+			test_reset, test_events, test_end_lease,
+			idem_canonical, idem_hash, idem_request_hash, idem_request_hmac, hash_hmac,
+			idem_uuid7, idem_event_id, outbox_emit, outbox_next_seq, outbox_slot, outbox_valid}'::text[]
+		WHEN 'consumer' THEN '{
+			inbox_apply, inbox_apply_many, inbox_apply_ordered, inbox_hold, inbox_is_draining, inbox_fail,
+			inbox_take, inbox_take_from, inbox_take_after,
+			idem_event_id, test_reset}'::text[]
+		WHEN 'operator' THEN reading || '{
+			idem_resolve, idem_erase, idem_withdraw, idem_cancel, idem_retry,
+			idem_copy_reason, idem_take_unresolved, idem_lookup, idem_claim_stale,
+			idem_sweep, sweep_part, sweep_batch,
+			idem_pause, idem_resume, idem_requeue, idem_discard, idem_resend,
+			inbox_requeue, inbox_discard, inbox_mark_applied,
+			hash_key_add, hash_key_retire, kafka_topic_valid, extra_rights}'::text[]
 		WHEN 'support' THEN reading
 		WHEN 'backup' THEN '{}'::text[]
-		WHEN 'relay' THEN '{relay_accepts,relay_protocol,relay_start,relay_stopped,relay_poll,relay_lock,relay_look,relay_window,relay_begin_topic,relay_flush,relay_barrier,has_standby,relay_tell,relay_sweep_due,daily_sweep,find_missed_events,idem_sweep,sweep_part,sweep_batch,outbox_valid}'::text[]
+		WHEN 'relay' THEN '{
+			relay_accepts, relay_protocol, relay_start, relay_stopped,
+			relay_poll, relay_lock, relay_look, relay_window, relay_begin_topic, relay_flush,
+			relay_barrier, has_standby, relay_tell,
+			relay_sweep_due, daily_sweep, find_missed_events, idem_sweep, sweep_part, sweep_batch,
+			outbox_valid}'::text[]
 	END;
 BEGIN
 	IF names IS NULL THEN
@@ -4738,17 +4773,23 @@ BEGIN
 	IF kind = 'application' THEN
 		-- the columns with the content of an event, but not those that the relay writes
 		RETURN QUERY SELECT 'TABLE idem.outbox', format('INSERT (%I)',
-			unnest('{event_id,topic,partition_key,aggregate_type,aggregate_id,event_type,payload,payload_bytes,headers,created_at}'::text[]));
+			unnest('{
+				event_id, topic, partition_key, aggregate_type, aggregate_id, event_type, payload,
+				payload_bytes, headers, created_at}'::text[]));
 	ELSIF kind = 'operator' THEN
 		RETURN QUERY SELECT 'TABLE idem.' ||
-			unnest('{idempotency,resolution,unresolved,outbox,outbox_once,inbox,inbox_forgotten,inbox_attempt,dead_letter,open_letters,relay_status,stopped_topics,metrics,paused,hash_keys}'::text[]), 'SELECT';
+			unnest('{
+				idempotency, resolution, unresolved, outbox, outbox_once, inbox, inbox_forgotten, inbox_attempt,
+				dead_letter, open_letters, relay_status, stopped_topics, metrics, paused, hash_keys}'::text[]), 'SELECT';
 		RETURN QUERY SELECT 'TABLE idem.topic', unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]);
 		RETURN QUERY SELECT 'TABLE idem.settings', 'SELECT';
 	ELSIF kind = 'support' THEN
 		RETURN QUERY SELECT 'TABLE idem.' || unnest('{relay_status,stopped_topics,metrics,paused}'::text[]), 'SELECT';
 		-- all columns but error and value
 		RETURN QUERY SELECT 'TABLE idem.open_letters', format('SELECT (%I)',
-			unnest('{consumer,event_id,state,held,cause,topic,event_type,key,created_at,attempts,kafka_partition,kafka_offset}'::text[]));
+			unnest('{
+				consumer, event_id, state, held, cause, topic, event_type, key, created_at, attempts,
+				kafka_partition, kafka_offset}'::text[]));
 	ELSIF kind = 'relay' THEN RETURN QUERY SELECT * FROM idem.relay_table_rights();
 	ELSIF kind = 'backup' THEN
 		RETURN QUERY SELECT 'TABLE ' || oid::regclass, 'SELECT' FROM pg_class
@@ -4820,7 +4861,9 @@ BEGIN
 		SELECT 'pg_monitor', 'ROUTINE ' || oid::regprocedure, 'EXECUTE'
 		FROM pg_proc
 		WHERE oid IN (SELECT idem.routines())
-			AND proname = ANY ('{relay_state,relay_figures,relay_stopped,relay_mismatch,outbox_waiting,outbox_parked,kept_leaves,idem_health}');
+			AND proname = ANY ('{
+				relay_state, relay_figures, relay_stopped, relay_mismatch, outbox_waiting, outbox_parked,
+				kept_leaves, idem_health}');
 
 	-- pg_dump reads these sequences even with --schema-only, which the owner of the database must be able to run.
 	RETURN QUERY VALUES ('pg_database_owner', 'SCHEMA idem', 'USAGE');
