@@ -47,11 +47,12 @@ BEGIN
 	WHERE pronamespace = '@extschema@'::regnamespace AND proname = ANY ('{
 			idem_before_call, idem_call_key, idem_cancel, idem_canonical, idem_claim_newest, idem_claim_stale,
 			idem_complete, idem_confirm, idem_copy_reason, idem_defer, idem_discard, idem_erase, idem_event_id,
-			idem_hash, idem_health, idem_http_problem, idem_key, idem_list_unknown, idem_lookup,
-			idem_mark_unknown, idem_pause, idem_pending_events, idem_relay_sweep, idem_renew, idem_request_hash,
-			idem_request_hmac, idem_requeue, idem_resend, idem_resolve, idem_resume, idem_retry, idem_schedule,
-			idem_step_key, idem_sweep, idem_take_unresolved, idem_trace, idem_trace_event, idem_try_insert,
-			idem_try_insert_many, idem_unschedule, idem_uuid7, idem_withdraw, idem_yield,
+			idem_find_events, idem_hash, idem_health, idem_http_problem, idem_key, idem_list_unknown,
+			idem_lookup, idem_mark_unknown, idem_pause, idem_pending_events, idem_relay_sweep, idem_renew,
+			idem_request_hash, idem_request_hmac, idem_requeue, idem_resend, idem_resolve, idem_resume,
+			idem_retry, idem_schedule, idem_step_key, idem_sweep, idem_take_unresolved, idem_trace,
+			idem_trace_event, idem_try_insert, idem_try_insert_many, idem_unschedule, idem_uuid7, idem_withdraw,
+			idem_yield,
 			inbox_apply, inbox_apply_many, inbox_apply_ordered, inbox_discard, inbox_fail, inbox_hold,
 			inbox_is_draining, inbox_mark_applied, inbox_requeue, inbox_take, inbox_take_after, inbox_take_from,
 			outbox_emit}'::name[])

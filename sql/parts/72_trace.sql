@@ -9,8 +9,8 @@
 -- The requests and scheduled calls of a principal.  Each has a row for each of its events, or one row without an event.
 -- An event belongs to a request if its aggregate_id, or else its key, is the request's resource_id.
 --
--- It reads only the outbox's partitions of the UTC days from a request's claim to its completion, so it does not find an
--- event that was written on a later day.  Nor does it find what the sweep has removed.  Raises 22004, 22023.
+-- It reads all events from the UTC day of the principal's first request until today, which is often the whole outbox.
+-- It does not find what the sweep has removed.  Raises 22004, 22023.
 CREATE OR REPLACE FUNCTION @extschema@.idem_trace(principal_id idem.id)
 	RETURNS TABLE (idempotency_key text, operation text, created_at timestamptz, state text, response_status integer, resource_id uuid,
 		event_id uuid, event_type text, topic text, published_at timestamptz, kafka_partition integer, kafka_offset bigint)
@@ -19,13 +19,13 @@ CREATE OR REPLACE FUNCTION @extschema@.idem_trace(principal_id idem.id)
 BEGIN ATOMIC
 	SELECT idem.require('principal_id', principal_id::text <> '', 'Give the principal, as the service passes it to idem.');
 	WITH requests AS (
-		SELECT r.idempotency_key, r.operation, r.created_at, r.completed_at, r.state, r.response_status, r.resource_id
+		SELECT r.idempotency_key, r.operation, r.created_at, r.state, r.response_status, r.resource_id
 		FROM idem.idempotency AS r
 		WHERE r.principal_id = ANY (idem.spellings(idem_trace.principal_id::text))
 	), days AS (
-		-- The transaction may write its event a little before the claim, or after the completion.
-		SELECT DISTINCT slot
-		FROM requests AS r, idem.outbox_slots(r.created_at - interval '1 min', coalesce(r.completed_at, now()) + interval '1 min') AS slot
+		-- The transaction may write its event a little before the claim.
+		SELECT idem.outbox_slots(min(r.created_at) - interval '1 min', clock_timestamp()) AS slot
+		FROM requests AS r HAVING count(*) > 0
 	), resources AS (
 		-- The planner takes an array for small, so it keeps this list in a hash table however long it is.
 		SELECT unnest(ARRAY(SELECT r.resource_id::text FROM requests AS r))
@@ -45,6 +45,30 @@ BEGIN ATOMIC
 	ORDER BY r.created_at, r.idempotency_key, e.seq;
 END;
 COMMENT ON FUNCTION @extschema@.idem_trace(idem.id) IS 'the requests of a principal, each with its events and where Kafka has them';
+
+-- idem_find_events(key) -> rows, oldest first
+--
+-- The events of any topic whose key or aggregate_id is this one, such as an order number.  They need not belong to a
+-- request.  A UUID is found in upper and in lower case.
+--
+-- An index would slow every event down, so this reads the whole outbox once.  It is for people, and works on a standby.
+-- It does not find what the sweep has removed.  Raises 22004, 22023.
+CREATE OR REPLACE FUNCTION @extschema@.idem_find_events(key idem.id)
+	RETURNS TABLE (event_id uuid, event_type text, topic text, partition_key text, aggregate_id text,
+		created_at timestamptz, published_at timestamptz, kafka_partition integer, kafka_offset bigint)
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE ROWS 10 SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
+BEGIN ATOMIC
+	SELECT idem.require('key', key::text <> '', 'Give the key or the aggregate_id of an event.');
+	-- The subqueries run once, and not for each event.
+	SELECT o.event_id, o.event_type, o.topic, o.partition_key, o.aggregate_id,
+		o.created_at, o.published_at, o.kafka_partition, o.kafka_offset
+	FROM idem.outbox AS o
+	WHERE o.partition_key = ANY ((SELECT idem.spellings(key::text))::text[])
+		OR o.aggregate_id = ANY ((SELECT idem.spellings(key::text))::text[])
+	ORDER BY o.created_at, o.seq;
+END;
+COMMENT ON FUNCTION @extschema@.idem_find_events(idem.id)
+	IS 'the events of a key or an aggregate_id, and where Kafka has them; reads the whole outbox';
 
 -- idem_trace_event(event_id) -> rows
 --

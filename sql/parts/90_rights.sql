@@ -37,7 +37,7 @@ AS $$
 DECLARE
 	-- These change nothing, and show no content of a request, a response or a message.
 	reading	CONSTANT text[] := '{
-		idem_trace, idem_trace_event, idem_pending_events, readable, letter_cause,
+		idem_trace, idem_trace_event, idem_find_events, idem_pending_events, readable, letter_cause,
 		idem_health, relay_mismatch, relay_state, relay_figures, relay_stopped, outbox_waiting, outbox_parked,
 		kept_leaves}';
 	names	CONSTANT text[] := CASE kind
@@ -99,7 +99,8 @@ BEGIN
 		RETURN QUERY SELECT 'TABLE idem.' ||
 			unnest('{
 				idempotency, resolution, unresolved, outbox, outbox_once, inbox, inbox_forgotten, inbox_attempt,
-				dead_letter, open_letters, relay_status, stopped_topics, metrics, paused, hash_keys}'::text[]), 'SELECT';
+				dead_letter, open_letters, relay_status, stopped_topics, metrics, paused, hash_keys}'::text[]),
+			'SELECT';
 		RETURN QUERY SELECT 'TABLE idem.topic', unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]);
 		-- plain: RETURN QUERY SELECT 'TABLE idem.settings', 'SELECT';
 	ELSIF kind = 'support' THEN
@@ -136,8 +137,8 @@ COMMENT ON FUNCTION idem.rights_of(text) IS 'internal: the privileges that idem.
 --				idem.hash_key_add, idem.hash_key_retire, idem.extra_rights,
 --				changing idem.topic, and reading tables and views of schema idem, but no secrets.
 --				Also all that support has
---	support		idem_trace, idem_trace_event, idem_pending_events, idem_health, the views of the relay's status,
---				idem.metrics, and idem.open_letters without its columns error and value
+--	support		idem_trace, idem_trace_event, idem_find_events, idem_pending_events, idem_health, the views of the
+--				relay's status, idem.metrics, and idem.open_letters without its columns error and value
 --	backup		reading the tables and sequences that pg_dump saves
 --	relay		what idem-relay does; only in the plain SQL install
 --

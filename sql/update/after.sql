@@ -28,6 +28,7 @@ BEGIN
 				('idem_claim_stale', 'idem_copy_reason'),
 				('idem_resolve', 'idem_cancel'),
 				('idem_resolve', 'idem_retry'),
+				('idem_trace', 'idem_find_events'),
 				('inbox_apply', 'inbox_apply_ordered'),
 				('inbox_fail', 'inbox_hold'),
 				('inbox_fail', 'inbox_is_draining'),
@@ -110,7 +111,8 @@ BEGIN
 	END IF;
 	FOR command IN
 		SELECT format('GRANT %s ON %s TO %s', privilege, object, role) FROM idem.rights_due()
-		WHERE object ~ '[.](idem_trace|idem_trace_event|idem_pending_events|readable|letter_cause)[(]' OR object = 'TABLE idem.open_letters'
+		WHERE object ~ '[.](idem_trace|idem_trace_event|idem_find_events|idem_pending_events|readable|letter_cause)[(]'
+			OR object = 'TABLE idem.open_letters'
 	LOOP
 		EXECUTE command;
 	END LOOP;

@@ -1,5 +1,6 @@
 --
--- idem_trace, idem_trace_event, idem_pending_events, idem.open_letters, and the kind of rights that reads only these
+-- idem_trace, idem_trace_event, idem_find_events, idem_pending_events, idem.open_letters,
+-- and the kind of rights that reads only these
 --
 SET client_min_messages = warning;
 CREATE EXTENSION IF NOT EXISTS idem;
@@ -46,6 +47,45 @@ SELECT outcome FROM idem_try_insert('AAAAAAAA-0000-4000-8000-000000000000', 'anc
 UPDATE idem.idempotency SET created_at = '2001-01-01' WHERE idempotency_key = 'ancient';
 SELECT pg_temp.event('ancient', 'once', '960 h');
 SELECT idempotency_key, event_type FROM idem_trace('aaaaaaaa-0000-4000-8000-000000000000'::uuid);
+
+-- A payment was completed two days ago, and its webhook came today.
+SELECT count(idem_complete(43, 'other', attempt, 202, '')) FROM idem.idempotency WHERE idempotency_key = 'other';
+UPDATE idem.idempotency SET created_at = now() - interval '48 h', completed_at = now() - interval '48 h'
+WHERE idempotency_key = 'other';
+SELECT idempotency_key, event_type FROM idem_trace(43);
+
+--
+-- The events of a key or an aggregate_id, which belong to no request
+--
+BEGIN;
+INSERT INTO idem.outbox (topic, event_type, partition_key, aggregate_id, payload, headers, created_at, slot)
+SELECT topic, type, key, aggregate, '"secret"', '[["token", "secret"]]', now() - days * interval '24 h',
+	(idem.outbox_slot() + 64 - days) % 64
+FROM (VALUES
+	('shop', 'by both', '8812', '8812', 0),
+	('shop', 'by key', '8812', NULL, 40),
+	('mail', 'by aggregate', 'asha', '8812', 2),
+	('shop', 'without a key', NULL, '8812', 1),
+	('shop', 'another order', '88120', NULL, 0),
+	('shop', 'in upper case', 'BBBBBBBB-0000-4000-8000-000000000000', NULL, 0)) AS e (topic, type, key, aggregate, days);
+UPDATE idem.outbox SET published_at = now(), kafka_partition = 1, kafka_offset = 5 WHERE event_type = 'by key';
+SET ROLE regress_idem_support;
+SELECT event_type, topic, partition_key, aggregate_id, published_at IS NOT NULL, kafka_partition, kafka_offset
+FROM idem_find_events(8812);
+SELECT count(*), count(*) FILTER (WHERE e::text LIKE '%secret%') FROM idem_find_events(key => '8812') AS e;
+SELECT event_type FROM idem_find_events('bbbbbbbb-0000-4000-8000-000000000000'::uuid);
+SELECT count(*) FROM idem_find_events('88%');
+SELECT pg_temp.refused(format('SELECT idem_find_events(%L)', key)) FROM unnest(ARRAY[NULL, '']) AS key;
+RESET ROLE;
+
+-- It reads each of the 64 partitions once, and a principal without requests reads none.
+\set scans 'sum(pg_stat_get_xact_numscans(relid))'
+\set partitions 'pg_partition_tree(''idem.outbox'')'
+SELECT :scans AS before FROM :partitions \gset
+SELECT count(*) FROM idem_find_events('bbbbbbbb-0000-4000-8000-000000000000');
+SELECT count(*) FROM idem_trace('nobody');
+SELECT :scans - :before FROM :partitions;
+ROLLBACK;
 
 --
 -- An event

@@ -118,7 +118,7 @@ sub works_and_updates
 sub needs_no_grant
 {
 	my ($version) = @_;
-	my @kinds = qw(application consumer operator backup);
+	my @kinds = (qw(application consumer operator backup), $version ge '0.8.0' ? 'support' : ());
 	my $grant = join '', map { "SELECT idem.grant_rights('$_', 'has_$_');" } @kinds;
 
 	$node->value("CREATE ROLE has_$_") foreach @kinds;

@@ -309,6 +309,17 @@ $standby->start;
 event('standby', 'lost');
 $node->wait_for_catchup($standby);
 is(audit('standby', from => login($from, $standby), to => login($to, $standby), grace => '30min')->{found}, '1 lost=missing', 'on a standby');
+my ($by_order, $in_consumer) = blocks('Start from an order number', 'sql');
+$node->value('CREATE ROLE support LOGIN');
+foreach my $database (qw(postgres plain))
+{
+	$node->value(q{SELECT idem.grant_rights('support', 'support'),
+		inbox_apply('shipping', outbox_emit('by.order', 8812, 'placed', '{}'))}, $database);
+	$node->wait_for_catchup($standby);
+	my ($found) = split /\|/, $standby->safe_psql($database, $by_order, extra_params => [qw(-U support)]);
+	like($standby->safe_psql($database, $in_consumer =~ s/[-0-9a-f]{36}/$found/r, extra_params => [qw(-U support)]),
+		qr/^shipping\|applied\|/m, "$database: support gets from an order number to the verdict, on a standby");
+}
 $standby->safe_psql('postgres', 'SELECT pg_wal_replay_pause()');
 $standby->poll_query_until('postgres', q{SELECT pg_get_wal_replay_pause_state() = 'paused'}) or die 'the standby does not pause';
 apply(event('behind', 'applied'));
@@ -321,7 +332,7 @@ $standby->stop('immediate');
 
 $node->value("SELECT idem_try_insert('$_->[0]', '$_->[1]', sha256('$_->[2]'), 'pay')") foreach [qw(42 k1 a)], [qw(42 k2 a)], [qw(42 k3 b)], [qw(43 k1 a)];
 $id = event('payments', 'customer', aggregate_id => q{(SELECT resource_id FROM idem.idempotency WHERE idempotency_key = 'k3')});
-my ($in_producer, $in_consumer) = blocks('Charged, and nothing happened', 'sql');
+my ($in_producer, $when_due) = blocks('Start from a customer', 'sql');
 my ($repeated) = blocks('It happened twice', 'sql');
 my @as_operator = (extra_params => [qw(-U operator)]);
 like($node->safe_psql($from, $in_producer, @as_operator), qr/^k3\|.*\|$id\|paid\|payments\|.*\|3\|77$/m, 'from the customer to the offset');
@@ -330,6 +341,9 @@ apply($id);
 is(join(' ', $node->safe_psql($to, $in_consumer =~ s/[-0-9a-f]{36}/$id/r, @as_operator) =~ /^(\w+\|\w+)/mg),
 	'c|applied dead|dead failing|retrying', 'and on to each consumer');
 like($node->safe_psql($from, $repeated, @as_operator), qr/\A42\|pay\|k1\|k2\|[^\n]*\z/, 'a request that was repeated under a fresh key');
+$node->value(q{SELECT idem_schedule(42, 'later', 'sms', delay => '7 days'), idem_schedule(42, 'now', 'sms')});
+my %is_overdue = $node->safe_psql($from, $when_due, @as_operator) =~ /^(later|now)\|[^|]+\|(\w)/mg;
+is_deeply(\%is_overdue, { later => 'f', now => 't' }, "next week's call is not overdue");
 
 local @ENV{qw(PAYMENTS ENROLLMENT PATH)} = (login($from), login($to), dirname($ENV{IDEM_AUDIT}) . ":$ENV{PATH}");
 command_ok([ 'env', '--chdir', PostgreSQL::Test::Utils::tempdir(), 'sh', '-c', join '', blocks('Send missing events again') ], 'the commands that resend');

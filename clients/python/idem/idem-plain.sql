@@ -270,11 +270,12 @@ BEGIN
 	WHERE pronamespace = '"public"'::regnamespace AND proname = ANY ('{
 			idem_before_call, idem_call_key, idem_cancel, idem_canonical, idem_claim_newest, idem_claim_stale,
 			idem_complete, idem_confirm, idem_copy_reason, idem_defer, idem_discard, idem_erase, idem_event_id,
-			idem_hash, idem_health, idem_http_problem, idem_key, idem_list_unknown, idem_lookup,
-			idem_mark_unknown, idem_pause, idem_pending_events, idem_relay_sweep, idem_renew, idem_request_hash,
-			idem_request_hmac, idem_requeue, idem_resend, idem_resolve, idem_resume, idem_retry, idem_schedule,
-			idem_step_key, idem_sweep, idem_take_unresolved, idem_trace, idem_trace_event, idem_try_insert,
-			idem_try_insert_many, idem_unschedule, idem_uuid7, idem_withdraw, idem_yield,
+			idem_find_events, idem_hash, idem_health, idem_http_problem, idem_key, idem_list_unknown,
+			idem_lookup, idem_mark_unknown, idem_pause, idem_pending_events, idem_relay_sweep, idem_renew,
+			idem_request_hash, idem_request_hmac, idem_requeue, idem_resend, idem_resolve, idem_resume,
+			idem_retry, idem_schedule, idem_step_key, idem_sweep, idem_take_unresolved, idem_trace,
+			idem_trace_event, idem_try_insert, idem_try_insert_many, idem_unschedule, idem_uuid7, idem_withdraw,
+			idem_yield,
 			inbox_apply, inbox_apply_many, inbox_apply_ordered, inbox_discard, inbox_fail, inbox_hold,
 			inbox_is_draining, inbox_mark_applied, inbox_requeue, inbox_take, inbox_take_after, inbox_take_from,
 			outbox_emit}'::name[])
@@ -4401,7 +4402,7 @@ DECLARE
 		SELECT 'idem_public_functions', '{}', count(*), 'gauge', 'functions of idem that every role may call, although they should be closed'
 		FROM pg_proc AS p
 		JOIN pg_namespace AS n ON n.nspname = 'idem' AND n.nspowner = p.proowner
-		WHERE (p.pronamespace = n.oid OR (p.pronamespace = to_regnamespace('"public"') AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}')))
+		WHERE (p.pronamespace = n.oid OR (p.pronamespace = to_regnamespace('"public"') AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}')))
 			AND has_function_privilege('public', p.oid, 'EXECUTE')
 	) AS m$query$;
 	present	CONSTANT text := (SELECT pg_get_viewdef(oid) FROM pg_class WHERE oid = to_regclass('idem.metrics') AND reloptions IS NULL);
@@ -4432,8 +4433,8 @@ EXECUTE $idem_file$
 -- The requests and scheduled calls of a principal.  Each has a row for each of its events, or one row without an event.
 -- An event belongs to a request if its aggregate_id, or else its key, is the request's resource_id.
 --
--- It reads only the outbox's partitions of the UTC days from a request's claim to its completion, so it does not find an
--- event that was written on a later day.  Nor does it find what the sweep has removed.  Raises 22004, 22023.
+-- It reads all events from the UTC day of the principal's first request until today, which is often the whole outbox.
+-- It does not find what the sweep has removed.  Raises 22004, 22023.
 CREATE OR REPLACE FUNCTION "public".idem_trace(principal_id text)
 	RETURNS TABLE (idempotency_key text, operation text, created_at timestamptz, state text, response_status integer, resource_id uuid,
 		event_id uuid, event_type text, topic text, published_at timestamptz, kafka_partition integer, kafka_offset bigint)
@@ -4442,13 +4443,13 @@ CREATE OR REPLACE FUNCTION "public".idem_trace(principal_id text)
 BEGIN ATOMIC
 	SELECT idem.require('principal_id', principal_id::text <> '', 'Give the principal, as the service passes it to idem.');
 	WITH requests AS (
-		SELECT r.idempotency_key, r.operation, r.created_at, r.completed_at, r.state, r.response_status, r.resource_id
+		SELECT r.idempotency_key, r.operation, r.created_at, r.state, r.response_status, r.resource_id
 		FROM idem.idempotency AS r
 		WHERE r.principal_id = ANY (idem.spellings(idem_trace.principal_id::text))
 	), days AS (
-		-- The transaction may write its event a little before the claim, or after the completion.
-		SELECT DISTINCT slot
-		FROM requests AS r, idem.outbox_slots(r.created_at - interval '1 min', coalesce(r.completed_at, now()) + interval '1 min') AS slot
+		-- The transaction may write its event a little before the claim.
+		SELECT idem.outbox_slots(min(r.created_at) - interval '1 min', clock_timestamp()) AS slot
+		FROM requests AS r HAVING count(*) > 0
 	), resources AS (
 		-- The planner takes an array for small, so it keeps this list in a hash table however long it is.
 		SELECT unnest(ARRAY(SELECT r.resource_id::text FROM requests AS r))
@@ -4468,6 +4469,30 @@ BEGIN ATOMIC
 	ORDER BY r.created_at, r.idempotency_key, e.seq;
 END;
 COMMENT ON FUNCTION "public".idem_trace(text) IS 'the requests of a principal, each with its events and where Kafka has them';
+
+-- idem_find_events(key) -> rows, oldest first
+--
+-- The events of any topic whose key or aggregate_id is this one, such as an order number.  They need not belong to a
+-- request.  A UUID is found in upper and in lower case.
+--
+-- An index would slow every event down, so this reads the whole outbox once.  It is for people, and works on a standby.
+-- It does not find what the sweep has removed.  Raises 22004, 22023.
+CREATE OR REPLACE FUNCTION "public".idem_find_events(key text)
+	RETURNS TABLE (event_id uuid, event_type text, topic text, partition_key text, aggregate_id text,
+		created_at timestamptz, published_at timestamptz, kafka_partition integer, kafka_offset bigint)
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE ROWS 10 SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
+BEGIN ATOMIC
+	SELECT idem.require('key', key::text <> '', 'Give the key or the aggregate_id of an event.');
+	-- The subqueries run once, and not for each event.
+	SELECT o.event_id, o.event_type, o.topic, o.partition_key, o.aggregate_id,
+		o.created_at, o.published_at, o.kafka_partition, o.kafka_offset
+	FROM idem.outbox AS o
+	WHERE o.partition_key = ANY ((SELECT idem.spellings(key::text))::text[])
+		OR o.aggregate_id = ANY ((SELECT idem.spellings(key::text))::text[])
+	ORDER BY o.created_at, o.seq;
+END;
+COMMENT ON FUNCTION "public".idem_find_events(text)
+	IS 'the events of a key or an aggregate_id, and where Kafka has them; reads the whole outbox';
 
 -- idem_trace_event(event_id) -> rows
 --
@@ -4692,7 +4717,7 @@ AS $$
 	FROM pg_proc AS p
 		JOIN pg_namespace AS n ON n.nspname = 'idem' AND n.nspowner = p.proowner
 	WHERE (p.pronamespace = n.oid AND p.proname = ANY ('{advance_sequences,all_held,arg_hint,as_duration,as_unknown,bare_key,barrier,barrier_clock,barrier_lock_class,built_in_rights,cancel_call,canonical_list,canonical_part,canonical_utf8,canonical_value,change_events,change_letters,check_event,check_event_headers,check_hash,check_lease,check_message,check_name,check_value,claim_args,claim_gives_up,claim_outcome,claim_to_schedule,claim_won,clock,commit_durably,copy_reason,count_all_quotes,count_arg,count_quotes,daily_sweep,defer_call,drop_outdated_letter,durable,duration,duration_in,ended_tries,event_changed,extra_rights,fast_complete,fast_start,find_missed_events,foreign_objects,grant_rights,has_foreign_events,has_inherited_calls,has_old_rows,has_standby,hash_hmac,hash_key_add,hash_key_import,hash_key_retire,header_pairs,headers_ok,hmac_sha256,hold_message,http_headers,id_from,id_read,id_text,idem_discard_text,idem_requeue_text,idem_resend_text,idem_retry_text,idem_try_insert_many_text,in_hours,inbox_apply_many_text,inbox_discard_text,inbox_forgot,inbox_has,inbox_id,inbox_insert,inbox_requeue_text,inbox_slot,interval_arg,is_blank,is_jcs,is_mine,is_no_value,is_odd,is_ordinary,is_own_row,is_stored,is_topic,is_uri_reference,is_uuid,is_waiting,json_children,jsonb_bytes,kafka_topic_valid,keep_rows,keeps_snapshot,kept_leaves,last_position,last_recovery,last_report,last_seq,leaf_day,leave_to_recovery,letter_cause,limit_bytes,limit_size,limits_in,lock_key,lock_last_letter,lock_open_letter,lock_schedule,log_position,logged_position,look_for_copy,mark_for_tests,mark_letter_applied,mask_json,mask_message,may_call,may_resume,maybe_applied,nearest_double,needs_quotes,next_attempt,note_answer,note_change,note_pause,note_sweep,numeric_word,objects,origin,outbox_emit_text,outbox_next_seq,outbox_parked,outbox_slot,outbox_slots,outbox_valid,outbox_waiting,owner_complete,parked_deleted,payload_size,plain_version,pointer_hits,pointer_token,pointers_into,problem,put_newest_first,random_bytes,read_limits,read_pointers,readable,record_answer,record_claim,record_complete,record_for_update,record_insert_unseen,record_key,record_lock,record_lock_new,record_owned,record_read,record_renew,record_to_settle,record_update,record_valid,records_to_retry,refuse_arg,refuse_attempt,refuse_depth,refuse_read_only,refuse_snapshot,refuse_state,refuse_unwritten,relay_accepts,relay_barrier,relay_begin_topic,relay_figures,relay_flush,relay_lock,relay_look,relay_mismatch,relay_pid,relay_poll,relay_protocol,relay_start,relay_state,relay_stopped,relay_sweep_due,relay_table_rights,relay_tell,relay_window,release_next_letter,remove_waiting_call,repeated_names_size,request_hash,require,require_arg,require_operation,require_tests,reread_events,response_args,retry_calls,retry_seconds,revoke_extra_rights,rights_due,rights_held,rights_of,routines,scientific,setting,setting_definitions,setting_value,settle_by_copy,sha1,shrink_indexes,spellings,status_arg,store_hash_key,sweep_batch,sweep_due_since,sweep_inbox,sweep_notes,sweep_part,sweep_records,sweep_truncate,take_letter,take_letter_after,take_once_key,take_possession,test_end_lease,test_events,test_reset,topic_changed,trim_key,uninstall,unquote,unsent_topics,utc_day,utf16_order,uuid7,uuid7_day,valid_inbox_id,waiting_from,warn_if_old,with_last_failure,with_lease}'))
-		OR (p.pronamespace = '"public"'::regnamespace AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}'))
+		OR (p.pronamespace = '"public"'::regnamespace AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}'))
 $$;
 COMMENT ON FUNCTION idem.routines() IS 'internal: the functions and procedures of idem';
 
@@ -4722,7 +4747,7 @@ AS $$
 DECLARE
 	-- These change nothing, and show no content of a request, a response or a message.
 	reading	CONSTANT text[] := '{
-		idem_trace, idem_trace_event, idem_pending_events, readable, letter_cause,
+		idem_trace, idem_trace_event, idem_find_events, idem_pending_events, readable, letter_cause,
 		idem_health, relay_mismatch, relay_state, relay_figures, relay_stopped, outbox_waiting, outbox_parked,
 		kept_leaves}';
 	names	CONSTANT text[] := CASE kind
@@ -4780,7 +4805,8 @@ BEGIN
 		RETURN QUERY SELECT 'TABLE idem.' ||
 			unnest('{
 				idempotency, resolution, unresolved, outbox, outbox_once, inbox, inbox_forgotten, inbox_attempt,
-				dead_letter, open_letters, relay_status, stopped_topics, metrics, paused, hash_keys}'::text[]), 'SELECT';
+				dead_letter, open_letters, relay_status, stopped_topics, metrics, paused, hash_keys}'::text[]),
+			'SELECT';
 		RETURN QUERY SELECT 'TABLE idem.topic', unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]);
 		RETURN QUERY SELECT 'TABLE idem.settings', 'SELECT';
 	ELSIF kind = 'support' THEN
@@ -4814,8 +4840,8 @@ COMMENT ON FUNCTION idem.rights_of(text) IS 'internal: the privileges that idem.
 --				idem.hash_key_add, idem.hash_key_retire, idem.extra_rights,
 --				changing idem.topic, and reading tables and views of schema idem, but no secrets.
 --				Also all that support has
---	support		idem_trace, idem_trace_event, idem_pending_events, idem_health, the views of the relay's status,
---				idem.metrics, and idem.open_letters without its columns error and value
+--	support		idem_trace, idem_trace_event, idem_find_events, idem_pending_events, idem_health, the views of the
+--				relay's status, idem.metrics, and idem.open_letters without its columns error and value
 --	backup		reading the tables and sequences that pg_dump saves
 --	relay		what idem-relay does; only in the plain SQL install
 --
@@ -10217,6 +10243,10 @@ CREATE OR REPLACE FUNCTION "public".idem_trace(principal_id idem.id) RETURNS TAB
 		event_id uuid, event_type text, topic text, published_at timestamptz, kafka_partition integer, kafka_offset bigint)
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$ BEGIN RETURN QUERY SELECT * FROM "public".idem_trace(idem.id_text(principal_id)); END $$;
+CREATE OR REPLACE FUNCTION "public".idem_find_events(key idem.id) RETURNS TABLE (event_id uuid, event_type text, topic text, partition_key text, aggregate_id text,
+		created_at timestamptz, published_at timestamptz, kafka_partition integer, kafka_offset bigint)
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE ROWS 10 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$ BEGIN RETURN QUERY SELECT * FROM "public".idem_find_events(idem.id_text(key)); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_trace_event(event_id idem.id) RETURNS TABLE (consumer text, state text, since timestamptz, cause text, topic text, kafka_partition integer, kafka_offset bigint)
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE ROWS 5 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$ BEGIN RETURN QUERY SELECT * FROM "public".idem_trace_event(idem.id_text(event_id)); END $$;
@@ -10273,6 +10303,7 @@ BEGIN
 				('idem_claim_stale', 'idem_copy_reason'),
 				('idem_resolve', 'idem_cancel'),
 				('idem_resolve', 'idem_retry'),
+				('idem_trace', 'idem_find_events'),
 				('inbox_apply', 'inbox_apply_ordered'),
 				('inbox_fail', 'inbox_hold'),
 				('inbox_fail', 'inbox_is_draining'),
@@ -10355,7 +10386,8 @@ BEGIN
 	END IF;
 	FOR command IN
 		SELECT format('GRANT %s ON %s TO %s', privilege, object, role) FROM idem.rights_due()
-		WHERE object ~ '[.](idem_trace|idem_trace_event|idem_pending_events|readable|letter_cause)[(]' OR object = 'TABLE idem.open_letters'
+		WHERE object ~ '[.](idem_trace|idem_trace_event|idem_find_events|idem_pending_events|readable|letter_cause)[(]'
+			OR object = 'TABLE idem.open_letters'
 	LOOP
 		EXECUTE command;
 	END LOOP;
