@@ -1,6 +1,6 @@
 import io
 import json
-from contextlib import ExitStack, suppress
+from contextlib import suppress
 from dataclasses import replace
 from datetime import timedelta
 from unittest.mock import patch
@@ -11,6 +11,7 @@ from django.core.management import call_command
 from django.db import IntegrityError, ProgrammingError, connections, transaction
 from django.test import TransactionTestCase
 from idem import Message, Response, once
+from idem.testing import deliver
 
 from . import enrollment
 from .models import Payment, Refund, Seat
@@ -40,12 +41,10 @@ def lose_claim():
     Payment.objects.all().delete()
 
 
-def deliver(event, headers=(), **changes):
-    value = json.dumps(event).encode()
-    with ExitStack() as opened:
-        inbox = replace(enrollment.INBOX, connect=lambda: opened.enter_context(enrollment.connect()),
-                        max_attempts=1, **changes)
-        inbox.handle(Message('payments', 0, 0, str(uuid4()).encode(), None, value, list(headers)))
+def message_of(event, headers=()):
+    """For tests of retries and dead letters, which need Inbox.handle: deliver tries once, and raises the error."""
+    value = event if isinstance(event, bytes) else json.dumps(event).encode()
+    return Message('payments', 0, 0, str(uuid4()).encode(), None, value, list(headers))
 
 
 class Bank:
@@ -79,6 +78,11 @@ class Payments(TransactionTestCase):
         response = self.client.post('/payments', body, 'application/json', headers=headers)
         self.assertEqual(response.status_code, status, response.content)
         return response
+
+    def inbox(self, **changes):
+        """Its connections close with the test, so that Django can drop the database."""
+        return replace(enrollment.INBOX, connect=lambda: self.enterContext(enrollment.connect()),
+                       max_attempts=1, **changes)
 
     def check(self, state, calls, charges=1):
         self.assertEqual([payment.state for payment in Payment.objects.all()], [state] if state else [])
@@ -226,37 +230,42 @@ class Payments(TransactionTestCase):
         self.assertRaises(ValueError, answer, 503)
         self.assertEqual([answer(201), answer(200)], [201, 201])
 
-    def test_two_taps_one_seat_and_a_dead_letter(self):
+    def test_two_taps_one_seat_and_a_refund(self):
         self.pay(201, 'tap-1')
         self.pay(201, 'tap-2')
-        events = [('bad', 'not JSON'), *sql('SELECT event_id::text, payload::text FROM idem.test_events()') * 2]
-        with enrollment.connect() as db:
-            inbox = replace(enrollment.INBOX, connect=lambda: db)
-            for offset, (event_id, value) in enumerate(events):
-                inbox.handle(Message('payments', 0, offset, event_id.encode(), None, value.encode(), []))
+        inbox = self.inbox()
+        # The inbox has another database than the events, so deliver needs more than their ids.
+        events = sql('SELECT event_id, topic, payload::text FROM idem.test_events()')
+        outcomes = [deliver(inbox, topic, json.loads(payload), event_id=event_id)
+                    for event_id, topic, payload in events * 2]
+        self.assertEqual(outcomes, ['applied', 'applied', 'duplicate', 'duplicate'])
         self.assertEqual((Seat.objects.count(), Refund.objects.count()), (1, 1))
-        self.assertEqual(sql('SELECT count(*) FROM idem.dead_letter', using='enrollment'), [(1,)])
 
     def test_bad_events_get_no_seat(self):
-        deliver(SEAT | {'payment_id': 1})
-        deliver(SEAT | {'card': {'payment_method_token': 'tok_1'}})
-        deliver(SEAT, [b'payment_method_token', b'tok_1'])
+        inbox = self.inbox()
+        inbox.handle(message_of(b'not JSON'))
+        inbox.handle(message_of(SEAT | {'payment_id': 1}))
+        inbox.handle(message_of(SEAT | {'card': {'payment_method_token': 'tok_1'}}))
+        inbox.handle(message_of(SEAT, [b'payment_method_token', b'tok_1']))
         letters = sql('SELECT value, headers FROM idem.dead_letter', using='enrollment')
-        self.assertEqual((Seat.objects.count(), len(letters)), (0, 3))
+        self.assertEqual((Seat.objects.count(), len(letters)), (0, 4))
         self.assertNotIn('tok_1', str(letters))
+        self.assertEqual(deliver(inbox, 'payments.payment-authorized', SEAT), 'applied')
 
     def test_rollback_by_the_effect_is_no_success(self):
         def roll_back(db, message):
             raise psycopg.Rollback
 
-        deliver(SEAT, effect=roll_back)
+        self.inbox(effect=roll_back).handle(message_of(SEAT))
         self.assertEqual(sql('SELECT count(*) FROM idem.dead_letter', using='enrollment'), [(1,)])
 
     def test_deployment_fault_in_the_orm_makes_no_letter(self):
-        self.assertRaises(ProgrammingError, deliver, SEAT, effect=lambda *_: sql('TABLE missing'))
+        inbox = self.inbox(effect=lambda *_: sql('TABLE missing'))
+        self.assertRaises(ProgrammingError, inbox.handle, message_of(SEAT))
         self.assertEqual(sql('SELECT count(*) FROM idem.dead_letter', using='enrollment'), [(0,)])
 
     def test_deadlock_in_the_orm_is_retried(self):
         statements = ['SELECT 1', 'DO $$ BEGIN RAISE deadlock_detected; END $$']
-        deliver(SEAT, effect=lambda *arguments: (sql(statements.pop()), enrollment.give_seat(*arguments)))
+        inbox = self.inbox(effect=lambda *arguments: (sql(statements.pop()), enrollment.give_seat(*arguments)))
+        inbox.handle(message_of(SEAT))
         self.assertEqual(Seat.objects.count(), 1)

@@ -7,6 +7,7 @@ import { after, beforeEach, test } from 'node:test';
 import express from 'express';
 import pg from 'pg';
 import { createIdem, fromPg } from 'pg-idem';
+import { deliver } from 'pg-idem/testing';
 import { createApp } from '../app.js';
 import { createInbox } from '../parcels.js';
 import { createPayments } from '../payments.js';
@@ -42,11 +43,6 @@ function post(path, key, body) {
 async function column(sql) {
   const { rows } = await pool.query({ text: sql, rowMode: 'array' });
   return rows.flat();
-}
-
-function orderPlaced(offset, id, value) {
-  const headers = { ce_id: id, ce_type: 'order-placed' };
-  return { topic: 'shop.orders', partition: 0, offset, key: null, value: Buffer.from(value), headers };
 }
 
 beforeEach(async () => {
@@ -117,17 +113,20 @@ test('if the bank remembers no keys, only the status query settles such a paymen
 
 test('an event that comes twice packs one parcel', async () => {
   const inbox = createInbox(idem);
-  const event = randomUUID();
-  const order = randomUUID();
+  const { order } = await (await post('/orders', 'key-1', { item: 'tea' })).json();
+  const [eventId] = await column('SELECT event_id FROM idem.test_events()');
 
-  await inbox.handle(orderPlaced(0, event, JSON.stringify({ order })));
-  await inbox.handle(orderPlaced(1, event, JSON.stringify({ order })));
+  assert.equal(await deliver(inbox, { eventId }), 'applied');
+  assert.equal(await deliver(inbox, { eventId }), 'duplicate');
 
   assert.deepEqual(await column('SELECT order_id FROM parcel'), [order]);
 });
 
 test('an event that is no JSON becomes a dead letter', async () => {
-  await createInbox(idem).handle(orderPlaced(0, randomUUID(), 'hello'));
+  const headers = { ce_id: randomUUID(), ce_type: 'order-placed' };
+  const record = { topic: 'shop.orders', partition: 0, offset: 0, key: null, value: 'hello', headers };
+  // deliver would throw the handler's error, and store no dead letter.
+  await createInbox(idem).handle(record);
 
   assert.deepEqual(await column('SELECT state FROM idem.dead_letter'), ['dead']);
 });

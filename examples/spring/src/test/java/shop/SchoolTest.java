@@ -1,5 +1,6 @@
 package shop;
 
+import static idem.Testing.deliver;
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
@@ -11,12 +12,12 @@ import static org.mockito.Mockito.verifyNoInteractions;
 import static org.mockito.Mockito.when;
 import static org.springframework.test.web.servlet.request.MockMvcRequestBuilders.post;
 
+import idem.Inbox.Outcome;
 import idem.Message;
 import java.time.Duration;
 import java.util.List;
 import java.util.UUID;
 import java.util.concurrent.TimeoutException;
-import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.condition.EnabledIfEnvironmentVariable;
@@ -123,9 +124,9 @@ class SchoolTest {
         when(bank.capture(any(), any())).thenReturn(approved("a"), approved("b"));
         pay("one", PURCHASE);
         pay("two", PURCHASE);
-        for (String event : events()) {
-            deliver(event);
-            deliver(event);
+        for (UUID eventId : db.queryForList("SELECT event_id FROM idem.test_events()", UUID.class)) {
+            assertThat(deliver(enrollment.inbox(), eventId)).isEqualTo(Outcome.APPLIED);
+            assertThat(deliver(enrollment.inbox(), eventId)).isEqualTo(Outcome.DUPLICATE);
         }
 
         assertThat(column("SELECT offering_id FROM seat")).containsExactly("sql-101");
@@ -134,7 +135,9 @@ class SchoolTest {
 
     @Test
     void anEventWithCardDataBecomesAMaskedLetter() {
-        deliver("{\"card\": {\"pan\": \"4111\"}}");
+        byte[] value = "{\"card\": {\"pan\": \"4111\"}}".getBytes(UTF_8);
+        // deliver would throw the handler's exception, and store no dead letter.
+        enrollment.inbox().handle(new Message("payments.payment-authorized", 0, 0, "event-1", null, value, List.of()));
 
         assertThat(column("SELECT convert_from(value, 'UTF8') FROM idem.dead_letter WHERE masked"))
             .containsExactly("{\"card\": {\"pan\": \"***\"}}");
@@ -143,13 +146,6 @@ class SchoolTest {
     private MockHttpServletResponse pay(String key, String body) throws Exception {
         return web.perform(post("/payments").header("Authorization", "Bearer token-of-asha")
             .header("Idempotency-Key", key).content(body)).andReturn().getResponse();
-    }
-
-    private void deliver(String event) {
-        byte[] value = event.getBytes(UTF_8);
-        var record = new ConsumerRecord<byte[], byte[]>("payments.payment-authorized", 0, 0, null, value);
-        record.headers().add("ce_id", UUID.nameUUIDFromBytes(value).toString().getBytes(UTF_8));
-        enrollment.inbox().handle(Message.from(record));
     }
 
     private List<String> events() {
