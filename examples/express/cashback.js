@@ -4,6 +4,9 @@ import { NotSent } from 'pg-idem';
 
 const CASHBACK_CENTS = 50;
 
+// The topic's other types.  One that is neither here nor handled becomes a dead letter, so a rolling deploy loses none.
+const IGNORED_TYPES = ['order-shipped', 'order-viewed', 'placed', 'test'];
+
 // The gateway's send makes one request, without retries of its own, and resolves to a receipt.
 export function createCashback(idem, gateway) {
   const sms = idem.call('cashback-sms', { namespace: 'shop/live', timeout: '10s', send });
@@ -30,7 +33,8 @@ export function createCashback(idem, gateway) {
 
   return {
     // Without ordered, a cancellation could overtake the dead letter of its order, and find nothing to take back.
-    inbox: idem.inbox('wallet', { 'order-placed': credit, 'order-cancelled': takeBack }, { ordered: true }),
+    inbox: idem.inbox('wallet', { 'order-placed': credit, 'order-cancelled': takeBack },
+      { ordered: true, ignoredTypes: IGNORED_TYPES }),
     work: (signal) => sms.work({ concurrency: 4, signal }),
     sendDueSms: () => sms.recover(),
   };

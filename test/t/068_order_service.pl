@@ -320,10 +320,20 @@ sub check_cashback
 	$node->value(slurp_file('examples/express/cashback.sql'), 'shop');
 	my $wallet = background($node, 'node', "$folder/express/wallet.js", $kafka->brokers);
 	my ($orders, $order) = split /\|/, $node->value('SELECT count(*), min(order_id::text) FROM orders', 'shop');
+	$node->value("SELECT outbox_emit('shop.orders', '$order', 'order-returned', '{}')", 'shop') foreach 1 .. 2;
 	like($shop->answer_to(key('cancel'), path => "/orders/$order/cancellation", body => ''), qr/^200 $_ /, "Express: a cancellation, replayed: $_")
 	  foreach qw(no yes);
+	my $letters = qq{SELECT string_agg(event_type || ' ' || held, ', ' ORDER BY kafka_offset)
+		FROM idem.open_letters WHERE consumer = 'wallet' AND key = '$order'};
+	wait_until('an unknown type holds the later events of its order', sub {
+		my $seen = $node->value($letters, 'shop');
+		return ($seen eq 'order-returned false, order-returned true, order-cancelled true', $seen);
+	});
+	$node->value((blocks('The cashback of the Express example', 'sql'))[0], 'shop');
 	wait_until('the credit is taken back', sub { return $node->value('SELECT count(*) FROM cashback WHERE amount_cents < 0', 'shop') });
 	is($node->value('SELECT sum(amount_cents) FROM cashback', 'shop'), 50 * ($orders - 1), 'Express: each other order has one cashback');
+	is($node->value(q{SELECT string_agg(value, ', ') FROM idem.open_letters WHERE consumer = 'wallet'}, 'shop'),
+		'hello', 'Express: the discard of the upgrade notes leaves only the record that is no event');
 	wait_to_hear($wallet, "(?:SMS to customer.*?){$orders}");
 	$wallet->{process}->signal('TERM');
 	is(exit_status($wallet->{process}), 0, 'Express: SIGTERM ends the wallet');
@@ -337,6 +347,8 @@ sub check_cashback
 		sub { return scalar slurp_file($node->logfile) =~ /(?:function idem_copy_reason\(\) does not exist.*){2}/s });
 	$node->value('ALTER FUNCTION missing RENAME TO idem_copy_reason', 'shop');
 	$node->value(q{DELETE FROM idem.dead_letter WHERE consumer = 'wallet'}, 'shop');
+	# The release of a held letter leaves a counter without attempts.
+	$node->value(q{DELETE FROM idem.inbox_attempt WHERE consumer = 'wallet' AND attempts = 0}, 'shop');
 	return;
 }
 

@@ -5,6 +5,7 @@ import { after, beforeEach, describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
 import { createIdem, fromPg } from 'pg-idem';
+import { deliver } from 'pg-idem/testing';
 import { createCashback } from '../cashback.js';
 import { Orders } from '../orders.js';
 
@@ -14,6 +15,7 @@ const orders = new Orders(idem);
 const { rows: [{ missing }] } = await pool.query("SELECT to_regclass('cashback') IS NULL AS missing");
 
 let order;
+let placed;
 let notified;
 let failure;
 const { inbox, sendDueSms, work } = createCashback(idem, {
@@ -24,6 +26,7 @@ const { inbox, sendDueSms, work } = createCashback(idem, {
   },
 });
 
+// For tests of dead letters, which need inbox.handle: deliver throws the handler's error instead of storing one.
 function event(offset, type) {
   const headers = { ce_id: `${order}:${type}`, ce_type: type };
   return { topic: 'shop.orders', partition: 0, offset, key: order, value: JSON.stringify({ order }), headers };
@@ -45,13 +48,15 @@ describe('the cashback', { skip: missing && 'the database lacks cashback.sql' },
   beforeEach(async () => {
     await pool.query('SELECT idem.test_reset()');
     order = JSON.parse((await orders.place(42, 'key-1', Buffer.from('{}'))).body).order;
+    const { rows } = await pool.query('SELECT event_id FROM idem.test_events()');
+    placed = { eventId: rows[0].event_id };
     notified = [];
     failure = undefined;
   });
 
   test('an event that comes twice gives one credit and one SMS', async () => {
-    for (const offset of [0, 1]) {
-      await inbox.handle(event(offset, 'order-placed'));
+    for (const outcome of ['applied', 'duplicate']) {
+      assert.equal(await deliver(inbox, placed), outcome);
       await sendDueSms();
     }
 
@@ -59,12 +64,29 @@ describe('the cashback', { skip: missing && 'the database lacks cashback.sql' },
     assert.deepEqual(notified, ['42']);
   });
 
-  test('an event of a type that it does not know is skipped', async () => {
-    assert.deepEqual(await inbox.handleBatch([event(0, 'test'), event(1, 'order-returned')]), ['skipped', 'skipped']);
+  test('an event of an ignored type is skipped', async () => {
+    for (const eventType of ['order-shipped', 'order-viewed', 'placed', 'test']) {
+      assert.equal(await deliver(inbox, { eventType, payload: { order }, key: order }), 'skipped');
+    }
+
+    assert.deepEqual(await entries(), []);
+  });
+
+  test('an event of an unknown type becomes a dead letter, and holds the later events of its order', async () => {
+    await deliver(inbox, placed);
+    await inbox.handle(event(1, 'order-returned'));
+    await inbox.handle(event(2, 'order-cancelled'));
+
+    const { rows } = await pool.query('SELECT event_type, held FROM idem.open_letters ORDER BY kafka_offset');
+    assert.deepEqual(rows, [
+      { event_type: 'order-returned', held: false },
+      { event_type: 'order-cancelled', held: true },
+    ]);
+    assert.deepEqual(await entries(), [50]);
   });
 
   test('an SMS that the gateway has refused goes out later', { timeout: 180_000 }, async (t) => {
-    await inbox.handle(event(0, 'order-placed'));
+    await deliver(inbox, placed);
     for (failure of [new TypeError('fetch failed', { cause: { code: 'ECONNREFUSED' } }), { status: 429 }]) {
       await sendDueSms();
       assert.equal(await smsOutcome(), 'IN_PROGRESS');
@@ -82,7 +104,7 @@ describe('the cashback', { skip: missing && 'the database lacks cashback.sql' },
   });
 
   test('an SMS that may be out becomes UNKNOWN', async () => {
-    await inbox.handle(event(0, 'order-placed'));
+    await deliver(inbox, placed);
     failure = new TypeError('fetch failed', { cause: { code: 'ECONNRESET' } });
     await sendDueSms();
 
