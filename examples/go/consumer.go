@@ -2,10 +2,13 @@ package main
 
 import (
 	"context"
+	"errors"
 	"log"
 	"time"
 
-	"github.com/segmentio/kafka-go"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
 	"shop/internal/idem"
@@ -14,44 +17,62 @@ import (
 // consume gives the inbox the messages of a topic and its requeued letters, until ctx is done or
 // the deployment needs a repair.
 func consume(ctx context.Context, brokers []string, topic string, inbox *idem.Inbox) error {
-	reader := kafka.NewReader(kafka.ReaderConfig{
-		Brokers:               brokers,
-		Topic:                 topic,
-		GroupID:               inbox.Consumer,
-		StartOffset:           kafka.FirstOffset,
-		WatchPartitionChanges: true,
-		MaxWait:               time.Second,
-		ErrorLogger:           log.Default(),
-	})
-	defer func() {
-		if err := reader.Close(); err != nil {
-			log.Printf("leaving the group: %v", err)
-		}
-	}()
+	client, err := kgo.NewClient(
+		kgo.SeedBrokers(brokers...),
+		kgo.ConsumeTopics(topic),
+		kgo.ConsumerGroup(inbox.Consumer),
+		kgo.DisableAutoCommit(), // also at a rebalance and in Close
+		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+		kgo.Balancers(compatibleBalancer{kgo.RangeBalancer()}),
+		kgo.MetadataMaxAge(5*time.Second), // how soon a new partition is found
+		kgo.KeepRetryableFetchErrors(),    // or a missing topic would not be logged
+		kgo.WithLogger(kgo.BasicLogger(log.Writer(), kgo.LogLevelWarn, nil)),
+	)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
 
 	group, ctx := errgroup.WithContext(ctx)
-	group.Go(func() error { return applyMessages(ctx, reader, inbox) })
+	group.Go(func() error { return applyMessages(ctx, client, inbox) })
 	group.Go(func() error { return applyRequeued(ctx, inbox) })
 	return group.Wait()
 }
 
-func applyMessages(ctx context.Context, reader *kafka.Reader, inbox *idem.Inbox) error {
+// compatibleBalancer lets consumers that use kafka-go share the group. Their leader can't read a later version.
+type compatibleBalancer struct{ kgo.GroupBalancer }
+
+func (compatibleBalancer) JoinGroupMetadata(topics []string, _ map[string][]int32, _ int32) []byte {
+	return (&kmsg.ConsumerMemberMetadata{Version: 0, Topics: topics}).AppendTo(nil)
+}
+
+func applyMessages(ctx context.Context, client *kgo.Client, inbox *idem.Inbox) error {
 	for {
-		// Not ReadMessage, which commits the offset before the message is applied.
-		record, err := reader.FetchMessage(ctx)
-		if err != nil {
+		// A rebalance takes back only the records that are not polled yet, so poll one at a time.
+		fetches := client.PollRecords(ctx, 1)
+		for _, record := range fetches.Records() {
+			// Never go on after an error: the next offset that is committed would cover this message too.
+			if err := inbox.Handle(ctx, messageOf(record)); err != nil {
+				return err
+			}
+			if err := client.CommitRecords(ctx, record); err != nil {
+				log.Printf("committing an offset: %v; its message may come again", err)
+			}
+		}
+		for _, failure := range fetches.Errors() {
+			// A topic that was deleted and created again has a new id.
+			if errors.Is(failure.Err, kerr.UnknownTopicID) || errors.Is(failure.Err, kerr.InconsistentTopicID) {
+				client.PurgeTopicsFromClient(failure.Topic)
+				client.AddConsumeTopics(failure.Topic)
+			}
+		}
+		if fetches.Empty() {
 			if err := idem.Sleep(ctx, time.Second); err != nil {
 				return err
 			}
-			log.Printf("fetching a message: %v; trying again", err)
-			continue
 		}
-		// Never go on after an error: the next offset that is committed would cover this message too.
-		if err := inbox.Handle(ctx, messageOf(record)); err != nil {
-			return err
-		}
-		if err := reader.CommitMessages(ctx, record); err != nil {
-			log.Printf("committing an offset: %v; its message may come again", err)
+		if err := fetches.Err(); err != nil {
+			log.Printf("fetching messages: %v", err)
 		}
 	}
 }
@@ -67,10 +88,10 @@ func applyRequeued(ctx context.Context, inbox *idem.Inbox) error {
 	}
 }
 
-func messageOf(record kafka.Message) idem.Message {
+func messageOf(record *kgo.Record) idem.Message {
 	message := idem.Message{
 		Topic:     record.Topic,
-		Partition: record.Partition,
+		Partition: int(record.Partition),
 		Offset:    record.Offset,
 		Key:       record.Key,
 		Value:     record.Value,

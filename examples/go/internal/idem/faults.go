@@ -19,14 +19,14 @@ var (
 )
 
 // A fault is a kind of error, as in "How faults are treated" (docs/packages.md).
-type fault int
+type fault string
 
 const (
-	other      fault = iota
-	transient        // passes by itself
-	doubtful         // may be caused by the message or by the environment
-	deployment       // needs a repair, such as a missing grant
-	malformed        // is caused by the message
+	other      fault = "other"
+	transient  fault = "transient"  // passes by itself
+	doubtful   fault = "doubtful"   // may be caused by the message or by the environment
+	deployment fault = "deployment" // needs a repair, such as a missing grant
+	malformed  fault = "malformed"  // is caused by the message
 )
 
 func classify(err error) fault {

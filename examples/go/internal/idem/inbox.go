@@ -166,8 +166,12 @@ func (in *Inbox) count(ctx context.Context, m Message, cause error, maxAttempts 
 		FROM inbox_fail($1::text, $2::text, $3::integer, $4::bigint, $5::text, event_id => $6::bytea,
 			key => $7::bytea, value => $8::bytea, headers => $9::bytea[], max_attempts => $10::integer)`
 
+	class := serverError(cause).Code // idem.open_letters shows it as the cause
+	if class == "" {
+		class = string(classify(cause))
+	}
 	// The error may quote bytes of the message that are no valid text.
-	reason := strings.ToValidUTF8(strings.ReplaceAll(cause.Error(), "\x00", "?"), "?")
+	reason := class + ": " + strings.ToValidUTF8(strings.ReplaceAll(cause.Error(), "\x00", "?"), "?")
 	err = in.DB.Transact(ctx, func(ctx context.Context, tx *Tx) error {
 		return tx.conn.QueryRow(ctx, sql, in.Consumer, m.Topic, m.Partition, m.Offset, reason,
 			m.EventID, m.Key, m.Value, m.Headers, maxAttempts).Scan(&dead, &pause)

@@ -75,8 +75,8 @@ func (c *Call[Result]) claimStale(ctx context.Context, skip int) (claimed claim,
 			return tx.guard(ctx, func() error { return c.Unknown(ctx, tx, claimed.Attempt) })
 		}
 		// It raises ID002 just before the window ends. A later run then makes the record UNKNOWN.
-		return tx.Exec(ctx, "SELECT idem_before_call($1::text, $2::text, $3::bigint, $4::interval)",
-			claimed.Principal, claimed.Key, claimed.number, c.Timeout)
+		return tx.Exec(ctx, "SELECT idem_before_call($1::text, $2::text, $3::bigint, $4::interval, $5::interval)",
+			claimed.Principal, claimed.Key, claimed.number, c.Timeout, c.DedupWindow)
 	})
 	return claimed, err
 }
