@@ -178,6 +178,7 @@ like($skipped, qr{^0 .*'e-0' from shop\.orders/0/0 is a dead letter}s, 'run agai
 unlike($skipped, qr/deadly/, 'and prints no payload');
 like(skip_message(0), qr/^1 .*next message is at offset 1, not 0/s, 'once more, it does not skip the next one');
 is($node->value($letters), $letter, 'there is one letter, with all bytes and headers');
+is($node->value(q{SELECT cause FROM idem.open_letters WHERE consumer = 'wallet'}), 'Skipped', 'and a cause of its own');
 
 my $consumer = readme_consumer('shop.orders', $group, $deadly, $session);
 reach($consumer, $effects, 'after', 'the consumer goes on behind the message');

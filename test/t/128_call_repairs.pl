@@ -142,4 +142,15 @@ like($cancelled->{error}, qr/too late for tenant-7 1$/m, 'the cancellation of a 
 is($node->value(q{SELECT response_status, count(*) FROM idem.idempotency WHERE principal_id = 'tenant-7' GROUP BY 1 ORDER BY 1}),
 	"410|99\n|2", 'and cancels the others of that batch');
 
+# The recovery of docs/other-languages.md, after evidence has cleared a record's window.
+my ($payments, $first, $second) = blocks('A call in SQL', 'sql');
+my ($recovery) = blocks('Recovery in SQL', 'sql');
+$node->safe_psql('postgres', "$payments$first\\set approved 0\n\\set declined 1\n$second");
+$node->value(q{UPDATE idem.idempotency SET call_deadline = now() - interval '1 hour' WHERE principal_id = 'asha'});
+$operator->query(q{SELECT idem_withdraw('asha', 'key-2', 'wrong', evidence => '{"charges": 0}')});
+$node->safe_psql('postgres', $recovery);
+$node->value(q{UPDATE idem.idempotency SET lease_expires_at = '2000-01-01' WHERE principal_id = 'asha'});
+is($node->value(q{SELECT idempotency_key, run FROM idem_claim_stale('payment')}), 'key-2|t',
+	'a repaired call that recovery has left without an answer is made again');
+
 done_testing();
