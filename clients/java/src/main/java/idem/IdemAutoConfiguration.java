@@ -1,15 +1,13 @@
 package idem;
 
-import idem.internal.common.Fault;
-import idem.internal.common.Messages;
 import idem.internal.common.MicrometerTracing;
-import idem.internal.common.Shutdown;
 import idem.internal.inbox.ConsumerMonitor;
 import idem.internal.inbox.ConsumerMonitors;
 import idem.internal.inbox.InboxName;
-import idem.internal.listener.ContainerRoute;
 import idem.internal.listener.ContainerRoutes;
-import idem.internal.listener.RequeuedLetters;
+import idem.internal.listener.InboxLifecycle;
+import idem.internal.listener.RetryPolicy;
+import idem.internal.requests.CallLifecycle;
 import idem.internal.transactions.SharedState;
 import idem.internal.web.IdempotentAdapter;
 import idem.internal.web.PlacementCheck;
@@ -24,9 +22,6 @@ import java.util.Objects;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
 import org.apache.commons.logging.LogFactory;
-import org.apache.kafka.clients.consumer.Consumer;
-import org.apache.kafka.clients.consumer.ConsumerRecord;
-import org.apache.kafka.clients.consumer.ConsumerRecords;
 import org.springframework.beans.factory.BeanFactory;
 import org.springframework.beans.factory.BeanFactoryUtils;
 import org.springframework.beans.factory.ListableBeanFactory;
@@ -39,24 +34,13 @@ import org.springframework.boot.autoconfigure.condition.ConditionalOnWebApplicat
 import org.springframework.context.ApplicationContext;
 import org.springframework.context.ApplicationListener;
 import org.springframework.context.ConfigurableApplicationContext;
-import org.springframework.context.SmartLifecycle;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
-import org.springframework.context.event.ContextClosedEvent;
 import org.springframework.context.event.ContextRefreshedEvent;
-import org.springframework.core.Ordered;
 import org.springframework.http.ResponseEntity;
 import org.springframework.kafka.listener.AfterRollbackProcessor;
-import org.springframework.kafka.listener.BatchListenerFailedException;
 import org.springframework.kafka.listener.CommonErrorHandler;
-import org.springframework.kafka.listener.DefaultAfterRollbackProcessor;
-import org.springframework.kafka.listener.DefaultErrorHandler;
-import org.springframework.kafka.listener.FailedRecordProcessor;
-import org.springframework.kafka.listener.MessageListenerContainer;
-import org.springframework.kafka.support.serializer.DeserializationException;
 import org.springframework.transaction.PlatformTransactionManager;
-import org.springframework.util.backoff.BackOff;
-import org.springframework.util.backoff.FixedBackOff;
 import org.springframework.util.function.SingletonSupplier;
 import org.springframework.web.bind.annotation.ExceptionHandler;
 import org.springframework.web.bind.annotation.RestControllerAdvice;
@@ -117,12 +101,14 @@ public class IdemAutoConfiguration {
 
     @Bean
     InboxLifecycle idemInboxLifecycle(ListableBeanFactory beans) {
-        return new InboxLifecycle(beans);
+        return new InboxLifecycle(() -> sharedStates(beans));
     }
 
+    /** It leaves out the calls of a parent context, which goes on. */
     @Bean
     CallLifecycle idemCallLifecycle(ApplicationContext context) {
-        return new CallLifecycle(context);
+        return new CallLifecycle(context,
+            () -> context.getBeansOfType(Idem.class).values().stream().map(Idem::shared).filter(Objects::nonNull));
     }
 
     /** By type, since injection leaves out a bean that is no default candidate. A mock of Idem has none. */
@@ -218,60 +204,18 @@ public class IdemAutoConfiguration {
     @Configuration(proxyBeanMethods = false)
     @ConditionalOnClass(CommonErrorHandler.class)
     static class Redelivery {
-        private static final BackOff FOR_EVER = new FixedBackOff(1000, FixedBackOff.UNLIMITED_ATTEMPTS);
-        private static final BackOff NO_RETRY = new FixedBackOff(0, 0);
-
+        /** spring-kafka names the handler's logger after its class, so this subclass keeps the released name. */
         @Bean
         @ConditionalOnMissingBean
         CommonErrorHandler idemErrorHandler() {
-            return neverSkippingUnhandled(new DefaultErrorHandler() {
-                /** The backoff function applies to a batch only if the exception names one of its records. */
-                @Override
-                public void handleBatch(Exception error, ConsumerRecords<?, ?> records, Consumer<?, ?> consumer,
-                        MessageListenerContainer container, Runnable listener) {
-                    boolean blamesFirst = mustNotSkip(error) && !Fault.has(error, BatchListenerFailedException.class);
-                    Exception named = blamesFirst ? new BatchListenerFailedException("it must wait", error, 0) : error;
-                    super.handleBatch(named, records, consumer, container, listener);
-                }
-            });
+            return RetryPolicy.neverSkippingUnhandled(new RetryPolicy.ErrorHandler() { });
         }
 
         /** With Kafka transactions, this one has the last word. */
         @Bean
         @ConditionalOnMissingBean(AfterRollbackProcessor.class)
         AfterRollbackProcessor<Object, Object> idemAfterRollbackProcessor() {
-            return neverSkippingUnhandled(new DefaultAfterRollbackProcessor<>());
-        }
-
-        /** By default, spring-kafka skips a record after ten failures, and for some causes at once. */
-        private static <T extends FailedRecordProcessor> T neverSkippingUnhandled(T processor) {
-            processor.addRetryableExceptions(Unhandled.class, Unavailable.class, DeserializationException.class);
-            processor.setBackOffFunction(Redelivery::backOffAfter);
-            return processor;
-        }
-
-        /** A listener may use the database before it calls consume, as when it looks up a tenant. */
-        private static boolean mustNotSkip(Exception error) {
-            return Fault.has(error, Unhandled.class) || Fault.has(error, Unavailable.class)
-                || Fault.isOutage(error) && ContainerRoute.currentMayHaveInbox();
-        }
-
-        /** Null stands for spring-kafka's default. */
-        private static BackOff backOffAfter(ConsumerRecord<?, ?> record, Exception error) {
-            if (mustNotSkip(error)) {
-                LogFactory.getLog("idem").warn("%s/%d/%d: %s in the listener; trying again each second"
-                    .formatted(record.topic(), record.partition(), record.offset(), Fault.nameOf(error)));
-                return FOR_EVER;
-            }
-            if (!Fault.has(error, DeserializationException.class)) {
-                return null;
-            }
-            boolean hasId = record.headers().lastHeader("ce_id") != null;
-            if (!(hasId ? ContainerRoute.currentHasInbox() : ContainerRoute.currentHasKnownInbox())) {
-                return NO_RETRY;
-            }
-            LogFactory.getLog("idem").error(Messages.describeUnreadable(record) + "; waiting for a repair");
-            return FOR_EVER;
+            return RetryPolicy.afterRollbackProcessor();
         }
     }
 
@@ -286,86 +230,6 @@ public class IdemAutoConfiguration {
         @Bean
         ApplicationListener<ContextRefreshedEvent> idemGroupCheck(ContainerRoutes routes) {
             return event -> routes.checkGroups();
-        }
-    }
-
-    /** Ends recovery as soon as the context begins to close, and waits for its calls before any bean is destroyed. */
-    static class CallLifecycle implements SmartLifecycle, ApplicationListener<ContextClosedEvent>, Ordered {
-        /** After the listeners and the web server, which stop meanwhile, and before executors and clients. */
-        private static final int PHASE = DEFAULT_PHASE - 4096;
-
-        private final ApplicationContext context;
-        private volatile boolean running;
-
-        CallLifecycle(ApplicationContext context) {
-            this.context = context;
-        }
-
-        @Override
-        public void onApplicationEvent(ContextClosedEvent event) {
-            if (context.equals(event.getApplicationContext())) {    // a child's events arrive too
-                shutdowns().forEach(Shutdown::begin);
-            }
-        }
-
-        @Override
-        public int getOrder() {
-            return HIGHEST_PRECEDENCE;
-        }
-
-        @Override
-        public int getPhase() {
-            return PHASE;
-        }
-
-        @Override
-        public void start() {
-            running = true;
-        }
-
-        @Override
-        public void stop() {
-            running = false;
-            shutdowns().forEach(Shutdown::awaitJobs);
-        }
-
-        @Override
-        public boolean isRunning() {
-            return running;
-        }
-
-        /** Not those of a parent context, which goes on. */
-        private Stream<Shutdown> shutdowns() {
-            return context.getBeansOfType(Idem.class).values().stream()
-                .map(Idem::shared).filter(Objects::nonNull).map(SharedState::shutdown);
-        }
-    }
-
-    /** Its phase stops first. An inbox in its backoff would hold up the listeners, and the web server after them. */
-    static class InboxLifecycle implements SmartLifecycle {
-        private final ListableBeanFactory beans;
-        private volatile boolean running;
-
-        InboxLifecycle(ListableBeanFactory beans) {
-            this.beans = beans;
-        }
-
-        @Override
-        public void start() {
-            running = true;
-            sharedStates(beans).forEach(shared -> shared.inboxPauses().allow());
-        }
-
-        @Override
-        public void stop() {
-            running = false;
-            sharedStates(beans).forEach(shared -> shared.inboxPauses().end());
-            sharedStates(beans).forEach(shared -> RequeuedLetters.of(shared).awaitOpenSteps());
-        }
-
-        @Override
-        public boolean isRunning() {
-            return running;
         }
     }
 }

@@ -1,5 +1,8 @@
 package idem;
 
+import static com.tngtech.archunit.base.DescribedPredicate.not;
+import static com.tngtech.archunit.core.domain.JavaClass.Predicates.belongToAnyOf;
+import static com.tngtech.archunit.core.domain.JavaClass.Predicates.resideInAPackage;
 import static com.tngtech.archunit.lang.syntax.ArchRuleDefinition.noClasses;
 import static com.tngtech.archunit.library.Architectures.layeredArchitecture;
 import static com.tngtech.archunit.library.dependencies.SlicesRuleDefinition.slices;
@@ -8,11 +11,15 @@ import com.tngtech.archunit.core.domain.JavaClasses;
 import com.tngtech.archunit.core.importer.ClassFileImporter;
 import com.tngtech.archunit.core.importer.ImportOption;
 import org.junit.jupiter.api.Test;
+import org.springframework.kafka.listener.AfterRollbackProcessor;
+import org.springframework.kafka.listener.CommonErrorHandler;
 
 /** The layers of clients/README.md. */
 class PartsTest {
-    private static final JavaClasses PARTS = new ClassFileImporter()
-        .withImportOption(new ImportOption.DoNotIncludeTests()).importPackages("idem.internal");
+    private static final String CONTAINERS = "org.springframework.kafka.listener..";
+    private static final JavaClasses ALL = new ClassFileImporter()
+        .withImportOption(new ImportOption.DoNotIncludeTests()).importPackages("idem");
+    private static final JavaClasses PARTS = ALL.that(resideInAPackage("idem.internal.."));
 
     @Test
     void thePartsHaveNoCycle() {
@@ -41,6 +48,13 @@ class PartsTest {
     @Test
     void onlyTheListenersPartKnowsContainers() {
         noClasses().that().resideOutsideOfPackage("idem.internal.listener")
-            .should().dependOnClassesThat().resideInAPackage("org.springframework.kafka.listener..").check(PARTS);
+            .should().dependOnClassesThat().resideInAPackage(CONTAINERS).check(PARTS);
+    }
+
+    @Test
+    void theApiAndItsAutoConfigurationKnowOnlyTheTypesOfTwoBeans() {
+        var beanTypes = belongToAnyOf(CommonErrorHandler.class, AfterRollbackProcessor.class);
+        noClasses().that().resideInAPackage("idem")
+            .should().dependOnClassesThat(resideInAPackage(CONTAINERS).and(not(beanTypes))).check(ALL);
     }
 }

@@ -64,17 +64,17 @@ public final class ContainerRoute extends LetterRoute {
     }
 
     /** Whether this thread's listener has used an inbox, or takes records and holds one. */
-    public static boolean currentHasInbox() {
+    static boolean currentHasInbox() {
         return current().orElse(null) instanceof ContainerRoute route
             && (route.takesRecords && !route.heldNames.isEmpty() || route.knownInbox().isPresent());
     }
 
-    public static boolean currentHasKnownInbox() {
+    static boolean currentHasKnownInbox() {
         return current().orElse(null) instanceof ContainerRoute route && route.knownInbox().isPresent();
     }
 
     /** Also if it holds only Idem. That is enough for a check, or for a wait that ends by itself. */
-    public static boolean currentMayHaveInbox() {
+    static boolean currentMayHaveInbox() {
         return current().orElse(null) instanceof ContainerRoute route && !route.names().isEmpty();
     }
 

@@ -78,7 +78,7 @@ public final class RequeuedLetters {
     }
 
     /** Gives the letters that are being applied a few seconds to finish, with their hooks. */
-    public void awaitOpenSteps() {
+    void awaitOpenSteps() {
         try {
             if (openSteps.writeLock().tryLock(GRACE_PERIOD.toMillis(), TimeUnit.MILLISECONDS)) {
                 openSteps.writeLock().unlock();

@@ -1,0 +1,34 @@
+package idem.internal.listener;
+
+import idem.internal.transactions.SharedState;
+import java.util.function.Supplier;
+import java.util.stream.Stream;
+import org.springframework.context.SmartLifecycle;
+
+/** Its phase stops first. An inbox in its backoff would hold up the listeners, and the web server after them. */
+public final class InboxLifecycle implements SmartLifecycle {
+    private final Supplier<Stream<SharedState>> databases;
+    private volatile boolean running;
+
+    public InboxLifecycle(Supplier<Stream<SharedState>> databases) {
+        this.databases = databases;
+    }
+
+    @Override
+    public void start() {
+        running = true;
+        databases.get().forEach(shared -> shared.inboxPauses().allow());
+    }
+
+    @Override
+    public void stop() {
+        running = false;
+        databases.get().forEach(shared -> shared.inboxPauses().end());
+        databases.get().forEach(shared -> RequeuedLetters.of(shared).awaitOpenSteps());
+    }
+
+    @Override
+    public boolean isRunning() {
+        return running;
+    }
+}
