@@ -8,6 +8,7 @@ from unittest.mock import patch
 import psycopg
 import pytest
 from databases import administer, database_with_idem
+from stacks import django
 
 SCHEMA = """
 CREATE TABLE effect (id uuid PRIMARY KEY, callback text NOT NULL, ref text NOT NULL CHECK (ref <> 'invalid'));
@@ -26,3 +27,9 @@ def database():
         administer(SCHEMA, name)
         with patch.dict(os.environ, PGDATABASE=name, PYTHONPATH=str(Path(__file__).parents[1])):
             yield
+
+
+@pytest.fixture
+def stack():
+    yield django()
+    django().connection.close()

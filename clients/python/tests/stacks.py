@@ -3,6 +3,7 @@
 import os
 import uuid
 from contextlib import asynccontextmanager, contextmanager, nullcontext, suppress
+from functools import cache
 
 import idem
 import psycopg
@@ -204,3 +205,9 @@ STACKS = {
     'flask': lambda: Flask('psycopg'),
     'async-fastapi': lambda: FastAPI('asyncpg'),
 }
+
+
+@cache
+def django():
+    """The one that all tests share, since a process can configure Django only once."""
+    return Django(pool={'min_size': 2, 'max_size': 2, 'timeout': 60})

@@ -1,42 +1,16 @@
 """Batches, and what consume checks before it reads.  test/t/110_consumers.pl has consume on Kafka."""
 
 import asyncio
-import random
 from unittest.mock import Mock, patch
 
 import idem
 import idem.sqlalchemy
+from consumers import STATE, effect, message, random_messages
+from customers import Customer, CustomerCase, credit
 from idem._inbox.consumer import ConsumerLoop
 from idem.runtime import run_blocking
 from sqlalchemy import orm, text
-from test_package import ASYNC_DATABASE, DATABASE, Case, async_nothing, nothing, sql
-from test_sessions import Customer, CustomerCase, credit
-
-STATE = """
-SELECT ARRAY(SELECT ref FROM effect ORDER BY callback::integer),
-    ARRAY(SELECT event_id::text FROM idem.inbox ORDER BY 1),
-    ARRAY(SELECT (event_id, kafka_offset, attempts, left(error, 40))::text FROM idem.dead_letter ORDER BY 1),
-    (SELECT count(*) FROM idem.inbox_attempt)"""
-
-
-def message(offset, event_id, value='good', event_type='paid', partition=0):
-    return idem.Message('t', partition, offset, event_id, None, value.encode(), {'ce_type': event_type})
-
-
-def effect(db, received):
-    db.execute('INSERT INTO effect SELECT gen_random_uuid(), count(*), %s FROM effect', [received.value.decode()])
-    if received.value == b'malformed':
-        raise ValueError
-    if received.value == b'rollback':
-        db.execute('ROLLBACK')
-
-
-def random_messages(seed):
-    draw = random.Random(seed)
-    values = ['invalid', 'malformed', 'rollback', None, 'no type'] * (seed % 2) + ['good'] * 15 + ['other'] * 3
-    kinds = enumerate(draw.choices(values, k=draw.randrange(12)))
-    return [message(n, kind and f'e{draw.randrange(8)}', kind if kind != 'good' and kind else f'good {n}',
-                    {'other': 'refunded', 'no type': ''}.get(kind, 'paid')) for n, kind in kinds]
+from support import ASYNC_DATABASE, DATABASE, Case, async_nothing, nothing, sql
 
 
 class Batches(Case):

@@ -7,11 +7,10 @@ from unittest.mock import AsyncMock, Mock, patch
 
 import idem
 import pytest
+from calls import RECORDS, STATES, make_unknown, schedule, sms
+from consumers import message
 from stand_in import client_with
-from test_batches import message
-from test_package import ASYNC_DATABASE, async_nothing, payment, sql
-from test_work import RECORDS, STATES, empty_tables, schedule, sms, wait_until  # noqa: F401
-from test_work_faults import make_unknown
+from support import ASYNC_DATABASE, async_nothing, empty_tables, payment, sql, wait_until  # noqa: F401
 
 
 async def await_cancelled(*_):

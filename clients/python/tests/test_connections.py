@@ -5,17 +5,14 @@ import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext, suppress
-from functools import cache
 from itertools import product
 from pathlib import Path
 from unittest.mock import Mock, patch
 
 import idem
 import psycopg
-from stacks import Django
-from test_package import ASYNC_DATABASE, CREATED, DATABASE, MESSAGE, Case, nothing, payment, sql, watchdog_period
-
-WRITE = "INSERT INTO effect VALUES (gen_random_uuid(), 'work', '')"
+from stacks import django
+from support import ASYNC_DATABASE, CREATED, DATABASE, MESSAGE, WRITE, Case, nothing, payment, sql, watchdog_period
 
 WITHOUT_THE_ADAPTER = """
 import os, sys
@@ -25,7 +22,7 @@ from unittest.mock import Mock
 import idem
 from django.conf import settings
 from django.db import connections, transaction
-from test_package import payment
+from support import payment
 
 settings.configure(DATABASES={'default': {'ENGINE': 'django.db.backends.postgresql', 'NAME': os.environ['PGDATABASE']}})
 lent = set()
@@ -41,11 +38,6 @@ try:
 except ExceptionGroup:
     print(sorted(db.closed for db in lent), 'idem.django' in sys.modules)
 """
-
-
-@cache
-def django():
-    return Django(pool={'min_size': 2, 'max_size': 2, 'timeout': 60})
 
 
 class Handles(Case):

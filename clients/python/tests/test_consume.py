@@ -15,39 +15,11 @@ from unittest.mock import Mock, patch
 import idem
 import idem.sqlalchemy
 import pytest
+from consumers import LETTERS, consume, effect, effects, message, requeue
 from django.db import DatabaseError
-from idem._common.warnings import warn_once
 from sqlalchemy import NullPool, create_engine, event, orm
 from stand_in import client_with
-from test_batches import effect, message
-from test_connections import django
-from test_package import ASYNC_DATABASE, DATABASE, sql
-
-LETTERS = 'SELECT state FROM idem.dead_letter ORDER BY kafka_offset'
-
-
-@pytest.fixture(autouse=True)
-def empty_tables():
-    sql('SELECT idem.test_reset(); DELETE FROM effect')
-    warn_once.cache_clear()
-
-
-def consume(inbox, messages, until, topics=('t',), **options):
-    deadline = time.monotonic() + 60
-    with patch('idem._inbox.kafka.confluent.ConfluentClient', client_with(messages)):
-        inbox.consume({}, topics, stop=Mock(is_set=lambda: until() or time.monotonic() > deadline), **options)
-    assert until()
-
-
-def effects():
-    return [ref for ref, in sql('SELECT ref FROM effect ORDER BY callback::integer')]
-
-
-def requeue(*letters):
-    for offset, (topic, event_type) in enumerate(letters):
-        sql(f"SELECT inbox_fail('c', '{topic}', 0, {offset}, 'bug', 'e{offset}', value => '{topic} {event_type}',"
-            f" headers => '{{ce_type,{event_type}}}', max_attempts => 1)")
-    sql("SELECT inbox_requeue('c')")
+from support import ASYNC_DATABASE, DATABASE, empty_tables, sql  # noqa: F401
 
 
 def test_takes_only_its_own_letters():
@@ -106,12 +78,6 @@ def test_cancellation_lets_the_step_finish():
     with patch('idem._inbox.kafka.aio.AioClient', client), pytest.raises(asyncio.CancelledError):
         asyncio.run(main())
     assert effects() == ['done']
-
-
-@pytest.fixture
-def stack():
-    yield django()
-    django().connection.close()
 
 
 @patch('idem._inbox.stopping.GRACE_SECONDS', 0)

@@ -12,7 +12,7 @@ import pytest
 from idem.testing import deliver
 from sqlalchemy import NullPool
 from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
-from test_package import ASYNC_DATABASE, DATABASE, sql
+from support import ASYNC_DATABASE, DATABASE, sql
 
 LEFT = """
 SELECT (SELECT count(*) FROM effect) + (SELECT count(*) FROM idem.inbox) + (SELECT count(*) FROM idem.inbox_attempt)

@@ -21,9 +21,9 @@ import idem.testing
 import psycopg
 import pytest
 from docstrings import examples_of, run_example
+from stacks import django
 from stand_in import client_with
-from test_connections import django
-from test_package import ASYNC_DATABASE, DATABASE, sql
+from support import ASYNC_DATABASE, DATABASE, sql
 
 TABLES = """
 SELECT idem.test_reset();

@@ -5,8 +5,8 @@ from unittest.mock import Mock
 
 import idem
 import pytest
-from test_package import DATABASE, sql
-from test_work import END_LEASES, empty_tables, sms  # noqa: F401
+from calls import END_LEASES, sms
+from support import DATABASE, empty_tables, sql  # noqa: F401
 
 
 def hours_until(column):

@@ -12,6 +12,7 @@ import idem.testing
 import pytest
 from fastapi import Depends, FastAPI, Form, Header, Request, Response, UploadFile
 from fastapi.testclient import TestClient
+from listings import ROOT
 from pydantic import BaseModel
 from sqlalchemy import NullPool, create_engine
 from sqlalchemy.dialects import registry
@@ -19,8 +20,7 @@ from sqlalchemy.dialects.postgresql.psycopg import PGDialect_psycopg
 from sqlalchemy.exc import IntegrityError
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, sessionmaker
-from test_listings import ROOT
-from test_package import sql
+from support import sql
 
 TABLES = """
 SELECT idem.test_reset();

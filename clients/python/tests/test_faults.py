@@ -8,16 +8,9 @@ from unittest.mock import Mock
 import idem
 import psycopg
 from databases import empty_database
-from test_package import DATABASE, MESSAGE, Case, nothing, payment, sql
+from support import DATABASE, MESSAGE, Case, misspelt, nothing, payment, sql
 
 NO_SUPERUSER = "SELECT set_config('role', 'pg_monitor', true) WHERE current_setting('is_superuser') = 'on'"
-
-
-def misspelt(*_):
-    try:
-        return {}['secret-amout']
-    except KeyError as error:
-        raise LookupError('secret') from error
 
 
 class Origins(Case):
@@ -32,7 +25,7 @@ class Origins(Case):
         hook = Mock()
         call = payment(send=misspelt, on_error=hook)
         inbox = idem.Inbox('c', DATABASE, misspelt, max_attempts=1, on_error=hook)
-        frame = r'  File ".*test_faults.py", line \d+, in misspelt'
+        frame = r'  File ".*support.py", line \d+, in misspelt'
         for action in lambda: call.run(1, 'k', None), lambda: inbox.handle(MESSAGE):
             hook.reset_mock()
             self.assertRegex(self.logged(action), rf'LookupError\n{frame}\ncaused by KeyError\n{frame}')

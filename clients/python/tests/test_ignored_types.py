@@ -6,10 +6,8 @@ from unittest.mock import Mock
 
 import idem
 import pytest
-from test_batches import effect, message
-from test_consume import LETTERS, consume, effects, empty_tables, requeue  # noqa: F401
-from test_package import ASYNC_DATABASE, DATABASE, nothing, sql
-from test_progress import consuming, until, write
+from consumers import LETTERS, consume, consuming, effect, effects, message, requeue, until, write
+from support import ASYNC_DATABASE, DATABASE, empty_tables, nothing, sql  # noqa: F401
 
 TYPES = ['paid', 'viewed', 'refunded', 'paid']
 OF_ONE_KEY = [message(n, f'e{n}', f'{kind} {n}', kind)._replace(key=b'k') for n, kind in enumerate(TYPES)]

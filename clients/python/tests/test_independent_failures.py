@@ -6,8 +6,8 @@ from unittest.mock import Mock, patch
 
 import idem
 import pytest
-from test_package import sql
-from test_work import HOUR, STATES, empty_tables, schedule, sms, wait_until, working  # noqa: F401
+from calls import HOUR, STATES, schedule, sms, working
+from support import empty_tables, sql, wait_until  # noqa: F401
 
 # A worker that slows down makes no further call.
 endless_pause = patch('idem._requests.pace.FIRST_PAUSE_SECONDS', 10**6)

@@ -12,10 +12,8 @@ import idem
 import pytest
 from aiokafka.errors import NoOffsetForPartitionError, OffsetOutOfRangeError
 from confluent_kafka import KafkaError, KafkaException
-from test_batches import effect
-from test_consume import LETTERS, effects, empty_tables, requeue  # noqa: F401
-from test_package import ASYNC_DATABASE, DATABASE, sql
-from test_progress import until, write
+from consumers import LETTERS, effect, effects, requeue, until, write
+from support import ASYNC_DATABASE, DATABASE, empty_tables, sql  # noqa: F401
 
 
 class AioConsumer:

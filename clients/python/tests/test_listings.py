@@ -1,11 +1,8 @@
 """The listings of the guides, the webhook recipe, and the FastAPI example."""
 
 import os
-import re
 import runpy
 from datetime import timedelta
-from pathlib import Path
-from types import SimpleNamespace
 from unittest.mock import patch
 from uuid import UUID
 
@@ -13,25 +10,13 @@ import httpx
 import idem
 import psycopg
 from fastapi.testclient import TestClient
+from listings import ROOT, listing_of, run_listing
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.trace import SpanKind
-from test_package import DATABASE, Case, sql
+from support import DATABASE, Case, sql
 
-ROOT = Path(__file__).parents[3]
 ORDERS = 'DROP TABLE IF EXISTS orders; CREATE TABLE orders (order_id uuid, customer_id bigint, details jsonb)'
 POINTS = 'DROP TABLE IF EXISTS points; CREATE TABLE points AS SELECT 0 AS balance'
-
-
-def listing_of(page, heading, language):
-    section = (ROOT / page).read_text().partition(f'## {heading}\n')[2]
-    return re.findall(f'^```{language}$(.*?)^```$', section, re.M | re.S)[0]
-
-
-def run_listing(page, heading, tables='', **names):
-    if tables:
-        sql(tables)
-    exec(listing_of(page, heading, 'python'), names)
-    return SimpleNamespace(**names)
 
 
 class Listings(Case):

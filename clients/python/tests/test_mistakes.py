@@ -22,8 +22,8 @@ from pydantic import BaseModel
 from sqlalchemy import create_engine, exc, orm
 from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 from sqlalchemy.pool import NullPool
-from test_connections import django
-from test_package import ASYNC_DATABASE, CREATED, DATABASE, MESSAGE, async_nothing, nothing, payment, sql
+from stacks import django
+from support import ASYNC_DATABASE, CREATED, DATABASE, MESSAGE, async_nothing, nothing, payment, sql
 
 
 class Order(BaseModel):

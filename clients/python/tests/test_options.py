@@ -8,9 +8,8 @@ from unittest.mock import Mock
 import idem
 import psycopg
 import pytest
-from test_batches import STATE, effect, message, random_messages
-from test_consume import consume, effects, empty_tables, stack  # noqa: F401
-from test_package import DATABASE, async_nothing, nothing, payment, sql
+from consumers import STATE, consume, effect, effects, message, random_messages
+from support import DATABASE, async_nothing, empty_tables, nothing, payment, sql  # noqa: F401
 
 
 @pytest.mark.parametrize(('given', 'options', 'advice'), [
@@ -165,7 +164,7 @@ def test_run_needs_all_callbacks():
     assert not sql('SELECT 1 FROM idem.idempotency')
 
 
-def test_schedule_in_a_transaction_of_django(stack):    # noqa: F811
+def test_schedule_in_a_transaction_of_django(stack):
     prepare, send = Mock(), Mock(return_value='receipt')
     call = payment(database=stack.database, prepare=prepare, send=send)
     with pytest.raises(RuntimeError, match='has none'):

@@ -3,7 +3,6 @@
 import asyncio
 import json
 import socket
-import unittest
 import uuid
 from contextlib import nullcontext
 from dataclasses import replace
@@ -19,43 +18,7 @@ import psycopg
 from sqlalchemy import create_engine, orm
 from sqlalchemy.exc import DataError, IntegrityError, InvalidRequestError
 from stacks import AsyncSQLAlchemy, SQLAlchemy
-
-DATABASE = idem.Database(psycopg.connect)
-ASYNC_DATABASE = idem.aio.Database(psycopg.AsyncConnection.connect)
-MESSAGE = idem.Message('t', 0, 0, b'id', None, b'{"card": 4111}', [])
-CREATED = idem.Response(201, b'{}')
-
-
-def sql(statement):
-    with psycopg.connect() as db:
-        cursor = db.execute(statement)
-        return cursor.fetchall() if cursor.description else []
-
-
-def watchdog_period(seconds):
-    return patch('idem._transactions.watchdog.PERIOD', seconds)
-
-
-def nothing(*_):
-    return CREATED
-
-
-async def async_nothing(*_):
-    return CREATED
-
-
-def payment(kind=idem.Call, database=DATABASE, others=nothing, **changes):
-    callbacks = dict.fromkeys(['prepare', 'send', 'settle', 'unknown'], others) | {'respond': nothing}
-    return kind(database, 'payment', namespace='test', timeout=timedelta(minutes=1), **callbacks | changes)
-
-
-class Case(unittest.TestCase):
-    def setUp(self):
-        sql('SELECT idem.test_reset(); DELETE FROM effect')
-
-    def assert_nothing_stored(self):
-        tables = 'idem.idempotency', 'idem.inbox', 'idem.inbox_attempt', 'idem.dead_letter', 'idem.outbox', 'effect'
-        self.assertEqual([table for table in tables if sql(f'SELECT 1 FROM {table}')], [])
+from support import ASYNC_DATABASE, CREATED, DATABASE, MESSAGE, Case, async_nothing, nothing, payment, sql
 
 
 class WrongKinds(Case):

@@ -10,13 +10,12 @@ import asyncpg
 import idem
 import idem.sqlalchemy
 import psycopg
+from customers import Customer, CustomerCase, credit, debit
 from idem._common.warnings import warn_once
 from sqlalchemy import Connection, Pool, exc, orm, text
 from sqlalchemy.dialects.postgresql.asyncpg import AsyncAdapt_asyncpg_connection
 from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
-from test_connections import WRITE
-from test_package import CREATED, MESSAGE, async_nothing, nothing, payment, sql
-from test_sessions import Customer, CustomerCase, credit, debit
+from support import CREATED, MESSAGE, WRITE, async_nothing, nothing, payment, sql
 
 WARN_AT_COMMIT = """
 CREATE OR REPLACE FUNCTION warn() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE WARNING ''; RETURN NULL; END $$;

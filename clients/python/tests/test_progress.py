@@ -2,24 +2,23 @@
 
 import asyncio
 import threading
-from contextlib import asynccontextmanager, nullcontext, suppress
+from contextlib import nullcontext, suppress
 from dataclasses import MISSING, make_dataclass
 from unittest.mock import Mock, patch
 
 import idem
 import psycopg
 import pytest
+from consumers import consume, consuming, effect, effects, message, until, write
 from fastapi import FastAPI, Response
 from idem._common.runtime import run_blocking
 from idem._inbox.consumer import ConsumerLoop
+from listings import run_listing
 from psycopg_pool import AsyncConnectionPool
 from sqlalchemy.ext.asyncio import AsyncSession, async_scoped_session, create_async_engine
 from stacks import STACKS
 from stand_in import client_with
-from test_batches import effect, message
-from test_consume import consume, effects
-from test_listings import run_listing
-from test_package import ASYNC_DATABASE, DATABASE, async_nothing, sql
+from support import ASYNC_DATABASE, DATABASE, async_nothing, sql
 
 ATTEMPTS = 'SELECT (SELECT count(*) FROM idem.inbox_attempt) + (SELECT count(*) FROM idem.dead_letter)'
 TWO_PARTITIONS = [message(0, 'a', 'a'), message(1, 'b', 'b'), message(0, 'other', 'other', partition=1)]
@@ -28,28 +27,6 @@ TWO_PARTITIONS = [message(0, 'a', 'a'), message(1, 'b', 'b'), message(0, 'other'
 @pytest.fixture(autouse=True)
 def empty_tables():
     sql('SELECT idem.test_reset(); DELETE FROM effect')
-
-
-@asynccontextmanager
-async def consuming(inbox, messages, topic='t', **options):
-    with patch('idem._inbox.kafka.aio.AioClient', client_with(messages)):
-        task = asyncio.create_task(inbox.consume({}, [topic], **options))
-        try:
-            async with asyncio.timeout(90):
-                yield task
-        finally:
-            if task.cancel():
-                with suppress(asyncio.CancelledError):
-                    await task
-
-
-async def until(condition):
-    while not condition():
-        await asyncio.sleep(0.05)
-
-
-async def write(db, received):
-    await db.execute('INSERT INTO effect SELECT gen_random_uuid(), count(*), %s FROM effect', [received.value.decode()])
 
 
 @pytest.mark.parametrize(('pool_size', 'at_once'), [(5, 3), (1, 1)])

@@ -13,8 +13,7 @@ import pytest
 from databases import administer, empty_database
 from fastapi.testclient import TestClient
 from stand_in import client_with
-from test_package import sql
-from test_work import wait_until
+from support import sql, wait_until
 
 README = Path(__file__).parents[1] / 'README.md'
 

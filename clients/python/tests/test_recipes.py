@@ -8,7 +8,7 @@ import unittest
 from pathlib import Path
 
 from databases import database_name, database_with_idem
-from test_listings import ROOT
+from listings import ROOT
 
 SHOP = """
 import uuid

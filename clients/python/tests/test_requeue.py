@@ -9,12 +9,10 @@ from uuid import uuid4
 import idem
 import psycopg
 import pytest
+from consumers import LETTERS, consume, consuming, effect, effects, message, until, write
 from idem._common.runtime import run_blocking
 from idem._inbox.consumer import ConsumerLoop
-from test_batches import effect, message
-from test_consume import LETTERS, consume, effects, empty_tables  # noqa: F401
-from test_package import ASYNC_DATABASE, DATABASE, async_nothing, sql
-from test_progress import consuming, until, write
+from support import ASYNC_DATABASE, DATABASE, async_nothing, empty_tables, sql  # noqa: F401
 
 BLOCK = "SELECT set_config('lock_timeout', '10ms', true), pg_advisory_xact_lock(%s)"
 HELD = 'held behind a dead letter'

@@ -8,10 +8,9 @@ from unittest.mock import Mock
 import idem
 import psycopg
 import pytest
-from stacks import STACKS
-from test_connections import django
-from test_listings import run_listing
-from test_package import ASYNC_DATABASE, CREATED, DATABASE, async_nothing, nothing, payment, sql
+from listings import run_listing
+from stacks import STACKS, django
+from support import ASYNC_DATABASE, CREATED, DATABASE, async_nothing, nothing, payment, sql
 
 CARD = '{"number": "4111111111111111"}'
 # The secret with which a program claims, and those that it also accepts.

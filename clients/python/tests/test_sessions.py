@@ -7,32 +7,11 @@ from unittest.mock import Mock
 
 import idem
 import idem.sqlalchemy
-from sqlalchemy import create_engine, event, orm, select, text, update
+from customers import ONE_CONNECTION, Customer, CustomerCase, credit, debit
+from sqlalchemy import event, orm, select, text, update
 from sqlalchemy.ext.asyncio import async_scoped_session, async_sessionmaker, create_async_engine
 from stacks import Flask
-from test_package import CREATED, MESSAGE, Case, async_nothing, nothing, payment, sql
-
-ONE_CONNECTION = {'pool_size': 1, 'max_overflow': 0}
-
-
-class Base(orm.DeclarativeBase):
-    pass
-
-
-class Customer(Base):
-    __tablename__ = 'customer'
-
-    id: orm.Mapped[int] = orm.mapped_column(primary_key=True)
-    credit: orm.Mapped[int]
-
-
-def credit():
-    return sql('SELECT credit FROM customer')[0][0]
-
-
-def debit(session, *_):
-    session.get(Customer, 1).credit -= 10
-    return CREATED
+from support import CREATED, MESSAGE, async_nothing, nothing, payment, sql
 
 
 def debit_and_flush(session):
@@ -42,18 +21,6 @@ def debit_and_flush(session):
 
 def debit_in_sql(session):
     session.execute(update(Customer).values(credit=Customer.credit - 10))
-
-
-class CustomerCase(Case):
-    def setUp(self):
-        super().setUp()
-        sql('DROP TABLE IF EXISTS customer; CREATE TABLE customer AS SELECT 1 AS id, 100 AS credit')
-        self.engine = self.new_engine(**ONE_CONNECTION)
-
-    def new_engine(self, **options):
-        engine = create_engine('postgresql+psycopg://', **options)
-        self.addCleanup(engine.dispose)
-        return engine
 
 
 class OwnSession(CustomerCase):

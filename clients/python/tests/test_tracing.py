@@ -9,8 +9,7 @@ from opentelemetry import context, propagate, trace
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
-from test_faults import misspelt
-from test_package import DATABASE, MESSAGE, Case, nothing, sql
+from support import DATABASE, MESSAGE, Case, misspelt, nothing, sql
 
 TRACE = {'traceparent': f'00-{1:032x}-{2:016x}-01', 'tracestate': 'vendor=1'}
 

@@ -7,11 +7,10 @@ from unittest.mock import Mock, patch
 import idem
 import psycopg
 import pytest
+from calls import END_LEASES, RECORDS, STATES, schedule, sms, without_pauses, working
 from psycopg_pool import ConnectionPool
-from test_connections import django
-from test_package import sql, watchdog_period
-from test_work import END_LEASES, RECORDS, STATES, empty_tables, schedule, sms, wait_until, working  # noqa: F401
-from test_work_faults import without_pauses
+from stacks import django
+from support import empty_tables, sql, wait_until, watchdog_period  # noqa: F401
 
 DAY = timedelta(days=1)
 WRITE = "INSERT INTO effect VALUES (gen_random_uuid(), 'settle', '')"

@@ -11,9 +11,9 @@ import idem
 import idem.sqlalchemy
 import psycopg
 from docstrings import run_example
+from listings import run_listing
 from sqlalchemy import create_engine, orm
-from test_listings import run_listing
-from test_package import (
+from support import (
     ASYNC_DATABASE,
     CREATED,
     DATABASE,

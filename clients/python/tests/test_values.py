@@ -13,7 +13,7 @@ import psycopg
 from idem._common.warnings import warn_once
 from psycopg.types.json import set_json_dumps
 from sqlalchemy import create_engine, orm
-from test_package import DATABASE, Case, nothing, payment, sql
+from support import DATABASE, Case, nothing, payment, sql
 
 ID = UUID(int=10)
 DOCUMENT = {'id': ID, 'price': Decimal('12345678901234567.10'), 'day': date(2030, 1, 2),

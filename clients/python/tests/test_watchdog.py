@@ -11,7 +11,7 @@ import idem
 import psycopg
 from silent_proxy import SilentProxy
 from stacks import AsyncPsycopg, AsyncSQLAlchemy, SQLAlchemy
-from test_package import MESSAGE, Case, sql, watchdog_period
+from support import MESSAGE, Case, sql, watchdog_period
 
 STACKS = {'psycopg2': lambda: SQLAlchemy('psycopg2'), 'asyncpg': lambda: AsyncSQLAlchemy('asyncpg'),
           'psycopg': AsyncPsycopg}

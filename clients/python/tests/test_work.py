@@ -6,9 +6,7 @@ import socket
 import subprocess
 import sys
 import threading
-import time
 import urllib.error
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext
 from datetime import timedelta
 from pathlib import Path
@@ -19,52 +17,14 @@ import httpx
 import idem
 import psycopg
 import pytest
-from idem._common.warnings import warn_once
+from calls import END_LEASES, HOUR, RECORDS, STATES, schedule, sms, working
 from idem._requests.pace import Pace
 from psycopg_pool import ConnectionPool
 from sqlalchemy import NullPool, create_engine, orm
-from stacks import STACKS
-from test_connections import django
-from test_package import ASYNC_DATABASE, DATABASE, payment, sql
+from stacks import STACKS, django
+from support import ASYNC_DATABASE, DATABASE, empty_tables, payment, sql, wait_until  # noqa: F401
 
-STATES = 'SELECT state, count(*) FROM idem.idempotency GROUP BY 1 ORDER BY 1'
-RECORDS = 'SELECT state, call_started_at IS NOT NULL, unknown_reason FROM idem.idempotency'
 DELAY_MINUTES = 'SELECT round(extract(epoch FROM lease_expires_at - now()) / 60) FROM idem.idempotency'
-END_LEASES = "SELECT idem.test_end_lease(principal_id, idempotency_key) FROM idem.idempotency"
-HOUR = timedelta(hours=1)
-
-
-@pytest.fixture(autouse=True)
-def empty_tables():
-    sql('SELECT idem.test_reset(); DELETE FROM effect')
-    warn_once.cache_clear()
-
-
-def sms(send, kind=idem.Call, database=DATABASE, **options):
-    return kind(database, 'sms', **{'namespace': 'test', 'timeout': HOUR, 'backoff': HOUR, 'send': send} | options)
-
-
-def schedule(count=1):
-    sql(f"SELECT idem_schedule('p', n, 'sms') FROM generate_series(1, {count}) AS n")
-
-
-def wait_until(condition):
-    deadline = time.monotonic() + 120
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.02)
-
-
-@contextmanager
-def working(call, **options):
-    stop = threading.Event()
-    with ThreadPoolExecutor() as threads:
-        worker = threads.submit(call.work, stop=stop, **options)
-        try:
-            yield SimpleNamespace(stop=stop, done=worker.done)
-        finally:
-            stop.set()
-            worker.result()
 
 
 @contextmanager

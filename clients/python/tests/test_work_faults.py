@@ -11,14 +11,11 @@ from unittest.mock import Mock, patch
 import idem
 import psycopg
 import pytest
+from calls import END_LEASES, RECORDS, STATES, make_unknown, schedule, sms, without_pauses, working
 from idem._requests.pace import Pace
 from idem._requests.questions import Questions
 from silent_proxy import SilentProxy
-from test_package import ASYNC_DATABASE, sql, watchdog_period
-from test_work import END_LEASES, RECORDS, STATES, empty_tables, schedule, sms, wait_until, working  # noqa: F401
-
-# Keeps the order of a worker that has slowed down, without its pauses.
-without_pauses = patch.object(Pace, 'allows_call', lambda _: True)
+from support import ASYNC_DATABASE, empty_tables, sql, wait_until, watchdog_period  # noqa: F401
 
 
 @contextmanager
@@ -39,12 +36,6 @@ def without_its_grant():
         yield
     finally:
         sql('GRANT EXECUTE ON FUNCTION idem_claim_newest TO CURRENT_USER')
-
-
-def make_unknown(count=1):
-    schedule(count)
-    sms(Mock(return_value=None)).recover()
-    sql(END_LEASES)
 
 
 @without_pauses
