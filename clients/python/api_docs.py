@@ -23,7 +23,7 @@ import sqlalchemy.ext.asyncio
 PUBLIC_MODULES = idem, idem.aio, idem.django, idem.sqlalchemy, idem.testing
 PRIVATE_MODULES = [module for name, module in sys.modules.items() if name.startswith('idem._')]
 PRIVATE_NAME = re.compile(r'\bidem\._[\w.]+\.(\w+)')
-ANY_DATABASE = re.compile(r'(Blocking|Asyncio)Database\[')      # in a union of private protocols
+ANY_DATABASE = re.compile(r'(Blocking|Asyncio)Database\[')  # in a union of private protocols
 ATTRIBUTES = re.compile(r'^Attributes:\n((?:    .*\n|\n)*)', re.M)
 
 
@@ -37,8 +37,9 @@ class Task(NamedTuple):
 TASKS = [
     Task('Requests', 'once idempotent Response BadRequest', {'requests.md': 'Idempotent requests'}),
     Task('Events', 'emit', {'events.md': 'Publishing events'}),
-    Task('Calls', 'Call Attempt NotSent',
-         {'calls.md': 'Calling external APIs', 'scheduled-calls.md': 'Scheduled calls'}),
+    Task(
+        'Calls', 'Call Attempt NotSent', {'calls.md': 'Calling external APIs', 'scheduled-calls.md': 'Scheduled calls'}
+    ),
     Task('Consumers', 'Inbox Message ConsumerStatus', {'consumers.md': 'Consuming events'}),
     Task('Tests', 'deliver', {'testing.md': 'Testing a service'}),
     Task('Databases', 'Database AsyncDatabase Connection', {'existing-service.md': 'Add idem to an existing service'}),
@@ -60,10 +61,10 @@ def restore_modules() -> None:
 
 
 def public_type(annotation: object) -> object:
-    if annotation is inspect.Signature.empty or get_origin(annotation) is Unpack:     # the docstring has the options
+    if annotation is inspect.Signature.empty or get_origin(annotation) is Unpack:  # the docstring has the options
         return inspect.Signature.empty
-    text = re.sub(r'[+~-](?=[A-Z])', '', inspect.formatannotation(annotation))      # the variance of type variables
-    if ANY_DATABASE.search(text):       # the docstring names the classes
+    text = re.sub(r'[+~-](?=[A-Z])', '', inspect.formatannotation(annotation))  # the variance of type variables
+    if ANY_DATABASE.search(text):  # the docstring names the classes
         return inspect.Signature.empty
     return Text(PRIVATE_NAME.sub(lambda found: f'idem.{found[1]}' if found[1] in idem.__all__ else found[1], text))
 
@@ -72,8 +73,9 @@ def tidy(member: Any) -> Any:
     if member.kind == 'function':
         signature = member.signature
         parameters = [one.replace(annotation=public_type(one.annotation)) for one in signature.parameters.values()]
-        member.signature = signature.replace(parameters=parameters,
-                                             return_annotation=public_type(signature.return_annotation))
+        member.signature = signature.replace(
+            parameters=parameters, return_annotation=public_type(signature.return_annotation)
+        )
         member.decorators = [name for name in member.decorators if name == '@classmethod']
     elif member.kind == 'variable':
         member.annotation = public_type(member.annotation)
@@ -103,7 +105,7 @@ def class_page(module: str, name: str, kind: type) -> Any:
     for field, text in attributes.items():
         page.members[field].docstring = text
     for member in [member for member in page.members.values() if member.kind == 'function']:
-        function = getattr(kind, member.name)       # which resolves yields_to_subclass
+        function = getattr(kind, member.name)  # which resolves yields_to_subclass
         page.members[member.name] = pdoc.doc.Function(module, member.qualname, function, member.taken_from)
     ours = [tidy(member) for member in page.members.values() if member.taken_from[0].startswith('idem.')]
     page.own_members = sorted(ours, key=lambda member: (member.name != '__init__', member.kind == 'variable'))
@@ -113,7 +115,7 @@ def class_page(module: str, name: str, kind: type) -> Any:
 def alias_page(module: str, name: str, value: object) -> Any:
     """Its docstring is in the private module that declares it."""
     declarations = (pdoc.doc_ast.walk_tree(private).var_docstrings for private in PRIVATE_MODULES)
-    docstring, = (declared[name] for declared in declarations if name in declared)
+    (docstring,) = (declared[name] for declared in declarations if name in declared)
     return pdoc.doc.Variable(module, name, taken_from=(module, name), docstring=docstring, default_value=value)
 
 
@@ -127,10 +129,11 @@ def by_task(module: Any) -> list[tuple[Task, list[Any]]]:
 
 def build(folder: Path) -> None:
     restore_modules()
-    vars(sys.modules[idem.sqlalchemy.Database.__module__]).update(      # it imports them only for type checkers
-        {name: getattr(sqlalchemy.ext.asyncio, name) for name in ('async_sessionmaker', 'async_scoped_session')})
+    vars(sys.modules[idem.sqlalchemy.Database.__module__]).update(  # it imports them only for type checkers
+        {name: getattr(sqlalchemy.ext.asyncio, name) for name in ('async_sessionmaker', 'async_scoped_session')}
+    )
     for module in PUBLIC_MODULES:
-        members = pdoc.doc.Module.from_name(module.__name__).members        # pdoc caches the module
+        members = pdoc.doc.Module.from_name(module.__name__).members  # pdoc caches the module
         for name in members:
             value = getattr(module, name)
             if inspect.isfunction(value):
@@ -141,7 +144,7 @@ def build(folder: Path) -> None:
                 members[name] = alias_page(module.__name__, name, value)
     pdoc.render.configure(docformat='google', show_source=False, template_directory=Path(__file__).parents[1] / 'pages')
     pdoc.render.env.globals['by_task'] = by_task
-    pdoc.pdoc('idem', 'idem.django', 'idem.sqlalchemy', 'idem.testing', output_directory=folder)    # idem has idem.aio
+    pdoc.pdoc('idem', 'idem.django', 'idem.sqlalchemy', 'idem.testing', output_directory=folder)  # idem has idem.aio
 
 
 if len(sys.argv) != 2:

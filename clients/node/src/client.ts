@@ -12,8 +12,7 @@ import type { Body, Key, OnceOptions, Work } from './requests/once-options.js';
 
 /* eslint-disable @typescript-eslint/no-invalid-void-type -- it is about that type */
 /** `Type`, or `never` if `send` returns nothing, which would mean that no call ever gets an answer. */
-type UnlessVoid<Result, Type> = unknown extends Result ? Type
-  : [Result, void] extends [void, Result] ? never : Type;
+type UnlessVoid<Result, Type> = unknown extends Result ? Type : [Result, void] extends [void, Result] ? never : Type;
 /* eslint-enable @typescript-eslint/no-invalid-void-type */
 
 /**
@@ -64,7 +63,12 @@ export interface Idem<Tx> {
    * ```
    */
   once(
-    operation: string, principal: Id, key: Key, request: Body, work: Work<Tx>, options?: OnceOptions,
+    operation: string,
+    principal: Id,
+    key: Key,
+    request: Body,
+    work: Work<Tx>,
+    options?: OnceOptions,
   ): Promise<Response>;
 
   /**
@@ -78,7 +82,8 @@ export interface Idem<Tx> {
    * @throws A {@link Misuse} if an option is unknown or invalid.
    */
   call<Context extends object, Result>(
-    operation: string, options: CallOptions<Tx, Context, Result>,
+    operation: string,
+    options: CallOptions<Tx, Context, Result>,
   ): UnlessVoid<Result, Call<Context, Result>>;
 
   /**
@@ -119,7 +124,12 @@ export interface Idem<Tx> {
    * ```
    */
   emit(
-    tx: Tx, topic: string, key: Id | null, eventType: string, payload: unknown, options?: EmitOptions,
+    tx: Tx,
+    topic: string,
+    key: Id | null,
+    eventType: string,
+    payload: unknown,
+    options?: EmitOptions,
   ): Promise<string>;
 }
 
@@ -167,7 +177,8 @@ export interface IdemClient<Tx> extends Idem<Tx> {
    * ```
    */
   call<Context extends object, Result>(
-    operation: string, options: CallOptions<Tx, Context, Result>,
+    operation: string,
+    options: CallOptions<Tx, Context, Result>,
   ): UnlessVoid<Result, Call<Context, Result>> & CallClient<Tx, Context, Result>;
 
   /**
@@ -191,7 +202,8 @@ export interface IdemClient<Tx> extends Idem<Tx> {
    * ```
    */
   call<Context extends object, Result>(
-    operation: string, options: ScheduledCallOptions<Tx, Context, Result>,
+    operation: string,
+    options: ScheduledCallOptions<Tx, Context, Result>,
   ): UnlessVoid<Result, CallClient<Tx, Context, Result>>;
 
   /**
@@ -205,7 +217,8 @@ export interface IdemClient<Tx> extends Idem<Tx> {
    * @returns The call.
    */
   call<Context extends object, Result>(
-    operation: string, options: CallOptions<Tx, Context, Result>,
+    operation: string,
+    options: CallOptions<Tx, Context, Result>,
   ): UnlessVoid<Result, Call<Context, Result>> & CallClient<Tx, Context, Result>;
 
   /**

@@ -91,8 +91,21 @@ export function createIdem<Tx>(database: Database<Tx>, idemOptions: IdemOptions 
     },
 
     call<Context extends object, Result>(operation: string, options: ScheduledCallOptions<Tx, Context, Result>) {
-      requireKnown(options, 'namespace', 'timeout', 'dedupWindow', 'backoff', 'independentFailures', 'mode',
-        'retention', 'prepare', 'send', 'respond', 'settle', 'unknown');
+      requireKnown(
+        options,
+        'namespace',
+        'timeout',
+        'dedupWindow',
+        'backoff',
+        'independentFailures',
+        'mode',
+        'retention',
+        'prepare',
+        'send',
+        'respond',
+        'settle',
+        'unknown',
+      );
       // The declared type is conditional on Result, so no value can be shown to have it.
       return defineCall<Tx, Context, Result>(transactions, operation, options) as never;
     },

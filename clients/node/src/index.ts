@@ -47,7 +47,12 @@ export type { Outcome } from './inbox/statements.js';
 export type { ConsumerStatus } from './inbox/status.js';
 export type { EmitOptions } from './outbox.js';
 export type {
-  Call, CallClient, RecoveryOptions, RunOptions, ScheduledCall, WorkOptions,
+  Call,
+  CallClient,
+  RecoveryOptions,
+  RunOptions,
+  ScheduledCall,
+  WorkOptions,
 } from './requests/call-client.js';
 export type { Attempt, CallOptions, MaybeResult, ScheduledCallOptions } from './requests/call-options.js';
 export { NotSent } from './requests/not-sent.js';

@@ -77,11 +77,13 @@ export async function emit<Tx>(transactions: Transactions<Tx>, tx: Tx, event: Ev
     await requireTransaction(sql, 'an event belongs in the transaction of its cause, but emit was given none');
   }
   const { json, bytes } = encodePayload(payload);
-  const { id } = only(await sql<{ id: string }>`
+  const { id } = only(
+    await sql<{ id: string }>`
     SELECT outbox_emit(${event.topic}::text, ${textOf('key', event.key)}::text, ${event.eventType}::text,
       ${json}::text::jsonb, ${headers ? jsonOf('headers', headers) : null}::text::jsonb, ${onceKey}::text,
       ${event.aggregateType ?? null}::text, ${textOf('aggregateId', event.aggregateId)}::text,
-      decode(${bytes}, 'base64'), ${String(event.ordered ?? false)}::text::boolean)::text AS id`);
+      decode(${bytes}, 'base64'), ${String(event.ordered ?? false)}::text::boolean)::text AS id`,
+  );
   return id;
 }
 

@@ -99,7 +99,7 @@ export async function deliver(inbox: Inbox, event: EmittedEvent | MadeUpEvent): 
   if (!access) {
     throw new Misuse('the argument inbox of deliver must be the result of idem.inbox, not a copy or a substitute');
   }
-  const row = await access.read((sql) => 'eventType' in event ? makeUp(sql, event) : readEmitted(sql, event));
+  const row = await access.read((sql) => ('eventType' in event ? makeUp(sql, event) : readEmitted(sql, event)));
   return access.attemptOnce(messageOf(row));
 }
 
@@ -113,8 +113,10 @@ async function readEmitted(sql: Sql, event: EmittedEvent): Promise<EventRow> {
       encode(payload_bytes, 'base64') AS bytes, headers::text AS headers
     FROM idem.test_events() WHERE event_id::text = lower(${event.eventId}::text)`;
   if (!row) {
-    throw new Misuse(`idem.test_events() has no event with the id ${JSON.stringify(event.eventId)}: `
-      + "emit and commit it in the inbox's database, or pass eventType and payload");
+    throw new Misuse(
+      `idem.test_events() has no event with the id ${JSON.stringify(event.eventId)}: ` +
+        "emit and commit it in the inbox's database, or pass eventType and payload",
+    );
   }
   return row;
 }
@@ -126,7 +128,13 @@ async function makeUp(sql: Sql, event: MadeUpEvent): Promise<EventRow> {
   // A consumer gets the text of the jsonb, whose spacing and order of members are PostgreSQL's.
   const { text } = only(await sql<{ text: string | null }>`SELECT ${json}::text::jsonb::text AS text`);
   return {
-    id: eventId, topic: MADE_UP_TOPIC, key: textOf('key', key), type: eventType, json: text, bytes, headers: null,
+    id: eventId,
+    topic: MADE_UP_TOPIC,
+    key: textOf('key', key),
+    type: eventType,
+    json: text,
+    bytes,
+    headers: null,
   };
 }
 

@@ -9,8 +9,13 @@ import { logged, logger, newPool, reset, rows, stub, suite, until, value } from 
 const STATE = `SELECT ARRAY(SELECT ref FROM effect ORDER BY callback::integer), ARRAY(SELECT event_id::text FROM idem.inbox ORDER BY 1),
   ARRAY(SELECT (event_id, kafka_offset, attempts, error)::text FROM idem.dead_letter ORDER BY 1)`;
 
-const record = (offset, id, text = 'good', type = 'paid', partition = 0) =>
-  ({ topic: 't', partition, offset, value: text, headers: { ce_id: id, ce_type: type } });
+const record = (offset, id, text = 'good', type = 'paid', partition = 0) => ({
+  topic: 't',
+  partition,
+  offset,
+  value: text,
+  headers: { ce_id: id, ce_type: type },
+});
 
 async function effect(tx, message) {
   await tx.query('INSERT INTO effect SELECT gen_random_uuid(), count(*), $1 FROM effect', [String(message.value)]);
@@ -25,15 +30,21 @@ suite('batches', () => {
     const inbox = idem.inbox('c', effect, { eventType: 'paid', maxAttempts: 1 });
     const seen = new Set();
     let seed = 1;
-    const draw = (limit) => (seed = seed * 48271 % 2147483647) % limit;
+    const draw = (limit) => (seed = (seed * 48271) % 2147483647) % limit;
     for (let round = 0; round < 20; round += 1) {
-      const odd = [(n) => record(n, `e${draw(8)}`, 'other', 'refunded'), (n) => record(n, `e${draw(8)}`, 'invalid'),
-        (n) => record(n, `e${draw(8)}`, 'rollback'), (n) => record(n, undefined), (n) => record(n, `e${draw(8)}`, 'untyped', '')];
+      const odd = [
+        (n) => record(n, `e${draw(8)}`, 'other', 'refunded'),
+        (n) => record(n, `e${draw(8)}`, 'invalid'),
+        (n) => record(n, `e${draw(8)}`, 'rollback'),
+        (n) => record(n, undefined),
+        (n) => record(n, `e${draw(8)}`, 'untyped', ''),
+      ];
       const records = Array.from({ length: draw(12) }, (_, n) =>
-        (draw(4) ? record(n, `e${draw(8)}`, `good ${n}`) : odd[draw(round % 2 ? odd.length : 1)](n)));
+        draw(4) ? record(n, `e${draw(8)}`, `good ${n}`) : odd[draw(round % 2 ? odd.length : 1)](n),
+      );
       const alone = [];
       await reset();
-      for (const one of records) alone.push(...await inbox.handleBatch([one]));
+      for (const one of records) alone.push(...(await inbox.handleBatch([one])));
       const expected = await rows(STATE);
       await reset();
       assert.deepEqual([await inbox.handleBatch(records), await rows(STATE)], [alone, expected], `round ${round}`);
@@ -48,12 +59,16 @@ suite('batches', () => {
   });
 
   it('hold up only their partition in a backoff, which does not delay the end', async () => {
-    const inbox = idem.inbox('c', (tx, message) => (String(message.value) === 'slow' ? tx.query("SELECT fail('57014')") : effect(tx, message)));
+    const inbox = idem.inbox('c', (tx, message) =>
+      String(message.value) === 'slow' ? tx.query("SELECT fail('57014')") : effect(tx, message),
+    );
     const committed = [];
     const stop = new AbortController();
-    const consuming = inbox.consume(() => stub([record(0, 'a', 'slow'), record(1, 'b'), record(5, 'c', 'good', 'paid', 1)], committed),
-      { topics: ['t'], signal: stop.signal });
-    await until(async () => await value('SELECT count(*) FROM effect') === '1');
+    const consuming = inbox.consume(
+      () => stub([record(0, 'a', 'slow'), record(1, 'b'), record(5, 'c', 'good', 'paid', 1)], committed),
+      { topics: ['t'], signal: stop.signal },
+    );
+    await until(async () => (await value('SELECT count(*) FROM effect')) === '1');
     stop.abort();
     await consuming;
     assert.deepEqual(committed, [[1, 6n]]);
@@ -81,7 +96,11 @@ suite('batches', () => {
     let letGo;
     const inbox = idem.inbox('c', (tx, message) => {
       begun.push(String(message.eventId));
-      return letGo ? undefined : new Promise((resolve) => { letGo = resolve; });
+      return letGo
+        ? undefined
+        : new Promise((resolve) => {
+            letGo = resolve;
+          });
     });
     const client = new FakeKafkaJs();
     const stop = start(inbox, () => client, { batchSize: 2 });
@@ -95,7 +114,9 @@ suite('batches', () => {
 
   it('are strict in consume', async () => {
     const committed = [];
-    const consuming = idem.inbox('c', () => pool.query('SELECT')).consume(() => stub([record(0, 'a')], committed), { topics: ['t'] });
+    const consuming = idem
+      .inbox('c', () => pool.query('SELECT'))
+      .consume(() => stub([record(0, 'a')], committed), { topics: ['t'] });
     await assert.rejects(consuming, /second connection/);
     assert.deepEqual(committed, []);
   });

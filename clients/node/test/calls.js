@@ -26,15 +26,25 @@ export const makeDue = (key) => rows("SELECT idem.test_end_lease('p', $1::text)"
 export const asOwner = (statement) => rows('SELECT as_owner($1)', statement);
 export const states = () => value('SELECT ARRAY(SELECT state::text FROM idem.idempotency ORDER BY idempotency_key)');
 export const untilStates = (...wanted) => until(async () => String(await states()) === String(wanted));
-export const recordOf = (key) => value(`
+export const recordOf = (key) =>
+  value(
+    `
   SELECT json_build_object('state', state, 'reason', unknown_reason, 'isMarked', call_started_at IS NOT NULL)
-  FROM idem.idempotency WHERE idempotency_key = $1`, key);
+  FROM idem.idempotency WHERE idempotency_key = $1`,
+    key,
+  );
 
 /** From a call's first failure to its next try. */
-export const minutesToWait = (key) => value(`
-  SELECT round(extract(epoch FROM lease_expires_at - unknown_at) / 60)::integer FROM idem.idempotency WHERE idempotency_key = $1`, key);
+export const minutesToWait = (key) =>
+  value(
+    `
+  SELECT round(extract(epoch FROM lease_expires_at - unknown_at) / 60)::integer FROM idem.idempotency WHERE idempotency_key = $1`,
+    key,
+  );
 
-export const throwing = (error) => () => { throw error; };
+export const throwing = (error) => () => {
+  throw error;
+};
 
 /** Returns the function that stops it. */
 export function start(call, options) {
@@ -51,7 +61,9 @@ export function start(call, options) {
 /** A send whose calls stay open until they are let go. */
 export function heldSend() {
   const held = { keys: [] };
-  const answer = new Promise((resolve) => { held.letGo = () => resolve('sent'); });
+  const answer = new Promise((resolve) => {
+    held.letGo = () => resolve('sent');
+  });
   held.send = ({ key }) => {
     held.keys.push(key);
     return answer;
@@ -65,7 +77,9 @@ export function mockClock(t) {
   const now = performance.now.bind(performance);
   let ahead = 0;
   t.mock.method(performance, 'now', () => now() + ahead);
-  return (milliseconds) => { ahead += milliseconds; };
+  return (milliseconds) => {
+    ahead += milliseconds;
+  };
 }
 
 /** A database that runs around in place of the first statement that matches. */
@@ -86,8 +100,16 @@ export function intercepting(pattern, around) {
 const role = process.env.PGUSER;
 /** How to take a function away, how to bring it back, and the SQLSTATE in between. */
 export const deployments = {
-  'older SQL': { remove: 'ALTER FUNCTION %s SET SCHEMA idem', restore: 'ALTER FUNCTION idem.%s SET SCHEMA public', code: '42883' },
-  'older grants': { remove: `REVOKE ALL ON FUNCTION %s FROM ${role}`, restore: `GRANT ALL ON FUNCTION %s TO ${role}`, code: '42501' },
+  'older SQL': {
+    remove: 'ALTER FUNCTION %s SET SCHEMA idem',
+    restore: 'ALTER FUNCTION idem.%s SET SCHEMA public',
+    code: '42883',
+  },
+  'older grants': {
+    remove: `REVOKE ALL ON FUNCTION %s FROM ${role}`,
+    restore: `GRANT ALL ON FUNCTION %s TO ${role}`,
+    code: '42501',
+  },
 };
 
 /** Until the test ends. */

@@ -14,7 +14,10 @@ suite('concurrency', () => {
   it('applies so many partitions at once, each in order', async () => {
     const partitions = [0, 1, 2, 3];
     const committed = [];
-    const client = stub(partitions.flatMap((partition) => [0, 1, 2].map((offset) => record(partition, offset))), committed);
+    const client = stub(
+      partitions.flatMap((partition) => [0, 1, 2].map((offset) => record(partition, offset))),
+      committed,
+    );
     client.assignments = [{ topic: 't', partitions }];
     let open = 0;
     let most = 0;
@@ -22,7 +25,9 @@ suite('concurrency', () => {
     function transaction(body) {
       open += 1;
       most = Math.max(most, open);
-      return database.transaction(body).finally(() => { open -= 1; });
+      return database.transaction(body).finally(() => {
+        open -= 1;
+      });
     }
     const inEffects = new Set();
     const inbox = createIdem({ ...database, transaction }, { logger }).inbox('c', async (tx, message) => {
@@ -34,7 +39,11 @@ suite('concurrency', () => {
     await until(async () => (await applied()).length === 12);
     await stop();
     const refs = await applied();
-    for (const n of partitions) assert.deepEqual(refs.filter((ref) => ref.startsWith(n)), [`${n}/0`, `${n}/1`, `${n}/2`]);
+    for (const n of partitions)
+      assert.deepEqual(
+        refs.filter((ref) => ref.startsWith(n)),
+        [`${n}/0`, `${n}/1`, `${n}/2`],
+      );
     assert.deepEqual([most, Object.fromEntries(committed)], [3, { 0: 3n, 1: 3n, 2: 3n, 3: 3n }]);
   });
 
@@ -59,7 +68,10 @@ suite('concurrency', () => {
       await write(tx, message);
     });
     const client = stub([record(0, 0), record(0, 1), record(1, 0)], committed);
-    await assert.rejects(inbox.consume(() => client, { topics: ['t'], concurrency: 2 }), { code: '42P01' });
+    await assert.rejects(
+      inbox.consume(() => client, { topics: ['t'], concurrency: 2 }),
+      { code: '42P01' },
+    );
     assert.deepEqual([await applied(), committed, inbox.status().state], [['0/0'], [[0, 1n]], 'stopped']);
   });
 
@@ -79,33 +91,54 @@ suite('concurrency', () => {
     function megabytesUntilFull(concurrency, partitionAt) {
       const backlog = new Backlog(concurrency);
       let count = 0;
-      for (; count < 100 && !backlog.isFull(); count += 1) backlog.add({ ...record(partitionAt(count), count), value: megabyte });
+      for (; count < 100 && !backlog.isFull(); count += 1)
+        backlog.add({ ...record(partitionAt(count), count), value: megabyte });
       return count;
     }
-    assert.equal(megabytesUntilFull(1, () => 0), 1);
-    assert.equal(megabytesUntilFull(6, (count) => Math.floor(count / 10)), 51);
-    assert.equal(megabytesUntilFull(6, () => 0), 32);
+    assert.equal(
+      megabytesUntilFull(1, () => 0),
+      1,
+    );
+    assert.equal(
+      megabytesUntilFull(6, (count) => Math.floor(count / 10)),
+      51,
+    );
+    assert.equal(
+      megabytesUntilFull(6, () => 0),
+      32,
+    );
   });
 
   it('must be a positive integer', async () => {
     for (const concurrency of [0, 1.5, '2', null]) {
       const options = { topics: ['t'], concurrency, signal: AbortSignal.abort() };
-      await assert.rejects(newInbox().consume(() => stub([], []), options), /integer above 0/);
+      await assert.rejects(
+        newInbox().consume(() => stub([], []), options),
+        /integer above 0/,
+      );
     }
   });
 });
 
 suite('a wait for another member', () => {
-  for (const [name, batchSize, ordered] of [['a message', 1, false], ['a batch', 2, false], ['an ordered batch', 2, true]]) {
+  for (const [name, batchSize, ordered] of [
+    ['a message', 1, false],
+    ['a batch', 2, false],
+    ['an ordered batch', 2, true],
+  ]) {
     it(`holds up only the partition of ${name}, and counts no attempt`, async (test) => {
       const frozen = await pool.connect();
       test.after(() => frozen.release(true));
       await frozen.query("BEGIN; SELECT inbox_apply('c', '0/0'::bytea)");
       const timeouts = new Set();
-      const inbox = createIdem(fromPg(patientPool), { logger }).inbox('c', async (tx, message) => {
-        timeouts.add((await tx.query('SHOW lock_timeout')).rows[0].lock_timeout);
-        await write(tx, message);
-      }, { maxAttempts: 1, ordered });
+      const inbox = createIdem(fromPg(patientPool), { logger }).inbox(
+        'c',
+        async (tx, message) => {
+          timeouts.add((await tx.query('SHOW lock_timeout')).rows[0].lock_timeout);
+          await write(tx, message);
+        },
+        { maxAttempts: 1, ordered },
+      );
       const client = new FakeKafkaJs();
       start(inbox, () => client, { batchSize });
       await client.deliver(0, [0, 1]);
@@ -118,7 +151,8 @@ suite('a wait for another member', () => {
       await untilApplied('0/1');
       assert.deepEqual([await applied(), [...timeouts]], [['1/0', '0/0', '0/1'], ['1h']]);
       assert.equal(await value('SELECT count(*) FROM idem.dead_letter'), '0');
-      for (const line of logged) assert.match(line, /from t\/0\/0: waits for another transaction( \(pid \d+\))?; trying again$/);
+      for (const line of logged)
+        assert.match(line, /from t\/0\/0: waits for another transaction( \(pid \d+\))?; trying again$/);
     });
   }
 

@@ -24,7 +24,10 @@ suite('a rebalance', () => {
     return { client, stop, letGo: held.letGo };
   }
 
-  for (const [name, assignments] of [['is kept', [[0]]], ['is revoked and assigned again', [[1], [0]]]]) {
+  for (const [name, assignments] of [
+    ['is kept', [[0]]],
+    ['is revoked and assigned again', [[1], [0]]],
+  ]) {
     it(`loses nothing to a fetch that is under way, if the partition ${name}`, async () => {
       const { client, stop, letGo } = await busyMember();
       assignments.forEach((partitions) => client.join(partitions));
@@ -91,7 +94,13 @@ suite('a client', () => {
     const cluster = { defaultOffset: () => -2, fetchTopicsOffset: async () => [{ partitions: [{ offset: '20' }] }] };
     const coordinator = { isConnected: () => true, offsetCommit: ({ memberId }) => resets.push(memberId) };
     for (const memberId of ['member', 'stranger']) {
-      const manager = new OffsetManager({ cluster, coordinator, memberId, memberAssignment: { t: [0] }, topicConfigurations: {} });
+      const manager = new OffsetManager({
+        cluster,
+        coordinator,
+        memberId,
+        memberAssignment: { t: [0] },
+        topicConfigurations: {},
+      });
       manager.resolveOffset({ topic: 't', partition: 0, offset: '9' });
       await manager.setDefaultOffset({ topic: 't', partition: 0 });
     }
@@ -102,7 +111,12 @@ suite('a client', () => {
 
   it('of KafkaJS closes a broker that its pool has dropped', async () => {
     const brokerPool = new BrokerPool({ logger: { namespace: () => logger } });
-    const coordinator = { isConnected: () => true, disconnect: async () => { coordinator.isClosed = true; } };
+    const coordinator = {
+      isConnected: () => true,
+      disconnect: async () => {
+        coordinator.isClosed = true;
+      },
+    };
     brokerPool.brokers[1] = coordinator;
     const client = Object.assign(new FakeKafkaJs(), {
       connect: () => brokerPool.findBroker({ nodeId: 1 }),
@@ -117,7 +131,9 @@ suite('a client', () => {
 
   it('is replaced if its commits keep failing', async () => {
     const committed = [];
-    const failing = Object.assign(stub([record(0, 0)], []), { commit: () => Promise.reject(new Error('not the coordinator')) });
+    const failing = Object.assign(stub([record(0, 0)], []), {
+      commit: () => Promise.reject(new Error('not the coordinator')),
+    });
     const clients = [failing, stub([record(0, 0)], committed)];
     start(newInbox(), () => clients.shift());
     await until(() => committed.length > 0);
@@ -128,14 +144,17 @@ suite('a client', () => {
     const first = new FakeKafkaJs();
     const clients = [first, new FakeKafkaJs()];
     const commits = [];
-    first.commitOffsets = () => new Promise((resolve, reject) => { commits.push({ resolve, reject }); });
+    first.commitOffsets = () =>
+      new Promise((resolve, reject) => {
+        commits.push({ resolve, reject });
+      });
     start(newInbox(), () => clients.shift());
     await first.deliver(0, [0]);
     await until(() => commits.length > 0);
     commits[0].reject(new kafkajs.KafkaJSNumberOfRetriesExceeded(new Error('not the coordinator'), {}));
     await until(() => first.isClosed);
 
-    first.isClosed = false;   // by a retry of the last commit
+    first.isClosed = false; // by a retry of the last commit
     commits[1].resolve();
     await until(() => clients.length === 0);
     assert.equal(first.isClosed, true);
@@ -145,16 +164,27 @@ suite('a client', () => {
     const first = stub([], []);
     const clients = [first, stub([record(1, 0)], [])];
     start(newInbox(), () => clients.shift());
-    for (const partitionsCount of [1, 2]) first.emit('client:metadata', { topics: new Map([['t', { partitionsCount }]]) });
+    for (const partitionsCount of [1, 2])
+      first.emit('client:metadata', { topics: new Map([['t', { partitionsCount }]]) });
     await untilApplied('1/0');
     assert.deepEqual(logged, ['idem: Kafka: t has new partitions; taking a new client']);
   });
 
   it('of Platformatic survives a missing broker, and loses its connections if it cannot leave', async () => {
-    const { connections } = new Consumer({ clientId: 'c', groupId: 'g', bootstrapBrokers: ['127.0.0.1:1'] });   // it never connects
-    const client = Object.assign(stub([], []), { connections, close: () => Promise.reject(new Error('not the coordinator')) });
+    const { connections } = new Consumer({ clientId: 'c', groupId: 'g', bootstrapBrokers: ['127.0.0.1:1'] }); // it never connects
+    const client = Object.assign(stub([], []), {
+      connections,
+      close: () => Promise.reject(new Error('not the coordinator')),
+    });
     const stop = start(newInbox(), () => client);
-    assert.match(String(await new Promise((resolve) => { connections.get(undefined, resolve); })), /has left the cluster/);
+    assert.match(
+      String(
+        await new Promise((resolve) => {
+          connections.get(undefined, resolve);
+        }),
+      ),
+      /has left the cluster/,
+    );
     await stop();
     await assert.rejects(connections.get(null), /pool is closed/);
   });
@@ -162,34 +192,49 @@ suite('a client', () => {
 
 suite('a stop', () => {
   it('frees the pool of each library from an effect that hangs', async () => {
-    await Promise.all(Object.entries(stacks).map(async ([name, open]) => {
-      const own = new pg.Pool();
-      const stack = await open(own);
-      const committed = [];
-      let letGo;
-      let late;
-      const inbox = createIdem(stack.database, { logger }).inbox(name, async (tx) => {
-        await stack.write(tx, '0', 'early');
-        late = new Promise((resolve) => { letGo = resolve; }).then(() => stack.write(tx, '1', 'late'));
-        await late;
-      });
-      const stop = start(inbox, () => stub([record(0, 0)], committed));
-      await until(() => letGo);
-      await stop();
-      const borrowed = own.totalCount - own.idleCount;
-      letGo();
-      await assert.rejects(late);
-      await own.end();
-      assert.deepEqual([borrowed, committed], [0, []], name);
-    }));
+    await Promise.all(
+      Object.entries(stacks).map(async ([name, open]) => {
+        const own = new pg.Pool();
+        const stack = await open(own);
+        const committed = [];
+        let letGo;
+        let late;
+        const inbox = createIdem(stack.database, { logger }).inbox(name, async (tx) => {
+          await stack.write(tx, '0', 'early');
+          late = new Promise((resolve) => {
+            letGo = resolve;
+          }).then(() => stack.write(tx, '1', 'late'));
+          await late;
+        });
+        const stop = start(inbox, () => stub([record(0, 0)], committed));
+        await until(() => letGo);
+        await stop();
+        const borrowed = own.totalCount - own.idleCount;
+        letGo();
+        await assert.rejects(late);
+        await own.end();
+        assert.deepEqual([borrowed, committed], [0, []], name);
+      }),
+    );
     await until(() => logged.length >= Object.keys(stacks).length);
-    assert.deepEqual([await applied(), logged.filter((line) => !line.includes('has stopped in a transaction'))], [[], []]);
+    assert.deepEqual(
+      [await applied(), logged.filter((line) => !line.includes('has stopped in a transaction'))],
+      [[], []],
+    );
   });
 });
 
 suite('consume takes the requeued letters', () => {
-  const requeue = (id, topic, offset, type) => rows(`SELECT inbox_fail('c', $2, 0, $3, 'bug', $1::bytea, value => $1::bytea,
-    headers => ARRAY['ce_type', $4]::bytea[], max_attempts => 1), inbox_requeue('c', $5::text)`, id, topic, offset, type, id);
+  const requeue = (id, topic, offset, type) =>
+    rows(
+      `SELECT inbox_fail('c', $2, 0, $3, 'bug', $1::bytea, value => $1::bytea,
+    headers => ARRAY['ce_type', $4]::bytea[], max_attempts => 1), inbox_requeue('c', $5::text)`,
+      id,
+      topic,
+      offset,
+      type,
+      id,
+    );
   const states = () => value('SELECT ARRAY(SELECT state::text FROM idem.dead_letter ORDER BY kafka_offset)');
 
   it('of its topic and type, and others do not block them', async () => {
@@ -219,7 +264,11 @@ suite('consume takes the requeued letters', () => {
     let takes = 0;
     const query = (tx, strings, values) => {
       takes += strings.join().includes('inbox_take(') ? 1 : 0;
-      return database.query(tx, strings.map((part) => part.replace('inbox_take_from', 'missing')), values);
+      return database.query(
+        tx,
+        strings.map((part) => part.replace('inbox_take_from', 'missing')),
+        values,
+      );
     };
     const stop = start(createIdem({ ...database, query }, { logger }).inbox('c', write), () => stub([], []));
     await until(() => takes >= 3);
@@ -230,16 +279,20 @@ suite('consume takes the requeued letters', () => {
 });
 
 const clientsInGroup = {
-  KafkaJS: (groupId, cluster, offset) => Object.assign(new FakeKafkaJs(), {
-    join(partitions) {
-      this.emit('join', { payload: { groupId, leaderId: cluster, memberId: offset, memberAssignment: { t: partitions } } });
-      this.deliver(0, [offset]);
-    },
-  }),
-  Platformatic: (groupId, cluster, offset) => Object.assign(stub([record(0, offset)], []), {
-    groupId,
-    metadata: async () => ({ id: 'copied', brokers: new Map([[1, { host: cluster, port: 9092 }]]) }),
-  }),
+  KafkaJS: (groupId, cluster, offset) =>
+    Object.assign(new FakeKafkaJs(), {
+      join(partitions) {
+        this.emit('join', {
+          payload: { groupId, leaderId: cluster, memberId: offset, memberAssignment: { t: partitions } },
+        });
+        this.deliver(0, [offset]);
+      },
+    }),
+  Platformatic: (groupId, cluster, offset) =>
+    Object.assign(stub([record(0, offset)], []), {
+      groupId,
+      metadata: async () => ({ id: 'copied', brokers: new Map([[1, { host: cluster, port: 9092 }]]) }),
+    }),
 };
 
 for (const [name, client] of Object.entries(clientsInGroup)) {
@@ -250,7 +303,10 @@ for (const [name, client] of Object.entries(clientsInGroup)) {
       const stop = start(newInbox(), () => client('g', 'east', 0));
       await untilApplied('0/0');
       for (const inbox of [another(), newInbox({ paid: write })]) {
-        await assert.rejects(inbox.consume(() => client('g', 'east', 1), { topics: ['t'] }), /another inbox already reads/);
+        await assert.rejects(
+          inbox.consume(() => client('g', 'east', 1), { topics: ['t'] }),
+          /another inbox already reads/,
+        );
       }
       await stop();
       start(another(), () => client('g', 'east', 2));
@@ -259,7 +315,12 @@ for (const [name, client] of Object.entries(clientsInGroup)) {
     });
 
     it('allows the same inbox twice, and others in another group or cluster', async () => {
-      const members = [[newInbox(), 'g', 'east'], [newInbox(), 'g', 'east'], [another(), 'h', 'east'], [another(), 'g', 'west']];
+      const members = [
+        [newInbox(), 'g', 'east'],
+        [newInbox(), 'g', 'east'],
+        [another(), 'h', 'east'],
+        [another(), 'g', 'west'],
+      ];
       for (const [offset, [inbox, group, cluster]] of members.entries()) {
         start(inbox, () => client(group, cluster, offset));
         await untilApplied(`0/${offset}`);

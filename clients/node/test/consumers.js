@@ -2,18 +2,25 @@
 
 import { EventEmitter } from 'node:events';
 import { afterEach } from 'node:test';
-import 'kafkajs';   // the package looks for its OffsetManager
+import 'kafkajs'; // the package looks for its OffsetManager
 import { createIdem, fromPg } from '../dist/index.js';
 import { logger, newPool, nothing, until, value } from './support.js';
 
-export const record = (partition, offset) =>
-  ({ topic: 't', partition, offset, value: `${partition}/${offset}`, headers: { ce_id: `${partition}/${offset}` } });
-export const write = (tx, message) => tx.query('INSERT INTO effect SELECT gen_random_uuid(), count(*), $1 FROM effect', [String(message.value)]);
+export const record = (partition, offset) => ({
+  topic: 't',
+  partition,
+  offset,
+  value: `${partition}/${offset}`,
+  headers: { ce_id: `${partition}/${offset}` },
+});
+export const write = (tx, message) =>
+  tx.query('INSERT INTO effect SELECT gen_random_uuid(), count(*), $1 FROM effect', [String(message.value)]);
 export const applied = () => value('SELECT ARRAY(SELECT ref FROM effect ORDER BY callback::integer)');
 export const untilApplied = (ref) => until(async () => (await applied()).includes(ref));
 
 export const pool = newPool();
-export const newInbox = (effect = write, options = {}) => createIdem(fromPg(pool), { logger }).inbox('c', effect, options);
+export const newInbox = (effect = write, options = {}) =>
+  createIdem(fromPg(pool), { logger }).inbox('c', effect, options);
 const running = [];
 afterEach(() => Promise.all(running.splice(0).map((stop) => stop())));
 
@@ -33,7 +40,10 @@ export function start(inbox, create, options = {}) {
 export function heldEffect() {
   const held = {
     async effect(tx, message) {
-      if (!held.letGo) await new Promise((resolve) => { held.letGo = resolve; });
+      if (!held.letGo)
+        await new Promise((resolve) => {
+          held.letGo = resolve;
+        });
       await write(tx, message);
     },
   };
@@ -41,7 +51,13 @@ export function heldEffect() {
 }
 
 export class FakeKafkaJs extends EventEmitter {
-  events = { CRASH: 'crash', GROUP_JOIN: 'join', HEARTBEAT: 'heartbeat', FETCH_START: 'fetch', END_BATCH_PROCESS: 'end' };
+  events = {
+    CRASH: 'crash',
+    GROUP_JOIN: 'join',
+    HEARTBEAT: 'heartbeat',
+    FETCH_START: 'fetch',
+    END_BATCH_PROCESS: 'end',
+  };
   committed = {};
   connect = nothing;
   subscribe = nothing;

@@ -18,17 +18,21 @@ const NOTHING = { effects: 0, ids: 0, attempts: 0, letters: 0 };
 const emit = (...event) => database.transaction((tx) => idem.emit(tx, ...event));
 const credit = (tx) => write(tx, 'effect', 'credit');
 
-const stored = () => value(`SELECT json_build_object(
+const stored = () =>
+  value(`SELECT json_build_object(
   'effects', (SELECT count(*) FROM effect), 'ids', (SELECT count(*) FROM idem.inbox),
   'attempts', (SELECT count(*) FROM idem.inbox_attempt), 'letters', (SELECT count(*) FROM idem.dead_letter))`);
 
 /** The message that an effect gets for the event. */
 async function received(event) {
   let message;
-  await deliver(idem.inbox('c', (tx, given) => {
-    message = given;
-    return credit(tx);
-  }), event);
+  await deliver(
+    idem.inbox('c', (tx, given) => {
+      message = given;
+      return credit(tx);
+    }),
+    event,
+  );
   const headers = message.headers.map((pair) => pair.map((part) => part && String(part)));
   return { topic: message.topic, key: message.key && String(message.key), value: message.value, headers };
 }
@@ -36,22 +40,44 @@ async function received(event) {
 suite('deliver', () => {
   it('hands over an emitted event as the relay would', async () => {
     await emit('other', 'first', 'viewed', {});
-    const eventId = await emit('orders', 8812, 'paid', { price: 4.9, a: 'é' }, { headers: { tenant: 'eu', empty: null } });
+    const eventId = await emit(
+      'orders',
+      8812,
+      'paid',
+      { price: 4.9, a: 'é' },
+      { headers: { tenant: 'eu', empty: null } },
+    );
     const { headers, ...parts } = await received({ eventId });
     assert.deepEqual(parts, { topic: 'orders', key: '8812', value: Buffer.from('{"a": "é", "price": 4.9}') });
-    assert.deepEqual(headers.sort(), [['ce_id', eventId], ['ce_type', 'paid'], ['empty', null], ['tenant', 'eu']]);
+    assert.deepEqual(headers.sort(), [
+      ['ce_id', eventId],
+      ['ce_type', 'paid'],
+      ['empty', null],
+      ['tenant', 'eu'],
+    ]);
   });
 
   it("takes the type from the event's own header, or else from the topic", async () => {
     const replaced = await emit('orders', null, 'paid', {}, { headers: { ce_type: 'own' } });
-    assert.deepEqual((await received({ eventId: replaced })).headers, [['ce_id', replaced], ['ce_type', 'own']]);
+    assert.deepEqual((await received({ eventId: replaced })).headers, [
+      ['ce_id', replaced],
+      ['ce_type', 'own'],
+    ]);
     const untyped = await value("SELECT outbox_emit('orders', key => 'k', event_type => NULL, payload => '{}')");
-    assert.deepEqual((await received({ eventId: untyped })).headers, [['ce_id', untyped], ['ce_type', 'orders']]);
+    assert.deepEqual((await received({ eventId: untyped })).headers, [
+      ['ce_id', untyped],
+      ['ce_type', 'orders'],
+    ]);
   });
 
   it('encodes a made-up payload as emit does', async () => {
     const bytes = Buffer.alloc(100, 0xff);
-    const cases = [[{ bb: 1, a: [2] }, Buffer.from('{"a": [2], "bb": 1}')], ['tea', Buffer.from('"tea"')], [bytes, bytes], [null, null]];
+    const cases = [
+      [{ bb: 1, a: [2] }, Buffer.from('{"a": [2], "bb": 1}')],
+      ['tea', Buffer.from('"tea"')],
+      [bytes, bytes],
+      [null, null],
+    ];
     for (const [payload, expected] of cases) {
       assert.deepEqual((await received({ eventId: await emit('t', null, 'paid', payload) })).value, expected);
       assert.deepEqual((await received({ eventType: 'paid', payload })).value, expected);
@@ -62,7 +88,16 @@ suite('deliver', () => {
     const inbox = idem.inbox('c', { paid: credit });
     assert.deepEqual([await deliver(inbox, PAID), await deliver(inbox, PAID)], ['applied', 'applied']);
     const { key, headers } = await received({ ...PAID, key: 42, eventId: 'own' });
-    assert.deepEqual([key, headers], ['42', [['ce_id', 'own'], ['ce_type', 'paid']]]);
+    assert.deepEqual(
+      [key, headers],
+      [
+        '42',
+        [
+          ['ce_id', 'own'],
+          ['ce_type', 'paid'],
+        ],
+      ],
+    );
     assert.equal(await deliver(inbox, { ...PAID, eventId: 'own' }), 'duplicate');
     assert.deepEqual(await stored(), { ...NOTHING, effects: 3, ids: 3 });
   });
@@ -89,12 +124,20 @@ suite('deliver', () => {
   });
 
   it('makes no letter for an effect that commits', async () => {
-    await assert.rejects(deliver(idem.inbox('c', (tx) => tx.query('SELECT; COMMIT')), PAID), /a callback ran COMMIT/);
+    await assert.rejects(
+      deliver(
+        idem.inbox('c', (tx) => tx.query('SELECT; COMMIT')),
+        PAID,
+      ),
+      /a callback ran COMMIT/,
+    );
     assert.equal((await stored()).letters, 0);
   });
 
   it('holds no event behind a dead letter', async () => {
-    await idem.inbox('c', () => JSON.parse('{')).handle({ topic: 'test', partition: 0, offset: 7, key: 'k', eventId: 'id', value: '{' });
+    await idem
+      .inbox('c', () => JSON.parse('{'))
+      .handle({ topic: 'test', partition: 0, offset: 7, key: 'k', eventId: 'id', value: '{' });
     const inbox = idem.inbox('c', credit, { ordered: true });
     await assert.rejects(deliver(inbox, { ...PAID, key: 'k' }), /would be held/);
     assert.deepEqual(await stored(), { ...NOTHING, letters: 1 });
@@ -117,7 +160,9 @@ suite('deliver', () => {
   for (const name of ['prisma', 'drizzle', 'kysely']) {
     it(`works with ${name}`, async () => {
       const stack = await stacks[name](pool);
-      const inbox = createIdem(stack.database, { strict: true }).inbox('c', (tx, message) => stack.write(tx, 'effect', String(message.value)));
+      const inbox = createIdem(stack.database, { strict: true }).inbox('c', (tx, message) =>
+        stack.write(tx, 'effect', String(message.value)),
+      );
       await deliver(inbox, { eventId: await emit('t', null, 'paid', 1) });
       await deliver(inbox, { eventType: 'paid', payload: 2 });
       assert.deepEqual(await rows('SELECT ref FROM effect ORDER BY 1'), [['1'], ['2']]);
@@ -127,10 +172,17 @@ suite('deliver', () => {
   it('passes the listing of its doc comment', async () => {
     const comments = readFileSync(new URL('../dist/testing.d.ts', import.meta.url), 'utf8').replace(/^ *\* ?/gm, '');
     const [, listing] = /^```ts\n(.*?)^```$/ms.exec(comments);
-    const inbox = idem.inbox('c', (tx, message) => JSON.parse(message.value).customer === 42 ? credit(tx) : assert.fail('no wallet'));
+    const inbox = idem.inbox('c', (tx, message) =>
+      JSON.parse(message.value).customer === 42 ? credit(tx) : assert.fail('no wallet'),
+    );
     await emit('t', null, 'order-placed', { customer: 42 });
     const AsyncFunction = deliver.constructor;
-    await new AsyncFunction('assert', 'deliver', 'pool', 'inbox', listing.replace(/^import .*/gm, ''))(assert, deliver, pool, inbox);
+    await new AsyncFunction('assert', 'deliver', 'pool', 'inbox', listing.replace(/^import .*/gm, ''))(
+      assert,
+      deliver,
+      pool,
+      inbox,
+    );
     assert.equal((await stored()).effects, 1);
   });
 });

@@ -8,7 +8,8 @@ import { stacks } from './stacks.js';
 import { created, logged, logger, newPool, nothing, payment, rows, suite, value } from './support.js';
 
 const record = { topic: 't', partition: 0, offset: 1, value: null, headers: { ce_id: 'id' } };
-const counts = () => rows(`SELECT count(*)::int, (SELECT count(*)::int FROM idem.idempotency),
+const counts = () =>
+  rows(`SELECT count(*)::int, (SELECT count(*)::int FROM idem.idempotency),
   (SELECT count(*)::int FROM idem.inbox), (SELECT count(*)::int FROM idem.inbox_attempt) FROM effect`);
 const NONE = [[0, 0, 0, 0]];
 
@@ -40,14 +41,19 @@ for (const [name, open] of Object.entries(stacks)) {
       const idem = createIdem(roomy.database, { logger, strict: true });
       await idem.once('order', 1, 'a', null, () => service(stack));
       await idem.once('order', 1, 'b', null, () => idem.once('order', 1, 'c', null, created));
-      assert.equal((await payment(strict, { send: () => service(stack), respond: () => service(stack) }).run(1, 'd', null)).status, 201);
+      assert.equal(
+        (await payment(strict, { send: () => service(stack), respond: () => service(stack) }).run(1, 'd', null)).status,
+        201,
+      );
       assert.deepEqual([await value('SELECT count(*) FROM effect'), logged], ['3', []]);
     });
 
     it('runs no statement of a finished callback in the next transaction', async () => {
       let kept;
-      await strict.once('order', 1, 'a', null, (tx) => created(kept = tx));
-      await strict.once('order', 1, 'b', null, () => assert.rejects(async () => stack.write(kept, 'work', 'late')).then(created));
+      await strict.once('order', 1, 'a', null, (tx) => created((kept = tx)));
+      await strict.once('order', 1, 'b', null, () =>
+        assert.rejects(async () => stack.write(kept, 'work', 'late')).then(created),
+      );
       assert.deepEqual(await counts(), [[0, 2, 0, 0]]);
     });
 
@@ -56,25 +62,36 @@ for (const [name, open] of Object.entries(stacks)) {
       const note = (client) => backends.add(client.processID);
       single.on('acquire', note);
       for (const key of ['a', 'b']) {
-        await assert.rejects(strict.once('order', 1, key, null, () => { throw new Error('sold out'); }), /sold out/);
+        await assert.rejects(
+          strict.once('order', 1, key, null, () => {
+            throw new Error('sold out');
+          }),
+          /sold out/,
+        );
       }
       single.off('acquire', note);
       assert.equal(backends.size, 1);
     });
 
     it('refuses a COMMIT before it happens, even if the callback goes on', async () => {
-      await assert.rejects(strict.once('order', 1, 'k', null, async (tx) => {
-        await stack.write(tx, 'work', '');
-        return stack.execute(tx, ' commit').catch(created);
-      }), /a callback ran COMMIT/);
+      await assert.rejects(
+        strict.once('order', 1, 'k', null, async (tx) => {
+          await stack.write(tx, 'work', '');
+          return stack.execute(tx, ' commit').catch(created);
+        }),
+        /a callback ran COMMIT/,
+      );
       assert.deepEqual(await counts(), NONE);
     });
 
     it('passes on the error of a callback that has rolled back first', async () => {
-      await assert.rejects(strict.once('order', 1, 'k', null, async (tx) => {
-        await stack.execute(tx, 'ROLLBACK');
-        throw new Error('sold out');
-      }), /^Error: sold out/);
+      await assert.rejects(
+        strict.once('order', 1, 'k', null, async (tx) => {
+          await stack.execute(tx, 'ROLLBACK');
+          throw new Error('sold out');
+        }),
+        /^Error: sold out/,
+      );
     });
 
     it('allows savepoints', async () => {
@@ -103,7 +120,11 @@ suite('any adapter', () => {
 
   it('fails a strict effect whose statements go on after it has returned', async () => {
     const refusals = [];
-    const effect = (tx) => { write(tx).then(() => write(tx)).catch((error) => refusals.push(error)); };
+    const effect = (tx) => {
+      write(tx)
+        .then(() => write(tx))
+        .catch((error) => refusals.push(error));
+    };
     await assert.rejects(strict.inbox('c', effect).handle(record), /after its callback had returned/);
     assert.deepEqual([await counts(), refusals.length], [NONE, 1]);
     await createIdem(fromPg(pool), { logger }).inbox('c', effect).handle(record);
@@ -112,7 +133,7 @@ suite('any adapter', () => {
 
   it('logs a statement that comes after the commit, in each style', async () => {
     let kept;
-    await strict.once('order', 1, 'k', null, (tx) => created(kept = tx));
+    await strict.once('order', 1, 'k', null, (tx) => created((kept = tx)));
     await assert.rejects(write(kept), /after its transaction had ended/);
     assert.match((await new Promise((resolve) => kept.query('SELECT', resolve))).message, /had ended/);
     assert.throws(() => kept.query(new pg.Query('SELECT')), /had ended/);
@@ -127,7 +148,11 @@ suite('any adapter', () => {
 
   it('does not repeat work whose COMMIT it could not refuse', async () => {
     for (const [key, text] of Object.entries({ a: 'SELECT; COMMIT', b: 'SELECT; COMMIT; BEGIN' })) {
-      const work = (tx) => write(tx).then(() => tx.query(text)).then(() => write(tx)).then(created);
+      const work = (tx) =>
+        write(tx)
+          .then(() => tx.query(text))
+          .then(() => write(tx))
+          .then(created);
       await assert.rejects(strict.once('order', 1, key, null, work), /a part of its work is stored/);
       await rows('SELECT idem.test_end_lease(1, $1::text)', key);
       assert.equal((await strict.once('order', 1, key, null, work)).status, 202);
@@ -144,8 +169,18 @@ suite('any adapter', () => {
   it('lets Kysely set a connection up once', async () => {
     const { Kysely, PostgresDialect } = await import('kysely');
     let setUps = 0;
-    const db = new Kysely({ dialect: new PostgresDialect({ pool, onCreateConnection: () => { setUps += 1; } }) });
-    const idem = createIdem({ ...(await stacks.kysely(pool)).database, transaction: (body) => db.transaction().execute(body) });
+    const db = new Kysely({
+      dialect: new PostgresDialect({
+        pool,
+        onCreateConnection: () => {
+          setUps += 1;
+        },
+      }),
+    });
+    const idem = createIdem({
+      ...(await stacks.kysely(pool)).database,
+      transaction: (body) => db.transaction().execute(body),
+    });
     await db.selectFrom('effect').execute();
     for (const key of ['a', 'b']) await idem.once('order', 1, key, null, created);
     assert.equal(setUps, 1);
@@ -163,7 +198,9 @@ suite('any adapter', () => {
 
   it('sends no context that JSON would leave empty', async () => {
     class Purchase {
-      get amount() { return 4990; }
+      get amount() {
+        return 4990;
+      }
     }
     await assert.rejects(payment(strict, { send: assert.fail }).run(1, 'k', null, new Purchase()), /stored empty/);
   });

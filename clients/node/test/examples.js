@@ -9,13 +9,19 @@ const dist = fileURLToPath(new URL('../dist', import.meta.url));
 
 function examplesIn(file) {
   const comments = readFileSync(join(dist, file), 'utf8').replace(/^ *\* ?/gm, '');
-  return comments.split('@example').slice(1).map((text) => {
-    const [, title, source] = /^ ?([^\n]*)\n```ts\n(.*?)^```$/sm.exec(text) ?? assert.fail(`an example in ${file} has no listing`);
-    return { file, title, source };
-  });
+  return comments
+    .split('@example')
+    .slice(1)
+    .map((text) => {
+      const [, title, source] =
+        /^ ?([^\n]*)\n```ts\n(.*?)^```$/ms.exec(text) ?? assert.fail(`an example in ${file} has no listing`);
+      return { file, title, source };
+    });
 }
 
-export const examples = readdirSync(dist, { recursive: true }).filter((file) => file.endsWith('.d.ts')).flatMap(examplesIn);
+export const examples = readdirSync(dist, { recursive: true })
+  .filter((file) => file.endsWith('.d.ts'))
+  .flatMap(examplesIn);
 
 /** The source of the example with that title. */
 export function example(title) {

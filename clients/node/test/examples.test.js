@@ -42,13 +42,22 @@ const APPLICATION = {
 it('has examples that type-check', (t) => {
   const folder = mkdtempSync(join(here, 'listings-'));
   t.after(() => rmSync(folder, { recursive: true }));
-  const sources = examples.map(({ file, source }, index) => [`${index}-${file.replace(/\.d\.ts$/, '').replaceAll('/', '-')}.ts`, source]);
+  const sources = examples.map(({ file, source }, index) => [
+    `${index}-${file.replace(/\.d\.ts$/, '').replaceAll('/', '-')}.ts`,
+    source,
+  ]);
   const files = [...Object.entries(APPLICATION), ...sources].map(([name, source]) => {
     writeFileSync(join(folder, name), source.replaceAll("'pg-idem'", "'../../dist/index.js'"));
     return join(folder, name);
   });
-  const program = ts.createProgram(files, { strict: true, module: ts.ModuleKind.Node16, target: ts.ScriptTarget.ES2022, types: [] });
-  const errors = files.map((file) => program.getSourceFile(file))
+  const program = ts.createProgram(files, {
+    strict: true,
+    module: ts.ModuleKind.Node16,
+    target: ts.ScriptTarget.ES2022,
+    types: [],
+  });
+  const errors = files
+    .map((file) => program.getSourceFile(file))
     .flatMap((file) => [...program.getSyntacticDiagnostics(file), ...program.getSemanticDiagnostics(file)]);
   assert.ok(examples.length > 0);
   assert.equal(ts.formatDiagnostics(errors, ts.createCompilerHost({})), '');

@@ -20,7 +20,9 @@ function saveListings() {
   const sources = [...page.matchAll(/^```ts\n(.*?)^```$/gms)].map((match) => match[1]);
   assert.equal(sources.length, LISTINGS.length);
   for (const [index, name] of LISTINGS.entries()) {
-    const source = sources[index].replaceAll("'pg-idem'", "'../../dist/index.js'").replace('Millis: 5000', 'Millis: 180000');
+    const source = sources[index]
+      .replaceAll("'pg-idem'", "'../../dist/index.js'")
+      .replace('Millis: 5000', 'Millis: 180000');
     writeFileSync(join(folder, `${name}.ts`), source);
   }
 }
@@ -29,11 +31,21 @@ function saveListings() {
 function compile() {
   const files = readdirSync(folder).map((file) => join(folder, file));
   const program = ts.createProgram(files, {
-    strict: true, isolatedModules: true, experimentalDecorators: true, emitDecoratorMetadata: true,
-    module: ts.ModuleKind.Node16, target: ts.ScriptTarget.ES2022, types: [],
+    strict: true,
+    isolatedModules: true,
+    experimentalDecorators: true,
+    emitDecoratorMetadata: true,
+    module: ts.ModuleKind.Node16,
+    target: ts.ScriptTarget.ES2022,
+    types: [],
   });
-  const errors = files.map((file) => program.getSourceFile(file))
-    .flatMap((file) => [...program.getSyntacticDiagnostics(file), ...program.getSemanticDiagnostics(file), ...program.emit(file).diagnostics]);
+  const errors = files
+    .map((file) => program.getSourceFile(file))
+    .flatMap((file) => [
+      ...program.getSyntacticDiagnostics(file),
+      ...program.getSemanticDiagnostics(file),
+      ...program.emit(file).diagnostics,
+    ]);
   return ts.formatDiagnostics(errors, ts.createCompilerHost({}));
 }
 
@@ -59,7 +71,10 @@ async function listen(app) {
 const frameworks = {
   async 'a route of Next.js'() {
     const { POST } = await load('route');
-    return { origin: 'http://shop.test', send: (request) => POST(request).catch(() => new Response(null, { status: 500 })) };
+    return {
+      origin: 'http://shop.test',
+      send: (request) => POST(request).catch(() => new Response(null, { status: 500 })),
+    };
   },
 
   async Hono() {
@@ -74,11 +89,16 @@ const frameworks = {
   },
 };
 
-async function postTo(service, { path = '/orders', user = 'asha', key = 'k', item = 'tea', type = 'application/json', form } = {}) {
-  const headers = { ...user && { authorization: user }, ...key && { 'idempotency-key': key } };
+async function postTo(
+  service,
+  { path = '/orders', user = 'asha', key = 'k', item = 'tea', type = 'application/json', form } = {},
+) {
+  const headers = { ...(user && { authorization: user }), ...(key && { 'idempotency-key': key }) };
   if (!form) headers['content-type'] = type;
   const body = form ?? (item === null ? null : JSON.stringify({ item }));
-  const reply = await service.send(new Request(service.origin + path, { method: 'POST', headers, body, redirect: 'manual' }));
+  const reply = await service.send(
+    new Request(service.origin + path, { method: 'POST', headers, body, redirect: 'manual' }),
+  );
   return {
     status: reply.status,
     text: await reply.text(),
@@ -92,14 +112,19 @@ async function postTo(service, { path = '/orders', user = 'asha', key = 'k', ite
 const replayOf = (first) => ({ ...first, cookies: 0, isReplay: true });
 const problemOf = ({ status, type, text }) => [status, type, JSON.parse(text).code];
 const problem = (status, code) => [status, 'application/problem+json', code];
-const counts = () => value('SELECT ARRAY[(SELECT count(*) FROM purchase), (SELECT count(*) FROM idem.idempotency)]::integer[]');
-const storedResponse = (key = 'k') => value("SELECT headers::text || convert_from(body, 'UTF8') FROM idem_lookup('asha', $1::text)", key);
+const counts = () =>
+  value('SELECT ARRAY[(SELECT count(*) FROM purchase), (SELECT count(*) FROM idem.idempotency)]::integer[]');
+const storedResponse = (key = 'k') =>
+  value("SELECT headers::text || convert_from(body, 'UTF8') FROM idem_lookup('asha', $1::text)", key);
 
 function testAnyFramework(post) {
   it('replays a response, but not its cookies', async () => {
     const first = await post();
     const id = await value('SELECT id FROM purchase');
-    assert.deepEqual([first.status, JSON.parse(first.text), first.location], [201, { id, item: 'tea' }, `/orders/${id}`]);
+    assert.deepEqual(
+      [first.status, JSON.parse(first.text), first.location],
+      [201, { id, item: 'tea' }, `/orders/${id}`],
+    );
     assert.deepEqual([first.cookies, first.isReplay], [2, false]);
     assert.match(first.type, /^application\/json/);
     assert.deepEqual(await post(), replayOf(first));
@@ -110,11 +135,18 @@ function testAnyFramework(post) {
   it('answers the second click of a double click with a 409', async (t) => {
     let second;
     let click;
-    const clicked = new Promise((resolve) => { click = resolve; }).then(() => post());   // outside the first one's context
-    t.mock.method(hooks, 'afterInsert', async () => {
-      click();
-      second = await clicked;
-    }, { times: 1 });
+    const clicked = new Promise((resolve) => {
+      click = resolve;
+    }).then(() => post()); // outside the first one's context
+    t.mock.method(
+      hooks,
+      'afterInsert',
+      async () => {
+        click();
+        second = await clicked;
+      },
+      { times: 1 },
+    );
     assert.equal((await post()).status, 201);
     assert.deepEqual(problemOf(second), problem(409, 'operation_in_progress'));
     assert.deepEqual(await counts(), [1, 1]);
@@ -122,7 +154,10 @@ function testAnyFramework(post) {
 
   it('keeps two users with one key apart', async () => {
     const answers = [await post({ user: 'asha' }), await post({ user: 'ben' })];
-    assert.deepEqual(answers.map(({ text }) => [JSON.parse(text).id]), await rows('SELECT id FROM purchase ORDER BY customer'));
+    assert.deepEqual(
+      answers.map(({ text }) => [JSON.parse(text).id]),
+      await rows('SELECT id FROM purchase ORDER BY customer'),
+    );
   });
 
   it('authenticates before a replay, and makes up no principal', async () => {
@@ -190,8 +225,10 @@ function testFetch(post) {
 
   it('keeps the hash that released copies have stored for other bodies', async () => {
     await post({ path: '/orders?shop=2' });
-    assert.equal(await value("SELECT encode(request_hash, 'hex') FROM idem.idempotency"),
-      '0a7856709084799198a5f787f17ea712b936e5735110b1ff9613b9c0a42c6abf');
+    assert.equal(
+      await value("SELECT encode(request_hash, 'hex') FROM idem.idempotency"),
+      '0a7856709084799198a5f787f17ea712b936e5735110b1ff9613b9c0a42c6abf',
+    );
   });
 
   it("sends the handler's own 5xx", async () => {
@@ -206,7 +243,11 @@ function testFetch(post) {
 function testNest(post) {
   it('neither sends nor stores a hidden field, of an entity or of a plain row', async () => {
     for (const path of ['/orders', '/rows']) {
-      const texts = [(await post({ path, key: path })).text, (await post({ path, key: path })).text, await storedResponse(path)];
+      const texts = [
+        (await post({ path, key: path })).text,
+        (await post({ path, key: path })).text,
+        await storedResponse(path),
+      ];
       for (const text of texts) {
         assert.match(text, /"item":"tea"/);
         assert.doesNotMatch(text, /margin/);
@@ -225,7 +266,10 @@ function testNest(post) {
   });
 
   it('replays a text, and the 204 of a request without a body', async () => {
-    for (const [path, status, text] of [['/texts', 201, 'thanks'], ['/clicks', 204, '']]) {
+    for (const [path, status, text] of [
+      ['/texts', 201, 'thanks'],
+      ['/clicks', 204, ''],
+    ]) {
       const first = await post({ path, key: path, item: null });
       assert.deepEqual([first.status, first.text], [status, text]);
       assert.deepEqual(await post({ path, key: path, item: null }), replayOf(first));
@@ -253,7 +297,9 @@ function testNest(post) {
 for (const [name, start] of Object.entries(frameworks)) {
   describe(`the wrapper for ${name}`, () => {
     let service;
-    before(async () => { service = await start(); });
+    before(async () => {
+      service = await start();
+    });
     after(() => service.close?.());
     beforeEach(async () => {
       await reset();

@@ -102,7 +102,12 @@ function errorsOfCompiling(t, source, module = ts.ModuleKind.Node16) {
   const file = join(newProject(t), 'application.ts');
   writeFileSync(file, source);
   const program = ts.createProgram([file], {
-    strict: true, declaration: true, skipLibCheck: true, module, target: ts.ScriptTarget.ES2022, types: [],
+    strict: true,
+    declaration: true,
+    skipLibCheck: true,
+    module,
+    target: ts.ScriptTarget.ES2022,
+    types: [],
   });
   return ts.getPreEmitDiagnostics(program).map((error) => ts.flattenDiagnosticMessageText(error.messageText, '\n'));
 }
@@ -135,5 +140,8 @@ it('loads pg-idem/testing with import and with require', async (t) => {
 });
 
 it('exports Misuse, which is a TypeError', () => {
-  assert.throws(() => createIdem({}), (error) => error instanceof Misuse && error instanceof TypeError);
+  assert.throws(
+    () => createIdem({}),
+    (error) => error instanceof Misuse && error instanceof TypeError,
+  );
 });

@@ -32,8 +32,14 @@ suite('a fault', () => {
       () => payment(hooked, { send: misspelt }).run(1, 'k', null),
       () => hooked.inbox('c', misspelt, { maxAttempts: 1 }).handle(RECORD),
     ]) {
-      assert.match(await logOf(action), /TypeError\n +at .*misspelt .*faults.test.js:\d+[^]*\ncaused by RangeError\n +at .*misspelt/);
-      assert.deepEqual(errors.splice(0).map(({ cause }) => cause.message), ['secret']);
+      assert.match(
+        await logOf(action),
+        /TypeError\n +at .*misspelt .*faults.test.js:\d+[^]*\ncaused by RangeError\n +at .*misspelt/,
+      );
+      assert.deepEqual(
+        errors.splice(0).map(({ cause }) => cause.message),
+        ['secret'],
+      );
     }
   });
 
@@ -49,16 +55,26 @@ suite('a fault', () => {
 
   it('has the members of an AggregateError in the log', async () => {
     const send = () => Promise.any([Promise.resolve().then(misspelt)]);
-    assert.match(await logOf(() => payment(idem, { send }).run(1, 'k', null)), /AggregateError[^]*TypeError\n +at .*misspelt/);
+    assert.match(
+      await logOf(() => payment(idem, { send }).run(1, 'k', null)),
+      /AggregateError[^]*TypeError\n +at .*misspelt/,
+    );
   });
 
   it('has its text in the log if that quotes no data', async () => {
-    const givingUp = (statement) => logOf(() => assert.rejects(idem.inbox('c', (tx) => tx.query(statement)).handle(RECORD)));
+    const givingUp = (statement) =>
+      logOf(() => assert.rejects(idem.inbox('c', (tx) => tx.query(statement)).handle(RECORD)));
     assert.match(await givingUp("SELECT 'secret' FROM nowhere"), /relation "nowhere" does not exist/);
     assert.match(await givingUp('DELETE FROM pg_authid'), /permission denied for table pg_authid/);
     assert.match(await givingUp("DO $$BEGIN RAISE insufficient_privilege USING MESSAGE = 'secret'; END$$"), /42501/);
-    assert.match(await logOf(() => idem.inbox('c', nothing, { eventType: 'paid' }).handle(RECORD)), /no ce_type header/);
-    assert.match(await logOf(() => idem.inbox('c', (tx) => tx.query("SELECT 'secret'::integer")).handle(RECORD)), /22P02/);
+    assert.match(
+      await logOf(() => idem.inbox('c', nothing, { eventType: 'paid' }).handle(RECORD)),
+      /no ce_type header/,
+    );
+    assert.match(
+      await logOf(() => idem.inbox('c', (tx) => tx.query("SELECT 'secret'::integer")).handle(RECORD)),
+      /22P02/,
+    );
   });
 
   it('of a database without idem names the command that installs it', async () => {
@@ -94,7 +110,10 @@ suite('a budget', () => {
   it('ends recover after a record', async () => {
     const terms = { dedupWindow: '1h', backoff: '0s' };
     await leaveOpen(terms);
-    for (const [budget, completed] of [['0s', 1], ['1h', 3]]) {
+    for (const [budget, completed] of [
+      ['0s', 1],
+      ['1h', 3],
+    ]) {
       await payment(idem, terms).recover(100, { budget });
       assert.equal(await value("SELECT count(*)::integer FROM idem.idempotency WHERE state = 'COMPLETED'"), completed);
     }
@@ -105,7 +124,12 @@ suite('a budget', () => {
     await leaveOpen({});
     await rows('SELECT idem.test_end_lease(principal_id, idempotency_key) FROM idem.idempotency');
     for (let run = 0; run < 60; run += 1) {
-      await payment(idem).reconcile(({ key }) => { asked.push(key); }, { budget: '0s' });
+      await payment(idem).reconcile(
+        ({ key }) => {
+          asked.push(key);
+        },
+        { budget: '0s' },
+      );
     }
     assert.deepEqual([asked.length, new Set(asked)], [60, new Set('abc')]);
   });
@@ -133,7 +157,10 @@ suite('values', () => {
 
   it('an integer is an id and a key', async () => {
     const keys = [];
-    const inbox = idem.inbox('c', (tx, { key }) => { keys.push(String(key)); return tx.query('SELECT'); });
+    const inbox = idem.inbox('c', (tx, { key }) => {
+      keys.push(String(key));
+      return tx.query('SELECT');
+    });
     const outcomes = await inbox.handleBatch([8812, '8812', 8812n].map((id) => ({ ...RECORD, eventId: id, key: id })));
     assert.deepEqual([outcomes, keys], [['applied', 'duplicate', 'duplicate'], ['8812']]);
   });

@@ -14,9 +14,16 @@ const MEGABYTE = Buffer.alloc(MB);
 const TRANSACTIONAL = 0x10;
 const MARKER = 0x30;
 
-const large = (partition, count) => Array.from({ length: count }, (_, offset) => ({ ...record(partition, offset), value: MEGABYTE }));
-const batch = (offset, more) =>
-  ({ firstOffset: BigInt(offset), partitionLeaderEpoch: 0, producerId: 1n, attributes: 0, records: [record(0, offset)], ...more });
+const large = (partition, count) =>
+  Array.from({ length: count }, (_, offset) => ({ ...record(partition, offset), value: MEGABYTE }));
+const batch = (offset, more) => ({
+  firstOffset: BigInt(offset),
+  partitionLeaderEpoch: 0,
+  producerId: 1n,
+  attributes: 0,
+  records: [record(0, offset)],
+  ...more,
+});
 
 /** A consumer of Platformatic whose fetches are sent by the test. */
 function platformatic() {
@@ -26,8 +33,12 @@ function platformatic() {
     stream,
     commits: [],
     consume: async () => stream,
-    commit: async ({ offsets }) => { client.commits.push(...offsets.map(({ offset, leaderEpoch }) => [offset, leaderEpoch])); },
-    close: async () => { stream.push(null); },
+    commit: async ({ offsets }) => {
+      client.commits.push(...offsets.map(({ offset, leaderEpoch }) => [offset, leaderEpoch]));
+    },
+    close: async () => {
+      stream.push(null);
+    },
     fetch(request, callback) {
       client.asked = request.topics.flatMap(({ partitions }) => partitions);
       callback(null, { responses: [{ topicId: 'id', partitions: [answer] }] });
@@ -38,8 +49,13 @@ function platformatic() {
       answer = { partitionIndex: 0, records, abortedTransactions };
       client.asked = [];
       client.emit('client:metadata', { topics: new Map([['t', { id: 'id', partitionsCount: 2 }]]) });
-      const topics = partitions.map((partition) => ({ topicId: 'id', partitions: [{ partition, partitionMaxBytes: 10 * MB }] }));
-      await new Promise((resolve) => { client.fetch({ topics }, resolve); });
+      const topics = partitions.map((partition) => ({
+        topicId: 'id',
+        partitions: [{ partition, partitionMaxBytes: 10 * MB }],
+      }));
+      await new Promise((resolve) => {
+        client.fetch({ topics }, resolve);
+      });
       for (const one of records) {
         stream.offsetsToFetch.set('t:0', one.firstOffset + 1n);
         if (one.attributes !== MARKER) one.records.forEach((each) => stream.push(each));
@@ -70,7 +86,9 @@ suite('the read-ahead', () => {
 
   it('has one limit for all partitions, even if they are blocked', () => {
     const backlog = backlogOf(1, Array(48).fill(1));
-    backlog.assignedPartitions().forEach((partition) => { partition.due = Infinity; });
+    backlog.assignedPartitions().forEach((partition) => {
+      partition.due = Infinity;
+    });
     assert.deepEqual([backlog.partitionsToPause().length, backlog.isFull()], [48, false]);
     large(48, 17).forEach((one) => backlog.add(one));
     backlog.partitionOf({ topic: 't', partition: 48 }).due = Infinity;
@@ -80,9 +98,17 @@ suite('the read-ahead', () => {
   it('goes on beside an effect that hangs', async (test) => {
     const held = heldEffect();
     const client = Object.assign(new FakeKafkaJs(), { pause: nothing });
-    start(newInbox((tx, message) => (message.partition === 0 ? held.effect(tx, { value: 'held' }) : write(tx, message))), () => client, { concurrency: 2 });
+    start(
+      newInbox((tx, message) => (message.partition === 0 ? held.effect(tx, { value: 'held' }) : write(tx, message))),
+      () => client,
+      { concurrency: 2 },
+    );
     await until(() => client.eachBatch);
-    await client.eachBatch({ batch: { topic: 't', partition: 0, messages: large(0, 40) }, heartbeat: nothing, isRunning: () => true });
+    await client.eachBatch({
+      batch: { topic: 't', partition: 0, messages: large(0, 40) },
+      heartbeat: nothing,
+      isRunning: () => true,
+    });
     await until(() => held.letGo);
     const now = performance.now.bind(performance);
     test.mock.method(performance, 'now', () => now() + 10_000);
@@ -94,8 +120,16 @@ suite('the read-ahead', () => {
     const service = blockedInbox();
     const paused = new Set();
     const client = Object.assign(new FakeKafkaJs(), {
-      pause: ([{ partitions: [partition] }]) => paused.add(partition),
-      resume: ([{ partitions: [partition] }]) => paused.delete(partition),
+      pause: ([
+        {
+          partitions: [partition],
+        },
+      ]) => paused.add(partition),
+      resume: ([
+        {
+          partitions: [partition],
+        },
+      ]) => paused.delete(partition),
     });
     const pausedAtFetch = () => {
       client.emit('fetch', {});
@@ -103,7 +137,11 @@ suite('the read-ahead', () => {
     };
     start(service.inbox, () => client);
     await until(() => client.eachBatch);
-    await client.eachBatch({ batch: { topic: 't', partition: 0, messages: large(0, 40) }, heartbeat: nothing, isRunning: () => true });
+    await client.eachBatch({
+      batch: { topic: 't', partition: 0, messages: large(0, 40) },
+      heartbeat: nothing,
+      isRunning: () => true,
+    });
     await until(() => pausedAtFetch() === '0');
     await Promise.all([client.deliver(1, [0]), untilApplied('1/0')]);
     service.isDown = false;
@@ -113,21 +151,28 @@ suite('the read-ahead', () => {
   it('of Platformatic leaves out a blocked partition, and the others go on', async () => {
     const service = blockedInbox();
     const client = platformatic();
-    const asked = async () => (await client.poll()).map(({ partition }) => partition).sort().join();
+    const asked = async () =>
+      (await client.poll())
+        .map(({ partition }) => partition)
+        .sort()
+        .join();
     start(service.inbox, () => client);
     [...large(0, 40), record(1, 0)].forEach((one) => client.stream.push(one));
     await untilApplied('1/0');
-    await until(async () => await asked() === '1');
+    await until(async () => (await asked()) === '1');
     await until(async () => (await client.poll([], [], [0])).length === 0);
     service.isDown = false;
-    await until(async () => await asked() === '0,1');
+    await until(async () => (await asked()) === '0,1');
   });
 
   it('of Platformatic lets no partition fill a fetch, or always come first', async () => {
     const client = platformatic();
     start(newInbox(), () => client);
     const firsts = [(await client.poll())[0], (await client.poll())[0]];
-    assert.deepEqual(firsts, [{ partition: 0, partitionMaxBytes: MB }, { partition: 1, partitionMaxBytes: MB }]);
+    assert.deepEqual(firsts, [
+      { partition: 0, partitionMaxBytes: MB },
+      { partition: 1, partitionMaxBytes: MB },
+    ]);
   });
 });
 
@@ -175,7 +220,11 @@ suite('after a transactional producer', () => {
   it('Platformatic commits no position while its stream has a record before it', async () => {
     const client = platformatic();
     const held = heldEffect();
-    start(newInbox((tx, message) => (message.partition === 0 ? held.effect : write)(tx, message)), () => client, { concurrency: 2 });
+    start(
+      newInbox((tx, message) => (message.partition === 0 ? held.effect : write)(tx, message)),
+      () => client,
+      { concurrency: 2 },
+    );
     await client.poll([marker(0)]);
     await until(() => client.listenerCount('consumer:heartbeat:end') === 2);
     client.stream.offsetsToFetch.set('t:0', 3n);
@@ -190,8 +239,21 @@ suite('after a transactional producer', () => {
   it('Platformatic applies no aborted record, even if its marker is still to come', async () => {
     const client = platformatic();
     start(newInbox(), () => client);
-    const aborted = [{ producerId: 1n, firstOffset: 0n }, { producerId: 1n, firstOffset: 4n }];
-    await client.poll([inTransaction(0), marker(1), inTransaction(2), marker(3), inTransaction(4), inTransaction(5, { producerId: 2n })], aborted);
+    const aborted = [
+      { producerId: 1n, firstOffset: 0n },
+      { producerId: 1n, firstOffset: 4n },
+    ];
+    await client.poll(
+      [
+        inTransaction(0),
+        marker(1),
+        inTransaction(2),
+        marker(3),
+        inTransaction(4),
+        inTransaction(5, { producerId: 2n }),
+      ],
+      aborted,
+    );
     await untilApplied('0/5');
     assert.deepEqual(await applied(), ['0/2', '0/5']);
   });
@@ -201,34 +263,42 @@ suite('a commit of Platformatic', () => {
   it('has the leader epoch of the last record that is done', async () => {
     const client = platformatic();
     const held = heldEffect();
-    const stop = start(newInbox((tx, message) => (message.offset === 0n ? write : held.effect)(tx, message)), () => client);
+    const stop = start(
+      newInbox((tx, message) => (message.offset === 0n ? write : held.effect)(tx, message)),
+      () => client,
+    );
     await client.poll([batch(0, { partitionLeaderEpoch: 3 }), batch(1, { partitionLeaderEpoch: 4 })]);
     await until(() => held.letGo && client.commits.length > 0);
     held.letGo();
     await untilApplied('0/1');
     await stop();
-    assert.deepEqual(client.commits, [[1n, 3], [2n, 4]]);
+    assert.deepEqual(client.commits, [
+      [1n, 3],
+      [2n, 4],
+    ]);
   });
 });
 
 suite('a missing topic', () => {
   const clients = {
-    KafkaJS: (exists) => Object.assign(new FakeKafkaJs(), {
-      async subscribe({ topics }) {
-        if (!topics.every(exists)) throw protocolErrors.createErrorFromCode(3);
-      },
-    }),
-    Platformatic: (exists) => Object.assign(stub([], []), {
-      groupId: 'g',
-      async metadata({ topics }) {
-        if (!topics.every(exists)) throw new UserError('Unknown topic.');
-        return { id: 'cluster', brokers: new Map() };
-      },
-      async consume() {
-        this.emit('consumer:group:join');
-        return new Readable({ read: nothing });
-      },
-    }),
+    KafkaJS: (exists) =>
+      Object.assign(new FakeKafkaJs(), {
+        async subscribe({ topics }) {
+          if (!topics.every(exists)) throw protocolErrors.createErrorFromCode(3);
+        },
+      }),
+    Platformatic: (exists) =>
+      Object.assign(stub([], []), {
+        groupId: 'g',
+        async metadata({ topics }) {
+          if (!topics.every(exists)) throw new UserError('Unknown topic.');
+          return { id: 'cluster', brokers: new Map() };
+        },
+        async consume() {
+          this.emit('consumer:group:join');
+          return new Readable({ read: nothing });
+        },
+      }),
   };
 
   for (const [name, create] of Object.entries(clients)) {
@@ -236,10 +306,14 @@ suite('a missing topic', () => {
       const inbox = newInbox();
       const existing = ['t'];
       let count = 0;
-      start(inbox, () => {
-        count += 1;
-        return create((topic) => existing.includes(topic));
-      }, { topics: ['t', 'misspelt'] });
+      start(
+        inbox,
+        () => {
+          count += 1;
+          return create((topic) => existing.includes(topic));
+        },
+        { topics: ['t', 'misspelt'] },
+      );
       await until(() => count > 2 || inbox.status().state === 'working');
       assert.equal(inbox.status().state, 'waiting_for_kafka');
       existing.push('misspelt');

@@ -22,7 +22,10 @@ suite('an error of an effect', () => {
       errorWith({ name: 'ResponseError', status: 503 }),
       errorWith({ errorCode: 42901, status: 429 }),
     ];
-    assert.deepEqual(errors.map(classify), errors.map(() => 'doubtful'));
+    assert.deepEqual(
+      errors.map(classify),
+      errors.map(() => 'doubtful'),
+    );
   });
 
   it("is the input's if they refuse it", () => {
@@ -32,7 +35,10 @@ suite('an error of an effect', () => {
       errorWith({ name: 'ResponseError', status: 404 }),
       errorWith({ status: 500, retriable: true, canRetry: true }),
     ];
-    assert.deepEqual(errors.map(classify), errors.map(() => 'input'));
+    assert.deepEqual(
+      errors.map(classify),
+      errors.map(() => 'input'),
+    );
   });
 
   it('is malformed if protobufjs misses a required field', () => {

@@ -17,20 +17,27 @@ import { example } from './examples.js';
 import { nothing, payment, reset, rows, until, value } from './support.js';
 
 const here = fileURLToPath(new URL('.', import.meta.url));
-const listings = [...readFileSync(join(here, '../README.md'), 'utf8').matchAll(/^```[jt]s\n(.*?)^```$/gms)].map((match) => match[1]);
+const listings = [...readFileSync(join(here, '../README.md'), 'utf8').matchAll(/^```[jt]s\n(.*?)^```$/gms)].map(
+  (match) => match[1],
+);
 const [shop, server, payments, serverOfPayments, , shopTest, prisma8] = listings;
 const folder = mkdtempSync(join(here, 'listings-'));
 after(() => rmSync(folder, { recursive: true }));
 
 function save(name, text) {
-  const source = text.replaceAll("'pg-idem'", "'../../dist/index.js'").replace(/new pg\.Pool\((?:{(.*)})?\)/, 'new pg.Pool({ allowExitOnIdle: true, $1 })');
+  const source = text
+    .replaceAll("'pg-idem'", "'../../dist/index.js'")
+    .replace(/new pg\.Pool\((?:{(.*)})?\)/, 'new pg.Pool({ allowExitOnIdle: true, $1 })');
   writeFileSync(join(folder, name), source);
   return join(folder, name);
 }
 
 /** examples.test.js has checked its types. */
 function saveExample(title) {
-  return save(`${title}.js`, ts.transpile(example(title), { module: ts.ModuleKind.ES2022, target: ts.ScriptTarget.ES2022 }));
+  return save(
+    `${title}.js`,
+    ts.transpile(example(title), { module: ts.ModuleKind.ES2022, target: ts.ScriptTarget.ES2022 }),
+  );
 }
 
 function replaced(text, old, replacement) {
@@ -40,11 +47,20 @@ function replaced(text, old, replacement) {
 
 function compile(...files) {
   const program = ts.createProgram(files, {
-    strict: true, skipLibCheck: true, module: ts.ModuleKind.Node16, target: ts.ScriptTarget.ES2022, types: [],
+    strict: true,
+    skipLibCheck: true,
+    module: ts.ModuleKind.Node16,
+    target: ts.ScriptTarget.ES2022,
+    types: [],
   });
-  const errors = program.getSourceFiles().filter((file) => files.includes(file.fileName))
+  const errors = program
+    .getSourceFiles()
+    .filter((file) => files.includes(file.fileName))
     .flatMap((file) => [...program.getSemanticDiagnostics(file), ...program.emit(file).diagnostics]);
-  assert.deepEqual(errors.map((error) => ts.flattenDiagnosticMessageText(error.messageText, '\n')), []);
+  assert.deepEqual(
+    errors.map((error) => ts.flattenDiagnosticMessageText(error.messageText, '\n')),
+    [],
+  );
 }
 
 const PRISMA = `
@@ -160,7 +176,9 @@ const orms = {
 for (const [name, open] of Object.entries(orms)) {
   describe(`the listing for ${name}`, () => {
     let orm;
-    before(async () => { orm = await open(); });
+    before(async () => {
+      orm = await open();
+    });
     after(() => orm.close());
     beforeEach(async () => {
       await reset();
@@ -182,7 +200,10 @@ for (const [name, open] of Object.entries(orms)) {
       const first = await orm.idem.once('order', 1, 'k', '{}', work);
       const again = await orm.idem.once('order', 1, 'k', '{}', work);
       assert.deepEqual([first.status, JSON.parse(first.body)], [201, { id: await value('SELECT id FROM payment') }]);
-      assert.deepEqual([again.status, again.body, new Map(again.headers).get('idempotent-replayed')], [201, first.body, 'true']);
+      assert.deepEqual(
+        [again.status, again.body, new Map(again.headers).get('idempotent-replayed')],
+        [201, first.body, 'true'],
+      );
       assert.deepEqual(await stored(), ONE);
     });
 
@@ -194,7 +215,10 @@ for (const [name, open] of Object.entries(orms)) {
     });
 
     it('rolls back, and leaves the key unused', async () => {
-      await assert.rejects(orm.idem.once('order', 1, 'k', '{}', (tx) => work(tx).then(() => assert.fail('sold out'))), /sold out/);
+      await assert.rejects(
+        orm.idem.once('order', 1, 'k', '{}', (tx) => work(tx).then(() => assert.fail('sold out'))),
+        /sold out/,
+      );
       assert.deepEqual([await stored(), await value('SELECT count(*) FROM idem.idempotency')], [NONE, '0']);
     });
 
@@ -205,7 +229,10 @@ for (const [name, open] of Object.entries(orms)) {
 
     it('applies a message once', async () => {
       const inbox = orm.idem.inbox('c', (tx) => work(tx));
-      assert.deepEqual([await inbox.handleBatch([record]), await inbox.handleBatch([record])], [['applied'], ['duplicate']]);
+      assert.deepEqual(
+        [await inbox.handleBatch([record]), await inbox.handleBatch([record])],
+        [['applied'], ['duplicate']],
+      );
       assert.deepEqual(await stored(), ONE);
     });
 
@@ -217,30 +244,47 @@ for (const [name, open] of Object.entries(orms)) {
 
     it('cancels one scheduled call, and makes another in work', async () => {
       const stop = new AbortController();
-      const pay = payment(orm.idem, { send: () => stop.abort() ?? 'yes', settle: (tx, { resourceId }) => work(tx, resourceId) });
+      const pay = payment(orm.idem, {
+        send: () => stop.abort() ?? 'yes',
+        settle: (tx, { resourceId }) => work(tx, resourceId),
+      });
       for (const key of ['cancelled', 'made']) await orm.transaction((tx) => pay.schedule(tx, 1, key));
       assert.equal(await orm.transaction((tx) => pay.cancel(tx, 1, 'cancelled')), 'cancelled');
       await pay.work({ signal: stop.signal });
-      assert.deepEqual([await stored(), await rows('SELECT idempotency_key, state FROM idem.idempotency')], [ONE, [['made', 'COMPLETED']]]);
+      assert.deepEqual(
+        [await stored(), await rows('SELECT idempotency_key, state FROM idem.idempotency')],
+        [ONE, [['made', 'COMPLETED']]],
+      );
     });
 
     it('refuses a write outside the transaction', async () => {
-      await assert.rejects(orm.idem.once('order', 1, 'k', '{}', (tx, id) => orm.write(null, { id, state: 'PAID' })), /second connection/);
+      await assert.rejects(
+        orm.idem.once('order', 1, 'k', '{}', (tx, id) => orm.write(null, { id, state: 'PAID' })),
+        /second connection/,
+      );
       assert.deepEqual(await stored(), NONE);
     });
 
     it("finds the SQLSTATE in the library's error", async () => {
-      await assert.rejects(orm.idem.once('order', 1, 'k', '{', work), { name: 'BadRequest', code: 'request_malformed' });
+      await assert.rejects(orm.idem.once('order', 1, 'k', '{', work), {
+        name: 'BadRequest',
+        code: 'request_malformed',
+      });
     });
 
     it('takes a lost connection for a passing fault', async () => {
       let client;
-      orm.pool.once('acquire', (acquired) => { client = acquired; });
-      await assert.rejects(orm.idem.once('order', 1, 'k', '{}', async (tx) => {
-        client.connection.stream.destroy();
-        await once(client, 'error');
-        return work(tx);
-      }), { name: 'Unavailable' });
+      orm.pool.once('acquire', (acquired) => {
+        client = acquired;
+      });
+      await assert.rejects(
+        orm.idem.once('order', 1, 'k', '{}', async (tx) => {
+          client.connection.stream.destroy();
+          await once(client, 'error');
+          return work(tx);
+        }),
+        { name: 'Unavailable' },
+      );
       assert.deepEqual(await stored(), NONE);
     });
   });
@@ -254,7 +298,7 @@ describe('the listings', () => {
   });
 
   async function post(url, key, body = '{}') {
-    const headers = { 'content-type': 'application/json', ...key && { 'idempotency-key': key } };
+    const headers = { 'content-type': 'application/json', ...(key && { 'idempotency-key': key }) };
     const reply = await fetch(url, { method: 'POST', body, headers });
     return [reply.status, reply.headers.get('idempotent-replayed'), await reply.json()];
   }
@@ -269,24 +313,47 @@ describe('the listings', () => {
   }
 
   it('of the README make a server that takes an order and a payment, and stops', async (t) => {
-    const stripe = createServer((request, reply) => reply.end('{"id": "pi_1", "status": "succeeded"}')).listen(0, '127.0.0.1');
+    const stripe = createServer((request, reply) => reply.end('{"id": "pi_1", "status": "succeeded"}')).listen(
+      0,
+      '127.0.0.1',
+    );
     await once(stripe, 'listening');
     t.after(() => stripe.close());
-    const onLoopback = replaced(payments, 'maxNetworkRetries:', `host: '127.0.0.1', port: ${stripe.address().port}, protocol: 'http', $&`);
-    const typed = replaced(onLoopback, 'idem.call', '$&<{ amount: number; method: string }, { state: string; intent?: string }>');
+    const onLoopback = replaced(
+      payments,
+      'maxNetworkRetries:',
+      `host: '127.0.0.1', port: ${stripe.address().port}, protocol: 'http', $&`,
+    );
+    const typed = replaced(
+      onLoopback,
+      'idem.call',
+      '$&<{ amount: number; method: string }, { state: string; intent?: string }>',
+    );
     save('shop.d.ts', SHOP_TYPES);
     compile(save('payments.ts', replaced(typed, "'10s'", "'3min'")));
-    const program = replaced(server, 'listen(3000)', "listen(0, '127.0.0.1', () => console.log(server.address().port))");
-    const child = spawn(process.execPath, [save('server.js', program + serverOfPayments)],
-      { env: { ...process.env, STRIPE_API_KEY: 'sk_test_mock' }, stdio: ['ignore', 'pipe', 'inherit'] });
+    const program = replaced(
+      server,
+      'listen(3000)',
+      "listen(0, '127.0.0.1', () => console.log(server.address().port))",
+    );
+    const child = spawn(process.execPath, [save('server.js', program + serverOfPayments)], {
+      env: { ...process.env, STRIPE_API_KEY: 'sk_test_mock' },
+      stdio: ['ignore', 'pipe', 'inherit'],
+    });
     t.after(() => child.kill('SIGKILL'));
     const exit = once(child, 'exit');
     const [port] = await Promise.race([once(createInterface(child.stdout), 'line'), exit]);
 
     await placesOneOrder(`http://127.0.0.1:${port}`);
-    const [status, , { state }] = await post(`http://127.0.0.1:${port}/payments`, 'p', '{"amount": 4990, "card": "pm_card_visa"}');
+    const [status, , { state }] = await post(
+      `http://127.0.0.1:${port}/payments`,
+      'p',
+      '{"amount": 4990, "card": "pm_card_visa"}',
+    );
     assert.deepEqual([status, state], [201, 'succeeded']);
-    assert.deepEqual(await rows("SELECT state, event_type FROM payment, idem.outbox WHERE topic = 'payments'"), [['succeeded', 'payment-changed']]);
+    assert.deepEqual(await rows("SELECT state, event_type FROM payment, idem.outbox WHERE topic = 'payments'"), [
+      ['succeeded', 'payment-changed'],
+    ]);
     child.kill('SIGTERM');
     assert.deepEqual(await exit, [0, null]);
   });
@@ -298,9 +365,13 @@ describe('the listings', () => {
   });
 
   it('pass the tests of the README and of docs/testing.md', async () => {
-    const [, recipe] = /^### Node's test runner$.*?^```js\n(.*?)^```$/ms.exec(readFileSync(join(here, '../../../docs/testing.md'), 'utf8'));
+    const [, recipe] = /^### Node's test runner$.*?^```js\n(.*?)^```$/ms.exec(
+      readFileSync(join(here, '../../../docs/testing.md'), 'utf8'),
+    );
     for (const source of [shopTest, recipe]) {
-      const { stdout } = await promisify(execFile)(process.execPath, [save('recipe.js', source)], { env: { ...process.env, NODE_TEST_CONTEXT: undefined } });
+      const { stdout } = await promisify(execFile)(process.execPath, [save('recipe.js', source)], {
+        env: { ...process.env, NODE_TEST_CONTEXT: undefined },
+      });
       assert.match(stdout, /^# pass 1$/m);
     }
   });
@@ -310,14 +381,23 @@ describe('the listings', () => {
     compile(save('call.ts', PRISMA + example('An SMS') + example('A reminder') + work + MISTAKES));
     const listing = await import(join(folder, 'call.js'));
 
-    await listing.reminders.handle({ topic: 't', partition: 0, offset: 0, value: '{"order": 8812, "customer": 42}', eventId: 'id' });
+    await listing.reminders.handle({
+      topic: 't',
+      partition: 0,
+      offset: 0,
+      value: '{"order": 8812, "customer": 42}',
+      eventId: 'id',
+    });
     await listing.sms.recover();
     assert.deepEqual(listing.notified, []);
 
     await rows("SELECT idem.test_end_lease('reminder', '8812')");
     listing.failures.push(Object.assign(new Error(), { status: 429 }));
     await listing.sms.recover();
-    assert.equal(await value("SELECT unknown_reason FROM idem.idempotency WHERE state = 'IN_PROGRESS'"), 'not sent: Error: HTTP 429');
+    assert.equal(
+      await value("SELECT unknown_reason FROM idem.idempotency WHERE state = 'IN_PROGRESS'"),
+      'not sent: Error: HTTP 429',
+    );
 
     await rows("SELECT idem.test_end_lease('reminder', '8812')");
     const handlers = t.mock.method(process, 'once', nothing);
@@ -325,7 +405,10 @@ describe('the listings', () => {
     await until(() => listing.notified.length > 0);
     handlers.mock.calls.find(({ arguments: [signal] }) => signal === 'SIGTERM').arguments[1]();
     await ended;
-    assert.deepEqual([listing.notified, await value('SELECT array_agg(DISTINCT state::text) FROM idem.idempotency')], [[42], ['COMPLETED']]);
+    assert.deepEqual(
+      [listing.notified, await value('SELECT array_agg(DISTINCT state::text) FROM idem.idempotency')],
+      [[42], ['COMPLETED']],
+    );
   });
 
   for (const library of ['Drizzle', 'Kysely']) {

@@ -16,8 +16,12 @@ function notImplemented() {
 
 /** The shape of a consumer of @confluentinc/kafka-javascript 1.11, whose own needs a native build. */
 class ConfluentConsumer {
-  get events() { return notImplemented(); }
-  on() { notImplemented(); }
+  get events() {
+    return notImplemented();
+  }
+  on() {
+    notImplemented();
+  }
   async connect() {}
   async subscribe() {}
   async run() {}
@@ -26,35 +30,55 @@ class ConfluentConsumer {
 
 suite('a mistake', () => {
   it('in the arguments of once is named', async () => {
-    await assert.rejects(idem.once('order', 1, 'k', { parsed: true }, created), /^TypeError: the argument request must be .* bytes.*rawBody/);
-    await assert.rejects(idem.once('order', { id: 1 }, 'k', '{}', created), /^TypeError: principal must be a string.*pass its id/);
+    await assert.rejects(
+      idem.once('order', 1, 'k', { parsed: true }, created),
+      /^TypeError: the argument request must be .* bytes.*rawBody/,
+    );
+    await assert.rejects(
+      idem.once('order', { id: 1 }, 'k', '{}', created),
+      /^TypeError: principal must be a string.*pass its id/,
+    );
     assert.equal(await value('SELECT count(*) FROM idem.idempotency'), '0');
   });
 
   it("in a callback's result names the callback", async () => {
     for (const result of [undefined, { id: 1 }, new Response('{}'), { status: 201, body: {} }]) {
-      await assert.rejects(idem.once('order', 1, 'k', '{}', () => result), /^TypeError: work must return json\(status, document\)/);
+      await assert.rejects(
+        idem.once('order', 1, 'k', '{}', () => result),
+        /^TypeError: work must return json\(status, document\)/,
+      );
     }
-    await assert.rejects(payment(idem, { respond: nothing }).run(1, 'k', '{}'), ({ cause }) => /^respond must return json/.test(cause.message));
+    await assert.rejects(payment(idem, { respond: nothing }).run(1, 'k', '{}'), ({ cause }) =>
+      /^respond must return json/.test(cause.message),
+    );
   });
 
   it('with the types of fetch is named', async () => {
     const request = new Request('http://shop.test/orders', { method: 'POST', body: '{}' });
     for (const body of [request.clone().body, await request.arrayBuffer()]) {
-      await assert.rejects(idem.once('order', 1, 'k', body, created), /^TypeError: .* not an ArrayBuffer or a stream.*new Uint8Array/);
+      await assert.rejects(
+        idem.once('order', 1, 'k', body, created),
+        /^TypeError: .* not an ArrayBuffer or a stream.*new Uint8Array/,
+      );
     }
     for (const response of [Response.json({}), new Response(null, { status: 204 })]) {
-      await assert.rejects(idem.once('order', 1, 'k', '{}', () => response), /^TypeError: work must .* a Response of fetch/);
+      await assert.rejects(
+        idem.once('order', 1, 'k', '{}', () => response),
+        /^TypeError: work must .* a Response of fetch/,
+      );
     }
   });
 
   it('of returning a row gets no advice that would send its hidden fields', async () => {
-    await assert.rejects(idem.once('order', 1, 'k', '{}', () => ({ id: 1, password: 'secret' })), /only the fields that the client may see/);
+    await assert.rejects(
+      idem.once('order', 1, 'k', '{}', () => ({ id: 1, password: 'secret' })),
+      /only the fields that the client may see/,
+    );
   });
 
   it('of using a driver without a pg.Pool names such drivers', async () => {
     const namesDrivers = (error) => error instanceof Misuse && /postgres\.js, Bun\.SQL and PGlite/.test(error.message);
-    const sql = Object.assign(() => {}, { begin: (body) => body(sql) });   // the shape of postgres.js and Bun.SQL
+    const sql = Object.assign(() => {}, { begin: (body) => body(sql) }); // the shape of postgres.js and Bun.SQL
     const withoutPool = { transaction: sql.begin, query: nothing };
     for (const database of [sql, fromPg(sql), withoutPool]) {
       assert.throws(() => createIdem(database), namesDrivers);
@@ -64,14 +88,21 @@ suite('a mistake', () => {
 
   it("in a model's bigint is named", async () => {
     assert.throws(() => json(201, { id: 1n }), /^TypeError: the document holds a bigint.*String/);
-    await assert.rejects(fromPg(pool).transaction((tx) => idem.emit(tx, 't', 'k', 'e', { id: 1n })), /^TypeError: payload holds a bigint/);
+    await assert.rejects(
+      fromPg(pool).transaction((tx) => idem.emit(tx, 't', 'k', 'e', { id: 1n })),
+      /^TypeError: payload holds a bigint/,
+    );
   });
 
   it('in the database is named at once', () => {
     for (const database of [pool, undefined, { transaction: nothing }, { $transaction: nothing }]) {
       assert.throws(() => createIdem(database), /the argument database of createIdem must be fromPg\(pool\)/);
     }
-    for (const database of [fromPg(new pg.Client()), fromPg('postgres://'), fromPrisma(pool, { $transaction: nothing })]) {
+    for (const database of [
+      fromPg(new pg.Client()),
+      fromPg('postgres://'),
+      fromPrisma(pool, { $transaction: nothing }),
+    ]) {
       assert.throws(() => createIdem(database), /the pool of fromPg, fromPrisma .* must be a pg.Pool/);
     }
   });
@@ -79,12 +110,21 @@ suite('a mistake', () => {
   it('in an option of consume is logged, even if strict', async () => {
     const stop = new AbortController();
     const record = { topic: 't', partition: 0, offset: 0, eventId: 'id', value: '{}' };
-    const consuming = inbox.consume(() => stub([record], []), { topics: ['t'], batchsize: 5, fromBeginning: false, signal: stop.signal });
-    await until(async () => await value('SELECT count(*) FROM idem.inbox') === '1');
+    const consuming = inbox.consume(() => stub([record], []), {
+      topics: ['t'],
+      batchsize: 5,
+      fromBeginning: false,
+      signal: stop.signal,
+    });
+    await until(async () => (await value('SELECT count(*) FROM idem.inbox')) === '1');
     stop.abort();
     await consuming;
-    assert.deepEqual(logged, ['batchsize', 'fromBeginning']
-      .map((name) => `idem: consume has no option ${name}, and ignores it; it has topics, batchSize, concurrency, signal`));
+    assert.deepEqual(
+      logged,
+      ['batchsize', 'fromBeginning'].map(
+        (name) => `idem: consume has no option ${name}, and ignores it; it has topics, batchSize, concurrency, signal`,
+      ),
+    );
   });
 
   it('in an option of the other functions that ignore it is logged once', async () => {
@@ -92,12 +132,22 @@ suite('a mistake', () => {
     for (const key of ['a', 'b']) assert.equal((await pay.run(1, key, '{}', {}, { hash: 'x' })).status, 201);
     await pay.recover(1, { timeout: '1s' });
     await pay.reconcile(nothing, { limit: 1 });
-    assert.deepEqual(logged.map((line) => /^idem: (\w+) has no option (\w+)/.exec(line).slice(1)),
-      [['createIdem', 'stict'], ['run', 'hash'], ['recover', 'timeout'], ['reconcile', 'limit']]);
+    assert.deepEqual(
+      logged.map((line) => /^idem: (\w+) has no option (\w+)/.exec(line).slice(1)),
+      [
+        ['createIdem', 'stict'],
+        ['run', 'hash'],
+        ['recover', 'timeout'],
+        ['reconcile', 'limit'],
+      ],
+    );
   });
 
   it("of Confluent's client is a rejection that advises handle", async () => {
-    await assert.rejects(inbox.consume(() => new ConfluentConsumer(), { topics: ['t'] }), /confluentinc.*call inbox.handle.* in its eachMessage/);
+    await assert.rejects(
+      inbox.consume(() => new ConfluentConsumer(), { topics: ['t'] }),
+      /confluentinc.*call inbox.handle.* in its eachMessage/,
+    );
     assert.deepEqual(logged, []);
   });
 

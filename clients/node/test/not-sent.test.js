@@ -4,7 +4,19 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { createIdem, fromPg, Misuse, NotSent } from '../dist/index.js';
 import {
-  deployments, hooked, intercepting, makeDue, minutesToWait, mockClock, newSms, pool, recordOf, schedule, states, takeAway, throwing,
+  deployments,
+  hooked,
+  intercepting,
+  makeDue,
+  minutesToWait,
+  mockClock,
+  newSms,
+  pool,
+  recordOf,
+  schedule,
+  states,
+  takeAway,
+  throwing,
 } from './calls.js';
 import { stacks } from './stacks.js';
 import { logged, logger, newPool, payment, rows, suite, value } from './support.js';
@@ -19,9 +31,15 @@ suite('NotSent', () => {
   it('takes options, with or without a message before them', () => {
     const options = { cause: refused, delay: '5s' };
     for (const error of [new NotSent(options), new NotSent('busy', options), new NotSent(undefined, options)]) {
-      assert.deepEqual([error instanceof Error, error.name, error.cause, error.delay], [true, 'NotSent', refused, '5s']);
+      assert.deepEqual(
+        [error instanceof Error, error.name, error.cause, error.delay],
+        [true, 'NotSent', refused, '5s'],
+      );
     }
-    assert.deepEqual([new NotSent('busy').message, new NotSent().delay, new NotSent(null).delay], ['busy', undefined, undefined]);
+    assert.deepEqual(
+      [new NotSent('busy').message, new NotSent().delay, new NotSent(null).delay],
+      ['busy', undefined, undefined],
+    );
   });
 
   it('leaves a call without a window due, and it is sent later', async () => {
@@ -54,13 +72,23 @@ suite('NotSent', () => {
   });
 
   it('has its delay clamped, or replaced by the backoff', async () => {
-    const minutes = [['7min', 7], ['-7min', 0], ['99999d', 365 * 24 * 60], ['NaNs', 60], [30, 60], [null, 60]];
+    const minutes = [
+      ['7min', 7],
+      ['-7min', 0],
+      ['99999d', 365 * 24 * 60],
+      ['NaNs', 60],
+      [30, 60],
+      [null, 60],
+    ];
     for (const [index, [delay, wanted]] of minutes.entries()) {
       const key = String(index);
       await schedule(key);
       await newSms({ send: throwing(new NotSent({ delay })) }).recover(1);
       assert.deepEqual([await recordOf(key), await minutesToWait(key)], [due('not sent'), wanted], String(delay));
-      assert.equal((await rows("SELECT 1 FROM idem.idempotency WHERE lease_expires_at - unknown_at >= '1 s'")).length, 1);
+      assert.equal(
+        (await rows("SELECT 1 FROM idem.idempotency WHERE lease_expires_at - unknown_at >= '1 s'")).length,
+        1,
+      );
       await rows('SELECT idem.test_reset()');
     }
     assert.match(logged.join(), /the delay of NotSent needs a number and a unit/);
@@ -88,7 +116,10 @@ suite('a call whose send never ran', () => {
   it('stays due after its deadline has passed', async (t) => {
     const advance = mockClock(t);
     await schedule('k');
-    await newSms({}, intercepting(/idem_confirm/, (statement) => statement().finally(() => advance(600_000)))).recover();
+    await newSms(
+      {},
+      intercepting(/idem_confirm/, (statement) => statement().finally(() => advance(600_000))),
+    ).recover();
     assert.deepEqual(await recordOf('k'), due('the deadline passed before the call'));
   });
 
@@ -129,9 +160,15 @@ for (const [name, deployment] of Object.entries(deployments)) {
 
       await schedule('d');
       await assert.rejects(newSms().work(), { code });
-      await assert.rejects(fromPg(pool).transaction((tx) => newSms().cancel(tx, 'p', 'd')), { code });
+      await assert.rejects(
+        fromPg(pool).transaction((tx) => newSms().cancel(tx, 'p', 'd')),
+        { code },
+      );
       assert.deepEqual(await recordOf('d'), due(null));
-      await assert.rejects(newSms({ send: throwing(new NotSent()) }).recover(), ({ errors }) => errors[0].cause.code === code);
+      await assert.rejects(
+        newSms({ send: throwing(new NotSent()) }).recover(),
+        ({ errors }) => errors[0].cause.code === code,
+      );
     });
   });
 }
@@ -145,9 +182,15 @@ for (const [name, open] of Object.entries(stacks)) {
     it("frees the key in the caller's transaction, unless the call may have been sent", async () => {
       assert.equal(await cancel(7), 'absent');
       await database.transaction((tx) => sms.schedule(tx, 'p', 7));
-      await assert.rejects(sms.cancel(root, 'p', 7), (error) => error instanceof Misuse && /cancel was given none/.test(error.message));
+      await assert.rejects(
+        sms.cancel(root, 'p', 7),
+        (error) => error instanceof Misuse && /cancel was given none/.test(error.message),
+      );
       await assert.rejects(cancel({}), /key must be a string/);
-      await assert.rejects(database.transaction((tx) => sms.cancel(tx, 'p', 7).then(assert.fail)), /cancelled/);
+      await assert.rejects(
+        database.transaction((tx) => sms.cancel(tx, 'p', 7).then(assert.fail)),
+        /cancelled/,
+      );
       assert.deepEqual(await states(), ['IN_PROGRESS']);
 
       assert.equal(await cancel(7), 'cancelled');

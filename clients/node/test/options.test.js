@@ -8,8 +8,15 @@ import { logged, logger, newPool, nothing, rows, stub, suite, until, value } fro
 
 const pool = newPool();
 const idem = createIdem(fromPg(pool), { logger, strict: true });
-const record = (offset, body, { type = 'paid', ...more } = {}) =>
-  ({ topic: 't', partition: 0, offset, key: 'k', value: body, headers: { ce_id: `e${offset}`, ce_type: type }, ...more });
+const record = (offset, body, { type = 'paid', ...more } = {}) => ({
+  topic: 't',
+  partition: 0,
+  offset,
+  key: 'k',
+  value: body,
+  headers: { ce_id: `e${offset}`, ce_type: type },
+  ...more,
+});
 const applied = () => value('SELECT ARRAY(SELECT ref FROM effect ORDER BY callback::integer)');
 const discard = () => rows("SELECT inbox_discard('c', reason => 'test')");
 
@@ -30,7 +37,12 @@ suite('effects by type', () => {
 
   it('takes the members of Object for types like any other', async () => {
     const records = ['constructor', 'toString', '__proto__', ''].map((type, offset) => record(offset, '1', { type }));
-    assert.deepEqual(await idem.inbox('c', { constructor: write }).handleBatch(records), ['applied', 'skipped', 'skipped', 'dead']);
+    assert.deepEqual(await idem.inbox('c', { constructor: write }).handleBatch(records), [
+      'applied',
+      'skipped',
+      'skipped',
+      'dead',
+    ]);
     assert.deepEqual(await applied(), ['e0']);
   });
 
@@ -38,7 +50,10 @@ suite('effects by type', () => {
     const types = ['a\nb', 'a\nb', ...Array.from({ length: 200 }, (_, number) => String(number).padEnd(1000, 'x'))];
     await idem.inbox('picky', write, { eventType: 'paid' }).handleBatch(types.map((type) => record(0, '1', { type })));
     assert.equal(logged[0], 'idem: picky skips events of the type "a\\nb", for which it has no effect');
-    assert.deepEqual([logged.length, new Set(logged).size, logged.every((line) => line.length < 300)], [100, 100, true]);
+    assert.deepEqual(
+      [logged.length, new Set(logged).size, logged.every((line) => line.length < 300)],
+      [100, 100, true],
+    );
   });
 });
 
@@ -55,9 +70,15 @@ suite('ordered', () => {
   });
 
   it('lets a masked message hold up only its partition, without counting attempts', async (t) => {
-    const records = [record(0, 'no JSON'), record(1, '{"card": 4111}'), record(2, '1'), record(3, '1', { partition: 1, key: 'other' })];
+    const records = [
+      record(0, 'no JSON'),
+      record(1, '{"card": 4111}'),
+      record(2, '1'),
+      record(3, '1', { partition: 1, key: 'other' }),
+    ];
     const stop = new AbortController();
-    const consuming = idem.inbox('c', write, { ordered: true, mask: ['card'], maxAttempts: 1 })
+    const consuming = idem
+      .inbox('c', write, { ordered: true, mask: ['card'], maxAttempts: 1 })
       .consume(() => stub(records, []), { topics: ['t'], batchSize: 10, signal: stop.signal });
     t.after(() => {
       stop.abort();
@@ -66,12 +87,20 @@ suite('ordered', () => {
     await until(async () => logged.some((line) => line.includes('the mask keeps it')) && (await applied()).length > 0);
     await discard();
     await until(async () => (await applied()).length === 3);
-    assert.deepEqual([await applied(), await value('SELECT count(*) FROM idem.dead_letter')], [['e3', 'e1', 'e2'], '1']);
+    assert.deepEqual(
+      [await applied(), await value('SELECT count(*) FROM idem.dead_letter')],
+      [['e3', 'e1', 'e2'], '1'],
+    );
   });
 
   it('fails as a fault of the deployment if the SQL lacks its function', async () => {
     const database = fromPg(pool);
-    const query = (tx, strings, values) => database.query(tx, strings.map((part) => part.replace('_ordered', '_absent')), values);
+    const query = (tx, strings, values) =>
+      database.query(
+        tx,
+        strings.map((part) => part.replace('_ordered', '_absent')),
+        values,
+      );
     const inbox = createIdem({ ...database, query }, { logger }).inbox('c', write, { ordered: true, maxAttempts: 1 });
     await assert.rejects(inbox.handle(record(0, '1')), /needs an update/);
     assert.deepEqual(await rows('SELECT FROM idem.dead_letter'), []);
@@ -80,10 +109,22 @@ suite('ordered', () => {
 
 suite('eventId', () => {
   it('finds an id in the body, and makes a letter of each record without one', async () => {
-    const inbox = idem.inbox('c', { paid: write }, { eventId: (message) => JSON.parse(message.value).id, maxAttempts: 1 });
-    const records = ['{"id": 7}', 'no JSON', '{"id": "7"}', '{}', '{"id": {}}'].map((body, offset) => record(offset, body, { eventId: 'same' }));
-    assert.deepEqual(await inbox.handleBatch([...records, record(9, '', { type: 'other' })]),
-      ['applied', 'dead', 'duplicate', 'dead', 'dead', 'skipped']);
+    const inbox = idem.inbox(
+      'c',
+      { paid: write },
+      { eventId: (message) => JSON.parse(message.value).id, maxAttempts: 1 },
+    );
+    const records = ['{"id": 7}', 'no JSON', '{"id": "7"}', '{}', '{"id": {}}'].map((body, offset) =>
+      record(offset, body, { eventId: 'same' }),
+    );
+    assert.deepEqual(await inbox.handleBatch([...records, record(9, '', { type: 'other' })]), [
+      'applied',
+      'dead',
+      'duplicate',
+      'dead',
+      'dead',
+      'skipped',
+    ]);
     assert.deepEqual(await applied(), ['7']);
     assert.deepEqual(await rows('SELECT kafka_offset FROM idem.dead_letter ORDER BY 1'), [['1'], ['3'], ['4']]);
   });
@@ -102,7 +143,10 @@ suite('schedule', () => {
       const { database } = await open(pool);
       const [prepare, send] = [mock.fn(), mock.fn(() => 'receipt')];
       const sms = createIdem(database, { logger }).call('sms', { ...terms, prepare, send });
-      const results = await database.transaction(async (tx) => [await sms.schedule(tx, 7, 'k', { n: 1 }), await sms.schedule(tx, 7, 'k', { n: 2 })]);
+      const results = await database.transaction(async (tx) => [
+        await sms.schedule(tx, 7, 'k', { n: 1 }),
+        await sms.schedule(tx, 7, 'k', { n: 2 }),
+      ]);
       await sms.recover();
       assert.deepEqual([results, prepare.mock.callCount(), send.mock.callCount()], [[true, false], 1, 1]);
       const [{ callKey, context }] = send.mock.calls[0].arguments;
@@ -115,7 +159,10 @@ suite('schedule', () => {
     const sms = idem.call('sms', { ...terms, send: () => 'receipt', retention: '17d' });
     await fromPg(pool).transaction((tx) => sms.schedule(tx, 7, 'k'));
     await sms.recover();
-    assert.equal(await value('SELECT round(extract(epoch FROM expires_at - now()) / 86400) FROM idem.idempotency'), '17');
+    assert.equal(
+      await value('SELECT round(extract(epoch FROM expires_at - now()) / 86400) FROM idem.idempotency'),
+      '17',
+    );
   });
 
   it('leaves a call without an answer to reconcile', async () => {

@@ -20,7 +20,10 @@ async function offWhileWorking(database, insert = write) {
   const idem = createIdem(database, { logger, strict: true });
   const work = async (tx) => created(await insert(tx, 'work', ''));
   for (const key of ['a', 'b', 'a']) assert.equal((await idem.once('order', 1, key, '{}', work)).status, 201);
-  await assert.rejects(idem.once('order', 1, 'c', '{}', (tx) => work(tx).then(() => assert.fail('sold out'))), /sold out/);
+  await assert.rejects(
+    idem.once('order', 1, 'c', '{}', (tx) => work(tx).then(() => assert.fail('sold out'))),
+    /sold out/,
+  );
   assert.equal((await payment(idem, { settle: work }).run(1, 'd', '{}')).status, 201);
   await idem.inbox('c', work).handle(RECORD);
   assert.equal(await effects(), 4);
@@ -42,7 +45,11 @@ function without(member, target) {
 }
 
 function poolOfClientsWithout(member) {
-  return newPool({ Client: function Client(options) { return without(member, new pg.Client(options)); } });
+  return newPool({
+    Client: function Client(options) {
+      return without(member, new pg.Client(options));
+    },
+  });
 }
 
 function renameEvent(connection, event) {
@@ -55,7 +62,9 @@ suite('the private parts', () => {
   for (const [name, open] of Object.entries(stacks)) {
     it(`are all there with ${name}`, async () => {
       const stack = await open(newPool());
-      await assert.rejects(createIdem(stack.database, { logger }).once('order', 1, 'k', '{', created), { name: 'BadRequest' });
+      await assert.rejects(createIdem(stack.database, { logger }).once('order', 1, 'k', '{', created), {
+        name: 'BadRequest',
+      });
       assert.deepEqual(await offWhileWorking(stack.database, stack.write), []);
     });
   }
@@ -68,7 +77,10 @@ suite('the private parts', () => {
 
   it("tell a stale statement from Prisma's error, which has no routine", async () => {
     const { database, execute } = await stacks.prisma(newPool());
-    await assert.rejects(createIdem(database, { logger }).once('order', 1, 'k', '{}', (tx) => execute(tx, 'EXECUTE lost')), Unavailable);
+    await assert.rejects(
+      createIdem(database, { logger }).once('order', 1, 'k', '{}', (tx) => execute(tx, 'EXECUTE lost')),
+      Unavailable,
+    );
   });
 
   it("close a connection after pg's query_timeout", async (t) => {
@@ -79,7 +91,9 @@ suite('the private parts', () => {
     const idem = createIdem(fromPg(newPool()), { logger });
     const work = (tx) => tx.query({ text: 'SELECT pg_advisory_xact_lock(1)', query_timeout: 1 });
     let failure;
-    idem.once('order', 1, 'timeout', '{}', work).catch((error) => { failure = error; });
+    idem.once('order', 1, 'timeout', '{}', work).catch((error) => {
+      failure = error;
+    });
     await until(() => failure);
     await holder.query('SELECT pg_advisory_unlock(1)');
     assert.ok(failure instanceof Unavailable);
@@ -90,25 +104,34 @@ suite('a guard is off, with one warning,', () => {
   for (const event of ['commandComplete', 'readyForQuery', 'errorMessage']) {
     it(`without the event ${event}`, async () => {
       const pool = newPool().on('connect', ({ connection }) => renameEvent(connection, event));
-      assert.deepEqual(await offWhileWorking(fromPg(pool)), [`this version of pg lacks the event ${event} of client.connection`]);
+      assert.deepEqual(await offWhileWorking(fromPg(pool)), [
+        `this version of pg lacks the event ${event} of client.connection`,
+      ]);
     });
   }
 
   for (const member of ['processID', 'readyForQuery']) {
     it(`without client.${member}`, async () => {
-      assert.deepEqual(await offWhileWorking(fromPg(poolOfClientsWithout(member))), [`this version of pg lacks client.${member}`]);
+      assert.deepEqual(await offWhileWorking(fromPg(poolOfClientsWithout(member))), [
+        `this version of pg lacks client.${member}`,
+      ]);
     });
   }
 
   it('without client.connection', async () => {
     const database = fromPg(poolOfClientsWithout('connection'));
-    assert.deepEqual((await offWhileWorking(database)).map((cause) => /client.connection/.test(cause)), [true, true, true, true]);
-    const work = (tx) => tx.query({ text: 'SELECT pg_sleep(0.1)', query_timeout: 1 });   // the package closes the connection
+    assert.deepEqual(
+      (await offWhileWorking(database)).map((cause) => /client.connection/.test(cause)),
+      [true, true, true, true],
+    );
+    const work = (tx) => tx.query({ text: 'SELECT pg_sleep(0.1)', query_timeout: 1 }); // the package closes the connection
     await assert.rejects(createIdem(database, { logger }).once('order', 1, 'k', '{}', work), Unavailable);
   });
 
   it('without pool.options', async () => {
-    assert.deepEqual(await offWhileWorking(fromPg(without('options', newPool()))), ['this version of pg lacks pool.options']);
+    assert.deepEqual(await offWhileWorking(fromPg(without('options', newPool()))), [
+      'this version of pg lacks pool.options',
+    ]);
   });
 
   it('with the option pipeline', async () => {
@@ -125,7 +148,11 @@ suite('a guard is off, with one warning,', () => {
       originals.set(client, { query: client.query.bind(client), release: client.release });
       return client;
     };
-    const wrap = (client) => ({ query: client.query, release: client.release, [member]: originals.get(client)[member] });
+    const wrap = (client) => ({
+      query: client.query,
+      release: client.release,
+      [member]: originals.get(client)[member],
+    });
     return { ...fromPg({ connect: () => pool.connect().then(wrap) }), pool };
   }
 
@@ -137,13 +164,19 @@ suite('a guard is off, with one warning,', () => {
 
   it("without Drizzle's session.client", async () => {
     const { database, write: insert } = await stacks.drizzle(newPool());
-    const transaction = (body) => database.transaction((tx) => body(Object.assign(tx, { session: without('client', tx.session) })));
-    assert.deepEqual(await offWhileWorking({ ...database, transaction }, insert), ['this version of Drizzle lacks session.client']);
+    const transaction = (body) =>
+      database.transaction((tx) => body(Object.assign(tx, { session: without('client', tx.session) })));
+    assert.deepEqual(await offWhileWorking({ ...database, transaction }, insert), [
+      'this version of Drizzle lacks session.client',
+    ]);
   });
 
   it("without the SQLSTATE in a library's errors", async () => {
     const database = fromPg(newPool());
-    const idem = createIdem({ ...database, query: (...rest) => database.query(...rest).catch(() => assert.fail('opaque')) }, { logger });
+    const idem = createIdem(
+      { ...database, query: (...rest) => database.query(...rest).catch(() => assert.fail('opaque')) },
+      { logger },
+    );
     for (const key of ['a', 'b']) await assert.rejects(idem.once('order', 1, key, '{', created));
     assert.equal((await idem.once('order', 1, 'a', '{}', created)).status, 201);
     assert.deepEqual(guardsOff(), ["the database library's errors hide their SQLSTATE"]);
@@ -163,9 +196,20 @@ suite('the Kafka clients', () => {
 
   /** What @platformatic/kafka throws for a fetch of partition 1 that has this error code. */
   function fetchError(code) {
-    const partition = (writer) => writer.appendInt32(1).appendInt16(code).appendInt64(0n).appendInt64(0n).appendInt64(0n)
-      .appendArray([], nothing).appendInt32(-1).appendUnsignedVarInt(1);
-    const response = Writer.create().appendInt32(0).appendInt16(0).appendInt32(0)
+    const partition = (writer) =>
+      writer
+        .appendInt32(1)
+        .appendInt16(code)
+        .appendInt64(0n)
+        .appendInt64(0n)
+        .appendInt64(0n)
+        .appendArray([], nothing)
+        .appendInt32(-1)
+        .appendUnsignedVarInt(1);
+    const response = Writer.create()
+      .appendInt32(0)
+      .appendInt16(0)
+      .appendInt32(0)
       .appendArray([TOPIC_ID], (writer, id) => writer.appendUUID(id).appendArray([1], partition));
     try {
       fetchV17.parseResponse(1, 1, 17, Reader.from(response));
@@ -177,7 +221,9 @@ suite('the Kafka clients', () => {
 
   function failingWith(error, committed) {
     return Object.assign(stub([], committed), {
-      async* consume() { yield await Promise.reject(error); },
+      async *consume() {
+        yield await Promise.reject(error);
+      },
       metadata: async () => ({ topics: new Map([['t', { id: TOPIC_ID }]]) }),
       listOffsets: async () => new Map([['t', [3n, 7n]]]),
       listCommittedOffsets: async () => new Map([['t', [3n, 2n]]]),
@@ -185,10 +231,13 @@ suite('the Kafka clients', () => {
   }
 
   it("have Platformatic's assignments and events", async () => {
-    const consumer = new Consumer({ clientId: 'c', groupId: 'g', bootstrapBrokers: ['127.0.0.1:1'] });   // it never connects
+    const consumer = new Consumer({ clientId: 'c', groupId: 'g', bootstrapBrokers: ['127.0.0.1:1'] }); // it never connects
     assert.notEqual(consumer.assignments, undefined);
     await consumer.close();
-    const declared = readFileSync(new URL('clients/consumer/consumer.d.ts', import.meta.resolve('@platformatic/kafka')), 'utf8');
+    const declared = readFileSync(
+      new URL('clients/consumer/consumer.d.ts', import.meta.resolve('@platformatic/kafka')),
+      'utf8',
+    );
     assert.match(declared, /'consumer:group:join':/);
     assert.match(declared, /'consumer:heartbeat:error':/);
     assert.match(declared, /'consumer:heartbeat:end':/);
@@ -197,13 +246,22 @@ suite('the Kafka clients', () => {
 
   it("commit without Platformatic's assignments, with one warning", async () => {
     const committed = [];
-    await consumeUntil(() => committed.length > 0, () => Object.assign(stub([RECORD], committed), { assignments: undefined }));
-    assert.deepEqual([committed, guardsOff()], [[[0, 1n]], ['this version of @platformatic/kafka lacks consumer.assignments']]);
+    await consumeUntil(
+      () => committed.length > 0,
+      () => Object.assign(stub([RECORD], committed), { assignments: undefined }),
+    );
+    assert.deepEqual(
+      [committed, guardsOff()],
+      [[[0, 1n]], ['this version of @platformatic/kafka lacks consumer.assignments']],
+    );
   });
 
   it("find a lost offset in Platformatic's error", async () => {
     const committed = [];
-    await consumeUntil(() => logged.length > 0, () => failingWith(fetchError(1), committed));
+    await consumeUntil(
+      () => logged.length > 0,
+      () => failingWith(fetchError(1), committed),
+    );
     assert.deepEqual([committed[0], guardsOff()], [[1, 7n], []]);
     assert.match(logged[0], /t\/1: Kafka has deleted offsets 2 to 6 /);
   });
@@ -212,12 +270,18 @@ suite('the Kafka clients', () => {
     const committed = [];
     const consumer = Object.assign(failingWith(undefined, committed), {
       fetch: (options, callback) => callback(fetchError(1)),
-      async* consume() {   // as in version 2
-        const error = await new Promise((resolve) => { this.fetch({ topics: [{ topicId: TOPIC_ID, partitions: [{ partition: 1 }] }] }, resolve); });
+      async *consume() {
+        // as in version 2
+        const error = await new Promise((resolve) => {
+          this.fetch({ topics: [{ topicId: TOPIC_ID, partitions: [{ partition: 1 }] }] }, resolve);
+        });
         yield error.response ? RECORD : await Promise.reject(error);
       },
     });
-    await consumeUntil(() => committed.length > 0, () => consumer);
+    await consumeUntil(
+      () => committed.length > 0,
+      () => consumer,
+    );
     assert.deepEqual(committed[0], [1, 7n]);
     assert.match(logged[0], /t\/1: Kafka has deleted offsets 2 to 6 /);
   });
@@ -225,23 +289,39 @@ suite('the Kafka clients', () => {
   it("go on without the response in Platformatic's error, with one warning", async () => {
     let clients = 0;
     const error = new AggregateError(fetchError(1).errors);
-    await consumeUntil(() => clients > 2, () => {
-      clients += 1;
-      return failingWith(error, []);
-    });
+    await consumeUntil(
+      () => clients > 2,
+      () => {
+        clients += 1;
+        return failingWith(error, []);
+      },
+    );
     assert.deepEqual(guardsOff(), ['this version of @platformatic/kafka lacks error.response']);
   });
 
   it("give up at Platformatic's error of a missing right", async () => {
-    await assert.rejects(consumeUntil(() => logged.length > 0, () => failingWith(fetchError(29), [])), /^Error: Kafka: /);
+    await assert.rejects(
+      consumeUntil(
+        () => logged.length > 0,
+        () => failingWith(fetchError(29), []),
+      ),
+      /^Error: Kafka: /,
+    );
   });
 
   it("give up at KafkaJS's errors that a new client would meet too", async () => {
     const { createErrorFromCode } = (await import('kafkajs/src/protocol/error.js')).default;
     const kafka = new kafkajs.Kafka({ brokers: [], logLevel: kafkajs.logLevel.NOTHING });
-    for (const error of [createErrorFromCode(29), new kafkajs.KafkaJSSASLAuthenticationError('no'), new kafkajs.KafkaJSNotImplemented('no')]) {
+    for (const error of [
+      createErrorFromCode(29),
+      new kafkajs.KafkaJSSASLAuthenticationError('no'),
+      new kafkajs.KafkaJSNotImplemented('no'),
+    ]) {
       const create = () => ({ ...kafka.consumer({ groupId: 'g' }), connect: () => Promise.reject(error) });
-      await assert.rejects(consumeUntil(() => logged.length > 0, create), /^Error: Kafka: /);
+      await assert.rejects(
+        consumeUntil(() => logged.length > 0, create),
+        /^Error: Kafka: /,
+      );
     }
   });
 });

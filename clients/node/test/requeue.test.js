@@ -8,13 +8,21 @@ import { applied, newInbox, pool, start, untilApplied, write } from './consumers
 import { logged, logger, nothing, rows, stub, suite, until, value } from './support.js';
 
 const range = (length, first = 0) => Array.from({ length }, (_, n) => first + n);
-const event = (partition, offset, key = 'busy') =>
-  ({ topic: 't', partition, offset, key, value: `${partition}/${offset}`, headers: { ce_id: `${partition}/${offset}`, ce_type: 'paid' } });
+const event = (partition, offset, key = 'busy') => ({
+  topic: 't',
+  partition,
+  offset,
+  key,
+  value: `${partition}/${offset}`,
+  headers: { ce_id: `${partition}/${offset}`, ce_type: 'paid' },
+});
 const valuesOf = (records) => records.map((one) => one.value);
 const letterCount = async () => Number(await value('SELECT count(*) FROM idem.dead_letter'));
 const requeue = () => rows("SELECT inbox_requeue('c', reason => 'repaired')");
 const asOwner = (statement) => rows('SELECT as_owner($1)', statement);
-const broken = () => { throw new RangeError('a bug'); };
+const broken = () => {
+  throw new RangeError('a bug');
+};
 
 /** The first record of each key becomes a dead letter, and the others are held. */
 async function makeLetters(records) {
@@ -34,11 +42,17 @@ async function startConsumer(effects, { ownLogger, ...options } = {}, rewrite = 
   };
   const transaction = (body) => {
     member.openTransactions += 1;
-    return database.transaction(body).finally(() => { member.openTransactions -= 1; });
+    return database.transaction(body).finally(() => {
+      member.openTransactions -= 1;
+    });
   };
-  const idem = createIdem({ ...database, query, transaction }, {
-    logger: ownLogger ?? { ...logger, info: (line) => member.infos.push(line) }, onError: (error) => member.errors.push(error),
-  });
+  const idem = createIdem(
+    { ...database, query, transaction },
+    {
+      logger: ownLogger ?? { ...logger, info: (line) => member.infos.push(line) },
+      onError: (error) => member.errors.push(error),
+    },
+  );
   const client = stub([], member.committed);
   const stream = await client.consume();
   member.deliver = (...records) => records.forEach((one) => stream.push(one));
@@ -59,7 +73,7 @@ suite('the new messages of a key whose letters are being applied', () => {
       await makeLetters(records.slice(0, 10));
       await requeue();
       let now = performance.now();
-      t.mock.method(performance, 'now', () => now += 0.001);   // so a rest of the letters ends only when the test says so
+      t.mock.method(performance, 'now', () => (now += 0.001)); // so a rest of the letters ends only when the test says so
       // Two messages arrive during each of these letters, which takes longer than a turn.
       const member = await startConsumer(async (tx, message) => {
         await write(tx, message);
@@ -71,12 +85,15 @@ suite('the new messages of a key whose letters are being applied', () => {
         }
       }, options);
       await until(() => member.infos.length > 0 || logged.length > 0);
-      now += 1000;   // that rest began before the partition was known to wait
+      now += 1000; // that rest began before the partition was known to wait
       await untilApplied('0/9');
       now += 1100;
       await untilApplied('0/25');
       await member.stop();
-      assert.deepEqual([await applied(), await letterCount(), member.committed.at(-1)], [valuesOf(records), 10, [0, 26n]]);
+      assert.deepEqual(
+        [await applied(), await letterCount(), member.committed.at(-1)],
+        [valuesOf(records), 10, [0, 26n]],
+      );
       assert.deepEqual([member.infos.length, logged, member.errors, member.calls.inbox_fail], [1, [], [], undefined]);
       assert.ok(member.calls.inbox_is_draining > 1);
     });
@@ -97,7 +114,10 @@ suite('the new messages of a key whose letters are being applied', () => {
     member.deliver(event(0, 2), event(0, 3, 'quiet'), event(1, 0, 'another'));
     await untilApplied('1/0');
     await until(() => member.calls.inbox_is_draining >= 2);
-    assert.deepEqual([member.state(), await applied(), await letterCount(), member.infos.length], ['retrying', ['1/0'], 2, 1]);
+    assert.deepEqual(
+      [member.state(), await applied(), await letterCount(), member.infos.length],
+      ['retrying', ['1/0'], 2, 1],
+    );
 
     await releasedAt("now() - interval '11 s'");
     await untilApplied('0/3');
@@ -119,8 +139,12 @@ suite('the new messages of a key whose letters are being applied', () => {
     const ownLogger = {
       ...logger,
       infos: [],
-      warn(line, fields) { logged.push([line, fields]); },
-      info(line, fields) { this.infos.push([line, fields]); },
+      warn(line, fields) {
+        logged.push([line, fields]);
+      },
+      info(line, fields) {
+        this.infos.push([line, fields]);
+      },
     };
     await waitWith(ownLogger);
     assert.equal(ownLogger.infos.length, 1);
@@ -139,7 +163,11 @@ suite('the new messages of a key whose letters are being applied', () => {
   it('are held in handle, without a wait', async () => {
     await releaseForeignLetter();
     const infos = [];
-    const inbox = createIdem(fromPg(pool), { logger: { ...logger, info: (line) => infos.push(line) } }).inbox('c', write, { ordered: true });
+    const inbox = createIdem(fromPg(pool), { logger: { ...logger, info: (line) => infos.push(line) } }).inbox(
+      'c',
+      write,
+      { ordered: true },
+    );
     assert.deepEqual([await inbox.handleBatch([event(0, 2)]), infos], [['dead'], []]);
   });
 
@@ -167,7 +195,9 @@ suite('the new messages of a key whose letters are being applied', () => {
 
 suite('requeued letters', () => {
   it('of several partitions take turns', async () => {
-    await makeLetters(range(3).flatMap((partition) => range(3).map((offset) => event(partition, offset, `key ${partition}`))));
+    await makeLetters(
+      range(3).flatMap((partition) => range(3).map((offset) => event(partition, offset, `key ${partition}`))),
+    );
     await requeue();
     await startConsumer(write);
     await until(async () => (await applied()).length === 9);
@@ -206,15 +236,22 @@ suite('requeued letters', () => {
 
 suite('held messages', () => {
   const heldOffsets = () => logged.flatMap((line) => /\/(\d+): held behind/.exec(line)?.[1] ?? []);
-  const effect = (tx, message) => String(message.value) === 'bad' ? broken() : write(tx, message);
+  const effect = (tx, message) => (String(message.value) === 'bad' ? broken() : write(tx, message));
   const bad = (offset, key) => ({ ...event(0, offset, key), value: 'bad' });
 
   it('are logged once for each topic and key, without the key', async () => {
     const member = await startConsumer(effect, { batchSize: 10 });
-    member.deliver(bad(0, 'secret'), bad(1, 'other'), ...range(20, 2).map((offset) => event(0, offset, offset % 2 ? 'other' : 'secret')));
+    member.deliver(
+      bad(0, 'secret'),
+      bad(1, 'other'),
+      ...range(20, 2).map((offset) => event(0, offset, offset % 2 ? 'other' : 'secret')),
+    );
     member.deliver(event(0, 22, 'free'));
     await untilApplied('0/22');
-    assert.deepEqual([await letterCount(), heldOffsets(), logged.filter((line) => line.includes('secret'))], [22, ['2', '3'], []]);
+    assert.deepEqual(
+      [await letterCount(), heldOffsets(), logged.filter((line) => line.includes('secret'))],
+      [22, ['2', '3'], []],
+    );
   });
 
   it('are logged again once a message of the key has been applied, in handle too', async () => {
@@ -230,7 +267,12 @@ suite('held messages', () => {
 
   it('are remembered for 10,000 keys', () => {
     let lines = 0;
-    const keys = new HeldKeys({ warn: () => { lines += 1; }, error: nothing });
+    const keys = new HeldKeys({
+      warn: () => {
+        lines += 1;
+      },
+      error: nothing,
+    });
     for (const key of [...range(10_001), 1, 10_000]) keys.noteHeld({ topic: 't', key: Buffer.from(String(key)) });
     assert.equal(lines, 10_001);
     keys.noteHeld({ topic: 't', key: Buffer.from('0') });

@@ -26,7 +26,10 @@ async function stepsOf(body) {
 
 const steps = await stepsOf(BODY);
 const stepsOfAnother = await stepsOf('{"number": "5555555555554444"}');
-const summaryOf = ({ status, headers, body }) => [status, new Map(headers).get('idempotent-replayed') ?? JSON.parse(body).code];
+const summaryOf = ({ status, headers, body }) => [
+  status,
+  new Map(headers).get('idempotent-replayed') ?? JSON.parse(body).code,
+];
 const written = () => value('SELECT ARRAY(SELECT ref FROM effect ORDER BY ref)');
 
 for (const [name, open] of Object.entries(stacks)) {
@@ -63,15 +66,21 @@ for (const [name, open] of Object.entries(stacks)) {
       const pay = payment(idem, {
         dedupWindow: '1h',
         prepare: (tx) => write(tx, 'prepare', 'k'),
-        send: ({ callKey }) => callKeys.push(callKey) > 1 ? 'yes' : null,
+        send: ({ callKey }) => (callKeys.push(callKey) > 1 ? 'yes' : null),
       });
       const run = (options) => pay.run(1, 'k', undefined, {}, options).then(summaryOf);
       assert.equal((await run(steps[1]))[0], 503);
       await rows("SELECT idem.test_end_lease(1, 'k')");
-      assert.deepEqual([await run(steps[3]), await run(steps[2]), await run(steps[2])], [REUSED, [201, undefined], REPLAYED]);
+      assert.deepEqual(
+        [await run(steps[3]), await run(steps[2]), await run(steps[2])],
+        [REUSED, [201, undefined], REPLAYED],
+      );
       const first = await value("SELECT idem_call_key('test', '1', 'k', $1)", steps[1].requestHash);
       assert.deepEqual([callKeys, await written()], [[first, first], ['k']]);
-      assert.deepEqual(logged.filter((line) => line.includes('no option')), []);
+      assert.deepEqual(
+        logged.filter((line) => line.includes('no option')),
+        [],
+      );
     });
 
     it('blames the program for what is no list of hashes', async () => {
@@ -82,8 +91,12 @@ for (const [name, open] of Object.entries(stacks)) {
           await assert.rejects(claim({ alsoAccept }), /^TypeError: alsoAccept is an array of hashes/);
         }
         for (const bytes of [0, 15, 65]) {
-          await assert.rejects(claim({ alsoAccept: [hash, Buffer.alloc(bytes)] }), (error) =>
-            !(error instanceof BadRequest) && `${error.message} ${error.cause}`.includes(`also_accept has ${bytes} bytes`));
+          await assert.rejects(
+            claim({ alsoAccept: [hash, Buffer.alloc(bytes)] }),
+            (error) =>
+              !(error instanceof BadRequest) &&
+              `${error.message} ${error.cause}`.includes(`also_accept has ${bytes} bytes`),
+          );
         }
       }
       assert.equal(await value('SELECT count(*) FROM idem.idempotency'), '0');

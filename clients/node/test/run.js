@@ -8,8 +8,8 @@ import { once } from 'node:events';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import pg from 'pg';
 
-const PLAIN_SQL = '../python/idem/idem-plain.sql';   // the build copies it into the package
-const name = `idem_test_${randomBytes(8).toString('hex')}`;   // of the database, and of the role
+const PLAIN_SQL = '../python/idem/idem-plain.sql'; // the build copies it into the package
+const name = `idem_test_${randomBytes(8).toString('hex')}`; // of the database, and of the role
 const password = randomBytes(16).toString('hex');
 const interruption = new AbortController();
 
@@ -28,18 +28,26 @@ async function execute(statement, database = process.env.PGDATABASE ?? 'postgres
 }
 
 async function run(command, parameters, environment) {
-  const child = spawn(command, parameters, { stdio: 'inherit', env: { ...process.env, ...environment }, signal: interruption.signal });
+  const child = spawn(command, parameters, {
+    stdio: 'inherit',
+    env: { ...process.env, ...environment },
+    signal: interruption.signal,
+  });
   const [status] = await once(child, 'exit');
   if (status !== 0) throw new Failure(`${[command, ...parameters].join(' ')} has failed`);
 }
 
 async function requireServer() {
   try {
-    const { rows } = await execute('SELECT FROM pg_roles WHERE rolname = current_user AND (rolsuper OR rolcreatedb AND rolcreaterole)');
+    const { rows } = await execute(
+      'SELECT FROM pg_roles WHERE rolname = current_user AND (rolsuper OR rolcreatedb AND rolcreaterole)',
+    );
     if (rows.length === 0) throw new Error('the role lacks a right');
   } catch (error) {
-    throw new Failure('The tests need PostgreSQL 15 or newer, and a role with CREATEDB and CREATEROLE. '
-      + `Set PGHOST, PGPORT, PGUSER and PGPASSWORD. (${error.message || error.code})`);
+    throw new Failure(
+      'The tests need PostgreSQL 15 or newer, and a role with CREATEDB and CREATEROLE. ' +
+        `Set PGHOST, PGPORT, PGUSER and PGPASSWORD. (${error.message || error.code})`,
+    );
   }
 }
 
@@ -53,7 +61,7 @@ async function installLibraries() {
     await run('npm', ['install', '--prefix=test', '--ignore-scripts', '--no-package-lock', '--no-audit', '--no-fund']);
   }
   const generated = 'test/node_modules/.prisma/client/schema.prisma';
-  const words = (path) => read(path).replace(/\s+/g, ' ');   // Prisma formats its copy
+  const words = (path) => read(path).replace(/\s+/g, ' '); // Prisma formats its copy
   if (!existsSync(generated) || words(generated) !== words('test/schema.prisma')) {
     await run('npm', ['run', '--prefix=test', 'generate'], { CHECKPOINT_DISABLE: '1' });
   }
@@ -61,7 +69,7 @@ async function installLibraries() {
 
 async function inOwnDatabase(action) {
   try {
-    await execute(`CREATE ROLE ${name} LOGIN PASSWORD '${password}' ROLE CURRENT_USER`);   // so that we may end its sessions
+    await execute(`CREATE ROLE ${name} LOGIN PASSWORD '${password}' ROLE CURRENT_USER`); // so that we may end its sessions
     await execute(`CREATE DATABASE ${name} TEMPLATE template0 ENCODING 'UTF8' LOCALE 'C'`);
     await execute(read(PLAIN_SQL), name);
     await execute(read('test/schema.sql').replaceAll(':role', name), name);
@@ -77,14 +85,21 @@ async function inOwnDatabase(action) {
 const given = process.argv.slice(2);
 const options = given.filter((word) => word.startsWith('-'));
 const files = given.filter((word) => !word.startsWith('-'));
-if (files.length === 0) files.push(...readdirSync('test').filter((file) => file.endsWith('.test.js')).map((file) => `test/${file}`));
+if (files.length === 0)
+  files.push(
+    ...readdirSync('test')
+      .filter((file) => file.endsWith('.test.js'))
+      .map((file) => `test/${file}`),
+  );
 
 for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => interruption.abort());
 try {
   await requireServer();
   await installLibraries();
   await run('npm', ['run', '--silent', 'build']);
-  await inOwnDatabase((login) => run(process.execPath, ['--test', '--test-concurrency=1', ...options, ...files], login));
+  await inOwnDatabase((login) =>
+    run(process.execPath, ['--test', '--test-concurrency=1', ...options, ...files], login),
+  );
 } catch (error) {
   console.error(error instanceof Failure || interruption.signal.aborted ? error.message : error);
   process.exitCode = 1;

@@ -37,7 +37,8 @@ async function play(name, tx, ref, key) {
 function once(request) {
   const work = async (tx, ref) => {
     const { schedule } = request;
-    if (schedule) await payment(schedule).schedule(tx, request.principal, schedule.key, {}, { delay: seconds(schedule.delay) });
+    if (schedule)
+      await payment(schedule).schedule(tx, request.principal, schedule.key, {}, { delay: seconds(schedule.delay) });
     const action = await play('work', tx, ref, request.key);
     return action.do === 'respond_in_progress' ? once(request) : json(action.status ?? 201, { ref });
   };
@@ -68,7 +69,9 @@ function payment(request) {
 
 function inbox(request) {
   const effect = (prefix) => (tx, message) => play('effect', tx, `${prefix}${message.value ?? ''}`);
-  const effects = request.types ? Object.fromEntries(request.types.map((type) => [type, effect(`${type}:`)])) : effect('');
+  const effects = request.types
+    ? Object.fromEntries(request.types.map((type) => [type, effect(`${type}:`)]))
+    : effect('');
   return idem.inbox('wallet', effects, {
     eventType: request.event_type,
     maxAttempts: request.max_attempts,
@@ -85,26 +88,29 @@ const routes = {
   '/call': (request) => payment(request).run(request.principal, request.key, request.body),
   '/recover': (request) => payment(request).recover(),
   '/reconcile': (request) => payment(request).reconcile((attempt) => bank('ask', attempt)),
-  '/message': (request) => inbox(request).handle({ ...request, eventId: request.event_id, headers: pairs(request.headers) }),
+  '/message': (request) =>
+    inbox(request).handle({ ...request, eventId: request.event_id, headers: pairs(request.headers) }),
   '/requeued': (request) => inbox(request).handleRequeued(),
 };
 
 async function inOuterTransaction(route) {
   const rollback = new Error('rollback');
   let response;
-  await stack.database.transaction(async () => {
-    response = await route();
-    throw rollback;
-  }).catch((error) => {
-    if (error !== rollback) throw error;
-  });
+  await stack.database
+    .transaction(async () => {
+      response = await route();
+      throw rollback;
+    })
+    .catch((error) => {
+      if (error !== rollback) throw error;
+    });
   return response;
 }
 
 async function respond(path, request) {
   const route = () => routes[path](request);
   try {
-    return await (request.outer ? inOuterTransaction(route) : route()) ?? json(200, {});
+    return (await (request.outer ? inOuterTransaction(route) : route())) ?? json(200, {});
   } catch (error) {
     console.error(path, error);
     const hasResponse = error instanceof BadRequest || error instanceof Unavailable;

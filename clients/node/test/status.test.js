@@ -28,7 +28,9 @@ async function reaches(inbox, state, httpStatus = 200) {
 const realNow = performance.now.bind(performance);
 let skipped = 0;
 performance.now = () => realNow() + skipped;
-const skipMinute = () => { skipped += 60_000; };
+const skipMinute = () => {
+  skipped += 60_000;
+};
 
 suite('the status', () => {
   const clients = {
@@ -48,7 +50,7 @@ suite('the status', () => {
       await reaches(inbox, 'waiting_for_kafka');
       const back = Date.now();
       client.emit(heartbeat, {});
-      assert.ok(await reaches(inbox, 'working') >= back);
+      assert.ok((await reaches(inbox, 'working')) >= back);
       client.emit(...failure);
       await until(() => logged.length > 0);
       assert.equal(inbox.status().state, 'waiting_for_kafka');
@@ -92,7 +94,7 @@ suite('the status', () => {
   it('waits for the database since the start of an outage', async () => {
     const database = fromPg(pool);
     let isDown = true;
-    const transaction = (body) => isDown ? Promise.reject(new Error('refused')) : database.transaction(body);
+    const transaction = (body) => (isDown ? Promise.reject(new Error('refused')) : database.transaction(body));
     const inbox = createIdem({ ...database, transaction }, { logger }).inbox('c', write);
     start(inbox, () => new FakeKafkaJs());
     const since = await reaches(inbox, 'waiting_for_database');
@@ -105,7 +107,8 @@ suite('the status', () => {
 
   for (const sqlstate of ['55P03', 'P0001']) {
     it(`is retrying after ${sqlstate} in an effect, until the partition is revoked`, async () => {
-      const effect = (tx, message) => message.partition === 0 ? tx.query('SELECT fail($1)', [sqlstate]) : write(tx, message);
+      const effect = (tx, message) =>
+        message.partition === 0 ? tx.query('SELECT fail($1)', [sqlstate]) : write(tx, message);
       const inbox = newInbox(effect, { maxAttempts: 100 });
       const client = new FakeKafkaJs();
       start(inbox, () => client);

@@ -27,7 +27,7 @@ export const reset = () => rows('SELECT idem.test_reset(); TRUNCATE effect');
 
 export async function until(holds) {
   const deadline = Date.now() + 180_000;
-  while (!await holds()) {
+  while (!(await holds())) {
     if (Date.now() > deadline) throw new Error(`it never held: ${holds}`);
     await new Promise(setImmediate);
   }
@@ -41,8 +41,14 @@ export function newPool(options) {
 
 export function payment(idem, options) {
   return idem.call('payment', {
-    namespace: 'test', timeout: '10min', prepare: nothing, send: () => 'yes', respond: created, settle: nothing,
-    unknown: nothing, ...options,
+    namespace: 'test',
+    timeout: '10min',
+    prepare: nothing,
+    send: () => 'yes',
+    respond: created,
+    settle: nothing,
+    unknown: nothing,
+    ...options,
   });
 }
 
@@ -53,8 +59,12 @@ export function stub(records, committed) {
   return Object.assign(new EventEmitter(), {
     assignments: [{ topic: 't', partitions: [0, 1] }],
     consume: async () => stream,
-    commit: async ({ offsets }) => { committed.push(...offsets.map(({ partition, offset }) => [partition, offset])); },
-    close: async () => { stream.push(null); },
+    commit: async ({ offsets }) => {
+      committed.push(...offsets.map(({ partition, offset }) => [partition, offset]));
+    },
+    close: async () => {
+      stream.push(null);
+    },
   });
 }
 

@@ -19,16 +19,19 @@ function fail() {
 }
 
 function emitInTrace(options) {
-  return context.with(propagation.extract(context.active(), { ...TRACE, baggage: 'user=secret' }),
-    () => database.transaction((tx) => idem.emit(tx, 't', 'k', 'e', {}, options)));
+  return context.with(propagation.extract(context.active(), { ...TRACE, baggage: 'user=secret' }), () =>
+    database.transaction((tx) => idem.emit(tx, 't', 'k', 'e', {}, options)),
+  );
 }
 
 suite('tracing', () => {
   it('gives a failed span no message', async (test) => {
     const onEnd = test.mock.method(processor, 'onEnd');
     await idem.inbox('c', fail, { maxAttempts: 1 }).handle(RECORD);
-    assert.deepEqual(onEnd.mock.calls.map(({ arguments: [span] }) => [span.status, span.attributes['error.type'], span.events]),
-      [[{ code: SpanStatusCode.ERROR }, 'TypeError', []]]);
+    assert.deepEqual(
+      onEnd.mock.calls.map(({ arguments: [span] }) => [span.status, span.attributes['error.type'], span.events]),
+      [[{ code: SpanStatusCode.ERROR }, 'TypeError', []]],
+    );
   });
 
   it('leaves the baggage behind, and still refuses a Map', async () => {

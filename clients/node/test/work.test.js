@@ -10,8 +10,23 @@ import { fromPg, json, Misuse, NotSent } from '../dist/index.js';
 import { Pace } from '../dist/requests/pace.js';
 import { Questions } from '../dist/requests/questions.js';
 import {
-  asOwner, deployments, heldSend, hooked, intercepting, makeDue, minutesToWait, mockClock, newSms, pool, recordOf, schedule, start,
-  states, takeAway, throwing, untilStates,
+  asOwner,
+  deployments,
+  heldSend,
+  hooked,
+  intercepting,
+  makeDue,
+  minutesToWait,
+  mockClock,
+  newSms,
+  pool,
+  recordOf,
+  schedule,
+  start,
+  states,
+  takeAway,
+  throwing,
+  untilStates,
 } from './calls.js';
 import { logged, logger, newPool, nothing, rows, suite, until, value } from './support.js';
 
@@ -25,7 +40,8 @@ function watched(pattern) {
     pool,
     count: 0,
     isAway: false,
-    transaction: (body) => database.isAway ? Promise.reject(new Error('connect ECONNREFUSED')) : real.transaction(body),
+    transaction: (body) =>
+      database.isAway ? Promise.reject(new Error('connect ECONNREFUSED')) : real.transaction(body),
     query(tx, strings, values) {
       database.count += pattern.test(strings.join()) ? 1 : 0;
       return real.query(tx, strings, values);
@@ -49,7 +65,14 @@ async function makeUnknown(...keys) {
 suite('work', () => {
   it('refuses what is no option', async () => {
     const signal = AbortSignal.abort();
-    for (const options of [{ limit: 1, signal }, { concurrency: 0, signal }, { concurrency: '2', signal }, { ask: 'bank', signal }, 4, signal]) {
+    for (const options of [
+      { limit: 1, signal },
+      { concurrency: 0, signal },
+      { concurrency: '2', signal },
+      { ask: 'bank', signal },
+      4,
+      signal,
+    ]) {
       await assert.rejects(newSms().work(options), Misuse);
     }
   });
@@ -82,10 +105,13 @@ suite('work', () => {
 
   it('shares a process with consume, which ends by itself after SIGTERM', { timeout: 180_000 }, async (t) => {
     const env = { ...process.env, NODE_TEST_CONTEXT: undefined };
-    const child = spawn(process.execPath, [fileURLToPath(new URL('worker.js', import.meta.url))], { env, stdio: 'inherit' });
+    const child = spawn(process.execPath, [fileURLToPath(new URL('worker.js', import.meta.url))], {
+      env,
+      stdio: 'inherit',
+    });
     t.after(() => child.kill('SIGKILL'));
     const exit = once(child, 'exit');
-    await until(async () => await marks() === 1 || child.exitCode !== null);
+    await until(async () => (await marks()) === 1 || child.exitCode !== null);
     child.kill('SIGTERM');
     assert.deepEqual(await exit, [0, null]);
     assert.deepEqual((await states()).sort(), ['COMPLETED', 'IN_PROGRESS']);
@@ -100,7 +126,9 @@ suite('work', () => {
     t.after(() => holder.end());
     await holder.query("BEGIN; SELECT as_owner('LOCK idem.idempotency IN EXCLUSIVE MODE')");
     const stops = [start(newSms()), start(newSms({}, fromPg(single)))];
-    await until(() => value("SELECT count(*) > 0 FROM pg_locks WHERE NOT granted AND relation = 'idem.idempotency'::regclass"));
+    await until(() =>
+      value("SELECT count(*) > 0 FROM pg_locks WHERE NOT granted AND relation = 'idem.idempotency'::regclass"),
+    );
 
     await Promise.all(stops.map((stop) => stop()));
     await holder.query('COMMIT');
@@ -113,7 +141,8 @@ suite('work', () => {
     const advance = mockClock(t);
     const database = watched(/idem_claim_stale/);
     const held = heldSend();
-    const send = (attempt) => held.send(attempt).then((receipt) => attempt.key === 'b' ? Promise.reject(new NotSent()) : receipt);
+    const send = (attempt) =>
+      held.send(attempt).then((receipt) => (attempt.key === 'b' ? Promise.reject(new NotSent()) : receipt));
     await schedule('a', 'b');
     start(newSms({ send }, database), { concurrency: 3 });
     await until(() => held.keys.length === 2);
@@ -138,7 +167,7 @@ suite('work', () => {
     const held = heldSend();
     await schedule('a', 'b', 'c');
     const working = newSms({
-      send: (attempt) => attempt.key === 'b' ? 'sent' : held.send(attempt),
+      send: (attempt) => (attempt.key === 'b' ? 'sent' : held.send(attempt)),
       settle: (tx, { key }) => key === 'b' && tx.query('SELECT FROM missing'),
     }).work({ concurrency: 2 });
     await until(() => linesWith(/42P01; giving up/).length > 0);
@@ -151,7 +180,10 @@ suite('work', () => {
     await schedule('a', 'b');
     start(newSms({ settle: (tx, { key }) => assert.equal(key, 'b', 'secret') }));
     await untilStates('IN_PROGRESS', 'COMPLETED');
-    assert.deepEqual(hooked.map(({ cause }) => cause.name), ['AssertionError']);
+    assert.deepEqual(
+      hooked.map(({ cause }) => cause.name),
+      ['AssertionError'],
+    );
     assert.doesNotMatch(logged.join(), /secret/);
   });
 
@@ -168,14 +200,20 @@ suite('work', () => {
   });
 
   it('lets the backoff grow to ten minutes, unlike recover and the delay of a NotSent', async () => {
-    for (const [key, delay, isWork, minutes] of [['a', undefined, true, 10], ['b', undefined, false, 1], ['c', '2min', true, 2]]) {
+    for (const [key, delay, isWork, minutes] of [
+      ['a', undefined, true, 10],
+      ['b', undefined, false, 1],
+      ['c', '2min', true, 2],
+    ]) {
       await schedule(key);
-      await asOwner(`UPDATE idem.idempotency SET unknown_at = now() - interval '1 hour' WHERE idempotency_key = '${key}'`);
+      await asOwner(
+        `UPDATE idem.idempotency SET unknown_at = now() - interval '1 hour' WHERE idempotency_key = '${key}'`,
+      );
       const stop = new AbortController();
       const sms = newSms({ backoff: '1min', send: () => stop.abort() ?? Promise.reject(new NotSent({ delay })) });
       await (isWork ? sms.work({ signal: stop.signal }) : sms.recover());
       // A slow machine adds to the hour, but never takes from it.
-      const waits = await minutesToWait(key) - 60;
+      const waits = (await minutesToWait(key)) - 60;
       assert.ok(waits >= minutes && waits < minutes + 3, `${key} waits ${waits} minutes`);
       await rows('SELECT idem.test_reset()');
     }
@@ -187,7 +225,8 @@ suite('work', () => {
       const delay = `${days}d`;
       const database = fromPg(newPool({ options: '-c TimeZone=Europe/Berlin' }));
       const sms = newSms({ send: throwing(new NotSent({ delay })) }, database);
-      const hoursToWait = () => value(`
+      const hoursToWait = () =>
+        value(`
         SELECT round(extract(epoch FROM lease_expires_at - now()) / 3600)::integer FROM idem.idempotency`);
       await database.transaction(async (tx) => {
         assert.deepEqual((await tx.query('SHOW TimeZone')).rows, [{ TimeZone: 'Europe/Berlin' }]);
@@ -206,7 +245,7 @@ suite('work', () => {
   it('slows down while call after call gets no answer, until one does', async () => {
     const times = [];
     await schedule('a', 'b', 'c', 'd', 'e');
-    start(newSms({ send: () => times.push(performance.now()) > 3 ? 'sent' : null }));
+    start(newSms({ send: () => (times.push(performance.now()) > 3 ? 'sent' : null) }));
     await untilStates('UNKNOWN', 'UNKNOWN', 'UNKNOWN', 'COMPLETED', 'COMPLETED');
     assert.ok(times[3] - times[2] >= 1000);
     assert.deepEqual([linesWith(/slowing down/).length, linesWith(/back at full speed/).length], [1, 1]);
@@ -247,17 +286,21 @@ suite('work', () => {
     await makeUnknown('k');
     skipWaits(t, 60_000);
     const error = new ReferenceError('secret');
-    start(newSms(), { ask: () => hooked.length > 0 ? 'sent' : Promise.reject(error) });
+    start(newSms(), { ask: () => (hooked.length > 0 ? 'sent' : Promise.reject(error)) });
     await untilStates('COMPLETED');
-    assert.deepEqual(hooked.map(({ errors }) => errors[0].cause), [error]);
+    assert.deepEqual(
+      hooked.map(({ errors }) => errors[0].cause),
+      [error],
+    );
     assert.match(logged.join(), /ReferenceError/);
     assert.doesNotMatch(logged.join(), /secret/);
   });
 });
 
 suite('work with independentFailures', () => {
-  const SLOWDOWN = 'idem: sms: call after call gets no answer; slowing down until one does. '
-    + 'If only some tenants or endpoints fail, see independentFailures';
+  const SLOWDOWN =
+    'idem: sms: call after call gets no answer; slowing down until one does. ' +
+    'If only some tenants or endpoints fail, see independentFailures';
   const staysDue = {
     'a NotSent': { fail: throwing(new NotSent()) },
     'no answer within a window': { fail: nothing, dedupWindow: '1d' },
@@ -303,15 +346,21 @@ suite('work with independentFailures', () => {
 
   it('warns once of a window under an hour', async () => {
     const signal = AbortSignal.abort();
-    for (const [independentFailures, dedupWindow] of [[true, '0s'], [true, '1h'], [false, '59min']]) {
+    for (const [independentFailures, dedupWindow] of [
+      [true, '0s'],
+      [true, '1h'],
+      [false, '59min'],
+    ]) {
       await newSms({ independentFailures, dedupWindow }).work({ signal });
     }
     const sms = newSms({ independentFailures: true, dedupWindow: '59min' });
     assert.deepEqual(logged, []);
     await sms.work({ signal });
     await sms.work({ signal });
-    assert.deepEqual(logged, ['idem: sms has independentFailures and a dedupWindow of less than an hour, '
-      + 'so an outage of the provider can make all due calls UNKNOWN']);
+    assert.deepEqual(logged, [
+      'idem: sms has independentFailures and a dedupWindow of less than an hour, ' +
+        'so an outage of the provider can make all due calls UNKNOWN',
+    ]);
   });
 
   it('takes only a boolean', () => {
@@ -347,8 +396,11 @@ suite('work, when respond or settle fails,', () => {
         assert.deepEqual(await recordOf('k'), deferredFor('TypeError'));
         await makeDue('k');
       }
-      assert.ok(await failingSeconds() > 0);
-      assert.deepEqual(hooked.map(({ cause }) => cause), Array(12).fill(error));
+      assert.ok((await failingSeconds()) > 0);
+      assert.deepEqual(
+        hooked.map(({ cause }) => cause),
+        Array(12).fill(error),
+      );
 
       callKeys.add(await workOnce({ dedupWindow: '1d' }));
       assert.deepEqual([await states(), callKeys.size, await failingSeconds()], [['COMPLETED'], 1, 0]);
@@ -360,7 +412,7 @@ suite('work, when respond or settle fails,', () => {
     await schedule('k');
     await asOwner("UPDATE idem.idempotency SET unknown_at = now() - interval '1 hour'");
     await workOnce({ ...broken, timeout: '1h', backoff: '1min' });
-    const waits = await minutesToWait('k') - 60;
+    const waits = (await minutesToWait('k')) - 60;
     assert.ok(waits >= 10 && waits < 13, `it waits ${waits} minutes`);
   });
 
@@ -373,7 +425,10 @@ suite('work, when respond or settle fails,', () => {
 
   it('defers it after statement timeouts, but not after transient faults', async (t) => {
     const advance = mockClock(t);
-    for (const [state, record] of [['57014', deferredFor('57014')], ['40001', UNTOUCHED]]) {
+    for (const [state, record] of [
+      ['57014', deferredFor('57014')],
+      ['40001', UNTOUCHED],
+    ]) {
       await schedule(state);
       await workOnce({ ...broken, settle: (tx) => advance(61_000) ?? tx.query('SELECT fail($1)', [state]) });
       assert.deepEqual(await recordOf(state), record);
@@ -390,7 +445,10 @@ suite('work, when respond or settle fails,', () => {
 
   it('logs a deferral that fails, and reports the first error', async () => {
     await schedule('k');
-    await workOnce(broken, intercepting(/idem_defer\(/, (statement, tx) => tx.query("SELECT fail('40001')")));
+    await workOnce(
+      broken,
+      intercepting(/idem_defer\(/, (statement, tx) => tx.query("SELECT fail('40001')")),
+    );
     assert.deepEqual([await recordOf('k'), hooked.map(({ cause }) => cause)], [UNTOUCHED, [error]]);
     assert.equal(linesWith(/could not be deferred: 40001/).length, 1);
   });
@@ -422,12 +480,19 @@ suite('the order of work', () => {
   /** Four calls that have failed before, and so cause no pause, and a healthy one behind them. */
   async function scheduleBacklog() {
     await schedule('a', 'b', 'c', 'd', 'healthy');
-    await asOwner("UPDATE idem.idempotency SET unknown_at = now() - interval '1 hour' WHERE length(idempotency_key) = 1");
+    await asOwner(
+      "UPDATE idem.idempotency SET unknown_at = now() - interval '1 hour' WHERE length(idempotency_key) = 1",
+    );
   }
 
   it('is the newest first during a streak of failures, and from the second streak until nothing is due', () => {
     const pace = new Pace('sms', logger);
-    const [fail, failAgain, answer, idle] = [pace.noteFailure, pace.noteRepeatedFailure, pace.noteAnswer, pace.noteIdle];
+    const [fail, failAgain, answer, idle] = [
+      pace.noteFailure,
+      pace.noteRepeatedFailure,
+      pace.noteAnswer,
+      pace.noteIdle,
+    ];
     function takesNewestAfter(...events) {
       events.forEach((event) => event.call(pace));
       return pace.takesNewest;
@@ -459,7 +524,7 @@ suite('the order of work', () => {
     await rows("SELECT idem_try_insert('p', 'abandoned', sha256(''), 'sms', call_timeout => '10 min')");
     await makeDue('abandoned');
     await scheduleBacklog();
-    t.mock.method(performance, 'now', () => 0);   // or it is tried again after a minute
+    t.mock.method(performance, 'now', () => 0); // or it is tried again after a minute
     assert.deepEqual(await firstCalls(4, { unknown: throwing(new Error()) }), ['a', 'b', 'c', 'd']);
   });
 
@@ -516,7 +581,9 @@ suite('an UNKNOWN record', () => {
     skipWaits(t, 60_000);
     const database = watched(/idem_list_unknown/);
     const asked = [];
-    const ask = ({ key }) => { asked.push(key); };
+    const ask = ({ key }) => {
+      asked.push(key);
+    };
     async function askedAfter(minutes) {
       advance(minutes * 60_000);
       const listings = database.count;
@@ -540,12 +607,15 @@ suite('an UNKNOWN record', () => {
     const questions = new Questions();
     const record = { attempt: '7', age_seconds: '86400' };
     questions.noteAsked(record);
-    assert.deepEqual([questions.choose([record]), questions.choose([]), questions.choose([record])], [[], [], [record]]);
+    assert.deepEqual(
+      [questions.choose([record]), questions.choose([]), questions.choose([record])],
+      [[], [], [record]],
+    );
   });
 });
 
 suite('work, when something hangs,', () => {
-  const TIMEOUT_MS = 600_000;   // of newSms
+  const TIMEOUT_MS = 600_000; // of newSms
 
   /** A database whose connection goes silent at the first statement that matches, as if its server had vanished. */
   function goingSilent(pattern) {
@@ -570,7 +640,7 @@ suite('work, when something hangs,', () => {
       const database = goingSilent(new RegExp(name));
       const send = t.mock.fn(() => 'sent');
       const silences = () => linesWith(/the database is silent/).length;
-      const ask = () => silences() > 0 ? 'sent' : null;   // so that the first result to be stored is that of send
+      const ask = () => (silences() > 0 ? 'sent' : null); // so that the first result to be stored is that of send
       start(newSms({ send, backoff: '1ms' }, database), { ask });
       await until(() => database.isSilent);
       t.mock.timers.tick(40_000);
@@ -620,33 +690,42 @@ suite('work, when something hangs,', () => {
     timer.arguments[0]();
     held.letGo();
     await untilStates('COMPLETED');
-    assert.deepEqual(logged, [`idem: sms ${resourceId}: send has outlasted its timeout, and holds a slot until it returns; `
-      + 'pass the remaining time to your client']);
+    assert.deepEqual(logged, [
+      `idem: sms ${resourceId}: send has outlasted its timeout, and holds a slot until it returns; ` +
+        'pass the remaining time to your client',
+    ]);
   });
 
-  it('stops after the timeout and a minute, frees its connections, and writes nothing more', { timeout: 180_000 }, async (t) => {
-    await makeUnknown('asking');
-    await schedule('sending', 'settling');
-    skipWaits(t, TIMEOUT_MS + 60_000);
-    const own = newPool();
-    const held = heldSend();
-    const sms = newSms({
-      send: (attempt) => attempt.key === 'sending' ? held.send(attempt) : 'sent',
-      settle: (tx, attempt) => held.send(attempt),
-    }, fromPg(own));
-    const stop = start(sms, { concurrency: 2, ask: held.send });
-    await until(() => held.keys.length === 3);
-    logged.length = 0;
+  it(
+    'stops after the timeout and a minute, frees its connections, and writes nothing more',
+    { timeout: 180_000 },
+    async (t) => {
+      await makeUnknown('asking');
+      await schedule('sending', 'settling');
+      skipWaits(t, TIMEOUT_MS + 60_000);
+      const own = newPool();
+      const held = heldSend();
+      const sms = newSms(
+        {
+          send: (attempt) => (attempt.key === 'sending' ? held.send(attempt) : 'sent'),
+          settle: (tx, attempt) => held.send(attempt),
+        },
+        fromPg(own),
+      );
+      const stop = start(sms, { concurrency: 2, ask: held.send });
+      await until(() => held.keys.length === 3);
+      logged.length = 0;
 
-    await stop();
-    assert.deepEqual(logged, ['idem: sms: stopping without waiting any longer for a call']);
-    assert.equal(own.totalCount, own.idleCount);
+      await stop();
+      assert.deepEqual(logged, ['idem: sms: stopping without waiting any longer for a call']);
+      assert.equal(own.totalCount, own.idleCount);
 
-    held.letGo();
-    await until(() => linesWith(/may be lost/).length === 3);
-    assert.deepEqual([await states(), await marks()], [['UNKNOWN', 'IN_PROGRESS', 'IN_PROGRESS'], 3]);
-    assert.deepEqual([linesWith(/trying again/), hooked], [[], []]);
-  });
+      held.letGo();
+      await until(() => linesWith(/may be lost/).length === 3);
+      assert.deepEqual([await states(), await marks()], [['UNKNOWN', 'IN_PROGRESS', 'IN_PROGRESS'], 3]);
+      assert.deepEqual([linesWith(/trying again/), hooked], [[], []]);
+    },
+  );
 });
 
 suite('in a restored copy', () => {

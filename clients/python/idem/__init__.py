@@ -31,8 +31,23 @@ from idem._requests.answer import NotSent
 from idem._requests.call import Attempt
 from idem._requests.response import BadRequest, Response
 
-__all__ = ['Attempt', 'BadRequest', 'Call', 'Connection', 'ConsumerStatus', 'Database', 'Inbox', 'Message', 'Misuse',
-           'NotSent', 'Response', 'Unavailable', 'aio', 'emit', 'once']
+__all__ = [
+    'Attempt',
+    'BadRequest',
+    'Call',
+    'Connection',
+    'ConsumerStatus',
+    'Database',
+    'Inbox',
+    'Message',
+    'Misuse',
+    'NotSent',
+    'Response',
+    'Unavailable',
+    'aio',
+    'emit',
+    'once',
+]
 
 # A pickle names the module of its class, and another release may load it.
 for _public in Attempt, BadRequest, Call, ConsumerStatus, Database, Inbox, Message, NotSent, Response:
@@ -41,7 +56,8 @@ for _public in Attempt, BadRequest, Call, ConsumerStatus, Database, Inbox, Messa
 # The modules of earlier releases come last.  Most were aliases of this one in 0.6.0, so they import all of its names.
 from idem import call, database, faults, inbox, inbox_steps, message, outbox, record, response, runtime  # noqa: E402, F401
 
-if not TYPE_CHECKING:       # a checker would accept any name
+if not TYPE_CHECKING:  # a checker would accept any name
+
     def __getattr__(name: str) -> ModuleType:
         """Imports the adapters when they are first used, since their libraries may be absent."""
         if name in ('django', 'sqlalchemy'):

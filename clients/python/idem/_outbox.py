@@ -19,19 +19,35 @@ SELECT CAST(outbox_emit(
     CAST(:payload_bytes AS bytea), CAST(:ordered AS boolean)) AS text)"""
 
 
-async def write(query: Query, topic: str, key: Id | None, event_type: str, payload: object, *,
-                headers: Mapping[str, str | None] | None = None, once_key: str | None = None,
-                aggregate_type: str | None = None, aggregate_id: Id | None = None, ordered: bool = False) -> UUID:
+async def write(
+    query: Query,
+    topic: str,
+    key: Id | None,
+    event_type: str,
+    payload: object,
+    *,
+    headers: Mapping[str, str | None] | None = None,
+    once_key: str | None = None,
+    aggregate_type: str | None = None,
+    aggregate_id: Id | None = None,
+    ordered: bool = False,
+) -> UUID:
     warn_if_encoded(payload)
-    if once_key is None:        # the headers are part of such an event's content, which a retry must repeat
+    if once_key is None:  # the headers are part of such an event's content, which a retry must repeat
         headers = with_trace(dict(headers or {}))
     is_json = payload is not None and not isinstance(payload, bytes)
     values: dict[str, object] = {
-        'topic': topic, 'key': text_of(key), 'event_type': event_type,
-        'payload': Jsonb(payload) if is_json else None, 'payload_bytes': None if is_json else payload,
-        'headers': Jsonb(dict(headers)) if headers else None, 'once_key': once_key,
-        'aggregate_type': aggregate_type, 'aggregate_id': text_of(aggregate_id), 'ordered': ordered,
+        'topic': topic,
+        'key': text_of(key),
+        'event_type': event_type,
+        'payload': Jsonb(payload) if is_json else None,
+        'payload_bytes': None if is_json else payload,
+        'headers': Jsonb(dict(headers)) if headers else None,
+        'once_key': once_key,
+        'aggregate_type': aggregate_type,
+        'aggregate_id': text_of(aggregate_id),
+        'ordered': ordered,
     }
     with calling_idem(), explaining(key=(key, ID), aggregate_id=(aggregate_id, ID)):
-        (event_id,), = await query(EMIT, values)
+        ((event_id,),) = await query(EMIT, values)
     return UUID(event_id)

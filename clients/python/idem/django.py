@@ -11,4 +11,4 @@ from idem._api.idempotent import idempotent
 
 __all__ = ['Database', 'idempotent']
 
-Database.__module__ = __name__      # for pickles
+Database.__module__ = __name__  # for pickles

@@ -8,4 +8,4 @@ from idem._adapters.sqlalchemy.database import AsyncDatabase, Database
 
 __all__ = ['AsyncDatabase', 'Database']
 
-AsyncDatabase.__module__ = Database.__module__ = __name__       # for pickles
+AsyncDatabase.__module__ = Database.__module__ = __name__  # for pickles

@@ -13,7 +13,7 @@ from support import DATABASE, sql
 
 STATES = 'SELECT state, count(*) FROM idem.idempotency GROUP BY 1 ORDER BY 1'
 RECORDS = 'SELECT state, call_started_at IS NOT NULL, unknown_reason FROM idem.idempotency'
-END_LEASES = "SELECT idem.test_end_lease(principal_id, idempotency_key) FROM idem.idempotency"
+END_LEASES = 'SELECT idem.test_end_lease(principal_id, idempotency_key) FROM idem.idempotency'
 HOUR = timedelta(hours=1)
 # Keeps the order of a worker that has slowed down, without its pauses.
 without_pauses = patch.object(Pace, 'allows_call', lambda _: True)

@@ -22,8 +22,11 @@ def database():
         try:
             name = stack.enter_context(database_with_idem())
         except (psycopg.OperationalError, psycopg.errors.InsufficientPrivilege) as error:
-            pytest.exit('The tests need PostgreSQL 15 or later. Set PGHOST, PGPORT, PGUSER and PGPASSWORD, '
-                        f'for a role with CREATEDB.\n{error}', pytest.ExitCode.USAGE_ERROR)
+            pytest.exit(
+                'The tests need PostgreSQL 15 or later. Set PGHOST, PGPORT, PGUSER and PGPASSWORD, '
+                f'for a role with CREATEDB.\n{error}',
+                pytest.ExitCode.USAGE_ERROR,
+            )
         administer(SCHEMA, name)
         with patch.dict(os.environ, PGDATABASE=name, PYTHONPATH=str(Path(__file__).parents[1])):
             yield

@@ -34,8 +34,15 @@ def random_messages(seed):
     draw = random.Random(seed)
     values = ['invalid', 'malformed', 'rollback', None, 'no type'] * (seed % 2) + ['good'] * 15 + ['other'] * 3
     kinds = enumerate(draw.choices(values, k=draw.randrange(12)))
-    return [message(n, kind and f'e{draw.randrange(8)}', kind if kind != 'good' and kind else f'good {n}',
-                    {'other': 'refunded', 'no type': ''}.get(kind, 'paid')) for n, kind in kinds]
+    return [
+        message(
+            n,
+            kind and f'e{draw.randrange(8)}',
+            kind if kind != 'good' and kind else f'good {n}',
+            {'other': 'refunded', 'no type': ''}.get(kind, 'paid'),
+        )
+        for n, kind in kinds
+    ]
 
 
 def consume(inbox, messages, until, topics=('t',), **options):
@@ -46,13 +53,15 @@ def consume(inbox, messages, until, topics=('t',), **options):
 
 
 def effects():
-    return [ref for ref, in sql('SELECT ref FROM effect ORDER BY callback::integer')]
+    return [ref for (ref,) in sql('SELECT ref FROM effect ORDER BY callback::integer')]
 
 
 def requeue(*letters):
     for offset, (topic, event_type) in enumerate(letters):
-        sql(f"SELECT inbox_fail('c', '{topic}', 0, {offset}, 'bug', 'e{offset}', value => '{topic} {event_type}',"
-            f" headers => '{{ce_type,{event_type}}}', max_attempts => 1)")
+        sql(
+            f"SELECT inbox_fail('c', '{topic}', 0, {offset}, 'bug', 'e{offset}', value => '{topic} {event_type}',"
+            f" headers => '{{ce_type,{event_type}}}', max_attempts => 1)"
+        )
     sql("SELECT inbox_requeue('c')")
 
 

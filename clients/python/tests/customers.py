@@ -1,6 +1,5 @@
 """A SQLAlchemy model, and a test case with one row of it."""
 
-
 from sqlalchemy import create_engine, orm
 from support import CREATED, Case, sql
 

@@ -7,7 +7,7 @@ from importlib.resources import files
 
 import psycopg
 
-FIRST_DATABASE = os.environ.get('PGDATABASE', 'postgres')      # only to create and drop the others
+FIRST_DATABASE = os.environ.get('PGDATABASE', 'postgres')  # only to create and drop the others
 
 
 def administer(statement, dbname=FIRST_DATABASE):
@@ -23,8 +23,10 @@ def database_name():
         yield name
     finally:
         # WITH (FORCE) fails for an ordinary role if it meets autovacuum, which a plain DROP ends by itself.
-        administer('SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity'
-                   f" WHERE datname = '{name}' AND usename = current_user")
+        administer(
+            'SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity'
+            f" WHERE datname = '{name}' AND usename = current_user"
+        )
         administer(f'DROP DATABASE IF EXISTS {name}')
 
 

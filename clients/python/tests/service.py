@@ -92,20 +92,35 @@ async def once(request, database):
             await done(payment(due).schedule(db, request['principal'], due['key'], delay=delay))
         action = await play('work', db, str(resource_id), request['key'])
         if action.get('do') == 'respond_in_progress':
-            with ThreadPoolExecutor() as other:     # in Django, only another thread has another connection
+            with ThreadPoolExecutor() as other:  # in Django, only another thread has another connection
                 again = route('/once', request)
                 return await again if IS_ASYNC else other.submit(run, again).result()
         return reference(action.get('status', 201), resource_id)
 
-    return await done(stack.api.once(
-        database, 'order', request['principal'], request['key'], encoded(request['body']), callback(work),
-        mode=request.get('mode', 'exact'), request_hash=bytes.fromhex(request.get('hash', '')) or None,
-        retention=timedelta(seconds=request.get('retention', 0)) or None))
+    return await done(
+        stack.api.once(
+            database,
+            'order',
+            request['principal'],
+            request['key'],
+            encoded(request['body']),
+            callback(work),
+            mode=request.get('mode', 'exact'),
+            request_hash=bytes.fromhex(request.get('hash', '')) or None,
+            retention=timedelta(seconds=request.get('retention', 0)) or None,
+        )
+    )
 
 
 async def bank(name, attempt, **more):
-    action = await consult(name, ref=str(attempt.resource_id), call_key=attempt.call_key,
-                           principal=attempt.principal, key=attempt.key, **more)
+    action = await consult(
+        name,
+        ref=str(attempt.resource_id),
+        call_key=attempt.call_key,
+        principal=attempt.principal,
+        key=attempt.key,
+        **more,
+    )
     return action['result']
 
 
@@ -123,15 +138,23 @@ def payment(request):
         await play('unknown', db, str(resource_id))
 
     return stack.api.Call(
-        stack.database, 'payment', namespace='conformance', timeout=timedelta(seconds=request['timeout']),
+        stack.database,
+        'payment',
+        namespace='conformance',
+        timeout=timedelta(seconds=request['timeout']),
         dedup_window=timedelta(seconds=request['dedup_window']),
-        prepare=callback(prepare), send=callback(send), settle=callback(settle), unknown=callback(unknown),
-        respond=lambda attempt, result: reference(201 if result == 'approved' else 402, attempt.resource_id))
+        prepare=callback(prepare),
+        send=callback(send),
+        settle=callback(settle),
+        unknown=callback(unknown),
+        respond=lambda attempt, result: reference(201 if result == 'approved' else 402, attempt.resource_id),
+    )
 
 
 async def call(request, database):
     return await done(
-        payment(request).run(request['principal'], request['key'], encoded(request['body']), database=database))
+        payment(request).run(request['principal'], request['key'], encoded(request['body']), database=database)
+    )
 
 
 async def recover(request, _):
@@ -151,19 +174,43 @@ def inbox(event_type, types, ordered, id_header, max_attempts, *mask):
         await play('effect', db, prefix + (message.value or b'').decode())
 
     effects = {name: callback(partial(effect, f'{name}:')) for name in types} or callback(partial(effect, ''))
-    return stack.api.Inbox('wallet', stack.inbox_database, effects, event_type=event_type, max_attempts=max_attempts,
-                           mask=mask, ordered=ordered, event_id=id_header and (lambda one: one.header(id_header)))
+    return stack.api.Inbox(
+        'wallet',
+        stack.inbox_database,
+        effects,
+        event_type=event_type,
+        max_attempts=max_attempts,
+        mask=mask,
+        ordered=ordered,
+        event_id=id_header and (lambda one: one.header(id_header)),
+    )
 
 
 def inbox_for(request):
-    return inbox(request.get('event_type'), tuple(request.get('types', ())), request.get('ordered', False),
-                 request.get('id_header'), request['max_attempts'], *request['mask'])
+    return inbox(
+        request.get('event_type'),
+        tuple(request.get('types', ())),
+        request.get('ordered', False),
+        request.get('id_header'),
+        request['max_attempts'],
+        *request['mask'],
+    )
 
 
 async def message(request, _):
-    await done(inbox_for(request).handle(idem.Message(
-        request['topic'], request['partition'], request['offset'], encoded(request['event_id']),
-        encoded(request['key']), encoded(request['value']), [encoded(part) for part in request['headers']])))
+    await done(
+        inbox_for(request).handle(
+            idem.Message(
+                request['topic'],
+                request['partition'],
+                request['offset'],
+                encoded(request['event_id']),
+                encoded(request['key']),
+                encoded(request['value']),
+                [encoded(part) for part in request['headers']],
+            )
+        )
+    )
 
 
 async def requeued(request, _):
@@ -176,7 +223,7 @@ ROUTES = {f'/{one.__name__}': one for one in (once, call, recover, reconcile, me
 async def route(path, request):
     async with AsyncExitStack() as contexts:
         enter = contexts.enter_async_context if IS_ASYNC else contexts.enter_context
-        is_request = path in ('/once', '/call') or not IS_ASYNC     # Flask's session always needs its context
+        is_request = path in ('/once', '/call') or not IS_ASYNC  # Flask's session always needs its context
         database = await done(enter(stack.request())) if is_request else None
         if request.get('outer'):
             await done(enter(stack.outer()))

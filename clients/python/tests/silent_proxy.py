@@ -48,5 +48,5 @@ class SilentProxy:
 
 
 def shut(end):
-    with suppress(OSError):     # the other side was first
+    with suppress(OSError):  # the other side was first
         end.shutdown(socket.SHUT_RDWR)

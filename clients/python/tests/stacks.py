@@ -126,7 +126,7 @@ class FastAPI(AsyncSQLAlchemy):
     @asynccontextmanager
     async def request(self):
         async with self.database.sessions() as session:
-            with suppress(Exception):       # the package is to meet a database that is away
+            with suppress(Exception):  # the package is to meet a database that is away
                 await session.connection()
             yield session
 
@@ -162,8 +162,9 @@ class Django(Stack):
         from django.conf import settings
 
         name = os.environ.get('PGDATABASE', 'postgres')
-        settings.configure(DATABASES={
-            'default': {'ENGINE': 'django.db.backends.postgresql', 'NAME': name, 'OPTIONS': options}})
+        settings.configure(
+            DATABASES={'default': {'ENGINE': 'django.db.backends.postgresql', 'NAME': name, 'OPTIONS': options}}
+        )
         django.setup()
         from django.db import connection, models, transaction
 

@@ -12,6 +12,7 @@ import psycopg
 
 def client_with(messages):
     """In place of a client's class.  Its first poll delivers the messages."""
+
     def create(_, loop):
         waiting = list(messages)
 

@@ -63,8 +63,10 @@ class Consume(Case):
 
     def test_aiokafka_refuses_a_pattern_of_topics(self):
         inbox = idem.aio.Inbox('c', ASYNC_DATABASE, async_nothing)
-        with (patch('aiokafka.AIOKafkaConsumer.start', side_effect=AssertionError('it has connected')),
-              self.assertRaisesRegex(ValueError, 'list the topics')):
+        with (
+            patch('aiokafka.AIOKafkaConsumer.start', side_effect=AssertionError('it has connected')),
+            self.assertRaisesRegex(ValueError, 'list the topics'),
+        ):
             asyncio.run(inbox.consume({}, ['t', r'^shop\..*']))
 
     def test_backoff_holds_up_only_its_partition(self):

@@ -34,14 +34,19 @@ def async_sms(**options):
     return sms(kind=idem.aio.Call, database=ASYNC_DATABASE, **{'send': async_nothing} | options)
 
 
-@pytest.mark.parametrize(('options', 'record'), [
-    ({'send': await_cancelled}, ('UNKNOWN', True, 'CancelledError')),
-    ({'send': await_cancelled, 'dedup_window': timedelta(days=1)}, ('IN_PROGRESS', True, 'CancelledError')),
-    ({'settle': await_cancelled, 'dedup_window': timedelta(days=1)},
-     ('IN_PROGRESS', True, 'respond or settle failed: CancelledError')),
-    ({'respond': Mock(side_effect=asyncio.CancelledError)}, ('IN_PROGRESS', True, None)),
-    ({'send': AsyncMock(return_value=None), 'unknown': await_cancelled}, ('IN_PROGRESS', True, None)),
-])
+@pytest.mark.parametrize(
+    ('options', 'record'),
+    [
+        ({'send': await_cancelled}, ('UNKNOWN', True, 'CancelledError')),
+        ({'send': await_cancelled, 'dedup_window': timedelta(days=1)}, ('IN_PROGRESS', True, 'CancelledError')),
+        (
+            {'settle': await_cancelled, 'dedup_window': timedelta(days=1)},
+            ('IN_PROGRESS', True, 'respond or settle failed: CancelledError'),
+        ),
+        ({'respond': Mock(side_effect=asyncio.CancelledError)}, ('IN_PROGRESS', True, None)),
+        ({'send': AsyncMock(return_value=None), 'unknown': await_cancelled}, ('IN_PROGRESS', True, None)),
+    ],
+)
 def test_work_goes_on(options, record):
     errors = []
     schedule(2)
@@ -61,7 +66,7 @@ def test_work_goes_on_after_ask():
 def test_consume_counts_an_attempt(batch_size):
     async def effect(db, received):
         await db.execute("INSERT INTO effect VALUES (gen_random_uuid(), 'effect', %s)", [received.offset])
-        if received.offset == 0:    # before Python 3.13, this leaves Task.cancelling() at 1
+        if received.offset == 0:  # before Python 3.13, this leaves Task.cancelling() at 1
             with suppress(ExceptionGroup):
                 async with asyncio.TaskGroup() as group:
                     group.create_task(AsyncMock(side_effect=KeyError)())
@@ -70,8 +75,10 @@ def test_consume_counts_an_attempt(batch_size):
 
     inbox = idem.aio.Inbox('c', ASYNC_DATABASE, effect, max_attempts=1)
     with patch('idem._inbox.kafka.aio.AioClient', client_with([message(n, f'e{n}') for n in range(3)])):
-        run_until(inbox.consume({}, ['t'], batch_size=batch_size),
-                  lambda: sql('SELECT ref FROM effect ORDER BY ref') == [('0',), ('2',)])
+        run_until(
+            inbox.consume({}, ['t'], batch_size=batch_size),
+            lambda: sql('SELECT ref FROM effect ORDER BY ref') == [('0',), ('2',)],
+        )
     assert sql('SELECT kafka_offset, cause FROM idem.open_letters') == [(1, 'CancelledError')]
 
 
@@ -81,17 +88,23 @@ def test_cancellation_of_the_task_itself_is_no_attempt():
         await asyncio.Event().wait()
 
     inbox = idem.aio.Inbox('c', ASYNC_DATABASE, effect, max_attempts=1)
-    with (patch('idem._inbox.kafka.aio.AioClient', client_with([message(0, 'e')])),
-          pytest.raises(asyncio.CancelledError)):
+    with (
+        patch('idem._inbox.kafka.aio.AioClient', client_with([message(0, 'e')])),
+        pytest.raises(asyncio.CancelledError),
+    ):
         asyncio.run(asyncio.wait_for(inbox.consume({}, ['t']), 120))
     assert sql('SELECT count(*) FROM idem.dead_letter') == [(0,)]
 
 
-@pytest.mark.parametrize('flow', [
-    lambda: idem.aio.once(ASYNC_DATABASE, 'order', 'p', 'k', None, await_cancelled),
-    lambda: payment(idem.aio.Call, ASYNC_DATABASE, async_nothing, send=await_cancelled).run('p', 'k', None),
-    lambda: idem.aio.Inbox('c', ASYNC_DATABASE, await_cancelled).handle(message(0, 'e')),
-], ids=['once', 'run', 'handle'])
+@pytest.mark.parametrize(
+    'flow',
+    [
+        lambda: idem.aio.once(ASYNC_DATABASE, 'order', 'p', 'k', None, await_cancelled),
+        lambda: payment(idem.aio.Call, ASYNC_DATABASE, async_nothing, send=await_cancelled).run('p', 'k', None),
+        lambda: idem.aio.Inbox('c', ASYNC_DATABASE, await_cancelled).handle(message(0, 'e')),
+    ],
+    ids=['once', 'run', 'handle'],
+)
 def test_a_caller_still_gets_it(flow):
     with pytest.raises(asyncio.CancelledError):
         asyncio.run(flow())

@@ -47,8 +47,11 @@ class Handles(Case):
         self.addCleanup(stack.connection.close)
         stack.connection.ensure_connection()
         kept = self.enterContext(psycopg.connect(autocommit=True))
-        return [idem.Database(lambda: nullcontext(kept)), stack.database,
-                idem.Database(lambda: nullcontext(stack.connection.connection), stack.transaction.atomic)]
+        return [
+            idem.Database(lambda: nullcontext(kept)),
+            stack.database,
+            idem.Database(lambda: nullcontext(stack.connection.connection), stack.transaction.atomic),
+        ]
 
     def test_it_is_a_connection_that_refuses_statements_afterwards(self):
         def work(db, _):
@@ -86,7 +89,7 @@ class Handles(Case):
             return CREATED
 
         ways = [lambda db: db.commit(), lambda db: db.cursor().execute('END')]
-        for database, commit in product(self.databases(), ways):     # noqa: B007
+        for database, commit in product(self.databases(), ways):  # noqa: B007
             self.assertRaisesRegex(RuntimeError, 'must not commit', idem.once, database, 'o', 'p', 'k', None, work)
             self.assertRaisesRegex(RuntimeError, 'must not commit', idem.Inbox('c', database, work).handle, MESSAGE)
         self.assert_nothing_stored()
@@ -205,16 +208,21 @@ class DjangoAdapter(Case):
     def test_health_check_replaces_a_connection_that_has_ended(self):
         from django.db import connections
 
-        connections.settings['checked'] = {**connections.settings['default'], 'OPTIONS': {},
-                                           'CONN_MAX_AGE': None, 'CONN_HEALTH_CHECKS': True}
+        connections.settings['checked'] = {
+            **connections.settings['default'],
+            'OPTIONS': {},
+            'CONN_MAX_AGE': None,
+            'CONN_HEALTH_CHECKS': True,
+        }
         wrapper = connections['checked']
         self.addCleanup(wrapper.close)
         wrapper.ensure_connection()
         sql(f'SELECT pg_terminate_backend({wrapper.connection.info.backend_pid}, 60000)')
-        wrapper.close_if_unusable_or_obsolete()     # as between two requests
+        wrapper.close_if_unusable_or_obsolete()  # as between two requests
         self.assertEqual(idem.once(idem.django.Database('checked'), 'o', 'p', 'k', None, nothing).status, 201)
 
     def test_atomic_block_is_refused(self):
         with self.stack.transaction.atomic():
-            self.assertRaisesRegex(RuntimeError, 'non_atomic_requests',
-                                   idem.once, self.stack.database, 'o', 'p', 'k', None, nothing)
+            self.assertRaisesRegex(
+                RuntimeError, 'non_atomic_requests', idem.once, self.stack.database, 'o', 'p', 'k', None, nothing
+            )

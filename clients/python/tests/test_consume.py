@@ -125,7 +125,7 @@ def replica(stack):
 
 def test_other_alias_keeps_a_connection_that_works(stack, replica):
     def reading(db, received):
-        path, = replica.cursor().execute('SHOW search_path').fetchone()
+        (path,) = replica.cursor().execute('SHOW search_path').fetchone()
         with pytest.raises(DatabaseError):
             replica.cursor().execute('TABLE absent')
         effect(db, received._replace(value=path.encode()))
@@ -138,7 +138,7 @@ def test_other_alias_keeps_a_connection_that_works(stack, replica):
 
 def test_other_alias_without_autocommit_keeps_no_transaction(stack, replica):
     def reading(db, received):
-        began_at, = replica.cursor().execute('SELECT now()::text').fetchone()
+        (began_at,) = replica.cursor().execute('SELECT now()::text').fetchone()
         effect(db, received._replace(value=began_at.encode()))
 
     replica.settings_dict['AUTOCOMMIT'] = False

@@ -35,10 +35,14 @@ def received(*arguments, **options):
     return effect.call_args.args[1]
 
 
-@pytest.mark.parametrize(('payload', 'value', 'content_type'), [
-    ({'amount': Decimal('4.90')}, b'{"amount": "4.90"}', b'application/json'),
-    (b'\xff', b'\xff', None),
-    (None, None, None)])
+@pytest.mark.parametrize(
+    ('payload', 'value', 'content_type'),
+    [
+        ({'amount': Decimal('4.90')}, b'{"amount": "4.90"}', b'application/json'),
+        (b'\xff', b'\xff', None),
+        (None, None, None),
+    ],
+)
 def test_message_is_what_the_relay_would_send(payload, value, content_type):
     event_id = emit(payload, headers={'tenant': 'a'}, aggregate_type='order', aggregate_id=8)
     emitted, made_up = received(event_id=event_id), received('order-placed', payload, key=7)
@@ -58,8 +62,9 @@ def test_outcomes():
         deliver(inbox, 'order-lost', {})
 
 
-@pytest.mark.parametrize('error', [AssertionError('a bug'), ValueError(), TimeoutError(),
-                                   psycopg.errors.DeadlockDetected()])
+@pytest.mark.parametrize(
+    'error', [AssertionError('a bug'), ValueError(), TimeoutError(), psycopg.errors.DeadlockDetected()]
+)
 def test_error_is_raised_after_one_try(error):
     def fail(db, message):
         db.execute("INSERT INTO effect VALUES (gen_random_uuid(), 'effect', 'ref')")

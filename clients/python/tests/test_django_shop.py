@@ -28,26 +28,40 @@ TEST_OF_EVENTS = """
 
 
 def run_tests(folder, app, **environment):
-    done = subprocess.run([sys.executable, '-m', 'django', 'test', '--keepdb', app], text=True, cwd=folder,
-                          env={**os.environ, **environment}, capture_output=True)
+    done = subprocess.run(
+        [sys.executable, '-m', 'django', 'test', '--keepdb', app],
+        text=True,
+        cwd=folder,
+        env={**os.environ, **environment},
+        capture_output=True,
+    )
     assert done.returncode == 0 and 'Ran 0 ' not in done.stderr, done.stderr
 
 
 @pytest.mark.parametrize('atomic_requests', ['on', 'off'])
 def test_its_tests_pass(atomic_requests):
     with database_with_idem() as name:
-        run_tests(Path(__file__).parent, 'django_shop', PGDATABASE=name, DJANGO_SETTINGS_MODULE='django_shop.settings',
-                  ATOMIC_REQUESTS=atomic_requests)
+        run_tests(
+            Path(__file__).parent,
+            'django_shop',
+            PGDATABASE=name,
+            DJANGO_SETTINGS_MODULE='django_shop.settings',
+            ATOMIC_REQUESTS=atomic_requests,
+        )
 
 
 def test_migration_and_test_setup_of_the_guide(tmp_path):
     def listing(heading):
         return re.search(f'^## {heading}$.*?^```python$(.*?)^```$', GUIDE.read_text(), re.M | re.S)[1]
 
-    project = {'settings.py': SETTINGS, 'shop/__init__.py': '', 'shop/migrations/__init__.py': '',
-               'idem-plain.sql': subprocess.check_output([sys.executable, '-m', 'idem', 'sql'], text=True),
-               'shop/migrations/0001_idem.py': listing('Install idem'),
-               'shop/tests.py': listing('Test it') + TEST_OF_EVENTS}
+    project = {
+        'settings.py': SETTINGS,
+        'shop/__init__.py': '',
+        'shop/migrations/__init__.py': '',
+        'idem-plain.sql': subprocess.check_output([sys.executable, '-m', 'idem', 'sql'], text=True),
+        'shop/migrations/0001_idem.py': listing('Install idem'),
+        'shop/tests.py': listing('Test it') + TEST_OF_EVENTS,
+    }
     (tmp_path / 'shop/migrations').mkdir(parents=True)
     for file, text in project.items():
         (tmp_path / file).write_text(text)

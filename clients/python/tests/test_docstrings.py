@@ -54,8 +54,14 @@ CASES = [
     ([idem.sqlalchemy.AsyncDatabase], POINTS, 1),
 ]
 # These have tests of their own: below, in test_upgrading.py, in worker.py and in django_shop.
-OTHERS = [idem.Response, idem.NotSent, idem.django.Database, idem.Database.transaction, idem.Call.work,
-          idem.django.idempotent]
+OTHERS = [
+    idem.Response,
+    idem.NotSent,
+    idem.django.Database,
+    idem.Database.transaction,
+    idem.Call.work,
+    idem.django.idempotent,
+]
 
 
 class Done(Exception):
@@ -65,22 +71,34 @@ class Done(Exception):
 @pytest.fixture(autouse=True)
 def surroundings():
     """A consumer ends after one message, and a worker after one call."""
+
     def kafka(*arguments):
         client = client_with([MESSAGE])(*arguments)
         client.mark.side_effect = Done
         return client
 
     sql(TABLES)
-    with (patch('idem._inbox.kafka.confluent.ConfluentClient', kafka), patch('idem._inbox.kafka.aio.AioClient', kafka),
-          patch('idem._requests.pace.Pace.note_answer', side_effect=Done)):
+    with (
+        patch('idem._inbox.kafka.confluent.ConfluentClient', kafka),
+        patch('idem._inbox.kafka.aio.AioClient', kafka),
+        patch('idem._requests.pace.Pace.note_answer', side_effect=Done),
+    ):
         yield
 
 
 def names_for(is_async):
     """What the examples take for granted."""
     provider = (AsyncMock if is_async else Mock)(**{'charge.return_value': 'paid', 'send.return_value': 'receipt'})
-    return {'idem': idem, 'psycopg': psycopg, 'json': json, 'timedelta': timedelta, 'Decimal': Decimal,
-            'database': ASYNC_DATABASE if is_async else DATABASE, 'bank': provider, 'gateway': provider}
+    return {
+        'idem': idem,
+        'psycopg': psycopg,
+        'json': json,
+        'timedelta': timedelta,
+        'Decimal': Decimal,
+        'database': ASYNC_DATABASE if is_async else DATABASE,
+        'bank': provider,
+        'gateway': provider,
+    }
 
 
 @pytest.mark.parametrize(('documented', 'query', 'value'), CASES, ids=[case[0][-1].__qualname__ for case in CASES])
@@ -117,7 +135,7 @@ def test_refused_connection_keeps_the_call_due():
 
 
 def test_django_view_and_consumer(request):
-    request.addfinalizer(django().connection.close)     # its pool is small
+    request.addfinalizer(django().connection.close)  # its pool is small
     from django.db import models
     from django.test import RequestFactory
 

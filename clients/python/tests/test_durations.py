@@ -10,11 +10,11 @@ from support import DATABASE, empty_tables, sql  # noqa: F401
 
 
 def hours_until(column):
-    (hours,), = sql(f'SELECT round(extract(epoch FROM {column} - now()) / 3600) FROM idem.idempotency')
+    ((hours,),) = sql(f'SELECT round(extract(epoch FROM {column} - now()) / 3600) FROM idem.idempotency')
     return hours
 
 
-@pytest.mark.parametrize('days', [120, 240])    # on any date, one of them ends in the other season
+@pytest.mark.parametrize('days', [120, 240])  # on any date, one of them ends in the other season
 def test_days_have_24_hours(days, monkeypatch):
     monkeypatch.setenv('PGTZ', 'Europe/Berlin')
     duration = timedelta(days=days)

@@ -71,7 +71,7 @@ def get_session():
         yield session
 
 
-def current_user(response: Response, user: int = Header(), session=Depends(get_session)):       # noqa: B008
+def current_user(response: Response, user: int = Header(), session=Depends(get_session)):  # noqa: B008
     response.set_cookie('token', 'renewed')
     return session.get(Shopper, user)
 
@@ -83,8 +83,12 @@ def shop():
         return TestClient(names['app']).post(path, json={'item': item}, headers=headers)
 
     sql(TABLES)
-    names = {**globals(), 'app': FastAPI(), 'crud': SimpleNamespace(create_order=create_order),
-             'send_confirmation': Mock()}
+    names = {
+        **globals(),
+        'app': FastAPI(),
+        'crud': SimpleNamespace(create_order=create_order),
+        'send_confirmation': Mock(),
+    }
     page = (ROOT / 'docs/existing-fastapi-service.md').read_text()
     exec('\n'.join(re.findall('^```python$(.*?)^```$', page, re.M | re.S)), names)
     return SimpleNamespace(post=post, **names)
@@ -105,7 +109,7 @@ def test_failure_undoes_what_the_helper_has_committed(shop):
     shop.post()
     with pytest.raises(KeyError):
         shop.post('mistake', 'key-2')
-    with pytest.raises(IntegrityError):     # at COMMIT
+    with pytest.raises(IntegrityError):  # at COMMIT
         shop.post('tea', 'key-2')
     assert (sql(COUNTS), shop.send_confirmation.call_count) == ([(1, 1)], 1)
 
@@ -117,9 +121,13 @@ def test_cookie_of_a_dependency_is_sent_and_not_stored(shop):
 
 def route_with(shop, read_item):
     """Returns a function that posts to a route, whose item is what that dependency has read."""
+
     @shop.app.post('/items')
-    def place(session=Depends(get_session), content=Depends(shop.request_content),      # noqa: B008
-              item=Depends(read_item)):                                                 # noqa: B008
+    def place(
+        session=Depends(get_session),
+        content=Depends(shop.request_content),  # noqa: B008
+        item=Depends(read_item),
+    ):  # noqa: B008
         def work(db, _):
             db.add(Purchase(item=item, margin=1))
             return idem.Response.json(201, item)
@@ -145,12 +153,15 @@ async def whole_body(request: Request):
     return (await request.body()).decode()
 
 
-@pytest.mark.parametrize('read_item, body, other', [
-    (declared_field, {'data': {'item': 'tea'}}, {'data': {'item': ['cake', 'tea']}}),
-    (declared_field, {'files': {'item': (None, 'tea')}}, {'files': {'item': (None, 'cake')}}),
-    (declared_file, {'files': {'item': ('a', b'tea')}}, {'files': {'item': ('a', b'cake')}}),
-    (undeclared_file, {'files': {'item': ('a', b'tea')}}, {'files': {'item': ('b', b'tea')}}),
-])
+@pytest.mark.parametrize(
+    'read_item, body, other',
+    [
+        (declared_field, {'data': {'item': 'tea'}}, {'data': {'item': ['cake', 'tea']}}),
+        (declared_field, {'files': {'item': (None, 'tea')}}, {'files': {'item': (None, 'cake')}}),
+        (declared_file, {'files': {'item': ('a', b'tea')}}, {'files': {'item': ('a', b'cake')}}),
+        (undeclared_file, {'files': {'item': ('a', b'tea')}}, {'files': {'item': ('b', b'tea')}}),
+    ],
+)
 def test_form_is_identified_by_its_fields_and_files(shop, read_item, body, other):
     post = route_with(shop, read_item)
     assert [post(**body), post(**body), post(**other)] == [201, 201, 409]
@@ -166,8 +177,15 @@ def test_file_counts_after_a_dependency_has_read_it(shop):
 @pytest.mark.parametrize('content_type', ['application/json', 'text/plain', 'application/x-www-form-urlencoded'])
 def test_other_bodies_replay_what_a_released_copy_has_stored(shop, content_type):
     for session in get_session():
-        idem.once(session, 'order', 1, 'key-1', b'POST /items?gift\n{"item": "a+b"}',
-                  lambda db, _: idem.Response.json(202, 'stored'), mode='raw')
+        idem.once(
+            session,
+            'order',
+            1,
+            'key-1',
+            b'POST /items?gift\n{"item": "a+b"}',
+            lambda db, _: idem.Response.json(202, 'stored'),
+            mode='raw',
+        )
     assert route_with(shop, whole_body)(content='{"item": "a+b"}', headers={'Content-Type': content_type}) == 202
 
 
@@ -216,7 +234,7 @@ def test_postgresql_under_another_dialect():
     sessions = sessionmaker(create_engine('timescaledb://', poolclass=NullPool))
     with sessions() as session:
         assert idem.once(session, 'order', 1, 'key-1', None, work).status == 201
-    (event_id,), = sql('SELECT event_id FROM idem.outbox')
+    ((event_id,),) = sql('SELECT event_id FROM idem.outbox')
     idem.testing.deliver(idem.Inbox('purchases', idem.sqlalchemy.Database(sessions), effect), event_id=event_id)
     assert sql('SELECT item FROM purchase') == [('tea',)]
 

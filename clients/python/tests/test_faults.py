@@ -29,7 +29,7 @@ class Origins(Case):
         for action in lambda: call.run(1, 'k', None), lambda: inbox.handle(MESSAGE):
             hook.reset_mock()
             self.assertRegex(self.logged(action), rf'LookupError\n{frame}\ncaused by KeyError\n{frame}')
-            (error,), = (one.args for one in hook.call_args_list)
+            ((error,),) = (one.args for one in hook.call_args_list)
             self.assertEqual(repr(error), "LookupError('secret')")
 
     def test_failing_hook_changes_nothing(self):
@@ -44,24 +44,31 @@ class Origins(Case):
             try:
                 misspelt()
             except LookupError:
-                raise ExceptionGroup('secret', [OSError('secret')])     # noqa: B904
+                raise ExceptionGroup('secret', [OSError('secret')])  # noqa: B904
 
-        self.assertRegex(self.logged(lambda: payment(send=send).run(1, 'k', None)),
-                         r'(?s)ExceptionGroup\n.*caused by LookupError\n.*in misspelt\ncaused by OSError')
+        self.assertRegex(
+            self.logged(lambda: payment(send=send).run(1, 'k', None)),
+            r'(?s)ExceptionGroup\n.*caused by LookupError\n.*in misspelt\ncaused by OSError',
+        )
 
     def test_texts_that_quote_no_data(self):
         def give_up(effect):
             inbox = idem.Inbox('c', DATABASE, effect)
             return self.logged(lambda: self.assertRaises(psycopg.Error, inbox.handle, MESSAGE))
 
-        self.assertIn('relation "nowhere" does not exist',
-                      give_up(lambda db, _: db.execute("SELECT 'secret' FROM nowhere")))
-        self.assertIn('permission denied for table pg_authid',
-                      give_up(lambda db, _: db.execute(f'{NO_SUPERUSER}; TABLE pg_authid')))
+        self.assertIn(
+            'relation "nowhere" does not exist', give_up(lambda db, _: db.execute("SELECT 'secret' FROM nowhere"))
+        )
+        self.assertIn(
+            'permission denied for table pg_authid',
+            give_up(lambda db, _: db.execute(f'{NO_SUPERUSER}; TABLE pg_authid')),
+        )
         give_up(lambda db, _: db.execute("DO $$BEGIN RAISE insufficient_privilege USING MESSAGE = 'secret'; END$$"))
         self.assertIn('a callback must not commit', give_up(lambda db, _: db.commit()))
-        self.assertIn('no ce_type header',
-                      self.logged(lambda: idem.Inbox('c', DATABASE, nothing, event_type='paid').handle(MESSAGE)))
+        self.assertIn(
+            'no ce_type header',
+            self.logged(lambda: idem.Inbox('c', DATABASE, nothing, event_type='paid').handle(MESSAGE)),
+        )
 
     def test_errors_of_the_package_keep_their_text(self):
         def roll_back(*_):
@@ -72,8 +79,9 @@ class Origins(Case):
             'RuntimeError: a callback has ended': lambda db, _: db.execute('ROLLBACK').execute('SELECT'),
             'TypeError: Object of type set': lambda db, _: idem.emit(db, 't', 'k', 'e', {'secret'}),
             'BadRequest: request_malformed': lambda *_: idem.once(DATABASE, 'o', 1, 'k', b'secret', nothing),
-            'ValueError: a stored 5xx':
-                lambda *_: idem.once(DATABASE, 'o', 1, 'k', None, lambda *_: idem.Response(500, b'secret')),
+            'ValueError: a stored 5xx': lambda *_: idem.once(
+                DATABASE, 'o', 1, 'k', None, lambda *_: idem.Response(500, b'secret')
+            ),
         }
         for text, effect in effects.items():
             self.setUp()
@@ -93,8 +101,9 @@ class Origins(Case):
                     action()
                 self.assertIn('python -m idem sql', raised.exception.__notes__[0])
         inbox = idem.Inbox('c', bare, nothing)
-        self.assertIn('python -m idem sql',
-                      self.logged(lambda: self.assertRaises(psycopg.Error, inbox.handle, MESSAGE)))
+        self.assertIn(
+            'python -m idem sql', self.logged(lambda: self.assertRaises(psycopg.Error, inbox.handle, MESSAGE))
+        )
 
     def test_missing_function_of_a_trigger(self):
         with psycopg.connect() as db, db.transaction(force_rollback=True):
@@ -105,8 +114,11 @@ class Origins(Case):
         self.assertFalse(hasattr(raised.exception, '__notes__'))
 
     def test_texts_that_may(self):
-        effects = [lambda db, _: db.execute("SELECT 'secret'::integer"), lambda *_: int('secret'),
-                   lambda *_: json.loads('secret')]
+        effects = [
+            lambda db, _: db.execute("SELECT 'secret'::integer"),
+            lambda *_: int('secret'),
+            lambda *_: json.loads('secret'),
+        ]
         for effect in effects:
             self.setUp()
             self.assertIn('in <lambda>', self.logged(partial(idem.Inbox('c', DATABASE, effect).handle, MESSAGE)))

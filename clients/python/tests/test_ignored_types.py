@@ -32,8 +32,9 @@ def consume_async(types, messages, is_done):
 def test_unexpected_type_is_applied_in_order_after_the_deploy(consume_types, caplog):
     consume_types(['paid'], OF_ONE_KEY, lambda: len(sql(LETTERS)) == 2)
     assert sql('SELECT kafka_offset, attempts, held FROM idem.dead_letter ORDER BY 1') == [(2, 1, False), (3, 0, True)]
-    assert sql(ERRORS)[0] == ("ValueError: no effect for the type 'refunded': "
-                              'add it to the mapping, and requeue this letter',)
+    assert sql(ERRORS)[0] == (
+        "ValueError: no effect for the type 'refunded': add it to the mapping, and requeue this letter",
+    )
 
     sql("SELECT inbox_requeue('c')")
     consume_types(['paid'], [], lambda: 'stays requeued' in caplog.text)
@@ -62,7 +63,7 @@ def test_unexpected_type_is_held_like_any_other():
 def test_error_has_a_short_and_printable_type(caplog):
     inbox = idem.Inbox('c', DATABASE, {'paid': effect}, ignored_types=[])
     inbox.handle(message(0, 'a', event_type=b'odd\n\0\xff' + b'x' * 5000))
-    (error,), = sql(ERRORS)
+    ((error,),) = sql(ERRORS)
     assert error.isprintable() and error.endswith('requeue this letter')
     assert r"'odd\n\x00" in caplog.text and 'x' * 200 not in caplog.text
 
@@ -71,20 +72,23 @@ def test_handle_requeued_leaves_other_types_requeued():
     requeue(('t', 'viewed'), ('t', 'refunded'), ('t', 'paid'))
     inbox = idem.Inbox('c', DATABASE, {'paid': effect}, ignored_types=['viewed'])
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr('idem._api.inbox.time', Mock(monotonic=lambda: 0))      # its second never ends
+        patch.setattr('idem._api.inbox.time', Mock(monotonic=lambda: 0))  # its second never ends
         inbox.handle_requeued()
     assert (effects(), sql(LETTERS)) == (['t paid'], [('requeued',), ('requeued',), ('applied',)])
 
 
-@pytest.mark.parametrize(('given', 'options', 'error', 'advice'), [
-    (nothing, {'ignored_types': []}, TypeError, 'needs a mapping'),
-    ({'a': nothing}, {'ignored_types': 'b'}, TypeError, 'is a list'),
-    ({'a': nothing}, {'ignored_types': [b'b']}, TypeError, 'is a list'),
-    ({'a': nothing}, {'ignored_types': ['']}, TypeError, 'is a list'),
-    ({'a': nothing}, {'ignored_types': True}, TypeError, 'is a list'),
-    ({'a': nothing}, {'ignored_types': ['b', 'a']}, ValueError, "'a' has an effect"),
-    (nothing, {'ignored_types': ['a'], 'event_type': 'a'}, ValueError, "'a' has an effect"),
-])
+@pytest.mark.parametrize(
+    ('given', 'options', 'error', 'advice'),
+    [
+        (nothing, {'ignored_types': []}, TypeError, 'needs a mapping'),
+        ({'a': nothing}, {'ignored_types': 'b'}, TypeError, 'is a list'),
+        ({'a': nothing}, {'ignored_types': [b'b']}, TypeError, 'is a list'),
+        ({'a': nothing}, {'ignored_types': ['']}, TypeError, 'is a list'),
+        ({'a': nothing}, {'ignored_types': True}, TypeError, 'is a list'),
+        ({'a': nothing}, {'ignored_types': ['b', 'a']}, ValueError, "'a' has an effect"),
+        (nothing, {'ignored_types': ['a'], 'event_type': 'a'}, ValueError, "'a' has an effect"),
+    ],
+)
 def test_mistakes_are_refused_at_once(given, options, error, advice):
     with pytest.raises(error, match=advice):
         idem.Inbox('c', DATABASE, given, **options)

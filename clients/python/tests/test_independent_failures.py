@@ -38,13 +38,23 @@ class OwnField(idem.Call):
 
 
 @endless_pause
-@pytest.mark.parametrize(('options', 'state'), [
-    ({'send': Mock(side_effect=idem.NotSent)}, 'IN_PROGRESS'),
-    ({'send': Mock(side_effect=idem.NotSent), 'kind': OwnField}, 'IN_PROGRESS'),
-    ({'send': Mock(side_effect=OSError), 'independent_failures': True}, 'UNKNOWN'),
-    ({'send': Mock(), 'settle': Mock(side_effect=KeyError), 'dedup_window': timedelta(days=1),
-      'independent_failures': True}, 'IN_PROGRESS'),
-])
+@pytest.mark.parametrize(
+    ('options', 'state'),
+    [
+        ({'send': Mock(side_effect=idem.NotSent)}, 'IN_PROGRESS'),
+        ({'send': Mock(side_effect=idem.NotSent), 'kind': OwnField}, 'IN_PROGRESS'),
+        ({'send': Mock(side_effect=OSError), 'independent_failures': True}, 'UNKNOWN'),
+        (
+            {
+                'send': Mock(),
+                'settle': Mock(side_effect=KeyError),
+                'dedup_window': timedelta(days=1),
+                'independent_failures': True,
+            },
+            'IN_PROGRESS',
+        ),
+    ],
+)
 def test_other_failures_slow_it_down(options, state, caplog):
     schedule(5)
     with working(sms(**options)):
@@ -52,8 +62,10 @@ def test_other_failures_slow_it_down(options, state, caplog):
     assert sql('SELECT state FROM idem.idempotency WHERE unknown_reason IS NOT NULL') == [(state,)] * 3
 
 
-@pytest.mark.parametrize(('window', 'is_on', 'warnings'), [
-    (HOUR / 2, True, 1), (HOUR / 2, False, 0), (HOUR, True, 0), (timedelta(0), True, 0)])
+@pytest.mark.parametrize(
+    ('window', 'is_on', 'warnings'),
+    [(HOUR / 2, True, 1), (HOUR / 2, False, 0), (HOUR, True, 0), (timedelta(0), True, 0)],
+)
 def test_short_window_is_logged_once(window, is_on, warnings, caplog):
     schedule(2)
     with working(sms(Mock(), timeout=HOUR / 10, dedup_window=window, independent_failures=is_on)):

@@ -46,9 +46,14 @@ class AioConsumer:
             raise OffsetOutOfRangeError({self.PARTITION: self.position})
         offsets = range(self.position, self.END)[:max_records]
         self.position += len(offsets)
-        return {self.PARTITION: [
-            SimpleNamespace(topic='t', partition=0, offset=n, key=None, value=b'%d' % n, headers=[('ce_id', b'%d' % n)])
-            for n in offsets]}
+        return {
+            self.PARTITION: [
+                SimpleNamespace(
+                    topic='t', partition=0, offset=n, key=None, value=b'%d' % n, headers=[('ce_id', b'%d' % n)]
+                )
+                for n in offsets
+            ]
+        }
 
 
 class ConfluentConsumer:
@@ -58,7 +63,7 @@ class ConfluentConsumer:
         self.records = list(records)
         self.partitions = []
         self.pause, self.resume, self.close, self.store_offsets = Mock(), Mock(), Mock(), Mock()
-        self.end = confluent_kafka.OFFSET_INVALID       # the position in each partition, after the last record
+        self.end = confluent_kafka.OFFSET_INVALID  # the position in each partition, after the last record
         self.topics = {'t': None}
 
     def position(self, partitions):
@@ -90,8 +95,14 @@ class ConfluentConsumer:
 
 
 def confluent_record(partition=0):
-    fields = {'topic': 't', 'partition': partition, 'offset': 0, 'key': None, 'value': b'%d' % partition,
-              'headers': [('ce_id', b'%d' % partition)]}
+    fields = {
+        'topic': 't',
+        'partition': partition,
+        'offset': 0,
+        'key': None,
+        'value': b'%d' % partition,
+        'headers': [('ce_id', b'%d' % partition)],
+    }
     return Mock(error=lambda: None, **{name: Mock(return_value=value) for name, value in fields.items()})
 
 
@@ -149,11 +160,11 @@ def test_position_is_stored_only_where_all_records_are_done():
 
     failing, applied = confluent_record(0), confluent_record(1)
     consumer = ConfluentConsumer(failing, applied)
-    consumer.end, consumer.get_watermark_offsets = 2, Mock(return_value=(0, 2))     # past a transaction's marker
+    consumer.end, consumer.get_watermark_offsets = 2, Mock(return_value=(0, 2))  # past a transaction's marker
     inbox = idem.Inbox('c', DATABASE, fail_in_partition_0, max_attempts=100)
     consume(inbox, consumer, ['t'], until=lambda: len(stored()) > 1)
     by_record, by_position = stored()
-    assert by_record == {'message': applied}        # which has the leader epoch
+    assert by_record == {'message': applied}  # which has the leader epoch
     assert [(one.partition, one.offset) for one in by_position['offsets']] == [(1, 2)]
 
 
@@ -210,15 +221,19 @@ def test_one_missing_topic_shows_in_the_status(caplog):
     assert caplog.messages == ['c waits for the topic typo, which does not exist']
 
 
-@pytest.mark.parametrize(('config', 'errors'), [
-    ({'default.topic.config': {'auto.offset.reset': 'latest'}}, 1),
-    ({'topic.auto.offset.reset': 'end'}, 1),
-    ({'default.topic.config': {'auto.offset.reset': 'smallest'}}, 0),
-])
+@pytest.mark.parametrize(
+    ('config', 'errors'),
+    [
+        ({'default.topic.config': {'auto.offset.reset': 'latest'}}, 1),
+        ({'topic.auto.offset.reset': 'end'}, 1),
+        ({'default.topic.config': {'auto.offset.reset': 'smallest'}}, 0),
+    ],
+)
 def test_other_spellings_of_latest_are_logged(config, errors, caplog):
     consume(idem.Inbox('c', DATABASE, Mock()), ConfluentConsumer(), ['t'], lambda: True, config)
-    assert ['skips the events' in line.message for line in caplog.records
-            if line.levelname == 'ERROR'] == [True] * errors
+    assert ['skips the events' in line.message for line in caplog.records if line.levelname == 'ERROR'] == [
+        True
+    ] * errors
 
 
 def error_of(module, name, **attributes):
@@ -226,16 +241,20 @@ def error_of(module, name, **attributes):
     return type(name, (Exception,), {'__module__': module, **attributes})()
 
 
-@pytest.mark.parametrize(('error', 'attempts'), [
-    (error_of('google.protobuf.message', 'DecodeError'), 1),
-    (RecursionError(), 2),
-    (error_of('confluent_kafka.schema_registry.error', 'SchemaRegistryError', http_status_code=404), 2),
-    (error_of('confluent_kafka.schema_registry.error', 'SchemaRegistryError', http_status_code=503), 20),
-    (KafkaException(KafkaError(KafkaError._TIMED_OUT, retriable=True)), 20),
-    (KafkaException(KafkaError(KafkaError.MSG_SIZE_TOO_LARGE)), 2),
-    (aiokafka.errors.KafkaConnectionError(), 20),
-    (aiokafka.errors.MessageSizeTooLargeError(), 2),
-], ids=repr)
+@pytest.mark.parametrize(
+    ('error', 'attempts'),
+    [
+        (error_of('google.protobuf.message', 'DecodeError'), 1),
+        (RecursionError(), 2),
+        (error_of('confluent_kafka.schema_registry.error', 'SchemaRegistryError', http_status_code=404), 2),
+        (error_of('confluent_kafka.schema_registry.error', 'SchemaRegistryError', http_status_code=503), 20),
+        (KafkaException(KafkaError(KafkaError._TIMED_OUT, retriable=True)), 20),
+        (KafkaException(KafkaError(KafkaError.MSG_SIZE_TOO_LARGE)), 2),
+        (aiokafka.errors.KafkaConnectionError(), 20),
+        (aiokafka.errors.MessageSizeTooLargeError(), 2),
+    ],
+    ids=repr,
+)
 def test_attempts_after_errors_of_formats_and_of_kafka(error, attempts):
     inbox = idem.Inbox('c', DATABASE, Mock(side_effect=error), max_attempts=2)
     with patch('time.sleep'):

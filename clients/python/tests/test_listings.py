@@ -31,15 +31,18 @@ class Listings(Case):
         self.assertEqual((first.status_code, second.status_code, first.json), (201, 201, second.json))
         self.assertEqual([reply.headers.get('idempotent-replayed') for reply in (first, second)], [None, 'true'])
         refused = post('{"item": "cake"}'), post(key=None), post('{', 'key-2')
-        self.assertEqual([(reply.status_code, reply.json['code']) for reply in refused],
-                         [(409, 'idempotency_key_reused'), (400, 'idempotency_key_missing'),
-                          (400, 'request_malformed')])
+        self.assertEqual(
+            [(reply.status_code, reply.json['code']) for reply in refused],
+            [(409, 'idempotency_key_reused'), (400, 'idempotency_key_missing'), (400, 'request_malformed')],
+        )
         with patch.dict(os.environ, PGHOST=str(ROOT / 'no-server')):
             self.assertEqual(post().status_code, 503)
 
         run_listing('docs/events.md', 'Write an event').cancel_order(UUID(first.json['order']))
-        self.assertEqual(sql('SELECT state, event_type FROM orders JOIN idem.outbox ON partition_key = order_id::text'
-                             ' ORDER BY seq'), [('cancelled', 'order-placed'), ('cancelled', 'order-cancelled')])
+        self.assertEqual(
+            sql('SELECT state, event_type FROM orders JOIN idem.outbox ON partition_key = order_id::text ORDER BY seq'),
+            [('cancelled', 'order-placed'), ('cancelled', 'order-cancelled')],
+        )
 
     def test_fastapi_example_takes_any_json(self):
         def post(key, body):
@@ -50,14 +53,18 @@ class Listings(Case):
         sql('DROP TABLE IF EXISTS customer')
         sql("CREATE TABLE customer AS SELECT 42 AS customer_id, 'token-of-asha' AS token")
         with TestClient(runpy.run_path(str(ROOT / 'examples/fastapi/service.py'))['app']) as client:
-            self.assertEqual([post('a', '[1.10]'), post('a', '[1.1]'), post('b', ''), post('c', '[')],
-                             [201, 201, 400, 400])
+            self.assertEqual(
+                [post('a', '[1.10]'), post('a', '[1.1]'), post('b', ''), post('c', '[')], [201, 201, 400, 400]
+            )
         self.assertEqual(sql('SELECT details::text, event_type FROM orders, idem.outbox'), [('[1.10]', 'order-placed')])
 
     def test_example_client_retries_only_an_uncertain_202(self):
         send = runpy.run_path(str(ROOT / 'examples/fastapi/client.py'))['send']
-        answers = [httpx.Response(202, json={'code': 'operation_uncertain'}), httpx.Response(503),
-                   httpx.Response(202, json={'job': 7})]
+        answers = [
+            httpx.Response(202, json={'code': 'operation_uncertain'}),
+            httpx.Response(503),
+            httpx.Response(202, json={'job': 7}),
+        ]
         with patch('httpx.post', side_effect=answers), patch('time.sleep'):
             self.assertEqual(send('unused', 'key-1', '{}').json(), {'job': 7})
 
@@ -71,9 +78,13 @@ class Listings(Case):
         listing = run_listing('docs/recipes.md', 'Receive a webhook', POINTS)
         self.assertEqual([listing.receive(DATABASE, 'evt_1') for _ in range(2)], [200, 200])
         sql("UPDATE idem.idempotency SET response_expires_at = now() - interval '1 s'")
-        self.assertEqual(sql("SELECT outcome, expires_at > now() + '34 days'"
-                             " FROM idem_try_insert('webhook:stripe', 'evt_1', sha256('evt_1'), 'webhook')"),
-                         [('RESULT_GONE', True)])
+        self.assertEqual(
+            sql(
+                "SELECT outcome, expires_at > now() + '34 days'"
+                " FROM idem_try_insert('webhook:stripe', 'evt_1', sha256('evt_1'), 'webhook')"
+            ),
+            [('RESULT_GONE', True)],
+        )
         self.assertEqual(listing.receive(DATABASE, 'evt_1'), 200)
         with psycopg.connect() as db:
             db.execute("SELECT idem_try_insert('webhook:stripe', 'evt_2', sha256('evt_2'), 'webhook')")
@@ -82,6 +93,7 @@ class Listings(Case):
 
     def test_bank_answers_by_webhook(self):
         """The advice of docs/recipes.md, with a webhook that overtakes transaction two."""
+
         def receive(reference):
             def work(db, resource_id):
                 if not db.execute("UPDATE transfer SET state = 'PAID' WHERE call_key = %s", [reference]).rowcount:
@@ -93,12 +105,16 @@ class Listings(Case):
 
         sql('CREATE TABLE transfer (call_key text, state text)')
         pay = idem.Call(
-            DATABASE, 'transfer', namespace='test', timeout=timedelta(minutes=10),
+            DATABASE,
+            'transfer',
+            namespace='test',
+            timeout=timedelta(minutes=10),
             prepare=lambda db, attempt: db.execute("INSERT INTO transfer VALUES (%s, 'PENDING')", [attempt.call_key]),
             send=lambda attempt, seconds: receive(attempt.call_key),
             respond=lambda attempt, result: idem.Response.json(202, {'url': '/transfers/1'}),
             settle=lambda db, *_: db.execute("UPDATE transfer SET state = 'ACCEPTED' WHERE state = 'PENDING'"),
-            unknown=lambda *_: self.fail('the call had a result'))
+            unknown=lambda *_: self.fail('the call had a result'),
+        )
         self.assertEqual([pay.run(1, 'k', b'{}')[:2] for _ in range(2)], [(202, b'{"url": "/transfers/1"}')] * 2)
         self.assertEqual(receive(sql('SELECT call_key FROM transfer')[0][0]), 200)
         self.assertRaises(LookupError, receive, 'not-ours')

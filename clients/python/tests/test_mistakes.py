@@ -109,7 +109,7 @@ def explained(pattern, action, *arguments, **options):
     """The library's own error, with a note."""
     with pytest.raises((psycopg.Error, exc.DBAPIError)) as raised:
         action(*arguments, **options)
-    note, = raised.value.__notes__
+    (note,) = raised.value.__notes__
     assert re.match(pattern, note) and 'secret' not in note
     return raised.value
 
@@ -130,11 +130,18 @@ def test_result_of_a_callback(program):
     results = None, Order(), {'status': 201}, fastapi.Response(), flask.Response(), idem.Response('201', b'')
     for number, result in enumerate(results):
         for name, action in ('work', program.once), ('respond', program.call):
-            error = refused(f'^{name} must return an idem.Response.*Response.json', action,
-                            key=f'{name}-{number}', returns=lambda *_, result=result: result)
+            error = refused(
+                f'^{name} must return an idem.Response.*Response.json',
+                action,
+                key=f'{name}-{number}',
+                returns=lambda *_, result=result: result,
+            )
             assert isinstance(error, AttributeError)
-    explained('body must be bytes, not dict: .*Response.json', program.once,
-              returns=lambda *_: idem.Response(201, {'item': 'secret'}))
+    explained(
+        'body must be bytes, not dict: .*Response.json',
+        program.once,
+        returns=lambda *_: idem.Response(201, {'item': 'secret'}),
+    )
     assert sql("SELECT FROM idem.idempotency WHERE state = 'COMPLETED' OR operation = 'o'") == []
 
 

@@ -12,14 +12,17 @@ from consumers import STATE, consume, effect, effects, message, random_messages
 from support import DATABASE, async_nothing, empty_tables, nothing, payment, sql  # noqa: F401
 
 
-@pytest.mark.parametrize(('given', 'options', 'advice'), [
-    (nothing, {'event_type': ['a', 'b']}, 'pass a mapping'),
-    ({'a': nothing}, {'event_type': 'a'}, 'leave out event_type'),
-    ({}, {}, 'a function for each'),
-    ({'a': None}, {}, 'a function for each'),
-    ({'a': async_nothing}, {}, 'plain function'),
-    (nothing, {'event_id': 'id'}, 'is a function'),
-])
+@pytest.mark.parametrize(
+    ('given', 'options', 'advice'),
+    [
+        (nothing, {'event_type': ['a', 'b']}, 'pass a mapping'),
+        ({'a': nothing}, {'event_type': 'a'}, 'leave out event_type'),
+        ({}, {}, 'a function for each'),
+        ({'a': None}, {}, 'a function for each'),
+        ({'a': async_nothing}, {}, 'plain function'),
+        (nothing, {'event_id': 'id'}, 'is a function'),
+    ],
+)
 def test_mistakes_are_refused_at_once(given, options, advice):
     with pytest.raises(TypeError, match=advice):
         idem.Inbox('c', DATABASE, given, **options)
@@ -62,8 +65,9 @@ def test_skipped_types_are_logged_once_up_to_a_limit(caplog):
     assert (caplog.text.count("'type 0'"), len(caplog.records)) == (1, 100)
 
 
-@pytest.mark.parametrize(('event_type', 'topic', 'is_refused'),
-                         [('b', 't', True), ('a', 't', False), ('b', 'u', False)])
+@pytest.mark.parametrize(
+    ('event_type', 'topic', 'is_refused'), [('b', 't', True), ('a', 't', False), ('b', 'u', False)]
+)
 def test_second_inbox_in_a_group(event_type, topic, is_refused):
     def run_second():
         messages = [message(0, 'e', 'second', event_type)._replace(topic=topic)]
@@ -75,7 +79,7 @@ def test_second_inbox_in_a_group(event_type, topic, is_refused):
         with pytest.raises(idem.Misuse, match='a group for each inbox'):
             consume(first, [], until=run_second)
         assert effects() == []
-        run_second()        # the first has left the group
+        run_second()  # the first has left the group
     else:
         consume(first, [], until=run_second)
     assert effects() == ['second']

@@ -107,8 +107,10 @@ class Sessions(Case):
     def test_sessions_that_would_leave_the_transaction(self):
         engine, other = self.stack.engine, create_engine(self.stack.engine.url)
         self.addCleanup(other.dispose)
-        for sessions in (orm.sessionmaker(engine.execution_options(isolation_level='AUTOCOMMIT')),
-                         orm.sessionmaker(engine, binds={self.stack.model: other})):
+        for sessions in (
+            orm.sessionmaker(engine.execution_options(isolation_level='AUTOCOMMIT')),
+            orm.sessionmaker(engine, binds={self.stack.model: other}),
+        ):
             self.assertRaises(RuntimeError, self.once, nothing, idem.sqlalchemy.Database(sessions))
         self.assert_nothing_stored()
 
@@ -127,9 +129,12 @@ class Sessions(Case):
 class Requests(Case):
     def test_ids_are_as_stored(self):
         seen = []
-        principal, key = uuid.UUID(int=0xabc), uuid.UUID(int=0xdef)
-        call = payment(send=lambda attempt, _: seen.append((attempt.principal, attempt.key)),
-                       dedup_window=timedelta(days=1), backoff=timedelta(0))
+        principal, key = uuid.UUID(int=0xABC), uuid.UUID(int=0xDEF)
+        call = payment(
+            send=lambda attempt, _: seen.append((attempt.principal, attempt.key)),
+            dedup_window=timedelta(days=1),
+            backoff=timedelta(0),
+        )
         call.run(principal, key, None)
         call.run(str(principal).upper(), f'"{key}"', b'')
         call.recover(1)
@@ -141,7 +146,7 @@ class Requests(Case):
 
         with patch('idem._requests.call.RETRY_SECONDS', 0), self.assertLogs('idem', 'ERROR') as logs:
             self.assertRaises(psycopg.errors.DeadlockDetected, payment(settle=deadlock).run, 'p', 'k', None)
-        (resource_id,), = sql('SELECT resource_id FROM idem.idempotency')
+        ((resource_id,),) = sql('SELECT resource_id FROM idem.idempotency')
         self.assertRegex(logs.output[0], f'{resource_id}.*definite result')
 
     def test_claim_and_confirm_share_a_connection(self):
@@ -177,8 +182,10 @@ class Requests(Case):
         for number, error in enumerate([HTTPError('', 404, '', None, None), httpx.ConnectError(''), TimeoutError()]):
             sql(f"SELECT inbox_fail('c{number}', 't', 0, 0, '', 'id', max_attempts => 1), inbox_requeue('c{number}')")
             idem.Inbox(f'c{number}', DATABASE, Mock(side_effect=error), max_attempts=1).handle_requeued()
-        self.assertEqual(sql('SELECT state, a.attempts FROM idem.dead_letter JOIN idem.inbox_attempt AS a'
-                             ' USING (consumer)'), [('requeued', 1)] * 3)
+        self.assertEqual(
+            sql('SELECT state, a.attempts FROM idem.dead_letter JOIN idem.inbox_attempt AS a USING (consumer)'),
+            [('requeued', 1)] * 3,
+        )
 
     def test_failure_is_counted_once_the_database_is_back(self):
         def crash(db, _):
@@ -194,8 +201,10 @@ class Requests(Case):
         for offset, headers in enumerate([[('ce_type', b'paid')], {'ce_type': 'paid'}, [b'ce_type', b'paid'], None]):
             message = idem.Message('t', 0, offset, f'id-{offset}', 'key', 'value', headers)
             idem.Inbox('c', DATABASE, Mock(side_effect=ValueError('bad')), event_type='paid').handle(message)
-        self.assertEqual(sql('SELECT error, headers FROM idem.dead_letter ORDER BY kafka_offset'),
-                         [('ValueError: bad', [b'ce_type', b'paid'])] * 3 + [('ValueError: no ce_type header', [])])
+        self.assertEqual(
+            sql('SELECT error, headers FROM idem.dead_letter ORDER BY kafka_offset'),
+            [('ValueError: bad', [b'ce_type', b'paid'])] * 3 + [('ValueError: no ce_type header', [])],
+        )
 
     def test_letter_that_ends_the_consumer_is_logged(self):
         sql("SELECT inbox_fail('c', 't', 0, 7, '', 'id', max_attempts => 1), inbox_requeue('c')")
@@ -229,8 +238,10 @@ class Requests(Case):
             idem.emit(db, 't', 'k', 'bytes', b'\0')
             idem.emit(db, 't', 'k', 'tombstone', None)
         self.assertEqual(first, again)
-        self.assertEqual(sql('SELECT key, payload, payload_bytes, aggregate_id FROM idem.test_events()'),
-                         [('7', [], None, '8'), ('k', None, b'\0', None), ('k', None, None, None)])
+        self.assertEqual(
+            sql('SELECT key, payload, payload_bytes, aggregate_id FROM idem.test_events()'),
+            [('7', [], None, '8'), ('k', None, b'\0', None), ('k', None, None, None)],
+        )
 
     def test_problem_code(self):
         response = idem.BadRequest('own_code').response

@@ -58,11 +58,14 @@ def test_private_module_is_loaded_but_never_written(kind, module, private_module
     assert pickle.loads(reference(private_module, kind) + pickle.STOP) is kind
 
 
-@pytest.mark.parametrize(('value', 'former_modules'), [
-    (idem.Response(201, b'{}'), ['idem.record', 'idem.response']),
-    (idem.Message('t', 0, 0, b'id', None, b'{}', []), ['idem.inbox', 'idem.message']),
-    (idem.Attempt('p', 'k', 1, UUID(int=1), {}), ['idem.call']),
-])
+@pytest.mark.parametrize(
+    ('value', 'former_modules'),
+    [
+        (idem.Response(201, b'{}'), ['idem.record', 'idem.response']),
+        (idem.Message('t', 0, 0, b'id', None, b'{}', []), ['idem.inbox', 'idem.message']),
+        (idem.Attempt('p', 'k', 1, UUID(int=1), {}), ['idem.call']),
+    ],
+)
 def test_pickle_that_names_a_former_module(value, former_modules):
     before, after = pickle.dumps(value, 0).split(reference('idem', type(value)))
     for module in former_modules:

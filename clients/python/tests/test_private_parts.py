@@ -61,8 +61,16 @@ class MissingParts(CustomerCase):
             self.assertEqual(idem.once(database, 'o', 1, 'order', None, callback).status, 201)
             self.assertEqual(payment(database=database, settle=callback).run(1, 'payment', None).status, 201)
             idem.Inbox('c', database, callback).handle(MESSAGE)
-        self.assertRaises(ZeroDivisionError, idem.once, database, 'o', 1, 'failing', None,
-                          lambda *arguments: (callback(*arguments), 1 / 0))
+        self.assertRaises(
+            ZeroDivisionError,
+            idem.once,
+            database,
+            'o',
+            1,
+            'failing',
+            None,
+            lambda *arguments: (callback(*arguments), 1 / 0),
+        )
 
     def use_sessions(self):
         self.use_everything(idem.sqlalchemy.Database(orm.sessionmaker(self.engine)), nothing)

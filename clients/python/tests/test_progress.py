@@ -179,7 +179,7 @@ def test_status_and_the_probe_of_the_readme(caplog):
         assert await probe_in('stopped') == 503
         with patch('idem._inbox.status.SLOW_SECONDS', 0.2):
             async with consuming(inbox, [message(0, 'a')]):
-                assert await probe_in('waiting_for_database') == 200    # connecting hangs
+                assert await probe_in('waiting_for_database') == 200  # connecting hangs
                 network.set()
                 await until(lambda: 'trying again' in caplog.text)
                 first = inbox.status()
@@ -195,8 +195,7 @@ def test_status_and_the_probe_of_the_readme(caplog):
 
     network, may_return, outage = asyncio.Event(), asyncio.Event(), {'host': '/no-server'}
     inbox = idem.aio.Inbox('c', idem.aio.Database(connect), hang)
-    listing = run_listing('clients/python/README.md', 'A liveness probe', inbox=inbox,
-                          app=FastAPI(), Response=Response)
+    listing = run_listing('clients/python/README.md', 'A liveness probe', inbox=inbox, app=FastAPI(), Response=Response)
     asyncio.run(main())
 
 
@@ -215,8 +214,9 @@ def test_one_dead_loop_shows_until_it_is_started_again():
 @patch('idem._inbox.status.SLOW_SECONDS', 0.2)
 def test_effect_that_blocks_its_thread_is_stalled():
     def hang(db, received):
-        watcher = threading.Thread(target=asyncio.run, daemon=True,
-                                   args=[until(lambda: inbox.status().state == 'stalled')])
+        watcher = threading.Thread(
+            target=asyncio.run, daemon=True, args=[until(lambda: inbox.status().state == 'stalled')]
+        )
         watcher.start()
         watcher.join(30)
         effect(db, received._replace(value=inbox.status().state.encode()))
@@ -236,7 +236,7 @@ def test_partitions_that_wait_for_locks_leave_time_for_the_others():
         skipped.append(100)
         loop.receive(message(len(skipped), f'e{len(skipped)}', partition=3))
 
-    skipped = []    # seconds of the loop's clock
+    skipped = []  # seconds of the loop's clock
     loop = ConsumerLoop(idem.Inbox('c', psycopg.connect, contended)._steps(in_consume=True), ['t'], 1)
     for partition in range(3):
         loop.receive(message(0, f'locked-{partition}', partition=partition))

@@ -37,8 +37,10 @@ def test_service():
     def post(path, key):
         return client.post(path, content='{"item": "tea"}', headers={'Idempotency-Key': key} if key else {})
 
-    messages = [idem.Message('shop.orders', 0, offset, kind, None, b'{}', {'ce_type': kind})
-                for offset, kind in enumerate(['order-placed', 'order-placed', 'order-shipped', 'order-lost'])]
+    messages = [
+        idem.Message('shop.orders', 0, offset, kind, None, b'{}', {'ce_type': kind})
+        for offset, kind in enumerate(['order-placed', 'order-placed', 'order-shipped', 'order-lost'])
+    ]
     sql('SELECT idem.test_reset(); TRUNCATE orders, payments; UPDATE points SET balance = 0')
     shop = {}
     exec('\n'.join(SERVICE), shop)

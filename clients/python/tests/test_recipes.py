@@ -63,8 +63,9 @@ class Recipes(unittest.TestCase):
         with tempfile.TemporaryDirectory() as folder:
             for name, text in {**files, 'test_one.py': listing, 'test_two.py': listing}.items():
                 Path(folder, name).write_text(re.sub('|'.join(databases), lambda found: databases[found[0]], text))
-            done = subprocess.run([sys.executable, '-m', 'pytest', '-q', *options], cwd=folder, text=True,
-                                  capture_output=True)
+            done = subprocess.run(
+                [sys.executable, '-m', 'pytest', '-q', *options], cwd=folder, text=True, capture_output=True
+            )
         self.assertRegex(done.stdout, r'\n2 passed', done.stderr)
 
     def test_sqlalchemy(self):
@@ -73,5 +74,9 @@ class Recipes(unittest.TestCase):
 
     def test_django(self):
         with database_with_idem() as template, database_name() as clone:
-            self.passes_twice('pytest with Django', {'settings.py': SETTINGS, 'urls.py': URLS},
-                              {'shop_template': template, 'shop_test': clone}, '--ds=settings')
+            self.passes_twice(
+                'pytest with Django',
+                {'settings.py': SETTINGS, 'urls.py': URLS},
+                {'shop_template': template, 'shop_test': clone},
+                '--ds=settings',
+            )

@@ -21,8 +21,11 @@ HELD = 'held behind a dead letter'
 @pytest.fixture(autouse=True)
 def short_waits():
     """Each turn of the letters is then one letter."""
-    with (patch('idem._inbox.consumer.REQUEUED_SECONDS', 0), patch('random.uniform', lambda *_: 0),
-          patch.multiple('idem._inbox.steps', DRAINING_SECONDS=0.01, BLOCKED_SECONDS=0)):
+    with (
+        patch('idem._inbox.consumer.REQUEUED_SECONDS', 0),
+        patch('random.uniform', lambda *_: 0),
+        patch.multiple('idem._inbox.steps', DRAINING_SECONDS=0.01, BLOCKED_SECONDS=0),
+    ):
         yield
 
 
@@ -136,11 +139,14 @@ def test_partitions_take_turns(new_inbox):
     assert effects() == names(letters)
 
 
-@pytest.mark.parametrize(('new_inbox', 'lock'), [
-    (blocking_inbox, 'pg_advisory_xact_lock(0)'),
-    (async_inbox, 'pg_advisory_xact_lock(0)'),
-    (blocking_inbox, "inbox_apply('c', '0/0')"),
-])
+@pytest.mark.parametrize(
+    ('new_inbox', 'lock'),
+    [
+        (blocking_inbox, 'pg_advisory_xact_lock(0)'),
+        (async_inbox, 'pg_advisory_xact_lock(0)'),
+        (blocking_inbox, "inbox_apply('c', '0/0')"),
+    ],
+)
 def test_blocked_letter_holds_up_only_its_key(new_inbox, lock, caplog):
     def unlock_after_more_rounds():
         if len(effects()) == 19:
@@ -200,8 +206,10 @@ def test_messages_are_held_as_before(older):
 
 
 def test_healthy_consumer_does_not_probe_for_each_message():
-    with (patch('idem._inbox.consumer.LoopLetters.take', return_value=[]),
-          patch('idem._inbox.optional_functions.MAY_CALL', 'TABLE absent')):
+    with (
+        patch('idem._inbox.consumer.LoopLetters.take', return_value=[]),
+        patch('idem._inbox.optional_functions.MAY_CALL', 'TABLE absent'),
+    ):
         run(blocking_inbox(), [keyed(0)], effects)
     assert effects() == ['0/0']
 

@@ -29,8 +29,10 @@ def empty_tables():
 
 def hashes(secret, others, body=CARD):
     with psycopg.connect() as db:
-        own, *accepted = (db.execute("SELECT idem_request_hmac(%s, 'POST', '/cards', %s)", [name, body]).fetchone()[0]
-                          for name in [secret, *others])
+        own, *accepted = (
+            db.execute("SELECT idem_request_hmac(%s, 'POST', '/cards', %s)", [name, body]).fetchone()[0]
+            for name in [secret, *others]
+        )
     return {'request_hash': own, 'also_accept': accepted}
 
 
@@ -78,8 +80,12 @@ def test_body_in_place_of_an_own_hash():
 @pytest.mark.parametrize(('first', 'retry'), list(permutations(STEPS[1:3])))
 def test_resumed_call_keeps_its_call_key(first, retry):
     send = Mock(side_effect=[None, 'yes'])
-    call = payment(send=send, prepare=lambda db, attempt: write(db, attempt.resource_id),
-                   dedup_window=timedelta(days=1), backoff=timedelta(0))
+    call = payment(
+        send=send,
+        prepare=lambda db, attempt: write(db, attempt.resource_id),
+        dedup_window=timedelta(days=1),
+        backoff=timedelta(0),
+    )
     assert [call.run('p', 'k', None, **hashes(*step)).status for step in (first, retry)] == [503, 201]
     before, after = (one.args[0].call_key for one in send.call_args_list)
     assert before == after
@@ -89,8 +95,10 @@ def test_resumed_call_keeps_its_call_key(first, retry):
 @pytest.mark.parametrize('name', STACKS)
 def test_each_driver_and_orm(name, request):
     def retries(api, database, callback):
-        return [api.once(database, 'card', 'p', 'k', None, callback, **rotated),
-                payment(api.Call, database, callback).run('p', 'paid', None, **rotated)]
+        return [
+            api.once(database, 'card', 'p', 'k', None, callback, **rotated),
+            payment(api.Call, database, callback).run('p', 'paid', None, **rotated),
+        ]
 
     async def async_retries():
         async with stack.request() as database:
@@ -103,7 +111,7 @@ def test_each_driver_and_orm(name, request):
     payment().run('p', 'paid', None, **original)
     stack = django() if name == 'django' else STACKS[name]()
     if name == 'django':
-        request.addfinalizer(stack.connection.close)    # its pool is small
+        request.addfinalizer(stack.connection.close)  # its pool is small
     if stack.api is idem.aio:
         responses = asyncio.run(async_retries())
     else:
@@ -113,8 +121,11 @@ def test_each_driver_and_orm(name, request):
         assert (response.status, dict(response.headers).get('idempotent-replayed')) == (CREATED.status, 'true')
 
 
-@pytest.mark.parametrize('wrong', [bytes(32), b'', bytes(32).hex(), [bytes(32).hex()], [None], iter([bytes(32)])],
-                         ids=['one hash', 'no bytes', 'text', 'list of text', 'list of None', 'iterator'])
+@pytest.mark.parametrize(
+    'wrong',
+    [bytes(32), b'', bytes(32).hex(), [bytes(32).hex()], [None], iter([bytes(32)])],
+    ids=['one hash', 'no bytes', 'text', 'list of text', 'list of None', 'iterator'],
+)
 def test_anything_but_a_list_of_bytes_is_refused(wrong):
     with pytest.raises(TypeError, match='also_accept is a list of hashes'):
         idem.once(DATABASE, 'card', 'p', 'k', b'{}', write, also_accept=wrong)

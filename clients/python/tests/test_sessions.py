@@ -44,7 +44,7 @@ class OwnSession(CustomerCase):
                 except idem.BadRequest:
                     return 400
                 finally:
-                    session.commit()    # as many a dependency does at the end
+                    session.commit()  # as many a dependency does at the end
 
         for number, change in enumerate([debit, debit_and_flush, debit_in_sql], 1):
             key = change.__name__
@@ -79,13 +79,18 @@ class OwnSession(CustomerCase):
 
             engine = create_async_engine('postgresql+asyncpg://', **ONE_CONNECTION)
             session = async_scoped_session(async_sessionmaker(engine, expire_on_commit=False), asyncio.current_task)
-            call = payment(idem.aio.Call, session, async_nothing, send=send,
-                           respond=lambda _, result: idem.Response.json(201, result))
+            call = payment(
+                idem.aio.Call,
+                session,
+                async_nothing,
+                send=send,
+                respond=lambda _, result: idem.Response.json(201, result),
+            )
             for _ in range(2):
                 customer = await session.get(Customer, 1)
                 self.assertEqual((await call.run(customer.id, 'k', None)).body, b'"0 connections"')
                 await session.remove()
-            self.assertEqual(customer.credit, 100)      # a replay without changes has not expired it
+            self.assertEqual(customer.credit, 100)  # a replay without changes has not expired it
             await engine.dispose()
 
         asyncio.run(pay())
@@ -240,7 +245,7 @@ class Commits(CustomerCase):
     def test_commit_on_the_raw_connection(self):
         def work(session, _):
             debit_and_flush(session)
-            session.connection().connection.commit()    # as after a COPY
+            session.connection().connection.commit()  # as after a COPY
             session.add(Customer(id=2, credit=None if fails else 0))
             return CREATED
 

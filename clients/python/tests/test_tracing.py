@@ -25,14 +25,14 @@ class Tracing(Case):
         provider.add_span_processor(SimpleSpanProcessor(spans))
         with patch.object(trace, 'get_tracer', provider.get_tracer), self.assertLogs('idem'):
             idem.Inbox('c', DATABASE, misspelt, max_attempts=1).handle(MESSAGE)
-        span, = spans.get_finished_spans()
+        (span,) = spans.get_finished_spans()
         self.assertEqual((span.status.is_ok, span.attributes['error.type']), (False, 'LookupError'))
         self.assertNotIn('secret', span.to_json())
 
     def test_baggage_stays_behind(self):
         self.addCleanup(context.detach, context.attach(propagate.extract(TRACE | {'baggage': 'user=secret'})))
         emit()
-        (headers,), = sql('SELECT headers FROM idem.outbox')
+        ((headers,),) = sql('SELECT headers FROM idem.outbox')
         self.assertEqual(dict(headers), TRACE)
 
     def test_failing_propagator_changes_nothing(self):

@@ -38,7 +38,7 @@ def errors_of_one_try(**options):
 @pytest.mark.parametrize('broken', [{'settle': broken_settle}, {'respond': Mock(side_effect=KeyError('secret'))}])
 def test_fix_within_the_window_heals_the_call(broken):
     send, errors = Mock(), []
-    (max_tries,), = sql("SELECT idem.setting('max_tries')::integer")
+    ((max_tries,),) = sql("SELECT idem.setting('max_tries')::integer")
     schedule()
     with working(sms(send, dedup_window=DAY, backoff=timedelta(0), on_error=errors.append, **broken)):
         wait_until(lambda: errors)
@@ -99,8 +99,12 @@ def test_slow_settle_completes_on_a_full_pool(caplog):
     send = Mock()
     schedule()
     # The rest of the application holds the other connection.
-    with (ConnectionPool(min_size=2, open=False) as pool, pool.connection(), watchdog_period(0.4),
-          working(sms(send, database=idem.Database(pool.connection), settle=slow_settle))):
+    with (
+        ConnectionPool(min_size=2, open=False) as pool,
+        pool.connection(),
+        watchdog_period(0.4),
+        working(sms(send, database=idem.Database(pool.connection), settle=slow_settle)),
+    ):
         wait_until(lambda: sql(STATES) == [('COMPLETED', 1)])
     assert (send.call_count, sql('SELECT count(*) FROM effect')) == (1, [(1,)])
     assert 'the database is silent' in caplog.text

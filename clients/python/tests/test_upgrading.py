@@ -55,8 +55,13 @@ class Subclasses(Case):
                 self.assertEqual(sql('SELECT ref FROM effect'), [('asha',)] * 4)
 
     def test_recovery(self):
-        call = payment(database=TenantDatabase(psycopg.connect), settle=note_tenant,
-                       send=Mock(side_effect=[None, 'yes']), dedup_window=timedelta(days=1), backoff=timedelta(0))
+        call = payment(
+            database=TenantDatabase(psycopg.connect),
+            settle=note_tenant,
+            send=Mock(side_effect=[None, 'yes']),
+            dedup_window=timedelta(days=1),
+            backoff=timedelta(0),
+        )
         self.assertEqual(call.run('p', 'k', None).status, 503)
         call.sweep()
         self.assertEqual(sql('SELECT ref FROM effect'), [('asha',)])
@@ -91,8 +96,12 @@ class OwnMembers(Case):
         def own(kind):
             return self.with_method(kind, lambda _, error: f'noted {error}')
 
-        for one in (own(idem.Inbox)('c', DATABASE, nothing), own(idem.aio.Inbox)('c', ASYNC_DATABASE, async_nothing),
-                    payment(own(idem.Call)), payment(own(idem.aio.Call), ASYNC_DATABASE, async_nothing)):
+        for one in (
+            own(idem.Inbox)('c', DATABASE, nothing),
+            own(idem.aio.Inbox)('c', ASYNC_DATABASE, async_nothing),
+            payment(own(idem.Call)),
+            payment(own(idem.aio.Call), ASYNC_DATABASE, async_nothing),
+        ):
             self.assertEqual(one.on_error('it'), 'noted it')
 
     def test_method_on_error_is_no_hook(self):
@@ -135,8 +144,9 @@ class OldResults(Case):
 
     def test_timeout_stops_the_consumer(self):
         for error in TimeoutError(), HTTPError('', 503, '', None, None):
-            listing = run_listing(PAGE, 'A timeout in a consumer ends in a dead letter',
-                                  effect=Mock(side_effect=[error, None]))
+            listing = run_listing(
+                PAGE, 'A timeout in a consumer ends in a dead letter', effect=Mock(side_effect=[error, None])
+            )
             self.assertRaises(OSError, idem.Inbox('c', DATABASE, listing.stopping_effect).handle, MESSAGE)
             self.assert_nothing_stored()
 

@@ -16,10 +16,20 @@ from sqlalchemy import create_engine, orm
 from support import DATABASE, Case, nothing, payment, sql
 
 ID = UUID(int=10)
-DOCUMENT = {'id': ID, 'price': Decimal('12345678901234567.10'), 'day': date(2030, 1, 2),
-            'at': datetime(2030, 1, 2, 3, 4, tzinfo=UTC), 'share': 0.1}
-AS_JSON = {'id': str(ID), 'price': '12345678901234567.10', 'day': '2030-01-02', 'at': '2030-01-02T03:04:00+00:00',
-           'share': 0.1}
+DOCUMENT = {
+    'id': ID,
+    'price': Decimal('12345678901234567.10'),
+    'day': date(2030, 1, 2),
+    'at': datetime(2030, 1, 2, 3, 4, tzinfo=UTC),
+    'share': 0.1,
+}
+AS_JSON = {
+    'id': str(ID),
+    'price': '12345678901234567.10',
+    'day': '2030-01-02',
+    'at': '2030-01-02T03:04:00+00:00',
+    'share': 0.1,
+}
 
 
 class Documents(Case):
@@ -32,16 +42,19 @@ class Documents(Case):
                 idem.emit(writer, 't', ID, 'e', DOCUMENT)
         self.assertEqual(sql('SELECT payload FROM idem.outbox'), [(AS_JSON,)] * 2)
 
-        pay = payment(send=lambda attempt, _: attempt.context['price'],
-                      respond=lambda _, price: idem.Response.json(201, price))
+        pay = payment(
+            send=lambda attempt, _: attempt.context['price'], respond=lambda _, price: idem.Response.json(201, price)
+        )
         self.assertEqual(pay.run(1, 'k', None, DOCUMENT).body, b'"12345678901234567.10"')
         for other in Decimal('NaN'), {1}:
             self.assertRaises(TypeError, idem.Response.json, 200, other)
 
     def test_decimals_and_keys(self):
         document = [{ID: [Decimal(text) for text in ('0E-8', '1E-8', '1E+2', '1E+999999')]}]
-        self.assertEqual(json.loads(idem.Response.json(200, document).body),
-                         [{str(ID): ['0.00000000', '0.00000001', '100', '1E+999999']}])
+        self.assertEqual(
+            json.loads(idem.Response.json(200, document).body),
+            [{str(ID): ['0.00000000', '0.00000001', '100', '1E+999999']}],
+        )
 
     def test_dumps_of_the_application_comes_first(self):
         with psycopg.connect() as db:
@@ -71,7 +84,7 @@ class Messages(Case):
     def test_letter_of_a_deserialized_message(self):
         with self.assertLogs('idem'):
             idem.Inbox('c', DATABASE, lambda *_: int('')).handle(idem.Message('t', 0, 0, 1, 7, {'a': ID}, []))
-        (key, value), = sql('SELECT key, value FROM idem.dead_letter')
+        ((key, value),) = sql('SELECT key, value FROM idem.dead_letter')
         self.assertEqual((key, json.loads(value)), (b'7', {'a': str(ID)}))
 
 

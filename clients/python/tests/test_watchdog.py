@@ -13,8 +13,11 @@ from silent_proxy import SilentProxy
 from stacks import AsyncPsycopg, AsyncSQLAlchemy, SQLAlchemy
 from support import MESSAGE, Case, sql, watchdog_period
 
-STACKS = {'psycopg2': lambda: SQLAlchemy('psycopg2'), 'asyncpg': lambda: AsyncSQLAlchemy('asyncpg'),
-          'psycopg': AsyncPsycopg}
+STACKS = {
+    'psycopg2': lambda: SQLAlchemy('psycopg2'),
+    'asyncpg': lambda: AsyncSQLAlchemy('asyncpg'),
+    'psycopg': AsyncPsycopg,
+}
 
 
 def handle(name, effect):

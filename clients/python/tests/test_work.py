@@ -87,8 +87,10 @@ def test_call_stays_due_if_its_deadline_passes_first():
 def test_call_stays_due_if_the_connection_is_lost_before_it():
     send = Mock()
     schedule()
-    with (patch('idem._requests.call.CONFIRM', 'SELECT pg_terminate_backend(pg_backend_pid())'),
-          pytest.raises(ExceptionGroup)):
+    with (
+        patch('idem._requests.call.CONFIRM', 'SELECT pg_terminate_backend(pg_backend_pid())'),
+        pytest.raises(ExceptionGroup),
+    ):
         sms(send).recover()
     assert ([row[:2] for row in sql(RECORDS)], send.called) == ([('IN_PROGRESS', False)], False)
 
@@ -120,16 +122,21 @@ def test_older_sql_serves_only_recover():
     assert sql('SELECT yielded FROM idem.idempotency ORDER BY idempotency_key') == [(True,), (False,)]
 
 
-@pytest.mark.parametrize(('error', 'reason'), [
-    (caused(httpx.ConnectError('secret'), ExceptionGroup('', [ConnectionRefusedError()])),
-     'ConnectError: connection refused'),
-    (caused(urllib.error.URLError('secret'), TimeoutError()), 'URLError: timeout'),
-    (httpx.HTTPStatusError('secret', request=None, response=httpx.Response(502)), 'HTTPStatusError: HTTP 502'),
-    (ClientError({'ResponseMetadata': {'HTTPStatusCode': 403}}), 'ClientError: HTTP 403'),
-    (ClientError({'Error': {'Message': 'secret'}}), 'ClientError'),
-    (httpx.ReadTimeout('secret'), 'ReadTimeout'),
-    (KeyError('secret'), 'KeyError'),
-])
+@pytest.mark.parametrize(
+    ('error', 'reason'),
+    [
+        (
+            caused(httpx.ConnectError('secret'), ExceptionGroup('', [ConnectionRefusedError()])),
+            'ConnectError: connection refused',
+        ),
+        (caused(urllib.error.URLError('secret'), TimeoutError()), 'URLError: timeout'),
+        (httpx.HTTPStatusError('secret', request=None, response=httpx.Response(502)), 'HTTPStatusError: HTTP 502'),
+        (ClientError({'ResponseMetadata': {'HTTPStatusCode': 403}}), 'ClientError: HTTP 403'),
+        (ClientError({'Error': {'Message': 'secret'}}), 'ClientError'),
+        (httpx.ReadTimeout('secret'), 'ReadTimeout'),
+        (KeyError('secret'), 'KeyError'),
+    ],
+)
 def test_reason(error, reason):
     schedule()
     sms(Mock(side_effect=error)).recover()
@@ -142,13 +149,13 @@ def test_reason_is_not_that_of_an_earlier_request():
             httpx.post(f'http://127.0.0.1:{closed.getsockname()[1]}', trust_env=False)
         except httpx.ConnectError:
             if has_fallback:
-                raise httpx.ReadError('reset')      # noqa: B904
+                raise httpx.ReadError('reset')  # noqa: B904
             raise
 
     schedule(2)
     with socket.socket() as closed:
         closed.bind(('127.0.0.1', 0))
-        for has_fallback in False, True:        # noqa: B007
+        for has_fallback in False, True:  # noqa: B007
             sms(send).recover(limit=1)
     assert sorted(reason for *_, reason in sql(RECORDS)) == ['ConnectError: connection refused', 'ReadError']
 
@@ -169,13 +176,16 @@ def test_returned_error_is_no_answer(status):
     assert sql(RECORDS) == [('UNKNOWN', True, f'HTTP {status}')]
 
 
-@pytest.mark.parametrize(('result', 'options', 'is_logged'), [
-    (httpx.Response(200), {}, False),
-    (httpx.Response(400), {}, True),
-    (httpx.Response(429), {'settle': Mock()}, False),
-    (httpx.Response(429), {'respond': lambda *_: idem.Response(200, b'')}, False),
-    (SimpleNamespace(status=500), {}, False),
-])
+@pytest.mark.parametrize(
+    ('result', 'options', 'is_logged'),
+    [
+        (httpx.Response(200), {}, False),
+        (httpx.Response(400), {}, True),
+        (httpx.Response(429), {'settle': Mock()}, False),
+        (httpx.Response(429), {'respond': lambda *_: idem.Response(200, b'')}, False),
+        (SimpleNamespace(status=500), {}, False),
+    ],
+)
 def test_other_results_are_done(result, options, is_logged, caplog):
     schedule()
     sms(lambda *_: result, **options).recover()
@@ -195,13 +205,14 @@ def test_end_of_a_window_keeps_the_last_failure():
     call.recover()
     sql(f'UPDATE idem.idempotency SET dedup_until = now(); {END_LEASES}')
     call.recover()
-    (state, _, reason), = sql(RECORDS)
+    ((state, _, reason),) = sql(RECORDS)
     assert (state, reason.partition('; ')[2]) == ('UNKNOWN', 'last failure: not sent: ConnectionRefusedError')
 
 
 def test_cancel():
-    call = sms(lambda *_: 'receipt',
-               prepare=lambda db, _: db.execute("INSERT INTO effect VALUES (idem_uuid7(), 0, 'row')"))
+    call = sms(
+        lambda *_: 'receipt', prepare=lambda db, _: db.execute("INSERT INTO effect VALUES (idem_uuid7(), 0, 'row')")
+    )
     with DATABASE.transaction() as db:
         call.schedule(db, 'p', 1, delay=HOUR)
     with orm.Session(create_engine('postgresql+psycopg://', poolclass=NullPool)) as rolled_back:
@@ -224,8 +235,10 @@ def test_calls_run_side_by_side_without_a_connection_and_finish_at_a_stop():
 
     begun, answers = [], threading.Event()
     schedule(6)
-    with (ConnectionPool(min_size=1) as pool,
-          working(sms(send, database=idem.Database(pool.connection)), concurrency=4) as worker):
+    with (
+        ConnectionPool(min_size=1) as pool,
+        working(sms(send, database=idem.Database(pool.connection)), concurrency=4) as worker,
+    ):
         wait_until(lambda: len(begun) == 4)
         worker.stop.set()
         assert not worker.done()
@@ -283,14 +296,24 @@ def test_cancelled_task_finishes_its_calls():
     assert sql(STATES) == [('COMPLETED', 2), ('IN_PROGRESS', 1)]
 
 
-@pytest.mark.parametrize(('layout', 'ending'), [
-    ('alone', signal.SIGTERM), ('alone', signal.SIGINT), ('threads', signal.SIGTERM), ('threads', signal.SIGINT),
-    ('tasks', signal.SIGTERM),
-])
+@pytest.mark.parametrize(
+    ('layout', 'ending'),
+    [
+        ('alone', signal.SIGTERM),
+        ('alone', signal.SIGINT),
+        ('threads', signal.SIGTERM),
+        ('threads', signal.SIGINT),
+        ('tasks', signal.SIGTERM),
+    ],
+)
 def test_signal_lets_the_open_call_finish(layout, ending):
     schedule(2)
-    with subprocess.Popen([sys.executable, Path(__file__).with_name('worker.py'), layout], text=True,
-                          stdout=subprocess.PIPE, stderr=subprocess.PIPE) as program:
+    with subprocess.Popen(
+        [sys.executable, Path(__file__).with_name('worker.py'), layout],
+        text=True,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+    ) as program:
         try:
             while program.stdout.readline() not in ('sending\n', ''):
                 pass
@@ -342,8 +365,11 @@ def test_outage_slows_the_worker_down_until_an_answer():
     clock, looks, allows_call = SimpleNamespace(now=0), [], Pace.allows_call
     send = Mock(return_value=None)
     schedule(20)
-    with (patch('idem._requests.pace.time', Mock(monotonic=lambda: clock.now)),
-          patch.object(Pace, 'allows_call', note_looks), working(sms(send))):
+    with (
+        patch('idem._requests.pace.time', Mock(monotonic=lambda: clock.now)),
+        patch.object(Pace, 'allows_call', note_looks),
+        working(sms(send)),
+    ):
         for calls, pause in enumerate([1, 2, 4, 8, 16, 30, 30], start=3):
             wait_until(lambda calls=calls: ('UNKNOWN', calls) in sql(STATES) and not looks[-1])
             clock.now += pause - 0.5
@@ -387,7 +413,7 @@ def test_work_reconciles_although_ask_fails(caplog):
     sql(END_LEASES)
     with working(sms(Mock()), ask=Mock(side_effect=[OSError, None, 'receipt'])):
         wait_until(lambda: sql(STATES) == [('COMPLETED', 1)])
-    assert f"OSError\nresource {sql('SELECT resource_id FROM idem.idempotency')[0][0]}" in caplog.text
+    assert f'OSError\nresource {sql("SELECT resource_id FROM idem.idempotency")[0][0]}' in caplog.text
 
 
 @patch('idem._requests.work.IDLE_SECONDS', 0.01)

@@ -40,8 +40,9 @@ def without_its_grant():
 
 @without_pauses
 @pytest.mark.parametrize('window', [timedelta(0), timedelta(days=1)])
-@pytest.mark.parametrize(('install', 'calls_before'), [
-    (nullcontext, 3), (without_claim_newest, 20), (without_its_grant, 20)])
+@pytest.mark.parametrize(
+    ('install', 'calls_before'), [(nullcontext, 3), (without_claim_newest, 20), (without_its_grant, 20)]
+)
 def test_healthy_call_passes_those_that_always_fail(install, calls_before, window):
     def send(attempt, _):
         keys.append(attempt.key)
@@ -78,7 +79,7 @@ def test_ask_and_settle_learn_since_when_a_call_is_unknown():
     schedule()
     sms(send).recover()
     sql(END_LEASES)
-    (since,), = sql("SELECT since FROM idem_list_unknown('sms')")
+    ((since,),) = sql("SELECT since FROM idem_list_unknown('sms')")
     sms(send, settle=settle).reconcile(ask)
     assert send.call_args.args[0].unknown_since is None
     assert ask.call_args.args[0].unknown_since == settle.call_args.args[1].unknown_since == since
@@ -113,7 +114,7 @@ def test_pause_between_questions(age_minutes, pause_minutes):
 
 
 @patch('idem._requests.work.FAULT_SECONDS', 0.01)
-@pytest.mark.parametrize('callback', ['unknown', 'settle'])     # of a claim, and of the transaction with the result
+@pytest.mark.parametrize('callback', ['unknown', 'settle'])  # of a claim, and of the transaction with the result
 def test_work_leaves_a_silent_connection(callback, caplog):
     def go_silent_once(db, *_):
         if not proxy.silenced:

@@ -61,8 +61,13 @@ def respond(attempt: idem.Attempt, result: str) -> idem.Response:
     return CREATED
 
 
-def blocking(connection: idem.Connection, session: OurSession, scoped: scoped_session[OurSession],
-             sessions: sessionmaker[OurSession], terms: Terms) -> None:
+def blocking(
+    connection: idem.Connection,
+    session: OurSession,
+    scoped: scoped_session[OurSession],
+    sessions: sessionmaker[OurSession],
+    terms: Terms,
+) -> None:
     for database in idem.Database(psycopg.connect), idem.django.Database():
         idem.once(database, 'o', 1, 'k', None, on_connection)
         idem.Inbox('c', database, on_connection)
@@ -73,8 +78,16 @@ def blocking(connection: idem.Connection, session: OurSession, scoped: scoped_se
     idem.Inbox('c', idem.sqlalchemy.Database(sessions), on_session)
     idem.once(session, 'o', 1, 'k', None, on_session)
     idem.once(scoped, 'o', 1, 'k', None, on_session)
-    pay: idem.Call[str] = idem.Call(idem.sqlalchemy.Database(sessions), 'pay', **terms, send=send, respond=respond,
-                                    prepare=on_session, settle=on_session, unknown=on_session)
+    pay: idem.Call[str] = idem.Call(
+        idem.sqlalchemy.Database(sessions),
+        'pay',
+        **terms,
+        send=send,
+        respond=respond,
+        prepare=on_session,
+        settle=on_session,
+        unknown=on_session,
+    )
     pay.run(1, 'k', None, database=session)
     inbox: idem.Inbox = idem.Inbox('c', scoped, on_session)
     inbox.handle(idem.Message('t', 0, 0, uuid4(), 7, None, [('ce_type', b'paid')]))
@@ -82,22 +95,36 @@ def blocking(connection: idem.Connection, session: OurSession, scoped: scoped_se
         idem.emit(writer, 't', 'k', 'e', {})
 
 
-async def asynchronous(connection: AsyncConnection, session: AsyncSession, scoped: async_scoped_session[AsyncSession],
-                       sessions: async_sessionmaker[AsyncSession], terms: Terms) -> UUID:
+async def asynchronous(
+    connection: AsyncConnection,
+    session: AsyncSession,
+    scoped: async_scoped_session[AsyncSession],
+    sessions: async_sessionmaker[AsyncSession],
+    terms: Terms,
+) -> UUID:
     database: idem.sqlalchemy.AsyncDatabase = idem.sqlalchemy.AsyncDatabase(sessions)
     await idem.aio.once(idem.aio.Database(psycopg.AsyncConnection.connect), 'o', 1, 'k', None, on_async_connection)
     await idem.aio.once(session, 'o', 1, 'k', None, on_async_session)
     await idem.aio.once(scoped, 'o', 1, 'k', None, on_async_session)
     idem.aio.Inbox('c', database, on_async_session)
-    pay = idem.aio.Call(database, 'pay', **terms, send=async_send, respond=respond,
-                        prepare=on_async_session, settle=on_async_session, unknown=on_async_session)
+    pay = idem.aio.Call(
+        database,
+        'pay',
+        **terms,
+        send=async_send,
+        respond=respond,
+        prepare=on_async_session,
+        settle=on_async_session,
+        unknown=on_async_session,
+    )
     await pay.run(1, 'k', None, database=session)
     await idem.aio.emit(session, 't', 'k', 'e', {})
     return await idem.aio.emit(connection, 't', 'k', 'e', {})
 
 
-async def former_modules(call: AsyncCall[str], inbox: idem.inbox.AsyncInbox, message: idem.message.Message,
-                         error: Misuse) -> tuple[Response, list[Outcome], idem.Misuse]:
+async def former_modules(
+    call: AsyncCall[str], inbox: idem.inbox.AsyncInbox, message: idem.message.Message, error: Misuse
+) -> tuple[Response, list[Outcome], idem.Misuse]:
     return await call.run(1, 'k', None), await inbox.handle_batch([message]), error
 
 
@@ -106,23 +133,39 @@ async def mistakes(database: idem.Database, session: AsyncSession, terms: Terms)
     plain = on_async_session_but_blocking
 
     # a missing await, and work for another handle
-    idem.aio.emit(session, 't', 'k', 'e', {})                           # type: ignore[unused-coroutine]
-    idem.once(database, 'o', 1, 'k', None, on_session)                  # type: ignore[arg-type]
+    idem.aio.emit(session, 't', 'k', 'e', {})  # type: ignore[unused-coroutine]
+    idem.once(database, 'o', 1, 'k', None, on_session)  # type: ignore[arg-type]
 
     # a blocking callback for idem.aio
-    idem.aio.Inbox('c', async_database, plain)                          # type: ignore[arg-type]
-    idem.aio.Call(async_database, 'pay', **terms, send=async_send, respond=respond, prepare=plain,  # type: ignore[arg-type]
-                  settle=on_async_session, unknown=on_async_session)
+    idem.aio.Inbox('c', async_database, plain)  # type: ignore[arg-type]
+    idem.aio.Call(
+        async_database,
+        'pay',
+        **terms,
+        send=async_send,
+        respond=respond,
+        prepare=plain,  # type: ignore[arg-type]
+        settle=on_async_session,
+        unknown=on_async_session,
+    )
 
     # a database of the other kind
-    idem.once(async_database, 'o', 1, 'k', None, plain)                 # type: ignore[arg-type]
-    idem.once(session, 'o', 1, 'k', None, plain)                        # type: ignore[arg-type]
-    idem.Inbox('c', async_database, plain)                              # type: ignore[arg-type]
-    idem.emit(session, 't', 'k', 'e', {})                               # type: ignore[arg-type]
-    await idem.aio.emit(Session(), 't', 'k', 'e', {})                   # type: ignore[arg-type]
+    idem.once(async_database, 'o', 1, 'k', None, plain)  # type: ignore[arg-type]
+    idem.once(session, 'o', 1, 'k', None, plain)  # type: ignore[arg-type]
+    idem.Inbox('c', async_database, plain)  # type: ignore[arg-type]
+    idem.emit(session, 't', 'k', 'e', {})  # type: ignore[arg-type]
+    await idem.aio.emit(Session(), 't', 'k', 'e', {})  # type: ignore[arg-type]
 
     # a callback for another handle, and no handle at all
-    idem.Inbox('c', database, on_session)                               # type: ignore[misc]
-    idem.Call(database, 'pay', **terms, send=send, respond=respond, prepare=on_session,     # type: ignore[arg-type]
-              settle=on_connection, unknown=on_connection)
-    idem.emit(database, 't', 'k', 'e', {})                              # type: ignore[arg-type]
+    idem.Inbox('c', database, on_session)  # type: ignore[misc]
+    idem.Call(
+        database,
+        'pay',
+        **terms,
+        send=send,
+        respond=respond,
+        prepare=on_session,  # type: ignore[arg-type]
+        settle=on_connection,
+        unknown=on_connection,
+    )
+    idem.emit(database, 't', 'k', 'e', {})  # type: ignore[arg-type]

@@ -21,11 +21,11 @@ LOOPS = 1 if sys.argv[1] == 'alone' else 2
 def send(*_):
     while len(running) < LOOPS:
         time.sleep(0.01)
-    worker, = (loop for loop in running.copy() if isinstance(loop, Worker))
+    (worker,) = (loop for loop in running.copy() if isinstance(loop, Worker))
     os.write(1, b'sending\n')
     while worker._is_running():
         time.sleep(0.01)
-    time.sleep(0.5)     # a program that did not wait would have ended by now
+    time.sleep(0.5)  # a program that did not wait would have ended by now
     return 'receipt'
 
 
@@ -40,7 +40,7 @@ async def in_tasks():
         group.create_task(idem.aio.Call(database, 'sms', send=async_send, **options).work())
 
 
-signal.signal(signal.SIGINT, signal.default_int_handler)    # a background job inherits it as ignored
+signal.signal(signal.SIGINT, signal.default_int_handler)  # a background job inherits it as ignored
 patch('idem._inbox.kafka.confluent.ConfluentClient', client_with([])).start()
 patch('idem._inbox.kafka.aio.AioClient', client_with([])).start()
 options = {'namespace': 'test', 'timeout': timedelta(hours=1)}

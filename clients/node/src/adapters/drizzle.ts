@@ -10,7 +10,9 @@ export const replaceDrizzleClient: ReplaceClient = (handle, pooled, guarded, pol
   if (session?.client === pooled) {
     session.client = guarded;
   } else if (typeof constructor === 'function' && ENTITY_KIND in constructor) {
-    policy.guardIsOff('this version of Drizzle lacks session.client',
-      "a statement that is sent after its transaction has ended may run in another request's");
+    policy.guardIsOff(
+      'this version of Drizzle lacks session.client',
+      "a statement that is sent after its transaction has ended may run in another request's",
+    );
   }
 };

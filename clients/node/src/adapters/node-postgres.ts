@@ -32,7 +32,10 @@ export function fromPg(pool: Pool): Database<PoolClient> {
         await client.query('COMMIT');
         return result;
       } catch (error) {
-        broken = await client.query('ROLLBACK').then(() => false, () => true);
+        broken = await client.query('ROLLBACK').then(
+          () => false,
+          () => true,
+        );
         throw error;
       } finally {
         client.release(broken);

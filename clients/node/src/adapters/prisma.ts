@@ -40,8 +40,10 @@ interface PrismaClient<Tx> {
  */
 export function fromPrisma<Tx extends PrismaTransaction>(prisma: PrismaClient<Tx>, pool: Pool): Database<Tx> {
   if (isPrisma8(prisma)) {
-    throw new Misuse('the argument prisma of fromPrisma must be a PrismaClient of Prisma 7: '
-      + 'for Prisma 8, pass createIdem the Database that the README of pg-idem lists under "Prisma 8"');
+    throw new Misuse(
+      'the argument prisma of fromPrisma must be a PrismaClient of Prisma 7: ' +
+        'for Prisma 8, pass createIdem the Database that the README of pg-idem lists under "Prisma 8"',
+    );
   }
   return {
     pool,

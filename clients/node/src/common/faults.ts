@@ -3,11 +3,11 @@
 import { Unavailable } from './response.js';
 
 export type Fault =
-  | 'transient'     // contention or the environment
-  | 'doubtful'      // may be either the environment's or the input's
-  | 'deployment'    // every input would fail
+  | 'transient' // contention or the environment
+  | 'doubtful' // may be either the environment's or the input's
+  | 'deployment' // every input would fail
   | 'input'
-  | 'malformed';    // the input's, and no retry can help
+  | 'malformed'; // the input's, and no retry can help
 
 /**
  * The program uses the package in a way that is invalid or could lose work, such as an unknown option or a COMMIT in a
@@ -55,13 +55,19 @@ export function causesOf(error: unknown): Cause[] {
 }
 
 function innermost(error: unknown, pick: (cause: Cause) => unknown): string {
-  return causesOf(error).map(pick).findLast((value) => typeof value === 'string') ?? '';
+  return (
+    causesOf(error)
+      .map(pick)
+      .findLast((value) => typeof value === 'string') ?? ''
+  );
 }
 
 /** The SQLSTATE, or else ''.  Other errors have a code too, but no severity, or a longer code, as in Prisma 8. */
 export function sqlstateOf(error: unknown): string {
-  return innermost(error, ({ originalCode, severity, code }) =>
-    originalCode ?? (severity && String(code).length === 5 ? code : undefined));
+  return innermost(
+    error,
+    ({ originalCode, severity, code }) => originalCode ?? (severity && String(code).length === 5 ? code : undefined),
+  );
 }
 
 /** routines has the server's function for each SQLSTATE, for an error from which Prisma has dropped it. */
@@ -82,8 +88,12 @@ export function messageOf(error: unknown): string {
 
 /** Safe to log, unlike the message, which may quote data. */
 export function nameOf(error: unknown): string {
-  return sqlstateOf(error) || innermost(error, (cause) => cause.code) || innermost(error, (cause) => cause.name)
-    || typeof error;
+  return (
+    sqlstateOf(error) ||
+    innermost(error, (cause) => cause.code) ||
+    innermost(error, (cause) => cause.name) ||
+    typeof error
+  );
 }
 
 export function isRefusedLogin(error: unknown): boolean {
@@ -92,8 +102,12 @@ export function isRefusedLogin(error: unknown): boolean {
 
 export function classify(error: unknown): Fault {
   const state = sqlstateOf(error);
-  if (error instanceof Misuse || error instanceof ReferenceError || DEPLOYMENT.test(state)
-    || nameOf(error).endsWith('MODULE_NOT_FOUND')) {
+  if (
+    error instanceof Misuse ||
+    error instanceof ReferenceError ||
+    DEPLOYMENT.test(state) ||
+    nameOf(error).endsWith('MODULE_NOT_FOUND')
+  ) {
     return 'deployment';
   }
   if (error instanceof LostInCallback || error instanceof StaleStatement || TIMEOUT.test(state) || isStale(error)) {
@@ -105,8 +119,12 @@ export function classify(error: unknown): Fault {
   if (causesOf(error).some((cause) => isOfService(cause) || isRetriableInKafka(cause) || isOfBusyRegistry(cause))) {
     return 'doubtful';
   }
-  if (error instanceof SyntaxError || error instanceof RangeError || lacksProtobufField(error)
-    || MALFORMED.test(state)) {
+  if (
+    error instanceof SyntaxError ||
+    error instanceof RangeError ||
+    lacksProtobufField(error) ||
+    MALFORMED.test(state)
+  ) {
     return 'malformed';
   }
   return 'input';
@@ -114,9 +132,14 @@ export function classify(error: unknown): Fault {
 
 /** Whether another service was not reached, was too late, or answered with an error.  getStatus is NestJS's. */
 function isOfService({ name, message, code, syscall, response, getStatus }: Cause): boolean {
-  return name === 'TimeoutError' || name === 'AbortError' || message === 'fetch failed'
-    || syscall !== undefined || /^(ECONN|ETIMEDOUT|EPIPE|UND_ERR_)/.test(String(code))
-    || (isObject(response) && name !== 'BadRequest' && getStatus === undefined);
+  return (
+    name === 'TimeoutError' ||
+    name === 'AbortError' ||
+    message === 'fetch failed' ||
+    syscall !== undefined ||
+    /^(ECONN|ETIMEDOUT|EPIPE|UND_ERR_)/.test(String(code)) ||
+    (isObject(response) && name !== 'BadRequest' && getStatus === undefined)
+  );
 }
 
 /** For an effect that produces records.  Platformatic gathers the errors of its tries, and of a response's parts. */

@@ -20,8 +20,8 @@ export function jsonOf(name: string, document: unknown): string {
   });
 }
 
-export const ENCODED_TWICE = 'a string that holds a JSON object was encoded again, as one JSON string: '
-  + 'pass bytes, or the object';
+export const ENCODED_TWICE =
+  'a string that holds a JSON object was encoded again, as one JSON string: ' + 'pass bytes, or the object';
 
 export function holdsJsonObject(document: unknown): boolean {
   if (typeof document !== 'string' || !document.trimStart().startsWith('{')) {
@@ -49,6 +49,10 @@ function isInexpressible(value: unknown): boolean {
   if (typeof value === 'number') {
     return !Number.isFinite(value);
   }
-  return value instanceof Map || value instanceof Set || value instanceof ArrayBuffer
-    || typeof (value as Promise<unknown> | null)?.then === 'function';
+  return (
+    value instanceof Map ||
+    value instanceof Set ||
+    value instanceof ArrayBuffer ||
+    typeof (value as Promise<unknown> | null)?.then === 'function'
+  );
 }

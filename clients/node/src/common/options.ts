@@ -14,7 +14,10 @@ export function requireKnown<Options extends object>(options: Options, ...names:
 
 /** For a function that released programs may call with other options. */
 export function warnOfUnknown<Options extends object>(
-  policy: Policy, functionName: string, options: Options, ...names: Names<Options>
+  policy: Policy,
+  functionName: string,
+  options: Options,
+  ...names: Names<Options>
 ): void {
   for (const unknown of unknownOf(options, names)) {
     policy.warnOnce(`${functionName} has no option ${unknown}, and ignores it; it has ${names.join(', ')}`);

@@ -47,14 +47,20 @@ export function logInfo(logger: Logger, line: string): void {
     return;
   }
   const info: (line: string) => unknown = logger.info.bind(logger);
-  new Promise((resolve) => { resolve(info(line)); }).catch(() => undefined);   // it may throw, or reject
+  new Promise((resolve) => {
+    resolve(info(line));
+  }).catch(() => undefined); // it may throw, or reject
 }
 
 /** How the package treats code that is probably a mistake, and errors that it does not throw. */
 export class Policy {
   #warned = new Set<string>();
 
-  constructor(readonly logger: Logger, readonly strict: boolean, readonly onError?: (error: unknown) => unknown) {}
+  constructor(
+    readonly logger: Logger,
+    readonly strict: boolean,
+    readonly onError?: (error: unknown) => unknown,
+  ) {}
 
   strictCopy(): Policy {
     const copy = new Policy(this.logger, true, this.onError);
@@ -64,8 +70,11 @@ export class Policy {
 
   /** A failure of the hook changes no outcome, and nothing waits for it. */
   callErrorHook(error: unknown): void {
-    new Promise((resolve) => { resolve(this.onError?.(error)); })
-      .catch((another: unknown) => { this.logger.error(`idem: onError threw ${nameOf(another)}`); });
+    new Promise((resolve) => {
+      resolve(this.onError?.(error));
+    }).catch((another: unknown) => {
+      this.logger.error(`idem: onError threw ${nameOf(another)}`);
+    });
   }
 
   warnOnce(advice: string): void {

@@ -8,27 +8,38 @@ import { isSafeToLog } from './safe-to-log.js';
  * A SQLSTATE and a message that names a missing table, function, privilege or argument, or a refused login.
  * Applications raise some of these states too, with messages of their own.
  */
-const SAFE_SERVER_MESSAGE = new RegExp('^((42703|42883|42P01|3D000|3F000|28P01) |42501 permission denied for '
-  + '|28000 (role "|no pg_hba)|22004 \\w+ must not )');
+const SAFE_SERVER_MESSAGE = new RegExp(
+  '^((42703|42883|42P01|3D000|3F000|28P01) |42501 permission denied for ' +
+    '|28000 (role "|no pg_hba)|22004 \\w+ must not )',
+);
 const OWN_FUNCTION = /\b(idem|inbox|outbox)_\w+\(/;
-const NOT_INSTALLED = 'This database lacks idem, or its functions are not in the search_path, or it needs an update. '
-  + 'To install idem, run as the owner: npx --no pg-idem sql | psql -v ON_ERROR_STOP=1 -d DATABASE';
+const NOT_INSTALLED =
+  'This database lacks idem, or its functions are not in the search_path, or it needs an update. ' +
+  'To install idem, run as the owner: npx --no pg-idem sql | psql -v ON_ERROR_STOP=1 -d DATABASE';
 const FRAME = /^\s+at /;
 
 /** Lines to log after a fault: the class and the frames of the error, and of each that has led to it. */
 export function redacted(error: unknown): string {
   const causes = causesOf(error);
-  const members = causes.flatMap((cause) => cause instanceof AggregateError ? cause.errors.flatMap(causesOf) : []);
-  const advice = error instanceof Error && error.message.endsWith(NOT_INSTALLED) && causes.length > 1
-    ? `${NOT_INSTALLED}\n` : '';
-  return advice + [...causes, ...members].map((cause) => {
-    const name = cause instanceof Error ? cause.constructor.name : 'object';
-    const message = textOf(cause);
-    // An ORM's own error may quote the statement, so only the driver's is shown.
-    const isSafe = cause instanceof Misuse || cause instanceof Unavailable || isSafeToLog(cause)
-      || (cause === causes.at(-1) && SAFE_SERVER_MESSAGE.test(`${sqlstateOf(error)} ${message}`));
-    return [isSafe ? `${name}: ${message}` : name, ...framesOf(cause)].join('\n');
-  }).join('\ncaused by ') || `a thrown ${typeof error}`;
+  const members = causes.flatMap((cause) => (cause instanceof AggregateError ? cause.errors.flatMap(causesOf) : []));
+  const advice =
+    error instanceof Error && error.message.endsWith(NOT_INSTALLED) && causes.length > 1 ? `${NOT_INSTALLED}\n` : '';
+  return (
+    advice +
+      [...causes, ...members]
+        .map((cause) => {
+          const name = cause instanceof Error ? cause.constructor.name : 'object';
+          const message = textOf(cause);
+          // An ORM's own error may quote the statement, so only the driver's is shown.
+          const isSafe =
+            cause instanceof Misuse ||
+            cause instanceof Unavailable ||
+            isSafeToLog(cause) ||
+            (cause === causes.at(-1) && SAFE_SERVER_MESSAGE.test(`${sqlstateOf(error)} ${message}`));
+          return [isSafe ? `${name}: ${message}` : name, ...framesOf(cause)].join('\n');
+        })
+        .join('\ncaused by ') || `a thrown ${typeof error}`
+  );
 }
 
 /** For the package's own statements, which fail like this in a database without idem. */

@@ -105,8 +105,9 @@ const BAD_REQUESTS = {
 } as const;
 
 const RESPONSE_FORMS = 'json(status, document), or { status, body: string or bytes, headers: pairs }';
-const NOT_OF_FETCH = 'It returned a Response of fetch, whose body has to be read first: '
-  + 'docs/existing-typescript-service.md has a wrapper for such handlers';
+const NOT_OF_FETCH =
+  'It returned a Response of fetch, whose body has to be read first: ' +
+  'docs/existing-typescript-service.md has a wrapper for such handlers';
 const NOT_FILTERED = 'No serializer filters the document, so pass only the fields that the client may see';
 const PROBLEM_START = '{"type":"urn:idem:problem:';
 
@@ -129,10 +130,13 @@ export class BadRequest extends Error {
    * @param code - What is wrong. It is also the error's message.
    * @param options - The error that has led to this one, as `cause`.
    */
-  constructor(code: keyof typeof BAD_REQUESTS, options?: {
-    /** The error that has led to this one. */
-    cause?: unknown;
-  }) {
+  constructor(
+    code: keyof typeof BAD_REQUESTS,
+    options?: {
+      /** The error that has led to this one. */
+      cause?: unknown;
+    },
+  ) {
     super(code, options);
     this.code = code;
   }
@@ -188,7 +192,7 @@ let hasWarned = false;
 export function json(status: number, document: unknown): Response {
   if (!hasWarned && holdsJsonObject(document)) {
     hasWarned = true;
-    process.emitWarning(`idem: ${ENCODED_TWICE}`);   // it knows no logger
+    process.emitWarning(`idem: ${ENCODED_TWICE}`); // it knows no logger
   }
   const body = Buffer.from(jsonOf('the document', document));
   return { status, headers: [['content-type', 'application/json']], body };
@@ -221,8 +225,11 @@ export function responseOf(row: ResponseRow): Response {
 
 export function checked(callback: string, response: NewResponse | undefined): Response {
   const { status, body, headers = [['content-type', 'application/json']] } = response ?? {};
-  if (typeof status !== 'number' || !(typeof body === 'string' || body instanceof Uint8Array)
-    || !Array.isArray(headers)) {
+  if (
+    typeof status !== 'number' ||
+    !(typeof body === 'string' || body instanceof Uint8Array) ||
+    !Array.isArray(headers)
+  ) {
     const advice = isOfFetch(response) ? NOT_OF_FETCH : NOT_FILTERED;
     throw safeToLog(new TypeError(`${callback} must return ${RESPONSE_FORMS}. ${advice}`));
   }

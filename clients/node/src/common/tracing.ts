@@ -19,7 +19,7 @@ function load(): typeof OpenTelemetry | undefined {
     // eslint-disable-next-line @typescript-eslint/no-require-imports -- an optional dependency
     return require('@opentelemetry/api') as typeof OpenTelemetry;
   } catch {
-    return undefined;   // it is not installed, or a bundler has left no require
+    return undefined; // it is not installed, or a bundler has left no require
   }
 }
 
@@ -38,8 +38,11 @@ export function withTrace(policy: Policy, headers: Headers | undefined): unknown
   const current: Headers = {};
   bestEffort(policy, () => api?.propagation.inject(api.context.active(), current));
   const given = pairsOf(headers ?? {});
-  if (current.traceparent === undefined || given === undefined
-    || given.some(([name, value]) => value !== undefined && TRACE_HEADERS.includes(name.toLowerCase()))) {
+  if (
+    current.traceparent === undefined ||
+    given === undefined ||
+    given.some(([name, value]) => value !== undefined && TRACE_HEADERS.includes(name.toLowerCase()))
+  ) {
     return headers;
   }
   const added = Object.entries(current).filter(([name]) => TRACE_HEADERS.includes(name));
@@ -56,7 +59,10 @@ function pairsOf(headers: object): [string, unknown][] | undefined {
 
 /** Runs an effect in a span of its message's trace.  The span gets no exception, whose text may quote the payload. */
 export async function inEffectSpan(
-  policy: Policy, consumer: string, message: Message, effect: () => unknown,
+  policy: Policy,
+  consumer: string,
+  message: Message,
+  effect: () => unknown,
 ): Promise<unknown> {
   const started = api && bestEffort(policy, () => startSpan(api, consumer, message));
   if (!started) {
@@ -69,18 +75,30 @@ export async function inEffectSpan(
     span.setAttribute('error.type', nameOf(error)).setStatus({ code: api.SpanStatusCode.ERROR });
     throw error;
   } finally {
-    bestEffort(policy, () => { span.end(); });
+    bestEffort(policy, () => {
+      span.end();
+    });
   }
 }
 
 function startSpan(
-  { context, propagation, trace, SpanKind }: typeof OpenTelemetry, consumer: string, message: Message,
+  { context, propagation, trace, SpanKind }: typeof OpenTelemetry,
+  consumer: string,
+  message: Message,
 ): { span: OpenTelemetry.Span; context: OpenTelemetry.Context } {
   const headers = Object.fromEntries(TRACE_HEADERS.map((name) => [name, message.header(name)?.toString()]));
   const parent = propagation.extract(context.active(), headers);
-  const span = trace.getTracer('idem').startSpan(`process ${message.topic}`, {
-    kind: SpanKind.CONSUMER,
-    attributes: { 'messaging.system': 'kafka', 'messaging.destination.name': message.topic, 'idem.consumer': consumer },
-  }, parent);
+  const span = trace.getTracer('idem').startSpan(
+    `process ${message.topic}`,
+    {
+      kind: SpanKind.CONSUMER,
+      attributes: {
+        'messaging.system': 'kafka',
+        'messaging.destination.name': message.topic,
+        'idem.consumer': consumer,
+      },
+    },
+    parent,
+  );
   return { span, context: trace.setSpan(parent, span) };
 }

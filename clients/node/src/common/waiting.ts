@@ -5,14 +5,18 @@ export function aborted(signal: AbortSignal): Promise<void> {
     if (signal.aborted) {
       resolve();
     }
-    signal.addEventListener('abort', () => { resolve(); });
+    signal.addEventListener('abort', () => {
+      resolve();
+    });
   });
 }
 
 /** Waits for the task, but no longer than this, and tells whether it has ended. */
 export async function within(milliseconds: number, task: Promise<void>): Promise<boolean> {
   let timer: NodeJS.Timeout | undefined;
-  const late = new Promise<boolean>((resolve) => { timer = setTimeout(resolve, milliseconds, false); });
+  const late = new Promise<boolean>((resolve) => {
+    timer = setTimeout(resolve, milliseconds, false);
+  });
   const hasEnded = await Promise.race([task.then(() => true), late]);
   clearTimeout(timer);
   return hasEnded;
@@ -23,7 +27,12 @@ export class Pause {
   #wake: (() => void) | undefined;
 
   async sleep(milliseconds: number): Promise<void> {
-    await within(milliseconds, new Promise((resolve) => { this.#wake = resolve; }));
+    await within(
+      milliseconds,
+      new Promise((resolve) => {
+        this.#wake = resolve;
+      }),
+    );
   }
 
   wake(): void {

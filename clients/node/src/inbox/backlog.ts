@@ -46,7 +46,7 @@ export class Backlog {
     if (assignment === this.#assignment) {
       return;
     }
-    const wasEvicted = memberId !== this.#memberId;   // so others may have had its partitions meanwhile
+    const wasEvicted = memberId !== this.#memberId; // so others may have had its partitions meanwhile
     this.#assignment = assignment;
     this.#memberId = memberId;
     for (const partition of this.#partitions.values()) {
@@ -67,7 +67,9 @@ export class Backlog {
   }
 
   dropExpired(): void {
-    this.#partitions.forEach((partition) => { partition.dropIfExpired(); });
+    this.#partitions.forEach((partition) => {
+      partition.dropIfExpired();
+    });
   }
 
   /** Only between two clients, since only a new one is sure to start at the committed offsets. */
@@ -97,7 +99,7 @@ export class Backlog {
    */
   partitionsToPause(): Partition[] {
     const all = this.assignedPartitions();
-    const share = this.#budget(all.length) / (all.length + 1);   // one is for those that have had no message yet
+    const share = this.#budget(all.length) / (all.length + 1); // one is for those that have had no message yet
     return all.filter(({ isBlocked, bytes }) => isBlocked && bytes >= share);
   }
 
@@ -113,7 +115,9 @@ export class Backlog {
   }
 
   wake(): void {
-    this.#waiters.forEach((check) => { check(); });
+    this.#waiters.forEach((check) => {
+      check();
+    });
   }
 
   /** Resolves after that time, or if isEnough holds when a message is added or done, at an assignment or at wake. */

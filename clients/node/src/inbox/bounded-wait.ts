@@ -21,7 +21,13 @@ export function bounded<Tx>(sql: Sql, finder?: Transactions<Tx>): Sql {
     let timer: NodeJS.Timeout | undefined;
     if (finder) {
       const { waiter } = only(await sql<{ waiter: string }>`SELECT pg_backend_pid()::text AS waiter`);
-      timer = setTimeout(() => void blockersOf(waiter, finder).then((pids) => { blockers = pids; }), WAIT_MS / 4);
+      timer = setTimeout(
+        () =>
+          void blockersOf(waiter, finder).then((pids) => {
+            blockers = pids;
+          }),
+        WAIT_MS / 4,
+      );
     }
     try {
       return await sql<Row>(withTimeout(strings), ...values);
@@ -42,9 +48,13 @@ function withTimeout([first = '', ...others]: readonly string[]): TemplateString
 
 async function blockersOf<Tx>(waiter: string, finder: Transactions<Tx>): Promise<string> {
   try {
-    return only(await finder.run(({ sql }) => sql<{ pids: string }>`
-      SELECT array_to_string(pg_blocking_pids(${waiter}::text::integer), ', ') AS pids`)).pids;
+    return only(
+      await finder.run(
+        ({ sql }) => sql<{ pids: string }>`
+      SELECT array_to_string(pg_blocking_pids(${waiter}::text::integer), ', ') AS pids`,
+      ),
+    ).pids;
   } catch {
-    return '';   // the wait is logged all the same
+    return ''; // the wait is logged all the same
   }
 }

@@ -17,13 +17,16 @@ import { Scheduler } from './scheduler.js';
 import type { Monitor } from './status.js';
 import type { InboxSteps } from './steps.js';
 
-const PERIOD_MS = 1000;   // between two commits, two checks of the monitor, and two clients
-const STOP_MS = 3000;     // for the last transactions, and for the last commit
-const LEAVE_MS = 8000;    // KafkaJS first waits for its fetch, by default for up to five seconds
-const MAX_FAILED_COMMITS = 3;   // in a row, for a rebalance may cost one
+const PERIOD_MS = 1000; // between two commits, two checks of the monitor, and two clients
+const STOP_MS = 3000; // for the last transactions, and for the last commit
+const LEAVE_MS = 8000; // KafkaJS first waits for its fetch, by default for up to five seconds
+const MAX_FAILED_COMMITS = 3; // in a row, for a rebalance may cost one
 
 export async function consume<Tx>(
-  steps: InboxSteps<Tx>, newClient: () => Client, monitor: Monitor, options: ConsumeOptions,
+  steps: InboxSteps<Tx>,
+  newClient: () => Client,
+  monitor: Monitor,
+  options: ConsumeOptions,
 ): Promise<void> {
   const { topics, batchSize = 1, concurrency = 1, signal } = options;
   warnOfUnknown(steps.transactions.policy, 'consume', options, 'topics', 'batchSize', 'concurrency', 'signal');
@@ -35,20 +38,24 @@ export async function consume<Tx>(
   }
   const failed = new AbortController();
   const ending = AbortSignal.any(signal ? [failed.signal, signal] : [failed.signal]);
-  const fail = (error: unknown): void => { failed.abort(error); };
+  const fail = (error: unknown): void => {
+    failed.abort(error);
+  };
   const backlog = new Backlog(fitToPool(concurrency, steps));
-  const names = topics.filter((topic) => typeof topic === 'string');   // KafkaJS takes patterns too
+  const names = topics.filter((topic) => typeof topic === 'string'); // KafkaJS takes patterns too
   const letters = new OwnLetters(() => [...names, ...backlog.assignedTopics()], steps.transactions.policy);
   const inbox = JSON.stringify([steps.consumer, steps.handlers.types]);
   const membership = new Membership(inbox, topics.map(String), steps.transactions.policy, ending, monitor);
 
-  const checks = setInterval(() => { monitor.check(backlog.assignedPartitions()); }, PERIOD_MS);
+  const checks = setInterval(() => {
+    monitor.check(backlog.assignedPartitions());
+  }, PERIOD_MS);
   const applying = new Scheduler(steps, backlog, letters, monitor, batchSize).run(ending, fail).catch(fail);
   const applied = aborted(ending).then(async () => {
     await within(STOP_MS, applying);
     steps.transactions.abandon();
   });
-  await read(newClient, [...topics as string[]], backlog, membership, applied, steps.transactions.logger).catch(fail);
+  await read(newClient, [...(topics as string[])], backlog, membership, applied, steps.transactions.logger).catch(fail);
   await applied;
   clearInterval(checks);
   failed.signal.throwIfAborted();
@@ -65,11 +72,17 @@ function fitToPool<Tx>(concurrency: number, { transactions: { poolSize, policy }
 
 /** Both libraries give up after a while, so each failure takes a new client. */
 async function read(
-  newClient: () => Client, topics: string[], backlog: Backlog, membership: Membership, applied: Promise<void>,
+  newClient: () => Client,
+  topics: string[],
+  backlog: Backlog,
+  membership: Membership,
+  applied: Promise<void>,
   logger: Logger,
 ): Promise<void> {
   const ended = applied.then(() => 'ended' as const);
-  const logFailure = (error: unknown): void => { logger.warn(`idem: Kafka: ${describe(error)}`); };
+  const logFailure = (error: unknown): void => {
+    logger.warn(`idem: Kafka: ${describe(error)}`);
+  };
   let lastFailure = '';
   for (;;) {
     const client = newClient();
@@ -83,7 +96,7 @@ async function read(
         throw error;
       }
       if (client.isPermanent(error)) {
-        throw new Error(`Kafka: ${describe(error)}`);   // the error itself can hold records
+        throw new Error(`Kafka: ${describe(error)}`); // the error itself can hold records
       }
       if (!(error instanceof MissingTopics) || error.message !== lastFailure) {
         logFailure(error);
@@ -94,10 +107,10 @@ async function read(
       membership.lose();
       await within(STOP_MS, commit().catch(logFailure));
       await within(LEAVE_MS, client.close().catch(logFailure));
-      membership.lose();   // a heartbeat may have come during the commit
+      membership.lose(); // a heartbeat may have come during the commit
       backlog.clear();
     }
-    if (await Promise.race([ended, sleep(PERIOD_MS)]) === 'ended') {
+    if ((await Promise.race([ended, sleep(PERIOD_MS)])) === 'ended') {
       return;
     }
   }
@@ -105,7 +118,10 @@ async function read(
 
 /** Rejects when the client is closing, or when it has to be replaced although it still reads. */
 async function keepCommitting(
-  backlog: Backlog, commit: () => Promise<void>, logFailure: (error: unknown) => void, closing: AbortSignal,
+  backlog: Backlog,
+  commit: () => Promise<void>,
+  logFailure: (error: unknown) => void,
+  closing: AbortSignal,
 ): Promise<never> {
   let failures = 0;
   while (failures < MAX_FAILED_COMMITS) {

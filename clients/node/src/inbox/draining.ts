@@ -22,7 +22,15 @@ export class DrainCheck {
   /** For messages of one topic that are about to be held.  Throws Draining if they should wait instead. */
   async beforeHolding(sql: Sql, topic: string, messages: Message[]): Promise<void> {
     this.#mayAsk ||= await mayAskIfDraining(sql);
-    if (this.#mayAsk && await isDraining(sql, this.consumer, topic, messages.map(({ key }) => key))) {
+    if (
+      this.#mayAsk &&
+      (await isDraining(
+        sql,
+        this.consumer,
+        topic,
+        messages.map(({ key }) => key),
+      ))
+    ) {
       throw new Draining();
     }
   }

@@ -5,7 +5,7 @@ import type { Logger } from '../common/policy.js';
 import { safeToLog } from '../common/safe-to-log.js';
 import type { Message } from './message.js';
 
-const LOGGED_TYPES = 100;   // for each consumer, since a producer could make up any number
+const LOGGED_TYPES = 100; // for each consumer, since a producer could make up any number
 const EXAMPLE = "{ 'order-placed': credit, 'order-cancelled': debit }";
 
 /**
@@ -97,8 +97,12 @@ export class Handlers<Tx> {
       return effect(tx, message);
     }
     if (this.isOfOtherType(message) && !this.skips(message)) {
-      throw safeToLog(new RangeError(`the type ${quotedTypeOf(message)} has no effect and is not in ignoredTypes: `
-        + 'add it to the mapping, and requeue this letter'));
+      throw safeToLog(
+        new RangeError(
+          `the type ${quotedTypeOf(message)} has no effect and is not in ignoredTypes: ` +
+            'add it to the mapping, and requeue this letter',
+        ),
+      );
     }
     throw new Misuse("a callback has changed a message's ce_type");
   }

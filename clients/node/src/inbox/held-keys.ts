@@ -4,7 +4,7 @@ import { createHash } from 'node:crypto';
 import type { Logger } from '../common/policy.js';
 import type { Message } from './message.js';
 
-const MAX_KEYS = 10_000;   // beyond which the oldest is forgotten
+const MAX_KEYS = 10_000; // beyond which the oldest is forgotten
 
 export class HeldKeys {
   readonly #logged = new Set<string>();
@@ -21,8 +21,10 @@ export class HeldKeys {
       this.#logged.delete(oldest);
     }
     this.#logged.add(digest);
-    this.logger.warn(`idem: ${String(message)}: held behind a dead letter of its key; `
-      + 'further held messages of that key are not logged');
+    this.logger.warn(
+      `idem: ${String(message)}: held behind a dead letter of its key; ` +
+        'further held messages of that key are not logged',
+    );
   }
 
   /** For a message from Kafka, which shows that its key is free again. */
@@ -35,5 +37,8 @@ export class HeldKeys {
 
 /** A key can be large.  A topic's name has no slash. */
 function digestOf({ topic, key }: Message): string {
-  return createHash('sha256').update(`${topic}/`).update(key ?? '').digest('base64');
+  return createHash('sha256')
+    .update(`${topic}/`)
+    .update(key ?? '')
+    .digest('base64');
 }

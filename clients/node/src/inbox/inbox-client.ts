@@ -167,17 +167,19 @@ export interface InboxClient extends Inbox {
  *
  * @category Consumers
  */
-export type CreateConsumer = () => {
-  /** A method of KafkaJS's consumer. */
-  connect: unknown;
-  /** A method of KafkaJS's consumer. */
-  run: unknown;
-} | {
-  /** A method of Platformatic's consumer. */
-  consume: unknown;
-  /** A method of Platformatic's consumer. */
-  close: unknown;
-};
+export type CreateConsumer = () =>
+  | {
+      /** A method of KafkaJS's consumer. */
+      connect: unknown;
+      /** A method of KafkaJS's consumer. */
+      run: unknown;
+    }
+  | {
+      /** A method of Platformatic's consumer. */
+      consume: unknown;
+      /** A method of Platformatic's consumer. */
+      close: unknown;
+    };
 
 /**
  * The options of {@link Inbox.consume}.

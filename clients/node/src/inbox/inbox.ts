@@ -24,7 +24,10 @@ export interface TestAccess {
 export const testAccess = new WeakMap<Inbox, TestAccess>();
 
 export function defineInbox<Tx>(
-  transactions: Transactions<Tx>, consumer: string, effects: Effects<Tx>, options: InboxOptions,
+  transactions: Transactions<Tx>,
+  consumer: string,
+  effects: Effects<Tx>,
+  options: InboxOptions,
 ): InboxClient {
   const handlers = new Handlers(effects, options.eventType, options.ignoredTypes);
   if (options.eventId !== undefined && typeof options.eventId !== 'function') {
@@ -48,7 +51,8 @@ export function defineInbox<Tx>(
       if (waitMs > 0) {
         await sleep(waitMs);
       }
-      if (blocked) {   // the caller's loop can't take the letter meanwhile
+      if (blocked) {
+        // the caller's loop can't take the letter meanwhile
         await handleRequeued(new OwnLetters(() => [blocked.topic], transactions.policy));
       }
     }
@@ -85,7 +89,9 @@ export function defineInbox<Tx>(
     status() {
       return monitors.length > 0 ? monitors.map((one) => one.status()).reduce(worseOf) : statusOf('stopped', createdAt);
     },
-    handle: async (record) => { await handleBatch([record]); },
+    handle: async (record) => {
+      await handleBatch([record]);
+    },
     handleBatch,
     handleRequeued: () => handleRequeued(letters),
   };

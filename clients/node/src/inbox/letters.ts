@@ -30,7 +30,10 @@ export class OwnLetters {
   #forgetAt = 0;
 
   /** topics gives null for all. */
-  constructor(private readonly topics: () => string[] | null, private readonly policy: Policy) {}
+  constructor(
+    private readonly topics: () => string[] | null,
+    private readonly policy: Policy,
+  ) {}
 
   /** From a blocked letter until the end of a round that has had none. */
   get hasBlocked(): boolean {
@@ -93,14 +96,18 @@ export class OwnLetters {
 
   #passOver(letter: Message, consumer: string): void {
     if (!this.#mayTakeFrom) {
-      this.policy.warnOnce(`a requeued letter of ${consumer} has another topic or ce_type, and holds up the others `
-        + "until its own inbox takes it: update idem's SQL, and run idem.grant_rights again");
+      this.policy.warnOnce(
+        `a requeued letter of ${consumer} has another topic or ce_type, and holds up the others ` +
+          "until its own inbox takes it: update idem's SQL, and run idem.grant_rights again",
+      );
       return;
     }
     if (this.#passedOver.length === 0) {
       this.#forgetAt = performance.now() + PASS_OVER_MS;
-      this.policy.logger.warn(`idem: ${String(letter)} has another ce_type; `
-        + `it stays requeued, like all such letters, for another inbox named ${consumer}`);
+      this.policy.logger.warn(
+        `idem: ${String(letter)} has another ce_type; ` +
+          `it stays requeued, like all such letters, for another inbox named ${consumer}`,
+      );
     }
     this.#passedOver.push(letter.eventId);
   }

@@ -122,8 +122,10 @@ function bufferOf(part: Bytes): Buffer | null {
     return null;
   }
   if (typeof part !== 'string' && !(part instanceof Uint8Array)) {
-    throw new Misuse("give a record's key, value and headers as bytes, without a deserializer "
-      + '(in NestJS, with parser: { keepBinary: true })');
+    throw new Misuse(
+      "give a record's key, value and headers as bytes, without a deserializer " +
+        '(in NestJS, with parser: { keepBinary: true })',
+    );
   }
   return Buffer.from(part);
 }

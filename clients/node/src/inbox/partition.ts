@@ -12,7 +12,7 @@ import { Queue } from './steps.js';
 const BYTES_PER_MESSAGE = 1000;
 /** How long a revoked partition keeps its messages.  Much later, the inbox would not know them as duplicates. */
 const KEEP_MS = 60_000;
-const BLOCKED_MS = 5000;   // in which no try has finished a message
+const BLOCKED_MS = 5000; // in which no try has finished a message
 
 export interface TopicPartition {
   topic: string;

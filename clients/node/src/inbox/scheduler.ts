@@ -6,7 +6,7 @@ import type { Partition } from './partition.js';
 import type { Monitor } from './status.js';
 import type { InboxSteps, Retries, Step } from './steps.js';
 
-const PERIOD_MS = 1000;   // between two checks for requeued letters
+const PERIOD_MS = 1000; // between two checks for requeued letters
 const LETTERS = 'letters';
 
 export class Scheduler<Tx> {
@@ -28,12 +28,17 @@ export class Scheduler<Tx> {
   async run(ending: AbortSignal, fail: (error: unknown) => void): Promise<void> {
     const { backlog } = this;
     const start = (label: string, task: Promise<void>): void => {
-      this.#running.set(label, task.catch(fail).then(() => {
-        this.#running.delete(label);
-        backlog.wake();
-      }));
+      this.#running.set(
+        label,
+        task.catch(fail).then(() => {
+          this.#running.delete(label);
+          backlog.wake();
+        }),
+      );
     };
-    ending.addEventListener('abort', () => { backlog.wake(); });
+    ending.addEventListener('abort', () => {
+      backlog.wake();
+    });
     while (!ending.aborted) {
       const partition = backlog.next(this.#running);
       const lettersDue = this.#running.has(LETTERS) ? Infinity : this.#lettersDue;
@@ -85,7 +90,7 @@ export class Scheduler<Tx> {
   async #applyLetter(): Promise<boolean> {
     const { letters } = this;
     const retries = this.#letterRetries;
-    retries.wasLockedOut ||= letters.hasBlocked;   // so that the next round can log who blocks it
+    retries.wasLockedOut ||= letters.hasBlocked; // so that the next round can log who blocks it
     this.monitor.beginStep(retries);
     const step = await this.steps.stepRequeued(retries, letters);
     this.#endStep(retries, step);
@@ -95,7 +100,7 @@ export class Scheduler<Tx> {
     } else if (retries.letter) {
       letters.goOnAfter(retries.letter);
       if (step.isContended && letters.passOverBlocked(retries.letter)) {
-        retries.uncounted = undefined;   // if it was the count that waited, the next round repeats the attempt
+        retries.uncounted = undefined; // if it was the count that waited, the next round repeats the attempt
         hasMore = true;
       }
     }
@@ -104,8 +109,12 @@ export class Scheduler<Tx> {
   }
 
   #canPartitionGoOn(): boolean {
-    return this.backlog.assignedPartitions().some(({ hasWork, isDraining, due, label }) =>
-      hasWork && !isDraining && due <= performance.now() && !this.#running.has(label));
+    return this.backlog
+      .assignedPartitions()
+      .some(
+        ({ hasWork, isDraining, due, label }) =>
+          hasWork && !isDraining && due <= performance.now() && !this.#running.has(label),
+      );
   }
 
   #endStep(queue: Retries, step: Step): void {

@@ -36,14 +36,16 @@ interface LetterRow {
 /** Stores the ids, and tells which messages are to be applied. */
 export async function apply(sql: Sql, consumer: string, messages: Message[]): Promise<Outcome[]> {
   const ids = messages.map(({ eventId }) => base64Of(eventId));
-  const { fresh } = only(ids.length === 1
-    ? await sql<{ fresh: string }>`
+  const { fresh } = only(
+    ids.length === 1
+      ? await sql<{ fresh: string }>`
       SELECT json_build_array(inbox_apply(${consumer}::text, decode(${ids[0] ?? null}, 'base64')))::text AS fresh`
-    : await sql<{ fresh: string }>`
+      : await sql<{ fresh: string }>`
       SELECT to_json(inbox_apply_many(${consumer}::text,
         ARRAY(SELECT decode(jsonb_array_elements_text(${JSON.stringify(ids)}::text::jsonb), 'base64'))
-      ))::text AS fresh`);
-  return (JSON.parse(fresh) as boolean[]).map((isNew) => isNew ? 'applied' : 'duplicate');
+      ))::text AS fresh`,
+  );
+  return (JSON.parse(fresh) as boolean[]).map((isNew) => (isNew ? 'applied' : 'duplicate'));
 }
 
 /** Like apply, but a message whose key has an open letter is 'dead', and must be passed to hold. */
@@ -51,29 +53,35 @@ export async function applyOrdered(sql: Sql, consumer: string, messages: Message
   const ids = JSON.stringify(messages.map(({ eventId }) => base64Of(eventId)));
   const topics = JSON.stringify(messages.map(({ topic }) => topic));
   const keys = JSON.stringify(messages.map(({ key }) => base64Of(key)));
-  const row = only(await sql<{ answers: string }>`
+  const row = only(
+    await sql<{ answers: string }>`
     SELECT to_json(inbox_apply_ordered(${consumer}::text,
       ARRAY(SELECT decode(jsonb_array_elements_text(${ids}::text::jsonb), 'base64')),
       ARRAY(SELECT jsonb_array_elements_text(${topics}::text::jsonb)),
       ARRAY(SELECT decode(jsonb_array_elements_text(${keys}::text::jsonb), 'base64'))
-    ))::text AS answers`);
+    ))::text AS answers`,
+  );
   const answers = JSON.parse(row.answers) as (keyof typeof ORDERED_OUTCOMES)[];
   return answers.map((answer) => ORDERED_OUTCOMES[answer]);
 }
 
 /** Older SQL lacks the function, and older grants lack the right. */
 export async function mayAskIfDraining(sql: Sql): Promise<boolean> {
-  const { may } = only(await sql<{ may: string | null }>`
-    SELECT has_function_privilege(to_regprocedure('inbox_is_draining(text, text, bytea[])'), 'EXECUTE')::text AS may`);
+  const { may } = only(
+    await sql<{ may: string | null }>`
+    SELECT has_function_privilege(to_regprocedure('inbox_is_draining(text, text, bytea[])'), 'EXECUTE')::text AS may`,
+  );
   return may === 'true';
 }
 
 /** Whether the held letters of one of these keys are being applied. */
 export async function isDraining(sql: Sql, consumer: string, topic: string, keys: Message['key'][]): Promise<boolean> {
-  const { answer } = only(await sql<{ answer: string }>`
+  const { answer } = only(
+    await sql<{ answer: string }>`
     SELECT inbox_is_draining(${consumer}::text, ${topic}::text,
       ARRAY(SELECT decode(jsonb_array_elements_text(${JSON.stringify(keys.map(base64Of))}::text::jsonb), 'base64'))
-    )::text AS answer`);
+    )::text AS answer`,
+  );
   return answer === 'true';
 }
 
@@ -90,10 +98,14 @@ export async function hold(sql: Sql, consumer: string, message: Message, mask: r
 
 /** Counts an attempt.  Gives the milliseconds until the next, or undefined for a dead letter. */
 export async function fail(
-  sql: Sql, consumer: string, { message, error, maxAttempts }: Failure, mask: readonly string[],
+  sql: Sql,
+  consumer: string,
+  { message, error, maxAttempts }: Failure,
+  mask: readonly string[],
 ): Promise<number | undefined> {
   const headers = JSON.stringify(message.headers.flat().map(base64Of));
-  const { seconds } = only(await sql<{ seconds: string | null }>`
+  const { seconds } = only(
+    await sql<{ seconds: string | null }>`
     SELECT extract(epoch FROM (inbox_fail(
       ${consumer}::text, ${message.topic}::text, ${String(message.partition)}::text::integer,
       ${String(message.offset)}::text::bigint, ${reasonOf(error)}::text,
@@ -102,7 +114,8 @@ export async function fail(
       ARRAY(SELECT decode(jsonb_array_elements_text(${headers}::text::jsonb), 'base64')),
       ${String(maxAttempts)}::text::integer,
       ARRAY(SELECT jsonb_array_elements_text(${JSON.stringify(mask)}::text::jsonb))
-    )).retry_after)::text AS seconds`);
+    )).retry_after)::text AS seconds`,
+  );
   return seconds === null ? undefined : 1000 * Number(seconds);
 }
 
@@ -116,14 +129,19 @@ export async function take(sql: Sql, consumer: string): Promise<Message | undefi
 
 /** Older SQL lacks the function, and older grants lack the right. */
 export async function mayTakeFrom(sql: Sql): Promise<boolean> {
-  const { may } = only(await sql<{ may: string | null }>`
-    SELECT has_function_privilege(to_regprocedure('inbox_take_from(text, text[], bytea[])'), 'EXECUTE')::text AS may`);
+  const { may } = only(
+    await sql<{ may: string | null }>`
+    SELECT has_function_privilege(to_regprocedure('inbox_take_from(text, text[], bytea[])'), 'EXECUTE')::text AS may`,
+  );
   return may === 'true';
 }
 
 /** With null as topics, it takes letters of all. */
 export async function takeFrom(
-  sql: Sql, consumer: string, topics: string[] | null, exceptIds: Message['eventId'][],
+  sql: Sql,
+  consumer: string,
+  topics: string[] | null,
+  exceptIds: Message['eventId'][],
 ): Promise<Message | undefined> {
   const ids = JSON.stringify(exceptIds.map(base64Of));
   const [row] = await sql<LetterRow>`
@@ -137,15 +155,21 @@ export async function takeFrom(
 }
 
 export async function mayTakeAfter(sql: Sql): Promise<boolean> {
-  const { may } = only(await sql<{ may: string | null }>`
+  const { may } = only(
+    await sql<{ may: string | null }>`
     SELECT has_function_privilege(
-      to_regprocedure('inbox_take_after(text, text[], bytea[], text, integer)'), 'EXECUTE')::text AS may`);
+      to_regprocedure('inbox_take_after(text, text[], bytea[], text, integer)'), 'EXECUTE')::text AS may`,
+  );
   return may === 'true';
 }
 
 /** Like takeFrom, but it begins with the partition after that of last, and wraps around. */
 export async function takeAfter(
-  sql: Sql, consumer: string, topics: string[] | null, exceptIds: Message['eventId'][], last: Message,
+  sql: Sql,
+  consumer: string,
+  topics: string[] | null,
+  exceptIds: Message['eventId'][],
+  last: Message,
 ): Promise<Message | undefined> {
   const ids = JSON.stringify(exceptIds.map(base64Of));
   const [row] = await sql<LetterRow>`
@@ -160,9 +184,10 @@ export async function takeAfter(
 }
 
 function letterOf(row: LetterRow): Message {
-  const [eventId, key, value, ...flat] = (JSON.parse(row.parts) as (string | null)[])
-    .map((part) => part === null ? null : Buffer.from(part, 'base64'));
-  const headers = flat.flatMap((name, index) => index % 2 === 0 ? [[name, flat[index + 1]] as const] : []);
+  const [eventId, key, value, ...flat] = (JSON.parse(row.parts) as (string | null)[]).map((part) =>
+    part === null ? null : Buffer.from(part, 'base64'),
+  );
+  const headers = flat.flatMap((name, index) => (index % 2 === 0 ? [[name, flat[index + 1]] as const] : []));
   const { topic, partition, offset } = row;
   return new Message({ topic, partition: Number(partition), offset, eventId, key, value, headers });
 }

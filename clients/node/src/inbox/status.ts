@@ -5,7 +5,7 @@ import type { Message } from './message.js';
 import { Queue, type Retries, type Step } from './steps.js';
 
 const SLOW_MS = 60_000;
-const SILENCE_MS = 45_000;   // without a heartbeat; it is Kafka's default session timeout
+const SILENCE_MS = 45_000; // without a heartbeat; it is Kafka's default session timeout
 const STATES = ['stopped', 'stalled', 'waiting_for_database', 'waiting_for_kafka', 'retrying', 'working'] as const;
 
 /**
@@ -124,8 +124,10 @@ export class Monitor {
     for (const [{ inEffect }, step] of this.#open) {
       if (minutesOf(step) > step.loggedMinutes) {
         step.loggedMinutes = minutesOf(step);
-        this.logger.warn(`idem: ${String(inEffect ?? step.first ?? 'requeued letters')}: still `
-          + `${inEffect ? 'in the effect' : 'waiting for the database'} after ${String(step.loggedMinutes)} min`);
+        this.logger.warn(
+          `idem: ${String(inEffect ?? step.first ?? 'requeued letters')}: still ` +
+            `${inEffect ? 'in the effect' : 'waiting for the database'} after ${String(step.loggedMinutes)} min`,
+        );
       }
     }
   }

@@ -20,10 +20,10 @@ import { ForeignLetter, type OwnLetters } from './letters.js';
 import type { Message } from './message.js';
 import { apply, applyOrdered, fail, type Failure, hold, type Outcome, take } from './statements.js';
 
-const DOUBTFUL_ATTEMPTS = 20;   // about 15 minutes of backoff
-const CANNOT_HOLD = 'ID008';    // a mask would change a message that has to wait
-const HOLD_MS = 2000;           // between two tries of such a message, or of one that another transaction has locked
-const DRAIN_MS = 500;           // between two tries of a message whose key's letters are being applied
+const DOUBTFUL_ATTEMPTS = 20; // about 15 minutes of backoff
+const CANNOT_HOLD = 'ID008'; // a mask would change a message that has to wait
+const HOLD_MS = 2000; // between two tries of such a message, or of one that another transaction has locked
+const DRAIN_MS = 500; // between two tries of a message whose key's letters are being applied
 const LAZY_QUERY = 'a query of Prisma or Drizzle runs only if it is awaited or returned';
 
 /** What one step leaves for the next, and shows while it is open. */
@@ -117,12 +117,15 @@ export class InboxSteps<Tx> {
       const batch = [message];
       this.#identify(batch);
       const recorded = await this.#record(sql, batch, this.options.ordered);
-      if (recorded.some(([, outcome]) => outcome === 'dead')) {   // the rollback removes the held letter
+      if (recorded.some(([, outcome]) => outcome === 'dead')) {
+        // the rollback removes the held letter
         throw new Error(`${String(message)} would be held, because its key has a dead letter`);
       }
       return recorded;
     };
-    const { done } = await this.#attempt({ uncounted: undefined }, identifyAndRecord, (error) => { throw error; });
+    const { done } = await this.#attempt({ uncounted: undefined }, identifyAndRecord, (error) => {
+      throw error;
+    });
     const [, outcome] = only(done);
     return outcome;
   }
@@ -135,8 +138,8 @@ export class InboxSteps<Tx> {
       return step;
     } catch (error) {
       const isContended = CONTENTION.test(sqlstateOf(error));
-      const subject = isContended && retries.letter
-        ? `requeued ${String(retries.letter)}` : String(first ?? 'requeued letters');
+      const subject =
+        isContended && retries.letter ? `requeued ${String(retries.letter)}` : String(first ?? 'requeued letters');
       retries.wasLockedOut = error instanceof LockedOut;
       if (classify(error) !== 'transient' && classify(error) !== 'doubtful') {
         logger.error(`idem: ${subject}: ${nameOf(error)}; giving up\n${redacted(error)}`);
@@ -172,8 +175,10 @@ export class InboxSteps<Tx> {
         return NOTHING_DONE;
       }
       if (sqlstateOf(error) === CANNOT_HOLD) {
-        logger.warn(`idem: ${String(first)}: its partition waits until the dead letter of its key is applied or `
-          + 'discarded, because the mask keeps it from being held');
+        logger.warn(
+          `idem: ${String(first)}: its partition waits until the dead letter of its key is applied or ` +
+            'discarded, because the mask keeps it from being held',
+        );
         return { done: [], waitMs: HOLD_MS, blocked: first };
       }
       this.#noteFailure(queue, first, error);
@@ -185,7 +190,7 @@ export class InboxSteps<Tx> {
     const { eventId } = this.options;
     for (const [index, message] of batch.entries()) {
       if (eventId && !this.handlers.skips(message)) {
-        batch[index] = withId(message, null);   // for its letter, if the function throws
+        batch[index] = withId(message, null); // for its letter, if the function throws
         batch[index] = identified(message, eventId);
       }
     }
@@ -201,11 +206,12 @@ export class InboxSteps<Tx> {
       if (!letter) {
         return [];
       }
-      if (isOfOtherType(letter)) {   // skipping would settle it as applied
+      if (isOfOtherType(letter)) {
+        // skipping would settle it as applied
         throw safeToLog(new SyntaxError('the letter has another ce_type'));
       }
       const message = eventId ? identifiedLetter(letter, eventId) : letter;
-      return this.#record(this.#bounded(sql, retries), [message]);   // its turn has come
+      return this.#record(this.#bounded(sql, retries), [message]); // its turn has come
     };
     return this.#attempt(retries, takeAndRecord, (error) => {
       if (error instanceof ForeignLetter) {
@@ -225,7 +231,9 @@ export class InboxSteps<Tx> {
 
   /** One transaction, in which record stores the ids, and the effect runs for those that are new. */
   async #attempt(
-    retries: Retries, record: (sql: Sql) => Promise<Step['done']>, onRollback: (error: unknown) => Step,
+    retries: Retries,
+    record: (sql: Sql) => Promise<Step['done']>,
+    onRollback: (error: unknown) => Step,
   ): Promise<Step> {
     let started: { tx: Transaction<Tx>; fresh: Message[] } | undefined;
     try {
@@ -237,10 +245,12 @@ export class InboxSteps<Tx> {
       });
       return { done: committed, waitMs: 0 };
     } catch (error) {
-      if (this.caller === 'deliver') {   // which leaves no letter, not even after an early commit
+      if (this.caller === 'deliver') {
+        // which leaves no letter, not even after an early commit
         return onRollback(error);
       }
-      if (started?.tx.committedEarly) {   // with their ids, so no redelivery would show that effects are missing
+      if (started?.tx.committedEarly) {
+        // with their ids, so no redelivery would show that effects are missing
         for (const message of started.fresh) {
           // As a transient fault, its failure would have the batch repeated, as duplicates.
           await this.#fail({ message, error, maxAttempts: 1 }).catch((another: unknown) => {
@@ -278,9 +288,14 @@ export class InboxSteps<Tx> {
 
   async #runEffects(tx: Transaction<Tx>, messages: Message[], retries: Retries): Promise<void> {
     if (messages.length > 0) {
-      const { consumer, handlers, transactions: { policy } } = this;
+      const {
+        consumer,
+        handlers,
+        transactions: { policy },
+      } = this;
       await tx.callEach(async (handle, message) => {
-        if (this.transactions.isAbandoned) {   // the last effect of this batch need not have noticed
+        if (this.transactions.isAbandoned) {
+          // the last effect of this batch need not have noticed
           throw new Unavailable('the consumer has stopped');
         }
         retries.inEffect = message;
@@ -316,13 +331,17 @@ export class InboxSteps<Tx> {
     }
     const wanted = messages.filter((message) => !handlers.skips(message));
     const outcomes = await (ordered ? applyOrdered : apply)(sql, consumer, wanted);
-    await this.#hold(sql, wanted.filter((_, index) => outcomes[index] === 'dead'));
+    await this.#hold(
+      sql,
+      wanted.filter((_, index) => outcomes[index] === 'dead'),
+    );
     const byMessage = new Map(wanted.map((message, index) => [message, outcomes[index]]));
     return messages.map((message) => [message, byMessage.get(message) ?? 'skipped']);
   }
 
   async #hold(sql: Sql, messages: Message[]): Promise<void> {
-    if (messages[0] && this.caller === 'consume') {   // whose batches have one topic
+    if (messages[0] && this.caller === 'consume') {
+      // whose batches have one topic
       await this.#drainCheck.beforeHolding(sql, messages[0].topic, messages);
     }
     for (const message of messages) {
@@ -339,7 +358,8 @@ export class InboxSteps<Tx> {
   /** Without retries there is no second try, so it waits as long as the application allows. */
   async #fail(failure: Failure, retries?: Retries): Promise<number | undefined> {
     const waitMs = await this.transactions.run(({ sql }) =>
-      fail(retries ? this.#bounded(sql, retries) : sql, this.consumer, failure, this.options.mask ?? []));
+      fail(retries ? this.#bounded(sql, retries) : sql, this.consumer, failure, this.options.mask ?? []),
+    );
     const fate = waitMs === undefined ? 'dead letter' : 'trying again';
     const { message, error } = failure;
     this.transactions.logger.warn(`idem: ${String(message)}: ${nameOf(error)}; ${fate}\n${redacted(error)}`);

@@ -2,7 +2,14 @@
 
 import { causesOf, nameOf } from '../common/faults.js';
 import {
-  awsStatusOf, isRefused, isResponse, isReturnedError, isTimeout, REFUSED, statusOf, TIMED_OUT,
+  awsStatusOf,
+  isRefused,
+  isResponse,
+  isReturnedError,
+  isTimeout,
+  REFUSED,
+  statusOf,
+  TIMED_OUT,
 } from './http.js';
 import { NotSent } from './not-sent.js';
 
@@ -49,7 +56,9 @@ export function answerOfError(error: unknown): NoAnswer {
 /** The name and the kind of failure, but never the message, which may quote the request. */
 function reasonOf(error: unknown): string {
   const name = nameOf(error);
-  const status = causesOf(error).map((cause) => statusOf(cause) ?? awsStatusOf(cause)).find(Boolean);
+  const status = causesOf(error)
+    .map((cause) => statusOf(cause) ?? awsStatusOf(cause))
+    .find(Boolean);
   if (status) {
     return `${isResponse(error) ? '' : `${name}: `}HTTP ${String(status)}`;
   }

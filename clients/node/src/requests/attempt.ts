@@ -7,7 +7,12 @@ import { classify, Misuse, nameOf, sqlstateOf } from '../common/faults.js';
 import { hasGetters, jsonOf } from '../common/json.js';
 import { redacted } from '../common/redaction.js';
 import {
-  checked, type NewResponse, type Response, responseOf, type ResponseRow, Unavailable,
+  checked,
+  type NewResponse,
+  type Response,
+  responseOf,
+  type ResponseRow,
+  Unavailable,
 } from '../common/response.js';
 import { only } from '../transactions/sql.js';
 import type { Transaction } from '../transactions/transaction.js';
@@ -16,9 +21,9 @@ import { type Answer, answerOfError, answerOfResult } from './answer.js';
 import { type Attempt, CALLBACKS_OF_RUN, type ScheduledCallOptions } from './call-options.js';
 import { complete, markUnknown, type Owner, type RecordRow } from './record.js';
 
-export const RETRY_MS = 60_000;   // for which transaction two is repeated
-const LATE_RETRY_MS = 5000;   // between its tries after that, in work
-const OVERRUN_MS = 1000;   // after its deadline, until work logs a send that is still running
+export const RETRY_MS = 60_000; // for which transaction two is repeated
+const LATE_RETRY_MS = 5000; // between its tries after that, in work
+const OVERRUN_MS = 1000; // after its deadline, until work logs a send that is still running
 const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
 const NO_CONTENT: NewResponse = { status: 204, headers: [], body: '' };
 
@@ -138,13 +143,19 @@ export class Attempts<Tx, Context, Result> {
     if (left <= 0) {
       return { reason: 'the deadline passed before the call', unsent: 'never run' };
     }
-    const overrun = this.ending && setTimeout(() => {
-      this.warn(attempt, 'send has outlasted its timeout, and holds a slot until it returns; '
-        + 'pass the remaining time to your client');
-    }, left + OVERRUN_MS);
+    const overrun =
+      this.ending &&
+      setTimeout(() => {
+        this.warn(
+          attempt,
+          'send has outlasted its timeout, and holds a slot until it returns; ' +
+            'pass the remaining time to your client',
+        );
+      }, left + OVERRUN_MS);
     try {
       return this.answerOf(attempt, await this.options.send(attempt, AbortSignal.timeout(left), left));
-    } catch (error) {   // even after a refused connection: an earlier attempt may have charged
+    } catch (error) {
+      // even after a refused connection: an earlier attempt may have charged
       this.warn(attempt, `the error of send: ${redacted(error)}`);
       this.transactions.policy.callErrorHook(error);
       return answerOfError(error);
@@ -166,31 +177,44 @@ export class Attempts<Tx, Context, Result> {
 
   /** Transaction two.  Undefined: the attempt no longer owns the record, or is completed. */
   finish(attempt: Attempt<Context>, answer: Answer<Result>): Promise<Response | undefined> {
-    return this.storeAsOwner(attempt, answer, () => 'result' in answer
-      ? this.#settle(attempt, answer.result)
-      : this.transactions.run((tx) => this.#leaveOpen(tx, attempt, answer.reason)));
+    return this.storeAsOwner(attempt, answer, () =>
+      'result' in answer
+        ? this.#settle(attempt, answer.result)
+        : this.transactions.run((tx) => this.#leaveOpen(tx, attempt, answer.reason)),
+    );
   }
 
   /** Undefined: the attempt no longer owns the record. */
   storeAsOwner<T>(
-    attempt: Attempt<Context>, answer: Answer<Result>, step: () => Promise<T>, isRepeated?: boolean,
+    attempt: Attempt<Context>,
+    answer: Answer<Result>,
+    step: () => Promise<T>,
+    isRepeated?: boolean,
   ): Promise<T | undefined> {
-    return this.retrying(attempt, answer, async () => {
-      try {
-        return await step();
-      } catch (error) {
-        if (!isSuperseded(error)) {
-          throw error;
+    return this.retrying(
+      attempt,
+      answer,
+      async () => {
+        try {
+          return await step();
+        } catch (error) {
+          if (!isSuperseded(error)) {
+            throw error;
+          }
+          this.warn(attempt, 'the attempt was superseded');
+          return undefined;
         }
-        this.warn(attempt, 'the attempt was superseded');
-        return undefined;
-      }
-    }, isRepeated);
+      },
+      isRepeated,
+    );
   }
 
   /** Repeats a transaction after transient faults, if it carries what only this process knows. */
   async retrying<T>(
-    attempt: Attempt<Context>, answer: Answer<Result>, step: () => Promise<T>, isRepeated = 'result' in answer,
+    attempt: Attempt<Context>,
+    answer: Answer<Result>,
+    step: () => Promise<T>,
+    isRepeated = 'result' in answer,
   ): Promise<T> {
     try {
       return await (isRepeated ? this.#repeat(attempt, step) : step());
@@ -219,7 +243,8 @@ export class Attempts<Tx, Context, Result> {
 
   logLoss({ resourceId }: Attempt<Context>, cause: string): void {
     this.transactions.logger.error(
-      `idem: ${this.operation} ${resourceId}: ${cause}; the call had a definite result, which may be lost`);
+      `idem: ${this.operation} ${resourceId}: ${cause}; the call had a definite result, which may be lost`,
+    );
   }
 
   warn({ resourceId }: Attempt<Context>, text: string): void {
@@ -248,7 +273,7 @@ export class Attempts<Tx, Context, Result> {
     const given = this.options.respond ? await this.options.respond(attempt, result) : NO_CONTENT;
     const response = checked('respond', given);
     return this.transactions.run(async (tx) => {
-      const stored = await complete(tx.sql, ownerOf(attempt), response);   // first: it fences stale attempts
+      const stored = await complete(tx.sql, ownerOf(attempt), response); // first: it fences stale attempts
       if (this.options.settle) {
         await tx.call(this.options.settle, attempt, result);
       }
@@ -262,9 +287,13 @@ export class Attempts<Tx, Context, Result> {
       return this.markUnknown(tx, attempt, reason);
     }
     const owner = ownerOf(attempt);
-    return responseOf(only(await tx.sql<ResponseRow>`
+    return responseOf(
+      only(
+        await tx.sql<ResponseRow>`
       SELECT status::text, headers::text, encode(body, 'base64') AS body
       FROM idem_yield(${owner.principal}::text, ${owner.key}::text, ${owner.attempt}::text::bigint,
-        ${this.backoff}::text::interval)`));
+        ${this.backoff}::text::interval)`,
+      ),
+    );
   }
 }

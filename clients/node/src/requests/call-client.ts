@@ -138,14 +138,22 @@ export interface ScheduledCall<Tx, Context, Result> extends Omit<Call<Context, R
    * });
    * ```
    */
-  schedule(tx: Tx, principal: Id, key: Id, ...rest: ContextAnd<Context, {
-    /**
-     * How long to wait before the call is due, up to 100 years.
-     *
-     * @defaultValue None, so that it is due at the commit.
-     */
-    delay?: Duration;
-  }>): Promise<boolean>;
+  schedule(
+    tx: Tx,
+    principal: Id,
+    key: Id,
+    ...rest: ContextAnd<
+      Context,
+      {
+        /**
+         * How long to wait before the call is due, up to 100 years.
+         *
+         * @defaultValue None, so that it is due at the commit.
+         */
+        delay?: Duration;
+      }
+    >
+  ): Promise<boolean>;
 }
 
 /**

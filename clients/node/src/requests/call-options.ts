@@ -8,7 +8,7 @@ import type { OnceOptions } from './once-options.js';
 export const CALLBACKS_OF_RUN = ['prepare', 'respond', 'settle', 'unknown'] as const;
 
 /** @inline */
-type CallbackOfRun = typeof CALLBACKS_OF_RUN[number];
+type CallbackOfRun = (typeof CALLBACKS_OF_RUN)[number];
 
 /**
  * One attempt to make an external call, as its callbacks get it. Only `number` and `unknownSince` differ between the
@@ -227,5 +227,5 @@ export interface CallOptions<Tx, Context, Result> extends Pick<OnceOptions, 'mod
  *
  * @category Calls
  */
-export type ScheduledCallOptions<Tx, Context, Result> = Omit<CallOptions<Tx, Context, Result>, CallbackOfRun>
-  & Partial<Pick<CallOptions<Tx, Context, Result>, CallbackOfRun>>;
+export type ScheduledCallOptions<Tx, Context, Result> = Omit<CallOptions<Tx, Context, Result>, CallbackOfRun> &
+  Partial<Pick<CallOptions<Tx, Context, Result>, CallbackOfRun>>;

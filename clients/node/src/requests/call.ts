@@ -14,7 +14,9 @@ import { cancel, schedule } from './schedule.js';
 import { work } from './work.js';
 
 export function defineCall<Tx, Context extends object, Result>(
-  transactions: Transactions<Tx>, operation: string, options: ScheduledCallOptions<Tx, Context, Result>,
+  transactions: Transactions<Tx>,
+  operation: string,
+  options: ScheduledCallOptions<Tx, Context, Result>,
 ): Call<Context, Result> & CallClient<Tx, Context, Result> {
   const attempts = new Attempts(transactions, operation, options);
   const { mode, retention } = options;
@@ -52,7 +54,9 @@ export function defineCall<Tx, Context extends object, Result>(
 }
 
 async function run<Tx, Context, Result>(
-  attempts: Attempts<Tx, Context, Result>, request: Request, context: object,
+  attempts: Attempts<Tx, Context, Result>,
+  request: Request,
+  context: object,
 ): Promise<Response> {
   const { options, timeout, dedupWindow, transactions } = attempts;
   const missing = CALLBACKS_OF_RUN.filter((name) => !options[name]);
@@ -89,9 +93,10 @@ async function run<Tx, Context, Result>(
 
   // Another attempt took over, the claim was lost, or a COMMIT that seemed lost was not.  The answer still holds.
   const again = await attempts.retrying(first.attempt, answer, () => transactions.run(claimAndPrepare));
-  const response = 'other' in again ? again.other : await attempts.finish(again.attempt, answer) ?? tryAgain();
+  const response = 'other' in again ? again.other : ((await attempts.finish(again.attempt, answer)) ?? tryAgain());
   const code = codeOf(response);
-  if ('result' in answer && code !== undefined) {   // it is neither stored nor a replay
+  if ('result' in answer && code !== undefined) {
+    // it is neither stored nor a replay
     attempts.logLoss(first.attempt, code);
   }
   return response;

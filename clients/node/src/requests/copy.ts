@@ -8,12 +8,17 @@ export async function copyReason(sql: Sql): Promise<string | null> {
 
 /** Whether the SQL and the grants have idem_copy_reason, and so idem_defer, which both came with 0.7.0. */
 export async function hasCurrentSql(sql: Sql): Promise<boolean> {
-  return only(await sql<{ granted: string | null }>`
+  return (
+    only(
+      await sql<{ granted: string | null }>`
     SELECT has_function_privilege(to_regprocedure('idem_copy_reason()'), 'EXECUTE')::text AS granted`,
-  ).granted === 'true';
+    ).granted === 'true'
+  );
 }
 
 export function adviceForCopy(reason: string): string {
-  return `this database is a copy (${reason}), and the original may have made the calls that are due. `
-    + 'Check them as docs/backups.md says, and then run SELECT idem_resume()';
+  return (
+    `this database is a copy (${reason}), and the original may have made the calls that are due. ` +
+    'Check them as docs/backups.md says, and then run SELECT idem_resume()'
+  );
 }

@@ -9,7 +9,8 @@ export const TIMED_OUT = /TIMEOUT|TIMEDOUT/i;
 
 /** Of a response, or of an error that has a status or a response. */
 export function statusOf(holder: unknown): number | undefined {
-  return [holder, isObject(holder) && holder.response].filter(isObject)
+  return [holder, isObject(holder) && holder.response]
+    .filter(isObject)
     .flatMap(({ status, statusCode }) => [status, statusCode])
     .find((value): value is number => typeof value === 'number' && value >= 100 && value <= 599);
 }
@@ -25,10 +26,12 @@ export function isResponse(result: unknown): boolean {
     return false;
   }
   const { headers, body } = result;
-  return tagOf(result) === 'Response'                     // fetch, ky and undici's fetch
-    || result instanceof IncomingMessage                  // got and node:http
-    || tagOf(headers) === 'AxiosHeaders'
-    || (body instanceof Readable && 'dump' in body);      // undici's request
+  return (
+    tagOf(result) === 'Response' || // fetch, ky and undici's fetch
+    result instanceof IncomingMessage || // got and node:http
+    tagOf(headers) === 'AxiosHeaders' ||
+    (body instanceof Readable && 'dump' in body)
+  ); // undici's request
 }
 
 /** The SDKs of Resend and Supabase never throw, but return this. */
@@ -41,9 +44,11 @@ export function isRefused(error: unknown): boolean {
 }
 
 export function isTimeout(error: unknown): boolean {
-  return layersOf(error).some(({ name, code, isAxiosError, config }) =>
-    [name, code].some((word) => typeof word === 'string' && TIMED_OUT.test(word))
-    || (isAxiosError === true && (code === 'ECONNABORTED' || (code === 'ERR_CANCELED' && hasTimedOut(config)))));
+  return layersOf(error).some(
+    ({ name, code, isAxiosError, config }) =>
+      [name, code].some((word) => typeof word === 'string' && TIMED_OUT.test(word)) ||
+      (isAxiosError === true && (code === 'ECONNABORTED' || (code === 'ERR_CANCELED' && hasTimedOut(config)))),
+  );
 }
 
 /** Stripe has the cause in detail. */

@@ -10,12 +10,15 @@ export class Pace {
   /** On the clock of performance.now(). */
   nextTry = 0;
 
-  #failures = 0;     // since the last answer
-  #pauseMs = 0;      // 0: full speed
-  #unanswered = 0;   // like failures, but with the calls that had failed before
-  #streaks = 0;      // of unanswered calls, since the worker last found nothing due
+  #failures = 0; // since the last answer
+  #pauseMs = 0; // 0: full speed
+  #unanswered = 0; // like failures, but with the calls that had failed before
+  #streaks = 0; // of unanswered calls, since the worker last found nothing due
 
-  constructor(private readonly operation: string, private readonly logger: Logger) {}
+  constructor(
+    private readonly operation: string,
+    private readonly logger: Logger,
+  ) {}
 
   get hasFailures(): boolean {
     return this.#failures > 0;
@@ -46,8 +49,10 @@ export class Pace {
     this.#countUnanswered();
     this.#failures += 1;
     if (this.#failures === FAILURES_TO_SLOW_DOWN) {
-      this.logger.warn(`idem: ${this.operation}: call after call gets no answer; slowing down until one does. `
-        + 'If only some tenants or endpoints fail, see independentFailures');
+      this.logger.warn(
+        `idem: ${this.operation}: call after call gets no answer; slowing down until one does. ` +
+          'If only some tenants or endpoints fail, see independentFailures',
+      );
       this.#pauseFor(FIRST_PAUSE_MS);
     }
   }

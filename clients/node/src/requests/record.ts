@@ -74,7 +74,8 @@ export async function once<Tx>(transactions: Transactions<Tx>, request: Request,
     if (error instanceof NotFinal) {
       return error.response;
     }
-    if (started?.tx.committedEarly) {   // with the claim: after its lease, a retry would write the rows again
+    if (started?.tx.committedEarly) {
+      // with the claim: after its lease, a retry would write the rows again
       const { owner } = started;
       await transactions.run(({ sql }) => markUnknown(sql, owner, 'work ran COMMIT'));
     }
@@ -94,7 +95,8 @@ export async function claim(sql: Sql, request: Request, call: CallTerms): Promis
   const { operation, principal, key, mode = 'exact', requestHash, retention } = request;
   try {
     // OFFSET 0 keeps the planner from computing the hash for each of its uses.
-    return only(await sql<ClaimRow>`
+    return only(
+      await sql<ClaimRow>`
       SELECT outcome, run::text, changed::text, principal, idem_key(key) AS key, attempt::text,
         resource_id::text AS resource, context::text, status::text, headers::text, encode(body, 'base64') AS body
       FROM (
@@ -110,7 +112,8 @@ export async function claim(sql: Sql, request: Request, call: CallTerms): Promis
         call_timeout => ${call.timeout}::text::interval, dedup_window => ${call.dedupWindow}::text::interval,
         also_accept => ARRAY(SELECT decode(jsonb_array_elements_text(${acceptedOf(request)}::text::jsonb), 'base64')),
         context => ${call.context}::text::jsonb || CASE WHEN namespace IS NULL THEN '{}'
-          ELSE jsonb_build_object('call_key', idem_call_key(namespace, principal, key, hash)) END)`);
+          ELSE jsonb_build_object('call_key', idem_call_key(namespace, principal, key, hash)) END)`,
+    );
   } catch (cause) {
     // Prisma drops the column of these two SQLSTATEs.
     if (columnOf(cause) === 'body' || ['22P02', '22003'].includes(sqlstateOf(cause))) {
@@ -125,18 +128,26 @@ export async function claim(sql: Sql, request: Request, call: CallTerms): Promis
 }
 
 export async function complete(sql: Sql, owner: Owner, { status, body, headers }: Response): Promise<Response> {
-  return responseOf(only(await sql<ResponseRow>`
+  return responseOf(
+    only(
+      await sql<ResponseRow>`
     SELECT status::text, headers::text, encode(body, 'base64') AS body
     FROM idem_complete(${owner.principal}::text, ${owner.key}::text, ${owner.attempt}::text::bigint,
       ${String(status)}::text::integer, decode(${base64Of(body)}, 'base64'),
-      ${JSON.stringify(headers)}::text::jsonb)`));
+      ${JSON.stringify(headers)}::text::jsonb)`,
+    ),
+  );
 }
 
 export async function markUnknown(sql: Sql, owner: Owner, reason: string): Promise<Response> {
-  return responseOf(only(await sql<ResponseRow>`
+  return responseOf(
+    only(
+      await sql<ResponseRow>`
     SELECT status::text, headers::text, encode(body, 'base64') AS body
     FROM idem_mark_unknown(${owner.principal}::text, ${owner.key}::text, ${owner.attempt}::text::bigint,
-      ${reason}::text)`));
+      ${reason}::text)`,
+    ),
+  );
 }
 
 /** A NUL or half of a surrogate pair can't reach the server, which checks everything else. */
@@ -162,8 +173,10 @@ function bodyOf({ body, requestHash }: Request): string | null {
     return null;
   }
   if (body instanceof ArrayBuffer || body instanceof ReadableStream) {
-    throw new TypeError('the argument request must be the body as bytes or a string, not an ArrayBuffer or a stream: '
-      + 'of a fetch Request, pass new Uint8Array(await request.arrayBuffer())');
+    throw new TypeError(
+      'the argument request must be the body as bytes or a string, not an ArrayBuffer or a stream: ' +
+        'of a fetch Request, pass new Uint8Array(await request.arrayBuffer())',
+    );
   }
   if (typeof body !== 'string' && !(body instanceof Uint8Array)) {
     throw new TypeError(`the argument request must be the body as bytes or a string, not parsed: ${RAW_BODY}`);

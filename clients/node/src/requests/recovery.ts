@@ -18,7 +18,9 @@ interface UnknownRow extends RecordRow, Listed {
 
 /** It claims one record at a time, so that no lease runs out in a queue. */
 export async function recover<Tx, Context, Result>(
-  attempts: Attempts<Tx, Context, Result>, limit: number, budget: Duration | undefined,
+  attempts: Attempts<Tx, Context, Result>,
+  limit: number,
+  budget: Duration | undefined,
 ): Promise<void> {
   const end = endOf(budget);
   const errors: unknown[] = [];
@@ -29,7 +31,7 @@ export async function recover<Tx, Context, Result>(
   async function lookOnce(sql: Sql): Promise<boolean> {
     if (isCurrent === undefined) {
       isCurrent = await hasCurrentSql(sql);
-      const reason = isCurrent && await copyReason(sql);
+      const reason = isCurrent && (await copyReason(sql));
       if (reason) {
         attempts.transactions.policy.warnOnce(`${attempts.operation} is recovered, although ${adviceForCopy(reason)}`);
       }
@@ -47,7 +49,7 @@ export async function recover<Tx, Context, Result>(
     } catch (cause) {
       note(cause);
       if (!isCurrent) {
-        delete progress.call;   // older SQL can't take its mark back
+        delete progress.call; // older SQL can't take its mark back
       }
       const mayBeCommitted = progress.call !== undefined && classify(cause) === 'transient';
       leftStale += progress.isCommitted || mayBeCommitted ? 0 : 1;
@@ -69,8 +71,11 @@ export async function recover<Tx, Context, Result>(
 
 /** work passes the questions that it has asked so far.  Without them, each record has its turn. */
 export async function reconcile<Tx, Context, Result>(
-  attempts: Attempts<Tx, Context, Result>, ask: Ask<Context, Result>, budget: Duration | undefined,
-  ending?: AbortSignal, questions = new Questions(),
+  attempts: Attempts<Tx, Context, Result>,
+  ask: Ask<Context, Result>,
+  budget: Duration | undefined,
+  ending?: AbortSignal,
+  questions = new Questions(),
 ): Promise<void> {
   const end = endOf(budget);
   const rows = questions.choose(await attempts.transactions.run(({ sql }) => listUnknown(sql, attempts.operation)));
@@ -87,10 +92,11 @@ export async function reconcile<Tx, Context, Result>(
       if ('result' in answer) {
         await attempts.finish(attempt, answer);
       }
-    } catch (cause) {   // the oldest record must not block the others for ever
+    } catch (cause) {
+      // the oldest record must not block the others for ever
       errors.push(errorOfResource(attempt.resourceId, cause));
       if (classify(cause) === 'transient') {
-        break;          // the database is away, and each record would wait for it
+        break; // the database is away, and each record would wait for it
       }
     }
     if (performance.now() >= end) {
@@ -119,5 +125,8 @@ function endOf(budget: Duration | undefined): number {
 }
 
 function shuffled<Row>(rows: Row[]): Row[] {
-  return rows.map((row) => ({ row, place: Math.random() })).sort((a, b) => a.place - b.place).map(({ row }) => row);
+  return rows
+    .map((row) => ({ row, place: Math.random() }))
+    .sort((a, b) => a.place - b.place)
+    .map(({ row }) => row);
 }

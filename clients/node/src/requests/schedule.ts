@@ -17,7 +17,9 @@ interface DueCall {
 }
 
 export async function schedule<Tx, Context, Result>(
-  { transactions, operation, options }: Attempts<Tx, Context, Result>, tx: Tx, call: DueCall,
+  { transactions, operation, options }: Attempts<Tx, Context, Result>,
+  tx: Tx,
+  call: DueCall,
 ): Promise<boolean> {
   const { prepare, retention, namespace } = options;
   const sql = await sqlInTransaction(transactions, tx, 'schedule');
@@ -36,12 +38,17 @@ export async function schedule<Tx, Context, Result>(
 }
 
 export async function cancel<Tx, Context, Result>(
-  { transactions, operation }: Attempts<Tx, Context, Result>, tx: Tx, principal: Id, key: Id,
+  { transactions, operation }: Attempts<Tx, Context, Result>,
+  tx: Tx,
+  principal: Id,
+  key: Id,
 ): Promise<Cancellation> {
   const sql = await sqlInTransaction(transactions, tx, 'cancel');
-  return only(await sql<{ outcome: Cancellation }>`
+  return only(
+    await sql<{ outcome: Cancellation }>`
     SELECT idem_unschedule(${textOf('principal', principal)}::text, ${textOf('key', key)}::text, ${operation}::text)
-      AS outcome`).outcome;
+      AS outcome`,
+  ).outcome;
 }
 
 async function sqlInTransaction<Tx>(transactions: Transactions<Tx>, tx: Tx, method: string): Promise<Sql> {

@@ -35,16 +35,19 @@ interface StaleRow extends RecordRow {
  * asked first, in that transaction.
  */
 export async function claimNext<Tx, Context, Result>(
-  attempts: Attempts<Tx, Context, Result>, progress: Progress<Context>, skipped: number,
-  mayClaim: (sql: Sql) => Promise<boolean>, takesNewest?: (sql: Sql) => Promise<boolean>,
+  attempts: Attempts<Tx, Context, Result>,
+  progress: Progress<Context>,
+  skipped: number,
+  mayClaim: (sql: Sql) => Promise<boolean>,
+  takesNewest?: (sql: Sql) => Promise<boolean>,
 ): Promise<void> {
   async function claimOne(sql: Sql): Promise<StaleRow[]> {
-    const isNewest = skipped === 0 && await takesNewest?.(sql);   // only the oldest records can be skipped
+    const isNewest = skipped === 0 && (await takesNewest?.(sql)); // only the oldest records can be skipped
     return isNewest ? claimNewest(sql, attempts.operation) : claimStale(sql, attempts.operation, 1);
   }
 
   async function claim(tx: Transaction<Tx>): Promise<{ attempt: Attempt<Context> } | { other: null }> {
-    const [row] = await mayClaim(tx.sql) ? await claimOne(tx.sql) : [];
+    const [row] = (await mayClaim(tx.sql)) ? await claimOne(tx.sql) : [];
     if (!row) {
       return { other: null };
     }
@@ -58,7 +61,9 @@ export async function claimNext<Tx, Context, Result>(
   }
 
   await skipping(attempts, skipped, async () => {
-    const outcome = await attempts.begin(claim, () => { progress.isCommitted = true; });
+    const outcome = await attempts.begin(claim, () => {
+      progress.isCommitted = true;
+    });
     progress.isCommitted = true;
     if ('attempt' in outcome) {
       progress.call = outcome;
@@ -68,7 +73,10 @@ export async function claimNext<Tx, Context, Result>(
 
 /** hasDefer: whether the SQL has idem_defer.  The backoff of a call that keeps failing grows up to longestBackoff. */
 export async function makeCall<Tx, Context, Result>(
-  attempts: Attempts<Tx, Context, Result>, call: Claimed<Context>, hasDefer: boolean, longestBackoff?: Duration,
+  attempts: Attempts<Tx, Context, Result>,
+  call: Claimed<Context>,
+  hasDefer: boolean,
+  longestBackoff?: Duration,
 ): Promise<Ending> {
   const answer = await attempts.send(call);
   if ('result' in answer) {
@@ -84,10 +92,15 @@ export async function makeCall<Tx, Context, Result>(
     return 'answered';
   }
   const staysDue = answer.unsent !== undefined || attempts.mayRepeat;
-  if (answer.unsent instanceof NotSent || (staysDue && hasDefer)) {   // on older SQL, NotSent has to fail
+  if (answer.unsent instanceof NotSent || (staysDue && hasDefer)) {
+    // on older SQL, NotSent has to fail
     attempts.warn(call.attempt, answer.reason);
     const ending = await attempts.storeAsOwner(
-      call.attempt, answer, () => defer(attempts, call.attempt, answer, longestBackoff), answer.unsent !== undefined);
+      call.attempt,
+      answer,
+      () => defer(attempts, call.attempt, answer, longestBackoff),
+      answer.unsent !== undefined,
+    );
     return ending ?? 'failed';
   }
   await attempts.finish(call.attempt, answer);
@@ -96,7 +109,10 @@ export async function makeCall<Tx, Context, Result>(
 
 /** Without this, the attempt would count towards idem.max_tries, and no metric would show that the call fails. */
 async function deferUnsettled<Tx, Context, Result>(
-  attempts: Attempts<Tx, Context, Result>, attempt: Attempt<Context>, cause: unknown, longestBackoff?: Duration,
+  attempts: Attempts<Tx, Context, Result>,
+  attempt: Attempt<Context>,
+  cause: unknown,
+  longestBackoff?: Duration,
 ): Promise<void> {
   try {
     await defer(attempts, attempt, { reason: `respond or settle failed: ${nameOf(cause)}` }, longestBackoff);
@@ -108,17 +124,22 @@ async function deferUnsettled<Tx, Context, Result>(
 }
 
 function defer<Tx, Context, Result>(
-  attempts: Attempts<Tx, Context, Result>, attempt: Attempt<Context>, answer: NoAnswer, longestBackoff?: Duration,
+  attempts: Attempts<Tx, Context, Result>,
+  attempt: Attempt<Context>,
+  answer: NoAnswer,
+  longestBackoff?: Duration,
 ): Promise<Ending> {
   const { transactions } = attempts;
   const owner = ownerOf(attempt);
   const ownDelay = delayOf(answer, transactions.policy);
   const maxDelay = ownDelay ? null : intervalOf('backoff', longestBackoff);
   return transactions.run(async ({ sql }) => {
-    const { failed } = only(await sql<{ failed: string }>`
+    const { failed } = only(
+      await sql<{ failed: string }>`
       SELECT idem_defer(${owner.principal}::text, ${owner.key}::text, ${owner.attempt}::text::bigint,
         ${answer.reason}::text, ${ownDelay ?? attempts.backoff}::text::interval, ${maxDelay}::text::interval,
-        ${String(answer.unsent !== undefined)}::text::boolean)::text AS failed`);
+        ${String(answer.unsent !== undefined)}::text::boolean)::text AS failed`,
+    );
     return failed === 'true' || attempts.options.independentFailures ? 'failed again' : 'failed';
   });
 }
@@ -154,14 +175,19 @@ function claimNewest(sql: Sql, operation: string): Promise<StaleRow[]> {
 
 /** Whether the SQL and the grants have idem_claim_newest, which came with 0.8.0. */
 export async function canClaimNewest(sql: Sql): Promise<boolean> {
-  return only(await sql<{ granted: string | null }>`
+  return (
+    only(
+      await sql<{ granted: string | null }>`
     SELECT has_function_privilege(to_regprocedure('idem_claim_newest(text)'), 'EXECUTE')::text AS granted`,
-  ).granted === 'true';
+    ).granted === 'true'
+  );
 }
 
 /** A record whose claim was rolled back is the oldest again.  While another session locks it, it is skipped. */
 function skipping<Tx, Context, Result, T>(
-  { transactions, operation }: Attempts<Tx, Context, Result>, records: number, step: () => Promise<T>,
+  { transactions, operation }: Attempts<Tx, Context, Result>,
+  records: number,
+  step: () => Promise<T>,
 ): Promise<T> {
   if (records === 0) {
     return step();
@@ -177,7 +203,9 @@ function skipping<Tx, Context, Result, T>(
 
 /** The attempt that may repeat the call.  Without one, the record is UNKNOWN. */
 async function resume<Tx, Context, Result>(
-  attempts: Attempts<Tx, Context, Result>, tx: Transaction<Tx>, row: StaleRow,
+  attempts: Attempts<Tx, Context, Result>,
+  tx: Transaction<Tx>,
+  row: StaleRow,
 ): Promise<Attempt<Context> | undefined> {
   if (row.run !== 'true') {
     await attempts.callUnknown(tx, row.resource);

@@ -15,18 +15,19 @@ import { Questions } from './questions.js';
 import { reconcile } from './recovery.js';
 import { canClaimNewest, claimNext, type Ending, makeCall, type Progress } from './stale.js';
 
-const IDLE_MS = 500;           // between two claims that find nothing
-const FAULT_MS = 2000;         // after a claim that has failed
-const STOP_MS = 3000;          // for the last claim
+const IDLE_MS = 500; // between two claims that find nothing
+const FAULT_MS = 2000; // after a claim that has failed
+const STOP_MS = 3000; // for the last claim
 const RECONCILE_MS = 60_000;
-const SKIP_MS = 60_000;        // for which records are passed over whose claim has failed
-const MOST_SKIPPED = 1000;     // the limit of idem_claim_stale
-const CLAIMS_IN_BACKLOG = 2;   // at once, since each round trip of a claim waits for the event loop
+const SKIP_MS = 60_000; // for which records are passed over whose claim has failed
+const MOST_SKIPPED = 1000; // the limit of idem_claim_stale
+const CLAIMS_IN_BACKLOG = 2; // at once, since each round trip of a claim waits for the event loop
 const LONGEST_BACKOFF = '10min';
 const HOUR_MS = 3_600_000;
 
 export async function work<Tx, Context, Result>(
-  attempts: Attempts<Tx, Context, Result>, options: WorkOptions<Context, Result>,
+  attempts: Attempts<Tx, Context, Result>,
+  options: WorkOptions<Context, Result>,
 ): Promise<void> {
   if (typeof options !== 'object' || options instanceof AbortSignal) {
     throw new Misuse('the options of work are an object, like { concurrency: 8, signal }');
@@ -40,8 +41,10 @@ export async function work<Tx, Context, Result>(
     throw new Misuse('ask is a function, like (attempt) => bank.status(attempt.callKey)');
   }
   if (attempts.options.independentFailures && attempts.mayRepeat && attempts.dedupWindowMs < HOUR_MS) {
-    attempts.transactions.policy.warnOnce(`${attempts.operation} has independentFailures and a dedupWindow of less `
-      + 'than an hour, so an outage of the provider can make all due calls UNKNOWN');
+    attempts.transactions.policy.warnOnce(
+      `${attempts.operation} has independentFailures and a dedupWindow of less ` +
+        'than an hour, so an outage of the provider can make all due calls UNKNOWN',
+    );
   }
   await new Worker(attempts, concurrency, signal).run(ask);
 }
@@ -64,7 +67,7 @@ class Worker<Tx, Context, Result> {
   #skipped = 0;
   #skipUntil = 0;
   #copyReason: string | null = null;
-  #canClaimNewest = false;   // as far as is known
+  #canClaimNewest = false; // as far as is known
 
   constructor(
     { transactions, operation, options }: Attempts<Tx, Context, Result>,
@@ -84,7 +87,7 @@ class Worker<Tx, Context, Result> {
     const reconciling = ask && this.#keepReconciling(ask).catch(this.#fail);
     await aborted(this.#ending);
     this.#pause.wake();
-    if (!await within(this.#calls.timeoutMs + RETRY_MS, this.#finish(claiming, reconciling))) {
+    if (!(await within(this.#calls.timeoutMs + RETRY_MS, this.#finish(claiming, reconciling)))) {
       // A call that is left open keeps its mark, and is treated like one of a worker that was killed.
       this.#policy.logger.warn(`idem: ${this.#operation}: stopping without waiting any longer for a call`);
       this.#calls.transactions.abandon();
@@ -100,7 +103,9 @@ class Worker<Tx, Context, Result> {
     await Promise.all([...this.#openCalls, reconciling]);
   }
 
-  readonly #fail = (error: unknown): void => { this.#failed.abort(error); };
+  readonly #fail = (error: unknown): void => {
+    this.#failed.abort(error);
+  };
 
   async #keepClaiming(): Promise<void> {
     while (!this.#ending.aborted) {
@@ -109,10 +114,15 @@ class Worker<Tx, Context, Result> {
         await this.#pause.sleep(waitMs);
       } else {
         const progress: Progress<Context> = {};
-        this.#openClaims.set(progress, this.#claim(progress).catch(this.#fail).then(() => {
-          this.#openClaims.delete(progress);
-          this.#pause.wake();
-        }));
+        this.#openClaims.set(
+          progress,
+          this.#claim(progress)
+            .catch(this.#fail)
+            .then(() => {
+              this.#openClaims.delete(progress);
+              this.#pause.wake();
+            }),
+        );
       }
     }
     await Promise.all(this.#openClaims.values());
@@ -120,8 +130,10 @@ class Worker<Tx, Context, Result> {
 
   #hasPlace(): boolean {
     const isSmooth = this.#hasBacklog && this.#skipped === 0 && !this.#pace.hasFailures;
-    return this.#openClaims.size < (isSmooth ? CLAIMS_IN_BACKLOG : 1)
-      && this.#openClaims.size + this.#openCalls.size < this.concurrency;
+    return (
+      this.#openClaims.size < (isSmooth ? CLAIMS_IN_BACKLOG : 1) &&
+      this.#openClaims.size + this.#openCalls.size < this.concurrency
+    );
   }
 
   async #claim(progress: Progress<Context>): Promise<void> {
@@ -130,8 +142,13 @@ class Worker<Tx, Context, Result> {
       this.#skipUntil = performance.now() + SKIP_MS;
     }
     try {
-      await claimNext(this.#claims, progress, this.#skipped,
-        (sql) => this.#mayCall(sql), (sql) => this.#takesNewest(sql));
+      await claimNext(
+        this.#claims,
+        progress,
+        this.#skipped,
+        (sql) => this.#mayCall(sql),
+        (sql) => this.#takesNewest(sql),
+      );
       if (progress.resourceId) {
         this.#nextClaim = 0;
       } else {
@@ -144,10 +161,12 @@ class Worker<Tx, Context, Result> {
     this.#hasBacklog = progress.call !== undefined;
     if (progress.call) {
       this.#pace.noteStart();
-      const open = this.#makeCall(progress.call).catch(this.#fail).then(() => {
-        this.#openCalls.delete(open);
-        this.#pause.wake();
-      });
+      const open = this.#makeCall(progress.call)
+        .catch(this.#fail)
+        .then(() => {
+          this.#openCalls.delete(open);
+          this.#pause.wake();
+        });
       this.#openCalls.add(open);
     }
   }
@@ -168,7 +187,8 @@ class Worker<Tx, Context, Result> {
     }
     this.#handle(error, resourceId);
     const isOfRecord = resourceId !== undefined && !isCommitted && classify(error) !== 'transient';
-    if (isOfRecord && this.#skipped < MOST_SKIPPED && poolSize > 1) {   // skipping takes a second connection
+    if (isOfRecord && this.#skipped < MOST_SKIPPED && poolSize > 1) {
+      // skipping takes a second connection
       this.#skipped += 1;
     } else {
       this.#nextClaim = performance.now() + FAULT_MS;
@@ -191,7 +211,9 @@ class Worker<Tx, Context, Result> {
 
   async #keepReconciling(ask: Ask<Context, Result>): Promise<void> {
     const pause = new Pause();
-    this.#ending.addEventListener('abort', () => { pause.wake(); });
+    this.#ending.addEventListener('abort', () => {
+      pause.wake();
+    });
     while (!this.#ending.aborted) {
       await this.#reconcile(ask);
       await pause.sleep(this.#ending.aborted ? 0 : RECONCILE_MS);
@@ -203,7 +225,8 @@ class Worker<Tx, Context, Result> {
       if (await this.#calls.transactions.run(({ sql }) => this.#mayCall(sql))) {
         await reconcile(this.#calls, ask, undefined, this.#ending, this.#questions);
       }
-    } catch (error) {   // mostly those of ask, which say nothing about the deployment
+    } catch (error) {
+      // mostly those of ask, which say nothing about the deployment
       this.#report(error, this.#operation);
     }
   }
@@ -221,7 +244,8 @@ class Worker<Tx, Context, Result> {
 
   #handle(error: unknown, resourceId: string | undefined): void {
     const subject = resourceId ? `${this.#operation} ${resourceId}` : this.#operation;
-    if (causesOf(error).some((cause) => classify(cause) === 'deployment')) {   // the error of settle is wrapped
+    if (causesOf(error).some((cause) => classify(cause) === 'deployment')) {
+      // the error of settle is wrapped
       this.#policy.logger.error(`idem: ${subject}: ${nameOf(error)}; giving up\n${redacted(error)}`);
       this.#fail(error);
     } else {
@@ -231,7 +255,7 @@ class Worker<Tx, Context, Result> {
 
   #report(error: unknown, subject: string): void {
     if (this.#calls.transactions.isAbandoned) {
-      return;   // work has ended, and has said what it left open
+      return; // work has ended, and has said what it left open
     }
     if (classify(error) === 'transient') {
       this.#policy.logger.warn(`idem: ${subject}: ${nameOf(error)}; trying again`);

@@ -50,19 +50,23 @@ export class BorrowedConnection {
     this.#original = { query: Reflect.get(pooled, 'query'), release: Reflect.get(pooled, 'release') };
     this.#guarded = {
       query: (...parameters: unknown[]) => this.#query(parameters),
-      release: (error?: Error | boolean) => { this.release(error); },
+      release: (error?: Error | boolean) => {
+        this.release(error);
+      },
     };
     Object.assign(pooled, this.#guarded);
     releaseListeners.set(pooled, () => {
-      policy.guardIsOff('the database library bypasses client.release',
-        'a connection may go back to the pool in a transaction');
+      policy.guardIsOff(
+        'the database library bypasses client.release',
+        'a connection may go back to the pool in a transaction',
+      );
       this.#detach();
     });
     this.watchdog = new Watchdog(pool, pooled, () => {
       policy.logger.warn('idem: the database is silent; closing the connection');
       this.abort();
     });
-    this.#listen('prependListener');   // before the client, which would send its next statement
+    this.#listen('prependListener'); // before the client, which would send its next statement
   }
 
   /**
@@ -72,7 +76,7 @@ export class BorrowedConnection {
   confine<Tx>(handle: Tx, replaceClient: ReplaceClient): Tx {
     const client = withMembers(this.#pooled, { ...this.#guarded });
     replaceClient(handle, this.#pooled, client, this.#policy);
-    return handle === this.#pooled ? client as Tx : handle;
+    return handle === this.#pooled ? (client as Tx) : handle;
   }
 
   /** Awaits one of the package's statements, and checks that the library has let it see what the guards need. */
@@ -81,14 +85,18 @@ export class BorrowedConnection {
     try {
       const rows = await send();
       if (!this.#hasSeenStatement) {
-        this.#policy.guardIsOff('the database library bypasses client.query',
-          "a callback's COMMIT, and a statement that comes too late, are not refused");
+        this.#policy.guardIsOff(
+          'the database library bypasses client.query',
+          "a callback's COMMIT, and a statement that comes too late, are not refused",
+        );
       }
       return rows;
     } catch (error) {
       if (this.#serverErrors > errorsBefore && !this.lostBy && !sqlstateOf(error)) {
-        this.#policy.guardIsOff("the database library's errors hide their SQLSTATE",
-          "a bad request, contention and a fault of the deployment can't be told from other errors");
+        this.#policy.guardIsOff(
+          "the database library's errors hide their SQLSTATE",
+          "a bad request, contention and a fault of the deployment can't be told from other errors",
+        );
       }
       throw error;
     }
@@ -97,7 +105,7 @@ export class BorrowedConnection {
   release(error?: Error | boolean): void {
     if (!this.released) {
       this.#detach();
-      this.#pooled.release(error || !this.reusable || this.#inTransaction);   // true closes the connection
+      this.#pooled.release(error || !this.reusable || this.#inTransaction); // true closes the connection
     }
   }
 
@@ -114,7 +122,7 @@ export class BorrowedConnection {
     if (!this.released) {
       this.abort();
       this.release();
-      Object.assign(this.#pooled, this.#guarded);   // the pool would throw at the library's own release
+      Object.assign(this.#pooled, this.#guarded); // the pool would throw at the library's own release
     }
   }
 
@@ -130,14 +138,15 @@ export class BorrowedConnection {
     this.#hasSeenStatement = true;
     const [statement] = parameters as [string | { text?: string; submit?: unknown }];
     try {
-      this.admit?.(typeof statement === 'string' ? statement : statement.text ?? '');
+      this.admit?.(typeof statement === 'string' ? statement : (statement.text ?? ''));
     } catch (error) {
       const callback = parameters.at(-1);
       if (typeof callback === 'function') {
         process.nextTick(callback, error);
         return undefined;
       }
-      if (typeof statement === 'object' && statement.submit) {   // a cursor or a stream, which is no promise
+      if (typeof statement === 'object' && statement.submit) {
+        // a cursor or a stream, which is no promise
         throw error;
       }
       return Promise.reject(error as Error);
@@ -184,7 +193,7 @@ export class BorrowedConnection {
 
 /** The target, but with these members in place of its own. */
 function withMembers<Target extends object>(target: Target, members: object): Target {
-  const owner = (name: string | symbol): object => Object.hasOwn(members, name) ? members : target;
+  const owner = (name: string | symbol): object => (Object.hasOwn(members, name) ? members : target);
   return new Proxy(target, {
     get: (_, name): unknown => Reflect.get(owner(name), name),
     set: (_, name, value) => Reflect.set(owner(name), name, value),

@@ -96,17 +96,21 @@ export interface Database<Tx> {
  */
 export type ReplaceClient = (handle: unknown, pooled: PoolClient, guarded: PoolClient, policy: Policy) => void;
 
-export const OTHER_DRIVERS = 'postgres.js, Bun.SQL and PGlite borrow no connection from a pg.Pool, and so are not '
-  + 'supported: see "Runtimes and drivers" in the README of pg-idem';
+export const OTHER_DRIVERS =
+  'postgres.js, Bun.SQL and PGlite borrow no connection from a pg.Pool, and so are not ' +
+  'supported: see "Runtimes and drivers" in the README of pg-idem';
 
 export function requireDatabase(database: Partial<Database<unknown>> | undefined): void {
   if (typeof database?.transaction !== 'function' || database.pool === undefined) {
-    throw new Misuse('the argument database of createIdem must be fromPg(pool), fromPrisma(prisma, pool) '
-      + `or your own { pool, transaction, query }, not a pool or an ORM's client. ${OTHER_DRIVERS}`);
+    throw new Misuse(
+      'the argument database of createIdem must be fromPg(pool), fromPrisma(prisma, pool) ' +
+        `or your own { pool, transaction, query }, not a pool or an ORM's client. ${OTHER_DRIVERS}`,
+    );
   }
   if (typeof database.pool?.totalCount !== 'number') {
-    throw new Misuse('the pool of fromPg, fromPrisma or your own Database must be a pg.Pool, not a client or a URL. '
-      + OTHER_DRIVERS);
+    throw new Misuse(
+      'the pool of fromPg, fromPrisma or your own Database must be a pg.Pool, not a client or a URL. ' + OTHER_DRIVERS,
+    );
   }
   if (isNative(database.pool)) {
     throw new Misuse('pg-native is not supported: use new pg.Pool(), not new pg.native.Pool()');

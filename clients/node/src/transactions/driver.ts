@@ -52,8 +52,10 @@ export function warnOfMissingParts(pool: Partial<Pool>, client: object, policy: 
     lacks('client.processID', "a database that is silent at a transaction's first statement goes unnoticed");
   }
   if (pipeline) {
-    policy.guardIsOff('the pool has the option pipeline',
-      'a statement that is sent behind a string with COMMIT or ROLLBACK in it commits by itself');
+    policy.guardIsOff(
+      'the pool has the option pipeline',
+      'a statement that is sent behind a string with COMMIT or ROLLBACK in it commits by itself',
+    );
   }
 }
 

@@ -30,11 +30,14 @@ export class Guard {
   constructor(connection: BorrowedConnection, policy: Policy) {
     this.#connection = connection;
     this.#policy = policy;
-    connection.admit = (text) => { this.#admit(text); };
+    connection.admit = (text) => {
+      this.#admit(text);
+    };
     connection.onIdle = () => {
-      if (this.active && !this.endedBy) {   // by a COMMIT or ROLLBACK in the middle of a string
+      if (this.active && !this.endedBy) {
+        // by a COMMIT or ROLLBACK in the middle of a string
         this.endedBy = 'callback';
-        connection.abort();                 // the statements in its queue would commit by themselves
+        connection.abort(); // the statements in its queue would commit by themselves
       }
     };
   }
@@ -95,7 +98,7 @@ export class Guard {
       return safeToLog(new Error(reason));
     }
     const misuse = new Misuse(`a statement came after its transaction had ended, and was not run: ${AWAIT}`);
-    this.#policy.logger.error(`idem: ${misuse.message}`);   // nobody may be waiting for it
+    this.#policy.logger.error(`idem: ${misuse.message}`); // nobody may be waiting for it
     return misuse;
   }
 }

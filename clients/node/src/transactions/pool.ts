@@ -24,7 +24,9 @@ export function observe(pool: Pool, logger: Logger): void {
   }
   observed.add(pool);
   // Without a listener, a restart of the server ends the process.
-  pool.on('error', (error) => { logger.warn(`idem: an idle connection was lost: ${nameOf(error)}`); });
+  pool.on('error', (error) => {
+    logger.warn(`idem: an idle connection was lost: ${nameOf(error)}`);
+  });
   pool.on('release', (_, client) => releaseListeners.get(client)?.());
 
   // TypeORM and pool.query pass a callback.
@@ -38,6 +40,8 @@ export function observe(pool: Pool, logger: Logger): void {
     if (!callback) {
       return borrowed;
     }
-    return borrowed.then((client) => { callback(undefined, client, client.release.bind(client)); }, callback);
+    return borrowed.then((client) => {
+      callback(undefined, client, client.release.bind(client));
+    }, callback);
   }) as Pool['connect'];
 }

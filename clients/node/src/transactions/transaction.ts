@@ -1,7 +1,16 @@
 /** One open transaction: its statements, its callbacks, and what its errors mean. */
 
 import {
-  CONTENTION, ENVIRONMENT, isStale, LostInCallback, messageOf, Misuse, SHUTDOWN, sqlstateOf, StaleStatement, TIMEOUT,
+  CONTENTION,
+  ENVIRONMENT,
+  isStale,
+  LostInCallback,
+  messageOf,
+  Misuse,
+  SHUTDOWN,
+  sqlstateOf,
+  StaleStatement,
+  TIMEOUT,
 } from '../common/faults.js';
 import { Unavailable } from '../common/response.js';
 import { safeToLog } from '../common/safe-to-log.js';
@@ -131,9 +140,9 @@ export class Transaction<Tx> {
       return ofServer(cause, stale);
     }
     if (messageOf(cause) === 'Query read timeout') {
-      connection.abort();   // every further statement would wait as long
+      connection.abort(); // every further statement would wait as long
     }
-    if (guard.endedBy === 'callback' || await this.#isOpen()) {
+    if (guard.endedBy === 'callback' || (await this.#isOpen())) {
       return cause;
     }
     const blameless = !guard.active || SHUTDOWN.test(sqlstateOf(connection.lostBy));
@@ -142,7 +151,10 @@ export class Transaction<Tx> {
 
   /** The client may not have noticed yet that its session has ended. */
   #isOpen(): Promise<boolean> {
-    return this.send`SELECT 1`.then(() => true, (error: unknown) => sqlstateOf(error) === ABORTED);
+    return this.send`SELECT 1`.then(
+      () => true,
+      (error: unknown) => sqlstateOf(error) === ABORTED,
+    );
   }
 }
 

@@ -11,8 +11,9 @@ import { observe, type Scope, scopes } from './pool.js';
 import type { Sql } from './sql.js';
 import { NotCommitted, ofServer, Transaction } from './transaction.js';
 
-const SECOND_CONNECTION = "a callback took a second connection from the pool, and so works outside idem's transaction: "
-  + 'pass tx to the code that it calls, or use another pool for a separate transaction';
+const SECOND_CONNECTION =
+  "a callback took a second connection from the pool, and so works outside idem's transaction: " +
+  'pass tx to the code that it calls, or use another pool for a separate transaction';
 
 export class Transactions<Tx> {
   readonly policy: Policy;
@@ -55,7 +56,7 @@ export class Transactions<Tx> {
             client.release();
             throw new Unavailable('the consumer or worker has stopped');
           }
-          this.#forget(connection);   // Prisma 8 takes another if the first is dead
+          this.#forget(connection); // Prisma 8 takes another if the first is dead
           connection = new BorrowedConnection(pool, client, this.policy);
           this.#connections.add(connection);
           return client;
@@ -67,29 +68,33 @@ export class Transactions<Tx> {
       },
     };
     try {
-      const result = await scopes.run(scope, () => this.#database.transaction(async (given) => {
-        if (!connection) {
-          throw new Misuse("the transaction is nested in another, or its connection is not from the Database's pool. "
-            + OTHER_DRIVERS);
-        }
-        const handle = connection.confine(given, this.#replaceClient);
-        tx = new Transaction(handle, this.sqlIn(handle), connection, scope, new Guard(connection, this.policy));
-        this.#open.add(handle);
-        try {
-          return await tx.run(body);
-        } finally {
-          this.#open.delete(handle);
-        }
-      }));
+      const result = await scopes.run(scope, () =>
+        this.#database.transaction(async (given) => {
+          if (!connection) {
+            throw new Misuse(
+              "the transaction is nested in another, or its connection is not from the Database's pool. " +
+                OTHER_DRIVERS,
+            );
+          }
+          const handle = connection.confine(given, this.#replaceClient);
+          tx = new Transaction(handle, this.sqlIn(handle), connection, scope, new Guard(connection, this.policy));
+          this.#open.add(handle);
+          try {
+            return await tx.run(body);
+          } finally {
+            this.#open.delete(handle);
+          }
+        }),
+      );
       tx?.requireCommitted();
       return result;
     } catch (error) {
-      connection?.release();   // Drizzle does not if BEGIN fails
+      connection?.release(); // Drizzle does not if BEGIN fails
       if (this.#database.pool.ending) {
         throw new Misuse('the pool was ended', { cause: error });
       }
       // After a failure of the body, an ORM may report that of its ROLLBACK.
-      throw tx?.failure ? tx.failure.error : tx?.guard.misuse ?? ofDriver(error);
+      throw tx?.failure ? tx.failure.error : (tx?.guard.misuse ?? ofDriver(error));
     } finally {
       this.#forget(connection);
     }
@@ -105,12 +110,14 @@ export class Transactions<Tx> {
   /** Makes the transactions that are under way fail, also those that still wait for the pool. */
   abandon(): void {
     this.#isAbandoned = true;
-    this.#connections.forEach((connection) => { connection.abandon(); });
+    this.#connections.forEach((connection) => {
+      connection.abandon();
+    });
   }
 
   sqlIn(handle: Tx): Sql {
     return async <Row>(strings: TemplateStringsArray, ...values: (string | null)[]) =>
-      await this.#database.query(handle, strings, values).then(null, explainMissingFunction) as Row[];
+      (await this.#database.query(handle, strings, values).then(null, explainMissingFunction)) as Row[];
   }
 
   /** Whether handle is one of the package's own transactions. */

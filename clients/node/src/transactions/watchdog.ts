@@ -44,7 +44,7 @@ export class Watchdog {
     const quiet = answers === this.#answersAtLastCheck;
     this.#answersAtLastCheck = answers;
     const canAsk = this.pid !== undefined && this.#options !== undefined;
-    if (quiet && canAsk && stillWaits() && !await this.#isServerBusy() && stillWaits()) {
+    if (quiet && canAsk && stillWaits() && !(await this.#isServerBusy()) && stillWaits()) {
       onSilence();
     }
   }
@@ -53,8 +53,10 @@ export class Watchdog {
   async #isServerBusy(): Promise<boolean> {
     const OtherClient = this.#client.constructor as new (config?: ClientConfig) => Client;
     const other = new OtherClient(this.#options);
-    const giveUp = setTimeout(() => { abort(other); }, ANSWER_MS);
-    other.on('error', () => undefined);   // connect or query rejects with it
+    const giveUp = setTimeout(() => {
+      abort(other);
+    }, ANSWER_MS);
+    other.on('error', () => undefined); // connect or query rejects with it
     let loggedIn = false;
     try {
       await other.connect();
@@ -62,7 +64,7 @@ export class Watchdog {
       const { rows } = await other.query(IS_BUSY, [this.pid]);
       return rows.length > 0;
     } catch (error) {
-      return loggedIn || sqlstateOf(error) === '53300';   // a pooler or the server is full, but there
+      return loggedIn || sqlstateOf(error) === '53300'; // a pooler or the server is full, but there
     } finally {
       await other.end();
       clearTimeout(giveUp);

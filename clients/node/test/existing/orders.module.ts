@@ -1,8 +1,22 @@
 // An application's module for NestJS, with a global serializer.  An item such as "status 204" asks for that status.
 
 import {
-  Body, type CanActivate, ClassSerializerInterceptor, ConflictException, Controller, type ExecutionContext, HttpCode,
-  Injectable, Module, Post, Req, Res, SerializeOptions, StreamableFile, UnauthorizedException, UseGuards,
+  Body,
+  type CanActivate,
+  ClassSerializerInterceptor,
+  ConflictException,
+  Controller,
+  type ExecutionContext,
+  HttpCode,
+  Injectable,
+  Module,
+  Post,
+  Req,
+  Res,
+  SerializeOptions,
+  StreamableFile,
+  UnauthorizedException,
+  UseGuards,
 } from '@nestjs/common';
 import { APP_INTERCEPTOR } from '@nestjs/core';
 import { Exclude } from 'class-transformer';
@@ -38,7 +52,8 @@ class OrdersController {
   @Post('orders')
   @Idempotent('order')
   async create(
-    @Req() { user }: { user: { id: string } }, @Body('item') item: string,
+    @Req() { user }: { user: { id: string } },
+    @Body('item') item: string,
     @Res({ passthrough: true }) response: Response,
   ) {
     const purchase = await this.purchases.add(user.id, item);

@@ -12,8 +12,12 @@ export interface Row {
 export const hooks = { afterInsert: () => Promise.resolve() };
 
 export async function insertPurchase(customer: string, item: string): Promise<Row> {
-  const { rows: [row] } = await db().query<Row>(
-    'INSERT INTO purchase (customer, item) VALUES ($1, $2) RETURNING id, item, margin', [customer, item]);
+  const {
+    rows: [row],
+  } = await db().query<Row>('INSERT INTO purchase (customer, item) VALUES ($1, $2) RETURNING id, item, margin', [
+    customer,
+    item,
+  ]);
   await hooks.afterInsert();
   if (item === 'throw') throw new Error('planted');
   return row;

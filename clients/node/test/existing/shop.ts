@@ -26,7 +26,11 @@ export async function authenticate(request: Request): Promise<User | undefined> 
 export async function placeOrder(user: User, request: Request): Promise<Response> {
   const item = await itemOf(request.headers.get('Content-Type'), request);
   const { id } = await insertPurchase(String(user.id), item);
-  const headers = [['location', `/orders/${id}`], ['set-cookie', 'a=secret'], ['set-cookie', 'b=secret']];
+  const headers = [
+    ['location', `/orders/${id}`],
+    ['set-cookie', 'a=secret'],
+    ['set-cookie', 'b=secret'],
+  ];
   const options = { status: 201, headers: headers as [string, string][] };
   if (item.startsWith('status ')) return new Response(null, { ...options, status: Number(item.slice(-3)) });
   return Response.json({ id, item }, options);
@@ -36,7 +40,7 @@ export const requireUser = createMiddleware<Environment>(async (c, next) => {
   const user = userOf(c.req.header('Authorization'));
   if (!user) return c.body(null, 401);
   c.set('user', user);
-  await itemOf(c.req.header('Content-Type'), c.req);   // as a validator does
+  await itemOf(c.req.header('Content-Type'), c.req); // as a validator does
   await next();
 });
 

@@ -42,8 +42,14 @@ def steps_in_session(call: BaseCall[Any, Any], database: object = None) -> CallS
     return CallSteps(call, database_of(call._runtime, database or call.database)._current())
 
 
-async def schedule(call: BaseCall[Any, Any], db: object, principal: Id, key: Id, context: Mapping[str, Any] | None,
-                   delay: timedelta | None) -> bool:
+async def schedule(
+    call: BaseCall[Any, Any],
+    db: object,
+    principal: Id,
+    key: Id,
+    context: Mapping[str, Any] | None,
+    delay: timedelta | None,
+) -> bool:
     attempt = await record_call(query_on(call._runtime, db, 'schedule'), call, principal, key, context, delay)
     if attempt:
         await call._runtime.call(call.prepare, driver_or_session(db), attempt)
@@ -155,9 +161,17 @@ class Call(BaseCall[Result, Db]):
 
     _runtime = BLOCKING
 
-    def run(self, principal: Id, key: Id | None, request: bytes | None, context: Mapping[str, Any] | None = None, *,
-            request_hash: bytes | None = None, also_accept: Collection[bytes] | None = None,
-            database: Blocking[Db] | None = None) -> Response:
+    def run(
+        self,
+        principal: Id,
+        key: Id | None,
+        request: bytes | None,
+        context: Mapping[str, Any] | None = None,
+        *,
+        request_hash: bytes | None = None,
+        also_accept: Collection[bytes] | None = None,
+        database: Blocking[Db] | None = None,
+    ) -> Response:
         """Makes the call for a request, and returns the stored response to every retry of that request.
 
         One `run` calls `send` at most once.  If the result can't be stored, it logs the `resource_id` as an error,
@@ -200,8 +214,15 @@ class Call(BaseCall[Result, Db]):
         return run_blocking(steps.run(principal, key, request, context, request_hash, also_accept))
 
     @yields_to_subclass
-    def schedule(self, db: Db | ScopedSession[Db] | DjangoConnection, principal: Id, key: Id, *,
-                 context: Mapping[str, Any] | None = None, delay: timedelta | None = None) -> bool:
+    def schedule(
+        self,
+        db: Db | ScopedSession[Db] | DjangoConnection,
+        principal: Id,
+        key: Id,
+        *,
+        context: Mapping[str, Any] | None = None,
+        delay: timedelta | None = None,
+    ) -> bool:
         """Records in your transaction that the call is due, and runs `prepare`.  `work` makes the call later.
 
         So the call is made only if your transaction commits.  Scheduled calls are made in no particular order, and
@@ -261,8 +282,13 @@ class Call(BaseCall[Result, Db]):
         return run_blocking(remove_call(query_on(BLOCKING, db, 'cancel'), self, principal, key))
 
     @yields_to_subclass
-    def work(self, *, concurrency: int = 1, ask: Callable[[Attempt], Result | None] | None = None,
-             stop: threading.Event | None = None) -> None:
+    def work(
+        self,
+        *,
+        concurrency: int = 1,
+        ask: Callable[[Attempt], Result | None] | None = None,
+        stop: threading.Event | None = None,
+    ) -> None:
         """Makes scheduled calls when they are due, and finishes interrupted ones, until it is stopped.
 
         Run it in one process or in several.  It begins a due call within a second, and outlasts outages of the
@@ -431,9 +457,17 @@ class AsyncCall(BaseCall[Result, Db]):
 
     _runtime = ASYNCIO
 
-    async def run(self, principal: Id, key: Id | None, request: bytes | None, context: Mapping[str, Any] | None = None,
-                  *, request_hash: bytes | None = None, also_accept: Collection[bytes] | None = None,
-                  database: Asyncio[Db] | None = None) -> Response:
+    async def run(
+        self,
+        principal: Id,
+        key: Id | None,
+        request: bytes | None,
+        context: Mapping[str, Any] | None = None,
+        *,
+        request_hash: bytes | None = None,
+        also_accept: Collection[bytes] | None = None,
+        database: Asyncio[Db] | None = None,
+    ) -> Response:
         """Makes the call for a request, and returns the stored response to every retry of that request.
 
         If the caller is cancelled, the call goes on in the background.  In a request's session, the cancellation is
@@ -459,8 +493,15 @@ class AsyncCall(BaseCall[Result, Db]):
         return await steps.shielded(steps.run(principal, key, request, context, request_hash, also_accept))
 
     @yields_to_subclass
-    async def schedule(self, db: Db, principal: Id, key: Id, *,
-                       context: Mapping[str, Any] | None = None, delay: timedelta | None = None) -> bool:
+    async def schedule(
+        self,
+        db: Db,
+        principal: Id,
+        key: Id,
+        *,
+        context: Mapping[str, Any] | None = None,
+        delay: timedelta | None = None,
+    ) -> bool:
         """Records in the transaction of `db` that the call is due, and runs `prepare`.  `work` makes it after `delay`.
 
         `db` is what a callback was given, or an `AsyncConnection` or `AsyncSession` of your own.  `principal` and `key`
@@ -483,8 +524,9 @@ class AsyncCall(BaseCall[Result, Db]):
         return await remove_call(query_on(ASYNCIO, db, 'cancel'), self, principal, key)
 
     @yields_to_subclass
-    async def work(self, *, concurrency: int = 1,
-                   ask: Callable[[Attempt], Awaitable[Result | None]] | None = None) -> None:
+    async def work(
+        self, *, concurrency: int = 1, ask: Callable[[Attempt], Awaitable[Result | None]] | None = None
+    ) -> None:
         """Makes scheduled calls when they are due, and finishes interrupted ones, until its task is cancelled.
 
         A cancellation or SIGTERM lets the open calls finish.  To share a process with consumers or other calls, run
@@ -513,8 +555,9 @@ class AsyncCall(BaseCall[Result, Db]):
         """
         await Recovery(steps_in_session(self)).recover(limit, budget)
 
-    async def reconcile(self, ask: Callable[[Attempt], Awaitable[Result | None]], *,
-                        budget: timedelta | None = None) -> None:
+    async def reconcile(
+        self, ask: Callable[[Attempt], Awaitable[Result | None]], *, budget: timedelta | None = None
+    ) -> None:
         """Asks the provider about each call whose outcome is UNKNOWN, and stores the results that it gets.
 
         The other arguments and the exceptions are those of `idem.Call.reconcile`.

@@ -10,7 +10,7 @@ from idem._transactions.protocols import is_session
 EXPECTED = {BLOCKING: 'a blocking Database or a Session', ASYNCIO: 'an asynchronous Database or an AsyncSession'}
 ADVICE = {
     BLOCKING: 'idem.Database(pool.connection), idem.sqlalchemy.Database(sessionmaker(engine)) or '
-              'idem.django.Database(), or use idem.aio for asyncio',
+    'idem.django.Database(), or use idem.aio for asyncio',
     ASYNCIO: 'idem.aio.Database(pool.connection) or idem.sqlalchemy.AsyncDatabase(async_sessionmaker(engine))',
 }
 

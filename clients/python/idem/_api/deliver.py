@@ -20,21 +20,39 @@ SELECT topic, key, coalesce(event_type, topic) AS event_type, aggregate_id, payl
     CAST(payload AS text) AS json, CAST(coalesce(headers, '[]') AS text) AS headers
 FROM idem.test_events() WHERE CAST(event_id AS text) = :event_id"""
 
-offsets = itertools.count()     # a message that is held behind a dead letter needs a position of its own
+offsets = itertools.count()  # a message that is held behind a dead letter needs a position of its own
 
 
 @overload
-def deliver(inbox: Inbox[Any], event_type: str | None = None, payload: object = None, *,
-            event_id: Id | None = None, key: Id | None = None) -> Outcome: ...
+def deliver(
+    inbox: Inbox[Any],
+    event_type: str | None = None,
+    payload: object = None,
+    *,
+    event_id: Id | None = None,
+    key: Id | None = None,
+) -> Outcome: ...
 
 
 @overload
-def deliver(inbox: AsyncInbox[Any], event_type: str | None = None, payload: object = None, *,
-            event_id: Id | None = None, key: Id | None = None) -> Coroutine[Any, Any, Outcome]: ...
+def deliver(
+    inbox: AsyncInbox[Any],
+    event_type: str | None = None,
+    payload: object = None,
+    *,
+    event_id: Id | None = None,
+    key: Id | None = None,
+) -> Coroutine[Any, Any, Outcome]: ...
 
 
-def deliver(inbox: BaseInbox[Any], event_type: str | None = None, payload: object = None, *,
-            event_id: Id | None = None, key: Id | None = None) -> Outcome | Coroutine[Any, Any, Outcome]:
+def deliver(
+    inbox: BaseInbox[Any],
+    event_type: str | None = None,
+    payload: object = None,
+    *,
+    event_id: Id | None = None,
+    key: Id | None = None,
+) -> Outcome | Coroutine[Any, Any, Outcome]:
     """Hands one event to an inbox in a test, tries it once, and raises the effect's error.
 
     `idem.Inbox.handle` would retry a failing effect, and then hide its error in a dead letter.  Give `deliver` either a
@@ -86,24 +104,32 @@ async def emitted(inbox: BaseInbox[Any], event_id: str) -> Message:
     async with borrow(inbox._database, may_join_test=True) as borrowed:
         rows = await Transaction(borrowed).run(lambda transaction: transaction.query(EMITTED, event_id=event_id))
     if not rows:
-        raise LookupError(f"no event with the id {event_id} was emitted in the inbox's database: "
-                          'SELECT * FROM idem.test_events() lists those that were')
-    row, = rows
+        raise LookupError(
+            f"no event with the id {event_id} was emitted in the inbox's database: "
+            'SELECT * FROM idem.test_events() lists those that were'
+        )
+    (row,) = rows
     headers = headers_of(event_id, row.event_type, row.json is not None, row.aggregate_id)
     value = encoded(row.payload_bytes if row.json is None else row.json)
-    return Message(row.topic, 0, next(offsets), encoded(event_id), encoded(row.key), value,
-                   headers + flat(json.loads(row.headers)))
+    return Message(
+        row.topic, 0, next(offsets), encoded(event_id), encoded(row.key), value, headers + flat(json.loads(row.headers))
+    )
 
 
 def made_up(event_id: Id, key: Id | None, event_type: str, payload: object) -> Message:
     is_json = payload is not None and not isinstance(payload, bytes)
     value = encoded(json_of(payload, 'payload') if is_json else payload)
-    return Message('test', 0, next(offsets), encoded(event_id), encoded(key), value,
-                   headers_of(event_id, event_type, is_json))
+    return Message(
+        'test', 0, next(offsets), encoded(event_id), encoded(key), value, headers_of(event_id, event_type, is_json)
+    )
 
 
 def headers_of(event_id: Id, event_type: str, is_json: bool, subject: str | None = None) -> list[bytes | None]:
     """Those of the relay's that follow from the event alone."""
-    headers = {'ce_id': event_id, 'ce_type': event_type, 'ce_subject': subject,
-               'content-type': 'application/json' if is_json else None}
+    headers = {
+        'ce_id': event_id,
+        'ce_type': event_type,
+        'ce_subject': subject,
+        'content-type': 'application/json' if is_json else None,
+    }
     return flat({name: value for name, value in headers.items() if value is not None})

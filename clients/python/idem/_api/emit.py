@@ -80,8 +80,9 @@ def emit(db: Writer, topic: str, key: Id | None, event_type: str, payload: objec
     return run_blocking(write(query_on(BLOCKING, db), topic, key, event_type, payload, **options))
 
 
-async def async_emit(db: AsyncWriter, topic: str, key: Id | None, event_type: str, payload: object,
-                     **options: Unpack[Options]) -> UUID:
+async def async_emit(
+    db: AsyncWriter, topic: str, key: Id | None, event_type: str, payload: object, **options: Unpack[Options]
+) -> UUID:
     """Writes an event in your transaction.  If that commits, idem's relay publishes the event to Kafka at least once.
 
     The options `headers`, `once_key`, `aggregate_type`, `aggregate_id` and `ordered`, and the exceptions, are those of
@@ -108,7 +109,7 @@ async def async_emit(db: AsyncWriter, topic: str, key: Id | None, event_type: st
 
 
 def driver_or_session(db: Any) -> Any:
-    if hasattr(db, 'ensure_connection'):    # Django's
+    if hasattr(db, 'ensure_connection'):  # Django's
         require_postgresql(db.vendor)
         db.ensure_connection()
         return db.connection

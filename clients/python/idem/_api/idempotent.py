@@ -13,8 +13,14 @@ from idem._common.ids import Id
 View = TypeVar('View', bound=Callable[..., Any])
 
 
-def idempotent(operation: str, *, method: str | None = None, principal: Callable[[Any], Id | None] | None = None,
-               required: bool = True, using: str = DEFAULT_DB_ALIAS) -> Callable[[View], View]:
+def idempotent(
+    operation: str,
+    *,
+    method: str | None = None,
+    principal: Callable[[Any], Id | None] | None = None,
+    required: bool = True,
+    using: str = DEFAULT_DB_ALIAS,
+) -> Callable[[View], View]:
     """Acts as `ATOMIC_REQUESTS` for one view, and replays its response to a retry with the same `Idempotency-Key`.
 
     **The whole view becomes one transaction, so whatever `ATOMIC_REQUESTS` would break, this breaks too.**  Don't wrap

@@ -72,7 +72,7 @@ class BaseInbox(WithDefaults, Generic[Db]):
     _runtime: ClassVar[Runtime]
 
     def __post_init__(self) -> None:
-        if isinstance(self.connect, Database):      # the watchdog does without a subclass's transaction()
+        if isinstance(self.connect, Database):  # the watchdog does without a subclass's transaction()
             self._database = self.connect
             self._second_database = Database(self.connect.connect, self.connect.atomic)
         elif self._runtime is BLOCKING and opens_connections(self.connect):
@@ -87,8 +87,10 @@ class BaseInbox(WithDefaults, Generic[Db]):
             self._runtime.require_callbacks(effect=effect)
         self._keeps_order = initial_option(self, BaseInbox, 'ordered')
         if self.ordered is True and not self._keeps_order:
-            warn_once(f'{type(self).__name__} has an "ordered" of its own, which idem ignores: '
-                      'to keep the order of keys, remove it and pass ordered=True')
+            warn_once(
+                f'{type(self).__name__} has an "ordered" of its own, which idem ignores: '
+                'to keep the order of keys, remove it and pass ordered=True'
+            )
         self._find_id = initial_option(self, BaseInbox, 'event_id')
         if self._find_id is not None and not callable(self._find_id):
             raise safe_to_log(TypeError("event_id is a function, like lambda message: message.header('id')"))
@@ -127,16 +129,26 @@ class BaseInbox(WithDefaults, Generic[Db]):
         self._loop_healths = [health, *(other for other in self._loop_healths if not other.is_replaced_by(health))]
         try:
             yield
-        except Exception as error:      # in a task, nobody may see it until the program ends
+        except Exception as error:  # in a task, nobody may see it until the program ends
             log.warning('%s has stopped after %s', self.consumer, name_of(error))
             raise
         finally:
             health.begin('loop', 'stopped')
 
     def _steps(self, in_consume: bool = False) -> InboxSteps:
-        return InboxSteps(self.consumer, self._database, self._second_database._for_second_connection(),
-                          Handlers(self.effect, self.event_type, self._ignored_types), self._find_id, self._keeps_order,
-                          self.max_attempts, self.mask, option_of(self, 'on_error'), self._held_keys, in_consume)
+        return InboxSteps(
+            self.consumer,
+            self._database,
+            self._second_database._for_second_connection(),
+            Handlers(self.effect, self.event_type, self._ignored_types),
+            self._find_id,
+            self._keeps_order,
+            self.max_attempts,
+            self.mask,
+            option_of(self, 'on_error'),
+            self._held_keys,
+            in_consume,
+        )
 
     async def _handle(self, messages: Iterable[Message]) -> list[Outcome]:
         steps, queue, outcomes = self._steps(), Queue(messages), list[Outcome]()
@@ -145,7 +157,7 @@ class BaseInbox(WithDefaults, Generic[Db]):
             outcomes += [outcome for _, outcome in step.done]
             if step.wait:
                 await self._runtime.sleep(step.wait)
-            if step.waits_for_letter:       # the caller's loop can't take it meanwhile
+            if step.waits_for_letter:  # the caller's loop can't take it meanwhile
                 await self._handle_requeued([queue.messages[0].topic])
         return outcomes
 
@@ -260,8 +272,14 @@ class Inbox(BaseInbox[Db]):
 
     _runtime = BLOCKING
 
-    def consume(self, config: Mapping[str, Any], topics: Sequence[str], *, batch_size: int = 1,
-                stop: threading.Event | None = None) -> None:
+    def consume(
+        self,
+        config: Mapping[str, Any],
+        topics: Sequence[str],
+        *,
+        batch_size: int = 1,
+        stop: threading.Event | None = None,
+    ) -> None:
         """Reads the topics with confluent-kafka, and applies their events until it is stopped.
 
         It commits an offset about a second after the message's transaction, and outlasts outages of the database and of
@@ -408,8 +426,9 @@ class AsyncInbox(BaseInbox[Db]):
 
     _runtime = ASYNCIO
 
-    async def consume(self, config: Mapping[str, Any], topics: Sequence[str], *, batch_size: int = 1,
-                      concurrency: int = 1) -> None:
+    async def consume(
+        self, config: Mapping[str, Any], topics: Sequence[str], *, batch_size: int = 1, concurrency: int = 1
+    ) -> None:
         """Reads the topics with aiokafka, and applies their events until its task is cancelled.
 
         It needs the package's extra `aiokafka`.  To stop it, cancel its task and await that.  The open transactions

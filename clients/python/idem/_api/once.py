@@ -13,10 +13,19 @@ from idem._transactions.connection import Handle
 from idem._transactions.protocols import Asyncio, Blocking
 
 
-def once(database: Blocking[Handle], operation: str, principal: Id, key: Id | None,
-         request: bytes | None, work: Callable[[Handle, UUID], Response], *,
-         mode: Mode = 'exact', request_hash: bytes | None = None, also_accept: Collection[bytes] | None = None,
-         retention: timedelta | None = None) -> Response:
+def once(
+    database: Blocking[Handle],
+    operation: str,
+    principal: Id,
+    key: Id | None,
+    request: bytes | None,
+    work: Callable[[Handle, UUID], Response],
+    *,
+    mode: Mode = 'exact',
+    request_hash: bytes | None = None,
+    also_accept: Collection[bytes] | None = None,
+    retention: timedelta | None = None,
+) -> Response:
     """Runs `work` once for each idempotency key, and returns its stored response to every retry.
 
     The key, all that `work` writes and the response commit in one transaction.  If `work` raises an exception, the
@@ -86,15 +95,28 @@ def once(database: Blocking[Handle], operation: str, principal: Id, key: Id | No
         assert response.status == 201
         ```
     """
-    return run_blocking(run_once(
-        database_of(BLOCKING, database),
-        Request(operation, principal, key, request, mode, request_hash, retention, also_accept), work))
+    return run_blocking(
+        run_once(
+            database_of(BLOCKING, database),
+            Request(operation, principal, key, request, mode, request_hash, retention, also_accept),
+            work,
+        )
+    )
 
 
-async def async_once(database: Asyncio[Handle], operation: str, principal: Id, key: Id | None,
-                     request: bytes | None, work: Callable[[Handle, UUID], Awaitable[Response]], *,
-                     mode: Mode = 'exact', request_hash: bytes | None = None,
-                     also_accept: Collection[bytes] | None = None, retention: timedelta | None = None) -> Response:
+async def async_once(
+    database: Asyncio[Handle],
+    operation: str,
+    principal: Id,
+    key: Id | None,
+    request: bytes | None,
+    work: Callable[[Handle, UUID], Awaitable[Response]],
+    *,
+    mode: Mode = 'exact',
+    request_hash: bytes | None = None,
+    also_accept: Collection[bytes] | None = None,
+    retention: timedelta | None = None,
+) -> Response:
     """Awaits `work` once for each idempotency key, and returns its stored response to every retry.
 
     The key, all that `work` writes and the response commit in one transaction.  An exception in `work` leaves the key
@@ -127,4 +149,6 @@ async def async_once(database: Asyncio[Handle], operation: str, principal: Id, k
     """
     return await run_once(
         database_of(ASYNCIO, database),
-        Request(operation, principal, key, request, mode, request_hash, retention, also_accept), work)
+        Request(operation, principal, key, request, mode, request_hash, retention, also_accept),
+        work,
+    )

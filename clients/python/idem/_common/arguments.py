@@ -28,9 +28,11 @@ class Expected(NamedTuple):
 ID = Expected((str, int, UUID, bytes), 'a str, an int or a UUID', "pass an id, such as a model's primary key")
 PRINCIPAL = ID._replace(advice="pass the user's id, such as request.user.pk")
 KEY = ID._replace(advice='pass the value of the header Idempotency-Key')
-REQUEST = Expected((bytes, bytearray, memoryview, str), 'bytes',
-                   "pass the raw body, such as Django's request.body, Flask's request.get_data() "
-                   "or FastAPI's await request.body()")
+REQUEST = Expected(
+    (bytes, bytearray, memoryview, str),
+    'bytes',
+    "pass the raw body, such as Django's request.body, Flask's request.get_data() or FastAPI's await request.body()",
+)
 RESPONSE_BODY = REQUEST._replace(advice='for a JSON document, return idem.Response.json(status, document)')
 
 
@@ -40,8 +42,11 @@ def explaining(**arguments: tuple[object, Expected]) -> Iterator[None]:
     try:
         yield
     except Exception as error:
-        unusual = [(name, value, expected) for name, (value, expected) in arguments.items()
-                   if value is not None and not isinstance(value, expected.types)]
+        unusual = [
+            (name, value, expected)
+            for name, (value, expected) in arguments.items()
+            if value is not None and not isinstance(value, expected.types)
+        ]
         if unusual and is_refused_value(error):
             named = [(name, value, expected) for name, value, expected in unusual if is_named(type(value), error)]
             name, value, expected = (named or unusual)[0]

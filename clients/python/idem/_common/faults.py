@@ -16,18 +16,24 @@ SHUTDOWN = ('57P01', '57P02', '57P03')
 TIMEOUTS = ('57014', '25P03', '25P04')
 # The server's functions that find a statement prepared before a migration, or on another connection of a pooler.
 # Others raise these states too, for mistakes in the SQL.
-STALE_STATEMENT = {'0A000': ('RevalidateCachedQuery',),
-                   '26000': ('FetchPreparedStatement', 'exec_bind_message', 'exec_describe_statement_message')}
+STALE_STATEMENT = {
+    '0A000': ('RevalidateCachedQuery',),
+    '26000': ('FetchPreparedStatement', 'exec_bind_message', 'exec_describe_statement_message'),
+}
 DEPLOYMENT = ('42', '28', '3D', '3F', '55000', 'XX')
 MALFORMED = ('22', 'ID006')
-KAFKA_CLIENTS = ('aiokafka', 'confluent_kafka', 'cimpl')     # the last is the C module of confluent-kafka
+KAFKA_CLIENTS = ('aiokafka', 'confluent_kafka', 'cimpl')  # the last is the C module of confluent-kafka
 # libpq reports no SQLSTATE for an error of connecting.
-REFUSED_LOGIN = re.compile('authentication failed|no password supplied|pg_hba.conf|does not exist'
-                           '|not permitted to log in|permission denied for database|no such (user|database)')
+REFUSED_LOGIN = re.compile(
+    'authentication failed|no password supplied|pg_hba.conf|does not exist'
+    '|not permitted to log in|permission denied for database|no such (user|database)'
+)
 
-OWN_FUNCTION = re.compile(r'.*\b(idem|inbox|outbox)_\w+\(')     # in a message's first line
-NOT_INSTALLED = ('This database lacks idem, or its functions are not in the search_path, or it needs an update. '
-                 'To install idem, run as the owner: python -m idem sql | psql -v ON_ERROR_STOP=1 -d DATABASE')
+OWN_FUNCTION = re.compile(r'.*\b(idem|inbox|outbox)_\w+\(')  # in a message's first line
+NOT_INSTALLED = (
+    'This database lacks idem, or its functions are not in the search_path, or it needs an update. '
+    'To install idem, run as the owner: python -m idem sql | psql -v ON_ERROR_STOP=1 -d DATABASE'
+)
 
 Unavailable = psycopg.OperationalError
 """The database could not complete the transaction just now, or its commit is in doubt.
@@ -40,11 +46,11 @@ that error from your own code.
 
 
 class Fault(Enum):
-    TRANSIENT = auto()      # contention or the environment
-    DOUBTFUL = auto()       # may be either the environment's or the input's
-    DEPLOYMENT = auto()     # every input would fail
+    TRANSIENT = auto()  # contention or the environment
+    DOUBTFUL = auto()  # may be either the environment's or the input's
+    DEPLOYMENT = auto()  # every input would fail
     INPUT = auto()
-    MALFORMED = auto()      # the input's, and no retry can help
+    MALFORMED = auto()  # the input's, and no retry can help
 
 
 class Advice(str):
@@ -61,7 +67,7 @@ class Misuse(RuntimeError):
         *args: The arguments of any exception, such as a message.
     """
 
-    __module__ = 'idem.faults'      # for pickles, since 0.5.0 has no idem.Misuse
+    __module__ = 'idem.faults'  # for pickles, since 0.5.0 has no idem.Misuse
 
     # Unlike RuntimeError's, it has a signature, which is recorded for each public class.
     def __init__(self, *args: object) -> None:
@@ -108,8 +114,9 @@ def source_function_of(report: object) -> str | None:
     if not type(report).__module__.startswith('asyncpg.'):
         return getattr(getattr(report, 'diag', report), 'source_function', None)
     if not hasattr(report, 'server_source_function'):
-        warn_guard_is_off('the check for stale statements and for a commit that the standby lacks',
-                          "asyncpg's server_source_function")
+        warn_guard_is_off(
+            'the check for stale statements and for a commit that the standby lacks', "asyncpg's server_source_function"
+        )
     return getattr(report, 'server_source_function', None)
 
 
@@ -140,7 +147,7 @@ def needs_new_connection(error: BaseException) -> bool:
 
 def is_of_service(error: BaseException) -> bool:
     """Whether another service has answered with an error, or too late."""
-    if isinstance(error, OSError) and getattr(error, 'response', None) is not None:     # as in requests
+    if isinstance(error, OSError) and getattr(error, 'response', None) is not None:  # as in requests
         return True
     library = type(error).__module__.partition('.')[0]
     if library in KAFKA_CLIENTS and is_retriable_in_kafka(error):
@@ -153,7 +160,7 @@ def is_retriable_in_kafka(error: BaseException) -> bool:
     status = getattr(error, 'http_status_code', None)
     if isinstance(status, int):
         return status >= 500 or status in (408, 429)
-    if hasattr(error, 'retriable'):     # aiokafka
+    if hasattr(error, 'retriable'):  # aiokafka
         return bool(error.retriable)
     return any(hasattr(reason, 'retriable') and reason.retriable() for reason in error.args)
 

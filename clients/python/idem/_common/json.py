@@ -19,14 +19,16 @@ def json_of(document: object, argument: str) -> str:
     default = partial(as_string, argument=argument)
     try:
         return json.dumps(document, default=default)
-    except TypeError:       # default is not asked about keys
+    except TypeError:  # default is not asked about keys
         return json.dumps(with_string_keys(document, default), default=default)
 
 
 def with_string_keys(value: object, text_of: Callable[[object], str]) -> object:
     if isinstance(value, dict):
-        return {text_of(key) if isinstance(key, UUID | Decimal | date | time) else key:
-                with_string_keys(member, text_of) for key, member in value.items()}
+        return {
+            text_of(key) if isinstance(key, UUID | Decimal | date | time) else key: with_string_keys(member, text_of)
+            for key, member in value.items()
+        }
     return [with_string_keys(member, text_of) for member in value] if isinstance(value, list | tuple) else value
 
 
@@ -38,10 +40,13 @@ def as_string(value: object, argument: str) -> str:
         return format(value, 'f' if abs(value.adjusted()) <= PLAIN_EXPONENT else 'E')
     if isinstance(value, date | time):
         return value.isoformat()
-    raise safe_to_log(TypeError(
-        f'Object of type {type(value).__name__} is not JSON serializable: build {argument} from dicts, lists and plain '
-        "values, with only the fields that may leave the service. Use a serializer's data, or convert the row to your "
-        "response model and call its model_dump(mode='json'): nothing filters the fields afterwards"))
+    raise safe_to_log(
+        TypeError(
+            f'Object of type {type(value).__name__} is not JSON serializable: build {argument} from dicts, lists and plain '
+            "values, with only the fields that may leave the service. Use a serializer's data, or convert the row to your "
+            "response model and call its model_dump(mode='json'): nothing filters the fields afterwards"
+        )
+    )
 
 
 def warn_if_encoded(document: object) -> None:

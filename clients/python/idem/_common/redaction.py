@@ -14,12 +14,14 @@ log = logging.getLogger('idem')
 Error = TypeVar('Error', bound=BaseException)
 ErrorHook = Callable[[Exception], object]
 
-SAFE_TO_LOG = '_idem_safe_to_log'      # an attribute of an error
+SAFE_TO_LOG = '_idem_safe_to_log'  # an attribute of an error
 PACKAGE = os.path.dirname(os.path.dirname(__file__)) + os.sep
 # A SQLSTATE and a message that names a missing table, function, privilege or argument, or a refused login.
 # Applications raise some of these states too, with messages of their own.
-SAFE_SERVER_MESSAGE = re.compile(r'(42703|42883|42P01|3D000|3F000|28P01) |42501 permission denied for '
-                                 r'|28000 (role "|no pg_hba)|22004 \w+ must not ')
+SAFE_SERVER_MESSAGE = re.compile(
+    r'(42703|42883|42P01|3D000|3F000|28P01) |42501 permission denied for '
+    r'|28000 (role "|no pg_hba)|22004 \w+ must not '
+)
 
 
 def safe_to_log(error: Error) -> Error:
@@ -35,7 +37,7 @@ def is_safe_to_log(error: BaseException) -> bool:
 def redacted(error: BaseException) -> str:
     """Lines to log after a fault: the class and the frames of the error, and of each that has led to it."""
     errors = [error]
-    for known in errors:        # it grows meanwhile
+    for known in errors:  # it grows meanwhile
         errors.extend(one for one in causes_and_members(known) if one not in errors)
     return '\ncaused by '.join(map(describe, errors))
 
@@ -52,10 +54,13 @@ def describe(error: BaseException) -> str:
     if is_safe_to_log(error):
         heading += f': {error}'
     elif error.__cause__ is None and (state := sqlstate_of(error)) and SAFE_SERVER_MESSAGE.match(f'{state} {error}'):
-        heading += ': ' + str(error).partition('\n')[0]     # the next lines quote the statement
+        heading += ': ' + str(error).partition('\n')[0]  # the next lines quote the statement
     advice = [note for note in getattr(error, '__notes__', ()) if isinstance(note, Advice)]
-    places = [f'  File "{code.co_filename}", line {line}, in {code.co_name}'
-              for code, line in frames if not code.co_filename.startswith(PACKAGE)]
+    places = [
+        f'  File "{code.co_filename}", line {line}, in {code.co_name}'
+        for code, line in frames
+        if not code.co_filename.startswith(PACKAGE)
+    ]
     return '\n'.join([heading, *advice, *places])
 
 

@@ -23,7 +23,7 @@ Job = Callable[[], Coroutine[Any, Any, None]]
 class WrongKind(Misuse, TypeError):
     """Something synchronous was given where something asynchronous is needed, or the reverse."""
 
-    __module__ = 'idem.runtime'     # for pickles
+    __module__ = 'idem.runtime'  # for pickles
 
 
 class Cancellable(Protocol):
@@ -82,7 +82,7 @@ class Runtime(ABC):
 class BlockingRuntime(Runtime):
     def __init__(self) -> None:
         self.timers = Timers()
-        self.thread_cleanups: list[Callable[[], None]] = []     # they run at the end of each of the package's threads
+        self.thread_cleanups: list[Callable[[], None]] = []  # they run at the end of each of the package's threads
 
     async def wait(self, outcome: Any) -> Any:
         return outcome
@@ -102,7 +102,7 @@ class BlockingRuntime(Runtime):
         threading.Thread(target=self.run_job, args=[job], daemon=True).start()
 
     async def together(self, flows: list[Coroutine[Any, Any, None]], seconds: float) -> None:
-        only, = flows
+        (only,) = flows
         await only
 
     @asynccontextmanager
@@ -151,14 +151,14 @@ class DelayedTask:
 
 class AsyncioRuntime(Runtime):
     def __init__(self) -> None:
-        self.tasks: set[asyncio.Task[Any]] = set()      # the event loop keeps only weak references
+        self.tasks: set[asyncio.Task[Any]] = set()  # the event loop keeps only weak references
 
     async def wait(self, outcome: Any) -> Any:
         return await outcome
 
     @asynccontextmanager
     async def enter(self, manager: Any) -> AsyncIterator[Any]:
-        if inspect.iscoroutine(manager):    # as from AsyncConnection.connect
+        if inspect.iscoroutine(manager):  # as from AsyncConnection.connect
             manager = await manager
         async with manager as entered:
             yield entered
@@ -198,20 +198,20 @@ class AsyncioRuntime(Runtime):
             return await asyncio.shield(task)
         finally:
             while wait and not task.done():
-                with suppress(asyncio.CancelledError):      # anyio cancels again and again
+                with suppress(asyncio.CancelledError):  # anyio cancels again and again
                     await asyncio.wait([task])
 
     @contextmanager
     def stray_cancellation_as_error(self) -> Iterator[None]:
         task = asyncio.current_task()
         assert task
-        earlier = task.cancelling()     # before Python 3.13, a TaskGroup that has failed can leave it above zero
+        earlier = task.cancelling()  # before Python 3.13, a TaskGroup that has failed can leave it above zero
         try:
             yield
         except asyncio.CancelledError as error:
             if task.cancelling() > earlier:
                 raise
-            raise CancelledError from error     # unlike asyncio's, this one is an Exception
+            raise CancelledError from error  # unlike asyncio's, this one is an Exception
 
     def require_callbacks(self, **callbacks: object) -> None:
         for name, callback in callbacks.items():

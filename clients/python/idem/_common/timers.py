@@ -29,7 +29,7 @@ class Timers:
         timer = Timer(self, time.monotonic() + seconds, job)
         with self.lock:
             self.pending.add(timer)
-            if self.thread is None or not self.thread.is_alive():   # as after a fork
+            if self.thread is None or not self.thread.is_alive():  # as after a fork
                 self.wake_at = timer.due
                 self.thread = threading.Thread(target=self.run, name='idem-timers', daemon=True)
                 self.thread.start()

@@ -46,9 +46,14 @@ def effect_span(consumer: str, topic: str, header: Callable[[str], bytes | None]
         from opentelemetry import context, propagate, trace
 
         headers = {name: value.decode('latin-1') for name in TRACE_HEADERS if (value := header(name))}
-        span = scope.enter_context(trace.get_tracer('idem').start_as_current_span(
-            f'process {topic}', propagate.extract(headers, context.get_current()), trace.SpanKind.CONSUMER,
-            {'messaging.system': 'kafka', 'messaging.destination.name': topic, 'idem.consumer': consumer}))
+        span = scope.enter_context(
+            trace.get_tracer('idem').start_as_current_span(
+                f'process {topic}',
+                propagate.extract(headers, context.get_current()),
+                trace.SpanKind.CONSUMER,
+                {'messaging.system': 'kafka', 'messaging.destination.name': topic, 'idem.consumer': consumer},
+            )
+        )
     try:
         yield
     except Exception as error:

@@ -34,7 +34,7 @@ class ForeignLetter(Exception):
 class Backlog:
     """What one step leaves to the next."""
 
-    uncounted: Failure | None = None    # the database may be away by then
+    uncounted: Failure | None = None  # the database may be away by then
     blocker: Blocker | None = None
 
     def forget_blocker(self) -> None:
@@ -47,7 +47,7 @@ class Queue(Backlog):
 
     def __init__(self, messages: Iterable[Message] = ()) -> None:
         self.messages = deque(messages)
-        self.one_by_one = 0             # so many messages are of a batch that has failed
+        self.one_by_one = 0  # so many messages are of a batch that has failed
 
     def __str__(self) -> str:
         return str(self.messages[0])
@@ -58,7 +58,7 @@ class RequeuedLetters(Backlog):
 
     def __init__(self, consumer: str) -> None:
         self.consumer = consumer
-        self.is_idle = False            # the last step found nothing to do
+        self.is_idle = False  # the last step found nothing to do
         self.taken: list[Message] = []  # by the last step, with the id under which a failure counts
 
     def __str__(self) -> str:
@@ -70,9 +70,18 @@ class RequeuedLetters(Backlog):
 
     def letters_of(self, rows: list[Any]) -> list[Message]:
         self.is_idle = not rows
-        self.taken = [Message(row.topic, row.kafka_partition, row.kafka_offset, encoded(row.event_id),
-                              encoded(row.key), encoded(row.value), flat(row.headers))
-                      for row in rows]
+        self.taken = [
+            Message(
+                row.topic,
+                row.kafka_partition,
+                row.kafka_offset,
+                encoded(row.event_id),
+                encoded(row.key),
+                encoded(row.value),
+                flat(row.headers),
+            )
+            for row in rows
+        ]
         return self.taken
 
 
@@ -88,7 +97,7 @@ class OwnLetters(RequeuedLetters):
         self.forget_at = 0.0
 
     async def take(self, transaction: Transaction) -> list[Message]:
-        if time.monotonic() > self.forget_at:       # their own inbox has probably taken them by now
+        if time.monotonic() > self.forget_at:  # their own inbox has probably taken them by now
             self.foreign_ids.clear()
         may_take_from = await self.inbox_take_from.probe(transaction)
         letters = await (self.take_from(transaction) if may_take_from else super().take(transaction))
@@ -99,21 +108,28 @@ class OwnLetters(RequeuedLetters):
         return letters
 
     async def take_from(self, transaction: Transaction) -> list[Message]:
-        return self.letters_of(await transaction.query(
-            TAKE_FROM, consumer=self.consumer, topics=list(self.topics) or None, except_ids=self.except_ids()))
+        return self.letters_of(
+            await transaction.query(
+                TAKE_FROM, consumer=self.consumer, topics=list(self.topics) or None, except_ids=self.except_ids()
+            )
+        )
 
     def except_ids(self) -> list[bytes | None]:
         return self.foreign_ids
 
     def pass_over(self, letter: Message) -> None:
         if self.inbox_take_from.is_allowed:
-            warn_once(f'{self.consumer}: a letter of {letter.topic} has a ce_type that this inbox has no effect for, '
-                      'so it stays requeued for another inbox of that name')
+            warn_once(
+                f'{self.consumer}: a letter of {letter.topic} has a ce_type that this inbox has no effect for, '
+                'so it stays requeued for another inbox of that name'
+            )
             self.foreign_ids.append(letter.event_id)
             self.forget_at = time.monotonic() + FORGET_SECONDS
         else:
-            warn_once(f'{self.consumer}: requeued letters wait behind one of {letter.topic} that is for another inbox: '
-                      "update idem's SQL, and call idem.grant_rights for this role")
+            warn_once(
+                f'{self.consumer}: requeued letters wait behind one of {letter.topic} that is for another inbox: '
+                "update idem's SQL, and call idem.grant_rights for this role"
+            )
             self.is_idle = True
 
 
@@ -128,15 +144,22 @@ class LoopLetters(OwnLetters):
         self.inbox_take_after = OptionalFunction('inbox_take_after(text, text[], bytea[], text, integer)')
         self.last_topic: str | None = None
         self.last_partition: int | None = None
-        self.blocked_ids: list[bytes | None] = []   # of this round
-        self.is_retrying = False                    # until a round has had no blocked letter
+        self.blocked_ids: list[bytes | None] = []  # of this round
+        self.is_retrying = False  # until a round has had no blocked letter
 
     async def take_from(self, transaction: Transaction) -> list[Message]:
         if not await self.inbox_take_after.probe(transaction):
             return await super().take_from(transaction)
-        letters = self.letters_of(await transaction.query(
-            TAKE_AFTER, consumer=self.consumer, topics=list(self.topics), except_ids=self.except_ids(),
-            last_topic=self.last_topic, last_partition=self.last_partition))
+        letters = self.letters_of(
+            await transaction.query(
+                TAKE_AFTER,
+                consumer=self.consumer,
+                topics=list(self.topics),
+                except_ids=self.except_ids(),
+                last_topic=self.last_topic,
+                last_partition=self.last_partition,
+            )
+        )
         for letter in letters:
             self.last_topic, self.last_partition = letter.topic, letter.partition
         return letters
@@ -156,5 +179,5 @@ class LoopLetters(OwnLetters):
         self.blocked_ids = []
 
     def forget_blocker(self) -> None:
-        if not self.is_retrying:        # otherwise the next round may meet it again
+        if not self.is_retrying:  # otherwise the next round may meet it again
             super().forget_blocker()

@@ -24,15 +24,15 @@ from idem._inbox.transactions import NEEDS_POOL
 log = logging.getLogger('idem')
 
 POLL_SECONDS = 0.1
-REST_SECONDS = 0.02     # between two polls of a worker that is idle while others are busy
-FINISH_SECONDS = 20     # for the other workers, when one has ended
-REQUEUED_SECONDS = 1    # between two checks for requeued letters
-CLOSE_SECONDS = 5       # for the last commit, and to leave the group
-POSITION_SECONDS = 1    # between two looks at how far the client has read
-METADATA_MS = 60_000    # between two checks for added partitions; both clients would take five minutes
+REST_SECONDS = 0.02  # between two polls of a worker that is idle while others are busy
+FINISH_SECONDS = 20  # for the other workers, when one has ended
+REQUEUED_SECONDS = 1  # between two checks for requeued letters
+CLOSE_SECONDS = 5  # for the last commit, and to leave the group
+POSITION_SECONDS = 1  # between two looks at how far the client has read
+METADATA_MS = 60_000  # between two checks for added partitions; both clients would take five minutes
 
 Partition = tuple[str, int]
-LETTERS: Partition = ('', -1)       # stands for the requeued letters, among the busy partitions
+LETTERS: Partition = ('', -1)  # stands for the requeued letters, among the busy partitions
 
 
 class Client(Protocol):
@@ -52,7 +52,7 @@ class Client(Protocol):
 
 
 class PartitionQueue(Queue):
-    due = 0.0       # of time.monotonic
+    due = 0.0  # of time.monotonic
     paused = False
     waits_for_drain = False
 
@@ -71,8 +71,8 @@ class ConsumerLoop:
         self.runtime = steps.database._runtime
         self.topics = list(topics)
         self.batch_size = batch_size
-        self.scopes = [steps.database._callers_scope() for _ in range(concurrency)]     # one for each worker
-        self.polling = asyncio.Lock()       # a single worker never waits for it, so it needs no event loop
+        self.scopes = [steps.database._callers_scope() for _ in range(concurrency)]  # one for each worker
+        self.polling = asyncio.Lock()  # a single worker never waits for it, so it needs no event loop
         self.busy: set[Partition] = set()
         self.queues: dict[Partition, PartitionQueue] = {}
         self.letters = LoopLetters(steps.consumer, topics, steps.handlers)
@@ -141,6 +141,7 @@ class ConsumerLoop:
 
     async def poll(self, client: Client, stop: threading.Event) -> bool:
         """False once the loop is to end.  It does not wait while a worker is busy, which will soon want its turn."""
+
         def diagnose() -> State:
             return 'waiting_for_kafka' if 'kafka' in self.health.troubles else 'stalled'
 
@@ -165,7 +166,7 @@ class ConsumerLoop:
 
     async def drain(self, client: Client, partition: Partition, queue: PartitionQueue, stop: threading.Event) -> None:
         def is_ours() -> bool:
-            return self.queues.get(partition) is queue      # aiokafka revokes at any time
+            return self.queues.get(partition) is queue  # aiokafka revokes at any time
 
         while is_ours() and queue.messages and self.is_due(queue.due) and not self.is_ending(stop):
             step = await self.run_step(queue, queue.messages[0], self.steps.step(queue, self.batch_size))
@@ -191,7 +192,7 @@ class ConsumerLoop:
         while self.is_due(self.letters_due) and not self.is_ending(stop):
             step = await self.run_step(self.letters, 'requeued letters', self.steps.step_requeued(self.letters))
             self.track_round(step)
-            if self.letters.is_idle or step.is_transient:       # the SQL skips a letter in its backoff
+            if self.letters.is_idle or step.is_transient:  # the SQL skips a letter in its backoff
                 self.letters_due = time.monotonic() + max(REQUEUED_SECONDS, step.wait)
                 return
             if time.monotonic() > end_of_turn:
@@ -226,7 +227,7 @@ class ConsumerLoop:
             return step
         if not step.has_only_skipped():
             self.health.end('database')
-        if step.is_transient:       # however long the lock_timeout, partitions that can go on get half of the time
+        if step.is_transient:  # however long the lock_timeout, partitions that can go on get half of the time
             waiting_too = sum(queue.paused for queue in self.competing_queues() if queue is not backlog)
             return step._replace(wait=max(step.wait, (time.monotonic() - start) * (1 + 2 * waiting_too)))
         return step
@@ -241,8 +242,16 @@ class ConsumerLoop:
 def log_missing_records(partition: Partition, wanted: int, oldest: int) -> None:
     """For a partition that lacks the consumer's next offset."""
     if wanted < oldest:
-        log.error('Kafka has deleted offsets %d to %d of %s/%d before they were read: unless those were only '
-                  'markers of transactions, have their events sent again', wanted, oldest - 1, *partition)
+        log.error(
+            'Kafka has deleted offsets %d to %d of %s/%d before they were read: unless those were only '
+            'markers of transactions, have their events sent again',
+            wanted,
+            oldest - 1,
+            *partition,
+        )
     else:
-        log.error('Kafka has no offset %d in %s/%d, which was truncated or created again: events may be missing',
-                  wanted, *partition)
+        log.error(
+            'Kafka has no offset %d in %s/%d, which was truncated or created again: events may be missing',
+            wanted,
+            *partition,
+        )

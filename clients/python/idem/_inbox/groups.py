@@ -31,8 +31,10 @@ def membership(brokers: object, group: str, loop: ConsumerLoop) -> Iterator[None
     member = Member(brokers, group, loop)
     with lock:
         if any(member.shares_partitions(other) and member.inbox() != other.inbox() for other in members):
-            raise Misuse(f'another inbox already reads this topic in the group "{group}", so each would miss events: '
-                         'use one inbox with a mapping from event type to effect, or a group for each inbox')
+            raise Misuse(
+                f'another inbox already reads this topic in the group "{group}", so each would miss events: '
+                'use one inbox with a mapping from event type to effect, or a group for each inbox'
+            )
         members.append(member)
     try:
         yield

@@ -12,8 +12,8 @@ from idem._inbox.message import Message
 
 log = logging.getLogger('idem')
 
-LOGGED_TYPES = 100      # for each consumer, since a producer could make up any number
-TYPE_BYTES = 200        # of a type in a log or an error
+LOGGED_TYPES = 100  # for each consumer, since a producer could make up any number
+TYPE_BYTES = 200  # of a type in a log or an error
 
 Effect = Callable[[Any, Message], object]
 
@@ -21,11 +21,16 @@ skipped_types: defaultdict[str, set[bytes]] = defaultdict(set)
 
 
 class Handlers:
-    def __init__(self, effect: Effect | Mapping[str, Effect], event_type: str | None,
-                 ignored_types: frozenset[bytes] | None) -> None:
+    def __init__(
+        self, effect: Effect | Mapping[str, Effect], event_type: str | None, ignored_types: frozenset[bytes] | None
+    ) -> None:
         if not isinstance(event_type, str | None):
-            raise safe_to_log(TypeError("event_type is one type: for several, pass a mapping in place of the effect, "
-                                        "like {'order-placed': credit, 'order-cancelled': debit}"))
+            raise safe_to_log(
+                TypeError(
+                    'event_type is one type: for several, pass a mapping in place of the effect, '
+                    "like {'order-placed': credit, 'order-cancelled': debit}"
+                )
+            )
         if isinstance(effect, Mapping) and not is_effect(effect):
             check_mapping(effect, event_type)
             effects: dict[bytes | None, Effect] = {name.encode(): one for name, one in effect.items()}
@@ -33,10 +38,11 @@ class Handlers:
             effects = {None if event_type is None else event_type.encode(): cast(Effect, effect)}
         self.effects = effects
         self.takes_all = None in effects
-        self.ignored_types = ignored_types      # None: all that have no effect
+        self.ignored_types = ignored_types  # None: all that have no effect
         if ignored_types is not None and self.takes_all:
-            raise safe_to_log(TypeError('a single effect gets every type: '
-                                        'ignored_types needs a mapping of effects, or event_type'))
+            raise safe_to_log(
+                TypeError('a single effect gets every type: ignored_types needs a mapping of effects, or event_type')
+            )
         if ignored_types and (both := ignored_types.intersection(effects)):
             raise safe_to_log(ValueError(f'{quoted(min(both))} has an effect: take it out of ignored_types'))
 
@@ -57,8 +63,11 @@ class Handlers:
         """An unexpected type fails only here, so that it can be a duplicate or be held, like any other."""
         event_type = None if self.takes_all else message.header('ce_type')
         if event_type not in self.effects:
-            raise safe_to_log(ValueError(
-                f'no effect for the type {quoted(event_type)}: add it to the mapping, and requeue this letter'))
+            raise safe_to_log(
+                ValueError(
+                    f'no effect for the type {quoted(event_type)}: add it to the mapping, and requeue this letter'
+                )
+            )
         return self.effects[event_type](db, message)
 
 
@@ -77,8 +86,10 @@ def is_effect(mapping: object) -> bool:
     if not callable(mapping) or not accepts(mapping, 'db', 'message'):
         return False
     is_called = not accepts(mapping, 'event_type')
-    warn_once(f'{type(mapping).__name__} is both a mapping and callable, and the inbox takes it for '
-              f'{"one effect" if is_called else "a mapping of effects"}: to choose, pass a function or a plain dict')
+    warn_once(
+        f'{type(mapping).__name__} is both a mapping and callable, and the inbox takes it for '
+        f'{"one effect" if is_called else "a mapping of effects"}: to choose, pass a function or a plain dict'
+    )
     return is_called
 
 

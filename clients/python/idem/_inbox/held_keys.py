@@ -14,7 +14,7 @@ REMEMBERED_KEYS = 10_000
 
 class HeldKeys:
     def __init__(self) -> None:
-        self.logged = OrderedDict[int, None]()      # by their hash, since a key may be large
+        self.logged = OrderedDict[int, None]()  # by their hash, since a key may be large
 
     def note(self, done: Iterable[tuple[Message, Outcome]]) -> None:
         """For the delivered messages of one transaction, in which "dead" means held."""
@@ -23,8 +23,7 @@ class HeldKeys:
             if outcome == 'applied':
                 self.logged.pop(key, None)
             elif outcome == 'dead' and key not in self.logged:
-                log.warning('%s: held behind a dead letter of its key; later ones of that key are not logged',
-                            message)
+                log.warning('%s: held behind a dead letter of its key; later ones of that key are not logged', message)
                 self.logged[key] = None
                 if len(self.logged) > REMEMBERED_KEYS:
                     self.logged.popitem(last=False)

@@ -55,9 +55,18 @@ class Message(Fields):
 
     __slots__ = ()
 
-    if TYPE_CHECKING:       # a loop of your own may give more than an effect usually reads
-        def __new__(cls, topic: str, partition: int, offset: int, event_id: Part | int | UUID, key: Part | int | UUID,
-                    value: bytes | None, headers: Headers) -> Self: ...
+    if TYPE_CHECKING:  # a loop of your own may give more than an effect usually reads
+
+        def __new__(
+            cls,
+            topic: str,
+            partition: int,
+            offset: int,
+            event_id: Part | int | UUID,
+            key: Part | int | UUID,
+            value: bytes | None,
+            headers: Headers,
+        ) -> Self: ...
 
     @classmethod
     def from_confluent(cls, record: Any) -> 'Message':
@@ -73,7 +82,7 @@ class Message(Fields):
             # With a name that is not UTF-8, the client returns a broken list; an indirect call always detects that.
             pairs = methodcaller('headers')(record) or []
         except (SystemError, UnicodeError):
-            pairs = []              # no id, so it becomes a letter
+            pairs = []  # no id, so it becomes a letter
         event_id, headers = id_and_headers(pairs)
         return cls(record.topic(), record.partition(), record.offset(), event_id, record.key(), record.value(), headers)
 

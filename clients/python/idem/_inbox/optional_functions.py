@@ -13,6 +13,6 @@ class OptionalFunction:
     async def probe(self, transaction: Transaction) -> bool:
         """It asks until the answer is yes, so an update of the SQL needs no restart."""
         if not self.is_allowed:
-            row, = await transaction.query(MAY_CALL, signature=self.signature)
+            (row,) = await transaction.query(MAY_CALL, signature=self.signature)
             self.is_allowed = bool(row.allowed)
         return self.is_allowed

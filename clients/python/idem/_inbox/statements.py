@@ -50,8 +50,11 @@ class Statements:
         With is_draining, the messages are of one partition, and can wait in Kafka instead.
         """
         answers = await self.call(
-            APPLY_ORDERED, event_ids=[encoded(message.event_id) for message in messages],
-            topics=[message.topic for message in messages], keys=[encoded(message.key) for message in messages])
+            APPLY_ORDERED,
+            event_ids=[encoded(message.event_id) for message in messages],
+            topics=[message.topic for message in messages],
+            keys=[encoded(message.key) for message in messages],
+        )
         to_hold = [message for message, answer in zip(messages, answers, strict=True) if answer == 'hold']
         if to_hold and is_draining and await is_draining.probe(self.transaction):
             keys = list({encoded(message.key) for message in to_hold})
@@ -65,18 +68,28 @@ class Statements:
         """Counts an attempt.  Gives the seconds until the next, or None for a dead letter."""
         message, error, max_attempts = failure
         seconds: float | None = await self.call(
-            FAIL, **values_of(message), max_attempts=max_attempts, mask=list(self.mask),
-            error=f'{name_of(error)}: {error}'[:2000].encode('unicode_escape').decode())
+            FAIL,
+            **values_of(message),
+            max_attempts=max_attempts,
+            mask=list(self.mask),
+            error=f'{name_of(error)}: {error}'[:2000].encode('unicode_escape').decode(),
+        )
         return seconds
 
     async def call(self, call: str, **values: object) -> Any:
         if self.bounds_waits:
             return await call_bounded(self.transaction, call, consumer=self.consumer, **values)
-        row, = await self.transaction.query(f'SELECT {call} AS answer', consumer=self.consumer, **values)
+        (row,) = await self.transaction.query(f'SELECT {call} AS answer', consumer=self.consumer, **values)
         return row.answer
 
 
 def values_of(message: Message) -> dict[str, object]:
-    return {'topic': message.topic, 'partition': message.partition, 'offset': message.offset,
-            'event_id': encoded(message.event_id), 'key': encoded(message.key), 'value': encoded(message.value),
-            'headers': flat(message.headers)}
+    return {
+        'topic': message.topic,
+        'partition': message.partition,
+        'offset': message.offset,
+        'event_id': encoded(message.event_id),
+        'key': encoded(message.key),
+        'value': encoded(message.value),
+        'headers': flat(message.headers),
+    }

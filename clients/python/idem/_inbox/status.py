@@ -60,7 +60,7 @@ class Health:
     def __init__(self, topics: Iterable[str]) -> None:
         self.topics = set(topics)
         self.working = from_now('working')
-        self.troubles: dict[Hashable, ConsumerStatus] = {}      # by their source, such as a partition
+        self.troubles: dict[Hashable, ConsumerStatus] = {}  # by their source, such as a partition
 
     def status(self) -> ConsumerStatus:
         return worst([self.working, *self.troubles.copy().values()])

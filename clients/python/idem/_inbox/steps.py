@@ -35,18 +35,18 @@ from idem._transactions.transaction import Transaction
 
 log = logging.getLogger('idem')
 
-DOUBTFUL_ATTEMPTS = 20      # about 15 minutes of backoff
-CANNOT_HOLD = 'ID008'       # a mask would change a message that has to wait
-HOLD_SECONDS = 2            # between two tries of such a message
-BLOCKED_SECONDS = 2         # and of one that another transaction holds
-DRAINING_SECONDS = 0.5      # and of one whose key's held letters are being applied
+DOUBTFUL_ATTEMPTS = 20  # about 15 minutes of backoff
+CANNOT_HOLD = 'ID008'  # a mask would change a message that has to wait
+HOLD_SECONDS = 2  # between two tries of such a message
+BLOCKED_SECONDS = 2  # and of one that another transaction holds
+DRAINING_SECONDS = 0.5  # and of one whose key's held letters are being applied
 
 
 class Step(NamedTuple):
     done: Sequence[tuple[Message, Outcome]] = ()
-    wait: float = 0             # seconds before the next step in this backlog
+    wait: float = 0  # seconds before the next step in this backlog
     is_transient: bool = False  # it has failed, and no attempt is counted
-    is_outage: bool = False     # other backlogs need not try either
+    is_outage: bool = False  # other backlogs need not try either
     waits_for_letter: bool = False
     waits_for_drain: bool = False
 
@@ -73,7 +73,7 @@ class InboxSteps:
 
     def __post_init__(self) -> None:
         self.transactions = OpenTransactions(self.database, self.second_database, self.in_consume)
-        if self.in_consume:     # another loop could take no letters while its message waits
+        if self.in_consume:  # another loop could take no letters while its message waits
             self.inbox_is_draining = OptionalFunction('inbox_is_draining(text, text, bytea[])')
 
     async def step(self, queue: Queue, batch_size: int) -> Step:
@@ -99,7 +99,7 @@ class InboxSteps:
             raise queue.uncounted.error
         if not step.done:
             raise RuntimeError(f'{message} has to wait for the dead letter of its key')
-        (_, outcome), = step.done
+        ((_, outcome),) = step.done
         return outcome
 
     async def _unless_transient(self, backlog: Backlog, work: Awaitable[Step]) -> Step:
@@ -135,7 +135,7 @@ class InboxSteps:
     def _identify(self, batch: list[Message]) -> None:
         for place, message in enumerate(batch):
             if self.find_id and not self.handlers.skips(message):
-                batch[place] = message._replace(event_id=None)      # for its letter, if the function raises
+                batch[place] = message._replace(event_id=None)  # for its letter, if the function raises
                 batch[place] = message._replace(event_id=encoded(self.find_id(message)))
 
     def _identified_letter(self, letter: Message) -> Message:
@@ -148,10 +148,10 @@ class InboxSteps:
 
         async def take_and_record(transaction: Transaction) -> list[Outcome]:
             taken[:] = await letters.take(transaction)
-            if any(map(self.handlers.skips, taken)):        # skipping would settle it as applied
+            if any(map(self.handlers.skips, taken)):  # skipping would settle it as applied
                 raise safe_to_log(ValueError('the letter has another ce_type'))
             taken[:] = map(self._identified_letter, taken)
-            return await self._record(transaction, taken, ordered=False)    # its turn has come
+            return await self._record(transaction, taken, ordered=False)  # its turn has come
 
         letters.taken = []
         try:
@@ -159,8 +159,9 @@ class InboxSteps:
         except ForeignLetter:
             return Step()
 
-    async def _attempt(self, backlog: Backlog, messages: list[Message],
-                       record: Callable[[Transaction], Awaitable[list[Outcome]]]) -> Step:
+    async def _attempt(
+        self, backlog: Backlog, messages: list[Message], record: Callable[[Transaction], Awaitable[list[Outcome]]]
+    ) -> Step:
         """One transaction, in which record stores the ids of the messages, and the new ones are applied."""
         outcomes: list[Outcome] = []
 
@@ -183,8 +184,11 @@ class InboxSteps:
                     await self._keep_letters(transaction, applied(messages, outcomes), error)
                     raise
                 if sqlstate_of(error) == CANNOT_HOLD and len(messages) == 1:
-                    log.warning('%s: its partition waits until the dead letter of its key is applied or discarded, '
-                                'because the mask keeps it from being held', messages[0])
+                    log.warning(
+                        '%s: its partition waits until the dead letter of its key is applied or discarded, '
+                        'because the mask keeps it from being held',
+                        messages[0],
+                    )
                     return Step(wait=HOLD_SECONDS, waits_for_letter=True)
                 if transaction.guard.phase is not Phase.COMMITTED:
                     await self._note_failure(backlog, messages, transaction, error)
@@ -203,8 +207,9 @@ class InboxSteps:
         log.error('%s: applied, but a hook of its commit raised %s\n%s', message, name_of(error), redacted(error))
         call_error_hook(self.on_error, error)
 
-    async def _note_failure(self, backlog: Backlog, messages: list[Message], transaction: Transaction,
-                            error: Exception) -> None:
+    async def _note_failure(
+        self, backlog: Backlog, messages: list[Message], transaction: Transaction, error: Exception
+    ) -> None:
         """Leaves the next step something to do, or raises a fault that does not count."""
         fault = classify(error)
         if isinstance(backlog, Queue) and len(messages) > 1:
@@ -218,7 +223,7 @@ class InboxSteps:
             if not messages or fault in (Fault.TRANSIENT, Fault.DEPLOYMENT):
                 raise error
             limits = {Fault.MALFORMED: 1, Fault.DOUBTFUL: max(self.max_attempts, DOUBTFUL_ATTEMPTS)}
-            failed, = backlog.taken if isinstance(backlog, RequeuedLetters) else messages
+            (failed,) = backlog.taken if isinstance(backlog, RequeuedLetters) else messages
             backlog.uncounted = Failure(failed, error, limits.get(fault, self.max_attempts))
             call_error_hook(self.on_error, error)
         if needs_new_connection(error):
@@ -260,7 +265,7 @@ class InboxSteps:
             async with transaction.open():
                 for message in messages:
                     await self._fail(transaction, Failure(message, error, max_attempts=1), bounds_waits=False)
-        except Exception as another:    # as a transient fault, it would have the batch repeated, as duplicates
+        except Exception as another:  # as a transient fault, it would have the batch repeated, as duplicates
             error.add_note(f'Check {messages}, which got no dead letters: {name_of(another)}')
 
     async def _fail(self, transaction: Transaction, failure: Failure, bounds_waits: bool) -> float | None:

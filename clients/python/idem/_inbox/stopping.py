@@ -11,8 +11,8 @@ from idem._inbox.consumer import CLOSE_SECONDS, POLL_SECONDS, Client, ConsumerLo
 
 log = logging.getLogger('idem')
 
-GRACE_SECONDS = 5       # for the open step
-HOOK_SECONDS = 15       # more for its commit hooks, which no redelivery would run
+GRACE_SECONDS = 5  # for the open step
+HOOK_SECONDS = 15  # more for its commit hooks, which no redelivery would run
 
 
 class RunningConsumer(stopping.RunningLoop):
@@ -31,12 +31,15 @@ class RunningConsumer(stopping.RunningLoop):
         deadline = time.monotonic() + HOOK_SECONDS
         while self.loop.steps.transactions.is_any_committing() and time.monotonic() < deadline:
             time.sleep(POLL_SECONDS)
-        time.sleep(POLL_SECONDS)    # for the loop to end after the last hook
+        time.sleep(POLL_SECONDS)  # for the loop to end after the last hook
         if self.loop.steps.transactions.is_any_committing():
             log.error('%s is stopping during a commit: the hooks that have not run are lost', self.loop.steps.consumer)
         if self.loop.is_working:
-            log.warning('%s has not finished its step within %d seconds of the stop; interrupting it',
-                        self.loop.steps.consumer, GRACE_SECONDS)
+            log.warning(
+                '%s has not finished its step within %d seconds of the stop; interrupting it',
+                self.loop.steps.consumer,
+                GRACE_SECONDS,
+            )
             self.interrupt()
 
 

@@ -18,7 +18,7 @@ BOUNDED = """
 SELECT set_config('lock_timeout', '200ms', true) AS bound, {} AS answer,
     set_config('lock_timeout', own, true) AS restored
 FROM current_setting('lock_timeout') AS own"""
-ASK_AFTER_SECONDS = 0.05        # early in that wait
+ASK_AFTER_SECONDS = 0.05  # early in that wait
 BLOCKERS = 'SELECT unnest(pg_blocking_pids(:pid))'
 
 
@@ -28,7 +28,7 @@ class Blocked(Exception):
 
 async def call_bounded(transaction: Transaction, call: str, **values: object) -> Any:
     try:
-        row, = await transaction.query(BOUNDED.format(call), **values)
+        (row,) = await transaction.query(BOUNDED.format(call), **values)
     except Exception as error:
         if sqlstate_of(error) == LOCK_NOT_AVAILABLE:
             raise Blocked from error
@@ -62,6 +62,6 @@ class Blocker:
             async with borrow(second_database) as other:
                 if other.driver is not driver:
                     async with Transaction(other).open():
-                        self.pids = [found for found, in await other.query(BLOCKERS, {'pid': pid})]
+                        self.pids = [found for (found,) in await other.query(BLOCKERS, {'pid': pid})]
         except Exception as error:
             log.warning('could not ask which transaction is in the way: %s', name_of(error))

@@ -39,7 +39,7 @@ class NotSent(Exception):
 
     def __init__(self, *args: object, delay: timedelta | None = None) -> None:
         super().__init__(*args)
-        if not isinstance(delay, timedelta | None):     # a TypeError would make the call UNKNOWN
+        if not isinstance(delay, timedelta | None):  # a TypeError would make the call UNKNOWN
             warn_once('the delay of NotSent must be a timedelta, so the backoff is used in its place')
             delay = None
         self.delay = delay
@@ -52,8 +52,8 @@ class Answer:
 
     result: Any
     reason: str = ''
-    not_sent: NotSent | None = None     # as send has raised it
-    is_tried: bool = True               # whether idem ran send at all
+    not_sent: NotSent | None = None  # as send has raised it
+    is_tried: bool = True  # whether idem ran send at all
 
     @property
     def is_unsent(self) -> bool:
@@ -83,8 +83,8 @@ def reason_of(error: BaseException) -> str:
 def chain_of(error: BaseException) -> list[BaseException]:
     """The error and those that it wraps.  Not its context, which may be the failure of an earlier request."""
     chain = [error]
-    for known in chain:     # it grows meanwhile
-        wrapped = known.exceptions if isinstance(known, BaseExceptionGroup) else known.args     # as in requests
+    for known in chain:  # it grows meanwhile
+        wrapped = known.exceptions if isinstance(known, BaseExceptionGroup) else known.args  # as in requests
         chain.extend(one for one in (known.__cause__, *wrapped) if isinstance(one, BaseException) and one not in chain)
     return chain
 

@@ -28,9 +28,9 @@ from idem._transactions.watchdog import Period, Watchdog
 log = logging.getLogger('idem')
 Result = TypeVar('Result')
 
-RETRY_SECONDS = 60      # for which transaction two is repeated
+RETRY_SECONDS = 60  # for which transaction two is repeated
 LATE_RETRY_SECONDS = 5  # between its tries after that, in work
-OVERRUN_SECONDS = 1     # by which send may miss its deadline before work logs that
+OVERRUN_SECONDS = 1  # by which send may miss its deadline before work logs that
 SUPERSEDED = ('ID001', 'ID002')
 OPTIONAL_CALLBACKS = ('prepare', 'respond', 'settle', 'unknown')
 UUID_TEXT = re.compile('[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}', re.IGNORECASE)
@@ -150,8 +150,13 @@ class CallSteps:
     could take a callback's CancelledError.
     """
 
-    def __init__(self, call: CallDefinition[Any, Any], database: BaseDatabase[Any],
-                 outlasts_outage: Callable[[], bool] = lambda: False, in_work: bool = False) -> None:
+    def __init__(
+        self,
+        call: CallDefinition[Any, Any],
+        database: BaseDatabase[Any],
+        outlasts_outage: Callable[[], bool] = lambda: False,
+        in_work: bool = False,
+    ) -> None:
         self.call = call
         self.in_work = in_work
         self.outlasts_outage = outlasts_outage
@@ -162,12 +167,14 @@ class CallSteps:
         return await self.runtime.shielded(flow, wait=self.database._belongs_to_caller())
 
     @asynccontextmanager
-    async def new_transaction(self, database: BaseDatabase[Any] | None = None,
-                              period: Period | None = None) -> AsyncIterator[Transaction]:
+    async def new_transaction(
+        self, database: BaseDatabase[Any] | None = None, period: Period | None = None
+    ) -> AsyncIterator[Transaction]:
         async with borrow(database or self.database) as borrowed:
             transaction = Transaction(borrowed, in_loop=self.in_work)
-            with (Watchdog(transaction, self.database._for_second_connection(), period) if self.in_work
-                  else nullcontext()):
+            with (
+                Watchdog(transaction, self.database._for_second_connection(), period) if self.in_work else nullcontext()
+            ):
                 yield transaction
 
     async def transact(self, body: Callable[[Transaction], Awaitable[Value]]) -> Value:
@@ -180,14 +187,22 @@ class CallSteps:
 
     # A request
 
-    async def run(self, principal: Id, key: Id | None, body: bytes | None, context: Mapping[str, Any] | None,
-                  request_hash: bytes | None, also_accept: Collection[bytes] | None) -> Response:
+    async def run(
+        self,
+        principal: Id,
+        key: Id | None,
+        body: bytes | None,
+        context: Mapping[str, Any] | None,
+        request_hash: bytes | None,
+        also_accept: Collection[bytes] | None,
+    ) -> Response:
         missing = [name for name in OPTIONAL_CALLBACKS if is_omitted(getattr(self.call, name))]
         if missing:
             raise safe_to_log(TypeError(f'run needs {", ".join(missing)}: only a scheduled call can do without'))
         check_context(context)
-        request = Request(self.call.operation, principal, key, body, self.call.mode, request_hash, self.call.retention,
-                          also_accept)
+        request = Request(
+            self.call.operation, principal, key, body, self.call.mode, request_hash, self.call.retention, also_accept
+        )
         deadline = 0.0
 
         async def claim_and_prepare(transaction: Transaction) -> Attempt | Response:
@@ -209,7 +224,7 @@ class CallSteps:
         if isinstance(again, Attempt) and (response := await self.finish(again, answer)):
             return response
         response = again if isinstance(again, Response) else TRY_AGAIN
-        if answer.result is not None and response.code is not None:     # it is no replay
+        if answer.result is not None and response.code is not None:  # it is no replay
             self._log_loss(attempt, response.code)
         return response
 
@@ -217,10 +232,17 @@ class CallSteps:
         """Taken just before the claim, so it is never after call_deadline, whatever the two clocks show."""
         return time.monotonic() + self.call.timeout.total_seconds()
 
-    async def _claim(self, transaction: Transaction, request: Request,
-                     context: Mapping[str, Any] | None) -> Attempt | Response:
-        row = await claim(transaction, request, namespace=self.call.namespace, call_timeout=self.call.timeout,
-                          dedup_window=self.call.dedup_window, context=context or {})
+    async def _claim(
+        self, transaction: Transaction, request: Request, context: Mapping[str, Any] | None
+    ) -> Attempt | Response:
+        row = await claim(
+            transaction,
+            request,
+            namespace=self.call.namespace,
+            call_timeout=self.call.timeout,
+            dedup_window=self.call.dedup_window,
+            context=context or {},
+        )
         if not row.run:
             if row.outcome == 'UNKNOWN' and row.changed:
                 await transaction.call(self.call.unknown, UUID(row.resource_id))
@@ -263,8 +285,12 @@ class CallSteps:
     @contextmanager
     def _logging_overrun(self, attempt: Attempt, seconds: float) -> Iterator[None]:
         async def warn() -> None:
-            log.warning('%s %s: send has outlasted its timeout, and holds a slot until it returns; '
-                        'pass the remaining time to your client', self.call.operation, attempt.resource_id)
+            log.warning(
+                '%s %s: send has outlasted its timeout, and holds a slot until it returns; '
+                'pass the remaining time to your client',
+                self.call.operation,
+                attempt.resource_id,
+            )
 
         timer = self.runtime.later(seconds + OVERRUN_SECONDS, warn)
         try:
@@ -279,31 +305,41 @@ class CallSteps:
         if status and is_no_answer(status):
             return Answer(None, f'HTTP {status}')
         if status and status < 400:
-            log.warning('%s %s: the provider has answered with HTTP %d, a redirect, which counts as its result',
-                        self.call.operation, attempt.resource_id, status)
+            log.warning(
+                '%s %s: the provider has answered with HTTP %d, a redirect, which counts as its result',
+                self.call.operation,
+                attempt.resource_id,
+                status,
+            )
         elif status:
-            log.warning('%s %s: the provider has refused the call with HTTP %d, which counts as its result',
-                        self.call.operation, attempt.resource_id, status)
+            log.warning(
+                '%s %s: the provider has refused the call with HTTP %d, which counts as its result',
+                self.call.operation,
+                attempt.resource_id,
+                status,
+            )
         return Answer(result, 'no definite answer')
 
     async def finish(self, attempt: Attempt, answer: Answer) -> Response | None:
         """Transaction two.  None: the attempt no longer owns the record, or is completed."""
+
         async def settle(transaction: Transaction) -> Response:
             if answer.result is None:
                 return await self._leave_open(transaction, attempt, answer.reason)
             with self.in_callback():
                 response = await BLOCKING.call(self.call.respond, attempt, answer.result)
             require_response('respond', response)
-            stored = await complete(transaction, response, **owner(attempt))    # first: it fences stale attempts
+            stored = await complete(transaction, response, **owner(attempt))  # first: it fences stale attempts
             transaction.borrowed.adopt_changes()
-            await transaction.borrowed.expire()     # what was loaded before the call is out of date
+            await transaction.borrowed.expire()  # what was loaded before the call is out of date
             await transaction.call(self.call.settle, attempt, answer.result)
             return stored
 
         return await self.store_as_owner(settle, attempt, answer, is_repeated=answer.result is not None)
 
-    async def store_as_owner(self, body: Callable[[Transaction], Awaitable[Value]], attempt: Attempt, answer: Answer,
-                             is_repeated: bool) -> Value | None:
+    async def store_as_owner(
+        self, body: Callable[[Transaction], Awaitable[Value]], attempt: Attempt, answer: Answer, is_repeated: bool
+    ) -> Value | None:
         """None: the attempt no longer owns the record."""
         try:
             return await self._store(body, attempt, answer, is_repeated)
@@ -313,8 +349,9 @@ class CallSteps:
             log.warning('%s %s: the attempt was superseded', self.call.operation, attempt.resource_id)
             return None
 
-    async def _store(self, body: Callable[[Transaction], Awaitable[Value]], attempt: Attempt, answer: Answer,
-                     is_repeated: bool) -> Value:
+    async def _store(
+        self, body: Callable[[Transaction], Awaitable[Value]], attempt: Attempt, answer: Answer, is_repeated: bool
+    ) -> Value:
         """A transaction is repeated after transient faults if it carries what only this process knows."""
         if not is_repeated:
             return await self.transact(body)
@@ -340,17 +377,22 @@ class CallSteps:
             raise
 
     def _log_loss(self, attempt: Attempt, cause: str, trace: str = '') -> None:
-        log.error('%s %s: %s; the call had a definite result, which may be lost%s',
-                  self.call.operation, attempt.resource_id, cause, trace)
+        log.error(
+            '%s %s: %s; the call had a definite result, which may be lost%s',
+            self.call.operation,
+            attempt.resource_id,
+            cause,
+            trace,
+        )
 
     async def _leave_open(self, transaction: Transaction, attempt: Attempt, reason: str) -> Response:
         log.warning('%s %s: %s', self.call.operation, attempt.resource_id, reason)
         if not self.call.dedup_window:
             return await self.mark_unknown(transaction, attempt, reason)
-        row, = await transaction.query(YIELD, **owner(attempt), backoff=self.call.backoff)
+        (row,) = await transaction.query(YIELD, **owner(attempt), backoff=self.call.backoff)
         return response_of(row)
 
     async def mark_unknown(self, transaction: Transaction, attempt: Attempt, reason: str) -> Response:
-        row, = await transaction.query(MARK_UNKNOWN, **owner(attempt), reason=reason)
+        (row,) = await transaction.query(MARK_UNKNOWN, **owner(attempt), reason=reason)
         await transaction.call(self.call.unknown, attempt.resource_id)
         return response_of(row)

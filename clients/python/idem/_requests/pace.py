@@ -15,11 +15,11 @@ class Pace:
     def __init__(self, operation: str) -> None:
         self.operation = operation
         self.lock = threading.Lock()
-        self.failures = 0       # since the last answer
-        self.pause = 0.0        # 0: full speed
+        self.failures = 0  # since the last answer
+        self.pause = 0.0  # 0: full speed
         self.next_try = 0.0
-        self.unanswered = 0     # like failures, but with the calls that had failed before
-        self.streaks = 0        # of unanswered calls, since the worker last found nothing due
+        self.unanswered = 0  # like failures, but with the calls that had failed before
+        self.streaks = 0  # of unanswered calls, since the worker last found nothing due
 
     def allows_call(self) -> bool:
         return time.monotonic() >= self.next_try
@@ -50,8 +50,11 @@ class Pace:
             self._count_unanswered()
             self.failures += 1
             if self.failures == FAILURES_TO_SLOW_DOWN:
-                log.warning('%s: call after call gets no answer; slowing down until one does. '
-                            'If only some tenants or endpoints fail, see independent_failures', self.operation)
+                log.warning(
+                    '%s: call after call gets no answer; slowing down until one does. '
+                    'If only some tenants or endpoints fail, see independent_failures',
+                    self.operation,
+                )
                 self._pause_for(FIRST_PAUSE_SECONDS)
 
     def note_answer(self) -> None:

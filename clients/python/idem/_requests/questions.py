@@ -10,7 +10,7 @@ LONGEST_PAUSE_SECONDS = 3600.0
 
 class Questions:
     def __init__(self) -> None:
-        self.asked_at: dict[int, float] = {}    # by the number of the attempt
+        self.asked_at: dict[int, float] = {}  # by the number of the attempt
 
     def choose(self, records: list[Any]) -> list[Any]:
         """Those of all UNKNOWN records whose turn it is."""

@@ -107,32 +107,50 @@ async def run_once(database: BaseDatabase[Any], request: Request, work: Callable
             raise
 
 
-async def claim(transaction: Transaction, request: Request, *, namespace: str | None = None,
-                call_timeout: timedelta | None = None, dedup_window: timedelta | None = None,
-                context: Mapping[str, Any] | None = None) -> Any:
+async def claim(
+    transaction: Transaction,
+    request: Request,
+    *,
+    namespace: str | None = None,
+    call_timeout: timedelta | None = None,
+    dedup_window: timedelta | None = None,
+    context: Mapping[str, Any] | None = None,
+) -> Any:
     """Only in this statement do errors about a key or a body concern the client's."""
     if request.hash is not None and request.body is not None:
         raise safe_to_log(ValueError('give either a request or a request_hash'))
     request_hash = request.hash
     if request_hash is None and not request.body and not request.target:
-        request_hash = hashlib.sha256().digest()    # that of no bytes in mode raw
+        request_hash = hashlib.sha256().digest()  # that of no bytes in mode raw
     also_accept = list_of_hashes(request.also_accept)
     key, body = sendable(text_of(request.key)), bytes_of(request.body) or None
     statement, target = (CLAIM_FOR_TARGET, request.target._asdict()) if request.target else (CLAIM, {})
     try:
         with explaining(principal=(request.principal, PRINCIPAL), key=(key, KEY), request=(body, REQUEST)):
-            row, = await transaction.query(
-                statement, principal=text_of(request.principal), key=key, hash=request_hash, body=body, **target,
-                mode=request.mode, operation=request.operation, retention=request.retention, also_accept=also_accept,
-                namespace=namespace, call_timeout=call_timeout, dedup_window=dedup_window,
-                context=None if context is None else Jsonb(dict(context)))
+            (row,) = await transaction.query(
+                statement,
+                principal=text_of(request.principal),
+                key=key,
+                hash=request_hash,
+                body=body,
+                **target,
+                mode=request.mode,
+                operation=request.operation,
+                retention=request.retention,
+                also_accept=also_accept,
+                namespace=namespace,
+                call_timeout=call_timeout,
+                dedup_window=dedup_window,
+                context=None if context is None else Jsonb(dict(context)),
+            )
     except Exception as error:
         if column_of(error) == 'body':
             raise safe_to_log(BadRequest('request_malformed')) from error
         if column_of(error) == 'idempotency_key':
             missing = sqlstate_of(error) == '22004'
-            raise safe_to_log(BadRequest(
-                'idempotency_key_missing' if missing else 'idempotency_key_malformed')) from error
+            raise safe_to_log(
+                BadRequest('idempotency_key_missing' if missing else 'idempotency_key_malformed')
+            ) from error
         raise
     return row
 
@@ -141,9 +159,15 @@ async def complete(transaction: Transaction, response: Response, principal: str,
     if response.status >= 500:
         raise safe_to_log(ValueError('a stored 5xx would be replayed to every retry: raise an exception instead'))
     with explaining(body=(response.body, RESPONSE_BODY)):
-        row, = await transaction.query(
-            COMPLETE, principal=principal, key=key, attempt=attempt, status=int(response.status),
-            body=bytes_of(response.body), headers=Jsonb(response.headers))
+        (row,) = await transaction.query(
+            COMPLETE,
+            principal=principal,
+            key=key,
+            attempt=attempt,
+            status=int(response.status),
+            body=bytes_of(response.body),
+            headers=Jsonb(response.headers),
+        )
     return response_of(row)
 
 

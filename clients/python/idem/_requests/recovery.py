@@ -24,7 +24,7 @@ from idem._transactions.transaction import Transaction
 
 log = logging.getLogger('idem')
 
-SHORTEST_DELAY = timedelta(seconds=1)       # of a NotSent
+SHORTEST_DELAY = timedelta(seconds=1)  # of a NotSent
 LONGEST_DELAY = timedelta(days=365)
 
 RECORD = 'principal_id, idempotency_key, attempt, CAST(resource_id AS text), context'
@@ -49,7 +49,7 @@ CAN_CLAIM_NEWEST = "SELECT has_function_privilege(to_regprocedure('idem_claim_ne
 class Stale:
     """How far the recovery of one record has come."""
 
-    attempt: Attempt | None = None      # None: no record was found
+    attempt: Attempt | None = None  # None: no record was found
     deadline: float = 0
     may_call: bool = False
     claimed: bool = False
@@ -59,18 +59,20 @@ class Stale:
 class Ending(Enum):
     ANSWERED = auto()
     FAILED = auto()
-    FAILED_ALONE = auto()       # no sign of an outage: the call had failed before, or the program says so
+    FAILED_ALONE = auto()  # no sign of an outage: the call had failed before, or the program says so
 
 
 async def copy_reason(transaction: Transaction) -> str | None:
-    row, = await transaction.query(COPY_REASON)
+    (row,) = await transaction.query(COPY_REASON)
     reason: str | None = row.reason
     return reason
 
 
 def advice_for_copy(reason: str) -> str:
-    return (f'this database is a copy ({reason}), and the original may have made the calls that are due. '
-            'Check them as docs/backups.md says, and then run SELECT idem_resume()')
+    return (
+        f'this database is a copy ({reason}), and the original may have made the calls that are due. '
+        'Check them as docs/backups.md says, and then run SELECT idem_resume()'
+    )
 
 
 def end_of(budget: timedelta | None) -> float:
@@ -82,8 +84,13 @@ def end_of(budget: timedelta | None) -> float:
 class Recovery:
     """work passes may_claim, which is asked in the transaction of each claim, and lets the backoff grow."""
 
-    def __init__(self, steps: CallSteps, may_claim: Callable[[Transaction], Awaitable[bool]] | None = None,
-                 longest_backoff: timedelta | None = None, independent_failures: bool = False) -> None:
+    def __init__(
+        self,
+        steps: CallSteps,
+        may_claim: Callable[[Transaction], Awaitable[bool]] | None = None,
+        longest_backoff: timedelta | None = None,
+        independent_failures: bool = False,
+    ) -> None:
         self.steps = steps
         self.call = steps.call
         self.database = steps.database
@@ -91,8 +98,8 @@ class Recovery:
         self.may_claim = may_claim or self._look_once
         self.longest_backoff = longest_backoff
         self.independent_failures = independent_failures
-        self.has_current_sql: bool | None = True if may_claim else None     # only recover runs on older SQL
-        self.can_claim_newest = False                                       # as far as is known
+        self.has_current_sql: bool | None = True if may_claim else None  # only recover runs on older SQL
+        self.can_claim_newest = False  # as far as is known
 
     async def recover(self, limit: int, budget: timedelta | None) -> None:
         """It claims one record at a time, so that no lease runs out in a queue."""
@@ -144,9 +151,10 @@ class Recovery:
     async def make_call(self, attempt: Attempt, stale: Stale) -> Ending:
         answer = await self.steps.send(attempt, stale.confirmed, stale.deadline)
         stays_due = answer.result is None and (answer.is_unsent or self.call.dedup_window)
-        if answer.not_sent or (stays_due and self.has_current_sql):     # on older SQL, NotSent has to fail
+        if answer.not_sent or (stays_due and self.has_current_sql):  # on older SQL, NotSent has to fail
             ending = await self.steps.store_as_owner(
-                partial(self._defer, attempt, answer), attempt, answer, is_repeated=answer.is_unsent)
+                partial(self._defer, attempt, answer), attempt, answer, is_repeated=answer.is_unsent
+            )
             return ending or Ending.FAILED
         try:
             await self.steps.finish(attempt, answer)
@@ -162,23 +170,25 @@ class Recovery:
         try:
             await self.steps.transact(partial(self._defer, attempt, answer))
         except Exception as error:
-            if sqlstate_of(error) not in SUPERSEDED:    # as when the result has committed after all
-                log.warning('%s %s: could not defer the call: %s',
-                            self.call.operation, attempt.resource_id, name_of(error))
+            if sqlstate_of(error) not in SUPERSEDED:  # as when the result has committed after all
+                log.warning(
+                    '%s %s: could not defer the call: %s', self.call.operation, attempt.resource_id, name_of(error)
+                )
 
     async def _defer(self, attempt: Attempt, answer: Answer, transaction: Transaction) -> Ending:
         log.warning('%s %s: %s', self.call.operation, attempt.resource_id, answer.reason)
         delay, max_delay = self.call.backoff, self.longest_backoff
         if answer.not_sent and answer.not_sent.delay is not None:
             delay, max_delay = min(max(answer.not_sent.delay, SHORTEST_DELAY), LONGEST_DELAY), None
-        row, = await transaction.query(DEFER, **owner(attempt), reason=answer.reason, delay=delay, max_delay=max_delay,
-                                       not_sent=answer.is_unsent)
+        (row,) = await transaction.query(
+            DEFER, **owner(attempt), reason=answer.reason, delay=delay, max_delay=max_delay, not_sent=answer.is_unsent
+        )
         return Ending.FAILED_ALONE if row.had_failed or self.independent_failures else Ending.FAILED
 
     async def _look_once(self, transaction: Transaction) -> bool:
         """recover makes calls in a copy too, and only logs that."""
         if self.has_current_sql is None:
-            row, = await transaction.query(IS_CURRENT)
+            (row,) = await transaction.query(IS_CURRENT)
             if row.is_current and (reason := await copy_reason(transaction)):
                 warn_once(f'{self.call.operation} is recovered, although {advice_for_copy(reason)}')
             self.has_current_sql = bool(row.is_current)
@@ -186,6 +196,7 @@ class Recovery:
 
     def _skipping(self, records: int) -> AbstractAsyncContextManager[None]:
         """A record whose claim was rolled back is the oldest again.  While another session locks it, it is skipped."""
+
         @asynccontextmanager
         async def locked(database: BaseDatabase[Any]) -> AsyncIterator[None]:
             async with self.steps.new_transaction(database) as transaction, transaction.open():
@@ -202,7 +213,7 @@ class Recovery:
         if not await self.may_claim(transaction):
             return
         if newest and not self.can_claim_newest:
-            row, = await transaction.query(CAN_CLAIM_NEWEST)
+            (row,) = await transaction.query(CAN_CLAIM_NEWEST)
             self.can_claim_newest = bool(row.can_claim)
         stale.deadline = self.steps.deadline()
         if newest and self.can_claim_newest:
@@ -220,8 +231,9 @@ class Recovery:
             return False
         await transaction.execute('SAVEPOINT mark_call')
         try:
-            await transaction.query(MARK_CALL, **owner(attempt), timeout=self.call.timeout,
-                                    dedup_window=self.call.dedup_window)
+            await transaction.query(
+                MARK_CALL, **owner(attempt), timeout=self.call.timeout, dedup_window=self.call.dedup_window
+            )
         except Exception as error:
             if sqlstate_of(error) != 'ID002':
                 raise
@@ -230,14 +242,22 @@ class Recovery:
             return False
         return True
 
-    async def reconcile(self, ask: Callable[[Attempt], object], budget: timedelta | None,
-                        goes_on: Callable[[], bool] = lambda: True, questions: Questions | None = None) -> None:
+    async def reconcile(
+        self,
+        ask: Callable[[Attempt], object],
+        budget: timedelta | None,
+        goes_on: Callable[[], bool] = lambda: True,
+        questions: Questions | None = None,
+    ) -> None:
         """work passes the questions that it has asked so far.  Without them, each record has its turn."""
         self.runtime.require_callbacks(ask=ask)
         end, questions = end_of(budget), questions or Questions()
-        rows = questions.choose(await self.steps.transact(
-            lambda transaction: transaction.query(LIST_UNKNOWN, operation=self.call.operation)))
-        if budget is not None:      # or the same unanswered records would use it up each time
+        rows = questions.choose(
+            await self.steps.transact(
+                lambda transaction: transaction.query(LIST_UNKNOWN, operation=self.call.operation)
+            )
+        )
+        if budget is not None:  # or the same unanswered records would use it up each time
             random.shuffle(rows)
         errors = []
         for row in rows:
@@ -248,11 +268,11 @@ class Recovery:
                     answer = self.steps.answer_of(attempt, await self.runtime.call(ask, attempt))
                 if answer.result is not None:
                     await self.steps.finish(attempt, answer)
-            except Exception as error:      # the oldest record must not block the others for ever
+            except Exception as error:  # the oldest record must not block the others for ever
                 error.add_note(Advice(f'resource {attempt.resource_id}'))
                 errors.append(error)
                 if classify(error) is Fault.TRANSIENT:
-                    break                   # the database is away, and each record would wait for it
+                    break  # the database is away, and each record would wait for it
             if time.monotonic() >= end or not goes_on():
                 break
         if errors:

@@ -137,8 +137,12 @@ def require_response(callback: str, given: object, *more_attributes: str) -> Non
     has_number = hasattr(getattr(given, 'status', None), '__int__')
     if not has_number or not all(hasattr(given, name) for name in ('body', 'headers', *more_attributes)):
         kind = 'None' if given is None else f'{type(given).__module__}.{type(given).__name__}'
-        raise safe_to_log(NotAResponse(f'{callback} must return an idem.Response with a numeric status, not {kind}: '
-                                       'return idem.Response.json(201, document), or idem.Response(status, body)'))
+        raise safe_to_log(
+            NotAResponse(
+                f'{callback} must return an idem.Response with a numeric status, not {kind}: '
+                'return idem.Response.json(201, document), or idem.Response(status, body)'
+            )
+        )
 
 
 def problem(status: int, code: str, title: str, detail: str) -> bytes:
@@ -150,5 +154,8 @@ def response_of(row: Any) -> Response:
     return Response(row.status, bytes(row.body or b''), row.headers)
 
 
-TRY_AGAIN = Response(503, problem(503, 'try_again', 'Try again', 'Send the same request again, with the same key.'),
-                     (PROBLEM, ('retry-after', '1')))
+TRY_AGAIN = Response(
+    503,
+    problem(503, 'try_again', 'Try again', 'Send the same request again, with the same key.'),
+    (PROBLEM, ('retry-after', '1')),
+)

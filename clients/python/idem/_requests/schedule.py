@@ -25,15 +25,26 @@ UNSCHEDULE = 'SELECT idem_unschedule(CAST(:principal AS text), CAST(:key AS text
 Cancellation = Literal['cancelled', 'absent', 'too_late']
 
 
-async def record_call(query: Query, call: CallDefinition[Any, Any], principal: Id, key: Id,
-                      context: Mapping[str, Any] | None, delay: timedelta | None) -> Attempt | None:
+async def record_call(
+    query: Query,
+    call: CallDefinition[Any, Any],
+    principal: Id,
+    key: Id,
+    context: Mapping[str, Any] | None,
+    delay: timedelta | None,
+) -> Attempt | None:
     """None: the key has a record already."""
     check_context(context)
     if not isinstance(delay, timedelta | None):
         raise safe_to_log(TypeError('delay must be a timedelta'))
     values: dict[str, object] = {
-        'principal': text_of(principal), 'key': text_of(key), 'operation': call.operation,
-        'context': Jsonb(dict(context or {})), 'delay': delay, 'retention': call.retention, 'namespace': call.namespace,
+        'principal': text_of(principal),
+        'key': text_of(key),
+        'operation': call.operation,
+        'context': Jsonb(dict(context or {})),
+        'delay': delay,
+        'retention': call.retention,
+        'namespace': call.namespace,
     }
     with calling_idem(), explaining(principal=(principal, PRINCIPAL), key=(key, ID)):
         rows = await query(SCHEDULE, values)
@@ -43,6 +54,6 @@ async def record_call(query: Query, call: CallDefinition[Any, Any], principal: I
 async def remove_call(query: Query, call: CallDefinition[Any, Any], principal: Id, key: Id) -> Cancellation:
     values: dict[str, object] = {'principal': text_of(principal), 'key': text_of(key), 'operation': call.operation}
     with calling_idem(), explaining(principal=(principal, PRINCIPAL), key=(key, ID)):
-        row, = await query(UNSCHEDULE, values)
+        (row,) = await query(UNSCHEDULE, values)
     outcome: Cancellation = row.outcome
     return outcome

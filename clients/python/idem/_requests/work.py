@@ -24,31 +24,41 @@ from idem._transactions.transaction import Transaction
 
 log = logging.getLogger('idem')
 
-IDLE_SECONDS = 0.5          # between two claims that find nothing
-FAULT_SECONDS = 2           # after a claim that has failed
+IDLE_SECONDS = 0.5  # between two claims that find nothing
+FAULT_SECONDS = 2  # after a claim that has failed
 RECONCILE_SECONDS = 60
-SKIP_SECONDS = 60           # for which records are passed over whose claim has failed
-MOST_SKIPPED = 1000         # the limit of idem_claim_stale
-BUSY_SECONDS = 0.005        # between two looks for a free slot
-WAIT_SECONDS = 0.05         # between two looks at whatever else it waits for
+SKIP_SECONDS = 60  # for which records are passed over whose claim has failed
+MOST_SKIPPED = 1000  # the limit of idem_claim_stale
+BUSY_SECONDS = 0.005  # between two looks for a free slot
+WAIT_SECONDS = 0.05  # between two looks at whatever else it waits for
 LONGEST_BACKOFF = timedelta(minutes=10)
-SHORT_WINDOW = timedelta(hours=1)       # an ordinary outage can outlast one below this
+SHORT_WINDOW = timedelta(hours=1)  # an ordinary outage can outlast one below this
 
 
 class Worker(RunningLoop):
-    def __init__(self, call: CallDefinition[Any, Any], database: BaseDatabase[Any], concurrency: int,
-                 ask: Callable[[Attempt], object] | None, stop: threading.Event | None) -> None:
+    def __init__(
+        self,
+        call: CallDefinition[Any, Any],
+        database: BaseDatabase[Any],
+        concurrency: int,
+        ask: Callable[[Attempt], object] | None,
+        stop: threading.Event | None,
+    ) -> None:
         if not isinstance(concurrency, int) or concurrency < 1:
             raise safe_to_log(ValueError('concurrency must be an integer of 1 or more'))
         if database._belongs_to_caller():
-            raise Misuse('work needs a session for each call: give the Call idem.sqlalchemy.Database('
-                         'sessionmaker(engine)) or an AsyncDatabase, and pass the session of a request to run')
+            raise Misuse(
+                'work needs a session for each call: give the Call idem.sqlalchemy.Database('
+                'sessionmaker(engine)) or an AsyncDatabase, and pass the session of a request to run'
+            )
         if ask is not None:
             database._runtime.require_callbacks(ask=ask)
         independent_failures = initial_option(call, CallDefinition, 'independent_failures')
         if independent_failures and call.dedup_window and call.dedup_window < SHORT_WINDOW:
-            warn_once(f'{call.operation} has independent_failures and a dedup_window of less than an hour, '
-                      'so an outage of the provider can make all due calls UNKNOWN')
+            warn_once(
+                f'{call.operation} has independent_failures and a dedup_window of less than an hour, '
+                'so an outage of the provider can make all due calls UNKNOWN'
+            )
         super().__init__(stop or threading.Event(), call.timeout.total_seconds() + RETRY_SECONDS)
         self.call = call
         self.database = database
@@ -60,7 +70,7 @@ class Worker(RunningLoop):
         self.pace = Pace(call.operation)
         self.questions = Questions()
         self.jobs: set[Job] = set()
-        self.open_calls: set[int] = set()       # the numbers of their attempts
+        self.open_calls: set[int] = set()  # the numbers of their attempts
         self.next_reconcile = 0.0
         self.is_ending = False
         self.fault: BaseException | None = None
@@ -85,7 +95,7 @@ class Worker(RunningLoop):
         async def tracked() -> None:
             try:
                 await job()
-            except BaseException as error:      # run raises it
+            except BaseException as error:  # run raises it
                 self.fault = self.fault or error
             finally:
                 self.jobs.remove(tracked)
@@ -156,7 +166,7 @@ class Worker(RunningLoop):
         try:
             if await self.steps.transact(self._is_original):
                 await self.recovery.reconcile(ask, None, self._is_running, self.questions)
-        except Exception as error:      # mostly those of ask, which say nothing about the deployment
+        except Exception as error:  # mostly those of ask, which say nothing about the deployment
             self._report(error, None)
         self.next_reconcile = time.monotonic() + RECONCILE_SECONDS
 

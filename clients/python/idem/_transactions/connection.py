@@ -19,13 +19,13 @@ class UnclaimedChanges(Exception):
 
 
 class BorrowedConnection(ABC):
-    may_roll_back_silently = False      # as an ORM does after a hidden error
-    strict = False                      # the Database's option
+    may_roll_back_silently = False  # as an ORM does after a hidden error
+    strict = False  # the Database's option
 
     def __init__(self, runtime: Runtime, driver: Any) -> None:
         self.runtime = runtime
         self.driver = driver
-        self.pool: object = None        # if the adapter can watch it
+        self.pool: object = None  # if the adapter can watch it
 
     @abstractmethod
     def begin(self, guard: Guard) -> AbstractAsyncContextManager[None]:
@@ -51,20 +51,20 @@ class BorrowedConnection(ABC):
         """Like query, as long as the package has written nothing in the transaction."""
         return await self.query(sql, values)
 
-    def adopt_changes(self) -> None:        # noqa: B027
+    def adopt_changes(self) -> None:  # noqa: B027
         """The request runs, so what its session brought along is part of it."""
 
-    def require_adopted(self) -> None:      # noqa: B027
+    def require_adopted(self) -> None:  # noqa: B027
         """Raises UnclaimedChanges if COMMIT would store what the session brought along, although nothing has run."""
 
     @abstractmethod
     def handle(self, guard: Guard) -> Any:
         """What a callback gets: a connection or a session."""
 
-    async def flush(self) -> None:      # noqa: B027
+    async def flush(self) -> None:  # noqa: B027
         """Sends the writes that an ORM has deferred."""
 
-    async def expire(self) -> None:     # noqa: B027
+    async def expire(self) -> None:  # noqa: B027
         """Has an ORM load its objects again, as a new session would."""
 
     def isolating_hooks(self, report: ErrorHook) -> AbstractContextManager[None]:
@@ -123,8 +123,10 @@ async def borrow(database: BaseDatabase[Any], may_join_test: bool = False) -> As
     """may_join_test is for work that a rollback undoes completely, unlike a call or the commit of an offset."""
     async with database._borrow() as borrowed:
         if borrowed.is_in_test() and not may_join_test:
-            raise Misuse('idem has to commit, but a transaction is already open: '
-                         'test a Call, or consume, in a TransactionTestCase')
+            raise Misuse(
+                'idem has to commit, but a transaction is already open: '
+                'test a Call, or consume, in a TransactionTestCase'
+            )
         try:
             yield borrowed
         except Exception as error:

@@ -11,7 +11,7 @@ from psycopg.pq import TransactionStatus
 from idem._common.faults import Unavailable, source_function_of
 from idem._common.redaction import safe_to_log
 
-STANDBY_WAIT = 'SyncRepWaitForLSN'      # the server's function that warns; its text depends on the locale
+STANDBY_WAIT = 'SyncRepWaitForLSN'  # the server's function that warns; its text depends on the locale
 
 
 def is_asyncpg(driver: Any) -> bool:
@@ -40,7 +40,7 @@ def abort(driver: Any) -> None:
     if is_asyncpg(driver):
         driver.terminate()
         return
-    with socket.socket(fileno=os.dup(driver.fileno())) as duplicate, suppress(OSError):     # reset meanwhile
+    with socket.socket(fileno=os.dup(driver.fileno())) as duplicate, suppress(OSError):  # reset meanwhile
         duplicate.shutdown(socket.SHUT_RDWR)
 
 
@@ -61,7 +61,7 @@ def notices(driver: Any, note: Callable[[Any], None]) -> Iterator[None]:
         add, remove = driver.add_log_listener, driver.remove_log_listener
     elif hasattr(driver, 'add_notice_handler'):
         add, remove = driver.add_notice_handler, driver.remove_notice_handler
-    else:       # psycopg2 keeps only the text, so any notice has to count
+    else:  # psycopg2 keeps only the text, so any notice has to count
         driver.notices.clear()
         yield
         if driver.notices:

@@ -14,18 +14,18 @@ ENDED = 'a callback has ended the transaction, so this statement would run outsi
 class Phase(Enum):
     BEFORE_CALLBACK = auto()
     IN_CALLBACK = auto()
-    AFTER_CALLBACK = auto()     # another may follow
-    COMMITTING = auto()         # it stays so if COMMIT fails
+    AFTER_CALLBACK = auto()  # another may follow
+    COMMITTING = auto()  # it stays so if COMMIT fails
     COMMITTED = auto()
-    COMMITTED_EARLY = auto()    # by a callback
+    COMMITTED_EARLY = auto()  # by a callback
 
 
 class Guard:
     def __init__(self, strict: bool = False) -> None:
-        self.strict = strict                    # whether to refuse what a correct program might do on purpose
+        self.strict = strict  # whether to refuse what a correct program might do on purpose
         self.phase = Phase.BEFORE_CALLBACK
-        self.misuse: Misuse | None = None       # it fails the transaction, even if the callback catches it
-        self.hook_thread: int | None = None     # the one that is in the library's commit, with blocking I/O
+        self.misuse: Misuse | None = None  # it fails the transaction, even if the callback catches it
+        self.hook_thread: int | None = None  # the one that is in the library's commit, with blocking I/O
 
     def in_commit_hook(self) -> bool:
         """Whether an ORM's commit has called the current code, as for on_commit."""

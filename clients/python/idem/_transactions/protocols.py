@@ -18,6 +18,7 @@ class WithDefaults:
     """Python 3.11 has no defaults of type variables, so this fills in Any at run time."""
 
     if not TYPE_CHECKING:
+
         def __class_getitem__(cls, arguments):
             given = arguments if isinstance(arguments, tuple) else (arguments,)
             return super().__class_getitem__(given + (Any,) * (len(cls.__parameters__) - len(given)))
@@ -54,7 +55,7 @@ class DjangoConnection(Protocol):
     def ensure_connection(self) -> None: ...
 
 
-Query: TypeAlias = Callable[[str, dict[str, object]], Awaitable[list[Any]]]     # in the caller's transaction
+Query: TypeAlias = Callable[[str, dict[str, object]], Awaitable[list[Any]]]  # in the caller's transaction
 Blocking: TypeAlias = BlockingDatabase[Handle] | Session[Handle] | ScopedSession[Handle]
 Asyncio: TypeAlias = AsyncioDatabase[Handle] | AsyncSession[Handle] | AsyncScopedSession[Handle]
 

@@ -35,10 +35,10 @@ enclosing: ContextVar['Transaction | None'] = ContextVar('idem.enclosing', defau
 class Transaction:
     def __init__(self, borrowed: BorrowedConnection, strict: bool = False, in_loop: bool = False) -> None:
         self.borrowed = borrowed
-        self.in_loop = in_loop              # of work or consume, which a callback's CancelledError must not end
+        self.in_loop = in_loop  # of work or consume, which a callback's CancelledError must not end
         self.guard = Guard(strict or borrowed.strict)
         self.xid: str | None = None
-        self.pid: int | None = None         # behind a pooler, the driver does not know it
+        self.pid: int | None = None  # behind a pooler, the driver does not know it
 
     async def run(self, body: Callable[['Transaction'], Awaitable[Value]]) -> Value:
         try:
@@ -62,7 +62,7 @@ class Transaction:
                     self.borrowed.require_adopted()
                     commit.enter_context(drivers.replicated(self.borrowed.driver))
                     self.guard.phase = Phase.COMMITTING
-                    if self.borrowed.runtime is BLOCKING:       # in asyncio, any task may run meanwhile
+                    if self.borrowed.runtime is BLOCKING:  # in asyncio, any task may run meanwhile
                         self.guard.hook_thread = threading.get_ident()
             except Exception as error:
                 if not await self._has_committed_despite(error):
@@ -70,7 +70,7 @@ class Transaction:
                 if self.guard.phase is not Phase.COMMITTING:
                     self.guard.phase = Phase.COMMITTED_EARLY
                     raise Misuse(COMMITTED_EARLY) from error
-                hook_error = error      # of the application's on_commit or after_commit
+                hook_error = error  # of the application's on_commit or after_commit
             finally:
                 self.guard.hook_thread = None
         if self.borrowed.may_roll_back_silently and self.xid and not await self._has_committed():
@@ -97,8 +97,12 @@ class Transaction:
         await self.verify()
         return result
 
-    async def call_each(self, callback: Callable[..., object], arguments: Sequence[Value],
-                        around: Callable[[Value], AbstractContextManager[None]]) -> None:
+    async def call_each(
+        self,
+        callback: Callable[..., object],
+        arguments: Sequence[Value],
+        around: Callable[[Value], AbstractContextManager[None]],
+    ) -> None:
         """Each call finds the ORM as it would in a transaction of its own."""
         for number, argument in enumerate(arguments):
             if number > 0:
@@ -108,7 +112,7 @@ class Transaction:
         await self.verify()
 
     async def verify(self) -> None:
-        (current, _), = await self.borrowed.query(VERIFY, {})
+        ((current, _),) = await self.borrowed.query(VERIFY, {})
         if self.xid and current != self.xid:
             raise safe_to_log(RuntimeError('a callback rolled back'))
         self.xid = current
@@ -121,7 +125,7 @@ class Transaction:
                 result = await self.borrowed.runtime.call(callback, self.borrowed.handle(self.guard), *arguments)
             await self.borrowed.flush()
             return result
-        except psycopg.Rollback as error:   # psycopg's transaction would swallow it
+        except psycopg.Rollback as error:  # psycopg's transaction would swallow it
             raise safe_to_log(RuntimeError('a callback rolled back')) from error
         except Exception as error:
             if self.guard.misuse and self.guard.misuse is not error:
@@ -146,7 +150,7 @@ class Transaction:
 
     async def _has_committed(self) -> bool:
         async with self.borrowed.autocommit():
-            (committed,), = await self.borrowed.query(HAS_COMMITTED, {'xid': self.xid})
+            ((committed,),) = await self.borrowed.query(HAS_COMMITTED, {'xid': self.xid})
         return bool(committed)
 
 

@@ -13,7 +13,7 @@ from idem._transactions.transaction import Transaction
 
 log = logging.getLogger('idem')
 
-PERIOD = 20.0   # seconds between two checks, and for the answer of the second connection
+PERIOD = 20.0  # seconds between two checks, and for the answer of the second connection
 IS_BUSY = """
 SELECT count(*) > 0 FROM pg_stat_activity
 WHERE pid = :pid AND (state = 'active' OR state_change > clock_timestamp() - make_interval(secs => :period))"""
@@ -32,14 +32,15 @@ class Period:
 class Watchdog:
     """A long statement is not silence: another connection asks whether the transaction's backend is still at work."""
 
-    def __init__(self, transaction: Transaction, second_database: BaseDatabase[object],
-                 period: Period | None = None) -> None:
+    def __init__(
+        self, transaction: Transaction, second_database: BaseDatabase[object], period: Period | None = None
+    ) -> None:
         self.period = period or Period()
         self.transaction = transaction
         self.borrowed = transaction.borrowed
-        self.waiting = [self.borrowed]      # for the server
+        self.waiting = [self.borrowed]  # for the server
         self.second_database = second_database
-        self.lock = threading.Lock()    # with blocking I/O, timers are threads
+        self.lock = threading.Lock()  # with blocking I/O, timers are threads
         self.watching = True
         self.busy = False
         self.timers: list[Cancellable] = []
@@ -62,20 +63,20 @@ class Watchdog:
     async def check(self) -> None:
         self.busy = not self.borrowed.is_waiting()
         self.start(self.period.seconds, self.decide)
-        for _ in range(2):      # a connection that was idle may have ended
+        for _ in range(2):  # a connection that was idle may have ended
             if not self.busy and self.watching:
                 await self.ask()
 
     async def ask(self) -> None:
         try:
             async with borrow(self.second_database) as other:
-                if other.driver is self.borrowed.driver:    # there is only one connection, so nothing can tell
+                if other.driver is self.borrowed.driver:  # there is only one connection, so nothing can tell
                     self.busy = True
                     return
                 pid = self.transaction.pid or drivers.backend_pid(self.borrowed.driver)
                 with self.asking(other):
                     async with Transaction(other).open():
-                        (self.busy,), = await other.query(IS_BUSY, {'pid': pid, 'period': self.period.seconds / 2})
+                        ((self.busy,),) = await other.query(IS_BUSY, {'pid': pid, 'period': self.period.seconds / 2})
         except Exception as error:
             log.warning('could not ask whether the database is still at work: %s', name_of(error))
 

@@ -3,5 +3,5 @@ from django.db import models
 
 
 class Order(models.Model):
-    customer = models.ForeignKey(settings.AUTH_USER_MODEL, models.CASCADE)      # checked at COMMIT
+    customer = models.ForeignKey(settings.AUTH_USER_MODEL, models.CASCADE)  # checked at COMMIT
     item = models.TextField()

@@ -63,6 +63,7 @@ class Customer:
 
     def send(self, view, body='item=tea', kind=FORM, *, key='key-1', method='POST', url='/', **headers):
         """Sends a request through the middleware to a view function, a view class or included URLs."""
+
         class Urls:
             urlpatterns = [path('', view.as_view() if isinstance(view, type) else view)]
 

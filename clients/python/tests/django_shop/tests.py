@@ -51,8 +51,16 @@ class Shop:
         self.user = User.objects.create(id=1, username='customer-1')
         self.client = client_of(self.user)
 
-    def post(self, path='/orders', body='{"item": "tea"}', key='key-1', kind='application/json', client=None,
-             method='POST', **headers):
+    def post(
+        self,
+        path='/orders',
+        body='{"item": "tea"}',
+        key='key-1',
+        kind='application/json',
+        client=None,
+        method='POST',
+        **headers,
+    ):
         headers.update({} if key is None else {'Idempotency-Key': key})
         return (client or self.client).generic(method, path, body, kind, headers=headers)
 
@@ -83,8 +91,11 @@ class Rules(Shop):
 
     def test_hash_is_that_of_the_sql_function(self):
         self.post('/orders?gift=1')
-        self.assertEqual(sql("""SELECT request_hash = idem_request_hash('POST', '/orders?gift=1', '{"item": "tea"}')
-                                FROM idem.idempotency"""), [(True,)])
+        self.assertEqual(
+            sql("""SELECT request_hash = idem_request_hash('POST', '/orders?gift=1', '{"item": "tea"}')
+                                FROM idem.idempotency"""),
+            [(True,)],
+        )
 
     def test_key_of_another_request(self):
         self.post()
@@ -161,9 +172,11 @@ class Rules(Shop):
 
     def test_returned_responses_are_stored(self):
         template = engines['django'].from_string('{{ orders.count }} orders')
-        responses = [lambda request: HttpResponseRedirect('/thanks'),
-                     lambda request: HttpResponse('sold out', status=409),
-                     lambda request: TemplateResponse(request, template, {'orders': Order.objects})]
+        responses = [
+            lambda request: HttpResponseRedirect('/thanks'),
+            lambda request: HttpResponse('sold out', status=409),
+            lambda request: TemplateResponse(request, template, {'orders': Order.objects}),
+        ]
         for number, respond in enumerate(responses):
             with afterwards(respond):
                 first, retry = self.post(key=str(number)), self.post(key=str(number))
@@ -231,23 +244,30 @@ class Rules(Shop):
             for other in {'item': 'cake'}, {'photo': b'other'}:
                 self.assert_problem(send(path, 'one', **other), 409, 'idempotency_key_reused')
         self.assertEqual(photos, [b'photo'] * 2)
-        statuses = [self.post(body=body, kind='application/x-www-form-urlencoded').status_code
-                    for body in ('a=1&b=%00', 'b=%00&a=1', 'a=2&b=%00')]
+        statuses = [
+            self.post(body=body, kind='application/x-www-form-urlencoded').status_code
+            for body in ('a=1&b=%00', 'b=%00&a=1', 'a=2&b=%00')
+        ]
         self.assertEqual(statuses, [201, 201, 409])
         self.assertEqual(self.client.post('/orders', headers={'Idempotency-Key': 'no fields'}).status_code, 201)
         self.assert_stored(4, 4)
 
     def test_stream_that_rest_framework_has_parsed(self):
-        statuses = [self.post('/api/orders', json.dumps({'item': item}), kind='application/streamed+json').status_code
-                    for item in ('tea', 'tea', 'cake')]
+        statuses = [
+            self.post('/api/orders', json.dumps({'item': item}), kind='application/streamed+json').status_code
+            for item in ('tea', 'tea', 'cake')
+        ]
         self.assertEqual(statuses, [201, 201, 409])
         self.assert_stored(1, 1)
 
     def test_stream_that_other_code_has_read(self):
         factory = RequestFactory(headers={'Idempotency-Key': 'key-1'})
         for view in views.required, views.api_function:
-            for request in (factory.post('/', {'item': 'tea'}), factory.post('/', {'item': 'tea'}, 'application/json'),
-                            factory.post('/', 'item=tea', 'application/x-www-form-urlencoded')):
+            for request in (
+                factory.post('/', {'item': 'tea'}),
+                factory.post('/', {'item': 'tea'}, 'application/json'),
+                factory.post('/', 'item=tea', 'application/x-www-form-urlencoded'),
+            ):
                 request.user, request._dont_enforce_csrf_checks = self.user, True
                 request.read()
                 request.POST.get('as a middleware would')
@@ -266,7 +286,7 @@ class InTestCase(Rules, TestCase):
             Order.objects.create(customer=self.user, item=json.loads(message.value)['order'])
 
         self.post()
-        (event_id,), = sql('SELECT event_id FROM idem.test_events()')
+        ((event_id,),) = sql('SELECT event_id FROM idem.test_events()')
         inbox = idem.Inbox('copies', idem.django.Database(), {'order-placed': add_order})
         self.assertEqual([idem.testing.deliver(inbox, event_id=event_id) for _ in range(2)], ['applied', 'duplicate'])
         with self.assertRaises(KeyError) as raised:
@@ -288,8 +308,17 @@ class InTestCase(Rules, TestCase):
 
     def test_call_is_refused(self):
         send = Mock()
-        call = idem.Call(idem.django.Database(), 'payment', namespace='test', timeout=timedelta(seconds=60),
-                         prepare=Mock(), send=send, respond=Mock(), settle=Mock(), unknown=Mock())
+        call = idem.Call(
+            idem.django.Database(),
+            'payment',
+            namespace='test',
+            timeout=timedelta(seconds=60),
+            prepare=Mock(),
+            send=send,
+            respond=Mock(),
+            settle=Mock(),
+            unknown=Mock(),
+        )
         self.assertRaisesRegex(idem.Misuse, 'TransactionTestCase', call.run, 1, 'key-1', b'{}')
         send.assert_not_called()
 
@@ -351,7 +380,7 @@ class WithCommits(Rules, TransactionTestCase):
         self.assertEqual(killed.returncode, -signal.SIGKILL)
         deadline = time.monotonic() + 120
         while (retry := self.post()).status_code == 409 and time.monotonic() < deadline:
-            time.sleep(0.05)        # until the server has noticed
+            time.sleep(0.05)  # until the server has noticed
         self.assertEqual((retry.status_code, retry.json()), (201, {'order': Order.objects.get().pk}))
         self.assertEqual(sql('SELECT count(*) FROM idem.test_events()'), [(1,)])
         return retry
@@ -369,14 +398,16 @@ class Mistakes(SimpleTestCase):
             pass
 
         idempotent = idem.django.idempotent
-        mistakes = [('below @api_view', idempotent('o'), decorators.api_view(['POST'])(views.place)),
-                    ('synchronous', idempotent('o'), asynchronous),
-                    ('name its handler', idempotent('o'), views.Orders),
-                    ('name its handler', idempotent('o', method='post'), views.place),
-                    ('name its handler', views.required, views.Orders()),
-                    (r"\['post'\]", idempotent('o', method='create'), generics.CreateAPIView),
-                    ('partial_update', idempotent('o', method='perform_create'), views.OrderViewSet),
-                    ('name of the operation', idempotent, views.place)]
+        mistakes = [
+            ('below @api_view', idempotent('o'), decorators.api_view(['POST'])(views.place)),
+            ('synchronous', idempotent('o'), asynchronous),
+            ('name its handler', idempotent('o'), views.Orders),
+            ('name its handler', idempotent('o', method='post'), views.place),
+            ('name its handler', views.required, views.Orders()),
+            (r"\['post'\]", idempotent('o', method='create'), generics.CreateAPIView),
+            ('partial_update', idempotent('o', method='perform_create'), views.OrderViewSet),
+            ('name of the operation', idempotent, views.place),
+        ]
         for advice, function, argument in mistakes:
             self.assertRaisesRegex(idem.Misuse, advice, function, argument)
 

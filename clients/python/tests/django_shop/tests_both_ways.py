@@ -45,8 +45,10 @@ def failure(error):
 
 
 def upload(content):
-    return {'body': encode_multipart('line', {'file': SimpleUploadedFile('list.txt', content)}),
-            'kind': 'multipart/form-data; boundary=line'}
+    return {
+        'body': encode_multipart('line', {'file': SimpleUploadedFile('list.txt', content)}),
+        'kind': 'multipart/form-data; boundary=line',
+    }
 
 
 # The intended differences, each with what it changes for a request with a key.
@@ -68,7 +70,7 @@ REST_FRAMEWORK_ROLLS_BACK_ONLY_WITH_THE_SETTING = {} if IS_ATOMIC else {'rows': 
 
 class Row(NamedTuple):
     build: Callable
-    status: int     # this and the rows are those without idem
+    status: int  # this and the rows are those without idem
     rows: list
     difference: dict = {}
     request: dict = {}
@@ -85,34 +87,49 @@ PARSERS = {
     "file with curl's default type": Row(h.rest(h.echo_file, parser_classes=[h.UploadParser]), 200, TEA),
     'file': Row(h.rest(h.echo_file, parser_classes=[h.UploadParser]), 200, TEA, request={'kind': 'text/csv'}),
     'file that is parsed early': Row(
-        h.rest(h.echo_file, parser_classes=[h.UploadParser], check_permissions=h.parse_early), 200, TEA,
-        request={'kind': 'text/csv'}),
+        h.rest(h.echo_file, parser_classes=[h.UploadParser], check_permissions=h.parse_early),
+        200,
+        TEA,
+        request={'kind': 'text/csv'},
+    ),
     'typed values that are parsed early': Row(
-        h.rest(h.echo_data, parser_classes=[h.TypedParser], check_permissions=h.parse_early), 200, TEA,
-        request={'kind': 'text/xml'}),
+        h.rest(h.echo_data, parser_classes=[h.TypedParser], check_permissions=h.parse_early),
+        200,
+        TEA,
+        request={'kind': 'text/xml'},
+    ),
 }
 ERROR_HANDLERS = {
     'raised error': Row(h.rest(h.throw(ValidationError)), 400, []),
     'raised error under api_view': Row(h.rest_function(h.throw(ValidationError)), 400, []),
     'raised error as a 200': Row(h.rest(h.throw(ValidationError), get_exception_handler=h.errors_as_200), 200, []),
     'raised error without set_rollback': Row(
-        h.rest(h.throw(KeyError), get_exception_handler=h.errors_without_rollback), 400, TEA,
-        EVERY_EXCEPTION_ROLLS_BACK),
+        h.rest(h.throw(KeyError), get_exception_handler=h.errors_without_rollback), 400, TEA, EVERY_EXCEPTION_ROLLS_BACK
+    ),
     'handled error': Row(h.rest(h.handle_error), 400, [], REST_FRAMEWORK_ROLLS_BACK_ONLY_WITH_THE_SETTING),
     'handled error under api_view': Row(
-        h.rest_function(h.handle_error), 400, [], REST_FRAMEWORK_ROLLS_BACK_ONLY_WITH_THE_SETTING),
-    'handled error as a 200': Row(h.rest(h.handle_error, get_exception_handler=h.errors_as_200), 200, [],
-                                  REST_FRAMEWORK_ROLLS_BACK_ONLY_WITH_THE_SETTING),
+        h.rest_function(h.handle_error), 400, [], REST_FRAMEWORK_ROLLS_BACK_ONLY_WITH_THE_SETTING
+    ),
+    'handled error as a 200': Row(
+        h.rest(h.handle_error, get_exception_handler=h.errors_as_200),
+        200,
+        [],
+        REST_FRAMEWORK_ROLLS_BACK_ONLY_WITH_THE_SETTING,
+    ),
     'handled error in an own 409': Row(
-        h.rest(h.handle_error_in_own_response(409)), 409, [], REST_FRAMEWORK_ROLLS_BACK_ONLY_WITH_THE_SETTING),
+        h.rest(h.handle_error_in_own_response(409)), 409, [], REST_FRAMEWORK_ROLLS_BACK_ONLY_WITH_THE_SETTING
+    ),
     'handled error in a savepoint': Row(
-        h.rest(h.handle_error_in_savepoint), 201, TEA, {} if IS_ATOMIC else {'rows': ['tea', 'cake']}),
+        h.rest(h.handle_error_in_savepoint), 201, TEA, {} if IS_ATOMIC else {'rows': ['tea', 'cake']}
+    ),
     'handled database error': Row(h.rest(h.handle_database_error), 400, []),
     'call of exception_handler': Row(
-        h.rest(h.call_exception_handler), 400, [], REST_FRAMEWORK_ROLLS_BACK_ONLY_WITH_THE_SETTING),
+        h.rest(h.call_exception_handler), 400, [], REST_FRAMEWORK_ROLLS_BACK_ONLY_WITH_THE_SETTING
+    ),
     'set_rollback in finalize_response': Row(h.rest(h.conflict, finalize_response=h.finalize_with_rollback), 409, []),
     '5xx from finalize_response': Row(
-        h.rest(h.conflict, finalize_response=h.finalize_as_502), 502, TEA, RETRYABLE_STATUS_ROLLS_BACK),
+        h.rest(h.conflict, finalize_response=h.finalize_as_502), 502, TEA, RETRYABLE_STATUS_ROLLS_BACK
+    ),
     'renderer that reads view.response': Row(h.rest(h.conflict, renderer_classes=[h.EnvelopeRenderer]), 409, TEA),
 }
 TABLE = {
@@ -125,7 +142,6 @@ TABLE = {
     'Http404': Row(h.function(h.throw(Http404)), 404, []),
     'template': Row(h.function(h.template('{{ orders.count }}')), 200, TEA),
     'broken template': Row(h.function(h.template('{% url "none" %}')), 500, TEA, RENDERING_IS_IN_THE_TRANSACTION),
-
     'changed session': Row(h.function(h.empty_cart), 201, TEA),
     'changed session in REST framework': Row(h.rest(h.empty_cart), 201, TEA),
     'new session key': Row(h.function(h.cycle_key), 201, TEA),
@@ -133,29 +149,29 @@ TABLE = {
     'commit hook': Row(h.function(h.add_hook), 201, ['tea', 'receipt']),
     'failing commit hook': Row(h.function(h.empty_cart_and_fail_in_hook), 500, TEA, SESSION_IS_SAVED_BEFORE_HOOKS),
     'failing commit': Row(h.function(h.break_foreign_key), 500, []),
-
     'set_rollback and a 400': Row(h.function(h.answer(400, h.ask_for_rollback)), 400, []),
     'set_rollback and a 200': Row(h.function(h.answer(200, h.ask_for_rollback)), 200, [], SUCCESS_NEEDS_A_COMMIT),
     'caught error and a 409': Row(h.function(h.answer(409, h.catch_duplicate)), 409, []),
     'caught error and a 200': Row(h.function(h.answer(200, h.catch_duplicate)), 200, [], HIDDEN_ERROR_IS_NO_SUCCESS),
     'caught error around a savepoint': Row(h.function(h.catch_duplicate_around_savepoint), 201, TEA),
     **ERROR_HANDLERS,
-
     'JSON': Row(h.rest(h.echo_data), 200, TEA, request={'body': '{"price": 4.90}', 'kind': JSON}),
-    **{f'JSON {body}': Row(h.function(h.echo_body), 200, TEA, JSON_MUST_BE_STRICT, {'body': body, 'kind': JSON})
-       for body in (b'{', b'\xef\xbb\xbf{}', b'"th\xe9"', b'NaN', rb'"\ud83d"', rb'"\u0000"', b'{"a": 1, "a": 2}')},
+    **{
+        f'JSON {body}': Row(h.function(h.echo_body), 200, TEA, JSON_MUST_BE_STRICT, {'body': body, 'kind': JSON})
+        for body in (b'{', b'\xef\xbb\xbf{}', b'"th\xe9"', b'NaN', rb'"\ud83d"', rb'"\u0000"', b'{"a": 1, "a": 2}')
+    },
     'bytes of a form': Row(h.function(h.echo_body), 200, TEA),
     'bytes of a multipart form': Row(h.function(h.echo_body), 200, TEA, FORM_HAS_USED_THE_STREAM, UPLOAD),
     'upload_handlers': Row(h.function(h.set_upload_handlers), 201, TEA, FORM_IS_PARSED_ALREADY, UPLOAD),
     'form that the view ignores': Row(h.rest(h.nothing, parser_classes=[JSONParser]), 201, TEA, FORM_NEEDS_A_PARSER),
     **PARSERS,
-
     'check in a second base': Row(h.second_base(h.StaffOnly), 403, []),
     'check in a second base, for GET': Row(h.second_base(h.StaffOnly), 403, [], request={'method': 'GET'}),
     'check in a second base, after two decorators': Row(h.second_base_after_two_decorators, 403, []),
     'check in a second base of a viewset': Row(h.second_base_of_viewset, 403, []),
     'atomic in a second base': Row(
-        h.second_base(h.on_dispatch(transaction.atomic, View)), 201, TEA, OPEN_TRANSACTION_IS_REFUSED),
+        h.second_base(h.on_dispatch(transaction.atomic, View)), 201, TEA, OPEN_TRANSACTION_IS_REFUSED
+    ),
     'CSRF check': Row(h.orders, 403, [], checks_csrf=True),
     'csrf_exempt in a base': Row(h.exempt_base, 201, TEA, checks_csrf=True),
     'first of two wrapped bases': Row(h.two_wrapped_bases, 201, TEA),
@@ -164,7 +180,6 @@ TABLE = {
     'overridden handler': Row(h.overridden_handler, 201, ['card', 'tea']),
     'mixin before a wrapped base': Row(h.mixin_before_wrapped_base, 201, TEA, MIXIN_BRINGS_ATOMIC_REQUESTS_BACK),
     'write in dispatch': Row(h.write_in_dispatch, 500, [], DISPATCH_IS_OUTSIDE_THE_TRANSACTION, PUT),
-
     'usual decorators': Row(h.usual_decorators, 302, TEA),
     'check on dispatch': Row(h.check_on('dispatch'), 403, []),
     'check on the handler': Row(h.check_on('post'), 403, []),
@@ -174,7 +189,8 @@ TABLE = {
     'atomic above': Row(h.atomic_above, 201, TEA, OPEN_TRANSACTION_IS_REFUSED),
     'dispatch that tries again': Row(h.dispatch_that_tries_again, 201, TEA),
     'wrapped view that calls another': Row(
-        h.wrapped_view_that_calls_another, 201, ['tea', 'tea'], OPEN_TRANSACTION_IS_REFUSED),
+        h.wrapped_view_that_calls_another, 201, ['tea', 'tea'], OPEN_TRANSACTION_IS_REFUSED
+    ),
 }
 
 
@@ -190,9 +206,11 @@ class BothWays(Customer):
                 self.compare(row)
 
     def test_own_success_after_a_handled_error_is_committed_with_a_warning(self):
-        cases = [(h.rest(h.handle_error_in_own_response(200)), 200, TEA),
-                 (h.rest(h.handle_error_and_go_on), 207, ['tea', 'cake']),
-                 (h.rest_function(h.handle_error_and_go_on), 207, ['tea', 'cake'])]
+        cases = [
+            (h.rest(h.handle_error_in_own_response(200)), 200, TEA),
+            (h.rest(h.handle_error_and_go_on), 207, ['tea', 'cake']),
+            (h.rest_function(h.handle_error_and_go_on), 207, ['tea', 'cake']),
+        ]
         with atomic_requests(), self.assertLogs('idem') as logs:
             for build, status, rows in cases:
                 self.start_over()
@@ -216,8 +234,10 @@ class BothWays(Customer):
         if first['rows'] and first['status'] < 500:
             self.client.force_login(self.user)
             retry = self.send(view, **row.request)
-            self.assertEqual((is_replay(retry), retry.status_code, retry.content, items()),
-                             (True, first['status'], first['body'], first['rows']))
+            self.assertEqual(
+                (is_replay(retry), retry.status_code, retry.content, items()),
+                (True, first['status'], first['body'], first['rows']),
+            )
 
     def outcome_of(self, view, row, **options):
         self.start_over(raise_request_exception=False, enforce_csrf_checks=row.checks_csrf)
@@ -226,8 +246,14 @@ class BothWays(Customer):
         cookies = {name: cookie.value for name, cookie in response.cookies.items()}
         if cookies.get('sessionid'):
             cookies['sessionid'] = 'old' if cookies['sessionid'] == old_key else 'new'
-        return {'status': response.status_code, 'body': response.content, 'cookies': cookies, 'rows': items(),
-                'cart': self.client.session.get('cart'), 'error': response.exc_info and response.exc_info[0].__name__}
+        return {
+            'status': response.status_code,
+            'body': response.content,
+            'cookies': cookies,
+            'rows': items(),
+            'cart': self.client.session.get('cart'),
+            'error': response.exc_info and response.exc_info[0].__name__,
+        }
 
 
 class WithCommits(BothWays, TransactionTestCase):
@@ -235,7 +261,7 @@ class WithCommits(BothWays, TransactionTestCase):
 
 
 class InTestCase(BothWays, TestCase):
-    table = ERROR_HANDLERS      # they must not roll the test back
+    table = ERROR_HANDLERS  # they must not roll the test back
 
     def test_each_parser_tells_two_bodies_apart(self):
         for name, row in PARSERS.items():

@@ -20,9 +20,14 @@ from django_shop import handlers, views
 from django_shop.support import IS_ATOMIC, JSON, Customer, is_replay, items, place, run_listing, sql
 
 # What the listings take for granted.
-NAMES = {**vars(views), 'login_required': login_required, 'PermissionRequiredMixin': PermissionRequiredMixin,
-         'IntegrityError': IntegrityError, 'render': lambda request, template, context=None: HttpResponse(template),
-         'create_order': lambda request: place()}
+NAMES = {
+    **vars(views),
+    'login_required': login_required,
+    'PermissionRequiredMixin': PermissionRequiredMixin,
+    'IntegrityError': IntegrityError,
+    'render': lambda request, template, context=None: HttpResponse(template),
+    'create_order': lambda request: place(),
+}
 
 
 def recipe(heading, **names):
@@ -41,22 +46,25 @@ class Guide(Customer, TransactionTestCase):
     def runs_once(self, view, *request, status=201, **options):
         with self.assertNoLogs('idem'):
             first, retry = (self.send(view, *request, **options) for _ in range(2))
-        self.assertEqual([(one.status_code, one.content, is_replay(one)) for one in (first, retry)],
-                         [(status, first.content, False), (status, first.content, True)])
+        self.assertEqual(
+            [(one.status_code, one.content, is_replay(one)) for one in (first, retry)],
+            [(status, first.content, False), (status, first.content, True)],
+        )
         return first
 
     def test_first_listings(self):
         guide, readme = recipe('Wrap the view'), run_listing('README.md', 'In your service', **NAMES)
         comment = run_example(idem.django.idempotent, **NAMES)
-        for number, view in enumerate([guide.place_order, guide.OrderViewSet.as_view({'post': 'create'}),
-                                       readme.place_order, comment.place_order]):
+        for number, view in enumerate(
+            [guide.place_order, guide.OrderViewSet.as_view({'post': 'create'}), readme.place_order, comment.place_order]
+        ):
             self.runs_once(view, key=str(number))
         self.assertEqual(items(), ['tea'] * 4)
 
     def test_mixin_checks_a_retry(self):
         view = recipe('Access checks on a class').Orders
         self.user.user_permissions.add(Permission.objects.get(codename='add_order'))
-        view.permission_required = f'django_{view.permission_required}'      # this project's app
+        view.permission_required = f'django_{view.permission_required}'  # this project's app
         self.runs_once(view)
         self.user.user_permissions.clear()
         self.assertEqual(self.send(view).status_code, 403)

@@ -13,10 +13,16 @@ from django_shop.views import StreamingParser
 DOCUMENT = '{"price": 4.90, "item": "thé", "tags": [2, 1, null]}'
 FIELDS = 'tag=b&item=th%C3%A9&tag=a&note=&csrfmiddlewaretoken=token'
 MULTIPART = 'multipart/form-data; boundary=line'
-UPLOADS = encode_multipart('line', {
-    'tag': ['b', 'a'], 'item': 'thé', 'csrfmiddlewaretoken': 'token',
-    'photos': [SimpleUploadedFile('é.png', b'\xff\x00'), SimpleUploadedFile('a.png', b'')],
-    'invoice': SimpleUploadedFile('invoice.txt', b'490')})
+UPLOADS = encode_multipart(
+    'line',
+    {
+        'tag': ['b', 'a'],
+        'item': 'thé',
+        'csrfmiddlewaretoken': 'token',
+        'photos': [SimpleUploadedFile('é.png', b'\xff\x00'), SimpleUploadedFile('a.png', b'')],
+        'invoice': SimpleUploadedFile('invoice.txt', b'490'),
+    },
+)
 
 
 @idempotent('order')
@@ -44,8 +50,13 @@ class ParsedEarly(Rest):
 BOTH = plain, Rest
 HASHES = [
     (BOTH, 'POST /', JSON, DOCUMENT, '348c0459f6ce4eec68884b0743786e5f059a6c05f779f51f6a29635fd1f75662'),
-    (BOTH, 'PUT /', 'application/vnd.api+json; charset=utf-8', DOCUMENT,
-     '6ac0a0dd83c22c306622238c66bbd25b602263a63ac659683a5e5a916b9aac03'),
+    (
+        BOTH,
+        'PUT /',
+        'application/vnd.api+json; charset=utf-8',
+        DOCUMENT,
+        '6ac0a0dd83c22c306622238c66bbd25b602263a63ac659683a5e5a916b9aac03',
+    ),
     (BOTH, 'POST /?b=%C3%A9&a=1+2', JSON, DOCUMENT, '7342dd379ab7bcc1be6a56cf4403baf577cde0bd722156605c54cb95aa595521'),
     (BOTH, 'POST /', FORM, FIELDS, '0224f5a01a454b2e647cc0ff6bc144779f9e1fc899ac6a3dd271b4091689a75c'),
     (BOTH, 'POST /', MULTIPART, UPLOADS, 'f8ecaff979fcae0243fc5fe770457ac76a247b7ec13b5c667126041adb6e45af'),
@@ -59,8 +70,13 @@ HASHES = [
     ([Rest], 'PUT /', FORM, FIELDS, '7c144a11eb0bd8f0b8323654ed2adb330c8996e517eec3555a2cf884e2340891'),
     ([Rest], 'PUT /', MULTIPART, UPLOADS, 'a7e41e1285f0253b1700746692b8cbae468276760ccd4c1a560249ee8b4d8850'),
     ([ParsedEarly], 'POST /', MULTIPART, UPLOADS, 'f8ecaff979fcae0243fc5fe770457ac76a247b7ec13b5c667126041adb6e45af'),
-    ([ParsedEarly], 'POST /', StreamingParser.media_type, DOCUMENT,
-     '348c0459f6ce4eec68884b0743786e5f059a6c05f779f51f6a29635fd1f75662'),
+    (
+        [ParsedEarly],
+        'POST /',
+        StreamingParser.media_type,
+        DOCUMENT,
+        '348c0459f6ce4eec68884b0743786e5f059a6c05f779f51f6a29635fd1f75662',
+    ),
 ]
 
 
@@ -72,5 +88,5 @@ class Hashes(Customer, TestCase):
                 with self.subTest(view=view.__name__, target=target, kind=kind):
                     sql('SELECT idem.test_reset()')
                     self.assertEqual(self.send(view, body, kind, method=method, url=url).status_code, 201)
-                    (stored,), = sql('SELECT request_hash FROM idem.idempotency')
+                    ((stored,),) = sql('SELECT request_hash FROM idem.idempotency')
                     self.assertEqual(stored.hex(), pinned)

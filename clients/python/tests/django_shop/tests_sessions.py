@@ -76,7 +76,7 @@ class Saving(Customer, TransactionTestCase):
             for key in 'ab':
                 response = without_middleware(view_with(handlers.add_hook), key, session=session)
                 self.assertEqual(response.status_code, 201)
-        line, = logs.output
+        (line,) = logs.output
         self.assertRegex(line, '"order".*session.*TypeError')
         self.assertNotIn('secret', line)
         self.assertEqual(items(), ['tea', 'receipt'] * 2)
@@ -95,7 +95,7 @@ class Saving(Customer, TransactionTestCase):
         session = SimpleLazyObject(Mock(side_effect=ConnectionError('secret')))
         with self.assertLogs('idem') as logs:
             statuses = [without_middleware(view_with(), key, session=session).status_code for key in 'ab']
-        self.assertEqual((statuses, len(logs.output)), ([201, 201], 2))     # for the check, and for the save
+        self.assertEqual((statuses, len(logs.output)), ([201, 201], 2))  # for the check, and for the save
         self.assertNotIn('secret', str(logs.output))
 
 
@@ -112,7 +112,7 @@ class InTestCase(Customer, TestCase):
                     self.start_over()
                     self.assertEqual(self.send(view_with(operation=operation, principal=principal)).status_code, 201)
                     self.assertNotIn(self.client.session.session_key, str(logs.output))
-            line, = logs.output
+            (line,) = logs.output
             self.assertRegex(line, f'"{operation}".*runs again.*signed cookie')
 
     def test_check_does_not_count_as_a_use_of_the_session(self):
@@ -123,8 +123,13 @@ class InTestCase(Customer, TestCase):
         signed = import_module(f'{BACKENDS}.signed_cookies').SessionStore()
         signed['cart'] = ['tea']
         signed.save()
-        principals = {'bare': key, 'inside': f'guest{key}:7', 'signed': signed.session_key, 'user': 1,
-                      'guest': '3f2b8c1e-7a54-4d09-9e61-0c5d2a7b8f43'}
+        principals = {
+            'bare': key,
+            'inside': f'guest{key}:7',
+            'signed': signed.session_key,
+            'user': 1,
+            'guest': '3f2b8c1e-7a54-4d09-9e61-0c5d2a7b8f43',
+        }
         for operation, principal in principals.items():
             without_middleware(view_with(operation=operation, principal=Mock(return_value=principal)))
 

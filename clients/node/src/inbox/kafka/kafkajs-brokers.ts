@@ -39,8 +39,8 @@ function wrap(prototype: BrokerPool): void {
   };
 
   prototype.disconnect = async function () {
-    const brokers = [...handedOut.get(this) ?? []];
-    handedOut.delete(this);   // or it would grow in a producer that connects for each message
+    const brokers = [...(handedOut.get(this) ?? [])];
+    handedOut.delete(this); // or it would grow in a producer that connects for each message
     await Promise.all([disconnect.call(this), ...brokers.map((broker) => broker.disconnect())]);
   };
 }

@@ -27,8 +27,10 @@ const wrapped = new WeakSet<OffsetManager>();
 export function observeResets(policy: Policy): void {
   const prototypes = loadedPrototypes<OffsetManager>(MODULE, 'setDefaultOffset', 'nextOffset');
   if (prototypes.length === 0) {
-    policy.guardIsOff("KafkaJS's OffsetManager can't be found, as in a bundle",
-      'only KafkaJS logs that Kafka has deleted unread records, and without their offsets');
+    policy.guardIsOff(
+      "KafkaJS's OffsetManager can't be found, as in a bundle",
+      'only KafkaJS logs that Kafka has deleted unread records, and without their offsets',
+    );
   }
   for (const prototype of prototypes.filter((one) => !wrapped.has(one))) {
     wrapped.add(prototype);
@@ -42,8 +44,11 @@ function wrap(prototype: OffsetManager): void {
     const listener = resetListeners.get(this.memberId);
     if (listener) {
       const offset = BigInt(this.nextOffset(topic, partition).toString());
-      const [{ partitions: [oldest] }] =
-        await this.cluster.fetchTopicsOffset([{ topic, partitions: [{ partition }], fromBeginning: true }]);
+      const [
+        {
+          partitions: [oldest],
+        },
+      ] = await this.cluster.fetchTopicsOffset([{ topic, partitions: [{ partition }], fromBeginning: true }]);
       listener({ topic, partition, offset }, BigInt(oldest.offset));
     }
     await original.call(this, { topic, partition });

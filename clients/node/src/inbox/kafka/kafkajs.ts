@@ -11,7 +11,7 @@ import { trackBrokers } from './kafkajs-brokers.js';
 import { observeResets, resetListeners } from './kafkajs-resets.js';
 import { logOutOfRange } from './out-of-range.js';
 
-const HEARTBEAT_MS = 500;   // the client leaves out those that come before its own interval
+const HEARTBEAT_MS = 500; // the client leaves out those that come before its own interval
 const PERMANENT = /^KafkaJS(NotImplemented|SASLAuthenticationError)$|AUTHORIZATION_FAILED$/;
 
 interface EachBatch {
@@ -61,7 +61,8 @@ export function onKafkaJs(consumer: KafkaJsConsumer, policy: Policy): Client {
       try {
         membership.enter({ name: groupId, cluster: leaderId });
         membership.confirm();
-      } catch (error) {   // KafkaJS would only log it
+      } catch (error) {
+        // KafkaJS would only log it
         closed = true;
         giveUp?.(error);
       }
@@ -71,17 +72,22 @@ export function onKafkaJs(consumer: KafkaJsConsumer, policy: Policy): Client {
   function keepInformed(backlog: Backlog): void {
     observeResets(policy);
     whileOpen('GROUP_JOIN', ({ memberId, memberAssignment }) => {
-      backlog.assign(memberId, Object.entries(memberAssignment).map(([topic, partitions]) => ({ topic, partitions })));
+      backlog.assign(
+        memberId,
+        Object.entries(memberAssignment).map(([topic, partitions]) => ({ topic, partitions })),
+      );
       resetListeners.delete(member);
       member = memberId;
       resetListeners.set(member, (next, oldest) => {
         logOutOfRange(policy.logger, next, oldest);
         if (isOpen()) {
-          backlog.partitionOf(next).advance(oldest);   // KafkaJS commits -2, which would hide the next loss
+          backlog.partitionOf(next).advance(oldest); // KafkaJS commits -2, which would hide the next loss
         }
       });
     });
-    whileOpen('END_BATCH_PROCESS', (batch) => { backlog.partitionOf(batch).advance(BigInt(batch.lastOffset) + 1n); });
+    whileOpen('END_BATCH_PROCESS', (batch) => {
+      backlog.partitionOf(batch).advance(BigInt(batch.lastOffset) + 1n);
+    });
   }
 
   function pauseBlocked(backlog: Backlog): void {
@@ -101,18 +107,22 @@ export function onKafkaJs(consumer: KafkaJsConsumer, policy: Policy): Client {
 
   async function close(): Promise<void> {
     closed = true;
-    await Promise.allSettled([joining]);   // during a join, disconnect would leave a member that nothing can stop
+    await Promise.allSettled([joining]); // during a join, disconnect would leave a member that nothing can stop
     await consumer.disconnect().finally(() => resetListeners.delete(member));
   }
 
   return {
     async read(topics, backlog, membership) {
-      const failure = new Promise((resolve) => { giveUp = resolve; });
+      const failure = new Promise((resolve) => {
+        giveUp = resolve;
+      });
       whileOpen('CRASH', ({ error }) => giveUp?.(error));
       // Right after this event, the client schedules its restart, as a member that nobody would serve.
       consumer.on(consumer.events.CRASH, () => Promise.resolve().then(() => consumer.disconnect()));
       checkGroup(membership);
-      whileOpen('HEARTBEAT', () => { membership.confirm(); });
+      whileOpen('HEARTBEAT', () => {
+        membership.confirm();
+      });
       keepInformed(backlog);
       pauseBlocked(backlog);
       trackBrokers();
@@ -126,7 +136,7 @@ export function onKafkaJs(consumer: KafkaJsConsumer, policy: Policy): Client {
         async eachBatch({ batch: { topic, partition, messages }, heartbeat, isRunning }) {
           while (isOpen() && isRunning() && backlog.isFull()) {
             await backlog.changed(HEARTBEAT_MS, () => !backlog.isFull());
-            await heartbeat();   // if it throws, the batch is fetched again
+            await heartbeat(); // if it throws, the batch is fetched again
           }
           for (const message of isOpen() ? messages : []) {
             backlog.add({ topic, partition, ...message });
@@ -148,7 +158,7 @@ export function onKafkaJs(consumer: KafkaJsConsumer, policy: Policy): Client {
         throw error;
       } finally {
         if (closed) {
-          await close();   // a retry may have connected again, which would keep the process alive
+          await close(); // a retry may have connected again, which would keep the process alive
         }
       }
     },
@@ -167,7 +177,7 @@ async function subscribe(consumer: KafkaJsConsumer, topics: string[]): Promise<v
   }
   const missing: string[] = [];
   for (const topic of topics) {
-    if (!await trySubscribe(consumer, [topic])) {
+    if (!(await trySubscribe(consumer, [topic]))) {
       missing.push(topic);
     }
   }

@@ -7,7 +7,7 @@ import type { Backlog } from '../backlog.js';
 import { labelOf, type Offset, type TopicPartition } from '../partition.js';
 
 export const NO_EPOCH = -1;
-const PARTITION_BYTES = 2 ** 20;   // as in other clients; in this one, a single partition may fill a whole fetch
+const PARTITION_BYTES = 2 ** 20; // as in other clients; in this one, a single partition may fill a whole fetch
 const PAUSE_MS = 500;
 const IS_TRANSACTIONAL = 0x10;
 const IS_CONTROL = 0x20;
@@ -51,11 +51,13 @@ export class Fetches {
   /** Returns a fetch that leaves out the paused partitions, and takes note of what it gets. */
   wrap(fetch: Fetch, backlog: Backlog, isOpen: () => boolean): Fetch {
     return (request, callback) => {
-      if (!callback) {   // so it is not the stream's
+      if (!callback) {
+        // so it is not the stream's
         return fetch(request);
       }
       const topics = this.#select(request, backlog);
-      if (topics.length === 0) {   // a broker would answer at once
+      if (topics.length === 0) {
+        // a broker would answer at once
         return setTimeout(callback, PAUSE_MS, null, { responses: [] });
       }
       return fetch({ ...request, topics }, (error, response) => {
@@ -70,16 +72,18 @@ export class Fetches {
 
   /** That of the record before the offset, as Kafka wants it in a commit. */
   epochBefore(next: Offset): number {
-    const earlier = [...this.#epochs.get(labelOf(next)) ?? []].filter(([, first]) => first < next.offset);
+    const earlier = [...(this.#epochs.get(labelOf(next)) ?? [])].filter(([, first]) => first < next.offset);
     return Math.max(NO_EPOCH, ...earlier.map(([epoch]) => epoch));
   }
 
   #select(request: Request, backlog: Backlog): Request['topics'] {
     const paused = new Set(backlog.partitionsToPause().map(({ label }) => label));
-    const wanted = request.topics.flatMap(({ topicId, partitions }) => partitions
-      .filter(({ partition }) => !paused.has(labelOf({ topic: this.topics.get(topicId) ?? '', partition })))
-      .map((one) => ({ ...one, partitionMaxBytes: Math.min(one.partitionMaxBytes, PARTITION_BYTES) }))
-      .map((one) => ({ topicId, partitions: [one] })));
+    const wanted = request.topics.flatMap(({ topicId, partitions }) =>
+      partitions
+        .filter(({ partition }) => !paused.has(labelOf({ topic: this.topics.get(topicId) ?? '', partition })))
+        .map((one) => ({ ...one, partitionMaxBytes: Math.min(one.partitionMaxBytes, PARTITION_BYTES) }))
+        .map((one) => ({ topicId, partitions: [one] })),
+    );
 
     // They take turns at being first, since only the first that has records can get a batch above its limit.
     const first = this.#count % Math.max(wanted.length, 1);

@@ -91,7 +91,7 @@ export function onPlatformatic(consumer: PlatformaticConsumer, policy: Policy): 
   async function fill(backlog: Backlog, stream: Stream): Promise<void> {
     let paused = false;
     consumer.on('consumer:heartbeat:end', () => {
-      reportAssignment(backlog);   // with groupProtocol 'consumer', it changes without a join
+      reportAssignment(backlog); // with groupProtocol 'consumer', it changes without a join
       if (isOpen() && !paused && !stream.destroyed && stream.readableLength === 0) {
         passMarkers(backlog, stream);
       }
@@ -99,12 +99,13 @@ export function onPlatformatic(consumer: PlatformaticConsumer, policy: Policy): 
     for await (const record of stream as AsyncIterable<KafkaRecord>) {
       if (backlog.isFull()) {
         paused = true;
-        stream.pause();   // or each answer of an idle broker would make it fetch from the others too
+        stream.pause(); // or each answer of an idle broker would make it fetch from the others too
         while (isOpen() && !stream.destroyed && backlog.isFull()) {
           await backlog.changed(WAIT_MS);
         }
       }
-      if (paused && stream.readableLength === 0) {   // not earlier, since it fetches at once
+      if (paused && stream.readableLength === 0) {
+        // not earlier, since it fetches at once
         stream.resume();
         paused = false;
       }
@@ -141,7 +142,7 @@ export function onPlatformatic(consumer: PlatformaticConsumer, policy: Policy): 
       return;
     }
     consumer.on('consumer:group:join', () => {
-      consumer.clearMetadata?.();   // an assigned partition that its cache lacks would end the process
+      consumer.clearMetadata?.(); // an assigned partition that its cache lacks would end the process
       reportAssignment(backlog);
     });
     for (const event of ['consumer:group:join', 'consumer:heartbeat:end']) {
@@ -168,11 +169,13 @@ export function onPlatformatic(consumer: PlatformaticConsumer, policy: Policy): 
     async close() {
       closed = true;
       // A join that is still under way would take partitions that nobody reads.
-      consumer.once('consumer:group:join', () => { consumer.close(true).catch((error: unknown) => error); });
+      consumer.once('consumer:group:join', () => {
+        consumer.close(true).catch((error: unknown) => error);
+      });
       try {
         await consumer.close(true);
       } catch (error) {
-        await consumer.connections?.close();   // it could not leave, and its sockets would keep the process alive
+        await consumer.connections?.close(); // it could not leave, and its sockets would keep the process alive
         throw error;
       }
     },
@@ -202,7 +205,8 @@ async function exists(consumer: PlatformaticConsumer, topic: string): Promise<bo
     await consumer.metadata({ topics: [topic] });
     return true;
   } catch (error) {
-    if ((error as Layer).code === 'PLT_KFK_USER') {   // the client puts this in place of the broker's error
+    if ((error as Layer).code === 'PLT_KFK_USER') {
+      // the client puts this in place of the broker's error
       return false;
     }
     throw error;
@@ -214,7 +218,9 @@ function untilUnfit(consumer: PlatformaticConsumer): Promise<never> {
   return new Promise((_, reject) => {
     // After either of these, it sends no more heartbeats.
     consumer.on('error', reject);
-    consumer.on('consumer:heartbeat:error', ({ error }: { error: Error }) => { reject(error); });
+    consumer.on('consumer:heartbeat:error', ({ error }: { error: Error }) => {
+      reject(error);
+    });
 
     // It renews its metadata every few seconds, but does not rejoin for added partitions.
     const counts = new Map<string, number | undefined>();
@@ -245,10 +251,15 @@ function refuseMissingBrokers({ connections }: PlatformaticConsumer): void {
 function preventSilentResets(consumer: PlatformaticConsumer): void {
   const fetch = consumer.fetch?.bind(consumer);
   if (fetch) {
-    consumer.fetch = (options, callback) => fetch(options, callback && ((error, response) => {
-      const isLost = error && isOutOfRange(error as Layer);
-      callback(isLost ? new Error('a fetch has failed', { cause: error }) : error, response);
-    }));
+    consumer.fetch = (options, callback) =>
+      fetch(
+        options,
+        callback &&
+          ((error, response) => {
+            const isLost = error && isOutOfRange(error as Layer);
+            callback(isLost ? new Error('a fetch has failed', { cause: error }) : error, response);
+          }),
+      );
   }
 }
 
@@ -269,11 +280,18 @@ function passMarkers(backlog: Backlog, { offsetsToFetch }: Stream): void {
 
 /** Those of which a fetch has failed for that reason. */
 async function partitionsOutOfRange(
-  consumer: PlatformaticConsumer, topics: string[], error: Layer, policy: Policy,
+  consumer: PlatformaticConsumer,
+  topics: string[],
+  error: Layer,
+  policy: Policy,
 ): Promise<TopicPartition[]> {
-  const lost = layersOf(error).flatMap(({ response }) => response?.responses ?? []).flatMap(({ topicId, partitions }) =>
-    partitions.filter(({ errorCode }) => errorCode === OFFSET_OUT_OF_RANGE)
-      .map(({ partitionIndex }) => ({ topicId, partition: partitionIndex })));
+  const lost = layersOf(error)
+    .flatMap(({ response }) => response?.responses ?? [])
+    .flatMap(({ topicId, partitions }) =>
+      partitions
+        .filter(({ errorCode }) => errorCode === OFFSET_OUT_OF_RANGE)
+        .map(({ partitionIndex }) => ({ topicId, partition: partitionIndex })),
+    );
   if (lost.length === 0) {
     if (isOutOfRange(error)) {
       policy.guardIsOff(`${LACKS} error.response`, 'an offset that Kafka no longer has must be reset by hand');
@@ -281,14 +299,18 @@ async function partitionsOutOfRange(
     return [];
   }
   const metadata = await consumer.metadata({ topics });
-  return topics.flatMap((topic) => lost
-    .filter(({ topicId }) => topicId === metadata.topics.get(topic)?.id)
-    .map(({ partition }) => ({ topic, partition })));
+  return topics.flatMap((topic) =>
+    lost
+      .filter(({ topicId }) => topicId === metadata.topics.get(topic)?.id)
+      .map(({ partition }) => ({ topic, partition })),
+  );
 }
 
 /** If Kafka no longer has the committed offset, the next client goes on at the oldest that it has. */
 async function resetIfOutOfRange(
-  consumer: PlatformaticConsumer, { topic, partition }: TopicPartition, policy: Policy,
+  consumer: PlatformaticConsumer,
+  { topic, partition }: TopicPartition,
+  policy: Policy,
 ): Promise<void> {
   const pick = (offsets: Map<string, bigint[]>): bigint => offsets.get(topic)?.[partition] ?? -1n;
   const offset = pick(await consumer.listCommittedOffsets({ topics: [{ topic, partitions: [partition] }] }));

@@ -18,13 +18,13 @@ def renew_others(own_alias: str) -> None:
     for wrapper in connections.all(initialized_only=True):
         if wrapper.alias == own_alias or wrapper.connection is None or wrapper.in_atomic_block:
             continue
-        if not wrapper.autocommit:      # or its transaction, with its snapshot and locks, would never end
+        if not wrapper.autocommit:  # or its transaction, with its snapshot and locks, would never end
             wrapper.close_if_unusable_or_obsolete()
         elif wrapper.errors_occurred and not wrapper.is_usable():
             wrapper.close()
         wrapper.errors_occurred = False
         # With CONN_HEALTH_CHECKS, its next use then checks it.
-        wrapper.health_check_done = False       # type: ignore[attr-defined]
+        wrapper.health_check_done = False  # type: ignore[attr-defined]
 
 
 @contextmanager
@@ -32,13 +32,15 @@ def other_writes_logged(own_alias: str) -> Iterator[None]:
     with ExitStack() as stack:
         for alias in connections:
             if alias != own_alias:
-                with suppress(ImproperlyConfigured):    # this process lacks the driver, so it can't write there
+                with suppress(ImproperlyConfigured):  # this process lacks the driver, so it can't write there
                     stack.enter_context(connections[alias].execute_wrapper(log_write))
         yield
 
 
 def log_write(execute: Callable[..., object], statement: object, values: object, many: bool, context: Any) -> object:
     if isinstance(statement, str) and WRITE.match(statement):
-        warn_once(f'a callback writes through the alias "{context["connection"].alias}", '
-                  "outside idem's transaction, so a retry repeats that write")
+        warn_once(
+            f'a callback writes through the alias "{context["connection"].alias}", '
+            "outside idem's transaction, so a retry repeats that write"
+        )
     return execute(statement, values, many, context)

@@ -13,7 +13,7 @@ from idem._common.faults import Misuse
 from idem._requests.record import Mode
 
 FORMS = ('application/x-www-form-urlencoded', 'multipart/form-data')
-CSRF_FIELD = 'csrfmiddlewaretoken'      # it differs each time that it is rendered
+CSRF_FIELD = 'csrfmiddlewaretoken'  # it differs each time that it is rendered
 ALREADY_READ = "idem can't hash a body whose stream was read before the view: have that code use request.body"
 
 
@@ -24,7 +24,7 @@ def is_of_rest_framework(request: Any) -> bool:
 def content_of(request: Any) -> tuple[bytes, Mode]:
     """The bytes to hash, and how.  The view can still read the request afterwards."""
     media_type = request.META.get('CONTENT_TYPE', '').partition(';')[0].strip().lower()
-    if media_type in FORMS and (request.method == 'POST' or is_of_rest_framework(request)):     # Django parses no other
+    if media_type in FORMS and (request.method == 'POST' or is_of_rest_framework(request)):  # Django parses no other
         return form_of(request), 'raw'
     try:
         return request.body, 'exact' if media_type.endswith(('/json', '+json')) else 'raw'
@@ -75,7 +75,7 @@ def digest_of(upload: Any) -> str:
 def parsed_body_of(request: Any) -> bytes:
     """REST framework reads the stream without keeping it, for its CSRF check or for a permission."""
     try:
-        if is_of_rest_framework(request) and request.stream is not None:    # it raises if another has read it
+        if is_of_rest_framework(request) and request.stream is not None:  # it raises if another has read it
             return json.dumps(request.data, default=as_json).encode()
     except (RawPostDataException, TypeError) as error:
         raise Misuse(ALREADY_READ) from error

@@ -126,14 +126,16 @@ class Database(BlockingDatabase[Connection]):
 def connect(wrapper: Any) -> None:
     require_postgresql(wrapper.vendor)
     if wrapper.connection is not None and wrapper.connection.closed:
-        wrapper.close()     # outside a request, Django would never open another
-    wrapper.cursor().close()    # it connects, after the health check that is due
+        wrapper.close()  # outside a request, Django would never open another
+    wrapper.cursor().close()  # it connects, after the health check that is due
     if is_in_transaction(wrapper):
-        raise Misuse('idem has to commit, but a transaction is already open: call it outside atomic. '
-                     'With ATOMIC_REQUESTS, put non_atomic_requests on top of a view function. For a class, '
-                     'put idem.django.idempotent on the class that the URL names, and not only on its base, or '
-                     'decorate dispatch with non_atomic_requests and the other handlers with atomic. '
-                     "If a middleware opens the transaction, as django-reversion's does, have it skip this view")
+        raise Misuse(
+            'idem has to commit, but a transaction is already open: call it outside atomic. '
+            'With ATOMIC_REQUESTS, put non_atomic_requests on top of a view function. For a class, '
+            'put idem.django.idempotent on the class that the URL names, and not only on its base, or '
+            'decorate dispatch with non_atomic_requests and the other handlers with atomic. '
+            "If a middleware opens the transaction, as django-reversion's does, have it skip this view"
+        )
 
 
 def is_in_transaction(wrapper: Any) -> bool:
@@ -179,9 +181,11 @@ class BorrowedDjango(BorrowedPsycopg):
     def isolating_hooks(self, report: ErrorHook) -> Iterator[None]:
         earlier = len(self.commit_hooks())
         yield
-        hooks = self.commit_hooks()     # a rollback to a savepoint replaces the list
-        hooks[earlier:] = [(savepoints, hook if robust else IsolatedHook(hook, report), robust)
-                           for savepoints, hook, robust in hooks[earlier:]]
+        hooks = self.commit_hooks()  # a rollback to a savepoint replaces the list
+        hooks[earlier:] = [
+            (savepoints, hook if robust else IsolatedHook(hook, report), robust)
+            for savepoints, hook, robust in hooks[earlier:]
+        ]
 
     def commit_hooks(self) -> list[Any]:
         if not hasattr(self.wrapper, 'run_on_commit'):
@@ -189,5 +193,5 @@ class BorrowedDjango(BorrowedPsycopg):
         return getattr(self.wrapper, 'run_on_commit', [])
 
     async def discard(self) -> None:
-        self.driver.close()     # so that Django's pool does not keep it
+        self.driver.close()  # so that Django's pool does not keep it
         self.wrapper.close()

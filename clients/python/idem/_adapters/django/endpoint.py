@@ -54,7 +54,7 @@ class Endpoint:
 
         def work(db: Any, _: object) -> Response:
             nonlocal own_response
-            if not is_in_test:      # a TestCase never commits, and may count the view's hooks
+            if not is_in_test:  # a TestCase never commits, and may count the view's hooks
                 transaction.on_commit(partial(save_session, self.operation, request), self.using)
             rollback = Rollback(self.using)
             if is_of_rest_framework(request):
@@ -65,11 +65,13 @@ class Endpoint:
             if rollback.is_due(own_response):
                 raise RolledBack
             own_response = rendered(request, own_response)
-            if rollback.is_due(own_response):       # finalize_response may have changed the outcome
+            if rollback.is_due(own_response):  # finalize_response may have changed the outcome
                 raise RolledBack
             if rollback.is_deferred:
-                warn_once(f'"{self.operation}" calls handle_exception and then answers below 400, so idem commits its '
-                          'writes: to roll them back, raise the error, or return the response of handle_exception')
+                warn_once(
+                    f'"{self.operation}" calls handle_exception and then answers below 400, so idem commits its '
+                    'writes: to roll them back, raise the error, or return the response of handle_exception'
+                )
             headers = [(name, value) for name, value in own_response.items() if name.lower() != 'set-cookie']
             return Response(own_response.status_code, own_response.content, headers)
 
@@ -79,8 +81,16 @@ class Endpoint:
         principal = self._principal_of(request)
         warn_of_session_key(self.operation, request, principal)
         body, mode = content_of(request)
-        claim = Request(self.operation, principal, key, body, mode, hash=None, retention=None,
-                        target=Target(request.method, request.get_full_path()))
+        claim = Request(
+            self.operation,
+            principal,
+            key,
+            body,
+            mode,
+            hash=None,
+            retention=None,
+            target=Target(request.method, request.get_full_path()),
+        )
         try:
             response = run_blocking(run_once(Database(self.using), claim, work))
         except RolledBack:
@@ -91,8 +101,10 @@ class Endpoint:
         user = getattr(request, 'user', None)
         principal = self.principal(request) if self.principal else getattr(user, 'pk', None)
         if principal is None or principal == '':
-            raise Misuse(f'a request to "{self.operation}" has a key but no principal to own it: '
-                         'require a login before idempotent, or give it a function as principal=')
+            raise Misuse(
+                f'a request to "{self.operation}" has a key but no principal to own it: '
+                'require a login before idempotent, or give it a function as principal='
+            )
         return principal
 
 
@@ -101,14 +113,14 @@ def rendered(request: Any, response: Any) -> Any:
     if is_of_rest_framework(request):
         view = request.parser_context['view']
         response = view.finalize_response(request, response, *view.args, **view.kwargs)
-        view.response = response        # as dispatch would, since a renderer may read it
+        view.response = response  # as dispatch would, since a renderer may read it
         keep_as_final(view, response)
     return response.render() if hasattr(response, 'render') else response
 
 
 def http_response_of(request: Any, response: Response) -> HttpResponse:
     result = HttpResponse(response.body, status=response.status)
-    del result['Content-Type']      # Django's default
+    del result['Content-Type']  # Django's default
     for name, value in response.headers:
         result[name] = value
     if is_of_rest_framework(request):

@@ -15,22 +15,28 @@ def save_session(operation: str, request: Any) -> None:
     try:
         if session_key_of(request) and getattr(request.session, 'modified', False):
             request.session.save()
-    except Exception as error:      # the middleware saves it too, and its failure decides the response
-        warn_once(f'"{operation}" has committed, but its session could not be saved ({type(error).__name__}), so a '
-                  "retry may be replayed without the session's changes: unless the user had just logged out, check "
-                  'the session store, and that the view puts only serializable values into the session')
+    except Exception as error:  # the middleware saves it too, and its failure decides the response
+        warn_once(
+            f'"{operation}" has committed, but its session could not be saved ({type(error).__name__}), so a '
+            "retry may be replayed without the session's changes: unless the user had just logged out, check "
+            'the session store, and that the view puts only serializable values into the session'
+        )
 
 
 def warn_of_session_key(operation: str, request: Any, principal: Id) -> None:
     try:
         key = session_key_of(request)
         if key and key in str(principal):
-            warn_once(f'the principal of "{operation}" contains the session key, so idem stores that key in clear, and '
-                      'a retry runs again once it has changed, as after login(): identify a guest by a random id in a '
-                      'signed cookie, as under "Guests" in docs/existing-django-service.md')
+            warn_once(
+                f'the principal of "{operation}" contains the session key, so idem stores that key in clear, and '
+                'a retry runs again once it has changed, as after login(): identify a guest by a random id in a '
+                'signed cookie, as under "Guests" in docs/existing-django-service.md'
+            )
     except Exception as error:
-        warn_once(f'idem could not compare the principal of "{operation}" with the session key '
-                  f'({type(error).__name__}): make sure that it does not contain that key, or a retry may run again')
+        warn_once(
+            f'idem could not compare the principal of "{operation}" with the session key '
+            f'({type(error).__name__}): make sure that it does not contain that key, or a retry may run again'
+        )
 
 
 def session_key_of(request: Any) -> str | None:

@@ -12,8 +12,10 @@ from idem._adapters.django.database import is_in_transaction
 from idem._adapters.django.endpoint import Endpoint
 from idem._common.faults import Misuse
 
-BEFORE_AUTHENTICATION = ("idempotent would replay a response before REST framework's authentication: "
-                         'put it below @api_view, or on the class with method=')
+BEFORE_AUTHENTICATION = (
+    "idempotent would replay a response before REST framework's authentication: "
+    'put it below @api_view, or on the class with method='
+)
 ON_A_CLASS = "for a class, put idempotent on the class itself, and name its handler, as in method='post' or 'create'"
 SYNCHRONOUS = 'idempotent needs a synchronous view, since Django has no transactions in asynchronous code'
 
@@ -31,7 +33,7 @@ def wrap_function(view: Callable[..., Any], endpoint: Endpoint) -> Any:
             raise Misuse(ON_A_CLASS)
         if is_of_rest_framework(request):
             contain_rollback(request.parser_context['view'], endpoint.using)
-        elif request.resolver_match and hasattr(request.resolver_match.func, 'cls'):    # it stands on dispatch
+        elif request.resolver_match and hasattr(request.resolver_match.func, 'cls'):  # it stands on dispatch
             raise Misuse(BEFORE_AUTHENTICATION)
         if endpoint.applies_to(request):
             return endpoint.serve(view, request, *args, **kwargs)
@@ -58,7 +60,7 @@ def wrap_dispatch(cls: Any, using: str) -> Any:
     @wraps(original)
     def wrapped(view: Any, request: Any, /, *args: object, **kwargs: object) -> Any:
         dispatch = original
-        if is_inherited and isinstance(view, cls):      # a subclass may have a later base, with an access check
+        if is_inherited and isinstance(view, cls):  # a subclass may have a later base, with an access check
             dispatch = super(cls, type(view)).dispatch
         verb = request.method.lower()
         endpoint = endpoint_of(view, verb)
@@ -95,7 +97,7 @@ def require_handler(cls: Any, method: str) -> None:
     """With any other name, the decorator would silently protect nothing."""
     if not hasattr(cls, 'dispatch'):
         raise Misuse(f'{cls.__name__} is not a view')
-    if hasattr(cls, 'get_extra_actions'):       # a viewset
+    if hasattr(cls, 'get_extra_actions'):  # a viewset
         extra_actions = [name for action in cls.get_extra_actions() for name in action.mapping.values()]
         names = ['create', 'update', 'partial_update', 'destroy', *extra_actions]
     else:
@@ -130,7 +132,7 @@ def contain_rollback(view: Any, using: str) -> None:
     handle_exception = view.handle_exception
 
     def contained(*args: object, **kwargs: object) -> Any:
-        if is_in_transaction(connections[using]):       # the view's, for which the rollback is meant
+        if is_in_transaction(connections[using]):  # the view's, for which the rollback is meant
             return handle_exception(*args, **kwargs)
         with transaction.atomic(using):
             return handle_exception(*args, **kwargs)

@@ -172,11 +172,13 @@ class KeptConnection:
         if self.db is None or self.db.closed:
             db = self.connect()
             if not hasattr(db, 'autocommit'):
-                raise WrongKind(f'connect must return a psycopg connection, not {type(db).__name__}: for a pool, pass '
-                                'idem.Database(pool.connection), and for SQLAlchemy '
-                                'idem.sqlalchemy.Database(sessionmaker(engine))')
+                raise WrongKind(
+                    f'connect must return a psycopg connection, not {type(db).__name__}: for a pool, pass '
+                    'idem.Database(pool.connection), and for SQLAlchemy '
+                    'idem.sqlalchemy.Database(sessionmaker(engine))'
+                )
             if not db.autocommit:
-                db.autocommit = True    # raises in an open transaction, where ours would be mere savepoints
+                db.autocommit = True  # raises in an open transaction, where ours would be mere savepoints
             self.db = db
         yield self.db
 
@@ -193,7 +195,7 @@ class BorrowedPsycopg(BorrowedConnection):
         self.require_idle()
         async with self.runtime.enter((self.atomic or self.driver.transaction)()):
             yield
-        self.require_idle()     # an ORM begins lazily: its outer transaction may show only now
+        self.require_idle()  # an ORM begins lazily: its outer transaction may show only now
 
     def has_own_begin(self) -> bool:
         return self.atomic is not None
@@ -221,7 +223,7 @@ class BorrowedPsycopg(BorrowedConnection):
         return handle_for(self.driver, guard)
 
     async def discard(self) -> None:
-        if not self.atomic:     # an ORM would not notice, and lend the closed connection
+        if not self.atomic:  # an ORM would not notice, and lend the closed connection
             await self.runtime.wait(self.driver.close())
 
     def is_waiting(self) -> bool:
@@ -229,8 +231,10 @@ class BorrowedPsycopg(BorrowedConnection):
 
     def require_idle(self) -> None:
         if self.driver.pgconn.transaction_status in (TransactionStatus.INTRANS, TransactionStatus.INERROR):
-            raise Misuse('idem has to commit, but a transaction is already open; '
-                         'in Django, use idem.django.Database, which explains non_atomic_requests and TestCase')
+            raise Misuse(
+                'idem has to commit, but a transaction is already open; '
+                'in Django, use idem.django.Database, which explains non_atomic_requests and TestCase'
+            )
 
 
 class BorrowedFromSubclass(BorrowedConnection):
@@ -249,7 +253,7 @@ class BorrowedFromSubclass(BorrowedConnection):
                 try:
                     yield
                 finally:
-                    self.lost = db.closed       # afterwards, a healthy one may be closed too
+                    self.lost = db.closed  # afterwards, a healthy one may be closed too
         finally:
             self.driver = None
 
@@ -281,24 +285,27 @@ def is_waiting(db: Any) -> bool:
 
 def require_function(connect: object) -> None:
     if not callable(connect) or is_sessionmaker(connect):
-        raise WrongKind(f'connect must be a function that lends a psycopg connection, not {type(connect).__name__}: '
-                        'pass pool.connection, or for SQLAlchemy use idem.sqlalchemy.Database or AsyncDatabase')
+        raise WrongKind(
+            f'connect must be a function that lends a psycopg connection, not {type(connect).__name__}: '
+            'pass pool.connection, or for SQLAlchemy use idem.sqlalchemy.Database or AsyncDatabase'
+        )
 
 
 def require_connection(runtime: Runtime, db: object) -> None:
     wanted = psycopg.AsyncConnection if runtime is ASYNCIO else psycopg.Connection
     if not isinstance(db, wanted):
-        raise WrongKind(f'expected a psycopg.{wanted.__name__}, not a {type(db).__name__}; '
-                        'see idem.aio for asyncio, and idem.sqlalchemy for sessions')
+        raise WrongKind(
+            f'expected a psycopg.{wanted.__name__}, not a {type(db).__name__}; '
+            'see idem.aio for asyncio, and idem.sqlalchemy for sessions'
+        )
 
 
 async def query(runtime: Runtime, db: Any, sql: str, values: dict[str, object]) -> list[Any]:
     kind: Any = psycopg.AsyncCursor if runtime is ASYNCIO else psycopg.Cursor
-    values = {name: text_of(db, value, name) if isinstance(value, Jsonb) else value
-              for name, value in values.items()}
-    cursor = kind(db, row_factory=namedtuple_row)       # it holds nothing on the server, so it needs no close
+    values = {name: text_of(db, value, name) if isinstance(value, Jsonb) else value for name, value in values.items()}
+    cursor = kind(db, row_factory=namedtuple_row)  # it holds nothing on the server, so it needs no close
     if cursor.adapters.get_loader(JSONB_OID, Format.TEXT) is not JsonbLoader:
-        cursor.adapters.register_loader(JSONB_OID, JsonbLoader)     # Django's connections return it as a string
+        cursor.adapters.register_loader(JSONB_OID, JsonbLoader)  # Django's connections return it as a string
     await runtime.wait(cursor.execute(with_placeholders(sql), values))
     return list(await runtime.wait(cursor.fetchall())) if cursor.pgresult.nfields else []
 

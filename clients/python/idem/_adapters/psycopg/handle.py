@@ -26,7 +26,7 @@ def handle_for(connection: Any, guard: Guard) -> Any:
 
 @cache
 def guarded(connection_class: Any) -> type:
-    class Connection(connection_class):     # type: ignore[misc]
+    class Connection(connection_class):  # type: ignore[misc]
         __slots__ = ('_idem_guard',)
         _idem_guard: Guard
 
@@ -36,8 +36,9 @@ def guarded(connection_class: Any) -> type:
             if self._idem_guard.in_commit_hook():
                 return self.__dict__['lock']
             if self._idem_guard.phase is not Phase.IN_CALLBACK:
-                self._idem_guard.refuse(Misuse(
-                    'a connection was used after its callback had ended: await every statement'))
+                self._idem_guard.refuse(
+                    Misuse('a connection was used after its callback had ended: await every statement')
+                )
             if is_idle(self):
                 raise safe_to_log(RuntimeError(ENDED))
             return self.__dict__['lock']
@@ -63,7 +64,7 @@ def guarded(connection_class: Any) -> type:
 
 @cache
 def guarded_cursor(cursor_class: Any) -> type:
-    class Cursor(cursor_class):     # type: ignore[misc]
+    class Cursor(cursor_class):  # type: ignore[misc]
         __slots__ = ()
 
         def execute(self, query: object, *arguments: object, **options: object) -> Any:

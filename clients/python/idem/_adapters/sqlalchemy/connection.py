@@ -34,7 +34,7 @@ from idem._transactions.connection import BorrowedConnection
 from idem._transactions.guard import ENDED, Guard, Phase
 from idem._transactions.hooks import IsolatedHook
 
-IN_USE = 'idem.in_use'      # in session.info
+IN_USE = 'idem.in_use'  # in session.info
 OTHER_BIND = "the session used a second connection, outside idem's transaction"
 
 
@@ -107,9 +107,9 @@ class BorrowedSession(BorrowedConnection):
 
     def send(self, sql: str, values: dict[str, object]) -> list[Any]:
         if IN_USE in self.session.info:
-            with self.session.no_autoflush:     # not before the claim has decided that the request runs
+            with self.session.no_autoflush:  # not before the claim has decided that the request runs
                 return execute(self.session, sql, values)
-        with self.connection.begin():           # in autocommit
+        with self.connection.begin():  # in autocommit
             return execute(self.connection, sql, values)
 
     @contextmanager
@@ -120,7 +120,7 @@ class BorrowedSession(BorrowedConnection):
             raise Misuse('idem has to commit, but a transaction is already open: call it outside session.begin()')
         with ExitStack() as stack:
             stack.enter_context(self.in_use())
-            with earlier or session.begin():    # within it, a callback can't roll back and go on
+            with earlier or session.begin():  # within it, a callback can't roll back and go on
                 self.connect()
                 self.listen(guard, stack)
                 if earlier and has_other_connection(earlier, self.connection):
@@ -140,7 +140,7 @@ class BorrowedSession(BorrowedConnection):
             del self.session.info[IN_USE]
             self.earlier_work.end()
             self.executing = False
-            if left_open := self.session.get_transaction():     # by an after_commit listener that has failed
+            if left_open := self.session.get_transaction():  # by an after_commit listener that has failed
                 left_open.close()
 
     def connect(self) -> None:
@@ -164,8 +164,12 @@ class BorrowedSession(BorrowedConnection):
     def listen(self, guard: Guard, listeners: ExitStack) -> None:
         def refuse_commit(session: Session) -> None:
             if guard.phase is not Phase.COMMITTING and not session.in_nested_transaction():
-                guard.refuse(Misuse('a callback must not commit: call session.flush() instead. If code without idem '
-                                    'shares that commit, see "Add idem to an existing service" in the manual'))
+                guard.refuse(
+                    Misuse(
+                        'a callback must not commit: call session.flush() instead. If code without idem '
+                        'shares that commit, see "Add idem to an existing service" in the manual'
+                    )
+                )
 
         def refuse_other_bind(session: Session, _: object, connection: Connection) -> None:
             if connection is not self.connection:
@@ -180,10 +184,12 @@ class BorrowedSession(BorrowedConnection):
         def after_statement(*_: object) -> None:
             self.executing = guard.phase is Phase.COMMITTING
 
-        for listener in ((self.session, 'before_commit', refuse_commit),
-                         (self.session, 'after_begin', refuse_other_bind),
-                         (self.connection, 'before_cursor_execute', before_statement),
-                         (self.connection, 'after_cursor_execute', after_statement)):
+        for listener in (
+            (self.session, 'before_commit', refuse_commit),
+            (self.session, 'after_begin', refuse_other_bind),
+            (self.connection, 'before_cursor_execute', before_statement),
+            (self.connection, 'after_cursor_execute', after_statement),
+        ):
             event.listen(*listener)
             listeners.callback(event.remove, *listener)
 

@@ -49,16 +49,19 @@ class SessionDatabase(BaseDatabase[Handle]):
             except (exc.SQLAlchemyError, OSError) as error:
                 may_pass = isinstance(error, exc.DBAPIError) and classify(error) in (Fault.TRANSIENT, Fault.DOUBTFUL)
                 if may_pass or borrowed.is_lost():
-                    raise safe_to_log(Unavailable(
-                        f'the transaction failed with {name_of(error)}: try again')) from error
+                    raise safe_to_log(
+                        Unavailable(f'the transaction failed with {name_of(error)}: try again')
+                    ) from error
                 raise
 
     async def _new_session(self, stack: AsyncExitStack) -> Any:
         """It is bound to a connection, so that a callback's session.bind is within the transaction too."""
         engine: Any = getattr(self.sessions, 'kw', {}).get('bind')
         if not isinstance(getattr(engine, 'sync_engine', None) if self._runtime is ASYNCIO else engine, Engine):
-            raise WrongKind('Database needs a sessionmaker(engine), and AsyncDatabase an async_sessionmaker(engine): '
-                            'idem commits, so it cannot join the transaction of a connection')
+            raise WrongKind(
+                'Database needs a sessionmaker(engine), and AsyncDatabase an async_sessionmaker(engine): '
+                'idem commits, so it cannot join the transaction of a connection'
+            )
         with connecting():
             connection = await stack.enter_async_context(self._runtime.enter(engine.connect()))
         session = self.sessions(bind=connection, join_transaction_mode='control_fully')
@@ -68,7 +71,7 @@ class SessionDatabase(BaseDatabase[Handle]):
         return is_session(self.sessions)
 
     def _current(self) -> Self:
-        database = copy(self)       # a subclass's constructor may have other parameters
+        database = copy(self)  # a subclass's constructor may have other parameters
         object.__setattr__(database, 'sessions', current(self.sessions))
         return database
 
@@ -203,6 +206,7 @@ async def query(runtime: Runtime, session: Any, sql: str, values: dict[str, obje
     sync_session = sync_session_of(runtime, session)
     if sync_session.bind is not None:
         require_postgresql(sync_session.bind.dialect.name)
-    rows: list[Any] = (await session.run_sync(execute, sql, values) if runtime is ASYNCIO
-                       else execute(sync_session, sql, values))
+    rows: list[Any] = (
+        await session.run_sync(execute, sql, values) if runtime is ASYNCIO else execute(sync_session, sql, values)
+    )
     return rows

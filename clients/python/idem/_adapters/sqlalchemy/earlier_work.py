@@ -17,7 +17,7 @@ SELECT own.*, had_written FROM (SELECT pg_current_xact_id_if_assigned() IS NOT N
 
 class EarlierWork:
     def __init__(self) -> None:
-        self.is_continued = False       # the current transaction began before idem was called
+        self.is_continued = False  # the current transaction began before idem was called
         self.has_changes = False
         self.was_dropped = False
 
@@ -38,8 +38,9 @@ class EarlierWork:
 
     def adopt(self) -> None:
         if self.was_dropped:
-            raise safe_to_log(psycopg.errors.SerializationFailure(
-                'the record changed while the session was rolled back: try again'))
+            raise safe_to_log(
+                psycopg.errors.SerializationFailure('the record changed while the session was rolled back: try again')
+            )
         self.has_changes = False
 
     def require_adopted(self) -> None:

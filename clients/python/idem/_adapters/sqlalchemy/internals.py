@@ -13,8 +13,9 @@ from idem._common.warnings import warn_guard_is_off
 def has_other_connection(transaction: SessionTransaction, connection: Connection) -> bool:
     """Whether the session has used another bind, before any listener of ours could see that."""
     if not hasattr(transaction, '_connections'):
-        warn_guard_is_off('the refusal of a session that has used another engine',
-                          "SQLAlchemy's SessionTransaction._connections")
+        warn_guard_is_off(
+            'the refusal of a session that has used another engine', "SQLAlchemy's SessionTransaction._connections"
+        )
         return False
     return any(held[0] is not connection for held in transaction._connections.values())
 
@@ -48,8 +49,9 @@ def close_deferred(connection: Connection) -> Iterator[None]:
     finally:
         del overrides['close']
         if connection.closed:
-            warn_guard_is_off('the discarding of a connection that has failed',
-                              "a way to replace SQLAlchemy's Connection.close")
+            warn_guard_is_off(
+                'the discarding of a connection that has failed', "a way to replace SQLAlchemy's Connection.close"
+            )
         connection.close()
 
 

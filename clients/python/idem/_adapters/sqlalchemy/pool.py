@@ -15,8 +15,10 @@ from idem._transactions.transaction import enclosing
 
 log = logging.getLogger('idem')
 
-SECOND_CONNECTION = ("a callback took a second connection from the pool, and so works outside idem's transaction: "
-                     'use the session that the callback is given, or another engine for a separate transaction')
+SECOND_CONNECTION = (
+    "a callback took a second connection from the pool, and so works outside idem's transaction: "
+    'use the session that the callback is given, or another engine for a separate transaction'
+)
 
 
 class WatchedConnect:
@@ -51,9 +53,9 @@ def connecting() -> Iterator[None]:
     outer = enclosing.set(None)
     try:
         yield
-    except (TypeError, ValueError, exc.ProgrammingError, exc.InvalidRequestError):      # a wrong option or session
+    except (TypeError, ValueError, exc.ProgrammingError, exc.InvalidRequestError):  # a wrong option or session
         raise
-    except Exception as error:      # each driver has classes of its own
+    except Exception as error:  # each driver has classes of its own
         raise safe_to_log(Unavailable(f'could not connect: {error}')) from error
     finally:
         enclosing.reset(outer)

@@ -19,18 +19,19 @@ log = logging.getLogger('idem')
 DEFAULTS = {'isolation_level': 'read_committed', 'metadata_max_age_ms': METADATA_MS}
 # We reset a missing offset ourselves, because the client would not tell us.
 OFFSETS = {'enable_auto_commit': False, 'auto_offset_reset': 'none'}
-COMMIT_SECONDS = 1      # between two commits, and two attempts to connect
+COMMIT_SECONDS = 1  # between two commits, and two attempts to connect
 
 
-class AioClient(ConsumerRebalanceListener):     # type: ignore[misc]
+class AioClient(ConsumerRebalanceListener):  # type: ignore[misc]
     def __init__(self, config: dict[str, Any], loop: ConsumerLoop) -> None:
         self.config = DEFAULTS | config | OFFSETS
         self.reset_policy = config.get('auto_offset_reset', 'earliest')
         if self.reset_policy not in ('earliest', 'none'):
             raise safe_to_log(ValueError('auto_offset_reset must be "earliest" or "none", or events would be skipped'))
         if config.get('key_deserializer') or config.get('value_deserializer'):
-            raise safe_to_log(ValueError(
-                "a dead letter needs the record's bytes: parse them in the effect, without a deserializer"))
+            raise safe_to_log(
+                ValueError("a dead letter needs the record's bytes: parse them in the effect, without a deserializer")
+            )
         if any(topic.startswith('^') for topic in loop.topics):
             raise safe_to_log(ValueError('only the blocking inbox takes a pattern: list the topics by name'))
         self.loop = loop
@@ -61,7 +62,8 @@ class AioClient(ConsumerRebalanceListener):     # type: ignore[misc]
             for record in records:
                 event_id, headers = id_and_headers(record.headers)
                 self.loop.receive(
-                    Message(record.topic, record.partition, record.offset, event_id, record.key, record.value, headers))
+                    Message(record.topic, record.partition, record.offset, event_id, record.key, record.value, headers)
+                )
 
     def missing_topics(self) -> set[str]:
         return {topic for topic in self.loop.topics if not self.consumer.partitions_for_topic(topic)}
@@ -73,11 +75,11 @@ class AioClient(ConsumerRebalanceListener):     # type: ignore[misc]
                 self.offsets[partition] = await self.consumer.position(partition)
 
     async def fetch(self, limit: int, seconds: float) -> Any:
-        free = self.consumer.assignment() - self.loop.busy     # a pause would drop what the client has fetched
+        free = self.consumer.assignment() - self.loop.busy  # a pause would drop what the client has fetched
         if self.loop.busy and not free:
             return {}
         try:
-            async with asyncio.timeout(COMMIT_SECONDS):     # during a rebalance, getmany ignores its own timeout
+            async with asyncio.timeout(COMMIT_SECONDS):  # during a rebalance, getmany ignores its own timeout
                 return await self.consumer.getmany(*free, timeout_ms=1000 * seconds, max_records=limit)
         except TimeoutError:
             return {}
@@ -86,7 +88,7 @@ class AioClient(ConsumerRebalanceListener):     # type: ignore[misc]
                 raise
             self.seek(error.args[0], 0)
         except OffsetOutOfRangeError as error:
-            (partition, wanted), = error.args[0].items()
+            ((partition, wanted),) = error.args[0].items()
             await self.reset(partition, wanted)
             if self.reset_policy == 'none':
                 raise
@@ -97,15 +99,15 @@ class AioClient(ConsumerRebalanceListener):     # type: ignore[misc]
     async def reset(self, partition: TopicPartition, wanted: int) -> None:
         try:
             oldest = (await self.consumer.beginning_offsets([partition]))[partition]
-        except KafkaError as error:     # the next fetch will fail as the last one did
+        except KafkaError as error:  # the next fetch will fail as the last one did
             log.warning('Kafka: could not find the oldest offset of %s/%d: %s', *partition, error)
             return
-        if wanted > 0:                  # otherwise the group is new
+        if wanted > 0:  # otherwise the group is new
             log_missing_records(partition, wanted, oldest)
         self.seek(partition, oldest)
 
     def seek(self, partition: TopicPartition, offset: int) -> None:
-        if partition in self.consumer.assignment():     # the error may be from before a rebalance
+        if partition in self.consumer.assignment():  # the error may be from before a rebalance
             self.consumer.seek(partition, offset)
 
     async def start(self) -> None:
@@ -124,7 +126,7 @@ class AioClient(ConsumerRebalanceListener):     # type: ignore[misc]
         await self.commit()
 
     async def on_partitions_assigned(self, assigned: Iterable[TopicPartition]) -> None:
-        self.offsets.clear()    # of a transaction that ended during the rebalance; another member may be further
+        self.offsets.clear()  # of a transaction that ended during the rebalance; another member may be further
         self.committed.clear()
         self.has_joined = True
 
@@ -137,14 +139,17 @@ class AioClient(ConsumerRebalanceListener):     # type: ignore[misc]
     async def commit(self) -> None:
         self.next_commit = time.monotonic() + COMMIT_SECONDS
         assignment = self.consumer.assignment()
-        offsets = {partition: offset for partition, offset in self.offsets.items() - self.committed.items()
-                   if partition in assignment}
+        offsets = {
+            partition: offset
+            for partition, offset in self.offsets.items() - self.committed.items()
+            if partition in assignment
+        }
         if not offsets:
             return
         try:
             async with asyncio.timeout(CLOSE_SECONDS):
                 await self.consumer.commit(offsets)
-        except (KafkaError, TimeoutError) as error:     # at worst, the messages come again
+        except (KafkaError, TimeoutError) as error:  # at worst, the messages come again
             log.warning('Kafka: could not commit offsets: %s', type(error).__name__)
         else:
             self.committed.update(offsets)

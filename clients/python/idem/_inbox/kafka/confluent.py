@@ -22,14 +22,23 @@ from idem._inbox.message import Message
 
 log = logging.getLogger('idem')
 
-DEFAULTS = {'auto.offset.reset': 'earliest', 'auto.commit.interval.ms': 1000,
-            'topic.metadata.refresh.interval.ms': METADATA_MS}
+DEFAULTS = {
+    'auto.offset.reset': 'earliest',
+    'auto.commit.interval.ms': 1000,
+    'topic.metadata.refresh.interval.ms': METADATA_MS,
+}
 # The client commits in the background, when it loses a partition and when it closes, but only what we have stored.
 COMMITS = {'enable.auto.offset.store': False, 'enable.auto.commit': True}
 SAFE_RESETS = ('earliest', 'smallest', 'beginning', 'error')
 # It would skip the records that it can't decode, and never read without the right.
-FATAL = (KafkaError._FATAL, KafkaError._BAD_COMPRESSION, KafkaError._BAD_MSG, KafkaError._NOT_IMPLEMENTED,
-         KafkaError.TOPIC_AUTHORIZATION_FAILED, KafkaError.GROUP_AUTHORIZATION_FAILED)
+FATAL = (
+    KafkaError._FATAL,
+    KafkaError._BAD_COMPRESSION,
+    KafkaError._BAD_MSG,
+    KafkaError._NOT_IMPLEMENTED,
+    KafkaError.TOPIC_AUTHORIZATION_FAILED,
+    KafkaError.GROUP_AUTHORIZATION_FAILED,
+)
 
 
 class ConfluentClient:
@@ -39,8 +48,8 @@ class ConfluentClient:
             raise safe_to_log(ValueError('auto.offset.reset must be "earliest" or "error", or events would be skipped'))
         log_unsafe_reset(config)
         self.loop = loop
-        self.next_offsets: dict[Partition, int] = {}    # negative if the group has none
-        self.records: defaultdict[Partition, deque[Any]] = defaultdict(deque)      # until they are marked
+        self.next_offsets: dict[Partition, int] = {}  # negative if the group has none
+        self.records: defaultdict[Partition, deque[Any]] = defaultdict(deque)  # until they are marked
         self.positions_due = 0.0
         self.topic_check = TopicCheck(loop)
         self.statistics: GroupStatistics | None = None
@@ -53,7 +62,7 @@ class ConfluentClient:
     def on_assign(self, consumer: Consumer, partitions: list[TopicPartition]) -> None:
         self.loop.set_in_group(True)
         self.topic_check.repeat()
-        self.loop.letters.topics.update(one.topic for one in partitions)    # those that a pattern stands for
+        self.loop.letters.topics.update(one.topic for one in partitions)  # those that a pattern stands for
         try:
             partitions = consumer.committed(partitions, timeout=CLOSE_SECONDS) if partitions else []
         except KafkaException as error:
@@ -67,7 +76,7 @@ class ConfluentClient:
         for one in partitions:
             self.records.pop((one.topic, one.partition), None)
         self.topic_check.repeat()
-        consumer.resume(partitions)     # a pause outlasts the assignment
+        consumer.resume(partitions)  # a pause outlasts the assignment
 
     async def poll(self, limit: int, seconds: float) -> None:
         if self.statistics and self.statistics.is_fresh:
@@ -82,13 +91,13 @@ class ConfluentClient:
             seconds = 0
             if (error := record.error()) is None:
                 self.receive(record)
-            elif error.code() == KafkaError._AUTO_OFFSET_RESET:     # the policy is "error"
+            elif error.code() == KafkaError._AUTO_OFFSET_RESET:  # the policy is "error"
                 self.log_reset(record)
                 raise safe_to_log(KafkaException(error))
             elif error.code() in FATAL:
                 raise safe_to_log(KafkaException(error))
             elif error.code() != KafkaError._PARTITION_EOF:
-                log.warning('Kafka: %s', error)     # the client recovers by itself
+                log.warning('Kafka: %s', error)  # the client recovers by itself
 
     def receive(self, record: Any) -> None:
         message = Message.from_confluent(record)
@@ -140,14 +149,14 @@ class ConfluentClient:
         try:
             self.consumer.store_offsets(**what)
         except KafkaException as error:
-            if error.args[0].code() != KafkaError._STATE:   # the partition is lost, so the message comes again
+            if error.args[0].code() != KafkaError._STATE:  # the partition is lost, so the message comes again
                 raise
 
     def set_paused(self, partition: Partition, paused: bool) -> None:
         (self.consumer.pause if paused else self.consumer.resume)([TopicPartition(*partition)])
 
     async def close(self) -> None:
-        closing = threading.Thread(target=self.consumer.close, daemon=True)     # it waits for brokers that are away
+        closing = threading.Thread(target=self.consumer.close, daemon=True)  # it waits for brokers that are away
         closing.start()
         closing.join(CLOSE_SECONDS)
 
@@ -157,5 +166,9 @@ def log_unsafe_reset(config: dict[str, Any]) -> None:
     for settings in config, config.get('default.topic.config') or {}:
         for name in 'auto.offset.reset', 'topic.auto.offset.reset':
             if settings.get(name, 'earliest') not in SAFE_RESETS:
-                log.error('%s is "%s", so a new group skips the events that are already in its topics: '
-                          'remove that setting, also from default.topic.config', name, settings[name])
+                log.error(
+                    '%s is "%s", so a new group skips the events that are already in its topics: '
+                    'remove that setting, also from default.topic.config',
+                    name,
+                    settings[name],
+                )

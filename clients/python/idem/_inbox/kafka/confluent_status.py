@@ -14,14 +14,14 @@ log = logging.getLogger('idem')
 
 STATISTICS_MS = 2000
 METADATA_SECONDS = 1
-RECHECK_SECONDS = 10    # while a topic is missing
+RECHECK_SECONDS = 10  # while a topic is missing
 
 
 class GroupStatistics:
     """With group.protocol=consumer, only the statistics tell of an empty assignment, or of brokers that are away."""
 
     def __init__(self, config: dict[str, Any]) -> None:
-        own_interval = int(config.get('statistics.interval.ms', 0))     # the application's statistics stay as they are
+        own_interval = int(config.get('statistics.interval.ms', 0))  # the application's statistics stay as they are
         self.own_callback = config.get('stats_cb') if own_interval else None
         self.settings = {'statistics.interval.ms': own_interval or STATISTICS_MS, 'stats_cb': self.receive}
         self.is_fresh = False
@@ -43,7 +43,7 @@ class TopicCheck:
 
     def __init__(self, loop: ConsumerLoop) -> None:
         self.loop = loop
-        self.names = {topic for topic in loop.topics if not topic.startswith('^')}      # a pattern may match none
+        self.names = {topic for topic in loop.topics if not topic.startswith('^')}  # a pattern may match none
         self.due = 0.0
         loop.health.begin('topics', 'waiting_for_kafka')
 
@@ -56,11 +56,11 @@ class TopicCheck:
         self.due = time.monotonic() + RECHECK_SECONDS
         missing = self.names - {partition.topic for partition in consumer.assignment()}
         try:
-            if missing:     # a request by name could create the topic
+            if missing:  # a request by name could create the topic
                 missing -= consumer.list_topics(timeout=METADATA_SECONDS).topics.keys()
         except KafkaException as error:
             log.warning('Kafka: could not list the topics: %s', error)
-            self.loop.set_missing_topics(self.loop.missing_topics)      # a slow listing is no missing topic
+            self.loop.set_missing_topics(self.loop.missing_topics)  # a slow listing is no missing topic
             return
         self.loop.set_missing_topics(missing)
         if not missing:
