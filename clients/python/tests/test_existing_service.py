@@ -124,10 +124,10 @@ def route_with(shop, read_item):
 
     @shop.app.post('/items')
     def place(
-        session=Depends(get_session),
+        session=Depends(get_session),  # noqa: B008
         content=Depends(shop.request_content),  # noqa: B008
-        item=Depends(read_item),
-    ):  # noqa: B008
+        item=Depends(read_item),  # noqa: B008
+    ):
         def work(db, _):
             db.add(Purchase(item=item, margin=1))
             return idem.Response.json(201, item)

@@ -42,9 +42,9 @@ def as_string(value: object, argument: str) -> str:
         return value.isoformat()
     raise safe_to_log(
         TypeError(
-            f'Object of type {type(value).__name__} is not JSON serializable: build {argument} from dicts, lists and plain '
-            "values, with only the fields that may leave the service. Use a serializer's data, or convert the row to your "
-            "response model and call its model_dump(mode='json'): nothing filters the fields afterwards"
+            f'Object of type {type(value).__name__} is not JSON serializable: build {argument} from dicts, lists and '
+            "plain values, with only the fields that may leave the service. Use a serializer's data, or convert the "
+            "row to your response model and call its model_dump(mode='json'): nothing filters the fields afterwards"
         )
     )
 
