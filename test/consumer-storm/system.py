@@ -33,10 +33,11 @@ def build_member(client: str, folder: Path) -> list[str]:
     if client in ('kafkajs', 'platformatic'):
         return ['node', f'{HERE}/members/member.cjs']
     jars = Path(os.environ['IDEM_JAVA_LIBRARIES'], 'boot3').read_text()
-    package = PACKAGES / 'java/src/main'
+    package = os.environ['IDEM_JAVA_PACKAGE']
     subprocess.run(['javac', '-J-XX:TieredStopAtLevel=1', '-proc:none', '-parameters', '-d', folder / 'classes',
-                    '-cp', jars, HERE / 'members/Member.java', *package.rglob('*.java')], check=True)
-    class_path = [f'{folder}/classes', f'{package}/resources', f'{HERE}/members',
+                    '-cp', f'{package}:{jars}', HERE / 'members/Member.java'], check=True)
+    # The members' application.properties must come before that of the package's tests.
+    class_path = [f'{folder}/classes', f'{HERE}/members', package,
                   *(jar for jar in jars.split(':') if not UNUSED_JARS.search(Path(jar).name))]
     return ['java', '-XX:TieredStopAtLevel=1', '-XX:+UseSerialGC', '-cp', ':'.join(class_path), 'storm.Member']
 

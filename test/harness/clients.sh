@@ -4,6 +4,11 @@
 # Tells the builds with the last release's tests, or with the newest libraries, from the usual ones.
 TESTS_OF=''
 
+use_java_package() {
+	export IDEM_JAVA_PACKAGE=$WORK/java$TESTS_OF
+	once "java$TESTS_OF" build_java "$IDEM_JAVA_PACKAGE"
+}
+
 suite_conformance() {
 	local stack=${1#plain-} options=() service
 
@@ -28,8 +33,9 @@ suite_conformance() {
 			options+=(--naive)
 			;;
 		*-boot*)
-			once "java$TESTS_OF" build_java "$WORK/java$TESTS_OF"
-			service=(java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp "$WORK/java$TESTS_OF:$(java_class_path "$stack")" idem.conformance.Service "${stack%-*}")
+			use_java_package
+			service=(java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp "$IDEM_JAVA_PACKAGE:$(java_class_path "$stack")"
+				idem.conformance.Service "${stack%-*}")
 			;;
 		node-*)
 			node_is_recent || { echo "$OLD_NODE" >&3; return; }
@@ -47,6 +53,7 @@ suite_consumer-storm() {
 	node_is_recent || { echo "$OLD_NODE" >&3; return; }
 	[ "$1" != ordered ] || export IDEM_STORM_ORDERED=1
 	use_audit
+	use_java_package
 	plain_build
 	once node build_node "$WORK/node"
 	PATH=$STAGE_BIN:$PATH PYTHONPATH=$PWD/test/storm IDEM_KAFKA_JARS=$(kafka_folder) IDEM_NODE_PACKAGE=$WORK/node \

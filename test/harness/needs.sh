@@ -3,8 +3,9 @@
 #
 #	provide WORD...			installs their packages, and fills their caches
 #
-# Four words also change how a part runs.  Only with "kafka" does it find a broker's jars, and only with "relay" a test
+# Some words also change how a part runs.  Only with "kafka" does it find a broker's jars, and only with "relay" a test
 # build of idem-relay, which a plain part with "kafka" gets too.  With "audit", IDEM_AUDIT names a build of idem-audit.
+# With "typescript" and "java_package", IDEM_NODE_PACKAGE and IDEM_JAVA_PACKAGE name the run's builds of those packages.
 # With "root", it runs by itself, and installs what it needs.
 
 # shellcheck source=assertions.sh
@@ -19,7 +20,7 @@ packages_for() {
 		assertions) echo "${ASSERTIONS_PACKAGES[@]}" ;;
 		browser) echo "${BROWSER_PACKAGES[@]}" ;;
 		clang) echo clang unzip ;;
-		cloudevents | debezium | flyway | liquibase | java | java_sdks | maven) echo "${JAVA_PACKAGES[@]}" ;;
+		cloudevents | debezium | flyway | liquibase | java | java_package | java_sdks | maven) echo "${JAVA_PACKAGES[@]}" ;;
 		curl | faketime | pgbouncer | pgpool2 | spin | valgrind) echo "$1" ;;
 		fuzzer) echo "${FUZZ_PACKAGES[@]}" ;;
 		go) go_packages ;;
@@ -46,6 +47,7 @@ fill_cache_for() {
 		assertions) assertions_server ;;
 		cloudevents | debezium | kafka) "$1_jars" ;;
 		flyway | java | java_sdks | kubernetes | liquibase | maven | node | python | zig) libraries "$1" ;;
+		java_package) libraries java ;;
 		linters) libraries lint && checkstyle_jars && pmd_jars ;;
 		peers) hash_peers all ;;
 		platformatic2) if can_run_platformatic2; then libraries platformatic2; fi ;;

@@ -19,10 +19,9 @@ my @TOPICS = qw(paid auto single batch);
 my $python = (library('python') // die 'no Python libraries') . '/bin/python';
 my $jars = library('java') // die 'no Java libraries';
 my $classes = PostgreSQL::Test::Utils::tempdir('java');
-system_or_bail('cp', '-R', "clients/java/src/$_/resources/.", $classes) foreach qw(main test);
-system_or_bail(qw(javac -J-XX:TieredStopAtLevel=1 -proc:none -parameters -d), $classes, '-cp', slurp_file("$jars/boot3"),
-	glob('clients/java/src/main/java/idem/{,internal/*/}*.java'), 'test/clients/spring-consumer/Wallet.java', 'clients/java/src/test/java/idem/Watched.java');
-my $class_path = join ':', $classes,
+system_or_bail(qw(javac -J-XX:TieredStopAtLevel=1 -proc:none -parameters -d), $classes,
+	'-cp', "$ENV{IDEM_JAVA_PACKAGE}:" . slurp_file("$jars/boot3"), 'test/clients/spring-consumer/Wallet.java');
+my $class_path = join ':', $classes, $ENV{IDEM_JAVA_PACKAGE},
   grep { !m{(?:/jooq|-data-|aspect|spring-web|hibernate|jakarta.persistence|spring-orm|-jpa)[^/]*$} } split /:/, slurp_file("$jars/boot4");
 
 my $kafka = Idem::Kafka->new(nodes => 3);

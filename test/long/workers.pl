@@ -30,10 +30,10 @@ note "seed $seed";
 
 my $folder = PostgreSQL::Test::Utils::tempdir('workers');
 my $python = (library('python') // die 'no Python libraries') . '/bin/python';
-my $class_path = "$folder/java:" . slurp_file((library('java') // die 'no Java libraries') . '/boot3');
+my $class_path = join ':', "$folder/java", $ENV{IDEM_JAVA_PACKAGE},
+  slurp_file((library('java') // die 'no Java libraries') . '/boot3');
 system_or_bail(qw(javac -J-XX:TieredStopAtLevel=1 -proc:none -d), "$folder/java", '-cp', $class_path,
-	glob('clients/java/src/main/java/idem/{,internal/*/}*.java'), "$PROGRAMS/CallWorker.java");
-system_or_bail('bash', '-c', '. test/lib.sh && build_node "$1"', 'bash', "$folder/node");
+	"$PROGRAMS/CallWorker.java");
 
 my %COMMAND = (
 	python => [ $python, "$PROGRAMS/worker.py" ],
@@ -95,7 +95,7 @@ sub start_worker
 	$worker{$kind} = { kind => $kind, log => $log, log_start => -s $log };
 	$worker{$kind}{process} = IPC::Run::start([
 		qw(setpriv --pdeathsig KILL env PGHOST=127.0.0.1 PGUSER=service PGDATABASE=postgres PYTHONPATH=clients/python),
-		'PGPORT=' . $node->port, "IDEM_NODE_PACKAGE=$folder/node", @{ $COMMAND{$kind} }, $CONCURRENCY, $provider->{port}, @OPERATIONS
+		'PGPORT=' . $node->port, @{ $COMMAND{$kind} }, $CONCURRENCY, $provider->{port}, @OPERATIONS
 	], '<', '/dev/null', '>>', $log, '2>&1');
 	$worker{$kind}{pid} = $worker{$kind}{process}{KIDS}[0]{PID};
 	return;

@@ -33,18 +33,14 @@ my $node = Idem::Cluster->start_new('main', preload => 0, conf => "listen_addres
 $node->value(q{CREATE ROLE service LOGIN; SELECT idem.grant_rights('consumer', 'service'), idem.mark_for_tests()});
 
 # The Java package with its tests, without JPA.  The clients spring and spring-own run on Spring Boot 3.5, and the others on 4.
-my $classes = PostgreSQL::Test::Utils::tempdir('java');
 my $jars = library('java') // die 'no Java libraries';
-system_or_bail('sh', '-ec', 'cp -R clients/java/src/*/resources/. "$0"; javac -J-XX:TieredStopAtLevel=1 -proc:none -parameters -d "$0" -cp "$1" ' .
-	'-sourcepath clients/java/src/main/java clients/java/src/main/java/idem/*.java clients/java/src/test/java/idem/Listener.java clients/java/src/test/java/idem/OwnMember.java',
-	$classes, slurp_file("$jars/boot3")) if grep { /^spring/ } @clients;
 
 sub class_path
 {
 	my ($client) = @_;
 	my $boot = $client =~ /^spring(?:-own)?$/ ? 'boot3' : 'boot4';
 
-	return join ':', $classes,
+	return join ':', $ENV{IDEM_JAVA_PACKAGE},
 	  grep { !m{(?:/jooq|-data-|aspect|spring-web|hibernate|jakarta.persistence|spring-orm|-jpa)[^/]*$} } split /:/, slurp_file("$jars/$boot");
 }
 

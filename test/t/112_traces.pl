@@ -19,11 +19,9 @@ my $node = Idem::Cluster->start_new('main', kafka => $kafka, conf => "listen_add
 $node->value(q{CREATE ROLE service LOGIN; SELECT idem.grant_rights('application', 'service'), idem.grant_rights('consumer', 'service');
 	CREATE TABLE seen (event_type text, trace text, parent text); GRANT INSERT ON seen TO service});
 
-my $classes = PostgreSQL::Test::Utils::tempdir('java');
 my $jars = slurp_file((library('java') // die 'no Java libraries') . ($ENV{IDEM_LONG} ? '/boot4' : '/boot3'));
-system_or_bail('sh', '-ec', 'cp -R clients/java/src/*/resources/. "$0"; javac -J-XX:TieredStopAtLevel=1 -proc:none -parameters -d "$0" -cp "$1" ' .
-	'-sourcepath clients/java/src/main/java clients/java/src/main/java/idem/*.java clients/java/src/test/java/idem/Traced.java', $classes, $jars);
-my $class_path = join ':', $classes, grep { !m{(?:/jooq|-data-|aspect|hibernate|jakarta.persistence|spring-orm|-jpa)[^/]*$} } split /:/, $jars;
+my $class_path = join ':', $ENV{IDEM_JAVA_PACKAGE},
+  grep { !m{(?:/jooq|-data-|aspect|hibernate|jakarta.persistence|spring-orm|-jpa)[^/]*$} } split /:/, $jars;
 
 my %programs = (
 	python => [ (library('python') // die 'no Python libraries') . '/bin/python', 'test/consumers/traced.py' ],

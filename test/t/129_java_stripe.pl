@@ -18,7 +18,8 @@ my @IMPORTS = (
 	map { "org.springframework.$_" } qw(beans.factory.annotation context context.annotation http jdbc.core stereotype web.bind.annotation));
 
 my $folder = PostgreSQL::Test::Utils::tempdir('stripe');
-my $class_path = join ':', $folder, slurp_file((library('java') // die 'no Java libraries') . '/boot3'),
+my $class_path = join ':', $folder, $ENV{IDEM_JAVA_PACKAGE},
+  slurp_file((library('java') // die 'no Java libraries') . '/boot3'),
   (library('java_sdks') // die 'no SDKs') . '/*';
 
 my $readme = slurp_file('clients/java/README.md');
@@ -26,7 +27,7 @@ my @listings = grep { /Stripe/ } $readme =~ /^```java\n(.*?)^```/msg;
 my ($table) = $readme =~ /^CREATE TABLE (payment .*);$/m;
 my ($option) = $readme =~ /Start Java with `(.*?)`/;
 append_to_file("$folder/Payments.java", join '', (map { "import $_.*;\n" } @IMPORTS), @listings);
-system_or_bail(qw(javac -J-XX:TieredStopAtLevel=1 -proc:none -parameters -sourcepath clients/java/src/main/java -d), $folder,
+system_or_bail(qw(javac -J-XX:TieredStopAtLevel=1 -proc:none -parameters -d), $folder,
 	'-cp', $class_path, "$folder/Payments.java", 'test/providers/JavaSdks.java');
 
 my $node = Idem::Cluster->start_new('main', conf => "listen_addresses = '127.0.0.1'\n");
