@@ -4,6 +4,7 @@
 #	parts_of NAME			prints the parts that a name of the command line stands for
 #	needs_of PART...		prints what they need, a word a line
 #	long_groups				prints the groups of long
+#	runs_alone PART			whether it needs the machine for itself
 #	list_parts PART...		prints their rows, with what each checks
 
 declare -a PARTS=()
@@ -19,6 +20,18 @@ read_parts() {
 }
 
 long_groups() { printf '%s\n' "${WHERE[@]}" | grep '^long-' | sort -u; }
+
+# Long forms measure time, except in these groups.  There, only Java's conformance does: its service must restart
+# within a lease.
+runs_alone() {
+	case ${WHERE[$1]:-$1} in
+		long-assertions | long-java-node | long-newest | long-plain | long-python | long-released)
+			[[ $1 == *conformance:*-boot* ]]
+			;;
+		long* | soak) true ;;
+		*) false ;;
+	esac
+}
 
 # The rows of the same test in other forms: plain:006_dump has no row, but tap:006_dump has.
 other_forms() {

@@ -1,4 +1,5 @@
 # Runs parts of the tests side by side, the longest first, and tells how it goes.
+# Those that need the machine for themselves come before the others, unless IDEM_JOBS is set.
 # Source it from test/run, which has the function run_part and the folders WORK and LOGS.
 #
 #	run_parts PART...	sets PASSED, FAILED and SKIPPED
@@ -96,7 +97,7 @@ reckon() {
 		all=$((all + USUAL[$part]))
 	done
 	if [ $((past * 10)) -le "$all" ]; then
-		elapsed=$(((all - past) / JOBS))
+		elapsed=$(((all - past) / ${#GROUP[@]}))
 	else
 		elapsed=$((SECONDS * (all - past) / past))
 	fi
@@ -138,20 +139,25 @@ await() {
 }
 
 run_parts() {
-	local part parts
+	local part alone=() together=()
 
 	guess_times "$@"
-	mapfile -t parts < <(longest_first "$@")
+	for part in $(longest_first "$@"); do
+		if [ -z "${IDEM_JOBS:-}" ] && runs_alone "$part"; then alone+=("$part"); else together+=("$part"); fi
+	done
 	mkfifo "$WORK/ended"
 	exec 8<>"$WORK/ended"
 	SECONDS=0
-	for part in "${parts[@]}"; do
+	for part in "${alone[@]}" "${together[@]}"; do
 		await $((JOBS - 1)) "$@"
 		if [ -e "$WORK/no-build" ]; then
 			note 'the build has failed: nothing else is begun'
 			break
 		fi
 		begin "$part"
+		if [[ " ${alone[*]} " == *" $part "* ]]; then
+			await 0 "$@"
+		fi
 	done
 	await 0 "$@"
 	if [ $# -gt 1 ]; then
