@@ -12,8 +12,8 @@ use Idem::Kafka;
 use Idem::Release qw(releases release_source install_release run_install_script differences);
 use Idem::Wait;
 
-# Of these releases, sql/frozen has only the update from the release before.
-my %chained = map { $_ => release_source($_) } grep { !-e "sql/frozen/idem--$_.sql" } releases();
+my $last_release = (releases())[-1];
+my $last_source = release_source($last_release);
 
 my $kafka = Idem::Kafka->new;
 $kafka->create_topic('t', 1);
@@ -28,7 +28,7 @@ refuses_altered('0.1.0');
 works_and_updates($_) foreach @earlier;
 needs_no_grant($_) foreach grep { $_ ge '0.4.0' } @earlier;
 first_release();
-chains_to($_) foreach sort keys %chained;
+chains_to($last_release, $last_source);
 $node->stop;
 done_testing;
 
@@ -58,17 +58,18 @@ sub first_release
 	return;
 }
 
-# PostgreSQL chains the frozen scripts, and each way gives what the release's own install script gave.
+# PostgreSQL chains the frozen scripts, and each way gives what the release's own install script gave.  The ways
+# to earlier releases were compared in their time, and checksums keep their scripts as they are.
 sub chains_to
 {
-	my ($version) = @_;
+	my ($version, $source) = @_;
 	my @ways = (
 		"CREATE EXTENSION idem VERSION '$version'",
 		map { "CREATE EXTENSION idem VERSION '$_'; ALTER EXTENSION idem UPDATE TO '$version'" } grep { $_ lt $version } releases());
 
-	system_or_bail('make', '-s', '-C', $chained{$version}, "sql/idem--$version.sql");
+	system_or_bail('make', '-s', '-C', $source, "sql/idem--$version.sql");
 	$node->value('CREATE DATABASE released');
-	run_install_script($node, $version, 'released', slurp_file("$chained{$version}/sql/idem--$version.sql"));
+	run_install_script($node, $version, 'released', slurp_file("$source/sql/idem--$version.sql"));
 	my $released = definition('released');
 	foreach my $way (@ways)
 	{

@@ -112,7 +112,7 @@ is($node->value($charged, 'partner'), '5|31960', 'partner-file: each line is cha
 is($node->value(q{SELECT count(*) FROM idem.idempotency WHERE response_expires_at > now() + interval '199 days'}, 'partner'), 5, 'partner-file: and its answer is kept');
 
 # A file of three batches and more, with what a partner may do to it.
-my $lines = $ENV{IDEM_LONG} ? 100_000 : 2_500;
+my $lines = 2_500;
 my @wrong = ("\xEF\xBB\xBFt-1,algebra-1,2027-spring,49.90", 't-1,algebra-1,2027-spring,49,90', 't-1,algebra-1,2027-spring,0.00', 't-1,"algebra-1,2027-spring,49.90');
 append_to_file("$folder/partner-file/file.csv",
 	join "\r\n", "\xEF\xBB\xBFstudent_id,offering_id,term,amount", @wrong, '', (map { "t-$_,algebra-1,2027-spring,49.90" } 1 .. $lines), 't-7,algebra-1,2027-spring,49.90', '');

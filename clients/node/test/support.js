@@ -29,7 +29,7 @@ export async function until(holds) {
   const deadline = Date.now() + 180_000;
   while (!(await holds())) {
     if (Date.now() > deadline) throw new Error(`it never held: ${holds}`);
-    await new Promise(setImmediate);
+    await new Promise((resolve) => setTimeout(resolve, 20));
   }
 }
 
