@@ -1,6 +1,6 @@
 # The steps of docs/upgrading.md while applications write, whether their transactions emit or claim first.  No
 # application fails, publishing goes on, and the plain file locks only the tables that it changes.
-# The long form (IDEM_LONG) also updates the extension.
+# The long form (IDEM_LONG) also updates the extension, and has autovacuum at work throughout.
 
 use strict;
 use warnings FATAL => 'all';
@@ -23,7 +23,15 @@ my %changed_tables = (
 my %file = map { $_ => plain_file($_) } plain_releases();
 
 my $kafka = Idem::Kafka->new;
-my $node = Idem::Cluster->start_new('main', plain => 1, extension => 0, conf => "fsync = off\n");
+# With these thresholds, a few seconds of load bring autovacuum to each table again and again.
+my $autovacuum = <<'END';
+autovacuum = on
+autovacuum_naptime = 1s
+autovacuum_vacuum_insert_threshold = 10
+autovacuum_vacuum_insert_scale_factor = 0
+END
+my $node = Idem::Cluster->start_new('main', plain => 1, extension => 0,
+	conf => "fsync = off\n" . ($ENV{IDEM_LONG} ? $autovacuum : ''));
 $node->value('CREATE ROLE shop_owner LOGIN; CREATE ROLE relay LOGIN; ALTER DATABASE postgres OWNER TO shop_owner');
 local @ENV{qw(PGHOST PGPORT PGDATABASE)} = ($node->host, $node->port, 'postgres');
 my $folder = PostgreSQL::Test::Utils::tempdir();
@@ -35,7 +43,7 @@ my $claim = "SELECT idem_try_insert('p', gen_random_uuid()::text, sha256(''));\n
 append_to_file("$folder/emit-first", "BEGIN;\n$emit\\sleep 30 ms\n${claim}COMMIT;\n");
 append_to_file("$folder/claim-first", "BEGIN;\n$claim\\sleep 30 ms\n${emit}COMMIT;\n");
 
-foreach my $version (plain_releases())
+foreach my $version (reverse plain_releases())
 {
 	install($version);
 	is(locked_tables(), $changed_tables{$version}, "$version: the file locks only the tables that it changes");
@@ -98,6 +106,7 @@ sub under_load
 	my @loads = map { start_load($topic, $_) } @$scripts;
 
 	wait_for_more('seq');
+	wait_for_autovacuum() if $ENV{IDEM_LONG};
 	$work->();
 	wait_for_more('seq');
 	foreach my $load (@loads)
@@ -129,6 +138,16 @@ sub wait_for_more
 	my $before = $node->value($query);
 
 	return wait_until("more events have a $column", sub { return $node->value($query) > $before + 20 });
+}
+
+sub wait_for_autovacuum
+{
+	my $query = <<'END';
+SELECT count(DISTINCT coalesce(pg_partition_root(relid), relid)) FROM pg_stat_user_tables
+WHERE schemaname = 'idem' AND relname ~ '^(outbox|idempotency)' AND autovacuum_count > 0
+END
+
+	return wait_until('autovacuum has visited the outbox and the records', sub { return $node->value($query) >= 2 });
 }
 
 # On a busy machine, a transaction may outlast the file's patience.  The page says to run it again.
@@ -211,6 +230,8 @@ sub updates_extension
 	as_owner('SELECT idem.uninstall()');
 	$node->value("CREATE EXTENSION idem VERSION '$version'");
 	under_load("$version, the extension", 't', [qw(emit-first claim-first)], sub { $node->value((blocks('The extension', 'sql'))[0]) });
+	is($node->value(q{SELECT installed_version = default_version FROM pg_available_extensions WHERE name = 'idem'}),
+		't', "$version: the extension is updated");
 	$node->value('DROP EXTENSION idem');
 	return;
 }
