@@ -19,8 +19,8 @@ def waits(system: System, client: str, events: dict[int, Event]) -> list[tuple[f
 
 
 def longest(periods: list[tuple[float, float]], recoveries: list[Recovery]) -> float:
-    """A period that overlaps a recovery counts from the end of the fault."""
-    return max((end - max(start, recovery.start) for recovery in recoveries for start, end in periods
+    """Only the part of a period within a recovery counts: what comes later may be due to the next fault."""
+    return max((min(end, recovery.end) - max(start, recovery.start) for recovery in recoveries for start, end in periods
                 if start < recovery.end and end > recovery.start), default=0)
 
 
