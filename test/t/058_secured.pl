@@ -221,8 +221,12 @@ foreach my $case (
 	my ($what, $config, $message) = @$case;
 
 	configure($config);
-	wait_until("$what is named", sub { my $seen = $node->relay_status; return (scalar($seen->{last_error} =~ $message), $seen) });
-	like($node->relay_status->{hint}, qr/keeps the old connection/, "$what: " . $node->relay_status->{last_error});
+	# After an error about a certificate, idem-relay rereads the file by itself, and tests it again.
+	my $refused = wait_until("$what is named", sub {
+		my $seen = $node->relay_status;
+		return ($seen->{last_error} =~ $message && $seen->{hint} !~ /being tested/ && $seen, $seen);
+	});
+	like($refused->{hint}, qr/keeps the old connection/, "$what: $refused->{last_error}");
 }
 chmod 0644, $file or die;
 $node->reload_relay;
