@@ -154,6 +154,11 @@ sub new_with_schema
 	my $new = Idem::Cluster->start_new("${name}_new", kafka => $kafka, extension => 0, conf => $conf . $idle);
 
 	IPC::Run::run([ 'pg_dump', '--schema-only', '--no-publications', $old->connstr('postgres') ], '>', \my $schema) or die 'pg_dump failed';
+
+	# Recent minor releases put the option pg_attver on every column, and an earlier one of the new major refuses it.
+	my (undef, undef, $error) =
+	  $new->psql('postgres', 'CREATE TEMP TABLE probe (a integer); ALTER TABLE probe ALTER a SET (pg_attver = 1)');
+	$schema =~ s/^ALTER .* SET \(pg_attver=[^,)]+\);\n//gm if $error =~ /unrecognized parameter "pg_attver"/;
 	$new->safe_psql('postgres', qq{CREATE ROLE "idem relay" LOGIN;\n$schema});
 	return $new;
 }
