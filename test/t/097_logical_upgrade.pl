@@ -147,6 +147,16 @@ sub goes_on
 	return;
 }
 
+# Recent minor releases put the option pg_attver on every column, and an earlier one of the new major refuses it.
+sub refuses_attver
+{
+	my ($new) = @_;
+	my (undef, undef, $error) =
+	  $new->psql('postgres', 'CREATE TEMP TABLE probe (a integer); ALTER TABLE probe ALTER a SET (pg_attver = 1)');
+
+	return $error =~ /unrecognized parameter "pg_attver"/;
+}
+
 # Steps 1 and 2.
 sub new_with_schema
 {
@@ -154,11 +164,7 @@ sub new_with_schema
 	my $new = Idem::Cluster->start_new("${name}_new", kafka => $kafka, extension => 0, conf => $conf . $idle);
 
 	IPC::Run::run([ 'pg_dump', '--schema-only', '--no-publications', $old->connstr('postgres') ], '>', \my $schema) or die 'pg_dump failed';
-
-	# Recent minor releases put the option pg_attver on every column, and an earlier one of the new major refuses it.
-	my (undef, undef, $error) =
-	  $new->psql('postgres', 'CREATE TEMP TABLE probe (a integer); ALTER TABLE probe ALTER a SET (pg_attver = 1)');
-	$schema =~ s/^ALTER .* SET \(pg_attver=[^,)]+\);\n//gm if $error =~ /unrecognized parameter "pg_attver"/;
+	$schema =~ s/^ALTER .* SET \(pg_attver=[^,)]+\);\n//gm if refuses_attver($new);
 	$new->safe_psql('postgres', qq{CREATE ROLE "idem relay" LOGIN;\n$schema});
 	return $new;
 }
@@ -216,6 +222,7 @@ sub copy_and_subscribe_read_only
 	$copy->append_conf('postgresql.conf', $idle);
 	$copy->start;
 	$copy->value('DROP PUBLICATION upgrade');
+	$copy->safe_psql('postgres', slurp_file('test/harness/clear-attver.sql')) if refuses_attver($new);
 	$copy->stop;
 
 	$new->value('DROP ROLE IF EXISTS idem_owner');
