@@ -1,6 +1,10 @@
 """A dataclass's option or method, whose name a subclass may have given to a member of its own."""
 
+import sys
 from typing import Any, TypeVar, cast
+
+if sys.version_info >= (3, 14):
+    import annotationlib
 
 Method = TypeVar('Method')
 
@@ -27,6 +31,13 @@ def initial_option(owner: Any, base: Any, name: str) -> Any:
     return given
 
 
+def is_annotated(kind: type, name: str) -> bool:
+    """From Python 3.14 on, reading __annotations__ evaluates them, which fails for a name that is not defined yet."""
+    if sys.version_info >= (3, 14):
+        return name in annotationlib.get_annotations(kind, format=annotationlib.Format.FORWARDREF)
+    return name in kind.__annotations__
+
+
 class YieldingMethod:
     def __init__(self, method: Any) -> None:
         self.method = method
@@ -35,7 +46,7 @@ class YieldingMethod:
         self.base, self.name = base, name
 
     def __get__(self, instance: object, kind: type) -> Any:
-        if instance is None and self.name in kind.__annotations__:
+        if instance is None and is_annotated(kind, self.name):
             raise AttributeError(self.name)
         later_bases = super(self.base, kind if instance is None else instance)
         return getattr(later_bases, self.name, self.method.__get__(instance, kind))
