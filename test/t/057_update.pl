@@ -45,7 +45,8 @@ sub definition
 }
 
 # The release 0.1.0 had another script than the one that is installed under that version.  Its update moves a
-# column of idem.topic, and so leaves a dropped one.
+# column of idem.topic, and so leaves a dropped one.  From PostgreSQL 18 on, NOT NULL is a constraint with a name, and
+# that of the new column gets a number.
 sub first_release
 {
 	$node->value('CREATE DATABASE first');
@@ -54,6 +55,7 @@ sub first_release
 	my $updated = definition('first');
 	$updated =~ s/^CREATE TABLE idem\.topic \(\n.*\n.*\n\K.*pg\.dropped\.3.*\n//m;
 	$updated =~ s/^UPDATE pg_catalog\.pg_attribute\n[^;]*pg\.dropped\.3[^;]*;\nALTER TABLE ONLY idem\.topic DROP COLUMN .*\n//m;
+	$updated =~ s/ CONSTRAINT topic_max_in_flight_per_key_not_null1(?= NOT NULL,)//;
 	is(differences($updated, $new), '', 'release 0.1.0: the database has what a new one has');
 	return;
 }
