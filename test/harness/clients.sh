@@ -79,6 +79,8 @@ suite_released() {
 	once released build_released
 	cd "$WORK/released" || return
 	TESTS_OF=-released
+	# From version 12 on, npx prints notices, which a test of 0.8.0 would take for the output of its command.
+	export npm_config_loglevel=warn
 	# The long form of that file only repeats its tests on another Spring Boot.
 	[ "$1" = tap:102_java_package ] || export IDEM_LONG=1
 	run_suite "$1"

@@ -84,7 +84,8 @@ succeeds($node, $folder, 'mv idem/clients/node/*.tgz project && rm -r idem');
 $install =~ s{ \K(pg|\@platformatic/kafka)(?:\@\d+)?(?= |$)}{$1\@$version{$1}}g;
 succeeds($node, "$folder/project", 'echo {} >package.json && ' . $install =~ s{idem/clients/node}{.}r);
 
-ok(succeeds($node, "$folder/project", 'npx --no pg-idem sql') eq $node->plain_sql . "\n", 'it prints the plain SQL install');
+succeeds($node, "$folder/project", 'npx --no pg-idem sql >idem.sql');
+ok(slurp_file("$folder/project/idem.sql") eq $node->plain_sql . "\n", 'it prints the plain SQL install');
 
 my %headings = ('shop.js' => 'A request', 'cashback.js' => 'A consumer', 'shop.test.js' => 'Tests');
 append_to_file("$folder/project/$_", $readme =~ /^## $headings{$_}\n.*?^```js\n(.*?)^```$/ms) foreach keys %headings;

@@ -369,7 +369,8 @@ describe('the listings', () => {
       readFileSync(join(here, '../../../docs/testing.md'), 'utf8'),
     );
     for (const source of [shopTest, recipe]) {
-      const { stdout } = await promisify(execFile)(process.execPath, [save('recipe.js', source)], {
+      const command = ['--test-reporter=tap', save('recipe.js', source)];
+      const { stdout } = await promisify(execFile)(process.execPath, command, {
         env: { ...process.env, NODE_TEST_CONTEXT: undefined },
       });
       assert.match(stdout, /^# pass 1$/m);
