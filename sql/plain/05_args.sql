@@ -96,16 +96,20 @@ COMMENT ON FUNCTION idem.id_read(text) IS 'internal: an id as it is stored, whic
 CREATE OR REPLACE FUNCTION idem.check_name(value text, argument text) RETURNS text
 	LANGUAGE plpgsql IMMUTABLE PARALLEL SAFE
 AS $$
+DECLARE
+	problem		text;
 BEGIN
 	IF length(value) <= 255 AND value COLLATE "C" ~ E'^ *[^\\x01-\\x20\\x7f-\\x9f][^\\x01-\\x1f\\x7f-\\x9f]*$' THEN
 		RETURN value;
 	END IF;
-	PERFORM idem.refuse_arg(argument, CASE
+	-- Within the PERFORM, the planner would make several copies of a value that may be huge.
+	problem := CASE
 		WHEN length(idem.require_arg(value, argument)) = 0 THEN 'must not be empty'
 		WHEN idem.is_blank(value) THEN 'must not be blank'
 		WHEN length(value) > 255 THEN 'is too long'
 		ELSE 'must not contain control characters'
-	END);
+	END;
+	PERFORM idem.refuse_arg(argument, problem);
 END
 $$;
 COMMENT ON FUNCTION idem.check_name(text, text)
