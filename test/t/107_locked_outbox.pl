@@ -76,7 +76,7 @@ if ($node->{plain})
 	$node->stop_relay('postgres');
 	emit();
 	like(health('1 h'), $unknown, 'without a relay, it fails at once');
-	$node->start_relay('postgres');
+	$node->launch_relay('postgres');
 }
 else
 {

@@ -84,6 +84,13 @@ SELECT name, value FROM jsonb_object_keys(idem.setting_definitions()) AS name, c
 UNION ALL SELECT 'retention_at', to_char(now() + interval '12 h', 'HH24:00')
 ON CONFLICT DO NOTHING;
 EOF_SQL
+	return $self->launch_relay($database, @arguments);
+}
+
+# Only the process, for a database that has had a relay.  From PostgreSQL 18 on, a GRANT would wait for a locked table.
+sub launch_relay
+{
+	my ($self, $database, @arguments) = @_;
 	my ($brokers, $file) = map { $self->value("SELECT current_setting('idem.$_', true)", $database) } qw(kafka_brokers kafka_config_file);
 	$brokers ||= $self->{kafka}->brokers if $self->{kafka};
 	local $ENV{IDEM_TEST_POINTS} = 1;
