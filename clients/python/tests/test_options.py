@@ -1,6 +1,7 @@
 """A mapping of effects, ordered, event_id and schedule, as far as the conformance cases can't reach them."""
 
 import json
+import sys
 from dataclasses import dataclass
 from datetime import timedelta
 from unittest.mock import Mock
@@ -36,6 +37,21 @@ def test_mapping_that_is_an_effect_is_called():
     idem.Inbox('c', DATABASE, Router(paid=effect)).handle_batch([message(0, 'a'), message(1, 'b', event_type='other')])
     idem.Inbox('c', DATABASE, Router(), event_type='paid').handle(message(2, 'c'))
     assert effects() == ['routed'] * 3
+
+
+@pytest.mark.skipif(sys.version_info < (3, 14), reason='earlier versions evaluate an annotation where it stands')
+def test_annotations_may_name_what_is_not_defined():
+    class Router(dict):
+        def __call__(self, db: Undefined, received):  # noqa: F821
+            effect(db, received._replace(value=b'routed'))
+
+    @dataclass(frozen=idem.Inbox.__dataclass_params__.frozen, kw_only=True)
+    class WithStatus(idem.Inbox):
+        status: Undefined  # noqa: F821
+
+    inbox = WithStatus('c', DATABASE, Router(paid=effect), status='its own')
+    inbox.handle(message(0, 'a'))
+    assert (inbox.status, effects()) == ('its own', ['routed'])
 
 
 def test_mapping_that_is_a_decorator_stays_a_mapping():

@@ -1,10 +1,8 @@
 """A dataclass's option or method, whose name a subclass may have given to a member of its own."""
 
-import sys
 from typing import Any, TypeVar, cast
 
-if sys.version_info >= (3, 14):
-    import annotationlib
+from idem._common.annotations import is_annotated
 
 Method = TypeVar('Method')
 
@@ -29,13 +27,6 @@ def initial_option(owner: Any, base: Any, name: str) -> Any:
     given = option_of(owner, name)
     drop_default(owner, name)
     return given
-
-
-def is_annotated(kind: type, name: str) -> bool:
-    """From Python 3.14 on, reading __annotations__ evaluates them, which fails for a name that is not defined yet."""
-    if sys.version_info >= (3, 14):
-        return name in annotationlib.get_annotations(kind, format=annotationlib.Format.FORWARDREF)
-    return name in kind.__annotations__
 
 
 class YieldingMethod:

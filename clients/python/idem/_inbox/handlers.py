@@ -1,11 +1,11 @@
 """Which events an inbox wants, and the effect of each."""
 
-import inspect
 import logging
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, cast
 
+from idem._common.annotations import signature_of
 from idem._common.redaction import safe_to_log
 from idem._common.warnings import warn_once
 from idem._inbox.message import Message
@@ -95,7 +95,7 @@ def is_effect(mapping: object) -> bool:
 
 def accepts(function: Callable[..., object], *arguments: str) -> bool:
     try:
-        inspect.signature(function).bind(*arguments)
+        signature_of(function).bind(*arguments)
     except TypeError:
         return False
     return True
