@@ -20,7 +20,9 @@ packages_for() {
 		assertions) echo "${ASSERTIONS_PACKAGES[@]}" ;;
 		browser) echo "${BROWSER_PACKAGES[@]}" ;;
 		clang) echo clang unzip ;;
-		cloudevents | debezium | flyway | liquibase | java | java_package | java_sdks | maven) echo "${JAVA_PACKAGES[@]}" ;;
+		cloudevents | debezium | flyway | liquibase | java | java_package | java_sdks | maven)
+			echo "${JAVA_PACKAGES[@]}"
+			;;
 		curl | faketime | pgbouncer | pgpool2 | spin | valgrind) echo "$1" ;;
 		fuzzer) echo "${FUZZ_PACKAGES[@]}" ;;
 		go) go_packages ;;
