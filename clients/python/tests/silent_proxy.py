@@ -41,8 +41,8 @@ class SilentProxy:
 
     def silence(self):
         """The server's side of each connection is gone.  The client's stays open, and hears nothing."""
-        while self.pairs:
-            client, server = self.pairs.pop()
+        pairs, self.pairs = self.pairs, []  # a connection that is made meanwhile is spared
+        for client, server in pairs:
             self.silenced.append(client)
             shut(server)
 
