@@ -25,6 +25,7 @@ import org.apache.kafka.common.TopicPartition;
 import org.junit.jupiter.api.AfterEach;
 import org.springframework.beans.factory.support.AbstractBeanDefinition;
 import org.springframework.context.annotation.AnnotationConfigApplicationContext;
+import org.springframework.context.support.DefaultLifecycleProcessor;
 import org.springframework.jdbc.support.JdbcTransactionManager;
 import org.springframework.kafka.annotation.EnableKafka;
 import org.springframework.kafka.annotation.KafkaListener;
@@ -124,6 +125,9 @@ abstract class ContainerCase extends DatabaseCase {
         factory.setApplicationEventPublisher(application);
         factory.setCommonErrorHandler(errorHandler);
         application.register(WithListeners.class, IdemAutoConfiguration.class);
+        // By default, Spring waits only ten seconds for a bean to stop, and then goes on without an error.
+        application.registerBean("lifecycleProcessor", DefaultLifecycleProcessor.class,
+            definition -> definition.getPropertyValues().add("timeoutPerShutdownPhase", DEADLINE.toMillis()));
         for (Object listener : listeners) {
             application.registerBean(listener.getClass().getName(), Object.class, () -> listener);
         }

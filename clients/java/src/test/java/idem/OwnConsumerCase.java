@@ -6,6 +6,7 @@ import idem.internal.consumer.ConsumerLoop;
 import idem.internal.consumer.ConsumerPlan;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
@@ -111,10 +112,10 @@ abstract class OwnConsumerCase extends ContainerCase {
         return record;
     }
 
-    /** Whether the poll thread waits for the open transaction. */
+    /** Whether the poll thread has ended the lanes, and waits for the open transaction. */
     static boolean isLeaving() {
-        return Thread.getAllStackTraces().values().stream().flatMap(frames -> List.of(frames).stream())
-            .anyMatch(frame -> frame.getClassName().endsWith("LaneThreads") && "finish".equals(frame.getMethodName()));
+        return Thread.getAllStackTraces().values().stream().map(Arrays::toString)
+            .anyMatch(stack -> stack.contains("LaneThreads.finish(") && stack.contains("CountDownLatch.await("));
     }
 
     static void requeueAll() {

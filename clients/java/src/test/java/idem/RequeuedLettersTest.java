@@ -4,6 +4,7 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.io.ByteArrayOutputStream;
 import java.sql.SQLException;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
@@ -185,9 +186,11 @@ class RequeuedLettersTest extends ContainerCase {
         try {
             requeue("wallet", "paid", 0, "p");
             requeue("wallet", "refunded", 1, "r");
-            String log = logOf(() -> {
+            var logSoFar = new ByteArrayOutputStream();
+            String log = logOf(logSoFar, () -> {
                 startWith(new Paid(inbox("wallet", "credit")), new Refunded(inbox("clock", "tick")));
                 awaitEffects("credit p");
+                await(() -> text(logSoFar.toByteArray()).contains("idem.grant_rights"));
                 letARoundPass();
             });
             assertEquals(1, letters("requeued"));

@@ -39,6 +39,10 @@ class StatusTest extends ContainerCase {
 
         member("paid").mayJoin = false;
         startWith(new Paid(inbox), new Scripted(record -> write("merely holds", inbox.toString())));
+        // Until its thread has started, the status is that of the other listener.
+        var hasPolled = new AtomicBoolean();
+        member("paid").schedulePollTask(() -> hasPolled.set(true));
+        await(hasPolled::get);
         awaitState(inbox, State.WAITING_FOR_KAFKA);
         Instant beforeJoin = Instant.now();
         member("paid").mayJoin = true;
