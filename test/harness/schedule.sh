@@ -17,6 +17,7 @@ if [ -t 1 ]; then TICK=1; else TICK=30; fi
 
 declare -A BEGUN=() TOOK=() GROUP=()
 PASSED=0 FAILED=0 SKIPPED=0
+FAILED_PARTS=()
 
 # Prints parts, by what they usually take.
 longest_first() {
@@ -74,6 +75,13 @@ ended() {
 	[ ! -t 1 ] || printf '\r\e[K'
 	printf '%3d:%02d  %s %-22s %4d s  %s\n' $((SECONDS / 60)) $((SECONDS % 60)) "$mark" "$part" "${TOOK[$part]}" "$counted"
 	[ "$status" -ne 0 ] || return 0
+	FAILED_PARTS+=("$part")
+	show_log "$part"
+}
+
+show_log() {
+	local part=$1
+
 	tail -n 80 "$LOGS/$part.log" | cut -c 1-300 | sed 's/^/    /'
 	printf '    (all of it: %s)\n' "$LOGS/$part.log"
 }
@@ -162,7 +170,18 @@ run_parts() {
 	await 0 "$@"
 	if [ $# -gt 1 ]; then
 		tell_longest
+		repeat_failures
 	fi
+}
+
+# A terminal or a CI service may keep only the end of a long run's output.
+repeat_failures() {
+	local part
+
+	for part in "${FAILED_PARTS[@]}"; do
+		printf '%s %s  %s\n' "${RED}FAILED$RESET" "$part" "$(tail -n 1 "$LOGS/$part.counted")"
+		show_log "$part"
+	done
 }
 
 tell_longest() {
