@@ -9,7 +9,7 @@ use Test::More;
 
 use Idem::Cluster;
 use Idem::Kafka;
-use Idem::Release qw(releases release_source install_release run_install_script differences);
+use Idem::Release qw(releases is_before release_source install_release run_install_script differences);
 use Idem::Wait;
 
 my $last_release = (releases())[-1];
@@ -19,14 +19,17 @@ my $kafka = Idem::Kafka->new;
 $kafka->create_topic('t', 1);
 my $node = Idem::Cluster->start_new('main', kafka => $kafka, databases => 'postgres,earlier');
 my $now = $node->value(q{SELECT default_version FROM pg_available_extensions WHERE name = 'idem'});
-my @earlier = split /\n/, $node->value("SELECT source FROM pg_extension_update_paths('idem') WHERE target = '$now' AND path IS NOT NULL AND source < target ORDER BY source");
-cmp_ok(scalar @earlier, '>', 0, "there are earlier versions than $now: @earlier");
+my @earlier = split /\n/, $node->value(<<"EOF_SQL");
+SELECT source FROM pg_extension_update_paths('idem') WHERE target = '$now' AND path IS NOT NULL
+ORDER BY string_to_array(source, '.')::integer[]
+EOF_SQL
+is_deeply(\@earlier, [ grep { $_ ne $now } releases() ], "each earlier release can be updated to $now");
 
 my $new = definition('postgres');
 like($new, $_, 'a dump has the members of the extension') foreach qr/^CREATE TABLE idem\.outbox /m, qr/^CREATE FUNCTION public\.outbox_emit/m;
 refuses_altered('0.1.0');
 works_and_updates($_) foreach @earlier;
-needs_no_grant($_) foreach grep { $_ ge '0.4.0' } @earlier;
+needs_no_grant($_) foreach grep { !is_before($_, '0.4.0') } @earlier;
 first_release();
 chains_to($last_release, $last_source);
 $node->stop;
@@ -67,7 +70,7 @@ sub chains_to
 	my ($version, $source) = @_;
 	my @ways = (
 		"CREATE EXTENSION idem VERSION '$version'",
-		map { "CREATE EXTENSION idem VERSION '$_'; ALTER EXTENSION idem UPDATE TO '$version'" } grep { $_ lt $version } releases());
+		map { "CREATE EXTENSION idem VERSION '$_'; ALTER EXTENSION idem UPDATE TO '$version'" } grep { is_before($_, $version) } releases());
 
 	system_or_bail('make', '-s', '-C', $source, "sql/idem--$version.sql");
 	$node->value('CREATE DATABASE released');
@@ -94,12 +97,12 @@ sub works_and_updates
 	$node->value('CREATE DATABASE earlier');
 	$node->value("CREATE EXTENSION idem VERSION '$version'", 'earlier');
 	# PostgreSQL takes MODULE_PATHNAME from today's control file.  Up to 0.6.0, that named a path.
-	$node->value(q{UPDATE pg_proc SET probin = '$libdir/idem' WHERE probin = 'idem'}, 'earlier') if $version le '0.6.0';
+	$node->value(q{UPDATE pg_proc SET probin = '$libdir/idem' WHERE probin = 'idem'}, 'earlier') if is_before($version, '0.7.0');
 	is(pay('before'), "STARTED|201\nREPLAY|201", "$version: a payment is claimed, completed and replayed");
 	wait_until('its event is published', sub { return $node->value('SELECT count(*) FROM idem.outbox WHERE published_at IS NOT NULL', 'earlier') eq '1' });
 	is(applied(), 'true false', "$version: an event is applied once");
 	like($node->relay_status('earlier')->{hint}, qr/run ALTER EXTENSION idem UPDATE/, "$version: the view says that an update is due");
-	if ($version ge '0.2.0')
+	if (!is_before($version, '0.2.0'))
 	{
 		$node->value(q{UPDATE idem.inbox SET applied_at = applied_at - interval '30 d'}, 'earlier');
 		$node->value('CALL idem_sweep()', 'earlier');
@@ -121,7 +124,7 @@ sub works_and_updates
 sub needs_no_grant
 {
 	my ($version) = @_;
-	my @kinds = (qw(application consumer operator backup), $version ge '0.8.0' ? 'support' : ());
+	my @kinds = (qw(application consumer operator backup), is_before($version, '0.8.0') ? () : 'support');
 	my $grant = join '', map { "SELECT idem.grant_rights('$_', 'has_$_');" } @kinds;
 
 	$node->value("CREATE ROLE has_$_") foreach @kinds;

@@ -9,9 +9,9 @@ use PostgreSQL::Test::Utils;
 use Test::More;
 
 use Idem::Cluster;
-use Idem::Release qw(releases release_source);
+use Idem::Release qw(releases releases_from release_source);
 
-my @versions = $ENV{IDEM_LONG} ? grep { $_ ne '0.1.0' } releases() : (releases())[-1];
+my @versions = $ENV{IDEM_LONG} ? releases_from('0.2.0') : (releases())[-1];
 my %source = map { $_ => release_source($_) } @versions;
 
 my $primary = Idem::Cluster->start_new('primary', conf => "fsync = off\nwal_level = replica\nmax_wal_senders = 4\n");

@@ -35,7 +35,10 @@ ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO anon;
 ALTER DEFAULT PRIVILEGES GRANT ALL ON FUNCTIONS TO anon;
 END
 
-cmp_ok(scalar @releases, '>', 0, "there are releases: @releases");
+is_deeply(
+	[ $today =~ /^IF installed <= string_to_array\('(.*?)'/mg ],
+	[ grep { $today !~ /\A-- idem \Q$_\E\s/ } @releases ],
+	'the file has the migration of each earlier release, oldest first');
 my $new = definition_after($today . $rights);
 like($new, qr/^GRANT .* ON FUNCTION idem\.relay_start\(.* TO shop_relay;/m, 'a definition has the rights');
 foreach my $version (@releases)

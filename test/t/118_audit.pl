@@ -13,6 +13,7 @@ use Idem::Cluster;
 use Idem::Pooler;
 use Idem::Readme;
 use Idem::Release qw(install_release plain_file);
+use Idem::Release qw(recordings);
 use Idem::Wait;
 
 my $old_sql = plain_file('0.5.0');
@@ -181,8 +182,7 @@ is(audit('chosen')->{found}, '1 lost=missing', 'a retention that was set counts 
 
 $node->value('CREATE DATABASE audited');
 $node->safe_psql('audited', slurp_file('clients/python/idem/idem-plain.sql') . slurp_file('test/releases/audit-rows.sql'));
-my @recordings = glob 'test/releases/*/recorded-audit' or die 'no release has recorded the audit';
-foreach my $recorded (@recordings)
+foreach my $recorded (recordings('recorded-audit'))
 {
 	local @ENV{qw(PGHOST PGPORT)} = ($node->host, $node->port);
 

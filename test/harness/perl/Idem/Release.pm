@@ -12,19 +12,64 @@ use IPC::Run ();
 use List::Util qw(uniq);
 use PostgreSQL::Test::Utils;
 use Test::More;
+use version ();
 
 use Idem::Consumer;
 use Idem::Readme;
 use Idem::Wait;
 
-our @EXPORT_OK = qw(releases plain_releases release_source plain_file install_release run_install_script dump_of differences
-  set_up_compat names_ok answers_ok last_answers_ok rows_ok events_ok upgrade_ok);
+our @EXPORT_OK = qw(releases releases_from plain_releases recordings is_before release_source plain_file install_release
+  run_install_script dump_of differences set_up_compat names_ok answers_ok last_answers_ok rows_ok events_ok upgrade_ok);
 
 my $folder = 'test/releases';
+my %recorded_from = (
+	'python.json' => '0.3.0',
+	'java.txt' => '0.4.0',
+	'typescript.txt' => '0.4.0',
+	'recorded-audit' => '0.6.0',
+);
 
-sub releases { return map { m{([^/]+)/commit$} } glob "$folder/*/commit" }
+# As text, 0.10.0 would come before 0.9.0.
+sub is_before
+{
+	my ($version, $other) = @_;
 
-sub plain_releases { return grep { -e "$folder/$_/plain" } releases() }
+	return version->parse($version) < version->parse($other);
+}
+
+# The recorded releases, oldest first.  It dies unless they are those of the Makefile, so that no test walks fewer
+# than it should.  Today's version joins that list only when the next one is begun.
+sub releases
+{
+	my @recorded = sort { version->parse($a) <=> version->parse($b) } map { m{([^/]+)/commit$} } glob "$folder/*/commit";
+	my ($listed) = slurp_file('Makefile') =~ /^RELEASES = (.*)/m;
+	my ($today) = slurp_file('idem.control') =~ /^default_version = '(.*)'/m;
+
+	croak "$folder has @recorded, but the Makefile has $listed" if join(' ', grep { $_ ne $today } @recorded) ne $listed;
+	return @recorded;
+}
+
+# A release and all later ones.
+sub releases_from
+{
+	my ($first) = @_;
+	my @releases = grep { !is_before($_, $first) } releases();
+
+	croak "$first is no release" unless @releases && $releases[0] eq $first;
+	return @releases;
+}
+
+sub plain_releases { return releases_from('0.3.0') }
+
+# The paths of a recorded file, for each release that must have it.
+sub recordings
+{
+	my ($file) = @_;
+	my @paths = map { "$folder/$_/$file" } releases_from($recorded_from{$file});
+
+	-s or croak "$_ is missing or empty" foreach @paths;
+	return @paths;
+}
 
 # A new folder with the source of a release.  test/run takes it from the git history; a tree without one skips the test.
 sub release_source
@@ -79,7 +124,7 @@ sub names_ok
 
 	IPC::Run::run(\@command, '>', \my $printed) or croak "@command failed";
 	my %today = map { $_ => 1 } split /\n/, $printed;
-	my @recorded = glob "$folder/*/$file" or croak "no release has $file";
+	my @recorded = recordings($file);
 	is_deeply([ grep { !$today{$_} } split /\n/, slurp_file($_) ], [], "the package keeps the names of $_") foreach @recorded;
 	return;
 }
