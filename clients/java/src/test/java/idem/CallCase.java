@@ -97,7 +97,7 @@ abstract class CallCase extends DatabaseCase {
     /** A worker with one slot, and with other waits than those of Call.work. */
     SmartLifecycle workerWith(WorkLoop.Waits waits, Call.Send<Object, Object> send, Call.Ask<Object, Object> ask) {
         var plan = new CallPlan<>("sms", Attempt.withContext(Object.class), null, HOUR, Duration.ZERO, HOUR,
-            null, send, (attempt, result) -> CREATED, (attempt, result) -> { }, resourceId -> { }, false);
+            null, send, (attempt, result) -> CREATED, (attempt, result) -> { }, resourceId -> { }, false, false);
         return new Worker(() -> new WorkLoop<>(own.shared(), plan, 1, ask, waits));
     }
 

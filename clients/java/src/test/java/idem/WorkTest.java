@@ -90,7 +90,7 @@ class WorkTest extends CallCase {
     @Test
     void storingGoesOnBeyondItsTimeOnlyWhileTheWorkerRuns() {
         var plan = new CallPlan<>("sms", Attempt.withContext(Object.class), null, HOUR, HOUR, HOUR,
-            null, null, null, null, null, false);
+            null, null, null, null, null, false, false);
         var attempt = new Attempt<>(new Owner("shop", "a", 1, UUID.randomUUID(), null), Object.class);
         var tries = new AtomicInteger();
         observer = event -> {

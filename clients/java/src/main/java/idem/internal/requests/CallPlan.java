@@ -17,15 +17,6 @@ public record CallPlan<C, R>(String operation, Attempts<C> attempts, String name
     /** Converts between the record's owner and what callbacks see of it. */
     public record Attempts<C>(Function<Owner, Attempt<C>> ofOwner, Function<Attempt<C>, Owner> toOwner) { }
 
-    /** Without independentFailures. */
-    public CallPlan(String operation, Attempts<C> attempts, String namespace,
-            Duration timeout, Duration dedupWindow, Duration backoff,
-            Call.Prepare<C> prepare, Call.Send<C, R> send, Call.Respond<C, R> respond, Call.Settle<C, R> settle,
-            Call.Unknown unknown, boolean readsResult) {
-        this(operation, attempts, namespace, timeout, dedupWindow, backoff, prepare, send, respond, settle, unknown,
-            readsResult, false);
-    }
-
     Attempt<C> attemptOf(Owner owner) {
         return attempts.ofOwner().apply(owner);
     }
