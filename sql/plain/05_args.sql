@@ -188,9 +188,8 @@ COMMENT ON FUNCTION idem.limit_bytes(bigint, text) IS 'internal: raises 54000 fo
 CREATE OR REPLACE FUNCTION idem.limit_size(value text, argument text) RETURNS text
 	LANGUAGE plpgsql STABLE STRICT PARALLEL SAFE
 AS $$
-DECLARE
-	size	CONSTANT bigint := idem.limit_bytes(octet_length(value), argument);
 BEGIN
+	PERFORM idem.limit_bytes(octet_length(value), argument);
 	RETURN value;
 END
 $$;

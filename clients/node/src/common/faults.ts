@@ -4,8 +4,8 @@ import { Unavailable } from './response.js';
 
 export type Fault =
   | 'transient' // contention or the environment
-  | 'doubtful' // may be either the environment's or the input's
-  | 'deployment' // every input would fail
+  | 'doubtful' // the manual's ambiguous error, which may be either the environment's or the input's
+  | 'deployment' // the manual's configuration error: every input would fail
   | 'input'
   | 'malformed'; // the input's, and no retry can help
 

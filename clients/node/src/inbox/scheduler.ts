@@ -24,7 +24,7 @@ export class Scheduler<Tx> {
     private readonly batchSize: number,
   ) {}
 
-  /** Resolves after ending, when no step is open any more.  fail gets a fault of the deployment, and aborts ending. */
+  /** Resolves after ending, when no step is open any more.  fail gets a configuration error, and aborts ending. */
   async run(ending: AbortSignal, fail: (error: unknown) => void): Promise<void> {
     const { backlog } = this;
     const start = (label: string, task: Promise<void>): void => {

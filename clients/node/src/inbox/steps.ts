@@ -87,7 +87,7 @@ export class InboxSteps<Tx> {
     this.#drainCheck = new DrainCheck(consumer);
   }
 
-  /** Handles the head of a queue that has messages, and removes what is done.  Throws the faults of the deployment. */
+  /** Handles the head of a queue that has messages, and removes what is done.  Throws configuration errors. */
   async step(queue: Queue, batchSize: number): Promise<Step> {
     const batch = queue.messages.slice(0, queue.oneByOne > 0 ? 1 : batchSize);
     const step = await this.#countOrAttempt(queue, batch[0], async () => {
@@ -101,7 +101,7 @@ export class InboxSteps<Tx> {
     return step;
   }
 
-  /** Handles one requeued letter that is due: one of own, or else any.  Throws the faults of the deployment. */
+  /** Handles one requeued letter that is due: one of own, or else any.  Throws configuration errors. */
   async stepRequeued(retries: Retries, own?: OwnLetters): Promise<RequeuedStep> {
     const step = await this.#countOrAttempt(retries, undefined, () => this.#attemptRequeued(retries, own));
     const isIdle = step.done.length === 0 && step.waitMs === 0 && !retries.uncounted && !step.hasPassedOver;

@@ -1,4 +1,4 @@
-/** One attempt of an external call: from the claim's COMMIT to the bank, and back. */
+/** One attempt of an external call: from the claim's COMMIT to the provider, and back. */
 
 import { randomInt } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -21,7 +21,7 @@ import { type Answer, answerOfError, answerOfResult } from './answer.js';
 import { type Attempt, CALLBACKS_OF_RUN, type ScheduledCallOptions } from './call-options.js';
 import { complete, markUnknown, type Owner, type RecordRow } from './record.js';
 
-export const RETRY_MS = 60_000; // for which transaction two is repeated
+export const RETRY_MS = 60_000; // for which the completing transaction is repeated
 const LATE_RETRY_MS = 5000; // between its tries after that, in work
 const OVERRUN_MS = 1000; // after its deadline, until work logs a send that is still running
 const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
@@ -81,11 +81,11 @@ export class Attempts<Tx, Context, Result> {
     readonly transactions: Transactions<Tx>,
     readonly operation: string,
     readonly options: ScheduledCallOptions<Tx, Context, Result>,
-    /** Only work has it.  Until it aborts, transaction two outlasts an outage of any length. */
+    /** Only work has it.  Until it aborts, the completing transaction outlasts an outage of any length. */
     readonly ending?: AbortSignal,
   ) {
     const { namespace, timeout, dedupWindow = '0s', backoff = '5s', independentFailures = false } = options;
-    // A callback that is given as undefined would show only after the bank has acted.
+    // A callback that is given as undefined would show only after the provider has acted.
     for (const name of ['send', ...CALLBACKS_OF_RUN.filter((one) => one in options)] as const) {
       if (typeof options[name] !== 'function') {
         throw new Misuse(`the call needs the function ${name}`);
@@ -105,7 +105,7 @@ export class Attempts<Tx, Context, Result> {
     this.backoff = intervalOf('backoff', backoff);
   }
 
-  /** Runs transaction one.  If claim gives an attempt, confirms it on the same connection. */
+  /** Runs the claiming transaction.  If claim gives an attempt, confirms it on the same connection. */
   async begin<Other>(
     claim: (tx: Transaction<Tx>) => Promise<{ attempt: Attempt<Context> } | { other: Other }>,
     onCommit?: () => void,
@@ -134,7 +134,7 @@ export class Attempts<Tx, Context, Result> {
     }
   }
 
-  /** The only way to the bank. */
+  /** The only way to the provider. */
   async send({ attempt, confirmed, deadline }: Claimed<Context>): Promise<Answer<Result>> {
     if (!confirmed) {
       return { reason: 'the claim was not confirmed before the call', unsent: 'never run' };
@@ -175,7 +175,7 @@ export class Attempts<Tx, Context, Result> {
     return answer;
   }
 
-  /** Transaction two.  Undefined: the attempt no longer owns the record, or is completed. */
+  /** The completing transaction.  Undefined: the attempt no longer owns the record, or is completed. */
   finish(attempt: Attempt<Context>, answer: Answer<Result>): Promise<Response | undefined> {
     return this.storeAsOwner(attempt, answer, () =>
       'result' in answer
@@ -224,7 +224,7 @@ export class Attempts<Tx, Context, Result> {
       }
       this.warn(attempt, `the error of transaction two: ${redacted(error)}`);
       this.logLoss(attempt, nameOf(error));
-      // The application's error must not reach the client as a refusal: the bank has acted.
+      // The application's error must not reach the client as a refusal: the provider has acted.
       throw error instanceof Unavailable ? error : new Error("the call's result was not stored", { cause: error });
     }
   }

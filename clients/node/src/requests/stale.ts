@@ -23,8 +23,8 @@ export interface Progress<Context> {
   call?: Claimed<Context>;
 }
 
-/** 'failed again': an earlier attempt of the same call had failed too, or it stays due with independentFailures. */
-export type Ending = 'answered' | 'failed' | 'failed again';
+/** 'failed alone' is no sign of an outage: the call had failed before, or it stays due with independentFailures. */
+export type Ending = 'answered' | 'failed' | 'failed alone';
 
 interface StaleRow extends RecordRow {
   run: 'true' | 'false';
@@ -140,7 +140,7 @@ function defer<Tx, Context, Result>(
         ${answer.reason}::text, ${ownDelay ?? attempts.backoff}::text::interval, ${maxDelay}::text::interval,
         ${String(answer.unsent !== undefined)}::text::boolean)::text AS failed`,
     );
-    return failed === 'true' || attempts.options.independentFailures ? 'failed again' : 'failed';
+    return failed === 'true' || attempts.options.independentFailures ? 'failed alone' : 'failed';
   });
 }
 

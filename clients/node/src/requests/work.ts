@@ -226,7 +226,7 @@ class Worker<Tx, Context, Result> {
         await reconcile(this.#calls, ask, undefined, this.#ending, this.#questions);
       }
     } catch (error) {
-      // mostly those of ask, which say nothing about the deployment
+      // mostly those of ask, which say nothing about the configuration
       this.#report(error, this.#operation);
     }
   }

@@ -95,7 +95,7 @@ export class BorrowedConnection {
       if (this.#serverErrors > errorsBefore && !this.lostBy && !sqlstateOf(error)) {
         this.#policy.guardIsOff(
           "the database library's errors hide their SQLSTATE",
-          "a bad request, contention and a fault of the deployment can't be told from other errors",
+          "a bad request, contention and a configuration error can't be told from other errors",
         );
       }
       throw error;

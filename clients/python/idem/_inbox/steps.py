@@ -77,7 +77,7 @@ class InboxSteps:
             self.inbox_is_draining = OptionalFunction('inbox_is_draining(text, text, bytea[])')
 
     async def step(self, queue: Queue, batch_size: int) -> Step:
-        """Handles the head of the queue, and removes what is done.  Raises the faults of the deployment."""
+        """Handles the head of the queue, and removes what is done.  Raises configuration errors."""
         batch = list(islice(queue.messages, 1 if queue.one_by_one else batch_size))
         work = self._count(queue) if queue.uncounted else self._attempt_batch(queue, batch)
         step = await self._unless_transient(queue, work)
@@ -87,7 +87,7 @@ class InboxSteps:
         return step
 
     async def step_requeued(self, letters: RequeuedLetters) -> Step:
-        """Handles one requeued letter, if there is any.  Raises the faults of the deployment."""
+        """Handles one requeued letter, if there is any.  Raises configuration errors."""
         work = self._count(letters) if letters.uncounted else self._attempt_letter(letters)
         return await self._unless_transient(letters, work)
 

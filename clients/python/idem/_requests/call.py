@@ -28,7 +28,7 @@ from idem._transactions.watchdog import Period, Watchdog
 log = logging.getLogger('idem')
 Result = TypeVar('Result')
 
-RETRY_SECONDS = 60  # for which transaction two is repeated
+RETRY_SECONDS = 60  # for which the completing transaction is repeated
 LATE_RETRY_SECONDS = 5  # between its tries after that, in work
 OVERRUN_SECONDS = 1  # by which send may miss its deadline before work logs that
 SUPERSEDED = ('ID001', 'ID002')
@@ -253,7 +253,7 @@ class CallSteps:
             await transaction.call(self.call.prepare, attempt)
         return attempt
 
-    # From the claim's COMMIT to the bank, and back
+    # From the claim's COMMIT to the provider, and back
 
     async def confirm(self, borrowed: BorrowedConnection, attempt: Attempt) -> bool:
         try:
@@ -265,7 +265,7 @@ class CallSteps:
         return True
 
     async def send(self, attempt: Attempt, confirmed: bool, deadline: float) -> Answer:
-        """The only way to the bank."""
+        """The only way to the provider."""
         if not confirmed:
             return Answer(None, 'the claim was not confirmed before the call', is_tried=False)
         remaining = deadline - time.monotonic()
@@ -321,7 +321,7 @@ class CallSteps:
         return Answer(result, 'no definite answer')
 
     async def finish(self, attempt: Attempt, answer: Answer) -> Response | None:
-        """Transaction two.  None: the attempt no longer owns the record, or is completed."""
+        """The completing transaction.  None: the attempt no longer owns the record, or is completed."""
 
         async def settle(transaction: Transaction) -> Response:
             if answer.result is None:

@@ -166,7 +166,7 @@ class Worker(RunningLoop):
         try:
             if await self.steps.transact(self._is_original):
                 await self.recovery.reconcile(ask, None, self._is_running, self.questions)
-        except Exception as error:  # mostly those of ask, which say nothing about the deployment
+        except Exception as error:  # mostly those of ask, which say nothing about the configuration
             self._report(error, None)
         self.next_reconcile = time.monotonic() + RECONCILE_SECONDS
 

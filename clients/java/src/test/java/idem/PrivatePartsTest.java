@@ -6,7 +6,7 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTimeoutPreemptively;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
-import idem.internal.transactions.OpenInView;
+import idem.internal.transactions.EntityManagers;
 import idem.internal.transactions.Watchdog;
 import java.lang.reflect.InvocationHandler;
 import java.lang.reflect.InvocationTargetException;
@@ -111,9 +111,9 @@ class PrivatePartsTest extends DatabaseCase {
         };
         assertLoggedOnce("open-in-view are off", () -> {
             try {
-                var isActive = loader.loadClass(OpenInView.class.getName()).getDeclaredMethod("isActive");
-                isActive.setAccessible(true);
-                assertEquals(false, isActive.invoke(null));
+                var isAnyBound = loader.loadClass(EntityManagers.class.getName()).getDeclaredMethod("isAnyBound");
+                isAnyBound.setAccessible(true);
+                assertEquals(false, isAnyBound.invoke(null));
             } catch (ReflectiveOperationException error) {
                 throw new AssertionError(error);
             }

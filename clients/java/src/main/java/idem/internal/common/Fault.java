@@ -22,9 +22,9 @@ import org.springframework.transaction.NestedTransactionNotSupportedException;
 public enum Fault {
     /** Contention or the environment. */
     TRANSIENT,
-    /** May be either the environment's or the input's. */
+    /** The manual's ambiguous error, which may be either the environment's or the input's. */
     DOUBTFUL,
-    /** Every input would fail. */
+    /** The manual's configuration error: every input would fail. */
     DEPLOYMENT,
     /** The input's. */
     INPUT,
@@ -156,7 +156,7 @@ public enum Fault {
         return state.isEmpty() ? error.getClass().getSimpleName() : state;
     }
 
-    /** What to repair after a fault of the deployment. These texts name objects and settings, and quote no data. */
+    /** What to repair after a configuration error. These texts name objects and settings, and quote no data. */
     public static String adviceOf(Throwable error) {
         for (Throwable cause : causes(error)) {
             if (cause instanceof Misuse) {

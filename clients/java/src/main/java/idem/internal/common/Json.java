@@ -38,7 +38,7 @@ public final class Json {
         return writeArgument(name, value, false);
     }
 
-    /** For a call's context, which the bank must not get with defaults in place of its values. */
+    /** For a call's context, which the provider must not get with defaults in place of its values. */
     public static String context(Object value) {
         return writeArgument("the call's context", value, true);
     }

@@ -91,7 +91,7 @@ public final class Progress implements AutoCloseable {
         }
     }
 
-    /** After a fault of the deployment, a batch starts over, which is no progress. */
+    /** After a configuration error, a batch starts over, which is no progress. */
     void noteDone(int messages) {
         if (messages > done) {
             done = messages;

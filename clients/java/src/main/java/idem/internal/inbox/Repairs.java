@@ -8,7 +8,7 @@ import idem.internal.transactions.SharedState;
 import java.time.Duration;
 import org.apache.commons.logging.LogFactory;
 
-/** After a fault of the deployment, a consumer neither skips the message nor ends. It waits for the repair. */
+/** After a configuration error, a consumer neither skips the message nor ends. It waits for the repair. */
 public final class Repairs {
     private static final Duration BETWEEN_TRIES = Duration.ofSeconds(2);
 

@@ -8,7 +8,7 @@ import java.nio.channels.UnresolvedAddressException;
 import java.util.Optional;
 
 /**
- * What has come of a call: the bank's definite result, or null and the reason for operators.
+ * What has come of a call: the provider's definite result, or null and the reason for operators.
  *
  * @param notSent as send has thrown it, or else null
  * @param isTried whether idem ran send at all

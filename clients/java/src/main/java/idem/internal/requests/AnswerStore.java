@@ -94,7 +94,7 @@ public final class AnswerStore {
         LOG.error(plan.about(attempt, cause + "; the call had a definite result, which may be lost"), error);
     }
 
-    /** What to throw for a failure when the bank has acted. */
+    /** What to throw for a failure when the provider has acted. */
     private Exception afterAnswer(Attempt<?> attempt, Exception error, boolean stored) {
         if (!stored) {
             logLoss(attempt, Fault.nameOf(error), redacted(error));

@@ -42,7 +42,7 @@ public final class CallFlow<C, R> {
         private boolean confirmed;
     }
 
-    /** Transaction one gives either an attempt or a response. */
+    /** The claiming transaction gives either an attempt or a response. */
     private record Start<C>(Attempt<C> attempt, Response response) { }
 
     private final SharedState shared;
@@ -109,7 +109,7 @@ public final class CallFlow<C, R> {
         });
     }
 
-    /** The only way to the bank. */
+    /** The only way to the provider. */
     Answer<R> send(Attempt<C> attempt, Permit permit, Call.Send<C, R> callback) {
         if (!permit.confirmed) {
             return Answer.notTried("the claim was not confirmed before the call");
@@ -149,7 +149,7 @@ public final class CallFlow<C, R> {
         return Answer.of(result);
     }
 
-    /** Null, unless what the bank's client has returned is a result. */
+    /** Null, unless what the provider's client has returned is a result. */
     private static <R> R definite(R result) {
         if (result != null && (result instanceof Future || result instanceof CompletionStage
                 || ReactiveAdapterRegistry.getSharedInstance().getAdapter(result.getClass()) != null)) {
@@ -158,7 +158,7 @@ public final class CallFlow<C, R> {
         return result instanceof Optional<?> optional && optional.isEmpty() ? null : result;
     }
 
-    /** Transaction two. Empty: the attempt no longer owns the record, or is completed. */
+    /** The completing transaction. Empty: the attempt no longer owns the record, or is completed. */
     Optional<Response> finish(Attempt<C> attempt, Answer<R> answer) throws Exception {
         return answers.runAsOwner(attempt, answer, transaction -> store(transaction, attempt, answer));
     }

@@ -36,8 +36,8 @@ final class RecoverySteps<C, R> {
     enum Ending {
         ANSWERED,
         FAILED,
-        /** The call stays due, and either had failed before or has independentFailures. */
-        FAILED_AGAIN
+        /** No sign of an outage: the call stays due, and either had failed before or has independentFailures. */
+        FAILED_ALONE
     }
 
     /** What became of one stale record, also if its transaction has failed. */
@@ -187,7 +187,7 @@ final class RecoverySteps<C, R> {
             Objects.requireNonNullElse(answer.reason(), "recovery was stopped before the call")));
         return store.runAsOwner(attempt, answer, transaction ->
             plan.ownerOf(attempt).defer(transaction, answer.reason(), delay, maxDelay, answer.isUnsent()))
-            .map(hadFailed -> hadFailed || plan.independentFailures() ? Ending.FAILED_AGAIN : Ending.FAILED)
+            .map(hadFailed -> hadFailed || plan.independentFailures() ? Ending.FAILED_ALONE : Ending.FAILED)
             .orElse(Ending.FAILED);
     }
 

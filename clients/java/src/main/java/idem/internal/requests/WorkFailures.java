@@ -22,7 +22,7 @@ final class WorkFailures {
         this.operation = operation;
     }
 
-    /** Reports any error, and tells whether the deployment is at fault, as it is for a missing class too. */
+    /** Reports any error, and tells whether it is a configuration error, as a missing class is too. */
     boolean handle(Owner owner, Throwable error) {
         // A failure to store a result has the original as a suppressed exception.
         Throwable fault = Stream.concat(Stream.of(error), Stream.of(error.getSuppressed()))
@@ -40,7 +40,7 @@ final class WorkFailures {
         return true;
     }
 
-    /** Has the next fault of the deployment reported in full, even if it is the same again. */
+    /** Has the next configuration error reported in full, even if it is the same again. */
     void noteRepair() {
         lastFault.set(null);
     }

@@ -169,7 +169,7 @@ public final class WorkLoop<C, R> {
             RecoverySteps.Ending ending = steps.makeCall(stale, true);
             if (ending == RecoverySteps.Ending.ANSWERED) {
                 pace.noteAnswer();
-            } else if (ending == RecoverySteps.Ending.FAILED_AGAIN) {
+            } else if (ending == RecoverySteps.Ending.FAILED_ALONE) {
                 pace.noteRepeatedFailure();
             } else if (goesOn()) {
                 pace.noteFailure();
@@ -197,7 +197,7 @@ public final class WorkLoop<C, R> {
         }
     }
 
-    /** Its errors are mostly those of ask, which say nothing about the deployment. */
+    /** Its errors are mostly those of ask, which say nothing about the configuration. */
     private void reconcileOnce() {
         try {
             List<UnknownRecord> listed = watch.run(shared.transaction(),

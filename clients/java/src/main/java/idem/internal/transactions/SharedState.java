@@ -77,7 +77,7 @@ public final class SharedState {
             throw new Misuse("a call commits its own transactions, and must hold no connection in between; "
                 + "remove @Transactional, whatever its propagation, from the methods and tests that lead here");
         }
-        if (OpenInView.isActive()) {
+        if (EntityManagers.isAnyBound()) {
             throw new Misuse("an open EntityManager would hold its connection through the call; "
                 + "set spring.jpa.open-in-view=false");
         }

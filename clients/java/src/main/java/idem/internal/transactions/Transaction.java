@@ -150,7 +150,7 @@ public final class Transaction {
     /** For the effects of a batch: each finds JPA as it would in a transaction of its own. */
     public void performAfresh(Step callback) throws Exception {
         if (calledBack) {
-            OpenInView.flushAndClear();
+            EntityManagers.flushAndClear();
         }
         perform(callback);
     }
@@ -276,7 +276,7 @@ public final class Transaction {
             if (calledBack) {
                 manager.commit(status);
             } else {
-                OpenInView.commitWithoutChanges(() -> manager.commit(status));
+                EntityManagers.commitWithoutChanges(() -> manager.commit(status));
             }
         } catch (RuntimeException error) {
             if (failureAfterCommit == null) {

@@ -1,6 +1,6 @@
 package idem.internal.web;
 
-import idem.internal.transactions.OpenInView;
+import idem.internal.transactions.EntityManagers;
 import java.lang.reflect.Method;
 import java.util.List;
 import java.util.function.IntSupplier;
@@ -24,7 +24,7 @@ final class ServiceChecks {
         this.handler = handler;
         this.warnings = warnings;
         this.currentIsolation = currentIsolation;
-        isOpenInView = OpenInView.isActive();
+        isOpenInView = EntityManagers.isAnyBound();
     }
 
     void before(Method service, TransactionDefinition declared) {
@@ -52,7 +52,7 @@ final class ServiceChecks {
     /** Open-in-view shares entities without the wrapper too, and a method such as save derives nothing from a row. */
     private void checkEntities(Method service) {
         boolean isOfSpringData = service.getDeclaringClass().getName().startsWith("org.springframework.data.");
-        if (!isOpenInView && !isOfSpringData && OpenInView.hasManagedEntities()) {
+        if (!isOpenInView && !isOfSpringData && EntityManagers.hasManagedEntities()) {
             warn(Risk.STALE_ENTITIES, service, "while entities are managed. The service does not read their rows "
                 + "again, even if it locks them, so it can overwrite a concurrent change. Load them only in the "
                 + "service, or first call EntityManager.clear(), which drops unsaved changes and ends lazy loading");

@@ -11,8 +11,8 @@ import org.springframework.orm.jpa.EntityManagerHolder;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.util.ClassUtils;
 
-/** The EntityManagers that Spring has bound to this thread, as it does for a whole request by default. */
-public final class OpenInView {
+/** The EntityManagers that Spring has bound to this thread, for a transaction or, with open-in-view, a request. */
+public final class EntityManagers {
     private static final boolean HAS_JPA = isPresent("org.springframework.orm.jpa.EntityManagerHolder")
         && isPresent("jakarta.persistence.EntityManager");
     private static final boolean HAS_HIBERNATE = isPresent("org.hibernate.Session");
@@ -25,9 +25,10 @@ public final class OpenInView {
         }
     }
 
-    private OpenInView() { }
+    private EntityManagers() { }
 
-    public static boolean isActive() {
+    /** Outside a transaction, this means that open-in-view is on. */
+    public static boolean isAnyBound() {
         return HAS_JPA && !Jpa.holders().isEmpty();
     }
 
@@ -52,7 +53,7 @@ public final class OpenInView {
     }
 
     private static boolean isPresent(String name) {
-        return ClassUtils.isPresent(name, OpenInView.class.getClassLoader());
+        return ClassUtils.isPresent(name, EntityManagers.class.getClassLoader());
     }
 
     /** A class of its own, since JPA may be absent. */
