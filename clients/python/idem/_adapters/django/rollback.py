@@ -1,4 +1,8 @@
-"""Decides from a view's response whether its transaction is rolled back."""
+"""Decides from a view's response whether its transaction is rolled back.
+
+REST framework's handle_exception has a say in that, so this module wraps it twice: contain_rollback for calls outside
+idem's transaction, and Rollback for calls inside it.
+"""
 
 from collections.abc import Callable
 from functools import partial
@@ -7,7 +11,25 @@ from typing import Any
 from django.db import connections, transaction
 from psycopg.pq import TransactionStatus
 
-from idem._adapters.django.database import innermost_block
+from idem._adapters.django.database import innermost_block, is_in_transaction
+
+
+def contain_rollback(view: Any, using: str) -> None:
+    """With ATOMIC_REQUESTS, REST framework's exception handler asks for a rollback of whichever block is open.
+
+    In a TestCase, that would be the test's own, so the exception handler gets a block for itself.
+    """
+    if not hasattr(view, 'handle_exception') or not connections[using].settings_dict['ATOMIC_REQUESTS']:
+        return
+    handle_exception = view.handle_exception
+
+    def contained(*args: object, **kwargs: object) -> Any:
+        if is_in_transaction(connections[using]):  # the view's, for which the rollback is meant
+            return handle_exception(*args, **kwargs)
+        with transaction.atomic(using):
+            return handle_exception(*args, **kwargs)
+
+    view.handle_exception = contained
 
 
 class Rollback:

@@ -8,8 +8,8 @@ from asgiref.sync import iscoroutinefunction
 from django.db import connections, transaction
 
 from idem._adapters.django.content import is_of_rest_framework
-from idem._adapters.django.database import is_in_transaction
 from idem._adapters.django.endpoint import Endpoint
+from idem._adapters.django.rollback import contain_rollback
 from idem._common.faults import Misuse
 
 BEFORE_AUTHENTICATION = (
@@ -120,24 +120,6 @@ def as_before(view: Callable[..., Any], using: str) -> Callable[..., Any]:
     """The view with the transaction that Django would begin, had the wrapper not turned ATOMIC_REQUESTS off for it."""
     has_opted_out = using in getattr(view, '_non_atomic_requests', ())
     return view if has_opted_out else partial(call_as_configured, using, view)
-
-
-def contain_rollback(view: Any, using: str) -> None:
-    """With ATOMIC_REQUESTS, REST framework's exception handler asks for a rollback of whichever block is open.
-
-    In a TestCase, that would be the test's own, so the exception handler gets a block for itself.
-    """
-    if not hasattr(view, 'handle_exception') or not connections[using].settings_dict['ATOMIC_REQUESTS']:
-        return
-    handle_exception = view.handle_exception
-
-    def contained(*args: object, **kwargs: object) -> Any:
-        if is_in_transaction(connections[using]):  # the view's, for which the rollback is meant
-            return handle_exception(*args, **kwargs)
-        with transaction.atomic(using):
-            return handle_exception(*args, **kwargs)
-
-    view.handle_exception = contained
 
 
 def call_as_configured(using: str, function: Callable[..., Any], /, *args: object, **kwargs: object) -> Any:
