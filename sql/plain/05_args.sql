@@ -189,7 +189,9 @@ CREATE OR REPLACE FUNCTION idem.limit_size(value text, argument text) RETURNS te
 	LANGUAGE plpgsql STABLE STRICT PARALLEL SAFE
 AS $$
 BEGIN
-	PERFORM idem.limit_bytes(octet_length(value), argument);
+	IF octet_length(value) > 65536 THEN		-- the lowest value of max_input_bytes; PERFORM would slow each claim down
+		PERFORM idem.limit_bytes(octet_length(value), argument);
+	END IF;
 	RETURN value;
 END
 $$;

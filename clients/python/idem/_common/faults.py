@@ -47,8 +47,8 @@ that error from your own code.
 
 class Fault(Enum):
     TRANSIENT = auto()  # contention or the environment
-    DOUBTFUL = auto()  # may be either the environment's or the input's
-    DEPLOYMENT = auto()  # every input would fail
+    DOUBTFUL = auto()  # the manual's ambiguous error, which may be either the environment's or the input's
+    DEPLOYMENT = auto()  # the manual's configuration error: every input would fail
     INPUT = auto()
     MALFORMED = auto()  # the input's, and no retry can help
 
