@@ -102,21 +102,30 @@ public final class AnswerStore {
         if (Fault.isRetryable(error)) {
             return error;
         }
-        // Not as its cause: Spring MVC would pass that to a handler, whose 4xx denies a charge that was made.
-        var failure = new IllegalStateException(plan.about(attempt,
-            stored ? "the call's result is stored, but a hook of its commit failed"
-                : "the call's result could not be stored"));
-        failure.addSuppressed(error);
-        return failure;
+        String outcome = stored ? "is stored, but a hook of its commit failed" : "could not be stored";
+        return new FailureAfterAnswer(plan.about(attempt, "the call's result " + outcome), error);
     }
 
     /** Undoes the wrapping of afterAnswer. */
     static Throwable originalOf(Throwable error) {
-        return error instanceof IllegalStateException && !Fault.isRetryable(error) ? error.getSuppressed()[0] : error;
+        return error instanceof FailureAfterAnswer failure ? failure.original : error;
     }
 
     static boolean isSuperseded(Throwable error) {
         return error instanceof DataAccessException && SUPERSEDED.contains(Fault.sqlState(error));
+    }
+
+    /** It has no cause: Spring MVC would pass that to a handler, whose 4xx denies a charge that was made. */
+    private static final class FailureAfterAnswer extends IllegalStateException {
+        private static final long serialVersionUID = 1L;
+
+        private final Exception original;
+
+        FailureAfterAnswer(String message, Exception original) {
+            super(message);
+            this.original = original;
+            addSuppressed(original);
+        }
     }
 
     private final class Tries {
