@@ -64,26 +64,31 @@ suite_consumer-storm() {
 
 last_release() { basename -a test/releases/*.*.* | sort -V | tail -n 1; }
 
-# Today's packages, with the last release's tests around them.
+# Today's packages, with the last release's tests around them.  Only the long form has those that equal today's.
 build_released() {
-	mkdir "$WORK/released" && copy_source "$WORK/released" &&
-		env --chdir "$WORK/released" test/releases/overlay "$(last_release)"
+	local tree=$1
+
+	mkdir "$tree" && copy_source "$tree" && cd "$tree" && test/releases/overlay "$(last_release)" &&
+		if [ -z "${IDEM_LONG:-}" ]; then test/releases/leave-out "$IDEM_ROOT"; fi >left-out
 }
 
 # Runs a part of the suites tap or conformance in that tree, with the slow cases.
 suite_released() {
+	local name left_out
+
 	if [ ! -e "$IDEM_RELEASES/$(<"test/releases/$(last_release)/commit").tar" ]; then
 		echo "SKIPPED: the git history lacks release $(last_release)" >&3
 		return
 	fi
-	once released build_released
-	cd "$WORK/released" || return
-	TESTS_OF=-released
-	# From version 12 on, npx prints notices, which a test of 0.8.0 would take for the output of its command.
-	export npm_config_loglevel=warn
+	name=$(long_or all-released released)
+	once "$name" build_released "$WORK/$name"
+	cd "$WORK/$name" || return
+	TESTS_OF=-$name
 	# The long form of that file only repeats its tests on another Spring Boot.
-	[ "$1" = tap:102_java_package ] || export IDEM_LONG=1
+	if [ "$1" = tap:102_java_package ]; then unset IDEM_LONG; else export IDEM_LONG=1; fi
 	run_suite "$1"
+	left_out=$(sed -n "s/^${1#tap:}: /; /p" left-out)
+	echo "$(tail -n 1 "$LOGS/$PART.counted")$left_out" >&3
 }
 
 # Runs a part of the suites tap or conformance on the newest version of each library.

@@ -12,8 +12,7 @@ use Test::More;
 use Idem::Cluster;
 use Idem::Pooler;
 use Idem::Readme;
-use Idem::Release qw(install_release plain_file);
-use Idem::Release qw(recordings);
+use Idem::Release qw(install_release plain_file recordings);
 use Idem::Wait;
 
 my $old_sql = plain_file('0.5.0');
