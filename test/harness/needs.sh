@@ -8,6 +8,8 @@
 # With "typescript" and "java_package", IDEM_NODE_PACKAGE and IDEM_JAVA_PACKAGE name the run's builds of those packages.
 # With "root", it runs by itself, and installs what it needs.
 
+# shellcheck source=arm64.sh
+. "$IDEM_ROOT/test/harness/arm64.sh"
 # shellcheck source=assertions.sh
 . "$IDEM_ROOT/test/harness/assertions.sh"
 
@@ -17,6 +19,7 @@ go_packages() {
 
 packages_for() {
 	case $1 in
+		arm64) echo "${ARM64_PACKAGES[@]}" ;;
 		assertions) echo "${ASSERTIONS_PACKAGES[@]}" ;;
 		browser) echo "${BROWSER_PACKAGES[@]}" ;;
 		clang) echo clang unzip ;;
@@ -46,6 +49,7 @@ packages_for() {
 
 fill_cache_for() {
 	case $1 in
+		arm64) arm64_system ;;
 		assertions) assertions_server ;;
 		cloudevents | debezium | kafka) "$1_jars" ;;
 		flyway | java | java_sdks | kubernetes | liquibase | maven | node | python | zig) libraries "$1" ;;

@@ -38,7 +38,7 @@ other_forms() {
 	local part test=${1##*:}
 
 	for part in "${PARTS[@]}"; do
-		if [[ $part == *[:-]"${test#plain-}" && ! $part =~ ^(assertions|newest): ]]; then echo "$part"; fi
+		if [[ $part == *[:-]"${test#plain-}" && ! $part =~ ^(arm64|assertions|newest): ]]; then echo "$part"; fi
 	done
 }
 
@@ -75,7 +75,7 @@ needs_of() {
 			echo "${NEEDS[$part]}"
 		else
 			for row in "${part%%:*}" $(other_forms "$part"); do echo "${NEEDS[$row]:-}"; done
-			[[ ! $part =~ ^(assertions|newest): ]] || echo "${part%%:*}"
+			[[ ! $part =~ ^(arm64|assertions|newest): ]] || echo "${part%%:*}"
 		fi
 	done | tr ' ' '\n' | sed '/^$/d' | sort -u
 }
