@@ -33,7 +33,8 @@ typedef enum Format
 typedef struct Options
 {
 	const char *from;
-	const char *to;
+	const char **to;			/* one for each shard of the consumer */
+	int			shard_count;
 	const char *topic;
 	const char *consumer;
 	char	   *types;			/* an array literal; NULL: all */
@@ -60,6 +61,7 @@ extern Options options;
 extern void options_read(int argc, char **argv);
 
 /* text.c */
+extern void *allocated(void *memory);
 extern char *format_text(const char *format,...) __attribute__((format(printf, 1, 2)));
 extern char *quoted(const char *text);
 extern char *array_with(char *array, char *element);

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * inbox.c
- *		The statements for the consumer's database.
+ *		The statements for the consumer's database, or for each of its shards.
  *
  * An operator may read idem's tables, but not call its internal functions.  So this repeats idem.inbox_slot.
  *
@@ -27,29 +27,38 @@
 #define EXTENSION_SETTING \
 	"(SELECT current_setting($1, true) WHERE NOT EXISTS (SELECT FROM pg_settings WHERE name = $1 AND source = 'default'))"
 
+/* Where the shards differ on an event, the first of these states counts. */
+#define RANK(state) \
+	"array_position('{dead,held,requeued,applied,discarded,retrying,unknown,missing}'::text[], " state ")"
+
 /*
  * One statement, since a message moves between these tables.  An open letter comes first: after an effect's early
  * COMMIT, the inbox has an id whose effect may be incomplete.  OFFSET 0 keeps each test a lookup by the key.
+ *
+ * $5 and $6 are the result for the shards before this one, or NULL for the first.
  */
 #define FIND_ABSENT \
-	"SELECT count(*), jsonb_object_agg(id, state) AS states," \
-	"  coalesce(clock_timestamp() - $3::interval, '-infinity') AS remembers_since" \
+	"SELECT count(*), coalesce(jsonb_object_agg(id, state), '{}') AS states," \
+	"  greatest(clock_timestamp() - $3::interval, $6, '-infinity') AS remembers_since" \
 	" FROM (" \
 	"  SELECT id, CASE" \
 	"    WHEN letter.state IN ('dead', 'requeued') AND letter.held THEN 'held'" \
-	"    WHEN letter.state = 'dead' THEN 'dead'" \
-	"    WHEN letter.state = 'requeued' THEN 'retrying'" \
-	"    WHEN EXISTS (SELECT FROM idem.inbox WHERE consumer = $1 AND event_id = id AND slot = ANY ($4) OFFSET 0) THEN NULL" \
+	"    WHEN letter.state IN ('dead', 'requeued') THEN letter.state" \
+	"    WHEN EXISTS (SELECT FROM idem.inbox WHERE consumer = $1 AND event_id = id AND slot = ANY ($4) OFFSET 0)" \
+	"      THEN 'applied'" \
 	"    WHEN letter.state = 'discarded' THEN 'discarded'" \
 	"    WHEN %s THEN 'retrying'" \
 	"    WHEN EXISTS (SELECT FROM idem.inbox_forgotten" \
 	"      WHERE consumer = $1 AND slot = ANY ($4) AND id BETWEEN first_id AND last_id) THEN 'unknown'" \
-	"    ELSE 'missing' END AS state" \
+	"    ELSE 'missing' END AS here," \
+	"   CASE WHEN $5::jsonb IS NOT NULL THEN coalesce($5 ->> id::text, 'applied') END AS earlier" \
 	"  FROM unnest($2::uuid[]) AS id" \
 	"  LEFT JOIN LATERAL (" \
 	"    SELECT state, %s AS held FROM idem.dead_letter WHERE consumer = $1 AND event_id = id OFFSET 0) AS letter ON true" \
-	"  OFFSET 0) AS events" \
-	" WHERE state IS NOT NULL"
+	"  OFFSET 0) AS events," \
+	"  LATERAL (SELECT CASE WHEN earlier IS NULL OR " RANK("here") " < " RANK("earlier") \
+	"    THEN here ELSE earlier END AS state) AS combined" \
+	" WHERE state <> 'applied'"
 
 /*
  * The counter outlasts a success, which a failover may lose.  So one that is long overdue means no retry.  Nor does
@@ -59,68 +68,107 @@
 	"EXISTS (SELECT FROM idem.inbox_attempt" \
 	"  WHERE consumer = $1 AND event_id = id AND attempts > 0 AND retry_at > now() - interval '5 min' OFFSET 0)"
 
-static Database database;
-static PGresult *settings;
-static bool is_before_0_6;		/* which holds no letters, and hides the attempts from operators */
-static char *find_absent;
+typedef struct Shard
+{
+	char	   *name;			/* for errors, since a connection string may have a password */
+	Database	database;
+	PGresult   *settings;
+	bool		is_before_0_6;	/* which holds no letters, and hides the attempts from operators */
+	char	   *find_absent;
+} Shard;
+
+static Shard *shards;
+
+static void
+open_shard(Shard *shard, const char *conninfo)
+{
+	PGresult   *schema;
+
+	shard->database = database_connect(shard->name, conninfo);
+	schema = database_query(&shard->database,
+							"SELECT to_regclass('idem.settings') IS NOT NULL AS is_plain, EXISTS ("
+							"  SELECT FROM pg_attribute WHERE attrelid = 'idem.dead_letter'::regclass AND attname = 'held') AS holds",
+							0, NULL);
+	shard->is_before_0_6 = !is_true(schema, "holds");
+	if (shard->is_before_0_6)
+		shard->find_absent = format_text(FIND_ABSENT, "false", "false");
+	else
+		shard->find_absent = format_text(FIND_ABSENT, HAS_ATTEMPTS, "held");
+	if (is_true(schema, "is_plain"))
+		shard->settings = QUERY(&shard->database, RETENTION(PLAIN_SETTING), "inbox_retention");
+	else
+		shard->settings = QUERY(&shard->database, RETENTION(EXTENSION_SETTING), "idem.inbox_retention");
+	PQclear(schema);
+}
 
 void
 inbox_open(void)
 {
-	PGresult   *schema;
-
-	database = database_connect("--to", options.to);
-	schema = database_query(&database,
-							"SELECT to_regclass('idem.settings') IS NOT NULL AS is_plain, EXISTS ("
-							"  SELECT FROM pg_attribute WHERE attrelid = 'idem.dead_letter'::regclass AND attname = 'held') AS holds",
-							0, NULL);
-	is_before_0_6 = !is_true(schema, "holds");
-	find_absent = format_text(FIND_ABSENT, is_before_0_6 ? "false" : HAS_ATTEMPTS, is_before_0_6 ? "false" : "held");
-	if (is_true(schema, "is_plain"))
-		settings = QUERY(&database, RETENTION(PLAIN_SETTING), "inbox_retention");
-	else
-		settings = QUERY(&database, RETENTION(EXTENSION_SETTING), "idem.inbox_retention");
-	PQclear(schema);
+	shards = allocated(calloc(options.shard_count, sizeof(Shard)));
+	for (int i = 0; i < options.shard_count; i++)
+	{
+		shards[i].name = options.shard_count == 1 ? format_text("--to") : format_text("--to number %d", i + 1);
+		open_shard(&shards[i], options.to[i]);
+	}
 }
 
 void
 inbox_close(void)
 {
-	free(find_absent);
-	PQclear(settings);
-	PQfinish(database.connection);
+	for (int i = 0; i < options.shard_count; i++)
+	{
+		free(shards[i].name);
+		free(shards[i].find_absent);
+		PQclear(shards[i].settings);
+		PQfinish(shards[i].database.connection);
+	}
+	free(shards);
 }
 
 bool
 inbox_shows_attempts(void)
 {
-	return !is_before_0_6;
+	for (int i = 0; i < options.shard_count; i++)
+		if (shards[i].is_before_0_6)
+			return false;
+	return true;
 }
 
 bool
 inbox_knows_consumer(void)
 {
-	PGresult   *result = QUERY(&database,
-							   "SELECT EXISTS (SELECT FROM idem.inbox WHERE consumer = $1)"
-							   "  OR EXISTS (SELECT FROM idem.dead_letter WHERE consumer = $1) AS is_known",
-							   options.consumer);
-	bool		is_known = is_true(result, "is_known");
+	bool		is_known = false;
 
-	PQclear(result);
+	for (int i = 0; i < options.shard_count && !is_known; i++)
+	{
+		PGresult   *result = QUERY(&shards[i].database,
+								   "SELECT EXISTS (SELECT FROM idem.inbox WHERE consumer = $1)"
+								   "  OR EXISTS (SELECT FROM idem.dead_letter WHERE consumer = $1) AS is_known",
+								   options.consumer);
+
+		is_known = is_true(result, "is_known");
+		PQclear(result);
+	}
 	return is_known;
 }
 
-/* The time up to which the server has all commits.  The caller frees it. */
+/* The time up to which each shard has all commits.  The caller frees it. */
 char *
 inbox_replayed_until(void)
 {
-	PGresult   *result = database_query(&database,
-										"SELECT CASE WHEN pg_is_in_recovery()"
-										"  THEN coalesce(pg_last_xact_replay_timestamp(), '-infinity') ELSE 'infinity' END AS until",
-										0, NULL);
-	char	   *until = format_text("%s", text_of(result, "until"));
+	char	   *until = format_text("infinity");
 
-	PQclear(result);
+	for (int i = 0; i < options.shard_count; i++)
+	{
+		PGresult   *result = QUERY(&shards[i].database,
+								   "SELECT least($1, CASE WHEN pg_is_in_recovery()"
+								   "  THEN coalesce(pg_last_xact_replay_timestamp(), '-infinity') END) AS until",
+								   until);
+
+		free(until);
+		until = format_text("%s", text_of(result, "until"));
+		PQclear(result);
+	}
 	return until;
 }
 
@@ -160,8 +208,18 @@ PGresult *
 inbox_find_absent(const char *ids)
 {
 	char	   *slots = slots_of(ids);
-	PGresult   *result = QUERY(&database, find_absent, options.consumer, ids, text_of(settings, "retention"), slots);
+	PGresult   *result = NULL;
 
+	for (int i = 0; i < options.shard_count; i++)
+	{
+		PGresult   *earlier = result;
+
+		result = QUERY(&shards[i].database, shards[i].find_absent,
+					   options.consumer, ids, text_of(shards[i].settings, "retention"), slots,
+					   earlier != NULL ? text_of(earlier, "states") : NULL,
+					   earlier != NULL ? text_of(earlier, "remembers_since") : NULL);
+		PQclear(earlier);
+	}
 	free(slots);
 	return result;
 }

@@ -18,7 +18,7 @@
 	"\n" \
 	"  --from CONNINFO   the producer's database: a name, connection string or URI;\n" \
 	"                    libpq's environment variables and password file apply\n" \
-	"  --to CONNINFO     the consumer's database\n" \
+	"  --to CONNINFO     the consumer's database; repeat it for each of its shards\n" \
 	"  --topic NAME      the topic in the outbox\n" \
 	"  --consumer NAME   the name of the consumer's inbox\n" \
 	"  --type NAME       a type that the consumer handles; repeat it for each (default: all).\n" \
@@ -38,7 +38,7 @@
 	"goes to standard error too, the output is UTF-8, and each type and key starts with an\n" \
 	"apostrophe, so that a spreadsheet keeps it as text.\n" \
 	"\n" \
-	"It only reads, and needs operator rights in both databases. A consumer with its own\n" \
+	"It only reads, and needs operator rights in each database. A consumer with its own\n" \
 	"event_id can't be audited.\n" \
 	"Exit status: 0 if all is accounted for, 1 if not, 2 if it could not tell.\n"
 
@@ -141,6 +141,7 @@ options_read(int argc, char **argv)
 	bool		wants_help = false;
 	bool		has_stray_argument = false;
 
+	options.to = allocated(calloc(argc, sizeof(*options.to)));
 	options.since = "-infinity";
 	options.grace = "5min";
 	/* With "-", the arguments stay in order.  With ":", getopt_long prints nothing, and returns that for a missing value. */
@@ -152,7 +153,7 @@ options_read(int argc, char **argv)
 				set_once(&options.from, "--from");
 				break;
 			case 't':
-				set_once(&options.to, "--to");
+				options.to[options.shard_count++] = optarg;
 				break;
 			case 'o':
 				set_once(&options.topic, "--topic");
@@ -195,7 +196,9 @@ options_read(int argc, char **argv)
 	if (wants_help)
 		print_help();
 	require_conninfo("--from", options.from);
-	require_conninfo("--to", options.to);
+	require("--to", options.to[0]);
+	for (int i = 0; i < options.shard_count; i++)
+		require_conninfo("--to", options.to[i]);
 	require_name("--topic", options.topic);
 	require_name("--consumer", options.consumer);
 }

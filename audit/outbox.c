@@ -137,6 +137,7 @@ outbox_describe(Page page, const PGresult *absent, const char *replayed_until)
 				   WITH_PAGE
 				   "SELECT CASE"
 				   "    WHEN left_out IS NOT NULL THEN left_out"
+				   "    WHEN state = 'requeued' THEN 'retrying'"
 				   "    WHEN state NOT IN ('missing', 'unknown') THEN state"
 				   "    WHEN published_at IS NULL AND parked_at IS NOT NULL THEN 'parked'"
 				   "    WHEN published_at IS NULL THEN 'unpublished'"

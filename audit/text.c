@@ -9,8 +9,8 @@
 
 #include "audit.h"
 
-static char *
-allocated(char *memory)
+void *
+allocated(void *memory)
 {
 	if (memory == NULL)
 	{

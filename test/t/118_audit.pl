@@ -6,6 +6,7 @@ use warnings FATAL => 'all';
 
 use File::Basename qw(dirname);
 use IPC::Run ();
+use List::Util qw(min);
 use PostgreSQL::Test::Utils;
 use Test::More;
 
@@ -177,6 +178,50 @@ set_retention('15d');
 is(audit('chosen')->{found}, '1 lost=missing', 'a retention that was set counts in full');
 ($from, $to) = qw(postgres plain);
 
+# ---- a consumer on two shards ----
+
+# Each state that a shard can have of an event, in their order of precedence, with what the audit then lists.
+my $fail = q{SELECT inbox_fail('sharded', 't', 0, 0, 'bug', 'ID', max_attempts => 1)};
+my @on_a_shard = (
+	[ dead => $fail ],
+	[ held => q{SELECT inbox_hold('sharded', 'h', 0, 0, 'ID', 'ID', '')} ],
+	[ retrying => "$fail; SELECT inbox_requeue('sharded', 'ID')" ],
+	[ applied => q{SELECT inbox_apply('sharded', 'ID')} ],
+	[ discarded => "$fail; SELECT inbox_discard('sharded', 'ID', reason => 'test')" ],
+	[ retrying => q{INSERT INTO idem.inbox_attempt VALUES ('sharded', 'ID', 1, now() + interval '1 h')} ],
+	[ unknown => q{INSERT INTO idem.inbox_forgotten (consumer, slot, first_id, last_id)
+		VALUES ('sharded', idem.inbox_slot('ID'), 'ID', 'ID')} ],
+	[ missing => 'SELECT' ]);
+my @shards = map { login($_) } qw(plain old_extension);
+my @listed;
+foreach my $i (keys @on_a_shard)
+{
+	foreach my $j (keys @on_a_shard)
+	{
+		my $event = event('shards', "$i$j");
+		my $state = $on_a_shard[ min($i, $j) ][0];
+
+		$node->value($on_a_shard[$i][1] =~ s/ID/$event/gr, 'plain');
+		$node->value($on_a_shard[$j][1] =~ s/ID/$event/gr, 'old_extension');
+		push @listed, "$i$j=$state" unless $state =~ /applied|discarded/;
+	}
+}
+my $sharded = audit('shards', to => \@shards, consumer => 'sharded');
+is($sharded->{found}, "1 @listed", 'each pair of states');
+like($sharded->{errors}, qr/ 9  applied .* 7  discarded /s, 'an id on both shards counts once');
+
+$node->value(sprintf(q{SELECT inbox_apply('lonely', '%s')}, event('one-shard', 'a')), 'plain');
+event('retentions', 'a', days_ago(7));
+is(audit('retentions', to => $shards[1])->{found}, '1 a=missing', 'one shard remembers 15 days');
+foreach my $order (\@shards, [ reverse @shards ])
+{
+	is(audit('retentions', to => $order)->{found}, '2 a=unknown', 'but the other only 6');
+	is(audit('one-shard', to => $order, consumer => 'lonely')->{found}, '0', 'one shard knows the consumer');
+}
+like(audit('one-shard', to => \@shards, consumer => 'misspelt')->{errors}, qr/no row of this consumer/, 'or none');
+my $unreached = audit('one-shard', to => [ $shards[0], login('absent') ], consumer => 'lonely');
+like("$unreached->{found} $unreached->{errors}", qr/\A2 .*--to number 2: /s, "a shard that can't be reached is named");
+
 # ---- the command lines of the releases ----
 
 $node->value('CREATE DATABASE audited');
@@ -324,6 +369,9 @@ $standby->poll_query_until('postgres', q{SELECT pg_get_wal_replay_pause_state() 
 apply(event('behind', 'applied'));
 $node->wait_for_catchup($standby, 'flush');
 is(audit('behind', to => login($to, $standby), grace => 0)->{found}, '2 applied=unknown', "the consumer's standby is behind");
+my @one_behind = (login($to, $standby), login('old_extension'));
+is(audit('behind', to => $_, grace => 0)->{found}, '2 applied=unknown', 'or that of one of its shards')
+  foreach \@one_behind, [ reverse @one_behind ];
 is(audit('types', from => login($from, $standby), type => 'paid', grace => 0)->{found}, '2', "the producer's is");
 $standby->stop('immediate');
 
