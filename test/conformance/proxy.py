@@ -1,5 +1,6 @@
 """Stands between the service and the server, so that a connection can fail at a chosen moment."""
 
+import re
 import select
 import socket
 import threading
@@ -8,6 +9,7 @@ from contextlib import suppress
 BEGIN = b'Q\0\0\0\x0aBEGIN\0'
 COMMITTED = b'C\0\0\0\x0bCOMMIT\0'      # the server's CommandComplete
 READY = b'Z\0\0\0\x05'                  # its ReadyForQuery, which ends a round trip
+AS_ROUTINE = re.compile(rb'Mroutine (\w+)(\0.*?\0R)(exec_stmt_raise)', re.DOTALL)
 
 
 class Proxy:
@@ -51,7 +53,7 @@ class Proxy:
                     is_set_up |= READY + b'T' in data
                     self.round_trips += is_set_up and port in self.asking
                     self.asking.discard(port)
-                target.sendall(data)
+                target.sendall(with_routine(data) if from_server else data)
         self.cut(port)
         if source not in self.silenced:
             source.close()
@@ -73,6 +75,11 @@ class Proxy:
         client, server = self.pairs.pop(port)
         self.silenced.append(client)
         shut(server)
+
+
+def with_routine(data):
+    """SQL can't choose an error's routine, so this swaps it with the name in the message of fail_in()."""
+    return AS_ROUTINE.sub(rb'Mroutine \3\2\1', data)
 
 
 def shut(*ends):

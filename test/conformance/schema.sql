@@ -28,6 +28,18 @@ END $$;
 CREATE FUNCTION run_lost_statement() RETURNS void LANGUAGE plpgsql
 AS $$ BEGIN EXECUTE 'EXECUTE lost'; END $$;
 
+-- Raises XX000 as if from that function of the server, with the help of proxy.py.
+CREATE FUNCTION fail_in(routine text) RETURNS void LANGUAGE plpgsql
+AS $$ BEGIN RAISE internal_error USING MESSAGE = 'routine ' || routine; END $$;
+
+-- A row of this table does the same at COMMIT.
+CREATE TABLE fail_commit_in (routine text);
+GRANT INSERT ON fail_commit_in TO PUBLIC;
+CREATE FUNCTION fail_commit() RETURNS trigger LANGUAGE plpgsql
+AS $$ BEGIN PERFORM fail_in(NEW.routine); END $$;
+CREATE CONSTRAINT TRIGGER fail_commit AFTER INSERT ON fail_commit_in INITIALLY DEFERRED
+	FOR EACH ROW EXECUTE FUNCTION fail_commit();
+
 -- Raises 57P01 within the statement.
 CREATE FUNCTION shut_down() RETURNS void LANGUAGE plpgsql
 AS $$ BEGIN LOOP PERFORM pg_terminate_backend(pg_backend_pid()); END LOOP; END $$;

@@ -70,11 +70,26 @@ export function sqlstateOf(error: unknown): string {
   );
 }
 
-/** routines has the server's function for each SQLSTATE, for an error from which Prisma has dropped it. */
-export function isStale(error: unknown, routines?: ReadonlyMap<string, string>): boolean {
-  const state = sqlstateOf(error);
-  const routine = innermost(error, (cause) => cause.routine) || (routines?.get(state) ?? '');
-  return STALE.test(`${state} ${routine}`);
+/** Prisma drops the server's function from an error.  routines has it for each SQLSTATE. */
+export function restoreRoutine(error: unknown, routines?: ReadonlyMap<string, string>): void {
+  for (const cause of causesOf(error)) {
+    if (typeof cause.originalCode === 'string') {
+      cause.routine ??= routines?.get(cause.originalCode);
+    }
+  }
+}
+
+function stateAndRoutineOf(error: unknown): string {
+  return `${sqlstateOf(error)} ${innermost(error, (cause) => cause.routine)}`;
+}
+
+export function isStale(error: unknown): boolean {
+  return STALE.test(stateAndRoutineOf(error));
+}
+
+/** Citus has no SQLSTATE for a worker node that is lost during a transaction, and reports an internal error. */
+export function isOfCitusWorker(error: unknown): boolean {
+  return /^XX000 (ReportResultError|CheckRemoteTransactionsHealth)$/.test(stateAndRoutineOf(error));
 }
 
 /** The argument that one of idem's functions has refused, or else ''. */
@@ -102,13 +117,11 @@ export function isRefusedLogin(error: unknown): boolean {
 
 export function classify(error: unknown): Fault {
   const state = sqlstateOf(error);
-  if (
-    error instanceof Misuse ||
-    error instanceof ReferenceError ||
-    DEPLOYMENT.test(state) ||
-    nameOf(error).endsWith('MODULE_NOT_FOUND')
-  ) {
+  if (error instanceof Misuse || error instanceof ReferenceError || nameOf(error).endsWith('MODULE_NOT_FOUND')) {
     return 'deployment';
+  }
+  if (DEPLOYMENT.test(state)) {
+    return isOfCitusWorker(error) ? 'doubtful' : 'deployment';
   }
   if (error instanceof LostInCallback || error instanceof StaleStatement || TIMEOUT.test(state) || isStale(error)) {
     return 'doubtful';

@@ -3,7 +3,7 @@
 import { randomInt } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { intervalOf, millisecondsOf } from '../common/duration.js';
-import { classify, Misuse, nameOf, sqlstateOf } from '../common/faults.js';
+import { classify, isOfCitusWorker, Misuse, nameOf, sqlstateOf } from '../common/faults.js';
 import { hasGetters, jsonOf } from '../common/json.js';
 import { redacted } from '../common/redaction.js';
 import {
@@ -259,7 +259,8 @@ export class Attempts<Tx, Context, Result> {
       } catch (error) {
         const isLate = performance.now() > giveUp;
         const outlasts = this.ending?.aborted === false && classify(error) === 'transient';
-        if (!(error instanceof Unavailable) || (isLate && !outlasts) || this.transactions.isAbandoned) {
+        const mayPass = error instanceof Unavailable || isOfCitusWorker(error);
+        if (!mayPass || (isLate && !outlasts) || this.transactions.isAbandoned) {
           throw error;
         }
         this.warn(attempt, `${nameOf(error)}; trying again`);

@@ -7,6 +7,7 @@ import {
   LostInCallback,
   messageOf,
   Misuse,
+  restoreRoutine,
   SHUTDOWN,
   sqlstateOf,
   StaleStatement,
@@ -134,10 +135,10 @@ export class Transaction<Tx> {
       return safeToLog(new Error('a callback caught a database error: use ON CONFLICT or a savepoint', { cause }));
     }
     if (state) {
-      const stale = isStale(cause, connection.routines);
+      restoreRoutine(cause, connection.routines);
       // After an error of the environment, the server may be a standby.
-      connection.reusable &&= !ENVIRONMENT.test(state) && !stale;
-      return ofServer(cause, stale);
+      connection.reusable &&= !ENVIRONMENT.test(state) && !isStale(cause);
+      return ofServer(cause);
     }
     if (messageOf(cause) === 'Query read timeout') {
       connection.abort(); // every further statement would wait as long
@@ -171,7 +172,8 @@ function identified(strings: readonly string[]): TemplateStringsArray {
 }
 
 /** What to throw for an error that has a SQLSTATE. */
-export function ofServer(error: unknown, stale = isStale(error)): unknown {
+export function ofServer(error: unknown): unknown {
+  const stale = isStale(error);
   const state = sqlstateOf(error);
   const mayPass = stale || [CONTENTION, ENVIRONMENT, TIMEOUT].some((states) => states.test(state));
   if (!mayPass || error instanceof Unavailable) {

@@ -1,6 +1,6 @@
 /** Transactions that really commit, on top of an adapter's. */
 
-import { isRefusedLogin, messageOf, Misuse, sqlstateOf } from '../common/faults.js';
+import { isRefusedLogin, messageOf, Misuse, restoreRoutine, sqlstateOf } from '../common/faults.js';
 import type { Logger, Policy } from '../common/policy.js';
 import { explainMissingFunction } from '../common/redaction.js';
 import { Unavailable } from '../common/response.js';
@@ -93,6 +93,7 @@ export class Transactions<Tx> {
       if (this.#database.pool.ending) {
         throw new Misuse('the pool was ended', { cause: error });
       }
+      restoreRoutine(error, connection?.routines); // for an error of COMMIT
       // After a failure of the body, an ORM may report that of its ROLLBACK.
       throw tx?.failure ? tx.failure.error : (tx?.guard.misuse ?? ofDriver(error));
     } finally {

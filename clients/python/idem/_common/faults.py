@@ -20,6 +20,7 @@ STALE_STATEMENT = {
     '0A000': ('RevalidateCachedQuery',),
     '26000': ('FetchPreparedStatement', 'exec_bind_message', 'exec_describe_statement_message'),
 }
+CITUS_FUNCTIONS = ('ReportResultError', 'CheckRemoteTransactionsHealth')
 DEPLOYMENT = ('42', '28', '3D', '3F', '55000', 'XX')
 MALFORMED = ('22', 'ID006')
 KAFKA_CLIENTS = ('aiokafka', 'confluent_kafka', 'cimpl')  # the last is the C module of confluent-kafka
@@ -109,6 +110,13 @@ def is_stale(error: BaseException) -> bool:
     return sources is not None and any(source_function_of(cause) in sources for cause in causes(error))
 
 
+def is_of_citus_worker(error: BaseException) -> bool:
+    """Citus has no SQLSTATE for a worker node that is lost during a transaction, and reports an internal error."""
+    return sqlstate_of(error) == 'XX000' and any(
+        source_function_of(cause) in CITUS_FUNCTIONS for cause in causes(error)
+    )
+
+
 def source_function_of(report: object) -> str | None:
     """The server's function that has raised a driver's error, or sent its notice."""
     if not type(report).__module__.startswith('asyncpg.'):
@@ -122,8 +130,10 @@ def source_function_of(report: object) -> str | None:
 
 def classify(error: BaseException) -> Fault:
     state = sqlstate_of(error)
-    if isinstance(error, Misuse | MemoryError | ImportError | NameError) or state.startswith(DEPLOYMENT):
+    if isinstance(error, Misuse | MemoryError | ImportError | NameError):
         return Fault.DEPLOYMENT
+    if state.startswith(DEPLOYMENT):
+        return Fault.DOUBTFUL if is_of_citus_worker(error) else Fault.DEPLOYMENT
     if state.startswith(CONTENTION + ENVIRONMENT):
         return Fault.TRANSIENT
     if state in TIMEOUTS or is_stale(error):

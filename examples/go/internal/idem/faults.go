@@ -31,7 +31,11 @@ const (
 
 func classify(err error) fault {
 	switch {
-	case errors.Is(err, errCommittedEarly), hasState(err, "55000", "28", "3D", "3F", "42", "XX"):
+	case errors.Is(err, errCommittedEarly):
+		return deployment
+	case isOfCitusWorker(err):
+		return doubtful
+	case hasState(err, "55000", "28", "3D", "3F", "42", "XX"):
 		return deployment
 	case errors.Is(err, errUnavailable), hasState(err, "40001", "40P01", "55P03", "25006", "57P", "08", "53", "58"):
 		return transient
@@ -76,6 +80,12 @@ func isStaleStatement(err error) bool {
 	routine := serverError(err).Routine
 	return hasState(err, "0A000") && routine == "RevalidateCachedQuery" ||
 		hasState(err, "26000") && routine == "FetchPreparedStatement"
+}
+
+// isOfCitusWorker tells whether err is what Citus reports for a worker node that is lost during a transaction.
+func isOfCitusWorker(err error) bool {
+	routine := serverError(err).Routine
+	return hasState(err, "XX000") && (routine == "ReportResultError" || routine == "CheckRemoteTransactionsHealth")
 }
 
 // hasState tells whether the SQLSTATE of err begins with one of the prefixes.

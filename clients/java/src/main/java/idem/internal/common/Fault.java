@@ -44,6 +44,10 @@ public enum Fault {
     private static final List<String> STALE_STATEMENT = List.of("0A000 RevalidateCachedQuery",
         "26000 FetchPreparedStatement", "26000 exec_bind_message", "26000 exec_describe_statement_message");
 
+    /** Citus has no SQLSTATE for a worker node that is lost during a transaction, and reports an internal error. */
+    private static final List<String> OF_CITUS_WORKER = List.of(
+        "XX000 ReportResultError", "XX000 CheckRemoteTransactionsHealth");
+
     /** PgBouncer has one SQLSTATE for all its errors. */
     private static final Pattern REFUSED_BY_POOLER = Pattern.compile("authentication failed|no such (user|database)");
 
@@ -66,10 +70,12 @@ public enum Fault {
 
     public static Fault of(Throwable error) {
         String state = sqlState(error);
-        if (DEPLOYMENT_STATES.matcher(state).matches() || isRefusedByPooler(error)
-                || has(error, Misuse.class) || has(error, NestedTransactionNotSupportedException.class)
-                || hasAny(error, PROGRAM_ERRORS)) {
+        if (isRefusedByPooler(error) || has(error, Misuse.class)
+                || has(error, NestedTransactionNotSupportedException.class) || hasAny(error, PROGRAM_ERRORS)) {
             return DEPLOYMENT;
+        }
+        if (DEPLOYMENT_STATES.matcher(state).matches()) {
+            return isRaisedAs(error, OF_CITUS_WORKER) ? DOUBTFUL : DEPLOYMENT;
         }
         if (TRANSIENT_STATES.matcher(state).matches() || error instanceof Unavailable
                 || has(error, CannotCreateTransactionException.class)
@@ -181,9 +187,13 @@ public enum Fault {
 
     /** Whether a statement was prepared before a migration, or on another connection of a pooler. */
     private static boolean isStale(Throwable error) {
+        return isRaisedAs(error, STALE_STATEMENT);
+    }
+
+    private static boolean isRaisedAs(Throwable error, List<String> statesAndRoutines) {
         return causes(error).stream().anyMatch(cause -> cause instanceof PSQLException sql
             && sql.getServerErrorMessage() != null
-            && STALE_STATEMENT.contains(sql.getSQLState() + " " + sql.getServerErrorMessage().getRoutine()));
+            && statesAndRoutines.contains(sql.getSQLState() + " " + sql.getServerErrorMessage().getRoutine()));
     }
 
     private static boolean isRefusedByPooler(Throwable error) {
