@@ -18,7 +18,8 @@ my ($east, $west) = map { Idem::Cluster->start_new($_, kafka => $kafka) } qw(eas
 my $router = Idem::Cluster->start_new('router', preload => 0, extension => 0);
 my @steps = blocks('Move a tenant', 'sql');
 my $folder = PostgreSQL::Test::Utils::tempdir();
-my $closed_at = '';
+my (undef, $of_tenant) = blocks('Move a tenant', 'psql');
+my %operator = map { $_->name => $_->session } $east, $west;
 
 $router->safe_psql('postgres', blocks('Route with PL/Proxy', 'sql'));
 $_->safe_psql('postgres', join '', blocks('Refuse tenants of other shards', 'sql'), <<'EOF_SQL') for $east, $west;
@@ -57,25 +58,25 @@ sub script
 {
 	my ($number) = @_;
 
-	return "\\cd $folder\n\\set tenant a\n\\set closed_at '$closed_at'\n$steps[$number - 1]";
+	return "\\cd $folder\n\\set tenant a\n$of_tenant$steps[$number - 1]";
 }
 
 sub step
 {
 	my ($number, $shard) = @_;
 
-	return $shard->safe_psql('postgres', script($number));
+	return $operator{ $shard->name }->query(script($number));
 }
 
 sub finish_move
 {
 	my ($old, $new) = @_;
 
-	wait_until('the old shard has published', sub { return step(2, $old) eq '0' });
-	step(3, $old);
-	step(4, $new);
-	step(5, $old);
-	step(6, $new);
+	wait_until('the old shard has published', sub { return step(3, $old) eq '0' });
+	step(4, $old);
+	step(5, $new);
+	step(6, $old);
+	step(7, $new);
 	is(place('a', 1), '55000', 'a stale route is refused');
 	return route('a', $new);
 }
@@ -96,11 +97,14 @@ $request->query(q{BEGIN; SELECT place_order('a', '2')});
 $operator->send(script(1));
 $east->wait_blocked($operator, 'step 1 waits for the open transaction');
 $request->query('COMMIT');
-$closed_at = $operator->answer->{output};
+is($operator->answer->{sqlstate}, '', 'and then goes on');
 $_->quit for $request, $operator;
 is(place('a', 3), '55000', 'the tenant is closed');
+is(step(2, $east), 1, 'step 2 counts the record in progress');
+$east->value(q{UPDATE idem.idempotency SET lease_expires_at = now() WHERE idempotency_key = 'open'});
+is(step(2, $east), 0, 'until its lease is over');
 is(place('b', 2), 'STARTED', 'its neighbour is not');
-is(step(2, $east), 4, 'step 2 counts the events from before step 1');
+is(step(3, $east), 4, 'step 3 counts the events from before step 2');
 $east->value('SELECT idem_resume()');
 finish_move($east, $west);
 
@@ -111,7 +115,7 @@ $west->value("$once; SELECT idem_complete('a', 'open', $attempt, 201, 'done'::te
 is($west->value(q{SELECT response_status, resource_id FROM idem.idempotency WHERE idempotency_key = 'open'}),
 	"201|$resource", 'a record in progress is completed there');
 
-$closed_at = step(1, $west);
+step($_, $west) for 1, 2;
 finish_move($west, $east);
 is(place('a', 1 .. 4), 'REPLAY REPLAY REPLAY STARTED', 'the tenant moves back');
 is(join(' ', sort map { split /\n/, $_->value('SELECT tenant || key FROM charges') } $east, $west), 'a1 a2 a3 a4 b1 b2', 'one charge for each key');
@@ -121,4 +125,5 @@ my %read;
 push @{ $read{ $_->{key} } }, $_->{value} for read_topic($kafka, 'orders');
 is_deeply(\%read, { a => [ 1 .. 4 ], b => [ 1, 2 ], once => [0] }, 'Kafka has each event once, in order');
 
+$_->quit for values %operator;
 done_testing();
