@@ -250,6 +250,14 @@ groups:
             Run "CALL idem_sweep();", which removes them or says in its notices why it can't.
           runbook_url: docs/administration.md#the-daily-sweep
 
+      - alert: IdemCitusNotSetUp
+        expr: idem_citus_setup_missing == 1
+        labels: {severity: page}
+        annotations:
+          summary: Work in database {{ $labels.database }} can be done twice, since idem is not set up for Citus
+          action: On the coordinator, run "SELECT idem.setup_citus();" as the owner of idem.
+          runbook_url: docs/citus.md#set-up-the-coordinator
+
       - alert: IdemOpenToPublic
         expr: idem_public_functions > 0
         labels: {severity: page}

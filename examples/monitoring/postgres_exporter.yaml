@@ -140,3 +140,11 @@ idem_public:
   metrics:
     - database: {usage: LABEL, description: Database}
     - functions: {usage: GAUGE, description: Functions of idem that every role may call}
+
+idem_citus:
+  query: |
+    SELECT labels->>'database' AS "database", value AS setup_missing
+    FROM idem.metrics WHERE name = 'idem_citus_setup_missing'
+  metrics:
+    - database: {usage: LABEL, description: Database}
+    - setup_missing: {usage: GAUGE, description: 1 while idem has to be set up for Citus}

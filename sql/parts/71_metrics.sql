@@ -56,6 +56,8 @@ CREATE OR REPLACE VIEW idem.metrics AS
 		FROM idem.relay_figures() AS f JOIN (VALUES
 			('idem_outbox_in_flight_bytes', NULL, 'gauge', 'bytes of the events that were sent to Kafka and are not marked as published yet, with the memory that the relay needs for them'),
 			('idem_outbox_all_held', NULL, 'gauge', '1 while all waiting events are behind a parked event of their key, and among the newest 10,000 of the outbox'),
+			('idem_citus_setup_missing', NULL, 'gauge',
+				'1 while Citus has worker nodes and idem.setup_citus() has to be called; absent without Citus'),
 			('idem_relay_program_failures_total', NULL, 'counter', 'Kafka programs that crashed, were killed, hung or could not be started'),
 			('idem_relay_failures_total', 'class', 'counter', 'delivery reports with an error, by class of error; these events are sent again'),
 			('idem_publish_seconds_bucket', 'le', 'histogram', 'events by the seconds from created_at until Kafka acknowledged them; an event with an old created_at counts as slow'),

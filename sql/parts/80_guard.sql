@@ -33,7 +33,10 @@ BEGIN
 	FOR command IN SELECT * FROM pg_event_trigger_ddl_commands() AS c WHERE NOT c.in_extension LOOP
 		altered := CASE command.classid
 			WHEN 'pg_constraint'::regclass THEN (SELECT conrelid FROM pg_constraint WHERE oid = command.objid)
-			WHEN 'pg_trigger'::regclass THEN (SELECT tgrelid FROM pg_trigger WHERE oid = command.objid)
+			WHEN 'pg_trigger'::regclass THEN (
+				-- except the triggers of idem.setup_citus, which is called again after a restore
+				SELECT tgrelid FROM pg_trigger
+				WHERE oid = command.objid AND tgfoid IS DISTINCT FROM to_regprocedure('idem.citus_join()'))
 			WHEN 'pg_rewrite'::regclass THEN (SELECT ev_class FROM pg_rewrite WHERE oid = command.objid)
 			WHEN 'pg_policy'::regclass THEN (SELECT polrelid FROM pg_policy WHERE oid = command.objid)
 			ELSE coalesce((SELECT indrelid FROM pg_index WHERE indexrelid = command.objid), command.objid)

@@ -114,7 +114,8 @@ BEGIN
 	ELSIF kind = 'backup' THEN
 		RETURN QUERY SELECT 'TABLE ' || oid::regclass, 'SELECT' FROM pg_class
 			-- extension only
-			WHERE oid IN (SELECT unnest(extconfig) FROM pg_extension WHERE extname = 'idem');
+			WHERE oid IN (SELECT unnest(extconfig) FROM pg_extension WHERE extname = 'idem')
+				OR oid = to_regclass('idem.citus_commit');
 			-- end of extension only
 			-- plain: WHERE relnamespace = 'idem'::regnamespace AND relkind IN ('r', 'p', 'S');
 	END IF;

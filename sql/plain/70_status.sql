@@ -101,7 +101,10 @@ BEGIN ATOMIC
 	FROM jsonb_array_elements((idem.last_report()).report -> 'figures') AS f
 	UNION ALL
 	SELECT 'idem_outbox_all_held', NULL, CASE WHEN (r.report -> 'held_keys')::bigint > 0 THEN idem.all_held()::integer ELSE 0 END
-	FROM idem.last_report() AS r;
+	FROM idem.last_report() AS r
+	UNION ALL
+	SELECT 'idem_citus_setup_missing', NULL, idem.citus_setup_missing()::integer
+	FROM pg_extension WHERE extname = 'citus';
 END;
 
 CREATE OR REPLACE FUNCTION idem.relay_stopped(OUT topic text, OUT cause text,

@@ -28,9 +28,12 @@ CREATE OR REPLACE FUNCTION idem.uninstall() RETURNS void
 AS $$
 DECLARE
 	routines	CONSTANT oid[] := ARRAY(SELECT idem.routines());
-	strangers	CONSTANT text := (SELECT string_agg(object, ', ' ORDER BY object) FROM idem.foreign_objects() AS object);
+	strangers	text;
 	dependents	text;
 BEGIN
+	-- First, since its shard would count as a stranger.
+	DROP TABLE IF EXISTS idem.citus_commit;
+	strangers := (SELECT string_agg(object, ', ' ORDER BY object) FROM idem.foreign_objects() AS object);
 	IF strangers IS NOT NULL THEN
 		RAISE EXCEPTION 'cannot drop idem because its schema has other objects'
 			USING ERRCODE = 'dependent_objects_still_exist',

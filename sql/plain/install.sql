@@ -8,6 +8,7 @@ DECLARE
 	callers_strings	CONSTANT pg_catalog.text := pg_catalog.current_setting('standard_conforming_strings');
 	callers_level	CONSTANT pg_catalog.text := pg_catalog.current_setting('client_min_messages');
 	callers_timeout	CONSTANT pg_catalog.text := pg_catalog.current_setting('lock_timeout');
+	callers_citus	CONSTANT pg_catalog.text := pg_catalog.current_setting('citus.enable_ddl_propagation', true);
 	version			CONSTANT pg_catalog.int4[] := pg_catalog.string_to_array('@version@', '.');
 	turn			CONSTANT pg_catalog.int8 := 7594306391241879916;	-- an advisory lock: "idem-sql" in ASCII
 	installed		pg_catalog.int4[];		-- NULL: this is a first install
@@ -68,6 +69,8 @@ BEGIN
 
 	SET LOCAL standard_conforming_strings = on;
 	SET LOCAL client_min_messages = warning;
+	-- On Citus, this form of idem is on the coordinator alone.
+	PERFORM set_config('citus.enable_ddl_propagation', 'off', true) WHERE callers_citus IS NOT NULL;
 	-- An application that waits for this transaction checks for a deadlock after deadlock_timeout, and would be its
 	-- victim.  By then, this one has given up.
 	PERFORM set_config('lock_timeout', ceil(1000 * extract(epoch FROM least(
@@ -98,6 +101,11 @@ BEGIN
 		EXECUTE statement;
 	END LOOP;
 @privileges@
+	IF idem.citus_setup_missing() THEN
+		RAISE WARNING 'writes of idem do not commit atomically with those on Citus worker nodes'
+			USING HINT = 'As the owner of idem, run: SELECT idem.setup_citus();';
+	END IF;
+	PERFORM set_config('citus.enable_ddl_propagation', callers_citus, true) WHERE callers_citus IS NOT NULL;
 	PERFORM set_config('standard_conforming_strings', callers_strings, true), set_config('client_min_messages', callers_level, true),
 		set_config('lock_timeout', callers_timeout, true), set_config('search_path', callers_path, true);
 EXCEPTION WHEN lock_not_available THEN

@@ -61,6 +61,9 @@ BEGIN
 END
 $$;
 
+SELECT to_regclass('idem.citus_commit') IS NOT NULL AS on_citus \gset
+DROP TABLE IF EXISTS idem.citus_commit;
+
 -- Every table but those with the bookkeeping of one form.  One that the other form lacks is an error, as is such a column.
 CREATE TEMP TABLE moved ON COMMIT DROP AS
 	SELECT relname AS name, relkind = 'S' AS is_sequence, string_agg(quote_ident(attname), ', ') AS columns
@@ -125,3 +128,8 @@ UPDATE idem.installation SET published = (SELECT is_called FROM idem.outbox_seq)
 INSERT INTO idem.paused (reason, detail) VALUES ('operator', 'moved to another form of idem');
 COMMIT;
 \echo Moved. Call idem.grant_rights for your roles, and then idem_resume().
+-- Before the COMMIT, Citus would deadlock with itself.  No application has rights yet, so none writes in between.
+\if :on_citus
+	SELECT FROM idem.setup_citus() \gset
+	\echo idem is set up for Citus again.
+\endif

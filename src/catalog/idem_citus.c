@@ -79,7 +79,8 @@ force_two_phase_commit(void)
 	GetUserIdAndSecContext(&caller, &context);
 	SetUserIdAndSecContext(DatumGetObjectId(SPI_getbinval(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 1, &isnull)),
 						   context | SECURITY_LOCAL_USERID_CHANGE | SECURITY_RESTRICTED_OPERATION);
-	(void) run(&delete_nothing, "DELETE FROM idem.citus_commit");
+	/* outside a transaction block, Citus counts the DELETE only if it is nested, as in a DO block */
+	(void) run(&delete_nothing, "DO 'BEGIN DELETE FROM idem.citus_commit; END'");
 	SetUserIdAndSecContext(caller, context);
 	return true;
 }
@@ -105,8 +106,7 @@ join_transaction(void)
 		ereport(WARNING,
 				(errcode(ERRCODE_WARNING),
 				 errmsg("writes of idem do not commit atomically with those on Citus worker nodes"),
-				 errhint("As a superuser, run: CREATE TABLE idem.citus_commit (); "
-						 "SELECT citus_add_local_table_to_metadata('idem.citus_commit');")));
+				 errhint("As a superuser, run: ALTER EXTENSION idem UPDATE; SELECT idem.setup_citus();")));
 }
 
 /*
@@ -130,4 +130,14 @@ idem_citus_before_write(void)
 		AtEOXact_GUC(true, level);
 	}
 	done = true;
+}
+
+/*
+ * Whether a trigger on one of our tables is that of idem.setup_citus().  A direct write need not fire it, since it
+ * calls idem_citus_before_write.
+ */
+bool
+idem_is_citus_trigger(const Trigger *trigger)
+{
+	return trigger->tgfoid == idem_function_by_name("citus_join");
 }

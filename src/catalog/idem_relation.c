@@ -16,10 +16,13 @@
 #include "postgres.h"
 
 #include "catalog/namespace.h"
+#include "catalog/pg_proc.h"
 #include "storage/lmgr.h"
+#include "utils/builtins.h"
 #include "utils/guc.h"
 #include "utils/inval.h"
 #include "utils/lsyscache.h"
+#include "utils/syscache.h"
 
 #include "common/compat.h"
 #include "idem_member.h"
@@ -176,4 +179,15 @@ idem_pin_plans(void)
 	for (size_t i = 0; i < lengthof(turned_off); i++)
 		(void) set_config_option(turned_off[i], "off", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
 	return guc_level;
+}
+
+/*
+ * The function without arguments that has this name in the schema idem, or InvalidOid.  It need not be the
+ * extension's, unless the caller has a lock on one of our relations.
+ */
+Oid
+idem_function_by_name(const char *name)
+{
+	return GetSysCacheOid3(PROCNAMEARGSNSP, Anum_pg_proc_oid, CStringGetDatum(name),
+						   PointerGetDatum(buildoidvector(NULL, 0)), ObjectIdGetDatum(get_namespace_oid("idem", true)));
 }

@@ -33,6 +33,7 @@ typedef enum IdemRelation
 extern void idem_relation_init(void);
 extern Oid	idem_relation(IdemRelation which);
 extern Oid	idem_relation_by_name(IdemRelation which);
+extern Oid	idem_function_by_name(const char *name);
 extern Oid	idem_try_leaf(IdemRelation root, int slot, LOCKMODE mode);
 extern void idem_prepare(SPIPlanPtr *plan, IdemRelation which, const char *sql, int nargs, Oid *types);
 extern int	idem_pin_plans(void);

@@ -20,6 +20,7 @@
 #include "utils/rel.h"
 
 #include "common/compat.h"
+#include "catalog/idem_citus.h"
 #include "catalog/idem_relation.h"
 #include "catalog/idem_writer.h"
 #include "idem_note.h"
@@ -63,15 +64,16 @@ insert_by_statement(const NullableDatum *event)
 		elog(ERROR, "unexpected result of an insert into the outbox");
 }
 
-/* Whether all triggers of a table are idem's own, which fire only when rows are deleted. */
+/* Whether all triggers of a table are idem's own, which a direct write need not fire. */
 static bool
 has_only_own_triggers(Relation table)
 {
 	for (int i = 0; table->trigdesc != NULL && i < table->trigdesc->numtriggers; i++)
 	{
-		const char *name = table->trigdesc->triggers[i].tgname;
+		const Trigger *trigger = &table->trigdesc->triggers[i];
 
-		if (strcmp(name, "parked_deleted") != 0 && strcmp(name, "parked_truncated") != 0)
+		if (strcmp(trigger->tgname, "parked_deleted") != 0 && strcmp(trigger->tgname, "parked_truncated") != 0 &&
+			!idem_is_citus_trigger(trigger))
 			return false;
 	}
 	return true;

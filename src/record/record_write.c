@@ -65,7 +65,10 @@ static void
 add_drop_trigger(StringInfo commands, const Trigger *trigger)
 {
 	if (!trigger->tgisinternal)
-		add_drop(commands, "TRIGGER", TriggerRelationId, trigger->tgoid);
+	{
+		if (!idem_is_citus_trigger(trigger))
+			add_drop(commands, "TRIGGER", TriggerRelationId, trigger->tgoid);
+	}
 	else if (TRIGGER_FOR_INSERT(trigger->tgtype))
 		appendStringInfo(commands, " ALTER TABLE idem.idempotency DROP CONSTRAINT %s;",
 						 quote_identifier(get_constraint_name(trigger->tgconstraint)));

@@ -10,7 +10,6 @@
 #include "access/htup_details.h"
 #include "access/xlog.h"
 #include "catalog/dependency.h"
-#include "catalog/namespace.h"
 #include "catalog/pg_proc.h"
 #include "commands/dbcommands.h"
 #include "commands/extension.h"
@@ -19,13 +18,13 @@
 #include "miscadmin.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
-#include "utils/syscache.h"
 #include "utils/timestamp.h"
 #include "utils/tuplestore.h"
 
 #include "common/compat.h"
 #include "common/idem_guc.h"
 #include "outbox/idem_shmem.h"
+#include "catalog/idem_relation.h"
 #include "catalog/idem_version.h"
 #include "idem_stopped.h"
 
@@ -219,12 +218,11 @@ add_figure(void *arg, const char *name, const char *label, double value)
 	tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 }
 
-/* Calls idem.all_held(), unless the SQL is too old to have it, or the function of that name is not the extension's. */
+/* Calls idem.NAME(), unless the SQL is too old to have it, or the function of that name is not the extension's. */
 static bool
-call_all_held(void)
+call_predicate(const char *name)
 {
-	Oid			function = GetSysCacheOid3(PROCNAMEARGSNSP, Anum_pg_proc_oid, CStringGetDatum("all_held"),
-										   PointerGetDatum(buildoidvector(NULL, 0)), ObjectIdGetDatum(get_namespace_oid("idem", true)));
+	Oid			function = idem_function_by_name(name);
 	Oid			extension = OidIsValid(function) ? getExtensionOfObject(ProcedureRelationId, function) : InvalidOid;
 
 	if (!OidIsValid(extension) || extension != get_extension_oid("idem", true))
@@ -254,6 +252,8 @@ relay_figures(PG_FUNCTION_ARGS)
 	}
 	InitMaterializedSRF(fcinfo, 0);
 	idem_list_figures(&copy, add_figure, result);
-	add_figure(result, "idem_outbox_all_held", NULL, copy.held_keys > 0 && call_all_held());
+	add_figure(result, "idem_outbox_all_held", NULL, copy.held_keys > 0 && call_predicate("all_held"));
+	if (OidIsValid(get_extension_oid("citus", true)))
+		add_figure(result, "idem_citus_setup_missing", NULL, call_predicate("citus_setup_missing"));
 	return (Datum) 0;
 }

@@ -263,6 +263,17 @@ tests:
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 15m, exp_samples: [{labels: '{alertname="IdemCallFailing"}', value: 1}]}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30m, exp_samples: []}
 
+  - name: a restore loses the setup for Citus, and somebody repeats it
+    interval: 1m
+    input_series:
+      - {series: 'idem_relay_stalled_seconds{database="shop"}', values: '0x30'}
+      - {series: 'idem_citus_setup_missing{database="shop"}', values: '1x10 0x20'}
+    promql_expr_test:
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 5m
+        exp_samples: [{labels: '{alertname="IdemCitusNotSetUp"}', value: 1}]
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 15m, exp_samples: []}
+
   - name: a restore opens functions, and somebody closes them
     interval: 1m
     input_series:

@@ -9,6 +9,7 @@ DECLARE
 	callers_strings	CONSTANT pg_catalog.text := pg_catalog.current_setting('standard_conforming_strings');
 	callers_level	CONSTANT pg_catalog.text := pg_catalog.current_setting('client_min_messages');
 	callers_timeout	CONSTANT pg_catalog.text := pg_catalog.current_setting('lock_timeout');
+	callers_citus	CONSTANT pg_catalog.text := pg_catalog.current_setting('citus.enable_ddl_propagation', true);
 	version			CONSTANT pg_catalog.int4[] := pg_catalog.string_to_array('0.10.0', '.');
 	turn			CONSTANT pg_catalog.int8 := 7594306391241879916;	-- an advisory lock: "idem-sql" in ASCII
 	installed		pg_catalog.int4[];		-- NULL: this is a first install
@@ -69,6 +70,8 @@ BEGIN
 
 	SET LOCAL standard_conforming_strings = on;
 	SET LOCAL client_min_messages = warning;
+	-- On Citus, this form of idem is on the coordinator alone.
+	PERFORM set_config('citus.enable_ddl_propagation', 'off', true) WHERE callers_citus IS NOT NULL;
 	-- An application that waits for this transaction checks for a deadlock after deadlock_timeout, and would be its
 	-- victim.  By then, this one has given up.
 	PERFORM set_config('lock_timeout', ceil(1000 * extract(epoch FROM least(
@@ -3998,6 +4001,109 @@ END;
 COMMENT ON FUNCTION "public".idem_copy_reason() IS 'why this database is a copy, in which no call should be made; NULL: it is none';
 $idem_file$;
 
+-- sql/parts/68_citus.sql
+EXECUTE $idem_file$
+--
+-- Citus
+--
+-- When Citus decides whether a transaction needs two-phase commit, it ignores writes to plain tables such as ours.  A
+-- single worker node then commits before the coordinator.  A write to any table in Citus's metadata does count, so
+-- triggers delete from an empty one.  The extension's direct writes fire no trigger, and do the same in idem_citus.c.
+--
+
+CREATE OR REPLACE FUNCTION idem.citus_join() RETURNS trigger
+	LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	-- Once is enough for a transaction, and a batch has a statement for each message.
+	IF current_setting('idem_citus.joined', true) IS DISTINCT FROM 'on' THEN
+		DELETE FROM idem.citus_commit;
+		PERFORM set_config('idem_citus.joined', 'on', true);
+	END IF;
+	RETURN NULL;
+END
+$$;
+COMMENT ON FUNCTION idem.citus_join() IS 'internal: has Citus commit this transaction in two phases';
+
+-- It reads only catalogs, since the extension runs it with the rights of whoever reads idem.metrics.
+CREATE OR REPLACE FUNCTION idem.citus_setup_missing() RETURNS boolean
+	LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	written_tables	CONSTANT integer := 6;		-- those of idem.setup_citus
+BEGIN
+	IF to_regclass('pg_catalog.pg_dist_node') IS NULL THEN
+		RETURN false;
+	ELSIF EXISTS (SELECT FROM pg_dist_local_group WHERE groupid > 0)
+		OR NOT EXISTS (SELECT FROM pg_dist_node WHERE groupid > 0)
+	THEN
+		RETURN false;
+	END IF;
+	RETURN NOT EXISTS (SELECT FROM pg_dist_partition WHERE logicalrelid = to_regclass('idem.citus_commit'))
+		OR written_tables > (
+			SELECT count(*) FROM pg_trigger
+			WHERE tgfoid = to_regprocedure('idem.citus_join()') AND tgenabled IN ('O', 'A'));
+END
+$$;
+COMMENT ON FUNCTION idem.citus_setup_missing()
+	IS 'internal: whether this is a coordinator with worker nodes, and needs idem.setup_citus()';
+
+-- idem.setup_citus() -> void
+--
+-- For the owner of idem, on the coordinator.  It adds only what is missing, and does nothing without Citus.  An install
+-- does not call it, because Citus then refuses a program's own PREPARE TRANSACTION.
+--
+-- Raises 55000 on a worker node.  Raises 55P03 rather than make an application the victim of a deadlock.
+CREATE OR REPLACE FUNCTION idem.setup_citus() RETURNS void
+	LANGUAGE plpgsql VOLATILE
+	SET search_path = pg_catalog, pg_temp SET client_min_messages = warning SET lock_timeout = '100ms'
+AS $$
+DECLARE
+	written_tables	CONSTANT regclass[] :=
+		'{idem.idempotency, idem.inbox, idem.outbox, idem.inbox_attempt, idem.dead_letter, idem.resolution}';
+	command			text;
+BEGIN
+	IF to_regclass('pg_catalog.pg_dist_partition') IS NULL THEN
+		RETURN;
+	ELSIF EXISTS (SELECT FROM pg_dist_local_group WHERE groupid > 0) THEN
+		RAISE EXCEPTION 'this is a Citus worker node'
+			USING ERRCODE = 'object_not_in_prerequisite_state', HINT = 'Call idem.setup_citus() on the coordinator.';
+	END IF;
+
+	CREATE TABLE IF NOT EXISTS idem.citus_commit ();
+	FOR command IN
+		-- A superuser may have made the table, but the trigger runs as the owner of idem.
+		SELECT format('ALTER TABLE idem.citus_commit OWNER TO %s', proowner::regrole)
+		FROM pg_proc
+		WHERE oid = 'idem.citus_join()'::regprocedure
+			AND NOT has_table_privilege(proowner, 'idem.citus_commit', 'DELETE')
+		UNION ALL
+		-- A backup role has to dump it.
+		SELECT format('GRANT %s ON %s TO %s', privilege, object, role)
+		FROM idem.rights_due() WHERE object = 'TABLE idem.citus_commit'
+	LOOP
+		EXECUTE command;
+	END LOOP;
+	IF NOT EXISTS (SELECT FROM pg_dist_partition WHERE logicalrelid = to_regclass('idem.citus_commit')) THEN
+		PERFORM citus_add_local_table_to_metadata(to_regclass('idem.citus_commit'));
+	END IF;
+
+	FOR command IN
+		SELECT CASE WHEN t.oid IS NULL
+			THEN format('CREATE TRIGGER idem_citus_join BEFORE INSERT OR UPDATE OR DELETE ON %s '
+				'EXECUTE FUNCTION idem.citus_join()', written)
+			ELSE format('ALTER TABLE %s ENABLE TRIGGER %I', written, t.tgname) END
+		FROM unnest(written_tables) AS written
+			LEFT JOIN pg_trigger AS t ON t.tgrelid = written AND t.tgfoid = 'idem.citus_join()'::regprocedure
+		WHERE t.oid IS NULL OR t.tgenabled NOT IN ('O', 'A')
+	LOOP
+		EXECUTE command;
+	END LOOP;
+END
+$$;
+COMMENT ON FUNCTION idem.setup_citus() IS 'makes the writes of idem commit atomically with those on Citus worker nodes';
+$idem_file$;
+
 -- sql/parts/70_status.sql
 EXECUTE $idem_file$
 --
@@ -4342,6 +4448,8 @@ DECLARE
 		FROM idem.relay_figures() AS f JOIN (VALUES
 			('idem_outbox_in_flight_bytes', NULL, 'gauge', 'bytes of the events that were sent to Kafka and are not marked as published yet, with the memory that the relay needs for them'),
 			('idem_outbox_all_held', NULL, 'gauge', '1 while all waiting events are behind a parked event of their key, and among the newest 10,000 of the outbox'),
+			('idem_citus_setup_missing', NULL, 'gauge',
+				'1 while Citus has worker nodes and idem.setup_citus() has to be called; absent without Citus'),
 			('idem_relay_program_failures_total', NULL, 'counter', 'Kafka programs that crashed, were killed, hung or could not be started'),
 			('idem_relay_failures_total', 'class', 'counter', 'delivery reports with an error, by class of error; these events are sent again'),
 			('idem_publish_seconds_bucket', 'le', 'histogram', 'events by the seconds from created_at until Kafka acknowledged them; an event with an old created_at counts as slow'),
@@ -4727,7 +4835,7 @@ AS $$
 	SELECT p.oid
 	FROM pg_proc AS p
 		JOIN pg_namespace AS n ON n.nspname = 'idem' AND n.nspowner = p.proowner
-	WHERE (p.pronamespace = n.oid AND p.proname = ANY ('{advance_sequences,all_held,arg_hint,as_duration,as_unknown,bare_key,barrier,barrier_clock,barrier_lock_class,built_in_rights,cancel_call,canonical_list,canonical_part,canonical_utf8,canonical_value,change_events,change_letters,check_event,check_event_headers,check_hash,check_lease,check_message,check_name,check_value,claim_args,claim_gives_up,claim_outcome,claim_to_schedule,claim_won,clock,commit_durably,copy_reason,count_all_quotes,count_arg,count_quotes,daily_sweep,defer_call,drop_outdated_letter,durable,duration,duration_in,ended_tries,event_changed,extra_rights,fast_complete,fast_start,find_missed_events,foreign_objects,grant_rights,has_foreign_events,has_inherited_calls,has_old_rows,has_standby,hash_hmac,hash_key_add,hash_key_import,hash_key_retire,header_pairs,headers_ok,hmac_sha256,hold_message,http_headers,id_from,id_read,id_text,idem_discard_text,idem_requeue_text,idem_resend_text,idem_retry_text,idem_try_insert_many_text,in_hours,inbox_apply_many_text,inbox_discard_text,inbox_forgot,inbox_has,inbox_id,inbox_insert,inbox_requeue_text,inbox_slot,interval_arg,is_blank,is_jcs,is_mine,is_no_value,is_odd,is_ordinary,is_own_row,is_stored,is_topic,is_uri_reference,is_uuid,is_waiting,json_children,jsonb_bytes,kafka_topic_valid,keep_rows,keeps_snapshot,kept_leaves,last_position,last_recovery,last_report,last_seq,leaf_day,leave_to_recovery,letter_cause,limit_bytes,limit_size,limits_in,lock_key,lock_last_letter,lock_open_letter,lock_schedule,log_position,logged_position,look_for_copy,mark_for_tests,mark_letter_applied,mask_json,mask_message,may_call,may_resume,maybe_applied,nearest_double,needs_quotes,next_attempt,note_answer,note_change,note_pause,note_sweep,numeric_word,objects,origin,outbox_emit_text,outbox_next_seq,outbox_parked,outbox_slot,outbox_slots,outbox_valid,outbox_waiting,owner_complete,parked_deleted,payload_size,plain_version,pointer_hits,pointer_token,pointers_into,problem,put_newest_first,random_bytes,read_limits,read_pointers,readable,record_answer,record_claim,record_complete,record_for_update,record_insert_unseen,record_key,record_lock,record_lock_new,record_owned,record_read,record_renew,record_to_settle,record_update,record_valid,records_to_retry,refuse_arg,refuse_attempt,refuse_depth,refuse_read_only,refuse_snapshot,refuse_state,refuse_unwritten,relay_accepts,relay_barrier,relay_begin_topic,relay_figures,relay_flush,relay_lock,relay_look,relay_mismatch,relay_pid,relay_poll,relay_protocol,relay_start,relay_state,relay_stopped,relay_sweep_due,relay_table_rights,relay_tell,relay_window,release_next_letter,remove_waiting_call,repeated_names_size,request_hash,require,require_arg,require_operation,require_tests,reread_events,response_args,retry_calls,retry_seconds,revoke_extra_rights,rights_due,rights_held,rights_of,routines,scientific,setting,setting_definitions,setting_value,settle_by_copy,sha1,shrink_indexes,spellings,status_arg,store_hash_key,sweep_batch,sweep_due_since,sweep_inbox,sweep_notes,sweep_part,sweep_records,sweep_truncate,take_letter,take_letter_after,take_once_key,take_possession,test_end_lease,test_events,test_reset,topic_changed,trim_key,uninstall,unquote,unsent_topics,utc_day,utf16_order,uuid7,uuid7_day,valid_inbox_id,waiting_from,warn_if_old,with_last_failure,with_lease}'))
+	WHERE (p.pronamespace = n.oid AND p.proname = ANY ('{advance_sequences,all_held,arg_hint,as_duration,as_unknown,bare_key,barrier,barrier_clock,barrier_lock_class,built_in_rights,cancel_call,canonical_list,canonical_part,canonical_utf8,canonical_value,change_events,change_letters,check_event,check_event_headers,check_hash,check_lease,check_message,check_name,check_value,citus_join,citus_setup_missing,claim_args,claim_gives_up,claim_outcome,claim_to_schedule,claim_won,clock,commit_durably,copy_reason,count_all_quotes,count_arg,count_quotes,daily_sweep,defer_call,drop_outdated_letter,durable,duration,duration_in,ended_tries,event_changed,extra_rights,fast_complete,fast_start,find_missed_events,foreign_objects,grant_rights,has_foreign_events,has_inherited_calls,has_old_rows,has_standby,hash_hmac,hash_key_add,hash_key_import,hash_key_retire,header_pairs,headers_ok,hmac_sha256,hold_message,http_headers,id_from,id_read,id_text,idem_discard_text,idem_requeue_text,idem_resend_text,idem_retry_text,idem_try_insert_many_text,in_hours,inbox_apply_many_text,inbox_discard_text,inbox_forgot,inbox_has,inbox_id,inbox_insert,inbox_requeue_text,inbox_slot,interval_arg,is_blank,is_jcs,is_mine,is_no_value,is_odd,is_ordinary,is_own_row,is_stored,is_topic,is_uri_reference,is_uuid,is_waiting,json_children,jsonb_bytes,kafka_topic_valid,keep_rows,keeps_snapshot,kept_leaves,last_position,last_recovery,last_report,last_seq,leaf_day,leave_to_recovery,letter_cause,limit_bytes,limit_size,limits_in,lock_key,lock_last_letter,lock_open_letter,lock_schedule,log_position,logged_position,look_for_copy,mark_for_tests,mark_letter_applied,mask_json,mask_message,may_call,may_resume,maybe_applied,nearest_double,needs_quotes,next_attempt,note_answer,note_change,note_pause,note_sweep,numeric_word,objects,origin,outbox_emit_text,outbox_next_seq,outbox_parked,outbox_slot,outbox_slots,outbox_valid,outbox_waiting,owner_complete,parked_deleted,payload_size,plain_version,pointer_hits,pointer_token,pointers_into,problem,put_newest_first,random_bytes,read_limits,read_pointers,readable,record_answer,record_claim,record_complete,record_for_update,record_insert_unseen,record_key,record_lock,record_lock_new,record_owned,record_read,record_renew,record_to_settle,record_update,record_valid,records_to_retry,refuse_arg,refuse_attempt,refuse_depth,refuse_read_only,refuse_snapshot,refuse_state,refuse_unwritten,relay_accepts,relay_barrier,relay_begin_topic,relay_figures,relay_flush,relay_lock,relay_look,relay_mismatch,relay_pid,relay_poll,relay_protocol,relay_start,relay_state,relay_stopped,relay_sweep_due,relay_table_rights,relay_tell,relay_window,release_next_letter,remove_waiting_call,repeated_names_size,request_hash,require,require_arg,require_operation,require_tests,reread_events,response_args,retry_calls,retry_seconds,revoke_extra_rights,rights_due,rights_held,rights_of,routines,scientific,setting,setting_definitions,setting_value,settle_by_copy,setup_citus,sha1,shrink_indexes,spellings,status_arg,store_hash_key,sweep_batch,sweep_due_since,sweep_inbox,sweep_notes,sweep_part,sweep_records,sweep_truncate,take_letter,take_letter_after,take_once_key,take_possession,test_end_lease,test_events,test_reset,topic_changed,trim_key,uninstall,unquote,unsent_topics,utc_day,utf16_order,uuid7,uuid7_day,valid_inbox_id,waiting_from,warn_if_old,with_last_failure,with_lease}'))
 		OR (p.pronamespace = '"public"'::regnamespace AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}'))
 $$;
 COMMENT ON FUNCTION idem.routines() IS 'internal: the functions and procedures of idem';
@@ -9138,7 +9246,10 @@ BEGIN ATOMIC
 	FROM jsonb_array_elements((idem.last_report()).report -> 'figures') AS f
 	UNION ALL
 	SELECT 'idem_outbox_all_held', NULL, CASE WHEN (r.report -> 'held_keys')::bigint > 0 THEN idem.all_held()::integer ELSE 0 END
-	FROM idem.last_report() AS r;
+	FROM idem.last_report() AS r
+	UNION ALL
+	SELECT 'idem_citus_setup_missing', NULL, idem.citus_setup_missing()::integer
+	FROM pg_extension WHERE extname = 'citus';
 END;
 
 CREATE OR REPLACE FUNCTION idem.relay_stopped(OUT topic text, OUT cause text,
@@ -9717,7 +9828,7 @@ AS $$
 		AND member.deptype = 'n'
 		AND CASE member.classid::regclass
 			WHEN 'pg_proc'::regclass THEN member.objid NOT IN (SELECT idem.routines())
-			ELSE coalesce(object.name, '') <> ALL ('{attempt,attempt_intact,barrier_seq,claim_terms,dead_letter,granted_kinds,hash_key,hash_keys,id,idem_claim,idem_http,idempotency,inbox,inbox_attempt,inbox_forgotten,inbox_swept,installation,last_sweep,metrics,open_letters,outbox,outbox_once,outbox_seq,paused,record_id,record_limits,relay_missed,relay_note,relay_report,relay_status,resolution,selection_step,settings,stopped_topics,topic,unresolved,wanted_view}')
+			ELSE coalesce(object.name, '') <> ALL ('{attempt,attempt_intact,barrier_seq,citus_commit,claim_terms,dead_letter,granted_kinds,hash_key,hash_keys,id,idem_claim,idem_http,idempotency,inbox,inbox_attempt,inbox_forgotten,inbox_swept,installation,last_sweep,metrics,open_letters,outbox,outbox_once,outbox_seq,paused,record_id,record_limits,relay_missed,relay_note,relay_report,relay_status,resolution,selection_step,settings,stopped_topics,topic,unresolved,wanted_view}')
 		END
 		-- A partition, a column's sequence and statistics go with their table.
 		AND NOT EXISTS (
@@ -9737,9 +9848,12 @@ CREATE OR REPLACE FUNCTION idem.uninstall() RETURNS void
 AS $$
 DECLARE
 	routines	CONSTANT oid[] := ARRAY(SELECT idem.routines());
-	strangers	CONSTANT text := (SELECT string_agg(object, ', ' ORDER BY object) FROM idem.foreign_objects() AS object);
+	strangers	text;
 	dependents	text;
 BEGIN
+	-- First, since its shard would count as a stranger.
+	DROP TABLE IF EXISTS idem.citus_commit;
+	strangers := (SELECT string_agg(object, ', ' ORDER BY object) FROM idem.foreign_objects() AS object);
 	IF strangers IS NOT NULL THEN
 		RAISE EXCEPTION 'cannot drop idem because its schema has other objects'
 			USING ERRCODE = 'dependent_objects_still_exist',
@@ -10455,6 +10569,11 @@ END
 $$;
 $idem_file$;
 
+	IF idem.citus_setup_missing() THEN
+		RAISE WARNING 'writes of idem do not commit atomically with those on Citus worker nodes'
+			USING HINT = 'As the owner of idem, run: SELECT idem.setup_citus();';
+	END IF;
+	PERFORM set_config('citus.enable_ddl_propagation', callers_citus, true) WHERE callers_citus IS NOT NULL;
 	PERFORM set_config('standard_conforming_strings', callers_strings, true), set_config('client_min_messages', callers_level, true),
 		set_config('lock_timeout', callers_timeout, true), set_config('search_path', callers_path, true);
 EXCEPTION WHEN lock_not_available THEN

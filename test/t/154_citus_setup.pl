@@ -1,0 +1,95 @@
+# idem.setup_citus without Citus, and with a mock of its catalogs: the metric, the guards, and that each write reaches
+# the table that forces two-phase commit.  085_citus has the real one.
+
+use strict;
+use warnings FATAL => 'all';
+
+use Test::More;
+
+use Idem::Citus qw(writes prepare_write);
+use Idem::Cluster;
+use Idem::Readme;
+
+# The extension knows Citus's library by that setting.
+my $node = Idem::Cluster->start_new('main', preload => 0, conf => "citus.version = mock\ntrack_functions = all\n");
+my $as_owner = $node->{plain} ? 'SET ROLE idem_owner;' : '';
+my $set_up = $as_owner . (blocks('Set up the coordinator', 'sql'))[0];
+my $triggers = q{SELECT count(*) FROM pg_trigger WHERE tgfoid = 'idem.citus_join'::regproc};
+my $emit = q{SELECT FROM outbox_emit('t', 'k', 'e', '{}')};
+
+sub is_missing
+{
+	return $node->value(q{SET ROLE pg_monitor; SELECT value FROM idem.metrics WHERE name = 'idem_citus_setup_missing'});
+}
+
+sub warnings { return $node->try($as_owner . ($node->{plain} ? $node->plain_sql : $emit))->{error} }
+
+$node->value($set_up);
+is($node->value("SELECT ($triggers), to_regclass('idem.citus_commit')"), '0|', 'without Citus, it adds nothing');
+is(is_missing(), '', 'and there is no metric');
+
+$node->value(<<'END');
+SET allow_system_table_mods = on;
+CREATE EXTENSION tcn;
+UPDATE pg_extension SET extname = 'citus' WHERE extname = 'tcn';
+CREATE TABLE pg_catalog.pg_dist_local_group AS SELECT 0 AS groupid;
+CREATE TABLE pg_catalog.pg_dist_node AS SELECT 0 AS groupid;
+CREATE TABLE pg_catalog.pg_dist_partition (logicalrelid regclass PRIMARY KEY);
+GRANT SELECT ON pg_dist_local_group, pg_dist_node, pg_dist_partition TO PUBLIC;
+CREATE FUNCTION pg_catalog.citus_add_local_table_to_metadata(regclass) RETURNS void
+	LANGUAGE SQL SECURITY DEFINER AS 'INSERT INTO pg_dist_partition VALUES ($1)';
+END
+is(is_missing(), 0, 'a single node needs no setup');
+$node->value('INSERT INTO pg_dist_node VALUES (1)');
+is(is_missing(), 1, 'with a worker node, the metric asks for it');
+like($node->value(blocks('What to alert on', 'sql')), qr/^idem_citus_setup_missing\|1$/m, 'as does the alert query');
+is($node->try('SELECT idem_health()')->{sqlstate}, '', 'but not idem_health');
+my ($remedy) = warnings() =~ /do not commit atomically.*?HINT: .*? run: (\N*)/s or die 'there is no warning';
+
+my $session = $node->session;
+$session->query("BEGIN; $emit");
+is($node->try($set_up)->{sqlstate}, '55P03', 'it gives way to an open transaction');
+$session->query('ROLLBACK');
+$node->value($as_owner . $remedy);
+is(is_missing(), 0, "the warning's hint sets it up");
+is(warnings(), '', 'and ends the warning');
+
+foreach my $damage ('DELETE FROM pg_dist_partition', 'DROP TRIGGER idem_citus_join ON idem.dead_letter',
+	'ALTER TABLE idem.inbox DISABLE TRIGGER idem_citus_join')
+{
+	$node->value($damage);
+	is(is_missing(), 1, "noticed: $damage");
+	$node->value($set_up);
+	is(is_missing() . ' ' . $node->value($triggers), '0 6', 'and repaired by another call');
+}
+
+my $has_joined = q{SELECT count(*) FROM pg_locks
+	WHERE pid = pg_backend_pid() AND relation = 'idem.citus_commit'::regclass AND mode = 'RowExclusiveLock'};
+foreach my $calls (writes())
+{
+	my $write = prepare_write($session, $calls);
+
+	$session->query("BEGIN; $write");
+	is($session->query($has_joined), 1, $write);
+	$session->query('ROLLBACK');
+}
+$session->quit;
+
+if ($node->{plain})
+{
+	is($node->value("$as_owner SELECT FROM idem.uninstall(); SELECT to_regnamespace('idem') IS NULL"), 't', 'uninstall');
+}
+else
+{
+	my $checks = q{SELECT count(*) FROM pg_stat_xact_user_functions WHERE funcname = 'outbox_valid'};
+	my $namesake = 'CREATE OR REPLACE TRIGGER idem_citus_join BEFORE INSERT ON idem.%s EXECUTE FUNCTION citus_join()';
+
+	is($node->safe_psql('postgres', "BEGIN; $emit; $checks"), 0, 'an event is still written directly');
+	$node->value(q{CREATE FUNCTION citus_join() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'fired'; END $$});
+	is($node->try(sprintf $namesake, 'outbox')->{sqlstate}, '0A000', "a user's trigger with the same names is refused");
+	$node->alter(sprintf $namesake, $_) foreach qw(outbox idempotency);
+	like($node->try($emit)->{error}, qr/fired/, 'if it is forced on the outbox, it fires');
+	is($node->try(q{SELECT idem_try_insert('p', 'k', sha256(''))})->{sqlstate}, '55000', 'and it stops claims');
+}
+
+done_testing();
