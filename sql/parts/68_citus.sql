@@ -48,14 +48,16 @@ COMMENT ON FUNCTION idem.citus_setup_missing()
 -- For the owner of idem, on the coordinator.  It adds only what is missing, and does nothing without Citus.  An install
 -- does not call it, because Citus then refuses a program's own PREPARE TRANSACTION.
 --
--- Raises 55000 on a worker node.  Raises 55P03 rather than make an application the victim of a deadlock.
+-- Raises 55000 on a worker node.  It locks the tables against writes, and raises 55P03 if it has to wait for long.  Even
+-- so, Citus may cancel an application's transaction with 40P01.
 CREATE OR REPLACE FUNCTION idem.setup_citus() RETURNS void
 	LANGUAGE plpgsql VOLATILE
 	SET search_path = pg_catalog, pg_temp SET client_min_messages = warning SET lock_timeout = '100ms'
 AS $$
 DECLARE
+	-- in the order in which most transactions write them
 	written_tables	CONSTANT regclass[] :=
-		'{idem.idempotency, idem.inbox, idem.outbox, idem.inbox_attempt, idem.dead_letter, idem.resolution}';
+		'{idem.inbox_attempt, idem.dead_letter, idem.inbox, idem.idempotency, idem.outbox, idem.resolution}';
 	command			text;
 BEGIN
 	IF to_regclass('pg_catalog.pg_dist_partition') IS NULL THEN
@@ -91,6 +93,7 @@ BEGIN
 		FROM unnest(written_tables) AS written
 			LEFT JOIN pg_trigger AS t ON t.tgrelid = written AND t.tgfoid = 'idem.citus_join()'::regprocedure
 		WHERE t.oid IS NULL OR t.tgenabled NOT IN ('O', 'A')
+		ORDER BY array_position(written_tables, written)
 	LOOP
 		EXECUTE command;
 	END LOOP;

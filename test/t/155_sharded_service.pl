@@ -203,5 +203,16 @@ for my $case (
 	is($west->value($records) =~ tr/\n/ /r, $moved, "$tenant moves alone");
 }
 
-$_->quit for $router, values %operator;
+# An attempt whose lease is over may still try to store its result.
+my $late = $east->session;
+my $attempt = $late->query(q{SELECT attempt FROM idem_try_insert('late:7', 'k', sha256(''), lease => '1 us')});
+choose('late', $by_prefix);
+step($_, $east) for 1 .. 4;
+$late->send("SELECT idem_complete('late:7', 'k', $attempt, 201, '{}'::jsonb)");
+$east->wait_blocked($late, 'a late completion waits for the move');
+step(5, $west);
+step(6, $east);
+is($late->answer->{sqlstate}, 'ID001', 'and then fails, so that only the new shard completes its record');
+
+$_->quit for $late, $router, values %operator;
 done_testing();
