@@ -182,7 +182,8 @@ sub check_crash
 
 	value('DELETE FROM orders');
 	$locker->query('SELECT pg_advisory_lock(1)');
-	value(q{SELECT outbox_emit('orders', 'k', 'e', '{}'), idem_schedule('p', 'sms', 'sms', namespace => 'citus')});
+	value(q{SELECT outbox_emit('orders', 'k', 'e', '{}')});
+	value(q{SELECT idem_schedule('p', 'sms', 'sms', namespace => 'citus')});
 	wait_until('both wait', sub { return $locker->query('SELECT count(*) FROM pg_locks WHERE NOT granted') == 2 });
 	$worker->stop('immediate');
 	$locker->quit;

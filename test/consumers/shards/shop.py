@@ -108,7 +108,8 @@ def payment(shard):
 
     return idem.Call(
         idem.Database(partial(psycopg.connect, SHARDS[shard])), 'payment', namespace='shop',
-        timeout=timedelta(minutes=30), dedup_window=timedelta(days=1), send=send, unknown=lambda db, resource_id: None,
+        timeout=timedelta(minutes=30), dedup_window=timedelta(days=1), backoff=timedelta(milliseconds=1),
+        send=send, unknown=lambda db, resource_id: None,
         prepare=lambda db, attempt: db.execute('SELECT enter_tenant(%s)', [payer(attempt)]),
         respond=lambda attempt, result: idem.Response.json(201, {}),
         settle=lambda db, attempt, result: sell(db, payer(attempt), attempt.key))

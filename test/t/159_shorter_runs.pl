@@ -1,0 +1,62 @@
+# Which released test files CI leaves out, and which runs keep their clusters on a tmpfs.
+
+use strict;
+use warnings FATAL => 'all';
+
+use Cwd qw(abs_path);
+use File::Basename qw(basename dirname);
+use File::Path qw(make_path);
+use PostgreSQL::Test::Utils;
+use Test::More;
+
+my $tests = 'clients/python/tests';
+my %tree = (
+	(map { ("test/t/${_}_package.pl" => '\d{3,} passed') } qw(081_python 102_java 103_node)),
+	(map { ("$_/empty" => '') } qw(clients/java/src/test clients/node/test)),
+	"$tests/conftest.py" => '',
+	"$tests/deep.py" => '',
+	"$tests/support.py" => 'import deep',
+	"$tests/test_alone.py" => '',
+	"$tests/test_manual.py" => q{open('docs/page.md')},
+	"$tests/test_supported.py" => 'import support');
+
+# The released tests that stay when these files have changed since.
+sub staying
+{
+	my @changed = @_;
+	my ($released, $today) = map { PostgreSQL::Test::Utils::tempdir() } 1, 2;
+
+	for my $path (keys %tree)
+	{
+		make_path(dirname "$_/$path") for $released, $today;
+		append_to_file("$_/$path", $tree{$path}) for $released, $today;
+	}
+	append_to_file("$today/$tests/$_.py", '# changed') for @changed;
+	system_or_bail('env', '--chdir', $released, abs_path('test/releases/leave-out'), $today);
+	return join ' ', map { basename($_, '.py') } glob "$released/$tests/test_*";
+}
+
+is(staying(), 'test_manual', 'a file that reads the manual always stays');
+is(staying('test_alone'), 'test_alone test_manual', 'so does one that has changed');
+is(staying('deep'), 'test_manual test_supported', 'or whose support code has, however indirectly');
+is(staying('conftest'), 'test_alone test_manual test_supported', 'and all use what the framework loads');
+
+sub place_of
+{
+	my ($setup, @parts) = @_;
+
+	return (run_command([ 'bash', '-c', <<"END" ]))[0];
+. test/lib.sh && . test/harness/parts.sh && . test/harness/memory.sh
+JOBS=1 IDEM_KEEP=
+$setup
+if fits_in_memory @parts; then echo memory; else echo disk; fi
+END
+}
+
+my $with_room = 'tmpfs_has_room() { true; }';
+is(place_of($with_room, qw(regress lint)), 'memory', "CI's parts use a tmpfs");
+is(place_of('JOBS=1000000', 'regress'), 'disk', 'unless it has no room');
+is(place_of("$with_room; IDEM_KEEP=1", 'regress'), 'disk', 'or the clusters are to be kept');
+is(place_of($with_room, qw(regress long:storm)), 'disk', 'or the run has a long part');
+
+done_testing();
