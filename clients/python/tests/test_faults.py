@@ -147,3 +147,14 @@ class Budget(Case):
         for _ in range(60):
             payment().reconcile(lambda attempt: asked.append(attempt.key), budget=timedelta(0))
         self.assertEqual((len(asked), set(asked)), (60, set('abc')))
+
+
+class ReadOnlyServer(Case):
+    def test_error_is_unavailable_and_still_that_of_psycopg(self):
+        database = idem.Database(partial(psycopg.connect, options='-c default_transaction_read_only=on'))
+        with self.assertRaisesRegex(idem.Unavailable, 'read-only transaction') as raised:
+            idem.once(database, 'order', 1, 'k', None, nothing)
+        error = raised.exception
+        self.assertIsInstance(error, psycopg.errors.ReadOnlySqlTransaction)
+        self.assertEqual((error.sqlstate, error.diag.sqlstate), ('25006', '25006'))
+        self.assertIs(psycopg.errors.lookup('25006'), psycopg.errors.ReadOnlySqlTransaction)

@@ -39,10 +39,11 @@ NOT_INSTALLED = (
 Unavailable = psycopg.OperationalError
 """The database could not complete the transaction just now, or its commit is in doubt.
 
-The causes include an outage and a deadlock.  Answer the request with a 503: a retry with the same key is safe.
+The causes include an outage, a deadlock and a read-only server.  Answer the request with a 503: a retry with the same
+key is safe.
 
 This is another name of `psycopg.OperationalError`, and is raised with every driver and ORM.  A handler for it also gets
-that error from your own code.
+that error from your own code.  With plain psycopg, a read-only server's error is a `ReadOnlySqlTransaction` as well.
 """
 
 
@@ -80,6 +81,10 @@ class CommitRefused(Misuse, psycopg.ProgrammingError):
 
     def __init__(self) -> None:
         super().__init__('a callback must not commit: idem does that when it has returned')
+
+
+class ReadOnlySqlTransaction(psycopg.errors.ReadOnlySqlTransaction, Unavailable):
+    """psycopg's own class is an InternalError, which a handler for Unavailable would miss."""
 
 
 def causes(error: BaseException) -> Iterator[BaseException]:

@@ -5,7 +5,9 @@ from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, nullcontext
 from typing import Any, ClassVar, Generic, TypeVar
 
-from idem._common.faults import Misuse, Unavailable, is_stale, needs_new_connection
+import psycopg
+
+from idem._common.faults import Misuse, ReadOnlySqlTransaction, Unavailable, is_stale, needs_new_connection
 from idem._common.redaction import ErrorHook, safe_to_log
 from idem._common.runtime import ASYNCIO, BLOCKING, Runtime
 from idem._transactions import drivers
@@ -134,4 +136,6 @@ async def borrow(database: BaseDatabase[Any], may_join_test: bool = False) -> As
                 await borrowed.discard()
             if is_stale(error):
                 raise safe_to_log(Unavailable('a prepared statement was out of date: try again')) from error
+            if type(error) is psycopg.errors.ReadOnlySqlTransaction:
+                error.__class__ = ReadOnlySqlTransaction  # a copy would lose its diag
             raise
