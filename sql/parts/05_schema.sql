@@ -94,6 +94,14 @@ END IF; END $$;
 --	55P03	a lock was not free within lock_timeout
 --
 
+-- A SET clause of the caller restores only the setting that it names, so this one lasts until the commit.
+CREATE OR REPLACE FUNCTION idem.durable() RETURNS text
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE
+	RETURN CASE current_setting('synchronous_commit')
+		WHEN 'off' THEN set_config('synchronous_commit', 'local', true)
+	END;
+COMMENT ON FUNCTION idem.durable() IS 'internal: has the commit of this transaction flushed to disk';
+
 -- Checks an argument of a function in SQL: raises 22004 if valid is NULL, and 22023 if it is false.
 CREATE OR REPLACE FUNCTION idem.require(argument text, valid boolean, hint text) RETURNS void
 	LANGUAGE plpgsql VOLATILE PARALLEL SAFE SET search_path = pg_catalog, pg_temp

@@ -13,6 +13,7 @@ CREATE OR REPLACE FUNCTION @extschema@.idem_erase(principal_id idem.id, reason t
 	SET enable_seqscan = off SET jit = off
 BEGIN ATOMIC
 	SELECT idem.require('principal_id', principal_id::text <> '', 'Give the principal whose data is to be erased.');
+	SELECT idem.durable() WHERE dry_run IS NOT TRUE;
 	WITH completed AS (
 		SELECT count(*) AS records FROM idem.idempotency AS r
 		WHERE r.principal_id = ANY (idem.spellings(idem_erase.principal_id::text)) AND r.state = 'COMPLETED'

@@ -146,6 +146,7 @@ BEGIN
 		RETURN 'too_late';
 	END IF;
 	DELETE FROM idem.idempotency AS i WHERE i.principal_id = stored.principal_id AND i.idempotency_key = stored.idempotency_key;
+	PERFORM idem.durable();
 	RETURN 'cancelled';
 END
 $$;

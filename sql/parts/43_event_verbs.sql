@@ -124,6 +124,7 @@ BEGIN
 			USING ERRCODE = 'invalid_parameter_value', COLUMN = 'expected', HINT = 'Their number has changed during this call. Nothing was discarded.';
 	END IF;
 	PERFORM idem.warn_if_old(oldest);
+	PERFORM idem.durable();
 	INSERT INTO idem.resolution (verdict, evidence, reason, resolved_by, resolved_at)
 	VALUES (verdict, jsonb_strip_nulls(jsonb_build_object('events', events, 'event_id', event_id, 'topic', topic, 'key', key,
 		'since', since, 'until', until, 'discarded', ids)), reason, session_user, clock_timestamp());

@@ -268,9 +268,7 @@ BEGIN
 	WHERE l.consumer = consumer AND l.event_id = id AND l.state = 'applied' AND idem.is_own_row(l.xmin);
 
 	-- The offset is committed on the word of this.
-	IF current_setting('synchronous_commit') = 'off' THEN
-		SET LOCAL synchronous_commit = local;
-	END IF;
+	PERFORM idem.durable();
 	-- Two instances wait for each other at the counter.
 	INSERT INTO idem.inbox_attempt AS a VALUES (consumer, id, 1, statement_timestamp() + interval '1 s')
 	ON CONFLICT ON CONSTRAINT inbox_attempt_pkey DO UPDATE

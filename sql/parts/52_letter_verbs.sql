@@ -99,6 +99,7 @@ BEGIN
 			USING DETAIL = 'The discard''s row in idem.resolution lists their ids as "was_requeued".',
 				HINT = 'To keep them, roll back and discard the others by id. If this has committed, see "Undo a discard" in docs/troubleshooting.md.';
 	END IF;
+	PERFORM idem.durable();
 	INSERT INTO idem.resolution (verdict, evidence, reason, resolved_by, resolved_at)
 	VALUES (verdict, jsonb_strip_nulls(jsonb_build_object(
 			'consumer', consumer, 'topic', topic, 'letters', changed, 'never_applied', evidence, 'was_requeued', was_requeued)),
@@ -189,6 +190,7 @@ BEGIN
 				HINT = 'If the consumer was at fault, roll back, repair it, and requeue the letter.';
 	END IF;
 	PERFORM idem.release_next_letter(consumer, letter.topic, letter.key, letter.created_at);
+	PERFORM idem.durable();
 	INSERT INTO idem.resolution (verdict, evidence, reason, resolved_by, resolved_at)
 	VALUES ('discarded', jsonb_build_object('consumer', consumer, 'letters', ARRAY[event_id], 'applied_by_hand', true),
 		reason, session_user, clock_timestamp());

@@ -145,9 +145,7 @@ BEGIN
 		idem.require('event_id', length(event_id) > 0, 'Give the same id as to inbox_apply_ordered.'),
 		idem.require('key', length(key) >= 0, 'A message without a key is never held.');
 	-- The offset is committed on the word of this.
-	IF current_setting('synchronous_commit') = 'off' THEN
-		SET LOCAL synchronous_commit = local;
-	END IF;
+	PERFORM idem.durable();
 
 	ahead := idem.lock_last_letter(consumer, topic, key);
 	PERFORM idem.drop_outdated_letter(consumer, id, topic, kafka_partition, kafka_offset);

@@ -26,14 +26,6 @@ CREATE OR REPLACE FUNCTION idem.clock() RETURNS timestamptz
 	RETURN clock_timestamp();
 COMMENT ON FUNCTION idem.clock() IS 'internal: the time, which tests can shift';
 
--- A SET clause of the caller restores only the setting that it names, so this one lasts until the commit.
-CREATE OR REPLACE FUNCTION idem.durable() RETURNS text
-	LANGUAGE SQL VOLATILE PARALLEL UNSAFE
-	RETURN CASE current_setting('synchronous_commit')
-		WHEN 'off' THEN set_config('synchronous_commit', 'local', true)
-	END;
-COMMENT ON FUNCTION idem.durable() IS 'internal: has the commit of this transaction flushed to disk';
-
 CREATE OR REPLACE FUNCTION idem.lock_key(class text, a text, b text) RETURNS bigint
 	LANGUAGE SQL STABLE PARALLEL SAFE
 	RETURN ('x' || encode(sha256(convert_to(ARRAY[class, a, b]::text, 'UTF8')), 'hex'))::bit(64)::bigint;

@@ -43,6 +43,7 @@ AS $$
 DECLARE
 	name	CONSTANT text COLLATE "C" := idem.check_name(key_id, 'key_id');
 BEGIN
+	PERFORM idem.durable();
 	DELETE FROM idem.hash_key AS k WHERE k.key_id = name;
 	IF NOT FOUND THEN
 		RAISE undefined_object

@@ -79,6 +79,7 @@ BEGIN
 				HINT = 'Check the name of the topic. '
 					'To pause all topics and give a reason, call idem_pause(reason => ''...'').';
 	END IF;
+	PERFORM idem.durable();
 	PERFORM idem.note_pause('paused', topic, reason);
 END
 $$;

@@ -29,6 +29,7 @@
 #include "common/idem_args.h"
 #include "common/idem_errors.h"
 #include "catalog/idem_relation.h"
+#include "failover/idem_failover.h"
 
 /*
  * As long as the hash at least, as RFC 2104 (section 3) asks; above 64 bytes
@@ -189,6 +190,7 @@ hash_key_retire(PG_FUNCTION_ARGS)
 	run(&plan, "DELETE FROM idem.hash_key WHERE key_id OPERATOR(pg_catalog.=) $1", key_id, false);
 	if (SPI_processed == 0)
 		no_such_key(key_id);
+	idem_commit_durably();
 	SPI_finish();
 	PG_RETURN_VOID();
 }

@@ -26,6 +26,7 @@
 #include "common/idem_args.h"
 #include "idem_note.h"
 #include "catalog/idem_relation.h"
+#include "failover/idem_failover.h"
 
 /* the last number that a sequence has given */
 #define LAST_SEQ		"(SELECT last_value - (NOT is_called)::integer FROM idem.outbox_seq)"
@@ -186,6 +187,7 @@ idem_pause(PG_FUNCTION_ARGS)
 				 errhint("Check the name of the topic: it can be paused only after an event was written to it. To pause all topics and give a reason, call idem_pause(reason => '...').")));
 	run_texts(ADD_PAUSE, 2, topic, reason, NULL);
 	note_pause("paused", topic, reason);
+	idem_commit_durably();
 	SPI_finish();
 	PG_RETURN_VOID();
 }

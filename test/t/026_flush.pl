@@ -98,6 +98,19 @@ is(flushed("SAVEPOINT s; SELECT inbox_apply('c', 3); RELEASE SAVEPOINT s"), 't',
 is(flushed("SELECT dead FROM inbox_fail('c', 't', 0, 1, 'bug', 'failed', 'k', max_attempts => 1)"), 't', 'a dead letter is flushed');
 is(flushed("SELECT inbox_hold('c', 't', 0, 2, 'held', 'k', '{}')"), 't', 'a held letter is flushed');
 
+# What was stopped, discarded or erased must not come back after a crash.
+$session->query(<<'END');
+SELECT idem_schedule('p', 'unscheduled', 'sms');
+SELECT idem_schedule('p', 'cancelled', 'sms');
+SELECT idem.hash_key_add('old');
+INSERT INTO idem.outbox (topic, parked_at) VALUES ('t', now());
+END
+is(flushed("SELECT $_"), 't', "$_ is flushed")
+  foreach q{idem_unschedule('p', 'unscheduled', 'sms')}, q{idem_cancel('p', 'cancelled', 'a test')},
+  q{idem_pause('t')}, q{idem_pause()}, q{idem_discard(topic => 't', reason => 'a test')},
+  q{inbox_discard('c', 'failed', reason => 'a test')}, q{inbox_mark_applied('c', 'held', 'a test')},
+  q{idem_erase('another')}, q{idem.hash_key_retire('old')};
+
 # Nothing that follows the call takes that back.
 $session->query(q{CREATE FUNCTION claim_without_waiting(key text) RETURNS text LANGUAGE plpgsql SET synchronous_commit = off
 	AS $$ BEGIN RETURN (SELECT outcome FROM idem_try_insert('p', key, sha256(''))); END $$});
