@@ -29,6 +29,9 @@ def dsn(ports: list[int]) -> str:
 class Stack:
     nodes = ('pg1', 'pg2')
     relays: tuple[str, ...] = ('relay',)
+    # The bulk writer's sessions, each with its synchronous_commit and the size of its batches.
+    # Local commits are visible before the standby has them: only the relay's wait keeps them from becoming phantoms.
+    writers = (('local', 150), ('on', 1000))
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -43,7 +46,6 @@ class Stack:
 
     def start(self) -> None:
         self.start_kafka()
-        self.start_etcd()
         self.start_database()
         self.start_idem()
         self.create_topics()
@@ -86,6 +88,7 @@ class Stack:
                  f'--initial-advertise-peer-urls={peers}', f'--initial-cluster=default={peers}')
 
     def start_database(self) -> None:
+        self.start_etcd()
         subprocess.run(['initdb', '-D', self.folder / 'pg1', '-A', 'trust', '-N', '-E', 'UTF8'], check=True)
         self.start_node('pg1')
         wait_until('there is a primary', lambda: self.query('SELECT 1'), psycopg.OperationalError)
@@ -121,6 +124,9 @@ class Stack:
         with psycopg.connect(dsn([self.ports[node.name]]) if node else self.dsn) as db:
             return db.execute(sql).fetchall()[0][0]
 
+    def wait_for_database(self) -> None:
+        self.wait_for_pair()
+
     def wait_for_pair(self) -> tuple[Node, Node]:
         """Returns primary and standby, once Patroni would promote the standby."""
         def pair() -> tuple[Node, Node] | None:
@@ -138,7 +144,7 @@ class Stack:
         self.applications = []
         for name in (*servers, 'sweeper', 'consumer', 'customers', 'writer'):
             config = {'name': name, 'port': servers.get(name), 'brokers': self.bootstrap['consumer'],
-                      'dsn': self.dsn_of(name),
+                      'dsn': self.dsn_of(name), 'writers': self.writers,
                       **{other: self.network.link(servers[other], name, other) for other in calls.get(name, ())}}
             self.applications.append(self.add(
                 name, 'env', f'PYTHONPATH={HERE.parents[1]}/clients/python', sys.executable,

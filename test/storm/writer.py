@@ -31,6 +31,5 @@ def write(synchronous_commit: str, size: int) -> None:
             pause(0.3)
 
 
-# Local commits are visible before the standby has them: only the relay's wait keeps them from becoming phantoms.
-spawn(write, 'local', 150)
-spawn(write, 'on', 1000)
+for session in CONFIG['writers']:
+    spawn(write, *session)
