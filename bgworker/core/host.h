@@ -105,6 +105,9 @@ extern bool relay_outbox_read(struct RelayReading *reading);
 /* Returns how many rows are gone or changed.  May reorder the marks. */
 extern int	relay_outbox_mark(RelayWorker *w, int leaf, RelayMark *marks, int n);
 
+/* Like relay_outbox_end, and returns the time by the database's clock, with which idem.relay_status compares it. */
+extern int64_t relay_outbox_end_marks(void);
+
 /* Marks commit asynchronously.  They are flushed before a crash could repeat more than a window. */
 extern void relay_outbox_marked(RelayWorker *w, int n);
 extern void relay_outbox_limit_repeats(RelayWorker *w, int in_flight);

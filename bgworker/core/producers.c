@@ -16,6 +16,9 @@
  */
 #define NO_CLIENT_USEC	INT64_C(10000000)
 
+/* least time between two warnings about offsets, since some brokers return no true ones */
+#define OFFSET_WARNING_USEC	(60 * RELAY_SECOND)
+
 /*
  * the errors of refused rows, until they are written into the table; the index is that of the
  * row's entry in RelayRules
@@ -69,6 +72,38 @@ relay_producers_send(RelayWorker *w, RelayProducer producer, const RelayRecord *
 
 /* ---- reports, errors and answers ---- */
 
+/*
+ * Counts a report whose offset is not above that of a row which the stream sent earlier to the partition.  The rules
+ * then remember the new offset, so each loss counts once.  Rows of the probe prove nothing, since they race with those
+ * of the stream.
+ */
+static void
+check_offset(RelayWorker *w, const RelayKafkaEvent *event, int64_t now)
+{
+	static int64_t quiet_until = 0;
+	const RelayEntry *entry = &w->rules.entry[event->ticket & UINT32_MAX];
+	const RelayPartition *known;
+
+	if (event->producer != w->stream || event->offset < 0 || entry->state != RELAY_ENTRY_IN_FLIGHT)
+		return;
+	known = &w->rules.partition[entry->place];
+	if (known->confirmed == 0 || known->number != event->partition || event->offset > known->last_offset)
+		return;
+	if (known->confirmed == w->rules.generation && (int32_t) (entry->number - known->last_number) < 0)
+		return;					/* a late report of an earlier row */
+
+	w->figures.offset_regressions++;
+	if (now < quiet_until)
+		return;
+	quiet_until = now + OFFSET_WARNING_USEC;
+	relay_host_log(RELAY_WARNING,
+				   relay_format("the offsets of topic \"%s\", partition %d, went back from %" PRId64 " to %" PRId64,
+								w->rules.topic[entry->row.topic].name, event->partition,
+								known->last_offset, event->offset),
+				   "Kafka has lost records, or the topic is new. Further cases within a minute are only counted.",
+				   "See \"Kafka has lost records\" in docs/troubleshooting.md.");
+}
+
 static void
 hear_report(RelayWorker *w, const RelayKafkaEvent *event, int64_t now)
 {
@@ -81,6 +116,7 @@ hear_report(RelayWorker *w, const RelayKafkaEvent *event, int64_t now)
 			relay_note_error(w, "Kafka acknowledged an event without its offset, so it is sent again");
 		else
 			relay_count_stored(w, heard_at - created_at[event->ticket & UINT32_MAX]);
+		check_offset(w, event, now);
 		relay_rules_persisted(&w->rules, event->ticket, event->partition, event->offset, now);
 		return;
 	}

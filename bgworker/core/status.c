@@ -38,6 +38,16 @@ current_state(RelayWorker *w)
 	return relay_waits_for_kafka(w) ? RELAY_WAITING_FOR_BROKER : RELAY_RUNNING;
 }
 
+/* What to do about an error with which Kafka has refused a row; NULL: the error says it. */
+const char *
+relay_refusal_hint(const char *error)
+{
+	if (strstr(error, "Invalid timestamp") == NULL)
+		return NULL;
+	return "Kafka refuses the timestamps of events. Check the clocks of the database, the relay and the brokers, "
+		"and the topic's limits on timestamps. Then call idem_requeue for the parked events.";
+}
+
 /*
  * Returns the hint for a state; NULL: the view has a fixed one.  The remedy for the last error is
  * used only where that error can be the cause: the error of one broker does not explain why
@@ -60,6 +70,8 @@ current_hint(const RelayWorker *w, IdemRelayState state)
 		return w->remedy;
 	if (state == RELAY_RETRYING || (state == RELAY_WAITING_FOR_BROKER && w->outage) || (state == RELAY_MISCONFIGURED && w->config != NULL))
 		return w->remedy;
+	if (state == RELAY_RUNNING && w->rules.counts.held_keys > 0)
+		return relay_refusal_hint(w->figures.last_error);
 	return NULL;
 }
 
@@ -181,12 +193,10 @@ relay_publish_state(RelayWorker *w)
 
 /* Counts rows that were marked, and logs how many were not found. */
 void
-relay_count_marks(RelayWorker *w, int marked, int missing)
+relay_count_marks(RelayWorker *w, int marked, int missing, int64_t marked_at)
 {
-	int64_t		now = relay_timestamp();
-
 	w->figures.published += marked;
-	w->figures.last_published_at = now;
+	w->figures.last_published_at = marked_at;
 
 	if (missing > 0)
 		relay_host_log(RELAY_LOG, relay_format("could not set published_at of %d event%s that Kafka has", missing, missing == 1 ? "" : "s"),

@@ -167,7 +167,8 @@ extern const char *relay_stopped_keeps(RelayWorker *w, int topic);
 extern void relay_stopped_look_again(RelayWorker *w);
 
 /* status.c */
-extern void relay_count_marks(RelayWorker *w, int marked, int missing);
+extern void relay_count_marks(RelayWorker *w, int marked, int missing, int64_t marked_at);
+extern const char *relay_refusal_hint(const char *error);
 extern void relay_count_stored(RelayWorker *w, int64_t usec);
 extern void relay_count_failure(RelayWorker *w, int topic, RelayClass class, const char *text);
 extern void relay_publish_state(RelayWorker *w);

@@ -16,6 +16,7 @@ typedef struct Marking
 	int			leaf;
 	int			n;
 	int			missing;		/* rows that are gone, or were marked by somebody else */
+	int64_t		marked_at;
 	RelayMark	mark[RELAY_MARKS_MAX];
 } Marking;
 
@@ -32,7 +33,7 @@ write_marks(RelayWorker *w, void *arg)
 		marking->missing = relay_outbox_mark(w, marking->leaf, marking->mark, marking->n);
 		RELAY_TEST_POINT("relay-marked");
 	}
-	relay_outbox_end();
+	marking->marked_at = relay_outbox_end_marks();
 }
 
 /* Tells the rules and idem.relay_status that marks are committed. */
@@ -41,7 +42,7 @@ end_marking(RelayWorker *w, const Marking *marking)
 {
 	relay_outbox_marked(w, marking->n);
 	relay_rules_marked(&w->rules, marking->leaf, marking->mark, marking->n);
-	relay_count_marks(w, marking->n - marking->missing, marking->missing);
+	relay_count_marks(w, marking->n - marking->missing, marking->missing, marking->marked_at);
 }
 
 /* Writes the marks that are due, in one transaction for each leaf. */
@@ -106,7 +107,8 @@ log_parked(const RelayRefusal *refusal)
 	snprintf(message, sizeof(message), "an event was refused %d time%s and is parked", refusal->attempts, refusal->attempts == 1 ? "" : "s");
 	relay_host_log(RELAY_LOG, message,
 				   relay_format("The event has seq %" PRId64 " in idem.outbox_%02d; %s.", refusal->row.seq, refusal->row.leaf,
-								relay_producers_text(refusal->ticket)), NULL);
+								relay_producers_text(refusal->ticket)),
+				   relay_refusal_hint(relay_producers_text(refusal->ticket)));
 }
 
 /* Notes refusals in the table, and parks the rows that have no attempt left. */

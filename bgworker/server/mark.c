@@ -357,3 +357,10 @@ relay_outbox_limit_repeats(RelayWorker *w, int in_flight)
 	if (nunflushed > 0 && in_flight + RELAY_READ_ROWS + count_unflushed() > w->rules.window_rows)
 		XLogFlush(unflushed[nunflushed - 1].end);
 }
+
+int64_t
+relay_outbox_end_marks(void)
+{
+	relay_outbox_end();
+	return relay_timestamp();
+}

@@ -9,6 +9,7 @@
 #include "core/statements.h"
 
 #define FLUSH_MARKS		"SELECT idem.relay_flush()"
+#define READ_CLOCK		"SELECT clock_timestamp()"
 
 #define SQLSTATE_TRIGGERED_ACTION	"09000"
 
@@ -77,6 +78,13 @@ relay_outbox_mark(RelayWorker *w, int leaf, RelayMark *marks, int n)
 	if (left > 0 && run_mark(FIND_UNMARKED, leaf) > 0)
 		relay_host_raise(SQLSTATE_TRIGGERED_ACTION, relay_format(NOT_MARKED, leaf));
 	return left;
+}
+
+int64_t
+relay_outbox_end_marks(void)
+{
+	db_queue(READ_CLOCK, NO_LEAF, DB_NONE);
+	return db_int(db_commit(), 0, 0);
 }
 
 void

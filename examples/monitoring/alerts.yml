@@ -69,6 +69,15 @@ groups:
             the consumers have made of these events.
           runbook_url: docs/troubleshooting.md#events-are-out-of-order
 
+      - alert: IdemKafkaLostRecords
+        # It ends after an hour, whether or not the loss was repaired.
+        expr: increase(idem_relay_offset_regressions_total[1h]) > 0
+        labels: {severity: page}
+        annotations:
+          summary: Kafka has lost events of database {{ $labels.database }}, and consumers may skip newer ones
+          action: Unless a topic was recreated on purpose, follow the runbook. Nothing is sent again by itself.
+          runbook_url: docs/troubleshooting.md#kafka-has-lost-records
+
       - alert: IdemEventsLate
         expr: idem_outbox_oldest_seconds > 300
         for: 5m

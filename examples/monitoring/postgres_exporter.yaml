@@ -11,6 +11,7 @@ idem:
       max(value) FILTER (WHERE name = 'idem_relay_held_keys') AS relay_held_keys,
       max(value) FILTER (WHERE name = 'idem_relay_rebuilds_total') AS relay_rebuilds_total,
       max(value) FILTER (WHERE name = 'idem_relay_program_failures_total') AS relay_program_failures_total,
+      max(value) FILTER (WHERE name = 'idem_relay_offset_regressions_total') AS relay_offset_regressions_total,
       max(value) FILTER (WHERE name = 'idem_relay_order_violations_total') AS relay_order_violations_total,
       max(value) FILTER (WHERE name = 'idem_outbox_waiting_rows') AS outbox_waiting_rows,
       max(value) FILTER (WHERE name = 'idem_outbox_oldest_seconds') AS outbox_oldest_seconds,
@@ -34,6 +35,7 @@ idem:
     - relay_stopped_topics: {usage: GAUGE, description: "Topics that take no events now, without paused ones"}
     - relay_held_keys: {usage: GAUGE, description: Keys whose later events wait for a parked one}
     - relay_rebuilds_total: {usage: COUNTER, description: Kafka producers that failed and were replaced}
+    - relay_offset_regressions_total: {usage: COUNTER, description: Times that the offsets of a partition went back}
     - relay_program_failures_total: {usage: COUNTER, description: "Kafka programs that crashed, were killed, hung or could not be started"}
     - relay_order_violations_total: {usage: COUNTER, description: Events that Kafka stored after a later event of their key}
     - outbox_waiting_rows: {usage: GAUGE, description: Events that wait to be published}

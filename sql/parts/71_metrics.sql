@@ -59,6 +59,8 @@ CREATE OR REPLACE VIEW idem.metrics AS
 			('idem_citus_setup_missing', NULL, 'gauge',
 				'1 while Citus has worker nodes and idem.setup_citus() has to be called; absent without Citus'),
 			('idem_relay_program_failures_total', NULL, 'counter', 'Kafka programs that crashed, were killed, hung or could not be started'),
+			('idem_relay_offset_regressions_total', NULL, 'counter',
+				'times that the offsets of a partition went back: Kafka has lost records, or the topic was recreated'),
 			('idem_relay_failures_total', 'class', 'counter', 'delivery reports with an error, by class of error; these events are sent again'),
 			('idem_publish_seconds_bucket', 'le', 'histogram', 'events by the seconds from created_at until Kafka acknowledged them; an event with an old created_at counts as slow'),
 			('idem_publish_seconds_count', NULL, 'histogram', 'events that Kafka acknowledged'),

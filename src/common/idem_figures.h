@@ -67,6 +67,7 @@ typedef struct IdemRelayFigures
 	int64_t		published;		/* rows marked */
 	int64_t		failed[IDEM_ERROR_CLASSES]; /* reports with an error, by its class */
 	int64_t		lost_programs;	/* Kafka programs that crashed, hung or did not start */
+	int64_t		offset_regressions; /* times that a partition's offsets went back */
 	int64_t		bytes;			/* of the rows in flight */
 	int64_t		stored[IDEM_BUCKETS + 1];	/* rows by the time until Kafka had stored them: see idem_bucket */
 	int64_t		stored_usec;	/* sum of these times */
@@ -168,6 +169,7 @@ idem_list_figures(const IdemRelayFigures *figures,
 
 	add(arg, "idem_outbox_in_flight_bytes", NULL, (double) figures->bytes);
 	add(arg, "idem_relay_program_failures_total", NULL, (double) figures->lost_programs);
+	add(arg, "idem_relay_offset_regressions_total", NULL, (double) figures->offset_regressions);
 	for (int class = 0; class < IDEM_ERROR_CLASSES; class++)
 		add(arg, "idem_relay_failures_total", classes[class], (double) figures->failed[class]);
 	for (int bucket = 0; bucket <= IDEM_BUCKETS; bucket++)

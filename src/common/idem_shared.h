@@ -219,7 +219,7 @@ idem_needed_alone(const IdemShared *shared, Oid database)
  * The server keeps the library that it was started with, but a relay that starts later
  * may be of a newer one.  Count up whenever something here changes.
  */
-#define IDEM_SHARED_LAYOUT		0x1de000e
+#define IDEM_SHARED_LAYOUT		0x1de000f
 
 /* rendezvous variable that holds the IdemShared pointer */
 #define IDEM_SHARED_RENDEZVOUS	"idem_shared"

@@ -400,6 +400,8 @@ slice_ends(int p)
 
 	if (run->connected && run->looked_at == 0)
 		return NEVER;
+	if (run->looked_at > GetCurrentTimestamp())
+		return place[p].asked_at + SLICE;	/* the clock has stepped back */
 	return Max(place[p].asked_at, run->looked_at) + SLICE;
 }
 
@@ -512,6 +514,29 @@ begin(void)
 	hear_calls(true);
 }
 
+/* After the clock has stepped back, the times that were noted before are in the future.  No worker waits for them. */
+static void
+follow_clock(void)
+{
+	static TimestampTz last_turn = 0;
+	TimestampTz now = GetCurrentTimestamp();
+
+	if (now < last_turn)
+	{
+		listed_at = Min(listed_at, now);
+		reloaded_at = Min(reloaded_at, now);
+		ended_at = Min(ended_at, now);
+		for (int i = 0; i < ndatabases; i++)
+		{
+			database[i].start_at = Min(database[i].start_at, now);
+			database[i].waits_since = Min(database[i].waits_since, now);
+		}
+		for (int p = 0; p < shared->nrelays; p++)
+			place[p].asked_at = Min(place[p].asked_at, now);
+	}
+	last_turn = now;
+}
+
 /* Sleeps until something is due, or somebody sets the latch. */
 static void
 sleep_until_woken(void)
@@ -557,6 +582,7 @@ launcher_main(Datum arg)
 			ProcessConfigFile(PGC_SIGHUP);
 		}
 		wake_at = NEVER;
+		follow_clock();
 		hear_calls(reloaded);
 		look_at_places();
 		forget_databases();

@@ -274,6 +274,18 @@ tests:
         exp_samples: [{labels: '{alertname="IdemCitusNotSetUp"}', value: 1}]
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 15m, exp_samples: []}
 
+  - name: Kafka loses records, and the relay restarts soon after
+    interval: 1m
+    input_series:
+      - {series: 'idem_relay_stalled_seconds{database="shop"}', values: '0x90'}
+      - {series: 'idem_relay_offset_regressions_total{database="shop"}', values: '0x10 1x2 0x76'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 5m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="IdemKafkaLostRecords"}', value: 1}]
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 80m, exp_samples: []}
+
   - name: a restore opens functions, and somebody closes them
     interval: 1m
     input_series:

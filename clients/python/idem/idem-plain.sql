@@ -328,6 +328,14 @@ END IF; END $$;
 --	55P03	a lock was not free within lock_timeout
 --
 
+-- A SET clause of the caller restores only the setting that it names, so this one lasts until the commit.
+CREATE OR REPLACE FUNCTION idem.durable() RETURNS text
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE
+	RETURN CASE current_setting('synchronous_commit')
+		WHEN 'off' THEN set_config('synchronous_commit', 'local', true)
+	END;
+COMMENT ON FUNCTION idem.durable() IS 'internal: has the commit of this transaction flushed to disk';
+
 -- Checks an argument of a function in SQL: raises 22004 if valid is NULL, and 22023 if it is false.
 CREATE OR REPLACE FUNCTION idem.require(argument text, valid boolean, hint text) RETURNS void
 	LANGUAGE plpgsql VOLATILE PARALLEL SAFE SET search_path = pg_catalog, pg_temp
@@ -1593,6 +1601,7 @@ CREATE OR REPLACE FUNCTION "public".idem_erase(principal_id text, reason text DE
 	SET enable_seqscan = off SET jit = off
 BEGIN ATOMIC
 	SELECT idem.require('principal_id', principal_id::text <> '', 'Give the principal whose data is to be erased.');
+	SELECT idem.durable() WHERE dry_run IS NOT TRUE;
 	WITH completed AS (
 		SELECT count(*) AS records FROM idem.idempotency AS r
 		WHERE r.principal_id = ANY (idem.spellings(idem_erase.principal_id::text)) AND r.state = 'COMPLETED'
@@ -2014,6 +2023,7 @@ BEGIN
 		RETURN 'too_late';
 	END IF;
 	DELETE FROM idem.idempotency AS i WHERE i.principal_id = stored.principal_id AND i.idempotency_key = stored.idempotency_key;
+	PERFORM idem.durable();
 	RETURN 'cancelled';
 END
 $$;
@@ -2449,6 +2459,7 @@ BEGIN
 			USING ERRCODE = 'invalid_parameter_value', COLUMN = 'expected', HINT = 'Their number has changed during this call. Nothing was discarded.';
 	END IF;
 	PERFORM idem.warn_if_old(oldest);
+	PERFORM idem.durable();
 	INSERT INTO idem.resolution (verdict, evidence, reason, resolved_by, resolved_at)
 	VALUES (verdict, jsonb_strip_nulls(jsonb_build_object('events', events, 'event_id', event_id, 'topic', topic, 'key', key,
 		'since', since, 'until', until, 'discarded', ids)), reason, session_user, clock_timestamp());
@@ -3017,9 +3028,7 @@ BEGIN
 	WHERE l.consumer = consumer AND l.event_id = id AND l.state = 'applied' AND idem.is_own_row(l.xmin);
 
 	-- The offset is committed on the word of this.
-	IF current_setting('synchronous_commit') = 'off' THEN
-		SET LOCAL synchronous_commit = local;
-	END IF;
+	PERFORM idem.durable();
 	-- Two instances wait for each other at the counter.
 	INSERT INTO idem.inbox_attempt AS a VALUES (consumer, id, 1, statement_timestamp() + interval '1 s')
 	ON CONFLICT ON CONSTRAINT inbox_attempt_pkey DO UPDATE
@@ -3151,6 +3160,7 @@ BEGIN
 			USING DETAIL = 'The discard''s row in idem.resolution lists their ids as "was_requeued".',
 				HINT = 'To keep them, roll back and discard the others by id. If this has committed, see "Undo a discard" in docs/troubleshooting.md.';
 	END IF;
+	PERFORM idem.durable();
 	INSERT INTO idem.resolution (verdict, evidence, reason, resolved_by, resolved_at)
 	VALUES (verdict, jsonb_strip_nulls(jsonb_build_object(
 			'consumer', consumer, 'topic', topic, 'letters', changed, 'never_applied', evidence, 'was_requeued', was_requeued)),
@@ -3241,6 +3251,7 @@ BEGIN
 				HINT = 'If the consumer was at fault, roll back, repair it, and requeue the letter.';
 	END IF;
 	PERFORM idem.release_next_letter(consumer, letter.topic, letter.key, letter.created_at);
+	PERFORM idem.durable();
 	INSERT INTO idem.resolution (verdict, evidence, reason, resolved_by, resolved_at)
 	VALUES ('discarded', jsonb_build_object('consumer', consumer, 'letters', ARRAY[event_id], 'applied_by_hand', true),
 		reason, session_user, clock_timestamp());
@@ -3550,9 +3561,7 @@ BEGIN
 		idem.require('event_id', length(event_id) > 0, 'Give the same id as to inbox_apply_ordered.'),
 		idem.require('key', length(key) >= 0, 'A message without a key is never held.');
 	-- The offset is committed on the word of this.
-	IF current_setting('synchronous_commit') = 'off' THEN
-		SET LOCAL synchronous_commit = local;
-	END IF;
+	PERFORM idem.durable();
 
 	ahead := idem.lock_last_letter(consumer, topic, key);
 	PERFORM idem.drop_outdated_letter(consumer, id, topic, kafka_partition, kafka_offset);
@@ -4454,6 +4463,8 @@ DECLARE
 			('idem_citus_setup_missing', NULL, 'gauge',
 				'1 while Citus has worker nodes and idem.setup_citus() has to be called; absent without Citus'),
 			('idem_relay_program_failures_total', NULL, 'counter', 'Kafka programs that crashed, were killed, hung or could not be started'),
+			('idem_relay_offset_regressions_total', NULL, 'counter',
+				'times that the offsets of a partition went back: Kafka has lost records, or the topic was recreated'),
 			('idem_relay_failures_total', 'class', 'counter', 'delivery reports with an error, by class of error; these events are sent again'),
 			('idem_publish_seconds_bucket', 'le', 'histogram', 'events by the seconds from created_at until Kafka acknowledged them; an event with an old created_at counts as slow'),
 			('idem_publish_seconds_count', NULL, 'histogram', 'events that Kafka acknowledged'),
@@ -5155,14 +5166,6 @@ CREATE OR REPLACE FUNCTION idem.clock() RETURNS timestamptz
 	LANGUAGE SQL VOLATILE PARALLEL SAFE
 	RETURN clock_timestamp();
 COMMENT ON FUNCTION idem.clock() IS 'internal: the time, which tests can shift';
-
--- A SET clause of the caller restores only the setting that it names, so this one lasts until the commit.
-CREATE OR REPLACE FUNCTION idem.durable() RETURNS text
-	LANGUAGE SQL VOLATILE PARALLEL UNSAFE
-	RETURN CASE current_setting('synchronous_commit')
-		WHEN 'off' THEN set_config('synchronous_commit', 'local', true)
-	END;
-COMMENT ON FUNCTION idem.durable() IS 'internal: has the commit of this transaction flushed to disk';
 
 CREATE OR REPLACE FUNCTION idem.lock_key(class text, a text, b text) RETURNS bigint
 	LANGUAGE SQL STABLE PARALLEL SAFE
@@ -6246,6 +6249,7 @@ AS $$
 DECLARE
 	name	CONSTANT text COLLATE "C" := idem.check_name(key_id, 'key_id');
 BEGIN
+	PERFORM idem.durable();
 	DELETE FROM idem.hash_key AS k WHERE k.key_id = name;
 	IF NOT FOUND THEN
 		RAISE undefined_object
@@ -9011,6 +9015,7 @@ BEGIN
 				HINT = 'Check the name of the topic. '
 					'To pause all topics and give a reason, call idem_pause(reason => ''...'').';
 	END IF;
+	PERFORM idem.durable();
 	PERFORM idem.note_pause('paused', topic, reason);
 END
 $$;

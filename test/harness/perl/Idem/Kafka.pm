@@ -319,6 +319,14 @@ sub reassign
 	return;
 }
 
+# The file with a partition's first records, on the first node.
+sub segment
+{
+	my ($self, $topic, $partition) = @_;
+
+	return sprintf '%s/data/%s-%d/%020d.log', $self->{nodes}{1}{folder}, $topic, $partition, 0;
+}
+
 # The node that leads a partition.
 sub leader
 {

@@ -8,6 +8,7 @@
 #							and is answered with that error code in all its partitions
 #	$proxy->refusals		how often that has happened, and how many requests to
 #							produce of the connection had no answer then, at most
+#	$proxy->pretend			from now on, each request to produce is not passed on, and is acknowledged at offset 0
 #	$proxy->slow($seconds, $rate)	new connections are silent for so long, and requests pass at
 #							so many bytes a second (0: no limit)
 #
@@ -57,6 +58,7 @@ sub _say
 }
 
 sub cut { return $_[0]->_say('cut') }
+sub pretend { return $_[0]->_say('pretend') }
 sub slow { my ($self, $seconds, $rate) = @_; return $self->_say("slow $seconds $rate") }
 sub refuse { my ($self, $error, $skip) = @_; return $self->_say("refuse $error " . ($skip // 0)) }
 
@@ -130,6 +132,7 @@ sub _obey
 
 	sysread $commands, my $text, 4096 or POSIX::_exit(0);
 	@$self{qw(delay rate)} = ($1, $2) if $text =~ /^slow (\d+) (\d+)$/m;
+	$self->{pretends} = 1 if $text =~ /^pretend$/m;
 	$self->{cutting} = 1 if $text =~ /^cut$/m;
 	push @{ $self->{refuse} }, [ $1, $2 ] while $text =~ /^refuse (\d+) (\d+)$/mg;
 	return;
@@ -222,6 +225,7 @@ sub _refusal
 	my ($self, $message, $connection) = @_;
 	my ($length, $key, $version, $correlation, $client, $data) = unpack 'N n n N n/a a*', $message;
 
+	return pack 'N/a', pack('N', $correlation) . _answer($data, $version, 0) if $key == 0 && $self->{pretends};
 	return if $key != 0 || !@{ $self->{refuse} } || $self->{refuse}[0][1]-- > 0;
 	croak "no produce request of version $version is known" if $version < 3 || $version > 8;
 	my ($error) = @{ shift @{ $self->{refuse} } };
@@ -249,8 +253,8 @@ sub _answer
 		{
 			my ($partition, $bytes) = unpack "x$at N N", $data;
 
-			# no offset, no timestamp; where the log begins since version 5
-			$answer .= pack 'N n q> q>', $partition, $error, -1, -1;
+			# no offset after an error, no timestamp; where the log begins since version 5
+			$answer .= pack 'N n q> q>', $partition, $error, $error ? -1 : 0, -1;
 			$answer .= pack 'q>', 0 if $version >= 5;
 			$answer .= pack 'N n', 0, 0xffff if $version >= 8;
 			$at += 8 + $bytes;
