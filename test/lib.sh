@@ -111,7 +111,8 @@ prepare_kafka() {
 	kill "$broker"
 	wait "$broker" || true
 	rm -rf "$folder/data"
-	[ -e "$folder/classes.jsa" ]
+	# Kafka closes some of its files to others, and all users share what root has prepared.
+	chmod -R a+rX "$folder" && [ -e "$folder/classes.jsa" ]
 }
 
 debezium_jars() {

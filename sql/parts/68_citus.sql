@@ -48,8 +48,8 @@ COMMENT ON FUNCTION idem.citus_setup_missing()
 -- For the owner of idem, on the coordinator.  It adds only what is missing, and does nothing without Citus.  An install
 -- does not call it, because Citus then refuses a program's own PREPARE TRANSACTION.
 --
--- Raises 55000 on a worker node.  It locks the tables against writes, and raises 55P03 if it has to wait for long.  Even
--- so, Citus may cancel an application's transaction with 40P01.
+-- Raises 55000 on a worker node.  It locks the tables against writes, and raises 55P03 if it has to wait for long.
+-- Even so, Citus may cancel an application's transaction with 40P01.
 CREATE OR REPLACE FUNCTION idem.setup_citus() RETURNS void
 	LANGUAGE plpgsql VOLATILE
 	SET search_path = pg_catalog, pg_temp SET client_min_messages = warning SET lock_timeout = '100ms'

@@ -146,7 +146,8 @@ END
 		q{INSERT INTO orders SELECT 1, clash() FROM idem_try_insert('p', 'lone', sha256('')) WHERE run},
 		"WITH placed AS ($order RETURNING key) SELECT $calls{event}, clash() FROM placed")
 	{
-		is($coordinator->try($statement)->{sqlstate} . ' ' . value('SELECT count(*) FROM orders'), '23505 0', $statement);
+		is($coordinator->try($statement)->{sqlstate} . ' ' . value('SELECT count(*) FROM orders'),
+			'23505 0', $statement);
 	}
 	return value('DROP FUNCTION clash; DROP TABLE clash');
 }

@@ -77,7 +77,8 @@ $session->quit;
 
 if ($node->{plain})
 {
-	is($node->value("$as_owner SELECT FROM idem.uninstall(); SELECT to_regnamespace('idem') IS NULL"), 't', 'uninstall');
+	is($node->value("$as_owner SELECT FROM idem.uninstall(); SELECT to_regnamespace('idem') IS NULL"),
+		't', 'idem.uninstall() removes the table too');
 }
 else
 {

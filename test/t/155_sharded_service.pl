@@ -85,7 +85,17 @@ sub wait_credited
 {
 	my ($tenant, $key) = @_;
 
-	return wait_until("$tenant gets credit for $key", sub { return scalar grep { $_ eq $key } effects('credit', $tenant) });
+	return wait_until("$tenant gets credit for $key",
+		sub { return scalar grep { $_ eq $key } effects('credit', $tenant) });
+}
+
+sub wait_for_tries
+{
+	my ($tries) = @_;
+	my $start = -s $log;
+
+	return wait_until("the closed tenant's message is tried $tries more times",
+		sub { return $tries <= (() = slurp_file($log, $start) =~ /giving up/g) });
 }
 
 sub transfer
@@ -144,21 +154,22 @@ for my $round (1 .. ($ENV{IDEM_LONG} ? 4 : 1))
 
 	start_over_for_letters($round, $old);
 	$old->value("SELECT idem_schedule('a:plans', 'scheduled-$round', 'payment', namespace => 'shop')");
-	my $log_start = -s $log;
 	close_during_payment($round, $old);
-	wait_until('a message meets the closed tenant', sub { return slurp_file($log, $log_start) =~ /giving up/ ? 1 : 0 });
+	wait_for_tries(1);
 	$consumers[0]{process}->signal('KILL');
 	shift(@consumers)->{process}->finish;
 	push @consumers, start_consumer();
 	is(finish(shop('order', 'b', "meanwhile-$round")), 201, 'a tenant of another partition goes on');
 	wait_credited('b', "meanwhile-$round");
+	wait_for_tries(4);
 
 	transfer($old, $new);
 	is(finish(shop('order', 'a', "dead-$round")), 503, 'an outdated route is refused');
 	$router->query("UPDATE routes SET shard = '@{[ $new->name ]}' WHERE tenant = 'a'");
 	is(finish(shop(@$_)), 201, "the new shard takes the retry: @$_")
 	  for [ 'order', 'a', "dead-$round" ], [ 'pay', 'a', "paying-$round" ], [ 'pay', 'a', "unsent-$round" ];
-	is($old->value(q{SELECT count(*) FROM idem.idempotency WHERE principal_id ~ '^a'}), 0, 'the old one has no call left');
+	is($old->value(q{SELECT count(*) FROM idem.idempotency WHERE principal_id ~ '^a'}),
+		0, 'the old one has no call left');
 	my $worker = shop('work', $new->name);
 	wait_credited('a', "scheduled-$round");
 	finish($worker, 'TERM');
@@ -195,7 +206,8 @@ for my $case (
 	[ 'c', "\\set of_tenant 'context ->> ''tenant'' = ' :'tenant'\n", 'acme/k acme:eu/k sms/c' ])
 {
 	my ($tenant, $condition, $moved) = @$case;
-	my $records = q{SELECT principal_id || '/' || idempotency_key FROM idem.idempotency WHERE operation = 'old' ORDER BY 1};
+	my $records = q{SELECT principal_id || '/' || idempotency_key FROM idem.idempotency
+		WHERE operation = 'old' ORDER BY 1};
 
 	choose($tenant, $condition);
 	step(1, $east);

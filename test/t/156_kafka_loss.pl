@@ -19,7 +19,8 @@ my ($busy, $quiet) = qw(a d);    # keys of different partitions
 my $kafka = Idem::Kafka->new(proxy => 1);
 $kafka->create_topic($topic, 2);
 my $node = Idem::Cluster->start_new('main', kafka => $kafka, conf => "idem.kafka_brokers = '@{[ $kafka->proxied ]}'\n");
-$node->value(q{CREATE TABLE effect (event_id uuid); CREATE ROLE operator; SELECT idem.grant_rights('operator', 'operator')});
+$node->value(q{CREATE TABLE effect (event_id uuid)});
+$node->value(q{CREATE ROLE operator; SELECT idem.grant_rights('operator', 'operator')});
 
 my $program = <<'END';
 import sys
@@ -104,7 +105,8 @@ $kafka->start;
 publish($busy, 100);
 is(regressions() . ' ' . warnings(), '1 1', 'the loss is counted and logged once');
 like($node->value(blocks('What to alert on', 'sql')), qr/^idem_relay_offset_regressions_total\|1$/m, 'the alert query');
-my ($heading) = slurp_file($node->logfile) =~ /"shop\.orders", partition \d, went back from 46 to 5\n.*\n.*See "(.*)" in/
+my ($heading) =
+  slurp_file($node->logfile) =~ /"shop\.orders", partition \d, went back from 46 to 5\n.*\n.*See "(.*)" in/
   or die 'the warning lacks its offsets or its hint';
 is(scalar(() = read_topic($kafka, $topic)), 110, 'the relay goes on, and resends nothing');
 consume($busy);
@@ -113,7 +115,8 @@ like(audit(), qr/ 45  missing/, 'the audit finds 42 skipped events, and 3 lost o
 follow_runbook($heading);
 publish($_, 1) for $busy, $quiet;
 consume($busy, $quiet);
-is($node->value('SELECT count(*), count(DISTINCT event_id) FROM effect'), '157|157', 'after the runbook, each effect once');
+is($node->value('SELECT count(*), count(DISTINCT event_id) FROM effect'),
+	'157|157', 'after the runbook, each effect once');
 like(audit(), qr/ 157  applied/, 'and the audit agrees');
 
 my ($counted, $logged) = (regressions(), warnings());

@@ -64,7 +64,8 @@ $node->stop;
 	$node->start;
 }
 
-$node->value(q{INSERT INTO idem.outbox (topic, partition_key, created_at) VALUES ('strict', 'k', now() - interval '2 min')});
+$node->value(q{INSERT INTO idem.outbox (topic, partition_key, created_at)
+	VALUES ('strict', 'k', now() - interval '2 min')});
 wait_until('the status names the clocks', sub {
 	my $hint = $node->relay_status->{hint};
 	return (scalar $hint =~ /Check the clocks/, $hint);

@@ -66,10 +66,28 @@ sub free_published_day
 {
 	$node->wait_published;
 	$node->while_relay_held(sub { $owner->query($free_today) });
-	is($node->value(q{SELECT sum(pg_relation_size(relid)) FROM pg_partition_tree('idem.outbox')}), 0, 'the space is back');
+	is($node->value(q{SELECT sum(pg_relation_size(relid)) FROM pg_partition_tree('idem.outbox')}),
+		0, 'the space is back');
 	$node->emit('t', key => 'after');
 	$node->wait_published;
 	return is(join(' ', sort map { $_->{key} } read_topic($kafka, 't')), 'after open', 'the relay goes on');
+}
+
+sub publish_when_read_only
+{
+	my ($allow_writes) = slurp_file('docs/troubleshooting.md') =~ /`(ALTER ROLE shop_relay SET default_trans.*?)`/;
+	my $admin = $node->session;
+
+	$node->stop_relay('postgres');
+	$node->emit('t');
+	$admin->query('ALTER DATABASE postgres SET default_transaction_read_only = on');
+	$node->launch_relay('postgres');
+	$node->{relay}{postgres}->wait_logged(qr/It is read-only/);
+	$admin->query($allow_writes =~ s/shop_relay/"idem relay"/r);
+	$node->wait_published;
+	$admin->query('ALTER DATABASE postgres RESET ALL');
+	$admin->quit;
+	return is(scalar(() = read_topic($kafka, 't')), 3, 'with the remedy, idem-relay publishes on a read-only server');
 }
 
 my $worker = <<'END';
@@ -147,6 +165,7 @@ sub recover_producer
 
 $node->while_relay_held(sub { sweep_when_read_only(); free_recent_days() });
 free_published_day();
+publish_when_read_only() if $node->{plain};
 $owner->quit;
 recover_producer();
 

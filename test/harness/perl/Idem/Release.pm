@@ -19,7 +19,8 @@ use Idem::Readme;
 use Idem::Wait;
 
 our @EXPORT_OK = qw(releases releases_from plain_releases recordings is_before release_source plain_file install_release
-  run_install_script dump_of differences set_up_compat names_ok answers_ok last_answers_ok rows_ok events_ok upgrade_ok);
+  run_install_script dump_of differences set_up_compat names_ok answers_ok last_answers_ok rows_ok
+  events_ok upgrade_ok);
 
 my $folder = 'test/releases';
 my %recorded_from = (
@@ -41,11 +42,13 @@ sub is_before
 # than it should.  Today's version joins that list only when the next one is begun.
 sub releases
 {
-	my @recorded = sort { version->parse($a) <=> version->parse($b) } map { m{([^/]+)/commit$} } glob "$folder/*/commit";
+	my @recorded = sort { version->parse($a) <=> version->parse($b) }
+	  map { m{([^/]+)/commit$} } glob "$folder/*/commit";
 	my ($listed) = slurp_file('Makefile') =~ /^RELEASES = (.*)/m;
 	my ($today) = slurp_file('idem.control') =~ /^default_version = '(.*)'/m;
 
-	croak "$folder has @recorded, but the Makefile has $listed" if join(' ', grep { $_ ne $today } @recorded) ne $listed;
+	croak "$folder has @recorded, but the Makefile has $listed"
+	  if join(' ', grep { $_ ne $today } @recorded) ne $listed;
 	return @recorded;
 }
 
