@@ -18,7 +18,7 @@ use Idem::Wait;
 # An installation of this test's own, in which it can replace the program.
 my $root = PostgreSQL::Test::Utils::tempdir;
 my ($bin, $lib, $share) = split /\n/, (run_command([qw(pg_config --bindir --pkglibdir --sharedir)]))[0];
-system_or_bail(qw(cp -RPl --parents), $bin, $lib, $root);
+system_or_bail(qw(cp -RP --parents), $bin, $lib, $root);
 # Other tests add and remove scripts in this folder meanwhile, so it is not copied.
 system_or_bail(qw(mkdir -p), "$root$share" =~ s{/[^/]+$}{}r);
 symlink $share, "$root$share" or BAIL_OUT("symlink: $!");

@@ -225,11 +225,11 @@ sub _refusal
 	my ($self, $message, $connection) = @_;
 	my ($length, $key, $version, $correlation, $client, $data) = unpack 'N n n N n/a a*', $message;
 
-	return pack 'N/a', pack('N', $correlation) . _answer($data, $version, 0) if $key == 0 && $self->{pretends};
+	return pack 'N/a', pack('N', $correlation) . _answer($data, $version, 0, 0) if $key == 0 && $self->{pretends};
 	return if $key != 0 || !@{ $self->{refuse} } || $self->{refuse}[0][1]-- > 0;
 	croak "no produce request of version $version is known" if $version < 3 || $version > 8;
 	my ($error) = @{ shift @{ $self->{refuse} } };
-	my $answer = pack('N', $correlation) . _answer($data, $version, $error);
+	my $answer = pack('N', $correlation) . _answer($data, $version, $error, -1);
 
 	PostgreSQL::Test::Utils::append_to_file($self->{log}, 'refused ' . @{ $connection->{answers} } . "\n");
 	return pack 'N/a', $answer;
@@ -239,7 +239,7 @@ sub _refusal
 # producer without transactions has no name for them: two bytes.)
 sub _answer
 {
-	my ($data, $version, $error) = @_;
+	my ($data, $version, $error, $offset) = @_;
 	my ($topics, $at) = (unpack('x8 N', $data), 12);
 	my $answer = pack 'N', $topics;
 
@@ -253,8 +253,8 @@ sub _answer
 		{
 			my ($partition, $bytes) = unpack "x$at N N", $data;
 
-			# no offset after an error, no timestamp; where the log begins since version 5
-			$answer .= pack 'N n q> q>', $partition, $error, $error ? -1 : 0, -1;
+			# no timestamp; where the log begins since version 5
+			$answer .= pack 'N n q> q>', $partition, $error, $offset, -1;
 			$answer .= pack 'q>', 0 if $version >= 5;
 			$answer .= pack 'N n', 0, 0xffff if $version >= 8;
 			$at += 8 + $bytes;
