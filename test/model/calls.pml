@@ -27,6 +27,7 @@
 #define CALL_MARGIN		1		/* idem.call_margin: the lease ends so long after the deadline */
 #define TRANSIT			2		/* the longest time from send to the provider */
 #define BACKOFF			1
+#define HOLD			2		/* for how long a worker defers a call while it repeats settle */
 #define DELAY			1		/* of idem_schedule */
 
 #ifdef SHORT_GRACE
@@ -115,6 +116,9 @@ bool	was_early;
 #define NEVER_VANISHES	(!is_promised || record.state != ABSENT)
 #define TRUE_VERDICTS	((!says_not_done || acts == 0) && (record.response != DONE || acts > 0))
 #define NEVER_EARLY		(!was_early)
+
+/* Not a property: its violation shows that the model has a completion after a deferral. */
+#define NEVER_HELD		(!(workers[0].step == ANSWERED && owns(0) && record.state == IN_PROGRESS && record.yielded))
 
 #ifndef PROPERTY
 #define PROPERTY		(AT_MOST_ONCE && NEVER_VANISHES && TRUE_VERDICTS && NEVER_EARLY)
@@ -289,6 +293,11 @@ end:
 	:: d_step { me.step == ANSWERED && !me.is_in_request ->
 		printf("worker %d: settle fails, so it treats the answer as lost\n", id);
 		me.step = NO_ANSWER
+	}
+	:: d_step { me.step == ANSWERED && !me.is_in_request && is_running_owner &&
+			(record.lease_expires_at > 0 || may_call(0)) ->
+		printf("worker %d: settle times out, so it calls idem_defer, and keeps the answer\n", id);
+		yield(HOLD)
 	}
 #endif
 	:: d_step { has_no_answer && is_running_owner ->

@@ -344,6 +344,29 @@ suite('work with independentFailures', () => {
     });
   }
 
+  for (const [cause, dedupWindow] of Object.entries({ 'UNKNOWN calls': '0s', 'failed deferrals': '1d' })) {
+    it(`gets past dead calls in one turn after ${cause}`, async (t) => {
+      const keys = [];
+      function send({ key }) {
+        if (keys.push(key) <= 3) return null;
+        if (key !== 'd') throw new NotSent();
+        return 'sent';
+      }
+      const real = fromPg(pool);
+      const query = (tx, strings, values) =>
+        keys.length <= 3 && strings.join().includes('idem_defer(')
+          ? tx.query("SELECT fail('57P03')")
+          : real.query(tx, strings, values);
+      const clock = t.mock.method(performance, 'now', () => 0);
+      await schedule(...'abcdefgh');
+      start(newSms({ independentFailures: true, dedupWindow, send }, { ...real, query }));
+      await until(() => logged.includes(SLOWDOWN));
+      clock.mock.mockImplementation(() => 1000); // the first pause ends, and no other
+      await until(async () => (await recordOf('d')).state === 'COMPLETED');
+      assert.deepEqual(keys, [...'abchgfed']);
+    });
+  }
+
   it('warns once of a window under an hour', async () => {
     const signal = AbortSignal.abort();
     for (const [independentFailures, dedupWindow] of [
@@ -423,7 +446,7 @@ suite('work, when respond or settle fails,', () => {
     assert.deepEqual(await recordOf('k'), deferredFor('42P01'));
   });
 
-  it('defers it after statement timeouts, but not after transient faults', async (t) => {
+  it('defers it when it gives up after statement timeouts, but not after transient faults', async (t) => {
     const advance = mockClock(t);
     for (const [state, record] of [
       ['57014', deferredFor('57014')],
@@ -434,6 +457,30 @@ suite('work, when respond or settle fails,', () => {
       assert.deepEqual(await recordOf(state), record);
     }
   });
+
+  for (const [state, dedupWindow, isHeld] of [
+    ['57014', '1d', true],
+    ['55P03', '1d', true],
+    ['40001', '1d', true],
+    ['53400', '1d', true],
+    ['53100', '1d', false],
+    ['25006', '1d', false],
+    ['57014', '21min', false], // no try could follow the hold
+    ['57014', '0s', false],
+  ]) {
+    it(`${isHeld ? 'defers once' : 'does not defer'} while it repeats after ${state}, in ${dedupWindow}`, async () => {
+      const seen = [];
+      async function settle(tx) {
+        seen.push([await recordOf('k'), await minutesToWait('k')]);
+        if (seen.length < 3) await tx.query('SELECT fail($1)', [state]);
+      }
+      const database = watched(/idem_defer\(/);
+      await schedule('k');
+      await workOnce({ dedupWindow, settle }, database);
+      assert.deepEqual(seen[1], isHeld ? [deferredFor(state), 1] : [UNTOUCHED, null]);
+      assert.deepEqual([await states(), database.count, hooked], [['COMPLETED'], isHeld ? 1 : 0, []]);
+    });
+  }
 
   it('leaves a record that settle has committed', async () => {
     await schedule('k');

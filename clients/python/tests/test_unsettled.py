@@ -7,7 +7,7 @@ from unittest.mock import Mock, patch
 import idem
 import psycopg
 import pytest
-from calls import END_LEASES, RECORDS, STATES, schedule, sms, without_pauses, working
+from calls import END_LEASES, HOUR, RECORDS, STATES, schedule, sms, without_pauses, working
 from psycopg_pool import ConnectionPool
 from stacks import django
 from support import empty_tables, sql, wait_until, watchdog_period  # noqa: F401
@@ -50,6 +50,84 @@ def test_fix_within_the_window_heals_the_call(broken):
         wait_until(lambda: sql(STATES) == [('COMPLETED', 1)])
     assert sql('SELECT count(*) FROM effect') == [(1,)]
     assert len({call.args[0].call_key for call in send.call_args_list}) == 1
+
+
+class Refused:
+    """A settle whose transaction fails with a SQLSTATE, until that is set to None."""
+
+    def __init__(self, state):
+        self.state, self.tries = state, 0
+
+    def __call__(self, db, *_):
+        self.tries += 1
+        settle(db)
+        if state := self.state:
+            db.execute('SELECT fail(%s)', [state])
+
+
+@pytest.mark.parametrize(
+    ('state', 'window', 'reason'),
+    [
+        ('57014', DAY, 'QueryCanceled'),
+        ('55P03', DAY, 'LockNotAvailable'),
+        ('40001', DAY, 'SerializationFailure'),
+        ('53400', DAY, 'ConfigurationLimitExceeded'),
+        ('08006', DAY, None),
+        ('25006', DAY, None),
+        ('57014', 2 * HOUR + timedelta(minutes=1), None),  # no try could follow the hold
+        ('57014', timedelta(0), None),
+    ],
+)
+def test_setback_defers_the_call_once_and_keeps_its_result(state, window, reason, caplog):
+    send, refused = Mock(), Refused(state)
+    schedule()
+    with working(sms(send, dedup_window=window, settle=refused)):
+        wait_until(lambda: refused.tries > 2)
+        meanwhile = sql('SELECT unknown_reason, lease_expires_at - unknown_at FROM idem.idempotency')
+        refused.state = None
+    assert meanwhile == [(f'respond or settle failed: {reason}', timedelta(minutes=1)) if reason else (None, None)]
+    assert caplog.text.count('respond or settle failed') == (1 if reason else 0)
+    assert (sql(STATES), send.call_count, sql('SELECT count(*) FROM effect')) == ([('COMPLETED', 1)], 1, [(1,)])
+
+
+def test_timeouts_that_outlast_each_lease_leave_nothing_unknown():
+    def send(*_):
+        deferrals.extend(sql('SELECT unknown_reason FROM idem.idempotency'))
+        return 'receipt'
+
+    refused, deferrals = Refused('57014'), []
+    ((max_tries,),) = sql("SELECT idem.setting('max_tries')::integer")
+    schedule()
+    with working(sms(send, dedup_window=DAY, settle=refused), concurrency=2):
+        while len(deferrals) <= max_tries + 1:
+            sql(END_LEASES)
+            wait_until(lambda: sql('SELECT 1 FROM idem.idempotency WHERE yielded AND lease_expires_at > now()'))
+        refused.state = None
+    assert set(deferrals[1:]) == {('respond or settle failed: QueryCanceled',)}
+    assert (sql(STATES), sql('SELECT count(*) FROM effect')) == ([('COMPLETED', 1)], [(1,)])
+
+
+@patch('idem._requests.recovery.DEFER', "SELECT fail('42501')")
+def test_failed_hold_loses_no_result(caplog):
+    refused = Refused('57014')
+    schedule()
+    with working(sms(Mock(), dedup_window=DAY, settle=refused)):
+        wait_until(lambda: refused.tries > 2)
+        refused.state = None
+    assert (sql(STATES), caplog.text.count('could not defer the call')) == ([('COMPLETED', 1)], 1)
+
+
+def test_cancelled_call_is_settled_by_ask():
+    """The remedy of docs/troubleshooting.md."""
+    call = sms(Mock(), dedup_window=DAY, settle=settle)
+    errors_of_one_try(dedup_window=DAY, respond=Mock(side_effect=KeyError))
+    sql(END_LEASES)
+    call.reconcile(Mock())
+    assert sql(STATES) == [('IN_PROGRESS', 1)]
+    sql("SELECT idem_cancel('p', '1', reason => 'respond fails')")
+    sql(END_LEASES)
+    call.reconcile(Mock())
+    assert (sql(STATES), sql('SELECT count(*) FROM effect')) == ([('COMPLETED', 1)], [(1,)])
 
 
 def test_fault_of_the_deployment_defers_and_ends_work():

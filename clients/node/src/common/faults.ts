@@ -32,6 +32,7 @@ export const SHUTDOWN = /^57P0[123]/;
 export const TIMEOUT = /^(57014|25P03|25P04)/;
 /** With the server's function, since others raise these states too, for mistakes in the SQL. */
 const STALE = /^(0A000 RevalidateCachedQuery|26000 (FetchPreparedStatement|exec_(bind|describe_statement)_message))$/;
+const LIMIT_EXCEEDED = '53400'; // such as temp_file_limit
 const DEPLOYMENT = /^(42|28|3D|3F|55000|XX)/;
 const MALFORMED = /^(22|ID006)/;
 
@@ -141,6 +142,12 @@ export function classify(error: unknown): Fault {
     return 'malformed';
   }
   return 'input';
+}
+
+/** Whether it may pass, and other transactions can commit meanwhile: a timeout or a conflict, but no outage. */
+export function isSetback(error: unknown): boolean {
+  const state = sqlstateOf(error);
+  return classify(error) === 'doubtful' || CONTENTION.test(state) || state === LIMIT_EXCEEDED;
 }
 
 /** Whether another service was not reached, was too late, or answered with an error.  getStatus is NestJS's. */

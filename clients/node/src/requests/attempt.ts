@@ -3,7 +3,7 @@
 import { randomInt } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { intervalOf, millisecondsOf } from '../common/duration.js';
-import { classify, isOfCitusWorker, Misuse, nameOf, sqlstateOf } from '../common/faults.js';
+import { classify, isOfCitusWorker, isSetback, Misuse, nameOf, sqlstateOf } from '../common/faults.js';
 import { hasGetters, jsonOf } from '../common/json.js';
 import { redacted } from '../common/redaction.js';
 import {
@@ -26,6 +26,9 @@ const LATE_RETRY_MS = 5000; // between its tries after that, in work
 const OVERRUN_MS = 1000; // after its deadline, until work logs a send that is still running
 const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
 const NO_CONTENT: NewResponse = { status: 204, headers: [], body: '' };
+
+/** Keeps other workers from a call while its transaction is repeated. */
+type Hold = (cause: unknown) => Promise<void>;
 
 /** An attempt whose claim has committed. */
 export interface Claimed<Context> {
@@ -176,12 +179,12 @@ export class Attempts<Tx, Context, Result> {
   }
 
   /** The completing transaction.  Undefined: the attempt no longer owns the record, or is completed. */
-  finish(attempt: Attempt<Context>, answer: Answer<Result>): Promise<Response | undefined> {
-    return this.storeAsOwner(attempt, answer, () =>
+  finish(attempt: Attempt<Context>, answer: Answer<Result>, hold?: Hold): Promise<Response | undefined> {
+    const step = (): Promise<Response> =>
       'result' in answer
         ? this.#settle(attempt, answer.result)
-        : this.transactions.run((tx) => this.#leaveOpen(tx, attempt, answer.reason)),
-    );
+        : this.transactions.run((tx) => this.#leaveOpen(tx, attempt, answer.reason));
+    return this.storeAsOwner(attempt, answer, step, 'result' in answer, hold);
   }
 
   /** Undefined: the attempt no longer owns the record. */
@@ -189,7 +192,8 @@ export class Attempts<Tx, Context, Result> {
     attempt: Attempt<Context>,
     answer: Answer<Result>,
     step: () => Promise<T>,
-    isRepeated?: boolean,
+    isRepeated: boolean,
+    hold?: Hold,
   ): Promise<T | undefined> {
     return this.retrying(
       attempt,
@@ -206,6 +210,7 @@ export class Attempts<Tx, Context, Result> {
         }
       },
       isRepeated,
+      hold,
     );
   }
 
@@ -215,9 +220,10 @@ export class Attempts<Tx, Context, Result> {
     answer: Answer<Result>,
     step: () => Promise<T>,
     isRepeated = 'result' in answer,
+    hold?: Hold,
   ): Promise<T> {
     try {
-      return await (isRepeated ? this.#repeat(attempt, step) : step());
+      return await (isRepeated ? this.#repeat(attempt, step, hold) : step());
     } catch (error) {
       if (!('result' in answer)) {
         throw error;
@@ -251,8 +257,9 @@ export class Attempts<Tx, Context, Result> {
     this.transactions.logger.warn(`idem: ${this.operation} ${resourceId}: ${text}`);
   }
 
-  async #repeat<T>(attempt: Attempt<Context>, step: () => Promise<T>): Promise<T> {
+  async #repeat<T>(attempt: Attempt<Context>, step: () => Promise<T>, hold?: Hold): Promise<T> {
     const giveUp = performance.now() + RETRY_MS;
+    let hadSetback = false; // an attempt can defer its call only once
     for (;;) {
       try {
         return await step();
@@ -264,6 +271,10 @@ export class Attempts<Tx, Context, Result> {
           throw error;
         }
         this.warn(attempt, `${nameOf(error)}; trying again`);
+        if (!hadSetback && isSetback(error)) {
+          hadSetback = true;
+          await hold?.(error);
+        }
         await sleep(isLate ? LATE_RETRY_MS : randomInt(50, 500));
       }
     }

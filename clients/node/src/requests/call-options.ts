@@ -125,7 +125,8 @@ export interface CallOptions<Tx, Context, Result> extends Pick<OnceOptions, 'mod
   /**
    * Set it if some calls can keep failing while others succeed, as with customers' webhooks or tenants' own keys. A
    * failure of `send` that leaves its call due then does not slow {@link CallClient.work}, and only that call waits for
-   * its `backoff`. A call that becomes UNKNOWN still slows it, and so does an error of `respond` or `settle`.
+   * its `backoff`. A call that becomes UNKNOWN still slows it, and so does an error of `respond`, of `settle` or of
+   * the deferral, but only such tries then cost a pause.
    *
    * The cost is that every due call is tried during an outage of the provider, which starts its `dedupWindow`. So use
    * the option without a window, or with one that outlasts an outage, and not for a checkout. `work` logs a warning if
@@ -133,12 +134,12 @@ export interface CallOptions<Tx, Context, Result> extends Pick<OnceOptions, 'mod
    *
    * For webhooks, use the tenant as the principal, a key that names the event and the endpoint, the call key as the
    * webhook's id, and a window of a day. That window assumes that the receiver deduplicates by the id. In `send`,
-   * follow no redirect, and throw for a 5xx, 408 or 429. Return any other refusal, and let `respond` store it as a 4xx.
-   * Give each endpoint a circuit breaker, since calls that hang would fill all slots, and throw {@link NotSent} only
-   * for a call that the breaker has held back. Put a time into the context, well before the window's end, after which
-   * `send` gives up and returns a refusal, so that a dead endpoint leaves nothing UNKNOWN. Store that with a status of
-   * its own, because an earlier try may have arrived. Requests to a customer's URL need an egress filter. See "Send
-   * webhooks" in `docs/scheduled-calls.md`.
+   * pass the signal to `fetch`, follow no redirect, and read no body. Throw for every status but 2xx and 410, and let
+   * `respond` store a 410 as a 4xx. Give each endpoint a circuit breaker that counts missing responses and slow
+   * failures, since those would fill all slots, and throw {@link NotSent} only for a call that it has held back. Put a
+   * time into the context, well before the window's end, after which `send` gives up and returns a refusal, so that a
+   * dead endpoint leaves nothing UNKNOWN. Store that with a status of its own, because an earlier try may have arrived.
+   * Requests to a customer's URL need an egress filter. See "Send webhooks" in `docs/scheduled-calls.md`.
    *
    * @defaultValue `false`
    */

@@ -45,6 +45,11 @@ export class Pace {
     this.#countUnanswered();
   }
 
+  /** After a try that has put nothing at risk.  Calls that always fail would otherwise use up every turn. */
+  giveTurnBack(): void {
+    this.nextTry = 0;
+  }
+
   noteFailure(): void {
     this.#countUnanswered();
     this.#failures += 1;

@@ -6,13 +6,14 @@ import type { Policy } from '../common/policy.js';
 import { only, type Sql } from '../transactions/sql.js';
 import type { Transaction } from '../transactions/transaction.js';
 import type { NoAnswer } from './answer.js';
-import { attemptOf, type Attempts, type Claimed, isSuperseded, ownerOf } from './attempt.js';
+import { attemptOf, type Attempts, type Claimed, isSuperseded, ownerOf, RETRY_MS } from './attempt.js';
 import type { Attempt } from './call-options.js';
 import { NotSent } from './not-sent.js';
 import type { RecordRow } from './record.js';
 
 const SHORTEST_DELAY_MS = 1000;
 const LONGEST_DELAY_MS = millisecondsOf('delay', '365d');
+const HOLD = `${String(RETRY_MS)} milliseconds`;
 
 /** How far the claim of one record has come, also if it has failed. */
 export interface Progress<Context> {
@@ -80,12 +81,13 @@ export async function makeCall<Tx, Context, Result>(
 ): Promise<Ending> {
   const answer = await attempts.send(call);
   if ('result' in answer) {
+    const hold = (cause: unknown): Promise<void> => deferUnsettled(attempts, call.attempt, cause, HOLD, longestBackoff);
     try {
-      await attempts.finish(call.attempt, answer);
+      await attempts.finish(call.attempt, answer, mayHold(attempts) ? hold : undefined);
     } catch (error) {
       const isWorking = attempts.ending !== undefined && !attempts.transactions.isAbandoned;
       if (isWorking && attempts.mayRepeat && classify(error) !== 'transient') {
-        await deferUnsettled(attempts, call.attempt, error, longestBackoff);
+        await deferUnsettled(attempts, call.attempt, error, attempts.backoff, longestBackoff);
       }
       throw error;
     }
@@ -98,7 +100,7 @@ export async function makeCall<Tx, Context, Result>(
     const ending = await attempts.storeAsOwner(
       call.attempt,
       answer,
-      () => defer(attempts, call.attempt, answer, longestBackoff),
+      () => defer(attempts, call.attempt, answer, attempts.backoff, longestBackoff),
       answer.unsent !== undefined,
     );
     return ending ?? 'failed';
@@ -107,15 +109,21 @@ export async function makeCall<Tx, Context, Result>(
   return 'failed';
 }
 
+/** Only in work, if the window has room for this try, the hold and another try.  Otherwise the hold would use it up. */
+function mayHold<Tx, Context, Result>({ ending, dedupWindowMs, timeoutMs }: Attempts<Tx, Context, Result>): boolean {
+  return ending !== undefined && dedupWindowMs > 2 * timeoutMs + RETRY_MS;
+}
+
 /** Without this, the attempt would count towards idem.max_tries, and no metric would show that the call fails. */
 async function deferUnsettled<Tx, Context, Result>(
   attempts: Attempts<Tx, Context, Result>,
   attempt: Attempt<Context>,
   cause: unknown,
+  delay: string | null,
   longestBackoff?: Duration,
 ): Promise<void> {
   try {
-    await defer(attempts, attempt, { reason: `respond or settle failed: ${nameOf(cause)}` }, longestBackoff);
+    await defer(attempts, attempt, { reason: `respond or settle failed: ${nameOf(cause)}` }, delay, longestBackoff);
   } catch (error) {
     if (!isSuperseded(error)) {
       attempts.warn(attempt, `the call could not be deferred: ${nameOf(error)}`);
@@ -127,6 +135,7 @@ function defer<Tx, Context, Result>(
   attempts: Attempts<Tx, Context, Result>,
   attempt: Attempt<Context>,
   answer: NoAnswer,
+  delay: string | null,
   longestBackoff?: Duration,
 ): Promise<Ending> {
   const { transactions } = attempts;
@@ -137,7 +146,7 @@ function defer<Tx, Context, Result>(
     const { failed } = only(
       await sql<{ failed: string }>`
       SELECT idem_defer(${owner.principal}::text, ${owner.key}::text, ${owner.attempt}::text::bigint,
-        ${answer.reason}::text, ${ownDelay ?? attempts.backoff}::text::interval, ${maxDelay}::text::interval,
+        ${answer.reason}::text, ${ownDelay ?? delay}::text::interval, ${maxDelay}::text::interval,
         ${String(answer.unsent !== undefined)}::text::boolean)::text AS failed`,
     );
     return failed === 'true' || attempts.options.independentFailures ? 'failed alone' : 'failed';

@@ -206,6 +206,9 @@ class Worker<Tx, Context, Result> {
       this.#pace.noteFailure();
     } else {
       this.#pace.noteRepeatedFailure();
+      if (this.#calls.options.independentFailures) {
+        this.#pace.giveTurnBack();
+      }
     }
   }
 

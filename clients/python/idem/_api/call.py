@@ -124,9 +124,10 @@ class Call(BaseCall[Result, Db]):
         independent_failures: Set it if one call's failure says nothing about the others, as with customers' webhooks or
             tenants' own keys.  A failure of `send` that leaves its call due then does not slow `work` down, and only
             that call waits for its backoff.  A call that becomes UNKNOWN still slows it until the next success, and so
-            does an error of `respond` or `settle`.  In a real outage, every due call is tried and its window begins, so
-            use no `dedup_window`, or one that outlasts an outage.  Calls that hang still fill the worker's slots: see
-            "Send webhooks" in docs/scheduled-calls.md.  It is off by default.
+            does an error of `respond`, of `settle` or of the deferral, but only such tries then cost a pause.  In a
+            real outage, every due call is tried and its window begins, so use no `dedup_window`, or one that outlasts
+            an outage.  Calls that hang still fill the worker's slots: see "Send webhooks" in docs/scheduled-calls.md.
+            It is off by default.
 
     Raises:
         idem.Misuse: The database or a callback is asynchronous: use `idem.aio.Call`.
@@ -304,7 +305,10 @@ class Call(BaseCall[Result, Db]):
         fail while others work, give the call `independent_failures`.
 
         If `respond` or `settle` fails after `send`, a call with a `dedup_window` is repeated with its backoff until
-        that window ends, so a fix within the window completes it.  A call without a window becomes UNKNOWN.
+        that window ends, so a fix within the window completes it.  A call without a window becomes UNKNOWN.  After a
+        timeout or a conflict, the worker first keeps the result and repeats the transaction for a minute.  If the
+        window is longer than that minute and twice the `timeout`, the call shows as failing meanwhile, and is not sent
+        again.
 
         SIGTERM, Ctrl-C and `stop` let the open calls finish, so give the process more time to stop than `timeout`.  It
         waits for at most `timeout` and a minute, and leaves a call that is still open to the next worker's recovery.

@@ -13,6 +13,7 @@ from idem._common.warnings import warn_guard_is_off
 CONTENTION = ('40001', '40P01', '55P03')
 ENVIRONMENT = ('08', '53', '58', '57P', '25006')
 SHUTDOWN = ('57P01', '57P02', '57P03')
+LIMIT_EXCEEDED = '53400'  # such as temp_file_limit
 TIMEOUTS = ('57014', '25P03', '25P04')
 # The server's functions that find a statement prepared before a migration, or on another connection of a pooler.
 # Others raise these states too, for mistakes in the SQL.
@@ -153,6 +154,11 @@ def classify(error: BaseException) -> Fault:
     if isinstance(error, ValueError) or is_bad_protobuf(error) or state.startswith(MALFORMED):
         return Fault.MALFORMED
     return Fault.INPUT
+
+
+def is_setback(error: BaseException) -> bool:
+    """Whether it may pass, and other transactions can commit meanwhile: a timeout or a conflict, but no outage."""
+    return classify(error) is Fault.DOUBTFUL or sqlstate_of(error) in (*CONTENTION, LIMIT_EXCEEDED)
 
 
 def needs_new_connection(error: BaseException) -> bool:

@@ -11,7 +11,7 @@ from datetime import datetime, timedelta
 from typing import Any, Generic, TypeVar
 from uuid import UUID
 
-from idem._common.faults import Fault, Misuse, classify, name_of, sqlstate_of
+from idem._common.faults import Fault, Misuse, classify, is_setback, name_of, sqlstate_of
 from idem._common.ids import Id
 from idem._common.options import option_of
 from idem._common.redaction import ErrorHook, call_error_hook, redacted, safe_to_log
@@ -27,6 +27,7 @@ from idem._transactions.watchdog import Period, Watchdog
 
 log = logging.getLogger('idem')
 Result = TypeVar('Result')
+Hold = Callable[[Exception], Awaitable[None]]  # keeps other workers from a call while its transaction is repeated
 
 RETRY_SECONDS = 60  # for which the completing transaction is repeated
 LATE_RETRY_SECONDS = 5  # between its tries after that, in work
@@ -320,7 +321,7 @@ class CallSteps:
             )
         return Answer(result, 'no definite answer')
 
-    async def finish(self, attempt: Attempt, answer: Answer) -> Response | None:
+    async def finish(self, attempt: Attempt, answer: Answer, hold: Hold | None = None) -> Response | None:
         """The completing transaction.  None: the attempt no longer owns the record, or is completed."""
 
         async def settle(transaction: Transaction) -> Response:
@@ -335,14 +336,19 @@ class CallSteps:
             await transaction.call(self.call.settle, attempt, answer.result)
             return stored
 
-        return await self.store_as_owner(settle, attempt, answer, is_repeated=answer.result is not None)
+        return await self.store_as_owner(settle, attempt, answer, is_repeated=answer.result is not None, hold=hold)
 
     async def store_as_owner(
-        self, body: Callable[[Transaction], Awaitable[Value]], attempt: Attempt, answer: Answer, is_repeated: bool
+        self,
+        body: Callable[[Transaction], Awaitable[Value]],
+        attempt: Attempt,
+        answer: Answer,
+        is_repeated: bool,
+        hold: Hold | None = None,
     ) -> Value | None:
         """None: the attempt no longer owns the record."""
         try:
-            return await self._store(body, attempt, answer, is_repeated)
+            return await self._store(body, attempt, answer, is_repeated, hold)
         except Exception as error:
             if sqlstate_of(error) not in SUPERSEDED:
                 raise
@@ -350,7 +356,12 @@ class CallSteps:
             return None
 
     async def _store(
-        self, body: Callable[[Transaction], Awaitable[Value]], attempt: Attempt, answer: Answer, is_repeated: bool
+        self,
+        body: Callable[[Transaction], Awaitable[Value]],
+        attempt: Attempt,
+        answer: Answer,
+        is_repeated: bool,
+        hold: Hold | None = None,
     ) -> Value:
         """A transaction is repeated after transient faults if it carries what only this process knows."""
         if not is_repeated:
@@ -369,6 +380,9 @@ class CallSteps:
                     if is_late and not (fault is Fault.TRANSIENT and self.outlasts_outage()):
                         raise
                     log.warning('%s %s: %s; trying again', self.call.operation, attempt.resource_id, name_of(error))
+                    if hold and is_setback(error):
+                        await hold(error)
+                        hold = None  # an attempt can defer its call only once
                 await self.runtime.sleep(LATE_RETRY_SECONDS if is_late else random.uniform(0.05, 0.5))
         except BaseException as error:
             is_stored = transaction and transaction.guard.phase is Phase.COMMITTED

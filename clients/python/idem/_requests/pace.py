@@ -45,6 +45,11 @@ class Pace:
         with self.lock:
             self._count_unanswered()
 
+    def give_turn_back(self) -> None:
+        """After a try that has put nothing at risk.  Calls that always fail would otherwise use up every turn."""
+        with self.lock:
+            self.next_try = 0.0
+
     def note_failure(self) -> None:
         with self.lock:
             self._count_unanswered()

@@ -16,7 +16,7 @@ from idem._common.faults import Advice, Fault, classify, name_of, sqlstate_of
 from idem._common.redaction import safe_to_log
 from idem._common.warnings import warn_once
 from idem._requests.answer import Answer
-from idem._requests.call import SUPERSEDED, Attempt, CallSteps, attempt_of, owner
+from idem._requests.call import RETRY_SECONDS, SUPERSEDED, Attempt, CallSteps, attempt_of, owner
 from idem._requests.questions import Questions
 from idem._requests.record import DELAY, OWNER
 from idem._transactions.connection import BaseDatabase
@@ -26,6 +26,7 @@ log = logging.getLogger('idem')
 
 SHORTEST_DELAY = timedelta(seconds=1)  # of a NotSent
 LONGEST_DELAY = timedelta(days=365)
+HOLD = timedelta(seconds=RETRY_SECONDS)
 
 RECORD = 'principal_id, idempotency_key, attempt, CAST(resource_id AS text), context'
 CLAIM_STALE = f'SELECT run, {RECORD} FROM idem_claim_stale(CAST(:operation AS text), CAST(:records AS integer))'
@@ -153,31 +154,37 @@ class Recovery:
         stays_due = answer.result is None and (answer.is_unsent or self.call.dedup_window)
         if answer.not_sent or (stays_due and self.has_current_sql):  # on older SQL, NotSent has to fail
             ending = await self.steps.store_as_owner(
-                partial(self._defer, attempt, answer), attempt, answer, is_repeated=answer.is_unsent
+                partial(self._defer, attempt, answer, self.call.backoff), attempt, answer, is_repeated=answer.is_unsent
             )
             return ending or Ending.FAILED
+        hold = partial(self._defer_unsettled, attempt, HOLD) if self._may_hold() else None
         try:
-            await self.steps.finish(attempt, answer)
+            await self.steps.finish(attempt, answer, hold)
         except Exception as error:
             if self.steps.in_work and self.call.dedup_window and classify(error) is not Fault.TRANSIENT:
-                await self._defer_unsettled(attempt, error)
+                await self._defer_unsettled(attempt, self.call.backoff, error)
             raise
         return Ending.FAILED if answer.result is None else Ending.ANSWERED
 
-    async def _defer_unsettled(self, attempt: Attempt, cause: Exception) -> None:
+    def _may_hold(self) -> bool:
+        """Only if the window has room for this try, the hold and another try.  Otherwise the hold would use it up."""
+        window = self.call.dedup_window
+        return self.steps.in_work and bool(window) and window > 2 * self.call.timeout + HOLD
+
+    async def _defer_unsettled(self, attempt: Attempt, delay: timedelta, cause: Exception) -> None:
         """Left to its lease, the call would show no reason, and soon be UNKNOWN by idem.max_tries."""
         answer = Answer(None, f'respond or settle failed: {type(cause).__name__}')
         try:
-            await self.steps.transact(partial(self._defer, attempt, answer))
+            await self.steps.transact(partial(self._defer, attempt, answer, delay))
         except Exception as error:
-            if sqlstate_of(error) not in SUPERSEDED:  # as when the result has committed after all
+            if sqlstate_of(error) not in SUPERSEDED:  # as when the call is held, or its result has committed after all
                 log.warning(
                     '%s %s: could not defer the call: %s', self.call.operation, attempt.resource_id, name_of(error)
                 )
 
-    async def _defer(self, attempt: Attempt, answer: Answer, transaction: Transaction) -> Ending:
+    async def _defer(self, attempt: Attempt, answer: Answer, delay: timedelta, transaction: Transaction) -> Ending:
         log.warning('%s %s: %s', self.call.operation, attempt.resource_id, answer.reason)
-        delay, max_delay = self.call.backoff, self.longest_backoff
+        max_delay = self.longest_backoff
         if answer.not_sent and answer.not_sent.delay is not None:
             delay, max_delay = min(max(answer.not_sent.delay, SHORTEST_DELAY), LONGEST_DELAY), None
         (row,) = await transaction.query(

@@ -160,6 +160,8 @@ class Worker(RunningLoop):
             self.pace.note_failure()
         else:
             self.pace.note_repeated_failure()
+            if self.recovery.independent_failures:
+                self.pace.give_turn_back()
         self.open_calls.discard(attempt.number)
 
     async def _reconcile(self, ask: Callable[[Attempt], object]) -> None:

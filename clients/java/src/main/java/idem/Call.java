@@ -405,7 +405,9 @@ public final class Call<C, R> {
      *
      * <p>If {@code respond} or {@code settle} fails after {@code send}, the provider has already acted. A call with a
      * {@code dedupWindow} is then repeated under the same call key until that window ends, so a fix within the window
-     * completes it. Meanwhile, operators see it as a failing call, with the exception's class in its reason.
+     * completes it. Meanwhile, operators see it as a failing call, with the exception's class in its reason. After a
+     * timeout or a conflict, the worker first keeps the result and repeats the transaction for a minute. If the window
+     * is longer than that minute and twice the timeout, the call shows as failing meanwhile, and is not sent again.
      *
      * <p>The worker replaces a connection that has gone silent, as after a failover behind a proxy. For that, it asks
      * through a second connection whether the server is still at work, so leave a spare one in the pool. While the pool
@@ -649,7 +651,8 @@ public final class Call<C, R> {
          * Declares that one call's failure says nothing about the others, as with customers' webhooks or tenants' own
          * API keys. A failure of {@code send} that leaves its call due then doesn't slow the
          * {@link Call#work(int) worker} down, and only that call waits for its {@link #backoff(Duration) backoff}. A
-         * call that ends as UNKNOWN still slows the worker, and so does a failure of {@code respond} or {@code settle}.
+         * call that ends as UNKNOWN still slows the worker, and so does a failure of {@code respond}, of
+         * {@code settle} or of the deferral, but only such tries then cost a pause.
          *
          * <p>The cost is that every due call is tried during an outage of the provider, which starts its
          * {@link #dedupWindow(Duration) dedupWindow}. So use this option with a window that outlasts an outage, or with
@@ -660,10 +663,10 @@ public final class Call<C, R> {
          * <li>Make the tenant the principal, and name the event and the endpoint in the key.
          * <li>Send {@link Attempt#callKey()} as the webhook's id, and set a window of a day. That assumes a receiver
          *     that deduplicates by this id.
-         * <li>In {@code send}, follow no redirect, and throw for a 5xx, 408 or 429. Return any other status, and have
-         *     {@code respond} store a refusal as a 4xx.
-         * <li>Give each endpoint a circuit breaker, so that one that hangs can't fill the worker's slots. Throw
-         *     {@link NotSent} only for a call that the breaker has held back.
+         * <li>In {@code send}, give the whole request one deadline, follow no redirect, and read no body. Throw for
+         *     every status but 2xx and 410, and have {@code respond} store a 410 as a 4xx.
+         * <li>Give each endpoint a circuit breaker that counts missing responses and slow failures, since those would
+         *     fill the worker's slots. Throw {@link NotSent} only for a call that the breaker has held back.
          * <li>Put a time into the context, well before the window ends, after which {@code send} gives up and returns a
          *     refusal. A dead endpoint then leaves nothing UNKNOWN. Store that refusal with a status of its own, since
          *     an earlier try may have arrived.

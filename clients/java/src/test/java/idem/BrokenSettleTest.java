@@ -17,6 +17,7 @@ import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
 import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.context.SmartLifecycle;
 import org.springframework.transaction.support.TransactionSynchronization;
@@ -54,6 +55,27 @@ class BrokenSettleTest extends CallCase {
         awaitRecords(1, COMPLETED);
         assertEquals(Collections.nCopies(MAX_TRIES + 2, callKeys.get(0)), callKeys);
         assertEquals(0, failingSeconds());
+    }
+
+    /** Within three minutes, no try could follow the hold. */
+    @ParameterizedTest
+    @CsvSource({"57014, P1D, 1", "55P03, P1D, 1", "40001, P1D, 1", "53400, P1D, 1",
+        "08006, P1D, 0", "25006, P1D, 0", "57014, PT3M, 0", "57014, PT0S, 0"})
+    void aSetbackDefersTheCallOnceAndKeepsItsResult(String state, Duration window, int expected) {
+        var deferrals = new AtomicInteger();
+        observer = event -> deferrals.addAndGet(event.contains("idem_defer") ? 1 : 0);
+        List<Integer> held = new CopyOnWriteArrayList<>();
+        call.dedupWindow(window).backoff(HOUR).settle((attempt, result) -> {
+            held.add(records("unknown_reason = 'respond or settle failed: SQLException'"
+                + " AND lease_expires_at - unknown_at = interval '1 minute'"));
+            if (held.size() < 3) {
+                throw new SQLException("refused", state);
+            }
+        }).build().work(1).start();
+        awaitRecords(1, COMPLETED);
+        assertEquals(List.of(0, expected, expected), held);
+        assertEquals(expected, deferrals.get());
+        assertEquals(List.of("a"), sent);
     }
 
     @Test

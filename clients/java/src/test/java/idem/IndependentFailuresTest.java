@@ -7,6 +7,7 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import java.io.IOException;
 import java.time.Duration;
 import java.util.List;
+import java.util.stream.IntStream;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
@@ -40,6 +41,28 @@ class IndependentFailuresTest extends CallCase {
         assertFalse(log.contains("slowing down"));
         assertEquals(List.of("a", "b", "c", "e", "d", "healthy"), sent);
         assertEquals(5, records("state = 'IN_PROGRESS' AND unknown_reason IS NOT NULL"));
+    }
+
+    /** Three calls become UNKNOWN, or can't be deferred. A pause for each dead call would then take eight minutes. */
+    @ParameterizedTest
+    @CsvSource({"PT0S", "P1D"})
+    void aSlowWorkerGetsPastDeadCallsInOneTurn(Duration window) {
+        schedule("a", "b", "c", "healthy");
+        IntStream.range(0, 20).forEach(n -> schedule("dead-" + n));
+        observer = event -> {
+            if (event.contains("idem_defer") && sent.size() <= 3) {
+                throw outage();
+            }
+        };
+        SmartLifecycle worker = sms((attempt, left) -> {
+            if ("healthy".equals(attempt.key())) {
+                return true;
+            }
+            throw attempt.key().startsWith("dead") ? new NotSent() : new IOException();
+        }).timeout(HOUR).dedupWindow(window).independentFailures(true).build().work(1);
+        awaitLog(worker::start, "slowing down");
+        awaitRecords(1, COMPLETED);
+        assertEquals(23, sent.indexOf("healthy"));
     }
 
     @Test

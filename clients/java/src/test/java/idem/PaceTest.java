@@ -22,6 +22,13 @@ class PaceTest {
     }
 
     @Test
+    void aTurnThatIsGivenBackAllowsOneTry() {
+        waitsOfFailures(10);
+        pace.giveTurnBack();
+        assertEquals(List.of(0, 30), waitsOfFailures(2));
+    }
+
+    @Test
     void aFaultOfTheDeploymentGivesTheLongestPauseAtOnce() {
         pace.noteFaultOfDeployment();
         assertEquals(List.of(30, 30, 30, 30), waitsOfFailures(4));

@@ -32,6 +32,7 @@ public enum Fault {
     MALFORMED;
 
     private static final String READ_ONLY = "25006";
+    private static final String LIMIT_EXCEEDED = "53400";       // such as temp_file_limit
 
     /** The driver gives 08004 to a login that it cannot complete. */
     private static final Pattern DEPLOYMENT_STATES = Pattern.compile("(42|28|3D|3F|55000|XX|08004).*");
@@ -119,6 +120,11 @@ public enum Fault {
     /** Whether another transaction was in the way. */
     public static boolean isContention(Throwable error) {
         return of(error) == TRANSIENT && !isOutage(error);
+    }
+
+    /** Whether it may pass, and other transactions can commit meanwhile: a timeout or a conflict, but no outage. */
+    public static boolean isSetback(Throwable error) {
+        return of(error) == DOUBTFUL || isContention(error) || LIMIT_EXCEEDED.equals(sqlState(error));
     }
 
     /** A server that refuses writes may have become a standby. */

@@ -19,6 +19,14 @@ import org.springframework.dao.DataAccessException;
 
 /** Runs the transaction after a call. It repeats that after transient faults if only this process knows the answer. */
 public final class AnswerStore {
+    /** Keeps other workers from a call while its transaction is repeated. */
+    @FunctionalInterface
+    interface Hold {
+        Hold NONE = cause -> { };
+
+        void begin(Exception cause);
+    }
+
     /** For how long a transaction is repeated. */
     static final Duration RETRY_FOR = Duration.ofMinutes(1);
 
@@ -59,9 +67,10 @@ public final class AnswerStore {
     }
 
     /** Empty: the attempt no longer owns the record, or is completed. */
-    <T> Optional<T> runAsOwner(Attempt<?> attempt, Answer<?> answer, Transaction.Body<T> body) throws Exception {
+    <T> Optional<T> runAsOwner(Attempt<?> attempt, Answer<?> answer, Hold hold, Transaction.Body<T> body)
+            throws Exception {
         try {
-            return Optional.of(run(attempt, answer, body));
+            return Optional.of(run(attempt, answer, hold, body));
         } catch (DataAccessException error) {
             if (!isSuperseded(error)) {
                 throw error;
@@ -72,7 +81,11 @@ public final class AnswerStore {
     }
 
     public <T> T run(Attempt<?> attempt, Answer<?> answer, Transaction.Body<T> body) throws Exception {
-        var tries = new Tries(attempt);
+        return run(attempt, answer, Hold.NONE, body);
+    }
+
+    private <T> T run(Attempt<?> attempt, Answer<?> answer, Hold hold, Transaction.Body<T> body) throws Exception {
+        var tries = new Tries(attempt, hold);
         try {
             return answer.result() != null || isRecovery && answer.isUnsent() ? tries.repeat(body) : tries.once(body);
         } catch (Error | InterruptedException error) {
@@ -131,11 +144,13 @@ public final class AnswerStore {
     private final class Tries {
         private final Attempt<?> attempt;
         private final Watchdog.Period period = new Watchdog.Period();
+        private Hold hold;
         private Transaction last;
         private boolean wasInterrupted;
 
-        Tries(Attempt<?> attempt) {
+        Tries(Attempt<?> attempt, Hold hold) {
             this.attempt = attempt;
+            this.hold = hold;
         }
 
         /** An interrupted thread can't wait for the pool, and a virtual one would lose its socket. */
@@ -156,6 +171,10 @@ public final class AnswerStore {
                         throw error;
                     }
                     LOG.warn(plan.about(attempt, Fault.nameOf(error) + "; trying again"));
+                    if (Fault.isSetback(error)) {
+                        hold.begin(error);
+                        hold = Hold.NONE;       // an attempt can defer its call only once
+                    }
                     pause(isLate ? BETWEEN_LATE_TRIES : Pauses.briefTime());
                 }
             }

@@ -160,7 +160,11 @@ public final class CallFlow<C, R> {
 
     /** The completing transaction. Empty: the attempt no longer owns the record, or is completed. */
     Optional<Response> finish(Attempt<C> attempt, Answer<R> answer) throws Exception {
-        return answers.runAsOwner(attempt, answer, transaction -> store(transaction, attempt, answer));
+        return finish(attempt, answer, AnswerStore.Hold.NONE);
+    }
+
+    Optional<Response> finish(Attempt<C> attempt, Answer<R> answer, AnswerStore.Hold hold) throws Exception {
+        return answers.runAsOwner(attempt, answer, hold, transaction -> store(transaction, attempt, answer));
     }
 
     Response markUnknown(Transaction transaction, Owner owner, String reason) throws Exception {

@@ -65,6 +65,11 @@ public final class Pace {
         countUnanswered();
     }
 
+    /** After a try that has put nothing at risk. Calls that always fail would otherwise use up every turn. */
+    public synchronized void giveTurnBack() {
+        pausedAt = nanoTime.getAsLong() - pause;
+    }
+
     /** Until the repair, each call may lose its result. Yet only another call can show that the fault is repaired. */
     public synchronized void noteFaultOfDeployment() {
         pauseFor(LONGEST_PAUSE);

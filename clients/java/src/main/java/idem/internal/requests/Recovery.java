@@ -88,7 +88,7 @@ public final class Recovery<C, R> {
         }
         try {
             if (stale.isMarked()) {
-                steps.makeCall(stale, hasCurrentSql);
+                steps.makeCall(stale, hasCurrentSql, AnswerStore.Hold.NONE);
             }
         } catch (Exception error) {
             note(stale.owner(), error);

@@ -105,7 +105,7 @@ final class RecoverySteps<C, R> {
     }
 
     /** Older SQL can't take a mark back, so there the call is made even after a stop, and only NotSent fails. */
-    Ending makeCall(Stale<C> stale, boolean hasCurrentSql) throws Exception {
+    Ending makeCall(Stale<C> stale, boolean hasCurrentSql, AnswerStore.Hold hold) throws Exception {
         Attempt<C> attempt = stale.attempt;
         if (hasCurrentSql && !goesOn.getAsBoolean()) {
             return defer(attempt, Answer.notTried(null), Duration.ZERO, null);      // without a reason, no alert
@@ -119,8 +119,15 @@ final class RecoverySteps<C, R> {
             return defer(attempt, answer, plan.backoff(), longestBackoff);
         }
         stale.hasResult = answer.result() != null;
-        flow.finish(attempt, answer);
+        flow.finish(attempt, answer, hold);
         return stale.hasResult ? Ending.ANSWERED : Ending.FAILED;
+    }
+
+    /** Only if the window has room for this try, the hold and another try. Otherwise the hold would use it up. */
+    void hold(Stale<C> stale, Exception cause) {
+        if (plan.dedupWindow().compareTo(plan.timeout().multipliedBy(2).plus(AnswerStore.RETRY_FOR)) > 0) {
+            deferUnsettled(stale, cause, AnswerStore.RETRY_FOR);
+        }
     }
 
     /**
@@ -136,12 +143,16 @@ final class RecoverySteps<C, R> {
         if (Fault.of(original) == Fault.TRANSIENT || wasCutShortByClose) {
             return;
         }
-        String reason = "respond or settle failed: " + original.getClass().getSimpleName();
+        deferUnsettled(stale, original, plan.backoff());
+    }
+
+    private void deferUnsettled(Stale<C> stale, Throwable cause, Duration delay) {
+        String reason = "respond or settle failed: " + cause.getClass().getSimpleName();
         try {
             store.run(stale.attempt, Answer.none(reason),
-                transaction -> stale.owner.defer(transaction, reason, plan.backoff(), longestBackoff, false));
+                transaction -> stale.owner.defer(transaction, reason, delay, longestBackoff, false));
         } catch (Exception | Error another) {
-            if (!AnswerStore.isSuperseded(another)) {       // a result that has committed gives that error too
+            if (!AnswerStore.isSuperseded(another)) {       // as when the call is held, or its result has committed
                 LogFactory.getLog("idem").warn(
                     plan.about(stale.attempt, "could not defer the call: " + Fault.nameOf(another)), redacted(another));
             }
@@ -185,7 +196,7 @@ final class RecoverySteps<C, R> {
     private Ending defer(Attempt<C> attempt, Answer<R> answer, Duration delay, Duration maxDelay) throws Exception {
         LogFactory.getLog("idem").warn(plan.about(attempt,
             Objects.requireNonNullElse(answer.reason(), "recovery was stopped before the call")));
-        return store.runAsOwner(attempt, answer, transaction ->
+        return store.runAsOwner(attempt, answer, AnswerStore.Hold.NONE, transaction ->
             plan.ownerOf(attempt).defer(transaction, answer.reason(), delay, maxDelay, answer.isUnsent()))
             .map(hadFailed -> hadFailed || plan.independentFailures() ? Ending.FAILED_ALONE : Ending.FAILED)
             .orElse(Ending.FAILED);

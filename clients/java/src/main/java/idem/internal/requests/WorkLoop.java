@@ -40,6 +40,7 @@ public final class WorkLoop<C, R> {
     private final RecoverySteps<C, R> steps;
     private final CopyCheck copyCheck;
     private final Pace pace;
+    private final boolean independentFailures;
     private final WorkFailures failures;
     private final Semaphore slots;
     private final CustomizableThreadFactory threadFactory;
@@ -62,6 +63,7 @@ public final class WorkLoop<C, R> {
             LONGEST_BACKOFF, this::goesOn, watch);
         copyCheck = new CopyCheck(plan.operation());
         pace = new Pace(plan.operation(), System::nanoTime);
+        independentFailures = plan.independentFailures();
         failures = new WorkFailures(shared, plan.operation());
         slots = new Semaphore(concurrency);
         threadFactory = new CustomizableThreadFactory("idem-" + plan.operation() + "-");
@@ -166,11 +168,14 @@ public final class WorkLoop<C, R> {
 
     private void makeCall(RecoverySteps.Stale<C> stale) {
         try {
-            RecoverySteps.Ending ending = steps.makeCall(stale, true);
+            RecoverySteps.Ending ending = steps.makeCall(stale, true, cause -> steps.hold(stale, cause));
             if (ending == RecoverySteps.Ending.ANSWERED) {
                 pace.noteAnswer();
             } else if (ending == RecoverySteps.Ending.FAILED_ALONE) {
                 pace.noteRepeatedFailure();
+                if (independentFailures) {
+                    pace.giveTurnBack();
+                }
             } else if (goesOn()) {
                 pace.noteFailure();
             }
