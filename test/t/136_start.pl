@@ -64,7 +64,7 @@ sub try_lines
 {
 	my ($run) = @_;
 	my $example = $run->{example};
-	my ($curl, $psql) = $run->{said} =~ /^    (curl .*)\n(?s:.*)^    (\S*psql .*)/m or die $run->{said};
+	my ($curl, $psql) = $run->{said} =~ /^    (curl .*)\n(?s:.*?)^    (\S*psql .*)/m or die $run->{said};
 	my ($first, $second) = map { output_of("$curl -s") } 1, 2;
 	my ($body, $id) = $first =~ /\r\n\r\n(.*?([0-9a-f-]{36}).*)/s or die $first;
 
@@ -78,6 +78,11 @@ sub try_lines
 	like($rows, qr/^\(1 row\)$/m, "$example: the consumer has written one row");
 	is(output_of($psql =~ s/-c .*//r . q{-Atc "SELECT rolsuper, (SELECT count(*) FROM pg_available_extensions WHERE name = 'idem')
 		FROM pg_roles JOIN pg_namespace ON nspowner = pg_roles.oid WHERE nspname = 'idem'"}), "f|0\n", "$example: without a superuser or the extension");
+
+	my @logins = $run->{said} =~ /^    (\S*psql \S+)$/mg or die $run->{said};
+	is(output_of(qq{$logins[0] -Atc "SELECT r.state FROM idem.relay_status AS r, idem_health(), idem.outbox LIMIT 1"}),
+		"running\n", "$example: the operator sees the relay and the event");
+	is(output_of(qq{$logins[-1] -Atc "SELECT count(*) FROM idem.dead_letter"}), "0\n", "$example: and no dead letter");
 	return;
 }
 

@@ -91,6 +91,15 @@ def is_migrated(url: str, query: str) -> bool:
     return True
 
 
+def add_operator(cluster: Cluster, example: Example) -> list[str]:
+    """Creates a role that may look into idem, and returns its databases."""
+    databases = list(dict.fromkeys([example.relay[1], example.consumer[1]]))
+    cluster.query('postgres', f"CREATE ROLE on_call LOGIN PASSWORD '{example.password}' IN ROLE pg_monitor")
+    for database in databases:
+        cluster.query(database, "SELECT idem.grant_rights('operator', 'on_call')")
+    return databases
+
+
 def start(options: argparse.Namespace, example: Example, programs: Programs) -> None:
     print('Starting PostgreSQL and a broker ...', flush=True)
     topic, *more_topics = example.topics
@@ -123,6 +132,7 @@ def start(options: argparse.Namespace, example: Example, programs: Programs) -> 
     wait_until('idem-relay to run', lambda: bool(cluster.query(example.relay[1], running)), programs)
 
     psql = 'psql' if shutil.which('psql') else shlex.quote(str(cluster.bin / 'psql'))
+    logins = '\n    '.join(f"{psql} {url('on_call', database)}" for database in add_operator(cluster, example))
     print(f"""
 Send this request twice. The second response is a replay of the first:
 
@@ -133,6 +143,11 @@ A few seconds later, the consumer has written one row:
 
     {psql} {url(*example.consumer)} -c '{example.result}'
 
+To look inside as an operator, for example at idem_health(), idem.outbox or idem.dead_letter:
+
+    {logins}
+
+If one of the programs ends, all of them stop. To kill things and watch them recover, run examples/lab.
 Kafka is at {at.brokers}, and the logs are in {programs.folder}.
 Ctrl-C stops everything and removes it.""", flush=True)
 
