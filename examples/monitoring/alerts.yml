@@ -239,10 +239,16 @@ groups:
       - alert: IdemCallFailing
         # Three minutes are within a checkout's dedup_window. After it the call is UNKNOWN, and no longer counts here.
         # Nor does a call count while its next try, or the end of its lease, is more than 15 minutes away.
-        expr: max_over_time(idem_calls_failing_seconds[15m]) > 180
+        # The part after "or" is for SQL and exporter queries of 0.9.0 or earlier, which name no operation.
+        expr: >-
+          max_over_time(idem_operation_failing_seconds[15m]) > 180
+          or (max_over_time(idem_calls_failing_seconds[15m]) > 180
+          unless ignoring (operation) max_over_time(idem_operation_failing_seconds[20m]))
         labels: {severity: ticket}
         annotations:
-          summary: In database {{ $labels.database }}, a call has kept failing for {{ $value | humanizeDuration }}
+          summary: >-
+            In database {{ $labels.database }}, a call {{ with $labels.operation }}of {{ . }} {{ end }}has kept
+            failing for {{ $value | humanizeDuration }}
           action: >-
             Run "SELECT operation, state, unknown_reason, count(*) FROM idem.idempotency WHERE state <> 'COMPLETED' AND
             unknown_at IS NOT NULL GROUP BY 1, 2, 3;", and check the provider and the API key. Recovery keeps trying until a

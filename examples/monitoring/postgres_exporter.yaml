@@ -96,6 +96,15 @@ idem_library:
     - librdkafka: {usage: LABEL, description: Librdkafka}
     - info: {usage: GAUGE, description: Versions of idem and of the library for Kafka}
 
+idem_operation:
+  query: |
+    SELECT labels->>'database' AS "database", labels->>'operation' AS "operation", value AS failing_seconds
+    FROM idem.metrics WHERE name = 'idem_operation_failing_seconds'
+  metrics:
+    - database: {usage: LABEL, description: Database}
+    - operation: {usage: LABEL, description: Operation}
+    - failing_seconds: {usage: GAUGE, description: For how long the oldest failing call of an operation has been tried}
+
 idem_consumer:
   query: |
     SELECT labels->>'database' AS "database", labels->>'consumer' AS "consumer",

@@ -263,6 +263,28 @@ tests:
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 15m, exp_samples: [{labels: '{alertname="IdemCallFailing"}', value: 1}]}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30m, exp_samples: []}
 
+  - name: a webhook is dead, and then payments fail for a while
+    interval: 1m
+    input_series:
+      - {series: 'idem_relay_stalled_seconds{database="shop"}', values: '0x60'}
+      - {series: 'idem_calls_failing_seconds{database="shop"}', values: '0+60x60'}
+      - {series: 'idem_operation_failing_seconds{database="shop",operation="webhook"}', values: '0+60x60'}
+      - {series: 'idem_operation_failing_seconds{database="shop",operation="payment"}', values: '_x20 0+60x5 stale'}
+    promql_expr_test:
+      - expr: &failing count by (operation) (ALERTS{alertname="IdemCallFailing"})
+        eval_time: 22m
+        exp_samples:
+          - {labels: '{operation="webhook"}', value: 1}
+      - expr: *failing
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{operation="webhook"}', value: 1}
+          - {labels: '{operation="payment"}', value: 1}
+      - expr: *failing
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{operation="webhook"}', value: 1}
+
   - name: a restore loses the setup for Citus, and somebody repeats it
     interval: 1m
     input_series:

@@ -1,10 +1,12 @@
 """The listing "Send webhooks" of docs/scheduled-calls.md, with the package's work and endpoints on loopback."""
 
 import json
+import select
 import socket
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor, wait
+from datetime import timedelta
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import circuitbreaker
@@ -16,10 +18,11 @@ FAILURES_TO_OPEN = 5
 HELD_BACK = 'not sent: CircuitBreakerError'
 STATUSES = 'SELECT principal_id, response_status, count(*) FROM idem.idempotency GROUP BY 1, 2'
 REASONS = 'SELECT DISTINCT principal_id, unknown_reason FROM idem.idempotency'
+UNTRIED = "SELECT 1 FROM idem.idempotency WHERE state = 'IN_PROGRESS' AND unknown_at IS NULL"
 
 
 class Endpoint(BaseHTTPRequestHandler):
-    """Its path is the status with which it answers, "hangs", or "stalls" for a 200 whose body never comes."""
+    """Its path is "hangs", "trickles", or a status.  That can be "slow-", or "endless-" if its body never ends."""
 
     def do_POST(self):
         name = self.path.removeprefix('/')
@@ -29,11 +32,21 @@ class Endpoint(BaseHTTPRequestHandler):
             self.answer(200)
         elif name == 'hangs':
             self.rfile.read()       # until the sender hangs up
-        elif name == 'stalls':
-            self.answer(200)
-            self.rfile.read()
+        elif name == 'trickles':
+            self.wfile.write(b'HTTP/1.1 200 OK\r\nServer: ')
+            while not self.hangs_up_within(0.5):
+                self.wfile.write(b'x')
         else:
-            self.answer(int(name))
+            manner, _, status = name.rpartition('-')
+            if manner == 'slow':
+                self.hangs_up_within(1.2)
+            self.answer(int(status))
+            if manner == 'endless':
+                self.rfile.read()
+
+    def hangs_up_within(self, seconds):
+        readable, _, _ = select.select([self.connection], [], [], seconds)
+        return bool(readable)
 
     def answer(self, status):
         self.send_response(status)
@@ -108,24 +121,39 @@ def test_each_endpoint_of_a_tenant_gets_each_event_once(listing, endpoints):
     assert sorted(received) == sorted(sql("SELECT idempotency_key, context ->> 'call_key' FROM idem.idempotency"))
 
 
-def test_refusal_and_redirect_are_final(listing, endpoints):
-    names = ['301', '302', '307', '400', '401', '404', '410']
+def test_410_is_final_until_it_is_delivered_again(listing, endpoints):
+    notify(listing, endpoints, ['410', 'slow-410'])
+    gone = {('410', 422, 1), ('slow-410', 422, 1)}
+    work_until(listing, STATUSES, gone)
+
+    endpoints.repaired.add('410')
+    with listing.database.transaction() as db:
+        for suffix in '', ':2', ':2':
+            listing.notify(db, '410', endpoints.named('410'), {'id': 0}, suffix)
+    work_until(listing, STATUSES, gone | {('410', 200, 1)})
+    first, second = endpoints.ids_at('410')
+    assert first != second
+
+
+def test_no_endpoint_keeps_its_slot(listing, endpoints):
+    notify(listing, endpoints, ['endless-200', 'endless-302', 'trickles'])
+    work_until(listing, 'SELECT principal_id, response_status, unknown_reason FROM idem.idempotency',
+               {('endless-200', 200, None), ('endless-302', None, 'HTTPStatusError: HTTP 302'),
+                ('trickles', None, 'TimeoutError')})
+
+
+def test_slow_failures_open_the_breaker(listing, endpoints):
+    notify(listing, endpoints, ['slow-502', 'slow-200'], events=15)
+    work_until(listing, UNTRIED, set())
+    end_lease()
+    work_until(listing, REASONS, {('slow-502', HELD_BACK), ('slow-200', None)})
+    assert FAILURES_TO_OPEN <= len(endpoints.ids_at('slow-502')) < FAILURES_TO_OPEN + CONCURRENCY
+
+
+def test_any_other_status_is_repeated_with_the_same_id(listing, endpoints):
+    names = ['301', '302', '307', '400', '401', '404', '408', '429', '500', '503']
     notify(listing, endpoints, names)
-    work_until(listing, STATUSES, {(name, 422, 1) for name in names})
-    assert sorted(name for name, _, _ in endpoints.received) == names
-    results = sql("SELECT principal_id, convert_from(response_body, 'UTF8')::json FROM idem.idempotency ORDER BY 1")
-    assert results == [(name, {'result': int(name)}) for name in names]
-
-
-def test_body_is_not_awaited(listing, endpoints):
-    notify(listing, endpoints, ['stalls'])
-    work_until(listing, STATUSES, {('stalls', 200, 1)})
-
-
-def test_temporary_error_is_repeated_with_the_same_id(listing, endpoints):
-    names = ['408', '429', '500', '503']
-    notify(listing, endpoints, names)
-    work_until(listing, REASONS, {(name, f'HTTPError: HTTP {name}') for name in names})
+    work_until(listing, REASONS, {(name, f'HTTPStatusError: HTTP {name}') for name in names})
     endpoints.repaired.update(names)
     end_lease()
     work_until(listing, STATUSES, {(name, 200, 1) for name in names})
@@ -135,17 +163,18 @@ def test_temporary_error_is_repeated_with_the_same_id(listing, endpoints):
 
 
 def test_dead_endpoints_hold_up_nobody_and_leave_nothing_unknown(listing, endpoints, caplog, monkeypatch):
+    monkeypatch.setitem(listing.post.__globals__, 'SLOW', timedelta(hours=1))       # the 500 is quick on any machine
     notify(listing, endpoints, ['closed', '500', '200', 'hangs'], events=15)
-    work_until(listing, "SELECT 1 FROM idem.idempotency WHERE state = 'IN_PROGRESS' AND unknown_at IS NULL", set())
+    work_until(listing, UNTRIED, set())
     end_lease()
     work_until(listing, REASONS,
-               {('closed', HELD_BACK), ('500', 'HTTPError: HTTP 500'), ('200', None), ('hangs', HELD_BACK)})
+               {('closed', HELD_BACK), ('500', 'HTTPStatusError: HTTP 500'), ('200', None), ('hangs', HELD_BACK)})
     assert 'slowing down' not in caplog.text
     assert len(endpoints.ids_at('200')) == 15
 
     # No call that went out counts as held back, not even the one that has opened the breaker.
-    timeouts = sum(message.endswith(': ReadTimeout') for message in caplog.messages)
-    refused = sum(message.endswith(': connection refused') and 'not sent' not in message for message in caplog.messages)
+    timeouts = sum(message.endswith(': TimeoutError') for message in caplog.messages)
+    refused = sum(': ConnectError' in message for message in caplog.messages)
     assert len(endpoints.ids_at('hangs')) == timeouts
     assert {timeouts, refused} <= set(range(FAILURES_TO_OPEN, FAILURES_TO_OPEN + CONCURRENCY))
 

@@ -116,3 +116,14 @@ SELECT idem_before_call(:'id', :'id', :attempt, '1 hour') IS NOT NULL;
 SELECT idem_defer(:'id', :'id', :attempt, 'refused', '1 hour', not_sent => true);
 SELECT idem_unschedule(:'id', :'id', 'sms');
 SELECT count(*) FROM idem.idempotency;
+
+-- Each operation with failing calls has a gauge, up to the 100 that have failed longest.
+TRUNCATE idem.idempotency;
+SELECT count(*) FROM generate_series(1, 210) AS n, idem_schedule(42, n, 'operation ' || n % 105);
+\set by_operation 'FROM idem.metrics WHERE name = ''idem_operation_failing_seconds'''
+SELECT count(*) :by_operation;
+UPDATE idem.idempotency SET unknown_at = now() - idempotency_key::integer * interval '1 hour';
+SELECT count(*), round(min(value) / 3600) :by_operation;
+SELECT labels ->> 'operation', round(value / 3600) :by_operation ORDER BY value DESC LIMIT 2;
+:failing_hours;
+TRUNCATE idem.idempotency;

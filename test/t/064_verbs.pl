@@ -54,7 +54,7 @@ foreach my $key (7, 8)
 }
 my ($health) = commands('What to alert on');
 my ($parked, $requeue, $shrink, $discard) = commands('Parked events');
-wait_until('both events are parked', sub { my $seen = $operator->query($health); return (scalar $seen =~ /^idem_outbox_parked_rows\|2$/m, $seen) });
+wait_until('both events are parked', sub { my $seen = $operator->query($health); return (scalar $seen =~ /^idem_outbox_parked_rows\|2\|$/m, $seen) });
 is(scalar(() = $operator->query($parked) =~ /\|shop\.orders\|order-[78]\|.*size/g), 2, 'the list has both, and why');
 is(values_read('shop.orders'), '', 'nothing passes a parked event');
 is($operator->query($discard), 1, 'one is discarded');

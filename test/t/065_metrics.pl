@@ -26,7 +26,7 @@ my $watcher = watcher();
 # Each has a row, but for topics that have trouble, and all of its columns have a value.
 my $queries = slurp_file("$root/examples/monitoring/postgres_exporter.yaml");
 my %query = $queries =~ /^(\w+):\n  query: \|\n((?:    .*\n)+)/mg;
-is(scalar keys %query, 11, 'the file has eleven queries');
+is(scalar keys %query, 12, 'the file has twelve queries');
 
 sub no_value
 {
@@ -54,7 +54,7 @@ foreach my $line (split /\n/, $queries)
 	push @given, "${part}_$1" if $line =~ /^    - (\w+): \{usage: (?:GAUGE|COUNTER)/;
 	push @given, map { "${part}_$1_$_" } qw(bucket count sum) if $line =~ /^    - (\w+): \{usage: HISTOGRAM/;
 }
-is(join(' ', sort @given), $watcher->query(q{SELECT string_agg(DISTINCT name, ' ' ORDER BY name) FROM (SELECT name COLLATE "C" FROM idem.metrics UNION VALUES ('idem_citus_setup_missing'), ('idem_topic_parked_rows'), ('idem_topic_stopped_seconds')) AS m}), 'the exporter has all figures');
+is(join(' ', sort @given), $watcher->query(q{SELECT string_agg(DISTINCT name, ' ' ORDER BY name) FROM (SELECT name COLLATE "C" FROM idem.metrics UNION VALUES ('idem_citus_setup_missing'), ('idem_operation_failing_seconds'), ('idem_topic_parked_rows'), ('idem_topic_stopped_seconds')) AS m}), 'the exporter has all figures');
 my %known = map { $_ => 1 } @given, split ' ', $node->value(q{SELECT string_agg(proname, ' ') FROM pg_proc WHERE proname ~ '^(idem|inbox|outbox)_'});
 foreach my $file (qw(alerts.yml dashboard.json))
 {

@@ -64,7 +64,7 @@ is(lag(), '', 'with an event that waits, the lag is unknown');
 is(health('1 h', 'clerk'), '', 'a relay that has published within max_age is healthy');
 $node->wait_state('waiting for broker');
 like(health('0'), $unknown, 'one that has not is not');
-is($node->value("SET ROLE watcher; $checklist"), 'idem_outbox_oldest_seconds|', "the checklist's query finds that too");
+is($node->value("SET ROLE watcher; $checklist"), 'idem_outbox_oldest_seconds||', "the checklist's query finds that too");
 $kafka->thaw;
 recovers('Kafka is back');
 

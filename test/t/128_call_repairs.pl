@@ -111,7 +111,17 @@ $node->value(<<~'SQL');
 my ($alerts) = blocks('What to alert on', 'sql');
 my ($failing, $cancel) = blocks('A call keeps failing', 'sql');
 my ($reasons, $retry) = blocks('Send UNKNOWN calls again', 'sql');
-like($operator->query($alerts), qr/^idem_calls_failing_seconds\|\d+/m, 'a call that keeps failing raises an alert');
+like($operator->query($alerts), qr/^idem_operation_failing_seconds\|[\d.]+\|payment$/m,
+	'a call that keeps failing raises an alert');
+my ($no_webhooks) = PostgreSQL::Test::Utils::slurp_file('docs/monitoring.md') =~ /`(AND labels [^`]+)`/ or die;
+my $every_alert = $operator->query("SELECT name FROM (@{[ $alerts =~ s/;//r ]}) AS a ORDER BY 1");
+foreach my $operation (qw(webhook payment))
+{
+	my $query = $alerts =~ s/;//r =~ s/ END/ END $no_webhooks/r =~ s/webhook/$operation/r;
+	is($operator->query("SELECT name FROM ($query) AS a ORDER BY 1"),
+		$operation eq 'payment' ? $every_alert =~ s/idem_operation_failing_seconds\n?//r : $every_alert,
+		"the guide's condition for $operation leaves out only that operation");
+}
 like($operator->query($failing), qr/\Apayment\|APIError: HTTP 500\|1\|[^\n]+\z/, 'and shows its reason');
 is($operator->query($cancel), 'UNKNOWN', 'an operator stops it');
 like($operator->query($reasons), qr/^sms\|ConnectionError: connection refused\|2\|/m, 'UNKNOWN records are grouped by reason');

@@ -42,7 +42,7 @@ END
 is(is_missing(), 0, 'a single node needs no setup');
 $node->value('INSERT INTO pg_dist_node VALUES (1)');
 is(is_missing(), 1, 'with a worker node, the metric asks for it');
-like($node->value(blocks('What to alert on', 'sql')), qr/^idem_citus_setup_missing\|1$/m, 'as does the alert query');
+like($node->value(blocks('What to alert on', 'sql')), qr/^idem_citus_setup_missing\|1\|$/m, 'as does the alert query');
 is($node->try('SELECT idem_health()')->{sqlstate}, '', 'but not idem_health');
 my ($remedy) = warnings() =~ /do not commit atomically.*?HINT: .*? run: (\N*)/s or die 'there is no warning';
 

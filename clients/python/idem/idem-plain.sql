@@ -4422,6 +4422,17 @@ DECLARE
 		FROM consumers AS c, LATERAL (
 			SELECT state FROM idem.dead_letter WHERE settled_at IS NULL AND consumer = c.consumer ORDER BY state LIMIT (SELECT 10000)) AS l
 		GROUP BY c.consumer
+	), failing AS (
+		SELECT coalesce(operation, '') AS operation, min(unknown_at) AS since
+		-- Not the calls that are scheduled for later, which may be millions.  The packages' longest backoff is ten
+		-- minutes.
+		FROM (
+			SELECT operation, unknown_at FROM idem.idempotency
+			WHERE state = 'IN_PROGRESS' AND (state = 'UNKNOWN') IS FALSE
+				AND lease_expires_at <= (SELECT clock_timestamp() + interval '15 min')
+			ORDER BY hashtext(operation) LIMIT (SELECT NULL::bigint)) AS r
+		WHERE unknown_at IS NOT NULL
+		GROUP BY 1
 	)
 	SELECT m.name, jsonb_build_object('database', current_database()) || m.labels AS labels, m.value::double precision AS value, m.kind, m.help
 	FROM (
@@ -4510,13 +4521,14 @@ DECLARE
 			('idem_records_stale', '{}', r.stale, 'gauge', 'records in progress whose lease is over, up to 10,000')
 		) AS f (name, labels, value, kind, help)
 		UNION ALL
-		SELECT 'idem_calls_failing_seconds', '{}', coalesce(extract(epoch FROM clock_timestamp() - min(unknown_at)), 0), 'gauge',
+		SELECT 'idem_calls_failing_seconds', '{}', coalesce(extract(epoch FROM clock_timestamp() - min(since)), 0), 'gauge',
 			'for how long recovery has been trying the oldest call that keeps failing'
-		-- Not the calls that are scheduled for later, which may be millions.  The longest backoff of the packages is ten minutes.
-		FROM (
-			SELECT unknown_at FROM idem.idempotency
-			WHERE state = 'IN_PROGRESS' AND (state = 'UNKNOWN') IS FALSE AND lease_expires_at <= (SELECT clock_timestamp() + interval '15 min')
-			ORDER BY hashtext(operation) LIMIT (SELECT NULL::bigint)) AS r
+		FROM failing
+		UNION ALL
+		SELECT 'idem_operation_failing_seconds', jsonb_build_object('operation', operation),
+			extract(epoch FROM clock_timestamp() - since), 'gauge',
+			'idem_calls_failing_seconds of an operation with failing calls, for the 100 that have failed longest'
+		FROM (SELECT * FROM failing ORDER BY since LIMIT 100) AS longest
 		UNION ALL
 		SELECT 'idem_inbox_dead_letters', '{}', least(coalesce(sum(open), 0), 10000), 'gauge', 'open dead letters, up to 10,000'
 		FROM letters
