@@ -79,7 +79,8 @@ class ExistingServiceTest extends BankCase {
         order("uuid");
         String oldest = column("SELECT resource_id FROM idem.idempotency ORDER BY created_at").get(0);
 
-        List<String> steps = listings("../../docs/upgrade-notes/from-0.8.0.md", "## Security fixes in Spring's wrapper");
+        List<String> steps =
+            listings("../../docs/upgrade-notes/from-0.8.0.md", "## Security fixes in Spring's wrapper");
         TestDatabase.execute(TestDatabase.NAME, """
             CREATE TABLE suspects AS %s %s CREATE TABLE repeats AS %s %s
             GRANT SELECT ON suspects, repeats TO PUBLIC""".formatted(steps.toArray()));
