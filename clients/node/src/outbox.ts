@@ -17,6 +17,12 @@ export interface EmitOptions {
    * `ce_type`, `ce_source`, `ce_subject`, `ce_time` and `content-type` replace what the relay would write, and `ce_id`
    * and `ce_specversion` are refused.
    *
+   * The current trace is added unless you pass `traceparent` or `tracestate` yourself. An event with a `onceKey` gets
+   * none, because a repeat from another trace would be refused for its different headers. The trace is also lost if the
+   * propagator lacks W3C Trace Context, which the default one has, or if recovery takes over a call that a request
+   * began. If the tracer fails, the package logs one warning and goes on. Baggage is not passed on, and the trace's two
+   * headers count toward the event's limits.
+   *
    * @defaultValue None, apart from those of the current OpenTelemetry trace, if the event has no `onceKey`.
    */
   headers?: Record<string, string | null | undefined>;

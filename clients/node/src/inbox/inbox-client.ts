@@ -18,7 +18,9 @@ export interface Inbox {
    * commits an offset about a second after its transaction, applies the dead letters that an operator has requeued, and
    * outlasts outages of both the database and Kafka.
    *
-   * A message in its backoff holds up only its own partition, and the consumer stays in its group meanwhile.
+   * A message in its backoff holds up only its own partition, and the consumer stays in its group meanwhile. If another
+   * member has the same message in an open transaction, the consumer tries it every two seconds, without counting an
+   * attempt.
    *
    * All partitions share one budget for reading ahead: 32 MB, and 16 MB for each further one that is applied at once,
    * up to 256 MB. A blocked partition is no longer fetched once it has its share, so the others go on. It keeps what it

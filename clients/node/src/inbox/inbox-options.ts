@@ -71,7 +71,7 @@ export interface InboxOptions {
   /**
    * Finds an event's id, for a producer that does not set the header `ce_id`. It must return the same id for each
    * delivery of an event, and not a promise. If it returns nothing, the message becomes a dead letter. An error counts
-   * like one of the handler.
+   * like one of the handler. The handler and a dead letter get the id that it has found.
    *
    * If two sources can use the same id, put the source in front of it, or the second event is skipped as a duplicate.
    *

@@ -37,7 +37,11 @@ class Options(TypedDict, total=False):
 def emit(db: Writer, topic: str, key: Id | None, event_type: str, payload: object, **options: Unpack[Options]) -> UUID:
     """Writes an event in your transaction.  If that commits, idem's relay publishes the event to Kafka at least once.
 
-    If the program has imported OpenTelemetry, the current trace is added to the headers, unless there is a `once_key`.
+    If the program has imported OpenTelemetry, the current trace is added to the headers, unless you pass `traceparent`
+    or `tracestate` yourself.  An event with a `once_key` gets none, because a repeat from another trace would be
+    refused for its different headers.  The trace is also lost if the propagator lacks W3C Trace Context, which the
+    default one has, or if recovery takes over a call that a request began.  If the tracer fails, the package logs one
+    warning and goes on.  Baggage is not passed on, and the trace's two headers count toward the event's limits.
 
     Args:
         db: What a callback of idem was given, or the psycopg connection, SQLAlchemy session or Django `connection` of

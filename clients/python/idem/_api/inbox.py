@@ -248,7 +248,8 @@ class Inbox(BaseInbox[Db]):
         event_id: A function that returns a message's id, such as `lambda message: message.header('id')`.  It must give
             the same id for each delivery of an event.  By default, the id is the header `ce_id`.  A message without an
             id becomes a dead letter.  If two sources can use the same id, put the source in front of it, or the second
-            event is skipped as a duplicate.
+            event is skipped as a duplicate.  The effect and a dead letter get the id that the function has found, and
+            an exception in it counts like one in the effect.
         ignored_types: The event types that an inbox with a mapping or an `event_type` skips, which may be an empty
             list.  Any other type without an effect then becomes a dead letter, which you can requeue once a newer
             version handles it.  By default, all types without an effect are skipped, and each is logged once.
@@ -288,6 +289,8 @@ class Inbox(BaseInbox[Db]):
 
         A message in its backoff holds up only its own partition, and the consumer stays in its group meanwhile.  But
         one transaction must take less than the client's `max.poll.interval.ms`, or the consumer loses its partitions.
+        If another member has the same message in an open transaction, the consumer tries it every two seconds, without
+        counting an attempt.
 
         On SIGTERM, each consumer of the process gets five seconds to finish its transaction, and 15 more for its commit
         hooks.  Then it commits its offsets and leaves its group, and the program ends with status 0.  That needs

@@ -63,6 +63,11 @@ public final class Event {
      * Sets headers of your own, which the Kafka record gets after idem's. With Micrometer Tracing, the headers of the
      * current trace are added too, unless you give one of them yourself or set a {@link #onceKey(String) onceKey}.
      *
+     * <p>An event with a {@code onceKey} gets no trace, because a repeat from another trace would be refused for its
+     * different headers. The trace is also lost if the propagator lacks W3C Trace Context, which the default one has,
+     * or if recovery takes over a call that a request began. If the tracer fails, the package logs one warning and goes
+     * on. Baggage is not passed on, and the trace's two headers count toward the event's limits.
+     *
      * @param value the names and values, by default none. {@code content-type}, {@code ce_type}, {@code ce_source},
      *     {@code ce_subject} and {@code ce_time} replace idem's header of that name, and {@code ce_id} and
      *     {@code ce_specversion} are refused

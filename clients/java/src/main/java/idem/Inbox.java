@@ -145,7 +145,8 @@ public final class Inbox {
 
     /**
      * Sets how the id of an event is found, for a producer that does not send the header {@code ce_id}. If two sources
-     * can use the same id, put the source in front of it, or the second event is skipped as a duplicate.
+     * can use the same id, put the source in front of it, or the second event is skipped as a duplicate. The handler
+     * and a dead letter get the id that the function has found.
      *
      * <pre>{@code
      * inbox.eventId(message -> json.readTree(message.value()).required("id").asText());

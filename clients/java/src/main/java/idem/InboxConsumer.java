@@ -37,6 +37,9 @@ import org.springframework.kafka.core.ConsumerFactory;
  * is restarted. The consumer goes on polling, so Kafka sees no reason to move the partition. Give the handler's calls a
  * timeout, and use {@link #status status} in a liveness probe.
  *
+ * <p>If another member has the same message in an open transaction, the consumer tries it every two seconds, without
+ * counting an attempt.
+ *
  * <p>It reads about 16 MB ahead, divided among its partitions. Kafka's client holds up to one more fetch for each
  * partition, which is 256 kB, or one of the producer's batches if that is larger.
  *
