@@ -42,7 +42,8 @@ my $letters = "SELECT consumer, dead_letters, requeued_letters FROM ($query{idem
 is($watcher->query($letters), 'wallet|1|0', 'the exporter has it as open');
 $node->value(q{SELECT inbox_requeue('wallet', topic => 't')});
 is($watcher->query($letters), 'wallet|1|1', 'and then as requeued too');
-my %rows = (idem_retention => 2, idem_relay_failures => 5, idem_topic => 0, idem_topic_stopped => 0, idem_citus => 0);
+my %rows = (idem_retention => 2, idem_relay_failures => 5, idem_topic => 0, idem_topic_stopped => 0, idem_citus => 0,
+	idem_operation => 0);
 is(no_value($_), ($rows{$_} // 1) . ' rows, without a value: 0', "query $_") foreach sort keys %query;
 
 # The files name figures that the exporter gives, and it gives all that the view has.
