@@ -465,7 +465,7 @@ suite('work, when respond or settle fails,', () => {
     ['53400', '1d', true],
     ['53100', '1d', false],
     ['25006', '1d', false],
-    ['57014', '21min', false], // no try could follow the hold
+    ['57014', '11min', false], // no try could follow the hold
     ['57014', '0s', false],
   ]) {
     it(`${isHeld ? 'defers once' : 'does not defer'} while it repeats after ${state}, in ${dedupWindow}`, async () => {

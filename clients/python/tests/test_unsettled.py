@@ -74,7 +74,7 @@ class Refused:
         ('53400', DAY, 'ConfigurationLimitExceeded'),
         ('08006', DAY, None),
         ('25006', DAY, None),
-        ('57014', 2 * HOUR + timedelta(minutes=1), None),  # no try could follow the hold
+        ('57014', HOUR + timedelta(minutes=1), None),  # no try could follow the hold
         ('57014', timedelta(0), None),
     ],
 )
@@ -88,6 +88,19 @@ def test_setback_defers_the_call_once_and_keeps_its_result(state, window, reason
     assert meanwhile == [(f'respond or settle failed: {reason}', timedelta(minutes=1)) if reason else (None, None)]
     assert caplog.text.count('respond or settle failed') == (1 if reason else 0)
     assert (sql(STATES), send.call_count, sql('SELECT count(*) FROM effect')) == ([('COMPLETED', 1)], 1, [(1,)])
+
+
+def test_no_hold_near_the_end_of_a_long_window():
+    def send(*_):
+        sql("UPDATE idem.idempotency SET dedup_until = call_deadline + interval '1 minute'")
+        return 'receipt'
+
+    refused = Refused('57014')
+    schedule()
+    with working(sms(send, dedup_window=DAY, settle=refused)):
+        wait_until(lambda: refused.tries > 2)
+        refused.state = None
+    assert sql(RECORDS) == [('COMPLETED', True, None)]
 
 
 def test_timeouts_that_outlast_each_lease_leave_nothing_unknown():

@@ -204,8 +204,8 @@ export interface CallClient<Tx, Context, Result> extends ScheduledCall<Tx, Conte
    * If `respond` or `settle` fails after `send`, a call with a `dedupWindow` is repeated after its backoff, under the
    * same call key, until that window ends. Operators see the error's class or code as its reason. The provider has
    * acted, and a fix within the window completes the call. After a timeout or a conflict in the database, the worker
-   * first keeps the result and repeats the transaction for a minute. If the window is longer than that minute and twice
-   * the `timeout`, the call shows as failing meanwhile, and is not sent again.
+   * first keeps the result and repeats the transaction for a minute. During that minute, the call shows as failing and
+   * is not sent again, unless its window would leave no try afterwards.
    *
    * Before it ends, it finishes the open calls, so give the process more time to stop than `timeout`. It waits for at
    * most `timeout` and a minute, also if `send` or `ask` hangs. It writes nothing for a call that is still open then,

@@ -81,13 +81,14 @@ export async function makeCall<Tx, Context, Result>(
 ): Promise<Ending> {
   const answer = await attempts.send(call);
   if ('result' in answer) {
-    const hold = (cause: unknown): Promise<void> => deferUnsettled(attempts, call.attempt, cause, HOLD, longestBackoff);
+    const mayDefer = attempts.ending !== undefined && attempts.mayRepeat; // in work, with a window
+    const hold = (cause: unknown): Promise<void> =>
+      deferUnsettled(attempts, call.attempt, cause, 'hold', longestBackoff);
     try {
-      await attempts.finish(call.attempt, answer, mayHold(attempts) ? hold : undefined);
+      await attempts.finish(call.attempt, answer, mayDefer ? hold : undefined);
     } catch (error) {
-      const isWorking = attempts.ending !== undefined && !attempts.transactions.isAbandoned;
-      if (isWorking && attempts.mayRepeat && classify(error) !== 'transient') {
-        await deferUnsettled(attempts, call.attempt, error, attempts.backoff, longestBackoff);
+      if (mayDefer && !attempts.transactions.isAbandoned && classify(error) !== 'transient') {
+        await deferUnsettled(attempts, call.attempt, error, 'backoff', longestBackoff);
       }
       throw error;
     }
@@ -109,26 +110,40 @@ export async function makeCall<Tx, Context, Result>(
   return 'failed';
 }
 
-/** Only in work, if the window has room for this try, the hold and another try.  Otherwise the hold would use it up. */
-function mayHold<Tx, Context, Result>({ ending, dedupWindowMs, timeoutMs }: Attempts<Tx, Context, Result>): boolean {
-  return ending !== undefined && dedupWindowMs > 2 * timeoutMs + RETRY_MS;
-}
-
 /** Without this, the attempt would count towards idem.max_tries, and no metric would show that the call fails. */
 async function deferUnsettled<Tx, Context, Result>(
   attempts: Attempts<Tx, Context, Result>,
   attempt: Attempt<Context>,
   cause: unknown,
-  delay: string | null,
+  kind: 'hold' | 'backoff',
   longestBackoff?: Duration,
 ): Promise<void> {
   try {
+    if (kind === 'hold') {
+      await requireTryAfterHold(attempts, attempt);
+    }
+    const delay = kind === 'hold' ? HOLD : attempts.backoff;
     await defer(attempts, attempt, { reason: `respond or settle failed: ${nameOf(cause)}` }, delay, longestBackoff);
   } catch (error) {
     if (!isSuperseded(error)) {
       attempts.warn(attempt, `the call could not be deferred: ${nameOf(error)}`);
     }
   }
+}
+
+/** Fails with ID002 if the hold would use up the rest of the window.  Only the SQL knows when that ends. */
+function requireTryAfterHold<Tx, Context, Result>(
+  { transactions, timeout }: Attempts<Tx, Context, Result>,
+  attempt: Attempt<Context>,
+): Promise<void> {
+  const owner = ownerOf(attempt);
+  return transactions.run(async ({ sql }) => {
+    await sql`SAVEPOINT dry_run`;
+    await sql`
+      SELECT 1 FROM idem_before_call(${owner.principal}::text, ${owner.key}::text, ${owner.attempt}::text::bigint,
+        ${HOLD}::text::interval + ${timeout}::text::interval)`;
+    await sql`ROLLBACK TO dry_run`;
+  });
 }
 
 function defer<Tx, Context, Result>(

@@ -157,30 +157,36 @@ class Recovery:
                 partial(self._defer, attempt, answer, self.call.backoff), attempt, answer, is_repeated=answer.is_unsent
             )
             return ending or Ending.FAILED
-        hold = partial(self._defer_unsettled, attempt, HOLD) if self._may_hold() else None
+        may_defer = self.steps.in_work and self.call.dedup_window
+        hold = partial(self._defer_unsettled, attempt, is_hold=True) if may_defer else None
         try:
             await self.steps.finish(attempt, answer, hold)
         except Exception as error:
-            if self.steps.in_work and self.call.dedup_window and classify(error) is not Fault.TRANSIENT:
-                await self._defer_unsettled(attempt, self.call.backoff, error)
+            if may_defer and classify(error) is not Fault.TRANSIENT:
+                await self._defer_unsettled(attempt, error, is_hold=False)
             raise
         return Ending.FAILED if answer.result is None else Ending.ANSWERED
 
-    def _may_hold(self) -> bool:
-        """Only if the window has room for this try, the hold and another try.  Otherwise the hold would use it up."""
-        window = self.call.dedup_window
-        return self.steps.in_work and bool(window) and window > 2 * self.call.timeout + HOLD
-
-    async def _defer_unsettled(self, attempt: Attempt, delay: timedelta, cause: Exception) -> None:
+    async def _defer_unsettled(self, attempt: Attempt, cause: Exception, is_hold: bool) -> None:
         """Left to its lease, the call would show no reason, and soon be UNKNOWN by idem.max_tries."""
         answer = Answer(None, f'respond or settle failed: {type(cause).__name__}')
         try:
-            await self.steps.transact(partial(self._defer, attempt, answer, delay))
+            if is_hold:
+                await self.steps.transact(partial(self._require_try_after_hold, attempt))
+            await self.steps.transact(partial(self._defer, attempt, answer, HOLD if is_hold else self.call.backoff))
         except Exception as error:
-            if sqlstate_of(error) not in SUPERSEDED:  # as when the call is held, or its result has committed after all
+            if sqlstate_of(error) not in SUPERSEDED:  # as when it is too late, or the call is already held or completed
                 log.warning(
                     '%s %s: could not defer the call: %s', self.call.operation, attempt.resource_id, name_of(error)
                 )
+
+    async def _require_try_after_hold(self, attempt: Attempt, transaction: Transaction) -> None:
+        """Raises ID002 if the hold would use up the rest of the window.  Only the SQL knows when that ends."""
+        await transaction.execute('SAVEPOINT dry_run')
+        await transaction.query(
+            MARK_CALL, **owner(attempt), timeout=HOLD + self.call.timeout, dedup_window=self.call.dedup_window
+        )
+        await transaction.execute('ROLLBACK TO dry_run')
 
     async def _defer(self, attempt: Attempt, answer: Answer, delay: timedelta, transaction: Transaction) -> Ending:
         log.warning('%s %s: %s', self.call.operation, attempt.resource_id, answer.reason)

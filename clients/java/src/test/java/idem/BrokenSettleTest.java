@@ -57,10 +57,10 @@ class BrokenSettleTest extends CallCase {
         assertEquals(0, failingSeconds());
     }
 
-    /** Within three minutes, no try could follow the hold. */
+    /** Within two minutes, no try could follow the hold. */
     @ParameterizedTest
     @CsvSource({"57014, P1D, 1", "55P03, P1D, 1", "40001, P1D, 1", "53400, P1D, 1",
-        "08006, P1D, 0", "25006, P1D, 0", "57014, PT3M, 0", "57014, PT0S, 0"})
+        "08006, P1D, 0", "25006, P1D, 0", "57014, PT2M, 0", "57014, PT0S, 0"})
     void aSetbackDefersTheCallOnceAndKeepsItsResult(String state, Duration window, int expected) {
         var deferrals = new AtomicInteger();
         observer = event -> deferrals.addAndGet(event.contains("idem_defer") ? 1 : 0);

@@ -123,10 +123,10 @@ final class RecoverySteps<C, R> {
         return stale.hasResult ? Ending.ANSWERED : Ending.FAILED;
     }
 
-    /** Only if the window has room for this try, the hold and another try. Otherwise the hold would use it up. */
+    /** Defers the call for as long as its attempt repeats the completing transaction. */
     void hold(Stale<C> stale, Exception cause) {
-        if (plan.dedupWindow().compareTo(plan.timeout().multipliedBy(2).plus(AnswerStore.RETRY_FOR)) > 0) {
-            deferUnsettled(stale, cause, AnswerStore.RETRY_FOR);
+        if (!plan.dedupWindow().isZero()) {
+            deferUnsettled(stale, cause, true);
         }
     }
 
@@ -143,16 +143,28 @@ final class RecoverySteps<C, R> {
         if (Fault.of(original) == Fault.TRANSIENT || wasCutShortByClose) {
             return;
         }
-        deferUnsettled(stale, original, plan.backoff());
+        deferUnsettled(stale, original, false);
     }
 
-    private void deferUnsettled(Stale<C> stale, Throwable cause, Duration delay) {
+    /** Raises ID002 if the hold would use up the rest of the window. Only the SQL knows when that ends. */
+    private void requireTryAfterHold(Transaction transaction, Owner owner) {
+        transaction.execute("SAVEPOINT dry_run");
+        owner.markCall(transaction, AnswerStore.RETRY_FOR.plus(plan.timeout()), plan.dedupWindow());
+        transaction.execute("ROLLBACK TO dry_run");
+    }
+
+    private void deferUnsettled(Stale<C> stale, Throwable cause, boolean isHold) {
+        Duration delay = isHold ? AnswerStore.RETRY_FOR : plan.backoff();
         String reason = "respond or settle failed: " + cause.getClass().getSimpleName();
         try {
-            store.run(stale.attempt, Answer.none(reason),
-                transaction -> stale.owner.defer(transaction, reason, delay, longestBackoff, false));
+            store.run(stale.attempt, Answer.none(reason), transaction -> {
+                if (isHold) {
+                    requireTryAfterHold(transaction, stale.owner);
+                }
+                return stale.owner.defer(transaction, reason, delay, longestBackoff, false);
+            });
         } catch (Exception | Error another) {
-            if (!AnswerStore.isSuperseded(another)) {       // as when the call is held, or its result has committed
+            if (!AnswerStore.isSuperseded(another)) {       // as when it is too late, or the call is held or completed
                 LogFactory.getLog("idem").warn(
                     plan.about(stale.attempt, "could not defer the call: " + Fault.nameOf(another)), redacted(another));
             }
