@@ -16,15 +16,19 @@
 #include "optimizer/optimizer.h"
 #include "parser/parsetree.h"
 
-/* True for a query without FROM, and for one whose only scan provides the ids, unless it rechecks rows. */
+/*
+ * True for a query without FROM, and for one whose only scan provides the ids, unless it rechecks rows, or sorts
+ * them and keeps only the first.
+ */
 static bool
 runs_once_for_each_id(PlannerInfo *root, List *arguments)
 {
 	CmdType		command = root->parse->commandType;
 	bool		rechecks_rows = (command != CMD_SELECT && command != CMD_INSERT) || root->rowMarks != NIL;
+	bool		drops_rows = root->parse->sortClause != NIL && root->parse->limitCount != NULL;
 	int			source;
 
-	if (rechecks_rows || !bms_get_singleton_member(root->all_baserels, &source))
+	if (rechecks_rows || drops_rows || !bms_get_singleton_member(root->all_baserels, &source))
 		return false;
 	return planner_rt_fetch(source, root)->rtekind == RTE_RESULT || contain_var_clause((Node *) arguments);
 }

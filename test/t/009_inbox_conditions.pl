@@ -12,7 +12,8 @@ use Idem::Readme;
 # test/run fails a test whose server has logged the warning.
 my $node = Idem::Cluster->start_new('main', preload => 0, conf => "fsync = off\nlog_min_messages = error\n");
 my ($subquery, $upsert, $batch, $wrong) = blocks('Where to call inbox_apply', 'sql');
-my ($bare, $two_rows, $exists, $unread) = split /\n\n/, $wrong;
+my ($bare, $two_rows, $exists) = split /\n\n/, $wrong;
+my $loop = q{SELECT wallet_id FROM message WHERE inbox_apply('c', event_id)};
 my $writer = $node->session;
 
 $node->value(<<'END');
@@ -117,8 +118,13 @@ sub wrong_statements
 	$session->query($exists) foreach 1, 2;
 	is_deeply([ balances(), stored_ids() ], [ '0 0 0 2 0', 0 ], 'EXISTS is always true, and stores no id');
 
-	is($session->query($unread), 6, 'a row is written beside a WITH query that nothing reads');
-	is($node->value('SELECT count(*) FROM idem.outbox'), 0, 'without its event');
+	start_over();
+	is($session->query("$loop ORDER BY 1 LIMIT 2"), "1\n2", 'a sort with a limit returns two messages');
+	is(stored_ids(), 5, 'and stores the ids of all');
+
+	start_over();
+	$session->query("$loop AND wallet_id > (SELECT 3)");
+	is(stored_ids(), 2, 'the id of a message that another condition filters out is not stored');
 	return $session->quit;
 }
 
@@ -141,9 +147,12 @@ sub warnings
 		q{UPDATE wallet SET balance = 1 FROM message WHERE id = wallet_id AND inbox_apply('c', event_id)},
 		q{UPDATE message SET wallet_id = 0 WHERE inbox_apply('c', event_id)},
 		q{SELECT FROM message WHERE inbox_apply('c', event_id) FOR UPDATE},
+		"$loop ORDER BY 1 LIMIT 2",
 		q{SELECT FROM wallet JOIN message ON id >= wallet_id AND inbox_apply('c', event_id)},
 		q{MERGE INTO wallet USING message ON id = wallet_id AND inbox_apply('c', 'e') WHEN MATCHED THEN DELETE});
 	my @harmless = (
+		"$loop ORDER BY 1",
+		"$loop LIMIT 2",
 		q{SELECT inbox_apply('c', event_id) FROM message},
 		q{INSERT INTO wallet SELECT 7, 0 WHERE inbox_apply('c', 'e')},
 		q{INSERT INTO wallet SELECT wallet_id + 10, 0 FROM message WHERE inbox_apply('c', event_id)},

@@ -90,6 +90,7 @@ sub start_with
 DROP TABLE IF EXISTS account, account_backfill;
 DROP ROUTINE IF EXISTS publish_account, account_changed, backfill_accounts;
 $table
+ALTER TABLE account ADD account_id text;
 DELETE FROM account;
 INSERT INTO account SELECT id, abs(id) FROM generate_series($first, $last) AS id;
 $trigger
@@ -116,7 +117,10 @@ sub backfill_behind
 	return wait_behind($owner, $writer);
 }
 
-$owner->query($table . $withdraw . $cashback);
+# No name in a listing may collide with a usual column.
+my $more_columns = 'ALTER TABLE account ' . join ', ',
+  map { "ADD $_ text" } qw(account_id body cents customer event_id event_type key payload response status);
+$owner->query("$table $more_columns; $withdraw $cashback");
 
 subtest 'a request' => sub {
 	my $refusal = '402 {"error": "insufficient funds"}';
@@ -142,12 +146,12 @@ subtest 'what a request must not catch' => sub {
 
 	is($time_out->('busy'), '55P03', 'a lock timeout reaches the caller');
 	is(response(q{SELECT * FROM withdraw(42, 'busy', 100)}), '201 {"balance": 900}', 'and the retry succeeds');
-	$owner->query(altered($withdraw, qr/check_violation/, 'OTHERS'));
+	$owner->query(altered($withdraw, qr/check_violation THEN.*?END IF;/s, 'OTHERS THEN'));
 	is($time_out->('others'), '', 'OTHERS catches it');
 	like(response(q{SELECT * FROM withdraw(42, 'others', 100)}), qr/^402 /, 'and the retry is refused');
 
 	my $completion = qr/RETURN QUERY SELECT \* FROM idem_complete.*/;
-	my $failing = 'PERFORM idem_complete(customer, key, claim.attempt + 1, status, response);';
+	my $failing = 'PERFORM idem_complete(p_customer, p_key, claim.attempt + 1, http_status, v_response);';
 	my $attempt = q{SELECT withdraw(42, 'incomplete', 100)};
 
 	$owner->query(altered($withdraw, $completion, $failing));
@@ -157,6 +161,25 @@ subtest 'what a request must not catch' => sub {
 	$node->value(q{UPDATE idem.idempotency SET lease_expires_at = '2000-01-01' WHERE idempotency_key = 'incomplete'});
 	$owner->query($attempt);
 	is(balance(), 700, 'if it is caught, a retry takes the money again');
+
+	$owner->query(altered($withdraw, $completion, 'RETURN;'));
+	foreach my $balance (600, 500)
+	{
+		$owner->query(q{SELECT withdraw(42, 'early', 100)});
+		is(balance(), $balance, 'and so it does after an early RETURN');
+		$node->value(q{UPDATE idem.idempotency SET lease_expires_at = '2000-01-01' WHERE idempotency_key = 'early'});
+	}
+};
+
+subtest 'a request refuses only for its own constraint' => sub {
+	my $attempt = q{SELECT * FROM withdraw(42, 'ledger', 100)};
+
+	$owner->query('CREATE TABLE ledger (cents integer CHECK (cents < 200)) PARTITION BY LIST (cents)');
+	$owner->query(altered($withdraw, qr/(?=UPDATE account)/, 'INSERT INTO ledger VALUES (p_cents);'));
+	is($owner->try($attempt)->{sqlstate}, '23514', 'a missing partition is an error');
+	$owner->query('CREATE TABLE ledger_rest PARTITION OF ledger DEFAULT');
+	is(response($attempt), '201 {"balance": 400}', 'and the retry succeeds once it is there');
+	is($owner->try(q{SELECT withdraw(42, 'other', 200)})->{sqlstate}, '23514', 'another check is an error too');
 };
 
 subtest 'a message' => sub {
@@ -183,6 +206,8 @@ subtest 'mistakes in the trigger' => sub {
 	like($insert->(altered($trigger, qr/public\.outbox_emit/, 'outbox_emit')), $missing, 'no schema');
 	like($insert->(altered($trigger, qr/SECURITY DEFINER/, '')), qr/42501/, "the writer's rights");
 	like($insert->(altered($trigger, qr/bank\.accounts/, 'no topic')), qr/22023/, 'a refused event fails the write');
+	is($insert->(altered($trigger, qr/bank\.accounts.*/, q{no topic', 'k', 'e', '1'); EXCEPTION WHEN OTHERS THEN})),
+		'', 'unless its error is caught');
 };
 
 subtest 'the trigger' => sub {
