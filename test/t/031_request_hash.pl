@@ -1,4 +1,4 @@
-# What stands for a request: the cases of docs/hashing.md and test/data/request_selection.md,
+# What stands for a request: the example of docs/hashing.md, the cases of test/data/request_selection.md,
 # and requests drawn by lot, against a model of the selection in Perl and SQL's
 # own idea of the array that is hashed.
 
