@@ -281,7 +281,7 @@ groups:
           action: >-
             List the grants with "SELECT * FROM idem.extra_rights();", and revoke them with "SELECT
             idem.revoke_extra_rights('PUBLIC');".
-          runbook_url: docs/administration.md#rights
+          runbook_url: docs/backups.md#extra-rights
 
       - alert: IdemConsumerBehind
         # From kafka_exporter: the group has not committed what the partition had ten minutes ago. Without an offset,
@@ -296,8 +296,9 @@ groups:
           action: >-
             Check that the consumer is running, and start it if not. If it is, run "SELECT consumer, count(*), max(attempts)
             FROM idem.inbox_attempt WHERE attempts > 0 AND retry_at > now() - interval '2 min' GROUP BY 1;" in its database,
-            since each failing message holds up its partition until you fix the bug or lower max_attempts. Raise its
-            concurrency or batch size only if nothing fails.
+            since each failing message holds up its partition until you fix the bug. A lower max_attempts shortens that,
+            but not for timeouts, which get at least 20 attempts. Raise the consumer's concurrency or batch size only if
+            nothing fails.
           runbook_url: docs/troubleshooting.md#a-consumer-is-behind-or-stopped
 
       - alert: IdemConsumerMissing
