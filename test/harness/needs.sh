@@ -31,7 +31,7 @@ packages_for() {
 		go) go_packages ;;
 		jdbc) echo libpostgresql-jdbc-java "${JAVA_PACKAGES[@]}" ;;
 		kafka) echo "${KAFKA_PACKAGES[@]}" ;;
-		kubernetes | python | zig) echo python3-venv ;;
+		kubernetes | python | reversion | zig) echo python3-venv ;;
 		linters) echo "${LINT_PACKAGES[@]}" && node_packages && go_packages ;;
 		node | typescript) node_packages ;;
 		patroni) echo "${STORM_PACKAGES[@]}" ;;
@@ -52,7 +52,7 @@ fill_cache_for() {
 		arm64) arm64_system ;;
 		assertions) assertions_server ;;
 		cloudevents | debezium | kafka) "$1_jars" ;;
-		flyway | java | java_sdks | kubernetes | liquibase | maven | node | python | zig) libraries "$1" ;;
+		flyway | java | java_sdks | kubernetes | liquibase | maven | node | python | reversion | zig) libraries "$1" ;;
 		java_package) libraries java ;;
 		linters) libraries lint && checkstyle_jars && pmd_jars ;;
 		peers) hash_peers all ;;

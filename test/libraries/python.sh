@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The Python libraries of the tests: "libraries python".  test/lib.sh sources it.
+# The Python libraries of the tests: "libraries python" and "libraries reversion".  test/lib.sh sources it.
 
 # Clients for PostgreSQL, migration tools and the libraries of the guides to calls, beside those that examples name.
 PYTHON_CLIENTS=(Django==5.2.20 Flask-SQLAlchemy==3.1.1 aiokafka==0.15.0 alembic==1.20.1 asyncpg==0.32.0 psycopg-pool==3.3.4 psycopg2-binary==2.9.13 flit_core==4.2.0
@@ -12,4 +12,11 @@ versions_for_python() { printf '%s\n' "${PYTHON_CLIENTS[@]}" && cat "$IDEM_ROOT/
 install_for_python() {
 	library_versions python | sed "${IDEM_NEWEST:+s/==.*//}" >"$1/requirements.txt" && /usr/bin/python3 -m venv "$1" &&
 		"$1/bin/pip" install --quiet -r "$1/requirements.txt"
+}
+
+versions_for_reversion() { echo django-reversion==6.6.0; }
+
+# Its folder "packages" goes into PYTHONPATH, and Django comes from the set "python".
+install_for_reversion() {
+	/usr/bin/python3 -m venv "$1" && "$1/bin/pip" install --quiet --no-deps --target "$1/packages" "$(library_versions reversion)"
 }

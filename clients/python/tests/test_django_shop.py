@@ -11,8 +11,8 @@ from databases import database_with_idem, empty_database
 
 GUIDE = Path(__file__).parents[3] / 'docs/existing-django-service.md'
 SETTINGS = """
-import os, pathlib
-BASE_DIR = pathlib.Path.cwd()
+import os
+BASE_DIR = os.getcwd()  # a string, as in older projects
 INSTALLED_APPS = ['shop']
 DATABASES = {'default': {'ENGINE': 'django.db.backends.postgresql', 'NAME': os.environ['PGDATABASE'],
                          'TEST': {'NAME': os.environ['PGDATABASE']}}}

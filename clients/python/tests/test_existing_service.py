@@ -10,7 +10,7 @@ import idem
 import idem.sqlalchemy
 import idem.testing
 import pytest
-from fastapi import Depends, FastAPI, Form, Header, Request, Response, UploadFile
+from fastapi import Depends, FastAPI, Form, Header, HTTPException, Request, Response, UploadFile
 from fastapi.testclient import TestClient
 from listings import ROOT
 from pydantic import BaseModel
@@ -166,6 +166,22 @@ def test_form_is_identified_by_its_fields_and_files(shop, read_item, body, other
     post = route_with(shop, read_item)
     assert [post(**body), post(**body), post(**other)] == [201, 201, 409]
     assert sql('SELECT item FROM purchase') == [('tea',)]
+
+
+def test_route_can_read_the_bytes_of_a_multipart_form(shop):
+    post = route_with(shop, whole_body)
+    assert [post(files={'item': ('a', item)}) for item in (b'tea', b'tea', b'cake')] == [201, 201, 409]
+    assert sql("SELECT item ~ 'filename=.*tea' FROM purchase") == [(True,)]
+
+
+def test_dependency_refuses_a_retry_if_the_request_has_made_its_check_false(shop):
+    def item_in_stock():
+        if sql('SELECT item FROM purchase'):
+            raise HTTPException(404)
+        return 'tea'
+
+    post = route_with(shop, item_in_stock)
+    assert [post(), post()] == [201, 404]
 
 
 def test_file_counts_after_a_dependency_has_read_it(shop):

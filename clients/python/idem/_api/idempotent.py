@@ -40,9 +40,13 @@ def idempotent(
     files, the body must fit into `DATA_UPLOAD_MAX_MEMORY_SIZE`.  A plain HTML form can't send the key, so submit it
     with a script.
 
-    Put the decorator below `@api_view`, `@login_required` and whatever else must check a retry too.  On a class, such a
-    check needs a mixin or `method_decorator` with `name='dispatch'`.  With `name='post'`, it runs inside the wrapper,
-    wherever it stands.
+    **Decorate the class that the URL names, and not its base.**  Another base can bypass a wrapped one, and then each
+    retry runs again, without a warning.
+
+    Put the decorator below `@api_view`, `@login_required` and other checks of the user that must apply to a retry.  In
+    REST framework, such a check belongs in `has_permission`.  On other classes, it needs a mixin or `method_decorator`
+    with `name='dispatch'`.  With `name='post'`, it runs inside the wrapper, wherever it stands.  Move no check there
+    that the request itself makes false, such as that of an object which it deletes, or the retry of a success fails.
 
     With `ATOMIC_REQUESTS`, other requests to the view keep their transaction.  `@api_view` hides the decorator from
     that setting, so add `@transaction.non_atomic_requests` above `@api_view`.  The view works inside Django's
@@ -51,15 +55,17 @@ def idempotent(
     These are its limits:
 
     - Checks inside the view, such as REST framework's object permissions, don't run before a replay.
-    - The principal's id must be unique across all tenants that share the database.  Otherwise pass `principal`.
+    - If tenants share user ids, or one user can switch between them, pass a `principal` that includes the tenant.
     - `atomic(durable=True)` fails inside the view.
     - Code before the handler, such as `dispatch` or a permission, is outside the transaction, even with
       `ATOMIC_REQUESTS`.  Its writes commit by themselves, and its locks and `SET LOCAL` don't last.
     - A view that catches a database error or calls `set_rollback`, and then answers below 400, fails.  Put
-      `@transaction.atomic` below this decorator, or an `atomic` around that statement.  Foreign keys are checked at the
-      commit, where the view can't catch their errors.
+      `with transaction.atomic()` around the writes and any `set_rollback`.  Catch the error and build the response
+      outside that block.  Foreign keys are checked at the commit, where the view can't catch their errors.
     - If the view itself calls REST framework's `handle_exception`, that rolls back only with `ATOMIC_REQUESTS`.  If the
-      view then returns a response of its own below 400, its rows are committed, and idem logs a warning.
+      view then returns a response of its own below 400, idem stores it and logs a warning.  The rows are committed,
+      unless the call was inside an `atomic` of the view: **that block's rows are lost.**  In a batch, give each item
+      an `atomic`, catch its error outside that, and report `error.detail` without calling `handle_exception`.
     - A subclass takes the marks on `dispatch`, such as `csrf_exempt`, from the decorated class, and not from a later
       base.
     - A write through another alias commits by itself, so a retry may repeat it.  A read through one, as from a replica,
@@ -71,10 +77,11 @@ def idempotent(
       framework, a form gets a 415 if the view has no parser for it.
     - The response is rendered inside the transaction.  A later change to its data or context, as in `dispatch` or
       `process_template_response`, is lost, so don't remove hidden fields there.
+    - A replay is a plain `HttpResponse` without `data`, so add an envelope in a renderer, and not in a middleware.
     - JSON gets idem's 400 if it is malformed or not in UTF-8, or has a byte order mark, `NaN`, a duplicate name, a NUL
       or half of a surrogate pair.  To accept such bodies, use `idem.once` with `mode='raw'`.
     - The principal and the response are stored in clear, for 3 days by default.  The body's hash has no salt, and the
-      body can reach PostgreSQL's statement log, so don't wrap a view that receives a password.
+      body can reach PostgreSQL's statement log, so don't wrap a view that receives a password or returns a token.
 
     Args:
         operation: The name of this kind of request, such as `'order'`.  Don't rename it while its keys are remembered.

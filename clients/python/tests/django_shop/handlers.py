@@ -104,6 +104,13 @@ def ask_for_rollback(request):
     transaction.set_rollback(True)
 
 
+def ask_for_rollback_in_savepoint(request):
+    with transaction.atomic():
+        place('cake')
+        transaction.set_rollback(True)
+    return HttpResponse(Order.objects.count())
+
+
 def catch_duplicate(request):
     with suppress(IntegrityError):
         User.objects.create(id=1)
@@ -138,6 +145,26 @@ def handle_error_in_savepoint(request):
     with transaction.atomic():
         place('cake')
         handle_error(request)
+
+
+def batch_in_atomic(request):
+    with transaction.atomic():
+        place('cake')
+        return Response({'errors': [handle_error(request).data]}, 207)
+
+
+def batch_with_a_savepoint_for_each_item(request):
+    errors = []
+    with transaction.atomic():
+        for item in 'cake', 'sold out', 'milk':
+            try:
+                with transaction.atomic():
+                    place(item)
+                    if item == 'sold out':
+                        raise ValidationError(item)
+            except ValidationError as error:
+                errors.append(error.detail)
+        return Response({'errors': errors}, 207)
 
 
 def handle_database_error(request):
@@ -332,6 +359,10 @@ def mixin_before_wrapped_base(wrap):
     return subclass(LoginRequiredMixin, orders(wrap))
 
 
+def routed_class(*bases):
+    return lambda wrap: wrap(method='post')(subclass(*bases))
+
+
 def write_in_dispatch(wrap):
     return wrap(method='put')(subclass(ChargesFee, FailingPuts))
 
@@ -346,6 +377,10 @@ def usual_decorators(wrap):
 def check_on(name):
     check = permission_required('django_shop.add_order', raise_exception=True)
     return lambda wrap: method_decorator(check, name=name)(orders(wrap))
+
+
+def api_view_without_non_atomic_requests(wrap):
+    return decorators.api_view(['POST'])(function(nothing)(wrap))
 
 
 def atomic_below(then):

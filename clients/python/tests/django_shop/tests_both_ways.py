@@ -65,6 +65,7 @@ FORM_IS_PARSED_ALREADY = failure('AttributeError')
 FORM_NEEDS_A_PARSER = {'status': 415, 'body': Containing(b'Unsupported media type'), 'rows': []}
 JSON_MUST_BE_STRICT = {'status': 400, 'body': Containing(b'request_malformed'), 'rows': []}
 MIXIN_BRINGS_ATOMIC_REQUESTS_BACK = OPEN_TRANSACTION_IS_REFUSED if IS_ATOMIC else {}
+API_VIEW_HIDES_THE_DECORATOR = OPEN_TRANSACTION_IS_REFUSED if IS_ATOMIC else {}
 REST_FRAMEWORK_ROLLS_BACK_ONLY_WITH_THE_SETTING = {} if IS_ATOMIC else {'rows': ['tea']}
 
 
@@ -119,8 +120,9 @@ ERROR_HANDLERS = {
     'handled error in an own 409': Row(
         h.rest(h.handle_error_in_own_response(409)), 409, [], REST_FRAMEWORK_ROLLS_BACK_ONLY_WITH_THE_SETTING
     ),
-    'handled error in a savepoint': Row(
-        h.rest(h.handle_error_in_savepoint), 201, TEA, {} if IS_ATOMIC else {'rows': ['tea', 'cake']}
+    'handled error in an atomic handler': Row(h.rest(transaction.atomic(h.handle_error)), 400, TEA),
+    'batch with a savepoint for each item': Row(
+        h.rest(h.batch_with_a_savepoint_for_each_item), 207, ['tea', 'cake', 'milk']
     ),
     'handled database error': Row(h.rest(h.handle_database_error), 400, []),
     'call of exception_handler': Row(
@@ -151,6 +153,7 @@ TABLE = {
     'failing commit': Row(h.function(h.break_foreign_key), 500, []),
     'set_rollback and a 400': Row(h.function(h.answer(400, h.ask_for_rollback)), 400, []),
     'set_rollback and a 200': Row(h.function(h.answer(200, h.ask_for_rollback)), 200, [], SUCCESS_NEEDS_A_COMMIT),
+    'set_rollback in a savepoint': Row(h.function(h.ask_for_rollback_in_savepoint), 200, TEA),
     'caught error and a 409': Row(h.function(h.answer(409, h.catch_duplicate)), 409, []),
     'caught error and a 200': Row(h.function(h.answer(200, h.catch_duplicate)), 200, [], HIDDEN_ERROR_IS_NO_SUCCESS),
     'caught error around a savepoint': Row(h.function(h.catch_duplicate_around_savepoint), 201, TEA),
@@ -179,13 +182,25 @@ TABLE = {
     'wrapped base whose dispatch is skipped': Row(h.wrapped_base_whose_dispatch_is_skipped, 201, ['cake'], request=PUT),
     'overridden handler': Row(h.overridden_handler, 201, ['card', 'tea']),
     'mixin before a wrapped base': Row(h.mixin_before_wrapped_base, 201, TEA, MIXIN_BRINGS_ATOMIC_REQUESTS_BACK),
+    'routed class with a mixin': Row(h.routed_class(h.LoginRequiredMixin, h.Posts), 201, TEA),
+    'routed class with a decorated first base': Row(
+        h.routed_class(h.on_dispatch(h.login_required, View), h.Posts), 201, TEA
+    ),
+    'routed class with an exempt second base': Row(
+        h.routed_class(h.Posts, h.on_dispatch(csrf_exempt, View)), 201, TEA, checks_csrf=True
+    ),
     'write in dispatch': Row(h.write_in_dispatch, 500, [], DISPATCH_IS_OUTSIDE_THE_TRANSACTION, PUT),
     'usual decorators': Row(h.usual_decorators, 302, TEA),
+    'api_view': Row(h.api_view_without_non_atomic_requests, 201, TEA, API_VIEW_HIDES_THE_DECORATOR),
+    'api_view with non_atomic_requests': Row(h.rest_function(h.nothing), 201, TEA),
     'check on dispatch': Row(h.check_on('dispatch'), 403, []),
     'check on the handler': Row(h.check_on('post'), 403, []),
     'atomic below, and set_rollback': Row(h.atomic_below(h.answer(200, h.ask_for_rollback)), 200, []),
     'atomic below, and a caught error': Row(h.atomic_below(h.answer(200, h.catch_duplicate)), 200, []),
     'atomic on the handler': Row(h.atomic_on_handler, 201, TEA),
+    'atomic on dispatch': Row(
+        h.routed_class(h.on_dispatch(transaction.atomic, h.Posts)), 201, TEA, OPEN_TRANSACTION_IS_REFUSED
+    ),
     'atomic above': Row(h.atomic_above, 201, TEA, OPEN_TRANSACTION_IS_REFUSED),
     'dispatch that tries again': Row(h.dispatch_that_tries_again, 201, TEA),
     'wrapped view that calls another': Row(
@@ -219,6 +234,15 @@ class BothWays(Customer):
                 self.assertEqual((first.status_code, is_replay(retry), items()), (status, True, rows))
         [warning] = logs.output
         self.assertIn('"order" calls handle_exception', warning)
+
+    def test_success_after_a_handled_error_in_atomic_loses_that_block_with_a_warning(self):
+        difference = {} if IS_ATOMIC else {'rows': ['tea', 'cake']}
+        with self.assertLogs('idem') if IS_ATOMIC else self.assertNoLogs('idem') as logs:
+            self.compare(Row(h.rest(h.batch_in_atomic), 207, TEA, difference))
+            self.compare(Row(h.rest(h.handle_error_in_savepoint), 201, TEA, difference))
+        if IS_ATOMIC:
+            [warning] = logs.output
+            self.assertIn('"order" calls handle_exception inside an atomic block', warning)
 
     def compare(self, row):
         with atomic_requests():
@@ -295,6 +319,10 @@ class InTestCase(BothWays, TestCase):
 
         self.assertEqual(is_exempt(h.second_base(h.on_dispatch(csrf_exempt, View))), [True, False])
         self.assertEqual(is_exempt(h.second_base_that_ends_an_exemption), [False, True])
+
+    def test_decorated_first_base_bypasses_a_wrapped_base(self):
+        view = h.subclass(h.on_dispatch(h.login_required, View), h.orders(Wrapped()))
+        self.assertEqual(([self.send(view).status_code for _ in range(2)], items()), ([201, 201], TEA * 2))
 
     def test_nearest_decorator_counts_in_a_diamond(self):
         root = idempotent('root', method='post')(h.subclass(h.Posts, h.Puts))

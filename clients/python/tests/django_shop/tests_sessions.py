@@ -2,7 +2,7 @@
 
 from importlib import import_module
 from tempfile import TemporaryDirectory
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 from django.conf import settings
 from django.contrib.sessions.models import Session
@@ -51,6 +51,16 @@ class Saving(Customer, TransactionTestCase):
     def test_change_survives_if_the_middleware_never_gets_the_response(self):
         without_middleware(view_with(handlers.empty_cart), session=self.client.session)
         self.assertEqual(self.client.session.get('cart'), [])
+
+    def test_only_the_views_own_save_survives_a_crash_after_the_commit(self):
+        for step, cart in (handlers.nothing, None), (lambda request: request.session.save(), []):
+            self.start_over()
+            with (
+                patch('idem._adapters.django.endpoint.save_session', side_effect=SystemExit),
+                self.assertRaises(SystemExit),
+            ):
+                without_middleware(view_with(handlers.empty_cart, step), session=self.client.session)
+            self.assertEqual((self.client.session.get('cart'), items()), (cart, ['tea']))
 
     def test_signed_cookie_goes_with_the_response(self):
         with self.settings(SESSION_ENGINE=f'{BACKENDS}.signed_cookies'), self.assertNoLogs('idem'):

@@ -134,7 +134,8 @@ def connect(wrapper: Any) -> None:
             'With ATOMIC_REQUESTS, put non_atomic_requests on top of a view function. For a class, '
             'put idem.django.idempotent on the class that the URL names, and not only on its base, or '
             'decorate dispatch with non_atomic_requests and the other handlers with atomic. '
-            "If a middleware opens the transaction, as django-reversion's does, have it skip this view"
+            "If a middleware opens the transaction, don't use idem in this view, except as under "
+            '"django-reversion" in docs/existing-django-service.md'
         )
 
 

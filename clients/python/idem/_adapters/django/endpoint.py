@@ -11,7 +11,7 @@ from django.http import HttpResponse
 
 from idem._adapters.django.content import content_of, is_of_rest_framework
 from idem._adapters.django.database import Database, is_in_test_case
-from idem._adapters.django.rollback import Rollback
+from idem._adapters.django.rollback import Rollback, is_refusal
 from idem._adapters.django.session import save_session, warn_of_session_key
 from idem._common.faults import Misuse, Unavailable, name_of
 from idem._common.ids import Id
@@ -71,6 +71,13 @@ class Endpoint:
                 warn_once(
                     f'"{self.operation}" calls handle_exception and then answers below 400, so idem commits its '
                     'writes: to roll them back, raise the error, or return the response of handle_exception'
+                )
+            if rollback.has_undone_inner_block and not is_refusal(own_response):
+                warn_once(
+                    f'"{self.operation}" calls handle_exception inside an atomic block and then answers below 400, so '
+                    "idem stores a success without that block's writes. That is harmless if the block holds only the "
+                    'failed item. Otherwise give each item an atomic block, catch its error outside that block, and '
+                    'report error.detail without calling handle_exception'
                 )
             headers = [(name, value) for name, value in own_response.items() if name.lower() != 'set-cookie']
             return Response(own_response.status_code, own_response.content, headers)

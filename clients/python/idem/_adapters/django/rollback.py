@@ -32,6 +32,11 @@ def contain_rollback(view: Any, using: str) -> None:
     view.handle_exception = contained
 
 
+def is_refusal(response: Any) -> bool:
+    """REST framework marks what its exception handler returns, which some services send with a 200."""
+    return bool(response.status_code >= 400 or getattr(response, 'exception', False))
+
+
 class Rollback:
     """Create it inside idem's transaction, before the view runs."""
 
@@ -39,6 +44,7 @@ class Rollback:
         self.wrapper = connections[using]
         self.own_block = innermost_block(self.wrapper)
         self.is_deferred = False
+        self.has_undone_inner_block = False
 
     def defer_for(self, view: Any) -> None:
         """With ATOMIC_REQUESTS, REST framework's handle_exception asks for a rollback.
@@ -49,12 +55,17 @@ class Rollback:
             view.handle_exception = partial(self._call_deferring, view.handle_exception)
 
     def is_due(self, response: Any) -> bool:
-        # REST framework marks what its exception handler returns, which some services send with a 200.
-        is_refusal = response.status_code >= 400 or getattr(response, 'exception', False)
-        return bool(response.status_code >= 500 or (is_refusal and (self.is_deferred or self._is_broken())))
+        return bool(response.status_code >= 500 or (is_refusal(response) and (self.is_deferred or self._is_broken())))
 
     def _call_deferring(self, handle_exception: Callable[..., Any], /, *args: object, **kwargs: object) -> Any:
-        if self.own_block is None or innermost_block(self.wrapper) is not self.own_block or self._is_broken():
+        block = innermost_block(self.wrapper)
+        if block is None:  # dispatch handles a raised error after idem's transaction
+            return handle_exception(*args, **kwargs)
+        if block is not self.own_block:  # the view's own, which may be meant to roll back
+            response = handle_exception(*args, **kwargs)
+            self.has_undone_inner_block |= transaction.get_rollback(self.wrapper.alias)
+            return response
+        if self._is_broken():
             return handle_exception(*args, **kwargs)
         with transaction.atomic(self.wrapper.alias):
             try:
