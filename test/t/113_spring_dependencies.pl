@@ -1,5 +1,5 @@
 # A Spring service that declares no Kafka dependency starts, and needs none of the Java package's optional libraries.
-# With IDEM_LONG, it also starts with all of them but one.
+# With IDEM_LONG, it also starts with all of them but one, and the wrapper's advice holds for @Retryable and MyBatis.
 
 use strict;
 use warnings FATAL => 'all';
@@ -10,6 +10,9 @@ use Test::More;
 
 use Idem::Cluster;
 use Idem::Shop qw(library);
+
+my @MYBATIS = qw(org.mybatis:mybatis:3.5.19 org.mybatis:mybatis-spring:4.0.0
+  org.mybatis.spring.boot:mybatis-spring-boot-autoconfigure:4.0.0);
 
 my $libraries = library('java') // die 'no Java libraries';
 my $folder = PostgreSQL::Test::Utils::tempdir('spring');
@@ -54,6 +57,32 @@ my @others = grep { !m{/spring-data-|/jooq|/aspectj|/spring-aspects} } split /:/
 foreach my $path ($ENV{IDEM_LONG} ? @optional : ())
 {
 	packs_parcel("all but $path", @resolved, grep { !m{/\Q$path\E/} } @others);
+}
+
+if ($ENV{IDEM_LONG})
+{
+	my $jars = PostgreSQL::Test::Utils::tempdir('mybatis');
+	system_or_bail('bash', '-c', '. test/lib.sh && fetch_jars "$@"', 'bash', $jars, 'MyBatis', @MYBATIS);
+	my @boot4 = grep { !m{(?:jooq|-data-|aspect|hibernate|jpa)[^/]*$} } split /:/, slurp_file("$libraries/boot4");
+	my $path = join ':', "$folder/classes", "$folder/clients/java/target/classes", glob("$jars/mybatis*.jar"), @boot4;
+	system_or_bail(qw(javac -proc:none -cp), $path, '-d', "$folder/classes",
+		'test/clients/spring-remedies/Remedies.java');
+	$node->value(q{CREATE SEQUENCE numbers; GRANT USAGE ON numbers TO service;
+		SELECT idem.grant_rights('application', 'service')});
+
+	my ($setting) = slurp_file('docs/existing-spring-service.md') =~ /`(mybatis\..*?)`/;
+	foreach my $case ([ 'MyBatis repeats a number', 1 ], [ 'but not with the setting', 2, "--$setting" ])
+	{
+		my ($name, $numbers, @options) = @$case;
+
+		$node->value('TRUNCATE parcel');
+		IPC::Run::run([ 'java', '-cp', $path, 'remedies.Remedies', @options ], '>&', \my $said);
+		is($node->value(q{SELECT count(DISTINCT name) FROM parcel WHERE name LIKE 'number%'}), $numbers, $name);
+		like($said, qr/^retried: 500 200$/m, 'Retryable cannot commit, but the retry of the client does');
+		like($said, qr/Packer\.pack in a transaction that can only roll back.*Retryable/, 'the log names the danger');
+		is($node->value(q{SELECT count(*) FROM parcel WHERE name = 'retried'}), 1, 'that retry writes one row');
+		is($node->value(q{SELECT count(*) FROM parcel WHERE name = 'exempt'}), 2, 'noRollbackFor would write two');
+	}
 }
 
 $node->stop;

@@ -42,13 +42,20 @@ import java.lang.annotation.Target;
  * <h2>Limits</h2>
  * <ul>
  * <li>Filters and interceptors run before a replay, but {@code @PreAuthorize} and the handler's own checks of
- *     permissions don't.
+ *     permissions don't. Move only checks of the user into a filter, and none that the request itself makes false.
  * <li>The names of principals must be stable, and unique across tenants. Spring Security names a user of your own class
- *     by its {@code toString()}, which is then stored, so override the token's {@code getName()} to return the id.
+ *     by its {@code toString()}, which is then stored, so override the token's {@code getName()} to return the id,
+ *     together with the tenant if there are several.
+ * <li>The request's body can reach PostgreSQL's statement log, and the response is stored in clear. Don't wrap a
+ *     handler that receives a password or returns a secret.
  * <li>A {@code @Transactional} method joins the transaction, so its {@code isolation} and {@code timeout} are ignored.
  *     JPA is flushed when it returns, but not when it throws or after a {@code TransactionTemplate}, so flush there
  *     yourself. If the handler catches its unchecked exception, all writes are dropped, and an answer below 400 fails,
- *     unless {@code noRollbackFor} names the exception.
+ *     unless {@code noRollbackFor} names the exception. Name it only if the method throws it before it changes
+ *     anything: a failed call's writes would be kept, and {@code @Retryable} would repeat them. It does not help after
+ *     a database error, so avoid a duplicate key with {@code ON CONFLICT}.
+ * <li>A JDBC transaction manager beside JPA's, on the same data source, commits the handler's rows early, and the
+ *     request then fails. Use JPA's manager for JDBC too.
  * <li>A method with {@code REQUIRES_NEW} commits by itself, and is repeated by a retry after a rollback. It does not
  *     see the handler's rows, and waits for ever for one that the handler has changed.
  * <li>Entities stay managed until the commit, so each change that the handler makes to one is written, even without
@@ -59,7 +66,7 @@ import java.lang.annotation.Target;
  *     in UTF-8, or has a byte order mark, a duplicate name, a NUL or half a surrogate pair. To accept it, call
  *     {@code Idem.once} with {@link Request.Mode#RAW} instead.
  * <li>A form that the handler reads as a stream has been encoded again, so {@code a=x%20y} arrives as {@code a=x+y}.
- *     Verify a signature of the body in a filter.
+ *     Don't wrap a handler that verifies a signature of that stream.
  * <li>These are a {@link Misuse}: a key without a principal, a transaction that is already open, a body that a filter
  *     has consumed, an asynchronous or streaming result, and a view, which includes {@code "redirect:"}.
  * <li>With several {@link Idem} beans, one must be {@code @Primary}.
@@ -71,10 +78,11 @@ import java.lang.annotation.Target;
  * <h2>What is logged</h2>
  *
  * <p>At the start, the logger {@code idem} reports an error for each annotation that is misplaced, or whose method
- * returns a future or a reactive type. During requests, it warns once of a user's class that is named by
- * {@code toString()}, and of a handler that calls a service while entities are managed, at too weak an isolation level,
- * or in a transaction that can only roll back. To see these, test each handler with a key and without
- * {@code @Transactional}.
+ * returns a future or a reactive type. During requests, it may warn of a user's class that is named by
+ * {@code toString()}, and of a handler that calls a {@code @Transactional} service while entities are managed, at too
+ * weak an isolation level, or in a transaction that can only roll back. The warning of entities comes once for each
+ * service of a handler, and is harmless unless that service checks or changes a row that was already loaded. To see the
+ * warnings, test each handler with a key and without {@code @Transactional}. They don't find every case.
  */
 @Documented
 @Retention(RetentionPolicy.RUNTIME)

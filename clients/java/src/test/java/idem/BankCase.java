@@ -4,6 +4,7 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import idem.bank.Bank;
+import idem.bank.Clerk;
 import java.net.URI;
 import java.net.http.HttpRequest;
 import java.net.http.HttpRequest.BodyPublishers;
@@ -50,6 +51,7 @@ abstract class BankCase {
         jdbc.execute("""
             SELECT idem.test_reset(); DELETE FROM wallet; DELETE FROM terms; DELETE FROM orders;
             INSERT INTO wallet VALUES (1, 100, 'open'); INSERT INTO terms VALUES (1, 2, 5)""");
+        bank.getBean(Clerk.class).evict();
     }
 
     static HttpRequest.Builder post(String path, String type, String body) {

@@ -2,6 +2,8 @@ package idem;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 
+import idem.bank.Clerk;
+import idem.bank.Rival;
 import java.net.http.HttpRequest;
 import java.net.http.HttpResponse;
 import java.util.ArrayList;
@@ -14,7 +16,7 @@ class BothWaysTest extends BankCase {
     private enum Difference {
         FLUSHES_WHERE_A_SERVICE_WOULD_COMMIT, ROLLS_BACK_A_429_OR_5XX, ROLLS_BACK_A_CHECKED_EXCEPTION,
         SENDS_THE_4XX_OF_A_DOOMED_TRANSACTION, DROPS_COOKIES_AFTER_AN_EXCEPTION, REFUSES_JSON_THAT_IT_CANNOT_HASH,
-        ENCODES_A_FORM_AGAIN
+        ENCODES_A_FORM_AGAIN, FAILS_IF_ANOTHER_MANAGER_COMMITS, FAILS_AFTER_A_DATABASE_ERROR
     }
 
     private static final String FORM = "application/x-www-form-urlencoded";
@@ -32,11 +34,12 @@ class BothWaysTest extends BankCase {
         --cut--
         """.replace("\n", "\r\n");
 
-    private static final String STALE = " while entities are managed.*EntityManager.clear";
-    private static final String DOOMED = " in a transaction that can only roll back.*noRollbackFor";
-    private static final String WEAKER = " at a weaker isolation level.*Lock the rows";
+    private static final String STALE = " while entities are managed.*harmless unless.*EntityManager.clear";
+    private static final String DOOMED =
+        " in a transaction that can only roll back.*noRollbackFor only if.*before it changes anything";
+    private static final String WEAKER = " at a weaker isolation level.*Lock the rows(?!.*hikari)";
 
-    /** An outcome is the status, the body and the cookies, and after a bar the wallets and any new fee. */
+    /** An outcome is the status, the body and the cookies, and after a bar the wallets, a new fee and a stale cache. */
     private static final class Row {
         final String path;
         final String transactional;
@@ -83,19 +86,50 @@ class BothWaysTest extends BankCase {
             new Row("loadThenLock", "200 | 99 open").warns("Teller.debit" + STALE),
             new Row("clearThenLock?id=1", "200 | 89 open"),
             new Row("detachThenLock", "200 | 89 open"),
-            new Row("bulkUpdate", "200 | 100 blocked").warns("Wallets.chargeFees" + STALE),
+            new Row("insertThenLock", "200 | 99 open, 0 open")
+                .warns("Teller.open" + STALE).warns("Teller.debit" + STALE),
+            new Row("lockInTemplate", "200 | 99 open"),
+            new Row("persistInTemplate?flush=false", "200 | 100 open"),
+            new Row("persistInTemplate?flush=true", "200 | 100 open, 0 open"),
+            new Row("bulkUpdate", "200 | 100 blocked")
+                .warns("Wallets.chargeFees" + STALE).warns("Teller.block" + STALE),
             new Row("compare", "200 0 | 99 open").warns("Teller.debit" + STALE),
+            new Row("compareDetached", "200 1 | 99 open"),
             new Row("oldVersion?detach=false", "200 | 100 open, fee 9"),
             new Row("oldVersion?detach=true", "409 OptimisticLockException | 100 open"),
             new Row("refuseUnsaved", "422 overdrawn | -400 open"),
+            new Row("refuseDetached", "422 overdrawn | 100 open"),
             new Row("preview", "200 80 | 80 open"),
+            new Row("detachThenPreview", "200 80 | 80 open"),
+            new Row("previewThenClear", "200 80 | 100 open"),
+
+            // Locks and caches
+            new Row("raceSerializable", "200 | 99 open").warns("Clerk.debitSerializably" + WEAKER),
+            new Row("raceLocked", "200 | 89 open"),
+            new Row("javaLock", "200 a second debit would hang | 90 open"),
+            new Row("rowLock", "200 | 88 open"),
+            new Row("evict?again=false", "200 row 90, cache 100 | 90 open, cached 100"),
+            new Row("evict?again=true", "200 row 90, cache 100 | 90 open"),
+            new Row("evictThenFail?again=false", "409 WrongPin | 100 open, cached 90"),
+            new Row("evictThenFail?again=true", "409 WrongPin | 100 open"),
 
             // One transaction
             new Row("isolation", "200 read committed | 100 open")
                 .warns("Teller.serializable" + WEAKER).warns("Teller.repeatable" + WEAKER),
             new Row("isolationAfterError", "409 sorry | 100 open"),     // here the check itself fails
             new Row("requiresNew", "409 WrongPin | 90 open").warns("Teller.refuse" + STALE),
+            new Row("joined", "409 WrongPin | 100 open"),
+            new Row("manager?second=true", "200 | 90 open")
+                .but(Difference.FAILS_IF_ANOTHER_MANAGER_COMMITS, "500 Internal Server Error | 90 open"),
+            new Row("manager?second=false", "200 | 90 open"),
             new Row("noRollbackFor", "403 wrong PIN | 100 blocked"),
+            new Row("writeBeforeCatch?exempt=false", "500 Internal Server Error | 100 open")
+                .but(Difference.SENDS_THE_4XX_OF_A_DOOMED_TRANSACTION, "403 wrong PIN | 100 open"),
+            new Row("writeBeforeCatch?exempt=true", "403 wrong PIN | 90 blocked"),
+            new Row("exemptAfterWrite", "200 | 80 open"),
+            new Row("duplicate?onConflict=false", "200 false | 100 open")
+                .but(Difference.FAILS_AFTER_A_DATABASE_ERROR, "500 Internal Server Error | 100 open"),
+            new Row("duplicate?onConflict=true", "200 false | 100 open"),
             new Row("findOrCreate", "500 Internal Server Error | 100 open").warns("Teller.open" + DOOMED),
             new Row("writeAfterCatch", "500 Internal Server Error | 100 open").warns("Teller.block" + DOOMED)
                 .but(Difference.SENDS_THE_4XX_OF_A_DOOMED_TRANSACTION, "403 wrong PIN | 100 open"),
@@ -180,17 +214,21 @@ class BothWaysTest extends BankCase {
         if (!row.warnings.isEmpty()) {
             reset();
             assertEquals(List.of(), sendWithKey(request).log(), "each warning comes once");
+            bank.getBean(Rival.class).awaitEnd();
         }
     }
 
     /** An error page has a timestamp and a path, so only its error counts. */
     private static String outcomeOf(HttpResponse<String> response) {
+        bank.getBean(Rival.class).awaitEnd();
         String body = response.body().replaceAll(".*\"(?:error|code)\": ?\"([^\"]+)\".*", "$1");
         String cookies = String.join(" ", response.headers().allValues("Set-Cookie"));
         String rows = jdbc.queryForObject("""
             SELECT concat_ws(', ', string_agg(balance || ' ' || state, ', ' ORDER BY id),
                              (SELECT 'fee ' || fee FROM terms WHERE fee <> 5))
             FROM wallet""", String.class);
-        return (response.statusCode() + " " + body + " " + cookies).strip() + " | " + rows;
+        Clerk clerk = bank.getBean(Clerk.class);
+        String stale = clerk.cachedBalance() == clerk.balance() ? "" : ", cached " + clerk.cachedBalance();
+        return (response.statusCode() + " " + body + " " + cookies).strip() + " | " + rows + stale;
     }
 }

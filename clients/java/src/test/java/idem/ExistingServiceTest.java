@@ -2,14 +2,17 @@ package idem;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import idem.bank.Bank;
 import idem.bank.Placements;
 import idem.internal.web.PlacementCheck;
 import java.io.File;
 import java.io.IOException;
 import java.lang.reflect.Proxy;
 import java.net.http.HttpRequest;
+import java.net.http.HttpResponse;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.sql.SQLException;
@@ -22,9 +25,13 @@ import java.util.stream.Collectors;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
 import org.springframework.aop.framework.autoproxy.BeanNameAutoProxyCreator;
 import org.springframework.beans.factory.support.DefaultListableBeanFactory;
 import org.springframework.beans.factory.support.RootBeanDefinition;
+import org.springframework.security.core.Authentication;
+import org.springframework.util.SerializationUtils;
 
 /** The wrapper's checks of users and annotations, and the listings of its guide and its upgrade notes. */
 class ExistingServiceTest extends BankCase {
@@ -105,6 +112,46 @@ class ExistingServiceTest extends BankCase {
         }
     }
 
+    @Test
+    void theManualsTokenCanBeStoredInASession() {
+        var token = (Authentication) Bank.tokenFor("named", null);
+        assertEquals("7", SerializationUtils.clone(token).getName());
+    }
+
+    @Test
+    void aTenantIsChosenInAFilterAndIsPartOfTheName() throws SQLException {
+        TestDatabase.execute(TestDatabase.NAME,
+            "CREATE SCHEMA north; CREATE SCHEMA south; GRANT USAGE ON SCHEMA north, south TO PUBLIC");
+        assertEquals("public", sendWithKey(post("/schema?tenant=north", StoreCase.JSON, "")).response().body());
+
+        reset();
+        assertEquals("north", schema("named", "north").body());
+        assertEquals("north", schema("named", "south").body(), "the response of another tenant");
+
+        for (String tenant : List.of("north", "south")) {
+            HttpResponse<String> first = schema("tenant", tenant);
+            assertEquals(tenant, first.body());
+            StoreCase.assertReplay(first, schema("tenant", tenant));
+        }
+    }
+
+    @ParameterizedTest
+    @CsvSource({"nothing, 204, 204", "user, 204, 403", "row, 403, 403"})
+    void onlyACheckOfTheUserBelongsInAFilter(String checked, int retry, int retryOfBarredUser) {
+        HttpRequest.Builder request = post("/close?filter=" + checked, StoreCase.JSON, "");
+        assertEquals(204, sendWithKey(request).response().statusCode());
+        assertEquals(retry, sendWithKey(request).response().statusCode());
+        assertEquals(retryOfBarredUser, sendWithKey(request.header("Barred", "yes")).response().statusCode());
+    }
+
+    @Test
+    void jsonThatCannotBeHashedIsAcceptedAsRaw() {
+        Idem idem = bank.getBean(Idem.class);
+        Request request = Request.of("7", "key-1", new byte[] {'{'});
+        assertThrows(BadRequest.class, () -> idem.once("raw", request, id -> DatabaseCase.CREATED));
+        assertEquals(201, idem.once("raw", request.mode(Request.Mode.RAW), id -> DatabaseCase.CREATED).status());
+    }
+
     /** test/long/spring.pl runs the guide's tests. */
     @Test
     void theBankRunsTheManualsListings() throws IOException {
@@ -140,6 +187,10 @@ class ExistingServiceTest extends BankCase {
     private static Exchange order(String login) {
         String body = "{\"id\": \"" + new UUID(0, 1) + "\"}";
         return sendWithKey(post("/orders", StoreCase.JSON, body).header("Login", login));
+    }
+
+    private static HttpResponse<String> schema(String login, String tenant) {
+        return sendWithKey(post("/schema", StoreCase.JSON, "").headers("Login", login, "Tenant", tenant)).response();
     }
 
     private static List<String> column(String query) {

@@ -4,6 +4,7 @@ import jakarta.servlet.Filter;
 import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletRequestWrapper;
 import jakarta.servlet.http.HttpServletResponse;
+import java.io.Serializable;
 import java.security.Principal;
 import java.util.List;
 import java.util.UUID;
@@ -17,6 +18,7 @@ import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.security.authentication.UsernamePasswordAuthenticationToken;
 import org.springframework.security.core.AuthenticatedPrincipal;
+import org.springframework.security.core.Authentication;
 import org.springframework.security.core.GrantedAuthority;
 import org.springframework.transaction.TransactionManager;
 import org.springframework.transaction.interceptor.MatchAlwaysTransactionAttributeSource;
@@ -30,7 +32,7 @@ import org.springframework.web.servlet.handler.MappedInterceptor;
 @SpringBootApplication
 @EnableCaching
 public class Bank {
-    record User(long id, String password) { }
+    record User(long id, String password) implements Serializable { }
 
     record Guest(long id) { }
 
@@ -77,7 +79,7 @@ public class Bank {
     Filter login() {
         return (request, response, chain) -> {
             var http = (HttpServletRequest) request;
-            Principal token = tokenFor(String.valueOf(http.getHeader("Login")));
+            Principal token = tokenFor(String.valueOf(http.getHeader("Login")), http.getHeader("Tenant"));
             chain.doFilter(new HttpServletRequestWrapper(http) {
                 @Override
                 public Principal getUserPrincipal() {
@@ -87,7 +89,7 @@ public class Bank {
         };
     }
 
-    private static Principal tokenFor(String login) {
+    public static Principal tokenFor(String login, String tenant) {
         var user = new User(7, "secret-" + UUID.randomUUID());
         if ("named".equals(login)) {
             return named(user, List.of());
@@ -98,6 +100,7 @@ public class Bank {
             case "details" -> new org.springframework.security.core.userdetails.User("7", "secret", List.of());
             case "authenticated" -> (AuthenticatedPrincipal) () -> "7";
             case "principal" -> (Principal) () -> "7";
+            case "tenant" -> (AuthenticatedPrincipal) () -> tenant + ":" + user.id();
             case "number" -> 7L;
             case "uuid" -> new UUID(0, 7);
             default -> "7";
@@ -106,13 +109,12 @@ public class Bank {
     }
 
     @SuppressWarnings("PMD.MissingSerialVersionUID")
-    private static Principal named(User user, List<GrantedAuthority> roles) {
-        var token = new UsernamePasswordAuthenticationToken(user, null, roles) {
+    static Authentication named(User user, List<GrantedAuthority> roles) {
+        return new UsernamePasswordAuthenticationToken(user, null, roles) {
             @Override
             public String getName() {
                 return String.valueOf(user.id());
             }
         };
-        return token;
     }
 }

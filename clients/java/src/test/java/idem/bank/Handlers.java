@@ -7,12 +7,16 @@ import jakarta.servlet.http.Cookie;
 import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
 import java.io.IOException;
+import java.util.concurrent.locks.ReentrantLock;
 import org.springframework.beans.factory.annotation.Autowired;
+import org.springframework.context.ApplicationEventPublisher;
 import org.springframework.dao.DataAccessException;
 import org.springframework.http.HttpEntity;
 import org.springframework.http.HttpStatus;
 import org.springframework.http.ResponseEntity;
 import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.jdbc.support.JdbcTransactionManager;
+import org.springframework.transaction.support.TransactionTemplate;
 import org.springframework.web.bind.annotation.ExceptionHandler;
 import org.springframework.web.bind.annotation.ModelAttribute;
 import org.springframework.web.bind.annotation.PostMapping;
@@ -37,6 +41,10 @@ public class Handlers extends BaseHandlers<Handlers.Debit> implements WalletApi 
     @Autowired Teller.Branch branch;
     @Autowired EntityManager entityManager;
     @Autowired JdbcTemplate db;
+    @Autowired Clerk clerk;
+    @Autowired Rival rival;
+    @Autowired TransactionTemplate template;
+    @Autowired ApplicationEventPublisher events;
 
     @Idempotent(value = "bank", required = false)
     @PostMapping("/debit")
@@ -79,6 +87,33 @@ public class Handlers extends BaseHandlers<Handlers.Debit> implements WalletApi 
     }
 
     @Idempotent(value = "bank", required = false)
+    @PostMapping("/insertThenLock")
+    public void insertThenLock() {
+        wallets.findById(1L).orElseThrow();
+        teller.open(2);
+        teller.debitSeparately(10);
+        teller.debit(1, 1);
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/lockInTemplate")
+    public void lockInTemplate() {
+        wallets.findById(1L).orElseThrow();
+        teller.debitSeparately(10);
+        template.executeWithoutResult(status -> wallets.findLockedById(1).balance--);
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/persistInTemplate")
+    public void persistInTemplate(@RequestParam boolean flush) {
+        template.executeWithoutResult(status -> entityManager.persist(Wallet.numbered(2)));
+        if (flush) {
+            entityManager.flush();
+        }
+        entityManager.clear();
+    }
+
+    @Idempotent(value = "bank", required = false)
     @PostMapping("/bulkUpdate")
     public void bulkUpdate() {
         wallets.findById(1L).orElseThrow();
@@ -90,6 +125,15 @@ public class Handlers extends BaseHandlers<Handlers.Debit> implements WalletApi 
     @PostMapping("/compare")
     public int compare() {
         Wallet before = wallets.findById(1L).orElseThrow();
+        Wallet after = teller.debit(1, 1);
+        return before.balance - after.balance;
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/compareDetached")
+    public int compareDetached() {
+        Wallet before = wallets.findById(1L).orElseThrow();
+        entityManager.detach(before);
         Wallet after = teller.debit(1, 1);
         return before.balance - after.balance;
     }
@@ -114,10 +158,93 @@ public class Handlers extends BaseHandlers<Handlers.Debit> implements WalletApi 
     }
 
     @Idempotent(value = "bank", required = false)
+    @PostMapping("/refuseDetached")
+    public ResponseEntity<String> refuseDetached() {
+        Wallet wallet = wallets.findById(1L).orElseThrow();
+        entityManager.detach(wallet);
+        wallet.balance -= 500;
+        return ResponseEntity.status(422).body("overdrawn");
+    }
+
+    @Idempotent(value = "bank", required = false)
     @PostMapping("/preview")
     public int preview() {
         wallets.findById(1L).orElseThrow();
         return teller.preview(20);
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/detachThenPreview")
+    public int detachThenPreview() {
+        entityManager.detach(wallets.findById(1L).orElseThrow());
+        return teller.preview(20);
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/previewThenClear")
+    public int previewThenClear() {
+        int balance = teller.preview(20);
+        entityManager.clear();
+        return balance;
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/raceSerializable")
+    public void raceSerializable() {
+        clerk.debitSerializably(() -> rival.start(() -> teller.debit(1, 10)));
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/raceLocked")
+    public void raceLocked() {
+        clerk.debitLocked(() -> rival.start(() -> teller.debit(1, 10)));
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/javaLock")
+    public String javaLock() {
+        var lock = new ReentrantLock();
+        Runnable debit = () -> {
+            lock.lock();
+            try {
+                clerk.debit(10);
+            } finally {
+                lock.unlock();
+            }
+        };
+        debit.run();
+        rival.start(debit);
+        return lock.isLocked() ? "a second debit would hang" : "free";
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/rowLock")
+    public void rowLock() {
+        clerk.debitLocked(() -> { });
+        rival.start(() -> teller.debit(1, 10));
+        clerk.debitLocked(() -> { });
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/evict")
+    public String evict(@RequestParam boolean again) {
+        clerk.debit(10);
+        if (again) {
+            events.publishEvent(new Clerk.Debited());
+        }
+        rival.start(clerk::cachedBalance);
+        return "row " + clerk.balance() + ", cache " + clerk.cachedBalance();
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/evictThenFail")
+    public void evictThenFail(@RequestParam boolean again) {
+        clerk.debit(10);
+        if (again) {
+            events.publishEvent(new Clerk.Debited());
+        }
+        clerk.cachedBalance();
+        teller.refuse();
     }
 
     @Idempotent(value = "bank", required = false)
@@ -185,6 +312,33 @@ public class Handlers extends BaseHandlers<Handlers.Debit> implements WalletApi 
     }
 
     @Idempotent(value = "bank", required = false)
+    @PostMapping("/writeBeforeCatch")
+    public ResponseEntity<String> writeBeforeCatch(@RequestParam boolean exempt) {
+        clerk.debit(10);
+        return exempt ? noRollbackFor() : onlyCatch();
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/exemptAfterWrite")
+    public void exemptAfterWrite() {
+        try {
+            clerk.debitThenRefuse();
+        } catch (Teller.WrongPin error) {
+            clerk.debit(10);
+        }
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/duplicate")
+    public boolean duplicate(@RequestParam boolean onConflict) {
+        try {
+            return clerk.open(onConflict);
+        } catch (DataAccessException error) {
+            return false;
+        }
+    }
+
+    @Idempotent(value = "bank", required = false)
     @PostMapping("/secondProxy")
     public void secondProxy() {
         wallets.save(Wallet.numbered(2));
@@ -246,6 +400,20 @@ public class Handlers extends BaseHandlers<Handlers.Debit> implements WalletApi 
         teller.debitSeparately(10);
         teller.debit(1, 1);
         teller.refuse();
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/joined")
+    public void joined() {
+        clerk.debit(10);
+        teller.refuse();
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/manager")
+    public void manager(@RequestParam boolean second) {
+        var chosen = second ? new TransactionTemplate(new JdbcTransactionManager(db.getDataSource())) : template;
+        chosen.executeWithoutResult(status -> db.update("UPDATE wallet SET balance = balance - 10"));
     }
 
     @Idempotent(value = "bank", required = false)

@@ -45,7 +45,9 @@ final class ServiceChecks {
         if (status.isRollbackOnly()) {
             warn(Risk.DROPPED_WRITES, service, "in a transaction that can only roll back, so nothing that it writes "
                 + "is kept. If the handler catches an exception of a @Transactional method, add that exception to "
-                + "the method's noRollbackFor");
+                + "the method's noRollbackFor only if the method throws it before it changes anything, and it is no "
+                + "database error. Otherwise the failed call's writes would be kept, and @Retryable would repeat "
+                + "them, so let the request fail, or don't wrap this handler");
         }
     }
 
@@ -53,8 +55,9 @@ final class ServiceChecks {
     private void checkEntities(Method service) {
         boolean isOfSpringData = service.getDeclaringClass().getName().startsWith("org.springframework.data.");
         if (!isOpenInView && !isOfSpringData && EntityManagers.hasManagedEntities()) {
-            warn(Risk.STALE_ENTITIES, service, "while entities are managed. The service does not read their rows "
-                + "again, even if it locks them, so it can overwrite a concurrent change. Load them only in the "
+            warn(List.of(Risk.STALE_ENTITIES, service), service, "while entities are managed. That is harmless "
+                + "unless the service checks or changes a row that was already loaded. It does not read that row "
+                + "again, even if it locks it, so it can overwrite a concurrent change. Load the row only in the "
                 + "service, or first call EntityManager.clear(), which drops unsaved changes and ends lazy loading");
         }
     }
@@ -68,8 +71,8 @@ final class ServiceChecks {
             warnings.settle(subject(service));
         } else {
             warn(service, service, "at a weaker isolation level than it declares, so concurrent requests can both "
-                + "pass its checks. Lock the rows that it reads, or set "
-                + "spring.datasource.hikari.transaction-isolation");
+                + "pass its checks. Lock the rows that it reads. If it relies on the absence of a row, don't wrap "
+                + "this handler");
         }
     }
 
