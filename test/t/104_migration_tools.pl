@@ -105,6 +105,8 @@ sub django_migration
 	my $previous = $number == 1 ? '' : '("shop", "step' . ($number - 1) . '")';
 
 	return ("shop/migrations/step$number.py", <<"EOF_PYTHON");
+from pathlib import Path
+
 from django.conf import settings
 from django.db import migrations
 
