@@ -3,6 +3,7 @@
 #	kafka_prepared			prints the folder with what brokers would make anew each time
 #	debezium_jars			prints the folder with the jars of Debezium and Kafka Connect
 #	cloudevents_jars		the same of the CloudEvents library for Kafka
+#	mybatis_jars			the same of MyBatis for Spring Boot 4
 #	checkstyle_jars, pmd_jars	the same of the linters for Java
 #	hash_peers all|rust		prints the folder with other makers of canonical JSON
 #	libraries python|node|orm|platformatic2|go|java|maven|lint|kubernetes|flyway|liquibase|zig
@@ -18,6 +19,8 @@
 DEBEZIUM_VERSION=3.6.1.Final
 CONNECT_VERSION=4.3.1 # that Debezium uses classes of Kafka that 4.4 no longer has
 CLOUDEVENTS_VERSION=4.0.1
+MYBATIS_VERSION=3.5.19
+MYBATIS_SPRING_VERSION=4.0.0
 # The Java package is built with the Spring Boot of its pom.xml, and also run with this one.
 BOOT_4_VERSION=4.2.0
 CHECKSTYLE_VERSION=12.3.1
@@ -128,6 +131,15 @@ cloudevents_jars() {
 	folder=$(cache_folder "cloudevents-$CLOUDEVENTS_VERSION" complete)
 	cached "$folder" complete fetch_jars "$folder" "CloudEvents $CLOUDEVENTS_VERSION" \
 		"io.cloudevents:cloudevents-kafka:$CLOUDEVENTS_VERSION"
+}
+
+mybatis_jars() {
+	local folder
+
+	folder=$(cache_folder "mybatis-$MYBATIS_VERSION-spring-$MYBATIS_SPRING_VERSION" complete)
+	cached "$folder" complete fetch_jars "$folder" "MyBatis $MYBATIS_VERSION" "org.mybatis:mybatis:$MYBATIS_VERSION" \
+		"org.mybatis:mybatis-spring:$MYBATIS_SPRING_VERSION" \
+		"org.mybatis.spring.boot:mybatis-spring-boot-autoconfigure:$MYBATIS_SPRING_VERSION"
 }
 
 checkstyle_jars() {

@@ -11,9 +11,6 @@ use Test::More;
 use Idem::Cluster;
 use Idem::Shop qw(library);
 
-my @MYBATIS = qw(org.mybatis:mybatis:3.5.19 org.mybatis:mybatis-spring:4.0.0
-  org.mybatis.spring.boot:mybatis-spring-boot-autoconfigure:4.0.0);
-
 my $libraries = library('java') // die 'no Java libraries';
 my $folder = PostgreSQL::Test::Utils::tempdir('spring');
 my $service = "$folder/test/clients/spring-plain";
@@ -61,8 +58,8 @@ foreach my $path ($ENV{IDEM_LONG} ? @optional : ())
 
 if ($ENV{IDEM_LONG})
 {
-	my $jars = PostgreSQL::Test::Utils::tempdir('mybatis');
-	system_or_bail('bash', '-c', '. test/lib.sh && fetch_jars "$@"', 'bash', $jars, 'MyBatis', @MYBATIS);
+	IPC::Run::run([ 'bash', '-c', '. test/lib.sh && mybatis_jars' ], '>', \my $jars) or BAIL_OUT('no jars');
+	chomp $jars;
 	my @boot4 = grep { !m{(?:jooq|-data-|aspect|hibernate|jpa)[^/]*$} } split /:/, slurp_file("$libraries/boot4");
 	my $path = join ':', "$folder/classes", "$folder/clients/java/target/classes", glob("$jars/mybatis*.jar"), @boot4;
 	system_or_bail(qw(javac -proc:none -cp), $path, '-d', "$folder/classes",

@@ -90,6 +90,8 @@ subtest 'where to emit' => sub {
 	is(keys_in_race(replaced($bonus, qr/count\(\*\) FROM paid/, 1)), '1 3 4', 'and if nothing reads it');
 	is(keys_in_race("$paid, event AS (SELECT $EMIT FROM paid) SELECT 1"), '', 'an unread SELECT emits nothing');
 	is(keys_in_race(in_plpgsql("$paid SELECT $EMIT INTO result FROM paid;")), '1', 'INTO stops after one row');
+	is(keys_in_race(in_plpgsql("UPDATE account SET balance = 7 WHERE balance < 50;
+		PERFORM $EMIT FROM account WHERE balance = 7;")), '1 3 4', 'PERFORM does not');
 	is(keys_in_race("UPDATE account SET event = $EMIT WHERE balance < 50"), '1 2 3 4', 'SET invents an event');
 
 	start_with($table, "INSERT INTO account VALUES (42, 0), (43, 0) ON CONFLICT DO NOTHING RETURNING $EMIT");
@@ -174,11 +176,11 @@ subtest 'row-level security' => sub {
 };
 
 subtest 'changes that need another backfill' => sub {
-	start_with($table, $trigger, 'UPDATE account SET balance = 7',
-		'ALTER TABLE account ALTER balance TYPE numeric USING balance * 100');
-	is(copy_of('balance'), 7, 'a change of type publishes nothing');
-	$owner->query($backfill . $call);
-	is(copy_of('balance'), 700, 'the backfill does');
+	start_with($table, $trigger, $backfill, $call,
+		'ALTER TABLE account ALTER balance TYPE numeric USING balance / 10', $call);
+	is(copy_of('balance'), 1000, 'a change of type publishes nothing, and nor does a finished backfill');
+	$owner->query("DROP PROCEDURE backfill_accounts; DROP TABLE account_backfill; $backfill $call");
+	is(copy_of('balance'), 100, 'a new one does');
 
 	start_with(replaced($table, qr/^\);/m, ') PARTITION BY LIST (id); CREATE TABLE rest PARTITION OF account DEFAULT;'),
 		$trigger, <<'END');
@@ -234,11 +236,13 @@ subtest 'ids that are no numbers' => sub {
 };
 
 subtest 'an uninstall' => sub {
-	start_with($table, $trigger, q{CREATE FUNCTION unrelated() RETURNS void LANGUAGE SQL AS ''});
+	start_with($table, $trigger, q{CREATE FUNCTION unrelated() RETURNS void LANGUAGE SQL AS ''},
+		q{CREATE FUNCTION send() RETURNS void LANGUAGE SQL AS 'SELECT idem_uuid7()'});
 	is($node->value(blocks('Uninstall', 'sql')) . "\n", <<'END', 'the query finds the functions and their triggers');
 account_changed()|account|publish
 account_changed()|account|refuse_truncate
 publish_account(bigint)||
+send()||
 END
 	$node->value($node->{plain} ? 'SELECT idem.uninstall()' : 'DROP EXTENSION idem');
 	is($writer->try('UPDATE account SET balance = 1')->{sqlstate}, '42883', 'they fail each write afterwards');

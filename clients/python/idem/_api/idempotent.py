@@ -65,7 +65,7 @@ def idempotent(
     - If the view itself calls REST framework's `handle_exception`, that rolls back only with `ATOMIC_REQUESTS`.  If the
       view then returns a response of its own below 400, idem stores it and logs a warning.  The rows are committed,
       unless the call was inside an `atomic` of the view: **that block's rows are lost.**  In a batch, give each item
-      an `atomic`, catch its error outside that, and report `error.detail` without calling `handle_exception`.
+      an `atomic`, catch its error outside that, and report it yourself, without calling `handle_exception`.
     - A subclass takes the marks on `dispatch`, such as `csrf_exempt`, from the decorated class, and not from a later
       base.
     - A write through another alias commits by itself, so a retry may repeat it.  A read through one, as from a replica,

@@ -77,7 +77,7 @@ class Endpoint:
                     f'"{self.operation}" calls handle_exception inside an atomic block and then answers below 400, so '
                     "idem stores a success without that block's writes. That is harmless if the block holds only the "
                     'failed item. Otherwise give each item an atomic block, catch its error outside that block, and '
-                    'report error.detail without calling handle_exception'
+                    'report it yourself, without calling handle_exception'
                 )
             headers = [(name, value) for name, value in own_response.items() if name.lower() != 'set-cookie']
             return Response(own_response.status_code, own_response.content, headers)

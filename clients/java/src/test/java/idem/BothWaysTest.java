@@ -101,7 +101,8 @@ class BothWaysTest extends BankCase {
             new Row("refuseDetached", "422 overdrawn | 100 open"),
             new Row("preview", "200 80 | 80 open"),
             new Row("detachThenPreview", "200 80 | 80 open"),
-            new Row("previewThenClear", "200 80 | 100 open"),
+            new Row("previewThenClear?detach=false", "200 80 | 80 open"),
+            new Row("previewThenClear?detach=true", "200 80 | 100 open"),
 
             // Locks and caches
             new Row("raceSerializable", "200 | 99 open").warns("Clerk.debitSerializably" + WEAKER),
@@ -126,6 +127,8 @@ class BothWaysTest extends BankCase {
             new Row("writeBeforeCatch?exempt=false", "500 Internal Server Error | 100 open")
                 .but(Difference.SENDS_THE_4XX_OF_A_DOOMED_TRANSACTION, "403 wrong PIN | 100 open"),
             new Row("writeBeforeCatch?exempt=true", "403 wrong PIN | 90 blocked"),
+            new Row("nested?exempt=false", "500 Internal Server Error | 100 open"),
+            new Row("nested?exempt=true", "200 wrong PIN | 100 open"),
             new Row("exemptAfterWrite", "200 | 80 open"),
             new Row("duplicate?onConflict=false", "200 false | 100 open")
                 .but(Difference.FAILS_AFTER_A_DATABASE_ERROR, "500 Internal Server Error | 100 open"),

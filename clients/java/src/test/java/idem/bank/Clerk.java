@@ -56,6 +56,16 @@ public class Clerk {
         throw new Teller.WrongPin();
     }
 
+    @Transactional
+    public void passOn(Runnable service) {
+        service.run();
+    }
+
+    @Transactional(noRollbackFor = Teller.WrongPin.class)
+    public void passOnExempt(Runnable service) {
+        service.run();
+    }
+
     @Transactional(noRollbackFor = DuplicateKeyException.class)
     public boolean open(boolean onConflict) {
         return db.update("INSERT INTO wallet VALUES (1)" + (onConflict ? " ON CONFLICT DO NOTHING" : "")) == 1;

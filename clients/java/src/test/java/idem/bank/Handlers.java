@@ -8,6 +8,7 @@ import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
 import java.io.IOException;
 import java.util.concurrent.locks.ReentrantLock;
+import java.util.function.Consumer;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.context.ApplicationEventPublisher;
 import org.springframework.dao.DataAccessException;
@@ -182,8 +183,8 @@ public class Handlers extends BaseHandlers<Handlers.Debit> implements WalletApi 
 
     @Idempotent(value = "bank", required = false)
     @PostMapping("/previewThenClear")
-    public int previewThenClear() {
-        int balance = teller.preview(20);
+    public int previewThenClear(@RequestParam boolean detach) {
+        int balance = teller.previewAndQuery(20, detach ? entityManager::detach : wallet -> { });
         entityManager.clear();
         return balance;
     }
@@ -316,6 +317,18 @@ public class Handlers extends BaseHandlers<Handlers.Debit> implements WalletApi 
     public ResponseEntity<String> writeBeforeCatch(@RequestParam boolean exempt) {
         clerk.debit(10);
         return exempt ? noRollbackFor() : onlyCatch();
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/nested")
+    public String nested(@RequestParam boolean exempt) {
+        Consumer<Runnable> outerService = exempt ? clerk::passOnExempt : clerk::passOn;
+        try {
+            outerService.accept(() -> teller.verify("0000"));
+            return "passed";
+        } catch (Teller.WrongPin error) {
+            return "wrong PIN";
+        }
     }
 
     @Idempotent(value = "bank", required = false)

@@ -1,6 +1,7 @@
 package idem.bank;
 
 import jakarta.persistence.EntityManager;
+import java.util.function.Consumer;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.stereotype.Service;
@@ -66,6 +67,16 @@ public class Teller {
     public int preview(int amount) {
         Wallet wallet = wallets.findById(1L).orElseThrow();
         wallet.balance -= amount;
+        return wallet.balance;
+    }
+
+    /** Its query flushes the change, unless the wallet was detached. */
+    @Transactional(readOnly = true)
+    public int previewAndQuery(int amount, Consumer<Wallet> afterLoad) {
+        Wallet wallet = wallets.findById(1L).orElseThrow();
+        afterLoad.accept(wallet);
+        wallet.balance -= amount;
+        wallets.count();
         return wallet.balance;
     }
 
