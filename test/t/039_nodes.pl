@@ -188,6 +188,7 @@ foreach my $case ([ frozen => 'freeze' ], [ killed => 'kill9' ])
 	$usual = min($usual, pace("after $name", 0)) if $pace < $least * $usual;
 	cmp_ok($pace, '>=', $least * $usual, sprintf '%s: the others keep their pace (%.0f rows/s, %.0f usually)', $name, $pace, $usual);
 }
+$node->wait_published;
 my $single = compare($node, $kafka, 'single');
 delivered_ok($single, 'a topic without replicas', published => $single->{rows}, repeats => 4 * $window);
 
