@@ -40,11 +40,17 @@ class Costs(Sides):
         [(rows,)] = self.db.execute(f'SELECT count(*) FROM {table}')
         self.figure(f'bytes on disk, {name}, against its content', *less([(after - before) / rows], [content]), None)
 
+    def set_fillfactor(self, percent: int) -> None:
+        for (leaf,) in self.db.execute("SELECT relid FROM pg_partition_tree('idem.outbox') WHERE isleaf").fetchall():
+            self.db.execute(f'ALTER TABLE {leaf} SET (fillfactor = {percent})')
+
     def disk(self) -> None:
-        with self.growth('event published by itself', 'idem.outbox', EVENT_BYTES):
-            for _ in range(15):
-                self.db.execute('VACUUM idem.outbox')   # the run is too short for autovacuum
-                self.live_relay(300, 1)
+        for fillfactor in 85, 46:   # the default comes last
+            self.set_fillfactor(fillfactor)
+            with self.growth(f'event published by itself, fillfactor {fillfactor}', 'idem.outbox', EVENT_BYTES):
+                for _ in range(15):
+                    self.db.execute('VACUUM idem.outbox')   # the run is too short for autovacuum
+                    self.live_relay(300, 1)
         with (self.growth('the same under an old snapshot', 'idem.outbox', EVENT_BYTES),
               psycopg.connect(dbname='bench') as old):
             old.execute('SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SELECT')

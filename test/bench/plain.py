@@ -1,12 +1,14 @@
 #!/usr/bin/python3
-"""The README's order in the plain SQL install and in the extension, in CPU time of the backend."""
+"""The README's order and a body's hash, in the plain SQL install and in the extension, in CPU time of the backend."""
 
+import json
 import os
 import statistics
 import subprocess
 import sys
 import uuid
 from collections.abc import Callable
+from functools import partial
 
 import figures
 import psycopg
@@ -52,6 +54,9 @@ class Shop:
         self.claim('REPLAY')
         self.connection.commit()
 
+    def hash(self, body: str, mode: str) -> None:
+        self.connection.execute('SELECT idem_hash(%s::text, mode => %s::text)', (body, mode))
+
     def cost(self, transaction: Callable[['Shop'], None]) -> float:
         before = cpu_usec(self.connection.info.backend_pid)
         for _ in range(CALLS):
@@ -71,15 +76,26 @@ class Plain(figures.Bench):
                 CREATE ROLE shop LOGIN; GRANT INSERT ON orders TO shop;
                 SELECT idem.grant_rights('application', 'shop')""")
 
-    def order(self) -> None:
+    def compare(self, name: str, work: Callable[[Shop], None]) -> None:
         shops = Shop(PLAIN), Shop(EXTENSION)
-        for name, transaction in ('an order', Shop.order), ('its replay', Shop.replay):
-            _warm_up, *turns = ([shop.cost(transaction) for shop in shops] for _ in range(16 if self.quick else 62))
-            self.figure(f'backend CPU (µs) of {name}, plain install against extension',
-                        statistics.median(plain for plain, _ in turns),
-                        statistics.median(extension for _, extension in turns),
-                        statistics.median(extension / plain for plain, extension in turns), None)
+        for shop in shops:
+            shop.order()    # for the replay
+        _warm_up, *turns = ([shop.cost(work) for shop in shops] for _ in range(16 if self.quick else 62))
+        self.figure(f'backend CPU (µs) of {name}, plain install against extension',
+                    statistics.median(plain for plain, _ in turns),
+                    statistics.median(extension for _, extension in turns),
+                    statistics.median(extension / plain for plain, extension in turns), None)
+
+    def order(self) -> None:
+        self.compare('an order', Shop.order)
+        self.compare('its replay', Shop.replay)
+
+    def hash(self) -> None:
+        for items, mode in (1, 'exact'), (10, 'exact'), (40, 'exact'), (40, 'raw'):
+            cart = json.dumps([{'item': f'tea-{n}', 'price': 4.9, 'count': n} for n in range(items)])
+            self.compare(f'the {mode} hash of {items} items, {len(cart)} bytes',
+                         partial(Shop.hash, body=cart, mode=mode))
 
 
 if __name__ == '__main__':
-    sys.exit(figures.main(Plain, ['order']))
+    sys.exit(figures.main(Plain, ['order', 'hash']))
