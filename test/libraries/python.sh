@@ -18,5 +18,6 @@ versions_for_reversion() { echo django-reversion==6.6.0; }
 
 # Its folder "packages" goes into PYTHONPATH, and Django comes from the set "python".
 install_for_reversion() {
-	/usr/bin/python3 -m venv "$1" && "$1/bin/pip" install --quiet --no-deps --target "$1/packages" "$(library_versions reversion)"
+	/usr/bin/python3 -m venv "$1" &&
+		"$1/bin/pip" install --quiet --no-deps --target "$1/packages" "$(library_versions reversion)"
 }

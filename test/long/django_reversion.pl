@@ -29,7 +29,8 @@ foreach my $setting (qw(on off))
 {
 	local $ENV{ATOMIC_REQUESTS} = $setting;
 	my $said;
-	ok( IPC::Run::run([ $python, qw(-m django test --settings settings --keepdb django_shop.with_reversion) ], '>&', \$said),
+	ok( IPC::Run::run([ $python, qw(-m django test --settings settings --keepdb django_shop.with_reversion) ],
+			'>&', \$said),
 		"the recipe works with ATOMIC_REQUESTS $setting")
 	  or diag $said;
 	like($said, qr/^Ran [1-9]/m, 'and its tests are found');

@@ -104,7 +104,8 @@ truncate $_, $kept{$_} or die "$_: $!" for keys %kept;
 $kafka->start;
 publish($busy, 100);
 is(regressions() . ' ' . warnings(), '1 1', 'the loss is counted and logged once');
-like($node->value(blocks('What to alert on', 'sql')), qr/^idem_relay_offset_regressions_total\|1\|$/m, 'the alert query');
+like($node->value(blocks('What to alert on', 'sql')), qr/^idem_relay_offset_regressions_total\|1\|$/m,
+	'the alert query');
 my ($heading) =
   slurp_file($node->logfile) =~ /"shop\.orders", partition \d, went back from 46 to 5\n.*\n.*See "(.*)" in/
   or die 'the warning lacks its offsets or its hint';

@@ -21,7 +21,8 @@ sub blocks
 {
 	my ($heading, $language) = @_;
 	my $root = dirname(__FILE__) . '/../../../..';
-	my @pages = ("$root/README.md", "$root/CHANGELOG.md", grep { !/design/ } glob "$root/docs/*.md $root/docs/upgrade-notes/*.md $root/examples/*/README.md");
+	my @pages = ("$root/README.md", "$root/CHANGELOG.md",
+		grep { !/design/ } glob "$root/docs/*.md $root/docs/upgrade-notes/*.md $root/examples/*/README.md");
 	my $block = $language ? qr/^```$language\n(.*?)^```$/ms : qr/^\n((?:    .+\n)+)/m;
 	my @sections = grep { /$block/ } map { slurp_file($_) =~ /^#+ \Q$heading\E\n(.*?)(?=^##|\z)/msg } @pages;
 	my @blocks = join('', @sections) =~ /$block/g;
