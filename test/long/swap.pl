@@ -42,9 +42,12 @@ foreach my $version (releases())
 }
 done_testing;
 
+# In two steps, since "make -j install" of 0.2.0 builds the relay twice at once, and can install half of it.
 sub install
 {
 	my ($source, @options) = @_;
+	my @make = (qw(make -s -j2 -C), $source, "PG_CONFIG=$ENV{PG_CONFIG}", "DESTDIR=$copy", @options);
 
-	return system_or_bail('make', '-s', '-j2', '-C', $source, "PG_CONFIG=$ENV{PG_CONFIG}", "DESTDIR=$copy", @options, 'install');
+	system_or_bail(@make, 'all');
+	return system_or_bail(@make, 'install');
 }
