@@ -108,13 +108,17 @@ def test_timeouts_that_outlast_each_lease_leave_nothing_unknown():
         deferrals.extend(sql('SELECT unknown_reason FROM idem.idempotency'))
         return 'receipt'
 
+    def is_held():
+        return sql('SELECT 1 FROM idem.idempotency WHERE yielded AND lease_expires_at > now()')
+
     refused, deferrals = Refused('57014'), []
     ((max_tries,),) = sql("SELECT idem.setting('max_tries')::integer")
     schedule()
     with working(sms(send, dedup_window=DAY, settle=refused), concurrency=2):
+        wait_until(is_held)
         while len(deferrals) <= max_tries + 1:
             sql(END_LEASES)
-            wait_until(lambda: sql('SELECT 1 FROM idem.idempotency WHERE yielded AND lease_expires_at > now()'))
+            wait_until(is_held)
         refused.state = None
     assert set(deferrals[1:]) == {('respond or settle failed: QueryCanceled',)}
     assert (sql(STATES), sql('SELECT count(*) FROM effect')) == ([('COMPLETED', 1)], [(1,)])
