@@ -1,4 +1,5 @@
-# The remedies of docs/plpgsql.md and of the steps of an uninstall: what goes wrong without each, and that it helps.
+# The remedies of docs/plpgsql.md, of a large response and of the steps of an uninstall: what goes wrong without each,
+# and that it helps.
 
 use strict;
 use warnings FATAL => 'all';
@@ -233,6 +234,24 @@ subtest 'ids that are no numbers' => sub {
 	is($keys_in_two_zones->(), 2, 'a time gives a key for each zone');
 	$owner->query('ALTER FUNCTION publish_account ' . inline('SET DateStyle'));
 	is($keys_in_two_zones->(), 1, 'unless the function sets one');
+};
+
+subtest 'a response over 1 MB' => sub {
+	my $retry = sub {
+		my ($key) = @_;
+		my $claim = "idem_try_insert('large', '$key', sha256(''))";
+
+		# Only a new session has the database's setting.
+		$node->safe_psql('postgres',
+			"SELECT FROM $claim, idem_complete('large', '$key', attempt, 201, repeat('x', 1100000))");
+		return $node->value("SELECT status FROM $claim");
+	};
+
+	is($retry->('default'), 409, 'is not replayed');
+	$node->value($node->{plain}
+		? q{INSERT INTO idem.settings VALUES ('max_response_bytes', '2MB')}
+		: q{ALTER DATABASE postgres SET idem.max_response_bytes = '2MB'});
+	is($retry->('raised'), 201, 'until the limit is raised');
 };
 
 subtest 'an uninstall' => sub {

@@ -18,6 +18,7 @@ from django.utils.decorators import method_decorator
 from docstrings import run_example
 from ninja.security import HttpBearer
 from rest_framework.authentication import BaseAuthentication
+from rest_framework.decorators import api_view, parser_classes
 from rest_framework.permissions import BasePermission
 
 from django_shop import handlers, views
@@ -202,6 +203,17 @@ class Guide(Customer, TransactionTestCase):
     def test_lax_json_needs_raw_once(self):
         self.assertEqual(self.send(views.required, 'NaN', JSON).status_code, 400)
         self.runs_once(view_with_raw_once, 'NaN', JSON)
+
+    def test_parser_with_its_own_class_needs_once(self):
+        class Parser(handlers.TextParser):
+            def parse(self, stream, *_):
+                return SimpleNamespace(text=stream.read())
+
+        self.assertRaisesRegex(
+            TypeError, 'use idem.once', self.send, handlers.rest(handlers.nothing, parser_classes=[Parser])(wrap)
+        )
+        view = api_view(['POST'])(parser_classes([Parser])(lambda request: view_with_raw_once(request)))
+        self.runs_once(transaction.non_atomic_requests(view))
 
     def test_earlier_code_must_read_the_body_and_not_the_stream(self):
         def view_after(read):

@@ -55,7 +55,11 @@ abstract class BankCase {
     }
 
     static HttpRequest.Builder post(String path, String type, String body) {
-        String port = bank.getEnvironment().getProperty("local.server.port");
+        return post(bank, path, type, body);
+    }
+
+    static HttpRequest.Builder post(ConfigurableApplicationContext service, String path, String type, String body) {
+        String port = service.getEnvironment().getProperty("local.server.port");
         return HttpRequest.newBuilder(URI.create("http://127.0.0.1:" + port + path)).timeout(StoreCase.DEADLINE)
             .header("Content-Type", type).POST(BodyPublishers.ofString(body));
     }

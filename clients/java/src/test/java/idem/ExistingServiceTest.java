@@ -30,6 +30,8 @@ import org.junit.jupiter.params.provider.CsvSource;
 import org.springframework.aop.framework.autoproxy.BeanNameAutoProxyCreator;
 import org.springframework.beans.factory.support.DefaultListableBeanFactory;
 import org.springframework.beans.factory.support.RootBeanDefinition;
+import org.springframework.boot.SpringApplication;
+import org.springframework.context.support.GenericApplicationContext;
 import org.springframework.security.core.Authentication;
 import org.springframework.util.SerializationUtils;
 
@@ -150,6 +152,20 @@ class ExistingServiceTest extends BankCase {
         Request request = Request.of("7", "key-1", new byte[] {'{'});
         assertThrows(BadRequest.class, () -> idem.once("raw", request, id -> DatabaseCase.CREATED));
         assertEquals(201, idem.once("raw", request.mode(Request.Mode.RAW), id -> DatabaseCase.CREATED).status());
+    }
+
+    @ParameterizedTest
+    @CsvSource({"false, 500, 1", "true, 204, 0"})
+    void oneOfSeveralBeansMustBePrimary(boolean isPrimary, int status, int walletsLeft) {
+        var application = new SpringApplication(Bank.class);
+        application.addInitializers((GenericApplicationContext context) -> {
+            context.registerBean("first", Idem.class);
+            context.registerBean("second", Idem.class, bean -> bean.setPrimary(isPrimary));
+        });
+        try (var service = application.run(arguments())) {
+            assertEquals(status, sendWithKey(post(service, "/close", StoreCase.JSON, "")).response().statusCode());
+        }
+        assertEquals(walletsLeft, column("SELECT id FROM wallet").size());
     }
 
     /** test/long/spring.pl runs the guide's tests. */
