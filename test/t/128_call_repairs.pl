@@ -93,8 +93,8 @@ $relayed->install('production');
 $relayed->value("SELECT idem.grant_rights('application', 'shop_app'); $schedule", 'production');
 clone($relayed, 'with_relay', 'production');
 $relayed->{plain} ? $relayed->start_relay('with_relay') : $relayed->set('idem.databases' => 'with_relay');
-wait_until('the relay has looked',
-	sub { return $relayed->value('SELECT state FROM idem.relay_status', 'with_relay') =~ /^(?:paused|running)$/ });
+# In the plain SQL install, the status of a copy is "paused" even without a relay.
+wait_until('the relay has looked', sub { return $relayed->value('SELECT reason FROM idem.paused', 'with_relay') });
 is_held_until_resume($relayed, 'with_relay', 'clone');
 $relayed->stop_relay('with_relay');
 $relayed->stop;

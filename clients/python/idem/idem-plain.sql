@@ -3931,6 +3931,7 @@ COMMENT ON FUNCTION "public".idem_pause(text, text) IS 'pauses the relay of this
 --
 -- Ends the pause of the relay of this database, from the commit of this transaction on.  Before you call it,
 -- read hint in the view idem.relay_status: it says what to check.  A notice names each pause that ends.
+-- If a relay starts in a copy during this transaction, the copy can stay paused.  Then call it again.
 --
 --	topic	ends only the pause of this topic.  NULL: ends the pause of the relay, but not those of single
 --			topics
