@@ -14,12 +14,21 @@ services:
       POSTGRES_DB: shop
       POSTGRES_PASSWORD: shop
     network_mode: service:network
+    # Without this condition, "up --wait" takes the exit of topic for a failure.
+    depends_on:
+      topic: {condition: service_completed_successfully}
+    # The image's first server only sets up the database, and does not listen on TCP.
+    healthcheck:
+      test: [CMD, pg_isready, --host=127.0.0.1, --username=postgres]
+      interval: 2s
+      start_period: 3m
   kafka:
     image: apache/kafka:4.4.0
     network_mode: service:network
   topic:
     image: apache/kafka:4.4.0
     network_mode: service:network
+    depends_on: [kafka]
     command: >
       /opt/kafka/bin/kafka-topics.sh --bootstrap-server localhost:9092
       --create --if-not-exists --topic shop.orders

@@ -17,6 +17,14 @@ spec:
         runAsGroup: 10001
         fsGroup: 10001
         seccompProfile: {type: RuntimeDefault}
+      affinity:
+        podAntiAffinity:            # so that the loss of a node leaves one relay running
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: {app: idem-relay}
       containers:
         - name: relay
           image: registry.example.org/idem-relay
@@ -24,6 +32,8 @@ spec:
             - {name: PGSERVICEFILE, value: /etc/idem-relay/pg_service.conf}
             - {name: IDEM_RELAY__DBNAME, value: service=shop}
             - {name: IDEM_RELAY__KAFKA_CONFIG, value: /etc/idem-relay/kafka.properties}
+          resources:                # raise the memory if you raise relay_window_bytes
+            requests: {cpu: 100m, memory: 128Mi}
           startupProbe:
             exec:
               command: [idem-relay, --check]
@@ -73,6 +83,8 @@ spec:
             - {name: DATA_SOURCE_URI, value: "db.example.org/shop?sslmode=verify-full&sslrootcert=/etc/exporter/ca.pem"}
             - {name: DATA_SOURCE_USER, value: exporter}
             - {name: DATA_SOURCE_PASS_FILE, value: /etc/exporter/password}
+          resources:
+            requests: {cpu: 10m, memory: 32Mi}
           ports:
             - {name: metrics, containerPort: 9187}
           securityContext:

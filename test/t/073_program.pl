@@ -1,5 +1,5 @@
 # The Kafka program is isolated from the server, and ends with its worker.  If it is missing, is of another version
-# or sends garbage, events wait and the status says why.
+# or sends garbage, events wait and the status says why.  The same goes for a worker of another version.
 
 use strict;
 use warnings FATAL => 'all';
@@ -123,6 +123,33 @@ foreach my $case (
 	is($node->wait_state('running')->{pid}, $worker, "$name: the same worker goes on with the real program");
 }
 delivered_ok(compare($node, $kafka, 't'), 'in the end', rows => 7, published => 7);
+
+# ---- a worker of another version ----
+
+# After an upgrade of the files, a new worker finds shared memory of an older layout.  This library makes it look so.
+if (!$node->{plain})
+{
+	my ($headers) = run_command([ $ENV{PG_CONFIG}, '--includedir-server' ]);
+
+	append_to_file("$root/older.c", <<'END');
+#include "postgres.h"
+#include "fmgr.h"
+#include "common/idem_shared.h"
+PG_MODULE_MAGIC;
+void _PG_init(void) { (*(IdemShared **) find_rendezvous_variable(IDEM_SHARED_RENDEZVOUS))->layout--; }
+END
+	system_or_bail(qw(cc -shared -fPIC -D_GNU_SOURCE -Isrc), "-I$headers", '-o', "$root/older.so", "$root/older.c");
+	$node->value("LOAD '$root/older.so'");
+	$node->value("SELECT pg_terminate_backend($worker)");
+	wait_until('the old worker ends', sub { return !kill 0, $worker });
+	$node->emit('t', key => 'k', payload => 3);
+	$node->wait_for_log(qr/the server has loaded another version of idem/);
+	like($node->wait_state('starting')->{hint}, qr/Restart the server if idem's files were upgraded/, 'the hint names the upgrade');
+	is($node->value('SELECT count(*) FROM idem.outbox WHERE published_at IS NULL'), 1, 'the event waits');
+	$node->restart;
+	$node->wait_published;
+	delivered_ok(compare($node, $kafka, 't'), 'after the restart', rows => 8, published => 8);
+}
 
 $node->stop;
 done_testing;

@@ -345,24 +345,43 @@ take_lines(RelayConfig *config, const char *database, Mistakes *m)
 	}
 }
 
+static bool
+is_foreign(uid_t owner)
+{
+	return owner != 0 && owner != geteuid();
+}
+
+/* Why another user's file is refused.  It gives numbers, since the users of a container may have no names. */
+static const char *
+wrong_owner(uid_t owner)
+{
+	static char reason[128];
+
+	snprintf(reason, sizeof(reason), "it belongs to uid %u, but must belong to the user that runs the server (uid %u), or to root",
+			 (unsigned) owner, (unsigned) geteuid());
+	return reason;
+}
+
 /*
  * Reads the text of the file; returns why it can't, or NULL.  The server's rules for its private key
  * apply: only its own user may read the file, or root and the server's group.  idem-relay also takes
  * a file of root that all may read, since Kubernetes mounts it so.
  */
 static const char *
-read_text(RelayConfig *config, int fd)
+read_text(RelayConfig *config, const char *path, int fd)
 {
 	struct stat st;
 	ssize_t		size;
 	size_t		sections = 1;
 
+	if (fd < 0 && errno == EACCES)
+		return stat(path, &st) == 0 && is_foreign(st.st_uid) ? wrong_owner(st.st_uid) : strerror(EACCES);
 	if (fd < 0 || fstat(fd, &st) != 0)
 		return strerror(errno);
 	if (!S_ISREG(st.st_mode))
 		return "it is not a regular file";
-	if (st.st_uid != 0 && st.st_uid != geteuid())
-		return "it must belong to the user that runs the server, or to root";
+	if (is_foreign(st.st_uid))
+		return wrong_owner(st.st_uid);
 	if (config->standalone && st.st_uid == 0)
 	{
 		if (st.st_mode & (S_IWGRP | S_IWOTH))
@@ -413,7 +432,7 @@ take_file(RelayConfig *config, const char *path, const char *database, char *err
 {
 	/* without O_NONBLOCK, a pipe would keep the worker waiting, and the server could not stop */
 	int			fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
-	const char *reason = read_text(config, fd);
+	const char *reason = read_text(config, path, fd);
 	Mistakes	m = {0};
 
 	if (fd >= 0)
