@@ -49,9 +49,10 @@ state_between_workers(const char **hint)
 	}
 	if (starts || (call != 0 && (call & IDEM_CALL_LATER) == 0))
 	{
-		/* a worker of another version can't write to this library's shared memory, so it looks as if none had started */
+		/* a worker of another version can't write to this library's shared memory, so it leaves no trace there */
 		*hint = "The database waits for its turn at a worker. If this lasts, see the server's log. "
-			"Restart the server if idem's files were upgraded while it was running; otherwise raise max_worker_processes or idem.max_workers.";
+			"Restart the server if idem's files were upgraded while it was running; "
+			"otherwise raise max_worker_processes or idem.max_workers.";
 		return "starting";
 	}
 	*hint = "No event waits to be published. A worker starts with the next event.";

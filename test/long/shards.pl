@@ -21,6 +21,7 @@ my $folder = PostgreSQL::Test::Utils::tempdir();
 my (undef, $of_tenant) = blocks('Move a tenant', 'psql');
 my %operator = map { $_->name => $_->session } $east, $west;
 
+system_or_bail('cp', glob('examples/move-tenant/*.sql'), $folder);
 $router->safe_psql('postgres', blocks('Route with PL/Proxy', 'sql'));
 $_->safe_psql('postgres', join '', blocks('Refuse tenants of other shards', 'sql'), <<'EOF_SQL') for $east, $west;
 CREATE TABLE charges (tenant text, key text);

@@ -1,5 +1,5 @@
 # The code of the documentation, run as it stands there: the two transactions in SQL
-# and Java, what operators do, and the rights.  055_one_transaction has the README's first
+# and Java, what operators do, and the rights.  067_first_steps has the README's first
 # example.
 
 use strict;
@@ -263,7 +263,7 @@ my $before = $node->value('SELECT count(*) FROM idem.outbox');
 my ($attempt) = $node->value($list) =~ /^dana\|key-9\|UNKNOWN\|(\d+)\|/m;
 like(($node->psql('postgres', $resolve, on_error_stop => 0, extra_params => [qw(-v VERBOSITY=sqlstate)]))[2], qr/ERROR:  22004/, 'unresolved: evidence for another attempt is refused');
 is($node->value('SELECT count(*) FROM idem.outbox'), $before, 'unresolved: and commits no event');
-like($node->value($resolve =~ s/4711/$attempt/r), qr/^201\n[0-9a-f-]{36}$/, 'unresolved: settled, with an event');
+is($node->try($resolve =~ s/4711/$attempt/r)->{error}, '', 'unresolved: settled');
 is($node->value("SELECT p.state FROM payment AS p JOIN idem.idempotency ON payment_id = resource_id WHERE principal_id = 'dana'"), 'AUTHORIZED', 'unresolved: and the payment');
 is($node->value('SELECT count(*) FROM idem.outbox') - $before, 1, 'unresolved: one event');
 again('unresolved', 'shop_operator', 2, qr/^22004$/);
@@ -459,7 +459,7 @@ is($node->value('SELECT topic, on_failure FROM idem.topic'), 'payments.payment-a
 # docs/testing.md, whose listing creates the extension
 unless ($ENV{IDEM_PLAIN})
 {
-	my ($template) = blocks('A template for tests', 'sql');
+	my $template = join '', blocks('A template for tests', 'sql');
 
 	$node->safe_psql('postgres', "CREATE ROLE shop_test CREATEDB;\n$template");
 	$node->safe_psql('postgres', 'SET ROLE shop_test; CREATE DATABASE cloned TEMPLATE shop_template');

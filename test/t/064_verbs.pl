@@ -97,8 +97,10 @@ my $misspelt = $node->emit('shop.oders', key => 'order-9', payload => 1);
 $node->emit('shop.oders', key => 'order-9', payload => 2);
 wait_until('the view says what waits, and why', sub { my $seen = stopped(); return ($seen eq 'shop.oders: topic "shop.oders" does not exist', $seen) });
 my ($move) = commands('A missing or misspelt topic');
-like($node->value($move =~ s/COMMIT/ROLLBACK/r), qr/^2$/, 'its events can be written again to the right one');
-my $overtaken = $move =~ s/^(?=SELECT idem_discard)/SELECT outbox_emit('shop.oders', 'order-9', 'late', '3');\n/mr;
+my $pending = q{SELECT topic, payload FROM idem.outbox WHERE partition_key = 'order-9' ORDER BY seq};
+is($node->value("BEGIN; $move $pending; ROLLBACK"), "shop.orders|1\nshop.orders|2",
+	'its events can be written again to the right one');
+my $overtaken = $move =~ s/(?=PERFORM idem_discard)/PERFORM outbox_emit('shop.oders', 'order-9', 'late', '3');\n/r;
 like(($node->psql('postgres', $overtaken))[2], qr/expected/, 'but not if one has arrived that has no copy');
 is($operator->query(q{SELECT idem_discard(topic => 'shop.oders', dry_run => true)}), 2, 'its events can be discarded');
 

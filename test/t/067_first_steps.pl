@@ -41,11 +41,12 @@ wait_until('the test event is published', sub {
 pass('install: the event is published, and the relay says that all is well');
 
 my ($order, $published, $status, $receipt) = blocks('An order, from request to consumer', 'sql');
-my ($response) = $node->value($order, 'shop') =~ /^[0-9a-f-]{36}\nSTARTED\|201\|(\{"order": "[0-9a-f-]{36}"\})$/;
-ok($response, 'the first order is placed');
-is($node->value($order, 'shop'), "REPLAY|201|$response", 'a retry gets its response');
-is($node->value($order =~ s/4\.90/4.9/r, 'shop'), "REPLAY|201|$response", 'also if it is written in another way');
-like($node->value($order =~ s/4\.90/99/r, 'shop'), qr/^MISMATCH\|409\|/, 'another request is refused');
+# A graphical client sends the whole listing as one query, and so in one transaction.
+my ($answers) = run_command([ qw(psql -XAtq -d), $node->connstr('shop'), '-c', $order ]);
+like($answers, qr/^STARTED\|201\|(\{"order": "[0-9a-f-]{36}"\})\nREPLAY\|201\|\1\nMISMATCH\|409\|.*$/,
+	'the first order is placed, a retry gets its response, and another request is refused');
+is($node->value($order =~ s/"item": /"item":/gr, 'shop'), $answers =~ s/STARTED/REPLAY/r,
+	'a retry may be written in another way');
 is($node->value('SELECT count(*) FROM orders', 'shop'), 1, 'there is one order');
 wait_until('both events have a published_at', sub { return scalar $node->value($published, 'shop') =~ /^(?:[0-9a-f-]{36}\|\d.*\n?){2}\z/ });
 is($node->value($receipt x 2, 'shop'), "t\nf", 'inbox_apply is true once');

@@ -104,17 +104,7 @@ sub catch_up
 	return;
 }
 
-sub rewind
-{
-	my (undef, @arguments) = split ' ', (blocks('Rewind a group'))[0];
-	my %ours = ('kafka1:9092' => $brokers, wallet => $version{group});
-
-	wait_until('the group is rewound', sub {
-		my $said = $kafka->run_java('org.apache.kafka.tools.consumer.group.ConsumerGroupCommand', map { $ours{$_} // $_ } @arguments);
-		return (scalar $said =~ /\Q$topic\E +1 +0/, $said);
-	});
-	return;
-}
+sub rewind { return $kafka->rewind($version{group}, $topic) }
 
 sub audit
 {

@@ -20,6 +20,7 @@ my $folder = PostgreSQL::Test::Utils::tempdir();
 my $log = "$PostgreSQL::Test::Utils::log_path/155_sharded_service_programs.log";
 my @steps = blocks('Move a tenant', 'sql');
 my ($by_prefix, $by_name) = blocks('Move a tenant', 'psql');
+system_or_bail('cp', glob('examples/move-tenant/*.sql'), $folder);
 
 my $kafka = Idem::Kafka->new;
 # The tenants a and b get different partitions.

@@ -79,17 +79,27 @@ sub follow_runbook
 	my ($heading) = @_;
 	my ($runbook) = slurp_file('docs/troubleshooting.md') =~ /^## \Q$heading\E\n(.*?)^## /ms;
 	my ($pause, $is_at_rest, $resend, $resume) = map { "SET ROLE operator; $_" } $runbook =~ /`(SELECT .*?)`/g;
-	my (undef, @rewind) = split ' ', (blocks('Rewind a group'))[0] =~ s/kafka1:9092/$kafka->brokers/er;
 
 	$node->value($pause);
 	wait_until('nothing is in flight', sub { return $node->value($is_at_rest) eq 't' });
 	$node->value($resend =~ s/since => '.*?'/since => now() - interval '1 day'/r);
-	wait_until('the group is rewound', sub {
-		my $said = $kafka->run_java('org.apache.kafka.tools.consumer.group.ConsumerGroupCommand', @rewind);
-		return (scalar $said =~ /\Q$topic\E +1 +0/, $said);
-	});
+	$kafka->rewind('wallet', $topic);
 	$node->value($resume);
 	return $node->wait_published;
+}
+
+sub restart_relay
+{
+	if ($node->{plain})
+	{
+		$node->stop_relay('postgres');
+		$node->launch_relay('postgres');
+	}
+	else
+	{
+		$node->restart;
+	}
+	return publish($busy, 1);
 }
 
 publish($_, 5) for $busy, $quiet;
@@ -119,6 +129,8 @@ consume($busy, $quiet);
 is($node->value('SELECT count(*), count(DISTINCT event_id) FROM effect'),
 	'157|157', 'after the runbook, each effect once');
 like(audit(), qr/ 157  applied/, 'and the audit agrees');
+restart_relay();
+unlike($node->value(blocks('What to alert on', 'sql')), qr/regressions/, 'the restart clears the alert query');
 
 my ($counted, $logged) = (regressions(), warnings());
 $kafka->{proxy}->pretend;

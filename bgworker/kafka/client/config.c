@@ -357,7 +357,8 @@ wrong_owner(uid_t owner)
 {
 	static char reason[128];
 
-	snprintf(reason, sizeof(reason), "it belongs to uid %u, but must belong to the user that runs the server (uid %u), or to root",
+	snprintf(reason, sizeof(reason),
+			 "it belongs to uid %u, but must belong to the user that runs the server (uid %u), or to root",
 			 (unsigned) owner, (unsigned) geteuid());
 	return reason;
 }

@@ -51,6 +51,7 @@ use PostgreSQL::Test::Utils;
 
 use Idem::Process;
 use Idem::Proxy;
+use Idem::Readme;
 use Idem::Wait;
 
 my @all;
@@ -307,6 +308,21 @@ sub run_java
 		'<', \undef, '>', \$output, '2>', \$errors, IPC::Run::timeout($Idem::Wait::deadline))
 	  or croak "$program failed: $errors";
 	return $output;
+}
+
+# Rewinds a group with the manual's command, once Kafka has seen its members leave.
+sub rewind
+{
+	my ($self, $group, $topic) = @_;
+	my (undef, @printed) = split ' ', (blocks('Rewind a group'))[0];
+	my %ours = ('kafka1:9092' => $self->brokers, wallet => $group, 'shop.orders' => $topic);
+
+	return wait_until('the group is rewound', sub {
+		my $said = $self->run_java('org.apache.kafka.tools.consumer.group.ConsumerGroupCommand',
+			map { $ours{$_} // $_ } @printed);
+
+		return (scalar $said =~ /\Q$topic\E +0 +0/, $said);
+	});
 }
 
 # Moves a partition to a single node.

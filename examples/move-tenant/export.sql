@@ -1,0 +1,16 @@
+-- Step 4 of "Move a tenant" in docs/shards.md, for \i on the old shard.  It writes four files into the current
+-- directory, and leaves its transaction open.  The psql variable of_tenant selects the tenant's idempotency records.
+
+\set ON_ERROR_STOP on
+
+BEGIN ISOLATION LEVEL REPEATABLE READ;
+
+-- A second run in the same transaction fails here.  It would find no records, and overwrite their file.
+CREATE TEMP TABLE export_in_progress () ON COMMIT DROP;
+
+COPY (DELETE FROM idem.idempotency WHERE :of_tenant RETURNING *) TO STDOUT \g records.copy
+COPY (SELECT * FROM idem.inbox) TO STDOUT \g inbox.copy
+COPY idem.inbox_forgotten TO STDOUT \g forgotten.copy
+COPY idem.outbox_once TO STDOUT \g once.copy
+
+\echo Exported. Leave this transaction open until step 6.
