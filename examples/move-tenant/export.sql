@@ -13,4 +13,7 @@ COPY (SELECT * FROM idem.inbox) TO STDOUT \g inbox.copy
 COPY idem.inbox_forgotten TO STDOUT \g forgotten.copy
 COPY idem.outbox_once TO STDOUT \g once.copy
 
+-- A typo in this session must not abort the transaction.
+\set ON_ERROR_ROLLBACK interactive
+
 \echo Exported. Leave this transaction open until step 6.

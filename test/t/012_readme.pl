@@ -263,10 +263,12 @@ my $before = $node->value('SELECT count(*) FROM idem.outbox');
 my ($attempt) = $node->value($list) =~ /^dana\|key-9\|UNKNOWN\|(\d+)\|/m;
 like(($node->psql('postgres', $resolve, on_error_stop => 0, extra_params => [qw(-v VERBOSITY=sqlstate)]))[2], qr/ERROR:  22004/, 'unresolved: evidence for another attempt is refused');
 is($node->value('SELECT count(*) FROM idem.outbox'), $before, 'unresolved: and commits no event');
+is($node->try($resolve =~ s/4711/$attempt/r =~ s/WHERE payment_id/WHERE false AND payment_id/r)->{sqlstate},
+	'P0001', 'unresolved: a missing payment is refused');
 is($node->try($resolve =~ s/4711/$attempt/r)->{error}, '', 'unresolved: settled');
 is($node->value("SELECT p.state FROM payment AS p JOIN idem.idempotency ON payment_id = resource_id WHERE principal_id = 'dana'"), 'AUTHORIZED', 'unresolved: and the payment');
 is($node->value('SELECT count(*) FROM idem.outbox') - $before, 1, 'unresolved: one event');
-again('unresolved', 'shop_operator', 2, qr/^22004$/);
+again('unresolved', 'shop_operator', 3, qr/^22004$/);
 is($node->value('SELECT amount FROM balance'), 4, 'one change of the balance for each payment that was authorized');
 like($node->value("SELECT outcome, status, convert_from(body, 'UTF8') FROM idem_try_insert('dana', 'key-9', idem_hash('{}'))"),
 	qr/^REPLAY\|201\|\{"state": "AUTHORIZED", "payment": "[0-9a-f-]{36}"\}$/, 'unresolved: the next retry gets the answer');

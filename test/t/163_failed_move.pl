@@ -36,7 +36,6 @@ sub new_session
 	my ($shard) = @_;
 	my $as_owner = $shard->connstr('postgres') . ($shard->{plain} ? ' user=idem_owner' : '');
 
-	$terminal{$shard}->hang_up if $terminal{$shard};
 	$terminal{$shard} = Idem::Terminal->psql($as_owner, qw(-v tenant=acme));
 	paste($shard, $_) for "\\cd $folder", $of_tenant;
 	return;
@@ -72,7 +71,12 @@ sub lose_the_session
 {
 	export();
 	like(step(5, $new), qr/\AImported.*\n.*not paused\s*\z/, 'the import succeeds');
+	my $lost = delete $terminal{$old};
+	my $backend = $lost->paste('SELECT pg_backend_pid();');
 	new_session($old);
+	like(paste($old, $check), qr/could not obtain lock/, 'the check fails while a lost session has the records');
+	paste($old, "SELECT pg_terminate_backend($backend, 600000);");
+	$lost->hang_up;
 	is(places(), 'f|2 f|2', 'after a lost session, both shards have the calls');
 	like(step(5, $new), qr/\A(?!.*Imported).*duplicate key/s, 'a second import fails');
 	return give_up();
@@ -83,6 +87,7 @@ sub move
 	$old->value("SELECT inbox_apply('wallet', '@{[ $old->name ]}')");
 	export();
 	step(5, $new);
+	like(paste($old, 'TABLE misspelt;'), qr/ERROR/, 'the operator makes a typo');
 	step(6, $old);
 	like(paste($old, $check), qr/^0$/m, 'after step 6, the check forbids giving up');
 	step(7, $new);

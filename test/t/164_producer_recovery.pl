@@ -9,7 +9,6 @@ use PostgreSQL::Test::Utils;
 use Test::More;
 
 use Idem::Cluster;
-use Idem::Consumer;
 use Idem::Kafka;
 use Idem::Readme;
 use Idem::Wait;
@@ -48,7 +47,7 @@ if job == 'work':
     idem.Call(idem.Database(connect), 'sms', namespace='shop', timeout=timedelta(minutes=10), send=send).work()
 else:
     inbox = idem.Inbox('wallet', connect, effect)
-    inbox.consume({'bootstrap.servers': brokers, 'group.id': group}, ['payments', 'shop.orders'])
+    inbox.consume({'bootstrap.servers': brokers, 'group.id': group}, ['payments', 'shop.orders', 'receipts'])
 END
 
 sub operate { my ($sql) = @_; return $node->value("SET ROLE operator; $sql") }
@@ -76,11 +75,12 @@ sub run_until
 
 sub work { return run_until('work', sub { return !open_calls() }) }
 
+# Takes the last key to wait for in each topic.
 sub consume_up_to
 {
-	my ($payment, $order) = @_;
+	my (%last) = @_;
 
-	return run_until('consume', sub { return effects('payments') =~ /$payment/ && effects('shop.orders') =~ /$order/ });
+	return run_until('consume', sub { return !grep { effects($_) !~ /$last{$_}/ } keys %last });
 }
 
 # An event of another service.
@@ -118,9 +118,9 @@ sub lost_events
 	$list =~ s/-d shop/-d "@{[ $node->connstr('postgres') ]} user=operator"/;
 	$list =~ s/kafka1:9092/$kafka->brokers/e;
 	$list =~ s/shop\.orders/$topic/g;
-	$list =~ s/^since=.*/since='$since'/;
+	$list =~ s/since='.*/since='$since'/;
 	system_or_bail('env', '--chdir', $folder, 'sh', '-ec', $list);
-	return join ' ', sort map { decode_json($_)->{key} } split /\n/, slurp_file("$folder/lost.json");
+	return join ' ', sort map { decode_json($_)->{key} } split /\n/, slurp_file("$folder/lost-$topic.json");
 }
 
 $node->value(<<'END');
@@ -132,7 +132,7 @@ END
 $node->backup('base');
 my $kept = $node->emit('shop.orders', key => 'kept');
 pay('before');
-consume_up_to('before', 'kept');
+consume_up_to(payments => 'before', 'shop.orders' => 'kept');
 $node->wait_published;
 $node->while_relay_held(sub {
 	$node->emit('shop.orders', key => 'pending');
@@ -140,7 +140,7 @@ $node->while_relay_held(sub {
 });
 $node->emit('shop.orders', key => 'lost', payload => qq({"caused_by": "$kept"}));
 pay('after');
-consume_up_to('after', 'lost');
+consume_up_to(receipts => 'once-after', 'shop.orders' => 'lost');
 $node->wait_published;
 my %received = map { $_ => 1 } work();
 is(join(' ', sort keys %received), 'after before', 'two calls are made after the target');
@@ -154,24 +154,26 @@ is(lost_events('shop.orders'), 'lost', 'and that of a request, but not one that 
 is(slurp_file("$folder/known") =~ tr/\n//, 2, 'older ids are not loaded');
 
 # Step 5
-$kafka->rewind($group, $_) for qw(payments shop.orders);
-consume_up_to('meanwhile', 'lost');
+$kafka->rewind($group, $_) for qw(payments shop.orders receipts);
+consume_up_to(payments => 'meanwhile', 'shop.orders' => 'lost', receipts => 'once-after');
 is(effects('payments'), 'before after meanwhile', 'after the rewind, each effect is there once, in order');
 
-# Steps 6 and 7
+# Step 6, for only one of the two repeats
+my ($delete, $resume) = slurp_file('docs/backups.md') =~ /^6\. .*?`(DELETE .*?)`.*?`(SELECT .*?)`/ms;
+my $repeat = operate(q{SELECT event_id FROM idem_find_events('after')});
+$node->value(($node->{plain} ? 'SET ROLE idem_owner; ' : '') . $delete =~ s/'.*'/'$repeat'/r);
+
+# Steps 7 and 8
 is(join(' ', sort { $a cmp $b } open_calls()), 'after before meanwhile', 'their calls are listed');
 operate("SELECT idem_cancel('p', '$_', 'sent before the recovery')") for grep { $received{$_} } open_calls();
-operate(slurp_file('docs/backups.md') =~ /^7\. Run `(.*?)`/m);
+operate($resume);
 $node->start_relay('postgres');
 is(join(' ', work()), 'meanwhile', 'no call is repeated');
 
 $node->emit('shop.orders', key => 'new');
-consume_up_to('meanwhile', 'new');
+consume_up_to(receipts => 'once-meanwhile', 'shop.orders' => 'new');
 is(effects('shop.orders'), 'kept pending lost new', 'the consumer of its own topic has the lost event too');
-$node->wait_published;
-my %ids;
-$ids{ $_->{key} }{ (event_ids($_))[0] } = 1 for read_topic($kafka, 'receipts');
-is_deeply([ map { scalar keys %$_ } @ids{qw(before after once-after meanwhile)} ],
-	[ 1, 2, 2, 1 ], 'the repeated effect has emitted under a new id, even with a once_key');
+is(effects('receipts'), 'before once-before after once-after once-after meanwhile once-meanwhile',
+	'only the repeat that was not deleted is applied twice, despite its once_key');
 
 done_testing();
