@@ -77,6 +77,7 @@ OBJS = \
 	src/record/record_statement.o \
 	src/record/record_valid.o \
 	src/record/record_write.o \
+	src/record/schedule_support.o \
 	src/status/idem_relay_status.o \
 	src/status/idem_stopped.o \
 	src/status/idem_waiting.o \

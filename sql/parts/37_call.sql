@@ -21,7 +21,7 @@ COMMENT ON FUNCTION @extschema@.idem_call_key(text, idem.id, idem.id, bytea) IS 
 --
 -- Call it between COMMIT and the external call, and make the call only if it succeeds: a COMMIT whose wait for the
 -- standby is cancelled succeeds with a mere warning.  Waits until the standbys have the attempt, at most until
--- call_deadline.  Writes nothing.
+-- call_deadline.  Writes nothing, but must reach the primary: a standby may lag, and its success proves nothing.
 --
 -- Raises ID001 (this server has not committed the attempt and its call mark), 57014 (cancelled, or the time is
 -- over), 22004, 22023.

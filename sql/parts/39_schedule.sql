@@ -97,6 +97,10 @@ COMMENT ON FUNCTION idem.leave_to_recovery(text, text, text, interval, text, big
 -- there is no row, and the commit waits for a synchronous standby as that of a replay does.  Waits for another transaction
 -- that has scheduled the same key.
 --
+-- Since it returns a set, another call in its statement can run twice or not at all.  The extension warns of a volatile
+-- function that is not built in and stands in the same select list, but not of one in FROM or in a subquery.  For
+-- written rows, use RETURNING (SELECT attempt FROM idem_schedule(...)).
+--
 --	context, retention	as for idem_try_insert; context is an object
 --	delay				up to 100 years; NULL or less than 0: none
 --	namespace			adds call_key to the context, from idem_call_key with the SHA-256 of the operation
@@ -128,6 +132,15 @@ BEGIN ATOMIC
 END;
 COMMENT ON FUNCTION @extschema@.idem_schedule(idem.id, idem.id, text, jsonb, interval, interval, text)
 	IS 'records that a call is due, for recovery to make it';
+
+-- extension only
+CREATE OR REPLACE FUNCTION idem.schedule_support(request internal) RETURNS internal
+	AS 'MODULE_PATHNAME', 'schedule_support'
+	LANGUAGE C STRICT;
+COMMENT ON FUNCTION idem.schedule_support(internal) IS 'internal: warns of a call that may write beside idem_schedule';
+ALTER FUNCTION @extschema@.idem_schedule(idem.id, idem.id, text, jsonb, interval, interval, text)
+	SUPPORT idem.schedule_support;
+-- end of extension only
 
 -- The rest of idem_unschedule, which has locked idem.idempotency by its OID.
 CREATE OR REPLACE FUNCTION idem.remove_waiting_call(principal_id text, idempotency_key text, operation text) RETURNS text

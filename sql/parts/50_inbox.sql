@@ -103,8 +103,8 @@ COMMENT ON FUNCTION idem.inbox_has(text, uuid) IS 'internal: whether the inbox h
 -- commits, true if it rolls back.  lock_timeout applies.
 --
 -- Raises 22004, 22023 (also if event_id is what programs write for a value that is missing or was not
--- decoded, such as the nil UUID, undefined, None, [B@1b6d3586, b'...' or \x6f72), 40001, 55P03, ID006 (the event is so
--- old that the inbox no longer knows whether this consumer has applied it; see idem.inbox_retention).
+-- decoded, such as the nil UUID, undefined, None, [B@1b6d3586, Resource id #33, b'...' or \x6f72), 40001, 55P03, ID006
+-- (the event is so old that the inbox no longer knows whether this consumer has applied it; see idem.inbox_retention).
 --
 -- In the plain SQL install and above READ COMMITTED, an old id also raises 40001 if its partition was swept
 -- since the snapshot.

@@ -131,12 +131,18 @@ AS $$
 DECLARE
 	id	CONSTANT idem.record_id := idem.record_key(principal_id, idempotency_key);
 	r	CONSTANT idem.idempotency := idem.record_read(id.principal, id.key);
+	is_owner	CONSTANT boolean := r.attempt IS NOT DISTINCT FROM idem.require_arg(attempt, 'attempt');
+	lacks_mark	CONSTANT boolean := NOT is_owner OR idem.is_mine(r.claim_xid) OR idem.is_mine(r.call_xid)
+		OR r.call_deadline IS NULL OR r.call_started_at < r.claimed_at;
 BEGIN
-	IF r.attempt IS DISTINCT FROM idem.require_arg(attempt, 'attempt') THEN
+	IF lacks_mark AND pg_is_in_recovery() THEN
+		RAISE SQLSTATE 'ID001'
+			USING MESSAGE = format('attempt %s has no committed call mark on this standby', attempt),
+				HINT = 'idem_confirm must reach the primary. '
+					'If your framework sends a SELECT to a replica, call it in a transaction of its own.';
+	ELSIF NOT is_owner THEN
 		PERFORM idem.refuse_attempt(attempt, absent => r.state IS NULL);
-	ELSIF idem.is_mine(r.claim_xid) OR idem.is_mine(r.call_xid)
-		OR r.call_deadline IS NULL OR r.call_started_at < r.claimed_at
-	THEN
+	ELSIF lacks_mark THEN
 		RAISE SQLSTATE 'ID001'
 			USING MESSAGE = format('attempt %s has no committed call mark', attempt),
 				HINT = 'Mark the call by call_timeout or idem_before_call, commit, and then call idem_confirm.';
@@ -147,6 +153,9 @@ BEGIN
 			RAISE raise_exception;
 		EXCEPTION WHEN raise_exception THEN
 			NULL;	-- the rollback releases the lock before the call
+		WHEN read_only_sql_transaction THEN
+			RAISE read_only_sql_transaction
+				USING MESSAGE = SQLERRM, HINT = 'idem_confirm must reach the primary, in a read-write transaction.';
 		END;
 	END IF;
 	PERFORM idem.barrier(insist => true);

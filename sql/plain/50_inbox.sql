@@ -38,7 +38,9 @@ BEGIN
 		IF given::uuid <> '00000000-0000-0000-0000-000000000000' THEN
 			RETURN given::uuid;
 		END IF;
-	ELSIF idem.check_name(given, 'event_id') !~* E'^[ "''[<{\\\\]|[] "''>]$|^(undefined|null|none|nil|nan)$' THEN
+	ELSIF idem.check_name(given, 'event_id')
+		!~* E'^[ "''[<{\\\\]|[] "''>]$|^(undefined|null|none|nil|nan|resource id #[0-9]+)$'
+	THEN
 		RETURN @extschema@.idem_event_id('611a84fb-79f6-4f5d-b435-9aa34e877022'::uuid, given);
 	END IF;
 	RAISE invalid_parameter_value

@@ -65,10 +65,24 @@ static const pg_uuid_t names_namespace = {{
 		0x61, 0x1a, 0x84, 0xfb, 0x79, 0xf6, 0x4f, 0x5d, 0xb4, 0x35, 0x9a, 0xa3, 0x4e, 0x87, 0x70, 0x22
 }};
 
+/* Whether a text is what PHP makes of a stream, which is how PDO returns a bytea. */
+static bool
+is_php_resource(const char *s, int len)
+{
+	static const char prefix[] = "Resource id #";
+	int			end = sizeof(prefix) - 1;
+
+	if (len <= end || pg_strncasecmp(s, prefix, end) != 0)
+		return false;
+	while (end < len && s[end] >= '0' && s[end] <= '9')
+		end++;
+	return end == len;
+}
+
 /*
  * Whether a text is what programs write for a value that is missing or was not
- * decoded: undefined, None, [B@1b6d3586, b'...', \x6f72, "...".  As a name it would stand
- * for many events, or one event would have many names.
+ * decoded: undefined, None, [B@1b6d3586, b'...', \x6f72, "...", Resource id #33.  As a name it would
+ * stand for many events, or one event would have many names.
  */
 static bool
 is_no_name(const char *s, int len)
@@ -80,7 +94,7 @@ is_no_name(const char *s, int len)
 	for (int i = 0; i < (int) lengthof(words); i++)
 		if (len == (int) strlen(words[i]) && pg_strncasecmp(s, words[i], len) == 0)
 			return true;
-	return false;
+	return is_php_resource(s, len);
 }
 
 /* The id that a text stands for: a UUID for itself; every other text is a name. */

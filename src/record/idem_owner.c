@@ -12,6 +12,7 @@
 #include "postgres.h"
 
 #include "access/xact.h"
+#include "access/xlog.h"
 #include "executor/spi.h"
 #include "fmgr.h"
 #include "mb/pg_wchar.h"
@@ -231,6 +232,14 @@ idem_before_call(PG_FUNCTION_ARGS)
 	PG_RETURN_TIMESTAMPTZ(renew(fcinfo, &claim).call_deadline);
 }
 
+/* A failover can lose the mark of idem_before_call and keep the claim, with no mark or an earlier attempt's. */
+static bool
+has_committed_mark(const RecordFacts *facts)
+{
+	return !facts->claimed_here && !facts->call_marked_here && facts->call_deadline != RECORD_TIME_UNSET &&
+		facts->call_started_at >= facts->claimed_at;
+}
+
 /*
  * idem_confirm(principal_id, idempotency_key, attempt) -> void
  *
@@ -244,14 +253,19 @@ idem_confirm(PG_FUNCTION_ARGS)
 	RecordKey	key = record_key_args(fcinfo, false);
 	int64		attempt = attempt_arg(fcinfo);
 	RecordRow	row;
+	bool		exists = record_look_latest(&key, &row);
+	bool		is_owner = exists && row.facts.attempt == attempt;
+	bool		is_marked = is_owner && has_committed_mark(&row.facts);
 
-	if (!record_look_latest(&key, &row))
-		refuse(RECORD_ABSENT, attempt);
-	if (row.facts.attempt != attempt)
-		refuse(RECORD_FENCED, attempt);
-	/* a failover can lose the mark of idem_before_call and keep the claim, with no mark or an earlier attempt's */
-	if (row.facts.claimed_here || row.facts.call_marked_here || row.facts.call_deadline == RECORD_TIME_UNSET ||
-		row.facts.call_started_at < row.facts.claimed_at)
+	if (!is_marked && RecoveryInProgress())
+		ereport(ERROR,
+				(errcode(ERRCODE_IDEM_FENCED),
+				 errmsg("attempt %lld has no committed call mark on this standby", (long long) attempt),
+				 errhint("idem_confirm must reach the primary. "
+						 "If your framework sends a SELECT to a replica, call it in a transaction of its own.")));
+	if (!is_owner)
+		refuse(exists ? RECORD_FENCED : RECORD_ABSENT, attempt);
+	if (!is_marked)
 		ereport(ERROR,
 				(errcode(ERRCODE_IDEM_FENCED),
 				 errmsg("attempt %lld has no committed call mark", (long long) attempt),

@@ -183,6 +183,9 @@ SELECT id, left(pg_temp.refused(format('SELECT inbox_apply(''no names'', %L)', i
   FROM unnest(ARRAY['undefined', 'null', 'None', 'nil', 'NaN', '<nil>', '[object Object]', '[B@1b6d3586', 'System.Byte[]', '<memory at 0x7f3c>', $$b'018f'$$, '\x30313866', '"018f"', ' 018f', '018f ', '{"id": 1}', '{a,b}',
 	'nullable', 'none-1', 'order[1]:placed', 'a''b', 'x', 'http://example.com/{a}']) AS id;
 SELECT inbox_apply('names', idem_event_id('611a84fb-79f6-4f5d-b435-9aa34e877022', '<id@mail.example>')) AS meant_so;
+SELECT id, left(pg_temp.refused(format('SELECT inbox_apply(''no names'', %L::bytea)', id)), 5) AS one,
+	left(pg_temp.refused(format('SELECT inbox_apply_many(''no names'', ARRAY[%L])', id)), 5) AS many
+  FROM unnest('{Resource id #33,resource ID #3,Resource id #,Resource id #33:paid,my Resource id #33}'::text[]) AS id;
 
 --
 -- 5. Many events in one call

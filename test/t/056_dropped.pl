@@ -47,7 +47,7 @@ my %calls = (
 # Those that wait for no lock, and only count rows.
 my %figures = (kept_leaves => 'idem.kept_leaves()', outbox_parked => 'idem.outbox_parked()', outbox_waiting => 'idem.outbox_waiting()');
 # Those that touch no table.
-my @others = qw(definition_change id_from_bytes idem_http_problem idem_relay_sweep idem_setting idem_uuid7 inbox_apply_support note_answer outbox_slot parked_deleted relay_figures relay_state relay_stopped reread_events topic_changed);
+my @others = qw(definition_change id_from_bytes idem_http_problem idem_relay_sweep idem_setting idem_uuid7 inbox_apply_support note_answer outbox_slot parked_deleted relay_figures relay_state relay_stopped reread_events schedule_support topic_changed);
 
 $node->value('CREATE ROLE owner LOGIN');
 $node->value('CREATE DATABASE shop OWNER owner');

@@ -97,8 +97,6 @@ subtest 'where to emit' => sub {
 
 	start_with($table, "INSERT INTO account VALUES (42, 0), (43, 0) ON CONFLICT DO NOTHING RETURNING $EMIT");
 	is(keys_of_events(), '43', 'RETURNING skips a row that is not inserted');
-	start_with($table, "SELECT $EMIT, idem_schedule('p', 'beside', 'sms') FROM account");
-	is(keys_of_events(), '42 42', 'beside idem_schedule, an event is emitted twice');
 };
 
 subtest 'where to claim and schedule' => sub {
@@ -161,6 +159,24 @@ subtest 'other changes of child rows' => sub {
 	is(copy_of('cards'), 'gone', 'a deleted parent stays deleted');
 	$owner->query("DROP TRIGGER refuse_truncate ON $_") foreach qw(account card);
 	is($writer->try('TRUNCATE account, card')->{error}, '', 'without the second trigger, tests can truncate');
+};
+
+subtest "the parent's triggers" => sub {
+	my $add_card = q{INSERT INTO card VALUES (42, 'red')};
+
+	start_with($table, $with_cards, $children, <<'END');
+CREATE TABLE history (id bigint, writer name DEFAULT current_user);
+CREATE FUNCTION keep() RETURNS trigger LANGUAGE plpgsql
+	AS 'BEGIN INSERT INTO history VALUES (NEW.id); RETURN NULL; END';
+CREATE TRIGGER keep AFTER UPDATE ON account FOR EACH ROW EXECUTE FUNCTION keep()
+END
+	is($writer->try($add_card)->{sqlstate}, '42P01', "another trigger inherits the child's search_path");
+	$owner->query('ALTER FUNCTION keep ' . inline('SET search_path = public'));
+	is($writer->query("$add_card; TABLE history"), '42|bank', 'with one of its own, it runs as the owner');
+
+	$writer->query(q{BEGIN; INSERT INTO account VALUES (43, 0); INSERT INTO card VALUES (43, 'red'); COMMIT});
+	is($node->value(q{SELECT payload -> 'cards' FROM idem.outbox WHERE partition_key = '43' ORDER BY seq}),
+		qq{[]\n["red"]}, 'a new parent is first published without its children');
 };
 
 subtest 'row-level security' => sub {

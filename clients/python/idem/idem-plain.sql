@@ -1502,7 +1502,7 @@ COMMENT ON FUNCTION "public".idem_call_key(text, text, text, bytea) IS 'a key fo
 --
 -- Call it between COMMIT and the external call, and make the call only if it succeeds: a COMMIT whose wait for the
 -- standby is cancelled succeeds with a mere warning.  Waits until the standbys have the attempt, at most until
--- call_deadline.  Writes nothing.
+-- call_deadline.  Writes nothing, but must reach the primary: a standby may lag, and its success proves nothing.
 --
 -- Raises ID001 (this server has not committed the attempt and its call mark), 57014 (cancelled, or the time is
 -- over), 22004, 22023.
@@ -1985,6 +1985,10 @@ COMMENT ON FUNCTION idem.leave_to_recovery(text, text, text, interval, text, big
 -- there is no row, and the commit waits for a synchronous standby as that of a replay does.  Waits for another transaction
 -- that has scheduled the same key.
 --
+-- Since it returns a set, another call in its statement can run twice or not at all.  The extension warns of a volatile
+-- function that is not built in and stands in the same select list, but not of one in FROM or in a subquery.  For
+-- written rows, use RETURNING (SELECT attempt FROM idem_schedule(...)).
+--
 --	context, retention	as for idem_try_insert; context is an object
 --	delay				up to 100 years; NULL or less than 0: none
 --	namespace			adds call_key to the context, from idem_call_key with the SHA-256 of the operation
@@ -2016,6 +2020,7 @@ BEGIN ATOMIC
 END;
 COMMENT ON FUNCTION "public".idem_schedule(text, text, text, jsonb, interval, interval, text)
 	IS 'records that a call is due, for recovery to make it';
+
 
 -- The rest of idem_unschedule, which has locked idem.idempotency by its OID.
 CREATE OR REPLACE FUNCTION idem.remove_waiting_call(principal_id text, idempotency_key text, operation text) RETURNS text
@@ -2752,8 +2757,8 @@ COMMENT ON FUNCTION idem.inbox_has(text, uuid) IS 'internal: whether the inbox h
 -- commits, true if it rolls back.  lock_timeout applies.
 --
 -- Raises 22004, 22023 (also if event_id is what programs write for a value that is missing or was not
--- decoded, such as the nil UUID, undefined, None, [B@1b6d3586, b'...' or \x6f72), 40001, 55P03, ID006 (the event is so
--- old that the inbox no longer knows whether this consumer has applied it; see idem.inbox_retention).
+-- decoded, such as the nil UUID, undefined, None, [B@1b6d3586, Resource id #33, b'...' or \x6f72), 40001, 55P03, ID006
+-- (the event is so old that the inbox no longer knows whether this consumer has applied it; see idem.inbox_retention).
 --
 -- In the plain SQL install and above READ COMMITTED, an old id also raises 40001 if its partition was swept
 -- since the snapshot.
@@ -7574,12 +7579,18 @@ AS $$
 DECLARE
 	id	CONSTANT idem.record_id := idem.record_key(principal_id, idempotency_key);
 	r	CONSTANT idem.idempotency := idem.record_read(id.principal, id.key);
+	is_owner	CONSTANT boolean := r.attempt IS NOT DISTINCT FROM idem.require_arg(attempt, 'attempt');
+	lacks_mark	CONSTANT boolean := NOT is_owner OR idem.is_mine(r.claim_xid) OR idem.is_mine(r.call_xid)
+		OR r.call_deadline IS NULL OR r.call_started_at < r.claimed_at;
 BEGIN
-	IF r.attempt IS DISTINCT FROM idem.require_arg(attempt, 'attempt') THEN
+	IF lacks_mark AND pg_is_in_recovery() THEN
+		RAISE SQLSTATE 'ID001'
+			USING MESSAGE = format('attempt %s has no committed call mark on this standby', attempt),
+				HINT = 'idem_confirm must reach the primary. '
+					'If your framework sends a SELECT to a replica, call it in a transaction of its own.';
+	ELSIF NOT is_owner THEN
 		PERFORM idem.refuse_attempt(attempt, absent => r.state IS NULL);
-	ELSIF idem.is_mine(r.claim_xid) OR idem.is_mine(r.call_xid)
-		OR r.call_deadline IS NULL OR r.call_started_at < r.claimed_at
-	THEN
+	ELSIF lacks_mark THEN
 		RAISE SQLSTATE 'ID001'
 			USING MESSAGE = format('attempt %s has no committed call mark', attempt),
 				HINT = 'Mark the call by call_timeout or idem_before_call, commit, and then call idem_confirm.';
@@ -7590,6 +7601,9 @@ BEGIN
 			RAISE raise_exception;
 		EXCEPTION WHEN raise_exception THEN
 			NULL;	-- the rollback releases the lock before the call
+		WHEN read_only_sql_transaction THEN
+			RAISE read_only_sql_transaction
+				USING MESSAGE = SQLERRM, HINT = 'idem_confirm must reach the primary, in a read-write transaction.';
 		END;
 	END IF;
 	PERFORM idem.barrier(insist => true);
@@ -8524,7 +8538,9 @@ BEGIN
 		IF given::uuid <> '00000000-0000-0000-0000-000000000000' THEN
 			RETURN given::uuid;
 		END IF;
-	ELSIF idem.check_name(given, 'event_id') !~* E'^[ "''[<{\\\\]|[] "''>]$|^(undefined|null|none|nil|nan)$' THEN
+	ELSIF idem.check_name(given, 'event_id')
+		!~* E'^[ "''[<{\\\\]|[] "''>]$|^(undefined|null|none|nil|nan|resource id #[0-9]+)$'
+	THEN
 		RETURN "public".idem_event_id('611a84fb-79f6-4f5d-b435-9aa34e877022'::uuid, given);
 	END IF;
 	RAISE invalid_parameter_value

@@ -1,0 +1,95 @@
+# What goes wrong beside idem_schedule and for several rows, that the guide's forms help, and the extension's warning.
+
+use strict;
+use warnings FATAL => 'all';
+
+use Test::More;
+
+use Idem::Cluster;
+use Idem::Readme;
+
+# test/run fails a test whose server has logged the warning.
+my $node = Idem::Cluster->start_new('main', preload => 0, conf => "fsync = off\nlog_min_messages = error\n");
+my (undef, $counted) = blocks('Where to claim, emit and schedule', 'sql');
+my $EMIT = q{outbox_emit('t', 'k', 'e', '{}')};
+my ($NEW, $KNOWN) = map { "idem_schedule('p', '$_', 'sms')" } qw(new known);
+my $CANCEL = q{idem_unschedule('p', 'known', 'sms')};
+my $FOR_ROW = q{idem_schedule('p', id, 'sms')};
+
+$node->value(<<"END");
+SELECT $KNOWN;
+CREATE TABLE account AS SELECT id, 0 AS balance FROM generate_series(6, 1, -1) AS id;
+CREATE TABLE consent AS SELECT id, id % 2 = 0 AS wants_sms FROM generate_series(1, 6) AS id;
+CREATE FUNCTION own_write() RETURNS uuid RETURN $EMIT;
+END
+
+# Runs a statement twice in a new connection, and rolls each back.  Checks the keys of its events, those of the calls
+# afterwards, and the number of warnings.
+sub leaves
+{
+	my ($statement, $events, $calls, $warns) = @_;
+	my $answer = $node->try(<<"END" x 2);
+BEGIN;
+$statement;
+SELECT (SELECT string_agg(partition_key, ' ' ORDER BY seq) FROM idem.outbox),
+	(SELECT string_agg(idempotency_key, ' ' ORDER BY attempt) FROM idem.idempotency);
+ROLLBACK;
+END
+	my $warnings = () = $answer->{error} =~ /WARNING: .*beside idem_schedule/g;
+
+	die $answer->{error} if $answer->{sqlstate};
+	return is_deeply([ $answer->{output} =~ /(.*)\|(.*)\z/, $warnings ],
+		[ $events, $calls, $warns && !$node->{plain} ? 1 : 0 ], $statement =~ s/\s+/ /gr);
+}
+
+sub fetching_one_row { my ($query) = @_; return "DECLARE result CURSOR FOR $query; FETCH result" }
+
+subtest 'a write beside idem_schedule' => sub {
+	leaves("SELECT $CANCEL, $KNOWN", '', '', 'warns');
+	leaves("SELECT $EMIT, $NEW", 'k k', 'known new', 'warns');
+	leaves("SELECT $NEW, own_write()::text", 'k k', 'known new', 'warns');
+	leaves("SELECT $EMIT, ($KNOWN).attempt", '', 'known', 'warns');
+	leaves("SELECT jsonb_build_array($EMIT, $KNOWN)", '', 'known', 'warns');
+	leaves("SELECT count(*) FROM (SELECT $EMIT, $NEW) AS done", 'k k', 'known new', 'warns');
+	leaves("DO \$\$ BEGIN PERFORM $EMIT, $FOR_ROW FROM account WHERE id < 3; END \$\$",
+		'k k k k', 'known 2 1', 'warns');
+	leaves("SELECT * FROM $KNOWN, $EMIT", '', 'known');
+};
+
+subtest 'what gets no warning' => sub {
+	leaves("SELECT $CANCEL; SELECT $KNOWN", '', 'known');
+	leaves("SELECT $EMIT; SELECT $NEW", 'k', 'known new');
+	leaves("SELECT clock_timestamp(), random(), idem_hash('{}'), $NEW", '', 'known new');
+	leaves("SELECT $KNOWN, $NEW", '', 'known new');
+	leaves("SELECT $EMIT, (SELECT attempt FROM $KNOWN)", 'k', 'known');
+	leaves("SELECT $EMIT FROM $NEW", 'k', 'known new');
+	leaves("SELECT idem_uuid7(), unnest(ARRAY[1]) FROM $NEW", '', 'known new');
+	leaves(q{SELECT idem_schedule('p', 'new', 'sms', jsonb_build_object('id', idem_uuid7()))}, '', 'known new');
+	leaves("SELECT outbox_emit('t', 'k', 'e', to_jsonb($NEW))", 'k', 'known new');
+};
+
+subtest 'several rows' => sub {
+	my $joined = $counted =~ s/WHERE .*(?= ORDER)/JOIN consent USING (id) WHERE wants_sms/r;
+	my ($limited, $both) = map { s/ORDER BY id\K/ LIMIT 2/r } $counted, $joined;
+
+	for my $case ([ $counted, '1 2 3 4 5 6' ], [ $joined, '2 4 6' ], [ $limited, '1 2' ], [ $both, '2 4' ])
+	{
+		my ($query, $keys) = @$case;
+
+		leaves(fetching_one_row($query), $keys, 'known');
+		leaves(fetching_one_row($query =~ s/outbox_emit\(.*?\)/$FOR_ROW/r), '', "known $keys");
+	}
+	leaves(fetching_one_row("SELECT $EMIT FROM account"), 'k', 'known');
+	leaves(fetching_one_row("SELECT $FOR_ROW FROM account"), '', 'known 6');
+	leaves("SELECT count($EMIT) FROM account LIMIT 2", 'k k k k k k', 'known');
+	leaves("UPDATE account SET balance = 1 WHERE id < 3 RETURNING (SELECT attempt FROM $FOR_ROW)", '', 'known 2 1');
+
+	# A known key gives no row, so a LIMIT counts only new calls.
+	leaves($limited =~ s/outbox_emit\(.*?\)/$FOR_ROW/r x 2, '', 'known 1 2 3 4');
+	# The setting has the planner join in the written order, which it may also choose by itself.
+	leaves("SET join_collapse_limit = 1;
+		SELECT count(*) FROM account CROSS JOIN $FOR_ROW JOIN consent USING (id) WHERE wants_sms",
+		'', 'known 6 5 4 3 2 1');
+};
+
+done_testing();
