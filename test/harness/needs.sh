@@ -32,10 +32,11 @@ packages_for() {
 		jdbc) echo libpostgresql-jdbc-java "${JAVA_PACKAGES[@]}" ;;
 		kafka) echo "${KAFKA_PACKAGES[@]}" ;;
 		kubernetes | python | reversion | zig) echo python3-venv ;;
-		linters) echo "${LINT_PACKAGES[@]}" && node_packages && go_packages ;;
+		linters) echo "${LINT_PACKAGES[@]}" php-cli ruby && node_packages && go_packages ;;
 		node | typescript) node_packages ;;
 		patroni) echo "${STORM_PACKAGES[@]}" ;;
 		peers) hash_peers_packages all ;;
+		php) echo php-cli php-pgsql php-illuminate-database ;;
 		plproxy) plproxy_package ;;
 		promtool) echo "${ALERTS_PACKAGES[@]}" ;;
 		psutil) echo python3-psutil ;;

@@ -2,8 +2,9 @@
 # The JavaScript libraries of the tests, "libraries node", "libraries orm" and "libraries platformatic2", and the build of the
 # TypeScript package.  test/lib.sh sources it.
 
-# Clients for Kafka, a migration tool and a job queue to compare with, beside those that examples name.
-NODE_CLIENTS=(kafkajs@2.2.4 knex@3.3.0 @platformatic/kafka@1.35.0 @opentelemetry/sdk-trace-node@2.12.2 pg-boss@10.4.2)
+# Clients for Kafka and PostgreSQL, a migration tool and a job queue to compare with, beside those that examples name.
+NODE_CLIENTS=(kafkajs@2.2.4 knex@3.3.0 @platformatic/kafka@1.35.0 @opentelemetry/sdk-trace-node@2.12.2 pg-boss@10.4.2
+	postgres@3.4.7)
 # Version 2 of that client needs a newer Node than Debian's.
 PLATFORMATIC_2=@platformatic/kafka@2.15.0
 CONDA_NODE=nodejs=24.16.0

@@ -1,0 +1,28 @@
+<?php
+
+// Runs a step of shop_pdo.php.  Usage: php pdo.php PROGRAM order KEY BODY | recover | consume HEX... | requeued
+
+require $argv[1];
+
+$db = new Database('pgsql:');
+$arguments = array_slice($argv, 3);
+
+switch ($argv[2]) {
+    case 'order':
+        $response = placeOrder($db, 42, ...$arguments);
+        echo "{$response['status']} {$response['body']}\n";
+        break;
+    case 'recover':
+        $provider = new Database('pgsql:');
+        recoverPayments($db, fn ($key, $amount) => $provider->row('SELECT bank(?, ?)', $key, $amount)['bank']);
+        break;
+    case 'consume':
+        foreach ($arguments as $offset => $hex) {
+            $message = ['topic' => 't', 'kafka_partition' => 0, 'kafka_offset' => $offset, 'event_id' => "e-$hex",
+                'key' => null, 'value' => hex2bin($hex), 'headers' => bytesArray(['a', "\0", 'b', null])];
+            while (consume($db, $message) !== null);
+        }
+        break;
+    case 'requeued':
+        applyRequeued($db);
+}

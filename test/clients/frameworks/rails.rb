@@ -1,0 +1,43 @@
+# Runs a step of shop_rails.rb in the executor of a Rails application, as a job does, so that the query cache is on.
+# Usage: ruby rails.rb PROGRAM order KEY BODY | recover | consume HEX... | requeued
+
+require 'logger'
+require 'rails'
+require 'active_record/railtie'
+
+ENV['DATABASE_URL'] = "postgresql:///#{ENV.fetch('PGDATABASE')}"
+
+class Shop < Rails::Application
+  config.eager_load = false
+  config.secret_key_base = 'test'
+  config.logger = Logger.new($stderr)
+  config.log_level = :error
+end
+Shop.initialize!
+
+program, step, *arguments = ARGV
+load program
+
+Rails.application.executor.wrap do
+  abort 'the query cache is off' unless Idem.connection.query_cache_enabled
+
+  case step
+  when 'order'
+    puts Orders.place(42, *arguments).values_at(:status, :body).join(' ')
+  when 'recover'
+    provider = PG.connect
+    PaymentRecovery.new(lambda do |key, amount, _deadline|
+      provider.exec_params('SELECT bank($1, $2)', [key, amount]).getvalue(0, 0)
+    rescue PG::Error => e
+      abort e.message
+    end).run
+  when 'consume'
+    arguments.each_with_index do |hex, offset|
+      message = { topic: 't', kafka_partition: 0, kafka_offset: offset, event_id: "e-#{hex}", key: nil,
+                  value: [hex].pack('H*'), headers: ['a', "\0", 'b', nil] }
+      nil while WalletConsumer.new.consume(message)
+    end
+  when 'requeued'
+    WalletConsumer.new.apply_requeued
+  end
+end
