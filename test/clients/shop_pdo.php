@@ -44,6 +44,9 @@ final class Database
             } catch (PDOException) {
                 $this->pdo = null;          // the next statement reconnects
             }
+            if (hasSqlstate($error, '25006')) {
+                $this->pdo = null;          // read-only: a new connection may reach the primary
+            }
             throw $error;
         }
     }
@@ -118,10 +121,10 @@ function placeOrder(Database $db, int $customer, ?string $key, string $body): ar
 }
 
 // Run this every minute.  The provider must deduplicate by the call key for a day.  It gets that key, the amount and a
-// deadline, and returns 'AUTHORIZED', 'DECLINED', or null if it has no definite answer by then.
+// deadline, and returns 'AUTHORIZED' or 'DECLINED'.  It throws if it has no definite answer by then.
 function recoverPayments(Database $db, callable $provider): void
 {
-    if ($db->row('SELECT idem_copy_reason() AS reason')['reason'] !== null) {
+    if ($db->transaction(fn () => $db->row('SELECT idem_copy_reason() AS reason'))['reason'] !== null) {
         return;
     }
     $rolledBack = 0;
@@ -178,7 +181,14 @@ function markCall(Database $db, array $claim): ?DateTimeImmutable
 function finishPayment(Database $db, callable $provider, array $claim, DateTimeImmutable $deadline): void
 {
     $db->transaction(fn () => $db->row('SELECT idem_confirm(?, ?, ?)', ...owner($claim)));
-    $state = new DateTimeImmutable() < $deadline ? $provider($claim['call_key'], $claim['amount'], $deadline) : null;
+    $state = null;
+    try {
+        if (new DateTimeImmutable() < $deadline) {
+            $state = $provider($claim['call_key'], $claim['amount'], $deadline);
+        }
+    } catch (Exception $error) {
+        error_log("no answer for {$claim['resource_id']}: " . $error::class);
+    }
 
     // Only this process knows the provider's answer, so it keeps trying to store it.
     $giveUpAt = time() + 60;

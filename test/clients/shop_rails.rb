@@ -17,6 +17,7 @@ module Idem
   # in a request or a job, the query cache would answer a repeated statement without running it.
   def self.row(sql, *binds)
     result = connection.exec_query(sql, 'idem', binds)
+    connection.clear_query_cache # or a model could read a row as it was before this statement
     return if result.empty?
 
     result.columns.zip(result.columns.one? ? result.cast_values : result.cast_values.first).to_h.symbolize_keys
@@ -32,6 +33,7 @@ module Idem
     driver = connection.raw_connection
     uncertain = false
     previous = driver.set_notice_receiver do |notice|
+      Rails.logger.warn(notice.error_message)
       uncertain ||= notice.error_field(PG::PG_DIAG_SOURCE_FUNCTION) == 'SyncRepWaitForLSN'
     end
     result = connection.transaction do
@@ -41,6 +43,9 @@ module Idem
     raise UncertainCommit, 'a failover may lose this commit' if uncertain
 
     result
+  rescue ActiveRecord::StatementInvalid => e
+    connection.disconnect! if e.cause.is_a?(PG::ReadOnlySqlTransaction) # a new one may reach the primary
+    raise
   ensure
     driver.set_notice_receiver(&previous) if driver && !driver.finished?
   end
@@ -88,7 +93,7 @@ module Orders
 end
 
 # Run this every minute.  The provider must deduplicate by the call key for a day.  It gets that key, the amount and a
-# deadline, and returns 'AUTHORIZED', 'DECLINED', or nil if it has no definite answer by then.
+# deadline, and returns 'AUTHORIZED' or 'DECLINED'.  It raises an exception if it has no definite answer by then.
 class PaymentRecovery
   def initialize(provider)
     @provider = provider
@@ -96,7 +101,7 @@ class PaymentRecovery
   end
 
   def run
-    return if Idem.row('SELECT idem_copy_reason() AS reason')[:reason]
+    return if Idem.transaction { Idem.row('SELECT idem_copy_reason() AS reason') }[:reason]
 
     while (claim = next_claim)
       finish(claim) if claim[:run]
@@ -146,12 +151,18 @@ class PaymentRecovery
 
   def finish(claim)
     Idem.transaction { Idem.row('SELECT 1 FROM idem_confirm($1, $2, $3)', *owner(claim)) }
-    call_key, amount = claim[:context].values_at('call_key', 'amount')
-    deadline = claim[:call_deadline]
-    state = @provider.call(call_key || claim[:resource_id], amount, deadline) if deadline.future?
+    state = ask_provider(claim) if claim[:call_deadline].future?
     retrying { Idem.transaction { store(claim, state) } }
   rescue StandardError => e
     Rails.logger.error("payment #{claim[:resource_id]}: #{e.message}")
+  end
+
+  def ask_provider(claim)
+    call_key, amount = claim[:context].values_at('call_key', 'amount')
+    @provider.call(call_key || claim[:resource_id], amount, claim[:call_deadline])
+  rescue StandardError => e
+    Rails.logger.error("no answer for #{claim[:resource_id]}: #{e.class}")
+    nil
   end
 
   def store(claim, state)
@@ -175,8 +186,8 @@ class PaymentRecovery
   end
 end
 
-# A message has the columns of inbox_take.  Transient and configuration errors are raised: leave the offset
-# uncommitted, and retry or exit according to Idem.kind.
+# A message has the columns of inbox_take, with its headers as [name, value, name, value, ...].  Transient and
+# configuration errors are raised: leave the offset uncommitted, and retry or exit according to Idem.kind.
 class WalletConsumer
   MAX_ATTEMPTS = { malformed: 1, ambiguous: 20, other: 5 }.freeze
 

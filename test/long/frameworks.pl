@@ -20,6 +20,7 @@ my @java = ('java', '-cp', join ':', '/usr/share/java/postgresql.jar', glob "$ja
 my $folder = PostgreSQL::Test::Utils::tempdir;
 my $credit = unpack 'H*', pack 'NN', 7, 200;
 my $backslashes = unpack 'H*', 'a\\\\b';
+my @stale_cache = ('connection.clear_query_cache' => '');
 my $node;
 
 my $fixtures = <<'EOF_SQL';
@@ -128,6 +129,20 @@ sub recovery
 	return;
 }
 
+sub reconnection
+{
+	my @program = @_;
+
+	foreach my $fault ('SELECT pg_terminate_backend(pg_backend_pid())', 'SET default_transaction_read_only = on')
+	{
+		new_shop();
+		schedule_payments();
+		client(@program, 'break', $fault);
+		is(value('SELECT DISTINCT state FROM payments'), 'DECLINED', "recovery goes on after $fault");
+	}
+	return;
+}
+
 sub consumer
 {
 	my @program = @_;
@@ -152,7 +167,7 @@ sub cancelled_commit
 	wait_until('the wait for the standby is cancelled',
 		sub { return value(q{SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'}) });
 	$client->finish;
-	is($said, "503 \n", 'the client is told to retry');
+	like($said, qr/canceling wait.*^503 $/ms, 'the warning is logged, and the client is told to retry');
 	is(value('SELECT count(*) FROM orders'), 1, 'although the primary has the order');
 	$node->reset('synchronous_standby_names');
 	return;
@@ -161,12 +176,19 @@ sub cancelled_commit
 sub rails_mistakes
 {
 	schedule_payments();
-	client(mistaken(\@rails, exec_query => 'select_all'), 'recover');
+	client(mistaken(\@rails, @stale_cache, exec_query => 'select_all'), 'recover');
 	is(calls(), join(' ', ('c1') x 10), 'with select_all, recovery repeats one call and never makes the others');
 	client(mistaken(\@rails, 'ActiveModel::Type::Binary::Data' => 'String'), 'consume', $backslashes);
 	is(letters(), 'dead|615c62', 'a plain string loses a backslash');
 	like(client(mistaken(\@rails, 'cast_values.first' => 'rows.first'), qw(order k {})),
 		qr/^201 \\x7b/, 'without cast_values, the body is in hex');
+
+	my @credit = ('credit', 'UPDATE wallets SET balance = balance + 50');
+	value('INSERT INTO wallets VALUES (7, 0)');
+	client(mistaken(\@rails, @stale_cache), @credit);
+	is(value('SELECT balance FROM wallets'), 1, 'without clear_query_cache, a model overwrites an update');
+	client(@rails, @credit);
+	is(value('SELECT balance FROM wallets'), 52, 'with it, both count');
 	return;
 }
 
@@ -239,11 +261,13 @@ sub postgres_js
 my @cases = (
 	[ 'a request in Rails', \&request, @rails ],
 	[ 'recovery in Rails', \&recovery, @rails ],
+	[ 'a broken connection in Rails', \&reconnection, @rails ],
 	[ 'a consumer in Rails', \&consumer, @rails ],
 	[ 'a cancelled COMMIT in Rails', \&cancelled_commit ],
 	[ 'Rails without the advice', \&rails_mistakes ],
 	[ 'a request with PDO', \&request, @pdo ],
 	[ 'recovery with PDO', \&recovery, @pdo ],
+	[ 'a broken connection with PDO', \&reconnection, @pdo ],
 	[ 'a consumer with PDO', \&consumer, @pdo ],
 	[ 'PDO without the advice', \&pdo_mistakes ],
 	[ 'Laravel', \&laravel ],

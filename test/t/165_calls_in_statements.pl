@@ -84,6 +84,11 @@ subtest 'several rows' => sub {
 	leaves("SELECT count($EMIT) FROM account LIMIT 2", 'k k k k k k', 'known');
 	leaves("UPDATE account SET balance = 1 WHERE id < 3 RETURNING (SELECT attempt FROM $FOR_ROW)", '', 'known 2 1');
 
+	leaves("SELECT count(*) FROM (SELECT $EMIT FROM account OFFSET 4) AS done", 'k k k k k k', 'known');
+	leaves("SELECT count(*) FROM (SELECT DISTINCT balance, $EMIT FROM account) AS done", 'k k k k k k', 'known');
+	leaves($counted =~ s/account/(SELECT DISTINCT account.* FROM account, consent ORDER BY id OFFSET 4) AS chosen/r,
+		'5 6', 'known');
+
 	# A known key gives no row, so a LIMIT counts only new calls.
 	leaves($limited =~ s/outbox_emit\(.*?\)/$FOR_ROW/r x 2, '', 'known 1 2 3 4');
 	# The setting has the planner join in the written order, which it may also choose by itself.

@@ -1987,7 +1987,7 @@ COMMENT ON FUNCTION idem.leave_to_recovery(text, text, text, interval, text, big
 --
 -- Since it returns a set, another call in its statement can run twice or not at all.  The extension warns of a volatile
 -- function that is not built in and stands in the same select list, but not of one in FROM or in a subquery.  For
--- written rows, use RETURNING (SELECT attempt FROM idem_schedule(...)).
+-- written rows, use RETURNING (SELECT attempt FROM idem_schedule(...)).  A LIMIT counts only the new calls.
 --
 --	context, retention	as for idem_try_insert; context is an object
 --	delay				up to 100 years; NULL or less than 0: none

@@ -1,6 +1,7 @@
 <?php
 
-// Runs a step of shop_pdo.php.  Usage: php pdo.php PROGRAM order KEY BODY | recover | consume HEX... | requeued
+// Runs a step of shop_pdo.php.
+// Usage: php pdo.php PROGRAM order KEY BODY | recover | consume HEX... | requeued | break SQL
 
 require $argv[1];
 
@@ -14,13 +15,24 @@ switch ($argv[2]) {
         break;
     case 'recover':
         $provider = new Database('pgsql:');
-        recoverPayments($db, fn ($key, $amount) => $provider->row('SELECT bank(?, ?)', $key, $amount)['bank']);
+        recoverPayments($db, fn ($key, $amount) => $provider->row('SELECT bank(?, ?)', $key, $amount)['bank']
+            ?? throw new RuntimeException('timeout'));
         break;
     case 'consume':
         foreach ($arguments as $offset => $hex) {
             $message = ['topic' => 't', 'kafka_partition' => 0, 'kafka_offset' => $offset, 'event_id' => "e-$hex",
                 'key' => null, 'value' => hex2bin($hex), 'headers' => bytesArray(['a', "\0", 'b', null])];
             while (consume($db, $message) !== null);
+        }
+        break;
+    case 'break':
+        $recovery = fn () => recoverPayments($db, fn () => 'DECLINED');
+        foreach ([fn () => $db->row(...$arguments), $recovery, $recovery] as $action) {
+            try {
+                $action();
+            } catch (PDOException $error) {
+                error_log($error->getMessage());
+            }
         }
         break;
     case 'requeued':

@@ -1,5 +1,5 @@
 # Runs a step of shop_rails.rb in the executor of a Rails application, as a job does, so that the query cache is on.
-# Usage: ruby rails.rb PROGRAM order KEY BODY | recover | consume HEX... | requeued
+# Usage: ruby rails.rb PROGRAM order KEY BODY | recover | consume HEX... | requeued | credit SQL | break SQL
 
 require 'logger'
 require 'rails'
@@ -11,7 +11,7 @@ class Shop < Rails::Application
   config.eager_load = false
   config.secret_key_base = 'test'
   config.logger = Logger.new($stderr)
-  config.log_level = :error
+  config.log_level = :warn
 end
 Shop.initialize!
 
@@ -27,7 +27,7 @@ Rails.application.executor.wrap do
   when 'recover'
     provider = PG.connect
     PaymentRecovery.new(lambda do |key, amount, _deadline|
-      provider.exec_params('SELECT bank($1, $2)', [key, amount]).getvalue(0, 0)
+      provider.exec_params('SELECT bank($1, $2)', [key, amount]).getvalue(0, 0) or raise Timeout::Error
     rescue PG::Error => e
       abort e.message
     end).run
@@ -36,6 +36,19 @@ Rails.application.executor.wrap do
       message = { topic: 't', kafka_partition: 0, kafka_offset: offset, event_id: "e-#{hex}", key: nil,
                   value: [hex].pack('H*'), headers: ['a', "\0", 'b', nil] }
       nil while WalletConsumer.new.consume(message)
+    end
+  when 'credit'
+    Idem.transaction do
+      Wallet.find(7)
+      Idem.row(*arguments)
+      Wallet.find(7).then { _1.update!(balance: _1.balance + 1) }
+    end
+  when 'break'
+    recovery = -> { PaymentRecovery.new(proc { 'DECLINED' }).run }
+    [-> { Idem.row(*arguments) }, recovery, recovery].each do |action|
+      action.call
+    rescue StandardError => e
+      warn e.message
     end
   when 'requeued'
     WalletConsumer.new.apply_requeued
