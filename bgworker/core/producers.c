@@ -272,6 +272,22 @@ no_topic(RelayWorker *w, int topic, RelayClass class, bool missing, const char *
 	relay_stopped_note(w, topic, text, missing);
 }
 
+static void
+hear_partitions(RelayWorker *w, const RelayKafkaEvent *answer, int64_t now)
+{
+	const RelayTopic *topic = &w->rules.topic[answer->topic];
+	int32_t		before = topic->last_partitions;
+
+	relay_rules_partitions(&w->rules, answer->topic, answer->partitions, now);
+	relay_topics_in_use(answer->topic);
+	if (before != 0 && before != topic->last_partitions)
+		relay_host_log(RELAY_LOG,
+					   relay_format("the partition count of topic \"%s\" has changed from %d to %d",
+									topic->name, before, topic->last_partitions),
+					   "Keys move to other partitions, so a consumer that lags can read their events out of order.",
+					   NULL);
+}
+
 /* Handles Kafka's answer about a topic, or to the test of a changed configuration. */
 static void
 hear_answer(RelayWorker *w, const RelayKafkaEvent *answer, int64_t now)
@@ -294,10 +310,7 @@ hear_answer(RelayWorker *w, const RelayKafkaEvent *answer, int64_t now)
 		no_topic(w, answer->topic, RELAY_CLASS_TRANSIENT, false, kept, now);
 	}
 	else if (answer->partitions > 0)
-	{
-		relay_rules_partitions(&w->rules, answer->topic, answer->partitions, now);
-		relay_topics_in_use(answer->topic);
-	}
+		hear_partitions(w, answer, now);
 	else if (answer->class == RELAY_CLASS_RETURNED)
 	{
 		relay_rules_no_answer(&w->rules, answer->topic);

@@ -95,6 +95,10 @@ may_publish(RelayWorker *w)
 		return false;
 	w->paused = relay_paused();
 	w->looked = true;
+	if (w->was_paused && !w->paused)
+		for (int topic = 0; topic < w->rules.ntopics; topic++)
+			relay_rules_ask_anew(&w->rules, topic);
+	w->was_paused = w->paused;
 	/* rows that librdkafka has must not go out later: the next worker has none */
 	w->restart |= w->paused && w->rules.in_flight + w->rules.acknowledged + w->rules.refused > 0;
 	return !w->paused;

@@ -94,6 +94,7 @@ typedef struct RelayWorker
 	int64_t		standby_at;		/* when to poll it next; RELAY_NEVER: no record waits */
 	bool		restart;		/* the worker ends, and the launcher starts another one */
 	bool		paused;			/* idem.paused had a row when it was last read */
+	bool		was_paused;		/* the same, but relay_look_at_pause_again does not clear it */
 	int64_t		oldest_at;		/* when to tell anew which row is the oldest; RELAY_NEVER: it is told */
 	bool		look_at_parked; /* read the parked rows next, unless a leaf is locked */
 	RelayDbError *error;		/* error of the last transaction; NULL: it has committed */

@@ -118,7 +118,11 @@ relay_rules_topic_set(RelayRules *rules, int topic, bool skip, bool paused)
 	bool		pauses = paused && !t->paused;
 	bool		other = t->skip != skip && t->parked;
 
-	rules->holds_wanted |= t->paused && !paused;
+	if (t->paused && !paused)
+	{
+		relay_rules_ask_anew(rules, topic);
+		rules->holds_wanted = true;
+	}
 	rules->paused_topics += paused - t->paused;
 	t->skip = skip;
 	t->paused = paused;

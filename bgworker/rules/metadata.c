@@ -60,6 +60,16 @@ relay_topic_refresh(RelayRules *rules, int topic, int64_t now)
 		relay_topic_ask(rules, topic);
 }
 
+/* Has the rows of a topic wait for a new answer, because it may have been given other partitions during a pause. */
+void
+relay_rules_ask_anew(RelayRules *rules, int topic)
+{
+	if (rules->topic[topic].partitions > 0)
+		relay_topic_ask(rules, topic);
+	rules->topic[topic].partitions = 0;
+	rules->topic[topic].asked_too_early = true;
+}
+
 /* When Kafka may be asked next; RELAY_NEVER: there is nothing to ask. */
 int64_t
 relay_rules_ask_at(const RelayRules *rules)
@@ -87,6 +97,7 @@ relay_rules_to_ask(RelayRules *rules, int *topics, int room, int64_t now)
 	while (n < room && list->first != NONE)
 	{
 		topics[n] = list->first;
+		rules->topic[topics[n]].asked_too_early = false;
 		if (topics[n] == rules->asked_later)
 			rules->asked_later = NONE;
 		list->first = rules->topic[topics[n++]].next_asked;

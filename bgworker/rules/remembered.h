@@ -200,6 +200,7 @@ typedef struct RelayTopic
 	int32_t		last_partitions;	/* the last number that was known */
 	int64_t		known_at;		/* when Kafka last said that */
 	bool		asked;			/* Kafka is to be asked about it, or is being asked */
+	bool		asked_too_early;	/* a pause has ended since the last question, whose answer does not count */
 	int			next_asked;		/* in the list RelayRules.to_ask */
 	int32_t		spread;			/* partition of the next spread_left rows without a key */
 	int			spread_left;

@@ -199,6 +199,7 @@ extern void relay_rules_stream_built(RelayRules *rules, int64_t now);
 extern void relay_rules_probe_built(RelayRules *rules, int64_t now);
 
 /* rules/metadata.c: how many partitions topics have */
+extern void relay_rules_ask_anew(RelayRules *rules, int topic);
 extern int64_t relay_rules_ask_at(const RelayRules *rules);
 extern int	relay_rules_to_ask(RelayRules *rules, int *topics, int room, int64_t now);
 extern void relay_rules_no_answer(RelayRules *rules, int topic);

@@ -522,6 +522,11 @@ relay_rules_partitions(RelayRules *rules, int topic, int32_t count, int64_t now)
 	RelayTopic *t = &rules->topic[topic];
 
 	relay_topic_answered(rules, topic);
+	if (t->asked_too_early)
+	{
+		relay_topic_ask(rules, topic);
+		return;
+	}
 	t->known_at = now;
 	relay_batches_larger(rules, topic);
 	if (t->partitions == count)

@@ -15,6 +15,7 @@ use Idem::Cluster;
 use Idem::Consumer;
 use Idem::Events;
 use Idem::Kafka;
+use Idem::Proxy;
 use Idem::Wait;
 
 my %password = map { $_ => "secret-of-$_" } qw(shop till);
@@ -121,9 +122,13 @@ emit();
 $node->wait_state('waiting for broker');
 my $client = $ca->sign('client');
 my $foreign = $stranger->sign('client');
+my $published_port = PostgreSQL::Test::Cluster::get_free_port();
+my $forwarder = Idem::Proxy->new($published_port, 1);
 foreach my $case (
 	[ 'plain text to a port with TLS' => connection('TLS'), qr/wants TLS/ ],
 	[ 'plain text to a port with TLS and a login' => connection('SECURE'), qr/wants TLS/ ],
+	[ 'a broker that is down behind a proxy' => "bootstrap.servers=127.0.0.1:$published_port\n",
+		qr/down behind a proxy.*PostgreSQL\.$/ ],
 	[ 'no login where Kafka wants one' => connection('LOGIN'), qr/wants a login/ ],
 	[ 'TLS to a port without' => lines('bootstrap.servers' => $kafka->brokers, 'security.protocol' => 'ssl', %trust), qr/does not speak TLS/ ],
 	[ 'an authority that is not known' => connection('TLS', 'security.protocol' => 'ssl', 'ssl.ca.location' => $stranger->file), qr/certificate has expired.*authority/ ],

@@ -21,7 +21,8 @@
 	"This port is probably that of a KRaft controller: use one from the broker's advertised.listeners."
 
 #define WANTS_TLS \
-	"This port wants TLS: set security.protocol in idem.kafka_config_file to ssl, or to sasl_ssl with a user and a password." \
+	"This port wants TLS: set security.protocol in idem.kafka_config_file to ssl, or to sasl_ssl with a login." \
+	" Or the broker is down behind a proxy or a published port." \
 	OR_WRONG_PORT
 #define WANTS_LOGIN \
 	"This port wants a login: set security.protocol in idem.kafka_config_file to sasl_ssl or sasl_plaintext, and sasl.mechanism, sasl.username and sasl.password."

@@ -22,7 +22,7 @@ check_sent(World *world, int row)
 	if (out > world->config.window)
 		broke(world, INVARIANT_window, "%d rows are handed to Kafka and not marked, of %d", out, world->config.window);
 	if (!world->topic[world->row[row].topic].told)
-		broke(world, INVARIANT_known, "row %d is sent, and nobody said that its topic is there", row);
+		broke(world, INVARIANT_known, "row %d is sent, and its topic's partition count is unknown or outdated", row);
 	if (world->topic[world->row[row].topic].heard_paused)
 		broke(world, INVARIANT_paused, "row %d is sent, and its topic is paused", row);
 }

@@ -47,6 +47,8 @@
 	F(batch_counts, "parked-alone", "a row that was refused with others counts as refused alone") \
 	F(retry_broken, "parked-at-once", "what can't be made into a record is tried again") \
 	F(guess_topic, "known-first", "a topic is taken to be there before Kafka has said so") \
+	F(keep_count, "known-first", "partition counts outlast a pause of the whole relay") \
+	F(early_answer, "known-first", "the answer to a question from before a resume counts") \
 	F(pass_pause, "paused", "rows of a topic go on while it is paused") \
 	F(resume_never, "all-published", "a worker does not hear that a pause is over") \
 	F(hold_others, "own-fault", "when keys have no room, the first topic is held, whoever filled it") \

@@ -253,6 +253,13 @@ operator_step(World *world, Random *random)
 		set_paused(world, t, !world->topic[t].paused);
 		return;
 	}
+	if (!world->calm && random_chance(random, 50))
+	{
+		TRACE(world, "the whole relay is paused and resumed");
+		world->resumed = world->holds = true;
+		wake(world);
+		return;
+	}
 	if (!world->calm && !world->topic[r].exists && random_chance(random, 200))
 	{
 		discard_waiting(world, r);

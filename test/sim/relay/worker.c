@@ -204,7 +204,9 @@ hear_answer(World *world)
 		TRACE(world, "topic %d is said to have %d partitions%s", t, question->partitions[i], question->in_vain ? ": no answer" : "");
 		if (FAULT == FAULT_forget_answer)
 			continue;
-		world->topic[t].told |= question->partitions[i] > 0;
+		world->topic[t].told |= question->partitions[i] > 0 && question->asked_at >= world->topic[t].resumed_at;
+		if (FAULT == FAULT_early_answer)
+			rules->topic[number].asked_too_early = false;
 		if (question->in_vain)
 			relay_rules_no_answer(rules, number);
 		else if (question->partitions[i] > 0)
@@ -216,7 +218,10 @@ hear_answer(World *world)
 		question->n = 0;
 	question->answered = false;
 	if (question->n == 0 && world->stream.open)
+	{
 		question->n = relay_rules_to_ask(rules, question->number, ASKED, world->now);
+		question->asked_at = world->stamp;
+	}
 	for (int i = 0; i < question->n; i++)
 		question->topic[i] = topic_of(world, question->number[i]);
 }
@@ -255,6 +260,26 @@ maintain(World *world)
 	}
 }
 
+static void
+note_resume(World *world, Topic *topic)
+{
+	topic->told = false;
+	topic->resumed_at = world->stamp;
+}
+
+/* As may_publish in bgworker/core/publish.c.  The pause itself is just a time in which the worker reads nothing. */
+static void
+resume_all(World *world)
+{
+	world->resumed = false;
+	for (int number = 0; number < world->rules.ntopics; number++)
+	{
+		note_resume(world, &world->topic[topic_of(world, number)]);
+		if (FAULT != FAULT_keep_count)
+			relay_rules_ask_anew(&world->rules, number);
+	}
+}
+
 /*
  * Begins a transaction: takes a snapshot, and reads the settings of topics, and which of those that
  * are known to exist are paused.  False: rows of one that is paused now are under way, and the worker
@@ -276,11 +301,13 @@ begin(World *world)
 			continue;
 		if (FAULT == FAULT_late_block)
 			rules->topic[topic->number].skip = skips;
-		if (rules->topic[topic->number].partitions > 0 && topic->paused != topic->heard_paused &&
-			!(FAULT == FAULT_resume_never && topic->heard_paused))
+		if ((rules->topic[topic->number].partitions > 0 || topic->heard_paused) &&
+			topic->paused != topic->heard_paused && !(FAULT == FAULT_resume_never && topic->heard_paused))
 		{
 			topic->resuming = topic->heard_paused;
 			topic->heard_paused = topic->paused;
+			if (topic->resuming)
+				note_resume(world, topic);
 		}
 		if (relay_rules_topic_set(rules, topic->number, skips, topic->heard_paused && FAULT != FAULT_pass_pause))
 		{
@@ -361,6 +388,8 @@ worker_step(World *world, Random *random)
 				worker->phase = READ;
 			return;
 		case READ:
+			if (world->resumed && rules->holds_wanted && rules->in_flight + rules->acknowledged + rules->refused == 0)
+				resume_all(world);
 			read_next(world, random);
 			relay_rules_end(rules);
 			worker->phase = MARK;

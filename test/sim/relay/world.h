@@ -164,7 +164,8 @@ typedef struct Topic
 	bool		discarded;		/* its events were, which the worker has not heard yet */
 	bool		allowed;
 	bool		torn;			/* created again, so that it knows no producer any more */
-	bool		told;			/* this worker heard how many partitions it has */
+	bool		told;			/* this worker heard how many partitions it has since resumed_at */
+	int64_t		resumed_at;		/* stamp of the snapshot that showed the end of its last pause */
 	int64_t		changed_at;		/* stamp of a change of its on_failure; 0: there was none */
 	int			number;			/* that the rules know it by; -1: none */
 	bool		paused;			/* by an operator */
@@ -276,6 +277,7 @@ typedef struct Question
 	int			n;				/* topics; 0: nothing is asked */
 	int			number[ASKED];
 	int			topic[ASKED];
+	int64_t		asked_at;		/* stamp */
 	bool		answered;
 	bool		in_vain;		/* nobody did */
 	int			partitions[ASKED];
@@ -349,6 +351,7 @@ struct World
 	RelayOld	old[OLD_ROWS];
 	bool		sweep;
 	bool		holds;			/* parked rows have changed */
+	bool		resumed;		/* a pause of the whole relay has ended, which the worker has yet to read */
 	bool		settings;		/* settings of topics have changed */
 	bool		latch;
 
