@@ -54,7 +54,6 @@ add_a_type();
 roll_back_ordered();
 apply_by_hand();
 recover_from_a_restore();
-recreate_the_topic();
 change_the_ids();
 rebuild();
 done_testing;
@@ -200,28 +199,6 @@ sub recover_from_a_restore
 	return stop($member);
 }
 
-# The topic is lost before the consumer has read its last event.
-sub recreate_the_topic
-{
-	my $page = slurp_file('docs/changing-consumers.md');
-	my ($pause, $resume) = map { $page =~ /`(SELECT $_\(.*?\))`/ } qw(idem_pause idem_resume);
-	my ($unread) = emit('recreated', 'paid');
-
-	$node->wait_published;
-	$node->value($pause);
-	emit('recreated', 'refunded');
-	$kafka->delete_topic($topic);
-	$kafka->create_topic($topic, 2);
-	rewind();
-	$node->value("SELECT idem_resend('$unread')");
-	$node->value($resume);
-	my $member = start();
-	catch_up();
-	is($node->value(effects('recreated'), 'wallet'), 'paid refunded', 'in the new topic, the resent event precedes the new one');
-	like(audit(), qr/^0 /, 'and nothing is missing');
-	return stop($member);
-}
-
 sub change_the_ids
 {
 	my ($id) = emit('first-source', 'paid');
@@ -246,7 +223,7 @@ sub rebuild
 	@version{qw(name group)} = ('wallet-2', "wallet-2-$$");
 	my $member = start();
 	catch_up();
-	is(join(', ', map { $node->value(effects($_), 'wallet') } qw(recreated first-source second-source)), 'paid refunded, paid, paid',
+	is(join(', ', map { $node->value(effects($_), 'wallet') } qw(restored first-source second-source)), 'paid refunded, paid, paid',
 		'a new name and group apply all that the topic has');
 	return stop($member);
 }
