@@ -2,7 +2,9 @@
 #
 #	kafka_prepared			prints the folder with what brokers would make anew each time
 #	debezium_jars			prints the folder with the jars of Debezium and Kafka Connect
+#	zookeeper_jars			the same of the last Kafka that runs with ZooKeeper
 #	cloudevents_jars		the same of the CloudEvents library for Kafka
+#	mirror_jars				the same of MirrorMaker 2
 #	mybatis_jars			the same of MyBatis for Spring Boot 4
 #	checkstyle_jars, pmd_jars	the same of the linters for Java
 #	hash_peers all|rust		prints the folder with other makers of canonical JSON
@@ -18,6 +20,7 @@
 
 DEBEZIUM_VERSION=3.6.1.Final
 CONNECT_VERSION=4.3.1 # that Debezium uses classes of Kafka that 4.4 no longer has
+ZOOKEEPER_KAFKA_VERSION=3.9.2
 CLOUDEVENTS_VERSION=4.0.1
 MYBATIS_VERSION=3.5.19
 MYBATIS_SPRING_VERSION=4.0.0
@@ -125,12 +128,30 @@ debezium_jars() {
 	cached "$folder" complete fetch_debezium "$folder"
 }
 
+# Its brokers would log nothing through that second binding of SLF4J.
+fetch_zookeeper() { fetch_kafka "$1" && rm "$1"/slf4j-reload4j-*.jar; }
+
+zookeeper_jars() {
+	local KAFKA_VERSION=$ZOOKEEPER_KAFKA_VERSION folder
+
+	folder=$(kafka_folder)
+	cached "$folder" complete fetch_zookeeper "$folder"
+}
+
 cloudevents_jars() {
 	local folder
 
 	folder=$(cache_folder "cloudevents-$CLOUDEVENTS_VERSION" complete)
 	cached "$folder" complete fetch_jars "$folder" "CloudEvents $CLOUDEVENTS_VERSION" \
 		"io.cloudevents:cloudevents-kafka:$CLOUDEVENTS_VERSION"
+}
+
+mirror_jars() {
+	local folder
+
+	folder=$(cache_folder "mirror-$CONNECT_VERSION" complete)
+	cached "$folder" complete fetch_jars "$folder" "MirrorMaker $CONNECT_VERSION" \
+		"org.apache.kafka:connect-mirror:$CONNECT_VERSION" org.slf4j:slf4j-simple:1.7.36
 }
 
 mybatis_jars() {

@@ -79,14 +79,19 @@ class Broker {
         return List.of(denied);
     }
 
-    /* On a busy machine a broker may have been silent for two seconds, and counts as gone for a moment. */
+    /*
+     * On a busy machine a broker may have been silent for two seconds, and counts as gone for a moment.  With
+     * ZooKeeper, the name of a deleted topic stays taken for a moment.
+     */
     static void create(Admin admin, List<NewTopic> topics) throws Exception {
         for (long end = System.nanoTime() + 60_000_000_000L;;)
             try {
                 admin.createTopics(topics).all().get();
                 return;
             } catch (ExecutionException e) {
-                if (!(e.getCause() instanceof InvalidReplicationFactorException) || System.nanoTime() > end)
+                boolean passes = e.getCause() instanceof InvalidReplicationFactorException
+                    || e.getMessage().contains("marked for deletion");
+                if (!passes || System.nanoTime() > end)
                     throw e;
             }
     }

@@ -25,7 +25,7 @@ long_groups() { printf '%s\n' "${WHERE[@]}" | grep '^long-' | sort -u; }
 # within a lease.
 runs_alone() {
 	case ${WHERE[$1]:-$1} in
-		long-assertions | long-java-node | long-newest | long-plain | long-python | long-released)
+		long-assertions | long-java-node | long-newest | long-plain | long-python | long-released | long-zookeeper)
 			[[ $1 == *conformance:*-boot* ]]
 			;;
 		long* | soak) true ;;
@@ -38,7 +38,7 @@ other_forms() {
 	local part test=${1##*:}
 
 	for part in "${PARTS[@]}"; do
-		if [[ $part == *[:-]"${test#plain-}" && ! $part =~ ^(arm64|assertions|newest): ]]; then echo "$part"; fi
+		if [[ $part == *[:-]"${test#plain-}" && ! $part =~ ^(arm64|assertions|newest|zookeeper): ]]; then echo "$part"; fi
 	done
 }
 
@@ -75,7 +75,7 @@ needs_of() {
 			echo "${NEEDS[$part]}"
 		else
 			for row in "${part%%:*}" $(other_forms "$part"); do echo "${NEEDS[$row]:-}"; done
-			[[ ! $part =~ ^(arm64|assertions|newest): ]] || echo "${part%%:*}"
+			[[ ! $part =~ ^(arm64|assertions|newest|zookeeper): ]] || echo "${part%%:*}"
 		fi
 	done | tr ' ' '\n' | sed '/^$/d' | sort -u
 }

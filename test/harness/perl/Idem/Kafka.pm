@@ -31,7 +31,8 @@
 #
 # Environment variables: IDEM_KAFKA_JARS names the folder with Kafka's jars, IDEM_KAFKA_PREPARED
 # the one with what prepare_kafka of test/lib.sh has made of them, and IDEM_KEEPER the one of
-# test/harness/keeper, which starts the brokers.
+# test/harness/keeper, which starts the brokers.  IDEM_ZOOKEEPER names the jars of an older Kafka,
+# whose brokers then run with ZooKeeper.
 
 package Idem::Kafka;
 
@@ -71,7 +72,7 @@ sub new
 	croak 'IDEM_KAFKA_JARS is not set: run the tests with test/run, and give this part the need "kafka" in test/parts'
 	  unless $ENV{IDEM_KAFKA_JARS};
 	push @all, $self;
-	$self->{kept} = !%options && !$ENV{IDEM_LONG};
+	$self->{kept} = !%options && !$ENV{IDEM_LONG} && !$ENV{IDEM_ZOOKEEPER};
 	return $self if $self->{kept} && $self->_take_over;
 	foreach my $id (1 .. $options{nodes} // 1)
 	{
@@ -87,7 +88,14 @@ sub new
 		};
 	}
 	$self->_configure($_, %options) foreach $self->_ids;
-	$self->_format($_) foreach $self->_ids;
+	if ($ENV{IDEM_ZOOKEEPER})
+	{
+		$self->_start_zookeeper;
+	}
+	else
+	{
+		$self->_format($_) foreach $self->_ids;
+	}
 	$self->{proxy} = Idem::Proxy->new(@{ $self->{nodes}{1} }{qw(proxy_port proxied_port)}) if $options{proxy};
 	$self->start;
 	$self->_offer if $self->{kept};
@@ -365,7 +373,7 @@ sub _configure
 	  ? (",PROXIED://127.0.0.1:$node->{proxied_port}", ",PROXIED://127.0.0.1:$node->{proxy_port}", ',PROXIED:PLAINTEXT')
 	  : ('', '', '');
 	my $more = '';
-	my $voters = join ',', map { "$_\@127.0.0.1:$self->{nodes}{$_}{controller_port}" } $self->_ids;
+	my $controller = $ENV{IDEM_ZOOKEEPER} ? '' : ",CONTROLLER://127.0.0.1:$node->{controller_port}";
 
 	foreach my $name (sort keys %{ $options{listeners} // {} })
 	{
@@ -378,14 +386,12 @@ sub _configure
 	}
 	$node->{properties} = "$node->{folder}/server.properties";
 	PostgreSQL::Test::Utils::append_to_file($node->{properties}, <<EOF_PROPERTIES);
-process.roles=broker,controller
 node.id=$id
-controller.quorum.voters=$voters
-listeners=BROKER://127.0.0.1:$node->{port},CONTROLLER://127.0.0.1:$node->{controller_port}$listen
+@{[ $self->_quorum ]}
+listeners=BROKER://127.0.0.1:$node->{port}$controller$listen
 advertised.listeners=BROKER://127.0.0.1:$node->{port}$advertise
 listener.security.protocol.map=BROKER:PLAINTEXT,CONTROLLER:PLAINTEXT$protocol
 inter.broker.listener.name=BROKER
-controller.listener.names=CONTROLLER
 log.dirs=$node->{folder}/data
 auto.create.topics.enable=false
 log.retention.ms=-1
@@ -407,6 +413,33 @@ EOF_PROPERTIES
 	return;
 }
 
+# The properties that say who keeps the cluster's metadata.  ZooKeeper takes the port of the first controller.
+sub _quorum
+{
+	my ($self) = @_;
+	my $voters = join ',', map { "$_\@127.0.0.1:$self->{nodes}{$_}{controller_port}" } $self->_ids;
+
+	return "zookeeper.connect=127.0.0.1:$self->{nodes}{1}{controller_port}\nzookeeper.connection.timeout.ms=120000"
+	  if $ENV{IDEM_ZOOKEEPER};
+	return "process.roles=broker,controller\ncontroller.quorum.voters=$voters\ncontroller.listener.names=CONTROLLER";
+}
+
+# It runs until the keeper ends.
+sub _start_zookeeper
+{
+	my ($self) = @_;
+	my $folder = tempdir('zookeeperXXXXXX', DIR => $ENV{IDEM_KEEPER});
+
+	append_to_file("$folder/properties", <<EOF_PROPERTIES);
+dataDir=$folder/data
+clientPort=$self->{nodes}{1}{controller_port}
+clientPortAddress=127.0.0.1
+admin.enableServer=false
+EOF_PROPERTIES
+	return $self->_spawn({ folder => $folder, log => $self->{nodes}{1}{log} },
+		'org.apache.zookeeper.server.ZooKeeperServerMain', "$folder/properties");
+}
+
 # The folder that Kafka's tool has formatted for node 1, with the ids of this one.  (An id
 # of a folder is 22 characters, of which the last has 2 bits.)
 sub _format
@@ -423,7 +456,7 @@ sub _format
 	return;
 }
 
-sub _jars { return ('-cp', "$ENV{IDEM_KAFKA_JARS}/*:$ENV{IDEM_KAFKA_PREPARED}/clients.jar") }
+sub _jars { return ('-cp', ($_[0] // $ENV{IDEM_KAFKA_JARS}) . "/*:$ENV{IDEM_KAFKA_PREPARED}/clients.jar") }
 
 # Runs a tool of Kafka to its end; its output goes to the log.
 sub _tool_with
@@ -446,7 +479,8 @@ sub _spawn
 
 	unlink "$node->{folder}/pid";
 	PostgreSQL::Test::Utils::append_to_file("$ENV{IDEM_KEEPER}/wanted",
-		join("\t", $node->{log}, "$node->{folder}/pid", @{ $self->{java} }, _jars(), @command) . "\n");
+		join("\t", $node->{log}, "$node->{folder}/pid", @{ $self->{java} }, _jars($ENV{IDEM_ZOOKEEPER}), @command)
+		  . "\n");
 	return wait_until('the keeper has started a broker', sub { return _pid($node) });
 }
 
