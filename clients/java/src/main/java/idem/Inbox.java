@@ -241,7 +241,12 @@ public final class Inbox {
      * manual's page "An inbox in a {@code @KafkaListener}" has a complete example, with the required settings.
      *
      * <p>If Kafka has deleted records that the group had not read, the package logs their offsets when the next record
-     * arrives.
+     * arrives, unless the group's offsets have expired too.
+     *
+     * <p>With {@code group.protocol=consumer} and a {@code group.instance.id}, a listener never joins its group if it
+     * starts while Kafka still counts its predecessor, as after an OOM kill. It logs
+     * {@code UnreleasedInstanceIdException} once, and its status becomes {@code WAITING_FOR_KAFKA}, although only a
+     * restart helps. {@link InboxConsumer} retries instead.
      *
      * <h4>While a record waits</h4>
      *
