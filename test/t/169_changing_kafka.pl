@@ -70,15 +70,15 @@ sub stop
 	return $process->finish;
 }
 
-# Each round gives every key an event with the round's number.
+# Each round gives every key an event with the round's number.  On a busy machine, the rounds slow down too.
 sub start_load
 {
 	my ($node) = @_;
 	my $name = $node->name;
 
 	append_to_file("$folder/$name.sql", "SELECT outbox_emit('$topic', '$name-' || key, 'e', to_jsonb(round))
-		FROM nextval('rounds') AS round, generate_series(1, $keys) AS key");
-	return start('load', qw(pgbench -n --rate 2 --time 86400 -f), "$folder/$name.sql", $node->connstr('postgres'));
+		FROM nextval('rounds') AS round, generate_series(1, $keys) AS key;\n\\sleep 1 s\n");
+	return start('load', qw(pgbench -n --time 86400 -f), "$folder/$name.sql", $node->connstr('postgres'));
 }
 
 sub start_listeners
@@ -101,11 +101,13 @@ sub operate
 	return $node->value("SET ROLE operator; $sql");
 }
 
+# The deadline counts from the consumer's last effect.
 sub wait_true
 {
 	my ($node, $sql) = @_;
 
-	return wait_until($sql, sub { return $node->value($sql) eq 't' });
+	return wait_until($sql,
+		sub { return ($node->value($sql) eq 't', $consumer->value('SELECT count(*) FROM careful')) });
 }
 
 # Runs a command as the page prints it, and returns its output.
@@ -185,7 +187,7 @@ sub cause_dead_letters
 {
 	$consumer->value(q{ALTER TABLE careful ADD CONSTRAINT bug CHECK (key NOT IN ('plain-1', 'unwanted')) NOT VALID});
 	$plain->emit($topic, key => 'unwanted', payload => '0');
-	publish_round();    # or it could be in flight at the pause, and be sent again
+	publish_round();    # the page allows a discard only once the event is published
 	wait_true($consumer, 'SELECT count(DISTINCT key) = 2 FROM idem.open_letters');
 	$consumer->value('ALTER TABLE careful DROP CONSTRAINT bug');
 	return;
@@ -323,8 +325,11 @@ END
 		"$folder/mirror.properties");
 	wait_until('the mirror is copying', sub { return last_records($new) });
 	pause_and_drain();
-	my $wanted = last_records($kafka) or die 'the old topic has no records';
-	wait_until('the mirror has everything', sub { my $seen = last_records($new); return ($seen eq $wanted, $seen) });
+	wait_until('the mirror has everything', sub {
+		my $seen = last_records($new);
+
+		return ($seen ne '' && $seen eq last_records($kafka), $seen);
+	});
 	stop($mirror);
 	return switch_to($new, 'a move with MirrorMaker 2');
 }
