@@ -23,7 +23,8 @@ packages_for() {
 		assertions) echo "${ASSERTIONS_PACKAGES[@]}" ;;
 		browser) echo "${BROWSER_PACKAGES[@]}" ;;
 		clang) echo clang unzip ;;
-		cloudevents | debezium | flyway | liquibase | java | java_package | java_sdks | maven | mirror | mybatis | zookeeper)
+		cloudevents | debezium | flyway | liquibase | java | java_package | java_sdks | maven | \
+			mirror | mybatis | zookeeper)
 			echo "${JAVA_PACKAGES[@]}"
 			;;
 		curl | faketime | pgbouncer | pgpool2 | spin | valgrind) echo "$1" ;;

@@ -144,7 +144,8 @@ END
 	wait_until('the old worker ends', sub { return !kill 0, $worker });
 	$node->emit('t', key => 'k', payload => 3);
 	$node->wait_for_log(qr/the server has loaded another version of idem/);
-	like($node->wait_state('starting')->{hint}, qr/Restart the server if idem's files were upgraded/, 'the hint names the upgrade');
+	like($node->wait_state('starting')->{hint}, qr/Restart the server if idem's files were upgraded/,
+		'the hint names the upgrade');
 	is($node->value('SELECT count(*) FROM idem.outbox WHERE published_at IS NULL'), 1, 'the event waits');
 	$node->restart;
 	$node->wait_published;

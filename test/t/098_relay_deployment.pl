@@ -163,7 +163,8 @@ check('a file of the user that nobody can read', {}, [ '--kafka-config', file_wi
 # Only root can give a file away, so a library tells the relay that it is another user.
 my ($owner, $other) = ($>, $> + 1);
 system_or_bail(qw(cc -shared -fPIC -x c -o), "$folder/other.so", file_with("unsigned geteuid(void) { return $other; }\n"));
-check("another user's file with mode $_", { LD_PRELOAD => "$folder/other.so" }, [ '--kafka-config', file_with($good, oct) ],
+check("another user's file with mode $_", { LD_PRELOAD => "$folder/other.so" },
+	[ '--kafka-config', file_with($good, oct) ],
 	1, qr/belongs to uid $owner, but must belong to the user that runs idem-relay \(uid $other\), or to root/)
   foreach qw(0644 0000);
 
