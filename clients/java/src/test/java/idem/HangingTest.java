@@ -60,7 +60,7 @@ class HangingTest extends CallCase {
     }
 
     @ParameterizedTest
-    @ValueSource(strings = {"idem_claim_stale", "idem_confirm", "idem_complete"})
+    @ValueSource(strings = {"idem_claim_due", "idem_confirm", "idem_complete"})
     void aCallIsMadeOnceAndStoredAlthoughAConnectionGoesSilent(String statement) {
         schedule("a");
         silenceAt(statement);
@@ -147,7 +147,7 @@ class HangingTest extends CallCase {
     @ParameterizedTest
     @ValueSource(strings = {"stop", "close"})
     void aStopGivesUpOnASilentClaimAndLetsTheProgramExit(String way) {
-        silenceAt("idem_claim_stale");
+        silenceAt("idem_claim_due");
         Runnable stop = start(workerWith(SHORT, null, null), way);
         await(isSilenced::get);
         assertTrue(keepsProgramAlive());

@@ -30,7 +30,7 @@ class NewestFirstTest extends CallCase {
         schedule("bad1", "bad2", "bad3", "bad4", "bad5", "bad6", "bad7", "good1", "good2", "good3");
         assertEquals(List.of("bad1", "bad2", "bad3", "good3", "bad4", "bad5", "bad6", "good2", "good1", "bad7"),
             firstCalls(10));
-        assertEquals(1, privilegeChecks.get());
+        assertEquals(2, privilegeChecks.get());     // idem_claim_due and idem_claim_newest
     }
 
     @Test
@@ -45,10 +45,10 @@ class NewestFirstTest extends CallCase {
     }
 
     @Test
-    void aHealthyWorkerTakesTheOldestAndChecksNoPrivilege() {
+    void aHealthyWorkerTakesTheOldestAndChecksOnePrivilege() {
         schedule("good1", "good2", "good3", "good4", "good5");
         assertEquals(List.of("good1", "good2", "good3", "good4", "good5"), firstCalls(5));
-        assertEquals(0, privilegeChecks.get());
+        assertEquals(1, privilegeChecks.get());
     }
 
     @Test

@@ -24,11 +24,16 @@ import org.springframework.jdbc.core.RowMapper;
 final class RecoverySteps<C, R> {
     private static final String CLAIM_STALE = "SELECT * FROM idem_claim_stale(?::text, ?::integer)";
     private static final String CLAIM_NEWEST = "SELECT * FROM idem_claim_newest(?::text)";
+    private static final String CLAIM_DUE = "SELECT * FROM idem_claim_due(?::text, ?::text::jsonb)";
+    private static final List<String> NOT_CALLABLE = List.of("42501", "42883");     // a grant or a function is missing
     /** The watchdog sees only the claim's own connection. The one that skips waits for no row and no standby. */
     private static final int SKIP_TIMEOUT_MILLIS = 40_000;
 
     enum Order {
+        /** For recover, which must pass over nothing. */
         OLDEST_FIRST,
+        /** The oldest from where the last search ended, if the SQL and the role's rights allow it. */
+        FROM_BOOKMARK,
         /** It applies only if the SQL and the role's rights allow it, and while no record is skipped. */
         NEWEST_FIRST
     }
@@ -79,6 +84,8 @@ final class RecoverySteps<C, R> {
     private final BooleanSupplier goesOn;
     private final Watch watch;
     private boolean hasClaimNewest;
+    private boolean hasClaimDue;
+    private String bookmark;
 
     /** The backoff does not grow if longestBackoff is null. */
     RecoverySteps(SharedState shared, CallPlan<C, R> plan, AnswerStore store, Duration longestBackoff,
@@ -95,13 +102,21 @@ final class RecoverySteps<C, R> {
     /** Claims the next record after those that were left stale, and marks its call. */
     void claim(Stale<C> stale, int leftStale, Order order, Predicate<Transaction> mayClaim) throws Exception {
         stale.transaction = shared.transaction();
-        skipping(leftStale, () -> watch.run(stale.transaction, transaction -> {
-            if (mayClaim.test(transaction) && goesOn.getAsBoolean()) {      // the wait for a connection may be long
-                boolean takesNewest = order == Order.NEWEST_FIRST && leftStale == 0 && mayClaimNewest();
-                claimNext(transaction, stale, takesNewest);
+        boolean hadClaimDue = hasClaimDue;
+        try {
+            skipping(leftStale, () -> watch.run(stale.transaction, transaction -> {
+                if (mayClaim.test(transaction) && goesOn.getAsBoolean()) {      // the wait for a connection may be long
+                    claimNext(transaction, stale, possibleOrder(order, leftStale));
+                }
+                return null;
+            }));
+        } catch (Exception error) {
+            if (!hadClaimDue || stale.owner != null || !NOT_CALLABLE.contains(Fault.sqlState(error))) {
+                throw error;
             }
-            return null;
-        }));
+            hasClaimDue = false;        // it may have been taken away, so ask again
+            claim(stale, leftStale, order, mayClaim);
+        }
     }
 
     /** Older SQL can't take a mark back, so there the call is made even after a stop, and only NotSent fails. */
@@ -214,21 +229,38 @@ final class RecoverySteps<C, R> {
             .orElse(Ending.FAILED);
     }
 
+    private Order possibleOrder(Order wanted, int leftStale) {
+        if (wanted == Order.NEWEST_FIRST && leftStale == 0 && mayClaimNewest()) {
+            return Order.NEWEST_FIRST;
+        }
+        return wanted != Order.OLDEST_FIRST && mayClaimDue() ? Order.FROM_BOOKMARK : Order.OLDEST_FIRST;
+    }
+
     /** Only a yes is remembered, so that an update of the SQL takes effect without a restart. */
     private boolean mayClaimNewest() {
         hasClaimNewest = hasClaimNewest || shared.jdbc().mayCall("idem_claim_newest(text)");
         return hasClaimNewest;
     }
 
-    private void claimNext(Transaction transaction, Stale<C> stale, boolean takesNewest) throws Exception {
+    private boolean mayClaimDue() {
+        hasClaimDue = hasClaimDue || shared.jdbc().mayCall("idem_claim_due(text, jsonb)");
+        return hasClaimDue;
+    }
+
+    private void claimNext(Transaction transaction, Stale<C> stale, Order order) throws Exception {
         RowMapper<Stale<C>> intoStale = (row, n) -> {
             stale.owner = Owner.of(row);
             stale.run = row.getBoolean("run");
             return stale;
         };
         flow.startClock(stale.permit);
-        if (takesNewest) {
+        if (order == Order.NEWEST_FIRST) {
             transaction.query(CLAIM_NEWEST, intoStale, plan.operation());
+        } else if (order == Order.FROM_BOOKMARK) {
+            transaction.query(CLAIM_DUE, (row, n) -> {
+                bookmark = row.getString("bookmark");
+                return row.getObject("run") == null ? stale : intoStale.mapRow(row, n);
+            }, plan.operation(), bookmark);
         } else {
             transaction.query(CLAIM_STALE, intoStale, plan.operation(), 1);
         }

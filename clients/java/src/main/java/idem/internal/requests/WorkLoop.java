@@ -146,7 +146,7 @@ public final class WorkLoop<C, R> {
             skippingSince = System.nanoTime();
         }
         lastClaim = stale;
-        var order = pace.takesNewest() ? RecoverySteps.Order.NEWEST_FIRST : RecoverySteps.Order.OLDEST_FIRST;
+        var order = pace.takesNewest() ? RecoverySteps.Order.NEWEST_FIRST : RecoverySteps.Order.FROM_BOOKMARK;
         try {
             // Before each claim, since a pool may reconnect to another server at any time.
             steps.claim(stale, leftStale, order, copyCheck::isOriginal);
