@@ -94,7 +94,7 @@ suite('work', () => {
   });
 
   it('makes one call at a time by default, also of those that become due later', async () => {
-    const database = watched(/idem_claim_stale/);
+    const database = watched(/FROM idem_claim_due/);
     const seen = [];
     start(newSms({ send: async () => seen.push(await marks(), await marks()) }, database));
     await until(() => database.count > 0);
@@ -139,7 +139,7 @@ suite('work', () => {
 
   it('outlasts an outage of the database, with a result and a NotSent that wait for over a minute', async (t) => {
     const advance = mockClock(t);
-    const database = watched(/idem_claim_stale/);
+    const database = watched(/FROM idem_claim_due/);
     const held = heldSend();
     const send = (attempt) =>
       held.send(attempt).then((receipt) => (attempt.key === 'b' ? Promise.reject(new NotSent()) : receipt));
@@ -678,7 +678,7 @@ suite('work, when something hangs,', () => {
     return database;
   }
 
-  for (const name of ['idem_claim_stale', 'idem_confirm', 'idem_complete', 'idem_list_unknown']) {
+  for (const name of ['FROM idem_claim_due', 'idem_confirm', 'idem_complete', 'idem_list_unknown']) {
     it(`leaves a connection that is silent at ${name}`, async (t) => {
       await makeUnknown('lost');
       await schedule('new');

@@ -13,6 +13,7 @@ import type { RecordRow } from './record.js';
 
 const SHORTEST_DELAY_MS = 1000;
 const LONGEST_DELAY_MS = millisecondsOf('delay', '365d');
+const NOT_CALLABLE = ['42501', '42883']; // a grant or a function is missing
 const HOLD = `${String(RETRY_MS)} milliseconds`;
 
 /** How far the claim of one record has come, also if it has failed. */
@@ -31,6 +32,14 @@ interface StaleRow extends RecordRow {
   run: 'true' | 'false';
 }
 
+/** How work finds its next call.  recover has none, since it must pass over nothing. */
+export interface Search {
+  takesNewest: (sql: Sql) => Promise<boolean>;
+  /** Only a yes is remembered, so that an update of the SQL takes effect without a restart. */
+  canClaimDue: boolean;
+  bookmark: string | null;
+}
+
 /**
  * Claims the oldest record after those to skip, or else the newest, and marks its call.  mayClaim and takesNewest are
  * asked first, in that transaction.
@@ -40,11 +49,14 @@ export async function claimNext<Tx, Context, Result>(
   progress: Progress<Context>,
   skipped: number,
   mayClaim: (sql: Sql) => Promise<boolean>,
-  takesNewest?: (sql: Sql) => Promise<boolean>,
+  search?: Search,
 ): Promise<void> {
   async function claimOne(sql: Sql): Promise<StaleRow[]> {
-    const isNewest = skipped === 0 && (await takesNewest?.(sql)); // only the oldest records can be skipped
-    return isNewest ? claimNewest(sql, attempts.operation) : claimStale(sql, attempts.operation, 1);
+    if (!search) {
+      return claimStale(sql, attempts.operation, 1);
+    }
+    const isNewest = skipped === 0 && (await search.takesNewest(sql)); // only the oldest records can be skipped
+    return isNewest ? claimNewest(sql, attempts.operation) : claimDue(sql, attempts.operation, search);
   }
 
   async function claim(tx: Transaction<Tx>): Promise<{ attempt: Attempt<Context> } | { other: null }> {
@@ -61,15 +73,24 @@ export async function claimNext<Tx, Context, Result>(
     return { attempt };
   }
 
-  await skipping(attempts, skipped, async () => {
-    const outcome = await attempts.begin(claim, () => {
+  const couldClaimDue = search?.canClaimDue;
+  try {
+    await skipping(attempts, skipped, async () => {
+      const outcome = await attempts.begin(claim, () => {
+        progress.isCommitted = true;
+      });
       progress.isCommitted = true;
+      if ('attempt' in outcome) {
+        progress.call = outcome;
+      }
     });
-    progress.isCommitted = true;
-    if ('attempt' in outcome) {
-      progress.call = outcome;
+  } catch (error) {
+    if (!couldClaimDue || progress.resourceId || !NOT_CALLABLE.includes(sqlstateOf(error))) {
+      throw error;
     }
-  });
+    search.canClaimDue = false; // it may have been taken away, so ask again
+    await claimNext(attempts, progress, skipped, mayClaim, search);
+  }
 }
 
 /** hasDefer: whether the SQL has idem_defer.  The backoff of a call that keeps failing grows up to longestBackoff. */
@@ -188,6 +209,30 @@ function claimStale(sql: Sql, operation: string, records: number): Promise<Stale
     SELECT run::text, principal_id AS principal, idempotency_key AS key, attempt::text, resource_id::text AS resource,
       context::text
     FROM idem_claim_stale(${operation}::text, ${String(records)}::text::integer)`;
+}
+
+async function claimDue(sql: Sql, operation: string, search: Search): Promise<StaleRow[]> {
+  search.canClaimDue ||= await canClaimDue(sql);
+  if (!search.canClaimDue) {
+    return claimStale(sql, operation, 1);
+  }
+  const row = only(
+    await sql<{ bookmark: string } & (StaleRow | { run: null })>`
+    SELECT bookmark::text, run::text, principal_id AS principal, idempotency_key AS key, attempt::text,
+      resource_id::text AS resource, context::text
+    FROM idem_claim_due(${operation}::text, ${search.bookmark}::text::jsonb)`,
+  );
+  search.bookmark = row.bookmark;
+  return row.run === null ? [] : [row];
+}
+
+/** Whether the SQL and the grants have idem_claim_due, which came with 0.11.0. */
+async function canClaimDue(sql: Sql): Promise<boolean> {
+  const { granted } = only(
+    await sql<{ granted: string | null }>`
+    SELECT has_function_privilege(to_regprocedure('idem_claim_due(text, jsonb)'), 'EXECUTE')::text AS granted`,
+  );
+  return granted === 'true';
 }
 
 function claimNewest(sql: Sql, operation: string): Promise<StaleRow[]> {

@@ -13,7 +13,7 @@ import { adviceForCopy, copyReason } from './copy.js';
 import { Pace } from './pace.js';
 import { Questions } from './questions.js';
 import { reconcile } from './recovery.js';
-import { canClaimNewest, claimNext, type Ending, makeCall, type Progress } from './stale.js';
+import { canClaimNewest, claimNext, type Ending, makeCall, type Progress, type Search } from './stale.js';
 
 const IDLE_MS = 500; // between two claims that find nothing
 const FAULT_MS = 2000; // after a claim that has failed
@@ -62,6 +62,7 @@ class Worker<Tx, Context, Result> {
   readonly #pause = new Pause();
   readonly #openCalls = new Set<Promise<void>>();
   readonly #openClaims = new Map<Progress<Context>, Promise<void>>();
+  readonly #search: Search = { takesNewest: (sql) => this.#takesNewest(sql), canClaimDue: false, bookmark: null };
   #hasBacklog = false;
   #nextClaim = 0;
   #skipped = 0;
@@ -142,13 +143,7 @@ class Worker<Tx, Context, Result> {
       this.#skipUntil = performance.now() + SKIP_MS;
     }
     try {
-      await claimNext(
-        this.#claims,
-        progress,
-        this.#skipped,
-        (sql) => this.#mayCall(sql),
-        (sql) => this.#takesNewest(sql),
-      );
+      await claimNext(this.#claims, progress, this.#skipped, (sql) => this.#mayCall(sql), this.#search);
       if (progress.resourceId) {
         this.#nextClaim = 0;
       } else {

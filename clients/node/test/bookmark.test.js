@@ -1,0 +1,77 @@
+// work claims through idem_claim_due, if the SQL and the grants have it.
+
+import assert from 'node:assert/strict';
+import { it } from 'node:test';
+import { fromPg } from '../dist/index.js';
+import { deployments, hooked, newSms, pool, schedule, start, takeAway, untilStates } from './calls.js';
+import { newPool, suite, until } from './support.js';
+
+/** A database that runs around in place of each statement that calls idem_claim_due. */
+function aroundClaims(around, database = fromPg(pool)) {
+  return {
+    ...database,
+    query(tx, strings, values) {
+      const statement = () => database.query(tx, strings, values);
+      return /FROM idem_claim_due/.test(strings.join()) ? around(statement, values, tx) : statement();
+    },
+  };
+}
+
+suite('the bookmark', () => {
+  it('is handed back by work, whether or not a call was due', async () => {
+    const given = [];
+    const returned = [];
+    const database = aroundClaims(async (statement, [, bookmark]) => {
+      const rows = await statement();
+      given.push(bookmark);
+      returned.push(rows[0].bookmark);
+      return rows;
+    });
+    start(newSms({}, database));
+    await until(() => given.length > 0);
+    await schedule('a', 'b');
+    await untilStates('COMPLETED', 'COMPLETED');
+    assert.deepEqual(given, [null, ...returned.slice(0, -1)]);
+  });
+
+  it('is not used by recover', async () => {
+    await schedule('a');
+    await newSms({}, aroundClaims(assert.fail)).recover();
+    await untilStates('COMPLETED');
+  });
+});
+
+suite('work', () => {
+  for (const [name, deployment] of Object.entries(deployments)) {
+    it(`starts without idem_claim_due, with ${name}`, async (t) => {
+      await takeAway(t, deployment, 'idem_claim_due');
+      await schedule('a', 'b');
+      start(newSms());
+      await untilStates('COMPLETED', 'COMPLETED');
+      assert.deepEqual(hooked, []);
+    });
+
+    it(`goes on after losing idem_claim_due, with ${name}`, async (t) => {
+      await schedule('a');
+      start(newSms());
+      await untilStates('COMPLETED');
+      await takeAway(t, deployment, 'idem_claim_due');
+      await schedule('b', 'c');
+      await untilStates('COMPLETED', 'COMPLETED', 'COMPLETED');
+      assert.deepEqual(hooked, []);
+    });
+  }
+
+  for (const level of ['read committed', 'repeatable read', 'serializable']) {
+    it(`goes on after a conflict in its claim, at ${level}`, async () => {
+      let claims = 0;
+      const conflictOnce = (statement, _, tx) =>
+        claims++ === 0 ? tx.query('DO $$ BEGIN RAISE serialization_failure; END $$') : statement();
+      const options = `-c default_transaction_isolation=${level.replace(' ', '\\ ')}`;
+      await schedule('a');
+      start(newSms({}, aroundClaims(conflictOnce, fromPg(newPool({ options })))));
+      await untilStates('COMPLETED');
+      assert.ok(claims > 1);
+    });
+  }
+});
