@@ -255,7 +255,7 @@ end:
 	}
 #endif
 	:: d_step { me.step == IDLE && may_resume ->
-		printf("worker %d: idem_claim_stale or idem_claim_newest, and idem_before_call\n", id);
+		printf("worker %d: idem_claim_stale, idem_claim_due or idem_claim_newest, and idem_before_call\n", id);
 		claim_and_mark();
 		me.step = CLAIMED
 	}

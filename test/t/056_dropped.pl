@@ -13,7 +13,8 @@ use Idem::Session;
 use Idem::Wait;
 
 # No broker is there; the relay looks into the outbox all the same.
-my $node = Idem::Cluster->start_new('main', databases => 'shop', extension => 0, conf => "idem.kafka_brokers = '127.0.0.1:1'\nfsync = off\n");
+my $node = Idem::Cluster->start_new('main', databases => 'shop', extension => 0,
+	conf => "idem.kafka_brokers = '127.0.0.1:1'\nfsync = off\nmax_connections = 80\n");
 
 # Each C function that reads or writes, by its symbol, and a call of it.
 my %calls = (
@@ -81,6 +82,7 @@ $calls{$_} = "$_('id')" foreach qw(idem_find_events idem_trace idem_trace_event)
 $calls{idem_pending_events} = 'idem_pending_events()';
 $sqlstate{$_} = 'XX000' foreach qw(idem_find_events idem_trace idem_trace_event idem_pending_events);
 $calls{test_reset} = 'idem.test_reset()';
+$calls{idem_claim_due} = q{idem_claim_due('sms', NULL)};
 $calls{inbox_fail} = q{inbox_fail('c', 't', 0, 0, 'bad')};
 $calls{idem_requeue} = q{idem_requeue(topic => 't')};
 $calls{idem_take_unresolved} = q{idem_take_unresolved()};

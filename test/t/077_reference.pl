@@ -63,6 +63,7 @@ EOF_SQL
 	# Result columns can be OUT arguments or a TABLE.  A consumer's name is text, whatever the overload.
 	foreach (@overloads)
 	{
+		s/INOUT ([^,]+)/$1, OUT $1/;
 		s/^(.*?), OUT (.*) -> .*/$1 -> $2/;
 		s/OUT |SETOF |"//g;
 		s/TABLE\((.*)\)/$1/;

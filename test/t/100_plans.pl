@@ -128,6 +128,7 @@ my @calls = (
 	[ 'idem_schedule', ("SELECT idem_schedule('c', 'h#', 'sms', delay => '1 day')") x 2 ],
 	[ 'idem_unschedule and idem_cancel', "SELECT idem_unschedule('c', 'h#', 'sms')",
 		"SELECT idem_schedule('c', 'i#', 'sms')", "SELECT idem_cancel('c', 'i#', 'by hand')", 'SELECT idem_copy_reason()' ],
+	[ 'idem_claim_due', "SELECT idem_schedule('c', 'due#', 'due')", "SELECT idem_claim_due('due', NULL)" ],
 	[ 'idem_claim_newest', "SELECT idem_schedule('c', 'n#', 'newest')", "SELECT idem_claim_newest('newest')" ],
 	[ 'idem_defer', "SELECT idem_defer('c', 'j#', attempt, 'refused', '1 day', not_sent => true) FROM " . claim('j#') ],
 	[ 'inbox_discard', 'SELECT ' . fail_message('bad #', 1), "SELECT inbox_discard('c', 'bad #', reason => 'bad')" ],

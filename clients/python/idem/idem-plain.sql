@@ -293,7 +293,8 @@ BEGIN
 	-- With two functions of one name, a call could run the wrong one.  An update looks only at the names that it adds.
 	SELECT oid INTO stranger FROM pg_proc
 	WHERE pronamespace = '"public"'::regnamespace AND proname = ANY ('{
-			idem_before_call, idem_call_key, idem_cancel, idem_canonical, idem_claim_newest, idem_claim_stale,
+			idem_before_call, idem_call_key, idem_cancel, idem_canonical,
+			idem_claim_due, idem_claim_newest, idem_claim_stale,
 			idem_complete, idem_confirm, idem_copy_reason, idem_defer, idem_discard, idem_erase, idem_event_id,
 			idem_find_events, idem_hash, idem_health, idem_http_problem, idem_key, idem_list_unknown,
 			idem_lookup, idem_mark_unknown, idem_pause, idem_pending_events, idem_relay_sweep, idem_renew,
@@ -1812,16 +1813,122 @@ COMMENT ON FUNCTION idem.idem_retry_text(text, text, text, timestamptz, timestam
 	IS 'internal: makes UNKNOWN records due again, whose calls did nothing';
 $idem_file$, '@colon@', chr(58));
 
+-- sql/parts/39_claim_due.sql
+EXECUTE $idem_file$
+--
+-- The claims of a worker
+--
+-- While an old snapshot is open, as during a dump, the head of idempotency_unsettled keeps the entries of all calls
+-- that were made since.  idem_claim_stale reads them each time, so a worker searches from a bookmark instead.
+--
+
+-- Claims a due record that this transaction has found and locked.  If the key is NULL, or a request holds the lock on
+-- the key in that instant, it falls back on idem_claim_stale, so that a worker with due calls does not seem idle.
+CREATE OR REPLACE FUNCTION idem.claim_by_key(operation text, principal text, key text, request_hash bytea)
+	RETURNS TABLE (principal_id text, idempotency_key text, outcome text, run boolean, changed boolean,
+		attempt bigint, resource_id uuid, call_deadline timestamptz, context jsonb,
+		retry_after integer, expires_at timestamptz, status integer, headers jsonb, body bytea)
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE ROWS 1 SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	claim	idem.idem_claim;
+BEGIN
+	IF key IS NOT NULL THEN
+		claim := "public".idem_try_insert(principal::text, key::text, request_hash);
+	END IF;
+
+	IF claim.outcome = 'STARTED' THEN
+		-- The error takes the new record back.
+		RAISE EXCEPTION 'the record expired while it was being claimed'
+			USING ERRCODE = 'serialization_failure', HINT = 'Run the whole transaction again.';
+	ELSIF claim.changed THEN
+		RETURN QUERY SELECT principal, key, claim.*;
+	ELSE
+		RETURN QUERY SELECT * FROM "public".idem_claim_stale(operation);
+	END IF;
+END
+$$;
+COMMENT ON FUNCTION idem.claim_by_key(text, text, text, bytea) IS 'internal: claims the record that a search has found';
+
+-- idem_claim_due(operation, bookmark) -> the next bookmark, and the columns of idem_claim_stale
+--
+-- Claims one record as idem_claim_stale does, but goes on from where the worker's last search ended.  It always returns
+-- one row.  If no call is due, only the bookmark is set, and run is NULL.
+--
+--	operation	as given to idem_schedule or idem_try_insert
+--	bookmark	NULL at first, and then the last one that this worker got for this operation.  It is opaque, and is
+--				good on any connection, also after a rollback
+--
+-- It spends up to a tenth of the time on searches from the start.  Without an old snapshot, nearly all searches are
+-- such.  With one, a call that was locked, rolled back or committed late can wait for 10 seconds and one search.
+--
+-- Limits under an old snapshot: the rate halves once a search from the start takes 10 seconds, at an estimated three
+-- million calls.  idem_claim_stale stays slow, and with it the packages' recover, and their work while it skips a
+-- record whose claim fails.  So does idem_claim_newest for calls that are older than five minutes.
+--
+-- Raises 22004, 22023, 25006, and 40001 at any isolation level.
+CREATE OR REPLACE FUNCTION "public".idem_claim_due(operation text, INOUT bookmark jsonb,
+	OUT principal_id text, OUT idempotency_key text, OUT outcome text, OUT run boolean, OUT changed boolean,
+	OUT attempt bigint, OUT resource_id uuid, OUT call_deadline timestamptz, OUT context jsonb,
+	OUT retry_after integer, OUT expires_at timestamptz, OUT status integer, OUT headers jsonb, OUT body bytea)
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+	SET enable_seqscan = off SET enable_sort = off SET jit = off SET plan_cache_mode = force_generic_plan
+AS $$
+#variable_conflict use_variable
+DECLARE
+	now			CONSTANT timestamptz := clock_timestamp();
+	longest		CONSTANT interval := '10 s';
+	-- A call is due before its transaction commits, so an idle worker looks back a little.
+	look_back	CONSTANT interval := '2 s';
+	until		timestamptz := bookmark ->> 'until';
+	-- The upper bound keeps a clock that steps back from prolonging the bookmark.
+	since		CONSTANT timestamptz := CASE WHEN until BETWEEN now AND now + longest THEN bookmark ->> 'since' END;
+	due			record;
+BEGIN
+	-- The owner of the database can drop idem and put objects of these names in its place.
+	LOCK TABLE idem.idempotency IN ACCESS SHARE MODE;
+	PERFORM FROM pg_class WHERE oid = 'idem.idempotency'::regclass AND pg_has_role(relowner, current_user, 'USAGE');
+	IF NOT FOUND THEN
+		RAISE EXCEPTION 'the extension "idem" was dropped' USING ERRCODE = 'undefined_table';
+	ELSIF operation IS NULL THEN
+		PERFORM idem.require('operation', NULL, 'Give the same operation as to idem_schedule.');
+	ELSIF jsonb_typeof(bookmark) NOT IN ('object', 'null') THEN
+		PERFORM idem.require('bookmark', false, 'Give NULL, or the last bookmark without encoding it as JSON again.');
+	END IF;
+
+	-- The conditions on the state and the hash lead idempotency_unsettled.
+	SELECT i.principal_id, i.idempotency_key, i.request_hash, i.lease_expires_at INTO due FROM idem.idempotency AS i
+	WHERE i.state = 'IN_PROGRESS' AND (i.state = 'UNKNOWN') IS FALSE AND hashtext(i.operation) = hashtext(operation)
+		AND i.operation = operation AND i.lease_expires_at BETWEEN coalesce(since, '-infinity') AND now
+		AND (i.expires_at <= now OR i.claim_xid = pg_current_xact_id_if_assigned()) IS NOT TRUE
+	ORDER BY i.lease_expires_at LIMIT 1 FOR NO KEY UPDATE SKIP LOCKED;
+
+	IF since IS NULL THEN
+		until := clock_timestamp() + least(9 * (clock_timestamp() - now), longest);
+	END IF;
+	bookmark := jsonb_build_object('since', coalesce(due.lease_expires_at, now - look_back), 'until', until);
+
+	IF due.idempotency_key IS NOT NULL THEN
+		SELECT * FROM idem.claim_by_key(operation, due.principal_id, due.idempotency_key, due.request_hash)
+		INTO principal_id, idempotency_key, outcome, run, changed, attempt, resource_id, call_deadline, context,
+			retry_after, expires_at, status, headers, body;
+	END IF;
+END
+$$;
+COMMENT ON FUNCTION "public".idem_claim_due(text, jsonb)
+	IS 'claims the next due call of an operation, searching from a worker''s bookmark';
+$idem_file$;
+
 -- sql/parts/39_claim_newest.sql
 EXECUTE $idem_file$
 --
 -- The order of a worker that has slowed down: new calls pass those that keep failing
 --
 
--- The rest of idem_claim_newest, which has locked idem.idempotency by its OID.  It moves the chosen record to the head of
--- the queue, where idem_claim_stale finds it.  Its lock keeps other workers from doing so too.
-CREATE OR REPLACE FUNCTION idem.put_newest_first(operation text) RETURNS void
-	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+-- The search of idem_claim_newest, which has locked idem.idempotency by its OID.  A row of NULLs: take the oldest.
+CREATE OR REPLACE FUNCTION idem.lock_newest(operation text)
+	RETURNS TABLE (principal_id text, idempotency_key text, request_hash bytea)
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE ROWS 1 SET search_path = pg_catalog, pg_temp
 	SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 AS $$
 #variable_conflict use_variable
@@ -1834,35 +1941,28 @@ DECLARE
 	retry	record;
 BEGIN
 	-- The conditions on the state and the hash lead idempotency_unsettled.
-	SELECT i.principal_id, i.idempotency_key, i.lease_expires_at INTO newest FROM idem.idempotency AS i
+	SELECT i.principal_id, i.idempotency_key, i.request_hash, i.lease_expires_at INTO newest FROM idem.idempotency AS i
 	WHERE i.state = 'IN_PROGRESS' AND (i.state = 'UNKNOWN') IS FALSE AND hashtext(i.operation) = hashtext(operation)
 		AND i.operation = operation AND i.lease_expires_at BETWEEN since AND now AND i.unknown_at IS NULL
+		AND (i.expires_at <= now OR i.claim_xid = pg_current_xact_id_if_assigned()) IS NOT TRUE
 	ORDER BY i.lease_expires_at DESC LIMIT 1 FOR NO KEY UPDATE SKIP LOCKED;
 
 	-- A call fails before it is due again.  So none that was due before that one can be newer, and this search need not
 	-- read a backlog.  After one failure, claimed_at is when that try began, which is earlier if it has timed out.
 	since := greatest(recent, newest.lease_expires_at);
-	SELECT i.principal_id, i.idempotency_key INTO retry FROM idem.idempotency AS i
+	SELECT i.principal_id, i.idempotency_key, i.request_hash INTO retry FROM idem.idempotency AS i
 	WHERE i.state = 'IN_PROGRESS' AND (i.state = 'UNKNOWN') IS FALSE AND hashtext(i.operation) = hashtext(operation)
 		AND i.operation = operation AND i.lease_expires_at BETWEEN since AND now
 		AND i.unknown_at >= since AND i.claimed_at >= since
+		AND (i.expires_at <= now OR i.claim_xid = pg_current_xact_id_if_assigned()) IS NOT TRUE
 	ORDER BY least(i.unknown_at, i.claimed_at) DESC LIMIT 1 FOR NO KEY UPDATE SKIP LOCKED;
 	IF FOUND THEN
 		newest := retry;
-	ELSIF newest.principal_id IS NULL THEN
-		RETURN;
 	END IF;
-
-	UPDATE idem.idempotency AS r
-	SET lease_expires_at = (
-		SELECT i.lease_expires_at - interval '1 microsecond' FROM idem.idempotency AS i
-		WHERE i.state = 'IN_PROGRESS' AND (i.state = 'UNKNOWN') IS FALSE AND hashtext(i.operation) = hashtext(operation)
-			AND i.operation = operation
-		ORDER BY i.lease_expires_at LIMIT 1)
-	WHERE r.principal_id = newest.principal_id AND r.idempotency_key = newest.idempotency_key;
+	RETURN QUERY SELECT newest.principal_id, newest.idempotency_key, newest.request_hash;
 END
 $$;
-COMMENT ON FUNCTION idem.put_newest_first(text) IS 'internal: use idem_claim_newest';
+COMMENT ON FUNCTION idem.lock_newest(text) IS 'internal: use idem_claim_newest';
 
 -- idem_claim_newest(operation) -> one row as from idem_claim_stale, or none
 --
@@ -1871,15 +1971,16 @@ COMMENT ON FUNCTION idem.put_newest_first(text) IS 'internal: use idem_claim_new
 -- idem_defer has noted a failure, it is as new as its first failure, so its early retries go before that backlog too.
 -- If no due call is newer than five minutes, it takes at random the oldest, or the newest that has never failed.
 --
--- Raises what idem_claim_stale raises.
+-- Raises what idem_claim_due raises.
 CREATE OR REPLACE FUNCTION "public".idem_claim_newest(operation text)
 	RETURNS TABLE (principal_id text, idempotency_key text, outcome text, run boolean, changed boolean, attempt bigint, resource_id uuid,
 		call_deadline timestamptz, context jsonb, retry_after integer, expires_at timestamptz, status integer, headers jsonb, body bytea)
 	LANGUAGE SQL VOLATILE PARALLEL UNSAFE ROWS 1 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 BEGIN ATOMIC
 	SELECT FROM idem.idempotency LIMIT 0;
-	SELECT idem.put_newest_first(operation);
-	SELECT * FROM "public".idem_claim_stale(operation);
+	SELECT claim.*
+	FROM idem.lock_newest(operation) AS n,
+		idem.claim_by_key(operation, n.principal_id, n.idempotency_key, n.request_hash) AS claim;
 END;
 COMMENT ON FUNCTION "public".idem_claim_newest(text) IS 'claims the newest due call of an operation, or else the oldest';
 $idem_file$;
@@ -4425,6 +4526,9 @@ EXECUTE $idem_file$
 --
 
 -- Figures for a monitoring system, with names and labels for Prometheus.  See examples/monitoring.
+--
+-- Each name is a constant in a branch of a UNION ALL, so a query for some names computes only what those need.  Names
+-- in VALUES would prevent that, and so would GROUPING SETS anywhere, or a nested UNION ALL whose types differ.
 DO $view$
 DECLARE
 	query	CONSTANT text := $query$
@@ -4439,6 +4543,8 @@ DECLARE
 		FROM consumers AS c, LATERAL (
 			SELECT state FROM idem.dead_letter WHERE settled_at IS NULL AND consumer = c.consumer ORDER BY state LIMIT (SELECT 10000)) AS l
 		GROUP BY c.consumer
+	), parked AS (
+		SELECT * FROM idem.outbox_parked()
 	), failing AS (
 		SELECT coalesce(operation, '') AS operation, min(unknown_at) AS since
 		-- Not the calls that are scheduled for later, which may be millions.  The packages' longest backoff is ten
@@ -4454,49 +4560,63 @@ DECLARE
 	SELECT m.name, jsonb_build_object('database', current_database()) || m.labels AS labels, m.value::double precision AS value, m.kind, m.help
 	FROM (
 		SELECT f.*
-		FROM idem.relay_status AS r, LATERAL (VALUES
-			('idem_relay_stalled_seconds', '{}'::jsonb, coalesce(extract(epoch FROM r.stalled), CASE WHEN r.waiting = 0 THEN 0 END), 'gauge',
-				'for how long events have waited and none was published'),
-			('idem_outbox_oldest_seconds', '{}', coalesce(extract(epoch FROM r.oldest_age), CASE WHEN r.waiting = 0 THEN 0 END), 'gauge',
-				'age of the oldest event that waits to be published'),
-			('idem_outbox_waiting_rows', '{}', r.waiting, 'gauge',
-				'events that wait to be published, without parked events'),
-			('idem_outbox_in_flight_rows', '{}', coalesce(r.in_flight, 0), 'gauge',
-				'events that were sent to Kafka and are not marked as published yet'),
-			('idem_outbox_published_total', '{}', coalesce(r.published, 0), 'counter',
-				'events published; begins at 0 when the server starts, or when a worker of another database has run in the place of this one'),
-			('idem_relay_info', jsonb_build_object('state', r.state), 1, 'gauge',
-				'state of the relay, as a label'),
-			('idem_relay_paused', '{}', (r.state = 'paused')::integer, 'gauge',
-				'1 while the relay is paused'),
-			('idem_relay_stopped_topics', '{}', coalesce(r.stopped_topics, 0), 'gauge',
-				'topics that take no events now, without paused ones: idem_topic_stopped_seconds has these as well'),
-			('idem_relay_held_keys', '{}', coalesce(r.held_keys, 0), 'gauge',
-				'keys whose later events wait for a parked one'),
-			('idem_relay_rebuilds_total', '{}', coalesce(r.rebuilds, 0), 'counter',
-				'Kafka producers that failed and were replaced; begins at 0 when the worker starts'),
-			('idem_relay_order_violations_total', '{}', coalesce(r.order_violations, 0), 'counter',
-				'events that Kafka stored after a later event of their key; begins at 0 when the worker starts'),
-			('idem_library_info', jsonb_build_object('version',
+		FROM idem.relay_status AS r, LATERAL (
+			SELECT 'idem_relay_stalled_seconds', '{}'::jsonb,
+				coalesce(extract(epoch FROM r.stalled), CASE WHEN r.waiting = 0 THEN 0 END), 'gauge',
+				'for how long events have waited and none was published'
+			UNION ALL SELECT 'idem_outbox_oldest_seconds', '{}',
+				coalesce(extract(epoch FROM r.oldest_age), CASE WHEN r.waiting = 0 THEN 0 END), 'gauge',
+				'age of the oldest event that waits to be published'
+			UNION ALL SELECT 'idem_outbox_waiting_rows', '{}', r.waiting::numeric, 'gauge',
+				'events that wait to be published, without parked events'
+			UNION ALL SELECT 'idem_outbox_in_flight_rows', '{}', coalesce(r.in_flight, 0)::numeric, 'gauge',
+				'events that were sent to Kafka and are not marked as published yet'
+			UNION ALL SELECT 'idem_outbox_published_total', '{}', coalesce(r.published, 0)::numeric, 'counter',
+				'events published; begins at 0 when the server starts, '
+				'or when a worker of another database has run in the place of this one'
+			UNION ALL SELECT 'idem_relay_info', jsonb_build_object('state', r.state), 1::numeric, 'gauge',
+				'state of the relay, as a label'
+			UNION ALL SELECT 'idem_relay_paused', '{}', (r.state = 'paused')::integer::numeric, 'gauge',
+				'1 while the relay is paused'
+			UNION ALL SELECT 'idem_relay_stopped_topics', '{}', coalesce(r.stopped_topics, 0)::numeric, 'gauge',
+				'topics that take no events now, without paused ones: idem_topic_stopped_seconds has these as well'
+			UNION ALL SELECT 'idem_relay_held_keys', '{}', coalesce(r.held_keys, 0)::numeric, 'gauge',
+				'keys whose later events wait for a parked one'
+			UNION ALL SELECT 'idem_relay_rebuilds_total', '{}', coalesce(r.rebuilds, 0)::numeric, 'counter',
+				'Kafka producers that failed and were replaced; begins at 0 when the worker starts'
+			UNION ALL SELECT 'idem_relay_order_violations_total', '{}',
+				coalesce(r.order_violations, 0)::numeric, 'counter',
+				'events that Kafka stored after a later event of their key; begins at 0 when the worker starts'
+			UNION ALL SELECT 'idem_library_info', jsonb_build_object('version',
 				-- A call of idem.plain_version() would need a privilege that readers of this view may lack.
 				(SELECT split_part(prosrc, '''', 2) FROM pg_proc WHERE pronamespace = to_regnamespace('idem') AND proname = 'plain_version'),
-				'librdkafka', coalesce(r.librdkafka, '')), 1, 'gauge',
-				'versions of idem and of librdkafka, as labels')
+				'librdkafka', coalesce(r.librdkafka, '')), 1::numeric, 'gauge',
+				'versions of idem and of librdkafka, as labels'
 		) AS f (name, labels, value, kind, help)
 		UNION ALL
 		SELECT f.name, CASE WHEN f.label IS NULL THEN '{}' ELSE jsonb_build_object(d.label, f.label) END, f.value, d.kind, d.help
-		FROM idem.relay_figures() AS f JOIN (VALUES
-			('idem_outbox_in_flight_bytes', NULL, 'gauge', 'bytes of the events that were sent to Kafka and are not marked as published yet, with the memory that the relay needs for them'),
-			('idem_outbox_all_held', NULL, 'gauge', '1 while all waiting events are behind a parked event of their key, and among the newest 10,000 of the outbox'),
-			('idem_citus_setup_missing', NULL, 'gauge',
-				'1 while Citus has worker nodes and idem.setup_citus() has to be called; absent without Citus'),
-			('idem_relay_program_failures_total', NULL, 'counter', 'Kafka programs that crashed, were killed, hung or could not be started'),
-			('idem_relay_offset_regressions_total', NULL, 'counter',
-				'times that the offsets of a partition went back: Kafka has lost records, or the topic was recreated'),
-			('idem_relay_failures_total', 'class', 'counter', 'delivery reports with an error, by class of error; these events are sent again'),
-			('idem_publish_seconds_bucket', 'le', 'histogram', 'events by the seconds from created_at until Kafka acknowledged them; an event with an old created_at counts as slow'),
-			('idem_publish_seconds_count', NULL, 'histogram', 'events that Kafka acknowledged'),
-			('idem_publish_seconds_sum', NULL, 'histogram', 'sum of the seconds from created_at until Kafka acknowledged the event')
+		FROM idem.relay_figures() AS f JOIN (
+			SELECT 'idem_outbox_in_flight_bytes', NULL, 'gauge',
+				'bytes of the events that were sent to Kafka and are not marked as published yet, '
+				'with the memory that the relay needs for them'
+			UNION ALL SELECT 'idem_outbox_all_held', NULL, 'gauge',
+				'1 while all waiting events are behind a parked event of their key, '
+				'and among the newest 10,000 of the outbox'
+			UNION ALL SELECT 'idem_citus_setup_missing', NULL, 'gauge',
+				'1 while Citus has worker nodes and idem.setup_citus() has to be called; absent without Citus'
+			UNION ALL SELECT 'idem_relay_program_failures_total', NULL, 'counter',
+				'Kafka programs that crashed, were killed, hung or could not be started'
+			UNION ALL SELECT 'idem_relay_offset_regressions_total', NULL, 'counter',
+				'times that the offsets of a partition went back: Kafka has lost records, or the topic was recreated'
+			UNION ALL SELECT 'idem_relay_failures_total', 'class', 'counter',
+				'delivery reports with an error, by class of error; these events are sent again'
+			UNION ALL SELECT 'idem_publish_seconds_bucket', 'le', 'histogram',
+				'events by the seconds from created_at until Kafka acknowledged them; '
+				'an event with an old created_at counts as slow'
+			UNION ALL SELECT 'idem_publish_seconds_count', NULL, 'histogram',
+				'events that Kafka acknowledged'
+			UNION ALL SELECT 'idem_publish_seconds_sum', NULL, 'histogram',
+				'sum of the seconds from created_at until Kafka acknowledged the event'
 		) AS d (name, label, kind, help) USING (name)
 		UNION ALL
 		SELECT 'idem_outbox_missed_rows', '{}', last_value, 'gauge',
@@ -4507,14 +4627,16 @@ DECLARE
 			'for how long events have waited for their topic; idem.stopped_topics has the cause'
 		FROM idem.stopped_topics GROUP BY topic
 		UNION ALL
-		SELECT CASE WHEN topic IS NULL THEN 'idem_outbox_parked_rows' ELSE 'idem_topic_parked_rows' END,
-			CASE WHEN topic IS NULL THEN '{}' ELSE jsonb_build_object('topic', topic) END, coalesce(sum(events), 0), 'gauge',
-			CASE WHEN topic IS NULL THEN 'parked events, up to 10,000' ELSE 'parked events of a topic' END
-		FROM idem.outbox_parked() GROUP BY GROUPING SETS ((), (topic))
+		SELECT 'idem_outbox_parked_rows', '{}', coalesce(sum(events), 0), 'gauge', 'parked events, up to 10,000'
+		FROM parked
+		UNION ALL
+		SELECT 'idem_topic_parked_rows', jsonb_build_object('topic', topic), sum(events), 'gauge',
+			'parked events of a topic'
+		FROM parked GROUP BY topic
 		UNION ALL
 		SELECT f.*
 		FROM (
-			SELECT least(count(unknown_at), 10000) AS unknown, min(unknown_at) AS oldest,
+			SELECT clock_timestamp() AS now, least(count(unknown_at), 10000) AS unknown, min(unknown_at) AS oldest,
 				least(count(due_at), 10000) AS stale, min(due_at) FILTER (WHERE is_call) AS first_due
 			-- All that are UNKNOWN or due, since any of them may be the oldest.  A view can't turn scans off.  With a limit
 			-- that it does not know, the planner prefers the index that has the order.
@@ -4529,16 +4651,21 @@ DECLARE
 				FROM idem.idempotency
 				WHERE state = 'IN_PROGRESS' AND (state = 'UNKNOWN') IS FALSE AND lease_expires_at <= (SELECT clock_timestamp())
 				ORDER BY hashtext(operation) LIMIT (SELECT NULL::bigint))) AS r
-		) AS r, LATERAL (VALUES
-			('idem_records_unknown', '{}'::jsonb, r.unknown, 'gauge', 'records whose outcome is UNKNOWN, up to 10,000'),
-			('idem_records_oldest_unknown_seconds', '{}', coalesce(extract(epoch FROM clock_timestamp() - r.oldest), 0), 'gauge',
-				'for how long the oldest UNKNOWN record has been UNKNOWN'),
-			('idem_calls_overdue_seconds', '{}', greatest(extract(epoch FROM clock_timestamp() - r.first_due), 0), 'gauge',
-				'for how long the oldest call has been due without recovery taking it'),
-			('idem_records_stale', '{}', r.stale, 'gauge', 'records in progress whose lease is over, up to 10,000')
+		) AS r, LATERAL (
+			SELECT 'idem_records_unknown', '{}'::jsonb, r.unknown::numeric, 'gauge',
+				'records whose outcome is UNKNOWN, up to 10,000'
+			UNION ALL SELECT 'idem_records_oldest_unknown_seconds', '{}',
+				coalesce(extract(epoch FROM r.now - r.oldest), 0), 'gauge',
+				'for how long the oldest UNKNOWN record has been UNKNOWN'
+			UNION ALL SELECT 'idem_calls_overdue_seconds', '{}',
+				greatest(extract(epoch FROM r.now - r.first_due), 0), 'gauge',
+				'for how long the oldest call has been due without recovery taking it'
+			UNION ALL SELECT 'idem_records_stale', '{}', r.stale::numeric, 'gauge',
+				'records in progress whose lease is over, up to 10,000'
 		) AS f (name, labels, value, kind, help)
 		UNION ALL
-		SELECT 'idem_calls_failing_seconds', '{}', coalesce(extract(epoch FROM clock_timestamp() - min(since)), 0), 'gauge',
+		SELECT 'idem_calls_failing_seconds', '{}',
+			coalesce(extract(epoch FROM clock_timestamp() - min(since)), 0), 'gauge',
 			'for how long recovery has been trying the oldest call that keeps failing'
 		FROM failing
 		UNION ALL
@@ -4547,24 +4674,28 @@ DECLARE
 			'idem_calls_failing_seconds of an operation with failing calls, for the 100 that have failed longest'
 		FROM (SELECT * FROM failing ORDER BY since LIMIT 100) AS longest
 		UNION ALL
-		SELECT 'idem_inbox_dead_letters', '{}', least(coalesce(sum(open), 0), 10000), 'gauge', 'open dead letters, up to 10,000'
+		SELECT 'idem_inbox_dead_letters', '{}', least(coalesce(sum(open), 0), 10000), 'gauge',
+			'open dead letters, up to 10,000'
 		FROM letters
 		UNION ALL
-		SELECT f.name, jsonb_build_object('consumer', l.consumer), f.value, 'gauge', f.help
-		FROM letters AS l, LATERAL (VALUES
-			('idem_consumer_dead_letters', l.open, 'open dead letters of a consumer, up to 10,000'),
-			('idem_consumer_requeued_letters', l.requeued, 'those of idem_consumer_dead_letters that are requeued, and wait for the consumer')
-		) AS f (name, value, help)
+		SELECT 'idem_consumer_dead_letters', jsonb_build_object('consumer', consumer), open, 'gauge',
+			'open dead letters of a consumer, up to 10,000'
+		FROM letters
+		UNION ALL
+		SELECT 'idem_consumer_requeued_letters', jsonb_build_object('consumer', consumer), requeued, 'gauge',
+			'those of idem_consumer_dead_letters that are requeued, and wait for the consumer'
+		FROM letters
 		UNION ALL
 		SELECT 'idem_retention_kept_leaves', jsonb_build_object('table', f.name), f.leaves, 'gauge',
 			'partitions of the table with rows that expired more than a day ago, and that a sweep should have removed'
 		FROM idem.kept_leaves() AS k, LATERAL (VALUES ('outbox', k.outbox), ('inbox', k.inbox)) AS f (name, leaves)
 		UNION ALL
 		-- Without idem.routines(), which would be denied to the roles of an earlier release's dump.
-		SELECT 'idem_public_functions', '{}', count(*), 'gauge', 'functions of idem that every role may call, although they should be closed'
+		SELECT 'idem_public_functions', '{}', count(*), 'gauge',
+			'functions of idem that every role may call, although they should be closed'
 		FROM pg_proc AS p
 		JOIN pg_namespace AS n ON n.nspname = 'idem' AND n.nspowner = p.proowner
-		WHERE (p.pronamespace = n.oid OR (p.pronamespace = to_regnamespace('"public"') AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}')))
+		WHERE (p.pronamespace = n.oid OR (p.pronamespace = to_regnamespace('"public"') AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}')))
 			AND has_function_privilege('public', p.oid, 'EXECUTE')
 	) AS m$query$;
 	present	CONSTANT text := (SELECT pg_get_viewdef(oid) FROM pg_class WHERE oid = to_regclass('idem.metrics') AND reloptions IS NULL);
@@ -4878,8 +5009,8 @@ AS $$
 	SELECT p.oid
 	FROM pg_proc AS p
 		JOIN pg_namespace AS n ON n.nspname = 'idem' AND n.nspowner = p.proowner
-	WHERE (p.pronamespace = n.oid AND p.proname = ANY ('{advance_sequences,all_held,arg_hint,as_duration,as_unknown,bare_key,barrier,barrier_clock,barrier_lock_class,built_in_rights,cancel_call,canonical_list,canonical_part,canonical_utf8,canonical_value,change_events,change_letters,check_event,check_event_headers,check_hash,check_lease,check_message,check_name,check_value,citus_join,citus_setup_missing,claim_args,claim_gives_up,claim_outcome,claim_to_schedule,claim_won,clock,commit_durably,copy_reason,count_all_quotes,count_arg,count_quotes,daily_sweep,defer_call,drop_outdated_letter,durable,duration,duration_in,ended_tries,event_changed,extra_rights,fast_complete,fast_start,find_missed_events,foreign_objects,grant_rights,has_foreign_events,has_inherited_calls,has_old_rows,has_standby,hash_hmac,hash_key_add,hash_key_import,hash_key_retire,header_pairs,headers_ok,hmac_sha256,hold_message,http_headers,id_from,id_read,id_text,idem_discard_text,idem_requeue_text,idem_resend_text,idem_retry_text,idem_try_insert_many_text,in_hours,inbox_apply_many_text,inbox_discard_text,inbox_forgot,inbox_has,inbox_id,inbox_insert,inbox_requeue_text,inbox_slot,interval_arg,is_blank,is_jcs,is_mine,is_no_value,is_odd,is_ordinary,is_own_row,is_stored,is_topic,is_uri_reference,is_uuid,is_waiting,json_children,jsonb_bytes,kafka_topic_valid,keep_rows,keeps_snapshot,kept_leaves,last_position,last_recovery,last_report,last_seq,leaf_day,leave_to_recovery,letter_cause,limit_bytes,limit_size,limits_in,lock_key,lock_last_letter,lock_open_letter,lock_schedule,log_position,logged_position,look_for_copy,mark_for_tests,mark_letter_applied,mask_json,mask_message,may_call,may_resume,maybe_applied,nearest_double,needs_quotes,next_attempt,note_answer,note_change,note_pause,note_sweep,numeric_word,objects,origin,outbox_emit_text,outbox_next_seq,outbox_parked,outbox_slot,outbox_slots,outbox_valid,outbox_waiting,owner_complete,parked_deleted,payload_size,plain_version,pointer_hits,pointer_token,pointers_into,problem,put_newest_first,random_bytes,read_limits,read_pointers,readable,record_answer,record_claim,record_complete,record_for_update,record_insert_unseen,record_key,record_lock,record_lock_new,record_owned,record_read,record_renew,record_to_settle,record_update,record_valid,records_to_retry,refuse_arg,refuse_attempt,refuse_depth,refuse_read_only,refuse_snapshot,refuse_state,refuse_unwritten,relay_accepts,relay_barrier,relay_begin_topic,relay_figures,relay_flush,relay_lock,relay_look,relay_mismatch,relay_pid,relay_poll,relay_protocol,relay_start,relay_state,relay_stopped,relay_sweep_due,relay_table_rights,relay_tell,relay_window,release_next_letter,remove_waiting_call,repeated_names_size,request_hash,require,require_arg,require_operation,require_tests,reread_events,response_args,retry_calls,retry_seconds,revoke_extra_rights,rights_due,rights_held,rights_of,routines,scientific,setting,setting_definitions,setting_value,settle_by_copy,setup_citus,sha1,shrink_indexes,spellings,status_arg,store_hash_key,sweep_batch,sweep_due_since,sweep_inbox,sweep_notes,sweep_part,sweep_records,sweep_truncate,take_letter,take_letter_after,take_once_key,take_possession,test_end_lease,test_events,test_reset,topic_changed,trim_key,uninstall,unquote,unsent_topics,utc_day,utf16_order,uuid7,uuid7_day,valid_inbox_id,waiting_from,warn_if_old,with_last_failure,with_lease}'))
-		OR (p.pronamespace = '"public"'::regnamespace AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}'))
+	WHERE (p.pronamespace = n.oid AND p.proname = ANY ('{advance_sequences,all_held,arg_hint,as_duration,as_unknown,bare_key,barrier,barrier_clock,barrier_lock_class,built_in_rights,cancel_call,canonical_list,canonical_part,canonical_utf8,canonical_value,change_events,change_letters,check_event,check_event_headers,check_hash,check_lease,check_message,check_name,check_value,citus_join,citus_setup_missing,claim_args,claim_by_key,claim_gives_up,claim_outcome,claim_to_schedule,claim_won,clock,commit_durably,copy_reason,count_all_quotes,count_arg,count_quotes,daily_sweep,defer_call,drop_outdated_letter,durable,duration,duration_in,ended_tries,event_changed,extra_rights,fast_complete,fast_start,find_missed_events,foreign_objects,grant_rights,has_foreign_events,has_inherited_calls,has_old_rows,has_standby,hash_hmac,hash_key_add,hash_key_import,hash_key_retire,header_pairs,headers_ok,hmac_sha256,hold_message,http_headers,id_from,id_read,id_text,idem_discard_text,idem_requeue_text,idem_resend_text,idem_retry_text,idem_try_insert_many_text,in_hours,inbox_apply_many_text,inbox_discard_text,inbox_forgot,inbox_has,inbox_id,inbox_insert,inbox_requeue_text,inbox_slot,interval_arg,is_blank,is_jcs,is_mine,is_no_value,is_odd,is_ordinary,is_own_row,is_stored,is_topic,is_uri_reference,is_uuid,is_waiting,json_children,jsonb_bytes,kafka_topic_valid,keep_rows,keeps_snapshot,kept_leaves,last_position,last_recovery,last_report,last_seq,leaf_day,leave_to_recovery,letter_cause,limit_bytes,limit_size,limits_in,lock_key,lock_last_letter,lock_newest,lock_open_letter,lock_schedule,log_position,logged_position,look_for_copy,mark_for_tests,mark_letter_applied,mask_json,mask_message,may_call,may_resume,maybe_applied,nearest_double,needs_quotes,next_attempt,note_answer,note_change,note_pause,note_sweep,numeric_word,objects,origin,outbox_emit_text,outbox_next_seq,outbox_parked,outbox_slot,outbox_slots,outbox_valid,outbox_waiting,owner_complete,parked_deleted,payload_size,plain_version,pointer_hits,pointer_token,pointers_into,problem,random_bytes,read_limits,read_pointers,readable,record_answer,record_claim,record_complete,record_for_update,record_insert_unseen,record_key,record_lock,record_lock_new,record_owned,record_read,record_renew,record_to_settle,record_update,record_valid,records_to_retry,refuse_arg,refuse_attempt,refuse_depth,refuse_read_only,refuse_snapshot,refuse_state,refuse_unwritten,relay_accepts,relay_barrier,relay_begin_topic,relay_figures,relay_flush,relay_lock,relay_look,relay_mismatch,relay_pid,relay_poll,relay_protocol,relay_start,relay_state,relay_stopped,relay_sweep_due,relay_table_rights,relay_tell,relay_window,release_next_letter,remove_waiting_call,repeated_names_size,request_hash,require,require_arg,require_operation,require_tests,reread_events,response_args,retry_calls,retry_seconds,revoke_extra_rights,rights_due,rights_held,rights_of,routines,scientific,setting,setting_definitions,setting_value,settle_by_copy,setup_citus,sha1,shrink_indexes,spellings,status_arg,store_hash_key,sweep_batch,sweep_due_since,sweep_inbox,sweep_notes,sweep_part,sweep_records,sweep_truncate,take_letter,take_letter_after,take_once_key,take_possession,test_end_lease,test_events,test_reset,topic_changed,trim_key,uninstall,unquote,unsent_topics,utc_day,utf16_order,uuid7,uuid7_day,valid_inbox_id,waiting_from,warn_if_old,with_last_failure,with_lease}'))
+		OR (p.pronamespace = '"public"'::regnamespace AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}'))
 $$;
 COMMENT ON FUNCTION idem.routines() IS 'internal: the functions and procedures of idem';
 
@@ -4916,7 +5047,7 @@ DECLARE
 		WHEN 'application' THEN '{
 			idem_try_insert, idem_try_insert_many, idem_renew, idem_before_call, idem_complete,
 			idem_mark_unknown, idem_yield, idem_defer,
-			idem_schedule, idem_unschedule, idem_copy_reason, idem_claim_stale, idem_claim_newest,
+			idem_schedule, idem_unschedule, idem_copy_reason, idem_claim_stale, idem_claim_due, idem_claim_newest,
 			idem_lookup, idem_http_problem, idem_key, idem_step_key, idem_call_key, idem_confirm,
 			idem_list_unknown,
 			test_reset, test_events, test_end_lease,
@@ -10452,8 +10583,11 @@ $idem_file$;
 -- sql/update/after.sql
 EXECUTE $idem_file$
 --
--- End of every update: roles keep their rights
+-- End of every update: retired functions go, and roles keep their rights
 --
+
+-- The bodies of their callers depended on these until the parts replaced them.
+DROP FUNCTION IF EXISTS idem.put_newest_first(text);
 
 -- A function that stays keeps its grants.  A new one inherits those of its name, and of the
 -- functions that it replaces or that now need it.
@@ -10478,6 +10612,7 @@ BEGIN
 				('idem_try_insert', 'idem_unschedule'),
 				('idem_before_call', 'idem_defer'),
 				('idem_before_call', 'idem_claim_newest'),
+				('idem_before_call', 'idem_claim_due'),
 				('idem_claim_stale', 'idem_copy_reason'),
 				('idem_resolve', 'idem_cancel'),
 				('idem_resolve', 'idem_retry'),

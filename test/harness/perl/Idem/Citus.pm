@@ -33,6 +33,7 @@ sub writes
 		[ $call, "idem_defer($owned, 'refused', '1 s')" ],
 		[$schedule],
 		[ $schedule, q{idem_claim_stale('KEY')} ],
+		[ $schedule, q{idem_claim_due('KEY', NULL)} ],
 		[ $schedule, q{idem_claim_newest('KEY')} ],
 		[ $schedule, q{idem_unschedule('p', 'KEY', 'KEY')} ],
 		[ $schedule, q{idem_cancel('p', 'KEY', 'by hand')} ],
