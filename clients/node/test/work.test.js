@@ -477,10 +477,41 @@ suite('work, when respond or settle fails,', () => {
       const database = watched(/idem_defer\(/);
       await schedule('k');
       await workOnce({ dedupWindow, settle }, database);
-      assert.deepEqual(seen[1], isHeld ? [deferredFor(state), 1] : [UNTOUCHED, null]);
+      assert.deepEqual(seen[1], isHeld ? [deferredFor(state), 60] : [UNTOUCHED, null]);
       assert.deepEqual([await states(), database.count, hooked], [['COMPLETED'], isHeld ? 1 : 0, []]);
     });
   }
+
+  async function minutesOfHold(lease, options) {
+    const seen = [];
+    async function send() {
+      await asOwner(`UPDATE idem.idempotency SET lease_expires_at = now() + interval '${lease}'`);
+      return 'sent';
+    }
+    async function settle(tx) {
+      seen.push(await minutesToWait('k'));
+      if (seen.length === 1) await tx.query("SELECT fail('55P03')");
+    }
+    await schedule('k');
+    start(newSms({ ...options, dedupWindow: '1d', send, settle }));
+    await untilStates('COMPLETED');
+    return seen[1];
+  }
+
+  for (const [lease, backoff, minutes] of [
+    ['30s', '0s', 1],
+    ['90min', '5min', 90],
+    ['5min', '90min', 90],
+  ]) {
+    it(`holds the call for the longest of a minute, a lease of ${lease} and a backoff of ${backoff}`, async () => {
+      assert.equal(await minutesOfHold(lease, { backoff }), minutes);
+    });
+  }
+
+  it('holds the call for its timeout without the grant of idem_renew', async (t) => {
+    await takeAway(t, deployments['older grants'], 'idem_renew');
+    assert.equal(await minutesOfHold('1h', { timeout: '1h', backoff: '0s' }), 60);
+  });
 
   it('leaves a record that settle has committed', async () => {
     await schedule('k');
@@ -553,7 +584,7 @@ suite('the order of work', () => {
   });
 
   it('lets a healthy call pass a backlog that fails, and then returns to the oldest', async (t) => {
-    const database = watched(/has_function_privilege/);
+    const database = watched(/has_function_privilege.*idem_claim_newest/);
     await schedule('a', 'b', 'c', 'd', 'e', 'healthy', 'f');
     const advance = mockClock(t);
     const endPause = () => advance(30_000);

@@ -81,13 +81,41 @@ class Refused:
 def test_setback_defers_the_call_once_and_keeps_its_result(state, window, reason, caplog):
     send, refused = Mock(), Refused(state)
     schedule()
-    with working(sms(send, dedup_window=window, settle=refused)):
+    with working(sms(send, dedup_window=window, backoff=2 * HOUR, settle=refused)):
         wait_until(lambda: refused.tries > 2)
         meanwhile = sql('SELECT unknown_reason, lease_expires_at - unknown_at FROM idem.idempotency')
         refused.state = None
-    assert meanwhile == [(f'respond or settle failed: {reason}', timedelta(minutes=1)) if reason else (None, None)]
+    assert meanwhile == [(f'respond or settle failed: {reason}', 2 * HOUR) if reason else (None, None)]
     assert caplog.text.count('respond or settle failed') == (1 if reason else 0)
     assert (sql(STATES), send.call_count, sql('SELECT count(*) FROM effect')) == ([('COMPLETED', 1)], 1, [(1,)])
+
+
+def minutes_of_hold(lease_minutes, **options):
+    def send(*_):
+        sql(f"UPDATE idem.idempotency SET lease_expires_at = now() + interval '{lease_minutes} min'")
+        return 'receipt'
+
+    refused = Refused('55P03')
+    schedule()
+    with working(sms(send, dedup_window=DAY, settle=refused, **options)):
+        wait_until(lambda: refused.tries > 1)
+        ((hold,),) = sql('SELECT lease_expires_at - unknown_at FROM idem.idempotency')
+        refused.state = None
+    return round(hold / timedelta(minutes=1))
+
+
+@pytest.mark.parametrize(('lease', 'backoff', 'hold'), [(0.5, 0, 1), (90, 5, 90), (5, 90, 90)])
+def test_hold_is_the_longest_of_a_minute_the_lease_and_the_backoff(lease, backoff, hold):
+    assert minutes_of_hold(lease, backoff=timedelta(minutes=backoff)) == hold
+
+
+def test_hold_covers_the_timeout_without_the_grant_of_renew():
+    ((forms,),) = sql("SELECT string_agg(oid::regprocedure::text, ', ') FROM pg_proc WHERE proname = 'idem_renew'")
+    sql(f'REVOKE EXECUTE ON FUNCTION {forms} FROM CURRENT_USER')
+    try:
+        assert minutes_of_hold(60, timeout=HOUR, backoff=timedelta(0)) == 60
+    finally:
+        sql(f'GRANT EXECUTE ON FUNCTION {forms} TO CURRENT_USER')
 
 
 def test_no_hold_near_the_end_of_a_long_window():

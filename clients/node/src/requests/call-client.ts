@@ -204,8 +204,9 @@ export interface CallClient<Tx, Context, Result> extends ScheduledCall<Tx, Conte
    * If `respond` or `settle` fails after `send`, a call with a `dedupWindow` is repeated after its backoff, under the
    * same call key, until that window ends. Operators see the error's class or code as its reason. The provider has
    * acted, and a fix within the window completes the call. After a timeout or a conflict in the database, the worker
-   * first keeps the result and repeats the transaction for a minute. During that minute, the call shows as failing and
-   * is not sent again, unless its window would leave no try afterwards.
+   * first keeps the result and repeats the transaction for a minute. The call then shows as failing, with that first
+   * error as its reason. It is not sent again before that minute, its lease and its backoff are all over, unless its
+   * window would leave no try afterwards.
    *
    * Before it ends, it finishes the open calls, so give the process more time to stop than `timeout`. It waits for at
    * most `timeout` and a minute, also if `send` or `ask` hangs. It writes nothing for a call that is still open then,

@@ -14,7 +14,6 @@ import type { RecordRow } from './record.js';
 const SHORTEST_DELAY_MS = 1000;
 const LONGEST_DELAY_MS = millisecondsOf('delay', '365d');
 const NOT_CALLABLE = ['42501', '42883']; // a grant or a function is missing
-const HOLD = `${String(RETRY_MS)} milliseconds`;
 
 /** How far the claim of one record has come, also if it has failed. */
 export interface Progress<Context> {
@@ -140,10 +139,7 @@ async function deferUnsettled<Tx, Context, Result>(
   longestBackoff?: Duration,
 ): Promise<void> {
   try {
-    if (kind === 'hold') {
-      await requireTryAfterHold(attempts, attempt);
-    }
-    const delay = kind === 'hold' ? HOLD : attempts.backoff;
+    const delay = kind === 'hold' ? await lengthOfHold(attempts, attempt) : attempts.backoff;
     await defer(attempts, attempt, { reason: `respond or settle failed: ${nameOf(cause)}` }, delay, longestBackoff);
   } catch (error) {
     if (!isSuperseded(error)) {
@@ -152,19 +148,43 @@ async function deferUnsettled<Tx, Context, Result>(
   }
 }
 
-/** Fails with ID002 if the hold would use up the rest of the window.  Only the SQL knows when that ends. */
-function requireTryAfterHold<Tx, Context, Result>(
-  { transactions, timeout }: Attempts<Tx, Context, Result>,
+/**
+ * The hold replaces the lease, and is the attempt's only deferral, so it has to cover the backoff too.
+ * Fails with ID002 if it would use up the rest of the window.  Only the SQL knows when that ends.
+ */
+function lengthOfHold<Tx, Context, Result>(
+  { transactions, timeout, timeoutMs, backoffMs }: Attempts<Tx, Context, Result>,
   attempt: Attempt<Context>,
-): Promise<void> {
+): Promise<string> {
   const owner = ownerOf(attempt);
   return transactions.run(async ({ sql }) => {
     await sql`SAVEPOINT dry_run`;
+    const hold = `${String(Math.max(RETRY_MS, backoffMs, await restOfLeaseMs(sql, attempt, timeoutMs)))} milliseconds`;
     await sql`
       SELECT 1 FROM idem_before_call(${owner.principal}::text, ${owner.key}::text, ${owner.attempt}::text::bigint,
-        ${HOLD}::text::interval + ${timeout}::text::interval)`;
+        ${hold}::text::interval + ${timeout}::text::interval)`;
     await sql`ROLLBACK TO dry_run`;
+    return hold;
   });
+}
+
+/** A role whose functions were granted one by one may lack idem_renew.  The timeout is then an estimate. */
+async function restOfLeaseMs<Context>(sql: Sql, attempt: Attempt<Context>, timeoutMs: number): Promise<number> {
+  const { granted } = only(
+    await sql<{ granted: string | null }>`
+    SELECT bool_or(has_function_privilege(oid, 'EXECUTE'))::text AS granted FROM pg_proc WHERE proname = 'idem_renew'`,
+  );
+  if (granted !== 'true') {
+    return timeoutMs;
+  }
+  const owner = ownerOf(attempt);
+  // idem_renew returns the end of the lease, and never shortens it.
+  const { seconds } = only(
+    await sql<{ seconds: string }>`
+    SELECT extract(epoch FROM lease_end - now())::text AS seconds
+    FROM idem_renew(${owner.principal}::text, ${owner.key}::text, ${owner.attempt}::text::bigint, '1 ms') AS lease_end`,
+  );
+  return Math.ceil(Number(seconds) * 1000);
 }
 
 function defer<Tx, Context, Result>(

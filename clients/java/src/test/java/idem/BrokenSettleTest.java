@@ -67,7 +67,7 @@ class BrokenSettleTest extends CallCase {
         List<Integer> held = new CopyOnWriteArrayList<>();
         call.dedupWindow(window).backoff(HOUR).settle((attempt, result) -> {
             held.add(records("unknown_reason = 'respond or settle failed: SQLException'"
-                + " AND lease_expires_at - unknown_at = interval '1 minute'"));
+                + " AND lease_expires_at - unknown_at = interval '1 hour'"));
             if (held.size() < 3) {
                 throw new SQLException("refused", state);
             }
@@ -76,6 +76,26 @@ class BrokenSettleTest extends CallCase {
         assertEquals(List.of(0, expected, expected), held);
         assertEquals(expected, deferrals.get());
         assertEquals(List.of("a"), sent);
+    }
+
+    @ParameterizedTest
+    @CsvSource({"PT30S, PT0S, 1", "PT90M, PT5M, 90", "PT5M, PT90M, 90"})
+    void theHoldIsTheLongestOfAMinuteTheLeaseAndTheBackoff(Duration lease, Duration backoff, int minutes) {
+        call.backoff(backoff);
+        assertEquals(minutes, minutesOfHold(lease));
+    }
+
+    @Test
+    void theHoldCoversTheTimeoutWithoutTheGrantOfRenew() throws SQLException {
+        String forms = jdbc.queryForObject(
+            "SELECT string_agg(oid::regprocedure::text, ', ') FROM pg_proc WHERE proname = 'idem_renew'", String.class);
+        call.timeout(HOUR);
+        asOwner("REVOKE EXECUTE ON FUNCTION " + forms + " FROM " + TestDatabase.NAME);
+        try {
+            assertEquals(60, minutesOfHold(HOUR));
+        } finally {
+            asOwner("GRANT EXECUTE ON FUNCTION " + forms + " TO " + TestDatabase.NAME);
+        }
     }
 
     @Test
@@ -156,6 +176,23 @@ class BrokenSettleTest extends CallCase {
     void recoverDefersNothing() {
         assertThrows(IllegalStateException.class, call.build()::recover);
         assertEquals(1, records(MARKED + " AND unknown_reason IS NULL"));
+    }
+
+    private Integer minutesOfHold(Duration lease) {
+        List<Integer> seen = new CopyOnWriteArrayList<>();
+        call.send((attempt, left) -> {
+            asOwner("UPDATE idem.idempotency SET lease_expires_at = now() + interval '" + lease + "'");
+            return true;
+        }).settle((attempt, result) -> {
+            seen.add(jdbc.queryForObject(
+                "SELECT round(extract(epoch FROM lease_expires_at - unknown_at) / 60) FROM idem.idempotency",
+                Integer.class));
+            if (seen.size() == 1) {
+                throw new SQLException("refused", "55P03");
+            }
+        }).build().work(1).start();
+        awaitRecords(1, COMPLETED);
+        return seen.get(1);
     }
 
     /** Returns the log. Each worker is new, so that none has slowed down. */

@@ -10,6 +10,7 @@ import idem.internal.transactions.Transaction;
 import java.sql.Connection;
 import java.sql.PreparedStatement;
 import java.time.Duration;
+import java.util.Collections;
 import java.util.List;
 import java.util.Objects;
 import java.util.concurrent.Callable;
@@ -138,7 +139,7 @@ final class RecoverySteps<C, R> {
         return stale.hasResult ? Ending.ANSWERED : Ending.FAILED;
     }
 
-    /** Defers the call for as long as its attempt repeats the completing transaction. */
+    /** Defers the call for at least as long as its attempt repeats the completing transaction. */
     void hold(Stale<C> stale, Exception cause) {
         if (!plan.dedupWindow().isZero()) {
             deferUnsettled(stale, cause, true);
@@ -161,21 +162,24 @@ final class RecoverySteps<C, R> {
         deferUnsettled(stale, original, false);
     }
 
-    /** Raises ID002 if the hold would use up the rest of the window. Only the SQL knows when that ends. */
-    private void requireTryAfterHold(Transaction transaction, Owner owner) {
+    /**
+     * The hold replaces the lease, and is the attempt's only deferral, so it has to cover the backoff too.
+     * Raises ID002 if it would use up the rest of the window. Only the SQL knows when that ends.
+     */
+    private Duration lengthOfHold(Transaction transaction, Owner owner) {
         transaction.execute("SAVEPOINT dry_run");
-        owner.markCall(transaction, AnswerStore.RETRY_FOR.plus(plan.timeout()), plan.dedupWindow());
+        Duration restOfLease = owner.restOfLease(transaction, plan.timeout());
+        Duration hold = Collections.max(List.of(AnswerStore.RETRY_FOR, plan.backoff(), restOfLease));
+        owner.markCall(transaction, hold.plus(plan.timeout()), plan.dedupWindow());
         transaction.execute("ROLLBACK TO dry_run");
+        return hold;
     }
 
     private void deferUnsettled(Stale<C> stale, Throwable cause, boolean isHold) {
-        Duration delay = isHold ? AnswerStore.RETRY_FOR : plan.backoff();
         String reason = "respond or settle failed: " + cause.getClass().getSimpleName();
         try {
             store.run(stale.attempt, Answer.none(reason), transaction -> {
-                if (isHold) {
-                    requireTryAfterHold(transaction, stale.owner);
-                }
+                Duration delay = isHold ? lengthOfHold(transaction, stale.owner) : plan.backoff();
                 return stale.owner.defer(transaction, reason, delay, longestBackoff, false);
             });
         } catch (Exception | Error another) {
