@@ -1,5 +1,5 @@
-# docs/citus.md, on a coordinator and one worker node: each write, lone statements, an update, a worker node's crash, a
-# restore, a move between the forms and an uninstall.  Skipped where Citus is not installed.
+# docs/citus.md, on a coordinator and one worker node: each write, lone statements, an update, a worker node's crash
+# and restart, a restore, a move between the forms and an uninstall.  Skipped where Citus is not installed.
 
 use strict;
 use warnings FATAL => 'all';
@@ -200,6 +200,44 @@ sub check_crash
 	return is(value(q{SELECT state FROM idem.idempotency WHERE operation = 'sms'}), 'COMPLETED', 'and is completed');
 }
 
+sub check_bulk_inserts
+{
+	value(q{ALTER TABLE orders ADD CONSTRAINT shut_down
+		CHECK (key <> 'shut down' OR pg_terminate_backend(pg_backend_pid()))});
+	for my $write (qw(unnest copy))
+	{
+		for my $case (qw(between_messages during_call during_insert))
+		{
+			value('DELETE FROM orders');
+			my $said = run_bulk_insert($write, $case);
+
+			like($said, qr/XX000.*^done$/ms, "$write, $case: the service goes on after the internal error");
+			is(value("SELECT count(*) FROM orders WHERE key = '$case'"), 2, 'and has written its two rows once');
+		}
+		is(value("SELECT state FROM idem.idempotency WHERE operation = '$write'"), 'COMPLETED', "$write: the call");
+	}
+	return value('ALTER TABLE orders DROP CONSTRAINT shut_down');
+}
+
+# Runs a case of citus_bulk.py, restarts the worker node if it asks for that, and returns its output.
+sub run_bulk_insert
+{
+	my @arguments = @_;
+	my ($input, $said) = ('', '');
+	local @ENV{qw(PGHOST PGPORT PGUSER PYTHONPATH)} = ($host, $coordinator->port, 'app', 'clients/python');
+	my $service = IPC::Run::start([ qw(/usr/bin/python3 -B test/consumers/citus_bulk.py), @arguments ],
+		'<', \$input, '>&', \$said, IPC::Run::timeout($Idem::Wait::deadline));
+
+	$service->pump while $service->pumpable && $said !~ /^(restart|done|Traceback)/m;
+	if ($said =~ /^restart/m)
+	{
+		$worker->restart;
+		$input = "\n";
+	}
+	$service->finish;
+	return $said;
+}
+
 sub check_health
 {
 	$coordinator->wait_published;
@@ -268,6 +306,7 @@ check_writes();
 check_lone_statements();
 check_calls_on_worker();
 check_crash();
+check_bulk_inserts();
 check_health();
 check_restore();
 check_uninstall();

@@ -32,6 +32,18 @@ export const SHUTDOWN = /^57P0[123]/;
 export const TIMEOUT = /^(57014|25P03|25P04)/;
 /** With the server's function, since others raise these states too, for mistakes in the SQL. */
 const STALE = /^(0A000 RevalidateCachedQuery|26000 (FetchPreparedStatement|exec_(bind|describe_statement)_message))$/;
+/** ReportCopyError also reports a node's other errors in a bulk insert, such as a violated constraint. */
+const OF_CITUS_WORKER = [
+  'XX000 CheckRemoteTransactionsHealth',
+  'XX000 ErrorIfPostCommitFailedShardPlacements',
+  'XX000 FetchRemoteIntermediateResult',
+  'XX000 FinishRemoteTransactionPrepare',
+  'XX000 MarkRemoteTransactionFailed',
+  'XX000 ReportCopyError',
+  'XX000 ReportResultError',
+  'XX000 ScheduleNextPlacementExecution',
+  'XX000 fetch_intermediate_results',
+];
 const LIMIT_EXCEEDED = '53400'; // such as temp_file_limit
 const DEPLOYMENT = /^(42|28|3D|3F|55000|XX)/;
 const MALFORMED = /^(22|ID006)/;
@@ -90,7 +102,7 @@ export function isStale(error: unknown): boolean {
 
 /** Citus has no SQLSTATE for a worker node that is lost during a transaction, and reports an internal error. */
 export function isOfCitusWorker(error: unknown): boolean {
-  return /^XX000 (ReportResultError|CheckRemoteTransactionsHealth)$/.test(stateAndRoutineOf(error));
+  return OF_CITUS_WORKER.includes(stateAndRoutineOf(error));
 }
 
 /** The argument that one of idem's functions has refused, or else ''. */

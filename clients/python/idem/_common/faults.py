@@ -21,7 +21,18 @@ STALE_STATEMENT = {
     '0A000': ('RevalidateCachedQuery',),
     '26000': ('FetchPreparedStatement', 'exec_bind_message', 'exec_describe_statement_message'),
 }
-CITUS_FUNCTIONS = ('ReportResultError', 'CheckRemoteTransactionsHealth')
+# ReportCopyError also reports a node's other errors in a bulk insert, such as a violated constraint.
+CITUS_FUNCTIONS = (
+    'CheckRemoteTransactionsHealth',
+    'ErrorIfPostCommitFailedShardPlacements',
+    'FetchRemoteIntermediateResult',
+    'FinishRemoteTransactionPrepare',
+    'MarkRemoteTransactionFailed',
+    'ReportCopyError',
+    'ReportResultError',
+    'ScheduleNextPlacementExecution',
+    'fetch_intermediate_results',
+)
 DEPLOYMENT = ('42', '28', '3D', '3F', '55000', 'XX')
 MALFORMED = ('22', 'ID006')
 KAFKA_CLIENTS = ('aiokafka', 'confluent_kafka', 'cimpl')  # the last is the C module of confluent-kafka

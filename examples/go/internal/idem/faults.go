@@ -83,9 +83,15 @@ func isStaleStatement(err error) bool {
 }
 
 // isOfCitusWorker tells whether err is what Citus reports for a worker node that is lost during a transaction.
+// ReportCopyError also reports a node's other errors in a bulk insert, such as a violated constraint.
 func isOfCitusWorker(err error) bool {
-	routine := serverError(err).Routine
-	return hasState(err, "XX000") && (routine == "ReportResultError" || routine == "CheckRemoteTransactionsHealth")
+	switch serverError(err).Routine {
+	case "CheckRemoteTransactionsHealth", "ErrorIfPostCommitFailedShardPlacements", "FetchRemoteIntermediateResult",
+		"FinishRemoteTransactionPrepare", "MarkRemoteTransactionFailed", "ReportCopyError", "ReportResultError",
+		"ScheduleNextPlacementExecution", "fetch_intermediate_results":
+		return hasState(err, "XX000")
+	}
+	return false
 }
 
 // hasState tells whether the SQLSTATE of err begins with one of the prefixes.

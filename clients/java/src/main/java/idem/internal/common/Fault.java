@@ -45,9 +45,20 @@ public enum Fault {
     private static final List<String> STALE_STATEMENT = List.of("0A000 RevalidateCachedQuery",
         "26000 FetchPreparedStatement", "26000 exec_bind_message", "26000 exec_describe_statement_message");
 
-    /** Citus has no SQLSTATE for a worker node that is lost during a transaction, and reports an internal error. */
+    /**
+     * Citus has no SQLSTATE for a worker node that is lost during a transaction, and reports an internal error.
+     * ReportCopyError also reports a node's other errors in a bulk insert, such as a violated constraint.
+     */
     private static final List<String> OF_CITUS_WORKER = List.of(
-        "XX000 ReportResultError", "XX000 CheckRemoteTransactionsHealth");
+        "XX000 CheckRemoteTransactionsHealth",
+        "XX000 ErrorIfPostCommitFailedShardPlacements",
+        "XX000 FetchRemoteIntermediateResult",
+        "XX000 FinishRemoteTransactionPrepare",
+        "XX000 MarkRemoteTransactionFailed",
+        "XX000 ReportCopyError",
+        "XX000 ReportResultError",
+        "XX000 ScheduleNextPlacementExecution",
+        "XX000 fetch_intermediate_results");
 
     /** PgBouncer has one SQLSTATE for all its errors. */
     private static final Pattern REFUSED_BY_POOLER = Pattern.compile("authentication failed|no such (user|database)");
