@@ -1,4 +1,5 @@
 # The reference lists the metrics of idem.metrics, and troubleshooting's table leads where each alert's runbook does.
+# Its query for old snapshots finds each kind.
 
 use strict;
 use warnings FATAL => 'all';
@@ -8,8 +9,17 @@ use PostgreSQL::Test::Utils;
 use Test::More;
 
 use Idem::Cluster;
+use Idem::Readme;
+use Idem::Wait;
 
-my $node = Idem::Cluster->start_new('main', conf => "fsync = off\n");
+my $node = Idem::Cluster->start_new('main', conf => <<'END');
+fsync = off
+autovacuum = off
+wal_level = replica
+max_wal_senders = 4
+wal_receiver_status_interval = 1s
+hot_standby_feedback = on
+END
 my ($list) = slurp_file('docs/reference.md') =~ /^## Metrics\n(.*)/ms;
 my %labels = $list =~ /^\| `(\w+)\{?([\w,]*)\}?` \|/mg;
 
@@ -44,5 +54,48 @@ foreach my $row (slurp_file('docs/troubleshooting.md') =~ /^\|.*\| (`Idem.*\)) \
 }
 cmp_ok(scalar keys %runbook, '>', 20, 'the alerts are found');
 is_deeply(\%section, \%runbook, 'each has the same runbook in the table');
+
+my (undef, $old_snapshots) = blocks('A call is overdue', 'sql');
+my $REPORT = 'BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1';
+
+# The name in the query's first row, after a transaction that makes each open snapshot older than the query's own.
+sub oldest
+{
+	$node->value('SELECT pg_current_xact_id()');
+	return $node->value("SET ROLE operator; $old_snapshots") =~ /\A.*\|(.*)\|[1-9]\d*$/m ? $1 : 'none';
+}
+
+sub oldest_is
+{
+	my ($name, $what) = @_;
+
+	return ok(wait_until($what, sub { return oldest() eq $name }), $what);
+}
+
+$node->value('CREATE ROLE operator');
+my $report = $node->session;
+$report->query('SET application_name = report');
+$report->query($REPORT);
+oldest_is('report', 'the query finds a report');
+$report->query('COMMIT; BEGIN; SELECT pg_current_xact_id()');
+like($node->value($old_snapshots), qr/\|report\|\d+$/m, 'and an idle transaction that has written');
+$report->quit;
+oldest_is('none', 'but nothing after its end');
+
+$node->backup('copy');
+my $standby = Idem::Cluster->new('standby');
+$standby->init_from_backup($node, 'copy', has_streaming => 1);
+$standby->start;
+$report = $standby->session;
+$report->query($REPORT);
+oldest_is('standby', 'a standby with feedback');
+
+$node->value(q{SELECT pg_create_physical_replication_slot('reports')});
+$standby->append_conf('postgresql.conf', 'primary_slot_name = reports');
+$standby->reload;
+oldest_is('slot reports', 'one with a slot');
+$report->quit;
+$standby->stop;
+oldest_is('slot reports', 'and the slot of a stopped standby');
 
 done_testing();
