@@ -197,6 +197,8 @@ export interface ConsumeOptions {
    * hold their locks until all their handlers have run. If a batch fails, its messages are taken one by one.
    * {@link Inbox.handleBatch} says what else the handlers of a batch share.
    *
+   * Stay below 64 savepoints in a batch, including the ORM's, or reads on standbys can slow down.
+   *
    * @defaultValue `1`
    */
   batchSize?: number;

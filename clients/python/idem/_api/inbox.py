@@ -311,6 +311,7 @@ class Inbox(BaseInbox[Db]):
             topics: The names of the topics.  One that begins with `^` is a regular expression.
             batch_size: The most messages of one partition to apply in one transaction, 1 by default.  If a batch fails,
                 its messages are tried one by one.  `handle_batch` says what the effects of a batch share.
+                Stay below 64 savepoints in a batch, including the ORM's, or reads on standbys can slow down.
             stop: An event that makes `consume` return when it is set, after the open transaction, however long that
                 takes.  By default there is none.
 
@@ -324,7 +325,7 @@ class Inbox(BaseInbox[Db]):
 
         Example:
             ```python
-            inbox.consume({'bootstrap.servers': 'kafka1:9092'}, ['shop.orders'], batch_size=100)
+            inbox.consume({'bootstrap.servers': 'kafka1:9092'}, ['shop.orders'], batch_size=50)
             ```
         """
         from idem._inbox.kafka.confluent import ConfluentClient  # an optional dependency
@@ -453,6 +454,7 @@ class AsyncInbox(BaseInbox[Db]):
             topics: The names of the topics.
             batch_size: The most messages of one partition to apply in one transaction, 1 by default.
                 `idem.Inbox.handle_batch` says what the effects of a batch share.
+                Stay below 64 savepoints in a batch, including the ORM's, or reads on standbys can slow down.
             concurrency: How many partitions it works on at once, each in order; 1 by default.  Give the pool one
                 connection more than that, since a smaller pool slows the consumer down.  Effects then run concurrently,
                 as they do in several instances, so lock a row that events of different keys change.

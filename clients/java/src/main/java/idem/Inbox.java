@@ -314,6 +314,9 @@ public final class Inbox {
      * They share one transaction, as in {@link #handleBatch handleBatch}. The rules of {@link #consume(ConsumerRecord)}
      * apply, so call it only in a listener.
      *
+     * <p>{@code max.poll.records} limits a batch. Stay below 64 savepoints in one, including the ORM's, or reads on
+     * standbys can slow down.
+     *
      * @param records records that were read with {@code ByteArrayDeserializer}
      */
     public void consume(List<? extends ConsumerRecord<?, ?>> records) {

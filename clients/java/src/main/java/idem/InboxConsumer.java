@@ -133,6 +133,8 @@ public final class InboxConsumer implements SmartLifecycle {
      * {@link Inbox#handleBatch Inbox.handleBatch} describes. <strong>With MyBatis, set
      * {@code mybatis.configuration.local-cache-scope=statement}.</strong>
      *
+     * <p>Stay below 64 savepoints in a batch, including the ORM's, or reads on standbys can slow down.
+     *
      * @param events from 1 to 10,000, by default 1
      * @return this consumer
      * @throws IllegalArgumentException if it is outside that range
