@@ -477,7 +477,7 @@ suite('work, when respond or settle fails,', () => {
       const database = watched(/idem_defer\(/);
       await schedule('k');
       await workOnce({ dedupWindow, settle }, database);
-      assert.deepEqual(seen[1], isHeld ? [deferredFor(state), 60] : [UNTOUCHED, null]);
+      assert.deepEqual(seen[1], isHeld ? [deferredFor(state), 10] : [UNTOUCHED, null]);
       assert.deepEqual([await states(), database.count, hooked], [['COMPLETED'], isHeld ? 1 : 0, []]);
     });
   }
@@ -501,9 +501,9 @@ suite('work, when respond or settle fails,', () => {
   for (const [lease, backoff, minutes] of [
     ['30s', '0s', 1],
     ['90min', '5min', 90],
-    ['5min', '90min', 90],
+    ['5min', '90min', 5],
   ]) {
-    it(`holds the call for the longest of a minute, a lease of ${lease} and a backoff of ${backoff}`, async () => {
+    it(`holds the call for the longer of a minute and a lease of ${lease}, with a backoff of ${backoff}`, async () => {
       assert.equal(await minutesOfHold(lease, { backoff }), minutes);
     });
   }

@@ -81,11 +81,11 @@ class Refused:
 def test_setback_defers_the_call_once_and_keeps_its_result(state, window, reason, caplog):
     send, refused = Mock(), Refused(state)
     schedule()
-    with working(sms(send, dedup_window=window, backoff=2 * HOUR, settle=refused)):
+    with working(sms(send, dedup_window=window, settle=refused)):
         wait_until(lambda: refused.tries > 2)
-        meanwhile = sql('SELECT unknown_reason, lease_expires_at - unknown_at FROM idem.idempotency')
+        meanwhile = sql('SELECT unknown_reason, lease_expires_at >= call_deadline FROM idem.idempotency')
         refused.state = None
-    assert meanwhile == [(f'respond or settle failed: {reason}', 2 * HOUR) if reason else (None, None)]
+    assert meanwhile == [(f'respond or settle failed: {reason}', True) if reason else (None, True)]
     assert caplog.text.count('respond or settle failed') == (1 if reason else 0)
     assert (sql(STATES), send.call_count, sql('SELECT count(*) FROM effect')) == ([('COMPLETED', 1)], 1, [(1,)])
 
@@ -104,8 +104,8 @@ def minutes_of_hold(lease_minutes, **options):
     return round(hold / timedelta(minutes=1))
 
 
-@pytest.mark.parametrize(('lease', 'backoff', 'hold'), [(0.5, 0, 1), (90, 5, 90), (5, 90, 90)])
-def test_hold_is_the_longest_of_a_minute_the_lease_and_the_backoff(lease, backoff, hold):
+@pytest.mark.parametrize(('lease', 'backoff', 'hold'), [(0.5, 0, 1), (90, 5, 90), (5, 90, 5)])
+def test_hold_is_the_longer_of_a_minute_and_the_lease(lease, backoff, hold):
     assert minutes_of_hold(lease, backoff=timedelta(minutes=backoff)) == hold
 
 

@@ -78,7 +78,6 @@ export class Attempts<Tx, Context, Result> {
   readonly backoff: string | null;
   readonly mayRepeat: boolean;
   readonly timeoutMs: number;
-  readonly backoffMs: number;
   readonly dedupWindowMs: number;
 
   constructor(
@@ -107,7 +106,6 @@ export class Attempts<Tx, Context, Result> {
     this.timeout = intervalOf('timeout', timeout);
     this.dedupWindow = intervalOf('dedupWindow', dedupWindow);
     this.backoff = intervalOf('backoff', backoff);
-    this.backoffMs = millisecondsOf('backoff', backoff);
   }
 
   /** Runs the claiming transaction.  If claim gives an attempt, confirms it on the same connection. */

@@ -205,7 +205,7 @@ export interface CallClient<Tx, Context, Result> extends ScheduledCall<Tx, Conte
    * same call key, until that window ends. Operators see the error's class or code as its reason. The provider has
    * acted, and a fix within the window completes the call. After a timeout or a conflict in the database, the worker
    * first keeps the result and repeats the transaction for a minute. The call then shows as failing, with that first
-   * error as its reason. It is not sent again before that minute, its lease and its backoff are all over, unless its
+   * error as its reason. Instead of its backoff, it waits for the end of that minute and of its lease, unless its
    * window would leave no try afterwards.
    *
    * Before it ends, it finishes the open calls, so give the process more time to stop than `timeout`. It waits for at

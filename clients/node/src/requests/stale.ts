@@ -149,17 +149,17 @@ async function deferUnsettled<Tx, Context, Result>(
 }
 
 /**
- * The hold replaces the lease, and is the attempt's only deferral, so it has to cover the backoff too.
+ * The hold replaces the lease, so it must not be shorter.
  * Fails with ID002 if it would use up the rest of the window.  Only the SQL knows when that ends.
  */
 function lengthOfHold<Tx, Context, Result>(
-  { transactions, timeout, timeoutMs, backoffMs }: Attempts<Tx, Context, Result>,
+  { transactions, timeout, timeoutMs }: Attempts<Tx, Context, Result>,
   attempt: Attempt<Context>,
 ): Promise<string> {
   const owner = ownerOf(attempt);
   return transactions.run(async ({ sql }) => {
     await sql`SAVEPOINT dry_run`;
-    const hold = `${String(Math.max(RETRY_MS, backoffMs, await restOfLeaseMs(sql, attempt, timeoutMs)))} milliseconds`;
+    const hold = `${String(Math.max(RETRY_MS, await restOfLeaseMs(sql, attempt, timeoutMs)))} milliseconds`;
     await sql`
       SELECT 1 FROM idem_before_call(${owner.principal}::text, ${owner.key}::text, ${owner.attempt}::text::bigint,
         ${hold}::text::interval + ${timeout}::text::interval)`;

@@ -307,8 +307,8 @@ class Call(BaseCall[Result, Db]):
         If `respond` or `settle` fails after `send`, a call with a `dedup_window` is repeated with its backoff until
         that window ends, so a fix within the window completes it.  A call without a window becomes UNKNOWN.  After a
         timeout or a conflict, the worker first keeps the result and repeats the transaction for a minute.  The call
-        then shows as failing, with that first error as its reason.  It is not sent again before that minute, its lease
-        and its backoff are all over, unless its window would leave no try afterwards.
+        then shows as failing, with that first error as its reason.  Instead of its backoff, it waits for the end of
+        that minute and of its lease, unless its window would leave no try afterwards.
 
         SIGTERM, Ctrl-C and `stop` let the open calls finish, so give the process more time to stop than `timeout`.  It
         waits for at most `timeout` and a minute, and leaves a call that is still open to the next worker's recovery.

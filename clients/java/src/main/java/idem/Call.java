@@ -407,8 +407,8 @@ public final class Call<C, R> {
      * {@code dedupWindow} is then repeated under the same call key until that window ends, so a fix within the window
      * completes it. Meanwhile, operators see it as a failing call, with the exception's class in its reason. After a
      * timeout or a conflict, the worker first keeps the result and repeats the transaction for a minute. The call then
-     * shows as failing, with that first error as its reason. It is not sent again before that minute, its lease and its
-     * backoff are all over, unless its window would leave no try afterwards.
+     * shows as failing, with that first error as its reason. Instead of its backoff, it waits for the end of that
+     * minute and of its lease, unless its window would leave no try afterwards.
      *
      * <p>The worker replaces a connection that has gone silent, as after a failover behind a proxy. For that, it asks
      * through a second connection whether the server is still at work, so leave a spare one in the pool. While the pool

@@ -67,7 +67,7 @@ class BrokenSettleTest extends CallCase {
         List<Integer> held = new CopyOnWriteArrayList<>();
         call.dedupWindow(window).backoff(HOUR).settle((attempt, result) -> {
             held.add(records("unknown_reason = 'respond or settle failed: SQLException'"
-                + " AND lease_expires_at - unknown_at = interval '1 hour'"));
+                + " AND lease_expires_at - unknown_at BETWEEN '1 minute' AND '2 minutes'"));
             if (held.size() < 3) {
                 throw new SQLException("refused", state);
             }
@@ -79,8 +79,8 @@ class BrokenSettleTest extends CallCase {
     }
 
     @ParameterizedTest
-    @CsvSource({"PT30S, PT0S, 1", "PT90M, PT5M, 90", "PT5M, PT90M, 90"})
-    void theHoldIsTheLongestOfAMinuteTheLeaseAndTheBackoff(Duration lease, Duration backoff, int minutes) {
+    @CsvSource({"PT30S, PT0S, 1", "PT90M, PT5M, 90", "PT5M, PT90M, 5"})
+    void theHoldIsTheLongerOfAMinuteAndTheLease(Duration lease, Duration backoff, int minutes) {
         call.backoff(backoff);
         assertEquals(minutes, minutesOfHold(lease));
     }

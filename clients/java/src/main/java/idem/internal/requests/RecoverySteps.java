@@ -163,13 +163,13 @@ final class RecoverySteps<C, R> {
     }
 
     /**
-     * The hold replaces the lease, and is the attempt's only deferral, so it has to cover the backoff too.
+     * The hold replaces the lease, so it must not be shorter.
      * Raises ID002 if it would use up the rest of the window. Only the SQL knows when that ends.
      */
     private Duration lengthOfHold(Transaction transaction, Owner owner) {
         transaction.execute("SAVEPOINT dry_run");
         Duration restOfLease = owner.restOfLease(transaction, plan.timeout());
-        Duration hold = Collections.max(List.of(AnswerStore.RETRY_FOR, plan.backoff(), restOfLease));
+        Duration hold = Collections.max(List.of(AnswerStore.RETRY_FOR, restOfLease));
         owner.markCall(transaction, hold.plus(plan.timeout()), plan.dedupWindow());
         transaction.execute("ROLLBACK TO dry_run");
         return hold;
