@@ -16,11 +16,19 @@ from figures import Bench, Failed, cpu_usec, main, psql, say, wait_for
 
 FOLDER = Path(os.environ['BENCH_FOLDER'])
 WORKERS = 'test/bench/workers'
+COMMANDS = {
+    'Python': [os.environ['BENCH_PYTHON'], f'{WORKERS}/worker.py'],
+    'asyncio': [os.environ['BENCH_PYTHON'], f'{WORKERS}/worker_aio.py'],
+    # As in inbox.py, without the second tier.
+    'Java': ['java', '-XX:TieredStopAtLevel=1', '-cp', os.environ['BENCH_CLASS_PATH'], 'CallWorker'],
+    'TypeScript': ['node', f'{WORKERS}/worker.cjs'],
+}
 CONCURRENCY = 32
 LIMIT = CONCURRENCY / 0.2
 BACKLOGS = (1_000, 100_000)
 BATCH = 2_000               # each schedule holds a lock until it commits
 SCHEDULE = "SELECT idem_schedule('bench', gen_random_uuid(), %(operation)s) FROM generate_series(1, %(count)s)"
+PAST_CALLS = 100_000
 FAILING = 2_000
 SCHEDULE_FAILING = f"SELECT idem_schedule('bench', 'revoked-' || n, %s) FROM generate_series(1, {FAILING}) AS n"
 STREAM_RATE = 20
@@ -59,6 +67,16 @@ class Queue:
 
     def add(self, count, operation='sms'):
         self.db.execute(self.statement, {'count': count, 'operation': operation})
+
+    @contextmanager
+    def during_dump(self, past_calls):
+        with psycopg.connect(self.db.info.dsn) as dump:
+            dump.isolation_level = psycopg.IsolationLevel.REPEATABLE_READ
+            dump.execute('SELECT')
+            say(f'making {past_calls:,} past calls ...')
+            self.db.execute(Path('test/bench/calls.sql').read_text())
+            self.db.execute('CALL make_past_calls(%s)', [past_calls])
+            yield
 
 
 class Ledger:
@@ -101,20 +119,30 @@ class Calls(Bench):
             self.provider.communicate()
 
     def python(self):
-        self.measure('Python', [os.environ['BENCH_PYTHON'], f'{WORKERS}/worker.py'])
+        self.measure('Python', COMMANDS['Python'])
 
     def asyncio(self):
-        self.measure('asyncio', [os.environ['BENCH_PYTHON'], f'{WORKERS}/worker_aio.py'])
+        self.measure('asyncio', COMMANDS['asyncio'])
 
     def java(self):
-        # As in inbox.py, without the second tier.
-        self.measure('Java', ['java', '-XX:TieredStopAtLevel=1', '-cp', os.environ['BENCH_CLASS_PATH'], 'CallWorker'])
+        self.measure('Java', COMMANDS['Java'])
 
     def typescript(self):
-        self.measure('TypeScript', ['node', f'{WORKERS}/worker.cjs'])
+        self.measure('TypeScript', COMMANDS['TypeScript'])
 
     def pgboss(self):
         self.measure('TypeScript', ['node', f'{WORKERS}/boss.cjs'], forms=['pg-boss'], has_goals=False)
+
+    def snapshot(self):
+        past_calls = PAST_CALLS // 10 if self.quick else PAST_CALLS
+        for form in 'extension', 'plain':
+            dumped = Queue(form, BACKLOGS[0], 'snapshot')
+            with dumped.during_dump(past_calls):
+                for language, command in COMMANDS.items():
+                    usual, _ = self.steady_rate(command, self.queue(form, BACKLOGS[0]))
+                    rate, _ = self.steady_rate(command, dumped)
+                    self.figure(f'{language}, {form}, calls a second after {past_calls:,} under an old snapshot',
+                                rate, usual, rate / usual, 0.5)
 
     def measure(self, language, command, forms=('extension', 'plain'), has_goals=True):
         backlogs = BACKLOGS[:1] if self.quick else BACKLOGS
@@ -225,4 +253,4 @@ class Calls(Bench):
                 program.kill()
 
 
-sys.exit(main(Calls, ['python', 'asyncio', 'java', 'typescript', 'pgboss']))
+sys.exit(main(Calls, ['python', 'asyncio', 'java', 'typescript', 'pgboss', 'snapshot']))
