@@ -17,6 +17,7 @@ fsync = off
 autovacuum = off
 wal_level = replica
 max_wal_senders = 4
+max_prepared_transactions = 1
 wal_receiver_status_interval = 1s
 hot_standby_feedback = on
 END
@@ -79,6 +80,9 @@ $report->query($REPORT);
 oldest_is('report', 'the query finds a report');
 $report->query('COMMIT; BEGIN; SELECT pg_current_xact_id()');
 like($node->value($old_snapshots), qr/\|report\|\d+$/m, 'and an idle transaction that has written');
+$report->query(q{PREPARE TRANSACTION 'forgotten'});
+like($node->value($old_snapshots), qr/\|prepared forgotten\|\d+$/m, 'also once it is prepared');
+$report->query(q{COMMIT PREPARED 'forgotten'});
 $report->quit;
 oldest_is('none', 'but nothing after its end');
 
