@@ -5,6 +5,21 @@
 -- is settled, which requeues it.  So a check for requeued letters does not read those that wait.
 --
 
+-- Whether a message has to wait behind the head, which is the first open letter of its key.
+CREATE OR REPLACE FUNCTION idem.must_hold(consumer text, id uuid, head_id uuid, head_is_held boolean) RETURNS boolean
+	LANGUAGE plpgsql STABLE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	-- A copy of the event that has failed overtakes nothing, and may have a corrected payload.
+	IF id = head_id AND NOT head_is_held THEN
+		RETURN false;
+	END IF;
+	-- inbox_apply_many answers for a duplicate, and raises its errors for an id that is missing or too old.
+	RETURN id IS NOT NULL AND NOT idem.maybe_applied(consumer, id);
+END
+$$;
+COMMENT ON FUNCTION idem.must_hold(text, uuid, uuid, boolean) IS 'internal: whether a message waits behind a letter';
+
 -- inbox_apply_ordered(consumer, event_ids, topics, keys) -> text[]
 --
 -- Like inbox_apply_many, for messages that must not overtake an open letter of their topic and key.  For each:
@@ -14,7 +29,8 @@
 --	hold		its id is not stored: pass the message to inbox_hold in this transaction
 --
 -- Raises what inbox_apply_many raises.
-CREATE OR REPLACE FUNCTION @extschema@.inbox_apply_ordered(consumer text, event_ids bytea[], topics text[], keys bytea[])
+CREATE OR REPLACE FUNCTION @extschema@.inbox_apply_ordered(
+	consumer text, event_ids bytea[], topics text[], keys bytea[])
 	RETURNS text[]
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 	SET enable_seqscan = off SET enable_sort = off SET jit = off SET plan_cache_mode = force_generic_plan
@@ -22,7 +38,6 @@ AS $$
 #variable_conflict use_variable
 DECLARE
 	message		record;
-	id			uuid;
 	free_ids	text[] := '{}';
 	free_places	integer[] := '{}';
 	letter_ids	uuid[] := '{}';		-- for each free id, that of its open letter
@@ -31,12 +46,15 @@ DECLARE
 BEGIN
 	-- The owner of the database can drop idem and put objects of these names in its place.
 	LOCK TABLE idem.dead_letter IN ACCESS SHARE MODE;
-	IF NOT EXISTS (SELECT FROM pg_class WHERE oid = 'idem.dead_letter'::regclass AND pg_has_role(relowner, current_user, 'USAGE')) THEN
+	PERFORM FROM pg_class WHERE oid = 'idem.dead_letter'::regclass AND pg_has_role(relowner, current_user, 'USAGE');
+	IF NOT FOUND THEN
 		RAISE EXCEPTION 'the extension "idem" was dropped' USING ERRCODE = 'undefined_table';
 	END IF;
 	PERFORM idem.require('event_ids', cardinality(event_ids) <= 10000, 'Apply at most 10000 in one call.'),
-		idem.require('topics', cardinality(topics) = cardinality(event_ids) AND array_position(topics, NULL) IS NULL, 'Give the topic of each message.'),
-		idem.require('keys', cardinality(keys) = cardinality(event_ids), 'Give the key of each message, or null if it has none.');
+		idem.require('topics', cardinality(topics) = cardinality(event_ids) AND array_position(topics, NULL) IS NULL,
+			'Give the topic of each message.'),
+		idem.require('keys', cardinality(keys) = cardinality(event_ids),
+			'Give the key of each message, or null if it has none.');
 
 	-- In one snapshot, so that no message of the list overtakes an earlier one that is held.
 	-- place has the type of free_places, or array_append would convert that whole array for each message.
@@ -52,10 +70,7 @@ BEGIN
 	LOOP
 		outcomes := array_append(outcomes, 'hold');
 		IF message.head_id IS NOT NULL THEN
-			-- A copy of the event that has failed overtakes nothing, and may have a corrected payload.  inbox_apply_many
-			-- also answers for a duplicate, and raises its errors for an id that is missing or too old.
-			id := idem.inbox_id(message.id);
-			CONTINUE WHEN id IS NOT NULL AND (id <> message.head_id OR message.head_is_held) AND NOT idem.maybe_applied(consumer, id);
+			CONTINUE WHEN idem.must_hold(consumer, idem.inbox_id(message.id), message.head_id, message.head_is_held);
 		END IF;
 		free_ids := array_append(free_ids, message.id);
 		free_places := array_append(free_places, message.place);
@@ -64,7 +79,8 @@ BEGIN
 	-- A letter is locked before its id, as by inbox_take, or the two could deadlock.
 	PERFORM FROM idem.dead_letter AS l WHERE l.consumer = consumer AND l.settled_at IS NULL ORDER BY l.state LIMIT 1;
 	IF FOUND THEN
-		letter_ids := ARRAY(SELECT idem.lock_open_letter(consumer, idem.inbox_id(free_id)) FROM unnest(free_ids) AS free_id);
+		letter_ids := ARRAY(
+			SELECT idem.lock_open_letter(consumer, idem.inbox_id(free_id)) FROM unnest(free_ids) AS free_id);
 	END IF;
 
 	are_new := @extschema@.inbox_apply_many(consumer, free_ids);
@@ -85,13 +101,14 @@ CREATE OR REPLACE FUNCTION idem.lock_open_letter(consumer text, id uuid) RETURNS
 AS $$
 #variable_conflict use_variable
 BEGIN
-	PERFORM FROM idem.dead_letter AS l WHERE l.consumer = consumer AND l.event_id = id AND l.state IN ('dead', 'requeued') FOR UPDATE;
+	PERFORM FROM idem.dead_letter AS l
+	WHERE l.consumer = consumer AND l.event_id = id AND idem.is_open_letter(l.state) FOR UPDATE;
 	RETURN CASE WHEN FOUND THEN id END;
 END
 $$;
-COMMENT ON FUNCTION idem.lock_open_letter(text, uuid) IS 'internal: locks the open letter of an id; NULL if there is none';
+COMMENT ON FUNCTION idem.lock_open_letter(text, uuid)
+	IS 'internal: locks the open letter of an id; NULL if there is none';
 
--- By the beginning of the error, idem.change_letters knows such a letter.
 CREATE OR REPLACE FUNCTION idem.settle_by_copy(consumer text, id uuid) RETURNS void
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
 AS $$
@@ -99,13 +116,15 @@ AS $$
 DECLARE
 	letter	record;
 BEGIN
-	UPDATE idem.dead_letter AS l SET state = 'applied', settled_at = clock_timestamp(), error = 'a copy was applied after: ' || l.error
+	UPDATE idem.dead_letter AS l
+	SET state = 'applied', settled_at = clock_timestamp(), error = idem.settled_by_copy_prefix() || l.error
 	WHERE l.consumer = consumer AND l.event_id = id
 	RETURNING l.topic, l.key, l.created_at INTO letter;
 	PERFORM idem.release_next_letter(consumer, letter.topic, letter.key, letter.created_at);
 END
 $$;
-COMMENT ON FUNCTION idem.settle_by_copy(text, uuid) IS 'internal: settles the letter of an event that this transaction applies';
+COMMENT ON FUNCTION idem.settle_by_copy(text, uuid)
+	IS 'internal: settles the letter of an event that this transaction applies';
 
 -- Whoever settles the last letter must see the one that is about to follow it.  So this waits for a transaction that
 -- is settling it, and keeps others from doing so.  It updates the row, since a mere lock would not make a transaction
@@ -123,18 +142,21 @@ BEGIN
 		WHERE l.consumer = consumer AND l.topic = topic AND sha256(l.key) = sha256(key) AND l.settled_at IS NULL
 		ORDER BY l.created_at DESC LIMIT 1;
 		EXIT WHEN NOT FOUND;
-		UPDATE idem.dead_letter AS l SET held = l.held WHERE l.consumer = consumer AND l.event_id = id AND l.state IN ('dead', 'requeued');
+		UPDATE idem.dead_letter AS l SET held = l.held
+		WHERE l.consumer = consumer AND l.event_id = id AND idem.is_open_letter(l.state);
 		EXIT WHEN FOUND;
 	END LOOP;
 END
 $$;
-COMMENT ON FUNCTION idem.lock_last_letter(text, text, bytea) IS 'internal: locks the last open letter of a key; NULL if there is none';
+COMMENT ON FUNCTION idem.lock_last_letter(text, text, bytea)
+	IS 'internal: locks the last open letter of a key; NULL if there is none';
 
 -- Does the work of inbox_hold, which has locked idem.dead_letter by its OID.
-CREATE OR REPLACE FUNCTION idem.hold_message(
-	consumer text, topic text, kafka_partition integer, kafka_offset bigint, event_id bytea, key bytea, value bytea, headers bytea[], mask text[])
+CREATE OR REPLACE FUNCTION idem.hold_message(consumer text, topic text, kafka_partition integer, kafka_offset bigint,
+	event_id bytea, key bytea, value bytea, headers bytea[], mask text[])
 	RETURNS void
-	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+	SET enable_seqscan = off SET jit = off
 AS $$
 #variable_conflict use_variable
 DECLARE
@@ -153,7 +175,8 @@ BEGIN
 		RETURN;		-- a redelivery
 	END IF;
 	IF (idem.mask_message(value, headers, mask)).is_masked THEN
-		RAISE EXCEPTION 'event % has to wait behind a dead letter of its key, but the mask keeps it from being stored', id
+		RAISE EXCEPTION
+			'event % has to wait behind a dead letter of its key, but the mask keeps it from being stored', id
 			USING ERRCODE = 'ID008', HINT = 'Roll back, and try again until that letter is applied or discarded.';
 	END IF;
 
@@ -171,7 +194,8 @@ BEGIN
 	END IF;
 END
 $$;
-COMMENT ON FUNCTION idem.hold_message(text, text, integer, bigint, bytea, bytea, bytea, bytea[], text[]) IS 'internal: use inbox_hold';
+COMMENT ON FUNCTION idem.hold_message(text, text, integer, bigint, bytea, bytea, bytea, bytea[], text[])
+	IS 'internal: use inbox_hold';
 
 -- inbox_hold(consumer, topic, kafka_partition, kafka_offset, event_id, key, ...) -> void
 --
@@ -193,14 +217,16 @@ CREATE OR REPLACE FUNCTION @extschema@.inbox_hold(
 	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 BEGIN ATOMIC
 	SELECT FROM idem.dead_letter LIMIT 0;
-	SELECT idem.hold_message(consumer, topic, kafka_partition, kafka_offset, event_id, key, value, ARRAY(SELECT unnest(headers)), mask);
+	SELECT idem.hold_message(consumer, topic, kafka_partition, kafka_offset, event_id, key, value,
+		ARRAY(SELECT unnest(headers)), mask);
 END;
 COMMENT ON FUNCTION @extschema@.inbox_hold(text, text, integer, bigint, bytea, bytea, bytea, bytea[], text[])
 	IS 'stores a message that waits behind a dead letter of its key';
 
--- For the transaction that settles a letter.  If others ahead are still open, idem.take_letter waits for those too.
+-- For the transaction that settles a letter.  If others ahead are still open, inbox_take waits for those too.
 -- A counter without an attempt records the time, for inbox_is_draining.
-CREATE OR REPLACE FUNCTION idem.release_next_letter(consumer text, topic text, key bytea, created_at timestamptz) RETURNS void
+CREATE OR REPLACE FUNCTION idem.release_next_letter(consumer text, topic text, key bytea, created_at timestamptz)
+	RETURNS void
 	LANGUAGE plpgsql VOLATILE STRICT PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 	SET enable_seqscan = off SET enable_sort = off SET jit = off
 AS $$
@@ -209,9 +235,10 @@ DECLARE
 	id	uuid;
 BEGIN
 	UPDATE idem.dead_letter AS l SET state = 'requeued'
-	WHERE l.consumer = consumer AND l.held AND l.state IN ('dead', 'requeued') AND l.event_id = (
+	WHERE l.consumer = consumer AND l.held AND idem.is_open_letter(l.state) AND l.event_id = (
 		SELECT n.event_id FROM idem.dead_letter AS n
-		WHERE n.consumer = consumer AND n.topic = topic AND sha256(n.key) = sha256(key) AND n.settled_at IS NULL AND n.created_at > created_at
+		WHERE n.consumer = consumer AND n.topic = topic AND sha256(n.key) = sha256(key)
+			AND n.settled_at IS NULL AND n.created_at > created_at
 		ORDER BY n.created_at LIMIT 1)
 	RETURNING l.event_id INTO id;
 	IF FOUND THEN
@@ -220,7 +247,8 @@ BEGIN
 	END IF;
 END
 $$;
-COMMENT ON FUNCTION idem.release_next_letter(text, text, bytea, timestamptz) IS 'internal: requeues the held letter behind one that is settled';
+COMMENT ON FUNCTION idem.release_next_letter(text, text, bytea, timestamptz)
+	IS 'internal: requeues the held letter behind one that is settled';
 
 -- inbox_is_draining(consumer, topic, keys) -> boolean
 --
@@ -235,14 +263,16 @@ BEGIN ATOMIC
 		SELECT FROM unnest(keys) AS k (key),
 			LATERAL (
 				SELECT l.event_id, l.state FROM idem.dead_letter AS l
-				WHERE l.consumer = inbox_is_draining.consumer AND l.topic = inbox_is_draining.topic AND sha256(l.key) = sha256(k.key)
-					AND l.settled_at IS NULL
+				WHERE l.consumer = inbox_is_draining.consumer AND l.topic = inbox_is_draining.topic
+					AND sha256(l.key) = sha256(k.key) AND l.settled_at IS NULL
 				ORDER BY l.created_at LIMIT 1) AS head,
 			LATERAL (
 				SELECT a.attempts, a.retry_at, a.xmin FROM idem.inbox_attempt AS a
 				WHERE a.consumer = inbox_is_draining.consumer AND a.event_id = head.event_id OFFSET 0) AS counter
-		WHERE head.state = 'requeued' AND counter.attempts = 0 AND counter.retry_at > clock_timestamp() - interval '10 s'
+		WHERE head.state = 'requeued' AND counter.attempts = 0
+			AND counter.retry_at > clock_timestamp() - interval '10 s'
 			-- The caller's rollback would undo that release, again and again.
 			AND NOT idem.is_own_row(counter.xmin));
 END;
-COMMENT ON FUNCTION @extschema@.inbox_is_draining(text, text, bytea[]) IS 'whether the held letters of a key are being applied';
+COMMENT ON FUNCTION @extschema@.inbox_is_draining(text, text, bytea[])
+	IS 'whether the held letters of a key are being applied';

@@ -2899,7 +2899,7 @@ COMMENT ON FUNCTION idem.inbox_apply_many_text(text, text[]) IS 'internal: inbox
 $idem_file$;
 
 -- sql/parts/51_dead_letter.sql
-EXECUTE replace(replace($idem_file$
+EXECUTE replace($idem_file$
 --
 -- Dead letters: messages that a consumer could not apply
 --
@@ -2927,7 +2927,8 @@ DO $$ BEGIN IF to_regclass('idem.dead_letter') IS NULL THEN
 		CONSTRAINT dead_letter_state CHECK (state = ANY (
 			CASE WHEN settled_at IS NULL THEN '{dead,requeued}'::text[] ELSE '{applied,discarded}' END))
 	);
-	CREATE INDEX dead_letter_open ON idem.dead_letter (consumer, state, topic, kafka_partition, kafka_offset) WHERE settled_at IS NULL;
+	CREATE INDEX dead_letter_open ON idem.dead_letter (consumer, state, topic, kafka_partition, kafka_offset)
+		WHERE settled_at IS NULL;
 
 	CREATE TABLE idem.inbox_attempt (
 		consumer	text COLLATE "C" NOT NULL,
@@ -2943,68 +2944,34 @@ DO $$ BEGIN IF to_regclass('idem.dead_letter_requeued') IS NULL THEN
 		WHERE state = 'requeued' AND key IS NOT NULL;
 END IF; END $$;
 DO $$ BEGIN IF to_regclass('idem.dead_letter_key') IS NULL THEN
-	CREATE INDEX dead_letter_key ON idem.dead_letter (consumer, topic, sha256(key), created_at) WHERE settled_at IS NULL AND key IS NOT NULL;
+	CREATE INDEX dead_letter_key ON idem.dead_letter (consumer, topic, sha256(key), created_at)
+		WHERE settled_at IS NULL AND key IS NOT NULL;
 END IF; END $$;
 COMMENT ON INDEX idem.dead_letter_key IS 'finds the open letters of a key in the order of their arrival';
 COMMENT ON INDEX idem.dead_letter_open IS 'finds open letters in the order of their offsets';
 COMMENT ON INDEX idem.dead_letter_requeued IS 'finds the requeued letters of a key';
 
--- idem.mask_json(value, names) -> bytea
 --
--- JSON with "***" for the value of each member that has one of the names; all other bytes stay.  NULL: it is not
--- valid jsonb.  It works on the text, since jsonb would hide the first of two members with one name.
-CREATE OR REPLACE FUNCTION idem.mask_json(value bytea, names text[]) RETURNS bytea
-	LANGUAGE plpgsql STABLE STRICT SET search_path = pg_catalog, pg_temp SET standard_conforming_strings = on
-AS $$
-DECLARE
-	document	text;
-	token		text;
-	kept		text[];
-	depth		integer;	-- within the value that is being skipped; NULL: outside
-BEGIN
-	BEGIN
-		document := convert_from(value, 'UTF8');
-		PERFORM document::jsonb;
-	EXCEPTION WHEN data_exception OR program_limit_exceeded OR out_of_memory THEN
-		RETURN NULL;
-	END;
-	IF NOT EXISTS (SELECT FROM unnest(names || E'\\'::text) AS name WHERE strpos(document, name) > 0) THEN
-		RETURN value;
-	END IF;
+-- Rules and checks that the functions on dead letters share
+--
 
-	-- A token is a string (a name with its colon), a bracket, or what stands between those.
-	FOR token IN SELECT m[1] FROM regexp_matches(document, $re$"(@question_mark@:[^"\\]|\\.)*"(@question_mark@:\s*:\s*)@question_mark@|[][{}]|[^][{}"]+$re$, 'g') AS m LOOP
-		IF depth IS NOT NULL THEN
-			depth := nullif(depth + CASE WHEN token IN ('[', '{') THEN 1 WHEN token IN (']', '}') THEN -1 ELSE 0 END, 0);
-			CONTINUE WHEN depth IS NOT NULL;
-			token := '"***"' || coalesce(substring(token FROM '^[^",]*(,.*)'), '');
-		ELSIF token LIKE '"%' AND token NOT LIKE '%"' THEN
-			depth := CASE WHEN rtrim(token, E': \t\r\n')::jsonb #>> '{}' = ANY (names) THEN 0 END;
-		END IF;
-		kept := array_append(kept, token);
-	END LOOP;
-	RETURN convert_to(array_to_string(kept, ''), 'UTF8');
-END
-$$;
-COMMENT ON FUNCTION idem.mask_json(bytea, text[]) IS 'internal: replaces the values of JSON members, for inbox_fail';
+-- The same as settled_at IS NULL.  With that condition, a lookup by id could read all of a consumer's open letters
+-- from a partial index.
+CREATE OR REPLACE FUNCTION idem.is_open_letter(state text) RETURNS boolean
+	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
+	RETURN state IN ('dead', 'requeued');
+COMMENT ON FUNCTION idem.is_open_letter(text) IS 'internal: whether a letter is neither applied nor discarded';
 
-CREATE OR REPLACE FUNCTION idem.mask_message(INOUT value bytea, INOUT headers bytea[], mask text[], OUT is_masked boolean)
-	LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
-AS $$
-DECLARE
-	given_value		CONSTANT bytea := value;
-	given_headers	CONSTANT bytea[] := headers;
-BEGIN
-	IF cardinality(mask) > 0 THEN
-		value := idem.mask_json(given_value, mask);
-		headers := ARRAY(
-			SELECT CASE WHEN n % 2 = 0 AND h IS NOT NULL AND lag(h) OVER (ORDER BY n) IN (SELECT convert_to(unnest(mask), 'UTF8')) THEN '***' ELSE h END
-			FROM unnest(given_headers) WITH ORDINALITY AS u (h, n) ORDER BY n);
-	END IF;
-	is_masked := (value, headers) IS DISTINCT FROM (given_value, given_headers);
-END
-$$;
-COMMENT ON FUNCTION idem.mask_message(bytea, bytea[], text[]) IS 'internal: a message as a letter may keep it';
+-- A letter is also settled when another copy of its event is applied.  Only the beginning of its error records that.
+CREATE OR REPLACE FUNCTION idem.settled_by_copy_prefix() RETURNS text
+	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
+	RETURN 'a copy was applied after: ';
+COMMENT ON FUNCTION idem.settled_by_copy_prefix() IS 'internal: marks the error of a letter that a copy has settled';
+
+CREATE OR REPLACE FUNCTION idem.is_settled_by_copy(error text) RETURNS boolean
+	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
+	RETURN starts_with(error, idem.settled_by_copy_prefix());
+COMMENT ON FUNCTION idem.is_settled_by_copy(text) IS 'internal: whether a copy of its event has settled a letter';
 
 -- idem.is_own_row(row_xmin) -> boolean
 --
@@ -3034,20 +3001,25 @@ EXCEPTION WHEN data_exception THEN
 	RETURN NULL;
 END
 $$;
-COMMENT ON FUNCTION idem.valid_inbox_id(bytea) IS 'internal: idem.inbox_id for the bytes of a message; NULL if they are no valid id';
+COMMENT ON FUNCTION idem.valid_inbox_id(bytea)
+	IS 'internal: idem.inbox_id for the bytes of a message; NULL if they are no valid id';
 
-CREATE OR REPLACE FUNCTION idem.check_message(consumer text, topic text, kafka_partition integer, kafka_offset bigint, headers bytea[]) RETURNS void
+CREATE OR REPLACE FUNCTION idem.check_message(consumer text, topic text, kafka_partition integer, kafka_offset bigint,
+	headers bytea[]) RETURNS void
 	LANGUAGE plpgsql VOLATILE SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-	PERFORM idem.require('consumer', consumer ~ '^[^[@colon@cntrl:]]{1,255}$' AND consumer ~ E'\\S', 'Give the same name as to inbox_apply.'),
+	PERFORM idem.require('consumer', consumer ~ '^[^[@colon@cntrl:]]{1,255}$' AND consumer ~ E'\\S',
+			'Give the same name as to inbox_apply.'),
 		idem.require('topic', length(topic) BETWEEN 1 AND 249, 'Give the topic of the message.'),
 		idem.require('kafka_partition', kafka_partition >= 0, 'Give the partition of the message.'),
 		idem.require('kafka_offset', kafka_offset >= 0, 'Give the offset of the message.'),
-		idem.require('headers', cardinality(headers) % 2 = 0, 'Give name, value, name, value, and so on. A value may be null.');
+		idem.require('headers', cardinality(headers) % 2 = 0,
+			'Give name, value, name, value, and so on. A value may be null.');
 END
 $$;
-COMMENT ON FUNCTION idem.check_message(text, text, integer, bigint, bytea[]) IS 'internal: checks the arguments of inbox_fail and inbox_hold';
+COMMENT ON FUNCTION idem.check_message(text, text, integer, bigint, bytea[])
+	IS 'internal: checks the arguments of inbox_fail and inbox_hold';
 
 CREATE OR REPLACE FUNCTION idem.maybe_applied(consumer text, id uuid) RETURNS boolean
 	LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
@@ -3055,13 +3027,15 @@ AS $$
 #variable_conflict use_variable
 BEGIN
 	RETURN idem.inbox_has(consumer, id) OR EXISTS (
-		SELECT FROM idem.inbox_forgotten AS f WHERE f.consumer = consumer AND f.slot = idem.inbox_slot(id) AND id BETWEEN f.first_id AND f.last_id);
+		SELECT FROM idem.inbox_forgotten AS f
+		WHERE f.consumer = consumer AND f.slot = idem.inbox_slot(id) AND id BETWEEN f.first_id AND f.last_id);
 END
 $$;
 COMMENT ON FUNCTION idem.maybe_applied(text, uuid) IS 'internal: whether the inbox has an id, or may have deleted it';
 
 -- A settled letter must not swallow an event that was sent again, or whose id was deleted to apply it again.
-CREATE OR REPLACE FUNCTION idem.drop_outdated_letter(consumer text, id uuid, topic text, kafka_partition integer, kafka_offset bigint) RETURNS void
+CREATE OR REPLACE FUNCTION idem.drop_outdated_letter(consumer text, id uuid,
+	topic text, kafka_partition integer, kafka_offset bigint) RETURNS void
 	LANGUAGE plpgsql VOLATILE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
 AS $$
 #variable_conflict use_variable
@@ -3071,7 +3045,46 @@ BEGIN
 		WHEN 'applied' THEN NOT idem.inbox_has(consumer, id) END;
 END
 $$;
-COMMENT ON FUNCTION idem.drop_outdated_letter(text, uuid, text, integer, bigint) IS 'internal: makes room for a new letter of an event';
+COMMENT ON FUNCTION idem.drop_outdated_letter(text, uuid, text, integer, bigint)
+	IS 'internal: makes room for a new letter of an event';
+$idem_file$, '@colon@', chr(58));
+
+-- sql/parts/51_fail.sql
+EXECUTE $idem_file$
+--
+-- How a message that keeps failing becomes a dead letter
+--
+
+-- A message without a valid id gets one from its position and content, since a topic that is created again has other
+-- messages at the same offsets.  Pass the masked message: a digest of the whole one would give away a short secret.
+CREATE OR REPLACE FUNCTION idem.letter_id(topic text, kafka_partition integer, kafka_offset bigint,
+	message_id bytea, key bytea, value bytea, headers bytea[]) RETURNS uuid
+	LANGUAGE plpgsql STABLE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	RETURN coalesce(
+		idem.valid_inbox_id(message_id),
+		idem.inbox_id(encode(sha256(record_send(
+			ROW(convert_to(topic, 'UTF8'), kafka_partition, kafka_offset, message_id, key, value, headers))), 'hex')));
+END
+$$;
+COMMENT ON FUNCTION idem.letter_id(text, integer, bigint, bytea, bytea, bytea, bytea[])
+	IS 'internal: the event_id of a message''s dead letter';
+
+-- Two instances of a consumer wait for each other here.
+CREATE OR REPLACE FUNCTION idem.count_failure(consumer text, id uuid, OUT failures integer, OUT backoff interval)
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS $$
+#variable_conflict use_variable
+BEGIN
+	INSERT INTO idem.inbox_attempt AS a VALUES (consumer, id, 1, statement_timestamp() + interval '1 s')
+	ON CONFLICT ON CONSTRAINT inbox_attempt_pkey DO UPDATE
+		SET attempts = a.attempts + 1,
+			retry_at = statement_timestamp() + least(2 ^ least(a.attempts, 6), 60) * interval '1 s'
+	RETURNING a.attempts, a.retry_at - statement_timestamp() INTO failures, backoff;
+END
+$$;
+COMMENT ON FUNCTION idem.count_failure(text, uuid) IS 'internal: counts a failed attempt, and starts its backoff';
 
 -- inbox_fail(consumer, topic, kafka_partition, kafka_offset, error, ...) -> dead, retry_after
 --
@@ -3108,12 +3121,14 @@ AS $$
 #variable_conflict use_variable
 DECLARE
 	is_masked	boolean;
+	is_given_up	boolean;
 	id			uuid;
 	failures	integer;
 BEGIN
 	-- The owner of the database can drop idem and put objects of these names in its place.
 	LOCK TABLE idem.dead_letter IN ACCESS SHARE MODE;
-	IF NOT EXISTS (SELECT FROM pg_class WHERE oid = 'idem.dead_letter'::regclass AND pg_has_role(relowner, current_user, 'USAGE')) THEN
+	PERFORM FROM pg_class WHERE oid = 'idem.dead_letter'::regclass AND pg_has_role(relowner, current_user, 'USAGE');
+	IF NOT FOUND THEN
 		RAISE EXCEPTION 'the extension "idem" was dropped' USING ERRCODE = 'undefined_table';
 	END IF;
 	headers := ARRAY(SELECT unnest(headers));
@@ -3124,11 +3139,7 @@ BEGIN
 	SELECT * INTO value, headers, is_masked FROM idem.mask_message(value, headers, mask);
 	-- an error often quotes the message
 	error := CASE WHEN is_masked THEN 'masked: ' || array_to_string(mask, ', ') ELSE left(error, 2000) END;
-
-	-- A topic that is created again has other messages at the same offsets.  The digest is of what is stored: one
-	-- of the whole message would give away a short secret.
-	id := coalesce(idem.valid_inbox_id(event_id), idem.inbox_id(encode(sha256(
-		record_send(ROW(convert_to(topic, 'UTF8'), kafka_partition, kafka_offset, event_id, key, value, headers))), 'hex')));
+	id := idem.letter_id(topic, kafka_partition, kafka_offset, event_id, key, value, headers);
 
 	-- The id would commit without its effect, and every later attempt would look like a repeat.
 	IF EXISTS (
@@ -3138,7 +3149,8 @@ BEGIN
 		RAISE EXCEPTION 'this transaction has applied event % for consumer "%"', id, consumer
 			USING ERRCODE = 'object_not_in_prerequisite_state',
 				DETAIL = 'The event would count as applied without its effect.',
-				HINT = 'Before inbox_fail, roll back the transaction, or to a savepoint before inbox_apply or inbox_apply_many.';
+				HINT = 'Before inbox_fail, roll back the transaction, '
+					'or to a savepoint before inbox_apply or inbox_apply_many.';
 	END IF;
 	-- Undo this transaction's inbox_take, which a rollback to a later savepoint has left in place.
 	UPDATE idem.dead_letter AS l SET state = 'requeued', settled_at = NULL
@@ -3146,14 +3158,11 @@ BEGIN
 
 	-- The offset is committed on the word of this.
 	PERFORM idem.durable();
-	-- Two instances wait for each other at the counter.
-	INSERT INTO idem.inbox_attempt AS a VALUES (consumer, id, 1, statement_timestamp() + interval '1 s')
-	ON CONFLICT ON CONSTRAINT inbox_attempt_pkey DO UPDATE
-		SET attempts = a.attempts + 1, retry_at = statement_timestamp() + least(2 ^ least(a.attempts, 6), 60) * interval '1 s'
-	RETURNING a.attempts, a.retry_at - statement_timestamp() INTO failures, retry_after;
+	SELECT * INTO failures, retry_after FROM idem.count_failure(consumer, id);
 	PERFORM idem.drop_outdated_letter(consumer, id, topic, kafka_partition, kafka_offset);
-	dead := failures >= max_attempts
-		OR EXISTS (SELECT FROM idem.dead_letter AS l WHERE l.consumer = consumer AND l.event_id = id AND l.state <> 'requeued');
+	is_given_up := EXISTS (
+		SELECT FROM idem.dead_letter AS l WHERE l.consumer = consumer AND l.event_id = id AND l.state <> 'requeued');
+	dead := failures >= max_attempts OR is_given_up;
 	IF NOT dead THEN
 		RETURN;
 	END IF;
@@ -3161,131 +3170,269 @@ BEGIN
 	retry_after := NULL;
 	DELETE FROM idem.inbox_attempt AS a WHERE a.consumer = consumer AND a.event_id = id;
 	INSERT INTO idem.dead_letter AS l
-		(consumer, event_id, state, topic, kafka_partition, kafka_offset, error, attempts, masked, message_id, key, value, headers, maybe_applied)
-	VALUES (consumer, id, 'dead', topic, kafka_partition, kafka_offset, error, failures, is_masked, event_id, key, value, headers,
-		idem.maybe_applied(consumer, id))
+		(consumer, event_id, topic, kafka_partition, kafka_offset, message_id, key, value, headers,
+		state, error, attempts, masked, maybe_applied)
+	VALUES (consumer, id, topic, kafka_partition, kafka_offset, event_id, key, value, headers,
+		'dead', error, failures, is_masked, idem.maybe_applied(consumer, id))
 	ON CONFLICT ON CONSTRAINT dead_letter_pkey DO UPDATE
 		SET state = 'dead', held = false, error = error, attempts = l.attempts + failures, masked = is_masked,
-			value = CASE WHEN is_masked THEN value ELSE l.value END, headers = CASE WHEN is_masked THEN headers ELSE l.headers END
+			value = CASE WHEN is_masked THEN value ELSE l.value END,
+			headers = CASE WHEN is_masked THEN headers ELSE l.headers END
 		WHERE l.state = 'requeued';
 END
 $$;
-COMMENT ON FUNCTION "public".inbox_fail(text, text, integer, bigint, text, bytea, bytea, bytea, bytea[], integer, text[])
+COMMENT ON FUNCTION "public".inbox_fail(text, text, integer, bigint, text,
+	bytea, bytea, bytea, bytea[], integer, text[])
 	IS 'counts a failed attempt at a message, and makes it a dead letter at the last one';
-$idem_file$, '@question_mark@', chr(63)), '@colon@', chr(58));
+$idem_file$;
+
+-- sql/parts/51_mask.sql
+EXECUTE replace($idem_file$
+--
+-- Masks: the parts of a message that a dead letter must not keep
+--
+
+-- idem.mask_json(value, names) -> bytea
+--
+-- JSON with "***" for the value of each member that has one of the names; all other bytes stay.  NULL: it is not
+-- valid jsonb.  It works on the text, since jsonb would hide the first of two members with one name.
+CREATE OR REPLACE FUNCTION idem.mask_json(value bytea, names text[]) RETURNS bytea
+	LANGUAGE plpgsql STABLE STRICT SET search_path = pg_catalog, pg_temp SET standard_conforming_strings = on
+AS $$
+DECLARE
+	-- A token is a string (a name with its colon), a bracket, or what stands between those.
+	token_form	CONSTANT text := $re$"(@question_mark@:[^"\\]|\\.)*"(@question_mark@:\s*:\s*)@question_mark@|[][{}]|[^][{}"]+$re$;
+	document	text;
+	token		text;
+	is_name		boolean;
+	kept		text[];
+	depth		integer;	-- within the value that is being skipped; NULL: outside
+BEGIN
+	BEGIN
+		document := convert_from(value, 'UTF8');
+		PERFORM document::jsonb;
+	EXCEPTION WHEN data_exception OR program_limit_exceeded OR out_of_memory THEN
+		RETURN NULL;
+	END;
+	-- A name can be there as it is, or spelled with an escape.
+	IF NOT EXISTS (SELECT FROM unnest(names || E'\\'::text) AS name WHERE strpos(document, name) > 0) THEN
+		RETURN value;
+	END IF;
+
+	FOR token IN SELECT m[1] FROM regexp_matches(document, token_form, 'g') AS m LOOP
+		is_name := token LIKE '"%' AND token NOT LIKE '%"';
+		IF depth IS NOT NULL THEN
+			depth := depth + CASE WHEN token IN ('[', '{') THEN 1 WHEN token IN (']', '}') THEN -1 ELSE 0 END;
+			CONTINUE WHEN depth <> 0;
+			depth := NULL;
+			token := '"***"' || coalesce(substring(token FROM '^[^",]*(,.*)'), '');
+		ELSIF is_name THEN
+			depth := CASE WHEN rtrim(token, E': \t\r\n')::jsonb #>> '{}' = ANY (names) THEN 0 END;
+		END IF;
+		kept := array_append(kept, token);
+	END LOOP;
+	RETURN convert_to(array_to_string(kept, ''), 'UTF8');
+END
+$$;
+COMMENT ON FUNCTION idem.mask_json(bytea, text[]) IS 'internal: replaces the values of JSON members, for inbox_fail';
+
+CREATE OR REPLACE FUNCTION idem.mask_message(INOUT value bytea, INOUT headers bytea[], mask text[],
+	OUT is_masked boolean)
+	LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	given_value		CONSTANT bytea := value;
+	given_headers	CONSTANT bytea[] := headers;
+BEGIN
+	IF cardinality(mask) > 0 THEN
+		value := idem.mask_json(given_value, mask);
+		headers := ARRAY(
+			SELECT CASE WHEN is_value AND name IN (SELECT convert_to(unnest(mask), 'UTF8')) THEN '***' ELSE item END
+			FROM (
+				SELECT n, item, n % 2 = 0 AND item IS NOT NULL AS is_value, lag(item) OVER (ORDER BY n) AS name
+				FROM unnest(given_headers) WITH ORDINALITY AS u (item, n)) AS items
+			ORDER BY n);
+	END IF;
+	is_masked := (value, headers) IS DISTINCT FROM (given_value, given_headers);
+END
+$$;
+COMMENT ON FUNCTION idem.mask_message(bytea, bytea[], text[]) IS 'internal: a message as a letter may keep it';
+$idem_file$, '@question_mark@', chr(63));
 
 -- sql/parts/52_letter_verbs.sql
 EXECUTE $idem_file$
 --
 -- What operators do with dead letters
 --
+-- Each public function locks idem.dead_letter by its OID, so the names in the internal ones are those of the extension.
+--
+-- A requeue or discard chooses its letters without locks.  It then locks them in the order of their ids, and checks
+-- each again.  It does so one by one, because for a list of ids the planner could read all letters of the consumer.
+--
 
--- Does the work of inbox_requeue and inbox_discard.  They have locked idem.dead_letter by its OID, so the names
--- here are those of the extension.
-CREATE OR REPLACE FUNCTION idem.change_letters(
-	verdict text, consumer text, event_id uuid, topic text, reason text, evidence jsonb, dry_run boolean, expected bigint)
-	RETURNS bigint
-	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+-- The letter with this id, in any state.  Without an id, the consumer's open letters that are not held.
+CREATE OR REPLACE FUNCTION idem.choose_letters(consumer text, event_id uuid, topic text)
+	RETURNS TABLE (id uuid, state text, error text, masked boolean, maybe_applied boolean)
+	LANGUAGE plpgsql STABLE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 	SET enable_seqscan = off SET enable_sort = off SET jit = off
 AS $$
 #variable_conflict use_variable
-DECLARE
-	requeues	CONSTANT boolean := verdict = 'requeued';
-	has_evidence CONSTANT boolean := coalesce(evidence NOT IN ('null', '{}', '[]', '""'), false);
-	-- The error of a letter that a copy has settled.  It can still be discarded by its id, as scripts do after a corrected copy.
-	by_copy		CONSTANT text := 'a copy was applied after: %';
-	ids			uuid[];
-	id			uuid;
-	changed		uuid[] := '{}';
-	letter		record;
-	left_out	text;
-	old_state	text;
-	was_requeued uuid[];
-	-- Requeuing a letter by its id also undoes a discard.
-	takes_back	boolean := false;
 BEGIN
-	PERFORM idem.require('consumer', consumer <> '', 'Give the name of the consumer, as in idem.dead_letter.'),
-		idem.require('reason', requeues OR dry_run IS TRUE OR reason <> '', 'Say why the letters are given up, for example reason => ''test data''.');
-
-	IF requeues AND event_id IS NOT NULL THEN
-		SELECT d.state, d.topic, CASE
-			WHEN d.state <> 'discarded' THEN NULL
-			WHEN d.error LIKE by_copy THEN 'Another copy of the event was applied.'
-			WHEN idem.inbox_has(consumer, event_id) THEN 'The inbox has its id, so the event was applied.'
-			WHEN d.masked THEN 'A masked dead letter is incomplete: have the event sent again.'
-			WHEN NOT has_evidence THEN 'It may have been applied by hand, or before the inbox deleted its id. If its effect is missing, say how you know in evidence.'
-			END AS obstacle
-		INTO letter
-		FROM idem.dead_letter AS d WHERE d.consumer = consumer AND d.event_id = event_id;
-		IF letter.state = 'discarded' AND letter.topic = coalesce(topic, letter.topic) THEN
-			takes_back := letter.obstacle IS NULL;
-			IF NOT takes_back AND dry_run IS NOT TRUE THEN
-				RAISE EXCEPTION 'dead letter % was discarded, and is not requeued', event_id USING ERRCODE = 'no_data_found', HINT = letter.obstacle;
-			END IF;
-		END IF;
+	IF event_id IS NOT NULL THEN
+		RETURN QUERY
+			SELECT l.event_id, l.state, l.error, l.masked, l.maybe_applied FROM idem.dead_letter AS l
+			WHERE l.consumer = consumer AND l.event_id = event_id AND l.topic = coalesce(topic, l.topic);
+	ELSE
+		-- ORDER BY leaves the planner no other index than dead_letter_open.
+		RETURN QUERY
+			SELECT l.event_id, l.state, l.error, l.masked, l.maybe_applied FROM idem.dead_letter AS l
+			WHERE l.consumer = consumer AND l.settled_at IS NULL AND NOT l.held AND l.topic = coalesce(topic, l.topic)
+			ORDER BY l.state;
 	END IF;
-
-	SELECT coalesce(array_agg(c.id) FILTER (WHERE c.obstacle IS NULL), '{}'), string_agg(DISTINCT c.obstacle, ' ') INTO ids, left_out
-	FROM (
-		SELECT l.event_id, CASE
-			WHEN NOT requeues THEN NULL
-			WHEN l.masked THEN 'A masked letter is incomplete: discard it, and then have the event sent again.'
-			WHEN l.maybe_applied AND NOT has_evidence AND NOT idem.inbox_has(l.consumer, l.event_id) THEN
-				'The inbox no longer knows whether an old event was applied: if its effect is missing, say how you know in evidence.'
-			END
-		-- One letter by the primary key, or all by dead_letter_open: OFFSET 0 and ORDER BY leave the planner no other index.
-		FROM (
-			(SELECT * FROM idem.dead_letter AS d WHERE d.consumer = consumer AND d.event_id = event_id OFFSET 0)
-			UNION ALL
-			(SELECT * FROM idem.dead_letter AS d WHERE event_id IS NULL AND d.consumer = consumer AND d.settled_at IS NULL AND NOT d.held ORDER BY d.state)) AS l
-		WHERE (l.settled_at IS NULL OR takes_back OR (NOT requeues AND l.error LIKE by_copy))
-			AND l.state <> verdict AND (topic IS NULL OR l.topic = topic)) AS c (id, obstacle);
-
-	IF left_out IS NOT NULL AND ids = '{}' AND dry_run IS NOT TRUE THEN
-		RAISE EXCEPTION 'none of these letters can be requeued' USING ERRCODE = 'ID002', HINT = left_out;
-	ELSIF left_out IS NOT NULL THEN
-		RAISE WARNING 'some letters cannot be requeued, and stay dead' USING HINT = left_out;
-	END IF;
-	IF dry_run THEN
-		RETURN cardinality(ids);
-	ELSIF ids = '{}' THEN
-		RAISE EXCEPTION 'there is no such dead letter'
-			USING ERRCODE = 'no_data_found', HINT = 'SELECT consumer, event_id, state FROM idem.dead_letter lists the letters.';
-	END IF;
-	PERFORM idem.require('expected', cardinality(ids) = coalesce(expected, least(cardinality(ids), 10000)),
-		format('It must be the number of letters that would change. To change all of them, add expected => %s.', cardinality(ids)));
-
-	-- Each by its whole key: for a list of ids, or a test of settled_at, the planner could read all letters of the consumer.
-	FOR id IN SELECT unnest(ids) ORDER BY 1 LOOP
-		SELECT l.state INTO old_state FROM idem.dead_letter AS l WHERE l.consumer = consumer AND l.event_id = id FOR NO KEY UPDATE;
-		UPDATE idem.dead_letter AS l SET state = verdict, settled_at = CASE WHEN NOT requeues THEN clock_timestamp() END
-		WHERE l.consumer = consumer AND l.event_id = id
-			AND (l.state IN ('dead', 'requeued') OR (takes_back AND l.state = 'discarded') OR (NOT requeues AND l.error LIKE by_copy))
-			AND l.state <> verdict AND NOT (requeues AND l.masked)
-		RETURNING l.topic, l.key, l.created_at INTO letter;
-		CONTINUE WHEN NOT FOUND;
-		changed := array_append(changed, id);
-		IF old_state = 'requeued' AND event_id IS NULL THEN
-			was_requeued := array_append(was_requeued, id);
-		END IF;
-		IF NOT requeues THEN
-			PERFORM idem.release_next_letter(consumer, letter.topic, letter.key, letter.created_at);
-		END IF;
-	END LOOP;
-	IF was_requeued IS NOT NULL THEN
-		RAISE WARNING 'discarded dead letters that were requeued, and not yet applied: %', cardinality(was_requeued)
-			USING DETAIL = 'The discard''s row in idem.resolution lists their ids as "was_requeued".',
-				HINT = 'To keep them, roll back and discard the others by id. If this has committed, see "Undo a discard" in docs/troubleshooting.md.';
-	END IF;
-	PERFORM idem.durable();
-	INSERT INTO idem.resolution (verdict, evidence, reason, resolved_by, resolved_at)
-	VALUES (verdict, jsonb_strip_nulls(jsonb_build_object(
-			'consumer', consumer, 'topic', topic, 'letters', changed, 'never_applied', evidence, 'was_requeued', was_requeued)),
-		reason, session_user, clock_timestamp());
-	RETURN cardinality(changed);
 END
 $$;
-COMMENT ON FUNCTION idem.change_letters(text, text, uuid, text, text, jsonb, boolean, bigint) IS 'internal: use inbox_requeue or inbox_discard';
+COMMENT ON FUNCTION idem.choose_letters(text, uuid, text) IS 'internal: the letters that an operator has named';
+
+CREATE OR REPLACE FUNCTION idem.check_letter_count(chosen bigint, expected bigint) RETURNS void
+	LANGUAGE plpgsql VOLATILE PARALLEL SAFE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	most_without_expected	CONSTANT integer := 10000;
+BEGIN
+	IF chosen = 0 THEN
+		RAISE EXCEPTION 'there is no such dead letter'
+			USING ERRCODE = 'no_data_found',
+				HINT = 'SELECT consumer, event_id, state FROM idem.dead_letter lists the letters.';
+	END IF;
+	PERFORM idem.require('expected', coalesce(chosen = expected, chosen <= most_without_expected), format(
+		'It must be the number of letters that would change. To change all of them, add expected => %s.', chosen));
+END
+$$;
+COMMENT ON FUNCTION idem.check_letter_count(bigint, bigint)
+	IS 'internal: refuses to change no letter, or a number that the operator does not expect';
+
+CREATE OR REPLACE FUNCTION idem.audit_letters(
+	verdict text, consumer text, topic text, letters uuid[], reason text, details jsonb) RETURNS void
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS $$
+#variable_conflict use_variable
+DECLARE
+	choice	CONSTANT jsonb := jsonb_build_object('consumer', consumer, 'topic', topic, 'letters', letters);
+BEGIN
+	PERFORM idem.durable();
+	INSERT INTO idem.resolution (verdict, evidence, reason, resolved_by, resolved_at)
+	VALUES (verdict, jsonb_strip_nulls(choice || details), reason, session_user, clock_timestamp());
+END
+$$;
+COMMENT ON FUNCTION idem.audit_letters(text, text, text, uuid[], text, jsonb)
+	IS 'internal: records what an operator has done with letters';
+
+--
+-- Requeue, and undo a discard
+--
+
+CREATE OR REPLACE FUNCTION idem.is_evidence(evidence jsonb) RETURNS boolean
+	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
+	RETURN coalesce(evidence NOT IN ('null', '{}', '[]', '""'), false);
+COMMENT ON FUNCTION idem.is_evidence(jsonb) IS 'internal: whether evidence is neither missing nor empty';
+
+-- Requeues those of the chosen letters that are still in one of these states, and returns their number.
+CREATE OR REPLACE FUNCTION idem.requeue_chosen(
+	consumer text, topic text, chosen uuid[], states text[], reason text, evidence jsonb) RETURNS bigint
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
+AS $$
+#variable_conflict use_variable
+DECLARE
+	id			uuid;
+	requeued	uuid[] := '{}';
+BEGIN
+	FOR id IN SELECT unnest(chosen) ORDER BY 1 LOOP
+		PERFORM FROM idem.dead_letter AS l WHERE l.consumer = consumer AND l.event_id = id FOR NO KEY UPDATE;
+		UPDATE idem.dead_letter AS l SET state = 'requeued', settled_at = NULL
+		WHERE l.consumer = consumer AND l.event_id = id AND l.state = ANY (states) AND NOT l.masked;
+		IF FOUND THEN
+			requeued := array_append(requeued, id);
+		END IF;
+	END LOOP;
+	PERFORM idem.audit_letters('requeued', consumer, topic, requeued, reason,
+		jsonb_build_object('never_applied', evidence));
+	RETURN cardinality(requeued);
+END
+$$;
+COMMENT ON FUNCTION idem.requeue_chosen(text, text, uuid[], text[], text, jsonb) IS 'internal: use inbox_requeue';
+
+CREATE OR REPLACE FUNCTION idem.undo_discard(
+	consumer text, event_id uuid, topic text, reason text, evidence jsonb, dry_run boolean, expected bigint)
+	RETURNS bigint
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	obstacle	text;
+BEGIN
+	SELECT CASE
+		WHEN idem.is_settled_by_copy(l.error) THEN 'Another copy of the event was applied.'
+		WHEN idem.inbox_has(consumer, event_id) THEN 'The inbox has its id, so the event was applied.'
+		WHEN l.masked THEN 'A masked dead letter is incomplete: have the event sent again.'
+		WHEN NOT idem.is_evidence(evidence) THEN
+			'It may have been applied by hand, or before the inbox deleted its id. '
+			'If its effect is missing, say how you know in evidence.'
+		END
+	INTO obstacle FROM idem.choose_letters(consumer, event_id, topic) AS l;
+
+	IF dry_run THEN
+		RETURN CASE WHEN FOUND AND obstacle IS NULL THEN 1 ELSE 0 END;
+	ELSIF obstacle IS NOT NULL THEN
+		RAISE EXCEPTION 'dead letter % was discarded, and is not requeued', event_id
+			USING ERRCODE = 'no_data_found', HINT = obstacle;
+	END IF;
+	PERFORM idem.check_letter_count(FOUND::integer, expected);
+	RETURN idem.requeue_chosen(consumer, topic, ARRAY[event_id], '{discarded,dead}', reason, evidence);
+END
+$$;
+COMMENT ON FUNCTION idem.undo_discard(text, uuid, text, text, jsonb, boolean, bigint) IS 'internal: use inbox_requeue';
+
+CREATE OR REPLACE FUNCTION idem.requeue_letters(
+	consumer text, event_id uuid, topic text, reason text, evidence jsonb, dry_run boolean, expected bigint)
+	RETURNS bigint
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	chosen		uuid[];
+	obstacles	text;
+BEGIN
+	PERFORM idem.require('consumer', consumer <> '', 'Give the name of the consumer, as in idem.dead_letter.');
+	PERFORM FROM idem.choose_letters(consumer, event_id, topic) WHERE event_id IS NOT NULL AND state = 'discarded';
+	IF FOUND THEN
+		RETURN idem.undo_discard(consumer, event_id, topic, reason, evidence, dry_run, expected);
+	END IF;
+
+	WITH dead AS MATERIALIZED (
+		SELECT l.id, CASE
+			WHEN l.masked THEN 'A masked letter is incomplete: discard it, and then have the event sent again.'
+			WHEN idem.is_evidence(evidence) THEN NULL
+			WHEN l.maybe_applied AND NOT idem.inbox_has(consumer, l.id) THEN
+				'The inbox no longer knows whether an old event was applied: '
+				'if its effect is missing, say how you know in evidence.'
+			END AS obstacle
+		FROM idem.choose_letters(consumer, event_id, topic) AS l WHERE l.state = 'dead'
+	)
+	SELECT coalesce(array_agg(id) FILTER (WHERE obstacle IS NULL), '{}'), string_agg(DISTINCT obstacle, ' ')
+	INTO chosen, obstacles FROM dead;
+
+	IF obstacles IS NOT NULL AND chosen = '{}' AND dry_run IS NOT TRUE THEN
+		RAISE EXCEPTION 'none of these letters can be requeued' USING ERRCODE = 'ID002', HINT = obstacles;
+	ELSIF obstacles IS NOT NULL THEN
+		RAISE WARNING 'some letters cannot be requeued, and stay dead' USING HINT = obstacles;
+	END IF;
+	IF dry_run THEN
+		RETURN cardinality(chosen);
+	END IF;
+	PERFORM idem.check_letter_count(cardinality(chosen), expected);
+	RETURN idem.requeue_chosen(consumer, topic, chosen, '{dead}', reason, evidence);
+END
+$$;
+COMMENT ON FUNCTION idem.requeue_letters(text, uuid, text, text, jsonb, boolean, bigint)
+	IS 'internal: use inbox_requeue';
 
 -- inbox_requeue(consumer, event_id, topic, reason, evidence, dry_run, expected) -> bigint, the number of dead letters
 --
@@ -3293,14 +3440,16 @@ COMMENT ON FUNCTION idem.change_letters(text, text, uuid, text, text, jsonb, boo
 -- need evidence, stay dead, with a warning.
 --
 --	event_id, topic		which ones; without them, all of the consumer.  A held one is chosen only by its id
---	evidence			how the operator knows that the effect is missing.  A discarded one needs it, and so does an event
---						that is too old for the inbox (ID006)
+--	evidence			how the operator knows that the effect is missing.  A discarded one needs it, and so does an
+--						event that is too old for the inbox (ID006)
 --	reason, dry_run, expected	as for idem_requeue
 --
--- A discarded dead letter is chosen only by its id, until the sweep removes it.  It is refused if it is masked, if a copy of its
--- event has settled it, or if the inbox has its id.  Later events of its key may have been applied meanwhile.
+-- A discarded dead letter is chosen only by its id, until the sweep removes it.  It is refused if it is masked, if a
+-- copy of its event has settled it, or if the inbox has its id.  Later events of its key may have been applied
+-- meanwhile.
 --
--- Raises 22004, 22023, P0002 (no dead letter fits, or it stays discarded), ID002 (none of those that fit can be requeued).
+-- Raises 22004, 22023, P0002 (no dead letter fits, or it stays discarded), ID002 (none of those that fit can be
+-- requeued).
 CREATE OR REPLACE FUNCTION idem.inbox_requeue_text(
 	consumer text,
 	event_id text DEFAULT NULL,
@@ -3313,14 +3462,89 @@ CREATE OR REPLACE FUNCTION idem.inbox_requeue_text(
 	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 BEGIN ATOMIC
 	SELECT FROM idem.dead_letter LIMIT 0;
-	SELECT idem.change_letters('requeued', consumer, idem.inbox_id(event_id::text), topic, reason, evidence, dry_run, expected);
+	SELECT idem.requeue_letters(consumer, idem.inbox_id(event_id::text), topic, reason, evidence, dry_run, expected);
 END;
-COMMENT ON FUNCTION idem.inbox_requeue_text(text, text, text, text, jsonb, boolean, bigint) IS 'internal: offers dead letters to their consumer again';
+COMMENT ON FUNCTION idem.inbox_requeue_text(text, text, text, text, jsonb, boolean, bigint)
+	IS 'internal: offers dead letters to their consumer again';
+
+--
+-- Discard
+--
+
+-- Scripts discard a letter after they have sent a corrected copy, which may have settled it by then.
+CREATE OR REPLACE FUNCTION idem.may_discard(state text, error text) RETURNS boolean
+	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
+	RETURN idem.is_open_letter(state) OR (state = 'applied' AND idem.is_settled_by_copy(error));
+COMMENT ON FUNCTION idem.may_discard(text, text) IS 'internal: whether a letter can be discarded';
+
+-- Discards those of the chosen letters that still allow it.  was_requeued: those that a consumer was about to take.
+CREATE OR REPLACE FUNCTION idem.discard_chosen(consumer text, chosen uuid[],
+	OUT discarded uuid[], OUT was_requeued uuid[])
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
+AS $$
+#variable_conflict use_variable
+DECLARE
+	id			uuid;
+	old_state	text;
+	letter		record;
+BEGIN
+	discarded := '{}';
+	FOR id IN SELECT unnest(chosen) ORDER BY 1 LOOP
+		SELECT l.state INTO old_state FROM idem.dead_letter AS l
+		WHERE l.consumer = consumer AND l.event_id = id FOR NO KEY UPDATE;
+		UPDATE idem.dead_letter AS l SET state = 'discarded', settled_at = clock_timestamp()
+		WHERE l.consumer = consumer AND l.event_id = id AND idem.may_discard(l.state, l.error)
+		RETURNING l.topic, l.key, l.created_at INTO letter;
+		CONTINUE WHEN NOT FOUND;
+
+		discarded := array_append(discarded, id);
+		IF old_state = 'requeued' THEN
+			was_requeued := array_append(was_requeued, id);
+		END IF;
+		PERFORM idem.release_next_letter(consumer, letter.topic, letter.key, letter.created_at);
+	END LOOP;
+END
+$$;
+COMMENT ON FUNCTION idem.discard_chosen(text, uuid[]) IS 'internal: use inbox_discard';
+
+CREATE OR REPLACE FUNCTION idem.discard_letters(
+	consumer text, event_id uuid, topic text, reason text, dry_run boolean, expected bigint) RETURNS bigint
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	chosen			uuid[];
+	discarded		uuid[];
+	was_requeued	uuid[];
+	details			jsonb := '{}';
+BEGIN
+	PERFORM idem.require('consumer', consumer <> '', 'Give the name of the consumer, as in idem.dead_letter.'),
+		idem.require('reason', dry_run IS TRUE OR reason <> '',
+			'Say why the letters are given up, for example reason => ''test data''.');
+	chosen := ARRAY(SELECT id FROM idem.choose_letters(consumer, event_id, topic) WHERE idem.may_discard(state, error));
+	IF dry_run THEN
+		RETURN cardinality(chosen);
+	END IF;
+	PERFORM idem.check_letter_count(cardinality(chosen), expected);
+
+	SELECT * INTO discarded, was_requeued FROM idem.discard_chosen(consumer, chosen);
+	-- An operator who names a letter by its id means that one.
+	IF was_requeued IS NOT NULL AND event_id IS NULL THEN
+		RAISE WARNING 'discarded dead letters that were requeued, and not yet applied: %', cardinality(was_requeued)
+			USING DETAIL = 'The discard''s row in idem.resolution lists their ids as "was_requeued".',
+				HINT = 'To keep them, roll back and discard the others by id. '
+					'If this has committed, see "Undo a discard" in docs/troubleshooting.md.';
+		details := jsonb_build_object('was_requeued', was_requeued);
+	END IF;
+	PERFORM idem.audit_letters('discarded', consumer, topic, discarded, reason, details);
+	RETURN cardinality(discarded);
+END
+$$;
+COMMENT ON FUNCTION idem.discard_letters(text, uuid, text, text, boolean, bigint) IS 'internal: use inbox_discard';
 
 -- inbox_discard(consumer, event_id, topic, reason, dry_run, expected) -> bigint, the number of dead letters
 --
--- Settles open dead letters without applying them.  reason is needed.  Without an event_id it also takes requeued ones, and
--- warns if there are any.  One that a corrected copy of its event has settled can still be discarded by its id.
+-- Settles open dead letters without applying them.  reason is needed.  Without an event_id it also takes requeued ones,
+-- and warns if there are any.  One that a corrected copy of its event has settled can still be discarded by its id.
 --
 -- Raises 22004, 22023, P0002.
 CREATE OR REPLACE FUNCTION idem.inbox_discard_text(
@@ -3334,11 +3558,15 @@ CREATE OR REPLACE FUNCTION idem.inbox_discard_text(
 	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 BEGIN ATOMIC
 	SELECT FROM idem.dead_letter LIMIT 0;
-	SELECT idem.change_letters('discarded', consumer, idem.inbox_id(event_id::text), topic, reason, NULL, dry_run, expected);
+	SELECT idem.discard_letters(consumer, idem.inbox_id(event_id::text), topic, reason, dry_run, expected);
 END;
-COMMENT ON FUNCTION idem.inbox_discard_text(text, text, text, text, boolean, bigint) IS 'internal: settles dead letters without applying them';
+COMMENT ON FUNCTION idem.inbox_discard_text(text, text, text, text, boolean, bigint)
+	IS 'internal: settles dead letters without applying them';
 
--- Does the work of inbox_mark_applied, which has locked idem.dead_letter by its OID.
+--
+-- Apply by hand
+--
+
 CREATE OR REPLACE FUNCTION idem.mark_letter_applied(consumer text, event_id uuid, reason text) RETURNS void
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
 AS $$
@@ -3352,34 +3580,32 @@ BEGIN
 
 	SELECT l.state, l.topic, l.key, l.created_at, l.message_id INTO letter FROM idem.dead_letter AS l
 	WHERE l.consumer = consumer AND l.event_id = event_id FOR UPDATE;
-	IF NOT FOUND THEN
-		RAISE EXCEPTION 'there is no such dead letter'
-			USING ERRCODE = 'no_data_found', HINT = 'SELECT consumer, event_id, state FROM idem.dead_letter lists the letters.';
-	END IF;
+	PERFORM idem.check_letter_count(FOUND::integer, expected => 1);
 
 	-- now(): as after inbox_take, inbox_apply then accepts an id that is too old for the inbox.
-	UPDATE idem.dead_letter AS l SET state = 'applied', settled_at = now() WHERE l.consumer = consumer AND l.event_id = event_id;
+	UPDATE idem.dead_letter AS l SET state = 'applied', settled_at = now()
+	WHERE l.consumer = consumer AND l.event_id = event_id;
 	IF letter.state = 'applied' OR NOT "public".inbox_apply(consumer, event_id::text) THEN
 		RAISE EXCEPTION 'consumer "%" has already applied event %', consumer, event_id
-			USING ERRCODE = 'ID002', HINT = 'Roll back, so that the effect is not doubled. If its letter is still open, use inbox_discard.';
+			USING ERRCODE = 'ID002',
+				HINT = 'Roll back, so that the effect is not doubled. If its letter is still open, use inbox_discard.';
 	ELSIF idem.valid_inbox_id(letter.message_id) IS NULL THEN
 		RAISE WARNING 'the message of letter % has no valid id', event_id
 			USING DETAIL = 'A consumer that later finds an id in it would apply it again after a rewind.',
 				HINT = 'If the consumer was at fault, roll back, repair it, and requeue the letter.';
 	END IF;
 	PERFORM idem.release_next_letter(consumer, letter.topic, letter.key, letter.created_at);
-	PERFORM idem.durable();
-	INSERT INTO idem.resolution (verdict, evidence, reason, resolved_by, resolved_at)
-	VALUES ('discarded', jsonb_build_object('consumer', consumer, 'letters', ARRAY[event_id], 'applied_by_hand', true),
-		reason, session_user, clock_timestamp());
+	-- The released verdicts have none for this.
+	PERFORM idem.audit_letters('discarded', consumer, NULL, ARRAY[event_id], reason, '{"applied_by_hand": true}');
 END
 $$;
 COMMENT ON FUNCTION idem.mark_letter_applied(text, uuid, text) IS 'internal: use inbox_mark_applied';
 
 -- inbox_mark_applied(consumer, event_id, reason) -> void
 --
--- For an operator who applies the effect of a dead letter by hand, in the same transaction.  It settles the dead letter, which may
--- be open or discarded, and stores its id in the inbox, so that a rewind or a resend does not run the effect again.
+-- For an operator who applies the effect of a dead letter by hand, in the same transaction.  It settles the dead
+-- letter, which may be open or discarded, and stores its id in the inbox, so that a rewind or a resend does not run the
+-- effect again.
 --
 -- Raises 22004, 22023, P0002, ID002 (the consumer has applied the event meanwhile).
 CREATE OR REPLACE FUNCTION "public".inbox_mark_applied(consumer text, event_id text, reason text) RETURNS void
@@ -3388,7 +3614,8 @@ BEGIN ATOMIC
 	SELECT FROM idem.dead_letter LIMIT 0;
 	SELECT idem.mark_letter_applied(consumer, idem.inbox_id(event_id::text), reason);
 END;
-COMMENT ON FUNCTION "public".inbox_mark_applied(text, text, text) IS 'settles a dead letter whose effect an operator has applied by hand';
+COMMENT ON FUNCTION "public".inbox_mark_applied(text, text, text)
+	IS 'settles a dead letter whose effect an operator has applied by hand';
 $idem_file$;
 
 -- sql/parts/53_take.sql
@@ -3397,10 +3624,57 @@ EXECUTE $idem_file$
 -- How consumers fetch requeued dead letters
 --
 
+-- Locks the first letter of a topic that may be applied now, in the partitions after the given one.
+--
+-- OFFSET 0 keeps a subquery a lookup for each letter: right after a requeue, the statistics know of none, and a join
+-- would compare all pairs.  Its ORDER BY chooses the index.
+CREATE OR REPLACE FUNCTION idem.lock_next_letter(consumer text, topic text, last_partition integer, except_ids bytea[],
+	OUT id uuid)
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+	SET enable_seqscan = off SET enable_sort = off SET jit = off
+AS $$
+#variable_conflict use_variable
+BEGIN
+	SELECT n.event_id INTO id FROM idem.dead_letter AS n
+	WHERE n.consumer = consumer AND n.state = 'requeued' AND n.settled_at IS NULL AND n.topic = topic
+		AND n.kafka_partition > coalesce(last_partition, -1)
+
+		-- The caller does not pass it over, under either of its ids.
+		AND (n.message_id IN (SELECT unnest(except_ids))
+			OR convert_to(n.event_id::text, 'UTF8') IN (SELECT unnest(except_ids))) IS NOT TRUE
+
+		-- Its backoff is over.
+		AND NOT EXISTS (
+			SELECT FROM idem.inbox_attempt AS a
+			WHERE a.consumer = n.consumer AND a.event_id = n.event_id AND a.retry_at > clock_timestamp())
+
+		-- A letter that has failed waits for the requeued ones of its key with lower offsets, except those that are
+		-- held behind it.  One that another instance has taken is requeued until that instance commits.
+		AND NOT EXISTS (
+			SELECT FROM idem.dead_letter AS earlier
+			WHERE earlier.consumer = n.consumer AND earlier.topic = n.topic
+				AND earlier.kafka_partition = n.kafka_partition AND sha256(earlier.key) = sha256(n.key)
+				AND earlier.kafka_offset < n.kafka_offset AND earlier.state = 'requeued'
+				AND NOT n.held AND (NOT earlier.held OR earlier.created_at < n.created_at)
+			ORDER BY earlier.kafka_offset OFFSET 0)
+
+		-- A held letter waits for all open ones of its key that arrived before it.
+		AND NOT (n.held AND EXISTS (
+			SELECT FROM idem.dead_letter AS ahead
+			WHERE ahead.consumer = n.consumer AND ahead.topic = n.topic AND sha256(ahead.key) = sha256(n.key)
+				AND ahead.settled_at IS NULL AND ahead.created_at < n.created_at
+			ORDER BY ahead.created_at DESC OFFSET 0))
+	ORDER BY n.kafka_partition, n.kafka_offset LIMIT 1 FOR UPDATE SKIP LOCKED;
+END
+$$;
+COMMENT ON FUNCTION idem.lock_next_letter(text, text, integer, bytea[]) IS 'internal: the search of inbox_take';
+
 -- Does the work of inbox_take, inbox_take_from and inbox_take_after, among the partitions that follow the given one.
 -- They have locked idem.dead_letter by its OID, so the names here are those of the extension.
-CREATE OR REPLACE FUNCTION idem.take_letter_after(consumer text, topics text[], except_ids bytea[], last_topic text, last_partition integer)
-	RETURNS TABLE (topic text, kafka_partition integer, kafka_offset bigint, event_id uuid, message_id bytea, key bytea, value bytea, headers bytea[])
+CREATE OR REPLACE FUNCTION idem.take_letter_after(consumer text, topics text[], except_ids bytea[],
+	last_topic text, last_partition integer)
+	RETURNS TABLE (topic text, kafka_partition integer, kafka_offset bigint,
+		event_id uuid, message_id bytea, key bytea, value bytea, headers bytea[])
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE ROWS 1 SET search_path = pg_catalog, pg_temp
 	SET enable_seqscan = off SET enable_sort = off SET jit = off
 AS $$
@@ -3418,7 +3692,8 @@ BEGIN
 			topic := last_topic;
 		ELSE
 			SELECT n.topic INTO topic FROM idem.dead_letter AS n
-			WHERE n.consumer = consumer AND n.state = 'requeued' AND n.settled_at IS NULL AND n.topic > coalesce(topic, '')
+			WHERE n.consumer = consumer AND n.state = 'requeued' AND n.settled_at IS NULL
+				AND n.topic > coalesce(topic, '')
 			ORDER BY n.topic, n.kafka_partition, n.kafka_offset LIMIT 1;
 			IF NOT FOUND THEN
 				RETURN;
@@ -3426,32 +3701,10 @@ BEGIN
 			last_partition := NULL;
 		END IF;
 		CONTINUE WHEN topics IS NOT NULL AND array_position(topics, topic) IS NULL;
-
-		SELECT n.event_id INTO event_id FROM idem.dead_letter AS n
-		WHERE n.consumer = consumer AND n.state = 'requeued' AND n.settled_at IS NULL AND n.topic = topic
-			AND n.kafka_partition > coalesce(last_partition, -1)
-			AND (n.message_id IN (SELECT unnest(except_ids)) OR convert_to(n.event_id::text, 'UTF8') IN (SELECT unnest(except_ids))) IS NOT TRUE
-			AND NOT EXISTS (
-				SELECT FROM idem.inbox_attempt AS a WHERE a.consumer = n.consumer AND a.event_id = n.event_id AND a.retry_at > clock_timestamp())
-			-- A letter that another instance has taken is requeued until that one commits.  OFFSET 0 keeps this a lookup
-			-- for each letter: right after a requeue, the statistics know of none, and a join would compare all pairs.
-			-- ORDER BY makes it a lookup in dead_letter_requeued.
-			AND NOT EXISTS (
-				SELECT FROM idem.dead_letter AS earlier
-				WHERE earlier.consumer = n.consumer AND earlier.topic = n.topic AND earlier.kafka_partition = n.kafka_partition
-					AND sha256(earlier.key) = sha256(n.key) AND earlier.kafka_offset < n.kafka_offset AND earlier.state = 'requeued'
-					AND NOT n.held AND (NOT earlier.held OR earlier.created_at < n.created_at)
-				ORDER BY earlier.kafka_offset OFFSET 0)
-			-- A held letter goes by its arrival instead, and also waits for dead letters.
-			AND NOT (n.held AND EXISTS (
-				SELECT FROM idem.dead_letter AS ahead
-				WHERE ahead.consumer = n.consumer AND ahead.topic = n.topic AND sha256(ahead.key) = sha256(n.key)
-					AND ahead.settled_at IS NULL AND ahead.created_at < n.created_at
-				ORDER BY ahead.created_at DESC OFFSET 0))
-		ORDER BY n.kafka_partition, n.kafka_offset LIMIT 1 FOR UPDATE SKIP LOCKED;
+		event_id := idem.lock_next_letter(consumer, topic, last_partition, except_ids);
 	END LOOP;
 
-	-- now(): by it, inbox_apply knows the letter of this transaction
+	-- inbox_apply recognizes the letter that its transaction has taken by settled_at = now().
 	UPDATE idem.dead_letter AS l SET state = 'applied', settled_at = now()
 	WHERE l.consumer = consumer AND l.event_id = event_id
 	RETURNING l.kafka_partition, l.kafka_offset, l.message_id, l.key, l.value, l.headers, l.created_at
@@ -3463,7 +3716,8 @@ $$;
 COMMENT ON FUNCTION idem.take_letter_after(text, text[], bytea[], text, integer) IS 'internal: use inbox_take_after';
 
 CREATE OR REPLACE FUNCTION idem.take_letter(consumer text, topics text[], except_ids bytea[])
-	RETURNS TABLE (topic text, kafka_partition integer, kafka_offset bigint, event_id uuid, message_id bytea, key bytea, value bytea, headers bytea[])
+	RETURNS TABLE (topic text, kafka_partition integer, kafka_offset bigint,
+		event_id uuid, message_id bytea, key bytea, value bytea, headers bytea[])
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE ROWS 1 SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
@@ -3472,6 +3726,14 @@ END
 $$;
 COMMENT ON FUNCTION idem.take_letter(text, text[], bytea[]) IS 'internal: use inbox_take or inbox_take_from';
 
+CREATE OR REPLACE FUNCTION idem.id_for_handler(message_id bytea, event_id uuid) RETURNS bytea
+	LANGUAGE SQL STABLE PARALLEL UNSAFE
+	RETURN CASE
+		WHEN idem.valid_inbox_id(message_id) = event_id THEN message_id
+		ELSE convert_to(event_id::text, 'UTF8')
+	END;
+COMMENT ON FUNCTION idem.id_for_handler(bytea, uuid) IS 'internal: the id as the message had it, if that is valid';
+
 -- inbox_take(consumer) -> one row or none
 --
 -- The consumer's next requeued dead letter, which is settled when this transaction commits.  Handle it in the same
@@ -3479,14 +3741,16 @@ COMMENT ON FUNCTION idem.take_letter(text, text[], bytea[]) IS 'internal: use in
 -- Skips dead letters that are in their backoff, or that another instance has taken, and the later ones of their
 -- topic, partition and key.
 CREATE OR REPLACE FUNCTION "public".inbox_take(consumer text)
-	RETURNS TABLE (topic text, kafka_partition integer, kafka_offset bigint, event_id bytea, key bytea, value bytea, headers bytea[])
+	RETURNS TABLE (topic text, kafka_partition integer, kafka_offset bigint,
+		event_id bytea, key bytea, value bytea, headers bytea[])
 	LANGUAGE SQL VOLATILE PARALLEL UNSAFE ROWS 1 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 BEGIN ATOMIC
 	SELECT FROM idem.dead_letter LIMIT 0;
 	SELECT l.topic, l.kafka_partition, l.kafka_offset, convert_to(l.event_id::text, 'UTF8'), l.key, l.value, l.headers
 	FROM idem.take_letter(consumer, NULL, NULL) AS l;
 END;
-COMMENT ON FUNCTION "public".inbox_take(text) IS 'the next requeued letter of a consumer, to apply in this transaction';
+COMMENT ON FUNCTION "public".inbox_take(text)
+	IS 'the next requeued letter of a consumer, to apply in this transaction';
 
 -- inbox_take_from(consumer, topics, except_ids) -> one row or none
 --
@@ -3496,12 +3760,12 @@ COMMENT ON FUNCTION "public".inbox_take(text) IS 'the next requeued letter of a 
 --	topics		only dead letters of these topics; NULL: of all
 --	except_ids	dead letters to pass over, by the event_id that this function has returned for them
 CREATE OR REPLACE FUNCTION "public".inbox_take_from(consumer text, topics text[], except_ids bytea[] DEFAULT NULL)
-	RETURNS TABLE (topic text, kafka_partition integer, kafka_offset bigint, event_id bytea, key bytea, value bytea, headers bytea[])
+	RETURNS TABLE (topic text, kafka_partition integer, kafka_offset bigint,
+		event_id bytea, key bytea, value bytea, headers bytea[])
 	LANGUAGE SQL VOLATILE PARALLEL UNSAFE ROWS 1 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 BEGIN ATOMIC
 	SELECT FROM idem.dead_letter LIMIT 0;
-	SELECT l.topic, l.kafka_partition, l.kafka_offset,
-		CASE WHEN idem.valid_inbox_id(l.message_id) = l.event_id THEN l.message_id ELSE convert_to(l.event_id::text, 'UTF8') END,
+	SELECT l.topic, l.kafka_partition, l.kafka_offset, idem.id_for_handler(l.message_id, l.event_id),
 		l.key, l.value, l.headers
 	FROM idem.take_letter(consumer, topics, except_ids) AS l;
 END;
@@ -3509,24 +3773,27 @@ COMMENT ON FUNCTION "public".inbox_take_from(text, text[], bytea[]) IS 'inbox_ta
 
 -- inbox_take_after(consumer, topics, except_ids, last_topic, last_partition) -> one row or none
 --
--- Like inbox_take_from, but partitions take turns: it begins with the one after that of the caller's last dead letter, and
--- wraps around.  Without a last_topic, it begins with the first.
-CREATE OR REPLACE FUNCTION "public".inbox_take_after(consumer text, topics text[], except_ids bytea[], last_topic text, last_partition integer)
-	RETURNS TABLE (topic text, kafka_partition integer, kafka_offset bigint, event_id bytea, key bytea, value bytea, headers bytea[])
+-- Like inbox_take_from, but partitions take turns: it begins with the one after that of the caller's last dead letter,
+-- and wraps around.  Without a last_topic, it begins with the first.
+CREATE OR REPLACE FUNCTION "public".inbox_take_after(consumer text, topics text[], except_ids bytea[],
+	last_topic text, last_partition integer)
+	RETURNS TABLE (topic text, kafka_partition integer, kafka_offset bigint,
+		event_id bytea, key bytea, value bytea, headers bytea[])
 	LANGUAGE SQL VOLATILE PARALLEL UNSAFE ROWS 1 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 BEGIN ATOMIC
 	SELECT FROM idem.dead_letter LIMIT 0;
-	SELECT l.topic, l.kafka_partition, l.kafka_offset,
-		CASE WHEN idem.valid_inbox_id(l.message_id) = l.event_id THEN l.message_id ELSE convert_to(l.event_id::text, 'UTF8') END,
+	SELECT l.topic, l.kafka_partition, l.kafka_offset, idem.id_for_handler(l.message_id, l.event_id),
 		l.key, l.value, l.headers
 	-- The second call runs only if the first has found nothing.
 	FROM (
-		SELECT * FROM idem.take_letter_after(consumer, topics, except_ids, last_topic, last_partition) WHERE last_topic IS NOT NULL
+		SELECT * FROM idem.take_letter_after(consumer, topics, except_ids, last_topic, last_partition)
+		WHERE last_topic IS NOT NULL
 		UNION ALL
 		SELECT * FROM idem.take_letter(consumer, topics, except_ids)
 		LIMIT 1) AS l;
 END;
-COMMENT ON FUNCTION "public".inbox_take_after(text, text[], bytea[], text, integer) IS 'inbox_take_from in which partitions take turns';
+COMMENT ON FUNCTION "public".inbox_take_after(text, text[], bytea[], text, integer)
+	IS 'inbox_take_from in which partitions take turns';
 $idem_file$;
 
 -- sql/parts/54_hold.sql
@@ -3538,6 +3805,21 @@ EXECUTE $idem_file$
 -- is settled, which requeues it.  So a check for requeued letters does not read those that wait.
 --
 
+-- Whether a message has to wait behind the head, which is the first open letter of its key.
+CREATE OR REPLACE FUNCTION idem.must_hold(consumer text, id uuid, head_id uuid, head_is_held boolean) RETURNS boolean
+	LANGUAGE plpgsql STABLE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	-- A copy of the event that has failed overtakes nothing, and may have a corrected payload.
+	IF id = head_id AND NOT head_is_held THEN
+		RETURN false;
+	END IF;
+	-- inbox_apply_many answers for a duplicate, and raises its errors for an id that is missing or too old.
+	RETURN id IS NOT NULL AND NOT idem.maybe_applied(consumer, id);
+END
+$$;
+COMMENT ON FUNCTION idem.must_hold(text, uuid, uuid, boolean) IS 'internal: whether a message waits behind a letter';
+
 -- inbox_apply_ordered(consumer, event_ids, topics, keys) -> text[]
 --
 -- Like inbox_apply_many, for messages that must not overtake an open letter of their topic and key.  For each:
@@ -3547,7 +3829,8 @@ EXECUTE $idem_file$
 --	hold		its id is not stored: pass the message to inbox_hold in this transaction
 --
 -- Raises what inbox_apply_many raises.
-CREATE OR REPLACE FUNCTION "public".inbox_apply_ordered(consumer text, event_ids bytea[], topics text[], keys bytea[])
+CREATE OR REPLACE FUNCTION "public".inbox_apply_ordered(
+	consumer text, event_ids bytea[], topics text[], keys bytea[])
 	RETURNS text[]
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 	SET enable_seqscan = off SET enable_sort = off SET jit = off SET plan_cache_mode = force_generic_plan
@@ -3555,7 +3838,6 @@ AS $$
 #variable_conflict use_variable
 DECLARE
 	message		record;
-	id			uuid;
 	free_ids	text[] := '{}';
 	free_places	integer[] := '{}';
 	letter_ids	uuid[] := '{}';		-- for each free id, that of its open letter
@@ -3564,12 +3846,15 @@ DECLARE
 BEGIN
 	-- The owner of the database can drop idem and put objects of these names in its place.
 	LOCK TABLE idem.dead_letter IN ACCESS SHARE MODE;
-	IF NOT EXISTS (SELECT FROM pg_class WHERE oid = 'idem.dead_letter'::regclass AND pg_has_role(relowner, current_user, 'USAGE')) THEN
+	PERFORM FROM pg_class WHERE oid = 'idem.dead_letter'::regclass AND pg_has_role(relowner, current_user, 'USAGE');
+	IF NOT FOUND THEN
 		RAISE EXCEPTION 'the extension "idem" was dropped' USING ERRCODE = 'undefined_table';
 	END IF;
 	PERFORM idem.require('event_ids', cardinality(event_ids) <= 10000, 'Apply at most 10000 in one call.'),
-		idem.require('topics', cardinality(topics) = cardinality(event_ids) AND array_position(topics, NULL) IS NULL, 'Give the topic of each message.'),
-		idem.require('keys', cardinality(keys) = cardinality(event_ids), 'Give the key of each message, or null if it has none.');
+		idem.require('topics', cardinality(topics) = cardinality(event_ids) AND array_position(topics, NULL) IS NULL,
+			'Give the topic of each message.'),
+		idem.require('keys', cardinality(keys) = cardinality(event_ids),
+			'Give the key of each message, or null if it has none.');
 
 	-- In one snapshot, so that no message of the list overtakes an earlier one that is held.
 	-- place has the type of free_places, or array_append would convert that whole array for each message.
@@ -3585,10 +3870,7 @@ BEGIN
 	LOOP
 		outcomes := array_append(outcomes, 'hold');
 		IF message.head_id IS NOT NULL THEN
-			-- A copy of the event that has failed overtakes nothing, and may have a corrected payload.  inbox_apply_many
-			-- also answers for a duplicate, and raises its errors for an id that is missing or too old.
-			id := idem.inbox_id(message.id);
-			CONTINUE WHEN id IS NOT NULL AND (id <> message.head_id OR message.head_is_held) AND NOT idem.maybe_applied(consumer, id);
+			CONTINUE WHEN idem.must_hold(consumer, idem.inbox_id(message.id), message.head_id, message.head_is_held);
 		END IF;
 		free_ids := array_append(free_ids, message.id);
 		free_places := array_append(free_places, message.place);
@@ -3597,7 +3879,8 @@ BEGIN
 	-- A letter is locked before its id, as by inbox_take, or the two could deadlock.
 	PERFORM FROM idem.dead_letter AS l WHERE l.consumer = consumer AND l.settled_at IS NULL ORDER BY l.state LIMIT 1;
 	IF FOUND THEN
-		letter_ids := ARRAY(SELECT idem.lock_open_letter(consumer, idem.inbox_id(free_id)) FROM unnest(free_ids) AS free_id);
+		letter_ids := ARRAY(
+			SELECT idem.lock_open_letter(consumer, idem.inbox_id(free_id)) FROM unnest(free_ids) AS free_id);
 	END IF;
 
 	are_new := idem.inbox_apply_many_text(consumer, free_ids);
@@ -3618,13 +3901,14 @@ CREATE OR REPLACE FUNCTION idem.lock_open_letter(consumer text, id uuid) RETURNS
 AS $$
 #variable_conflict use_variable
 BEGIN
-	PERFORM FROM idem.dead_letter AS l WHERE l.consumer = consumer AND l.event_id = id AND l.state IN ('dead', 'requeued') FOR UPDATE;
+	PERFORM FROM idem.dead_letter AS l
+	WHERE l.consumer = consumer AND l.event_id = id AND idem.is_open_letter(l.state) FOR UPDATE;
 	RETURN CASE WHEN FOUND THEN id END;
 END
 $$;
-COMMENT ON FUNCTION idem.lock_open_letter(text, uuid) IS 'internal: locks the open letter of an id; NULL if there is none';
+COMMENT ON FUNCTION idem.lock_open_letter(text, uuid)
+	IS 'internal: locks the open letter of an id; NULL if there is none';
 
--- By the beginning of the error, idem.change_letters knows such a letter.
 CREATE OR REPLACE FUNCTION idem.settle_by_copy(consumer text, id uuid) RETURNS void
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
 AS $$
@@ -3632,13 +3916,15 @@ AS $$
 DECLARE
 	letter	record;
 BEGIN
-	UPDATE idem.dead_letter AS l SET state = 'applied', settled_at = clock_timestamp(), error = 'a copy was applied after: ' || l.error
+	UPDATE idem.dead_letter AS l
+	SET state = 'applied', settled_at = clock_timestamp(), error = idem.settled_by_copy_prefix() || l.error
 	WHERE l.consumer = consumer AND l.event_id = id
 	RETURNING l.topic, l.key, l.created_at INTO letter;
 	PERFORM idem.release_next_letter(consumer, letter.topic, letter.key, letter.created_at);
 END
 $$;
-COMMENT ON FUNCTION idem.settle_by_copy(text, uuid) IS 'internal: settles the letter of an event that this transaction applies';
+COMMENT ON FUNCTION idem.settle_by_copy(text, uuid)
+	IS 'internal: settles the letter of an event that this transaction applies';
 
 -- Whoever settles the last letter must see the one that is about to follow it.  So this waits for a transaction that
 -- is settling it, and keeps others from doing so.  It updates the row, since a mere lock would not make a transaction
@@ -3656,18 +3942,21 @@ BEGIN
 		WHERE l.consumer = consumer AND l.topic = topic AND sha256(l.key) = sha256(key) AND l.settled_at IS NULL
 		ORDER BY l.created_at DESC LIMIT 1;
 		EXIT WHEN NOT FOUND;
-		UPDATE idem.dead_letter AS l SET held = l.held WHERE l.consumer = consumer AND l.event_id = id AND l.state IN ('dead', 'requeued');
+		UPDATE idem.dead_letter AS l SET held = l.held
+		WHERE l.consumer = consumer AND l.event_id = id AND idem.is_open_letter(l.state);
 		EXIT WHEN FOUND;
 	END LOOP;
 END
 $$;
-COMMENT ON FUNCTION idem.lock_last_letter(text, text, bytea) IS 'internal: locks the last open letter of a key; NULL if there is none';
+COMMENT ON FUNCTION idem.lock_last_letter(text, text, bytea)
+	IS 'internal: locks the last open letter of a key; NULL if there is none';
 
 -- Does the work of inbox_hold, which has locked idem.dead_letter by its OID.
-CREATE OR REPLACE FUNCTION idem.hold_message(
-	consumer text, topic text, kafka_partition integer, kafka_offset bigint, event_id bytea, key bytea, value bytea, headers bytea[], mask text[])
+CREATE OR REPLACE FUNCTION idem.hold_message(consumer text, topic text, kafka_partition integer, kafka_offset bigint,
+	event_id bytea, key bytea, value bytea, headers bytea[], mask text[])
 	RETURNS void
-	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+	SET enable_seqscan = off SET jit = off
 AS $$
 #variable_conflict use_variable
 DECLARE
@@ -3686,7 +3975,8 @@ BEGIN
 		RETURN;		-- a redelivery
 	END IF;
 	IF (idem.mask_message(value, headers, mask)).is_masked THEN
-		RAISE EXCEPTION 'event % has to wait behind a dead letter of its key, but the mask keeps it from being stored', id
+		RAISE EXCEPTION
+			'event % has to wait behind a dead letter of its key, but the mask keeps it from being stored', id
 			USING ERRCODE = 'ID008', HINT = 'Roll back, and try again until that letter is applied or discarded.';
 	END IF;
 
@@ -3704,7 +3994,8 @@ BEGIN
 	END IF;
 END
 $$;
-COMMENT ON FUNCTION idem.hold_message(text, text, integer, bigint, bytea, bytea, bytea, bytea[], text[]) IS 'internal: use inbox_hold';
+COMMENT ON FUNCTION idem.hold_message(text, text, integer, bigint, bytea, bytea, bytea, bytea[], text[])
+	IS 'internal: use inbox_hold';
 
 -- inbox_hold(consumer, topic, kafka_partition, kafka_offset, event_id, key, ...) -> void
 --
@@ -3726,14 +4017,16 @@ CREATE OR REPLACE FUNCTION "public".inbox_hold(
 	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 BEGIN ATOMIC
 	SELECT FROM idem.dead_letter LIMIT 0;
-	SELECT idem.hold_message(consumer, topic, kafka_partition, kafka_offset, event_id, key, value, ARRAY(SELECT unnest(headers)), mask);
+	SELECT idem.hold_message(consumer, topic, kafka_partition, kafka_offset, event_id, key, value,
+		ARRAY(SELECT unnest(headers)), mask);
 END;
 COMMENT ON FUNCTION "public".inbox_hold(text, text, integer, bigint, bytea, bytea, bytea, bytea[], text[])
 	IS 'stores a message that waits behind a dead letter of its key';
 
--- For the transaction that settles a letter.  If others ahead are still open, idem.take_letter waits for those too.
+-- For the transaction that settles a letter.  If others ahead are still open, inbox_take waits for those too.
 -- A counter without an attempt records the time, for inbox_is_draining.
-CREATE OR REPLACE FUNCTION idem.release_next_letter(consumer text, topic text, key bytea, created_at timestamptz) RETURNS void
+CREATE OR REPLACE FUNCTION idem.release_next_letter(consumer text, topic text, key bytea, created_at timestamptz)
+	RETURNS void
 	LANGUAGE plpgsql VOLATILE STRICT PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 	SET enable_seqscan = off SET enable_sort = off SET jit = off
 AS $$
@@ -3742,9 +4035,10 @@ DECLARE
 	id	uuid;
 BEGIN
 	UPDATE idem.dead_letter AS l SET state = 'requeued'
-	WHERE l.consumer = consumer AND l.held AND l.state IN ('dead', 'requeued') AND l.event_id = (
+	WHERE l.consumer = consumer AND l.held AND idem.is_open_letter(l.state) AND l.event_id = (
 		SELECT n.event_id FROM idem.dead_letter AS n
-		WHERE n.consumer = consumer AND n.topic = topic AND sha256(n.key) = sha256(key) AND n.settled_at IS NULL AND n.created_at > created_at
+		WHERE n.consumer = consumer AND n.topic = topic AND sha256(n.key) = sha256(key)
+			AND n.settled_at IS NULL AND n.created_at > created_at
 		ORDER BY n.created_at LIMIT 1)
 	RETURNING l.event_id INTO id;
 	IF FOUND THEN
@@ -3753,7 +4047,8 @@ BEGIN
 	END IF;
 END
 $$;
-COMMENT ON FUNCTION idem.release_next_letter(text, text, bytea, timestamptz) IS 'internal: requeues the held letter behind one that is settled';
+COMMENT ON FUNCTION idem.release_next_letter(text, text, bytea, timestamptz)
+	IS 'internal: requeues the held letter behind one that is settled';
 
 -- inbox_is_draining(consumer, topic, keys) -> boolean
 --
@@ -3768,17 +4063,19 @@ BEGIN ATOMIC
 		SELECT FROM unnest(keys) AS k (key),
 			LATERAL (
 				SELECT l.event_id, l.state FROM idem.dead_letter AS l
-				WHERE l.consumer = inbox_is_draining.consumer AND l.topic = inbox_is_draining.topic AND sha256(l.key) = sha256(k.key)
-					AND l.settled_at IS NULL
+				WHERE l.consumer = inbox_is_draining.consumer AND l.topic = inbox_is_draining.topic
+					AND sha256(l.key) = sha256(k.key) AND l.settled_at IS NULL
 				ORDER BY l.created_at LIMIT 1) AS head,
 			LATERAL (
 				SELECT a.attempts, a.retry_at, a.xmin FROM idem.inbox_attempt AS a
 				WHERE a.consumer = inbox_is_draining.consumer AND a.event_id = head.event_id OFFSET 0) AS counter
-		WHERE head.state = 'requeued' AND counter.attempts = 0 AND counter.retry_at > clock_timestamp() - interval '10 s'
+		WHERE head.state = 'requeued' AND counter.attempts = 0
+			AND counter.retry_at > clock_timestamp() - interval '10 s'
 			-- The caller's rollback would undo that release, again and again.
 			AND NOT idem.is_own_row(counter.xmin));
 END;
-COMMENT ON FUNCTION "public".inbox_is_draining(text, text, bytea[]) IS 'whether the held letters of a key are being applied';
+COMMENT ON FUNCTION "public".inbox_is_draining(text, text, bytea[])
+	IS 'whether the held letters of a key are being applied';
 $idem_file$;
 
 -- sql/parts/55_open_letters.sql
@@ -5009,7 +5306,7 @@ AS $$
 	SELECT p.oid
 	FROM pg_proc AS p
 		JOIN pg_namespace AS n ON n.nspname = 'idem' AND n.nspowner = p.proowner
-	WHERE (p.pronamespace = n.oid AND p.proname = ANY ('{advance_sequences,all_held,arg_hint,as_duration,as_unknown,bare_key,barrier,barrier_clock,barrier_lock_class,built_in_rights,cancel_call,canonical_list,canonical_part,canonical_utf8,canonical_value,change_events,change_letters,check_event,check_event_headers,check_hash,check_lease,check_message,check_name,check_value,citus_join,citus_setup_missing,claim_args,claim_by_key,claim_gives_up,claim_outcome,claim_to_schedule,claim_won,clock,commit_durably,copy_reason,count_all_quotes,count_arg,count_quotes,daily_sweep,defer_call,drop_outdated_letter,durable,duration,duration_in,ended_tries,event_changed,extra_rights,fast_complete,fast_start,find_missed_events,foreign_objects,grant_rights,has_foreign_events,has_inherited_calls,has_old_rows,has_standby,hash_hmac,hash_key_add,hash_key_import,hash_key_retire,header_pairs,headers_ok,hmac_sha256,hold_message,http_headers,id_from,id_read,id_text,idem_discard_text,idem_requeue_text,idem_resend_text,idem_retry_text,idem_try_insert_many_text,in_hours,inbox_apply_many_text,inbox_discard_text,inbox_forgot,inbox_has,inbox_id,inbox_insert,inbox_requeue_text,inbox_slot,interval_arg,is_blank,is_jcs,is_mine,is_no_value,is_odd,is_ordinary,is_own_row,is_stored,is_topic,is_uri_reference,is_uuid,is_waiting,json_children,jsonb_bytes,kafka_topic_valid,keep_rows,keeps_snapshot,kept_leaves,last_position,last_recovery,last_report,last_seq,leaf_day,leave_to_recovery,letter_cause,limit_bytes,limit_size,limits_in,lock_key,lock_last_letter,lock_newest,lock_open_letter,lock_schedule,log_position,logged_position,look_for_copy,mark_for_tests,mark_letter_applied,mask_json,mask_message,may_call,may_resume,maybe_applied,nearest_double,needs_quotes,next_attempt,note_answer,note_change,note_pause,note_sweep,numeric_word,objects,origin,outbox_emit_text,outbox_next_seq,outbox_parked,outbox_slot,outbox_slots,outbox_valid,outbox_waiting,owner_complete,parked_deleted,payload_size,plain_version,pointer_hits,pointer_token,pointers_into,problem,random_bytes,read_limits,read_pointers,readable,record_answer,record_claim,record_complete,record_for_update,record_insert_unseen,record_key,record_lock,record_lock_new,record_owned,record_read,record_renew,record_to_settle,record_update,record_valid,records_to_retry,refuse_arg,refuse_attempt,refuse_depth,refuse_read_only,refuse_snapshot,refuse_state,refuse_unwritten,relay_accepts,relay_barrier,relay_begin_topic,relay_figures,relay_flush,relay_lock,relay_look,relay_mismatch,relay_pid,relay_poll,relay_protocol,relay_start,relay_state,relay_stopped,relay_sweep_due,relay_table_rights,relay_tell,relay_window,release_next_letter,remove_waiting_call,repeated_names_size,request_hash,require,require_arg,require_operation,require_tests,reread_events,response_args,retry_calls,retry_seconds,revoke_extra_rights,rights_due,rights_held,rights_of,routines,scientific,setting,setting_definitions,setting_value,settle_by_copy,setup_citus,sha1,shrink_indexes,spellings,status_arg,store_hash_key,sweep_batch,sweep_due_since,sweep_inbox,sweep_notes,sweep_part,sweep_records,sweep_truncate,take_letter,take_letter_after,take_once_key,take_possession,test_end_lease,test_events,test_reset,topic_changed,trim_key,uninstall,unquote,unsent_topics,utc_day,utf16_order,uuid7,uuid7_day,valid_inbox_id,waiting_from,warn_if_old,with_last_failure,with_lease}'))
+	WHERE (p.pronamespace = n.oid AND p.proname = ANY ('{advance_sequences,all_held,arg_hint,as_duration,as_unknown,audit_letters,bare_key,barrier,barrier_clock,barrier_lock_class,built_in_rights,cancel_call,canonical_list,canonical_part,canonical_utf8,canonical_value,change_events,check_event,check_event_headers,check_hash,check_lease,check_letter_count,check_message,check_name,check_value,choose_letters,citus_join,citus_setup_missing,claim_args,claim_by_key,claim_gives_up,claim_outcome,claim_to_schedule,claim_won,clock,commit_durably,copy_reason,count_all_quotes,count_arg,count_failure,count_quotes,daily_sweep,defer_call,discard_chosen,discard_letters,drop_outdated_letter,durable,duration,duration_in,ended_tries,event_changed,extra_rights,fast_complete,fast_start,find_missed_events,foreign_objects,grant_rights,has_foreign_events,has_inherited_calls,has_old_rows,has_standby,hash_hmac,hash_key_add,hash_key_import,hash_key_retire,header_pairs,headers_ok,hmac_sha256,hold_message,http_headers,id_for_handler,id_from,id_read,id_text,idem_discard_text,idem_requeue_text,idem_resend_text,idem_retry_text,idem_try_insert_many_text,in_hours,inbox_apply_many_text,inbox_discard_text,inbox_forgot,inbox_has,inbox_id,inbox_insert,inbox_requeue_text,inbox_slot,interval_arg,is_blank,is_evidence,is_jcs,is_mine,is_no_value,is_odd,is_open_letter,is_ordinary,is_own_row,is_settled_by_copy,is_stored,is_topic,is_uri_reference,is_uuid,is_waiting,json_children,jsonb_bytes,kafka_topic_valid,keep_rows,keeps_snapshot,kept_leaves,last_position,last_recovery,last_report,last_seq,leaf_day,leave_to_recovery,letter_cause,letter_id,limit_bytes,limit_size,limits_in,lock_key,lock_last_letter,lock_newest,lock_next_letter,lock_open_letter,lock_schedule,log_position,logged_position,look_for_copy,mark_for_tests,mark_letter_applied,mask_json,mask_message,may_call,may_discard,may_resume,maybe_applied,must_hold,nearest_double,needs_quotes,next_attempt,note_answer,note_change,note_pause,note_sweep,numeric_word,objects,origin,outbox_emit_text,outbox_next_seq,outbox_parked,outbox_slot,outbox_slots,outbox_valid,outbox_waiting,owner_complete,parked_deleted,payload_size,plain_version,pointer_hits,pointer_token,pointers_into,problem,random_bytes,read_limits,read_pointers,readable,record_answer,record_claim,record_complete,record_for_update,record_insert_unseen,record_key,record_lock,record_lock_new,record_owned,record_read,record_renew,record_to_settle,record_update,record_valid,records_to_retry,refuse_arg,refuse_attempt,refuse_depth,refuse_read_only,refuse_snapshot,refuse_state,refuse_unwritten,relay_accepts,relay_barrier,relay_begin_topic,relay_figures,relay_flush,relay_lock,relay_look,relay_mismatch,relay_pid,relay_poll,relay_protocol,relay_start,relay_state,relay_stopped,relay_sweep_due,relay_table_rights,relay_tell,relay_window,release_next_letter,remove_waiting_call,repeated_names_size,request_hash,requeue_chosen,requeue_letters,require,require_arg,require_operation,require_tests,reread_events,response_args,retry_calls,retry_seconds,revoke_extra_rights,rights_due,rights_held,rights_of,routines,scientific,setting,setting_definitions,setting_value,settle_by_copy,settled_by_copy_prefix,setup_citus,sha1,shrink_indexes,spellings,status_arg,store_hash_key,sweep_batch,sweep_due_since,sweep_inbox,sweep_notes,sweep_part,sweep_records,sweep_truncate,take_letter,take_letter_after,take_once_key,take_possession,test_end_lease,test_events,test_reset,topic_changed,trim_key,undo_discard,uninstall,unquote,unsent_topics,utc_day,utf16_order,uuid7,uuid7_day,valid_inbox_id,waiting_from,warn_if_old,with_last_failure,with_lease}'))
 		OR (p.pronamespace = '"public"'::regnamespace AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}'))
 $$;
 COMMENT ON FUNCTION idem.routines() IS 'internal: the functions and procedures of idem';
@@ -10588,6 +10885,7 @@ EXECUTE $idem_file$
 
 -- The bodies of their callers depended on these until the parts replaced them.
 DROP FUNCTION IF EXISTS idem.put_newest_first(text);
+DROP FUNCTION IF EXISTS idem.change_letters(text, text, uuid, text, text, jsonb, boolean, bigint);
 
 -- A function that stays keeps its grants.  A new one inherits those of its name, and of the
 -- functions that it replaces or that now need it.
