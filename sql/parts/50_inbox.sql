@@ -78,10 +78,23 @@ CREATE OR REPLACE FUNCTION idem.inbox_id(event_id text) RETURNS uuid
 	LANGUAGE C IMMUTABLE STRICT PARALLEL SAFE;
 COMMENT ON FUNCTION idem.inbox_id(text) IS 'internal: the UUID under which the inbox has an event id; refuses what inbox_apply refuses';
 
+-- It is planned for each id, because a generic plan would lock all leaves and their indexes.
+CREATE OR REPLACE FUNCTION idem.inbox_xmin(consumer text, id uuid) RETURNS xid
+	LANGUAGE plpgsql STABLE PARALLEL SAFE SET search_path = pg_catalog, pg_temp
+	SET enable_seqscan = off SET plan_cache_mode = force_custom_plan
+AS $$
+#variable_conflict use_variable
+DECLARE
+	slot	CONSTANT smallint := idem.inbox_slot(id);
+BEGIN
+	RETURN (SELECT i.xmin FROM idem.inbox AS i WHERE i.consumer = consumer AND i.event_id = id AND i.slot = slot);
+END
+$$;
+COMMENT ON FUNCTION idem.inbox_xmin(text, uuid) IS 'internal: the transaction that stored an id in the inbox, or NULL';
+
 CREATE OR REPLACE FUNCTION idem.inbox_has(consumer text, event_id uuid) RETURNS boolean
 	LANGUAGE SQL STABLE PARALLEL SAFE
-	RETURN EXISTS (SELECT FROM idem.inbox AS i
-		WHERE i.consumer = inbox_has.consumer AND i.event_id = inbox_has.event_id AND i.slot = idem.inbox_slot(inbox_has.event_id));
+	RETURN idem.inbox_xmin(consumer, event_id) IS NOT NULL;
 COMMENT ON FUNCTION idem.inbox_has(text, uuid) IS 'internal: whether the inbox has an id';
 
 -- inbox_apply(consumer, event_id) -> boolean

@@ -89,10 +89,7 @@ BEGIN
 	id := idem.letter_id(topic, kafka_partition, kafka_offset, event_id, key, value, headers);
 
 	-- The id would commit without its effect, and every later attempt would look like a repeat.
-	IF EXISTS (
-		SELECT FROM idem.inbox AS i
-		WHERE i.consumer = consumer AND i.event_id = id AND i.slot = idem.inbox_slot(id) AND idem.is_own_row(i.xmin)
-	) THEN
+	IF idem.is_own_row(idem.inbox_xmin(consumer, id)) THEN
 		RAISE EXCEPTION 'this transaction has applied event % for consumer "%"', id, consumer
 			USING ERRCODE = 'object_not_in_prerequisite_state',
 				DETAIL = 'The event would count as applied without its effect.',
