@@ -142,6 +142,12 @@ ROLLBACK;
 SELECT count(*) FROM idem.idempotency;
 SELECT * FROM idem.sweep_records(50);
 SELECT * FROM idem.sweep_records(50);
+-- a batch of responses alone is full too; one that was erased is not among them
+SELECT pg_temp.answered('erased', '10 days'), idem_erase('sweep'), pg_temp.answered('response', '10 days');
+SELECT pg_temp.age('sweep', idempotency_key, '73 h') FROM idem.idempotency \g /dev/null
+SELECT * FROM idem.sweep_records(1);
+SELECT * FROM idem.sweep_records(1);
+DELETE FROM idem.idempotency;
 
 --
 -- 5. Bad input

@@ -110,6 +110,18 @@ INSERT INTO idem.outbox_once SELECT 'fact ' || n, gen_random_uuid(), sha256('one
 CALL idem_sweep();
 SELECT count(*), bool_and(expires_at > now()) AS all_needed FROM idem.outbox_once;
 TRUNCATE idem.outbox_once;
+-- a part has 32 pages, and the last one may have a single row
+DO $$
+DECLARE
+	place tid := '(0,0)';
+BEGIN
+	WHILE place < '(32,0)' LOOP
+		INSERT INTO idem.outbox_once VALUES (place::text, gen_random_uuid(), sha256('one'), now() - interval '1 h')
+		RETURNING ctid INTO place;
+	END LOOP;
+END $$;
+CALL idem_sweep() \g /dev/null
+SELECT count(*) FROM idem.outbox_once;
 
 --
 -- 4. Where it can't commit, it refuses before it begins
@@ -126,3 +138,123 @@ RESET default_transaction_isolation;
 -- a procedure gives it variables for the results
 CREATE PROCEDURE pg_temp.nightly(INOUT records bigint, INOUT others bigint) LANGUAGE plpgsql AS $$ BEGIN CALL idem_sweep(records, others, others, others, others, others); END $$;
 CALL pg_temp.nightly(NULL, NULL);
+
+--
+-- 5. Which leaves: those whose whole day is past the retention, and never yesterday's or today's
+--
+-- short retentions and publications cause warnings
+SET client_min_messages = error;
+CREATE FUNCTION pg_temp.applied(consumer text, id uuid) RETURNS void LANGUAGE SQL AS $$
+	INSERT INTO idem.inbox VALUES (consumer, id, idem.inbox_slot(id), pg_temp.noon(70));
+$$;
+CREATE TEMP VIEW days_with AS
+	SELECT range_agg(day) FILTER (WHERE leaf IN (SELECT slot FROM idem.outbox)) AS events,
+		   range_agg(day) FILTER (WHERE leaf IN (SELECT slot FROM idem.inbox)) AS ids,
+		   range_agg(day) FILTER (WHERE leaf IN (SELECT slot FROM idem.inbox_forgotten)) AS forgotten_ids,
+		   64 IN (SELECT slot FROM idem.inbox) AS timeless_id
+	  FROM generate_series(0, 63) AS days, pg_temp.leaf(days) AS leaf, int4range(days, days + 1) AS day;
+SELECT pg_temp.events('daily', days, 70), pg_temp.applied('daily', pg_temp.id(days, 1))
+  FROM generate_series(0, 63) AS days \g /dev/null
+SELECT pg_temp.applied('daily', gen_random_uuid()) \g /dev/null
+SET idem.event_retention = -1;
+SET idem.inbox_retention = -1;
+CALL idem_sweep() \g /dev/null
+TABLE days_with;
+SET idem.event_retention = '60 d';
+SET idem.inbox_retention = '60 d';
+CALL idem_sweep() \g /dev/null
+TABLE days_with;
+RESET idem.event_retention;
+RESET idem.inbox_retention;
+CALL idem_sweep() \g /dev/null
+TABLE days_with;
+SET idem.event_retention = '1 min';
+SET idem.inbox_retention = '1 min';
+CALL idem_sweep() \g /dev/null
+TABLE days_with;
+RESET idem.event_retention;
+RESET idem.inbox_retention;
+DELETE FROM idem.outbox;
+DELETE FROM idem.inbox;
+DELETE FROM idem.inbox_forgotten;
+
+--
+-- 6. What keeps a leaf from being truncated
+--
+-- an event that has to stay, also before an expired one; on the leaf's first day, that one stays too
+SELECT pg_temp.events('unpublished', days, NULL), pg_temp.events('expired-' || days, days, days)
+  FROM generate_series(4, 5) AS days \g /dev/null
+CALL idem_sweep() \g /dev/null
+SELECT topic FROM idem.outbox ORDER BY 1;
+DELETE FROM idem.outbox;
+CREATE PROCEDURE pg_temp.sweep_one_event(INOUT removed bigint DEFAULT NULL, INOUT truncated boolean DEFAULT NULL)
+LANGUAGE plpgsql AS $$
+DECLARE
+	leaf	CONSTANT regclass := 'idem.outbox_' || to_char(pg_temp.leaf(4), 'FM00');
+	file	CONSTANT oid := pg_relation_filenode(leaf);
+	other	bigint;
+BEGIN
+	PERFORM pg_temp.events('expired', 4, 4);
+	CALL idem_sweep(other, other, removed, other, other, other);
+	truncated := pg_relation_filenode(leaf) <> file;
+END $$;
+-- a foreign key
+CREATE TABLE invoice (seq bigint, slot smallint, FOREIGN KEY (seq, slot) REFERENCES idem.outbox);
+CALL pg_temp.sweep_one_event();
+DROP TABLE invoice;
+-- a publication, under the name of the leaf or of the outbox
+CREATE PUBLICATION events FOR TABLE idem.outbox;
+CALL pg_temp.sweep_one_event();
+ALTER PUBLICATION events SET (publish_via_partition_root);
+CALL pg_temp.sweep_one_event();
+-- but not one without TRUNCATE, nor a publication or a foreign key of another table
+ALTER PUBLICATION events SET (publish = 'insert, update, delete');
+CREATE TABLE invoice (id integer PRIMARY KEY, corrects integer REFERENCES invoice);
+CREATE PUBLICATION invoices FOR TABLE invoice;
+CALL pg_temp.sweep_one_event();
+DROP PUBLICATION events, invoices;
+DROP TABLE invoice;
+SET client_min_messages = warning;
+
+--
+-- 7. A forgotten range only grows, and only by ids of its own consumer and leaf
+--
+INSERT INTO idem.inbox_forgotten
+SELECT consumer, pg_temp.leaf(days), pg_temp.id(days, 2), pg_temp.id(days, 8)
+  FROM (VALUES ('below', 20), ('inside', 20), ('inside', 21), ('above', 20), ('idle', 20)) AS t(consumer, days);
+SELECT pg_temp.applied(consumer, pg_temp.id(20, n))
+  FROM (VALUES ('below', 1), ('inside', 5), ('above', 9)) AS t(consumer, n) \g /dev/null
+-- an id that is not of version 7 is in no range, even if it begins like an old one
+SELECT pg_temp.applied('inside', '00000000-0000-4000-8000-000000000000') \g /dev/null
+CALL idem_sweep();
+SELECT consumer, days, ARRAY(SELECT n FROM generate_series(1, 9) AS n WHERE pg_temp.id(days, n) IN (first_id, last_id))
+  FROM idem.inbox_forgotten LEFT JOIN generate_series(20, 21) AS days ON slot = pg_temp.leaf(days) ORDER BY 1, 2;
+SELECT left(pg_temp.refused($$SELECT inbox_apply('inside', pg_temp.id(20, 8))$$), 5) AS redelivered;
+DELETE FROM idem.inbox_forgotten;
+
+--
+-- 8. Letters and attempt counters last for idem.inbox_retention, 360 hours.  An open letter stays, with its own id
+--
+DELETE FROM idem.dead_letter;
+DELETE FROM idem.inbox_attempt;
+INSERT INTO idem.dead_letter (consumer, event_id, state, created_at, settled_at,
+	topic, kafka_partition, kafka_offset, error, attempts, masked, maybe_applied)
+SELECT concat_ws(' ', state, hours), pg_temp.id(20, 1), state, pg_temp.noon(20), now() - hours * interval '1 h',
+	   't', 0, 1, 'bug', 1, false, false
+  FROM (VALUES ('dead', NULL), ('requeued', NULL),
+			   ('applied', 359), ('applied', 361), ('discarded', 359), ('discarded', 361)) AS t(state, hours);
+SELECT pg_temp.applied(consumer, pg_temp.id(20, n)) FROM idem.dead_letter, generate_series(1, 2) AS n \g /dev/null
+INSERT INTO idem.inbox_attempt (consumer, event_id, attempts, retry_at)
+SELECT 'due ' || hours, pg_temp.id(20, 1), 1, now() - hours * interval '1 h' FROM unnest(ARRAY[359, 361]) AS hours;
+CALL idem_sweep();
+SELECT consumer FROM idem.dead_letter UNION ALL SELECT consumer FROM idem.inbox_attempt ORDER BY 1;
+SELECT consumer, event_id = pg_temp.id(20, 1) AS of_the_letter FROM idem.inbox ORDER BY 1, 2;
+-- so a requeued letter whose event was applied is not applied again
+BEGIN;
+SELECT count(*) AS taken FROM inbox_take('requeued');
+SELECT inbox_apply('requeued', pg_temp.id(20, 1)) AS new;
+COMMIT;
+DELETE FROM idem.dead_letter;
+DELETE FROM idem.inbox_attempt;
+DELETE FROM idem.inbox;
+DELETE FROM idem.inbox_forgotten;

@@ -156,6 +156,42 @@ $owner->query("DROP PUBLICATION events; $expired");
 is($operator->query('CALL idem_sweep()'), '0|0|3000|0|0|0', 'a leaf of expired events is swept');
 is($node->value("SELECT pg_relation_size('$leaf'), outbox FROM idem.kept_leaves()"), '0|0', 'and truncated');
 
+# An event commits after the sweep's first scan, while it waits for its lock.  That wait usually ends after 100 ms.
+$owner->query('ALTER FUNCTION idem.sweep_truncate SET lock_timeout = 0');
+foreach my $published_at ('NULL', 'now()')
+{
+	my $insert = "INSERT INTO idem.outbox (slot, topic, published_at) SELECT $slot,";
+
+	$owner->query("$insert 'old', now() - interval '9 d'");
+	$owner->query("BEGIN; $insert 'late', $published_at");
+	$operator->send('CALL idem_sweep()');
+	$node->wait_blocked($operator, 'the sweep waits for the writer');
+	$owner->query('COMMIT');
+	$operator->answer;
+	is($owner->query('DELETE FROM idem.outbox RETURNING topic'), 'late',
+		"an event that commits after the first scan stays (published_at = $published_at)");
+}
+
+# Whether the relay would start the daily sweep after these statements.
+sub is_sweep_due
+{
+	my ($statements) = @_;
+
+	$owner->query("BEGIN; INSERT INTO idem.relay_report (origin, swept_at) VALUES (idem.origin()::text, now());
+		SELECT idem.note_sweep(); $statements");
+	return $owner->query('SELECT idem.relay_sweep_due(false) IS NOT NULL; ROLLBACK') eq 't';
+}
+
+my $day_passed = q{UPDATE idem.relay_report SET swept_at = now() - interval '2 d'};
+my $missed = q{SELECT setval('idem.last_sweep', 1)};
+my $pause = q{INSERT INTO idem.paused (reason, topic) SELECT 'operator',};
+ok(is_sweep_due("$day_passed; $pause NULL"), 'the daily sweep is due on time, also during a pause');
+ok(!is_sweep_due("$day_passed; $missed; SELECT idem.relay_sweep_due(true)"), 'but only once');
+ok(is_sweep_due("$missed; $pause 't'"), 'a missed one is made up while a topic is paused');
+ok(!is_sweep_due("$missed; $pause NULL"), 'but not while the relay is paused');
+ok(!is_sweep_due("$missed; INSERT INTO idem.installation (database, published) VALUES (0, true)"),
+	'nor in a restored copy that is not yet paused');
+
 $_->quit foreach $late, $owner, $operator;
 $node->stop;
 done_testing();
