@@ -142,6 +142,14 @@ END
 sweep();
 is($node->value('SELECT count(*), max(bytes) - min(bytes) FROM memory'), '7|0', 'no batch leaves its result in memory');
 
+$node->value(q{UPDATE idem.idempotency SET expires_at = '2001-01-01', sweep_at = '2001-01-01'});
+$node->alter(<<'END');
+CREATE FUNCTION keep_row() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
+CREATE TRIGGER keep_row BEFORE DELETE ON idem.idempotency FOR EACH ROW EXECUTE FUNCTION keep_row();
+END
+is($node->value('SELECT * FROM idem.sweep_records(1)'), '0|0|f', 'a full batch that a trigger keeps is the last');
+$node->value('TRUNCATE idem.idempotency');
+
 # ---- ids that only look like version 7: see docs/consumers.md ----
 
 # Their leaf is the same, and the last id lies between the others.
