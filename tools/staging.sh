@@ -50,7 +50,7 @@ as_plain_user() {
 		env --chdir "$copy" HOME="$(getent passwd "$user" | cut -d: -f6)" USER="$user" LOGNAME="$user" TMPDIR="$base" \
 		PATH=/usr/sbin:/usr/bin:/sbin:/bin "./$script" "$@" || status=$?
 
-	if [ "$status" -eq 0 ] && [ -z "${IDEM_KEEP:-}" ]; then
+	if [ "$status" -eq 0 ] && [ -z "${IDEM_KEEP:-}" ] && [ ! -d "$copy/tmp_check/coverage" ]; then
 		rm -rf "$copy"
 	else
 		note "${DIM}left for a look: $copy$RESET"

@@ -27,7 +27,7 @@ packages_for() {
 			mirror | mybatis | zookeeper)
 			echo "${JAVA_PACKAGES[@]}"
 			;;
-		curl | faketime | pgbouncer | pgpool2 | spin | valgrind) echo "$1" ;;
+		curl | faketime | gcovr | pgbouncer | pgpool2 | spin | valgrind) echo "$1" ;;
 		fuzzer) echo "${FUZZ_PACKAGES[@]}" ;;
 		go) go_packages ;;
 		jdbc) echo libpostgresql-jdbc-java "${JAVA_PACKAGES[@]}" ;;
@@ -38,6 +38,7 @@ packages_for() {
 		patroni) echo "${STORM_PACKAGES[@]}" ;;
 		peers) hash_peers_packages all ;;
 		php) echo php-cli php-pgsql php-illuminate-database ;;
+		plpgsql_check) need "${PG_PACKAGES[@]}" && echo "postgresql-$(server_major)-plpgsql-check" ;;
 		plproxy) plproxy_package ;;
 		promtool) echo "${ALERTS_PACKAGES[@]}" ;;
 		psutil) echo python3-psutil ;;

@@ -50,7 +50,9 @@ sub mapped
 
 like(slurp_file("/proc/$worker/status"), qr/^Threads:\s+1$/m, 'the worker has one thread');
 is_deeply(mapped(qr/librdkafka/), [$program], 'only the program has librdkafka');
-is_deeply(mapped(qr/ rw-s /), $node->{plain} ? [] : [$worker], 'only a background worker has shared memory');
+# A build for ./test/run coverage shares its counters.
+is_deeply(mapped(qr/ rw-s (?!.*[.]counters$)/m), $node->{plain} ? [] : [$worker],
+	'only a background worker has shared memory');
 ok(index(slurp_file("/proc/$program/$_"), 'open-sesame') < 0, "no password in the program's $_") foreach qw(cmdline environ);
 is_deeply([ grep { m{/pgdata/} } map { readlink($_) // () } glob "/proc/$program/fd/*" ], [], 'it has no data file open');
 
