@@ -121,3 +121,7 @@ SELECT idem_request_hash('POST', '/p', '{"a": 1}', exclude => array_agg('p' || g
 
 SET client_min_messages = warning;
 DROP SCHEMA request_test CASCADE;
+
+-- A selection from a text that is longer than the buffer in which it is checked
+SELECT idem_request_hash('POST', '/', format('{"pad": "%s", "a": 1}', repeat('x', 20000)), include => '{/a}')
+	= idem_request_hash('POST', '/', '{"a": 1}'::text, include => '{/a}') AS same;

@@ -135,6 +135,37 @@ $node->value(q{SELECT idem.grant_rights(kind, 'shop_app') FROM unnest('{applicat
 gives($calls, $node->safe_psql('postgres', $calls), 'ids of every type are read as the extension reads them');
 gives("SELECT $_", '42883', "a number with several spellings is no id: $_") foreach 'idem_key(1.0)', q{inbox_apply_many('c', ARRAY[1.0])};
 
+# Each overload of the other functions acts on the record that its ids name.
+my @bodies = map { "201, '{}'::$_" } qw(bytea text jsonb);
+my $claimed = "SELECT attempt FROM idem_try_insert('1', '2', sha256('')) \\gset\n";
+my $scheduled = "SELECT FROM idem_schedule('1', '2', 'refund');";
+my $called = "$claimed SELECT FROM idem_before_call('1', '2', :attempt, '1 h', '1 day');";
+my $unknown = $called . <<'END';
+SELECT FROM idem_mark_unknown('1', '2', :attempt);
+UPDATE idem.idempotency SET call_started_at = now() - interval '2 days', call_deadline = now() - interval '1 day';
+END
+$calls = '';
+foreach my $case (
+	[ '', q{idem_call_key('n', IDS, sha256(''))}, q{claim_context IS NULL FROM idem_schedule(IDS, 'refund')} ],
+	[ $scheduled, q{idem_unschedule(IDS, 'refund')}, q{idem_cancel(IDS, 'why')} ],
+	[ $claimed, 'idem_renew(IDS, :attempt) IS NULL', q{idem_before_call(IDS, :attempt, '1 h') IS NULL} ],
+	[ $claimed, q{idem_defer(IDS, :attempt, 'why', '1 h')} ],
+	[ $claimed, map { "(idem_yield(IDS, :attempt$_)).status" } '', q{, '1 h'} ],
+	[ $claimed, map { "idem_complete(IDS, :attempt, $_)" } @bodies ],
+	[ "$claimed SELECT FROM idem_complete('1', '2', :attempt, 400, '');", q{idem_withdraw(IDS, 'why')} ],
+	[ $called, 'idem_confirm(IDS, :attempt)', '(idem_mark_unknown(IDS, :attempt)).status' ],
+	[ $unknown, map { "idem_resolve(IDS, 'completed', '{}', $_)" } @bodies ],
+	[ "SELECT FROM idem.mark_for_tests(); $claimed", 'idem.test_end_lease(IDS)' ])
+{
+	my ($before, @verbs) = @$case;
+
+	$calls .= "DELETE FROM idem.idempotency; $before\n";
+	$calls .= "BEGIN; SELECT $_; SELECT principal_id, idempotency_key, state FROM idem.idempotency; ROLLBACK;\n"
+	  foreach map { (s/IDS/1, 2/r, s/IDS/'1', 2/r, s/IDS/1, '2'/r) } @verbs;
+}
+$calls = "SET idem.lease = '1h'; $calls DELETE FROM idem.idempotency; DELETE FROM idem.paused;";
+is($node->safe_psql('shop', $calls), $node->safe_psql('postgres', $calls), 'each overload passes its ids on');
+
 #
 # Settings
 #

@@ -89,6 +89,26 @@ FROM unnest(ARRAY['null', 'undefined', 'None', 'nil', 'NaN', '<nil>', '(null)', 
 WHERE idem.is_ordinary(id)
 END
 
+# The plain install cannot refuse a user's trigger.  If one drops a write, no path may answer as if it had written.
+my $drop_writes = <<'END';
+CREATE FUNCTION drop_write() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
+CREATE TRIGGER drop_write BEFORE INSERT OR UPDATE ON idem.idempotency FOR EACH ROW EXECUTE FUNCTION drop_write();
+END
+foreach my $key ($uuid, uc $uuid)
+{
+	my $claim = "SELECT attempt FROM idem_try_insert('c2', '$key', $hash) \\gset\n";
+
+	foreach my $call (
+		"idem_try_insert('c3', '$key', $hash)",
+		"idem_yield('c2', '$key', :attempt)",
+		"idem_complete('c2', '$key', :attempt, 201, '{}'::jsonb)")
+	{
+		my (undef, undef, $error) = $node->psql('postgres', "BEGIN; $claim $drop_writes SELECT $call; ROLLBACK");
+
+		like($error, qr/ERROR:  cannot write a record/, "$call fails if its write is dropped");
+	}
+}
+
 # The CHECK of a record and the triggers at COMMIT run with the search_path of the writer.  Here that begins with a
 # schema that shadows the functions, operators and types of pg_catalog that they could use.
 $session->query(<<'SQL');
