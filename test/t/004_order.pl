@@ -77,7 +77,7 @@ sub check_topic
 system_or_bail(pgbench_command('calm', 10, 200));
 $node->wait_published;
 check_topic('calm', 1);
-is($node->relay_status->{failed}, 0, 'no delivery failed');
+is($node->value_at_rest('SELECT failed FROM idem.relay_status'), 0, 'no delivery failed');
 
 # The same while workers are ended: the order holds, repeats are allowed.
 my $pgbench = IPC::Run::start([ pgbench_command('storm', 10, 200) ], '>', '/dev/null', '2>', \my $errors);

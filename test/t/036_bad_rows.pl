@@ -57,21 +57,20 @@ wait_done('sent');
 delivered_ok(compare($node, $kafka, 'sent'), 'sent', rows => 5000, published => 5000, repeats => $window);
 
 # An event that is larger than a batch goes alone: that its topic does not take it is nobody else's loss.
-sub figure { return $node->value("SELECT $_[0] FROM idem.relay_status") }
-
 sub write_large
 {
 	my ($count) = @_;
-	my $tried = figure('trying_keys') + $count;
+	my $refused = q{SELECT count(*) FROM idem.outbox WHERE topic = 'large' AND attempts > 0};
 
 	$node->value(qq{INSERT INTO idem.outbox (topic, partition_key, payload_bytes) SELECT 'large', gen_random_uuid(), decode(repeat('ab', 2000000), 'hex') FROM generate_series(1, $count)});
-	wait_until("$count large events were refused", sub { my $n = figure('trying_keys'); return ($n >= $tried, $n) });
+	wait_until("$count large events were refused", sub { my $n = $node->value($refused); return ($n >= $count, $n) });
 	return;
 }
 
-my $rebuilds = figure('rebuilds');
+my $rebuilds = $node->value_at_rest('SELECT rebuilds FROM idem.relay_status');
 write_large(11);
-is(figure('rebuilds'), $rebuilds, 'events that are larger than a batch end no producer');
+is($node->value_at_rest('SELECT rebuilds FROM idem.relay_status'), $rebuilds,
+	'events that are larger than a batch end no producer');
 
 # A topic whose limit changes after the relay has learned it.
 $node->emit('shrunk', key => 'before', payload => '1');
@@ -169,12 +168,12 @@ pass('keys of parked rows that are deleted or marked by hand are let go');
 $node->value(q{INSERT INTO idem.topic (topic, on_failure) VALUES ('plain', 'skip')});
 wait_done('plain');
 pass('it goes out when the policy of the topic is skip');
-is($node->value('SELECT order_violations FROM idem.relay_status'), 0, 'no violation of the order');
+is($node->value_at_rest('SELECT order_violations FROM idem.relay_status'), 0, 'no violation of the order');
 
 $node->value(q{DELETE FROM idem.topic});
 $node->value(q{INSERT INTO idem.outbox (topic, partition_key, parked_at) VALUES ('one', 'held', now())});
 wait_until('keys are held', sub { my $n = held_keys(); return ($n > 1, $n) });
-$node->value('TRUNCATE idem.outbox');
+$node->while_relay_held(sub { $node->value('TRUNCATE idem.outbox') });
 wait_until('TRUNCATE lets all keys go', sub { my $n = held_keys(); return ($n == 0, $n) });
 pass('TRUNCATE lets all keys go');
 
