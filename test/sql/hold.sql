@@ -76,6 +76,20 @@ SELECT inbox_hold('held', 't', 0, 33, 'a1', 'a', '{}');
 :take;
 :take;
 
+-- A message is held behind the last letter, even if the clock has stepped back since that arrived.
+SELECT dead FROM inbox_fail('held', 't', 0, 40, 'bug', 'c1', 'c', max_attempts => 1);
+UPDATE idem.dead_letter SET created_at = created_at + interval '1 day' WHERE message_id = 'c1';
+SELECT inbox_hold('held', 't', 0, 41, 'c2', 'c', '{}');
+SELECT inbox_requeue('held', 'c1');
+:take;
+:take;
+
+-- A letter that has failed by itself stays dead when the one ahead of it is settled.
+SELECT dead FROM inbox_fail('held', 't', 0, 50, 'bug', 'd1', 'd', max_attempts => 1);
+SELECT dead FROM inbox_fail('held', 't', 0, 51, 'bug', 'd2', 'd', max_attempts => 1);
+SELECT inbox_discard('held', 'd1', reason => 'wrong');
+SELECT state FROM idem.dead_letter WHERE message_id = 'd2';
+
 -- With 100,000 open letters, an unaffected message and an idle check read only a few pages of them.
 INSERT INTO idem.dead_letter (consumer, event_id, state, topic, kafka_partition, kafka_offset, error, attempts, masked, maybe_applied, key, held)
 SELECT 'held', lpad(n::text, 32, '0')::uuid, 'dead', 't', 0, n, '', 0, false, false, int4send(n % 1000), n > 1000 FROM generate_series(1, 100000) AS n;

@@ -26,6 +26,7 @@ step f_three	{ SELECT dead FROM unnest(ARRAY['k', 'k', 'other']::bytea[]) WITH O
 step f_next		{ SELECT kafka_offset, inbox_apply('letters', event_id) FROM inbox_take('letters'); }
 step f_give_up	{ SELECT dead FROM inbox_fail('letters', 't', 0, 1, 'e', '1', max_attempts => 1); }
 step f_other	{ SELECT inbox_apply('letters', 'other'); }
+step f_discard	{ SELECT inbox_discard('letters', reason => 'test'); }
 step f_commit	{ COMMIT; }
 step f_rollback	{ ROLLBACK; }
 
@@ -69,6 +70,9 @@ permutation f_reject requeue f_begin f_take discard f_commit look
 permutation f_reject requeue f_begin f_take discard f_rollback look
 permutation f_reject requeue o_begin discard f_take o_commit look
 permutation f_reject requeue s_rr discard s_take s_commit look
+
+# a requeue that has waited leaves a letter alone that was settled meanwhile
+permutation f_reject f_begin f_discard requeue f_commit s_take look
 
 # A replay leaves a settled letter alone.  An event that is meant to be applied again starts over.
 permutation f_reject discard s_fail look s_resent s_resent look
