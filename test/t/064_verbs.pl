@@ -126,6 +126,12 @@ is(values_read('shop.oders'), '3', 'no event was discarded that was sent');
 
 $node->emit('shop.none', payload => 1);
 wait_until('another topic is missing', sub { my $seen = stopped(); return (scalar($seen =~ /^shop\.none: /), $seen) });
+foreach my $choice ('event_id => id', q{key => 'waits'})
+{
+	my $sql = "SELECT idem_discard($choice, reason => 'A mistake.') FROM outbox_emit('live', 'waits', 'e', '0') AS id";
+
+	is($node->try($sql)->{sqlstate}, 'P0002', "a waiting event of a topic that exists is not discarded: $choice");
+}
 $operator->query(q{SELECT idem_discard(topic => 'shop.none', reason => 'There is no such topic.')});
 wait_until('the relay forgets it with its last event', sub { my $seen = stopped() . $node->relay_status->{state}; return ($seen eq 'running', $seen) });
 $operator->query(q{SELECT idem_pause(reason => 'Kafka moves')});

@@ -207,6 +207,15 @@ is($node->value('SELECT reason FROM idem.paused'), 'sequence behind', 'a seq of 
 $node->value(event('ahead', 2) . 'SELECT idem_resume()');
 arrived('ahead', '1 2', 'until idem_resume()');
 
+# The relay fetches 1,000 parked events at a time.
+$node->value(q{INSERT INTO idem.outbox (topic, partition_key, parked_at)
+		SELECT 't', 'held-' || n, now() FROM generate_series(1, 1100) AS n;
+	INSERT INTO idem.outbox (topic, partition_key) SELECT 't', 'held-' || n FROM generate_series(1, 1100) AS n});
+pass_marker();
+is(scalar(grep { $_->{key} =~ /^held-/ } read_topic($kafka, 't')), 0, 'each of many parked events holds its key');
+$node->value(q{DELETE FROM idem.outbox WHERE partition_key LIKE 'held-%'});
+pass_marker();
+
 # ---- the report ----
 
 # Only a full scan finds such an event.

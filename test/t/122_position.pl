@@ -5,6 +5,7 @@
 use strict;
 use warnings FATAL => 'all';
 
+use List::Util qw(uniq);
 use PostgreSQL::Test::Utils;
 use Test::More;
 
@@ -37,6 +38,7 @@ resumes();
 open_transactions();
 undone_marks();
 old_rows_without_relay();
+scattered_resend();
 heard_but_unsent();
 commits_during_a_store() unless $is_plain;
 doubts();
@@ -295,6 +297,25 @@ sub old_rows_without_relay
 		ok(wait_position(), 'after which the position is up to date again');
 	}
 	return;
+}
+
+# The relay reads only the ranges of old events that it is told of.  These 1,100 pairs are more ranges than the
+# extension has room for, and some span a multiple of 1,000, where idem-relay splits them.  So both have to join ranges.
+sub scattered_resend
+{
+	my $first = $node->value(q{SELECT (nextval('idem.outbox_seq') / 1000 + 1) * 1000});
+
+	$node->value("SELECT setval('idem.outbox_seq', $first + 200000)");
+	my @ids = split /\n/, $node->value("INSERT INTO idem.outbox (seq, topic, partition_key, published_at)
+		SELECT seq, 't', 'scattered', now() FROM generate_series($first + 1, $first + 110000) AS seq
+		WHERE seq % 100 IN (99, 0) RETURNING event_id");
+	advance();
+	$node->value(q{SELECT idem_resend(key => 'scattered', since => '-infinity')});
+	wait_sent($node->emit('t', key => 'scattered', payload => '1'));
+
+	my %is_resent = map { $_ => 1 } @ids;
+	return is_deeply([ uniq grep { $is_resent{$_} } event_ids(read_topic($kafka, 't')) ], \@ids,
+		'a resend of scattered old events has them all sent, in order');
 }
 
 # The event is just below the position, so the relay has no other reason to store a new one.
