@@ -91,6 +91,21 @@ suite('batches', () => {
     assert.deepEqual([tried.slice(0, 7).join(''), client.committed], ['ababcdd', { 0: 3 }]);
   });
 
+  it('commit nothing after a failure, while their first message waits', async () => {
+    let tries = 0;
+    const inbox = idem.inbox('c', (tx) => {
+      tries += 1;
+      if (tries === 1) throw new Error();
+      return tx.query("SELECT fail('55P03')");
+    });
+    const client = new FakeKafkaJs();
+    const stop = start(inbox, () => client, { batchSize: 2 });
+    await client.deliver(0, [0, 1]);
+    await until(() => tries >= 2);
+    await stop();
+    assert.deepEqual(client.committed, {});
+  });
+
   it('begin no effect after the stop', async () => {
     const begun = [];
     let letGo;

@@ -86,6 +86,21 @@ suite('a client', () => {
     assert.deepEqual([client.committed, logged], [{ 0: 11 }, []]);
   });
 
+  it('commits an offset that is reached during a commit', async () => {
+    const client = new FakeKafkaJs();
+    const commit = client.commitOffsets.bind(client);
+    client.commitOffsets = async (offsets) => {
+      client.commitOffsets = commit;
+      await client.deliver(0, [], 1); // a marker
+      await commit(offsets);
+    };
+    const stop = start(newInbox(), () => client);
+    await client.deliver(0, [0]);
+    await until(() => client.committed[0]);
+    await stop();
+    assert.deepEqual(client.committed, { 0: 2 });
+  });
+
   it('of KafkaJS has the range logged when it resets an offset', async () => {
     const client = new FakeKafkaJs();
     const stop = start(newInbox(), () => client);

@@ -12,7 +12,7 @@ import idem
 import pytest
 from aiokafka.errors import NoOffsetForPartitionError, OffsetOutOfRangeError
 from confluent_kafka import KafkaError, KafkaException
-from consumers import LETTERS, effect, effects, requeue, until, write
+from consumers import LETTERS, effect, effects, message, requeue, until, write
 from support import ASYNC_DATABASE, DATABASE, empty_tables, sql  # noqa: F401
 
 
@@ -141,6 +141,64 @@ def test_revoked_partition_is_no_longer_retrying():
     consume(inbox, consumer, ['t'], until=revoke_once_paused)
     assert states == ['retrying', 'working']
     assert consumer.resume.call_args_list == consumer.pause.call_args_list
+
+
+async def consume_with_two_workers(effect, condition):
+    task = asyncio.create_task(idem.aio.Inbox('c', ASYNC_DATABASE, effect).consume({}, ['t'], concurrency=2))
+    try:
+        await asyncio.wait_for(until(lambda: task.done() or condition()), 60)
+    finally:
+        task.cancel()
+        with suppress(asyncio.CancelledError):
+            await task
+
+
+def test_partition_that_comes_back_goes_on_with_its_new_messages():
+    """It is revoked and assigned again, while a worker that has seen its old messages is busy with another."""
+
+    async def poll(_, seconds):
+        _, loop = client_class.call_args.args
+        if client.poll.call_count == 1:
+            loop.receive(message(0, 'slow', 'slow'))
+            loop.receive(message(0, 'old', 'old', partition=1))
+        elif client.poll.call_count == 2:
+            await is_busy.wait()
+            loop.revoke([('t', 1)])
+            loop.receive(message(1, 'new', 'new', partition=1))
+            is_back.set()
+            await until(lambda: client.mark.called)
+        await asyncio.sleep(seconds)
+
+    async def effect(db, received):
+        is_busy.set()
+        await is_back.wait()
+        await write(db, received)
+
+    is_busy, is_back = asyncio.Event(), asyncio.Event()
+    client = Mock(poll=AsyncMock(side_effect=poll), close=AsyncMock())
+    with patch('idem._inbox.kafka.aio.AioClient', return_value=client) as client_class:
+        asyncio.run(consume_with_two_workers(effect, lambda: len(effects()) > 1))
+    assert effects() == ['slow', 'new']
+
+
+def test_aiokafka_commits_an_offset_that_is_reached_during_a_commit():
+    class Consumer(AioConsumer):
+        async def getmany(self, *_, timeout_ms, max_records):
+            return await super().getmany(timeout_ms=timeout_ms, max_records=None)
+
+        async def commit(self, offsets):
+            await super().commit(offsets)
+            await until(lambda: 7 in begun)
+
+    async def effect(db, received):
+        begun.append(received.offset)
+        await until(lambda: consumer.committed == received.offset)
+        await write(db, received)
+
+    consumer, begun = Consumer(5), []
+    with patch('idem._inbox.kafka.aio.AIOKafkaConsumer', return_value=consumer):
+        asyncio.run(consume_with_two_workers(effect, lambda: consumer.committed == 8))
+    assert effects() == ['5', '6', '7']
 
 
 def test_pattern_gets_the_letters_of_its_topics():

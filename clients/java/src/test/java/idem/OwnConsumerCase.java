@@ -7,6 +7,7 @@ import idem.internal.consumer.ConsumerPlan;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Arrays;
+import java.util.Collection;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
@@ -15,6 +16,7 @@ import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.locks.LockSupport;
 import java.util.stream.IntStream;
+import org.apache.kafka.clients.consumer.ConsumerRebalanceListener;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.ConsumerRecords;
 import org.apache.kafka.clients.consumer.MockConsumer;
@@ -38,6 +40,8 @@ abstract class OwnConsumerCase extends ContainerCase {
     final class Client extends MockConsumer<byte[], byte[]> {
         final AtomicInteger polls = new AtomicInteger();
         final Map<TopicPartition, OffsetAndMetadata> commits = new ConcurrentHashMap<>();
+        volatile Runnable duringCommit = () -> { };
+        private ConsumerRebalanceListener member;
 
         Client() {
             super(OffsetResetStrategy.EARLIEST);
@@ -57,6 +61,20 @@ abstract class OwnConsumerCase extends ContainerCase {
 
         void receive(List<ConsumerRecord<byte[], byte[]>> records) {
             schedulePollTask(() -> records.forEach(this::addRecord));
+        }
+
+        /** As after an eviction from the group. The mock's own rebalance only revokes. */
+        void loseAndRegain(TopicPartition partition) {
+            schedulePollTask(() -> {
+                member.onPartitionsLost(List.of(partition));
+                member.onPartitionsAssigned(List.of(partition));
+            });
+        }
+
+        @Override
+        public void subscribe(Collection<String> topics, ConsumerRebalanceListener listener) {
+            member = listener;
+            super.subscribe(topics, listener);
         }
 
         @Override
@@ -80,6 +98,7 @@ abstract class OwnConsumerCase extends ContainerCase {
         @Override
         public void commitAsync(Map<TopicPartition, OffsetAndMetadata> given, OffsetCommitCallback callback) {
             commitSync(given, Duration.ZERO);
+            duringCommit.run();
             callback.onComplete(given, null);
         }
     }

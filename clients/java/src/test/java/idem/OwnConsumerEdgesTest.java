@@ -40,6 +40,14 @@ class OwnConsumerEdgesTest extends OwnConsumerCase {
     }
 
     @Test
+    void aFailedBatchCommitsNothingWhileItsFirstMessageWaits() {
+        consume(scripted(), 1, 10).receive(FIRST, 0, "missing", "a");
+        await(() -> begun.size() >= 2);
+        loops.get(0).stop().join();
+        assertEquals(Map.of(), offsets);
+    }
+
+    @Test
     void aStopEndsAFailedBatchAfterTheOpenTransaction() {
         consume(scripted(), 1, 10).receive(FIRST, 0, "malformed", "slow", "a");
         await(() -> begun.contains("slow"));
@@ -62,6 +70,32 @@ class OwnConsumerEdgesTest extends OwnConsumerCase {
         isRepaired.set(true);
         await(() -> Map.of(1, 1L).equals(offsets));
         assertEquals(List.of("slow", "b"), begun);
+    }
+
+    @Test
+    void aLostPartitionThatComesBackGoesOnWithItsNewMessages() {
+        Client client = consume(scripted(), 1, 10);
+        client.receive(FIRST, 0, "slow", "old");
+        await(() -> begun.contains("slow"));
+        client.loseAndRegain(FIRST);
+        client.receive(FIRST, 2, "new");
+        awaitPolls(client);
+        isRepaired.set(true);
+        await(() -> Map.of(0, 3L).equals(offsets));
+        assertEquals(List.of("slow", "new"), begun);
+        awaitEffects("credit new");
+    }
+
+    @Test
+    void anOffsetThatIsReachedDuringACommitIsCommittedToo() {
+        Client client = consume(scripted(), 1, 1);
+        client.duringCommit = () -> {
+            isRepaired.set(true);
+            await(() -> begun.contains("missing"));
+        };
+        client.receive(FIRST, 0, "a", "slow", "missing");
+        await(() -> Map.of(0, 2L).equals(offsets));
+        awaitEffects("credit a", "credit slow");
     }
 
     @Test
