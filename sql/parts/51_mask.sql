@@ -35,6 +35,7 @@ BEGIN
 			depth := depth + CASE WHEN token IN ('[', '{') THEN 1 WHEN token IN (']', '}') THEN -1 ELSE 0 END;
 			CONTINUE WHEN depth <> 0;
 			depth := NULL;
+			-- A number or a literal shares its token with the comma after it, which stays.
 			token := '"***"' || coalesce(substring(token FROM '^[^",]*(,.*)'), '');
 		ELSIF is_name THEN
 			depth := CASE WHEN rtrim(token, E': \t\r\n')::jsonb #>> '{}' = ANY (names) THEN 0 END;

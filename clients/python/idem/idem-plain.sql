@@ -3235,6 +3235,7 @@ BEGIN
 			depth := depth + CASE WHEN token IN ('[', '{') THEN 1 WHEN token IN (']', '}') THEN -1 ELSE 0 END;
 			CONTINUE WHEN depth <> 0;
 			depth := NULL;
+			-- A number or a literal shares its token with the comma after it, which stays.
 			token := '"***"' || coalesce(substring(token FROM '^[^",]*(,.*)'), '');
 		ELSIF is_name THEN
 			depth := CASE WHEN rtrim(token, E': \t\r\n')::jsonb #>> '{}' = ANY (names) THEN 0 END;
@@ -3282,7 +3283,7 @@ EXECUTE $idem_file$
 
 -- The letter with this id, in any state.  Without an id, the consumer's open letters that are not held.
 CREATE OR REPLACE FUNCTION idem.choose_letters(consumer text, event_id uuid, topic text)
-	RETURNS TABLE (id uuid, state text, error text, masked boolean, maybe_applied boolean)
+	RETURNS TABLE (id uuid, state text, settled_by_copy boolean, masked boolean, maybe_applied boolean)
 	LANGUAGE plpgsql STABLE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 	SET enable_seqscan = off SET enable_sort = off SET jit = off
 AS $$
@@ -3290,12 +3291,14 @@ AS $$
 BEGIN
 	IF event_id IS NOT NULL THEN
 		RETURN QUERY
-			SELECT l.event_id, l.state, l.error, l.masked, l.maybe_applied FROM idem.dead_letter AS l
+			SELECT l.event_id, l.state, idem.is_settled_by_copy(l.error), l.masked, l.maybe_applied
+			FROM idem.dead_letter AS l
 			WHERE l.consumer = consumer AND l.event_id = event_id AND l.topic = coalesce(topic, l.topic);
 	ELSE
 		-- ORDER BY leaves the planner no other index than dead_letter_open.
 		RETURN QUERY
-			SELECT l.event_id, l.state, l.error, l.masked, l.maybe_applied FROM idem.dead_letter AS l
+			SELECT l.event_id, l.state, idem.is_settled_by_copy(l.error), l.masked, l.maybe_applied
+			FROM idem.dead_letter AS l
 			WHERE l.consumer = consumer AND l.settled_at IS NULL AND NOT l.held AND l.topic = coalesce(topic, l.topic)
 			ORDER BY l.state;
 	END IF;
@@ -3346,7 +3349,7 @@ CREATE OR REPLACE FUNCTION idem.is_evidence(evidence jsonb) RETURNS boolean
 	RETURN coalesce(evidence NOT IN ('null', '{}', '[]', '""'), false);
 COMMENT ON FUNCTION idem.is_evidence(jsonb) IS 'internal: whether evidence is neither missing nor empty';
 
--- Requeues those of the chosen letters that are still in one of these states, and returns their number.
+-- Requeues those of the chosen letters that are still in one of these states, audits that, and returns their number.
 CREATE OR REPLACE FUNCTION idem.requeue_chosen(
 	consumer text, topic text, chosen uuid[], states text[], reason text, evidence jsonb) RETURNS bigint
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
@@ -3357,6 +3360,7 @@ DECLARE
 	requeued	uuid[] := '{}';
 BEGIN
 	FOR id IN SELECT unnest(chosen) ORDER BY 1 LOOP
+		-- After a wait for this lock, the UPDATE also sees a letter that has replaced this one.
 		PERFORM FROM idem.dead_letter AS l WHERE l.consumer = consumer AND l.event_id = id FOR NO KEY UPDATE;
 		UPDATE idem.dead_letter AS l SET state = 'requeued', settled_at = NULL
 		WHERE l.consumer = consumer AND l.event_id = id AND l.state = ANY (states) AND NOT l.masked;
@@ -3377,10 +3381,13 @@ CREATE OR REPLACE FUNCTION idem.undo_discard(
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
+	-- Meanwhile, the event may come again and fail, which makes its letter dead.
+	states		CONSTANT text[] := '{discarded,dead}';
+	chosen		uuid[] := '{}';
 	obstacle	text;
 BEGIN
 	SELECT CASE
-		WHEN idem.is_settled_by_copy(l.error) THEN 'Another copy of the event was applied.'
+		WHEN l.settled_by_copy THEN 'Another copy of the event was applied.'
 		WHEN idem.inbox_has(consumer, event_id) THEN 'The inbox has its id, so the event was applied.'
 		WHEN l.masked THEN 'A masked dead letter is incomplete: have the event sent again.'
 		WHEN NOT idem.is_evidence(evidence) THEN
@@ -3389,14 +3396,17 @@ BEGIN
 		END
 	INTO obstacle FROM idem.choose_letters(consumer, event_id, topic) AS l;
 
-	IF dry_run THEN
-		RETURN CASE WHEN FOUND AND obstacle IS NULL THEN 1 ELSE 0 END;
-	ELSIF obstacle IS NOT NULL THEN
+	IF obstacle IS NULL THEN
+		chosen := ARRAY(SELECT id FROM idem.choose_letters(consumer, event_id, topic) WHERE state = ANY (states));
+	ELSIF dry_run IS NOT TRUE THEN
 		RAISE EXCEPTION 'dead letter % was discarded, and is not requeued', event_id
 			USING ERRCODE = 'no_data_found', HINT = obstacle;
 	END IF;
-	PERFORM idem.check_letter_count(FOUND::integer, expected);
-	RETURN idem.requeue_chosen(consumer, topic, ARRAY[event_id], '{discarded,dead}', reason, evidence);
+	IF dry_run THEN
+		RETURN cardinality(chosen);
+	END IF;
+	PERFORM idem.check_letter_count(cardinality(chosen), expected);
+	RETURN idem.requeue_chosen(consumer, topic, chosen, states, reason, evidence);
 END
 $$;
 COMMENT ON FUNCTION idem.undo_discard(text, uuid, text, text, jsonb, boolean, bigint) IS 'internal: use inbox_requeue';
@@ -3411,9 +3421,10 @@ DECLARE
 	obstacles	text;
 BEGIN
 	PERFORM idem.require('consumer', consumer <> '', 'Give the name of the consumer, as in idem.dead_letter.');
-	PERFORM FROM idem.choose_letters(consumer, event_id, topic) WHERE event_id IS NOT NULL AND state = 'discarded';
-	IF FOUND THEN
-		RETURN idem.undo_discard(consumer, event_id, topic, reason, evidence, dry_run, expected);
+	IF event_id IS NOT NULL THEN
+		IF (SELECT state FROM idem.choose_letters(consumer, event_id, topic)) = 'discarded' THEN
+			RETURN idem.undo_discard(consumer, event_id, topic, reason, evidence, dry_run, expected);
+		END IF;
 	END IF;
 
 	WITH dead AS MATERIALIZED (
@@ -3482,10 +3493,10 @@ COMMENT ON FUNCTION idem.inbox_requeue_text(text, text, text, text, jsonb, boole
 --
 
 -- Scripts discard a letter after they have sent a corrected copy, which may have settled it by then.
-CREATE OR REPLACE FUNCTION idem.may_discard(state text, error text) RETURNS boolean
+CREATE OR REPLACE FUNCTION idem.may_discard(state text, settled_by_copy boolean) RETURNS boolean
 	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
-	RETURN idem.is_open_letter(state) OR (state = 'applied' AND idem.is_settled_by_copy(error));
-COMMENT ON FUNCTION idem.may_discard(text, text) IS 'internal: whether a letter can be discarded';
+	RETURN idem.is_open_letter(state) OR (state = 'applied' AND settled_by_copy);
+COMMENT ON FUNCTION idem.may_discard(text, boolean) IS 'internal: whether a letter can be discarded';
 
 -- Discards those of the chosen letters that still allow it.  was_requeued: those that a consumer was about to take.
 CREATE OR REPLACE FUNCTION idem.discard_chosen(consumer text, chosen uuid[],
@@ -3503,7 +3514,7 @@ BEGIN
 		SELECT l.state INTO old_state FROM idem.dead_letter AS l
 		WHERE l.consumer = consumer AND l.event_id = id FOR NO KEY UPDATE;
 		UPDATE idem.dead_letter AS l SET state = 'discarded', settled_at = clock_timestamp()
-		WHERE l.consumer = consumer AND l.event_id = id AND idem.may_discard(l.state, l.error)
+		WHERE l.consumer = consumer AND l.event_id = id AND idem.may_discard(l.state, idem.is_settled_by_copy(l.error))
 		RETURNING l.topic, l.key, l.created_at INTO letter;
 		CONTINUE WHEN NOT FOUND;
 
@@ -3530,7 +3541,8 @@ BEGIN
 	PERFORM idem.require('consumer', consumer <> '', 'Give the name of the consumer, as in idem.dead_letter.'),
 		idem.require('reason', dry_run IS TRUE OR reason <> '',
 			'Say why the letters are given up, for example reason => ''test data''.');
-	chosen := ARRAY(SELECT id FROM idem.choose_letters(consumer, event_id, topic) WHERE idem.may_discard(state, error));
+	chosen := ARRAY(
+		SELECT id FROM idem.choose_letters(consumer, event_id, topic) WHERE idem.may_discard(state, settled_by_copy));
 	IF dry_run THEN
 		RETURN cardinality(chosen);
 	END IF;
@@ -3585,12 +3597,12 @@ DECLARE
 	letter	record;
 BEGIN
 	PERFORM idem.require('consumer', consumer <> '', 'Give the name of the consumer, as in idem.dead_letter.'),
-		idem.require('event_id', event_id = event_id, 'Give the id of the letter, as in idem.dead_letter.'),
+		idem.require('event_id', event_id::text <> '', 'Give the id of the letter, as in idem.dead_letter.'),
 		idem.require('reason', reason <> '', 'Say how it was applied, for example reason => ''seat granted by hand''.');
 
 	SELECT l.state, l.topic, l.key, l.created_at, l.message_id INTO letter FROM idem.dead_letter AS l
 	WHERE l.consumer = consumer AND l.event_id = event_id FOR UPDATE;
-	PERFORM idem.check_letter_count(FOUND::integer, expected => 1);
+	PERFORM idem.check_letter_count(chosen => FOUND::integer, expected => 1);
 
 	-- now(): as after inbox_take, inbox_apply then accepts an id that is too old for the inbox.
 	UPDATE idem.dead_letter AS l SET state = 'applied', settled_at = now()
@@ -3605,7 +3617,7 @@ BEGIN
 				HINT = 'If the consumer was at fault, roll back, repair it, and requeue the letter.';
 	END IF;
 	PERFORM idem.release_next_letter(consumer, letter.topic, letter.key, letter.created_at);
-	-- The released verdicts have none for this.
+	-- idem.resolution has no verdict "applied", so this is audited as a kind of discard.
 	PERFORM idem.audit_letters('discarded', consumer, NULL, ARRAY[event_id], reason, '{"applied_by_hand": true}');
 END
 $$;
