@@ -24,6 +24,7 @@ begin_coverage() {
 	local -x MAKEFLAGS="CC=$IDEM_ROOT/test/coverage/cc"
 
 	mkdir "$WORK/coverage"
+	note 'building with counters, which takes a minute or two'
 	if ! (shipped_build && test_build && once relay build_relay && use_audit) >"$LOGS/coverage.log" 2>&1; then
 		show_log coverage
 		die 'the build has failed'
