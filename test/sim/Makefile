@@ -30,7 +30,7 @@ $(BUILD)/records-simulator: $(call OBJECTS,records) $(RECORD_RULES)
 $(BUILD)/relay-simulator: $(call OBJECTS,relay) $(RELAY_RULES)
 	$(CC) $(CFLAGS) $(LDFLAGS) -o $@ $^
 
-$(BUILD)/pace-simulator: $(BUILD)/pace/pace.o $(BUILD)/pace/load.o $(RELAY_RULES)
+$(BUILD)/pace-simulator: $(BUILD)/pace/pace.o $(BUILD)/pace/load.o $(BUILD)/pace/corners.o $(RELAY_RULES)
 	$(CC) $(CFLAGS) $(LDFLAGS) -o $@ $^
 
 $(BUILD)/%.o: %.c $(HEADERS) | $(BUILD)/records $(BUILD)/relay $(BUILD)/pace

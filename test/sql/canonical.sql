@@ -860,6 +860,9 @@ SELECT idem_hash(to_jsonb(convert_from('\xe9', 'SQL_ASCII')));
 SELECT idem_canonical(jsonb_build_object(convert_from('\xe9', 'SQL_ASCII'), 1));
 \set VERBOSITY sqlstate
 SELECT idem_hash(to_jsonb(convert_from('\xeda080', 'SQL_ASCII')));
+-- Kafka gets an event's texts as UTF-8 too
+SELECT outbox_emit('t', 'k', convert_from('\xc3a9', 'SQL_ASCII'), '1') IS NOT NULL AS emitted;
+SELECT outbox_emit('t', 'k', convert_from('\xe9', 'SQL_ASCII'), '1');
 \set VERBOSITY default
 
 -- a byte that stands for no character

@@ -56,3 +56,10 @@ SELECT count(*) FROM idem.paused;
 SELECT count(*) FROM idem.outbox;
 RESET ROLE;
 DROP ROLE regress_idem_nobody;
+
+-- Without a relay, samples of a large outbox can't prove that nothing waits.
+BEGIN;
+TRUNCATE idem.outbox;
+INSERT INTO idem.outbox (topic, published_at) SELECT 't', now() FROM generate_series(1, 10001);
+SELECT waiting IS NULL AS is_unknown FROM idem.relay_status;
+ROLLBACK;

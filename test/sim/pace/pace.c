@@ -10,6 +10,7 @@
  *
  *-------------------------------------------------------------------------
  */
+#include "corners.h"
 #include "load.h"
 
 #include <inttypes.h>
@@ -556,6 +557,7 @@ main(void)
 
 	printf("%-40s %s\n", "an old key of a topic with a backlog", failed ? "is NOT read apart" : "is read apart");
 	failed += check_loads(&world.rules);
+	failed += check_corners(&world.rules);
 
 	for (size_t n = 0; n < sizeof(shapes) / sizeof(shapes[0]); n++)
 	{
