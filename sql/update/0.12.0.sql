@@ -1,0 +1,5 @@
+--
+-- From 0.12.0 to 0.13.0
+--
+
+-- No table changes.
