@@ -49,3 +49,73 @@ COMMENT ON FUNCTION idem.id_text(idem.id) IS 'internal: an id as text';
 COMMENT ON FUNCTION idem.id_text(idem.id[]) IS 'internal: ids as text';
 COMMENT ON FUNCTION idem.id_text(text) IS 'internal: an id as text';
 COMMENT ON FUNCTION idem.id_text(text[]) IS 'internal: ids as text';
+
+--
+-- Ids of any type, for the polymorphic overloads
+--
+-- Those have the rights of idem's owner, while a type's owner can give it a cast that runs any function.  So a cast is
+-- used only if the type is built in, which an OID below 16384 shows, or if its owner has those rights anyway.
+-- PL/pgSQL looks for a cast only when it gets to the statement that needs it.
+--
+
+CREATE OR REPLACE FUNCTION idem.is_trusted_type(type regtype) RETURNS boolean
+	LANGUAGE plpgsql STABLE STRICT PARALLEL SAFE
+AS $$
+BEGIN
+	RETURN (SELECT pg_has_role(typowner, current_user, 'USAGE') FROM pg_type WHERE oid = type);
+END
+$$;
+COMMENT ON FUNCTION idem.is_trusted_type(regtype) IS 'internal: whether a type''s owner has the current role''s rights';
+
+CREATE OR REPLACE FUNCTION idem.refuse_id_type(type regtype) RETURNS void
+	LANGUAGE plpgsql VOLATILE PARALLEL SAFE
+AS $$
+BEGIN
+	RAISE undefined_function
+		USING MESSAGE = format('the type %s cannot be used for ids', type),
+			DETAIL = 'It belongs to a role other than idem''s owner, so idem does not run its casts.',
+			HINT = 'In the call, cast the id to text, or the list of ids to text[].';
+END
+$$;
+COMMENT ON FUNCTION idem.refuse_id_type(regtype) IS 'internal: raises 42883 for an id of another role''s type';
+
+-- Pass coalesce(id, NULL), which drops a domain.  On entry, PL/pgSQL would run the CHECK of one over a row type.
+-- A NULL stays NULL, even if the type's cast would make a value of it: STRICT spares the call when an id is left out.
+CREATE OR REPLACE FUNCTION idem.given_id(id anynonarray) RETURNS text
+	LANGUAGE plpgsql STABLE STRICT PARALLEL SAFE
+AS $$
+BEGIN
+	IF pg_typeof(id)::oid < 16384 OR idem.is_trusted_type(pg_typeof(id)) THEN
+		RETURN idem.id_text(id);
+	ELSIF EXISTS (
+		SELECT FROM pg_cast
+		WHERE castsource = pg_typeof(id) AND casttarget = 'text'::regtype AND castcontext = 'i' AND castmethod <> 'f')
+	THEN
+		-- A cast without a function gives the type's output.  It is not run, since its owner may have replaced it.
+		RETURN concat(id);
+	END IF;
+	PERFORM idem.refuse_id_type(pg_typeof(id));
+END
+$$;
+COMMENT ON FUNCTION idem.given_id(anynonarray) IS 'internal: an id of any type as text';
+
+CREATE OR REPLACE FUNCTION idem.given_ids(ids anyarray) RETURNS text[]
+	LANGUAGE plpgsql STABLE STRICT PARALLEL SAFE
+AS $$
+BEGIN
+	IF pg_typeof(ids)::oid < 16384 THEN
+		RETURN idem.id_text(ids);
+	ELSIF NOT EXISTS (
+		SELECT FROM pg_cast
+		WHERE castsource = pg_typeof(ids) AND casttarget IN ('text[]'::regtype, 'idem.id[]'::regtype)
+			AND castcontext = 'i')
+	THEN
+		-- Even the owner's array may be of a domain over another role's type, so each element is checked.
+		RETURN ARRAY(SELECT idem.given_id(coalesce(id, NULL)) FROM (SELECT unnest(ids)) AS u (id));
+	ELSIF idem.is_trusted_type(pg_typeof(ids)) THEN
+		RETURN idem.id_text(ids);
+	END IF;
+	PERFORM idem.refuse_id_type(pg_typeof(ids));
+END
+$$;
+COMMENT ON FUNCTION idem.given_ids(anyarray) IS 'internal: ids of any type as text';
