@@ -26,7 +26,7 @@ END
 $$;
 
 CREATE OR REPLACE FUNCTION idem.inbox_id(event_id text) RETURNS uuid
-	LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL SAFE SET search_path = pg_catalog, pg_temp
+	LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL SAFE
 AS $$
 DECLARE
 	given	CONSTANT text COLLATE "C" := event_id;
@@ -72,7 +72,7 @@ CREATE OR REPLACE FUNCTION idem.inbox_insert(name text, id uuid) RETURNS boolean
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE
 AS $$
 DECLARE
-	leaf	CONSTANT smallint := idem.inbox_slot(id);
+	leaf	CONSTANT smallint := coalesce(idem.uuid7_day(id) % 64, 64);		-- idem.inbox_slot, without its costly SET
 BEGIN
 	INSERT INTO idem.inbox (consumer, event_id, slot)
 	VALUES (name, id, leaf)
