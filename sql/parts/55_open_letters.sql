@@ -27,8 +27,8 @@ CREATE OR REPLACE VIEW idem.open_letters AS
 	SELECT l.consumer, l.event_id, l.state, l.held, idem.letter_cause(l.error, l.held) AS cause, l.topic,
 		-- As in the packages, the last header of that name counts.
 		idem.readable((
-			SELECT l.headers[n + 1] FROM generate_series(1, cardinality(l.headers), 2) AS n
-			WHERE l.headers[n] = 'ce_type' ORDER BY n DESC LIMIT 1)) AS event_type,
+			SELECT l.headers[max(h.n) + 1] FROM unnest(l.headers) WITH ORDINALITY AS h (item, n)
+			WHERE h.item = 'ce_type' AND h.n % 2 = 1)) AS event_type,
 		idem.readable(l.key) AS key, l.created_at, l.attempts, l.kafka_partition, l.kafka_offset,
 		l.error, idem.readable(l.value) AS value
 	FROM idem.dead_letter AS l
