@@ -37,7 +37,7 @@ COMMENT ON FUNCTION @extschema@.idem_canonical(jsonb, text) IS 'canonical text o
 -- Each names the byte where the problem is, counted from 1 in the text as UTF-8.
 --
 -- The plain SQL install names no position, raises 22021 for a zero byte, and checks the syntax before the
--- depth.
+-- depth.  Before all that, it raises 54000 for more than two million names and values.
 CREATE OR REPLACE FUNCTION @extschema@.idem_canonical(body text, mode text DEFAULT 'exact') RETURNS text
 	AS 'MODULE_PATHNAME', 'idem_canonical_text'
 	LANGUAGE C IMMUTABLE STRICT PARALLEL SAFE;

@@ -102,12 +102,6 @@ $$;
 COMMENT ON FUNCTION idem.check_event_headers(text, jsonb)
 	IS 'internal: raises an SQLSTATE for headers that an event cannot have';
 
--- The operator undoes compression.
-CREATE OR REPLACE FUNCTION idem.jsonb_bytes(value jsonb) RETURNS integer
-	LANGUAGE SQL STABLE PARALLEL SAFE
-	RETURN coalesce(pg_column_size(value #> '{}') - 4, 0);
-COMMENT ON FUNCTION idem.jsonb_bytes(jsonb) IS 'internal: the binary size of a value; 0 for NULL';
-
 CREATE OR REPLACE FUNCTION idem.payload_size(payload jsonb, most integer) RETURNS bigint
 	LANGUAGE plpgsql STABLE PARALLEL SAFE
 AS $$
@@ -126,10 +120,7 @@ BEGIN
 	IF 150000::bigint * jsonb_array_length(numbers) + 6 * stored <= most - most / 10 THEN
 		RETURN stored;
 	END IF;
-	-- Numbers such as 1e131071 could make a text of gigabytes, so their digits are estimated first, from below.
-	SELECT sum(4 * greatest(idem.numeric_word(numeric_send(n::numeric), 1), 0) + scale(n::numeric))
-	INTO size
-	FROM jsonb_array_elements(numbers) AS n;
+	size := idem.count_digits(numbers);
 	RETURN CASE WHEN size > most THEN size ELSE octet_length(payload::text) END;
 END
 $$;

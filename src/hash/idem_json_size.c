@@ -15,6 +15,7 @@
 
 #include "common/compat.h"
 #include "idem_canonical.h"
+#include "common/idem_errors.h"
 #include "common/idem_guc.h"
 #include "idem_json_size.h"
 #include "common/idem_limit.h"
@@ -23,12 +24,16 @@
 /* the longest escape of a character: \u0001 */
 #define ESCAPE_MAX		6
 
+/* how many digits exponents may add to the text of a value that is stored */
+#define ADDED_DIGITS_MAX	(16 * 1024 * 1024)
+
 typedef struct Measure
 {
 	Utf8Source	source;
 	bool		exact;			/* strings are looked at, and not taken for escapes alone */
 	bool		unconverted;	/* strings count in the encoding of the database */
 	int			element_bytes;	/* added for each name and value */
+	int64		digits;			/* how much of the size so far is numbers */
 } Measure;
 
 static int64 container_size(Measure *measure, JsonbContainer *container);
@@ -59,11 +64,13 @@ string_size(Measure *measure, const char *string, uint32 len)
 }
 
 static int64
-number_size(Numeric number)
+number_size(Measure *measure, Numeric number)
 {
 	int32		scale = DatumGetInt32(DirectFunctionCall1(numeric_scale, NumericGetDatum(number)));
+	int64		size = idem_numeric_digits(number) + (scale > 0 ? scale + 1 : 0);
 
-	return idem_numeric_digits(number) + (scale > 0 ? scale + 1 : 0);
+	measure->digits += size;
+	return size;
 }
 
 /* An entry whose data begin at an offset from the base. */
@@ -75,7 +82,7 @@ entry_size(Measure *measure, JEntry entry, char *base, uint32 offset)
 	if (JBE_ISSTRING(entry))
 		return string_size(measure, base + offset, len);
 	if (JBE_ISNUMERIC(entry))
-		return number_size((Numeric) (base + INTALIGN(offset)));
+		return number_size(measure, (Numeric) (base + INTALIGN(offset)));
 	if (JBE_ISCONTAINER(entry))
 		return container_size(measure, (JsonbContainer *) (base + INTALIGN(offset)));
 	return JBE_ISBOOL_FALSE(entry) ? 5 : 4;
@@ -134,4 +141,24 @@ idem_limit_jsonb(const char *argument, Jsonb *value, int element_bytes)
 		idem_limit_size(argument, container_size(&measure, &value->root));
 	}
 	return value;
+}
+
+/*
+ * Like idem_limit_jsonb, for a value that is stored and later read as text.  It also raises 54000 if exponents inflate
+ * that text.  Without them, no byte of a jsonb becomes more than ESCAPE_MAX.
+ */
+Jsonb *
+idem_limit_stored_jsonb(const char *argument, Jsonb *value, int element_bytes)
+{
+	Measure		measure = {.unconverted = true};
+
+	if (VARSIZE(value) > ADDED_DIGITS_MAX / IDEM_JSON_GROWTH)
+		(void) container_size(&measure, &value->root);
+	if (measure.digits > ADDED_DIGITS_MAX + (int64) VARSIZE(value) * ESCAPE_MAX)
+		ereport(ERROR,
+				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED), errargument(argument),
+				 errmsg("argument \"%s\" is too large", argument),
+				 errdetail("The exponents of its numbers add more than 16 million digits to its text."),
+				 errhint("Check the range of its numbers, or pass them as strings.")));
+	return idem_limit_jsonb(argument, value, element_bytes);
 }

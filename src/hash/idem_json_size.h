@@ -15,5 +15,6 @@
 
 extern int64 idem_json_size(Jsonb *value, int64 limit);
 extern Jsonb *idem_limit_jsonb(const char *argument, Jsonb *value, int element_bytes);
+extern Jsonb *idem_limit_stored_jsonb(const char *argument, Jsonb *value, int element_bytes);
 
 #endif							/* IDEM_JSON_SIZE_H */

@@ -82,7 +82,7 @@ claim_args(FunctionCallInfo fcinfo, Claim *claim)
 				 errhint("Give call_timeout as well, such as interval '10 s'. If there is no call, leave dedup_window out.")));
 	idem_warn_long("call_timeout", claim->claim.call_timeout, IDEM_LONG_CALL);
 	idem_warn_long("dedup_window", claim->claim.dedup_window, IDEM_LONG_WINDOW);
-	claim->context = PG_ARGISNULL(7) ? NULL : idem_limit_jsonb("context", PG_GETARG_JSONB_P(7), 0);
+	claim->context = PG_ARGISNULL(7) ? NULL : idem_limit_stored_jsonb("context", PG_GETARG_JSONB_P(7), 0);
 	if (!PG_ARGISNULL(8))
 		claim->naccepted = array_arg(fcinfo, 8, "also_accept", &claim->accepted);
 	for (int i = 0; i < claim->naccepted; i++)

@@ -74,7 +74,8 @@ record_response_args(FunctionCallInfo fcinfo, int argno, RecordResponse *respons
 	response->body = PG_GETARG_BYTEA_PP(argno + 1);
 	response->size = VARSIZE_ANY_EXHDR(response->body);
 	idem_require_arg(fcinfo, argno + 2, "headers");
-	response->headers = idem_header_pairs(idem_limit_jsonb("headers", PG_GETARG_JSONB_P(argno + 2), IDEM_ELEMENT_BYTES));
+	response->headers = idem_header_pairs(
+		idem_limit_stored_jsonb("headers", PG_GETARG_JSONB_P(argno + 2), IDEM_ELEMENT_BYTES));
 	idem_check_http_headers(response->headers);
 	return (RecordAnswer) {response->status, response->headers, response->body};
 }
@@ -479,7 +480,7 @@ record_with_jsonb_body(PGFunction function, FunctionCallInfo fcinfo, int argno)
 
 	if (PG_ARGISNULL(argno))
 		return function(fcinfo);
-	body = jsonb_as_utf8(idem_limit_jsonb("body", PG_GETARG_JSONB_P(argno), 0));
+	body = jsonb_as_utf8(idem_limit_stored_jsonb("body", PG_GETARG_JSONB_P(argno), 0));
 	copy->args[argno].value = PointerGetDatum(body);
 	result = function(copy);
 	pfree(body);				/* the result has its own copy */

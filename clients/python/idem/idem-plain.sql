@@ -391,6 +391,53 @@ CREATE OR REPLACE FUNCTION idem.setting(name text) RETURNS text
 COMMENT ON FUNCTION idem.setting(text) IS 'internal: the value of a setting of idem';
 $idem_file$;
 
+-- sql/parts/12_json_values.sql
+EXECUTE $idem_file$
+--
+-- The limit on JSON text that becomes jsonb, where each name and value takes about 200 bytes of memory
+--
+
+-- Counts the commas, colons and opening brackets outside of strings, so an empty array or object counts twice.  It
+-- validates nothing.  To bound its own memory and time, it reads a slice at a time, and stops once it is past the most.
+CREATE OR REPLACE FUNCTION idem.count_json_values(document bytea, most integer) RETURNS integer
+	LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL SAFE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	slice_bytes	CONSTANT integer := 262144;
+	-- A slice may end within a character, so it is read in the format "escape", which doubles each backslash.
+	backslash	CONSTANT text := E'\\\\';
+	total		integer := 1;
+	unfinished	text := '';		-- stands for the string in which the last slice has ended
+	rest		text;
+	outside		text;
+BEGIN
+	document := substring(document FROM 1);		-- detoasts it once
+	FOR start IN 1 .. length(document) BY slice_bytes LOOP
+		rest := unfinished || encode(substring(document FROM start FOR slice_bytes), 'escape');
+		rest := replace(replace(rest, backslash || backslash, ''), backslash || '"', '');
+		rest := regexp_replace(rest, '"[^"]*"', '', 'g');
+		outside := split_part(rest, '"', 1);
+		total := total + octet_length(outside) - octet_length(translate(outside, ',:[{', ''));
+		EXIT WHEN total > most;
+		unfinished := CASE
+			WHEN outside = rest THEN ''
+			WHEN right(rest, 2) = backslash THEN '"' || backslash
+			ELSE '"'
+		END;
+	END LOOP;
+	RETURN total;
+END
+$$;
+COMMENT ON FUNCTION idem.count_json_values(bytea, integer) IS 'internal: the number of names and values in JSON text';
+
+-- Each takes at least a byte, so a usual document is not read at all.
+CREATE OR REPLACE FUNCTION idem.has_too_many_values(document bytea) RETURNS boolean
+	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
+	RETURN length(document) > 2000000 AND idem.count_json_values(document, 2000000) > 2000000;
+COMMENT ON FUNCTION idem.has_too_many_values(bytea)
+	IS 'internal: whether JSON text has more than two million names and values';
+$idem_file$;
+
 -- sql/parts/13_hash.sql
 EXECUTE $idem_file$
 --
@@ -432,7 +479,7 @@ COMMENT ON FUNCTION "public".idem_canonical(jsonb, text) IS 'canonical text of a
 -- Each names the byte where the problem is, counted from 1 in the text as UTF-8.
 --
 -- The plain SQL install names no position, raises 22021 for a zero byte, and checks the syntax before the
--- depth.
+-- depth.  Before all that, it raises 54000 for more than two million names and values.
 CREATE OR REPLACE FUNCTION "public".idem_canonical(body text, mode text DEFAULT 'exact') RETURNS text
 	AS $$ BEGIN RAISE feature_not_supported USING MESSAGE = 'the plain SQL install of idem does not have idem_canonical_text'; END $$
 	LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL SAFE;
@@ -3439,13 +3486,15 @@ EXECUTE replace($idem_file$
 -- idem.mask_json(value, names) -> bytea
 --
 -- JSON with "***" for the value of each member that has one of the names; all other bytes stay.  NULL: it is not
--- valid jsonb.  It works on the text, since jsonb would hide the first of two members with one name.
+-- valid jsonb, or it has too many values to be rewritten and may have one of the names.  It works on the text, since
+-- jsonb would hide the first of two members with one name.
 CREATE OR REPLACE FUNCTION idem.mask_json(value bytea, names text[]) RETURNS bytea
 	LANGUAGE plpgsql STABLE STRICT SET search_path = pg_catalog, pg_temp SET standard_conforming_strings = on
 AS $$
 DECLARE
 	-- A token is a string (a name with its colon), a bracket, or what stands between those.
 	token_form	CONSTANT text := $re$"(@question_mark@:[^"\\]|\\.)*"(@question_mark@:\s*:\s*)@question_mark@|[][{}]|[^][{}"]+$re$;
+	is_large	CONSTANT boolean := idem.has_too_many_values(value);
 	document	text;
 	token		text;
 	is_name		boolean;
@@ -3454,13 +3503,19 @@ DECLARE
 BEGIN
 	BEGIN
 		document := convert_from(value, 'UTF8');
-		PERFORM document::jsonb;
+		IF is_large THEN
+			PERFORM document::json;		-- builds no tree
+		ELSE
+			PERFORM document::jsonb;
+		END IF;
 	EXCEPTION WHEN data_exception OR program_limit_exceeded OR out_of_memory THEN
 		RETURN NULL;
 	END;
 	-- A name can be there as it is, or spelled with an escape.
 	IF NOT EXISTS (SELECT FROM unnest(names || E'\\'::text) AS name WHERE strpos(document, name) > 0) THEN
 		RETURN value;
+	ELSIF is_large THEN
+		RETURN NULL;
 	END IF;
 
 	FOR token IN SELECT m[1] FROM regexp_matches(document, token_form, 'g') AS m LOOP
@@ -4373,8 +4428,8 @@ DECLARE
 	SELECT l.consumer, l.event_id, l.state, l.held, idem.letter_cause(l.error, l.held) AS cause, l.topic,
 		-- As in the packages, the last header of that name counts.
 		idem.readable((
-			SELECT l.headers[n + 1] FROM generate_series(1, cardinality(l.headers), 2) AS n
-			WHERE l.headers[n] = 'ce_type' ORDER BY n DESC LIMIT 1)) AS event_type,
+			SELECT l.headers[max(h.n) + 1] FROM unnest(l.headers) WITH ORDINALITY AS h (item, n)
+			WHERE h.item = 'ce_type' AND h.n % 2 = 1)) AS event_type,
 		idem.readable(l.key) AS key, l.created_at, l.attempts, l.kafka_partition, l.kafka_offset,
 		l.error, idem.readable(l.value) AS value
 	FROM idem.dead_letter AS l
@@ -5616,7 +5671,7 @@ AS $$
 	SELECT p.oid
 	FROM pg_proc AS p
 		JOIN pg_namespace AS n ON n.nspname = 'idem' AND n.nspowner = p.proowner
-	WHERE (p.pronamespace = n.oid AND p.proname = ANY ('{advance_sequences,all_held,arg_hint,as_duration,as_unknown,audit_letters,bare_key,barrier,barrier_clock,barrier_lock_class,built_in_rights,cancel_call,canonical_list,canonical_part,canonical_utf8,canonical_value,check_event,check_event_count,check_event_headers,check_hash,check_lease,check_letter_count,check_message,check_name,check_value,choose_letters,citus_join,citus_setup_missing,claim_args,claim_by_key,claim_gives_up,claim_outcome,claim_to_schedule,claim_won,clock,commit_durably,copy_reason,count_all_quotes,count_arg,count_failure,count_published_events,count_quotes,daily_sweep,defer_call,discard_chosen,discard_events,discard_letters,drop_outdated_letter,durable,duration,duration_in,ended_tries,event_changed,extra_rights,fast_complete,fast_start,find_missed_events,foreign_objects,grant_rights,has_foreign_events,has_inherited_calls,has_old_rows,has_standby,hash_hmac,hash_key_add,hash_key_import,hash_key_retire,header_pairs,headers_ok,hmac_sha256,hold_message,http_headers,id_for_handler,id_from,id_read,id_text,idem_discard_text,idem_requeue_text,idem_resend_text,idem_retry_text,idem_try_insert_many_text,in_hours,inbox_apply_many_text,inbox_discard_text,inbox_forgot,inbox_has,inbox_id,inbox_insert,inbox_requeue_text,inbox_slot,inbox_xmin,interval_arg,is_blank,is_evidence,is_jcs,is_mine,is_no_value,is_odd,is_open_letter,is_ordinary,is_own_row,is_settled_by_copy,is_stored,is_stuck_event,is_topic,is_uri_reference,is_uuid,is_waiting,json_children,jsonb_bytes,kafka_topic_valid,keep_rows,keeps_snapshot,kept_leaves,last_position,last_recovery,last_report,last_seq,leaf_day,leave_to_recovery,letter_cause,letter_id,limit_bytes,limit_size,limits_in,lock_key,lock_last_letter,lock_newest,lock_next_letter,lock_open_letter,lock_outbox,lock_schedule,log_position,logged_position,look_for_copy,mark_for_tests,mark_letter_applied,mask_json,mask_message,may_call,may_discard,may_resume,maybe_applied,must_hold,nearest_double,needs_quotes,next_attempt,note_answer,note_change,note_pause,note_sweep,numeric_word,objects,origin,outbox_emit_text,outbox_next_seq,outbox_parked,outbox_slot,outbox_slots,outbox_valid,outbox_waiting,owner_complete,parked_deleted,payload_size,plain_version,pointer_hits,pointer_token,pointers_into,problem,random_bytes,read_limits,read_pointers,readable,record_answer,record_claim,record_complete,record_for_update,record_insert_unseen,record_key,record_lock,record_lock_new,record_owned,record_read,record_renew,record_to_settle,record_update,record_valid,records_to_retry,refuse_arg,refuse_attempt,refuse_depth,refuse_read_only,refuse_snapshot,refuse_state,refuse_unwritten,relay_accepts,relay_barrier,relay_begin_topic,relay_figures,relay_flush,relay_lock,relay_look,relay_mismatch,relay_pid,relay_poll,relay_protocol,relay_start,relay_state,relay_stopped,relay_sweep_due,relay_table_rights,relay_tell,relay_window,release_next_letter,remove_waiting_call,repeated_names_size,request_hash,requeue_chosen,requeue_events,requeue_letters,require,require_arg,require_operation,require_tests,reread_events,resend_events,response_args,retry_calls,retry_seconds,revoke_extra_rights,rights_due,rights_held,rights_of,routines,scientific,setting,setting_definitions,setting_value,settle_by_copy,settled_by_copy_prefix,setup_citus,sha1,shrink_indexes,spellings,status_arg,store_hash_key,sweep_batch,sweep_due_since,sweep_inbox,sweep_notes,sweep_part,sweep_records,sweep_truncate,take_letter,take_letter_after,take_once_key,take_possession,test_end_lease,test_events,test_reset,topic_changed,trim_key,undo_discard,uninstall,unquote,unsent_topics,utc_day,utf16_order,uuid7,uuid7_day,valid_inbox_id,waiting_from,warn_if_old,with_last_failure,with_lease}'))
+	WHERE (p.pronamespace = n.oid AND p.proname = ANY ('{advance_sequences,all_held,arg_hint,as_duration,as_unknown,audit_letters,bare_key,barrier,barrier_clock,barrier_lock_class,built_in_rights,cancel_call,canonical_list,canonical_part,canonical_utf8,canonical_value,check_event,check_event_count,check_event_headers,check_hash,check_lease,check_letter_count,check_message,check_name,check_value,choose_letters,citus_join,citus_setup_missing,claim_args,claim_by_key,claim_gives_up,claim_outcome,claim_to_schedule,claim_won,clock,commit_durably,copy_reason,count_all_quotes,count_arg,count_digits,count_failure,count_json_values,count_published_events,count_quotes,daily_sweep,defer_call,discard_chosen,discard_events,discard_letters,drop_outdated_letter,durable,duration,duration_in,ended_tries,event_changed,extra_rights,fast_complete,fast_start,find_missed_events,foreign_objects,given_id,given_ids,grant_rights,has_foreign_events,has_inherited_calls,has_old_rows,has_standby,has_too_many_values,hash_hmac,hash_key_add,hash_key_import,hash_key_retire,header_pairs,headers_ok,hmac_sha256,hold_message,http_headers,id_for_handler,id_from,id_read,id_text,idem_discard_text,idem_requeue_text,idem_resend_text,idem_retry_text,idem_try_insert_many_text,in_hours,inbox_apply_many_text,inbox_discard_text,inbox_forgot,inbox_has,inbox_id,inbox_insert,inbox_requeue_text,inbox_slot,inbox_xmin,interval_arg,is_blank,is_evidence,is_jcs,is_mine,is_no_value,is_odd,is_open_letter,is_ordinary,is_own_row,is_settled_by_copy,is_stored,is_stuck_event,is_topic,is_trusted_type,is_uri_reference,is_uuid,is_waiting,json_children,jsonb_bytes,kafka_topic_valid,keep_rows,keeps_snapshot,kept_leaves,last_position,last_recovery,last_report,last_seq,leaf_day,leave_to_recovery,letter_cause,letter_id,limit_bytes,limit_digits,limit_size,limit_values,limits_in,lock_key,lock_last_letter,lock_newest,lock_next_letter,lock_open_letter,lock_outbox,lock_schedule,log_position,logged_position,look_for_copy,mark_for_tests,mark_letter_applied,mask_json,mask_message,may_call,may_discard,may_resume,maybe_applied,must_hold,nearest_double,needs_quotes,next_attempt,note_answer,note_change,note_pause,note_sweep,numeric_word,objects,origin,outbox_emit_text,outbox_next_seq,outbox_parked,outbox_slot,outbox_slots,outbox_valid,outbox_waiting,owner_complete,parked_deleted,payload_size,plain_version,pointer_hits,pointer_token,pointers_into,problem,random_bytes,read_limits,read_pointers,readable,record_answer,record_claim,record_complete,record_for_update,record_insert_unseen,record_key,record_lock,record_lock_new,record_owned,record_read,record_renew,record_to_settle,record_update,record_valid,records_to_retry,refuse_arg,refuse_attempt,refuse_depth,refuse_id_type,refuse_read_only,refuse_snapshot,refuse_state,refuse_unwritten,relay_accepts,relay_barrier,relay_begin_topic,relay_figures,relay_flush,relay_lock,relay_look,relay_mismatch,relay_pid,relay_poll,relay_protocol,relay_start,relay_state,relay_stopped,relay_sweep_due,relay_table_rights,relay_tell,relay_window,release_next_letter,remove_waiting_call,repeated_names_size,request_hash,requeue_chosen,requeue_events,requeue_letters,require,require_arg,require_operation,require_tests,reread_events,resend_events,response_args,retry_calls,retry_seconds,revoke_extra_rights,rights_due,rights_held,rights_of,routines,scientific,setting,setting_definitions,setting_value,settle_by_copy,settled_by_copy_prefix,setup_citus,sha1,shrink_indexes,spellings,status_arg,store_hash_key,sweep_batch,sweep_due_since,sweep_inbox,sweep_notes,sweep_part,sweep_records,sweep_truncate,take_letter,take_letter_after,take_once_key,take_possession,test_end_lease,test_events,test_reset,topic_changed,trim_key,undo_discard,uninstall,unquote,unsent_topics,utc_day,utf16_order,uuid7,uuid7_day,valid_inbox_id,waiting_from,warn_if_old,with_last_failure,with_lease}'))
 		OR (p.pronamespace = '"public"'::regnamespace AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}'))
 $$;
 COMMENT ON FUNCTION idem.routines() IS 'internal: the functions and procedures of idem';
@@ -6254,35 +6309,6 @@ END
 $$;
 COMMENT ON FUNCTION idem.count_arg(integer, text, integer) IS 'internal: checks a number of rows';
 
-CREATE OR REPLACE FUNCTION idem.limit_bytes(size bigint, argument text) RETURNS bigint
-	LANGUAGE plpgsql STABLE STRICT PARALLEL SAFE
-AS $$
-BEGIN
-	IF size <= 65536 THEN	-- the lowest value of the setting
-		RETURN size;
-	ELSIF size > pg_size_bytes(idem.setting('max_input_bytes')) THEN
-		RAISE program_limit_exceeded
-			USING MESSAGE = format('argument "%s" is too large', argument),
-				COLUMN = argument,
-				HINT = 'Pass a smaller value, or raise max_input_bytes in idem.settings.';
-	END IF;
-	RETURN size;
-END
-$$;
-COMMENT ON FUNCTION idem.limit_bytes(bigint, text) IS 'internal: raises 54000 for a size over max_input_bytes';
-
-CREATE OR REPLACE FUNCTION idem.limit_size(value text, argument text) RETURNS text
-	LANGUAGE plpgsql STABLE STRICT PARALLEL SAFE
-AS $$
-BEGIN
-	IF octet_length(value) > 65536 THEN		-- the lowest value of max_input_bytes; PERFORM would slow each claim down
-		PERFORM idem.limit_bytes(octet_length(value), argument);
-	END IF;
-	RETURN value;
-END
-$$;
-COMMENT ON FUNCTION idem.limit_size(text, text) IS 'internal: raises 54000 for JSON text over max_input_bytes';
-
 CREATE OR REPLACE FUNCTION idem.repeated_names_size(headers jsonb) RETURNS bigint
 	LANGUAGE plpgsql IMMUTABLE PARALLEL SAFE
 AS $$
@@ -6331,7 +6357,7 @@ BEGIN
 	END IF;
 	PERFORM idem.limit_bytes(idem.repeated_names_size(headers), 'headers');
 	headers := idem.header_pairs(idem.require_arg(headers, 'headers'));
-	PERFORM idem.limit_size(headers::text, 'headers');
+	PERFORM idem.limit_size(idem.limit_digits(headers, 'headers')::text, 'headers');
 	IF NOT idem.headers_ok(headers) OR headers @> '[[null]]' THEN
 		PERFORM idem.refuse_arg('headers', 'are not a list of pairs',
 			'Give [["name", "value"], ...], in which both are strings.');
@@ -6350,6 +6376,94 @@ BEGIN
 END
 $$;
 COMMENT ON FUNCTION idem.http_headers(jsonb) IS 'internal: the checked headers of an HTTP response, as a list of pairs';
+$idem_file$, '@question_mark@', chr(63));
+
+-- sql/plain/06_json_size.sql
+EXECUTE replace($idem_file$
+--
+-- The limits of JSON arguments, as in src/common/idem_limit.c and src/hash/idem_json_size.c
+--
+
+CREATE OR REPLACE FUNCTION idem.limit_bytes(size bigint, argument text) RETURNS bigint
+	LANGUAGE plpgsql STABLE STRICT PARALLEL SAFE
+AS $$
+BEGIN
+	IF size <= 65536 THEN	-- the lowest value of the setting
+		RETURN size;
+	ELSIF size > pg_size_bytes(idem.setting('max_input_bytes')) THEN
+		RAISE program_limit_exceeded
+			USING MESSAGE = format('argument "%s" is too large', argument),
+				COLUMN = argument,
+				HINT = 'Pass a smaller value, or raise max_input_bytes in idem.settings.';
+	END IF;
+	RETURN size;
+END
+$$;
+COMMENT ON FUNCTION idem.limit_bytes(bigint, text) IS 'internal: raises 54000 for a size over max_input_bytes';
+
+CREATE OR REPLACE FUNCTION idem.limit_size(value text, argument text) RETURNS text
+	LANGUAGE plpgsql STABLE STRICT PARALLEL SAFE
+AS $$
+BEGIN
+	IF octet_length(value) > 65536 THEN		-- the lowest value of max_input_bytes; PERFORM would slow each claim down
+		PERFORM idem.limit_bytes(octet_length(value), argument);
+	END IF;
+	RETURN value;
+END
+$$;
+COMMENT ON FUNCTION idem.limit_size(text, text) IS 'internal: raises 54000 for JSON text over max_input_bytes';
+
+-- The operator undoes compression.
+CREATE OR REPLACE FUNCTION idem.jsonb_bytes(value jsonb) RETURNS integer
+	LANGUAGE SQL STABLE PARALLEL SAFE
+	RETURN coalesce(pg_column_size(value #> '{}') - 4, 0);
+COMMENT ON FUNCTION idem.jsonb_bytes(jsonb) IS 'internal: the binary size of a value; 0 for NULL';
+
+-- Numbers such as 1e131071 could make a text of gigabytes, so this does not write them.
+CREATE OR REPLACE FUNCTION idem.count_digits(value jsonb) RETURNS bigint
+	LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL SAFE
+AS $$
+BEGIN
+	RETURN (
+		SELECT coalesce(sum(4 * greatest(idem.numeric_word(numeric_send(n::numeric), 1), 0) + scale(n::numeric)), 0)
+		FROM jsonb_path_query(value, 'strict $.** @question_mark@ (@.type() == "number")') AS n);
+END
+$$;
+COMMENT ON FUNCTION idem.count_digits(jsonb) IS 'internal: an estimate from below of the digits of a value''s numbers';
+
+-- Without exponents, no text is more than 6 times as long as its jsonb.  With them, none is 10,000 times as long, so
+-- 1677 bytes can't reach the limit.
+CREATE OR REPLACE FUNCTION idem.limit_digits(value jsonb, argument text) RETURNS jsonb
+	LANGUAGE plpgsql STABLE STRICT PARALLEL SAFE
+AS $$
+BEGIN
+	IF idem.jsonb_bytes(value) <= 1677 THEN
+		RETURN value;
+	ELSIF idem.count_digits(value) > 16777216 + 6::bigint * idem.jsonb_bytes(value) THEN
+		RAISE program_limit_exceeded
+			USING MESSAGE = format('argument "%s" is too large', argument),
+				COLUMN = argument,
+				DETAIL = 'The exponents of its numbers add more than 16 million digits to its text.',
+				HINT = 'Check the range of its numbers, or pass them as strings.';
+	END IF;
+	RETURN value;
+END
+$$;
+COMMENT ON FUNCTION idem.limit_digits(jsonb, text) IS 'internal: raises 54000 if exponents inflate a value''s text';
+
+CREATE OR REPLACE FUNCTION idem.limit_values(body bytea) RETURNS void
+	LANGUAGE plpgsql STABLE PARALLEL SAFE
+AS $$
+BEGIN
+	IF idem.has_too_many_values(body) THEN
+		RAISE program_limit_exceeded
+			USING MESSAGE = 'the body has more than two million JSON names and values',
+				COLUMN = 'body',
+				HINT = 'Split the request, or use mode "raw", which hashes the bytes without parsing them.';
+	END IF;
+END
+$$;
+COMMENT ON FUNCTION idem.limit_values(bytea) IS 'internal: raises 54000 for JSON text that is too large to be parsed';
 $idem_file$, '@question_mark@', chr(63));
 
 -- sql/plain/12_canonical.sql
@@ -6530,6 +6644,9 @@ DECLARE
 	parsed		jsonb;
 	canonical	text;
 BEGIN
+	IF length(body) > 2000000 THEN		-- spares a usual body the call
+		PERFORM idem.limit_values(body);
+	END IF;
 	BEGIN
 		document := convert_from(body, 'UTF8');
 		parsed := document::jsonb;
@@ -7869,7 +7986,7 @@ BEGIN
 			PERFORM idem.refuse_arg('dedup_window', 'needs call_timeout',
 				'Give call_timeout as well, such as interval ''10 s''. If there is no call, leave dedup_window out.');
 		END IF;
-		PERFORM idem.limit_size(context::text, 'context');
+		PERFORM idem.limit_size(idem.limit_digits(context, 'context')::text, 'context');
 	END IF;
 	IF also_accept <> '{}' THEN
 		also_accept := ARRAY(SELECT idem.check_hash(unnest(also_accept), 'also_accept'));
@@ -8548,7 +8665,7 @@ CREATE OR REPLACE FUNCTION "public".idem_resolve(principal_id text, idempotency_
 	RETURNS idem.idem_http
 	LANGUAGE SQL VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 	RETURN "public".idem_resolve(principal_id, idempotency_key, verdict, evidence,
-		status, convert_to(idem.limit_size(body::text, 'body'), 'UTF8'), headers);
+		status, convert_to(idem.limit_size(idem.limit_digits(body, 'body')::text, 'body'), 'UTF8'), headers);
 
 CREATE OR REPLACE FUNCTION "public".idem_withdraw(principal_id text, idempotency_key text,
 	reason text, evidence jsonb DEFAULT NULL) RETURNS text
@@ -8798,8 +8915,12 @@ CREATE OR REPLACE FUNCTION "public".idem_complete(principal_id text, idempotency
 	LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-	document	CONSTANT text := body::text;
+	document	text;
 BEGIN
+	IF pg_column_size(body #> '{}') > 1677 THEN		-- spares a usual body the call; the operator undoes compression
+		PERFORM idem.limit_digits(body, 'body');
+	END IF;
+	document := body::text;
 	IF octet_length(document) > 65536 THEN		-- the lowest value of max_input_bytes
 		PERFORM idem.limit_size(document, 'body');
 	END IF;
@@ -8915,12 +9036,6 @@ $$;
 COMMENT ON FUNCTION idem.check_event_headers(text, jsonb)
 	IS 'internal: raises an SQLSTATE for headers that an event cannot have';
 
--- The operator undoes compression.
-CREATE OR REPLACE FUNCTION idem.jsonb_bytes(value jsonb) RETURNS integer
-	LANGUAGE SQL STABLE PARALLEL SAFE
-	RETURN coalesce(pg_column_size(value #> '{}') - 4, 0);
-COMMENT ON FUNCTION idem.jsonb_bytes(jsonb) IS 'internal: the binary size of a value; 0 for NULL';
-
 CREATE OR REPLACE FUNCTION idem.payload_size(payload jsonb, most integer) RETURNS bigint
 	LANGUAGE plpgsql STABLE PARALLEL SAFE
 AS $$
@@ -8939,10 +9054,7 @@ BEGIN
 	IF 150000::bigint * jsonb_array_length(numbers) + 6 * stored <= most - most / 10 THEN
 		RETURN stored;
 	END IF;
-	-- Numbers such as 1e131071 could make a text of gigabytes, so their digits are estimated first, from below.
-	SELECT sum(4 * greatest(idem.numeric_word(numeric_send(n::numeric), 1), 0) + scale(n::numeric))
-	INTO size
-	FROM jsonb_array_elements(numbers) AS n;
+	size := idem.count_digits(numbers);
 	RETURN CASE WHEN size > most THEN size ELSE octet_length(payload::text) END;
 END
 $$;
@@ -9265,7 +9377,7 @@ END
 $$;
 
 CREATE OR REPLACE FUNCTION idem.inbox_id(event_id text) RETURNS uuid
-	LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL SAFE SET search_path = pg_catalog, pg_temp
+	LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL SAFE
 AS $$
 DECLARE
 	given	CONSTANT text COLLATE "C" := event_id;
@@ -9311,7 +9423,7 @@ CREATE OR REPLACE FUNCTION idem.inbox_insert(name text, id uuid) RETURNS boolean
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE
 AS $$
 DECLARE
-	leaf	CONSTANT smallint := idem.inbox_slot(id);
+	leaf	CONSTANT smallint := coalesce(idem.uuid7_day(id) % 64, 64);		-- idem.inbox_slot, without its costly SET
 BEGIN
 	INSERT INTO idem.inbox (consumer, event_id, slot)
 	VALUES (name, id, leaf)
@@ -10604,6 +10716,76 @@ COMMENT ON FUNCTION idem.id_text(idem.id) IS 'internal: an id as text';
 COMMENT ON FUNCTION idem.id_text(idem.id[]) IS 'internal: ids as text';
 COMMENT ON FUNCTION idem.id_text(text) IS 'internal: an id as text';
 COMMENT ON FUNCTION idem.id_text(text[]) IS 'internal: ids as text';
+
+--
+-- Ids of any type, for the polymorphic overloads
+--
+-- Those have the rights of idem's owner, while a type's owner can give it a cast that runs any function.  So a cast is
+-- used only if the type is built in, which an OID below 16384 shows, or if its owner has those rights anyway.
+-- PL/pgSQL looks for a cast only when it gets to the statement that needs it.
+--
+
+CREATE OR REPLACE FUNCTION idem.is_trusted_type(type regtype) RETURNS boolean
+	LANGUAGE plpgsql STABLE STRICT PARALLEL SAFE
+AS $$
+BEGIN
+	RETURN (SELECT pg_has_role(typowner, current_user, 'USAGE') FROM pg_type WHERE oid = type);
+END
+$$;
+COMMENT ON FUNCTION idem.is_trusted_type(regtype) IS 'internal: whether a type''s owner has the current role''s rights';
+
+CREATE OR REPLACE FUNCTION idem.refuse_id_type(type regtype) RETURNS void
+	LANGUAGE plpgsql VOLATILE PARALLEL SAFE
+AS $$
+BEGIN
+	RAISE undefined_function
+		USING MESSAGE = format('the type %s cannot be used for ids', type),
+			DETAIL = 'It belongs to a role other than idem''s owner, so idem does not run its casts.',
+			HINT = 'In the call, cast the id to text, or the list of ids to text[].';
+END
+$$;
+COMMENT ON FUNCTION idem.refuse_id_type(regtype) IS 'internal: raises 42883 for an id of another role''s type';
+
+-- Pass coalesce(id, NULL), which drops a domain.  On entry, PL/pgSQL would run the CHECK of one over a row type.
+-- A NULL stays NULL, even if the type's cast would make a value of it: STRICT spares the call when an id is left out.
+CREATE OR REPLACE FUNCTION idem.given_id(id anynonarray) RETURNS text
+	LANGUAGE plpgsql STABLE STRICT PARALLEL SAFE
+AS $$
+BEGIN
+	IF pg_typeof(id)::oid < 16384 OR idem.is_trusted_type(pg_typeof(id)) THEN
+		RETURN idem.id_text(id);
+	ELSIF EXISTS (
+		SELECT FROM pg_cast
+		WHERE castsource = pg_typeof(id) AND casttarget = 'text'::regtype AND castcontext = 'i' AND castmethod <> 'f')
+	THEN
+		-- A cast without a function gives the type's output.  It is not run, since its owner may have replaced it.
+		RETURN concat(id);
+	END IF;
+	PERFORM idem.refuse_id_type(pg_typeof(id));
+END
+$$;
+COMMENT ON FUNCTION idem.given_id(anynonarray) IS 'internal: an id of any type as text';
+
+CREATE OR REPLACE FUNCTION idem.given_ids(ids anyarray) RETURNS text[]
+	LANGUAGE plpgsql STABLE STRICT PARALLEL SAFE
+AS $$
+BEGIN
+	IF pg_typeof(ids)::oid < 16384 THEN
+		RETURN idem.id_text(ids);
+	ELSIF NOT EXISTS (
+		SELECT FROM pg_cast
+		WHERE castsource = pg_typeof(ids) AND casttarget IN ('text[]'::regtype, 'idem.id[]'::regtype)
+			AND castcontext = 'i')
+	THEN
+		-- Even the owner's array may be of a domain over another role's type, so each element is checked.
+		RETURN ARRAY(SELECT idem.given_id(coalesce(id, NULL)) FROM (SELECT unnest(ids)) AS u (id));
+	ELSIF idem.is_trusted_type(pg_typeof(ids)) THEN
+		RETURN idem.id_text(ids);
+	END IF;
+	PERFORM idem.refuse_id_type(pg_typeof(ids));
+END
+$$;
+COMMENT ON FUNCTION idem.given_ids(anyarray) IS 'internal: ids of any type as text';
 $idem_file$;
 
 -- sql/plain/85_uninstall.sql
@@ -10930,255 +11112,255 @@ $idem_file$;
 EXECUTE $idem_file$
 CREATE OR REPLACE FUNCTION "public".idem_try_insert(principal_id idem.id, idempotency_key text, request_hash bytea, operation text DEFAULT NULL, lease interval DEFAULT NULL, call_timeout interval DEFAULT NULL, dedup_window interval DEFAULT NULL, context jsonb DEFAULT NULL, also_accept bytea[] DEFAULT '{}', retention interval DEFAULT NULL) RETURNS idem.idem_claim
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_try_insert(idem.id_text(principal_id), idempotency_key, request_hash, operation, lease, call_timeout, dedup_window, context, also_accept, retention); END $$;
+AS $$ BEGIN RETURN "public".idem_try_insert(($1).value, $2, $3, $4, $5, $6, $7, $8, $9, $10); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_try_insert(principal_id text, idempotency_key idem.id, request_hash bytea, operation text DEFAULT NULL, lease interval DEFAULT NULL, call_timeout interval DEFAULT NULL, dedup_window interval DEFAULT NULL, context jsonb DEFAULT NULL, also_accept bytea[] DEFAULT '{}', retention interval DEFAULT NULL) RETURNS idem.idem_claim
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_try_insert(principal_id, idem.id_text(idempotency_key), request_hash, operation, lease, call_timeout, dedup_window, context, also_accept, retention); END $$;
+AS $$ BEGIN RETURN "public".idem_try_insert($1, ($2).value, $3, $4, $5, $6, $7, $8, $9, $10); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_try_insert(principal_id idem.id, idempotency_key idem.id, request_hash bytea, operation text DEFAULT NULL, lease interval DEFAULT NULL, call_timeout interval DEFAULT NULL, dedup_window interval DEFAULT NULL, context jsonb DEFAULT NULL, also_accept bytea[] DEFAULT '{}', retention interval DEFAULT NULL) RETURNS idem.idem_claim
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_try_insert(idem.id_text(principal_id), idem.id_text(idempotency_key), request_hash, operation, lease, call_timeout, dedup_window, context, also_accept, retention); END $$;
+AS $$ BEGIN RETURN "public".idem_try_insert(($1).value, ($2).value, $3, $4, $5, $6, $7, $8, $9, $10); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_try_insert_many(principal_id text, idempotency_keys anycompatiblearray, request_hashes bytea[], operation text DEFAULT NULL, lease interval DEFAULT NULL, call_timeout interval DEFAULT NULL, dedup_window interval DEFAULT NULL, context jsonb DEFAULT NULL, also_accept bytea[] DEFAULT '{}', retention interval DEFAULT NULL, OUT ord integer, OUT idempotency_key text, OUT outcome text, OUT run boolean, OUT changed boolean, OUT attempt bigint, OUT resource_id uuid, OUT call_deadline timestamptz, OUT claim_context jsonb, OUT retry_after integer, OUT expires_at timestamptz, OUT status integer, OUT headers jsonb, OUT body bytea) RETURNS SETOF record
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE ROWS 1000 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN QUERY SELECT * FROM idem.idem_try_insert_many_text(principal_id, idem.id_text(idempotency_keys), request_hashes, operation, lease, call_timeout, dedup_window, context, also_accept, retention); END $$;
+AS $$ BEGIN RETURN QUERY SELECT * FROM idem.idem_try_insert_many_text($1, idem.given_ids($2), $3, $4, $5, $6, $7, $8, $9, $10); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_try_insert_many(principal_id idem.id, idempotency_keys anycompatiblearray, request_hashes bytea[], operation text DEFAULT NULL, lease interval DEFAULT NULL, call_timeout interval DEFAULT NULL, dedup_window interval DEFAULT NULL, context jsonb DEFAULT NULL, also_accept bytea[] DEFAULT '{}', retention interval DEFAULT NULL, OUT ord integer, OUT idempotency_key text, OUT outcome text, OUT run boolean, OUT changed boolean, OUT attempt bigint, OUT resource_id uuid, OUT call_deadline timestamptz, OUT claim_context jsonb, OUT retry_after integer, OUT expires_at timestamptz, OUT status integer, OUT headers jsonb, OUT body bytea) RETURNS SETOF record
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE ROWS 1000 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN QUERY SELECT * FROM idem.idem_try_insert_many_text(idem.id_text(principal_id), idem.id_text(idempotency_keys), request_hashes, operation, lease, call_timeout, dedup_window, context, also_accept, retention); END $$;
+AS $$ BEGIN RETURN QUERY SELECT * FROM idem.idem_try_insert_many_text(($1).value, idem.given_ids($2), $3, $4, $5, $6, $7, $8, $9, $10); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_lookup(principal_id idem.id, idempotency_key text) RETURNS SETOF idem.idem_claim
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE ROWS 1 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN QUERY SELECT * FROM "public".idem_lookup(idem.id_text(principal_id), idempotency_key); END $$;
+AS $$ BEGIN RETURN QUERY SELECT * FROM "public".idem_lookup(($1).value, $2); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_lookup(principal_id text, idempotency_key idem.id) RETURNS SETOF idem.idem_claim
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE ROWS 1 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN QUERY SELECT * FROM "public".idem_lookup(principal_id, idem.id_text(idempotency_key)); END $$;
+AS $$ BEGIN RETURN QUERY SELECT * FROM "public".idem_lookup($1, ($2).value); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_lookup(principal_id idem.id, idempotency_key idem.id) RETURNS SETOF idem.idem_claim
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE ROWS 1 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN QUERY SELECT * FROM "public".idem_lookup(idem.id_text(principal_id), idem.id_text(idempotency_key)); END $$;
+AS $$ BEGIN RETURN QUERY SELECT * FROM "public".idem_lookup(($1).value, ($2).value); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_key(header idem.id) RETURNS text
 	LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL SAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_key(idem.id_text(header)); END $$;
+AS $$ BEGIN RETURN "public".idem_key(($1).value); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_step_key(saga idem.id, step text, generation integer DEFAULT 1) RETURNS text
 	LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL SAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_step_key(idem.id_text(saga), step, generation); END $$;
+AS $$ BEGIN RETURN "public".idem_step_key(($1).value, $2, $3); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_renew(principal_id idem.id, idempotency_key text, attempt bigint, lease interval DEFAULT NULL) RETURNS timestamptz
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_renew(idem.id_text(principal_id), idempotency_key, attempt, lease); END $$;
+AS $$ BEGIN RETURN "public".idem_renew(($1).value, $2, $3, $4); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_renew(principal_id text, idempotency_key idem.id, attempt bigint, lease interval DEFAULT NULL) RETURNS timestamptz
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_renew(principal_id, idem.id_text(idempotency_key), attempt, lease); END $$;
+AS $$ BEGIN RETURN "public".idem_renew($1, ($2).value, $3, $4); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_renew(principal_id idem.id, idempotency_key idem.id, attempt bigint, lease interval DEFAULT NULL) RETURNS timestamptz
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_renew(idem.id_text(principal_id), idem.id_text(idempotency_key), attempt, lease); END $$;
+AS $$ BEGIN RETURN "public".idem_renew(($1).value, ($2).value, $3, $4); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_before_call(principal_id idem.id, idempotency_key text, attempt bigint, timeout interval, dedup_window interval DEFAULT '0') RETURNS timestamptz
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_before_call(idem.id_text(principal_id), idempotency_key, attempt, timeout, dedup_window); END $$;
+AS $$ BEGIN RETURN "public".idem_before_call(($1).value, $2, $3, $4, $5); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_before_call(principal_id text, idempotency_key idem.id, attempt bigint, timeout interval, dedup_window interval DEFAULT '0') RETURNS timestamptz
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_before_call(principal_id, idem.id_text(idempotency_key), attempt, timeout, dedup_window); END $$;
+AS $$ BEGIN RETURN "public".idem_before_call($1, ($2).value, $3, $4, $5); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_before_call(principal_id idem.id, idempotency_key idem.id, attempt bigint, timeout interval, dedup_window interval DEFAULT '0') RETURNS timestamptz
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_before_call(idem.id_text(principal_id), idem.id_text(idempotency_key), attempt, timeout, dedup_window); END $$;
+AS $$ BEGIN RETURN "public".idem_before_call(($1).value, ($2).value, $3, $4, $5); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_complete(principal_id idem.id, idempotency_key text, attempt bigint, status integer, body bytea, headers jsonb DEFAULT '[["content-type", "application/json"]]', retention interval DEFAULT NULL) RETURNS idem.idem_http
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_complete(idem.id_text(principal_id), idempotency_key, attempt, status, body, headers, retention); END $$;
+AS $$ BEGIN RETURN "public".idem_complete(($1).value, $2, $3, $4, $5, $6, $7); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_complete(principal_id text, idempotency_key idem.id, attempt bigint, status integer, body bytea, headers jsonb DEFAULT '[["content-type", "application/json"]]', retention interval DEFAULT NULL) RETURNS idem.idem_http
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_complete(principal_id, idem.id_text(idempotency_key), attempt, status, body, headers, retention); END $$;
+AS $$ BEGIN RETURN "public".idem_complete($1, ($2).value, $3, $4, $5, $6, $7); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_complete(principal_id idem.id, idempotency_key idem.id, attempt bigint, status integer, body bytea, headers jsonb DEFAULT '[["content-type", "application/json"]]', retention interval DEFAULT NULL) RETURNS idem.idem_http
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_complete(idem.id_text(principal_id), idem.id_text(idempotency_key), attempt, status, body, headers, retention); END $$;
+AS $$ BEGIN RETURN "public".idem_complete(($1).value, ($2).value, $3, $4, $5, $6, $7); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_complete(principal_id idem.id, idempotency_key text, attempt bigint, status integer, body text, headers jsonb DEFAULT '[["content-type", "application/json"]]', retention interval DEFAULT NULL) RETURNS idem.idem_http
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_complete(idem.id_text(principal_id), idempotency_key, attempt, status, body, headers, retention); END $$;
+AS $$ BEGIN RETURN "public".idem_complete(($1).value, $2, $3, $4, $5, $6, $7); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_complete(principal_id text, idempotency_key idem.id, attempt bigint, status integer, body text, headers jsonb DEFAULT '[["content-type", "application/json"]]', retention interval DEFAULT NULL) RETURNS idem.idem_http
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_complete(principal_id, idem.id_text(idempotency_key), attempt, status, body, headers, retention); END $$;
+AS $$ BEGIN RETURN "public".idem_complete($1, ($2).value, $3, $4, $5, $6, $7); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_complete(principal_id idem.id, idempotency_key idem.id, attempt bigint, status integer, body text, headers jsonb DEFAULT '[["content-type", "application/json"]]', retention interval DEFAULT NULL) RETURNS idem.idem_http
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_complete(idem.id_text(principal_id), idem.id_text(idempotency_key), attempt, status, body, headers, retention); END $$;
+AS $$ BEGIN RETURN "public".idem_complete(($1).value, ($2).value, $3, $4, $5, $6, $7); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_complete(principal_id idem.id, idempotency_key text, attempt bigint, status integer, body jsonb, headers jsonb DEFAULT '[["content-type", "application/json"]]', retention interval DEFAULT NULL) RETURNS idem.idem_http
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_complete(idem.id_text(principal_id), idempotency_key, attempt, status, body, headers, retention); END $$;
+AS $$ BEGIN RETURN "public".idem_complete(($1).value, $2, $3, $4, $5, $6, $7); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_complete(principal_id text, idempotency_key idem.id, attempt bigint, status integer, body jsonb, headers jsonb DEFAULT '[["content-type", "application/json"]]', retention interval DEFAULT NULL) RETURNS idem.idem_http
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_complete(principal_id, idem.id_text(idempotency_key), attempt, status, body, headers, retention); END $$;
+AS $$ BEGIN RETURN "public".idem_complete($1, ($2).value, $3, $4, $5, $6, $7); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_complete(principal_id idem.id, idempotency_key idem.id, attempt bigint, status integer, body jsonb, headers jsonb DEFAULT '[["content-type", "application/json"]]', retention interval DEFAULT NULL) RETURNS idem.idem_http
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_complete(idem.id_text(principal_id), idem.id_text(idempotency_key), attempt, status, body, headers, retention); END $$;
+AS $$ BEGIN RETURN "public".idem_complete(($1).value, ($2).value, $3, $4, $5, $6, $7); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_mark_unknown(principal_id idem.id, idempotency_key text, attempt bigint, reason text DEFAULT NULL, external_ref text DEFAULT NULL, status integer DEFAULT 202) RETURNS idem.idem_http
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_mark_unknown(idem.id_text(principal_id), idempotency_key, attempt, reason, external_ref, status); END $$;
+AS $$ BEGIN RETURN "public".idem_mark_unknown(($1).value, $2, $3, $4, $5, $6); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_mark_unknown(principal_id text, idempotency_key idem.id, attempt bigint, reason text DEFAULT NULL, external_ref text DEFAULT NULL, status integer DEFAULT 202) RETURNS idem.idem_http
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_mark_unknown(principal_id, idem.id_text(idempotency_key), attempt, reason, external_ref, status); END $$;
+AS $$ BEGIN RETURN "public".idem_mark_unknown($1, ($2).value, $3, $4, $5, $6); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_mark_unknown(principal_id idem.id, idempotency_key idem.id, attempt bigint, reason text DEFAULT NULL, external_ref text DEFAULT NULL, status integer DEFAULT 202) RETURNS idem.idem_http
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_mark_unknown(idem.id_text(principal_id), idem.id_text(idempotency_key), attempt, reason, external_ref, status); END $$;
+AS $$ BEGIN RETURN "public".idem_mark_unknown(($1).value, ($2).value, $3, $4, $5, $6); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_yield(principal_id idem.id, idempotency_key text, attempt bigint) RETURNS idem.idem_http
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_yield(idem.id_text(principal_id), idempotency_key, attempt); END $$;
+AS $$ BEGIN RETURN "public".idem_yield(($1).value, $2, $3); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_yield(principal_id text, idempotency_key idem.id, attempt bigint) RETURNS idem.idem_http
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_yield(principal_id, idem.id_text(idempotency_key), attempt); END $$;
+AS $$ BEGIN RETURN "public".idem_yield($1, ($2).value, $3); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_yield(principal_id idem.id, idempotency_key idem.id, attempt bigint) RETURNS idem.idem_http
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_yield(idem.id_text(principal_id), idem.id_text(idempotency_key), attempt); END $$;
+AS $$ BEGIN RETURN "public".idem_yield(($1).value, ($2).value, $3); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_yield(principal_id idem.id, idempotency_key text, attempt bigint, delay interval) RETURNS idem.idem_http
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_yield(idem.id_text(principal_id), idempotency_key, attempt, delay); END $$;
+AS $$ BEGIN RETURN "public".idem_yield(($1).value, $2, $3, $4); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_yield(principal_id text, idempotency_key idem.id, attempt bigint, delay interval) RETURNS idem.idem_http
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_yield(principal_id, idem.id_text(idempotency_key), attempt, delay); END $$;
+AS $$ BEGIN RETURN "public".idem_yield($1, ($2).value, $3, $4); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_yield(principal_id idem.id, idempotency_key idem.id, attempt bigint, delay interval) RETURNS idem.idem_http
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_yield(idem.id_text(principal_id), idem.id_text(idempotency_key), attempt, delay); END $$;
+AS $$ BEGIN RETURN "public".idem_yield(($1).value, ($2).value, $3, $4); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_resolve(principal_id idem.id, idempotency_key text, verdict text, evidence jsonb, status integer, body bytea, headers jsonb DEFAULT '[["content-type", "application/json"]]') RETURNS idem.idem_http
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_resolve(idem.id_text(principal_id), idempotency_key, verdict, evidence, status, body, headers); END $$;
+AS $$ BEGIN RETURN "public".idem_resolve(($1).value, $2, $3, $4, $5, $6, $7); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_resolve(principal_id text, idempotency_key idem.id, verdict text, evidence jsonb, status integer, body bytea, headers jsonb DEFAULT '[["content-type", "application/json"]]') RETURNS idem.idem_http
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_resolve(principal_id, idem.id_text(idempotency_key), verdict, evidence, status, body, headers); END $$;
+AS $$ BEGIN RETURN "public".idem_resolve($1, ($2).value, $3, $4, $5, $6, $7); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_resolve(principal_id idem.id, idempotency_key idem.id, verdict text, evidence jsonb, status integer, body bytea, headers jsonb DEFAULT '[["content-type", "application/json"]]') RETURNS idem.idem_http
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_resolve(idem.id_text(principal_id), idem.id_text(idempotency_key), verdict, evidence, status, body, headers); END $$;
+AS $$ BEGIN RETURN "public".idem_resolve(($1).value, ($2).value, $3, $4, $5, $6, $7); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_resolve(principal_id idem.id, idempotency_key text, verdict text, evidence jsonb, status integer, body text, headers jsonb DEFAULT '[["content-type", "application/json"]]') RETURNS idem.idem_http
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_resolve(idem.id_text(principal_id), idempotency_key, verdict, evidence, status, body, headers); END $$;
+AS $$ BEGIN RETURN "public".idem_resolve(($1).value, $2, $3, $4, $5, $6, $7); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_resolve(principal_id text, idempotency_key idem.id, verdict text, evidence jsonb, status integer, body text, headers jsonb DEFAULT '[["content-type", "application/json"]]') RETURNS idem.idem_http
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_resolve(principal_id, idem.id_text(idempotency_key), verdict, evidence, status, body, headers); END $$;
+AS $$ BEGIN RETURN "public".idem_resolve($1, ($2).value, $3, $4, $5, $6, $7); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_resolve(principal_id idem.id, idempotency_key idem.id, verdict text, evidence jsonb, status integer, body text, headers jsonb DEFAULT '[["content-type", "application/json"]]') RETURNS idem.idem_http
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_resolve(idem.id_text(principal_id), idem.id_text(idempotency_key), verdict, evidence, status, body, headers); END $$;
+AS $$ BEGIN RETURN "public".idem_resolve(($1).value, ($2).value, $3, $4, $5, $6, $7); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_resolve(principal_id idem.id, idempotency_key text, verdict text, evidence jsonb, status integer, body jsonb, headers jsonb DEFAULT '[["content-type", "application/json"]]') RETURNS idem.idem_http
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_resolve(idem.id_text(principal_id), idempotency_key, verdict, evidence, status, body, headers); END $$;
+AS $$ BEGIN RETURN "public".idem_resolve(($1).value, $2, $3, $4, $5, $6, $7); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_resolve(principal_id text, idempotency_key idem.id, verdict text, evidence jsonb, status integer, body jsonb, headers jsonb DEFAULT '[["content-type", "application/json"]]') RETURNS idem.idem_http
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_resolve(principal_id, idem.id_text(idempotency_key), verdict, evidence, status, body, headers); END $$;
+AS $$ BEGIN RETURN "public".idem_resolve($1, ($2).value, $3, $4, $5, $6, $7); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_resolve(principal_id idem.id, idempotency_key idem.id, verdict text, evidence jsonb, status integer, body jsonb, headers jsonb DEFAULT '[["content-type", "application/json"]]') RETURNS idem.idem_http
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_resolve(idem.id_text(principal_id), idem.id_text(idempotency_key), verdict, evidence, status, body, headers); END $$;
+AS $$ BEGIN RETURN "public".idem_resolve(($1).value, ($2).value, $3, $4, $5, $6, $7); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_withdraw(principal_id idem.id, idempotency_key text, reason text, evidence jsonb DEFAULT NULL) RETURNS text
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_withdraw(idem.id_text(principal_id), idempotency_key, reason, evidence); END $$;
+AS $$ BEGIN RETURN "public".idem_withdraw(($1).value, $2, $3, $4); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_withdraw(principal_id text, idempotency_key idem.id, reason text, evidence jsonb DEFAULT NULL) RETURNS text
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_withdraw(principal_id, idem.id_text(idempotency_key), reason, evidence); END $$;
+AS $$ BEGIN RETURN "public".idem_withdraw($1, ($2).value, $3, $4); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_withdraw(principal_id idem.id, idempotency_key idem.id, reason text, evidence jsonb DEFAULT NULL) RETURNS text
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_withdraw(idem.id_text(principal_id), idem.id_text(idempotency_key), reason, evidence); END $$;
+AS $$ BEGIN RETURN "public".idem_withdraw(($1).value, ($2).value, $3, $4); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_call_key(namespace text, principal_id idem.id, idempotency_key text, request_hash bytea) RETURNS uuid
 	LANGUAGE plpgsql IMMUTABLE PARALLEL SAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_call_key(namespace, idem.id_text(principal_id), idempotency_key, request_hash); END $$;
+AS $$ BEGIN RETURN "public".idem_call_key($1, ($2).value, $3, $4); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_call_key(namespace text, principal_id text, idempotency_key idem.id, request_hash bytea) RETURNS uuid
 	LANGUAGE plpgsql IMMUTABLE PARALLEL SAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_call_key(namespace, principal_id, idem.id_text(idempotency_key), request_hash); END $$;
+AS $$ BEGIN RETURN "public".idem_call_key($1, $2, ($3).value, $4); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_call_key(namespace text, principal_id idem.id, idempotency_key idem.id, request_hash bytea) RETURNS uuid
 	LANGUAGE plpgsql IMMUTABLE PARALLEL SAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_call_key(namespace, idem.id_text(principal_id), idem.id_text(idempotency_key), request_hash); END $$;
+AS $$ BEGIN RETURN "public".idem_call_key($1, ($2).value, ($3).value, $4); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_confirm(principal_id idem.id, idempotency_key text, attempt bigint) RETURNS void
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN PERFORM "public".idem_confirm(idem.id_text(principal_id), idempotency_key, attempt); END $$;
+AS $$ BEGIN PERFORM "public".idem_confirm(($1).value, $2, $3); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_confirm(principal_id text, idempotency_key idem.id, attempt bigint) RETURNS void
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN PERFORM "public".idem_confirm(principal_id, idem.id_text(idempotency_key), attempt); END $$;
+AS $$ BEGIN PERFORM "public".idem_confirm($1, ($2).value, $3); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_confirm(principal_id idem.id, idempotency_key idem.id, attempt bigint) RETURNS void
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN PERFORM "public".idem_confirm(idem.id_text(principal_id), idem.id_text(idempotency_key), attempt); END $$;
+AS $$ BEGIN PERFORM "public".idem_confirm(($1).value, ($2).value, $3); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_defer(principal_id idem.id, idempotency_key text, attempt bigint, reason text, delay interval, max_delay interval DEFAULT NULL, not_sent boolean DEFAULT false) RETURNS boolean
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_defer(idem.id_text(principal_id), idempotency_key, attempt, reason, delay, max_delay, not_sent); END $$;
+AS $$ BEGIN RETURN "public".idem_defer(($1).value, $2, $3, $4, $5, $6, $7); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_defer(principal_id text, idempotency_key idem.id, attempt bigint, reason text, delay interval, max_delay interval DEFAULT NULL, not_sent boolean DEFAULT false) RETURNS boolean
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_defer(principal_id, idem.id_text(idempotency_key), attempt, reason, delay, max_delay, not_sent); END $$;
+AS $$ BEGIN RETURN "public".idem_defer($1, ($2).value, $3, $4, $5, $6, $7); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_defer(principal_id idem.id, idempotency_key idem.id, attempt bigint, reason text, delay interval, max_delay interval DEFAULT NULL, not_sent boolean DEFAULT false) RETURNS boolean
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_defer(idem.id_text(principal_id), idem.id_text(idempotency_key), attempt, reason, delay, max_delay, not_sent); END $$;
+AS $$ BEGIN RETURN "public".idem_defer(($1).value, ($2).value, $3, $4, $5, $6, $7); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_erase(principal_id idem.id, reason text DEFAULT NULL, dry_run boolean DEFAULT false) RETURNS bigint
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_erase(idem.id_text(principal_id), reason, dry_run); END $$;
+AS $$ BEGIN RETURN "public".idem_erase(($1).value, $2, $3); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_cancel(principal_id idem.id, idempotency_key text, reason text) RETURNS text
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_cancel(idem.id_text(principal_id), idempotency_key, reason); END $$;
+AS $$ BEGIN RETURN "public".idem_cancel(($1).value, $2, $3); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_cancel(principal_id text, idempotency_key idem.id, reason text) RETURNS text
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_cancel(principal_id, idem.id_text(idempotency_key), reason); END $$;
+AS $$ BEGIN RETURN "public".idem_cancel($1, ($2).value, $3); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_cancel(principal_id idem.id, idempotency_key idem.id, reason text) RETURNS text
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_cancel(idem.id_text(principal_id), idem.id_text(idempotency_key), reason); END $$;
+AS $$ BEGIN RETURN "public".idem_cancel(($1).value, ($2).value, $3); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_retry(principal_id anycompatible DEFAULT NULL::text, idempotency_key text DEFAULT NULL, operation text DEFAULT NULL, since timestamptz DEFAULT NULL, until timestamptz DEFAULT NULL, unknown_reason text DEFAULT NULL, evidence jsonb DEFAULT NULL, dry_run boolean DEFAULT false, expected bigint DEFAULT NULL) RETURNS bigint
-	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN idem.idem_retry_text(idem.id_text(principal_id), idempotency_key, operation, since, until, unknown_reason, evidence, dry_run, expected); END $$;
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$ SELECT idem.idem_retry_text(idem.given_id(coalesce($1, NULL)), $2, $3, $4, $5, $6, $7, $8, $9) $$;
 CREATE OR REPLACE FUNCTION "public".idem_schedule(principal_id idem.id, idempotency_key text, operation text, context jsonb DEFAULT NULL, delay interval DEFAULT NULL, retention interval DEFAULT NULL, namespace text DEFAULT NULL) RETURNS TABLE (attempt bigint, resource_id uuid, claim_context jsonb)
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE ROWS 1 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN QUERY SELECT * FROM "public".idem_schedule(idem.id_text(principal_id), idempotency_key, operation, context, delay, retention, namespace); END $$;
+AS $$ BEGIN RETURN QUERY SELECT * FROM "public".idem_schedule(($1).value, $2, $3, $4, $5, $6, $7); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_schedule(principal_id text, idempotency_key idem.id, operation text, context jsonb DEFAULT NULL, delay interval DEFAULT NULL, retention interval DEFAULT NULL, namespace text DEFAULT NULL) RETURNS TABLE (attempt bigint, resource_id uuid, claim_context jsonb)
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE ROWS 1 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN QUERY SELECT * FROM "public".idem_schedule(principal_id, idem.id_text(idempotency_key), operation, context, delay, retention, namespace); END $$;
+AS $$ BEGIN RETURN QUERY SELECT * FROM "public".idem_schedule($1, ($2).value, $3, $4, $5, $6, $7); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_schedule(principal_id idem.id, idempotency_key idem.id, operation text, context jsonb DEFAULT NULL, delay interval DEFAULT NULL, retention interval DEFAULT NULL, namespace text DEFAULT NULL) RETURNS TABLE (attempt bigint, resource_id uuid, claim_context jsonb)
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE ROWS 1 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN QUERY SELECT * FROM "public".idem_schedule(idem.id_text(principal_id), idem.id_text(idempotency_key), operation, context, delay, retention, namespace); END $$;
+AS $$ BEGIN RETURN QUERY SELECT * FROM "public".idem_schedule(($1).value, ($2).value, $3, $4, $5, $6, $7); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_unschedule(principal_id idem.id, idempotency_key text, operation text) RETURNS text
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_unschedule(idem.id_text(principal_id), idempotency_key, operation); END $$;
+AS $$ BEGIN RETURN "public".idem_unschedule(($1).value, $2, $3); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_unschedule(principal_id text, idempotency_key idem.id, operation text) RETURNS text
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_unschedule(principal_id, idem.id_text(idempotency_key), operation); END $$;
+AS $$ BEGIN RETURN "public".idem_unschedule($1, ($2).value, $3); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_unschedule(principal_id idem.id, idempotency_key idem.id, operation text) RETURNS text
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".idem_unschedule(idem.id_text(principal_id), idem.id_text(idempotency_key), operation); END $$;
+AS $$ BEGIN RETURN "public".idem_unschedule(($1).value, ($2).value, $3); END $$;
 CREATE OR REPLACE FUNCTION "public".outbox_emit(topic text, key text, event_type text, payload jsonb, headers jsonb DEFAULT NULL, once_key text DEFAULT NULL, aggregate_type text DEFAULT NULL, aggregate_id anycompatible DEFAULT NULL::text, payload_bytes bytea DEFAULT NULL, ordered boolean DEFAULT false) RETURNS uuid
-	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN idem.outbox_emit_text(topic, key, event_type, payload, headers, once_key, aggregate_type, idem.id_text(aggregate_id), payload_bytes, ordered); END $$;
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$ SELECT idem.outbox_emit_text($1, $2, $3, $4, $5, $6, $7, idem.given_id(coalesce($8, NULL)), $9, $10) $$;
 CREATE OR REPLACE FUNCTION "public".outbox_emit(topic text, key idem.id, event_type text, payload jsonb, headers jsonb DEFAULT NULL, once_key text DEFAULT NULL, aggregate_type text DEFAULT NULL, aggregate_id anycompatible DEFAULT NULL::text, payload_bytes bytea DEFAULT NULL, ordered boolean DEFAULT false) RETURNS uuid
-	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN idem.outbox_emit_text(topic, idem.id_text(key), event_type, payload, headers, once_key, aggregate_type, idem.id_text(aggregate_id), payload_bytes, ordered); END $$;
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$ SELECT idem.outbox_emit_text($1, ($2).value, $3, $4, $5, $6, $7, idem.given_id(coalesce($8, NULL)), $9, $10) $$;
 CREATE OR REPLACE FUNCTION "public".idem_requeue(event_id uuid DEFAULT NULL, topic text DEFAULT NULL, key anycompatible DEFAULT NULL::text, reason text DEFAULT NULL, dry_run boolean DEFAULT false, expected bigint DEFAULT NULL) RETURNS bigint
-	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN idem.idem_requeue_text(event_id, topic, idem.id_text(key), reason, dry_run, expected); END $$;
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$ SELECT idem.idem_requeue_text($1, $2, idem.given_id(coalesce($3, NULL)), $4, $5, $6) $$;
 CREATE OR REPLACE FUNCTION "public".idem_discard(event_id uuid DEFAULT NULL, topic text DEFAULT NULL, key anycompatible DEFAULT NULL::text, reason text DEFAULT NULL, dry_run boolean DEFAULT false, expected bigint DEFAULT NULL) RETURNS bigint
-	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN idem.idem_discard_text(event_id, topic, idem.id_text(key), reason, dry_run, expected); END $$;
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$ SELECT idem.idem_discard_text($1, $2, idem.given_id(coalesce($3, NULL)), $4, $5, $6) $$;
 CREATE OR REPLACE FUNCTION "public".idem_resend(event_id uuid DEFAULT NULL, topic text DEFAULT NULL, key anycompatible DEFAULT NULL::text, since timestamptz DEFAULT NULL, until timestamptz DEFAULT NULL, reason text DEFAULT NULL, dry_run boolean DEFAULT false, expected bigint DEFAULT NULL) RETURNS bigint
-	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN idem.idem_resend_text(event_id, topic, idem.id_text(key), since, until, reason, dry_run, expected); END $$;
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$ SELECT idem.idem_resend_text($1, $2, idem.given_id(coalesce($3, NULL)), $4, $5, $6, $7, $8) $$;
 CREATE OR REPLACE FUNCTION "public".inbox_apply(consumer text, event_id idem.id) RETURNS boolean
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN "public".inbox_apply(consumer, idem.id_text(event_id)); END $$;
+AS $$ BEGIN RETURN "public".inbox_apply($1, ($2).value); END $$;
 CREATE OR REPLACE FUNCTION "public".inbox_apply_many(consumer text, event_ids anycompatiblearray) RETURNS boolean[]
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN idem.inbox_apply_many_text(consumer, idem.id_text(event_ids)); END $$;
+AS $$ BEGIN RETURN idem.inbox_apply_many_text($1, idem.given_ids($2)); END $$;
 CREATE OR REPLACE FUNCTION "public".inbox_apply_many(consumer idem.id, event_ids anycompatiblearray) RETURNS boolean[]
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN idem.inbox_apply_many_text(idem.id_text(consumer), idem.id_text(event_ids)); END $$;
+AS $$ BEGIN RETURN idem.inbox_apply_many_text(($1).value, idem.given_ids($2)); END $$;
 CREATE OR REPLACE FUNCTION "public".inbox_requeue(consumer text, event_id anycompatible DEFAULT NULL::text, topic text DEFAULT NULL, reason text DEFAULT NULL, evidence jsonb DEFAULT NULL, dry_run boolean DEFAULT false, expected bigint DEFAULT NULL) RETURNS bigint
-	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN idem.inbox_requeue_text(consumer, idem.id_text(event_id), topic, reason, evidence, dry_run, expected); END $$;
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$ SELECT idem.inbox_requeue_text($1, idem.given_id(coalesce($2, NULL)), $3, $4, $5, $6, $7) $$;
 CREATE OR REPLACE FUNCTION "public".inbox_discard(consumer text, event_id anycompatible DEFAULT NULL::text, topic text DEFAULT NULL, reason text DEFAULT NULL, dry_run boolean DEFAULT false, expected bigint DEFAULT NULL) RETURNS bigint
-	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN idem.inbox_discard_text(consumer, idem.id_text(event_id), topic, reason, dry_run, expected); END $$;
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$ SELECT idem.inbox_discard_text($1, idem.given_id(coalesce($2, NULL)), $3, $4, $5, $6) $$;
 CREATE OR REPLACE FUNCTION "public".inbox_mark_applied(consumer text, event_id idem.id, reason text) RETURNS void
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN PERFORM "public".inbox_mark_applied(consumer, idem.id_text(event_id), reason); END $$;
+AS $$ BEGIN PERFORM "public".inbox_mark_applied($1, ($2).value, $3); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_trace(principal_id idem.id) RETURNS TABLE (idempotency_key text, operation text, created_at timestamptz, state text, response_status integer, resource_id uuid,
 		event_id uuid, event_type text, topic text, published_at timestamptz, kafka_partition integer, kafka_offset bigint)
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN QUERY SELECT * FROM "public".idem_trace(idem.id_text(principal_id)); END $$;
+AS $$ BEGIN RETURN QUERY SELECT * FROM "public".idem_trace(($1).value); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_find_events(key idem.id) RETURNS TABLE (event_id uuid, event_type text, topic text, partition_key text, aggregate_id text,
 		created_at timestamptz, published_at timestamptz, kafka_partition integer, kafka_offset bigint)
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE ROWS 10 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN QUERY SELECT * FROM "public".idem_find_events(idem.id_text(key)); END $$;
+AS $$ BEGIN RETURN QUERY SELECT * FROM "public".idem_find_events(($1).value); END $$;
 CREATE OR REPLACE FUNCTION "public".idem_trace_event(event_id idem.id) RETURNS TABLE (consumer text, state text, since timestamptz, cause text, topic text, kafka_partition integer, kafka_offset bigint)
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE ROWS 5 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN QUERY SELECT * FROM "public".idem_trace_event(idem.id_text(event_id)); END $$;
+AS $$ BEGIN RETURN QUERY SELECT * FROM "public".idem_trace_event(($1).value); END $$;
 CREATE OR REPLACE FUNCTION idem.test_end_lease(principal_id idem.id, idempotency_key text) RETURNS void
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN PERFORM idem.test_end_lease(idem.id_text(principal_id), idempotency_key); END $$;
+AS $$ BEGIN PERFORM idem.test_end_lease(($1).value, $2); END $$;
 CREATE OR REPLACE FUNCTION idem.test_end_lease(principal_id text, idempotency_key idem.id) RETURNS void
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN PERFORM idem.test_end_lease(principal_id, idem.id_text(idempotency_key)); END $$;
+AS $$ BEGIN PERFORM idem.test_end_lease($1, ($2).value); END $$;
 CREATE OR REPLACE FUNCTION idem.test_end_lease(principal_id idem.id, idempotency_key idem.id) RETURNS void
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN PERFORM idem.test_end_lease(idem.id_text(principal_id), idem.id_text(idempotency_key)); END $$;
+AS $$ BEGIN PERFORM idem.test_end_lease(($1).value, ($2).value); END $$;
 $idem_file$;
 
 	-- New objects lose what ALTER DEFAULT PRIVILEGES gave them.  The others keep their grants.
