@@ -7,6 +7,7 @@ use warnings FATAL => 'all';
 use Test::More;
 
 use Idem::Cluster;
+use Idem::Readme;
 
 my $node = Idem::Cluster->start_new('main', preload => 0, conf => "fsync = off\n");
 my @kinds = (qw(application consumer operator support backup), $ENV{IDEM_PLAIN} ? 'relay' : ());
@@ -119,6 +120,11 @@ sub check_types_of_ids
 	$node->value('GRANT USAGE ON TYPE idem.id TO caller');
 	create_types(callers => 'caller');
 	create_types(owners => 'idem_owner');
+	my ($search) = blocks('Types of ids', 'sql');
+	is_deeply(
+		[ sort split /\n/, $node->safe_psql('postgres', "SET ROLE idem_owner; $search") ],
+		[ 'callers.label|text', 'callers.word[]|text[]' ],
+		'the upgrade notes find the types that are refused');
 	foreach my $id (sort keys %wanted)
 	{
 		is(outcome("SELECT FROM outbox_emit('t', $_, 'e', '1', aggregate_id => $id)",
