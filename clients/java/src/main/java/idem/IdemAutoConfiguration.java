@@ -9,6 +9,7 @@ import idem.internal.listener.InboxLifecycle;
 import idem.internal.listener.RetryPolicy;
 import idem.internal.requests.CallLifecycle;
 import idem.internal.transactions.SharedState;
+import idem.internal.web.BodyLimit;
 import idem.internal.web.IdempotentAdapter;
 import idem.internal.web.PlacementCheck;
 import idem.internal.web.ServiceFlush;
@@ -37,6 +38,7 @@ import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.context.event.ContextRefreshedEvent;
+import org.springframework.core.env.Environment;
 import org.springframework.http.ResponseEntity;
 import org.springframework.kafka.listener.AfterRollbackProcessor;
 import org.springframework.kafka.listener.CommonErrorHandler;
@@ -70,7 +72,13 @@ import org.springframework.web.servlet.HandlerAdapter;
  *
  * <h2>Properties</h2>
  *
- * <p>The package has no properties of its own. These Spring Boot properties affect it:
+ * <p>The package has one property of its own. {@code idem.max-body-size} is the size of the largest body that an
+ * {@link Idempotent} method accepts, {@code 32MB} by default, or {@code -1} for no limit. The wrapper holds the body in
+ * the heap, so it stops reading a larger one, answers 413 without passing your exception handlers, and leaves the key
+ * unused. A multipart upload has only the limits of {@code spring.servlet.multipart.*}. Any other form is refused too,
+ * but the container or a filter may have read it by then.
+ *
+ * <p>These Spring Boot properties affect the package:
  * <ul>
  * <li>{@code spring.datasource.*} names the database. Give the driver a {@code socketTimeout}, or a request or
  *     {@code Call.recover} can wait for ever on a connection whose server is gone. Only inboxes and {@code Call.work}
@@ -180,13 +188,13 @@ public class IdemAutoConfiguration {
 
         /** None if Spring's own is no bean, since a DispatcherServlet that finds ours would not make its defaults. */
         @Bean
-        IdempotentAdapter idemHandlerAdapter(ObjectProvider<Idem> idem, BeanFactory beans) {
+        IdempotentAdapter idemHandlerAdapter(ObjectProvider<Idem> idem, BeanFactory beans, Environment environment) {
             if (!beans.containsBean(SPRINGS_ADAPTER)) {
                 return null;
             }
             return new IdempotentAdapter(SingletonSupplier.of(idem::getObject),
                 SingletonSupplier.of(() -> beans.getBean(SPRINGS_ADAPTER, HandlerAdapter.class)),
-                Request::target, Idem::shared);
+                Request::target, Idem::shared, BodyLimit.of(environment));
         }
 
         @Bean

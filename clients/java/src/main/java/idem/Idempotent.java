@@ -65,6 +65,7 @@ import java.lang.annotation.Target;
  * <li>JSON that idem can't hash gets idem's 400, even if your parser accepts it. That is JSON which is malformed or not
  *     in UTF-8, or has a byte order mark, a duplicate name, a NUL or half a surrogate pair. To accept it, call
  *     {@code Idem.once} with {@link Request.Mode#RAW} instead.
+ * <li>A body over the property {@link IdemAutoConfiguration idem.max-body-size} gets a 413.
  * <li>A form that the handler reads as a stream has been encoded again, so {@code a=x%20y} arrives as {@code a=x+y}.
  *     Don't wrap a handler that verifies a signature of that stream.
  * <li>These are a {@link Misuse}: a key without a principal, a transaction that is already open, a body that a filter

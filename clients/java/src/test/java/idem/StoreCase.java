@@ -13,6 +13,7 @@ import java.net.http.HttpResponse;
 import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import java.util.stream.Stream;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.BeforeEach;
 import org.springframework.boot.SpringApplication;
@@ -33,13 +34,18 @@ abstract class StoreCase {
     @BeforeAll
     static synchronized void start() {
         if (store == null) {
-            store = SpringApplication.run(Store.class, "--spring.main.web-application-type=servlet",
-                "--server.address=127.0.0.1", "--server.port=0", "--spring.jpa.open-in-view=true",
-                "--spring.datasource.url=" + TestDatabase.url(), "--spring.datasource.username=" + TestDatabase.NAME,
-                "--spring.datasource.password=" + TestDatabase.PASSWORD);
+            store = startWith();
             orders = store.getBean(Orders.class);
             jdbc = store.getBean(JdbcTemplate.class);
         }
+    }
+
+    static ConfigurableApplicationContext startWith(String... properties) {
+        Stream<String> usual = Stream.of("--spring.main.web-application-type=servlet",
+            "--server.address=127.0.0.1", "--server.port=0", "--spring.jpa.open-in-view=true",
+            "--spring.datasource.url=" + TestDatabase.url(), "--spring.datasource.username=" + TestDatabase.NAME,
+            "--spring.datasource.password=" + TestDatabase.PASSWORD);
+        return SpringApplication.run(Store.class, Stream.concat(usual, Stream.of(properties)).toArray(String[]::new));
     }
 
     @BeforeEach

@@ -41,15 +41,18 @@ public final class IdempotentAdapter implements HandlerAdapter, Ordered {
     private final Supplier<? extends HandlerAdapter> spring;
     private final BiFunction<Request, Target, Request> withTarget;
     private final Function<Idem, SharedState> sharedState;
+    private final BodyLimit bodyLimit;
     private final Warnings warnings = new Warnings();
 
     /** The beans are looked up late, since an application that never uses the annotation may have several. */
     public IdempotentAdapter(Supplier<Idem> idem, Supplier<? extends HandlerAdapter> spring,
-            BiFunction<Request, Target, Request> withTarget, Function<Idem, SharedState> sharedState) {
+            BiFunction<Request, Target, Request> withTarget, Function<Idem, SharedState> sharedState,
+            BodyLimit bodyLimit) {
         this.idem = idem;
         this.spring = spring;
         this.withTarget = withTarget;
         this.sharedState = sharedState;
+        this.bodyLimit = bodyLimit;
     }
 
     /** The annotated handlers that Spring MVC has mapped so far. */
@@ -89,6 +92,10 @@ public final class IdempotentAdapter implements HandlerAdapter, Ordered {
         } catch (BadRequest error) {
             held.discard();
             held.send(error.response());
+        } catch (BodyLimit.Exceeded error) {
+            LogFactory.getLog("idem").warn(
+                "the @Idempotent operation \"" + annotation.value() + "\" answers 413, since " + error.getMessage());
+            held.send(error.response());
         } catch (Unavailable error) {
             LogFactory.getLog("idem").warn(error.getMessage());
             held.discard();
@@ -107,7 +114,7 @@ public final class IdempotentAdapter implements HandlerAdapter, Ordered {
             throw new BadRequest("idempotency_key_missing");
         }
         String principal = principalOf(request);
-        RequestContent content = RequestContent.read(request);
+        RequestContent content = RequestContent.read(request, bodyLimit);
         Request claim = Request.of(principal, key, content.toHash()).mode(content.mode());
         var checks = new ServiceChecks((HandlerMethod) handler, warnings, this::currentIsolation);
         try {

@@ -14,19 +14,21 @@ import org.springframework.web.util.WebUtils;
 
 /** The body that the handler will read, and the bytes that stand for it in the request's hash. */
 record RequestContent(byte[] body, byte[] toHash, Mode mode) {
-    static RequestContent read(HttpServletRequest request) throws IOException, ServletException {
+    static RequestContent read(HttpServletRequest request, BodyLimit limit)
+            throws IOException, ServletException, BodyLimit.Exceeded {
         MultipartRequest multipart = WebUtils.getNativeRequest(request, MultipartRequest.class);
         if (multipart != null) {
             return ofMultipart(request, Form.of(request, multipart));
         }
+        limit.check(request.getContentLengthLong());
         String type = mediaTypeOf(request);
         if (type.equals(MediaType.APPLICATION_FORM_URLENCODED_VALUE)) {
             Form form = Form.of(request);
             if (!form.isEmpty()) {
-                return new RequestContent(form.urlEncoded(), form.toHash(), Mode.RAW);
+                return ofForm(request, form, limit);
             }
         }
-        byte[] body = readBody(request);
+        byte[] body = readBody(request, limit);
         boolean isJson = type.equals(MediaType.APPLICATION_JSON_VALUE) || type.endsWith("+json");
         return new RequestContent(body, body, isJson ? Mode.EXACT : Mode.RAW);
     }
@@ -40,10 +42,20 @@ record RequestContent(byte[] body, byte[] toHash, Mode mode) {
         return new RequestContent(new byte[0], form.toHash(), Mode.RAW);
     }
 
-    private static byte[] readBody(HttpServletRequest request) throws IOException {
+    /** The container or a filter has read the form, so without a Content-Length, only its fields tell its size. */
+    private static RequestContent ofForm(HttpServletRequest request, Form form, BodyLimit limit)
+            throws BodyLimit.Exceeded {
+        byte[] body = form.urlEncoded();
+        if (request.getContentLengthLong() < 0) {
+            limit.check(body.length);
+        }
+        return new RequestContent(body, form.toHash(), Mode.RAW);
+    }
+
+    private static byte[] readBody(HttpServletRequest request, BodyLimit limit) throws IOException, BodyLimit.Exceeded {
         ServletInputStream stream = request.getInputStream();
         boolean hadBody = request.getContentLengthLong() > 0 || isChunked(request) && stream.isFinished();
-        byte[] body = stream.readAllBytes();
+        byte[] body = limit.read(stream);
         if (body.length == 0 && hadBody) {
             throw consumed();
         }
