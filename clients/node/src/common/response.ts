@@ -210,7 +210,10 @@ function problem(status: number, code: string, title: string, detail: string): R
 }
 
 /** The code of one of idem's problem documents, such as operation_in_progress. */
-export function codeOf({ body }: Response): string | undefined {
+export function codeOf({ status, body }: Response): string | undefined {
+  if (status >= 200 && status < 300 && status !== 202) {
+    return undefined; // a success, whose body may echo the client's text
+  }
   const isProblem = body.toString('utf8', 0, PROBLEM_START.length) === PROBLEM_START;
   return isProblem ? (JSON.parse(body.toString()) as { code: string }).code : undefined;
 }

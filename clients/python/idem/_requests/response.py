@@ -91,7 +91,11 @@ class Response(NamedTuple):
           kept.
         - `operation_uncertain` (202): an external call has an unknown outcome, and the client should retry later.
         - `try_again` (503): another attempt has taken an external call over, and the client should retry.
+
+        A 2xx other than 202 never has a code, whatever its body holds.
         """
+        if self.status in range(200, 300) and self.status != 202:  # its body may echo the client's text
+            return None
         if not isinstance(self.body, bytes) or not self.body.startswith(b'{"type":"urn:idem:problem:'):
             return None
         return str(json.loads(self.body)['code'])

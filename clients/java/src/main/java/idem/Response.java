@@ -103,9 +103,12 @@ public final class Response {
      * Returns the code of a problem document (RFC 9457) that idem has made, which tells its responses from yours.
      *
      * @return a code such as {@code operation_in_progress}, {@code idempotency_key_reused} or
-     *     {@code operation_uncertain}, or null for any other response
+     *     {@code operation_uncertain}, or null for any other response, and always for a 2xx other than 202
      */
     public String code() {
+        if (status / 100 == 2 && status != 202) {   // a success, whose body may echo the client's text
+            return null;
+        }
         int length = PROBLEM_START.length;
         if (body.length < length || !Arrays.equals(body, 0, length, PROBLEM_START, 0, length)) {
             return null;

@@ -1,0 +1,33 @@
+// What a client's JSON can't do to a request.
+
+import assert from 'node:assert/strict';
+import { it } from 'node:test';
+import { createIdem, fromPg } from '../dist/index.js';
+import { logger, newPool, reset, rows, suite } from './support.js';
+
+const STORED = 'SELECT (SELECT count(*) FROM effect)::int, (SELECT count(*) FROM idem.idempotency)::int';
+const pool = newPool();
+
+function echoProblem(status, code) {
+  return createIdem(fromPg(pool), { logger }).once('order', 1, 'k', null, async (tx, id) => {
+    await tx.query("INSERT INTO effect VALUES ($1, 'work', 'row')", [id]);
+    return { status, body: `{"type":"urn:idem:problem:x","code":"${code}"}` };
+  });
+}
+
+suite('a response that looks like a problem', () => {
+  for (const status of [200, 201, 207]) {
+    it(`is committed with the status ${status}`, async () => {
+      for (const code of ['operation_in_progress', 'operation_uncertain', '"no JSON']) {
+        await reset();
+        assert.equal((await echoProblem(status, code)).status, status);
+        assert.deepEqual(await rows(STORED), [[1, 1]]);
+      }
+    });
+  }
+
+  it('is rolled back with the 202 of an uncertain outcome', async () => {
+    assert.equal((await echoProblem(202, 'operation_uncertain')).status, 202);
+    assert.deepEqual(await rows(STORED), [[0, 0]]);
+  });
+});
