@@ -36,9 +36,12 @@ def idempotent(
 
     A request is identified by its method, its path with the query, and its body.  JSON counts by its content, and a
     form by its fields and files.  Any other body counts by its bytes, as does a form in a PUT or PATCH without REST
-    framework.  Headers don't count, so don't rely on the file name for a `FileUploadParser`.  Except for a form's
-    files, the body must fit into `DATA_UPLOAD_MAX_MEMORY_SIZE`.  A plain HTML form can't send the key, so submit it
-    with a script.
+    framework.  Headers don't count, so don't rely on the file name for a `FileUploadParser`.  A plain HTML form can't
+    send the key, so submit it with a script.
+
+    Except for a form's files, a body that Django reads must fit into `DATA_UPLOAD_MAX_MEMORY_SIZE`.  REST framework's
+    parsers may read it instead, as for a form, a session's CSRF check or a permission.  Those for JSON and URL-encoded
+    forms keep that limit only from version 3.17.2 on, and a custom one may not, so then limit the body in your proxy.
 
     **Decorate the class that the URL names, and not its base.**  Another base can bypass a wrapped one, and then each
     retry runs again, without a warning.
