@@ -2,8 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { createIdem, fromPg } from '../dist/index.js';
-import { logger, newPool, reset, rows, suite } from './support.js';
+import { messageOf, sqlstateOf } from '../dist/common/faults.js';
+import { BadRequest, createIdem, fromPg } from '../dist/index.js';
+import { stacks } from './stacks.js';
+import { created, logger, newPool, reset, rows, suite } from './support.js';
 
 const STORED = 'SELECT (SELECT count(*) FROM effect)::int, (SELECT count(*) FROM idem.idempotency)::int';
 const pool = newPool();
@@ -30,4 +32,20 @@ suite('a response that looks like a problem', () => {
     assert.equal((await echoProblem(202, 'operation_uncertain')).status, 202);
     assert.deepEqual(await rows(STORED), [[0, 0]]);
   });
+});
+
+suite('a body with too many values', () => {
+  for (const [name, open] of Object.entries(stacks)) {
+    it(`is a bad request with ${name}`, async () => {
+      const idem = createIdem((await open(pool)).database, { logger });
+      await assert.rejects(idem.once('order', 1, 'k', `[${'0,'.repeat(2_100_000)}0]`, created), (error) => {
+        assert.ok(error instanceof BadRequest, error.name);
+        assert.equal(error.code, 'request_malformed');
+        assert.equal(sqlstateOf(error.cause), '54000');
+        assert.match(messageOf(error.cause), /names and values/);
+        return true;
+      });
+      assert.deepEqual(await rows(STORED), [[0, 0]]);
+    });
+  }
 });

@@ -2,7 +2,7 @@
 
 import idem
 import pytest
-from support import DATABASE, WRITE, empty_tables, sql  # noqa: F401
+from support import DATABASE, WRITE, empty_tables, nothing, sql  # noqa: F401
 
 PROBLEM = b'{"type":"urn:idem:problem:x","code":"%s"}'
 STORED = 'SELECT (SELECT count(*) FROM effect), (SELECT count(*) FROM idem.idempotency)'
@@ -28,3 +28,12 @@ def test_uncertain_outcome_is_still_rolled_back():
     response = echo(202, PROBLEM % b'operation_uncertain')
     assert sql(STORED) == [(0, 0)]
     assert response.code == 'operation_uncertain'
+
+
+def test_body_with_too_many_values_is_a_bad_request():
+    with pytest.raises(idem.BadRequest, match='request_malformed') as raised:
+        idem.once(DATABASE, 'order', 1, 'k', b'[' + b'0,' * 2_100_000 + b'0]', nothing)
+    cause = raised.value.__cause__
+    assert cause.sqlstate == '54000'
+    assert 'names and values' in cause.diag.message_primary
+    assert sql(STORED) == [(0, 0)]

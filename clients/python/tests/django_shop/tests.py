@@ -113,6 +113,11 @@ class Rules(Shop):
         self.assert_stored(0, 0)
         self.assertEqual(self.post(body='{', kind='text/plain').status_code, 201)
 
+    def test_body_with_too_many_values(self):
+        with self.settings(DATA_UPLOAD_MAX_MEMORY_SIZE=None):
+            self.assert_problem(self.post(body='[' + '0,' * 2_100_000 + '0]'), 400, 'request_malformed')
+        self.assert_stored(0, 0)
+
     def test_two_users_with_one_key(self):
         other = client_of(User.objects.create(id=2, username='customer-2'))
         for path in WRAPPED:

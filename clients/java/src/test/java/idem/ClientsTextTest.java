@@ -1,11 +1,17 @@
 package idem;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.sql.SQLException;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
+import org.springframework.core.NestedExceptionUtils;
 
 /** What a client's JSON can't do to a request. */
 class ClientsTextTest extends StoreCase {
@@ -37,6 +43,20 @@ class ClientsTextTest extends StoreCase {
         Response response = respondWith(Response.json(202, PROBLEM.formatted("operation_uncertain")));
         assertStored(0, 0);
         assertEquals("operation_uncertain", response.code());
+    }
+
+    @Test
+    void aBodyWithTooManyValuesIsABadRequest() {
+        String body = "[" + "0,".repeat(2_100_000) + "0]";
+        assertAnswer(400, "request_malformed", send(post("/scripted", JSON, body)));
+
+        BadRequest error = assertThrows(BadRequest.class,
+            () -> store.getBean(Idem.class).once("order", 1, "k", body.getBytes(UTF_8), id -> DatabaseCase.CREATED));
+        assertEquals("request_malformed", error.code());
+        SQLException cause = assertInstanceOf(SQLException.class, NestedExceptionUtils.getRootCause(error));
+        assertEquals("54000", cause.getSQLState());
+        assertTrue(cause.getMessage().contains("names and values"), cause.getMessage());
+        assertStored(0, 0);
     }
 
     private static Response respondWith(Response response) {
