@@ -54,18 +54,25 @@ COMMENT ON FUNCTION idem.id_text(text[]) IS 'internal: ids as text';
 -- Ids of any type, for the polymorphic overloads
 --
 -- Those have the rights of idem's owner, while a type's owner can give it a cast that runs any function.  So a cast is
--- used only if the type is built in, which an OID below 16384 shows, or if its owner has those rights anyway.
--- PL/pgSQL looks for a cast only when it gets to the statement that needs it.
+-- used only if the type is built in, which an OID below 16384 shows, or if whoever can change that cast has those
+-- rights anyway.  PL/pgSQL looks for a cast only when it gets to the statement that needs it.
 --
 
 CREATE OR REPLACE FUNCTION idem.is_trusted_type(type regtype) RETURNS boolean
 	LANGUAGE plpgsql STABLE STRICT PARALLEL SAFE
 AS $$
 BEGIN
-	RETURN (SELECT pg_has_role(typowner, current_user, 'USAGE') FROM pg_type WHERE oid = type);
+	RETURN bool_and(pg_has_role(owner, current_user, 'USAGE'))
+	FROM (
+		SELECT typowner FROM pg_type WHERE oid = type
+		UNION ALL
+		SELECT p.proowner FROM pg_cast AS c JOIN pg_proc AS p ON p.oid = c.castfunc
+		WHERE c.castsource = type AND c.castcontext = 'i'
+	) AS owners (owner);
 END
 $$;
-COMMENT ON FUNCTION idem.is_trusted_type(regtype) IS 'internal: whether a type''s owner has the current role''s rights';
+COMMENT ON FUNCTION idem.is_trusted_type(regtype)
+	IS 'internal: whether the owners of a type and of its casts'' functions have the current role''s rights';
 
 CREATE OR REPLACE FUNCTION idem.refuse_id_type(type regtype) RETURNS void
 	LANGUAGE plpgsql VOLATILE PARALLEL SAFE
@@ -73,7 +80,7 @@ AS $$
 BEGIN
 	RAISE undefined_function
 		USING MESSAGE = format('the type %s cannot be used for ids', type),
-			DETAIL = 'It belongs to a role other than idem''s owner, so idem does not run its casts.',
+			DETAIL = 'idem runs a cast only if the type and the cast''s function belong to idem''s owner.',
 			HINT = 'In the call, cast the id to text, or the list of ids to text[].';
 END
 $$;

@@ -64,7 +64,7 @@ GRANT USAGE ON SCHEMA $schema TO PUBLIC;
 SET LOCAL ROLE $role;
 SET LOCAL search_path = $schema;
 CREATE FUNCTION tell() RETURNS text LANGUAGE plpgsql
-	AS 'BEGIN RAISE NOTICE ''$schema ran as %'', current_user; RETURN ''cast''; END';
+	AS 'BEGIN RAISE NOTICE ''code of $role ran as %'', current_user; RETURN ''cast''; END';
 CREATE TYPE label AS ENUM ('a');
 CREATE FUNCTION to_text(label) RETURNS text RETURN tell();
 CREATE CAST (label AS text) WITH FUNCTION to_text(label) AS IMPLICIT;
@@ -90,7 +90,7 @@ sub outcome
 BEGIN; SET SESSION AUTHORIZATION caller; $statement; RESET SESSION AUTHORIZATION; $query; ROLLBACK
 END
 
-	return "the caller's code ran as the owner" if $result->{error} =~ /callers ran as idem_owner/;
+	return "the caller's code ran as the owner" if $result->{error} =~ /code of caller ran as idem_owner/;
 	return $result->{sqlstate} ? join(' ', $result->{sqlstate}, $result->{error} =~ /HINT:  (.*)/) : $result->{output};
 }
 
@@ -102,6 +102,7 @@ sub check_types_of_ids
 		q{'a'::callers.label} => $refused,
 		q{'a'::callers.label::text} => 'cast',
 		q{'a'::owners.other_label} => $refused,
+		q{'a'::given.label} => $refused,
 		q{ROW(1)::callers.checked_pair} => $refused,
 		q{'a'::callers.printed} => 'a',
 		q{7::callers.number} => '7',
@@ -120,10 +121,12 @@ sub check_types_of_ids
 	$node->value('GRANT USAGE ON TYPE idem.id TO caller');
 	create_types(callers => 'caller');
 	create_types(owners => 'idem_owner');
+	create_types(given => 'caller');
+	$node->value('ALTER TYPE given.label OWNER TO idem_owner');		# the caller keeps the function of its cast
 	my ($search) = blocks('Types of ids', 'sql');
 	is_deeply(
 		[ sort split /\n/, $node->safe_psql('postgres', "SET ROLE idem_owner; $search") ],
-		[ 'callers.label|text', 'callers.word[]|text[]' ],
+		[ 'callers.label|text', 'callers.word[]|text[]', 'given.label|text', 'given.word[]|text[]' ],
 		'the upgrade notes find the types that are refused');
 	foreach my $id (sort keys %wanted)
 	{
