@@ -16,7 +16,9 @@ DECLARE
 	rest		text;
 	outside		text;
 BEGIN
-	document := substring(document FROM 1);		-- detoasts it once
+	IF pg_column_compression(document) IS NOT NULL THEN
+		document := substring(document FROM 1);		-- or each slice would be decompressed from the start
+	END IF;
 	FOR start IN 1 .. length(document) BY slice_bytes LOOP
 		rest := unfinished || encode(substring(document FROM start FOR slice_bytes), 'escape');
 		rest := replace(replace(rest, backslash || backslash, ''), backslash || '"', '');

@@ -68,17 +68,3 @@ BEGIN
 END
 $$;
 COMMENT ON FUNCTION idem.limit_digits(jsonb, text) IS 'internal: raises 54000 if exponents inflate a value''s text';
-
-CREATE OR REPLACE FUNCTION idem.limit_values(body bytea) RETURNS void
-	LANGUAGE plpgsql STABLE PARALLEL SAFE
-AS $$
-BEGIN
-	IF idem.has_too_many_values(body) THEN
-		RAISE program_limit_exceeded
-			USING MESSAGE = 'the body has more than two million JSON names and values',
-				COLUMN = 'body',
-				HINT = 'Split the request, or use mode "raw", which hashes the bytes without parsing them.';
-	END IF;
-END
-$$;
-COMMENT ON FUNCTION idem.limit_values(bytea) IS 'internal: raises 54000 for JSON text that is too large to be parsed';

@@ -94,6 +94,15 @@ if ($ENV{IDEM_PLAIN})
 	$node->value("CREATE TABLE huge AS SELECT $nested AS body");
 	like(within(1000, "SELECT $_ FROM huge"), $too_many, "200 MB are refused within 1 GB: $_")
 	  foreach 'idem_hash(body)', q{idem_request_hash('POST', '/', body)};
+
+	# The planner copies a parameter for each statement that gets it.
+	my (undef, $err) = run_command([ '/usr/bin/python3', '-c', <<'END', $node->connstr('postgres') ]);
+import resource, sys, psycopg
+db = psycopg.connect(sys.argv[1])
+resource.prlimit(db.info.backend_pid, resource.RLIMIT_DATA, (200_000_000, 200_000_000))
+db.execute('SELECT idem_hash(%s)', [b'[' + b'0,' * 20_000_000 + b'0]'])
+END
+	like($err, qr/ProgramLimitExceeded: .*two million/, 'a parameter is refused within five times its size');
 }
 else
 {
@@ -188,8 +197,9 @@ is(within(100, q{SELECT jsonb_array_length(context -> 'n') FROM idem_claim_stale
 
 # At a cost that is quadratic, this would take an hour.
 $node->value(<<'END');
-SELECT FROM inbox_fail('many', 't', 0, 1, 'E: x', max_attempts => 1, headers => '{ce_type,first,ce_type,placed}'::bytea[]
-	|| ARRAY(SELECT unnest('{h,ce_type}'::bytea[]) FROM generate_series(1, 700000)))
+SELECT FROM inbox_fail('many', 't', 0, 1, 'E: x', max_attempts => 1,
+	headers => '{ce_type,first,ce_type,placed}'::bytea[]
+		|| ARRAY(SELECT unnest('{h,ce_type}'::bytea[]) FROM generate_series(1, 700000)))
 END
 is($node->value(q{SELECT event_type FROM idem.open_letters WHERE consumer = 'many'}), 'placed',
 	'the type of a dead letter is found among very many headers');

@@ -411,7 +411,9 @@ DECLARE
 	rest		text;
 	outside		text;
 BEGIN
-	document := substring(document FROM 1);		-- detoasts it once
+	IF pg_column_compression(document) IS NOT NULL THEN
+		document := substring(document FROM 1);		-- or each slice would be decompressed from the start
+	END IF;
 	FOR start IN 1 .. length(document) BY slice_bytes LOOP
 		rest := unfinished || encode(substring(document FROM start FOR slice_bytes), 'escape');
 		rest := replace(replace(rest, backslash || backslash, ''), backslash || '"', '');
@@ -5671,7 +5673,7 @@ AS $$
 	SELECT p.oid
 	FROM pg_proc AS p
 		JOIN pg_namespace AS n ON n.nspname = 'idem' AND n.nspowner = p.proowner
-	WHERE (p.pronamespace = n.oid AND p.proname = ANY ('{advance_sequences,all_held,arg_hint,as_duration,as_unknown,audit_letters,bare_key,barrier,barrier_clock,barrier_lock_class,built_in_rights,cancel_call,canonical_list,canonical_part,canonical_utf8,canonical_value,check_event,check_event_count,check_event_headers,check_hash,check_lease,check_letter_count,check_message,check_name,check_value,choose_letters,citus_join,citus_setup_missing,claim_args,claim_by_key,claim_gives_up,claim_outcome,claim_to_schedule,claim_won,clock,commit_durably,copy_reason,count_all_quotes,count_arg,count_digits,count_failure,count_json_values,count_published_events,count_quotes,daily_sweep,defer_call,discard_chosen,discard_events,discard_letters,drop_outdated_letter,durable,duration,duration_in,ended_tries,event_changed,extra_rights,fast_complete,fast_start,find_missed_events,foreign_objects,given_id,given_ids,grant_rights,has_foreign_events,has_inherited_calls,has_old_rows,has_standby,has_too_many_values,hash_hmac,hash_key_add,hash_key_import,hash_key_retire,header_pairs,headers_ok,hmac_sha256,hold_message,http_headers,id_for_handler,id_from,id_read,id_text,idem_discard_text,idem_requeue_text,idem_resend_text,idem_retry_text,idem_try_insert_many_text,in_hours,inbox_apply_many_text,inbox_discard_text,inbox_forgot,inbox_has,inbox_id,inbox_insert,inbox_requeue_text,inbox_slot,inbox_xmin,interval_arg,is_blank,is_evidence,is_jcs,is_mine,is_no_value,is_odd,is_open_letter,is_ordinary,is_own_row,is_settled_by_copy,is_stored,is_stuck_event,is_topic,is_trusted_type,is_uri_reference,is_uuid,is_waiting,json_children,jsonb_bytes,kafka_topic_valid,keep_rows,keeps_snapshot,kept_leaves,last_position,last_recovery,last_report,last_seq,leaf_day,leave_to_recovery,letter_cause,letter_id,limit_bytes,limit_digits,limit_size,limit_values,limits_in,lock_key,lock_last_letter,lock_newest,lock_next_letter,lock_open_letter,lock_outbox,lock_schedule,log_position,logged_position,look_for_copy,mark_for_tests,mark_letter_applied,mask_json,mask_message,may_call,may_discard,may_resume,maybe_applied,must_hold,nearest_double,needs_quotes,next_attempt,note_answer,note_change,note_pause,note_sweep,numeric_word,objects,origin,outbox_emit_text,outbox_next_seq,outbox_parked,outbox_slot,outbox_slots,outbox_valid,outbox_waiting,owner_complete,parked_deleted,payload_size,plain_version,pointer_hits,pointer_token,pointers_into,problem,random_bytes,read_limits,read_pointers,readable,record_answer,record_claim,record_complete,record_for_update,record_insert_unseen,record_key,record_lock,record_lock_new,record_owned,record_read,record_renew,record_to_settle,record_update,record_valid,records_to_retry,refuse_arg,refuse_attempt,refuse_depth,refuse_id_type,refuse_read_only,refuse_snapshot,refuse_state,refuse_unwritten,relay_accepts,relay_barrier,relay_begin_topic,relay_figures,relay_flush,relay_lock,relay_look,relay_mismatch,relay_pid,relay_poll,relay_protocol,relay_start,relay_state,relay_stopped,relay_sweep_due,relay_table_rights,relay_tell,relay_window,release_next_letter,remove_waiting_call,repeated_names_size,request_hash,requeue_chosen,requeue_events,requeue_letters,require,require_arg,require_operation,require_tests,reread_events,resend_events,response_args,retry_calls,retry_seconds,revoke_extra_rights,rights_due,rights_held,rights_of,routines,scientific,setting,setting_definitions,setting_value,settle_by_copy,settled_by_copy_prefix,setup_citus,sha1,shrink_indexes,spellings,status_arg,store_hash_key,sweep_batch,sweep_due_since,sweep_inbox,sweep_notes,sweep_part,sweep_records,sweep_truncate,take_letter,take_letter_after,take_once_key,take_possession,test_end_lease,test_events,test_reset,topic_changed,trim_key,undo_discard,uninstall,unquote,unsent_topics,utc_day,utf16_order,uuid7,uuid7_day,valid_inbox_id,waiting_from,warn_if_old,with_last_failure,with_lease}'))
+	WHERE (p.pronamespace = n.oid AND p.proname = ANY ('{advance_sequences,all_held,arg_hint,as_duration,as_unknown,audit_letters,bare_key,barrier,barrier_clock,barrier_lock_class,built_in_rights,cancel_call,canonical_list,canonical_part,canonical_utf8,canonical_value,check_event,check_event_count,check_event_headers,check_hash,check_lease,check_letter_count,check_message,check_name,check_value,choose_letters,citus_join,citus_setup_missing,claim_args,claim_by_key,claim_gives_up,claim_outcome,claim_to_schedule,claim_won,clock,commit_durably,copy_reason,count_all_quotes,count_arg,count_digits,count_failure,count_json_values,count_published_events,count_quotes,daily_sweep,defer_call,discard_chosen,discard_events,discard_letters,drop_outdated_letter,durable,duration,duration_in,ended_tries,event_changed,extra_rights,fast_complete,fast_start,find_missed_events,foreign_objects,given_id,given_ids,grant_rights,has_foreign_events,has_inherited_calls,has_old_rows,has_standby,has_too_many_values,hash_hmac,hash_key_add,hash_key_import,hash_key_retire,header_pairs,headers_ok,hmac_sha256,hold_message,http_headers,id_for_handler,id_from,id_read,id_text,idem_discard_text,idem_requeue_text,idem_resend_text,idem_retry_text,idem_try_insert_many_text,in_hours,inbox_apply_many_text,inbox_discard_text,inbox_forgot,inbox_has,inbox_id,inbox_insert,inbox_requeue_text,inbox_slot,inbox_xmin,interval_arg,is_blank,is_evidence,is_jcs,is_mine,is_no_value,is_odd,is_open_letter,is_ordinary,is_own_row,is_settled_by_copy,is_stored,is_stuck_event,is_topic,is_trusted_type,is_uri_reference,is_uuid,is_waiting,json_children,jsonb_bytes,kafka_topic_valid,keep_rows,keeps_snapshot,kept_leaves,last_position,last_recovery,last_report,last_seq,leaf_day,leave_to_recovery,letter_cause,letter_id,limit_bytes,limit_digits,limit_size,limits_in,lock_key,lock_last_letter,lock_newest,lock_next_letter,lock_open_letter,lock_outbox,lock_schedule,log_position,logged_position,look_for_copy,mark_for_tests,mark_letter_applied,mask_json,mask_message,may_call,may_discard,may_resume,maybe_applied,must_hold,nearest_double,needs_quotes,next_attempt,note_answer,note_change,note_pause,note_sweep,numeric_word,objects,origin,outbox_emit_text,outbox_next_seq,outbox_parked,outbox_slot,outbox_slots,outbox_valid,outbox_waiting,owner_complete,parked_deleted,payload_size,plain_version,pointer_hits,pointer_token,pointers_into,problem,random_bytes,read_limits,read_pointers,readable,record_answer,record_claim,record_complete,record_for_update,record_insert_unseen,record_key,record_lock,record_lock_new,record_owned,record_read,record_renew,record_to_settle,record_update,record_valid,records_to_retry,refuse_arg,refuse_attempt,refuse_depth,refuse_id_type,refuse_read_only,refuse_snapshot,refuse_state,refuse_unwritten,relay_accepts,relay_barrier,relay_begin_topic,relay_figures,relay_flush,relay_lock,relay_look,relay_mismatch,relay_pid,relay_poll,relay_protocol,relay_start,relay_state,relay_stopped,relay_sweep_due,relay_table_rights,relay_tell,relay_window,release_next_letter,remove_waiting_call,repeated_names_size,request_hash,requeue_chosen,requeue_events,requeue_letters,require,require_arg,require_operation,require_tests,reread_events,resend_events,response_args,retry_calls,retry_seconds,revoke_extra_rights,rights_due,rights_held,rights_of,routines,scientific,setting,setting_definitions,setting_value,settle_by_copy,settled_by_copy_prefix,setup_citus,sha1,shrink_indexes,spellings,status_arg,store_hash_key,sweep_batch,sweep_due_since,sweep_inbox,sweep_notes,sweep_part,sweep_records,sweep_truncate,take_letter,take_letter_after,take_once_key,take_possession,test_end_lease,test_events,test_reset,topic_changed,trim_key,undo_discard,uninstall,unquote,unsent_topics,utc_day,utf16_order,uuid7,uuid7_day,valid_inbox_id,waiting_from,warn_if_old,with_last_failure,with_lease}'))
 		OR (p.pronamespace = '"public"'::regnamespace AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}'))
 $$;
 COMMENT ON FUNCTION idem.routines() IS 'internal: the functions and procedures of idem';
@@ -6450,20 +6452,6 @@ BEGIN
 END
 $$;
 COMMENT ON FUNCTION idem.limit_digits(jsonb, text) IS 'internal: raises 54000 if exponents inflate a value''s text';
-
-CREATE OR REPLACE FUNCTION idem.limit_values(body bytea) RETURNS void
-	LANGUAGE plpgsql STABLE PARALLEL SAFE
-AS $$
-BEGIN
-	IF idem.has_too_many_values(body) THEN
-		RAISE program_limit_exceeded
-			USING MESSAGE = 'the body has more than two million JSON names and values',
-				COLUMN = 'body',
-				HINT = 'Split the request, or use mode "raw", which hashes the bytes without parsing them.';
-	END IF;
-END
-$$;
-COMMENT ON FUNCTION idem.limit_values(bytea) IS 'internal: raises 54000 for JSON text that is too large to be parsed';
 $idem_file$, '@question_mark@', chr(63));
 
 -- sql/plain/12_canonical.sql
@@ -6644,8 +6632,14 @@ DECLARE
 	parsed		jsonb;
 	canonical	text;
 BEGIN
-	IF length(body) > 2000000 THEN		-- spares a usual body the call
-		PERFORM idem.limit_values(body);
+	IF length(body) > 2000000 THEN		-- spares a usual body the call; a PERFORM would copy a large one twice
+		IF idem.has_too_many_values(body) THEN
+			RAISE program_limit_exceeded
+				USING MESSAGE = 'the body has more than two million JSON names and values',
+					COLUMN = 'body',
+					HINT = 'Send smaller requests, or hash new ones in mode "raw". If an earlier release may have '
+						'accepted this one, check with idem_lookup before you send it under a new key.';
+		END IF;
 	END IF;
 	BEGIN
 		document := convert_from(body, 'UTF8');
@@ -10721,18 +10715,25 @@ COMMENT ON FUNCTION idem.id_text(text[]) IS 'internal: ids as text';
 -- Ids of any type, for the polymorphic overloads
 --
 -- Those have the rights of idem's owner, while a type's owner can give it a cast that runs any function.  So a cast is
--- used only if the type is built in, which an OID below 16384 shows, or if its owner has those rights anyway.
--- PL/pgSQL looks for a cast only when it gets to the statement that needs it.
+-- used only if the type is built in, which an OID below 16384 shows, or if whoever can change that cast has those
+-- rights anyway.  PL/pgSQL looks for a cast only when it gets to the statement that needs it.
 --
 
 CREATE OR REPLACE FUNCTION idem.is_trusted_type(type regtype) RETURNS boolean
 	LANGUAGE plpgsql STABLE STRICT PARALLEL SAFE
 AS $$
 BEGIN
-	RETURN (SELECT pg_has_role(typowner, current_user, 'USAGE') FROM pg_type WHERE oid = type);
+	RETURN bool_and(pg_has_role(owner, current_user, 'USAGE'))
+	FROM (
+		SELECT typowner FROM pg_type WHERE oid = type
+		UNION ALL
+		SELECT p.proowner FROM pg_cast AS c JOIN pg_proc AS p ON p.oid = c.castfunc
+		WHERE c.castsource = type AND c.castcontext = 'i'
+	) AS owners (owner);
 END
 $$;
-COMMENT ON FUNCTION idem.is_trusted_type(regtype) IS 'internal: whether a type''s owner has the current role''s rights';
+COMMENT ON FUNCTION idem.is_trusted_type(regtype)
+	IS 'internal: whether the owners of a type and of its casts'' functions have the current role''s rights';
 
 CREATE OR REPLACE FUNCTION idem.refuse_id_type(type regtype) RETURNS void
 	LANGUAGE plpgsql VOLATILE PARALLEL SAFE
@@ -10740,7 +10741,7 @@ AS $$
 BEGIN
 	RAISE undefined_function
 		USING MESSAGE = format('the type %s cannot be used for ids', type),
-			DETAIL = 'It belongs to a role other than idem''s owner, so idem does not run its casts.',
+			DETAIL = 'idem runs a cast only if the type and the cast''s function belong to idem''s owner.',
 			HINT = 'In the call, cast the id to text, or the list of ids to text[].';
 END
 $$;
