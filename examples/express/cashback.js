@@ -28,6 +28,7 @@ export function createCashback(idem, gateway) {
       SELECT order_id, customer_id, $2 FROM orders WHERE order_id = $1
       RETURNING customer_id`, [order, CASHBACK_CENTS]);
     if (!entry) throw new RangeError('there is no such order');   // a dead letter
+    // Customers' principals are numbers here, so none can equal this one.
     await sms.schedule(db, 'cashback-sms', order, { customer: entry.customer_id, cents: CASHBACK_CENTS });
   }
 

@@ -73,10 +73,11 @@ import org.springframework.web.servlet.HandlerAdapter;
  * <h2>Properties</h2>
  *
  * <p>The package has one property of its own. {@code idem.max-body-size} is the size of the largest body that an
- * {@link Idempotent} method accepts, {@code 32MB} by default, or {@code -1} for no limit. The wrapper holds the body in
- * the heap, so it stops reading a larger one, answers 413 without passing your exception handlers, and leaves the key
- * unused. A multipart upload has only the limits of {@code spring.servlet.multipart.*}. Any other form is refused too,
- * but the container or a filter may have read it by then.
+ * {@link Idempotent} method accepts, such as {@code 100MB}, or {@code -1} for no limit. Its default is under "Size
+ * limits" in {@code docs/reference.md}. The wrapper holds the body in the heap, so it stops reading a larger one,
+ * answers 413 without passing your exception handlers, and leaves the key unused. A multipart upload has only the
+ * limits of {@code spring.servlet.multipart.*}. Any other form is refused too, but the container or a filter may have
+ * read it by then.
  *
  * <p>These Spring Boot properties affect the package:
  * <ul>
