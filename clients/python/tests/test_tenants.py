@@ -3,18 +3,22 @@
 import os
 import subprocess
 import sys
+import uuid
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from unittest.mock import Mock, patch
 
 import idem
+import idem.sqlalchemy
 import psycopg
 import pytest
+import sqlalchemy
 from calls import STATES, sms
 from databases import database_with_idem, empty_database
 from idem.testing import deliver
 from listings import listing_of
+from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column, sessionmaker
 from support import DATABASE, nothing, payment, sql
 from tenants import END_WINDOWS, PAGE, TENANTS, Bank, LayoutCases, SchemaCases, Shop, both, order_placed, work_until
 
@@ -32,8 +36,27 @@ def installed(database):
         yield usual
 
 
+class Model(DeclarativeBase):
+    pass
+
+
+class CallTenant(Model):
+    __tablename__ = 'call_tenants'
+    resource_id: Mapped[uuid.UUID] = mapped_column(primary_key=True)
+    tenant: Mapped[str]
+
+
+class Payment(Model):
+    __tablename__ = 'payments'
+    payment_id: Mapped[uuid.UUID] = mapped_column(primary_key=True)
+    state: Mapped[str]
+
+
 class SetTenantCases:
-    """For the layouts whose callbacks call set_tenant."""
+    """For the layouts whose callbacks call set_tenant.
+
+    A subclass has the `options` of the service's connections, and the `setting` that it passes to set_config.
+    """
 
     def forget_tenant(self, shop):
         shop.set_tenant = nothing
@@ -61,8 +84,32 @@ class SetTenantCases:
         shop.inbox.handle_batch(map(order_placed, TENANTS))
         assert self.rows('wallets', 'points') == [('north', 2), ('south', 0)]
 
+    @pytest.mark.parametrize(
+        ('flush', 'payments'), [('', [('south', 'PAID'), ('south', 'PENDING')]), ('session.flush()', both('PAID'))]
+    )
+    def test_job_for_two_tenants_without_and_with_the_flush(self, shop, flush, payments):
+        listing = listing_of(PAGE, 'With an ORM', 'python').replace('session.flush()', flush)
+        names = {'CallTenant': CallTenant, 'Payment': Payment}
+        exec(listing.replace("'app.tenant', :tenant", self.setting), names)
+        engine = sqlalchemy.create_engine(
+            'postgresql+psycopg://', connect_args={'options': self.options}, poolclass=sqlalchemy.NullPool
+        )
+        sessions = sessionmaker(engine, autoflush=False)  # otherwise, SQLAlchemy 2.1 flushes before text(), unlike 2.0
+        pay = replace(shop.pay, database=idem.sqlalchemy.Database(sessions), prepare=names['prepare'])
+
+        with sessions.begin() as session:
+            for tenant in TENANTS:
+                assert pay.schedule(session, tenant, 'invoice:7', context={'tenant': tenant})
+        shop.pay.recover()
+
+        assert len(shop.bank.charges) == 2
+        assert sorted(self.rows('payments', 'state')) == payments
+
 
 class TestRowLevelSecurity(SetTenantCases, LayoutCases):
+    options = f'-c role={SERVICE}'
+    setting = "'app.tenant', :tenant"
+
     @pytest.fixture
     def shop(self, installed):
         sql(f"""
@@ -71,7 +118,7 @@ class TestRowLevelSecurity(SetTenantCases, LayoutCases):
             {listing_of(PAGE, 'Calls', 'sql')}
             GRANT ALL ON call_tenants, orders, wallets, payments TO {SERVICE};
             INSERT INTO wallets VALUES (42, 0, 'north'), (42, 0, 'south')""")
-        database = idem.Database(partial(psycopg.connect, options=f'-c role={SERVICE}'))
+        database = idem.Database(partial(psycopg.connect, options=self.options))
         yield Shop('Row-level security', *CALLBACKS, database=database)
         sql('DROP TABLE call_tenants, orders, wallets, payments')
 
@@ -100,6 +147,9 @@ class TestRowLevelSecurity(SetTenantCases, LayoutCases):
 
 
 class TestSchemas(SetTenantCases, SchemaCases):
+    options = ''
+    setting = "'search_path', quote_ident(:tenant) || ', public'"
+
     @pytest.fixture
     def shop(self):
         return Shop('A schema for each tenant', *CALLBACKS, database=DATABASE)
