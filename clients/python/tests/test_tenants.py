@@ -25,6 +25,9 @@ from tenants import END_WINDOWS, PAGE, TENANTS, Bank, LayoutCases, SchemaCases, 
 CALLBACKS = 'Requests', 'Consumers', 'Calls'
 # The tests' own role bypasses the policies, and may be unable to create another.  It can always switch to this one.
 SERVICE = 'pg_database_owner'
+DO_NOTHING = 'ON CONFLICT DO NOTHING'
+DO_UPDATE = 'ON CONFLICT ON CONSTRAINT wallets_pkey DO UPDATE SET points = wallets.points + 1'
+KEY_WITHOUT_TENANT = 'TRUNCATE wallets; ALTER TABLE wallets DROP CONSTRAINT wallets_pkey, ADD PRIMARY KEY (customer)'
 
 
 @pytest.fixture(scope='module')
@@ -144,6 +147,35 @@ class TestRowLevelSecurity(SetTenantCases, LayoutCases):
         raising.recover()
         assert len(shop.bank.charges) == 2
         assert sql(STATES) == [('UNKNOWN', 2)]
+
+    def open_wallets(self, shop, on_conflict):
+        """Delivers an event for each tenant, whose effect gives customer 42 a wallet."""
+
+        def open_wallet(db, message):
+            shop.set_tenant(db, shop.tenant_of(message))
+            db.execute(f'INSERT INTO wallets VALUES (42, 1) {on_conflict}')
+
+        inbox = idem.Inbox('wallets', shop.database, open_wallet, max_attempts=1)
+        return [inbox.handle_batch([order_placed(tenant)])[0] for tenant in TENANTS]
+
+    @pytest.mark.parametrize('on_conflict', ['', DO_NOTHING, DO_UPDATE])
+    def test_unique_key_with_the_tenant(self, shop, on_conflict):
+        sql('TRUNCATE wallets')
+        assert self.open_wallets(shop, on_conflict) == ['applied', 'applied']
+        assert self.rows('wallets', 'points') == both(1)
+
+    @pytest.mark.parametrize(('on_conflict', 'outcome'), [('', 'dead'), (DO_NOTHING, 'applied')])
+    def test_unique_key_without_the_tenant_keeps_out_the_second_row(self, shop, on_conflict, outcome):
+        sql(KEY_WITHOUT_TENANT)
+        assert self.open_wallets(shop, on_conflict) == ['applied', outcome]
+        assert self.rows('wallets', 'points') == [('north', 1)]
+
+    def test_unique_key_without_the_tenant_stops_the_consumer_at_an_upsert(self, shop):
+        sql(KEY_WITHOUT_TENANT)
+        with pytest.raises(psycopg.errors.InsufficientPrivilege, match='row-level security'):
+            self.open_wallets(shop, DO_UPDATE)
+        assert self.rows('wallets', 'points') == [('north', 1)]
+        assert sql('SELECT count(*) FROM idem.dead_letter') == [(0,)]
 
 
 class TestSchemas(SetTenantCases, SchemaCases):
