@@ -101,6 +101,11 @@ suite('tenants under row-level security', () => {
     assert.deepEqual(await points(), { north: 1, south: 0 });
   });
 
+  it('do not count the event of an unknown tenant as applied', async () => {
+    assert.deepEqual(await shop().inbox.handleBatch(['north', 'west'].map(orderPlaced)), ['applied', 'dead']);
+    assert.deepEqual(await points(), { north: 1, south: 0 });
+  });
+
   it('get their own requeued dead letters', async () => {
     const broken = idem.inbox('loyalty', () => Promise.reject(new RangeError('a bug')));
     await broken.handleBatch(['north', 'south', 'south'].map(orderPlaced));

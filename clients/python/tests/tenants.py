@@ -25,9 +25,9 @@ def both(value):
     return [(tenant, value) for tenant in TENANTS]
 
 
-def order_placed(tenant):
+def order_placed(tenant, customer=42):
     headers = {'ce_type': 'order-placed', 'tenant': tenant}
-    return idem.Message('shop.orders', 0, 0, str(uuid.uuid4()), None, b'{"customer": 42}', headers)
+    return idem.Message('shop.orders', 0, 0, str(uuid.uuid4()), None, b'{"customer": %d}' % customer, headers)
 
 
 def work_until(call, state, **options):
@@ -115,6 +115,11 @@ class LayoutCases:
 
     def test_event_without_a_tenant_is_a_dead_letter(self, shop):
         assert shop.inbox.handle_batch(map(order_placed, ['north', None])) == ['applied', 'dead']
+        assert self.rows('wallets', 'points') == [('north', 1), ('south', 0)]
+
+    def test_event_that_finds_no_wallet_is_a_dead_letter(self, shop):
+        messages = [order_placed('north'), order_placed('south', customer=43)]
+        assert shop.inbox.handle_batch(messages) == ['applied', 'dead']
         assert self.rows('wallets', 'points') == [('north', 1), ('south', 0)]
 
     def test_settle_that_finds_no_row_logs_and_keeps_the_result(self, shop, caplog):

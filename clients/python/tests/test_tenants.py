@@ -19,7 +19,7 @@ from databases import database_with_idem, empty_database
 from idem.testing import deliver
 from listings import listing_of
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column, sessionmaker
-from support import DATABASE, nothing, payment, sql
+from support import DATABASE, nothing, payment, sql, wait_until
 from tenants import END_WINDOWS, PAGE, TENANTS, Bank, LayoutCases, SchemaCases, Shop, both, order_placed, work_until
 
 CALLBACKS = 'Requests', 'Consumers', 'Calls'
@@ -128,15 +128,28 @@ class TestRowLevelSecurity(SetTenantCases, LayoutCases):
     def rows(self, table, column):
         return sql(f'SELECT tenant, {column} FROM {table} ORDER BY 1')
 
-    def test_without_a_tenant_the_work_counts_as_done_but_changes_no_row(self, shop):
+    def test_without_a_tenant_no_row_changes(self, shop):
         self.schedule_payments(shop)
         self.forget_tenant(shop)
         work_until(shop.pay, 'COMPLETED')
         assert len(shop.bank.charges) == 2
         assert self.rows('payments', 'state') == both('PENDING')
 
-        assert shop.inbox.handle_batch(map(order_placed, TENANTS)) == ['applied', 'applied']
+        assert shop.inbox.handle_batch(map(order_placed, TENANTS)) == ['dead', 'dead']
         assert self.rows('wallets', 'points') == both(0)
+
+    def test_event_of_an_unknown_tenant_is_a_dead_letter_until_its_row_exists(self, shop):
+        assert shop.inbox.handle_batch(map(order_placed, ['north', 'west'])) == ['applied', 'dead']
+        assert self.rows('wallets', 'points') == [('north', 1), ('south', 0)]
+
+        sql("INSERT INTO wallets VALUES (42, 0, 'west')")
+        assert sql("SELECT inbox_requeue('loyalty', topic => 'shop.orders')") == [(1,)]
+        wait_until(lambda: shop.inbox.handle_requeued() or not sql('SELECT 1 FROM idem.open_letters'))
+        assert self.rows('wallets', 'points') == [('north', 1), ('south', 0), ('west', 1)]
+
+    def test_policies_accept_a_new_row_of_an_unknown_tenant(self, shop):
+        shop.place_order('west', 42, 'key', b'{}')
+        assert self.rows('orders', 'customer') == [('west', 42)]
 
     def test_settle_that_raises_loses_the_answer(self, shop):
         self.schedule_payments(shop)
