@@ -1,6 +1,8 @@
 """The Python listings of docs/tenants.md, and the faults that they prevent."""
 
+import json
 import os
+import re
 import subprocess
 import sys
 import uuid
@@ -150,6 +152,58 @@ class TestRowLevelSecurity(SetTenantCases, LayoutCases):
     def test_policies_accept_a_new_row_of_an_unknown_tenant(self, shop):
         shop.place_order('west', 42, 'key', b'{}')
         assert self.rows('orders', 'customer') == [('west', 42)]
+
+    def test_event_without_the_header_fails_again_when_it_is_requeued(self, shop):
+        assert shop.inbox.handle_batch([order_placed(None)]) == ['dead']
+        assert sql("SELECT inbox_requeue('loyalty', topic => 'shop.orders')") == [(1,)]
+        wait_until(lambda: shop.inbox.handle_requeued() or sql('SELECT state FROM idem.open_letters') == [('dead',)])
+        assert sql('SELECT state FROM idem.open_letters') == [('dead',)]
+        assert self.rows('wallets', 'points') == both(0)
+
+    @pytest.mark.parametrize(('sets_tenant', 'owners'), [(False, ['north', 'north']), (True, ['north', 'south'])])
+    def test_schedule_sets_the_tenant_only_for_a_new_call(self, shop, sets_tenant, owners):
+        with shop.database.transaction() as db:
+            shop.pay_later(db, 'south', 7, 4990)
+        with shop.database.transaction() as db:
+            for tenant, is_new in ('north', True), ('south', False):
+                assert shop.pay_later(db, tenant, 7, 4990) is is_new
+                if sets_tenant:
+                    shop.set_tenant(db, tenant)
+                db.execute('INSERT INTO orders VALUES (gen_random_uuid(), 42)')
+        assert self.rows('orders', 'customer') == [(owner, 42) for owner in owners]
+
+    @pytest.mark.parametrize('callback', ['send', 'ask'])
+    @pytest.mark.parametrize(('sets_tenant', 'states'), [(False, both('none')), (True, [(t, t) for t in TENANTS])])
+    def test_send_and_ask_read_a_tenants_rows_only_if_they_set_it(self, shop, callback, sets_tenant, states):
+        def owner_of_visible_wallet(attempt, *_):
+            with shop.database.transaction() as db:
+                if sets_tenant:
+                    shop.set_tenant(db, attempt.context['tenant'])
+                return db.execute("SELECT coalesce(min(tenant), 'none') FROM wallets").fetchone()[0]
+
+        if callback == 'send':
+            self.schedule_payments(shop)
+            work_until(replace(shop.pay, send=owner_of_visible_wallet), 'COMPLETED')
+        else:
+            self.leave_payments_open(shop)
+            sql(END_WINDOWS)
+            work_until(shop.pay, 'UNKNOWN')
+            work_until(shop.pay, 'COMPLETED', ask=owner_of_visible_wallet)
+        assert self.rows('payments', 'state') == states
+
+    def test_only_an_operator_finds_the_response_by_the_id_in_the_log(self, shop, caplog):
+        self.schedule_payments(shop)
+        sql("DELETE FROM call_tenants WHERE tenant = 'north'")
+        shop.pay.recover()
+        (logged,) = re.findall(r'payment (\S+) is PAID, but its row was not found', caplog.text)
+        query = re.sub('[-0-9a-f]{36}', logged, listing_of(PAGE, 'When `settle` finds no row', 'sql'))
+
+        with pytest.raises(psycopg.errors.InsufficientPrivilege):
+            sql(f'SET ROLE {SERVICE}; {query}')
+        with psycopg.connect() as db, db.transaction(force_rollback=True):
+            db.execute(f"SELECT idem.grant_rights('operator', '{SERVICE}'); SET LOCAL ROLE {SERVICE}")
+            ((*record, response),) = db.execute(query)
+        assert (record, json.loads(response)) == (['north', 'invoice:7', 'COMPLETED'], {'state': 'PAID'})
 
     def test_settle_that_raises_loses_the_answer(self, shop):
         self.schedule_payments(shop)
