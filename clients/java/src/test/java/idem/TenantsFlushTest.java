@@ -1,0 +1,60 @@
+package idem;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.springframework.transaction.TransactionDefinition.PROPAGATION_REQUIRED;
+
+import idem.conformance.Effect;
+import jakarta.persistence.EntityManager;
+import jakarta.persistence.EntityManagerFactory;
+import java.sql.SQLException;
+import java.time.Duration;
+import java.util.List;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
+import org.springframework.orm.jpa.SharedEntityManagerCreator;
+
+/** The advice of docs/tenants.md to flush JPA before a tenant is set, here with a schema for each tenant. */
+class TenantsFlushTest extends DatabaseCase {
+    private static final List<String> TENANTS = List.of("east", "west");
+
+    @BeforeEach
+    void createSchemas() throws SQLException {
+        for (String tenant : TENANTS) {
+            CallCase.asOwner("CREATE SCHEMA " + tenant + " AUTHORIZATION " + TestDatabase.NAME);
+            jdbc.execute("CREATE TABLE " + tenant + ".effect (LIKE public.effect INCLUDING ALL)");
+        }
+    }
+
+    @AfterEach
+    void dropSchemas() throws SQLException {
+        CallCase.asOwner("DROP SCHEMA IF EXISTS east, west CASCADE");
+    }
+
+    @ParameterizedTest
+    @CsvSource({"false, west", "true, east"})
+    void aJobKeepsTwoTenantsApartOnlyWithTheFlush(boolean flushes, String schemaOfEastsRow) {
+        EntityManager entities =
+            SharedEntityManagerCreator.createSharedEntityManager(spring.getBean(EntityManagerFactory.class));
+        Call<Object, String> pay = idem.call("payment", Object.class).namespace("test").timeout(Duration.ofMinutes(5))
+            .prepare(attempt -> {
+                if (flushes) {
+                    entities.flush();
+                }
+                jdbc.queryForObject("SELECT set_config('search_path', quote_ident(?) || ', public', true)",
+                    String.class, attempt.principal());
+                entities.persist(new Effect("prepare", attempt.principal()));
+            })
+            .send((attempt, left) -> "PAID")
+            .build();
+
+        transactions(PROPAGATION_REQUIRED).executeWithoutResult(status ->
+            TENANTS.forEach(tenant -> pay.schedule(tenant, "invoice:7", null)));
+
+        assertEquals(List.of("east in " + schemaOfEastsRow, "west in west"), jdbc.queryForList("""
+            SELECT ref || ' in east' FROM east.effect
+            UNION ALL SELECT ref || ' in west' FROM west.effect
+            ORDER BY 1""", String.class));
+    }
+}
