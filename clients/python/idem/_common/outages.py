@@ -46,7 +46,14 @@ def raise_for_lost_session(error: Exception) -> None:
 
 def may_soon_be_repaired(error: BaseException) -> bool:
     """Whether an error that is no outage is still worth waiting for, so as to store a provider's answer."""
-    return not isinstance(error, Misuse) and (is_of_login(error) or sqlstate_of(error) == INTERNAL_ERROR)
+    if isinstance(error, Misuse):
+        return False
+    return is_of_login(error) or sqlstate_of(error) == INTERNAL_ERROR or is_invalidated(error)
+
+
+def is_invalidated(error: BaseException) -> bool:
+    """Whether SQLAlchemy has dropped a dead connection, such as a replica's.  Only psycopg's error would show that."""
+    return any(getattr(cause, 'connection_invalidated', False) for cause in causes(error))
 
 
 def is_of_login(error: BaseException) -> bool:

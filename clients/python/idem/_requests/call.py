@@ -403,6 +403,7 @@ class CallSteps:
                         await hold(error)
                         hold = None  # an attempt can defer its call only once
                 await self.runtime.sleep(pause)
+                self.database._close_broken_connections()
         except BaseException as error:
             is_stored = transaction and transaction.guard.phase is Phase.COMMITTED
             if answer.result is not None and sqlstate_of(error) not in SUPERSEDED and not is_stored:

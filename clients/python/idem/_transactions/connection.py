@@ -106,6 +106,9 @@ class BaseDatabase(ABC, Generic[Handle]):
         """Around a step of consume: replaces the framework's other connections if they are broken."""
         return nullcontext()
 
+    def _close_broken_connections(self) -> None:  # noqa: B027
+        """Between two tries at storing an answer: the framework's other connections, which a callback may need."""
+
     def _callers_scope(self) -> AbstractContextManager[None]:
         """For another task to enter, in which a scoped session then stands for the session of this one."""
         return nullcontext()

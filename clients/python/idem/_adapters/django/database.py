@@ -8,7 +8,7 @@ from typing import Any
 from django import db
 from django.db.transaction import atomic, get_autocommit, get_rollback
 
-from idem._adapters.django.aliases import other_writes_logged, renew_others
+from idem._adapters.django.aliases import close_broken_others, other_writes_logged, renew_others
 from idem._adapters.django.wrappers import wrapping_statements
 from idem._adapters.psycopg.database import BorrowedPsycopg, Connection
 from idem._common.faults import Fault, Misuse, Unavailable, classify, name_of, require_postgresql
@@ -38,8 +38,9 @@ class Database(BlockingDatabase[Connection]):
     stored: a request raises that error, and an inbox logs it.
 
     `consume` keeps the connections of the other aliases open whatever their `CONN_MAX_AGE`, and replaces one that
-    breaks.  Put session settings such as `search_path` into the alias's `OPTIONS`, so that a new connection has them
-    too.  What `idem.Database` says about PgBouncer and logins applies here as well.
+    breaks.  A `Call` replaces a broken one between two tries at storing an answer, unless that alias is inside `atomic`
+    or has autocommit off.  Put session settings such as `search_path` into the alias's `OPTIONS`, so that a new
+    connection has them too.  What `idem.Database` says about PgBouncer and logins applies here as well.
 
     Args:
         using: The alias in the setting `DATABASES`, `'default'` by default.
@@ -123,6 +124,9 @@ class Database(BlockingDatabase[Connection]):
             yield
         finally:
             renew_others(self.using)
+
+    def _close_broken_connections(self) -> None:
+        close_broken_others(self.using)
 
 
 def connect(wrapper: Any) -> None:
