@@ -189,6 +189,9 @@ export interface CallOptions<Tx, Context, Result> extends Pick<OnceOptions, 'mod
    * Builds the response that the client and its retries get. It runs before `settle`, so build it from the result
    * rather than from your row. It may run more than once. A scheduled call without it stores a 204.
    *
+   * It may read through the pool. If it throws while the database is unavailable, the result is kept and it runs again,
+   * as `settle` does. Otherwise it gets one more try at once, in case an outage has just ended.
+   *
    * @param attempt - The call's ids and context.
    * @param result - What `send` or `ask` has returned.
    * @returns The response, with a status below 500. Don't return a 429, which would be stored and replayed.

@@ -108,6 +108,12 @@ export class Transactions<Tx> {
     }
   }
 
+  /** Fails like run during an outage.  It tries all idle connections, since a living one can hide dead ones. */
+  async probe(): Promise<void> {
+    const length = Math.max(1, this.#database.pool.idleCount);
+    await Promise.all(Array.from({ length }, () => this.run(({ sql }) => sql`SELECT 1`)));
+  }
+
   /** One that can be abandoned by itself. */
   copy(policy = this.policy): Transactions<Tx> {
     const copy = new Transactions(this.#database, policy, this.#replaceClient);
