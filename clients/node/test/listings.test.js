@@ -5,9 +5,8 @@ import { execFile, spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { createServer } from 'node:http';
+import { createServer, request } from 'node:http';
 import { join } from 'node:path';
-import { createInterface } from 'node:readline';
 import { after, before, beforeEach, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
@@ -27,7 +26,7 @@ after(() => rmSync(folder, { recursive: true }));
 function save(name, text) {
   const source = text
     .replaceAll("'pg-idem'", "'../../dist/index.js'")
-    .replace(/new pg\.Pool\((?:{(.*)})?\)/, 'new pg.Pool({ allowExitOnIdle: true, $1 })');
+    .replace(/new pg\.Pool\((?!.*allowExitOnIdle)(?:{(.*)})?\)/, 'new pg.Pool({ allowExitOnIdle: true, $1 })');
   writeFileSync(join(folder, name), source);
   return join(folder, name);
 }
@@ -142,6 +141,25 @@ export const contract = defineContract({ requiredCapabilities: [...postgres15, .
     Payment: model('Payment', { fields: { id: field.column(type.Uuid()).id(), state: field.column(type.String()) } }).sql({ table: 'payment' }),
   },
 }));
+`;
+
+const ROTATED = 'rotated';
+
+/** Acts out a wrong password while that file exists, since the tests' server may trust every login. */
+const refusingLoginsWhile = (file) => `
+import { existsSync } from 'node:fs';
+import { pool as rotatedPool } from './shop.js';
+
+rotatedPool.options.application_name = '${ROTATED}';
+rotatedPool.Client = class extends rotatedPool.Client {
+  connect(callback) {
+    const refusal = Object.assign(new Error('password authentication failed'), { code: '28P01', severity: 'FATAL' });
+    super.connect((error) => {
+      if (error || !existsSync(${JSON.stringify(file)})) callback(error);
+      else this.end(() => callback(refusal));
+    });
+  }
+};
 `;
 
 /** write inserts a row into payment, in tx or else outside it. */
@@ -312,13 +330,13 @@ describe('the listings', () => {
     assert.deepEqual(await rows('SELECT order_id FROM orders'), orders);
   }
 
-  it('of the README make a server that takes an order and a payment, and stops', async (t) => {
-    const stripe = createServer((request, reply) => reply.end('{"id": "pi_1", "status": "succeeded"}')).listen(
-      0,
-      '127.0.0.1',
-    );
+  const PAYMENT = '{"amount": 4990, "card": "pm_card_visa"}';
+  const charged = (reply) => reply.end('{"id": "pi_1", "status": "succeeded"}');
+  const paymentEvents = () => rows("SELECT state, event_type FROM payment, idem.outbox WHERE topic = 'payments'");
+  let stripe;
+  before(async () => {
+    stripe = createServer().listen(0, '127.0.0.1');
     await once(stripe, 'listening');
-    t.after(() => stripe.close());
     const onLoopback = replaced(
       payments,
       'maxNetworkRetries:',
@@ -331,31 +349,74 @@ describe('the listings', () => {
     );
     save('shop.d.ts', SHOP_TYPES);
     compile(save('payments.ts', replaced(typed, "'10s'", "'3min'")));
+  });
+  after(() => stripe.close());
+
+  /** The README's server, after the code in prelude.  It prints its port, and a line when it has closed. */
+  async function startServer(t, prelude = '') {
     const program = replaced(
       server,
       'listen(3000)',
-      "listen(0, '127.0.0.1', () => console.log(server.address().port))",
+      "listen(0, '127.0.0.1', () => console.log(server.address().port)).on('close', () => console.log('closed'))",
     );
-    const child = spawn(process.execPath, [save('server.js', program + serverOfPayments)], {
+    const child = spawn(process.execPath, [save('server.js', prelude + program + serverOfPayments)], {
       env: { ...process.env, STRIPE_API_KEY: 'sk_test_mock' },
-      stdio: ['ignore', 'pipe', 'inherit'],
     });
     t.after(() => child.kill('SIGKILL'));
-    const exit = once(child, 'exit');
-    const [port] = await Promise.race([once(createInterface(child.stdout), 'line'), exit]);
+    const service = { child, exit: once(child, 'exit'), output: '' };
+    for (const stream of [child.stdout, child.stderr]) stream.on('data', (text) => (service.output += text));
+    service.untilPrinted = async (pattern) => {
+      await until(() => pattern.test(service.output) || child.exitCode !== null);
+      assert.match(service.output, pattern);
+      return pattern.exec(service.output)[0];
+    };
+    service.url = `http://127.0.0.1:${await service.untilPrinted(/^\d+$/m)}`;
+    return service;
+  }
 
-    await placesOneOrder(`http://127.0.0.1:${port}`);
-    const [status, , { state }] = await post(
-      `http://127.0.0.1:${port}/payments`,
-      'p',
-      '{"amount": 4990, "card": "pm_card_visa"}',
-    );
+  it('of the README make a server that takes an order and a payment, and stops', async (t) => {
+    const { child, exit, url } = await startServer(t);
+    await placesOneOrder(url);
+    stripe.once('request', (_, reply) => charged(reply));
+    const [status, , { state }] = await post(`${url}/payments`, 'p', PAYMENT);
     assert.deepEqual([status, state], [201, 'succeeded']);
-    assert.deepEqual(await rows("SELECT state, event_type FROM payment, idem.outbox WHERE topic = 'payments'"), [
-      ['succeeded', 'payment-changed'],
-    ]);
+    assert.deepEqual(await paymentEvents(), [['succeeded', 'payment-changed']]);
     child.kill('SIGTERM');
     assert.deepEqual(await exit, [0, null]);
+  });
+
+  /** Resolves once the payment is in send. */
+  async function beginPayment(url) {
+    const headers = { 'content-type': 'application/json', 'idempotency-key': 'p' };
+    const client = request(`${url}/payments`, { method: 'POST', headers, agent: false }).on('error', nothing);
+    client.end(PAYMENT);
+    const [, reply] = await once(stripe, 'request');
+    return { client, reply };
+  }
+
+  it("of the README store a request's answer after a rotated password has ended work", async (t) => {
+    const rotation = join(folder, 'rotation');
+    const { exit, url, untilPrinted } = await startServer(t, refusingLoginsWhile(rotation));
+    const { reply } = await beginPayment(url);
+
+    writeFileSync(rotation, '');
+    await rows(`SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = '${ROTATED}'`);
+    await untilPrinted(/giving up/);
+    charged(reply);
+    await untilPrinted(/payment [\w-]{36}: 28P01; trying again/);
+    rmSync(rotation);
+
+    assert.deepEqual([await exit, await paymentEvents()], [[1, null], [['succeeded', 'payment-changed']]]);
+  });
+
+  it('of the README store the answer of a request whose client has gone, after SIGTERM', async (t) => {
+    const { child, exit, url, untilPrinted } = await startServer(t);
+    const { client, reply } = await beginPayment(url);
+    client.destroy();
+    child.kill('SIGTERM');
+    await untilPrinted(/^closed$/m);
+    charged(reply);
+    assert.deepEqual([await exit, await paymentEvents()], [[0, null], [['succeeded', 'payment-changed']]]);
   });
 
   it('take an order in Fastify too', async (t) => {

@@ -30,12 +30,15 @@ export interface Inbox {
    * then commits its offsets and leaves the group. Await it before you end the pool. In NestJS, start it without
    * awaiting it, and abort and await it in `beforeApplicationShutdown`.
    *
+   * Beside a web server, catch its error as soon as you start it, and then close the server. An uncaught error ends the
+   * process at once, with the answers that {@link Call.run} has yet to store.
+   *
    * @param create - Makes the Kafka consumer, and is called again to replace one that has failed. Give each inbox a
    *   `groupId` of its own, or each misses the events that the other gets.
    * @param options - The topics, the signal, and how much to apply at once.
    * @returns A promise that resolves after the signal has aborted.
    * @throws A configuration error, such as a missing table or privilege, or a refusal by Kafka that a new client would
-   *   meet too. The message's offset is not committed. Let that end the program.
+   *   meet too. The message's offset is not committed. Stop the program then.
    * @throws A {@link Misuse} if an option is invalid, if `create` returns another kind of consumer, or if a handler
    *   breaks a rule of {@link Work}.
    *

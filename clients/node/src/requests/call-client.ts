@@ -215,6 +215,9 @@ export interface CallClient<Tx, Context, Result> extends ScheduledCall<Tx, Conte
    * most `timeout` and a minute, also if `send` or `ask` hangs. It writes nothing for a call that is still open then,
    * which another worker takes over as after a crash.
    *
+   * It does not wait for requests. Beside a web server, catch its error, close the server and leave the pool open, as
+   * the README does. Otherwise the answers that {@link Call.run} has yet to store are lost.
+   *
    * @param options - How many calls to make at once, a status query, and the signal that stops it.
    * @returns A promise that resolves after the signal has aborted.
    * @throws A configuration error, such as a missing table or privilege, after logging it. Other errors are logged and
