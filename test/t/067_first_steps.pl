@@ -103,7 +103,7 @@ is($node->value(q{SELECT count(*), (TABLE points) FROM idem.inbox WHERE consumer
 
 # The README's order for a topic that nobody has created.  A plain SQL install needs no superuser for it.
 my $as_owner = $node->{plain} ? "SET ROLE idem_owner;\n" : '';
-$node->value("DROP TABLE orders;\n$as_owner" . ($order =~ s/key-1/key-2/gr =~ s/shop\.orders/shop.missing/r), 'shop');
+$node->value("DROP TABLE orders; DROP FUNCTION place_order;\n$as_owner" . ($order =~ s/key-1/key-2/gr =~ s/shop\.orders/shop.missing/r), 'shop');
 wait_until('the status names the missing topic', sub {
 	my $seen = $node->value($as_owner . $status, 'shop');
 
