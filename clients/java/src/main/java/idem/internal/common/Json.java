@@ -11,7 +11,7 @@ import org.springframework.util.ClassUtils;
  * application's settings can't make the context of an open record unreadable.
  */
 public final class Json {
-    private interface Mapper {
+    interface Mapper {
         String write(Object value) throws IOException;
 
         /** Fails for an object of which nothing would be written. */
@@ -86,55 +86,5 @@ public final class Json {
             return new Jackson2();
         }
         return has3 ? new Jackson3() : null;
-    }
-
-    private static final class Jackson2 implements Mapper {
-        private final com.fasterxml.jackson.databind.ObjectMapper mapper =
-            com.fasterxml.jackson.databind.json.JsonMapper.builder()
-                .findAndAddModules()
-                .disable(com.fasterxml.jackson.databind.DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES)
-                .enable(com.fasterxml.jackson.databind.DeserializationFeature.USE_BIG_DECIMAL_FOR_FLOATS)
-                .disable(com.fasterxml.jackson.databind.SerializationFeature.WRITE_DATES_AS_TIMESTAMPS)
-                .disable(com.fasterxml.jackson.databind.SerializationFeature.WRITE_DURATIONS_AS_TIMESTAMPS)
-                .build();
-
-        @Override
-        public String write(Object value) throws IOException {
-            return mapper.writeValueAsString(value);
-        }
-
-        @Override
-        public String writeStrictly(Object value) throws IOException {
-            return write(value);
-        }
-
-        @Override
-        public <T> T read(String text, Class<T> type) throws IOException {
-            return mapper.readValue(text, type);
-        }
-    }
-
-    private static final class Jackson3 implements Mapper {
-        private final tools.jackson.databind.ObjectMapper mapper = tools.jackson.databind.json.JsonMapper.builder()
-            .findAndAddModules()
-            .disable(tools.jackson.databind.DeserializationFeature.FAIL_ON_NULL_FOR_PRIMITIVES)
-            .enable(tools.jackson.databind.DeserializationFeature.USE_BIG_DECIMAL_FOR_FLOATS)
-            .build();
-
-        @Override
-        public String write(Object value) {
-            return mapper.writeValueAsString(value);
-        }
-
-        @Override
-        public String writeStrictly(Object value) {
-            return mapper.writer(tools.jackson.databind.SerializationFeature.FAIL_ON_EMPTY_BEANS)
-                .writeValueAsString(value);
-        }
-
-        @Override
-        public <T> T read(String text, Class<T> type) {
-            return mapper.readValue(text, type);
-        }
     }
 }
