@@ -264,7 +264,8 @@ public final class Call<C, R> {
      *
      * <p>The context is stored, so that another process can finish the call. Later versions of its class must still be
      * able to read the JSON of unfinished calls. A field that the JSON lacks is read as null, 0 or false, and a class
-     * in which Jackson finds no property is refused.
+     * in which Jackson finds no property is refused. The package's README lists what Jackson does not restore, and what
+     * changes with an upgrade from Spring Boot 3.5 to 4.
      *
      * @param request the key, its owner, the body and the options
      * @param context the data that the callbacks need, or null for none. Operators can read it, so leave out card
