@@ -13,6 +13,7 @@ public final class Outages {
     /** The driver gives 08004 to a login that it cannot complete. */
     private static final Pattern REFUSAL_STATES = Pattern.compile("(28|3D|42|08004).*");
     private static final Pattern REFUSAL_TEXTS = Pattern.compile("authentication failed|no such (user|database)");
+    private static final Pattern SESSION_TIMEOUTS = Pattern.compile("25P03|25P04");
 
     /** PgBouncer has this SQLSTATE for all its errors, and may log in to the server only at the first statement. */
     private static final String OF_POOLER = "08P01";
@@ -22,10 +23,12 @@ public final class Outages {
 
     /**
      * An error at login is an outage, unless it is a refusal. So is one that has ended the session, which a transaction
-     * reports as Unavailable.
+     * reports as Unavailable, except for the server's time limits: the same transaction would exceed them again.
      */
     static boolean hasNoSession(Throwable error) {
-        return (isOfLogin(error) || Fault.has(error, Unavailable.class)) && !isRefusedLogin(error);
+        boolean isTimeout = SESSION_TIMEOUTS.matcher(Fault.sqlState(error)).matches();
+        boolean isLost = Fault.has(error, Unavailable.class) && !isTimeout;
+        return (isOfLogin(error) || isLost) && !isRefusedLogin(error);
     }
 
     public static boolean isRefusedLogin(Throwable error) {
