@@ -26,9 +26,12 @@ import tools.jackson.databind.introspect.JacksonAnnotationIntrospector;
 
 /** Lets Jackson 3 read properties and enum constants by the names that Jackson 2 gave them, and by its own. */
 final class Jackson2Names extends JacksonAnnotationIntrospector {
-    /** Jackson 3 takes neither getxCoord nor get_id for a getter. A method such as settle is still no setter. */
+    /**
+     * Jackson 3 takes neither getxCoord nor get_id for a getter. A method such as settle is still no setter. A
+     * builder's methods may have no prefix, and then any name counts.
+     */
     static final AccessorNamingStrategy.Provider ACCESSORS = new DefaultAccessorNamingStrategy.Provider()
-        .withBaseNameValidator((first, method, offset) -> !Character.isLowerCase(first)
+        .withBaseNameValidator((first, method, offset) -> offset == 0 || !Character.isLowerCase(first)
             || offset + 1 < method.length() && Character.isUpperCase(method.charAt(offset + 1)));
 
     private static final long serialVersionUID = 1L;

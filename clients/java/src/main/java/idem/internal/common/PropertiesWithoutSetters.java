@@ -4,10 +4,12 @@ import java.lang.reflect.Modifier;
 import java.util.Collection;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import tools.jackson.core.JsonParser;
 import tools.jackson.databind.BeanDescription;
 import tools.jackson.databind.DeserializationConfig;
 import tools.jackson.databind.DeserializationContext;
+import tools.jackson.databind.JavaType;
 import tools.jackson.databind.JsonNode;
 import tools.jackson.databind.ObjectMapper;
 import tools.jackson.databind.ValueDeserializer;
@@ -142,11 +144,31 @@ final class PropertiesWithoutSetters extends ValueDeserializerModifier {
                 if (own instanceof List<?> defaults) {
                     defaults.clear();
                 }
-                read(context, bean, stored);
+                if (isOfEnums()) {
+                    addAll(own, context.readTreeAsValue(stored, getType()));
+                } else {
+                    read(context, bean, stored);
+                }
             } catch (RuntimeException error) {
                 if (!Fault.has(error, UnsupportedOperationException.class)) {   // an immutable one is computed
                     throw error;
                 }
+            }
+        }
+
+        /** Jackson 3 takes each set or map of enums for an EnumSet or EnumMap, and so can fill no other. */
+        private boolean isOfEnums() {
+            JavaType type = getType();
+            return type.isTypeOrSubTypeOf(Set.class) && type.getContentType().isEnumType()
+                || type.isMapLikeType() && type.getKeyType().isEnumType();
+        }
+
+        @SuppressWarnings("unchecked")      // both have the getter's type
+        private static void addAll(Object own, Object more) {
+            if (own instanceof Map) {
+                ((Map<Object, Object>) own).putAll((Map<?, ?>) more);
+            } else {
+                ((Collection<Object>) own).addAll((Collection<?>) more);
             }
         }
 

@@ -27,6 +27,8 @@ import java.util.ArrayList;
 import java.util.Date;
 import java.util.EnumMap;
 import java.util.EnumSet;
+import java.util.HashMap;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
@@ -35,6 +37,8 @@ import java.util.Set;
 import java.util.TreeMap;
 import java.util.stream.Stream;
 import org.springframework.util.ReflectionUtils;
+import tools.jackson.databind.annotation.JsonDeserialize;
+import tools.jackson.databind.annotation.JsonPOJOBuilder;
 
 /** Contexts that the defaults of Jackson 2 and 3 treat differently. They are compared by their fields. */
 public final class Contexts {
@@ -52,7 +56,9 @@ public final class Contexts {
                 Instant.ofEpochSecond(1, 2), OffsetDateTime.parse("2020-03-04T05:06Z"), Duration.ofMillis(1500),
                 Period.ofDays(3), ZoneId.of("Asia/Kolkata"), new Date(1000)),
             new Locales(Locale.GERMANY, Locale.forLanguageTag("zh-Hans-CN"), Map.of(Locale.GERMANY, 1)),
-            new PrivateParts(new Code("x")), new TwoConstructors(4990, "EUR"), new Annotated().with("ann"));
+            new PrivateParts(new Code("x")), new TwoConstructors(4990, "EUR"), new Annotated().with("ann"),
+            new Built.Builder().cents(4990).currency("EUR").build(),
+            new BuiltWithPrefix.Builder().withCents(4990).build(), new OnlyGettersOfEnums().with(Plan.PRO));
     }
 
     /** Jackson 2 can't read them back, or not without a module, whereas Jackson 3 can. */
@@ -133,6 +139,94 @@ public final class Contexts {
             list.add(recipient);
             map.put(recipient, new BigDecimal("49.90"));
             return this;
+        }
+    }
+
+    static class OnlyGettersOfEnums {
+        private final Set<Plan> set = new HashSet<>();
+        private final Map<Plan, Integer> map = new HashMap<>();
+
+        public Set<Plan> getPlans() {
+            return set;
+        }
+
+        public Map<Plan, Integer> getSeats() {
+            return map;
+        }
+
+        OnlyGettersOfEnums with(Plan plan) {
+            set.add(plan);
+            map.put(plan, 3);
+            return this;
+        }
+    }
+
+    /** As Lombok generates it. */
+    @JsonDeserialize(builder = Built.Builder.class)
+    @com.fasterxml.jackson.databind.annotation.JsonDeserialize(builder = Built.Builder.class)
+    static final class Built {
+        private final long cents;
+        private final String currency;
+
+        private Built(Builder builder) {
+            cents = builder.givenCents;
+            currency = builder.givenCurrency;
+        }
+
+        public long getCents() {
+            return cents;
+        }
+
+        public String getCurrency() {
+            return currency;
+        }
+
+        @JsonPOJOBuilder(withPrefix = "")
+        @com.fasterxml.jackson.databind.annotation.JsonPOJOBuilder(withPrefix = "")
+        static class Builder {
+            private long givenCents;
+            private String givenCurrency;
+
+            public Builder cents(long cents) {
+                givenCents = cents;
+                return this;
+            }
+
+            public Builder currency(String currency) {
+                givenCurrency = currency;
+                return this;
+            }
+
+            public Built build() {
+                return new Built(this);
+            }
+        }
+    }
+
+    @JsonDeserialize(builder = BuiltWithPrefix.Builder.class)
+    @com.fasterxml.jackson.databind.annotation.JsonDeserialize(builder = BuiltWithPrefix.Builder.class)
+    static final class BuiltWithPrefix {
+        private final long cents;
+
+        private BuiltWithPrefix(Builder builder) {
+            cents = builder.givenCents;
+        }
+
+        public long getCents() {
+            return cents;
+        }
+
+        static class Builder {
+            private long givenCents;
+
+            public Builder withCents(long cents) {
+                givenCents = cents;
+                return this;
+            }
+
+            public BuiltWithPrefix build() {
+                return new BuiltWithPrefix(this);
+            }
         }
     }
 
