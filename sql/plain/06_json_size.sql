@@ -37,17 +37,23 @@ CREATE OR REPLACE FUNCTION idem.jsonb_bytes(value jsonb) RETURNS integer
 	RETURN coalesce(pg_column_size(value #> '{}') - 4, 0);
 COMMENT ON FUNCTION idem.jsonb_bytes(jsonb) IS 'internal: the binary size of a value; 0 for NULL';
 
+-- An array, because the set of jsonb_path_query takes quadratic time.
+CREATE OR REPLACE FUNCTION idem.numbers_in(value jsonb) RETURNS jsonb
+	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
+	RETURN jsonb_path_query_array(value, 'strict $.** ? (@.type() == "number")');
+COMMENT ON FUNCTION idem.numbers_in(jsonb) IS 'internal: the numbers at any depth of a value';
+
 -- Numbers such as 1e131071 could make a text of gigabytes, so this does not write them.
-CREATE OR REPLACE FUNCTION idem.count_digits(value jsonb) RETURNS bigint
+CREATE OR REPLACE FUNCTION idem.count_digits(numbers jsonb) RETURNS bigint
 	LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL SAFE
 AS $$
 BEGIN
 	RETURN (
 		SELECT coalesce(sum(4 * greatest(idem.numeric_word(numeric_send(n::numeric), 1), 0) + scale(n::numeric)), 0)
-		FROM jsonb_path_query(value, 'strict $.** ? (@.type() == "number")') AS n);
+		FROM jsonb_array_elements(numbers) AS n);
 END
 $$;
-COMMENT ON FUNCTION idem.count_digits(jsonb) IS 'internal: an estimate from below of the digits of a value''s numbers';
+COMMENT ON FUNCTION idem.count_digits(jsonb) IS 'internal: an estimate from below of the digits in an array of numbers';
 
 -- Without exponents, no text is more than 6 times as long as its jsonb.  With them, none is 10,000 times as long, so
 -- 1677 bytes can't reach the limit.
@@ -57,7 +63,7 @@ AS $$
 BEGIN
 	IF idem.jsonb_bytes(value) <= 1677 THEN
 		RETURN value;
-	ELSIF idem.count_digits(value) > 16777216 + 6::bigint * idem.jsonb_bytes(value) THEN
+	ELSIF idem.count_digits(idem.numbers_in(value)) > 16777216 + 6::bigint * idem.jsonb_bytes(value) THEN
 		RAISE program_limit_exceeded
 			USING MESSAGE = format('argument "%s" is too large', argument),
 				COLUMN = argument,

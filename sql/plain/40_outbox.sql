@@ -116,7 +116,7 @@ BEGIN
 	END IF;
 	-- No number has 150,000 characters, and no other byte becomes more than 6.  A tenth of the limit is left for the
 	-- rest of the event.
-	numbers := jsonb_path_query_array(payload, 'strict $.** ? (@.type() == "number")');
+	numbers := idem.numbers_in(payload);
 	IF 150000::bigint * jsonb_array_length(numbers) + 6 * stored <= most - most / 10 THEN
 		RETURN stored;
 	END IF;

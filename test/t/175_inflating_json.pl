@@ -184,6 +184,8 @@ like(within(100, sprintf $takes{$_}, '(TABLE compressed)'), $inflated, "$_: refu
   foreach qw(context response);
 is(within(300, 'BEGIN; ' . sprintf($takes{context}, numbers(150, '9' x 131_072)) . '; ROLLBACK'), 'STARTED',
 	'digits that are written out have no such limit');
+is(within(600, 'BEGIN; ' . sprintf($takes{context}, numbers(1_300_000, 7)) . '; ROLLBACK'), 'STARTED',
+	'nor have very many small numbers, which are counted in linear time');
 is(within(100, 'SELECT length(idem_request_hash($$POST$$, $$/$$, ' . numbers(200) . q{, exclude => '{/a}'))}), 32,
 	'nor has a hash');
 
