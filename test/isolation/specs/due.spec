@@ -41,6 +41,8 @@ setup			{ SET idem.lease = '1h'; }
 step begin1		{ BEGIN; }
 step snapshot1	{ BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT FROM idem.idempotency LIMIT 0; }
 step claim1		{ SELECT claim(1); }
+# For a deleted row, the message of this error depends on the version of PostgreSQL.
+step refused1	{ DO $$ BEGIN PERFORM claim(1); EXCEPTION WHEN serialization_failure THEN RAISE '%', SQLSTATE; END $$; }
 step newest1	{ SELECT idempotency_key AS key FROM idem_claim_newest('sms'); }
 step commit1	{ COMMIT; }
 step rollback1	{ ROLLBACK; }
@@ -83,7 +85,7 @@ permutation schedule_a schedule_b begin unschedule claim1 claim2 commit expired2
 permutation schedule_a schedule_b begin unschedule claim1 claim2 rollback expired2 records
 permutation schedule_a schedule_b begin1 claim1 unschedule claim2 commit1 records
 permutation schedule_a schedule_b begin cancel claim1 claim2 commit expired2 records
-permutation schedule_a schedule_b snapshot1 unschedule claim1 rollback1 claim2 records
+permutation schedule_a schedule_b snapshot1 unschedule refused1 rollback1 claim2 records
 
 # the sweep
 permutation crashed_a schedule_b expire_a begin sweep claim1 claim2 commit expired2 records
