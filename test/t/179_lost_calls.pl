@@ -198,6 +198,8 @@ $node->value(q{INSERT INTO idem.dead_letter (consumer, event_id, state, topic, k
 	attempts, masked, maybe_applied) VALUES ('other', idem_uuid7(), 'dead', 't', 0, 0, 'ID006: old', 1, false, true)});
 
 my $script = Idem::LostCalls->start;
+# The script prints nothing while it asks about the tips, so the table has to show its progress.
+reach(q{books WHERE receipt ~ '^tip'}, $tips / 10);
 $script->wait_for(qr/in flight: 2,/);
 like($script->interrupt, qr/^1 .*run this again\n/s, 'a call that may be in flight is not asked about');
 
