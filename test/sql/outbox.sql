@@ -191,10 +191,12 @@ SELECT what || E'\n  ' || pg_temp.refused(format('SELECT outbox_emit(once_key =>
  ORDER BY n \g (format=unaligned tuples_only=on)
 SELECT count(*) AS events FROM idem.outbox WHERE topic LIKE 'once%';
 -- the same bytes, and others
-PREPARE emit_bytes AS SELECT outbox_emit('once-bytes', 'k', 't', NULL, once_key => 'bytes', payload_bytes => $1) AS id;
-EXECUTE emit_bytes('one') \gset first_
-EXECUTE emit_bytes('one') \gset second_
-SELECT :'first_id' = :'second_id' AS same_id, left(pg_temp.refused($$EXECUTE emit_bytes('two')$$), 5) AS other_bytes;
+CREATE FUNCTION pg_temp.emit_bytes(bytea) RETURNS uuid LANGUAGE sql
+  AS $$ SELECT outbox_emit('once-bytes', 'k', 't', NULL, once_key => 'bytes', payload_bytes => $1) $$;
+SELECT pg_temp.emit_bytes('one') AS id \gset first_
+SELECT pg_temp.emit_bytes('one') AS id \gset second_
+SELECT :'first_id' = :'second_id' AS same_id,
+       left(pg_temp.refused($$SELECT pg_temp.emit_bytes('two')$$), 5) AS other_bytes;
 SELECT payload_bytes FROM idem.outbox WHERE topic = 'once-bytes';
 -- other keys are other facts; without one nothing is checked
 SELECT outbox_emit('once', 'k', 't', '{"n": 1}', '[["h", "v"]]', 'Fact 1', 'payment', '7') <> :'first' AS other_id;
