@@ -72,18 +72,27 @@ else { $session->query(q{SET idem.max_input_bytes = '1MB'}) }
 sub list { my ($element, $count) = @_; return "('[' || repeat('$element,', $count * $megabytes - 1) || '$element]')" }
 sub hash { my ($list) = @_; return qq{SELECT idem_request_hash('POST', '/', '{"a":1,"b":' || $list || '}', include => '{a}')} }
 
-my $numbers = list('1e131071', 9) . '::jsonb';
+# A jsonb array with 131,074 bytes of text for each element.  In the long form, exponents would reach their own limit.
+sub inflating
+{
+	my ($count) = @_;
+
+	return list('1e131071', $count) . '::jsonb' unless $ENV{IDEM_LONG};
+	return "(SELECT jsonb_agg(repeat(chr(1), 21845)) FROM generate_series(1, $count * $megabytes))";
+}
+
+my $too_large = inflating(9);
 my %large = (
-	answer => complete('answer', $numbers),
-	context => 'SELECT outcome FROM ' . claim('context', ", context => $numbers"),
+	answer => complete('answer', $too_large),
+	context => 'SELECT outcome FROM ' . claim('context', ", context => $too_large"),
 	headers => complete('headers', "'x'::text, (SELECT jsonb_build_object(repeat('h', 100000), " . list('"v"', 11) . '::jsonb))'),
 	hash => hash(list(0, 26_000)));
 like($session->try($large{$_})->{error}, qr/54000.*idem.max_input_bytes/s, "too large: $_") foreach sort keys %large;
-is($session->try("SELECT idem_resolve('p', 'paid', 'done', '{}', 201, $numbers)")->{sqlstate}, '54000', "too large: an operator's answer");
+is($session->try("SELECT idem_resolve('p', 'paid', 'done', '{}', 201, $too_large)")->{sqlstate}, '54000', "too large: an operator's answer");
 is($session->query('SELECT count(*) FROM idem.idempotency'), 1, 'none has left a record');
 is($session->query(hash(list(@$_))), $session->query(hash(q{'0'})), "below the limit: a list of $_->[0]")
   foreach [ 0, 15_000 ], [ '"\\",,,,,,,,,,,,,,,,"', 4000 ];
-is($session->query(complete('sent', list('1e131071', 6) . '::jsonb')), 6 * $megabytes * 131_074, 'an answer below the limit is sent whole');
+is($session->query(complete('sent', inflating(6))), 6 * $megabytes * 131_074, 'an answer below the limit is sent whole');
 unless ($ENV{IDEM_LONG})
 {
 	is($session->try(complete('pairs', "'x'::text, " . list('["h","v"]', 9000) . '::jsonb'))->{sqlstate}, '54000', 'too large: header pairs');
