@@ -27,7 +27,7 @@
 #
 # A broker without options goes on when its test has ended, and the next test that wants one
 # takes it over, without topics: to start one takes longer than most of what tests do with it.
-# Long forms (IDEM_LONG) have new ones.
+# One that a test has stopped or killed is not handed on, and long forms (IDEM_LONG) have new ones.
 #
 # Environment variables: IDEM_KAFKA_JARS names the folder with Kafka's jars, IDEM_KAFKA_PREPARED
 # the one with what prepare_kafka of test/lib.sh has made of them, and IDEM_KEEPER the one of
@@ -57,6 +57,12 @@ use Idem::Wait;
 
 my @all;
 my $ports = 0;
+
+# The controller fences a broker whose heartbeats are late for a session.  That is a change of leaders, in which
+# librdkafka can repeat a record, so a single broker starts with a session that no busy machine exceeds.  A short one is
+# for tests that end brokers: elections wait for the session to expire, and so does the registration after a crash.
+my $long_session = 'broker.session.timeout.ms=60000';
+my $short_session = 'broker.session.timeout.ms=2000';
 
 # Small and quick to start: these brokers live for seconds.
 my @archive = map { "-XX:SharedArchiveFile=$_/classes.jsa" } $ENV{IDEM_KAFKA_PREPARED} // ();
@@ -98,6 +104,8 @@ sub new
 	}
 	$self->{proxy} = Idem::Proxy->new(@{ $self->{nodes}{1} }{qw(proxy_port proxied_port)}) if $options{proxy};
 	$self->start;
+	# For its restarts.
+	PostgreSQL::Test::Utils::append_to_file($self->{nodes}{1}{properties}, "\n$short_session\n") if $self->_ids == 1;
 	$self->_offer if $self->{kept};
 	return $self;
 }
@@ -372,6 +380,7 @@ sub _configure
 	my ($listen, $advertise, $protocol) = $options{proxy}
 	  ? (",PROXIED://127.0.0.1:$node->{proxied_port}", ",PROXIED://127.0.0.1:$node->{proxy_port}", ',PROXIED:PLAINTEXT')
 	  : ('', '', '');
+	my $session = $copies > 1 ? $short_session : $long_session;
 	my $more = '';
 	my $controller = $ENV{IDEM_ZOOKEEPER} ? '' : ",CONTROLLER://127.0.0.1:$node->{controller_port}";
 
@@ -402,7 +411,7 @@ transaction.state.log.min.isr=$in_sync
 min.insync.replicas=$in_sync
 group.initial.rebalance.delay.ms=0
 broker.heartbeat.interval.ms=500
-broker.session.timeout.ms=2000
+$session
 $more
 EOF_PROPERTIES
 	PostgreSQL::Test::Utils::append_to_file($node->{properties}, <<EOF_PROPERTIES) if $options{acl};
@@ -528,7 +537,10 @@ sub _end
 	{
 		wait_until("Kafka ends after SIG$signal", sub { return !_alive($node) });
 		delete $node->{pid};
+		# Another process may get this id, and _take_over would take it for the broker.
+		unlink "$node->{folder}/pid";
 	}
+	$self->{kept} = 0;
 	return;
 }
 
