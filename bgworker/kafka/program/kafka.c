@@ -4,8 +4,8 @@
  *		Kafka producers: making and ending them, and producing records.
  *
  * Delivery is at least once.  A producer is idempotent (KIP-98): its own retries neither
- * repeat records nor change their order.  A row is done only when its report says that it is
- * persisted.
+ * repeat records nor change their order, except that librdkafka can repeat one when a partition's
+ * leader changes (its issue 4953).  A row is done only when its report says that it is persisted.
  *
  *-------------------------------------------------------------------------
  */
