@@ -117,8 +117,8 @@ rfc3339(int64_t time, int64_t now)
 
 /*
  * Returns the header that a row's own header sets: the relay's header of that name, or a new
- * one.  The CHECK of the outbox has made sure that no name comes twice, and that a row sets
- * neither ce_id nor ce_specversion.
+ * one.  The CHECK of the outbox refuses ce_id and repeated attributes, but a restored row may have
+ * them.  Its last value then counts, since release 0.1.0 allowed an id of the row's own.
  */
 static RelayHeader *
 find_header(RelayRecord *record, int nours, RelayBytes name)

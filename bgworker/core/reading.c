@@ -7,6 +7,9 @@
  */
 #include "reading.h"
 
+/* The producers take no more.  Only a row that has skipped the CHECK of the outbox can be that large. */
+#define MAX_RECORD_BYTES	(2 * IDEM_EVENT_MAX_BYTES)
+
 static void
 end_row(RelayReading *reading, bool handled)
 {
@@ -102,6 +105,8 @@ relay_reading_send(RelayReading *reading, const RelayEvent *event)
 	}
 	relay_record_make(w, &reading->row, event, reading->timestamp, &reading->record);
 	reading->row.bytes = relay_record_bytes(&reading->record);
+	if (reading->row.bytes > MAX_RECORD_BYTES)
+		relay_host_raise("54000", "event is too large to be sent");
 	verdict = relay_rules_row(&w->rules, reading->read, &reading->row, reading->now, &ticket);
 	stop = verdict == RELAY_VERDICT_STOP;
 	if (verdict == RELAY_VERDICT_PRODUCE || verdict == RELAY_VERDICT_PROBE)

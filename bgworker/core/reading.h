@@ -22,6 +22,11 @@
 /* after this time, a read ends, or a look at several leaves */
 #define READ_USEC	10000
 
+/* A restore skips the CHECK of the outbox, so a host trusts no row's shape.  These errors park the row. */
+#define RELAY_INVALID_VALUE		"22023"
+#define RELAY_MALFORMED_HEADERS	"headers of an event are not [[name, value], ...]"
+#define RELAY_TWO_PAYLOADS		"event has both payload and payload_bytes"
+
 /* the content of a row; text is UTF-8 */
 typedef struct RelayEvent
 {

@@ -49,6 +49,8 @@ static bool
 make_value(const Datum *values, const bool *nulls, int limit, RelayBytes *value)
 {
 	*value = bytes_of(NULL, 0);
+	if (!nulls[COL_PAYLOAD] && !nulls[COL_PAYLOAD_BYTES])
+		relay_host_raise(RELAY_INVALID_VALUE, RELAY_TWO_PAYLOADS);
 	if (!nulls[COL_PAYLOAD])
 	{
 		StringInfoData json;
@@ -67,10 +69,18 @@ make_value(const Datum *values, const bool *nulls, int limit, RelayBytes *value)
 	return true;
 }
 
-/*
- * Lists the row's own headers: [[name, value or null], ...], as the CHECK of the outbox has made
- * sure.
- */
+/* Whether a token can be part of [[name, value or null], ...].  depth: the arrays that are open after it. */
+static bool
+fits_headers(JsonbIteratorToken token, const JsonbValue *v, int depth, bool is_name)
+{
+	if (token == WJB_BEGIN_ARRAY)
+		return depth == 1 || (depth == 2 && v->val.array.nElems == 2);
+	if (token == WJB_ELEM)
+		return depth == 2 && (v->type == jbvString || (v->type == jbvNull && !is_name));
+	return token == WJB_END_ARRAY;
+}
+
+/* Lists the row's own headers.  Raises an error if they are malformed. */
 static void
 own_headers(RelayEvent *event, Jsonb *headers)
 {
@@ -78,10 +88,14 @@ own_headers(RelayEvent *event, Jsonb *headers)
 	JsonbIteratorToken token;
 	JsonbValue	v;
 	bool		is_name = true;
+	int			depth = 0;
 
 	event->headers = palloc(sizeof(RelayHeader) * JB_ROOT_COUNT(headers));
 	while ((token = JsonbIteratorNext(&it, &v, false)) != WJB_DONE)
 	{
+		depth += (token == WJB_BEGIN_ARRAY) - (token == WJB_END_ARRAY);
+		if (!fits_headers(token, &v, depth, is_name))
+			relay_host_raise(RELAY_INVALID_VALUE, RELAY_MALFORMED_HEADERS);
 		if (token != WJB_ELEM)
 			continue;
 		if (is_name)
@@ -122,7 +136,8 @@ relay_convert_key(const Datum *values, const bool *nulls)
 
 /*
  * Fills an event, which then points into the row and into the current memory context.  False: the text of
- * its payload has more bytes than the limit.  Raises an error if a character has no UTF-8 form.
+ * its payload has more bytes than the limit.  Raises an error if the row is malformed, or if a
+ * character has no UTF-8 form.
  */
 bool
 relay_convert(const Datum *values, const bool *nulls, int limit, RelayEvent *event)

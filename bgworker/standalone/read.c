@@ -28,7 +28,8 @@
 
 /* A restore bypasses the CHECK of the outbox. */
 #define ARE_PAIRS \
-	"NOT headers @? 'strict $[*] ? (@.type() != \"array\" || @.size() != 2 || @[0].type() != \"string\")'"
+	"NOT headers @? 'strict $[*] ? (@.type() != \"array\" || @.size() != 2 || @[0].type() != \"string\"" \
+	" || (@[1].type() != \"string\" && @[1].type() != \"null\"))'"
 
 /* Each column that is not NULL costs about as much as finding the row. */
 #define IF_WANTED(column)	", CASE WHEN wanted THEN " column " END"
@@ -43,7 +44,7 @@
 	IF_WANTED("payload IS NOT NULL") IF_WANTED("coalesce(length(value), stored)") ", CASE WHEN length(value) <= $4 THEN value END," \
 	" CASE WHEN wanted AND " ARE_PAIRS " THEN" \
 	" ARRAY(SELECT jsonb_array_elements_text(pair) FROM jsonb_array_elements(headers) AS pair) END," \
-	" nullif(headers IS NOT NULL, false)" \
+	" nullif(headers IS NOT NULL, false), nullif(payload IS NOT NULL AND payload_bytes IS NOT NULL, false)" \
 	" FROM (SELECT *, CASE WHEN wanted AND stored <= $4::integer THEN " VALUE " END AS value" \
 	" FROM (SELECT *, " WAITS " AS waits, " WAITS " AND topic <> ALL ($5) AS wanted," \
 	" coalesce(pg_column_size(payload), length(payload_bytes)) AS stored" \
@@ -55,7 +56,7 @@ enum
 	COL_KEY, COL_KEY_HASH, COL_TYPE, COL_SUBJECT, COL_CREATED_AT,
 	COL_IS_JSON, COL_BYTES, COL_VALUE,
 	COL_HEADERS,
-	COL_HAS_HEADERS
+	COL_HAS_HEADERS, COL_HAS_TWO_PAYLOADS
 };
 
 /* the first $2 bytes of a value that READ_ROWS has left out */
@@ -75,8 +76,6 @@ enum
 {
 	PARKED_TOPIC, PARKED_SLOT, PARKED_SEQ, PARKED_EVENT_ID, PARKED_KEY_HASH
 };
-
-#define SQLSTATE_INVALID_VALUE	"22023"
 
 typedef struct Reader
 {
@@ -145,7 +144,9 @@ send_row(RelayReading *reading, const PGresult *rows, int i)
 	bool		left_out = event.value.data == NULL && !PQgetisnull(rows, i, COL_BYTES);
 
 	if (db_int(rows, i, COL_HAS_HEADERS) && PQgetisnull(rows, i, COL_HEADERS))
-		relay_host_raise(SQLSTATE_INVALID_VALUE, "headers of an event are not [[name, value], ...]");
+		relay_host_raise(RELAY_INVALID_VALUE, RELAY_MALFORMED_HEADERS);
+	if (db_int(rows, i, COL_HAS_TWO_PAYLOADS))
+		relay_host_raise(RELAY_INVALID_VALUE, RELAY_TWO_PAYLOADS);
 	if (left_out)
 		event.value = fetch_value(reading);
 	list_headers(db_bytes(rows, i, COL_HEADERS), &event);

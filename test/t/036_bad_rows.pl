@@ -8,6 +8,7 @@ use PostgreSQL::Test::Utils;
 use Test::More;
 
 use Idem::Cluster;
+use Idem::Consumer;
 use Idem::Events;
 use Idem::Kafka;
 use Idem::Process;
@@ -177,5 +178,39 @@ $node->while_relay_held(sub { $node->value('TRUNCATE idem.outbox') });
 wait_until('TRUNCATE lets all keys go', sub { my $n = held_keys(); return ($n == 0, $n) });
 pass('TRUNCATE lets all keys go');
 
+check_unchecked_rows();
+
 $node->stop;
 done_testing;
+
+# A restore skips the CHECK, and so does any INSERT of a superuser who has turned row_security off.
+sub check_unchecked_rows
+{
+	my $not_pairs = 'headers of an event are not [[name, value], ...]';
+	my $huge_text = q{repeat('x', 40000000)};
+	my @parked = (
+		(map { [ headers => "'$_'", $not_pairs ] } '[["retry", 3]]', '[["a", ["b"]]]', '[["a", {}]]', '[[null, "b"]]',
+			'[["a"]]', '[["a", "b"], "c"]', '["a", "b"]', '{"tenant": "a"}', '{}', '"a"', 'null'),
+		[ headers => q{jsonb_build_array(to_jsonb(array_fill('a'::text, '{4000}')))}, $not_pairs ],
+		[ payload_bytes => q{'x'}, 'event has both payload and payload_bytes' ],
+		[ event_type => $huge_text, 'event is too large to be sent' ],
+		[ aggregate_id => $huge_text, 'event is too large to be sent' ],
+		[ partition_key => $huge_text, 'event is too large to be sent' ]);
+	my $insert = 'SET row_security = off; INSERT INTO idem.outbox';
+	my $relay = $node->relay_process;
+
+	$kafka->create_topic('restored', 1);
+	$node->value("$insert (topic, payload) VALUES ($_, '0')") foreach q{''}, q{'a b'}, q{repeat('t', 100000)};
+	$node->value("$insert (topic, payload, $_->[0]) VALUES ('restored', '0', $_->[1])") foreach @parked;
+	$node->value(qq{$insert (topic, payload, headers) VALUES ('restored', '1', '[["a", "b"], ["c", null]]')});
+	wait_done('restored');
+
+	my @errors = split /\n/, $node->value(q{
+		SELECT last_error FROM idem.outbox WHERE topic = 'restored' AND parked_at IS NOT NULL ORDER BY seq});
+	is_deeply(\@errors, [ map { $_->[2] } @parked ], 'each malformed row is parked, with the reason');
+	is_deeply([ map { $_->{value} } read_topic($kafka, 'restored') ], [1], 'only the valid one is published');
+	is($node->value(q{SELECT count(*) FROM idem.outbox WHERE topic <> 'restored' AND published_at IS NULL}), 3,
+		'the rows of invalid topics stay');
+	is($node->relay_process, $relay, 'the relay has not crashed');
+	return;
+}
