@@ -106,7 +106,13 @@ END
 }
 else
 {
+	my $objects = q{SELECT length(idem_request_hash('POST', '/', '[' || repeat('{},', %d) || '0]', exclude => '{/a}'))};
+	my $lower_limit = q{SET idem.max_input_bytes = '32MB';};
+
 	is(within(100, 'SELECT length(idem_hash(' . document($most + 1) . '))'), 32, 'the extension hashes more');
+	is(within(170, $lower_limit . sprintf $objects, 165_000), 32, 'empty objects at the limit take four times its size');
+	like(within(100, $lower_limit . sprintf $objects, 166_000), qr/54000: .*too large/, 'more of them are refused');
+	like(within(100, sprintf $objects, 3_100_000), qr/54000: .*too large/, 'also under the default limit');
 }
 
 #
@@ -135,6 +141,16 @@ foreach my $case (
 
 	is(within($megabytes, 'BEGIN; ' . fail_message($value) . "; SELECT $stored, masked FROM idem.dead_letter; ROLLBACK"),
 		$wanted, $name);
+}
+
+# The reference states this bound.  Empty objects take the most memory.
+if ($ENV{IDEM_LONG})
+{
+	my $objects = q{convert_to('[' || repeat('{},', 999998) || '"card"]', 'UTF8')};
+
+	is(within(700, 'BEGIN; ' . fail_message($objects) . '; SELECT count(*) FROM idem.dead_letter; ROLLBACK'),
+		1, 'a mask stays within 700 MB');
+	is(within(700, "SELECT idem_hash($objects) = sha256($objects)"), 't', 'and so does a hash');
 }
 
 $node->value(fail_message(q{'{}'}));
