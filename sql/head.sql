@@ -6,3 +6,15 @@
 -- script of this extension begins with this statement: a name without a schema is looked up in
 -- pg_catalog.  Objects of the extension are always written with their schema.
 SET LOCAL search_path = pg_catalog, pg_temp;
+
+-- The script names the functions' schema many times.  Its owner could rename it between two statements, and give the
+-- name to a schema with functions of its own.  The lock on its row makes a rename wait until this transaction ends.
+DO $$ BEGIN
+	PERFORM FROM pg_namespace AS n JOIN pg_extension AS e ON e.extnamespace = n.oid
+	WHERE e.extname = 'idem' AND quote_ident(n.nspname) = '@extschema@'
+	FOR SHARE OF n;
+	IF NOT FOUND THEN
+		RAISE EXCEPTION 'the schema of the extension "idem" was renamed while its script was starting'
+			USING ERRCODE = 'object_in_use', HINT = 'Nothing has changed. Run the command again.';
+	END IF;
+END $$;

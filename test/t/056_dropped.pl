@@ -14,7 +14,7 @@ use Idem::Wait;
 
 # No broker is there; the relay looks into the outbox all the same.
 my $node = Idem::Cluster->start_new('main', databases => 'shop', extension => 0,
-	conf => "idem.kafka_brokers = '127.0.0.1:1'\nfsync = off\nmax_connections = 80\n");
+	conf => "idem.kafka_brokers = '127.0.0.1:1'\nfsync = off\nmax_connections = 100\n");
 
 # Each C function that reads or writes, by its symbol, and a call of it.
 my %calls = (
@@ -60,34 +60,27 @@ JOIN pg_extension AS e ON e.oid = d.refobjid AND d.refclassid = 'pg_extension'::
 WHERE e.extname = 'idem' AND p.prolang = (SELECT oid FROM pg_language WHERE lanname = 'c') AND p.provolatile <> 'i' AND p.prokind = 'f'
 END
 
-# Those in SQL that run with the rights of a superuser.  A body that the server has parsed knows its
-# tables by number, and the server has its own error for one that is gone.
-my %sqlstate = map { $_ => 'XX000' } qw(idem_take_unresolved idem_erase idem_list_unknown test_reset inbox_take inbox_take_from inbox_hold idem_schedule inbox_requeue inbox_discard);
-$calls{inbox_take_from} = "inbox_take_from('c', '{t}')";
-$calls{$_} = "$_('c')" foreach qw(idem_erase idem_list_unknown inbox_take inbox_requeue inbox_discard);
-$calls{inbox_take_after} = "inbox_take_after('c', '{t}', NULL, 't', 0)";
-$calls{inbox_is_draining} = "inbox_is_draining('c', 't', '{k}')";
-$calls{inbox_mark_applied} = "inbox_mark_applied('c', 'id', 'by hand')";
-$calls{inbox_hold} = q{inbox_hold('c', 't', 0, 0, 'id', 'k', 'v')};
-$calls{inbox_apply_ordered} = q{inbox_apply_ordered('c', '{id}', '{t}', '{k}')};
-$calls{idem_schedule} = q{idem_schedule('p', 'k', 'sms')};
-$calls{idem_unschedule} = q{idem_unschedule('p', 'k', 'sms')};
-$calls{idem_defer} = q{idem_defer('p', 'k', 1, 'refused', '0')};
-$calls{idem_cancel} = q{idem_cancel('p', 'k', 'by hand')};
-$calls{idem_retry} = q{idem_retry('p', 'k', evidence => '1')};
-$calls{idem_copy_reason} = q{idem_copy_reason()};
-$calls{idem_claim_newest} = q{idem_claim_newest('sms')};
-$sqlstate{$_} = 'XX000' foreach qw(idem_claim_newest idem_unschedule idem_defer idem_cancel idem_retry idem_copy_reason inbox_take_after inbox_is_draining inbox_mark_applied);
-$calls{$_} = "$_('id')" foreach qw(idem_find_events idem_trace idem_trace_event);
-$calls{idem_pending_events} = 'idem_pending_events()';
-$sqlstate{$_} = 'XX000' foreach qw(idem_find_events idem_trace idem_trace_event idem_pending_events);
-$calls{test_reset} = 'idem.test_reset()';
-$calls{idem_claim_due} = q{idem_claim_due('sms', NULL)};
-$calls{inbox_fail} = q{inbox_fail('c', 't', 0, 0, 'bad')};
-$calls{idem_requeue} = q{idem_requeue(topic => 't')};
-$calls{idem_discard} = q{idem_discard(topic => 't', reason => 'by hand')};
-$calls{idem_resend} = q{idem_resend(topic => 't', since => now())};
-$calls{idem_take_unresolved} = q{idem_take_unresolved()};
+# Each function in SQL that runs with the rights of a superuser, other than a trigger, with its required arguments.  A
+# body that the server has parsed knows its tables by number, and the server has its own error for one that is gone.
+my @definers = split /\n/, $node->value(<<'END', 'shop');
+SELECT format('%s.%s(%s)', pronamespace::regnamespace, proname, arguments), 'lock_timeout=1ms' <> ALL (proconfig),
+	CASE WHEN pg_get_function_sqlbody(oid) !~ 'idem[.]lock_outbox' THEN 'XX000' ELSE '42P01' END
+FROM pg_proc, LATERAL (
+	SELECT string_agg(format('%L::%s', CASE typcategory WHEN 'A' THEN '{1}' ELSE '1' END, type::regtype), ',' ORDER BY n)
+	FROM unnest(proargtypes[:pronargs - pronargdefaults - 1]) WITH ORDINALITY AS a (type, n)
+	JOIN pg_type AS t ON t.oid = type) AS required (arguments)
+WHERE oid IN (SELECT idem.routines()) AND prosecdef AND prorettype::regtype::text !~ 'trigger'
+	AND prolang <> (SELECT oid FROM pg_language WHERE lanname = 'c')
+END
+my %sqlstate;
+cmp_ok(scalar @definers, '>', 30, 'the catalog has the definers');
+foreach my $definer (@definers)
+{
+	my ($call, $waits, $sqlstate) = split /\|/, $definer;
+
+	($waits eq 't' ? \%calls : \%figures)->{$call} = $call;
+	$sqlstate{$call} = $sqlstate;
+}
 
 # What the owner of the database has ready: tables like those of the extension, whose triggers,
 # and a view, whose function, make him a superuser.  The key of a record is a number there, which

@@ -345,12 +345,13 @@ BEGIN
 			USING ERRCODE = 'duplicate_function',
 				HINT = 'A call could run the wrong function. Drop or rename yours, or choose another schema: make idem-plain.sql IDEM_SCHEMA=app.';
 	END IF;
+
+	-- This fails if another role has created the schema since the check above.
+	IF members = '{}' THEN
+		CREATE SCHEMA idem;
+	END IF;
 END
 $$;
-
-DO $$ BEGIN IF to_regnamespace('idem') IS NULL THEN
-	CREATE SCHEMA idem;
-END IF; END $$;
 COMMENT ON SCHEMA idem IS 'tables, types, views and internals of the extension idem';
 
 DO $$ BEGIN IF to_regrole('idem') IS NOT NULL THEN
@@ -1636,7 +1637,7 @@ BEGIN
 		WHERE i.principal_id = stored.principal_id AND i.idempotency_key = stored.idempotency_key;
 	END IF;
 	-- If this refuses the attempt, the error restores the mark.
-	PERFORM "public".idem_yield(principal_id::text, idempotency_key::text, attempt);
+	PERFORM idem.bound_yield(principal_id, idempotency_key, attempt);
 	UPDATE idem.idempotency AS i
 	SET lease_expires_at = now + greatest(delay, grown), expires_at = NULL,
 		unknown_at = coalesce(stored.unknown_at, CASE WHEN reason IS NOT NULL THEN now END),
@@ -1672,7 +1673,7 @@ CREATE OR REPLACE FUNCTION "public".idem_defer(
 BEGIN ATOMIC
 	SELECT FROM idem.idempotency LIMIT 0;
 	SELECT idem.require('delay', delay BETWEEN interval '0' AND interval '100 years', 'Give from 0 to 100 years.');
-	SELECT idem.defer_call(principal_id::text, "public".idem_key(idempotency_key::text), attempt, reason, delay, max_delay, not_sent);
+	SELECT idem.defer_call(principal_id::text, "public".idem_key(idempotency_key), attempt, reason, delay, max_delay, not_sent);
 END;
 COMMENT ON FUNCTION "public".idem_defer(text, text, bigint, text, interval, interval, boolean)
 	IS 'puts off a call that has failed, and notes the reason';
@@ -1748,10 +1749,10 @@ BEGIN
 				ELSE 'It is completed.'
 			END;
 	ELSIF state = 'COMPLETED' THEN
-		answer := "public".idem_complete(principal_id::text, idempotency_key::text, stored.attempt, 410,
+		answer := idem.bound_complete(principal_id, idempotency_key, stored.attempt, 410,
 			convert_to('{"title":"Cancelled by an operator","status"@colon@410}', 'UTF8'), '[["content-type", "application/problem+json"]]'::jsonb);
 	ELSE
-		answer := "public".idem_mark_unknown(principal_id::text, idempotency_key::text, stored.attempt, 'cancelled by an operator'::text);
+		answer := idem.bound_mark_unknown(principal_id, idempotency_key, stored.attempt, 'cancelled by an operator'::text);
 	END IF;
 	INSERT INTO idem.resolution (principal_id, idempotency_key, attempt, verdict, evidence, response_status, reason, resolved_by, resolved_at)
 	VALUES (stored.principal_id, stored.idempotency_key, stored.attempt, 'discarded', '{}', answer.status, reason, session_user, clock_timestamp());
@@ -1777,7 +1778,7 @@ CREATE OR REPLACE FUNCTION "public".idem_cancel(principal_id text, idempotency_k
 BEGIN ATOMIC
 	SELECT FROM idem.idempotency LIMIT 0;
 	SELECT idem.require('reason', reason <> '', 'Say why the call is cancelled.');
-	SELECT idem.cancel_call(principal_id::text, "public".idem_key(idempotency_key::text), reason);
+	SELECT idem.cancel_call(principal_id::text, "public".idem_key(idempotency_key), reason);
 END;
 COMMENT ON FUNCTION "public".idem_cancel(text, text, text) IS 'gives a waiting call no further attempt, and keeps its key';
 
@@ -1925,7 +1926,7 @@ DECLARE
 	claim	idem.idem_claim;
 BEGIN
 	IF key IS NOT NULL THEN
-		claim := "public".idem_try_insert(principal::text, key::text, request_hash);
+		claim := idem.bound_try_insert(principal, key, request_hash, NULL, NULL, NULL);
 	END IF;
 
 	IF claim.outcome = 'STARTED' THEN
@@ -1935,7 +1936,7 @@ BEGIN
 	ELSIF claim.changed THEN
 		RETURN QUERY SELECT principal, key, claim.*;
 	ELSE
-		RETURN QUERY SELECT * FROM "public".idem_claim_stale(operation);
+		RETURN QUERY SELECT * FROM idem.bound_claim_stale(operation);
 	END IF;
 END
 $$;
@@ -2130,9 +2131,7 @@ DECLARE
 	pause_ms	integer := 1;
 BEGIN
 	LOOP
-		-- With the exact types, no other function of this name can be a better match.
-		claim := "public".idem_try_insert(principal_id::text, idempotency_key::text, uuid_send(gen_random_uuid()), operation,
-			context => context, retention => retention);
+		claim := idem.bound_try_insert(principal_id, idempotency_key, uuid_send(gen_random_uuid()), operation, context, retention);
 		IF claim.outcome <> 'IN_PROGRESS' OR pause_ms > 128 THEN
 			RETURN claim;
 		END IF;
@@ -2208,13 +2207,13 @@ BEGIN ATOMIC
 		idem.require('context', context IS NULL OR jsonb_typeof(context) = 'object', 'Give a JSON object.'),
 		idem.require('delay', delay IS NULL OR delay <= interval '100 years', 'Give at most 100 years.');
 	-- A claim never waits, but this call must not be lost if the other transaction rolls back.
-	SELECT idem.lock_schedule(principal_id::text, "public".idem_key(idempotency_key::text));
+	SELECT idem.lock_schedule(principal_id::text, "public".idem_key(idempotency_key));
 	SELECT c.attempt, c.resource_id, c.context
 	FROM idem.claim_to_schedule(principal_id::text, idempotency_key::text, operation, retention => retention,
 		context => coalesce(context, '{}') || CASE WHEN namespace IS NULL THEN '{}' ELSE jsonb_build_object('call_key',
 			"public".idem_call_key(namespace, principal_id, idempotency_key, sha256(convert_to(operation, 'UTF8')))) END) AS c
 	WHERE idem.leave_to_recovery(
-		principal_id::text, "public".idem_key(idempotency_key::text), operation, greatest(delay, '0'), c.outcome, c.attempt);
+		principal_id::text, "public".idem_key(idempotency_key), operation, greatest(delay, '0'), c.outcome, c.attempt);
 END;
 COMMENT ON FUNCTION "public".idem_schedule(text, text, text, jsonb, interval, interval, text)
 	IS 'records that a call is due, for recovery to make it';
@@ -2279,8 +2278,8 @@ CREATE OR REPLACE FUNCTION "public".idem_unschedule(principal_id text, idempoten
 BEGIN ATOMIC
 	SELECT FROM idem.idempotency LIMIT 0;
 	SELECT idem.require('operation', length(operation) > 0, 'Give the same operation as to idem_schedule.');
-	SELECT idem.lock_schedule(principal_id::text, "public".idem_key(idempotency_key::text));
-	SELECT idem.remove_waiting_call(principal_id::text, "public".idem_key(idempotency_key::text), operation);
+	SELECT idem.lock_schedule(principal_id::text, "public".idem_key(idempotency_key));
+	SELECT idem.remove_waiting_call(principal_id::text, "public".idem_key(idempotency_key), operation);
 END;
 COMMENT ON FUNCTION "public".idem_unschedule(text, text, text) IS 'removes a scheduled call that has not been sent, and frees its key';
 $idem_file$;
@@ -3936,7 +3935,7 @@ BEGIN
 	-- now(): as after inbox_take, inbox_apply then accepts an id that is too old for the inbox.
 	UPDATE idem.dead_letter AS l SET state = 'applied', settled_at = now()
 	WHERE l.consumer = consumer AND l.event_id = event_id;
-	IF letter.state = 'applied' OR NOT "public".inbox_apply(consumer, event_id::text) THEN
+	IF letter.state = 'applied' OR NOT idem.bound_apply(consumer, event_id::text) THEN
 		RAISE EXCEPTION 'consumer "%" has already applied event %', consumer, event_id
 			USING ERRCODE = 'ID002',
 				HINT = 'Roll back, so that the effect is not doubled. '
@@ -4240,7 +4239,7 @@ BEGIN
 			SELECT idem.lock_open_letter(consumer, idem.inbox_id(free_id)) FROM unnest(free_ids) AS free_id);
 	END IF;
 
-	are_new := idem.inbox_apply_many_text(consumer, free_ids);
+	are_new := idem.bound_apply_many(consumer, free_ids);
 	FOR n IN 1 .. cardinality(free_places) LOOP
 		outcomes[free_places[n]] := CASE WHEN are_new[n] THEN 'new' ELSE 'duplicate' END;
 		IF are_new[n] AND letter_ids[n] IS NOT NULL THEN
@@ -5535,6 +5534,66 @@ END;
 COMMENT ON FUNCTION "public".idem_pending_events() IS 'the events that wait to be published, counted by topic';
 $idem_file$;
 
+-- sql/parts/74_bound_calls.sql
+EXECUTE $idem_file$
+--
+-- How PL/pgSQL calls idem's public functions
+--
+-- PL/pgSQL looks a name up when it runs, and the owner of the functions' schema can give that schema's name to another.
+-- A SQL-standard body is bound once, by OID.  Each argument has its exact type, so that no other role's function is a
+-- better match at that moment.  Without a SET clause, the planner inlines these.  test/sql/definers.sql checks the rule.
+--
+
+CREATE OR REPLACE FUNCTION idem.bound_try_insert(principal text, key text, request_hash bytea, operation text,
+	context jsonb, retention interval) RETURNS idem.idem_claim
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE
+	RETURN "public".idem_try_insert(principal::text, key::text, request_hash, operation,
+		context => context, retention => retention);
+COMMENT ON FUNCTION idem.bound_try_insert IS 'internal: use idem_try_insert';
+
+CREATE OR REPLACE FUNCTION idem.bound_claim_stale(operation text)
+	RETURNS TABLE (principal_id text, idempotency_key text, outcome text, run boolean, changed boolean,
+		attempt bigint, resource_id uuid, call_deadline timestamptz, context jsonb,
+		retry_after integer, expires_at timestamptz, status integer, headers jsonb, body bytea)
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE ROWS 1
+BEGIN ATOMIC
+	SELECT * FROM "public".idem_claim_stale(operation);
+END;
+COMMENT ON FUNCTION idem.bound_claim_stale IS 'internal: use idem_claim_stale';
+
+CREATE OR REPLACE FUNCTION idem.bound_yield(principal text, key text, attempt bigint) RETURNS idem.idem_http
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE
+	RETURN "public".idem_yield(principal::text, key::text, attempt);
+COMMENT ON FUNCTION idem.bound_yield IS 'internal: use idem_yield';
+
+CREATE OR REPLACE FUNCTION idem.bound_complete(principal text, key text, attempt bigint, status integer, body bytea,
+	headers jsonb) RETURNS idem.idem_http
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE
+	RETURN "public".idem_complete(principal::text, key::text, attempt, status, body, headers);
+COMMENT ON FUNCTION idem.bound_complete IS 'internal: use idem_complete';
+
+CREATE OR REPLACE FUNCTION idem.bound_mark_unknown(principal text, key text, attempt bigint, reason text)
+	RETURNS idem.idem_http
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE
+	RETURN "public".idem_mark_unknown(principal::text, key::text, attempt, reason);
+COMMENT ON FUNCTION idem.bound_mark_unknown IS 'internal: use idem_mark_unknown';
+
+CREATE OR REPLACE FUNCTION idem.bound_apply(consumer text, event_id text) RETURNS boolean
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE
+	RETURN "public".inbox_apply(consumer, event_id);
+COMMENT ON FUNCTION idem.bound_apply IS 'internal: use inbox_apply';
+
+CREATE OR REPLACE FUNCTION idem.bound_apply_many(consumer text, event_ids text[]) RETURNS boolean[]
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE
+	RETURN idem.inbox_apply_many_text(consumer, event_ids);
+COMMENT ON FUNCTION idem.bound_apply_many IS 'internal: use inbox_apply_many';
+
+CREATE OR REPLACE FUNCTION idem.bound_pause(topic text, reason text) RETURNS void
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE
+	RETURN "public".idem_pause(topic, reason);
+COMMENT ON FUNCTION idem.bound_pause IS 'internal: use idem_pause';
+$idem_file$;
+
 -- sql/parts/75_test_support.sql
 EXECUTE $idem_file$
 --
@@ -5560,7 +5619,7 @@ BEGIN
 			USING ERRCODE = 'object_not_in_prerequisite_state', HINT = 'Applications could delete them. Mark a new database, right after idem is installed.';
 	END IF;
 	DELETE FROM idem.paused WHERE true;
-	PERFORM "public".idem_pause(NULL::text, NULL::text);
+	PERFORM idem.bound_pause(NULL, NULL);
 	UPDATE idem.paused SET reason = 'tests' WHERE true;
 END
 $$;
@@ -5712,7 +5771,7 @@ AS $$
 	SELECT p.oid
 	FROM pg_proc AS p
 		JOIN pg_namespace AS n ON n.nspname = 'idem' AND n.nspowner = p.proowner
-	WHERE (p.pronamespace = n.oid AND p.proname = ANY ('{advance_sequences,all_held,arg_hint,as_duration,as_unknown,audit_letters,bare_key,barrier,barrier_clock,barrier_lock_class,built_in_rights,cancel_call,canonical_list,canonical_part,canonical_utf8,canonical_value,check_event,check_event_count,check_event_headers,check_hash,check_lease,check_letter_count,check_message,check_name,check_value,choose_letters,citus_join,citus_setup_missing,claim_args,claim_by_key,claim_gives_up,claim_outcome,claim_to_schedule,claim_won,clock,commit_durably,copy_reason,count_all_quotes,count_arg,count_digits,count_failure,count_json_values,count_published_events,count_quotes,daily_sweep,defer_call,discard_chosen,discard_events,discard_letters,drop_outdated_letter,durable,duration,duration_in,ended_tries,event_changed,extra_rights,fast_complete,fast_start,find_missed_events,foreign_objects,given_id,given_ids,grant_rights,has_foreign_events,has_inherited_calls,has_old_rows,has_standby,has_too_many_values,hash_hmac,hash_key_add,hash_key_import,hash_key_retire,header_pairs,headers_ok,hmac_sha256,hold_message,http_headers,id_for_handler,id_from,id_read,id_text,idem_discard_text,idem_requeue_text,idem_resend_text,idem_retry_text,idem_try_insert_many_text,in_hours,inbox_apply_many_text,inbox_discard_text,inbox_forgot,inbox_has,inbox_id,inbox_insert,inbox_requeue_text,inbox_slot,inbox_xmin,interval_arg,is_blank,is_evidence,is_jcs,is_mine,is_no_value,is_odd,is_open_letter,is_ordinary,is_own_row,is_settled_by_copy,is_stored,is_stuck_event,is_topic,is_trusted_type,is_uri_reference,is_uuid,is_waiting,json_children,jsonb_bytes,kafka_topic_valid,keep_rows,keeps_snapshot,kept_leaves,last_position,last_recovery,last_report,last_seq,leaf_day,leave_to_recovery,letter_cause,letter_id,limit_bytes,limit_digits,limit_size,limits_in,lock_key,lock_last_letter,lock_newest,lock_next_letter,lock_open_letter,lock_outbox,lock_schedule,log_position,logged_position,look_for_copy,mark_for_tests,mark_letter_applied,mask_json,mask_message,may_call,may_discard,may_resume,maybe_applied,must_hold,nearest_double,needs_quotes,next_attempt,note_answer,note_change,note_pause,note_sweep,numbers_in,numeric_word,objects,origin,outbox_emit_text,outbox_next_seq,outbox_parked,outbox_slot,outbox_slots,outbox_valid,outbox_waiting,owner_complete,parked_deleted,payload_size,plain_version,pointer_hits,pointer_token,pointers_into,problem,random_bytes,read_limits,read_pointers,readable,record_answer,record_claim,record_complete,record_for_update,record_insert_unseen,record_key,record_lock,record_lock_new,record_owned,record_read,record_renew,record_to_settle,record_update,record_valid,records_to_retry,refuse_arg,refuse_attempt,refuse_depth,refuse_id_type,refuse_read_only,refuse_snapshot,refuse_state,refuse_unwritten,relay_accepts,relay_barrier,relay_begin_topic,relay_figures,relay_flush,relay_lock,relay_look,relay_mismatch,relay_pid,relay_poll,relay_protocol,relay_start,relay_state,relay_stopped,relay_sweep_due,relay_table_rights,relay_tell,relay_window,release_next_letter,remove_waiting_call,repeated_names_size,request_hash,requeue_chosen,requeue_events,requeue_letters,require,require_arg,require_operation,require_tests,reread_events,resend_events,response_args,retry_calls,retry_seconds,revoke_extra_rights,rights_due,rights_held,rights_of,routines,scientific,setting,setting_definitions,setting_value,settle_by_copy,settled_by_copy_prefix,setup_citus,sha1,shrink_indexes,spellings,status_arg,store_hash_key,sweep_batch,sweep_due_since,sweep_inbox,sweep_notes,sweep_part,sweep_records,sweep_truncate,take_letter,take_letter_after,take_once_key,take_possession,test_end_lease,test_events,test_reset,topic_changed,trim_key,undo_discard,uninstall,unquote,unsent_topics,utc_day,utf16_order,uuid7,uuid7_day,valid_inbox_id,waiting_from,warn_if_old,with_last_failure,with_lease}'))
+	WHERE (p.pronamespace = n.oid AND p.proname = ANY ('{advance_sequences,all_held,arg_hint,as_duration,as_unknown,audit_letters,bare_key,barrier,barrier_clock,barrier_lock_class,bound_apply,bound_apply_many,bound_claim_stale,bound_complete,bound_mark_unknown,bound_pause,bound_try_insert,bound_yield,built_in_rights,cancel_call,canonical_list,canonical_part,canonical_utf8,canonical_value,check_event,check_event_count,check_event_headers,check_hash,check_lease,check_letter_count,check_message,check_name,check_value,choose_letters,citus_join,citus_setup_missing,claim_args,claim_by_key,claim_gives_up,claim_outcome,claim_to_schedule,claim_won,clock,commit_durably,copy_reason,count_all_quotes,count_arg,count_digits,count_failure,count_json_values,count_published_events,count_quotes,daily_sweep,defer_call,discard_chosen,discard_events,discard_letters,drop_outdated_letter,durable,duration,duration_in,ended_tries,event_changed,extra_rights,fast_complete,fast_start,find_missed_events,foreign_objects,given_id,given_ids,grant_rights,has_foreign_events,has_inherited_calls,has_old_rows,has_standby,has_too_many_values,hash_hmac,hash_key_add,hash_key_import,hash_key_retire,header_pairs,headers_ok,hmac_sha256,hold_message,http_headers,id_for_handler,id_from,id_read,id_text,idem_discard_text,idem_requeue_text,idem_resend_text,idem_retry_text,idem_try_insert_many_text,in_hours,inbox_apply_many_text,inbox_discard_text,inbox_forgot,inbox_has,inbox_id,inbox_insert,inbox_requeue_text,inbox_slot,inbox_xmin,interval_arg,is_blank,is_evidence,is_jcs,is_mine,is_no_value,is_odd,is_open_letter,is_ordinary,is_own_row,is_settled_by_copy,is_stored,is_stuck_event,is_topic,is_trusted_type,is_uri_reference,is_uuid,is_waiting,json_children,jsonb_bytes,kafka_topic_valid,keep_rows,keeps_snapshot,kept_leaves,last_position,last_recovery,last_report,last_seq,leaf_day,leave_to_recovery,letter_cause,letter_id,limit_bytes,limit_digits,limit_size,limits_in,lock_key,lock_last_letter,lock_newest,lock_next_letter,lock_open_letter,lock_outbox,lock_schedule,log_position,logged_position,look_for_copy,mark_for_tests,mark_letter_applied,mask_json,mask_message,may_call,may_discard,may_resume,maybe_applied,must_hold,nearest_double,needs_quotes,next_attempt,note_answer,note_change,note_pause,note_sweep,numbers_in,numeric_word,objects,origin,outbox_emit_text,outbox_next_seq,outbox_parked,outbox_slot,outbox_slots,outbox_valid,outbox_waiting,owner_complete,parked_deleted,payload_size,plain_version,pointer_hits,pointer_token,pointers_into,problem,random_bytes,read_limits,read_pointers,readable,record_answer,record_claim,record_complete,record_for_update,record_insert_unseen,record_key,record_lock,record_lock_new,record_owned,record_read,record_renew,record_to_settle,record_update,record_valid,records_to_retry,refuse_arg,refuse_attempt,refuse_depth,refuse_id_type,refuse_read_only,refuse_snapshot,refuse_state,refuse_unwritten,relay_accepts,relay_barrier,relay_begin_topic,relay_figures,relay_flush,relay_lock,relay_look,relay_mismatch,relay_pid,relay_poll,relay_protocol,relay_start,relay_state,relay_stopped,relay_sweep_due,relay_table_rights,relay_tell,relay_window,release_next_letter,remove_waiting_call,repeated_names_size,request_hash,requeue_chosen,requeue_events,requeue_letters,require,require_arg,require_operation,require_tests,reread_events,resend_events,response_args,retry_calls,retry_seconds,revoke_extra_rights,rights_due,rights_held,rights_of,routines,scientific,setting,setting_definitions,setting_value,settle_by_copy,settled_by_copy_prefix,setup_citus,sha1,shrink_indexes,spellings,status_arg,store_hash_key,sweep_batch,sweep_due_since,sweep_inbox,sweep_notes,sweep_part,sweep_records,sweep_truncate,take_letter,take_letter_after,take_once_key,take_possession,test_end_lease,test_events,test_reset,topic_changed,trim_key,undo_discard,uninstall,unquote,unsent_topics,utc_day,utf16_order,uuid7,uuid7_day,valid_inbox_id,waiting_from,warn_if_old,with_last_failure,with_lease}'))
 		OR (p.pronamespace = '"public"'::regnamespace AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}'))
 $$;
 COMMENT ON FUNCTION idem.routines() IS 'internal: the functions and procedures of idem';
@@ -5945,13 +6004,14 @@ COMMENT ON FUNCTION idem.rights_due() IS 'internal: the privileges that the inst
 -- as their owner or as a member of another role is not listed.
 CREATE OR REPLACE FUNCTION idem.extra_rights() RETURNS TABLE (role text, object text, privileges text)
 	LANGUAGE SQL STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$
+BEGIN ATOMIC
+	SELECT FROM idem.paused LIMIT 0;
 	SELECT role, object,
 		string_agg(privilege || CASE WHEN grantable THEN ' WITH GRANT OPTION' ELSE '' END, ', ' ORDER BY privilege COLLATE "C")
 	FROM (SELECT * FROM idem.rights_held() EXCEPT SELECT *, false FROM idem.rights_due()) AS extra
 	GROUP BY role, object
-	ORDER BY role COLLATE "C", object COLLATE "C"
-$$;
+	ORDER BY role COLLATE "C", object COLLATE "C";
+END;
 COMMENT ON FUNCTION idem.extra_rights() IS 'privileges on the objects of idem that idem.grant_rights did not give';
 
 -- idem.revoke_extra_rights(role) -> integer
@@ -11593,6 +11653,7 @@ BEGIN
 	END LOOP;
 END
 $$;
+
 $idem_file$;
 
 	IF idem.citus_setup_missing() THEN
