@@ -50,7 +50,10 @@ my $session = $node->session;
 $session->query("BEGIN; $emit");
 is($node->try($set_up)->{sqlstate}, '55P03', 'it gives way to an open transaction');
 $session->query('ROLLBACK');
+$node->value("CREATE ROLE service; $as_owner ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO service");
 $node->value($as_owner . $remedy);
+is($node->value(q{SELECT has_table_privilege('service', 'idem.citus_commit', 'REFERENCES, TRIGGER')}),
+	'f', 'default privileges let no role attach a trigger to its table');
 is(is_missing(), 0, "the warning's hint sets it up");
 is(warnings(), '', 'and ends the warning');
 
