@@ -16,6 +16,9 @@
  */
 #define NO_CLIENT_USEC	INT64_C(10000000)
 
+/* how long an error explains an outage: librdkafka repeats a lasting one every 30 s */
+#define EXPLAINED_USEC	(35 * RELAY_SECOND)
+
 /* least time between two warnings about offsets, since some brokers return no true ones */
 #define OFFSET_WARNING_USEC	(60 * RELAY_SECOND)
 
@@ -109,9 +112,11 @@ hear_report(RelayWorker *w, const RelayKafkaEvent *event, int64_t now)
 {
 	if (event->persisted)
 	{
-		if (w->outage || w->explained)
+		if (w->outage || w->explained_until != 0)
 			w->remedy = NULL;
-		w->outage = w->explained = w->login_refused = false;
+		w->outage = w->login_refused = false;
+		w->explained_until = 0;
+		w->has_worked = true;
 		if (event->offset < 0)
 			relay_note_error(w, "Kafka acknowledged an event without its offset, so it is sent again");
 		else
@@ -164,8 +169,14 @@ blame_large_row(const RelayWorker *w, const char *error)
 	return relay_format("Kafka closed the connection while event %s, of about %u bytes, was in flight", id, row->bytes - RELAY_ROW_OVERHEAD);
 }
 
+static bool
+is_explained(const RelayWorker *w)
+{
+	return relay_now_usec() < w->explained_until;
+}
+
 /*
- * Notes why there is no connection.  "Connection refused" does not replace another error:
+ * Notes why there is no connection.  "Connection refused" does not replace another error that lasts:
  * librdkafka tries each address of a host, and nothing may listen at one of them.
  */
 static void
@@ -173,13 +184,13 @@ hear_error(RelayWorker *w, const char *text)
 {
 	bool		refused = strstr(text, "Connection refused") != NULL;
 
-	if (refused && w->explained)
+	if (refused && is_explained(w))
 		return;
 	/* Kafka closes idle connections, and those whose login has expired */
 	if (strstr(text, "Disconnected") != NULL && relay_config_hint(w->config, text) == NULL)
 		return;
-	w->explained = !refused;
 	relay_note_cause(w, w->config, blame_large_row(w, text));
+	w->explained_until = refused || w->remedy == relay_hint_broker_gone ? 0 : relay_now_usec() + EXPLAINED_USEC;
 }
 
 /*
@@ -192,7 +203,7 @@ hear_log(RelayWorker *w, const char *text)
 	const char *error = strstr(text, "]: ");
 
 	relay_host_log(RELAY_DEBUG, text, NULL, NULL);
-	if (w->outage && !w->explained && strncmp(text, "FAIL: ", 6) == 0 && error != NULL &&
+	if (w->outage && !is_explained(w) && strncmp(text, "FAIL: ", 6) == 0 && error != NULL &&
 		relay_config_hint(w->config, error) != NULL)
 		hear_error(w, error + 3);
 }
@@ -300,7 +311,7 @@ hear_answer(RelayWorker *w, const RelayKafkaEvent *answer, int64_t now)
 		return;
 	}
 	w->outage = answer->class == RELAY_CLASS_RETURNED;
-	if (answer->text[0] != '\0' && !(w->outage && w->explained))
+	if (answer->text[0] != '\0' && !(w->outage && is_explained(w)))
 		relay_note_cause(w, w->config, answer->text);
 	if (answer->partitions > 0 && w->rules.topic[answer->topic].partitions == 0)
 		kept = relay_stopped_keeps(w, answer->topic);
@@ -349,6 +360,8 @@ rebuild_stream(RelayWorker *w)
 	relay_client_close(&w->stream);
 	w->stream = relay_client_open(w->config, false);
 	relay_rules_stream_built(&w->rules, relay_now_usec());
+	if (w->outage)
+		w->outage_at = relay_now_usec();	/* it goes on, although no row was in flight meanwhile */
 }
 
 /* Ends the probe.  It is rebuilt when it is next needed. */

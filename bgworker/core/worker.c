@@ -36,6 +36,8 @@ relay_note_cause(RelayWorker *w, const RelayConfig *config, const char *text)
 {
 	relay_note_error(w, text);
 	w->remedy = relay_config_hint(config, text);
+	if (w->has_worked && config == w->config)
+		w->remedy = relay_hint_after_success(w->remedy);
 	w->login_refused |= relay_is_refused_login(text);
 }
 

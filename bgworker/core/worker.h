@@ -82,7 +82,8 @@ typedef struct RelayWorker
 	int64_t		asked_at;		/* when Kafka was last asked about topics */
 	bool		outage;			/* no broker answers */
 	int64_t		outage_at;		/* when idem.relay_status shows it; RELAY_NEVER: nothing waits */
-	bool		explained;		/* the last error says why no broker answers */
+	int64_t		explained_until;	/* up to then, the last error says why no broker answers */
+	bool		has_worked;		/* Kafka has stored an event that this worker has sent */
 	const char *remedy;			/* how to correct the last error; NULL: not known */
 	bool		login_refused;	/* by Kafka, and no event was stored since */
 	bool		poll_due;		/* the host looks for commits when a read begins, and wants to now */

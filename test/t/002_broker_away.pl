@@ -4,6 +4,7 @@
 use strict;
 use warnings FATAL => 'all';
 
+use IO::Socket::INET;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
@@ -51,6 +52,30 @@ sub all_arrived
 	return;
 }
 
+sub wait_hint
+{
+	my ($pattern, $meanwhile) = @_;
+
+	return wait_until("the hint matches $pattern", sub {
+		$meanwhile->() if $meanwhile;
+		my $hint = $node->relay_status->{hint};
+		return ($hint =~ $pattern && $hint, $hint);
+	});
+}
+
+# Takes the broker's port, and closes each connection after its first request, as a dying broker does.
+sub hint_while_closing
+{
+	my $address = '127.0.0.1:' . $kafka->port;
+	my $listener = IO::Socket::INET->new(LocalAddr => $address, Listen => 5, ReuseAddr => 1, Timeout => 0.1)
+	  or die "could not listen at $address: $!";
+
+	return wait_hint(qr/wants TLS|closes the connection/, sub {
+		my $client = $listener->accept or return;
+		sysread $client, my $request, 1000;
+	});
+}
+
 # Away when the server starts.  The relay learns that when it has rows to send.
 write_rows();
 my $status = $node->wait_state('waiting for broker');
@@ -58,6 +83,11 @@ like($status->{hint}, qr/\w/, 'the state comes with a hint');
 my $worker = $status->{pid};
 is(unpublished(), 50, 'rows wait while the broker is away');
 is($node->relay_status->{pid}, $worker, 'the worker lives');
+if ($ENV{IDEM_LONG})
+{
+	like(hint_while_closing(), qr/wants TLS/, 'a port that has never worked may want TLS');
+	ok(wait_hint(qr/Nothing listens/), 'that hint ends when nothing listens any more');
+}
 in_time_ok(seconds_of(sub { $node->stop('fast') }), 5, 'the server stops quickly with the broker away');
 $node->start;
 $node->wait_state('waiting for broker');
@@ -80,6 +110,8 @@ write_rows();
 $node->wait_state('waiting for broker');
 is($node->relay_status->{pid}, $worker, 'the worker lives');
 cmp_ok(unpublished(), '>=', 50, 'rows wait');
+unlike(hint_while_closing(), qr/TLS/, 'the hint suggests no TLS for a port that has worked');
+ok(wait_hint(qr/Nothing listens/), 'and it follows the state of that port');
 # a short one may be met
 wait_until('the worker holds no transaction while it waits for Kafka',
 	sub { return $node->value(q{SELECT count(*) FROM pg_stat_activity WHERE 'idem relay' IN (backend_type, usename) AND (xact_start IS NOT NULL OR backend_xmin IS NOT NULL)}) eq '0' });

@@ -108,6 +108,23 @@ relay_config_hint(const RelayConfig *config, const char *error)
 	return relay_is_closed_at_once(error) ? WANTS_LOGIN : NULL;
 }
 
+const char	relay_hint_broker_gone[] =
+	"The broker closes the connection, although these settings have worked: check whether it is down or restarting,"
+	" also behind a proxy, or whether its listener has been changed.";
+
+/*
+ * Corrects a hint for settings with which Kafka has stored events.  A broker that dies closes its connections as one
+ * does that wants another protocol.  All brokers of a cluster are taken to want the same.
+ */
+const char *
+relay_hint_after_success(const char *hint)
+{
+	bool		blames_protocol = hint != NULL && (strcmp(hint, WANTS_TLS) == 0 || strcmp(hint, NO_TLS) == 0 ||
+												   strcmp(hint, WANTS_LOGIN) == 0);
+
+	return blames_protocol ? relay_hint_broker_gone : hint;
+}
+
 /* Whether other credentials may cure an error: a password, a token or a certificate. */
 bool
 relay_is_refused_login(const char *error)

@@ -31,6 +31,8 @@ extern void relay_config_put(const RelayConfig *config, Wire *wire);
 
 /* kafka/client/causes.c */
 extern const char *relay_config_hint(const RelayConfig *config, const char *error);
+extern const char relay_hint_broker_gone[];
+extern const char *relay_hint_after_success(const char *hint);
 extern bool relay_is_closed_at_once(const char *error);
 extern bool relay_is_refused_login(const char *error);
 
