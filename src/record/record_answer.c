@@ -47,7 +47,8 @@ static const Problem problems[] = {
 	{400, "idempotency_key_missing", "Idempotency-Key missing",
 	"This operation needs an Idempotency-Key header. Make a new key for each new request, and keep it for retries."},
 	{400, "idempotency_key_malformed", "Idempotency-Key malformed",
-	"Send one Idempotency-Key header, with a key of 1 to 255 characters and without control characters."},
+	"Send one Idempotency-Key header, with a key of 1 to 255 characters and without control characters."
+	" A comma is not allowed, unless the key is in double quotes."},
 	{409, "idempotency_key_reused", "Idempotency-Key reused",
 	"This Idempotency-Key was used with another request. Use a new key for a new request."},
 	{409, "operation_in_progress", "Operation in progress",

@@ -7860,7 +7860,8 @@ BEGIN
 			'This operation needs an Idempotency-Key header. '
 			'Make a new key for each new request, and keep it for retries.'),
 		('idempotency_key_malformed', 400, 'Idempotency-Key malformed',
-			'Send one Idempotency-Key header, with a key of 1 to 255 characters and without control characters.'),
+			'Send one Idempotency-Key header, with a key of 1 to 255 characters and without control characters.'
+			' A comma is not allowed, unless the key is in double quotes.'),
 		('idempotency_key_reused', idem.setting('mismatch_status')::integer, 'Idempotency-Key reused',
 			'This Idempotency-Key was used with another request. Use a new key for a new request.'),
 		('operation_in_progress', 409, 'Operation in progress',

@@ -99,7 +99,8 @@ const BAD_REQUESTS = {
   ],
   idempotency_key_malformed: [
     'Idempotency-Key malformed',
-    'Send one Idempotency-Key header, with a key of 1 to 255 characters and without control characters.',
+    'Send one Idempotency-Key header, with a key of 1 to 255 characters and without control characters.' +
+      ' A comma is not allowed, unless the key is in double quotes.',
   ],
   request_malformed: ['Request malformed', 'The body of the request is not valid.'],
 } as const;

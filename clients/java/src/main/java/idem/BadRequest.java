@@ -53,7 +53,8 @@ public final class BadRequest extends RuntimeException {
                 "This operation needs an Idempotency-Key header. "
                     + "Make a new key for each new request, and keep it for retries.");
             case "idempotency_key_malformed" -> Responses.problem(400, code, "Idempotency-Key malformed",
-                "Send one Idempotency-Key header, with a key of 1 to 255 characters and without control characters.");
+                "Send one Idempotency-Key header, with a key of 1 to 255 characters and without control characters."
+                + " A comma is not allowed, unless the key is in double quotes.");
             case "request_malformed" -> Responses.problem(400, code, "Request malformed",
                 "The body of the request is not valid.");
             default -> Responses.problem(400, code, "Bad request", "The request is not valid.");
