@@ -6,7 +6,8 @@ import { it } from 'node:test';
 import pg from 'pg';
 import NativeQuery from 'pg/lib/native/query.js';
 import { createIdem, fromPg, json } from '../dist/index.js';
-import { logged, logger, newPool, nothing, payment, reset, rows, suite, value } from './support.js';
+import { asOwner, deployments, takeAway } from './calls.js';
+import { created, logged, logger, newPool, nothing, payment, reset, rows, suite, value } from './support.js';
 
 const RECORD = { topic: 't', partition: 0, offset: 0, eventId: 'id', value: '{}' };
 const pool = newPool();
@@ -82,6 +83,23 @@ suite('a fault', () => {
     const advice = /npx --no pg-idem sql/;
     await assert.rejects(bare.once('o', 1, 'k', null, nothing), { code: '42883', message: advice, stack: advice });
     assert.match(await logOf(() => assert.rejects(bare.inbox('c', nothing).handle(RECORD))), advice);
+  });
+
+  it('of a role without rights names the call that grants them', async (t) => {
+    await takeAway(t, deployments['older grants'], 'idem_try_insert', 'inbox_apply', 'inbox_apply_many');
+    const actions = {
+      application: () => idem.once('o', 1, 'k', null, created),
+      consumer: () => idem.inbox('c', nothing).handle(RECORD),
+    };
+    assert.match(await logOf(() => assert.rejects(actions.consumer)), /grant_rights/);
+    for (const [kind, action] of Object.entries(actions)) {
+      const error = await action().then(assert.fail, (thrown) => thrown);
+      assert.equal(error.code, '42501');
+      const [remedy] = error.message.match(`SELECT idem.grant_rights\\('${kind}'.*?;`);
+      await asOwner(remedy.replace('ROLE', process.env.PGUSER));
+      await action();
+    }
+    assert.equal(await value("SELECT count(*)::int FROM idem.idempotency WHERE state = 'COMPLETED'"), 1);
   });
 
   it("of a trigger's missing function does not", async () => {

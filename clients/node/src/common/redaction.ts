@@ -16,16 +16,19 @@ const OWN_FUNCTION = /\b(idem|inbox|outbox)_\w+\(/;
 const NOT_INSTALLED =
   'This database lacks idem, or its functions are not in the search_path, or it needs an update. ' +
   'To install idem, run as the owner: npx --no pg-idem sql | psql -v ON_ERROR_STOP=1 -d DATABASE';
+const OWN_PRIVILEGE = /permission denied for (function (idem|inbox|outbox)_|schema idem\b)/;
+const NOT_GRANTED =
+  "This role lacks rights of idem. For requests, calls and events, also in a consumer's effect, run as idem's owner: " +
+  "SELECT idem.grant_rights('application', 'ROLE'); for an inbox: SELECT idem.grant_rights('consumer', 'ROLE');";
 const FRAME = /^\s+at /;
 
 /** Lines to log after a fault: the class and the frames of the error, and of each that has led to it. */
 export function redacted(error: unknown): string {
   const causes = causesOf(error);
   const members = causes.flatMap((cause) => (cause instanceof AggregateError ? cause.errors.flatMap(causesOf) : []));
-  const advice =
-    error instanceof Error && error.message.endsWith(NOT_INSTALLED) && causes.length > 1 ? `${NOT_INSTALLED}\n` : '';
+  const advice = [NOT_INSTALLED, NOT_GRANTED].find((text) => error instanceof Error && error.message.endsWith(text));
   return (
-    advice +
+    (advice && causes.length > 1 ? `${advice}\n` : '') +
       [...causes, ...members]
         .map((cause) => {
           const name = cause instanceof Error ? cause.constructor.name : 'object';
@@ -42,14 +45,23 @@ export function redacted(error: unknown): string {
   );
 }
 
-/** For the package's own statements, which fail like this in a database without idem. */
-export function explainMissingFunction(error: unknown): never {
-  if (error instanceof Error && sqlstateOf(error) === '42883' && OWN_FUNCTION.test(textOf(causesOf(error).at(-1)))) {
-    const message = `${error.message}\n${NOT_INSTALLED}`;
+/** For the package's own statements, which fail like this in a database without idem, or without its rights. */
+export function explainSetup(error: unknown): never {
+  const advice = adviceFor(error);
+  if (error instanceof Error && advice) {
+    const message = `${error.message}\n${advice}`;
     error.stack = error.stack?.replace(error.message, () => message);
     error.message = message;
   }
   throw error;
+}
+
+function adviceFor(error: unknown): string | undefined {
+  const text = textOf(causesOf(error).at(-1));
+  if (sqlstateOf(error) === '42883' && OWN_FUNCTION.test(text)) {
+    return NOT_INSTALLED;
+  }
+  return sqlstateOf(error) === '42501' && OWN_PRIVILEGE.test(text) ? NOT_GRANTED : undefined;
 }
 
 /** Prisma keeps the server's message in a property of its own. */

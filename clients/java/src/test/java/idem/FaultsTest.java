@@ -3,11 +3,13 @@ package idem;
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
 import java.math.BigDecimal;
+import java.sql.SQLException;
 import java.time.Duration;
 import java.time.LocalDate;
 import java.util.ArrayList;
@@ -15,6 +17,8 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.UUID;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
@@ -133,7 +137,21 @@ class FaultsTest extends DatabaseCase {
     }
 
     @Test
-    void anotherMissingFunctionDoesNot() {
+    void aRoleWithoutRightsLearnsTheCallThatGrantsThem() throws SQLException {
+        TestDatabase.execute(TestDatabase.NAME, "REVOKE ALL ON FUNCTION inbox_apply_ordered FROM " + TestDatabase.NAME);
+        Inbox inbox = idem.inbox("c", message -> { }).ordered(true);
+        String log = safeLogOf(() -> assertInstanceOf(BadSqlGrammarException.class,
+            assertThrows(Unhandled.class, () -> inbox.handle(MESSAGE)).getCause()));
+
+        Matcher remedy = Pattern.compile("SELECT idem.grant_rights\\('consumer'.*?;").matcher(log);
+        assertTrue(remedy.find(), log);
+        TestDatabase.execute(TestDatabase.NAME, remedy.group().replace("ROLE", TestDatabase.NAME));
+        inbox.handle(MESSAGE);
+        assertEquals(1, count("idem.inbox"));
+    }
+
+    @Test
+    void anotherMissingFunctionNamesNoResource() {
         var error = assertThrows(BadSqlGrammarException.class, () -> idem.shared().jdbc().execute("SELECT audit()"));
         assertFalse(error.getMessage().contains("idem-plain.sql"), error.getMessage());
     }

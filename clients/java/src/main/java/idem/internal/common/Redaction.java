@@ -46,10 +46,7 @@ public final class Redaction {
             String message = sql.getServerErrorMessage().getMessage();
             return SAFE_SERVER_MESSAGE.matcher(sql.getSQLState() + " " + message).lookingAt() ? ": " + message : "";
         }
-        if (Statements.isNotInstalled(error)) {
-            return ": " + Statements.NOT_INSTALLED;
-        }
-        return isSafeToLog(error) ? ": " + error.getMessage() : "";
+        return isSafeToLog(error) ? ": " + error.getMessage() : Statements.adviceIn(error).map(": "::concat).orElse("");
     }
 
     private static boolean isSafeToLog(Throwable error) {

@@ -3,7 +3,9 @@ package idem.internal.common;
 import idem.Misuse;
 import java.sql.DatabaseMetaData;
 import java.sql.SQLException;
+import java.util.Optional;
 import java.util.regex.Pattern;
+import java.util.stream.Stream;
 import javax.sql.DataSource;
 import org.postgresql.util.PSQLException;
 import org.springframework.dao.DataAccessException;
@@ -12,15 +14,21 @@ import org.springframework.jdbc.support.JdbcUtils;
 import org.springframework.jdbc.support.MetaDataAccessException;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
-/** Runs the package's own statements, and explains their failure in a database without idem. */
+/** Runs the package's own statements, and explains their failure in a database without idem, or without its rights. */
 public final class Statements extends JdbcTemplate {
-    static final String NOT_INSTALLED =
+    private static final String NOT_INSTALLED =
         "This database lacks idem, or its functions are not in the search_path, or it needs an update. "
         + "To install idem, run the resource idem/idem-plain.sql of pg-idem's jar as the owner, with Flyway, "
         + "Liquibase or: unzip -p pg-idem-VERSION.jar idem/idem-plain.sql | psql -v ON_ERROR_STOP=1 -d DATABASE";
+    private static final String NOT_GRANTED =
+        "This role lacks rights of idem. For requests, calls and events, also in a consumer's effect, run as idem's "
+        + "owner: SELECT idem.grant_rights('application', 'ROLE'); for an inbox: "
+        + "SELECT idem.grant_rights('consumer', 'ROLE');";
 
     /** In a message's first line. */
     private static final Pattern OWN_FUNCTION = Pattern.compile(".*\\b(idem|inbox|outbox)_\\w+\\(");
+    private static final Pattern OWN_PRIVILEGE =
+        Pattern.compile(".*permission denied for (function (idem|inbox|outbox)_|schema idem\\b)");
 
     private static final String MAY_CALL = "SELECT has_function_privilege(to_regprocedure(?), 'EXECUTE') IS TRUE";
 
@@ -28,8 +36,10 @@ public final class Statements extends JdbcTemplate {
         super(dataSource);
     }
 
-    static boolean isNotInstalled(Throwable error) {
-        return error instanceof DataAccessException && String.valueOf(error.getMessage()).startsWith(NOT_INSTALLED);
+    /** The explanation that this class has given an exception. It quotes no data. */
+    static Optional<String> adviceIn(Throwable error) {
+        String message = error instanceof DataAccessException ? String.valueOf(error.getMessage()) : "";
+        return Stream.of(NOT_INSTALLED, NOT_GRANTED).filter(message::startsWith).findAny();
     }
 
     /** False for a function that older SQL lacks, or that older grants leave out. */
@@ -61,7 +71,12 @@ public final class Statements extends JdbcTemplate {
     @Override
     protected DataAccessException translateException(String task, String sql, SQLException error) {
         requirePostgres(error);
-        boolean lacksIdem = "42883".equals(error.getSQLState()) && OWN_FUNCTION.matcher(error.getMessage()).lookingAt();
-        return super.translateException(lacksIdem ? NOT_INSTALLED : task, sql, error);
+        if ("42883".equals(error.getSQLState()) && OWN_FUNCTION.matcher(error.getMessage()).lookingAt()) {
+            return super.translateException(NOT_INSTALLED, sql, error);
+        }
+        if ("42501".equals(error.getSQLState()) && OWN_PRIVILEGE.matcher(error.getMessage()).lookingAt()) {
+            return super.translateException(NOT_GRANTED, sql, error);
+        }
+        return super.translateException(task, sql, error);
     }
 }
