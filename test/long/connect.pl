@@ -1,5 +1,5 @@
-# What Kafka Connect's converters make of the relay's records, with the settings of docs/events.md and without them, and
-# what that page says about jsonb.  The converters are among the broker's jars.
+# What Kafka Connect's converters make of the relay's records, with the settings of docs/interoperability.md and without
+# them, and what that page says about jsonb.  The converters are among the broker's jars.
 
 use strict;
 use warnings FATAL => 'all';
@@ -12,8 +12,8 @@ use Idem::Consumer;
 use Idem::Kafka;
 use Idem::Readme;
 
-my $page = slurp_file('docs/events.md');
-my $settings = listing_of('docs/events.md', 'Kafka Connect', 'properties');
+my $page = slurp_file('docs/interoperability.md');
+my $settings = listing_of('docs/interoperability.md', 'Kafka Connect', 'properties');
 my @rewritten = $page =~ /^\| `(\{.*?)` \| `(\{.*?)` \|/mg;
 is(scalar @rewritten, 6, 'the page has three payloads, each with what Kafka gets');
 

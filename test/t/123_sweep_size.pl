@@ -150,7 +150,7 @@ END
 is($node->value('SELECT * FROM idem.sweep_records(1)'), '0|0|f', 'a full batch that a trigger keeps is the last');
 $node->value('TRUNCATE idem.idempotency');
 
-# ---- ids that only look like version 7: see docs/consumers.md ----
+# ---- ids that only look like version 7: see docs/interoperability.md ----
 
 # Their leaf is the same, and the last id lies between the others.
 my ($lowest, $highest, $between) = map { sprintf '%012x7abc9def0123456789ab', ($day - 64 * $_) * 86_400_000 } 300, 100, 200;

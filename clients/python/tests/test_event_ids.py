@@ -9,20 +9,21 @@ from consumers import effect, effects
 from listings import run_listing
 from support import DATABASE, empty_tables, sql  # noqa: F401
 
+PAGE = 'docs/interoperability.md'
 LINES = 'shop.order-lines'
 CAUSES = 'SELECT cause FROM idem.open_letters'
 
 
 def derived_id():
-    return run_listing('docs/events.md', 'Stream processors').event_id
+    return run_listing(PAGE, 'Stream processors').event_id
 
 
 def prefixed_id():
-    return run_listing('docs/consumers.md', 'Events without `ce_id`').event_id
+    return run_listing(PAGE, 'Events without `ce_id`').event_id
 
 
 def switch_to(event_id):
-    return run_listing('docs/consumers.md', 'Switch to new ids', event_id=event_id)
+    return run_listing(PAGE, 'Switch to new ids', event_id=event_id)
 
 
 def handle(messages, event_id=None):
