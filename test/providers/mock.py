@@ -2,8 +2,9 @@
 
 Usage: python3 test/providers/mock.py [PORT]     prints its port, and serves until it is ended
 
-Stripe creates and searches payment intents.  The payment method decides the outcome: see STATUS_OF.  Twilio creates
-messages, and refuses a number that does not begin with a plus or is in ERROR_OF_NUMBER.  A test has these routes:
+Stripe creates, cancels and searches payment intents.  The payment method decides the outcome: see STATUS_OF.  Twilio
+creates messages, and refuses a number that does not begin with a plus or is in ERROR_OF_NUMBER.  A test has these
+routes:
 
     POST /mock/faults   a JSON list, of which each following request takes one: see REFUSALS, and "kept 500",
                         "reset" and "hang", which come after the provider has acted
@@ -20,6 +21,7 @@ from urllib.parse import parse_qsl, urlsplit
 
 STATUS_OF = {
     'pm_card_visa': 'succeeded',
+    'pm_card_mastercard': 'succeeded',
     'pm_card_authenticationRequired': 'requires_action',
     'pm_card_chargeDeclined': 'requires_payment_method',
     'pm_usBankAccount_processing': 'processing',
@@ -71,6 +73,13 @@ class Providers:
             self.kept[key] = form, answer
         return answer
 
+    def cancel_intent(self, intent_id):
+        for intent in self.intents:
+            if intent['id'] == intent_id and intent['status'] in ('requires_action', 'requires_payment_method'):
+                intent['status'] = 'canceled'
+                return 200, intent
+        return stripe_error(400, 'invalid_request_error', 'payment_intent_unexpected_state')
+
     def search_intents(self, query):
         clause = re.fullmatch(r'''metadata\[(['"])(\w+)\1\]: ?(['"])(.*)\3''', query)
         if not clause:
@@ -97,6 +106,8 @@ class Providers:
             return self.create_intent(key, form, fault)
         if path == '/v1/payment_intents/search':
             return self.search_intents(form['query'])
+        if cancel := re.fullmatch(r'/v1/payment_intents/(\w+)/cancel', path):
+            return self.cancel_intent(cancel[1])
         return stripe_error(404, 'invalid_request_error')
 
 

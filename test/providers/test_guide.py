@@ -1,4 +1,4 @@
-"""The listings of docs/calls.md and docs/scheduled-calls.md, as they stand there.
+"""The listings of docs/calls.md and docs/scheduled-calls.md, and the repairs of their calls, as the manual has them.
 
 test/t/131_provider_sdks.pl runs this.
 """
@@ -9,6 +9,8 @@ import json
 import socket
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import replace
 from datetime import timedelta
 from types import SimpleNamespace
@@ -23,6 +25,10 @@ from mock import Mock  # noqa: UP026
 RECORDS = 'SELECT state, unknown_reason FROM idem.idempotency'
 EVENTS = "SELECT payload ->> 'state' FROM idem.outbox ORDER BY seq"
 RESPONSES = "SELECT response_status, convert_from(response_body, 'UTF8')::json FROM idem.idempotency"
+PAYMENTS = 'SELECT state FROM payment ORDER BY state COLLATE "C"'
+PAID_TWICE = listing_of('docs/troubleshooting.md', 'It happened twice', 'sql')
+ORDER, OTHER_ORDER, NO_ORDER = (f'00000000-0000-0000-0000-00000000000{n}' for n in (1, 2, 3))
+HAS_PAYMENT = 409, 'order_has_payment'
 
 
 def sql(statement):
@@ -50,8 +56,7 @@ def bank(monkeypatch):
     monkeypatch.setattr(requests.Session, 'send', send)
     for name in 'STRIPE_API_KEY', 'STRIPE_WEBHOOK_SECRET', 'TWILIO_ACCOUNT_SID', 'TWILIO_AUTH_TOKEN', 'SMS_SENDER':
         monkeypatch.setenv(name, 'test')
-    sql("""SELECT idem.test_reset(); DROP TABLE IF EXISTS payment, wallet;
-           CREATE TABLE payment (payment_id uuid PRIMARY KEY, call_key text UNIQUE, state text);
+    sql("""SELECT idem.test_reset(); DROP TABLE IF EXISTS orders, payment, wallet;
            CREATE TABLE wallet AS SELECT 7 AS customer, 0 AS balance""")
     with Mock() as mock, socket.socket() as closed:
         closed.bind(('127.0.0.1', 0))
@@ -63,15 +68,34 @@ def bank(monkeypatch):
 
 @pytest.fixture
 def shop(bank):
+    sql(listing_of('docs/requests.md', 'A complete handler', 'sql') + listing_of('docs/calls.md', 'A payment', 'sql'))
+    sql(f"INSERT INTO orders (order_id, customer) VALUES ('{ORDER}', 42), ('{OTHER_ORDER}', 42)")
     listing = run_listings('calls.md', 'A payment', 'Unknown outcomes', 'A webhook')
-    assert (listing.response.status, sql('SELECT state FROM payment')) == (201, [('succeeded',)])
-    sql('SELECT idem.test_reset(); DELETE FROM payment')
-    bank.providers = type(bank.providers)()
+    # A busy machine can miss the listing's deadline.
+    listing.pay = listing.checkout.__globals__['pay'] = replace(listing.pay, timeout=timedelta(minutes=2))
     return listing
 
 
 def pay(call, card='pm_card_visa', amount=4990):
-    return call.run(42, 'k', b'{}', context={'amount': amount, 'payment_method': card})
+    return call.run(42, 'k', b'{}', context={'order': ORDER, 'amount': amount, 'payment_method': card})
+
+
+def check_out(shop, key, card='pm_card_visa', order=ORDER):
+    """Returns the status, with the code of a refusal or else the payment's state."""
+    response = shop.checkout(42, key, json.dumps({'order': order, 'card': card}).encode(), order, 4990, card)
+    document = json.loads(response.body)
+    return response.status, document.get('code') or document['state']
+
+
+def charges(bank):
+    return sum(intent['status'] == 'succeeded' for intent in bank.providers.intents)
+
+
+def wait_until(condition):
+    deadline = time.monotonic() + 180
+    while not condition():
+        assert time.monotonic() < deadline
+        time.sleep(0.01)
 
 
 def end_lease():
@@ -174,6 +198,89 @@ def test_webhook_that_comes_first_stays(bank, shop):
         deliver_webhook(shop, kind, bank.providers.intents[0])
     deliver_webhook(shop, 'payment_intent.succeeded', {'object': 'payment_intent', 'metadata': {}})
     assert sql('SELECT state FROM payment') == sql(EVENTS) == [('succeeded',)]
+
+
+def test_each_order_is_charged_once_and_its_response_is_replayed(bank, shop):
+    assert [check_out(shop, 'a'), check_out(shop, 'a')] == [(201, 'succeeded')] * 2
+    assert check_out(shop, 'b') == HAS_PAYMENT
+    assert check_out(shop, 'b', order=OTHER_ORDER) == (201, 'succeeded')
+    assert (charges(bank), sql(PAYMENTS), sql(PAID_TWICE)) == (2, [('succeeded',)] * 2, [])
+
+
+@pytest.mark.parametrize('fault', ['reset', '503'])     # the first has charged, and the second has not
+@pytest.mark.parametrize('keeps_key', [False, True])
+def test_reload_after_a_503_does_not_charge_again(bank, shop, fault, keeps_key):
+    bank.providers.faults = [fault]
+    assert check_out(shop, 'a') == (503, 'operation_in_progress')
+    if keeps_key:
+        assert check_out(shop, 'a', 'pm_card_mastercard') == (409, 'idempotency_key_reused')
+    reloaded = check_out(shop, 'b', 'pm_card_mastercard')
+    end_lease()
+    shop.pay.recover()
+    assert (charges(bank), sql(PAYMENTS), sql(EVENTS)) == (1, [('succeeded',)], [('succeeded',)])
+    assert (reloaded, check_out(shop, 'a')) == (HAS_PAYMENT, (201, 'succeeded'))
+
+
+@pytest.mark.parametrize('isolation', ['read committed', 'repeatable read', 'serializable'])
+def test_two_tabs_make_one_charge(bank, shop, monkeypatch, isolation):
+    def tab(key):
+        for _ in range(100):
+            with suppress(idem.Unavailable):    # a serialization failure, after which the client retries
+                return check_out(shop, key)
+        raise AssertionError('the database stays unavailable')
+
+    monkeypatch.setenv('PGOPTIONS', '-c default_transaction_isolation=' + isolation.replace(' ', r'\ '))
+    with ThreadPoolExecutor() as threads, psycopg.connect() as gate:
+        gate.execute('LOCK payment IN SHARE MODE')      # no tab inserts its payment until both have their snapshots
+        tabs = [threads.submit(tab, key) for key in 'ab']
+        wait_until(lambda: sql('SELECT count(*) FROM pg_locks WHERE NOT granted') == [(2,)])
+    assert (charges(bank), sql(PAYMENTS)) == (1, [('succeeded',)])
+    assert sorted(tab.result() for tab in tabs) == [(201, 'succeeded'), HAS_PAYMENT]
+
+
+def test_order_that_does_not_exist_is_not_charged(bank, shop):
+    assert check_out(shop, 'a', order=NO_ORDER) == (409, 'order_not_found')
+    assert (bank.providers.requests, sql(PAYMENTS), sql(RECORDS)) == (0, [], [])
+
+
+def test_another_card_pays_after_a_decline(bank, shop):
+    assert check_out(shop, 'a', 'pm_card_chargeDeclined') == (402, 'declined')
+    assert check_out(shop, 'b') == (201, 'succeeded')
+    assert (charges(bank), sql(PAYMENTS), sql(PAID_TWICE)) == (1, [('declined',), ('succeeded',)], [])
+
+
+def test_abandoned_payment_blocks_its_order_until_its_intent_is_canceled(bank, shop):
+    assert check_out(shop, 'a', 'pm_card_authenticationRequired') == (201, 'requires_action')
+    assert check_out(shop, 'b') == HAS_PAYMENT
+    intent = bank.providers.intents[0]
+    shop.intents(60).cancel(intent['id'])
+    for _ in range(2):
+        deliver_webhook(shop, f'payment_intent.{intent["status"]}', intent)
+    assert check_out(shop, 'b') == (201, 'succeeded')
+    assert (charges(bank), sql(PAYMENTS)) == (1, [('declined',), ('succeeded',)])
+    assert sql(EVENTS) == [('requires_action',), ('declined',), ('succeeded',)]
+
+
+def test_late_webhook_records_a_second_charge_and_the_runbook_finds_it(bank, shop):
+    check_out(shop, 'a', 'pm_card_authenticationRequired')
+    deliver_webhook(shop, 'payment_intent.payment_failed', bank.providers.intents[0])
+    assert [check_out(shop, 'b'), check_out(shop, 'c', order=OTHER_ORDER)] == [(201, 'succeeded')] * 2
+    deliver_webhook(shop, 'payment_intent.succeeded', bank.providers.intents[0])
+    [(order, payments, states)] = sql(PAID_TWICE)
+    assert (str(order), states) == (ORDER, ['succeeded', 'succeeded'])
+    assert [(payment,) for payment in payments] == sql(
+        "SELECT resource_id FROM idem.idempotency WHERE idempotency_key IN ('a', 'b') ORDER BY 1")
+
+
+def test_unknown_payment_blocks_its_order_until_an_operator_updates_its_row(bank, shop):
+    bank.providers.faults = ['503']
+    check_out(shop, 'a')
+    end_window(shop.pay)
+    assert (sql(PAYMENTS), check_out(shop, 'b')) == ([('UNKNOWN',)], HAS_PAYMENT)
+    sql("""SELECT idem_resolve(42, 'a', 'not_applied', '{"charges": 0}', 402, '{"state": "declined"}')""")
+    assert (check_out(shop, 'a'), check_out(shop, 'b')) == ((402, 'declined'), HAS_PAYMENT)
+    sql("UPDATE payment SET state = 'declined'")
+    assert (check_out(shop, 'b'), charges(bank)) == ((201, 'succeeded'), 1)
 
 
 def schedule_sms(phone='+15005550006'):

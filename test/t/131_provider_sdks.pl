@@ -11,7 +11,7 @@ use Idem::Shop ();
 
 my $python = (Idem::Shop::library('python') // die 'no Python libraries') . '/bin/python';
 my $node = Idem::Cluster->start_new('main', preload => 0, conf => "fsync = off\n");
-$node->value('SELECT idem.mark_for_tests()');
+$node->value('SELECT idem.mark_for_tests(); CREATE ROLE shop_app');
 
 local @ENV{qw(PGHOST PGPORT PGDATABASE PYTHONPATH)} = ($node->host, $node->port, 'postgres', 'clients/python:clients/python/tests');
 my $said;
