@@ -418,6 +418,100 @@ is($node->value("SELECT p.state, bank_ref, response_status FROM payment AS p JOI
 	'AUTHORIZED|ch_2|201', 'the application settles an UNKNOWN record');
 again('asking the bank', 'shop_app', 1);
 
+# A scheduled call.
+my ($schedule, $claim_due, $store) = blocks('A scheduled call in SQL', 'sql');
+
+sub schedule_sms { return $node->value("SET ROLE shop_app;\n" . ($schedule =~ s/order-8812/$_[0]/r)) }
+
+sub sms_record
+{
+	my ($key) = @_;
+
+	return $node->value(<<~"END");
+		SELECT state, response_status, convert_from(response_body, 'UTF8'), unknown_reason
+		FROM idem.idempotency WHERE idempotency_key = '$key'
+		END
+}
+
+# One turn of the worker, which returns the call that it has made.  The outcome is accepted, refused, not_sent or none.
+sub send_sms
+{
+	my ($outcome, $claim, $result) = @_;
+	my $provider = join '', map { sprintf "\\set $_ %d\n", $_ eq $outcome } qw(accepted refused not_sent);
+	my $script = ($claim // $claim_due) . "\\if :run\n\\echo call :call_key :phone\n\\set detail D\n$provider";
+
+	return $node->value("SET ROLE shop_app;\n$script" . ($result // $store) . "\\endif\n") =~ /^call (.*)/m ? $1 : '';
+}
+
+isnt(schedule_sms('outage'), '', 'scheduled: a call is recorded');
+is(schedule_sms('outage'), '', 'scheduled: only once');
+my $sms = send_sms('not_sent');
+like($sms, qr/^[0-9a-f-]{36} \+15550100$/, 'scheduled: the worker has its call key and context');
+is(sms_record('outage'), 'IN_PROGRESS|||not sent: D', 'scheduled: a call that was not sent stays open');
+expire('outage', 'lease_expires_at');
+is(send_sms('accepted'), $sms, 'scheduled: and is made again');
+like(sms_record('outage'), qr/^COMPLETED\|201\|\{"receipt": "D"\}\|/, 'scheduled: until it has its receipt');
+is(schedule_sms('outage'), '', 'scheduled: which keeps its key');
+schedule_sms('refused');
+send_sms('refused');
+is(sms_record('refused'), 'COMPLETED|422|{"refusal": "D"}|', 'scheduled: a refusal is final');
+schedule_sms('reset');
+send_sms('none');
+is(sms_record('reset'), 'UNKNOWN|202||D', 'scheduled: a call without an answer is UNKNOWN');
+
+my $without_mark = $claim_due =~ s/^\\if.*^\\endif\n//msr;
+foreach my $case ([ 'marked', $claim_due, 'UNKNOWN' ], [ 'unmarked', $without_mark, 'COMPLETED' ])
+{
+	my ($key, $claim, $state) = @$case;
+
+	schedule_sms($key);
+	$node->value("SET ROLE shop_app;\n$claim");
+	expire($key, 'lease_expires_at');
+	is(send_sms('accepted') ne '', $key eq 'unmarked', "scheduled: after a crash, only an unmarked call is sent ($key)");
+	like(sms_record($key), qr/^$state\|/, "scheduled: and the $key call is $state");
+}
+
+{
+	my $claim = $claim_due =~ s/'10 s'/'10 s', dedup_window => '1 day'/r;
+	my $result = $store =~ s/status FROM idem_mark_unknown\((.*)\)/idem_defer($1, '5 s')/r;
+
+	schedule_sms('window');
+	my $first = send_sms('none', $claim, $result);
+	expire('window', 'lease_expires_at');
+	is(send_sms('accepted', $claim, $result), $first, 'scheduled: with a window, a call without an answer is repeated');
+	like(sms_record('window'), qr/^COMPLETED\|201\|/, 'scheduled: and completed');
+}
+
+{
+	my $locks = $node->session;
+
+	schedule_sms($_) foreach qw(broken next);
+	expire('broken', 'lease_expires_at');
+	$locks->query("SET ROLE shop_app; BEGIN; SELECT FROM idem_claim_stale('sms', max_rows => 1)");
+	send_sms('accepted');
+	$locks->query('ROLLBACK');
+	$locks->quit;
+	like(sms_record('broken') . sms_record('next'), qr/^IN_PROGRESS\|+COMPLETED\|/,
+		'recovery gets past a record that a second connection has locked');
+}
+
+# A process dies before the last write of its transaction, and its request or message comes again.
+$node->value('CREATE TABLE orders (order_id uuid, item text)');
+foreach my $case ([ 'one transaction', '1|1' ], [ 'autocommit', '2|0' ])
+{
+	my ($mode, $orders_and_points) = @$case;
+	my ($order, $message) = map { s/key-2|order-8811/$mode/gr } blocks('Transactions', 'sql'), $apply;
+
+	if ($mode eq 'autocommit') { s/^(?:BEGIN|COMMIT);\n//mg foreach $order, $message }
+	$node->value('TRUNCATE orders; UPDATE points SET balance = 0');
+	$node->safe_psql('postgres', $order =~ s/SELECT \* FROM idem_complete.*/\\endif/sr);
+	$node->safe_psql('postgres', $message =~ s/UPDATE.*//sr);
+	expire($mode, 'lease_expires_at');
+	$node->safe_psql('postgres', $_) foreach $order, $message;
+	is($node->value('SELECT (SELECT count(*) FROM orders), balance FROM points'),
+		$orders_and_points, "orders and points after a crash with $mode");
+}
+
 # docs/recipes.md and docs/tracing.md
 my ($webhook, $trace) = map { blocks($_, 'sql') } 'Receive a webhook', 'Propagate a trace';
 $node->value('UPDATE points SET balance = 0; GRANT ALL ON points TO shop_app');
