@@ -3,6 +3,7 @@
 Its two tenants have the same customer, invoice and idempotency key.
 """
 
+import json
 import uuid
 
 import idem
@@ -27,7 +28,8 @@ def both(value):
 
 def order_placed(tenant, customer=42):
     headers = {'ce_type': 'order-placed', 'tenant': tenant}
-    return idem.Message('shop.orders', 0, 0, str(uuid.uuid4()), None, b'{"customer": %d}' % customer, headers)
+    value = json.dumps({'customer': customer}).encode()
+    return idem.Message('shop.orders', 0, 0, str(uuid.uuid4()), None, value, headers)
 
 
 def work_until(call, state, **options):
@@ -120,6 +122,12 @@ class LayoutCases:
     def test_event_that_finds_no_wallet_is_a_dead_letter(self, shop):
         messages = [order_placed('north'), order_placed('south', customer=43)]
         assert shop.inbox.handle_batch(messages) == ['applied', 'dead']
+        assert self.rows('wallets', 'points') == [('north', 1), ('south', 0)]
+
+    def test_customer_of_a_wrong_type_is_a_dead_letter(self, shop):
+        messages = [order_placed('south', customer=[42]), order_placed('north')]
+        assert shop.inbox.handle_batch(messages) == ['dead', 'applied']
+        assert sql('SELECT error FROM idem.open_letters') == [('ValueError: customer is not an integer',)]
         assert self.rows('wallets', 'points') == [('north', 1), ('south', 0)]
 
     def test_settle_that_finds_no_row_logs_and_keeps_the_result(self, shop, caplog):

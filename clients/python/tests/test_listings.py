@@ -9,7 +9,7 @@ from uuid import UUID
 import httpx
 import idem
 from fastapi.testclient import TestClient
-from listings import ROOT, listing_of, run_listing
+from listings import ROOT, listing_of, listings_of, run_listing
 from support import DATABASE, Case, sql
 
 ORDERS = 'DROP TABLE IF EXISTS orders; CREATE TABLE orders (order_id uuid, customer_id bigint, details jsonb)'
@@ -39,6 +39,28 @@ class Listings(Case):
             sql('SELECT state, event_type FROM orders JOIN idem.outbox ON partition_key = order_id::text ORDER BY seq'),
             [('cancelled', 'order-placed'), ('cancelled', 'order-cancelled')],
         )
+
+    def assert_first_is_a_dead_letter(self, effect, wrong, right):
+        inbox = idem.Inbox('wallet', DATABASE, effect)
+        for offset, customer in enumerate([wrong, right]):
+            inbox.handle(idem.Message('t', 0, offset, f'event-{offset}', None, b'{"customer": %b}' % customer, []))
+        self.assertEqual(sql('SELECT kafka_offset, cause, attempts FROM idem.open_letters'), [(0, 'ValueError', 1)])
+
+    def test_guide_makes_a_dead_letter_of_a_wrong_type(self):
+        sql("CREATE TABLE wallets AS SELECT text '7' AS customer, 0 AS points")
+        self.addCleanup(sql, 'DROP TABLE wallets')
+        effect = run_listing('docs/consumers.md', "Check a payload's types").add_point
+        self.assert_first_is_a_dead_letter(effect, b'7', b'"7"')
+        self.assertEqual(sql('TABLE wallets'), [('7', 1)])
+
+    def test_tutorial_makes_a_dead_letter_of_a_wrong_type(self):
+        sql('DROP TABLE IF EXISTS points; CREATE TABLE points AS SELECT 1::bigint AS customer, 0 AS balance')
+        self.addCleanup(sql, 'DROP TABLE points')
+        _, consumer = listings_of('docs/tutorial.md', 'Do the same in Python', 'python')
+        names = {}
+        exec(consumer.partition('\ninbox = ')[0], names)
+        self.assert_first_is_a_dead_letter(names['add_point'], b'true', b'1')
+        self.assertEqual(sql('TABLE points'), [(1, 1)])
 
     def test_fastapi_example_takes_any_json(self):
         def post(key, body):

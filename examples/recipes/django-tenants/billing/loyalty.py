@@ -25,6 +25,8 @@ def loyalty_inbox(refresh_cache: Callable[[int], object]) -> idem.Inbox[idem.Con
     # Don't use `db` for a tenant's tables: only statements through Django follow schema_context.
     def add_point(db: idem.Connection, message: idem.Message) -> None:
         tenant, customer = tenant_of(message), json.loads(message.value or b'')['customer']
+        if type(customer) is not int:
+            raise ValueError('customer is not an integer')
 
         def after_commit() -> None:
             with schema_context(tenant):    # the effect has left its own context by now
