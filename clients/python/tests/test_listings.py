@@ -31,6 +31,9 @@ class Listings(Case):
             [(reply.status_code, reply.json['code']) for reply in refused],
             [(409, 'idempotency_key_reused'), (400, 'idempotency_key_missing'), (400, 'request_malformed')],
         )
+        wrong_keys = 'k' * 256, 'a\tb', 'null', 'undefined', str(UUID(int=0)), 's123,2027', '"\u00e9"', '"a"b"'
+        self.assertEqual({post(key=key).status_code for key in wrong_keys}, {400})
+        self.assertEqual(post(key='"key-1"').json, first.json)
         with patch.dict(os.environ, PGHOST=str(ROOT / 'no-server')):
             self.assertEqual(post().status_code, 503)
 
@@ -39,6 +42,7 @@ class Listings(Case):
             sql('SELECT state, event_type FROM orders JOIN idem.outbox ON partition_key = order_id::text ORDER BY seq'),
             [('cancelled', 'order-placed'), ('cancelled', 'order-cancelled')],
         )
+        self.assertEqual([post(key=key).status_code for key in ('k' * 255, '"s123,2027"', r'"a\"b\\"')], [201] * 3)
 
     def assert_first_is_a_dead_letter(self, effect, wrong, right):
         inbox = idem.Inbox('wallet', DATABASE, effect)
