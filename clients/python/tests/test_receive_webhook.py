@@ -1,17 +1,20 @@
 """The listings of "Receive a webhook" in docs/recipes.md, and the upgrade notes for those who copied the earlier one.
 
 The deliveries are made up, with the fields that the senders document.  012_readme.pl runs the script in SQL.
+The tests of a corrected key run examples/recipes/change-webhook-key.
 """
 
 import hashlib
+import runpy
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from functools import partial
 from threading import Event
 
 import idem
 import psycopg
 import pytest
-from listings import listing_of, run_listing
+from listings import ROOT, listing_of, run_listing
 from support import DATABASE, empty_tables, sql, wait_until  # noqa: F401
 
 RECIPES = 'docs/recipes.md'
@@ -53,6 +56,11 @@ def receive_mollie():
 
 
 @pytest.fixture
+def corrected():
+    return runpy.run_path(str(ROOT / 'examples/recipes/change-webhook-key/webhook_receiver.py'))['receive']
+
+
+@pytest.fixture
 def mark_paid():
     return partial(run_listing(NOTES, "Change a webhook's key or principal").mark_paid, reference='P1')
 
@@ -71,6 +79,10 @@ def receive_as_in_0_12(key, effect):
         return idem.Response.json(200, {})
 
     return idem.once(DATABASE, 'webhook', ACCOUNT, key, key.encode(), work, mode='raw')
+
+
+def statuses(receive, *kinds, key='SM1'):
+    return [receive(DATABASE, ACCOUNT, key, kind, record(kind)) for kind in kinds]
 
 
 def waits_for_a_lock():
@@ -100,6 +112,55 @@ def test_wrong_key_is_refused_and_logged(receive, caplog):
     assert [receive(DATABASE, ACCOUNT, 'T1', kind, record(kind)) for kind in kinds] == [200, 503, 200]
     assert recorded() == ['Pending']
     assert [(entry.levelname, entry.args) for entry in caplog.records] == [('ERROR', ('Completed', ACCOUNT, 'T1'))]
+
+
+def test_bare_change_of_the_key_repeats_an_event(receive):
+    assert statuses(receive, 'sent') + statuses(receive, 'sent', key='SM1:sent') == [200, 200]
+    assert recorded() == ['sent', 'sent']
+
+
+@pytest.mark.parametrize('key', ['SM1', 7])
+@pytest.mark.parametrize('responses_expired', [False, True])
+def test_corrected_key_applies_only_the_refused_events(receive, corrected, key, responses_expired):
+    assert statuses(receive, 'sent', 'delivered', key=key) == [200, 503]
+    for _ in range(2):
+        if responses_expired:
+            sql("UPDATE idem.idempotency SET response_expires_at = now() - interval '1 s'")
+        assert statuses(corrected, 'sent', 'delivered', 'read', key=key) == [200, 200, 200]
+        assert recorded() == ['delivered', 'read', 'sent']
+
+    # The last step goes back to the manual's listing.
+    assert [statuses(receive, kind, key=f'{key}:{kind}') for kind in ('sent', 'delivered', 'read')] == [[200]] * 3
+    assert recorded() == ['delivered', 'read', 'sent']
+
+
+def test_old_instance_does_not_repeat_an_event_of_the_corrected_key(receive, corrected):
+    assert statuses(corrected, 'sent', 'delivered') + statuses(receive, 'sent', 'delivered') == [200, 200, 200, 503]
+    assert recorded() == ['delivered', 'sent']
+    kept = sql("SELECT idempotency_key FROM idem.idempotency WHERE expires_at > now() + '34 days' ORDER BY 1")
+    assert kept == [('SM1',), ('SM1:delivered',), ('SM1:sent',)]
+
+
+@pytest.mark.parametrize('old_commits', [True, False])
+def test_corrected_key_is_retried_while_an_old_instance_has_the_event(receive, corrected, old_commits):
+    def overlap(db):
+        record('sent')(db)
+        with ThreadPoolExecutor() as threads:
+            assert threads.submit(statuses, corrected, 'sent').result() == [503]
+        if not old_commits:
+            raise LookupError
+
+    with suppress(LookupError):
+        receive(DATABASE, ACCOUNT, 'SM1', 'sent', overlap)
+    assert recorded() == (['sent'] if old_commits else [])
+    assert statuses(corrected, 'sent') == [200]
+    assert recorded() == ['sent']
+
+
+def test_failed_effect_leaves_the_old_and_the_corrected_key_unused(corrected):
+    with pytest.raises(psycopg.errors.CheckViolation):
+        statuses(corrected, 'invalid')
+    assert sql('SELECT count(*) FROM idem.idempotency') == [(0,)]
 
 
 def test_stripe_event_is_applied_once_for_each_account(receive_stripe):
