@@ -16,11 +16,14 @@ my $page = slurp_file('docs/interoperability.md');
 my $settings = listing_of('docs/interoperability.md', 'Kafka Connect', 'properties');
 my @rewritten = $page =~ /^\| `(\{.*?)` \| `(\{.*?)` \|/mg;
 is(scalar @rewritten, 6, 'the page has three payloads, each with what Kafka gets');
+my @payloads = (
+	'{"item": "tea", "cents": 100}', '{"item": "tea", "cents": "100"}',
+	'{"item": "tea", "cents": 1.5}', '{"item": "tea"}');
 
 my $kafka = Idem::Kafka->new;
 my $node = Idem::Cluster->start_new('main', kafka => $kafka);
 my $key = '019b5a3c-7e10-7c41-9a52-0d6f3b8e21a4';
-$kafka->create_topic($_) foreach qw(orders texts);
+$kafka->create_topic($_) foreach qw(orders rows texts);
 
 $node->value(<<"END");
 SELECT outbox_emit('orders', '$key', 'placed', '{"order": 7}', aggregate_id => '007');
@@ -30,6 +33,7 @@ SELECT outbox_emit('orders', '$key', 'placed', '[1.000000000000000001, "1.000000
 SELECT outbox_emit('orders', '$key', 'placed', '"10000000000000000000000"', aggregate_id => 'a');
 SELECT outbox_emit('orders', '$key', 'gone', NULL, aggregate_id => 'a');
 END
+$node->value("SELECT outbox_emit('rows', '$key', 'placed', '$_', aggregate_id => '007')") foreach @payloads;
 my @expected;
 while (my ($emitted, $printed) = splice @rewritten, 0, 2)
 {
@@ -53,16 +57,41 @@ import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.utils.Utils;
 import org.apache.kafka.connect.data.SchemaAndValue;
+import org.apache.kafka.connect.data.Struct;
 import org.apache.kafka.connect.errors.DataException;
 import org.apache.kafka.connect.runtime.isolation.Plugins;
 import org.apache.kafka.connect.runtime.standalone.StandaloneConfig;
+import org.apache.kafka.connect.sink.SinkRecord;
+import org.apache.kafka.connect.transforms.Transformation;
 
 class Sink {
     static String show(Supplier<SchemaAndValue> conversion) {
         try {
-            return String.valueOf(conversion.get().value());
+            var data = conversion.get();
+            if (data.value() instanceof Struct row) {
+                return data.schema().fields().stream()
+                    .map(field -> field.name() + " " + field.schema().type() + " " + row.get(field))
+                    .toList().toString();
+            }
+            return String.valueOf(data.value());
         } catch (DataException e) {
             return "fails";
+        }
+    }
+
+    @SuppressWarnings("unchecked")
+    static SchemaAndValue transform(StandaloneConfig config, SchemaAndValue data) {
+        String name = config.originalsStrings().get("transforms");
+        if (name == null) {
+            return data;
+        }
+        var settings = config.originalsWithPrefix("transforms." + name + ".");
+        try (Transformation<SinkRecord> step = Utils.newInstance((String) settings.get("type"), Transformation.class)) {
+            step.configure(settings);
+            var record = step.apply(new SinkRecord("orders", 0, null, null, data.schema(), data.value(), 0));
+            return new SchemaAndValue(record.valueSchema(), record.value());
+        } catch (ClassNotFoundException e) {
+            throw new IllegalArgumentException(e);
         }
     }
 
@@ -77,7 +106,7 @@ class Sink {
         var values = plugins.newConverter(config, "value.converter", Plugins.ClassLoaderUsage.PLUGINS);
         var headers = plugins.newHeaderConverter(config, "header.converter", Plugins.ClassLoaderUsage.PLUGINS);
 
-        var partition = new TopicPartition("orders", 0);
+        var partition = new TopicPartition(args[2], 0);
         try (var consumer = new KafkaConsumer<>(Map.<String, Object>of("bootstrap.servers", args[0]),
                 new ByteArrayDeserializer(), new ByteArrayDeserializer())) {
             consumer.assign(List.of(partition));
@@ -88,7 +117,7 @@ class Sink {
                     byte[] subject = record.headers().lastHeader("ce_subject").value();
                     System.out.println(String.join("|", show(() -> keys.toConnectData("orders", record.key())),
                         show(() -> headers.toConnectHeader("orders", "ce_subject", subject)),
-                        show(() -> values.toConnectData("orders", record.value()))));
+                        show(() -> transform(config, values.toConnectData("orders", record.value())))));
                 }
             }
         }
@@ -96,14 +125,15 @@ class Sink {
 }
 END
 
-# The key, the header ce_subject and the value of each record, as a sink gets them.
+# The key, the header ce_subject and the value of each record, as a sink gets them.  A value with a schema is a list
+# of columns, each with its name, type and value.
 sub converted
 {
-	my ($properties) = @_;
+	my ($properties, $topic) = @_;
 	my ($read, $errors) = run_command(
 		[
 			'java', '-Dorg.slf4j.simpleLogger.defaultLogLevel=error',
-			'-cp', "$ENV{IDEM_KAFKA_JARS}/*", "$folder/Sink.java", $kafka->brokers, $properties
+			'-cp', "$ENV{IDEM_KAFKA_JARS}/*", "$folder/Sink.java", $kafka->brokers, $properties, $topic // 'orders'
 		]);
 
 	is($errors, '', 'the converters load');
@@ -121,6 +151,19 @@ is_deeply(
 
 my @usual = converted(join "\n", map { "$_.converter=org.apache.kafka.connect.json.JsonConverter" } qw(key value));
 is($usual[0], 'fails|7|fails', 'without them, the key and the value fail, and the header is changed');
+
+# A JDBC sink takes only a struct with a schema.
+my $others = $settings =~ s/^value\..*\n//mgr;
+my ($one_column, $columns) = listings_of('docs/interoperability.md', 'A JDBC sink', 'properties');
+is((converted($settings, 'rows'))[0], "$key|007|{item=tea, cents=100}", 'the first settings give no columns');
+is_deeply([ converted($others . $one_column, 'rows') ], [ map { "$key|007|[payload STRING $_]" } @payloads ],
+	'the transform gives one column with the JSON');
+is_deeply(
+	[ converted($others . $columns, 'rows') ],
+	[ (map { "$key|007|[item STRING tea, cents INT64 $_]" } 100, 0, 1), "$key|007|fails" ],
+	'the schema gives a column for each member, changes a value of the wrong type, and refuses a missing one');
+is((converted($others . $columns =~ s/"int64"/"int64", "optional": true/r, 'rows'))[-1],
+	"$key|007|[item STRING tea, cents INT64 null]", 'unless its field is optional');
 
 $node->stop;
 done_testing;
