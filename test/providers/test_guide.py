@@ -19,7 +19,7 @@ import idem
 import psycopg
 import pytest
 import requests
-from listings import listing_of
+from listings import listing_of, listings_of
 from mock import Mock  # noqa: UP026
 
 RECORDS = 'SELECT state, unknown_reason FROM idem.idempotency'
@@ -285,11 +285,92 @@ def test_unknown_payment_blocks_its_order_until_an_operator_updates_its_row(bank
 
 def schedule_sms(phone='+15005550006'):
     listing = run_listings('scheduled-calls.md', 'Schedule an SMS')
-    order = json.dumps({'id': 'a', 'customer': 7, 'phone': phone}).encode()
+    order = json.dumps({'id': 'order-8812', 'customer': 7, 'phone': phone}).encode()
     for offset in range(2):
         listing.inbox.handle(idem.Message('t', 0, offset, 'event', None, order, {'ce_type': 'order-placed'}))
     assert sql('SELECT balance FROM wallet') == [(50,)]
     return listing.sms
+
+
+@pytest.mark.parametrize('wrong', [{'customer': True}, {'customer': [7]}, {'customer': '7'}, {'id': [1]}])
+def test_value_of_the_wrong_type_makes_a_dead_letter(bank, wrong):
+    order = json.dumps({'id': 'a', 'customer': 7, 'phone': '+15005550006'} | wrong).encode()
+    inbox = run_listings('scheduled-calls.md', 'Schedule an SMS').inbox
+    inbox.handle(idem.Message('t', 0, 0, 'event', None, order, {'ce_type': 'order-placed'}))
+    assert sql("SELECT state, split_part(error, ':', 1) FROM idem.dead_letter") == [('dead', 'ValueError')]
+    assert (sql('SELECT balance FROM wallet'), sql(RECORDS)) == ([(0,)], [])
+
+
+@pytest.mark.parametrize(('retention', 'messages'), [(None, 2), (timedelta(days=40), 1)])
+def test_monthly_key_needs_a_retention_of_over_a_month(bank, retention, messages):
+    sms = replace(run_listings('scheduled-calls.md', 'Schedule an SMS').sms,
+                  timeout=timedelta(minutes=2), retention=retention)
+    for _ in range(2):
+        with psycopg.connect() as db:
+            sms.schedule(db, 'system:billing', '42:2027-01', context={'phone': '+15005550006'})
+        sms.recover()
+        sql("""UPDATE idem.idempotency SET expires_at = expires_at - interval '31 days',
+                   response_expires_at = response_expires_at - interval '31 days',
+                   sweep_at = sweep_at - interval '31 days'""")
+    assert len(bank.providers.messages) == messages
+
+
+@pytest.mark.parametrize(('refuses', 'fault', 'status', 'state'), [
+    (False, 'down', 202, 'UNKNOWN'), (True, 'down', 424, 'COMPLETED'), (True, 'reset', 202, 'UNKNOWN'),
+])
+def test_run_without_a_window_may_refuse_a_call_that_could_not_connect(bank, refuses, fault, status, state):
+    def send(attempt, seconds):
+        try:
+            return listing.send(attempt, seconds)
+        except idem.NotSent as error:
+            if refuses and isinstance(error.__cause__, requests.ConnectionError):
+                return {'refusal': 'no connection'}
+            raise
+
+    def run(key):
+        return sms.run(42, key, b'{}', {'phone': '+15005550006'}).status
+
+    listing = run_listings('scheduled-calls.md', 'Schedule an SMS')
+    sms = replace(listing.sms, timeout=timedelta(minutes=2), send=send,
+                  prepare=lambda *_: None, settle=lambda *_: None, unknown=lambda *_: None,
+                  respond=lambda _, result: idem.Response.json(424 if 'refusal' in result else 201, result))
+    bank.is_down, bank.providers.faults = fault == 'down', ['reset'] if fault == 'reset' else []
+    assert (run('a'), sql('SELECT state FROM idem.idempotency')) == (status, [(state,)])
+    bank.is_down = False
+    assert run('a') == status
+    assert len(bank.providers.messages) == (1 if fault == 'reset' else 0)
+    if status == 424:
+        assert (run('b'), len(bank.providers.messages)) == (201, 1)
+
+
+def test_refused_connection_after_a_lost_answer_is_no_decline(bank, shop):
+    bank.providers.faults = ['reset']
+    check_out(shop, 'a')
+    end_lease()
+    bank.is_down = True
+    assert (check_out(shop, 'a'), sql(PAYMENTS), charges(bank)) == ((503, 'operation_in_progress'), [('PENDING',)], 1)
+
+
+def test_sms_that_never_arrived_goes_out_after_idem_retry(bank):
+    def not_sent(_):
+        raise idem.NotSent
+
+    sms = replace(schedule_sms(), timeout=timedelta(minutes=2))
+    # A worker marks the call, and is killed before it sends.
+    sql("SELECT idem_before_call(principal_id, idempotency_key, attempt, '10 s') FROM idem_claim_stale('sms')")
+    end_lease()
+    sms.recover()
+    sms.reconcile(lambda _: None)
+    with pytest.raises(ExceptionGroup):
+        sms.reconcile(not_sent)
+    sms.recover()
+    assert (sql('SELECT state FROM idem.idempotency'), bank.providers.requests) == ([('UNKNOWN',)], 0)
+
+    retry = listings_of('docs/troubleshooting.md', 'Send UNKNOWN calls again', 'sql')[-1]
+    sql("UPDATE idem.idempotency SET unknown_at = '2026-11-30 15:00+00'")
+    assert sql(retry) == [(1,)]
+    sms.recover()
+    assert (sql(RESPONSES), len(bank.providers.messages)) == ([(201, {'receipt': 'SM1'})], 1)
 
 
 def test_sms_goes_out_after_an_outage(bank):
