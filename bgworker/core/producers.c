@@ -195,16 +195,19 @@ hear_error(RelayWorker *w, const char *text)
 
 /*
  * Handles a line of librdkafka's log.  Some versions say only there why a broker has closed a
- * connection, for example because its port wants TLS.
+ * connection, for example because its port wants TLS.  A line with the present cause renews that explanation.
  */
 static void
 hear_log(RelayWorker *w, const char *text)
 {
 	const char *error = strstr(text, "]: ");
+	const char *hint;
 
 	relay_host_log(RELAY_DEBUG, text, NULL, NULL);
-	if (w->outage && !is_explained(w) && strncmp(text, "FAIL: ", 6) == 0 && error != NULL &&
-		relay_config_hint(w->config, error) != NULL)
+	if (!w->outage || strncmp(text, "FAIL: ", 6) != 0 || error == NULL)
+		return;
+	hint = relay_config_hint(w->config, error);
+	if (hint != NULL && (!is_explained(w) || hint == w->remedy))
 		hear_error(w, error + 3);
 }
 
