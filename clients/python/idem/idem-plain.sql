@@ -1673,7 +1673,8 @@ CREATE OR REPLACE FUNCTION "public".idem_defer(
 BEGIN ATOMIC
 	SELECT FROM idem.idempotency LIMIT 0;
 	SELECT idem.require('delay', delay BETWEEN interval '0' AND interval '100 years', 'Give from 0 to 100 years.');
-	SELECT idem.defer_call(principal_id::text, "public".idem_key(idempotency_key), attempt, reason, delay, max_delay, not_sent);
+	SELECT idem.defer_call(principal_id::text, "public".idem_key(idempotency_key),
+		attempt, reason, delay, max_delay, not_sent);
 END;
 COMMENT ON FUNCTION "public".idem_defer(text, text, bigint, text, interval, interval, boolean)
 	IS 'puts off a call that has failed, and notes the reason';
@@ -1752,7 +1753,7 @@ BEGIN
 		answer := idem.bound_complete(principal_id, idempotency_key, stored.attempt, 410,
 			convert_to('{"title":"Cancelled by an operator","status"@colon@410}', 'UTF8'), '[["content-type", "application/problem+json"]]'::jsonb);
 	ELSE
-		answer := idem.bound_mark_unknown(principal_id, idempotency_key, stored.attempt, 'cancelled by an operator'::text);
+		answer := idem.bound_mark_unknown(principal_id, idempotency_key, stored.attempt, 'cancelled by an operator');
 	END IF;
 	INSERT INTO idem.resolution (principal_id, idempotency_key, attempt, verdict, evidence, response_status, reason, resolved_by, resolved_at)
 	VALUES (stored.principal_id, stored.idempotency_key, stored.attempt, 'discarded', '{}', answer.status, reason, session_user, clock_timestamp());
@@ -2131,7 +2132,8 @@ DECLARE
 	pause_ms	integer := 1;
 BEGIN
 	LOOP
-		claim := idem.bound_try_insert(principal_id, idempotency_key, uuid_send(gen_random_uuid()), operation, context, retention);
+		claim := idem.bound_try_insert(principal_id, idempotency_key, uuid_send(gen_random_uuid()), operation,
+			context, retention);
 		IF claim.outcome <> 'IN_PROGRESS' OR pause_ms > 128 THEN
 			RETURN claim;
 		END IF;
@@ -2213,7 +2215,8 @@ BEGIN ATOMIC
 		context => coalesce(context, '{}') || CASE WHEN namespace IS NULL THEN '{}' ELSE jsonb_build_object('call_key',
 			"public".idem_call_key(namespace, principal_id, idempotency_key, sha256(convert_to(operation, 'UTF8')))) END) AS c
 	WHERE idem.leave_to_recovery(
-		principal_id::text, "public".idem_key(idempotency_key), operation, greatest(delay, '0'), c.outcome, c.attempt);
+		principal_id::text, "public".idem_key(idempotency_key), operation, greatest(delay, '0'),
+		c.outcome, c.attempt);
 END;
 COMMENT ON FUNCTION "public".idem_schedule(text, text, text, jsonb, interval, interval, text)
 	IS 'records that a call is due, for recovery to make it';
@@ -5545,7 +5548,8 @@ EXECUTE $idem_file$
 --
 -- PL/pgSQL looks a name up when it runs, and the owner of the functions' schema can give that schema's name to another.
 -- A SQL-standard body is bound once, by OID.  Each argument has its exact type, so that no other role's function is a
--- better match at that moment.  Without a SET clause, the planner inlines these.  test/sql/definers.sql checks the rule.
+-- better match at that moment.  Without a SET clause, the planner inlines these.  test/sql/definers.sql checks
+-- that no other call remains.
 --
 
 CREATE OR REPLACE FUNCTION idem.bound_try_insert(principal text, key text, request_hash bytea, operation text,
