@@ -138,16 +138,21 @@ class FaultsTest extends DatabaseCase {
 
     @Test
     void aRoleWithoutRightsLearnsTheCallThatGrantsThem() throws SQLException {
-        TestDatabase.execute(TestDatabase.NAME, "REVOKE ALL ON FUNCTION inbox_apply_ordered FROM " + TestDatabase.NAME);
+        String right = "EXECUTE ON FUNCTION inbox_apply_ordered";
         Inbox inbox = idem.inbox("c", message -> { }).ordered(true);
-        String log = safeLogOf(() -> assertInstanceOf(BadSqlGrammarException.class,
-            assertThrows(Unhandled.class, () -> inbox.handle(MESSAGE)).getCause()));
+        TestDatabase.execute(TestDatabase.NAME, "REVOKE " + right + " FROM " + TestDatabase.NAME);
+        try {
+            String log = safeLogOf(() -> assertInstanceOf(BadSqlGrammarException.class,
+                assertThrows(Unhandled.class, () -> inbox.handle(MESSAGE)).getCause()));
+            Matcher remedy = Pattern.compile("SELECT idem.grant_rights\\('consumer'.*?;").matcher(log);
+            assertTrue(remedy.find(), log);
 
-        Matcher remedy = Pattern.compile("SELECT idem.grant_rights\\('consumer'.*?;").matcher(log);
-        assertTrue(remedy.find(), log);
-        TestDatabase.execute(TestDatabase.NAME, remedy.group().replace("ROLE", TestDatabase.NAME));
-        inbox.handle(MESSAGE);
-        assertEquals(1, count("idem.inbox"));
+            TestDatabase.execute(TestDatabase.NAME, remedy.group().replace("ROLE", TestDatabase.NAME));
+            inbox.handle(MESSAGE);
+            assertEquals(1, count("idem.inbox"));
+        } finally {
+            TestDatabase.execute(TestDatabase.NAME, "GRANT " + right + " TO " + TestDatabase.NAME);
+        }
     }
 
     @Test
