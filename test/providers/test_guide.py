@@ -238,8 +238,10 @@ def test_two_tabs_make_one_charge(bank, shop, monkeypatch, isolation):
     assert sorted(tab.result() for tab in tabs) == [(201, 'succeeded'), HAS_PAYMENT]
 
 
-def test_order_that_does_not_exist_is_not_charged(bank, shop):
-    assert check_out(shop, 'a', order=NO_ORDER) == (409, 'order_not_found')
+def test_order_that_is_cancelled_or_does_not_exist_is_not_charged(bank, shop):
+    sql(f"UPDATE orders SET state = 'cancelled' WHERE order_id = '{ORDER}'")
+    assert check_out(shop, 'a') == (409, 'order_not_open')
+    assert check_out(shop, 'b', order=NO_ORDER) == (409, 'order_not_open')
     assert (bank.providers.requests, sql(PAYMENTS), sql(RECORDS)) == (0, [], [])
 
 
@@ -292,7 +294,7 @@ def schedule_sms(phone='+15005550006'):
     return listing.sms
 
 
-@pytest.mark.parametrize('wrong', [{'customer': True}, {'customer': [7]}, {'customer': '7'}, {'id': [1]}])
+@pytest.mark.parametrize('wrong', [{'customer': True}, {'customer': [7]}, {'customer': '7'}, {'id': [1]}, {'phone': 1}])
 def test_value_of_the_wrong_type_makes_a_dead_letter(bank, wrong):
     order = json.dumps({'id': 'a', 'customer': 7, 'phone': '+15005550006'} | wrong).encode()
     inbox = run_listings('scheduled-calls.md', 'Schedule an SMS').inbox

@@ -89,6 +89,8 @@ class Database(BlockingDatabase[Connection]):
 
         def add_point(db, message):
             customer = json.loads(message.value)['customer']
+            if type(customer) is not int:
+                raise ValueError('customer is not an integer')
             Wallet.objects.get_or_create(customer=customer)
             Wallet.objects.filter(customer=customer).update(points=F('points') + 1)
 
