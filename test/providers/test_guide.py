@@ -21,6 +21,7 @@ import pytest
 import requests
 from listings import listing_of, listings_of
 from mock import Mock  # noqa: UP026
+from waiting import wait_until
 
 RECORDS = 'SELECT state, unknown_reason FROM idem.idempotency'
 EVENTS = "SELECT payload ->> 'state' FROM idem.outbox ORDER BY seq"
@@ -89,13 +90,6 @@ def check_out(shop, key, card='pm_card_visa', order=ORDER):
 
 def charges(bank):
     return sum(intent['status'] == 'succeeded' for intent in bank.providers.intents)
-
-
-def wait_until(condition):
-    deadline = time.monotonic() + 180
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
 
 
 def end_lease():
@@ -233,7 +227,7 @@ def test_two_tabs_make_one_charge(bank, shop, monkeypatch, isolation):
     with ThreadPoolExecutor() as threads, psycopg.connect() as gate:
         gate.execute('LOCK payment IN SHARE MODE')      # no tab inserts its payment until both have their snapshots
         tabs = [threads.submit(tab, key) for key in 'ab']
-        wait_until(lambda: sql('SELECT count(*) FROM pg_locks WHERE NOT granted') == [(2,)])
+        wait_until('both tabs wait', lambda: sql('SELECT count(*) FROM pg_locks WHERE NOT granted') == [(2,)])
     assert (charges(bank), sql(PAYMENTS)) == (1, [('succeeded',)])
     assert sorted(tab.result() for tab in tabs) == [(201, 'succeeded'), HAS_PAYMENT]
 

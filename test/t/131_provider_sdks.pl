@@ -13,7 +13,8 @@ my $python = (Idem::Shop::library('python') // die 'no Python libraries') . '/bi
 my $node = Idem::Cluster->start_new('main', preload => 0, conf => "fsync = off\n");
 $node->value('SELECT idem.mark_for_tests(); CREATE ROLE shop_app');
 
-local @ENV{qw(PGHOST PGPORT PGDATABASE PYTHONPATH)} = ($node->host, $node->port, 'postgres', 'clients/python:clients/python/tests');
+local @ENV{qw(PGHOST PGPORT PGDATABASE PYTHONPATH)} = ($node->host, $node->port, 'postgres',
+	'clients/python:clients/python/tests:test/conformance');
 my $said;
 ok(IPC::Run::run([ $python, qw(-m pytest -p no:django -p no:cacheprovider test/providers/test_guide.py) ], '>&', \$said), 'the listings work')
   or diag $said;
