@@ -13,7 +13,8 @@ my $python = (Idem::Shop::library('python') // die 'no Python libraries') . '/bi
 my $node = Idem::Cluster->start_new('main', preload => 0, conf => "fsync = off\n");
 $node->value('SELECT idem.mark_for_tests()');
 
-local @ENV{qw(PGHOST PGPORT PGDATABASE PYTHONPATH)} = ($node->host, $node->port, 'postgres', 'clients/python:clients/python/tests');
+local @ENV{qw(PGHOST PGPORT PGDATABASE PYTHONPATH)} = ($node->host, $node->port, 'postgres',
+	'clients/python:clients/python/tests:test/conformance');
 my @pytest = ($python, qw(-m pytest -p no:django -p no:cacheprovider test/providers/test_webhooks.py));
 my $said;
 ok(IPC::Run::run(\@pytest, '>&', \$said), 'the recipe works') or diag $said;

@@ -51,7 +51,7 @@ class Listings(Case):
         self.assertEqual(sql('SELECT kafka_offset, cause, attempts FROM idem.open_letters'), [(0, 'ValueError', 1)])
 
     def test_guide_makes_a_dead_letter_of_a_wrong_type(self):
-        sql("CREATE TABLE wallets AS SELECT text '7' AS customer, 0 AS points")
+        sql("DROP TABLE IF EXISTS wallets; CREATE TABLE wallets AS SELECT text '7' AS customer, 0 AS points")
         self.addCleanup(sql, 'DROP TABLE wallets')
         effect = run_listing('docs/consumers.md', "Check a payload's types").add_point
         self.assert_first_is_a_dead_letter(effect, b'7', b'"7"')
