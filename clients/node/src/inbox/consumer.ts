@@ -88,7 +88,7 @@ async function read(
     const client = newClient();
     const closing = new AbortController();
     const commit = (): Promise<void> => backlog.commit((offsets) => client.commit(offsets));
-    const committing = keepCommitting(backlog, commit, logFailure, closing.signal);
+    const committing = keepCommitting(client, backlog, commit, logFailure, closing.signal);
     try {
       await Promise.race([client.read(topics, backlog, membership), committing, ended]);
     } catch (error) {
@@ -118,6 +118,7 @@ async function read(
 
 /** Rejects when the client is closing, or when it has to be replaced although it still reads. */
 async function keepCommitting(
+  client: Client,
   backlog: Backlog,
   commit: () => Promise<void>,
   logFailure: (error: unknown) => void,
@@ -130,6 +131,9 @@ async function keepCommitting(
     const returned = backlog.assignedPartitions().find(({ hasDropped }) => hasDropped);
     if (returned) {
       throw new Error(`${returned.label} is assigned again; a new client will start at its committed offset`);
+    }
+    if (client.isJoining?.()) {
+      continue;
     }
     try {
       await commit();

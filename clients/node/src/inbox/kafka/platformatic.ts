@@ -10,6 +10,7 @@ import type { KafkaRecord } from '../message.js';
 import type { Offset, TopicPartition } from '../partition.js';
 import { logOutOfRange } from './out-of-range.js';
 import { type Fetch, Fetches, NO_EPOCH } from './platformatic-fetches.js';
+import { Joins } from './platformatic-joins.js';
 
 const EARLIEST = -2n;
 const LATEST = -1n;
@@ -62,6 +63,7 @@ export function onPlatformatic(consumer: PlatformaticConsumer, policy: Policy): 
   let closed = false;
   const isOpen = (): boolean => !closed;
   const fetches = new Fetches();
+  const joins = new Joins(consumer);
 
   function commit(offsets: Offset[]): Promise<void> {
     return consumer.commit({ offsets: offsets.map((one) => ({ ...one, leaderEpoch: fetches.epochBefore(one) })) });
@@ -166,8 +168,11 @@ export function onPlatformatic(consumer: PlatformaticConsumer, policy: Policy): 
 
     commit,
 
+    isJoining: () => joins.isUnderWay(),
+
     async close() {
       closed = true;
+      joins.close();
       // A join that is still under way would take partitions that nobody reads.
       consumer.once('consumer:group:join', () => {
         consumer.close(true).catch((error: unknown) => error);
