@@ -12,6 +12,7 @@ import idem
 import psycopg
 from idem._common.warnings import warn_once
 from psycopg.types.json import set_json_dumps
+from pydantic import BaseModel, Field
 from sqlalchemy import create_engine, orm
 from support import DATABASE, Case, nothing, payment, sql
 
@@ -98,6 +99,17 @@ class Names(Case):
         for kind in Payment[str], idem.Call[str], idem.Call[str, idem.Connection]:
             self.setUp()
             self.assertEqual(payment(kind).run(1, 'k', None).status, 201)
+
+    def test_dump_of_a_model_keeps_its_excluded_fields_out_of_the_context(self):
+        class Purchase(BaseModel):
+            cents: int = 4990
+            cvc: str = Field('123', exclude=True)
+
+        for key, context in ('a', Purchase()), ('b', Purchase().model_dump(mode='json')):
+            payment(send=lambda *_: None).run(1, key, None, context=context)
+        self.assertEqual(
+            sql("SELECT context ? 'cvc' FROM idem.idempotency ORDER BY idempotency_key"), [(True,), (False,)]
+        )
 
     def test_adapters_need_no_import(self):
         code = 'import idem, sys; assert not {"django", "sqlalchemy"} & sys.modules.keys(); idem.sqlalchemy.Database'

@@ -4,8 +4,11 @@ import { safeToLog } from './safe-to-log.js';
 
 const INEXPRESSIBLE = 'NaN, an infinity, a Map, a Set, an ArrayBuffer or a promise';
 
-/** JSON.stringify turns NaN into null, and a Map, a Set or a promise into {}, without a word. */
-export function jsonOf(name: string, document: unknown): string {
+/**
+ * JSON.stringify turns NaN into null, and a Map, a Set or a promise into {}, without a word.  visit gets each value
+ * that is written, after its toJSON.
+ */
+export function jsonOf(name: string, document: unknown, visit?: (value: unknown) => void): string {
   if (document === undefined || typeof document === 'function') {
     throw safeToLog(new TypeError(`${name} is ${typeof document}`));
   }
@@ -16,6 +19,7 @@ export function jsonOf(name: string, document: unknown): string {
     if (typeof value === 'bigint') {
       throw safeToLog(new TypeError(`${name} holds a bigint, which JSON lacks: convert it with String`));
     }
+    visit?.(value);
     return value;
   });
 }
@@ -35,14 +39,16 @@ export function holdsJsonObject(document: unknown): boolean {
   }
 }
 
-/** Whether it is an instance of a class that has any. */
-export function hasGetters(instance: object): boolean {
-  const prototype = Object.getPrototypeOf(instance) as object | null;
-  if (prototype === null || prototype === Object.prototype) {
-    return false;
+/** The getters that an instance has from its classes, as "Money.cents".  JSON leaves them out. */
+export function gettersOf(instance: object): string[] {
+  const prototype = Object.getPrototypeOf(instance) as { constructor?: { name?: string } } | null;
+  if (prototype === null || prototype === Object.prototype || prototype === Array.prototype) {
+    return [];
   }
-  const members = Object.entries(Object.getOwnPropertyDescriptors(prototype));
-  return members.some(([name, member]) => name !== '__proto__' && 'get' in member) || hasGetters(prototype);
+  const getters = Object.entries(Object.getOwnPropertyDescriptors(prototype))
+    .filter(([name, member]) => name !== '__proto__' && 'get' in member)
+    .map(([name]) => `${prototype.constructor?.name ?? ''}.${name}`);
+  return [...getters, ...gettersOf(prototype)];
 }
 
 function isInexpressible(value: unknown): boolean {

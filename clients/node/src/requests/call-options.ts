@@ -44,7 +44,8 @@ export interface Attempt<Context> {
   readonly callKey: string;
 
   /**
-   * The context of the first `run`, or of `schedule`. It has been stored as JSON, so a `Date` comes back as a string.
+   * The context of the first `run`, or of `schedule`. It has been stored as JSON, so a `Date` comes back as a string,
+   * and an object's keys lose their order. The getters of a class are missing, and the package logs each of them once.
    */
   readonly context: Context;
 
@@ -137,8 +138,9 @@ export interface CallOptions<Tx, Context, Result> extends Pick<OnceOptions, 'mod
    * pass the signal to `fetch`, follow no redirect, and read no body. Throw for every status but 2xx and 410, and let
    * `respond` store a 410 as a 4xx. Give each endpoint a circuit breaker that counts missing responses and slow
    * failures, since those would fill all slots, and throw {@link NotSent} only for a call that it has held back. Put a
-   * time into the context, well before the window's end, after which `send` gives up and returns a refusal, so that a
-   * dead endpoint leaves nothing UNKNOWN. Store that with a status of its own, because an earlier try may have arrived.
+   * time into the context, as a number such as `Date.now() + ms`, since a `Date` would come back as a string. Choose it
+   * well before the window's end. After it, have `send` give up and return a refusal, so that a dead endpoint leaves
+   * nothing UNKNOWN. Store that with a status of its own, because an earlier try may have arrived.
    * Requests to a customer's URL need an egress filter. See "Send webhooks" in `docs/scheduled-calls.md`.
    *
    * @defaultValue `false`

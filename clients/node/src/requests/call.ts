@@ -63,7 +63,8 @@ async function run<Tx, Context, Result>(
   if (missing.length > 0) {
     throw new Misuse(`run needs ${missing.join(', ')}: only a scheduled call can do without`);
   }
-  const terms = { namespace: options.namespace, timeout, dedupWindow, context: contextJsonOf(context) };
+  const json = contextJsonOf(context, transactions.policy);
+  const terms = { namespace: options.namespace, timeout, dedupWindow, context: json };
   requireBody(request, transactions.policy);
 
   async function claimAndPrepare(tx: Transaction<Tx>): Promise<{ attempt: Attempt<Context> } | { other: Response }> {

@@ -28,7 +28,7 @@ export async function schedule<Tx, Context, Result>(
     FROM (
       SELECT ${textOf('principal', call.principal)}::text, ${textOf('key', call.key)}::text
     ) AS request (principal, key), idem_schedule(
-      principal, key, ${operation}::text, ${contextJsonOf(call.context)}::text::jsonb,
+      principal, key, ${operation}::text, ${contextJsonOf(call.context, transactions.policy)}::text::jsonb,
       ${intervalOf('delay', call.delay)}::text::interval, ${intervalOf('retention', retention)}::text::interval,
       ${namespace}::text)`;
   if (row && prepare) {

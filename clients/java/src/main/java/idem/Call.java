@@ -8,6 +8,7 @@ import idem.internal.common.Json;
 import idem.internal.requests.AnswerStore;
 import idem.internal.requests.CallFlow;
 import idem.internal.requests.CallPlan;
+import idem.internal.requests.GivenContext;
 import idem.internal.requests.Recovery;
 import idem.internal.requests.WorkLoop;
 import idem.internal.requests.Worker;
@@ -287,8 +288,13 @@ public final class Call<C, R> {
      *
      * <p>The context is stored, so that another process can finish the call. Later versions of its class must still be
      * able to read the JSON of unfinished calls. A field that the JSON lacks is read as null, 0 or false, and a class
-     * in which Jackson finds no property is refused. The package's README lists what Jackson does not restore, and what
+     * in which Jackson finds no property is refused. A map's keys lose their order. The package's README lists what
      * changes with an upgrade from Spring Boot 3.5 to 4.
+     *
+     * <p>Before {@code prepare}, idem compares the context's fields with those that it has read back, and logs the name
+     * of each changed one once. It refuses nothing, since the callbacks may not use that field. It leaves out fields
+     * that are {@code transient} or have {@code @JsonIgnore}, and collections of classes outside the JDK, which may be
+     * lazy. It stops after 10,000 values.
      *
      * @param request the key, its owner, the body and the options
      * @param context the data that the callbacks need, or null for none. Operators can read it, so leave out card
@@ -311,9 +317,9 @@ public final class Call<C, R> {
                 + "only schedule does without them");
         }
         shared.requireNoConnection();
-        String json = jsonOf(context);
+        var given = new GivenContext(context, jsonOf(context));
         try {
-            return flow.run(request.values(), json);
+            return flow.run(request.values(), given);
         } catch (Exception error) {
             throw Fault.unchecked(Fault.forRequest(error));
         }
@@ -382,7 +388,8 @@ public final class Call<C, R> {
     public boolean schedule(Object principal, Object key, C context, Duration delay) {
         shared.requireTransaction("a scheduled call");
         try {
-            return flow.schedule(Request.of(principal, key, null).values(), jsonOf(context), delay);
+            return flow.schedule(Request.of(principal, key, null).values(), new GivenContext(context, jsonOf(context)),
+                delay);
         } catch (Exception error) {
             throw Fault.unchecked(error);
         }

@@ -55,7 +55,7 @@ public final class CallFlow<C, R> {
         this.answers = answers;
     }
 
-    public Response run(RequestValues request, String context) throws Exception {
+    public Response run(RequestValues request, GivenContext context) throws Exception {
         var permit = new Permit();
         Start<C> start = shared.transaction().run(transaction -> {
             startClock(permit);
@@ -74,13 +74,13 @@ public final class CallFlow<C, R> {
     }
 
     /** In the caller's transaction. Tells whether the key was new. */
-    public boolean schedule(RequestValues request, String context, Duration delay) throws Exception {
+    public boolean schedule(RequestValues request, GivenContext context, Duration delay) throws Exception {
         List<Owner> scheduled = shared.jdbc().query(SCHEDULE, (row, n) -> Owner.of(row), request.principal(),
-            request.key(), plan.operation(), context, Values.interval(delay), plan.namespace());
+            request.key(), plan.operation(), context.json(), Values.interval(delay), plan.namespace());
         if (scheduled.isEmpty()) {
             return false;
         }
-        plan.prepare().prepare(plan.attemptOf(scheduled.get(0)));
+        prepare(plan.attemptOf(scheduled.get(0)), context);
         return true;
     }
 
@@ -173,8 +173,8 @@ public final class CallFlow<C, R> {
         return response;
     }
 
-    private Start<C> claim(Transaction transaction, RequestValues request, String context) throws Exception {
-        var terms = new Claim.Terms(plan.namespace(), plan.timeout(), plan.dedupWindow(), context);
+    private Start<C> claim(Transaction transaction, RequestValues request, GivenContext context) throws Exception {
+        var terms = new Claim.Terms(plan.namespace(), plan.timeout(), plan.dedupWindow(), context.json());
         Claim claim = Claim.take(transaction, plan.operation(), request, terms);
         if (!claim.run()) {
             if ("UNKNOWN".equals(claim.outcome()) && claim.changed()) {
@@ -184,13 +184,18 @@ public final class CallFlow<C, R> {
         }
         var attempt = plan.attemptOf(claim.owner());
         if ("STARTED".equals(claim.outcome())) {
-            transaction.perform(() -> plan.prepare().prepare(attempt));
+            transaction.perform(() -> prepare(attempt, context));
         }
         return new Start<>(attempt, null);
     }
 
+    private void prepare(Attempt<C> attempt, GivenContext context) throws Exception {
+        context.warnOfChanges(shared, plan.operation(), attempt.context());
+        plan.prepare().prepare(attempt);
+    }
+
     /** Another attempt took over, the claim was lost, or a COMMIT that seemed lost was not. The answer still holds. */
-    private Response claimAgain(RequestValues request, String context, Attempt<C> first, Answer<R> answer)
+    private Response claimAgain(RequestValues request, GivenContext context, Attempt<C> first, Answer<R> answer)
             throws Exception {
         Start<C> again = answers.run(first, answer, transaction -> claim(transaction, request, context));
         Response response = again.attempt() == null
