@@ -1,10 +1,13 @@
 // Errors of logins, and how long a provider's answer is kept.  The conformance suite has sessions that end.
 
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import net from 'node:net';
 import { it } from 'node:test';
 import timers from 'node:timers/promises';
+import pg from 'pg';
 import { createIdem, fromPg, Misuse, Unavailable } from '../dist/index.js';
-import { hooked, makeDue, newSms, pool, schedule, start, states, untilStates } from './calls.js';
+import { hooked, makeDue, newSms, pool, schedule, start, states, throwing, untilStates } from './calls.js';
 import { logged, logger, payment, suite, until } from './support.js';
 
 const ofServer = (code, message = 'away') => Object.assign(new Error(message), { code, severity: 'FATAL' });
@@ -91,4 +94,76 @@ suite("a provider's answer", () => {
     await assert.rejects(newSms({}, database).reconcile(ask), AggregateError);
     assert.equal(ask.mock.callCount(), 1);
   });
+});
+
+suite('a settle that reads a second database', () => {
+  async function listening(t, onConnection) {
+    const server = net.createServer(onConnection).listen(0, '127.0.0.1');
+    t.after(() => server.close());
+    await once(server, 'listening');
+    return server;
+  }
+
+  async function closedPort(t) {
+    const server = await listening(t);
+    const { port } = server.address();
+    await once(server.close(), 'close');
+    return port;
+  }
+
+  function withTwoAddresses(port) {
+    const addresses = ['127.0.0.1', '127.0.0.2'].map((address) => ({ address, family: 4 }));
+    const lookup = (_host, _options, found) => found(null, addresses);
+    const socket = new net.Socket();
+    const connect = socket.connect.bind(socket);
+    return Object.assign(socket, { connect: () => connect({ host: 'replica.test', port, lookup }) });
+  }
+
+  const cutting = async (t, cut) =>
+    (await listening(t, (socket) => socket.once('data', () => socket[cut]()))).address();
+  const replicas = {
+    'refuses connections': async (t) => ({ port: await closedPort(t) }),
+    'refuses them on two addresses': async (t) => ({ stream: withTwoAddresses.bind(null, await closedPort(t)) }),
+    'closes the connection': (t) => cutting(t, 'end'),
+    'resets the connection': (t) => cutting(t, 'resetAndDestroy'),
+  };
+
+  for (const [name, create] of Object.entries(replicas)) {
+    it(`is repeated by work while that ${name}`, async (t) => {
+      const replica = new pg.Pool({ host: '127.0.0.1', ...(await create(t)) });
+      skipPauses(t);
+      const settle = t.mock.fn(() => settle.mock.callCount() < 3 && replica.query('SELECT'));
+      const send = t.mock.fn(() => 'sent');
+      await schedule('a', 'b');
+      const stop = start(newSms({ send, settle }));
+      await until(() => send.mock.callCount() === 2);
+      await stop();
+      assert.deepEqual([await states(), settle.mock.callCount()], [['COMPLETED', 'COMPLETED'], 5]);
+    });
+  }
+
+  const payWith = (settle) => payment(createIdem(fromPg(pool), { logger }), { settle }).run('p', 'k', '{}');
+
+  it('is given up after a minute', async (t) => {
+    const replica = new pg.Pool({ host: '127.0.0.1', port: await closedPort(t) });
+    const pauses = skipPauses(t);
+    await assert.rejects(
+      payWith(() => replica.query('SELECT')),
+      /was not stored/,
+    );
+    assert.deepEqual(pauses, Array(13).fill(5000));
+  });
+
+  for (const [name, error] of [
+    ['an HTTP status', Object.assign(new Error('status 503'), { response: { status: 503 } })],
+    ['a timeout', new DOMException('too late', 'TimeoutError')],
+    ["axios's timeout", Object.assign(new Error('timeout of 5ms exceeded'), { code: 'ECONNABORTED' })],
+    ['a missing file', Object.assign(new Error('no such file'), { code: 'ENOENT', syscall: 'open' })],
+  ]) {
+    it(`is not repeated after ${name}`, async (t) => {
+      const pauses = skipPauses(t);
+      await assert.rejects(payWith(throwing(error)), /was not stored/);
+      assert.deepEqual(pauses, []);
+    });
+  }
 });

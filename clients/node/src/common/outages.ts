@@ -13,6 +13,10 @@ import {
 import { Unavailable } from './response.js';
 
 const REFUSAL = /^(28|3D|42)/;
+/** The system calls of a socket that connects or is connected.  A file's read and write fail with other codes. */
+const NO_CONNECTION = /^((connect|getaddrinfo) |(read|write) (ECONN|EPIPE|ETIMEDOUT|EHOSTUNREACH))/;
+/** pg's errors for a connection that has ended, or has not come about, have nothing but their text. */
+const PG_CONNECTION_LOST = /^(Connection terminated|Client has encountered a connection error|timeout expired$)/;
 
 /** The failures to connect that are no outage.  They have to keep their classes. */
 const failedLogins = new WeakSet<object>();
@@ -41,7 +45,18 @@ export function ofLostSession(error: unknown, inCallback: boolean): unknown {
 
 /** Whether an error that is no outage is still worth waiting for, so as to store a provider's answer. */
 export function maySoonBeRepaired(error: unknown): boolean {
-  return isOfLogin(error) || (sqlstateOf(error) === INTERNAL_ERROR && !(error instanceof Misuse));
+  const mayPass = sqlstateOf(error) === INTERNAL_ERROR || isUnreachable(error);
+  return isOfLogin(error) || (mayPass && !(error instanceof Misuse));
+}
+
+/** Whether a callback could not connect, as to a replica, or has lost that connection. */
+function isUnreachable(error: unknown): boolean {
+  return causesOf(error).some(
+    ({ syscall, code, message, errors }) =>
+      NO_CONNECTION.test(`${String(syscall)} ${String(code)}`) ||
+      PG_CONNECTION_LOST.test(String(message)) ||
+      (Array.isArray(errors) && errors.some(isUnreachable)), // one for each address of the host
+  );
 }
 
 export function isOfLogin(error: unknown): boolean {

@@ -40,9 +40,9 @@ type ContextAnd<Context, Options> = object extends Context
  * If it gives up, it logs the resource id with "the call had a definite result, which may be lost". Recovery later
  * sends the call again if its `dedupWindow` allows that, and otherwise makes it UNKNOWN.
  *
- * If `settle` can't reach a second database, such as a read replica, `run` and `work` give the answer up at once, and
- * `work` goes on with other calls. They repeat the transaction only if that server has sent a transient SQLSTATE, as it
- * does while it shuts down or starts up.
+ * If `settle` can't connect to a second database, such as a read replica, or loses that connection, `run` and `work`
+ * also try every 5 seconds for a minute. They don't try again if another service answers `settle` with an error, or
+ * too late.
  *
  * If the database password is rotated while an answer waits, the retries succeed only if you read the password anew for
  * each connection. idem also retries if your function that fetches the password fails, and treats most such errors as

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from traceback import walk_tb
 
 from idem._common.faults import (
     INTERNAL_ERROR,
@@ -12,6 +13,7 @@ from idem._common.faults import (
     classify,
     connection_errors,
     has_text_of_refusal,
+    library_of,
     name_of,
     sqlstate_of,
 )
@@ -20,6 +22,8 @@ from idem._common.redaction import safe_to_log
 REFUSALS = ('28', '3D', '42')
 SESSION_TIMEOUTS = ('25P03', '25P04')
 DRIVERS = ('psycopg', 'psycopg_pool', 'psycopg2', 'asyncpg', 'sqlalchemy', 'socket', 'ssl')
+# With a SQLSTATE, an error has that as its name.
+NO_CONNECTION = (('psycopg2', 'OperationalError'), ('asyncpg', 'TargetServerAttributeNotMatched'))
 OF_LOGIN = '_idem_of_login'  # an attribute of an error, which has to keep its class
 
 
@@ -48,7 +52,19 @@ def may_soon_be_repaired(error: BaseException) -> bool:
     """Whether an error that is no outage is still worth waiting for, so as to store a provider's answer."""
     if isinstance(error, Misuse):
         return False
-    return is_of_login(error) or sqlstate_of(error) == INTERNAL_ERROR or is_invalidated(error)
+    return is_of_login(error) or sqlstate_of(error) == INTERNAL_ERROR or is_invalidated(error) or is_unreachable(error)
+
+
+def is_unreachable(error: BaseException) -> bool:
+    """Whether psycopg2 or asyncpg could not connect, as to a replica, or has lost that connection.
+
+    asyncpg passes on the errors of its socket, which differ from those of a file only in where they were raised.
+    """
+    *_, innermost = causes(error)
+    if (library_of(innermost), name_of(innermost)) in NO_CONNECTION:
+        return True
+    modules = {frame.f_globals.get('__name__', '') for frame, _ in walk_tb(innermost.__traceback__)}
+    return isinstance(innermost, OSError) and any(module.startswith('asyncpg.') for module in modules)
 
 
 def is_invalidated(error: BaseException) -> bool:
@@ -73,7 +89,7 @@ def is_fatal(error: Exception) -> bool:
 def is_of_driver(error: BaseException) -> bool:
     """Unlike that of the program's function for the password, its message quotes no secret."""
     *_, innermost = causes(error)
-    return type(innermost).__module__.partition('.')[0] in DRIVERS or isinstance(innermost, ConnectionError)
+    return library_of(innermost) in DRIVERS or isinstance(innermost, ConnectionError)
 
 
 def reason_for_retry(error: BaseException) -> str:
