@@ -7,10 +7,13 @@ import threading
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
+from unittest.mock import patch
 
 import idem
 import psycopg
 import pytest
+from aiokafka import AIOKafkaClient
+from aiokafka.errors import NotCoordinatorForGroupError
 from confluent_kafka import ConsumerGroupTopicPartitions, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from waiting import pause, wait_until
@@ -177,6 +180,27 @@ def test_misspelt_topic_beside_another(client, config, caplog):
         wait_until('the event is applied', lambda: service.applied)
         wait_until('the topic is named', lambda: f'waits for the topic {service.name}-typo' in caplog.text)
         assert service.inbox.status().state == 'waiting_for_kafka'
+
+
+def test_refused_offsets_rewind_nothing(caplog):
+    """The first requests for the offsets go to a broker that is not the coordinator, as just after it has moved."""
+
+    async def send(client, node, request, **options):
+        if 'OffsetFetch' not in type(request).__name__ or len(refusals) == 3:
+            return await real_send(client, node, request, **options)
+        reply = await real_send(client, node % 3 + 1, request, **options)
+        refusals.append(reply.error_code)
+        return reply
+
+    real_send, refusals = AIOKafkaClient.send, []
+    service = Service('aiokafka')
+    service.create_topic()
+    service.produce(range(20))
+    service.read_up_to(19)
+    service.produce([20])
+    with patch.object(AIOKafkaClient, 'send', send), caplog.at_level('INFO', 'idem'):
+        service.read_up_to(20)
+    assert (refusals[0], 'applied before' in caplog.text) == (NotCoordinatorForGroupError.errno, False)
 
 
 def test_member_that_hangs_leaves_its_group(service):
