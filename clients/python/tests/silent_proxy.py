@@ -15,6 +15,7 @@ class SilentProxy:
         self.environment = {'PGHOST': '127.0.0.1', 'PGPORT': str(self.listener.getsockname()[1])}
         self.pairs = []
         self.silenced = []
+        self.muted = []
         threading.Thread(target=self.accept, daemon=True).start()
 
     def accept(self):
@@ -35,7 +36,8 @@ class SilentProxy:
     def forward(self, source, target):
         with suppress(OSError):
             while data := source.recv(65536):
-                target.sendall(data)
+                if target not in self.muted:
+                    target.sendall(data)
         if target not in self.silenced:
             shut(target)
 
@@ -45,6 +47,10 @@ class SilentProxy:
         for client, server in pairs:
             self.silenced.append(client)
             shut(server)
+
+    def drop_answers(self):
+        """The server's side stays open too, but its answers no longer arrive."""
+        self.muted += [client for client, _ in self.pairs]
 
 
 def shut(end):

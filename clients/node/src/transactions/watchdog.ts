@@ -9,6 +9,8 @@ import { abort, internalsOf } from './driver.js';
 
 const PERIOD_MS = 20_000;
 const ANSWER_MS = 10_000;
+/** Another role may not see the state of the login's sessions. */
+const BEGIN_AS_LOGIN = 'BEGIN; SET LOCAL ROLE NONE';
 const IS_BUSY = `
   SELECT FROM pg_stat_activity
   WHERE pid = $1 AND (state NOT LIKE 'idle%' OR state_change > clock_timestamp() - interval '10 s') IS NOT FALSE`;
@@ -61,7 +63,9 @@ export class Watchdog {
     try {
       await other.connect();
       loggedIn = true;
+      await other.query(BEGIN_AS_LOGIN);
       const { rows } = await other.query(IS_BUSY, [this.pid]);
+      await other.query('ROLLBACK'); // or a pooler would have to close its server's connection
       return rows.length > 0;
     } catch (error) {
       return loggedIn || sqlstateOf(error) === '53300'; // a pooler or the server is full, but there

@@ -14,6 +14,7 @@ from idem._transactions.transaction import Transaction
 log = logging.getLogger('idem')
 
 PERIOD = 20.0  # seconds between two checks, and for the answer of the second connection
+AS_LOGIN = 'SET LOCAL ROLE NONE'  # another role may not see the state of the login's sessions
 IS_BUSY = """
 SELECT count(*) > 0 FROM pg_stat_activity
 WHERE pid = :pid AND (state = 'active' OR state_change > clock_timestamp() - make_interval(secs => :period))"""
@@ -76,6 +77,7 @@ class Watchdog:
                 pid = self.transaction.pid or drivers.backend_pid(self.borrowed.driver)
                 with self.asking(other):
                     async with Transaction(other).open():
+                        await other.query(AS_LOGIN, {})
                         ((self.busy,),) = await other.query(IS_BUSY, {'pid': pid, 'period': self.period.seconds / 2})
         except Exception as error:
             log.warning('could not ask whether the database is still at work: %s', name_of(error))

@@ -12,10 +12,13 @@ import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
 import java.util.List;
+import java.util.Queue;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.ScheduledThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.BooleanSupplier;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
@@ -38,6 +41,7 @@ abstract class CallCase extends DatabaseCase {
     final DataSource pool = new ObservedPool();
     final JdbcTransactionManager manager = new JdbcTransactionManager(pool);
     final Idem own = new Idem(pool, manager);
+    final Queue<Runnable> timers = ((ScheduledThreadPoolExecutor) own.shared().timers()).getQueue();
     final AtomicInteger borrowed = new AtomicInteger();
     final List<String> sent = new CopyOnWriteArrayList<>();
     final List<Exception> errors = new CopyOnWriteArrayList<>();
@@ -129,6 +133,18 @@ abstract class CallCase extends DatabaseCase {
         var seen = new AtomicInteger();
         observer = event -> seen.addAndGet(event.contains("idem_copy_reason") ? 1 : 0);
         ContainerCase.await(() -> seen.get() >= looks);
+    }
+
+    /** Runs the timers early, such as the watchdog's checks. */
+    void fireTimersUntil(BooleanSupplier condition) {
+        ContainerCase.await(() -> {
+            for (Runnable timer : List.copyOf(timers)) {
+                if (timers.remove(timer)) {
+                    timer.run();
+                }
+            }
+            return condition.getAsBoolean();
+        });
     }
 
     static void assertContains(String text, String part) {

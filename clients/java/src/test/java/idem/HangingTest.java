@@ -12,12 +12,9 @@ import java.sql.SQLException;
 import java.time.Duration;
 import java.util.List;
 import java.util.Properties;
-import java.util.Queue;
 import java.util.concurrent.Delayed;
-import java.util.concurrent.ScheduledThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
-import java.util.function.BooleanSupplier;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
@@ -32,7 +29,6 @@ import org.springframework.jdbc.datasource.DriverManagerDataSource;
 class HangingTest extends CallCase {
     private static final WorkLoop.Waits SHORT = new WorkLoop.Waits(Duration.ofMillis(100), Duration.ofMillis(100));
 
-    private final Queue<Runnable> timers = ((ScheduledThreadPoolExecutor) own.shared().timers()).getQueue();
     private final AtomicBoolean isSilenced = new AtomicBoolean();
     private final ThreadLocal<Connection> lastConnection = new ThreadLocal<>();
     /** Keeps the silence out of a login, for which this data source has no timeout, unlike a pool. */
@@ -191,17 +187,6 @@ class HangingTest extends CallCase {
             throw new UncheckedIOException(error);
         }
         isSilenced.set(true);
-    }
-
-    private void fireTimersUntil(BooleanSupplier condition) {
-        await(() -> {
-            for (Runnable timer : List.copyOf(timers)) {
-                if (timers.remove(timer)) {
-                    timer.run();
-                }
-            }
-            return condition.getAsBoolean();
-        });
     }
 
     private static boolean keepsProgramAlive() {

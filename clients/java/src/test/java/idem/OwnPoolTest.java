@@ -8,9 +8,7 @@ import static org.springframework.transaction.TransactionDefinition.PROPAGATION_
 import com.zaxxer.hikari.HikariDataSource;
 import java.time.Duration;
 import java.util.List;
-import java.util.Queue;
 import java.util.concurrent.Delayed;
-import java.util.concurrent.ScheduledThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicReference;
 import org.junit.jupiter.api.AfterEach;
@@ -84,7 +82,6 @@ class OwnPoolTest extends CallCase {
 
     /** Runs the watchdog's checks early, and tells whether the next one is more than 50 seconds away instead. */
     private boolean fireChecksOfFiftySeconds() {
-        Queue<Runnable> timers = ((ScheduledThreadPoolExecutor) own.shared().timers()).getQueue();
         for (Runnable timer : List.copyOf(timers)) {
             if (((Delayed) timer).getDelay(TimeUnit.SECONDS) > 50) {
                 return true;

@@ -21,6 +21,7 @@ final class SilentProxy implements AutoCloseable {
     private final ServerSocket listener = new ServerSocket(0, 0, InetAddress.getByName("127.0.0.1"));
     private final List<Link> links = new CopyOnWriteArrayList<>();
     private final Set<Link> silenced = ConcurrentHashMap.newKeySet();
+    private final Set<Link> muted = ConcurrentHashMap.newKeySet();
 
     SilentProxy() throws IOException {
         start(this::accept);
@@ -36,6 +37,11 @@ final class SilentProxy implements AutoCloseable {
             silenced.add(link);
             link.server().close();
         }
+    }
+
+    /** The server's side stays open too, but its answers no longer arrive. */
+    void dropAnswers() {
+        muted.addAll(links);
     }
 
     @Override
@@ -59,7 +65,13 @@ final class SilentProxy implements AutoCloseable {
     private void forward(Link link, Socket from, Socket to) throws IOException {
         try {
             to.setTcpNoDelay(true);
-            from.getInputStream().transferTo(to.getOutputStream());
+            byte[] data = new byte[65_536];
+            for (int length = from.getInputStream().read(data); length >= 0;
+                    length = from.getInputStream().read(data)) {
+                if (from == link.client() || !muted.contains(link)) {
+                    to.getOutputStream().write(data, 0, length);
+                }
+            }
         } finally {
             if (!silenced.contains(link)) {
                 to.close();

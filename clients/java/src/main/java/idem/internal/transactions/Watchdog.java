@@ -5,6 +5,7 @@ import java.sql.Connection;
 import java.sql.PreparedStatement;
 import java.sql.ResultSet;
 import java.sql.SQLException;
+import java.sql.Statement;
 import java.util.Arrays;
 import java.util.OptionalInt;
 import java.util.concurrent.Future;
@@ -22,6 +23,8 @@ public final class Watchdog {
 
     private static final int FIRST_PERIOD_MILLIS = 20_000;
     private static final int ANSWER_MILLIS = 5_000;
+    /** Another role may not see the state of the login's sessions. */
+    private static final String AS_LOGIN = "SET LOCAL ROLE NONE";
     private static final String IS_BUSY = """
         SELECT pid FROM pg_stat_activity
         WHERE pid = ? AND (state = 'active' OR state_change > clock_timestamp() - interval '10 s')""";
@@ -109,13 +112,29 @@ public final class Watchdog {
 
     /** Runs a query about the transaction's pid on a second connection, and returns the first pid that it finds. */
     public static OptionalInt askAbout(SharedState shared, Transaction transaction, String query) throws SQLException {
-        try (Connection secondConnection = shared.dataSource().getConnection();
-                PreparedStatement statement = secondConnection.prepareStatement(query)) {
-            int usual = secondConnection.getNetworkTimeout();
+        try (Connection secondConnection = shared.dataSource().getConnection()) {
+            int usualTimeout = secondConnection.getNetworkTimeout();
+            boolean usualAutoCommit = secondConnection.getAutoCommit();
             secondConnection.setNetworkTimeout(Runnable::run, ANSWER_MILLIS);
-            statement.setInt(1, transaction.pid());
+            secondConnection.setAutoCommit(false);
+            try {
+                return queryAsLogin(secondConnection, query, transaction.pid());
+            } finally {
+                if (!secondConnection.isClosed()) {
+                    secondConnection.rollback();
+                    secondConnection.setAutoCommit(usualAutoCommit);
+                    secondConnection.setNetworkTimeout(Runnable::run, usualTimeout);
+                }
+            }
+        }
+    }
+
+    private static OptionalInt queryAsLogin(Connection connection, String query, int pid) throws SQLException {
+        try (Statement role = connection.createStatement();
+                PreparedStatement statement = connection.prepareStatement(query)) {
+            role.execute(AS_LOGIN);
+            statement.setInt(1, pid);
             try (ResultSet rows = statement.executeQuery()) {
-                secondConnection.setNetworkTimeout(Runnable::run, usual);
                 return rows.next() ? OptionalInt.of(rows.getInt(1)) : OptionalInt.empty();
             }
         }
