@@ -293,8 +293,9 @@ public final class Call<C, R> {
      *
      * <p>Before {@code prepare}, idem compares the context's fields with those that it has read back, and logs the name
      * of each changed one once. It refuses nothing, since the callbacks may not use that field. It leaves out fields
-     * that are {@code transient} or have {@code @JsonIgnore}, and collections of classes outside the JDK, which may be
-     * lazy. It stops after 10,000 values.
+     * that are {@code transient} or that Jackson is told to ignore. It does not look into a collection that may be
+     * lazy: one of a class outside the JDK, or a view such as {@code Collections.unmodifiableList}. It stops after
+     * 10,000 comparisons, which a set of 100 objects can take.
      *
      * @param request the key, its owner, the body and the options
      * @param context the data that the callbacks need, or null for none. Operators can read it, so leave out card

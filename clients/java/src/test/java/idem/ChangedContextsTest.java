@@ -6,6 +6,7 @@ import static org.junit.jupiter.params.provider.Arguments.arguments;
 
 import com.fasterxml.jackson.annotation.JsonBackReference;
 import com.fasterxml.jackson.annotation.JsonIgnore;
+import com.fasterxml.jackson.annotation.JsonIgnoreProperties;
 import com.fasterxml.jackson.annotation.JsonManagedReference;
 import com.fasterxml.jackson.annotation.JsonProperty;
 import java.math.BigDecimal;
@@ -21,6 +22,7 @@ import java.util.Optional;
 import java.util.Set;
 import java.util.UUID;
 import java.util.regex.Pattern;
+import java.util.stream.IntStream;
 import java.util.stream.Stream;
 import org.hibernate.collection.spi.PersistentBag;
 import org.junit.jupiter.api.Test;
@@ -74,7 +76,8 @@ class ChangedContextsTest extends CallCase {
         }
     }
 
-    /** With both remedies of the log. */
+    /** With both remedies of the log, and other fields that don't count. */
+    @JsonIgnoreProperties("hint")
     static final class Repaired {
         public long cents = 1;
         @JsonProperty
@@ -84,6 +87,14 @@ class ChangedContextsTest extends CallCase {
         @JsonIgnore
         String label;
         transient String cache;
+        String hint;
+        final Object lock = new Object();
+        private String title;
+
+        @JsonIgnore
+        public String getTitle() {
+            return title;
+        }
 
         public boolean isRefund() {
             return isRefund;
@@ -94,6 +105,8 @@ class ChangedContextsTest extends CallCase {
             isRefund = true;
             label = SECRET;
             cache = SECRET;
+            hint = SECRET;
+            title = SECRET;
             return this;
         }
     }
@@ -116,12 +129,14 @@ class ChangedContextsTest extends CallCase {
         @JsonManagedReference
         public List<Line> lines = new ArrayList<>();
         List<String> history = new ArrayList<>();
+        List<String> view = List.of();
 
         Order asLoaded() {
             lines.add(new Line());
             lines.get(0).order = this;
             lines.get(0).note = SECRET;
             history = new PersistentBag<>();
+            view = Collections.unmodifiableList(history);
             return this;
         }
     }
@@ -143,7 +158,7 @@ class ChangedContextsTest extends CallCase {
 
     record InList(List<Hidden> cards) { }
 
-    record InSet(Set<Refund> refunds) { }
+    record InSet(Set<Integer> ids, Set<Refund> refunds) { }
 
     record InMap(Map<Long, Hidden[]> cards) { }
 
@@ -168,7 +183,8 @@ class ChangedContextsTest extends CallCase {
             arguments(new Taxed(1000), List.of("Taxed.cents")),
             arguments(new ReadOnly(SECRET, 1), List.of("ReadOnly.card")),
             arguments(new InList(List.of(new Hidden(), new Hidden().withCard())), List.of("Hidden.card")),
-            arguments(new InSet(Set.of(new Refund(1, true), new Refund(2, true))), List.of("Refund.isRefund")),
+            arguments(new InSet(Set.copyOf(IntStream.range(0, 500).boxed().toList()),
+                Set.of(new Refund(1, true), new Refund(2, true))), List.of("Refund.isRefund")),
             arguments(new InMap(Map.of(7L, new Hidden[] {new Hidden().withCard()})), List.of("Hidden.card")),
             arguments(new Hidden().withNote(), List.of("Hidden.note")),
             arguments(new Order().asLoaded(), List.of("Line.note")),
@@ -196,7 +212,7 @@ class ChangedContextsTest extends CallCase {
     @Test
     void anErrorEndsOnlyTheComparison() {
         var context = new Awkward();
-        context.prices = Collections.unmodifiableMap(new HashMap<>() {
+        context.prices = Collections.synchronizedMap(new HashMap<>() {
             @Override
             public Set<String> keySet() {
                 throw new IllegalStateException(SECRET);

@@ -6,6 +6,8 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.springframework.transaction.TransactionDefinition.PROPAGATION_REQUIRED;
 
 import com.zaxxer.hikari.HikariDataSource;
+import idem.internal.transactions.Transaction;
+import idem.internal.transactions.Watchdog;
 import java.io.IOException;
 import java.sql.SQLException;
 import java.util.List;
@@ -15,6 +17,7 @@ import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DelegatingDataSource;
+import org.springframework.jdbc.datasource.SingleConnectionDataSource;
 
 /** The watchdog on a pool whose sessions run SET ROLE, which hides the state of the login's sessions from them. */
 class WatchdogRoleTest extends CallCase {
@@ -81,6 +84,19 @@ class WatchdogRoleTest extends CallCase {
         awaitRecords(1, COMPLETED);
         assertContains(log, "the database is silent");
         assertEquals(List.of("a"), sent);
+    }
+
+    @Test
+    void aQuestionThroughTheSameConnectionDoesNotEndItsTransaction() throws Exception {
+        try (var single = new SingleConnectionDataSource(TestDatabase.url(), LOGIN, TestDatabase.PASSWORD, true)) {
+            ((DelegatingDataSource) pool).setTargetDataSource(single);
+            Transaction transaction = own.shared().transaction();
+            transaction.run(same -> {
+                own.shared().jdbc().execute("INSERT INTO effect VALUES (gen_random_uuid(), 'work', '')");
+                return Watchdog.askAbout(own.shared(), transaction, "SELECT ?");
+            });
+        }
+        assertEquals(1, count("effect"));
     }
 
     private void work(Runnable settle) {

@@ -1,8 +1,11 @@
 package idem.internal.requests;
 
 import com.fasterxml.jackson.annotation.JsonIgnore;
+import com.fasterxml.jackson.annotation.JsonIgnoreProperties;
 import java.lang.reflect.Field;
+import java.lang.reflect.Method;
 import java.lang.reflect.Modifier;
+import java.net.URL;
 import java.time.Instant;
 import java.time.temporal.ChronoField;
 import java.time.temporal.TemporalAccessor;
@@ -17,13 +20,14 @@ import java.util.Optional;
 import java.util.Set;
 import java.util.TreeSet;
 import org.springframework.util.ReflectionUtils;
+import org.springframework.util.StringUtils;
 
 /**
  * Finds the fields of a context that differ after it has been written as JSON and read back. Jackson can't tell, since
  * it may never have written them. This reads fields and calls no getter, so it loads no lazy relation.
  */
 final class RoundTrip {
-    private static final int MAX_VALUES = 10_000;
+    private static final int MAX_COMPARISONS = 10_000;
 
     /** The objects whose fields are being compared, at which a back reference ends. */
     private final Set<Object> path = Collections.newSetFromMap(new IdentityHashMap<>());
@@ -39,7 +43,7 @@ final class RoundTrip {
     /** field is the name of the field that holds the two values, directly or in a collection. */
     private Set<String> changes(String field, Object given, Object read) {
         compared++;
-        if (compared > MAX_VALUES || path.contains(given) || mayBeLazy(given)) {
+        if (compared > MAX_COMPARISONS || given == read || path.contains(given)) {
             return Set.of();
         }
         if (given instanceof Optional<?> optional) {
@@ -49,7 +53,10 @@ final class RoundTrip {
             return changes(field, given, optional.orElse(null));
         }
         if (given == null || read == null || given instanceof Enum && read instanceof Enum) {
-            return given == read ? Set.of() : Set.of(field);
+            return Set.of(field);
+        }
+        if (mayBeLazy(given)) {
+            return Set.of();
         }
         if (given instanceof Map<?, ?> ones && read instanceof Map<?, ?> others) {
             return sizeOf(ones) == sizeOf(others) ? changesInMap(field, ones, others) : Set.of(field);
@@ -97,6 +104,9 @@ final class RoundTrip {
 
     /** A set has no order, so an element's counterpart is the one that is most like it. */
     private Set<String> fewestChanges(String field, Object given, Collection<?> candidates) {
+        if (given instanceof Comparable && isOfJdk(given) && candidates.contains(given)) {
+            return Set.of();
+        }
         Set<String> fewest = null;
         for (Object candidate : candidates) {
             Set<String> changed = changes(field, given, candidate);
@@ -130,16 +140,21 @@ final class RoundTrip {
         if (read instanceof Comparable) {
             return ((Comparable<Object>) read).compareTo(given) == 0;
         }
-        return Objects.deepEquals(read, given);
+        if (read instanceof URL) {      // its equals would resolve the host
+            return read.toString().equals(given.toString());
+        }
+        Class<?> comparer = ReflectionUtils.findMethod(read.getClass(), "equals", Object.class).getDeclaringClass();
+        boolean hasOnlyIdentity = comparer == Object.class && !read.getClass().isArray();      // as a lock has
+        return hasOnlyIdentity || Objects.deepEquals(read, given);
     }
 
-    /** An ORM's collection loads its elements at the first use, and Hibernate's proxy keeps its values elsewhere. */
+    /** An ORM's collection loads at its first use, also behind a view. Hibernate's proxy has no values of its own. */
     private static boolean mayBeLazy(Object value) {
-        if (value == null || isOfJdk(value)) {
-            return false;
+        String type = value.getClass().getName();
+        if (value instanceof Collection || value instanceof Map) {
+            return !isOfJdk(value) || type.startsWith("java.util.Collections$Unmodifiable");
         }
-        return value instanceof Collection || value instanceof Map
-            || value.getClass().getName().contains("$HibernateProxy");
+        return type.contains("$HibernateProxy");
     }
 
     private static boolean isOfJdk(Object value) {
@@ -149,6 +164,15 @@ final class RoundTrip {
     /** Compilers and ORMs add fields with a $ in their names. */
     private static boolean isData(Field field) {
         return (field.getModifiers() & (Modifier.STATIC | Modifier.TRANSIENT)) == 0 && !field.getName().contains("$")
-            && !field.isAnnotationPresent(JsonIgnore.class) && field.trySetAccessible();
+            && !isIgnored(field) && field.trySetAccessible();
+    }
+
+    private static boolean isIgnored(Field field) {
+        Class<?> type = field.getDeclaringClass();
+        Method getter = ReflectionUtils.findMethod(type, "get" + StringUtils.capitalize(field.getName()));
+        JsonIgnoreProperties ignored = type.getAnnotation(JsonIgnoreProperties.class);
+        return field.isAnnotationPresent(JsonIgnore.class)
+            || getter != null && getter.isAnnotationPresent(JsonIgnore.class)
+            || ignored != null && Arrays.asList(ignored.value()).contains(field.getName());
     }
 }

@@ -113,26 +113,32 @@ public final class Watchdog {
     /** Runs a query about the transaction's pid on a second connection, and returns the first pid that it finds. */
     public static OptionalInt askAbout(SharedState shared, Transaction transaction, String query) throws SQLException {
         try (Connection secondConnection = shared.dataSource().getConnection()) {
-            int usualTimeout = secondConnection.getNetworkTimeout();
-            boolean usualAutoCommit = secondConnection.getAutoCommit();
+            int usual = secondConnection.getNetworkTimeout();
             secondConnection.setNetworkTimeout(Runnable::run, ANSWER_MILLIS);
-            secondConnection.setAutoCommit(false);
-            try {
-                return queryAsLogin(secondConnection, query, transaction.pid());
-            } finally {
-                if (!secondConnection.isClosed()) {
-                    secondConnection.rollback();
-                    secondConnection.setAutoCommit(usualAutoCommit);
-                    secondConnection.setNetworkTimeout(Runnable::run, usualTimeout);
-                }
+            OptionalInt found = transaction.runsOn(secondConnection)
+                ? firstPid(secondConnection, query, transaction.pid())
+                : firstPidAsLogin(secondConnection, query, transaction.pid());
+            secondConnection.setNetworkTimeout(Runnable::run, usual);
+            return found;
+        }
+    }
+
+    private static OptionalInt firstPidAsLogin(Connection connection, String query, int pid) throws SQLException {
+        boolean autoCommit = connection.getAutoCommit();
+        connection.setAutoCommit(false);
+        try (Statement statement = connection.createStatement()) {
+            statement.execute(AS_LOGIN);
+            return firstPid(connection, query, pid);
+        } finally {
+            if (!connection.isClosed()) {
+                connection.rollback();
+                connection.setAutoCommit(autoCommit);
             }
         }
     }
 
-    private static OptionalInt queryAsLogin(Connection connection, String query, int pid) throws SQLException {
-        try (Statement role = connection.createStatement();
-                PreparedStatement statement = connection.prepareStatement(query)) {
-            role.execute(AS_LOGIN);
+    private static OptionalInt firstPid(Connection connection, String query, int pid) throws SQLException {
+        try (PreparedStatement statement = connection.prepareStatement(query)) {
             statement.setInt(1, pid);
             try (ResultSet rows = statement.executeQuery()) {
                 return rows.next() ? OptionalInt.of(rows.getInt(1)) : OptionalInt.empty();
