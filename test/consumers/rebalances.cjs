@@ -5,7 +5,7 @@
 
 const { randomUUID } = require('node:crypto');
 const { createRequire } = require('node:module');
-const { setTimeout: sleep } = require('node:timers/promises');
+const { setInterval: every } = require('node:timers/promises');
 
 const [client, broker, topic, rounds] = process.argv.slice(2);
 const load = createRequire(`${process.env.IDEM_NODE_PACKAGE}/`);
@@ -42,10 +42,9 @@ function startMember() {
 }
 
 async function until(what, holds) {
-  const deadline = Date.now() + 300_000;
-  while (!(await holds())) {
+  for await (const deadline of every(100, Date.now() + 300_000)) {
+    if (await holds()) return;
     if (Date.now() > deadline) throw new Error(`it never held: ${what}`);
-    await sleep(100);
   }
 }
 
@@ -62,13 +61,13 @@ async function generationAtRest() {
 
 /** Each member always has something to commit.  Resolves to the number of events. */
 async function produce(signal) {
-  const producer = new Producer({ ...cluster, idempotent: true });
   let count = 0;
-  for (; !signal.aborted; count += 1) {
+  for await (const producer of every(100, new Producer({ ...cluster, idempotent: true }))) {
+    if (signal.aborted) break;
     const headers = new Map([[Buffer.from('ce_id'), Buffer.from(randomUUID())]]);
     const value = Buffer.from(String(count));
     await producer.send({ messages: [{ topic, partition: count % PARTITIONS, value, headers }] });
-    await sleep(100);
+    count += 1;
   }
   return count;
 }

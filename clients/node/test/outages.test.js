@@ -8,6 +8,7 @@ import timers from 'node:timers/promises';
 import pg from 'pg';
 import { createIdem, fromPg, Misuse, Unavailable } from '../dist/index.js';
 import { hooked, makeDue, newSms, pool, schedule, start, states, throwing, untilStates } from './calls.js';
+import { stacks } from './stacks.js';
 import { logged, logger, payment, suite, until } from './support.js';
 
 const ofServer = (code, message = 'away') => Object.assign(new Error(message), { code, severity: 'FATAL' });
@@ -128,11 +129,14 @@ suite('a settle that reads a second database', () => {
     'resets the connection': (t) => cutting(t, 'resetAndDestroy'),
   };
 
-  for (const [name, create] of Object.entries(replicas)) {
-    it(`is repeated by work while that ${name}`, async (t) => {
-      const replica = new pg.Pool({ host: '127.0.0.1', ...(await create(t)) });
+  const cases = Object.keys(replicas).map((name) => ['pg', name]);
+  cases.push(['prisma', 'refuses connections'], ['prisma', 'resets the connection']);
+
+  for (const [library, name] of cases) {
+    it(`is repeated by work while that ${name}, with ${library}`, async (t) => {
+      const replica = await stacks[library](new pg.Pool({ host: '127.0.0.1', ...(await replicas[name](t)) }));
       skipPauses(t);
-      const settle = t.mock.fn(() => settle.mock.callCount() < 3 && replica.query('SELECT'));
+      const settle = t.mock.fn(() => settle.mock.callCount() < 3 && replica.execute(replica.root, 'SELECT'));
       const send = t.mock.fn(() => 'sent');
       await schedule('a', 'b');
       const stop = start(newSms({ send, settle }));
@@ -143,6 +147,15 @@ suite('a settle that reads a second database', () => {
   }
 
   const payWith = (settle) => payment(createIdem(fromPg(pool), { logger }), { settle }).run('p', 'k', '{}');
+
+  it("is repeated after the pool's wait for a server that accepts no login", async (t) => {
+    const { port } = (await listening(t, (socket) => socket.resume())).address();
+    const replica = new pg.Pool({ host: '127.0.0.1', port, max: 1, connectionTimeoutMillis: 50 });
+    const failures = await Promise.allSettled([replica.connect(), replica.connect()]);
+    const pauses = skipPauses(t);
+    await payWith(() => failures.length > 0 && Promise.reject(failures.shift().reason));
+    assert.deepEqual([await states(), pauses], [['COMPLETED'], [5000, 5000]]);
+  });
 
   it('is given up after a minute', async (t) => {
     const replica = new pg.Pool({ host: '127.0.0.1', port: await closedPort(t) });

@@ -9,6 +9,7 @@ import { created, logged, logger, suite, until, value } from './support.js';
 
 const { PGUSER: role, PGPASSWORD: password } = process.env;
 const login = `${role}_login`;
+const WAITING = "SELECT count(*) > 0 FROM pg_locks WHERE locktype = 'advisory' AND NOT granted";
 
 suite('with SET ROLE, the watchdog', () => {
   it('waits for a slow statement, but not for an answer that does not arrive', async (t) => {
@@ -29,12 +30,12 @@ suite('with SET ROLE, the watchdog', () => {
     const outcome = createIdem(fromPg(pool), { logger })
       .once('order', 1, 'k', '{}', (tx) => (client = tx).query('SELECT pg_advisory_xact_lock(2)').then(created))
       .catch((error) => error);
-    await until(() => value("SELECT count(*) > 0 FROM pg_locks WHERE locktype = 'advisory' AND NOT granted"));
+    await until(() => value(WAITING));
 
     t.mock.timers.tick(40_000);
     await until(() => looksOfLogin().length > 0);
     await looksOfLogin()[0].result;
-    assert.deepEqual(logged, []);
+    assert.deepEqual([await value(WAITING), logged], [true, []]);
 
     // The session stays, and counts as busy for another ten seconds.
     client.connection.stream.pause();

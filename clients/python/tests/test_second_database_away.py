@@ -74,8 +74,17 @@ async def asyncpg_without_a_standby(_):
     await asyncpg.connect(target_session_attrs='standby')
 
 
+async def asyncpg_that_loses_its_transaction(_):
+    connection = await asyncpg.connect()
+    async with connection.transaction():
+        await connection.execute('SELECT pg_terminate_backend(pg_backend_pid())')
+
+
 @short_pauses
-@pytest.mark.parametrize('fail', [asyncpg_in_sqlalchemy, asyncpg_with_two_addresses, asyncpg_without_a_standby])
+@pytest.mark.parametrize(
+    'fail',
+    [asyncpg_in_sqlalchemy, asyncpg_with_two_addresses, asyncpg_without_a_standby, asyncpg_that_loses_its_transaction],
+)
 def test_work_keeps_each_answer_with_asyncpg(fail, closed_port):
     async def settle(*_):
         tries.append(None)

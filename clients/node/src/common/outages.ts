@@ -13,10 +13,11 @@ import {
 import { Unavailable } from './response.js';
 
 const REFUSAL = /^(28|3D|42)/;
-/** The system calls of a socket that connects or is connected.  A file's read and write fail with other codes. */
-const NO_CONNECTION = /^((connect|getaddrinfo) |(read|write) (ECONN|EPIPE|ETIMEDOUT|EHOSTUNREACH))/;
+/** A system call and its error's code.  An error of TLS has no system call. */
+const OF_SOCKET = /^(connect|getaddrinfo) |^(read|write) (EPIPE|ETIMEDOUT|EHOSTUNREACH)| ECONNRESET$/;
 /** pg's errors for a connection that has ended, or has not come about, have nothing but their text. */
-const PG_CONNECTION_LOST = /^(Connection terminated|Client has encountered a connection error|timeout expired$)/;
+const OF_PG = /^(Connection terminated|Client has encountered a connection error|timeout (expired$|exceeded when))/;
+const OF_PRISMA = /^(DatabaseNotReachable|ConnectionClosed|SocketTimeout)$/;
 
 /** The failures to connect that are no outage.  They have to keep their classes. */
 const failedLogins = new WeakSet<object>();
@@ -52,9 +53,10 @@ export function maySoonBeRepaired(error: unknown): boolean {
 /** Whether a callback could not connect, as to a replica, or has lost that connection. */
 function isUnreachable(error: unknown): boolean {
   return causesOf(error).some(
-    ({ syscall, code, message, errors }) =>
-      NO_CONNECTION.test(`${String(syscall)} ${String(code)}`) ||
-      PG_CONNECTION_LOST.test(String(message)) ||
+    ({ syscall, code, message, kind, errors }) =>
+      OF_SOCKET.test(`${String(syscall)} ${String(code)}`) ||
+      OF_PG.test(String(message)) ||
+      OF_PRISMA.test(String(kind)) ||
       (Array.isArray(errors) && errors.some(isUnreachable)), // one for each address of the host
   );
 }

@@ -41,8 +41,8 @@ type ContextAnd<Context, Options> = object extends Context
  * sends the call again if its `dedupWindow` allows that, and otherwise makes it UNKNOWN.
  *
  * If `settle` can't connect to a second database, such as a read replica, or loses that connection, `run` and `work`
- * also try every 5 seconds for a minute. They don't try again if another service answers `settle` with an error, or
- * too late.
+ * also try every 5 seconds for a minute. That goes for a connection to any other service too, but not for its error
+ * status or its timeout.
  *
  * If the database password is rotated while an answer waits, the retries succeed only if you read the password anew for
  * each connection. idem also retries if your function that fetches the password fails, and treats most such errors as

@@ -63,6 +63,8 @@ def is_unreachable(error: BaseException) -> bool:
     *_, innermost = causes(error)
     if (library_of(innermost), name_of(innermost)) in NO_CONNECTION:
         return True
+    if library_of(innermost) == 'asyncpg':
+        return str(innermost).endswith('connection is closed')  # its class also serves for mistakes
     modules = {frame.f_globals.get('__name__', '') for frame, _ in walk_tb(innermost.__traceback__)}
     return isinstance(innermost, OSError) and any(module.startswith('asyncpg.') for module in modules)
 
