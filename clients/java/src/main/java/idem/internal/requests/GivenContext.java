@@ -19,7 +19,7 @@ public record GivenContext(Object value, String json) {
             for (String field : RoundTrip.changedFields(value, read)) {
                 warnOnce(shared, operation + ": the callbacks get another value of " + field + " than the context had, "
                     + "since JSON does not restore it. If they use it, give the field @JsonProperty, or pass the value "
-                    + "in a plain record; if they don't, give the field @JsonIgnore");
+                    + "as a string, a number or an Instant in a plain record; if they don't, give it @JsonIgnore");
             }
         } catch (RuntimeException | LinkageError | StackOverflowError error) {
             warnOnce(shared, operation + ": could not check whether JSON restores the context: " + Fault.nameOf(error));
