@@ -68,7 +68,7 @@ final class SilentProxy implements AutoCloseable {
             byte[] data = new byte[65_536];
             for (int length = from.getInputStream().read(data); length >= 0;
                     length = from.getInputStream().read(data)) {
-                if (from == link.client() || !muted.contains(link)) {
+                if (from.equals(link.client()) || !muted.contains(link)) {
                     to.getOutputStream().write(data, 0, length);
                 }
             }

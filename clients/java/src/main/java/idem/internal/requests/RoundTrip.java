@@ -41,6 +41,7 @@ final class RoundTrip {
     }
 
     /** field is the name of the field that holds the two values, directly or in a collection. */
+    @SuppressWarnings("PMD.CompareObjectsWithEquals")     // the application's equals could load a relation
     private Set<String> changes(String field, Object given, Object read) {
         compared++;
         if (compared > MAX_COMPARISONS || given == read || path.contains(given)) {
