@@ -57,7 +57,8 @@ BEGIN
 	ELSIF 'tests' = ANY (pauses) THEN
 		RETURN NULL;
 	END IF;
-	why := coalesce(pauses[1], idem.copy_reason());
+	why := coalesce(pauses[1], idem.copy_reason(),
+		(SELECT 'restored copy' FROM idem.paused WHERE topic IS NULL AND detail = 'restored from a backup' LIMIT 1));
 	-- A clone of an empty template becomes an original, as it does when a relay looks.  Otherwise a later GRANT on the
 	-- database would make its own calls look older than it.
 	IF why IS NULL AND EXISTS (SELECT FROM idem.installation WHERE database <> here) THEN
@@ -71,7 +72,8 @@ COMMENT ON FUNCTION idem.look_for_copy() IS 'internal: use idem_copy_reason';
 -- idem_copy_reason() -> text
 --
 -- Why recovery should make no call in this database until idem_resume() is called: restored copy, recovered copy, clone
--- or sequence behind, as in idem.paused.  NULL: it is no copy, or it is marked for tests.  Call it in the transaction of
+-- or sequence behind, as in idem.paused.  A copy that idem can't recognize is a restored copy during a pause with the
+-- reason 'restored from a backup'.  NULL: it is no copy, or it is marked for tests.  Call it in the transaction of
 -- idem_claim_stale, before that.  Raises 25006 on a standby.
 CREATE OR REPLACE FUNCTION @extschema@.idem_copy_reason()
 	RETURNS text
