@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { createIdem, fromPg, Misuse, NotSent } from '../dist/index.js';
 import {
+  asOwner,
   deployments,
   hooked,
   intercepting,
@@ -203,6 +204,19 @@ for (const [name, open] of Object.entries(stacks)) {
       await schedule('7');
       await sms.recover();
       assert.deepEqual([await cancel(7), await states()], ['too_late', ['COMPLETED']]);
+    });
+
+    it('explains once that it waits for a recovery, but not a lock timeout', async (t) => {
+      await schedule('7');
+      const locked = failing(/idem_unschedule/, '55P03');
+      await assert.rejects(locked.transaction((tx) => newSms({}, locked).cancel(tx, 'p', 7)));
+      assert.deepEqual(logged, []);
+
+      t.after(() => asOwner("DELETE FROM idem.paused WHERE reason = 'operator'"));
+      await asOwner("SELECT idem_pause(reason => 'restored from a backup')");
+      await assert.rejects(cancel(7));
+      await assert.rejects(cancel(7));
+      assert.match(logged.join('\n'), /^idem: cancel of sms fails with 55P03 while the database is paused .*\.md$/);
     });
   });
 }

@@ -821,7 +821,7 @@ suite('in a restored copy', () => {
     start(newSms({}, database), { ask: () => 'sent' });
     await until(() => database.count >= 4);
     assert.deepEqual(await states(), ['UNKNOWN', 'IN_PROGRESS']);
-    assert.match(logged.join('\n'), /^idem: sms makes no call: .*restored copy.*idem_resume\(\)$/);
+    assert.match(logged.join('\n'), /^idem: sms makes no call: .*restored copy.*their end run SELECT idem_resume\(\)$/);
 
     await asOwner('SELECT idem_resume()');
     await until(async () => (await recordOf('b')).state === 'COMPLETED');

@@ -20,7 +20,7 @@ import pytest
 from calls import END_LEASES, HOUR, RECORDS, STATES, schedule, sms, working
 from idem._requests.pace import Pace
 from psycopg_pool import ConnectionPool
-from sqlalchemy import NullPool, create_engine, orm
+from sqlalchemy import NullPool, create_engine, exc, orm
 from stacks import STACKS, django
 from support import ASYNC_DATABASE, DATABASE, empty_tables, payment, sql, wait_until  # noqa: F401
 
@@ -228,6 +228,27 @@ def test_cancel():
         call.cancel(db, 'p', 1)
 
 
+@pytest.mark.parametrize('driver', ['psycopg', 'psycopg2'])
+def test_cancel_explains_once_that_it_waits_for_a_recovery(driver, caplog):
+    def fail_to_cancel():
+        with orm.Session(engine) as session, pytest.raises(exc.OperationalError):
+            call.cancel(session, 'p', 1)
+
+    call = sms(Mock())
+    engine = create_engine(
+        f'postgresql+{driver}://', poolclass=NullPool, connect_args={'options': '-c lock_timeout=50ms'}
+    )
+    with DATABASE.transaction() as db:
+        call.schedule(db, 'p', 1)
+        fail_to_cancel()
+    assert not caplog.text
+    with as_copy():
+        sql("UPDATE idem.paused SET reason = 'operator', detail = 'restored from a backup'")
+        fail_to_cancel()
+        fail_to_cancel()
+    assert caplog.text.count('cancel of sms fails with 55P03 while the database is paused') == 1
+
+
 def test_calls_run_side_by_side_without_a_connection_and_finish_at_a_stop():
     def send(attempt, _):
         begun.append(attempt.key)
@@ -428,6 +449,7 @@ def test_work_makes_no_call_in_a_copy(caplog):
             wait_until(lambda: connect.call_count > 5)
             assert (send.call_count, ask.called) == (1, False)
             assert 'makes no call: this database is a copy (restored copy)' in caplog.text
+            assert 'only at their end run SELECT idem_resume()' in caplog.text
             sql('SELECT idem_resume()')
             wait_until(lambda: send.call_count == 2)
 

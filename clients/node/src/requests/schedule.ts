@@ -1,6 +1,7 @@
 /** Scheduling and cancelling a call in the caller's transaction. */
 
 import { type Duration, intervalOf } from '../common/duration.js';
+import { causesOf, sqlstateOf } from '../common/faults.js';
 import { type Id, textOf } from '../common/values.js';
 import { only, requireTransaction, type Sql } from '../transactions/sql.js';
 import { requireExecuted } from '../transactions/transaction.js';
@@ -8,6 +9,10 @@ import type { Transactions } from '../transactions/transactions.js';
 import { attemptOf, type Attempts, contextJsonOf } from './attempt.js';
 import type { Cancellation } from './call-client.js';
 import type { RecordRow } from './record.js';
+
+const WAITS_FOR_RECOVERY =
+  'fails with 55P03 while the database is paused as "restored from a backup", ' +
+  'until examples/lost-calls has asked the provider about the call: see docs/recovery.md';
 
 interface DueCall {
   principal: Id;
@@ -44,11 +49,25 @@ export async function cancel<Tx, Context, Result>(
   key: Id,
 ): Promise<Cancellation> {
   const sql = await sqlInTransaction(transactions, tx, 'cancel');
-  return only(
-    await sql<{ outcome: Cancellation }>`
+  try {
+    return only(
+      await sql<{ outcome: Cancellation }>`
     SELECT idem_unschedule(${textOf('principal', principal)}::text, ${textOf('key', key)}::text, ${operation}::text)
       AS outcome`,
-  ).outcome;
+    ).outcome;
+  } catch (error) {
+    if (waitsForRecovery(error)) {
+      transactions.policy.warnOnce(`cancel of ${operation} ${WAITS_FOR_RECOVERY}`);
+    }
+    throw error;
+  }
+}
+
+function waitsForRecovery(error: unknown): boolean {
+  return (
+    sqlstateOf(error) === '55P03' &&
+    causesOf(error).some(({ message }) => String(message).includes('restored from a backup'))
+  );
 }
 
 async function sqlInTransaction<Tx>(transactions: Transactions<Tx>, tx: Tx, method: string): Promise<Sql> {

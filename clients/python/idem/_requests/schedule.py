@@ -7,9 +7,10 @@ from typing import Any, Literal
 from psycopg.types.json import Jsonb
 
 from idem._common.arguments import ID, PRINCIPAL, explaining
-from idem._common.faults import calling_idem
+from idem._common.faults import calling_idem, sqlstate_of
 from idem._common.ids import Id, text_of
 from idem._common.redaction import safe_to_log
+from idem._common.warnings import warn_once
 from idem._requests.call import Attempt, CallDefinition, attempt_of, check_context
 from idem._requests.record import DELAY
 from idem._transactions.protocols import Query
@@ -21,6 +22,10 @@ FROM (SELECT CAST(:principal AS text), CAST(:key AS text)) AS request (principal
     principal, key, CAST(:operation AS text), CAST(:context AS jsonb), {DELAY},
     CAST(:retention AS interval), CAST(:namespace AS text))"""
 UNSCHEDULE = 'SELECT idem_unschedule(CAST(:principal AS text), CAST(:key AS text), CAST(:operation AS text)) AS outcome'
+WAITS_FOR_RECOVERY = (
+    'fails with 55P03 while the database is paused as "restored from a backup", '
+    'until examples/lost-calls has asked the provider about the call: see docs/recovery.md'
+)
 
 Cancellation = Literal['cancelled', 'absent', 'too_late']
 
@@ -53,7 +58,12 @@ async def record_call(
 
 async def remove_call(query: Query, call: CallDefinition[Any, Any], principal: Id, key: Id) -> Cancellation:
     values: dict[str, object] = {'principal': text_of(principal), 'key': text_of(key), 'operation': call.operation}
-    with calling_idem(), explaining(principal=(principal, PRINCIPAL), key=(key, ID)):
-        (row,) = await query(UNSCHEDULE, values)
+    try:
+        with calling_idem(), explaining(principal=(principal, PRINCIPAL), key=(key, ID)):
+            (row,) = await query(UNSCHEDULE, values)
+    except Exception as error:
+        if sqlstate_of(error) == '55P03' and 'restored from a backup' in str(error):
+            warn_once(f'cancel of {call.operation} {WAITS_FOR_RECOVERY}')
+        raise
     outcome: Cancellation = row.outcome
     return outcome

@@ -183,6 +183,7 @@ class WorkTest extends CallCase {
             assertEquals(List.of(), sent);
             assertEquals(1, log.lines().filter(line -> line.contains("is a copy")).count(), log);
             assertContains(log, "sms makes no call: this database is a copy (restored copy)");
+            assertContains(log, "only at their end run SELECT idem_resume()");
 
             assertContains(logOf(() -> call.recover(1)), "sms is recovered, although this database is a copy");
             assertEquals(List.of("b"), sent);
@@ -190,6 +191,21 @@ class WorkTest extends CallCase {
             awaitRecords(2, COMPLETED + " AND idempotency_key <> 'a'");
         } finally {
             asOwner("DELETE FROM idem.paused; INSERT INTO idem.paused (reason) VALUES ('tests')");
+        }
+    }
+
+    @Test
+    void cancelExplainsOnceThatItWaitsForARecovery() throws SQLException {
+        schedule("a");
+        Call<Object, Object> call = smsThatSucceeds().build();
+        Runnable failToCancel = () -> assertEquals("55P03", Fault.sqlState(assertThrows(RuntimeException.class,
+            () -> own.shared().transaction().run(transaction -> call.cancel("shop", "a")))));
+        asOwner("SELECT idem_pause(reason => 'restored from a backup')");
+        try {
+            assertContains(logOf(failToCancel::run), "cancel of sms fails with 55P03 while the database is paused");
+            assertEquals("", logOf(failToCancel::run));
+        } finally {
+            asOwner("DELETE FROM idem.paused WHERE reason = 'operator'");
         }
     }
 

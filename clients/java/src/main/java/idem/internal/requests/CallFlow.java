@@ -18,6 +18,7 @@ import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.Future;
+import java.util.concurrent.atomic.AtomicBoolean;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
 import org.springframework.core.ReactiveAdapterRegistry;
@@ -48,6 +49,7 @@ public final class CallFlow<C, R> {
     private final SharedState shared;
     private final CallPlan<C, R> plan;
     private final AnswerStore answers;
+    private final AtomicBoolean hasExplainedWait = new AtomicBoolean();
 
     public CallFlow(SharedState shared, CallPlan<C, R> plan, AnswerStore answers) {
         this.shared = shared;
@@ -86,9 +88,23 @@ public final class CallFlow<C, R> {
 
     /** In the caller's transaction. */
     public Call.Cancellation cancel(RequestValues request) {
-        String outcome = shared.jdbc().query(UNSCHEDULE, (row, n) -> row.getString(1), request.principal(),
-            request.key(), plan.operation()).get(0);
-        return Call.Cancellation.valueOf(outcome.toUpperCase(Locale.ROOT));
+        try {
+            String outcome = shared.jdbc().query(UNSCHEDULE, (row, n) -> row.getString(1), request.principal(),
+                request.key(), plan.operation()).get(0);
+            return Call.Cancellation.valueOf(outcome.toUpperCase(Locale.ROOT));
+        } catch (DataAccessException error) {
+            if (waitsForRecovery(error) && !hasExplainedWait.getAndSet(true)) {
+                LOG.warn("cancel of " + plan.operation() + " fails with 55P03 while the database is paused as "
+                    + "\"restored from a backup\", until examples/lost-calls has asked the provider about the call: "
+                    + "see docs/recovery.md");
+            }
+            throw error;
+        }
+    }
+
+    private static boolean waitsForRecovery(DataAccessException error) {
+        return "55P03".equals(Fault.sqlState(error))
+            && String.valueOf(error.getMostSpecificCause().getMessage()).contains("restored from a backup");
     }
 
     /** Just before the claim, so that the deadline is never after call_deadline, whatever the two clocks show. */

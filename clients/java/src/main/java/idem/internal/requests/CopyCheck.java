@@ -53,6 +53,6 @@ final class CopyCheck {
 
     private static String advice(String reason) {
         return "this database is a copy (" + reason + "), and the original may have made the calls that are due. "
-            + "Check them as docs/backups.md says, and then run SELECT idem_resume()";
+            + "Take the steps of docs/recovery.md or docs/backups.md, and only at their end run SELECT idem_resume()";
     }
 }
