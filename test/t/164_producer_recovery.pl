@@ -272,7 +272,7 @@ sub restore_and_pause
 	}
 	is(sql(step(4, 'sql')), "shop.invoices\nshop.orders", 'the topics are listed');
 	unlike(save_records($point), qr/FAILED/, 'their records are saved');
-	like(shell(step(5, 'sh')), qr/^1 .*not paused/s, 'the script insists on the pause');
+	like(shell((step(14, 'sh'))[0]), qr/^1 .*not paused.*first run/s, 'the script deletes only during the pause');
 	return pause();
 }
 

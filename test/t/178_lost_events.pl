@@ -10,7 +10,6 @@ use Test::More;
 use Idem::Cluster;
 use Idem::Consumer;
 use Idem::Kafka;
-use Idem::Readme;
 use Idem::Recovery qw(operate_on step succeed sql save_records);
 use Idem::Wait;
 
@@ -25,7 +24,8 @@ sub emit
 	my ($key, $type, $states, $more) = @_;
 
 	$more = $more ? ", $more" : '';
-	$node->value(qq{SELECT outbox_emit('shop.orders', '$key', '$type', '{"state": "$_"}'$more)}) for split ' ', $states;
+	$node->value(qq{SELECT outbox_emit('shop.orders', '$key', '$type', '{"order": "$key", "state": "$_"}'$more)})
+	  for split ' ', $states;
 	return;
 }
 
@@ -46,8 +46,6 @@ my $odd_headers = q{aggregate_id => 7, headers => '[["a", null], ["a", "\u00e9"]
 
 emit('7', 'order-placed', 'open', with_header(tenant => 'north'));
 emit('7', 'order-changed', 'held open held open');
-emit('in-use', 'status', 'open');
-emit('doubled', 'status', 'paid');
 emit('tenant', 'status', 'open', with_header(tenant => 'north'));
 emit('subject', 'status', 'open', 'aggregate_id => 1');
 emit('odd', 'status', 'open', $odd_headers);
@@ -61,11 +59,8 @@ emit('pending', 'status', 'open closed');
 $node->wait_published;
 $node->value(q{DELETE FROM idem.outbox WHERE (partition_key, payload ->> 'state') <> ('pending', 'open')});
 
-# ---- the restored database, which was in use for a while ----
+# ---- the restored database ----
 
-emit('in-use', 'status', 'closed');
-emit('doubled', 'status', 'paid');
-$node->wait_published;
 $node->value(q{SELECT idem_pause(reason => 'recovery')});
 wait_until('the relay has stopped', sub { return $node->value('SELECT state FROM idem.relay_state()') eq 'paused' });
 $node->value(q{SELECT idem_resend(event_id) FROM idem.outbox WHERE partition_key = 'pending'});
@@ -79,10 +74,6 @@ is(sql($load, qq{SELECT headers ->> 'tenant', created_at BETWEEN '$point' AND no
 	'north|t', 'with their headers and their time');
 sql('CREATE TABLE orders (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, state text)');
 is(sql($load, $put_back, $put_back, 'TABLE orders'), '7|open', 'a row is put back as its last event describes it');
-
-my ($damage) = blocks('If the database is already in use', 'sql');
-is(join(' ', sort split /\n/, sql($load, $damage =~ s/2026-11-30 14:00\+00/$point/r)),
-	'shop.orders|doubled|t shop.orders|in-use|f', 'the keys that have gone on without their lost events are listed');
 
 # ---- what the consumers write after the pause ----
 

@@ -8,12 +8,14 @@ use Cwd qw(getcwd);
 use Encode qw(encode);
 use IPC::Run ();
 use PostgreSQL::Test::Utils;
+use Symbol qw(gensym);
 use Test::More;
 
 use Idem::Cluster;
 use Idem::Kafka;
 use Idem::LostCalls;
 use Idem::Recovery qw($folder operate_on step command_of shell sql restore);
+use Idem::Release qw(lacks_source release_source);
 use Idem::Wait;
 
 my $consumers = getcwd() . '/test/consumers';
@@ -27,6 +29,7 @@ my $original = Idem::Cluster->start_new('original', conf => "fsync = off\nwal_le
 $original->{kafka} = $kafka;
 my $node = operate_on($original);
 my ($check) = step(12, 'sh');
+my $released = !lacks_source('0.13.0') && release_source('0.13.0');
 my @messages;
 
 sub count { my ($rows) = @_; return $node->value("SELECT count(*) FROM $rows") }
@@ -87,6 +90,21 @@ sub make_due_calls
 	reach(q{idem.idempotency WHERE state = 'IN_PROGRESS' AND (NOT yielded OR lease_expires_at <= now())}, 0);
 	close INPUT;
 	return $worker->finish || die 'the worker has failed';
+}
+
+# Starts the workers of the package in a source tree, which have to find the pause.  Returns what stops them.
+sub start_paused_workers
+{
+	my ($source, $log) = @_;
+	local $ENV{PYTHONPATH} = "$source/clients/python";
+	my $input = gensym();
+
+	append_to_file("$folder/$log", '');
+	my $workers = IPC::Run::start(command_of("exec python3 $consumers/hotel.py work 2>>$log"), '<pipe', $input);
+	ok(wait_until('the workers see the pause', sub {
+		return scalar slurp_file("$folder/$log") =~ /deposit makes no call: this database is a copy \(restored copy\)/;
+	}), "$log names the pause");
+	return sub { close $input; return $workers->finish || die 'the workers have failed' };
 }
 
 sub change_deposits
@@ -163,6 +181,7 @@ my ($remedy) = Idem::LostCalls->start->finish =~ /^1 .*first run (.*)/;
 is("$remedy;\n", (step(3, 'sql'))[0], 'and on its reason, for which it prints the command');
 is($node->value(q{BEGIN; SELECT idem_unschedule('deposit', 'due', 'deposit'); ROLLBACK}), 'cancelled',
 	'another reason does not change idem_unschedule');
+is($node->value('SELECT idem_copy_reason()'), '', 'nor stop work');
 sql($remedy);
 is(cancel('due')->{sqlstate}, '55P03', 'but this one makes it wait');
 is(cancel('unknown-lost')->{output}, 'too_late', 'unless the call was UNKNOWN in the backup');
@@ -170,9 +189,12 @@ is(cancel('unknown-lost')->{output}, 'too_late', 'unless the call was UNKNOWN in
 my $set_version = $node->{plain}
   ? q{CREATE OR REPLACE FUNCTION idem.plain_version() RETURNS text RETURN '%s'}
   : q{UPDATE pg_extension SET extversion = '%s' WHERE extname = 'idem'};
-$node->value(sprintf $set_version, '0.9.0');
-like(Idem::LostCalls->start->finish, qr/^1 .*idem 0\.9\.0.*update/, 'it refuses older SQL');
-$node->value(sprintf $set_version, '0.13.0');
+for my $version (qw(0.9.0 0.13.0))
+{
+	$node->value(sprintf $set_version, $version);
+	like(Idem::LostCalls->start->finish, qr/^1 .*idem \Q$version\E.*update/, "it refuses the SQL of $version");
+}
+$node->value(sprintf $set_version, '0.14.0');
 is(count(q{idem.idempotency WHERE state = 'UNKNOWN'}), 2, 'so far, it has changed nothing');
 
 my $unsettled = shell($check);
@@ -180,9 +202,13 @@ like($unsettled, qr/^1 .* $_\n/s, "the check lists a call that $_") for 'is IN_P
 
 # ---- the consumers catch up ----
 
+my @stop_workers = start_paused_workers(getcwd(), 'work.log');
+push @stop_workers, start_paused_workers($released, 'released-work.log') if $released;
 change_deposits('(flight|unknown)-got', q{call_deadline = now() + interval '1 h'});
 rename "$folder/export.csv", "$folder/away.csv" or die "rename: $!";
 like(Idem::LostCalls->start->finish, qr/^1 .*FileNotFoundError.*stay UNKNOWN/s, 'the script stops if ask fails');
+append_to_file("$folder/export.csv", '');
+like(Idem::LostCalls->start->finish, qr/^1 .*export.csv has no call.*stay UNKNOWN/s, 'or if the export is empty');
 rename "$folder/away.csv", "$folder/export.csv" or die "rename: $!";
 is(count(q{idem.resolution WHERE verdict = 'requeued'}), 0, 'and makes no call due');
 
@@ -214,6 +240,10 @@ change_deposits('unknown-got', q{call_deadline = now() - interval '50 min'});
 reach('books', scalar @made);
 $script->wait_for(qr/idle\n\z/);
 stop(@running);
+$_->() for @stop_workers;
+is(scalar(grep { /cancel of deposit .* "restored from a backup"/ } split /\n/, slurp_file("$folder/rewound-$_.log")), 1,
+	"the consumer of $_ has logged once why it waits")
+  for qw(cancel node);
 
 my ($totals) = $script->interrupt =~ /\A0 .*operation\n(.*)/s;
 is($totals =~ s/^ +| +(?= )//mgr, sprintf(<<'END', $tips / 10, $tips * 0.9), 'the totals say what is left');
@@ -224,7 +254,7 @@ dead letters left: 1 of cancel (ValueError): from before the pause
 dead letters left: 1 of cancel (ValueError): still failing
 dead letters left: 1 of other (ID006): its effect may be in the backup
 END
-is(sorted(sent()), sorted(@made), 'nothing was sent');
+is(sorted(sent()), sorted(@made), 'nothing was sent, although the workers ran');
 is(column('TABLE books'), sorted(@made), 'the books have each call that was made, and unknown has not run');
 is(due_times(), $due_times, 'the other calls have kept their due times');
 is(column(q{SELECT string_agg(kind, ',' ORDER BY n) FROM history WHERE stay ~ '^row' GROUP BY stay}),
@@ -254,6 +284,19 @@ for my $case (
 	like(shell($check =~ s/export\.csv/$file/r), $expected, "the check of an export $what");
 }
 like(shell($check =~ s/export\.csv/absent.csv/r), qr/^1 .*No such file/, 'and of one that is missing');
+
+# ---- the script of 0.13.0, which has the rule for an unasked call in its own words ----
+
+SKIP:
+{
+	skip 'the git history lacks release 0.13.0', 2 unless $released;
+	$node->value(q{SELECT idem_schedule('deposit', 'released', 'deposit', '{"stay": "released", "cents": 100}')});
+	is(cancel('released')->{sqlstate}, '55P03', 'a new call has not been asked about');
+	$script = Idem::LostCalls->start($released);
+	$script->wait_for(qr/dead letters: 1\n/);
+	$script->interrupt;
+	is(cancel('released')->{output}, 'cancelled', "until the released script has run");
+}
 
 # ---- the resume ----
 

@@ -15,12 +15,14 @@ use IPC::Run ();
 use Idem::Recovery qw(step command_of);
 use Idem::Wait;
 
+# With a release's source, it starts that one's script.
 sub start
 {
-	my ($class) = @_;
+	my ($class, $source) = @_;
 	my $self = bless { said => '' }, $class;
+	my $command = 'exec ' . ($source // '.') . '/' . (step(9, 'sh'))[0];
 
-	$self->{process} = IPC::Run::start(command_of('exec ' . (step(9, 'sh'))[0]), '<', '/dev/null', '>&', \$self->{said});
+	$self->{process} = IPC::Run::start(command_of($command), '<', '/dev/null', '>&', \$self->{said});
 	return $self;
 }
 
