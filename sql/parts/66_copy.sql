@@ -83,3 +83,28 @@ BEGIN ATOMIC
 	SELECT idem.look_for_copy();
 END;
 COMMENT ON FUNCTION @extschema@.idem_copy_reason() IS 'why this database is a copy, in which no call should be made; NULL: it is none';
+
+-- During the pause of a recovery, the calls that the original may have made, and that the provider has not been asked
+-- about.  examples/lost-calls makes each of them UNKNOWN, asks the provider, and then completes the call, or gives it
+-- to idem_retry, whose audit row shows that it was asked about.
+--
+-- That script calls this function, so keep its name and its columns.  It has no SET clause, so that the planner inlines
+-- it, and idem_unschedule reads only its own record.
+CREATE OR REPLACE FUNCTION idem.unasked_calls() RETURNS TABLE (principal_id text, idempotency_key text)
+	LANGUAGE SQL STABLE PARALLEL SAFE
+BEGIN ATOMIC
+	SELECT r.principal_id, r.idempotency_key
+	FROM idem.idempotency AS r, (
+		SELECT min(p.paused_at) AS began, 'restored from a backup' AS reason
+		FROM idem.paused AS p WHERE p.topic IS NULL AND p.detail = 'restored from a backup') AS pause
+	WHERE pause.began IS NOT NULL AND r.state <> 'COMPLETED' AND CASE r.state
+		WHEN 'UNKNOWN' THEN starts_with(r.unknown_reason, pause.reason)
+		-- Of the records in progress, only calls never expire.
+		ELSE r.expires_at IS NULL AND r.operation IS NOT NULL AND NOT EXISTS (
+			SELECT FROM idem.resolution AS a
+			WHERE a.principal_id = r.principal_id AND a.idempotency_key = r.idempotency_key
+				AND a.verdict = 'requeued' AND starts_with(a.reason, pause.reason)
+				AND a.resolved_at >= greatest(pause.began, r.created_at))
+	END;
+END;
+COMMENT ON FUNCTION idem.unasked_calls() IS 'internal: the calls that a recovery has yet to ask the provider about';

@@ -2222,35 +2222,6 @@ COMMENT ON FUNCTION "public".idem_schedule(text, text, text, jsonb, interval, in
 	IS 'records that a call is due, for recovery to make it';
 
 
--- Whether this is a call that the original of a restored database may have made, and that the provider has not been
--- asked about.  It is false outside the pause of a recovery.
---
--- examples/lost-calls makes each such call UNKNOWN, asks the provider, and then completes the call, or gives it to
--- idem_retry, whose audit row shows that it was asked about.  That script calls this function, so keep its signature.
-CREATE OR REPLACE FUNCTION idem.is_unasked(stored idem.idempotency) RETURNS boolean
-	LANGUAGE plpgsql STABLE PARALLEL SAFE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
-AS $$
-DECLARE
-	restored	CONSTANT text := 'restored from a backup';
-	restored_at	CONSTANT timestamptz :=
-		(SELECT min(p.paused_at) FROM idem.paused AS p WHERE p.topic IS NULL AND p.detail = restored);
-BEGIN
-	IF restored_at IS NULL THEN
-		RETURN false;
-	ELSIF stored.state = 'UNKNOWN' THEN
-		RETURN coalesce(starts_with(stored.unknown_reason, restored), false);
-	END IF;
-	-- Of the records in progress, only calls never expire.
-	RETURN stored.state = 'IN_PROGRESS' AND stored.expires_at IS NULL AND stored.operation IS NOT NULL AND NOT EXISTS (
-		SELECT FROM idem.resolution AS a
-		WHERE a.principal_id = stored.principal_id AND a.idempotency_key = stored.idempotency_key
-			AND a.verdict = 'requeued' AND starts_with(a.reason, restored)
-			AND a.resolved_at >= greatest(restored_at, stored.created_at));
-END
-$$;
-COMMENT ON FUNCTION idem.is_unasked(idem.idempotency)
-	IS 'internal: whether a recovery has yet to ask the provider about a call';
-
 -- The rest of idem_unschedule, which has locked idem.idempotency by its OID.  After a restore, only the provider knows
 -- whether it is too late.
 CREATE OR REPLACE FUNCTION idem.remove_waiting_call(principal_id text, idempotency_key text, operation text) RETURNS text
@@ -2265,11 +2236,15 @@ BEGIN
 		RETURN 'absent';
 	END IF;
 	PERFORM idem.require_operation(operation, stored.operation);
-	IF idem.is_unasked(stored) THEN
-		-- The packages look for the words "restored from a backup" in this message.
-		RAISE EXCEPTION 'this database was restored from a backup, and the original may have made this call'
-			USING ERRCODE = 'lock_not_available',
-				HINT = 'Try again once examples/lost-calls has asked the provider about it: see docs/recovery.md.';
+	IF EXISTS (SELECT FROM idem.paused) THEN	-- spares the usual case the larger query
+		PERFORM FROM idem.unasked_calls() AS c
+		WHERE c.principal_id = stored.principal_id AND c.idempotency_key = stored.idempotency_key;
+		IF FOUND THEN
+			-- The packages look for the words "restored from a backup" in this message.
+			RAISE EXCEPTION 'this database was restored from a backup, and the original may have made this call'
+				USING ERRCODE = 'lock_not_available',
+					HINT = 'Try again once examples/lost-calls has asked the provider about it: see docs/recovery.md.';
+		END IF;
 	END IF;
 	IF NOT idem.is_waiting(stored.state, stored.yielded, stored.lease_expires_at) OR stored.call_started_at IS NOT NULL THEN
 		RETURN 'too_late';
@@ -4806,6 +4781,31 @@ BEGIN ATOMIC
 	SELECT idem.look_for_copy();
 END;
 COMMENT ON FUNCTION "public".idem_copy_reason() IS 'why this database is a copy, in which no call should be made; NULL: it is none';
+
+-- During the pause of a recovery, the calls that the original may have made, and that the provider has not been asked
+-- about.  examples/lost-calls makes each of them UNKNOWN, asks the provider, and then completes the call, or gives it
+-- to idem_retry, whose audit row shows that it was asked about.
+--
+-- That script calls this function, so keep its name and its columns.  It has no SET clause, so that the planner inlines
+-- it, and idem_unschedule reads only its own record.
+CREATE OR REPLACE FUNCTION idem.unasked_calls() RETURNS TABLE (principal_id text, idempotency_key text)
+	LANGUAGE SQL STABLE PARALLEL SAFE
+BEGIN ATOMIC
+	SELECT r.principal_id, r.idempotency_key
+	FROM idem.idempotency AS r, (
+		SELECT min(p.paused_at) AS began, 'restored from a backup' AS reason
+		FROM idem.paused AS p WHERE p.topic IS NULL AND p.detail = 'restored from a backup') AS pause
+	WHERE pause.began IS NOT NULL AND r.state <> 'COMPLETED' AND CASE r.state
+		WHEN 'UNKNOWN' THEN starts_with(r.unknown_reason, pause.reason)
+		-- Of the records in progress, only calls never expire.
+		ELSE r.expires_at IS NULL AND r.operation IS NOT NULL AND NOT EXISTS (
+			SELECT FROM idem.resolution AS a
+			WHERE a.principal_id = r.principal_id AND a.idempotency_key = r.idempotency_key
+				AND a.verdict = 'requeued' AND starts_with(a.reason, pause.reason)
+				AND a.resolved_at >= greatest(pause.began, r.created_at))
+	END;
+END;
+COMMENT ON FUNCTION idem.unasked_calls() IS 'internal: the calls that a recovery has yet to ask the provider about';
 $idem_file$;
 
 -- sql/parts/68_citus.sql
@@ -5800,7 +5800,7 @@ AS $$
 	SELECT p.oid
 	FROM pg_proc AS p
 		JOIN pg_namespace AS n ON n.nspname = 'idem' AND n.nspowner = p.proowner
-	WHERE (p.pronamespace = n.oid AND p.proname = ANY ('{advance_sequences,all_held,arg_hint,as_duration,as_unknown,audit_letters,bare_key,barrier,barrier_clock,barrier_lock_class,bound_apply,bound_apply_many,bound_claim_stale,bound_complete,bound_mark_unknown,bound_pause,bound_try_insert,bound_yield,built_in_rights,cancel_call,canonical_list,canonical_part,canonical_utf8,canonical_value,check_event,check_event_count,check_event_headers,check_hash,check_lease,check_letter_count,check_message,check_name,check_value,choose_letters,citus_join,citus_setup_missing,claim_args,claim_by_key,claim_gives_up,claim_outcome,claim_to_schedule,claim_won,clock,commit_durably,copy_reason,count_all_quotes,count_arg,count_digits,count_failure,count_json_values,count_published_events,count_quotes,daily_sweep,defer_call,discard_chosen,discard_events,discard_letters,drop_outdated_letter,durable,duration,duration_in,ended_tries,event_changed,extra_rights,fast_complete,fast_start,find_missed_events,foreign_objects,given_id,given_ids,grant_rights,has_foreign_events,has_inherited_calls,has_old_rows,has_standby,has_too_many_values,hash_hmac,hash_key_add,hash_key_import,hash_key_retire,header_pairs,headers_ok,hmac_sha256,hold_message,http_headers,id_for_handler,id_from,id_read,id_text,idem_discard_text,idem_requeue_text,idem_resend_text,idem_retry_text,idem_try_insert_many_text,in_hours,inbox_apply_many_text,inbox_discard_text,inbox_forgot,inbox_has,inbox_id,inbox_insert,inbox_requeue_text,inbox_slot,inbox_xmin,interval_arg,is_blank,is_evidence,is_jcs,is_mine,is_no_value,is_odd,is_open_letter,is_ordinary,is_own_row,is_settled_by_copy,is_stored,is_stuck_event,is_topic,is_trusted_type,is_unasked,is_uri_reference,is_uuid,is_waiting,json_children,jsonb_bytes,kafka_topic_valid,keep_rows,keeps_snapshot,kept_leaves,last_position,last_recovery,last_report,last_seq,leaf_day,leave_to_recovery,letter_cause,letter_id,limit_bytes,limit_digits,limit_size,limits_in,lock_key,lock_last_letter,lock_newest,lock_next_letter,lock_open_letter,lock_outbox,lock_schedule,log_position,logged_position,look_for_copy,mark_for_tests,mark_letter_applied,mask_json,mask_message,may_call,may_discard,may_resume,maybe_applied,must_hold,nearest_double,needs_quotes,next_attempt,note_answer,note_change,note_pause,note_sweep,numbers_in,numeric_word,objects,origin,outbox_emit_text,outbox_next_seq,outbox_parked,outbox_slot,outbox_slots,outbox_valid,outbox_waiting,owner_complete,parked_deleted,payload_size,plain_version,pointer_hits,pointer_token,pointers_into,problem,random_bytes,read_limits,read_pointers,readable,record_answer,record_claim,record_complete,record_for_update,record_insert_unseen,record_key,record_lock,record_lock_new,record_owned,record_read,record_renew,record_to_settle,record_update,record_valid,records_to_retry,refuse_arg,refuse_attempt,refuse_depth,refuse_id_type,refuse_read_only,refuse_snapshot,refuse_state,refuse_unwritten,relay_accepts,relay_barrier,relay_begin_topic,relay_figures,relay_flush,relay_lock,relay_look,relay_mismatch,relay_pid,relay_poll,relay_protocol,relay_start,relay_state,relay_stopped,relay_sweep_due,relay_table_rights,relay_tell,relay_window,release_next_letter,remove_waiting_call,repeated_names_size,request_hash,requeue_chosen,requeue_events,requeue_letters,require,require_arg,require_operation,require_tests,reread_events,resend_events,response_args,retry_calls,retry_seconds,revoke_extra_rights,rights_due,rights_held,rights_of,routines,scientific,setting,setting_definitions,setting_value,settle_by_copy,settled_by_copy_prefix,setup_citus,sha1,shrink_indexes,spellings,status_arg,store_hash_key,sweep_batch,sweep_due_since,sweep_inbox,sweep_notes,sweep_part,sweep_records,sweep_truncate,take_letter,take_letter_after,take_once_key,take_possession,test_end_lease,test_events,test_reset,topic_changed,trim_key,undo_discard,uninstall,unquote,unsent_topics,utc_day,utf16_order,uuid7,uuid7_day,valid_inbox_id,waiting_from,warn_if_old,with_last_failure,with_lease}'))
+	WHERE (p.pronamespace = n.oid AND p.proname = ANY ('{advance_sequences,all_held,arg_hint,as_duration,as_unknown,audit_letters,bare_key,barrier,barrier_clock,barrier_lock_class,bound_apply,bound_apply_many,bound_claim_stale,bound_complete,bound_mark_unknown,bound_pause,bound_try_insert,bound_yield,built_in_rights,cancel_call,canonical_list,canonical_part,canonical_utf8,canonical_value,check_event,check_event_count,check_event_headers,check_hash,check_lease,check_letter_count,check_message,check_name,check_value,choose_letters,citus_join,citus_setup_missing,claim_args,claim_by_key,claim_gives_up,claim_outcome,claim_to_schedule,claim_won,clock,commit_durably,copy_reason,count_all_quotes,count_arg,count_digits,count_failure,count_json_values,count_published_events,count_quotes,daily_sweep,defer_call,discard_chosen,discard_events,discard_letters,drop_outdated_letter,durable,duration,duration_in,ended_tries,event_changed,extra_rights,fast_complete,fast_start,find_missed_events,foreign_objects,given_id,given_ids,grant_rights,has_foreign_events,has_inherited_calls,has_old_rows,has_standby,has_too_many_values,hash_hmac,hash_key_add,hash_key_import,hash_key_retire,header_pairs,headers_ok,hmac_sha256,hold_message,http_headers,id_for_handler,id_from,id_read,id_text,idem_discard_text,idem_requeue_text,idem_resend_text,idem_retry_text,idem_try_insert_many_text,in_hours,inbox_apply_many_text,inbox_discard_text,inbox_forgot,inbox_has,inbox_id,inbox_insert,inbox_requeue_text,inbox_slot,inbox_xmin,interval_arg,is_blank,is_evidence,is_jcs,is_mine,is_no_value,is_odd,is_open_letter,is_ordinary,is_own_row,is_settled_by_copy,is_stored,is_stuck_event,is_topic,is_trusted_type,is_uri_reference,is_uuid,is_waiting,json_children,jsonb_bytes,kafka_topic_valid,keep_rows,keeps_snapshot,kept_leaves,last_position,last_recovery,last_report,last_seq,leaf_day,leave_to_recovery,letter_cause,letter_id,limit_bytes,limit_digits,limit_size,limits_in,lock_key,lock_last_letter,lock_newest,lock_next_letter,lock_open_letter,lock_outbox,lock_schedule,log_position,logged_position,look_for_copy,mark_for_tests,mark_letter_applied,mask_json,mask_message,may_call,may_discard,may_resume,maybe_applied,must_hold,nearest_double,needs_quotes,next_attempt,note_answer,note_change,note_pause,note_sweep,numbers_in,numeric_word,objects,origin,outbox_emit_text,outbox_next_seq,outbox_parked,outbox_slot,outbox_slots,outbox_valid,outbox_waiting,owner_complete,parked_deleted,payload_size,plain_version,pointer_hits,pointer_token,pointers_into,problem,random_bytes,read_limits,read_pointers,readable,record_answer,record_claim,record_complete,record_for_update,record_insert_unseen,record_key,record_lock,record_lock_new,record_owned,record_read,record_renew,record_to_settle,record_update,record_valid,records_to_retry,refuse_arg,refuse_attempt,refuse_depth,refuse_id_type,refuse_read_only,refuse_snapshot,refuse_state,refuse_unwritten,relay_accepts,relay_barrier,relay_begin_topic,relay_figures,relay_flush,relay_lock,relay_look,relay_mismatch,relay_pid,relay_poll,relay_protocol,relay_start,relay_state,relay_stopped,relay_sweep_due,relay_table_rights,relay_tell,relay_window,release_next_letter,remove_waiting_call,repeated_names_size,request_hash,requeue_chosen,requeue_events,requeue_letters,require,require_arg,require_operation,require_tests,reread_events,resend_events,response_args,retry_calls,retry_seconds,revoke_extra_rights,rights_due,rights_held,rights_of,routines,scientific,setting,setting_definitions,setting_value,settle_by_copy,settled_by_copy_prefix,setup_citus,sha1,shrink_indexes,spellings,status_arg,store_hash_key,sweep_batch,sweep_due_since,sweep_inbox,sweep_notes,sweep_part,sweep_records,sweep_truncate,take_letter,take_letter_after,take_once_key,take_possession,test_end_lease,test_events,test_reset,topic_changed,trim_key,unasked_calls,undo_discard,uninstall,unquote,unsent_topics,utc_day,utf16_order,uuid7,uuid7_day,valid_inbox_id,waiting_from,warn_if_old,with_last_failure,with_lease}'))
 		OR (p.pronamespace = '"public"'::regnamespace AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}'))
 $$;
 COMMENT ON FUNCTION idem.routines() IS 'internal: the functions and procedures of idem';
