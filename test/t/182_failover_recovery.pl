@@ -48,12 +48,16 @@ sub pay
 		END
 }
 
-# The event of an effect that belongs to no order.
+# The event of an effect that belongs to no order.  It is JSON in bytes, with a generated id, and with a character for
+# which the report shows it in hex.
 sub pay_back
 {
-	my ($payment) = @_;
+	my ($payment, $cents) = @_;
 
-	return $node->emit('shop.invoices', event_type => 'cashback-paid', payload => qq({"payment": "$payment"}));
+	return $node->value(<<~"END");
+		SELECT outbox_emit('shop.invoices', NULL, 'cashback-paid', NULL, payload_bytes => convert_to(jsonb_build_object(
+			'payment', '$payment', 'cents', $cents, 'invoice', gen_random_uuid(), 'note', U&'\\2028')::text, 'UTF8'))
+		END
 }
 
 # Gives a consumer the records whose values match.
@@ -103,7 +107,7 @@ my $cut_off = $node->value('SELECT now()');
 pay($_) for $settled_again, $changed;
 my @lost = map { place('dana') } 1 .. 12;
 pay($_) for @lost;
-pay_back($_) for qw(repeated redone);
+pay_back($_, 50) for qw(repeated redone twice);
 $original->wait_published;
 $original->stop_relay('postgres');
 $original->stop('immediate');
@@ -117,14 +121,15 @@ my @reused = map { place($_) } qw(bob bob dana dana);
 push @reused, map { $node->value(q{INSERT INTO orders (customer, state) VALUES ('eve', 'draft') RETURNING id}) } 1, 2;
 cmp_ok($reused[-1], '<=', $lost[-1], 'new orders get the ids of lost ones, also without emitting an event');
 pay($settled_again);
-pay_back('repeated');
+pay_back('repeated', 50);
+pay_back('twice', 20);
 $node->wait_published;
 consume('billing', qr/"ann-$changed"/);
 
 my $point = sql(blocks('Check for lost transactions', 'sql'));
 is($node->value("SELECT '$point' BETWEEN timestamptz '$began' AND '$cut_off'"), 't', 'the recovery point is found');
 save_records($point);
-like(succeed(step(5, 'sh')), qr/no waiting event is compared.* 0 +0 +42 +0 +total/s,
+like(succeed(step(5, 'sh')), qr/no waiting event is compared.* 0 +0 +43 +0 +total/s,
 	'without a pause, the check lists the lost events');
 is($node->value('SELECT count(*) FROM idem.paused'), 0, 'and pauses nothing');
 
@@ -134,7 +139,7 @@ pause();
 sql(step(6, 'sql'));
 my $orders = column('TABLE orders');
 my @listings = ('SET client_min_messages = warning;', (step(7, 'sql'))[0],
-	blocks('If the database is already in use', 'sql'));
+	blocks('Insert only the missing rows', 'sql'));
 @listings = map { s/2026-11-30 14:00\+00/$point/r =~ s/'billing'/'billing', 'ledger'/r } @listings;
 my $listed = sql(@listings);
 my $marks = column('TABLE failover_marks');
@@ -145,13 +150,14 @@ is(column(q{SELECT * FROM orders WHERE customer <> 'put back'}), $orders, 'no ro
 is(column(q{SELECT id, state FROM orders WHERE customer = 'put back'}), sorted(map { "$_|paid" } @missing),
 	'the missing ones are put back, although their customer has gone on');
 is(column('SELECT row_id, count(*), row_exists, emitted_again FROM failover_events GROUP BY 1, 3, 4'),
-	sorted("$settled_again|2|t|t", "$changed|2|t|f", '|1|f|t', map { "$_|3|t|f" } @reused),
+	sorted("$settled_again|1|t|t", "$settled_again|1|t|f", "$changed|2|t|f", '|1|f|t',
+		map { "$_|3|t|f" } @reused),
 	'the events of existing rows are listed, in both topics, and so are those that were emitted again');
 is(column('SELECT consumer, row_id FROM failover_marks JOIN failover_events USING (event_id) WHERE had_applied'),
 	"billing|$changed billing|$changed", 'the marks say which of them a consumer had applied');
 
 # Step 14 will delete this repeat, so its lost event must still be applied.
-pay_back('redone');
+pay_back('redone', 50);
 is(sql(@listings), $listed, 'a second run lists the same events');
 is(column('TABLE failover_marks'), $marks, 'and keeps the marks');
 
@@ -166,9 +172,10 @@ for my $consumer (qw(billing ledger))
 	is(column("SELECT payload ->> 'payment' FROM $effects AND type = '$_'"), sorted(@paid),
 		"$consumer has applied $_ once for each payment, and never to another customer's order")
 	  for qw(order-changed invoice-issued);
-	is(column("SELECT payload ->> 'payment' FROM $effects AND type = 'cashback-paid'"), 'redone repeated',
-		'and the events without an order once');
+	is(column("SELECT payload ->> 'payment' FROM $effects AND type = 'cashback-paid'"), 'redone repeated twice twice',
+		'and the events without an order once, of which two for one payment differ');
 }
-like(succeed((step(14, 'sh'))[0] =~ s/122/1/r), qr/^repeats deleted: 1$/m, 'what was redone since the pause is deleted');
+like(succeed((step(14, 'sh'))[0] =~ s/122/1/r =~ s/invoice-issued/cashback-paid/r), qr/^repeats deleted: 1$/m,
+	'what was redone since the pause is deleted');
 
 done_testing();
