@@ -1,53 +1,35 @@
-# Which released test files CI leaves out, which parts an area runs, and how one SQL file is named.
+# CI's budget, which parts an area runs, and how one SQL file is named.
 
 use strict;
 use warnings FATAL => 'all';
 
-use Cwd qw(abs_path);
-use File::Basename qw(basename dirname);
 use File::Path qw(make_path);
 use PostgreSQL::Test::Utils;
 use Test::More;
 
-my $tests = 'clients/python/tests';
-my %tree = (
-	(map { ("test/t/${_}_package.pl" => '\d{3,} passed') } qw(081_python 102_java 103_node)),
-	(map { ("$_/empty" => '') } qw(clients/java/src/test clients/node/test)),
-	"$tests/conftest.py" => '',
-	"$tests/deep.py" => '',
-	"$tests/support.py" => 'import deep',
-	"$tests/test_alone.py" => '',
-	"$tests/test_manual.py" => q{open('docs/page.md')},
-	"$tests/test_supported.py" => 'import support');
-
-# The released tests that stay when these files have lost a line since.  All files have gained one.
-sub staying
+# The command that checks a table whose last row of CI has so many seconds.
+sub check_with
 {
-	my @changed = @_;
-	my ($released, $today) = map { PostgreSQL::Test::Utils::tempdir() } 1, 2;
+	my ($seconds) = @_;
+	my $tree = PostgreSQL::Test::Utils::tempdir();
 
-	for my $path (keys %tree)
-	{
-		make_path(dirname "$_/$path") for $released, $today;
-		append_to_file("$today/$path", "# added\n");
-		append_to_file("$_/$path", "$tree{$path}\n") for $released, $today;
-	}
-	append_to_file("$released/$tests/$_.py", '# removed') for @changed;
-	system_or_bail('env', '--chdir', $released, abs_path('test/releases/leave-out'), $today);
-	return join ' ', map { basename($_, '.py') } glob "$released/$tests/test_*";
+	make_path("$tree/test/checks", "$tree/.ci");
+	system_or_bail('cp', 'test/checks/check-parts', "$tree/test/checks");
+	append_to_file("$tree/.ci/run", "./test/run rest \n./test/run ci-java \n");
+	append_to_file("$tree/test/parts", "$_ sql\n")
+	  foreach 'a quick 500', 'b rest ~8000', 'c long-relay 900', 'd named 900', 'e soak 900', "f ci-java $seconds";
+	return ["$tree/test/checks/check-parts"];
 }
 
-is(staying(), 'test_manual', 'of files that have only grown, one that reads the manual stays');
-is(staying('test_alone'), 'test_alone test_manual', 'so does one that has changed');
-is(staying('deep'), 'test_manual test_supported', 'or whose support code has, however indirectly');
-is(staying('conftest'), 'test_alone test_manual test_supported', 'and all use what the framework loads');
+command_like(check_with(1000), qr/CI has 9500 of/, "only CI's rows count towards its budget");
+command_checks_all(check_with(1001), 1, [qr/9501 seconds, but its budget is 9500/], [], 'one more second is refused');
 
 my ($inbox) = run_command([ 'bash', '-c', '. test/lib.sh && . test/harness/parts.sh && parts_of inbox' ]);
-like($inbox, qr/^$_:121_letters_model$/m, "an area runs its parts of $_") foreach qw(tap plain);
+like($inbox, qr/^$_:009_inbox_conditions$/m, "an area runs its parts of $_") foreach qw(tap plain);
 unlike($inbox, qr/^long:|001_publish/m, "but no long form, and no other area's part");
 command_like([qw(test/run --list inbox)], qr/^long:110_consumers /m, 'its list has the long forms too');
 
-# The rows regress:inbox and plain:regress:inbox of test/parts run one SQL file.  Other files have no row.
+# A SQL file has no row in test/parts.
 foreach my $suite (qw(regress plain:regress))
 {
 	command_like([ qw(test/run --list), "$suite:cloudevents" ], qr{^$suite:cloudevents *\n +only test/sql/cloudevents}m,
