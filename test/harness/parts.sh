@@ -24,8 +24,9 @@ areas() { printf '%s\n' "${AREA[@]}" | sort -u; }
 long_groups() { printf '%s\n' "${WHERE[@]}" | grep '^long-' | sort -u; }
 
 # Long forms measure time, except in these groups.  There, only Java's conformance does: its service must restart
-# within a lease.
+# within a lease.  The short form of a TAP file measures no time, whatever its group is.
 runs_alone() {
+	[[ $1 != tap:* ]] || return 1
 	case ${WHERE[$1]:-$1} in
 		long-assertions | long-java-node | long-newest | long-plain | long-python | long-released | long-zookeeper)
 			[[ $1 == *conformance:*-boot* ]]

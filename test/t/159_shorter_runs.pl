@@ -29,6 +29,13 @@ like($inbox, qr/^$_:009_inbox_conditions$/m, "an area runs its parts of $_") for
 unlike($inbox, qr/^long:|001_publish/m, "but no long form, and no other area's part");
 command_like([qw(test/run --list inbox)], qr/^long:110_consumers /m, 'its list has the long forms too');
 
+my ($alone) = run_command([ 'bash', '-c', <<'END' ]);
+. test/lib.sh && . test/harness/parts.sh
+for part in $(parts_of long-examples); do ! runs_alone "$part" || echo "$part"; done
+END
+like($alone, qr/^long:066_examples$/m, 'a long form has the machine for itself');
+unlike($alone, qr/^tap:/m, 'but no short form of its group');
+
 # A SQL file has no row in test/parts.
 foreach my $suite (qw(regress plain:regress))
 {

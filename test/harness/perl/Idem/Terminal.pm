@@ -22,6 +22,7 @@ sub new
 	my $self = bless { keys => '', screen => '' }, $class;
 
 	local @ENV{qw(TERM INPUTRC HISTFILE PSQL_HISTORY PSQL_PAGER)} = ('xterm', ('/dev/null') x 3, '');
+	local $SIG{HUP} = 'DEFAULT';    # under nohup, the program would ignore hang_up
 	$self->{process} = IPC::Run::start(\@command, '<pty<', \$self->{keys}, '>pty>', \$self->{screen});
 	$self->_wait_for($READING);
 	return $self;
