@@ -68,6 +68,8 @@ sub start_consumers
 	my ($group) = @_;
 	my %program = (node => "node $consumers/hotel.cjs");
 
+	# The test may read a log before the consumer's shell has created it.
+	append_to_file("$folder/$group-$_.log", '') for @topics;
 	return map {
 		my $command = 'exec ' . ($program{$_} // "python3 $consumers/hotel.py") . " $_ kafka1:9092 $group-$_-$$";
 		IPC::Run::start(command_of("$command >>$group-$_.log 2>&1"), '<', '/dev/null');
