@@ -187,14 +187,19 @@ is($watcher->query(q{SELECT string_agg(topic || ': ' || cause, '; ') FROM idem.s
 wait_until('and when it is tried again', sub { my $when = $watcher->query('SELECT next_try - since FROM idem.stopped_topics'); return (scalar($when =~ /^00:0/), $when) });
 is(no_value('idem_topic_stopped'), '1 rows, without a value: 0', 'query idem_topic_stopped');
 my $stopped_since = $watcher->query('SELECT since FROM idem.stopped_topics');
-my $worker = $node->relay_status->{pid};
-$node->value("SELECT pg_terminate_backend($worker)");
-$node->wait_new_worker($worker);
-$node->wait_state('retrying');
-is($watcher->query('SELECT since FROM idem.stopped_topics'), $stopped_since, 'another worker does not make its events younger');
 my $missing = qr/topic "missing" does not exist/;
 my $time = qr/\d{4}-[^|\n]+/;
-wait_until('the relay reports the topic', sub { my $error = $watcher->query('SELECT last_error FROM idem.relay_status'); return (scalar($error =~ $missing), $error) });
+my $started_at = $node->value('SELECT started_at FROM idem.relay_status');
+my $worker = $node->relay_status->{pid};
+$node->value("SELECT pg_terminate_backend($worker)");
+# A new worker first shows the last one's state and error, and then "running" until Kafka has answered it.
+wait_until('a new worker has heard of the missing topic itself', sub {
+	my $error = $watcher->query(
+		"SELECT last_error FROM idem.relay_status WHERE started_at > '$started_at' AND last_error_at > started_at");
+
+	return (scalar($error =~ $missing), $error);
+});
+is($watcher->query('SELECT since FROM idem.stopped_topics'), $stopped_since, 'another worker does not make its events younger');
 $node->while_relay_held(sub {
 	like(advised('state, hint, last_error'), qr/^retrying\|[^|]+\|[^|]*$missing[^|]*$/, 'advice: the state, a hint and the error');
 	like(advised('hint, last_error, last_error_at'), qr/^[^|]+\|[^|]*$missing[^|]*\|$time$/, 'advice: the error and its time');
