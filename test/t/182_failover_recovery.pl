@@ -2,7 +2,8 @@
 # check of docs/failover.md, and the last section of docs/recovery.md.
 #
 # An order with an even id has that id as its Kafka key, and one with an odd id has its customer.  Two consumers of the
-# database's own topics write a row of "effect" for each event that they apply.
+# database's own topics write a row of "effect" for each event that they apply.  The tables
+# "customers" and "loans" are for the case of several tables, in which a loan takes the place of the page's order.
 
 use strict;
 use warnings FATAL => 'all';
@@ -60,6 +61,31 @@ sub pay_back
 		END
 }
 
+sub create_customer
+{
+	my ($state) = @_;
+
+	return $node->value(<<~"END");
+		WITH new AS (INSERT INTO customers (state) VALUES ('$state') RETURNING id)
+		SELECT id FROM new, outbox_emit('shop.orders', id::text, 'customer-created',
+			jsonb_build_object('customer', id, 'state', '$state'))
+		END
+}
+
+# Of a loan's two events, only the first names the customer.
+sub lend
+{
+	my ($customer, $state) = @_;
+	my $id = $node->value("INSERT INTO loans (customer, state) VALUES ($customer, '$state') RETURNING id");
+
+	$node->value(<<~"END");
+		SELECT
+			outbox_emit('shop.orders', '$id', 'loan-placed', '{"loan": $id, "state": "$state", "customer": $customer}'),
+			outbox_emit('shop.invoices', '$id', 'loan-billed', '{"loan": $id, "state": "$state"}')
+		END
+	return $id;
+}
+
 # Gives a consumer the records whose values match.
 sub consume
 {
@@ -81,6 +107,9 @@ sub consume
 
 sql(<<'END');
 CREATE TABLE orders (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, customer text DEFAULT 'put back', state text);
+CREATE TABLE customers (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, state text);
+CREATE TABLE loans (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, state text,
+	customer bigint REFERENCES customers);
 CREATE TABLE effect (consumer text, type text, payload jsonb);
 CREATE FUNCTION announce(topic text, type text, order_id bigint) RETURNS uuid RETURN (
 	SELECT outbox_emit(topic, CASE id % 2 WHEN 0 THEN id::text ELSE customer END, type, jsonb_strip_nulls(
@@ -89,6 +118,7 @@ CREATE FUNCTION announce(topic text, type text, order_id bigint) RETURNS uuid RE
 	FROM orders WHERE id = order_id);
 END
 my ($settled_again, $changed) = map { place('ann') } 1, 2;
+my $old_customer = create_customer('old');
 $original->wait_published;
 $original->backup('base');
 my $standby = Idem::Cluster->new('standby');
@@ -108,6 +138,9 @@ pay($_) for $settled_again, $changed;
 my @lost = map { place('dana') } 1 .. 12;
 pay($_) for @lost;
 pay_back($_, 50) for qw(repeated redone twice);
+my %customer = (old => $old_customer, map { $_ => create_customer($_) } qw(displaced missing));
+my $displaced_loan = lend($customer{old}, 'reused');
+lend($customer{$_}, $_) for qw(old displaced missing);
 $original->wait_published;
 $original->stop_relay('postgres');
 $original->stop('immediate');
@@ -120,6 +153,8 @@ $node->start_relay('postgres');
 my @reused = map { place($_) } qw(bob bob dana dana);
 push @reused, map { $node->value(q{INSERT INTO orders (customer, state) VALUES ('eve', 'draft') RETURNING id}) } 1, 2;
 cmp_ok($reused[-1], '<=', $lost[-1], 'new orders get the ids of lost ones, also without emitting an event');
+my $stranger = create_customer('stranger');
+is("$stranger " . lend($stranger, 'stranger'), "$customer{displaced} $displaced_loan", 'so do a customer and a loan');
 pay($settled_again);
 pay_back('repeated', 50);
 pay_back('twice', 20);
@@ -129,7 +164,7 @@ consume('billing', qr/"ann-$changed"/);
 my $point = sql(blocks('Check for lost transactions', 'sql'));
 is($node->value("SELECT '$point' BETWEEN timestamptz '$began' AND '$cut_off'"), 't', 'the recovery point is found');
 save_records($point);
-like(succeed(step(5, 'sh')), qr/no waiting event is compared.* 0 +0 +43 +0 +total/s,
+like(succeed(step(5, 'sh')), qr/no waiting event is compared.* 0 +0 +53 +0 +total/s,
 	'without a pause, the check lists the lost events');
 is($node->value('SELECT count(*) FROM idem.paused'), 0, 'and pauses nothing');
 
@@ -161,6 +196,23 @@ pay_back('redone', 50);
 is(sql(@listings), $listed, 'a second run lists the same events');
 is(column('TABLE failover_marks'), $marks, 'and keeps the marks');
 
+# ---- several tables ----
+
+my ($read, $insert, $mark) = @listings[ 2 .. 4 ];
+my ($list_orders, $move_orders) = blocks('Put back several tables', 'sql');
+my @for_customers = map { s/'order-placed', 'order-changed'/'customer-created'/r =~ s/orders/customers/gr }
+  $read =~ s/body ->> 'order'/CASE WHEN type ^@ 'customer-' THEN body ->> 'customer' END/r, $insert;
+my @for_loans = map { s/order/loan/gr } $read,
+  $insert =~ s/\(id, state\)/(id, state, customer)/r =~ s/body ->> 'state'\K/, (body ->> 'customer')::bigint/r,
+  $list_orders;
+
+like(sql(@listings[ 0, 1 ], @for_customers, @for_loans), qr/^$stranger\|\{"state": "displaced", [^\n]*\s*\z/m,
+	'the customer whose id has been reused is shown');
+my $new_id = $node->value(q{INSERT INTO customers (state) VALUES ('displaced') RETURNING id});
+sql($move_orders =~ s/order/loan/gr =~ s/\b17\b/$stranger/r =~ s/1000042/$new_id/r, $mark);
+is(column('SELECT loans.state, customers.state FROM loans JOIN customers ON customers.id = customer'),
+	sorted(map { "$_|$_" } qw(old displaced missing stranger)), 'each loan belongs to its own customer');
+
 # ---- the rewind ----
 
 consume($_, qr/./) for qw(billing ledger);
@@ -174,6 +226,9 @@ for my $consumer (qw(billing ledger))
 	  for qw(order-changed invoice-issued);
 	is(column("SELECT payload ->> 'payment' FROM $effects AND type = 'cashback-paid'"), 'redone repeated twice twice',
 		'and the events without an order once, of which two for one payment differ');
+	is(column("SELECT payload ->> 'state' FROM $effects AND type = '$_'"), 'missing old stranger',
+		"and $_ only for loans whose id and customer's id nobody else has got")
+	  for qw(loan-placed loan-billed);
 }
 like(succeed((step(14, 'sh'))[0] =~ s/122/1/r =~ s/invoice-issued/cashback-paid/r), qr/^repeats deleted: 1$/m,
 	'what was redone since the pause is deleted');
