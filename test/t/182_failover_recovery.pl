@@ -117,7 +117,7 @@ CREATE FUNCTION announce(topic text, type text, order_id bigint) RETURNS uuid RE
 			'payment', CASE state WHEN 'paid' THEN customer || '-' || id END)))
 	FROM orders WHERE id = order_id);
 END
-my ($settled_again, $changed) = map { place('ann') } 1, 2;
+my ($settled_again, $changed, $deleted) = map { place('ann') } 1 .. 3;
 my $old_customer = create_customer('old');
 $original->wait_published;
 $original->backup('base');
@@ -134,7 +134,7 @@ my $cut_off = $node->value('SELECT now()');
 
 # ---- the lost transactions ----
 
-pay($_) for $settled_again, $changed;
+pay($_) for $settled_again, $changed, $deleted;
 my @lost = map { place('dana') } 1 .. 12;
 pay($_) for @lost;
 pay_back($_, 50) for qw(repeated redone twice);
@@ -156,6 +156,7 @@ cmp_ok($reused[-1], '<=', $lost[-1], 'new orders get the ids of lost ones, also 
 my $stranger = create_customer('stranger');
 is("$stranger " . lend($stranger, 'stranger'), "$customer{displaced} $displaced_loan", 'so do a customer and a loan');
 pay($settled_again);
+$node->value("DELETE FROM orders WHERE id = $deleted");
 pay_back('repeated', 50);
 pay_back('twice', 20);
 $node->wait_published;
@@ -164,7 +165,7 @@ consume('billing', qr/"ann-$changed"/);
 my $point = sql(blocks('Check for lost transactions', 'sql'));
 is($node->value("SELECT '$point' BETWEEN timestamptz '$began' AND '$cut_off'"), 't', 'the recovery point is found');
 save_records($point);
-like(succeed(step(5, 'sh')), qr/no waiting event is compared.* 0 +0 +53 +0 +total/s,
+like(succeed(step(5, 'sh')), qr/no waiting event is compared.* 0 +0 +55 +0 +total/s,
 	'without a pause, the check lists the lost events');
 is($node->value('SELECT count(*) FROM idem.paused'), 0, 'and pauses nothing');
 
@@ -183,11 +184,11 @@ my %is_reused = map { $_ => 1 } @reused;
 my @missing = grep { !$is_reused{$_} } @lost;
 is(column(q{SELECT * FROM orders WHERE customer <> 'put back'}), $orders, 'no row is overwritten');
 is(column(q{SELECT id, state FROM orders WHERE customer = 'put back'}), sorted(map { "$_|paid" } @missing),
-	'the missing ones are put back, although their customer has gone on');
+	'the missing ones are put back, although their customer has gone on, but not one that was deleted since');
 is(column('SELECT row_id, count(*), row_exists, emitted_again FROM failover_events GROUP BY 1, 3, 4'),
-	sorted("$settled_again|1|t|t", "$settled_again|1|t|f", "$changed|2|t|f", '|1|f|t',
+	sorted("$settled_again|1|t|t", "$settled_again|1|t|f", "$changed|2|t|f", "$deleted|2|f|f", '|1|f|t',
 		map { "$_|3|t|f" } @reused),
-	'the events of existing rows are listed, in both topics, and so are those that were emitted again');
+	'the events of existing and deleted rows are listed, in both topics, and so are those that were emitted again');
 is(column('SELECT consumer, row_id FROM failover_marks JOIN failover_events USING (event_id) WHERE had_applied'),
 	"billing|$changed billing|$changed", 'the marks say which of them a consumer had applied');
 
@@ -200,7 +201,7 @@ is(column('TABLE failover_marks'), $marks, 'and keeps the marks');
 
 my ($read, $insert, $mark) = @listings[ 2 .. 4 ];
 my ($list_orders, $move_orders) = blocks('Put back several tables', 'sql');
-my @for_customers = map { s/'order-placed', 'order-changed'/'customer-created'/r =~ s/orders/customers/gr }
+my @for_customers = map { s/'order-\w+'/'customer-created'/gr =~ s/orders/customers/gr }
   $read =~ s/body ->> 'order'/CASE WHEN type ^@ 'customer-' THEN body ->> 'customer' END/r, $insert;
 my @for_loans = map { s/order/loan/gr } $read,
   $insert =~ s/\(id, state\)/(id, state, customer)/r =~ s/body ->> 'state'\K/, (body ->> 'customer')::bigint/r,
