@@ -106,8 +106,8 @@ CREATE FUNCTION idem.lock_tables(tables regclass[]) RETURNS void
 AS $$
 DECLARE
 	without_waiting	CONSTANT integer := 200;
-	patience		CONSTANT text := current_setting('lock_timeout');
-	lock_them		CONSTANT text := 'LOCK TABLE %s IN %s MODE %s';
+	patience		CONSTANT pg_catalog.text := current_setting('lock_timeout');
+	lock_them		CONSTANT pg_catalog.text := 'LOCK TABLE %s IN %s MODE %s';
 BEGIN
 	-- This lock stops no application.  A wait for it that outlasts deadlock_timeout cancels an autovacuum.
 	PERFORM set_config('lock_timeout', ceil(3000 * extract(epoch FROM current_setting('deadlock_timeout')::interval))::text, true);
@@ -428,11 +428,11 @@ AS $$
 DECLARE
 	slice_bytes	CONSTANT integer := 262144;
 	-- A slice may end within a character, so it is read in the format "escape", which doubles each backslash.
-	backslash	CONSTANT text := E'\\\\';
+	backslash	CONSTANT pg_catalog.text := E'\\\\';
 	total		integer := 1;
-	unfinished	text := '';		-- stands for the string in which the last slice has ended
-	rest		text;
-	outside		text;
+	unfinished	pg_catalog.text := '';		-- stands for the string in which the last slice has ended
+	rest		pg_catalog.text;
+	outside		pg_catalog.text;
 BEGIN
 	IF pg_column_compression(document) IS NOT NULL THEN
 		document := substring(document FROM 1);		-- or each slice would be decompressed from the start
@@ -1636,9 +1636,10 @@ AS $$
 #variable_conflict use_variable
 DECLARE
 	stored		CONSTANT idem.idempotency := idem.record_for_update(principal_id, idempotency_key);
-	now			CONSTANT timestamptz := clock_timestamp();
+	now			CONSTANT pg_catalog.timestamptz := clock_timestamp();
 	-- A call that is repeated by then still ends within the window, with the shortest delay to spare.
-	last_chance	CONSTANT timestamptz := stored.dedup_until - (stored.call_deadline - stored.call_started_at) - delay;
+	last_chance	CONSTANT pg_catalog.timestamptz :=
+		stored.dedup_until - (stored.call_deadline - stored.call_started_at) - delay;
 	-- To wait for as long as the call has been failing doubles the delay each time.
 	grown		CONSTANT interval := least(now - coalesce(stored.unknown_at, now), coalesce(max_delay, delay), last_chance - now);
 BEGIN
@@ -1747,7 +1748,7 @@ CREATE OR REPLACE FUNCTION idem.cancel_call(principal_id text, idempotency_key t
 AS $$
 DECLARE
 	stored	CONSTANT idem.idempotency := idem.record_for_update(principal_id, idempotency_key);
-	state	CONSTANT text := CASE WHEN stored.call_started_at IS NULL THEN 'COMPLETED' ELSE 'UNKNOWN' END;
+	state	CONSTANT pg_catalog.text := CASE WHEN stored.call_started_at IS NULL THEN 'COMPLETED' ELSE 'UNKNOWN' END;
 	answer	idem.idem_http;
 BEGIN
 	IF stored.state IS NULL THEN
@@ -1822,8 +1823,8 @@ DECLARE
 	is_one	CONSTANT boolean := num_nonnulls(principal, key) > 0;
 	records	bigint := 0;
 	repeats	bigint := 0;	-- of them, those that were retried before
-	chosen	record;
-	created_at	timestamptz;
+	chosen	pg_catalog.record;
+	created_at	pg_catalog.timestamptz;
 BEGIN
 	IF (CASE WHEN is_one THEN num_nulls(principal, key) ELSE num_nulls(operation, since, unknown_reason) END) > 0 THEN
 		RAISE EXCEPTION 'the arguments do not say which records are meant'
@@ -1980,14 +1981,15 @@ CREATE OR REPLACE FUNCTION "public".idem_claim_due(operation text, INOUT bookmar
 AS $$
 #variable_conflict use_variable
 DECLARE
-	now			CONSTANT timestamptz := clock_timestamp();
+	now			CONSTANT pg_catalog.timestamptz := clock_timestamp();
 	longest		CONSTANT interval := '10 s';
 	-- A call is due before its transaction commits, so an idle worker looks back a little.
 	look_back	CONSTANT interval := '2 s';
-	until		timestamptz := bookmark ->> 'until';
+	until		pg_catalog.timestamptz := bookmark ->> 'until';
 	-- The upper bound keeps a clock that steps back from prolonging the bookmark.
-	since		CONSTANT timestamptz := CASE WHEN until BETWEEN now AND now + longest THEN bookmark ->> 'since' END;
-	due			record;
+	since		CONSTANT pg_catalog.timestamptz :=
+		CASE WHEN until BETWEEN now AND now + longest THEN bookmark ->> 'since' END;
+	due			pg_catalog.record;
 BEGIN
 	-- The owner of the database can drop idem and put objects of these names in its place.
 	LOCK TABLE idem.idempotency IN ACCESS SHARE MODE;
@@ -2040,12 +2042,12 @@ CREATE OR REPLACE FUNCTION idem.lock_newest(operation text)
 AS $$
 #variable_conflict use_variable
 DECLARE
-	now		CONSTANT timestamptz := clock_timestamp();
-	recent	CONSTANT timestamptz := now - interval '5 min';
+	now		CONSTANT pg_catalog.timestamptz := clock_timestamp();
+	recent	CONSTANT pg_catalog.timestamptz := now - interval '5 min';
 	-- The healthy calls of an old backlog may be at either of its ends, so each end gets half of the tries.
-	since	timestamptz := CASE WHEN random() < 0.5 THEN recent ELSE '-infinity' END;
-	newest	record;
-	retry	record;
+	since	pg_catalog.timestamptz := CASE WHEN random() < 0.5 THEN recent ELSE '-infinity' END;
+	newest	pg_catalog.record;
+	retry	pg_catalog.record;
 BEGIN
 	-- The conditions on the state and the hash lead idempotency_unsettled.
 	SELECT i.principal_id, i.idempotency_key, i.request_hash, i.lease_expires_at INTO newest FROM idem.idempotency AS i
@@ -2162,7 +2164,7 @@ CREATE OR REPLACE FUNCTION idem.leave_to_recovery(principal_id text, idempotency
 AS $$
 #variable_conflict use_variable
 DECLARE
-	stored	record;
+	stored	pg_catalog.record;
 BEGIN
 	-- Each spelling by its whole key: for a list, the planner could read all records of the principal.
 	SELECT r.* INTO stored
@@ -2677,8 +2679,8 @@ AS $$
 #variable_conflict use_variable
 DECLARE
 	events		bigint;
-	oldest		timestamptz;
-	evidence	jsonb;
+	oldest		pg_catalog.timestamptz;
+	evidence	pg_catalog.jsonb;
 BEGIN
 	IF num_nonnulls(event_id, topic, key) = 0 THEN
 		RAISE EXCEPTION 'no argument says which events are meant'
@@ -2753,10 +2755,10 @@ CREATE OR REPLACE FUNCTION idem.discard_events(
 AS $$
 #variable_conflict use_variable
 DECLARE
-	missing_topics	text[];
+	missing_topics	pg_catalog.text[];
 	events			bigint;
-	ids				jsonb;
-	evidence		jsonb;
+	ids				pg_catalog.jsonb;
+	evidence		pg_catalog.jsonb;
 BEGIN
 	IF num_nonnulls(event_id, topic, key) = 0 THEN
 		RAISE EXCEPTION 'no argument says which events are meant'
@@ -2868,8 +2870,8 @@ DECLARE
 	events		bigint;
 	first_seq	bigint;
 	last_seq	bigint;
-	oldest		timestamptz;
-	evidence	jsonb;
+	oldest		pg_catalog.timestamptz;
+	evidence	pg_catalog.jsonb;
 BEGIN
 	IF num_nonnulls(event_id, topic, key, since, until) = 0 THEN
 		RAISE EXCEPTION 'no argument says which events are meant'
@@ -2995,18 +2997,19 @@ CREATE OR REPLACE FUNCTION idem.find_missed_events(slot integer) RETURNS void
 	SECURITY DEFINER
 AS $$
 DECLARE
-	leaf			CONSTANT regclass := 'idem.outbox_' || lpad(slot::text, 2, '0');
-	waiting			CONSTANT text := format('FROM ONLY %s WHERE published_at IS NULL AND parked_at IS NULL', leaf);
-	known_from	CONSTANT text := 'idem.waiting_from()';
+	leaf			CONSTANT pg_catalog.regclass := 'idem.outbox_' || lpad(slot::text, 2, '0');
+	waiting			CONSTANT pg_catalog.text :=
+		format('FROM ONLY %s WHERE published_at IS NULL AND parked_at IS NULL', leaf);
+	known_from	CONSTANT pg_catalog.text := 'idem.waiting_from()';
 	passed			bigint;
 	lowest			bigint;
 	highest			bigint;
 	width			bigint;
-	stopped			text[];
-	span			record;
+	stopped			pg_catalog.text[];
+	span			pg_catalog.record;
 	missed			bigint := 0;
 	first_missed	bigint;
-	first_id		uuid;
+	first_id		pg_catalog.uuid;
 BEGIN
 	PERFORM setval('idem.relay_missed', 0) FROM idem.relay_missed WHERE slot = 0 AND last_value <> 0;
 
@@ -3460,7 +3463,7 @@ AS $$
 DECLARE
 	is_masked	boolean;
 	is_given_up	boolean;
-	id			uuid;
+	id			pg_catalog.uuid;
 	failures	integer;
 BEGIN
 	-- The owner of the database can drop idem and put objects of these names in its place.
@@ -3537,12 +3540,12 @@ CREATE OR REPLACE FUNCTION idem.mask_json(value bytea, names text[]) RETURNS byt
 AS $$
 DECLARE
 	-- A token is a string (a name with its colon), a bracket, or what stands between those.
-	token_form	CONSTANT text := $re$"(@question_mark@:[^"\\]|\\.)*"(@question_mark@:\s*:\s*)@question_mark@|[][{}]|[^][{}"]+$re$;
+	token_form	CONSTANT pg_catalog.text := $re$"(@question_mark@:[^"\\]|\\.)*"(@question_mark@:\s*:\s*)@question_mark@|[][{}]|[^][{}"]+$re$;
 	is_large	CONSTANT boolean := idem.has_too_many_values(value);
-	document	text;
-	token		text;
+	document	pg_catalog.text;
+	token		pg_catalog.text;
 	is_name		boolean;
-	kept		text[];
+	kept		pg_catalog.text[];
 	depth		integer;	-- within the value that is being skipped; NULL: outside
 BEGIN
 	BEGIN
@@ -3585,8 +3588,8 @@ CREATE OR REPLACE FUNCTION idem.mask_message(INOUT value bytea, INOUT headers by
 	LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-	given_value		CONSTANT bytea := value;
-	given_headers	CONSTANT bytea[] := headers;
+	given_value		CONSTANT pg_catalog.bytea := value;
+	given_headers	CONSTANT pg_catalog.bytea[] := headers;
 BEGIN
 	IF cardinality(mask) > 0 THEN
 		value := idem.mask_json(given_value, mask);
@@ -3665,7 +3668,7 @@ CREATE OR REPLACE FUNCTION idem.audit_letters(
 AS $$
 #variable_conflict use_variable
 DECLARE
-	choice	CONSTANT jsonb := jsonb_build_object('consumer', consumer, 'topic', topic, 'letters', letters);
+	choice	CONSTANT pg_catalog.jsonb := jsonb_build_object('consumer', consumer, 'topic', topic, 'letters', letters);
 BEGIN
 	PERFORM idem.durable();
 	INSERT INTO idem.resolution (verdict, evidence, reason, resolved_by, resolved_at)
@@ -3691,8 +3694,8 @@ CREATE OR REPLACE FUNCTION idem.requeue_chosen(
 AS $$
 #variable_conflict use_variable
 DECLARE
-	id			uuid;
-	requeued	uuid[] := '{}';
+	id			pg_catalog.uuid;
+	requeued	pg_catalog.uuid[] := '{}';
 BEGIN
 	FOR id IN SELECT unnest(chosen) ORDER BY 1 LOOP
 		-- After a wait for this lock, the UPDATE also sees a letter that has replaced this one.
@@ -3717,9 +3720,9 @@ CREATE OR REPLACE FUNCTION idem.undo_discard(
 AS $$
 DECLARE
 	-- Meanwhile, the event may come again and fail, which makes its letter dead.
-	states		CONSTANT text[] := '{discarded,dead}';
-	chosen		uuid[] := '{}';
-	obstacle	text;
+	states		CONSTANT pg_catalog.text[] := '{discarded,dead}';
+	chosen		pg_catalog.uuid[] := '{}';
+	obstacle	pg_catalog.text;
 BEGIN
 	SELECT CASE
 		WHEN l.settled_by_copy THEN 'Another copy of the event was applied.'
@@ -3752,8 +3755,8 @@ CREATE OR REPLACE FUNCTION idem.requeue_letters(
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-	chosen		uuid[];
-	obstacles	text;
+	chosen		pg_catalog.uuid[];
+	obstacles	pg_catalog.text;
 BEGIN
 	PERFORM idem.require('consumer', consumer <> '', 'Give the name of the consumer, as in idem.dead_letter.');
 	IF event_id IS NOT NULL THEN
@@ -3840,9 +3843,9 @@ CREATE OR REPLACE FUNCTION idem.discard_chosen(consumer text, chosen uuid[],
 AS $$
 #variable_conflict use_variable
 DECLARE
-	id			uuid;
-	old_state	text;
-	letter		record;
+	id			pg_catalog.uuid;
+	old_state	pg_catalog.text;
+	letter		pg_catalog.record;
 BEGIN
 	discarded := '{}';
 	FOR id IN SELECT unnest(chosen) ORDER BY 1 LOOP
@@ -3868,10 +3871,10 @@ CREATE OR REPLACE FUNCTION idem.discard_letters(
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-	chosen			uuid[];
-	discarded		uuid[];
-	was_requeued	uuid[];
-	details			jsonb := '{}';
+	chosen			pg_catalog.uuid[];
+	discarded		pg_catalog.uuid[];
+	was_requeued	pg_catalog.uuid[];
+	details			pg_catalog.jsonb := '{}';
 BEGIN
 	PERFORM idem.require('consumer', consumer <> '', 'Give the name of the consumer, as in idem.dead_letter.'),
 		idem.require('reason', dry_run IS TRUE OR reason <> '',
@@ -3929,7 +3932,7 @@ CREATE OR REPLACE FUNCTION idem.mark_letter_applied(consumer text, event_id uuid
 AS $$
 #variable_conflict use_variable
 DECLARE
-	letter	record;
+	letter	pg_catalog.record;
 BEGIN
 	PERFORM idem.require('consumer', consumer <> '', 'Give the name of the consumer, as in idem.dead_letter.'),
 		idem.require('event_id', event_id::text <> '', 'Give the id of the dead letter, as in idem.dead_letter.'),
@@ -4040,7 +4043,7 @@ CREATE OR REPLACE FUNCTION idem.take_letter_after(consumer text, topics text[], 
 AS $$
 #variable_conflict use_variable
 DECLARE
-	created_at	timestamptz;
+	created_at	pg_catalog.timestamptz;
 BEGIN
 	PERFORM idem.require('consumer', consumer <> '', 'Give the same name as to inbox_apply.');
 	-- On a standby, this fails even if there is no letter, so that an idle consumer looks for the primary.
@@ -4200,12 +4203,12 @@ CREATE OR REPLACE FUNCTION "public".inbox_apply_ordered(
 AS $$
 #variable_conflict use_variable
 DECLARE
-	message		record;
-	free_ids	text[] := '{}';
+	message		pg_catalog.record;
+	free_ids	pg_catalog.text[] := '{}';
 	free_places	integer[] := '{}';
-	letter_ids	uuid[] := '{}';		-- for each free id, that of its open letter
+	letter_ids	pg_catalog.uuid[] := '{}';		-- for each free id, that of its open letter
 	are_new		boolean[];
-	outcomes	text[] := '{}';
+	outcomes	pg_catalog.text[] := '{}';
 BEGIN
 	-- The owner of the database can drop idem and put objects of these names in its place.
 	LOCK TABLE idem.dead_letter IN ACCESS SHARE MODE;
@@ -4277,7 +4280,7 @@ CREATE OR REPLACE FUNCTION idem.settle_by_copy(consumer text, id uuid) RETURNS v
 AS $$
 #variable_conflict use_variable
 DECLARE
-	letter	record;
+	letter	pg_catalog.record;
 BEGIN
 	UPDATE idem.dead_letter AS l
 	SET state = 'applied', settled_at = clock_timestamp(), error = idem.settled_by_copy_prefix() || l.error
@@ -4298,7 +4301,7 @@ CREATE OR REPLACE FUNCTION idem.lock_last_letter(consumer text, topic text, key 
 AS $$
 #variable_conflict use_variable
 DECLARE
-	id	uuid;
+	id	pg_catalog.uuid;
 BEGIN
 	LOOP
 		SELECT l.event_id, l.created_at INTO id, created_at FROM idem.dead_letter AS l
@@ -4323,8 +4326,8 @@ CREATE OR REPLACE FUNCTION idem.hold_message(consumer text, topic text, kafka_pa
 AS $$
 #variable_conflict use_variable
 DECLARE
-	id		CONSTANT uuid := idem.inbox_id(convert_from(event_id, 'UTF8'));
-	ahead	timestamptz;
+	id		CONSTANT pg_catalog.uuid := idem.inbox_id(convert_from(event_id, 'UTF8'));
+	ahead	pg_catalog.timestamptz;
 BEGIN
 	PERFORM idem.check_message(consumer, topic, kafka_partition, kafka_offset, headers),
 		idem.require('event_id', length(event_id) > 0, 'Give the same id as to inbox_apply_ordered.'),
@@ -4396,7 +4399,7 @@ CREATE OR REPLACE FUNCTION idem.release_next_letter(consumer text, topic text, k
 AS $$
 #variable_conflict use_variable
 DECLARE
-	id	uuid;
+	id	pg_catalog.uuid;
 BEGIN
 	UPDATE idem.dead_letter AS l SET state = 'requeued'
 	WHERE l.consumer = consumer AND l.held AND idem.is_open_letter(l.state) AND l.event_id = (
@@ -4580,7 +4583,7 @@ AS $$
 DECLARE
 	few_pages	CONSTANT bigint := 32 * current_setting('block_size')::integer;
 	leaf_bytes	CONSTANT bigint := pg_relation_size(leaf);
-	leaf_index	regclass;
+	leaf_index	pg_catalog.regclass;
 BEGIN
 	IF leaf_bytes > few_pages THEN
 		RETURN;
@@ -4659,7 +4662,7 @@ CREATE OR REPLACE FUNCTION idem.keep_rows() RETURNS trigger
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-	setting	CONSTANT text := 'idem_truncated.' || TG_TABLE_NAME;
+	setting	CONSTANT pg_catalog.text := 'idem_truncated.' || TG_TABLE_NAME;
 BEGIN
 	CASE TG_WHEN || ' ' || TG_TABLE_SCHEMA || '.' || TG_TABLE_NAME
 		WHEN 'BEFORE idem.installation' THEN
@@ -4756,9 +4759,10 @@ CREATE OR REPLACE FUNCTION idem.look_for_copy() RETURNS text
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET jit = off
 AS $$
 DECLARE
-	here	CONSTANT oid := (SELECT oid FROM pg_database WHERE datname = current_database());
-	pauses	CONSTANT text[] := ARRAY(SELECT reason FROM idem.paused WHERE reason NOT IN ('operator', 'died twice') ORDER BY paused_at);
-	why		text;
+	here	CONSTANT pg_catalog.oid := (SELECT oid FROM pg_database WHERE datname = current_database());
+	pauses	CONSTANT pg_catalog.text[] := ARRAY(
+		SELECT reason FROM idem.paused WHERE reason NOT IN ('operator', 'died twice') ORDER BY paused_at);
+	why		pg_catalog.text;
 BEGIN
 	IF pg_is_in_recovery() THEN
 		RAISE EXCEPTION 'a standby cannot tell whether it will be a copy'
@@ -4879,9 +4883,9 @@ CREATE OR REPLACE FUNCTION idem.setup_citus() RETURNS void
 AS $$
 DECLARE
 	-- in the order in which most transactions write them
-	written_tables	CONSTANT regclass[] :=
+	written_tables	CONSTANT pg_catalog.regclass[] :=
 		'{idem.inbox_attempt, idem.dead_letter, idem.inbox, idem.idempotency, idem.outbox, idem.resolution}';
-	command			text;
+	command			pg_catalog.text;
 BEGIN
 	IF to_regclass('pg_catalog.pg_dist_partition') IS NULL THEN
 		RETURN;
@@ -5138,9 +5142,9 @@ CREATE OR REPLACE FUNCTION "public".idem_health(max_age interval DEFAULT '1 minu
 	LANGUAGE plpgsql VOLATILE PARALLEL SAFE SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-	relay	record;
-	stopped	text;
-	spread	text;
+	relay	pg_catalog.record;
+	stopped	pg_catalog.text;
+	spread	pg_catalog.text;
 	halted	boolean;	-- the relay won't publish until somebody acts
 	excused	boolean;	-- an unknown lag is no cause for alarm
 BEGIN
@@ -5841,11 +5845,11 @@ CREATE OR REPLACE FUNCTION idem.rights_of(kind text) RETURNS TABLE (object text,
 AS $$
 DECLARE
 	-- These change nothing, and show no content of a request, a response or a message.
-	reading	CONSTANT text[] := '{
+	reading	CONSTANT pg_catalog.text[] := '{
 		idem_trace, idem_trace_event, idem_find_events, idem_pending_events, readable, letter_cause,
 		idem_health, relay_mismatch, relay_state, relay_figures, relay_stopped, outbox_waiting, outbox_parked,
 		kept_leaves}';
-	names	CONSTANT text[] := CASE kind
+	names	CONSTANT pg_catalog.text[] := CASE kind
 		WHEN 'application' THEN '{
 			idem_try_insert, idem_try_insert_many, idem_renew, idem_before_call, idem_complete,
 			idem_mark_unknown, idem_yield, idem_defer,
@@ -5949,8 +5953,8 @@ CREATE OR REPLACE FUNCTION idem.grant_rights(kind text, role text) RETURNS void
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-	grantee	CONSTANT regrole := role;		-- with quotes where GRANT needs them
-	command	text;
+	grantee	CONSTANT pg_catalog.regrole := role;		-- with quotes where GRANT needs them
+	command	pg_catalog.text;
 BEGIN
 	IF kind IS NULL OR role IS NULL THEN
 		RAISE EXCEPTION '% must not be null', CASE WHEN kind IS NULL THEN 'kind' ELSE 'role' END
@@ -6064,11 +6068,11 @@ CREATE OR REPLACE FUNCTION idem.revoke_extra_rights(role text DEFAULT NULL) RETU
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-	chosen	text := 'PUBLIC';
-	revokes	text[];
-	grants	text[];
-	command	text;
-	rest	record;
+	chosen	pg_catalog.text := 'PUBLIC';
+	revokes	pg_catalog.text[];
+	grants	pg_catalog.text[];
+	command	pg_catalog.text;
+	rest	pg_catalog.record;
 BEGIN
 	IF upper(role) IS DISTINCT FROM 'PUBLIC' THEN
 		chosen := role::regrole;
@@ -6200,10 +6204,10 @@ CREATE OR REPLACE FUNCTION idem.setting_value(name text, value text) RETURNS tex
 	LANGUAGE plpgsql STABLE STRICT PARALLEL SAFE SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-	definition	CONSTANT jsonb := idem.setting_definitions() -> name;
-	kind		CONSTANT text := definition ->> 1;
-	low			CONSTANT text := definition ->> 2;
-	high		CONSTANT text := definition ->> 3;
+	definition	CONSTANT pg_catalog.jsonb := idem.setting_definitions() -> name;
+	kind		CONSTANT pg_catalog.text := definition ->> 1;
+	low			CONSTANT pg_catalog.text := definition ->> 2;
+	high		CONSTANT pg_catalog.text := definition ->> 3;
 BEGIN
 	IF definition IS NULL THEN
 		RAISE EXCEPTION 'the plain SQL install of idem has no setting "%"', name
@@ -6262,7 +6266,7 @@ CREATE OR REPLACE FUNCTION idem.setting(name text) RETURNS text
 	LANGUAGE plpgsql STABLE STRICT PARALLEL SAFE
 AS $$
 DECLARE
-	chosen text;
+	chosen pg_catalog.text;
 BEGIN
 	IF name = 'lease' AND current_setting('idem.lease', true) <> '' THEN
 		chosen := regexp_replace(current_setting('idem.lease'), '(@question_mark@<=[0-9])$', 'ms');
@@ -6379,7 +6383,7 @@ CREATE OR REPLACE FUNCTION idem.check_name(value text, argument text) RETURNS te
 	LANGUAGE plpgsql IMMUTABLE PARALLEL SAFE
 AS $$
 DECLARE
-	problem		text;
+	problem		pg_catalog.text;
 BEGIN
 	IF length(value) <= 255 AND value COLLATE "C" ~ E'^ *[^\\x01-\\x20\\x7f-\\x9f][^\\x01-\\x1f\\x7f-\\x9f]*$' THEN
 		RETURN value;
@@ -6616,8 +6620,8 @@ CREATE OR REPLACE FUNCTION idem.scientific(number numeric) RETURNS text
 	LANGUAGE plpgsql IMMUTABLE PARALLEL SAFE
 AS $$
 DECLARE
-	words		CONSTANT bytea := numeric_send(number);
-	digits		text := idem.numeric_word(words, 4);
+	words		CONSTANT pg_catalog.bytea := numeric_send(number);
+	digits		pg_catalog.text := idem.numeric_word(words, 4);
 	exponent	CONSTANT integer := 4 * idem.numeric_word(words, 1) + length(digits) - 1;
 BEGIN
 	digits := digits || array_to_string(ARRAY(
@@ -6695,14 +6699,14 @@ CREATE OR REPLACE FUNCTION idem.canonical_value(item jsonb, jcs boolean, depth i
 	LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL SAFE
 AS $$
 DECLARE
-	items		jsonb[];
-	prefixes	text[];
+	items		pg_catalog.jsonb[];
+	prefixes	pg_catalog.text[];
 	top			integer := 0;
-	prefix		text := '';
-	kind		text;
-	name		text;
+	prefix		pg_catalog.text := '';
+	kind		pg_catalog.text;
+	name		pg_catalog.text;
 	number		numeric;
-	pieces		text[];
+	pieces		pg_catalog.text[];
 BEGIN
 	LOOP
 		kind := jsonb_typeof(item);
@@ -6773,9 +6777,9 @@ CREATE OR REPLACE FUNCTION idem.canonical_utf8(body bytea, jcs boolean) RETURNS 
 	LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL UNSAFE
 AS $$
 DECLARE
-	document	text;
-	parsed		jsonb;
-	canonical	text;
+	document	pg_catalog.text;
+	parsed		pg_catalog.jsonb;
+	canonical	pg_catalog.text;
 BEGIN
 	IF length(body) > 2000000 THEN		-- spares a usual body the call; a PERFORM would copy a large one twice
 		IF idem.has_too_many_values(body) THEN
@@ -6913,8 +6917,8 @@ CREATE OR REPLACE FUNCTION idem.read_pointers(list text[], argument text) RETURN
 	LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL SAFE
 AS $$
 DECLARE
-	pointer		text;
-	pointers	text[] := '{}';
+	pointer		pg_catalog.text;
+	pointers	pg_catalog.text[] := '{}';
 BEGIN
 	IF array_ndims(list) > 1 THEN
 		PERFORM idem.refuse_arg(argument, 'must be an array of one dimension');
@@ -6956,8 +6960,8 @@ CREATE OR REPLACE FUNCTION idem.pointer_hits(pointer text, body jsonb) RETURNS b
 	LANGUAGE plpgsql IMMUTABLE PARALLEL SAFE SET plan_cache_mode = force_generic_plan
 AS $$
 DECLARE
-	token	text;
-	reached	jsonb[] := ARRAY[body];
+	token	pg_catalog.text;
+	reached	pg_catalog.jsonb[] := ARRAY[body];
 BEGIN
 	FOREACH token IN ARRAY (string_to_array(pointer, '/'))[2:] LOOP
 		reached := ARRAY(
@@ -6975,8 +6979,8 @@ CREATE OR REPLACE FUNCTION idem.pointers_into(pointers text[], tokens text[]) RE
 	LANGUAGE plpgsql IMMUTABLE PARALLEL SAFE
 AS $$
 DECLARE
-	pointer	text;
-	rests	text[] := '{}';
+	pointer	pg_catalog.text;
+	rests	pg_catalog.text[] := '{}';
 BEGIN
 	FOREACH pointer IN ARRAY pointers LOOP
 		IF pointer = '' OR split_part(pointer, '/', 2) = ANY (tokens) THEN
@@ -7016,11 +7020,11 @@ DECLARE
 	step		idem.selection_step;
 	child		idem.selection_step;
 	depth		integer := 0;
-	pieces		text[];
+	pieces		pg_catalog.text[];
 	written		integer := 0;
 	last_needed	integer := 0;		-- the last piece that stays whatever follows
 	any_value	boolean := false;
-	piece		text;				-- NULL: nothing is left of the value
+	piece		pg_catalog.text;				-- NULL: nothing is left of the value
 	selected	boolean;
 	is_container boolean;
 	crossed		boolean;
@@ -7126,17 +7130,17 @@ CREATE OR REPLACE FUNCTION idem.request_hash(method text, path text, is_bytes bo
 	LANGUAGE plpgsql IMMUTABLE PARALLEL UNSAFE
 AS $$
 DECLARE
-	waived		CONSTANT text[] := idem.read_pointers(optional, 'optional');
-	head		CONSTANT text := concat_ws(',', '"idem.request",1',
+	waived		CONSTANT pg_catalog.text[] := idem.read_pointers(optional, 'optional');
+	head		CONSTANT pg_catalog.text := concat_ws(',', '"idem.request",1',
 					to_json(idem.require_arg(mode, 'mode')),
 					to_json(idem.require_arg(method, 'method')),
 					to_json(idem.require_arg(path, 'path')));
 	raw			CONSTANT boolean := is_bytes AND mode = 'raw';
 	jcs			CONSTANT boolean := CASE WHEN NOT raw THEN idem.is_jcs(mode) END;
-	included	CONSTANT text[] := idem.read_pointers(include, 'include');
-	excluded	CONSTANT text[] := idem.read_pointers(exclude, 'exclude');
+	included	CONSTANT pg_catalog.text[] := idem.read_pointers(include, 'include');
+	excluded	CONSTANT pg_catalog.text[] := idem.read_pointers(exclude, 'exclude');
 	selects		CONSTANT boolean := include IS NOT NULL OR coalesce(exclude <> '{}', false);
-	selected	text;
+	selected	pg_catalog.text;
 BEGIN
 	IF NOT optional <@ coalesce(include, '{}') THEN
 		PERFORM idem.refuse_arg('optional', 'has a pointer that is not in include',
@@ -7270,7 +7274,7 @@ CREATE OR REPLACE FUNCTION idem.hash_key_retire(key_id text) RETURNS void
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-	name	CONSTANT text COLLATE "C" := idem.check_name(key_id, 'key_id');
+	name	CONSTANT pg_catalog.text COLLATE pg_catalog."C" := idem.check_name(key_id, 'key_id');
 BEGIN
 	PERFORM idem.durable();
 	DELETE FROM idem.hash_key AS k WHERE k.key_id = name;
@@ -7287,8 +7291,8 @@ CREATE OR REPLACE FUNCTION idem.hash_hmac(key_id text, message bytea) RETURNS by
 	LANGUAGE plpgsql STABLE PARALLEL SAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-	name	CONSTANT text COLLATE "C" := idem.check_name(key_id, 'key_id');
-	digest	bytea;
+	name	CONSTANT pg_catalog.text COLLATE pg_catalog."C" := idem.check_name(key_id, 'key_id');
+	digest	pg_catalog.bytea;
 BEGIN
 	SELECT idem.hmac_sha256(k.secret, message)
 	INTO digest
@@ -7317,7 +7321,7 @@ CREATE OR REPLACE FUNCTION idem.uuid7() RETURNS uuid
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE
 AS $$
 DECLARE
-	made_at	CONSTANT timestamptz := clock_timestamp();
+	made_at	CONSTANT pg_catalog.timestamptz := clock_timestamp();
 	usec	CONSTANT bigint := (date_part('epoch', made_at) * 1000000)::bigint;	-- exact until 2106
 BEGIN
 	-- The session's next id must get a later microsecond.
@@ -7344,7 +7348,7 @@ CREATE OR REPLACE FUNCTION "public".idem_event_id(namespace uuid, name text) RET
 	LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL SAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-	id	CONSTANT bytea := substr(idem.sha1(uuid_send(namespace) || convert_to(name, 'UTF8')), 1, 16);
+	id	CONSTANT pg_catalog.bytea := substr(idem.sha1(uuid_send(namespace) || convert_to(name, 'UTF8')), 1, 16);
 BEGIN
 	IF octet_length(name) = 0 THEN
 		PERFORM idem.refuse_arg('name', 'must not be empty',
@@ -7711,8 +7715,8 @@ CREATE OR REPLACE FUNCTION "public".idem_key(header text) RETURNS text
 	LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL SAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-	given	text COLLATE "C";
-	key		text COLLATE "C";
+	given	pg_catalog.text COLLATE pg_catalog."C";
+	key		pg_catalog.text COLLATE pg_catalog."C";
 BEGIN
 	IF idem.is_ordinary(header COLLATE "C") THEN
 		RETURN header;
@@ -7800,9 +7804,9 @@ CREATE OR REPLACE FUNCTION idem.record_key(principal_id text, idempotency_key te
 	LANGUAGE plpgsql VOLATILE
 AS $$
 DECLARE
-	principal	text COLLATE "C" := principal_id;
-	key			text COLLATE "C" := idempotency_key;
-	given		CONSTANT text COLLATE "C" := principal_id;
+	principal	pg_catalog.text COLLATE pg_catalog."C" := principal_id;
+	key			pg_catalog.text COLLATE pg_catalog."C" := idempotency_key;
+	given		CONSTANT pg_catalog.text COLLATE pg_catalog."C" := principal_id;
 BEGIN
 	IF (idem.is_ordinary(principal) AND idem.is_ordinary(key)) IS NOT TRUE THEN
 		principal := idem.require_arg(principal, 'principal_id');
@@ -7885,8 +7889,8 @@ CREATE OR REPLACE FUNCTION idem.problem(code text, status integer DEFAULT NULL,
 	LANGUAGE plpgsql STABLE PARALLEL SAFE
 AS $$
 DECLARE
-	headers	jsonb := '[["content-type", "application/problem+json"]]';
-	problem	record;
+	headers	pg_catalog.jsonb := '[["content-type", "application/problem+json"]]';
+	problem	pg_catalog.record;
 BEGIN
 	SELECT coalesce(status, usual_status) AS status, title, detail
 	INTO problem
@@ -8225,7 +8229,7 @@ CREATE OR REPLACE FUNCTION idem.record_claim(id idem.record_id, hash bytea, term
 AS $$
 DECLARE
 	r			idem.idempotency;
-	outcome		text;
+	outcome		pg_catalog.text;
 	key_locked	boolean;	-- NULL: not tried
 	row_locked	boolean;
 	locked		boolean;
@@ -8356,9 +8360,9 @@ CREATE OR REPLACE FUNCTION "public".idem_lookup(principal_id text, idempotency_k
 AS $$
 DECLARE
 	id		CONSTANT idem.record_id := idem.record_key(principal_id, idempotency_key);
-	now		CONSTANT timestamptz := idem.clock();
+	now		CONSTANT pg_catalog.timestamptz := idem.clock();
 	r		CONSTANT idem.idempotency := idem.record_read(id.principal, id.key);
-	outcome	CONSTANT text := idem.claim_outcome(r, ARRAY[r.request_hash], NULL, now, NULL);
+	outcome	CONSTANT pg_catalog.text := idem.claim_outcome(r, ARRAY[r.request_hash], NULL, now, NULL);
 BEGIN
 	IF outcome IN ('RESUMED', 'BECOMES_UNKNOWN', 'ALREADY_YOURS') THEN
 		RETURN NEXT idem.record_answer('IN_PROGRESS', r, NULL);
@@ -8421,7 +8425,7 @@ CREATE OR REPLACE FUNCTION idem.read_limits() RETURNS idem.record_limits
 	LANGUAGE plpgsql STABLE PARALLEL SAFE SET enable_seqscan = on
 AS $$
 DECLARE
-	stored	text[];
+	stored	pg_catalog.text[];
 BEGIN
 	PERFORM FROM idem.settings;
 	IF FOUND THEN
@@ -8507,7 +8511,7 @@ CREATE OR REPLACE FUNCTION idem.check_lease(r idem.idempotency, now timestamptz,
 	LANGUAGE plpgsql VOLATILE
 AS $$
 DECLARE
-	hint	CONSTANT text :=
+	hint	CONSTANT pg_catalog.text :=
 		'Do not make the call. If an earlier call had an answer, give it to idem_complete. '
 		'Otherwise use idem_mark_unknown.';
 BEGIN
@@ -8530,7 +8534,7 @@ CREATE OR REPLACE FUNCTION idem.record_renew(id idem.record_id, attempt bigint,
 AS $$
 DECLARE
 	r	idem.idempotency := idem.record_owned(id, attempt);
-	now	CONSTANT timestamptz := idem.clock();
+	now	CONSTANT pg_catalog.timestamptz := idem.clock();
 BEGIN
 	PERFORM idem.check_lease(r, now, call_timeout);
 	r := idem.with_lease(r, now, lease, call_timeout, dedup_window,
@@ -8630,10 +8634,10 @@ AS $$
 DECLARE
 	limits			CONSTANT idem.record_limits := idem.read_limits();
 	size			CONSTANT bigint := length(response.body);
-	body			bytea := response.body;
-	digest			bytea;
-	record_ends		timestamptz := now + coalesce(keep, r.retention, limits.record_retention);
-	response_ends	timestamptz;
+	body			pg_catalog.bytea := response.body;
+	digest			pg_catalog.bytea;
+	record_ends		pg_catalog.timestamptz := now + coalesce(keep, r.retention, limits.record_retention);
+	response_ends	pg_catalog.timestamptz;
 BEGIN
 	IF r.call_deadline IS NOT NULL THEN
 		-- while the call may be on its way, a forgotten key would start another
@@ -8717,7 +8721,7 @@ DECLARE
 	pause	CONSTANT interval :=
 		coalesce(idem.interval_arg(delay, 'delay', may_be_zero => true, usual => '1 hour'), '0');
 	r		idem.idempotency := idem.record_owned(id, attempt);
-	now		CONSTANT timestamptz := idem.clock();
+	now		CONSTANT pg_catalog.timestamptz := idem.clock();
 BEGIN
 	IF r.yielded THEN
 		PERFORM idem.refuse_state(format('attempt %s has already called idem_yield', attempt));
@@ -8784,7 +8788,7 @@ DECLARE
 	id			CONSTANT idem.record_id := idem.record_key(principal_id, idempotency_key);
 	response	idem.idem_http;
 	r			idem.idempotency;
-	now			timestamptz;
+	now			pg_catalog.timestamptz;
 BEGIN
 	PERFORM idem.require('verdict', verdict COLLATE "C" IN ('completed', 'not_applied'), idem.arg_hint('verdict'));
 	evidence := idem.require_arg(evidence, 'evidence');
@@ -8815,7 +8819,7 @@ AS $$
 DECLARE
 	id	CONSTANT idem.record_id := idem.record_key(principal_id, idempotency_key);
 	r	idem.idempotency;
-	now	timestamptz;
+	now	pg_catalog.timestamptz;
 	was_cancelled	boolean;
 BEGIN
 	reason := idem.require_arg(reason, 'reason');
@@ -8873,17 +8877,17 @@ CREATE OR REPLACE FUNCTION idem.fast_start(principal text, key text, hash bytea,
 AS $$
 DECLARE
 	limits			idem.record_limits := idem.read_limits();
-	new_resource	CONSTANT uuid := idem.uuid7();
+	new_resource	CONSTANT pg_catalog.uuid := idem.uuid7();
 	new_attempt		CONSTANT bigint := CASE
 		WHEN pg_sequence_last_value('idem.attempt_intact') IS NULL THEN idem.next_attempt(NULL)
 		ELSE nextval('idem.attempt')
 	END;
-	lease_ends		timestamptz;
-	record_ends		timestamptz;
-	called_in		xid8;
-	called_at		timestamptz;
-	call_ends		timestamptz;
-	dedup_ends		timestamptz;
+	lease_ends		pg_catalog.timestamptz;
+	record_ends		pg_catalog.timestamptz;
+	called_in		pg_catalog.xid8;
+	called_at		pg_catalog.timestamptz;
+	call_ends		pg_catalog.timestamptz;
+	dedup_ends		pg_catalog.timestamptz;
 BEGIN
 	IF terms.lease IS NULL AND current_setting('idem.lease', true) <> '' THEN
 		limits.lease := idem.duration('lease');
@@ -9003,9 +9007,9 @@ CREATE OR REPLACE FUNCTION idem.fast_complete(principal text, key text, own_atte
 	LANGUAGE plpgsql VOLATILE SET enable_seqscan = off
 AS $$
 DECLARE
-	own_xid	CONSTANT xid8 := pg_current_xact_id_if_assigned();
+	own_xid	CONSTANT pg_catalog.xid8 := pg_current_xact_id_if_assigned();
 	limits	idem.record_limits;
-	now		timestamptz;
+	now		pg_catalog.timestamptz;
 BEGIN
 	IF (own_xid, own_attempt, body) IS NOT NULL AND keep IS NULL AND status BETWEEN 100 AND 599
 		AND current_setting('transaction_read_only') = 'off'
@@ -9056,7 +9060,7 @@ CREATE OR REPLACE FUNCTION "public".idem_complete(principal_id text, idempotency
 	LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-	document	text;
+	document	pg_catalog.text;
 BEGIN
 	IF pg_column_size(body #> '{}') > 1677 THEN		-- spares a usual body the call; the operator undoes compression
 		PERFORM idem.limit_digits(body, 'body');
@@ -9126,10 +9130,10 @@ CREATE OR REPLACE FUNCTION idem.check_event_headers(code text, headers jsonb) RE
 	LANGUAGE plpgsql IMMUTABLE PARALLEL SAFE
 AS $$
 DECLARE
-	name	text COLLATE "C";
-	value	text COLLATE "C";
-	seen	text[] COLLATE "C";
-	advice	text;
+	name	pg_catalog.text COLLATE pg_catalog."C";
+	value	pg_catalog.text COLLATE pg_catalog."C";
+	seen	pg_catalog.text[] COLLATE pg_catalog."C";
+	advice	pg_catalog.text;
 BEGIN
 	IF idem.headers_ok(headers) IS NOT TRUE OR headers -> 1000 IS NOT NULL THEN
 		RAISE 'headers are not a list of at most 1000 pairs'
@@ -9182,7 +9186,7 @@ CREATE OR REPLACE FUNCTION idem.payload_size(payload jsonb, most integer) RETURN
 AS $$
 DECLARE
 	stored	CONSTANT integer := idem.jsonb_bytes(payload);
-	numbers	jsonb;
+	numbers	pg_catalog.jsonb;
 	size	bigint;
 BEGIN
 	-- No text is 10,000 times as long as its jsonb.
@@ -9314,9 +9318,9 @@ CREATE OR REPLACE FUNCTION idem.take_once_key(name text, new_id uuid, VARIADIC c
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET enable_seqscan = off SET jit = off
 AS $$
 DECLARE
-	taken_at	CONSTANT timestamptz := clock_timestamp();
-	part		bytea;
-	framed		bytea := '';
+	taken_at	CONSTANT pg_catalog.timestamptz := clock_timestamp();
+	part		pg_catalog.bytea;
+	framed		pg_catalog.bytea := '';
 	earlier		idem.outbox_once;
 BEGIN
 	FOREACH part IN ARRAY content LOOP
@@ -9353,10 +9357,10 @@ CREATE OR REPLACE FUNCTION idem.outbox_emit_text(topic text, key text, event_typ
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE
 AS $$
 DECLARE
-	pairs		jsonb;
+	pairs		pg_catalog.jsonb;
 	checked		boolean;
-	id			CONSTANT uuid := idem.uuid7();
-	earlier_id	uuid;
+	id			CONSTANT pg_catalog.uuid := idem.uuid7();
+	earlier_id	pg_catalog.uuid;
 BEGIN
 	IF topic IS NULL THEN
 		PERFORM idem.require_arg(topic, 'topic');
@@ -9521,7 +9525,7 @@ CREATE OR REPLACE FUNCTION idem.inbox_id(event_id text) RETURNS uuid
 	LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL SAFE
 AS $$
 DECLARE
-	given	CONSTANT text COLLATE "C" := event_id;
+	given	CONSTANT pg_catalog.text COLLATE pg_catalog."C" := event_id;
 BEGIN
 	-- the usual spelling, which is quicker to recognize, or another that the type uuid takes
 	IF idem.is_uuid(given)
@@ -9613,9 +9617,9 @@ CREATE OR REPLACE FUNCTION idem.inbox_apply_many_text(consumer text, event_ids t
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-	name	CONSTANT text := idem.check_name(consumer, 'consumer');
+	name	CONSTANT pg_catalog.text := idem.check_name(consumer, 'consumer');
 	is_new	boolean[] := array_fill(false, ARRAY[cardinality(idem.require_arg(event_ids, 'event_ids'))]);
-	id		uuid;
+	id		pg_catalog.uuid;
 	place	integer;
 BEGIN
 	IF cardinality(event_ids) > 10000 THEN
@@ -9649,7 +9653,7 @@ CREATE OR REPLACE FUNCTION idem.sweep_batch(max_rows integer, INOUT reached time
 	SET enable_seqscan = off SET enable_sort = off SET jit = off
 AS $$
 DECLARE
-	now			CONSTANT timestamptz := idem.clock();
+	now			CONSTANT pg_catalog.timestamptz := idem.clock();
 	unfinished	bigint;
 BEGIN
 	max_rows := idem.count_arg(max_rows, 'max_rows', 10000);
@@ -9796,10 +9800,10 @@ CREATE OR REPLACE FUNCTION idem.sweep_part(name text, slot integer, part integer
 	SET lock_timeout = '500ms' SET row_security = off SET enable_seqscan = off SET jit = off
 AS $$
 DECLARE
-	target		CONSTANT regclass := format('idem.%I', concat(name, to_char(slot, 'FM_00')));
-	first_place	CONSTANT tid := format('(%s,0)', part * 32);
-	next_place	CONSTANT tid := format('(%s,0)', (part + 1) * 32);
-	cutoff		CONSTANT timestamptz := idem.clock() - CASE name
+	target		CONSTANT pg_catalog.regclass := format('idem.%I', concat(name, to_char(slot, 'FM_00')));
+	first_place	CONSTANT pg_catalog.tid := format('(%s,0)', part * 32);
+	next_place	CONSTANT pg_catalog.tid := format('(%s,0)', (part + 1) * 32);
+	cutoff		CONSTANT pg_catalog.timestamptz := idem.clock() - CASE name
 		WHEN 'outbox' THEN idem.duration('event_retention')
 		WHEN 'outbox_once' THEN '0'
 		ELSE idem.duration('inbox_retention')
@@ -9999,8 +10003,8 @@ CREATE OR REPLACE FUNCTION idem.copy_reason() RETURNS text
 	LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-	here	CONSTANT jsonb := to_jsonb(idem.origin());
-	was		record;
+	here	CONSTANT pg_catalog.jsonb := to_jsonb(idem.origin());
+	was		pg_catalog.record;
 BEGIN
 	SELECT count(*) OVER () AS origins, database, published,
 		CASE WHEN recovery LIKE '{%' THEN recovery::jsonb END AS origin
@@ -10309,7 +10313,7 @@ CREATE OR REPLACE FUNCTION idem.unsent_topics(topic text, keep boolean) RETURNS 
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-	wanted	CONSTANT text[] := ARRAY(
+	wanted	CONSTANT pg_catalog.text[] := ARRAY(
 		SELECT t
 		FROM unnest((idem.last_report()).unsent) AS t
 		WHERE t = coalesce(topic, t)
@@ -10333,8 +10337,8 @@ CREATE OR REPLACE FUNCTION idem.waiting_from() RETURNS bigint
 	LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan SET jit = off
 AS $$
 DECLARE
-	relay	CONSTANT record := idem.last_position();
-	running	CONSTANT xid8[] := ARRAY(SELECT pg_snapshot_xip(relay.seen));
+	relay	CONSTANT pg_catalog.record := idem.last_position();
+	running	CONSTANT pg_catalog.xid8[] := ARRAY(SELECT pg_snapshot_xip(relay.seen));
 BEGIN
 	RETURN least(
 		relay.oldest,
@@ -10453,7 +10457,7 @@ CREATE OR REPLACE FUNCTION idem.logged_position(OUT seen pg_snapshot, OUT oldest
 	LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-	note	record;
+	note	pg_catalog.record;
 BEGIN
 	FOR note IN SELECT what::jsonb AS stored, xmin FROM idem.relay_note WHERE xid = '0' LOOP
 		IF note.stored ->> 'origin' = idem.origin()::text AND note.stored ->> 'writer' = note.xmin::text
@@ -10492,7 +10496,7 @@ CREATE OR REPLACE FUNCTION idem.log_position(seen pg_snapshot, oldest bigint) RE
 	LANGUAGE plpgsql VOLATILE SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-	logged	CONSTANT record := idem.logged_position();
+	logged	CONSTANT pg_catalog.record := idem.logged_position();
 	newest	CONSTANT bigint := idem.last_seq();
 BEGIN
 	DELETE FROM idem.relay_note WHERE xid > '0' AND xid < pg_snapshot_xmax(seen) AND pg_visible_in_snapshot(xid, seen);
@@ -10585,7 +10589,7 @@ CREATE OR REPLACE FUNCTION idem.relay_poll(last pg_snapshot, last_slot smallint,
 	LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-	snapshot	CONSTANT pg_snapshot := pg_current_snapshot();
+	snapshot	CONSTANT pg_catalog.pg_snapshot := pg_current_snapshot();
 BEGIN
 	backend := pg_backend_pid();
 	outbox := 'idem.outbox'::regclass;
@@ -10612,7 +10616,7 @@ CREATE OR REPLACE FUNCTION idem.relay_lock(slot integer, wait boolean) RETURNS b
 	LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-	leaf	CONSTANT regclass := coalesce('idem.outbox_' || lpad(slot::text, 2, '0'), 'idem.paused');
+	leaf	CONSTANT pg_catalog.regclass := coalesce('idem.outbox_' || lpad(slot::text, 2, '0'), 'idem.paused');
 BEGIN
 	EXECUTE format('LOCK TABLE ONLY idem.outbox, %s IN ACCESS SHARE MODE %s',
 		leaf, CASE WHEN NOT wait THEN 'NOWAIT' END);
@@ -10634,7 +10638,7 @@ CREATE OR REPLACE FUNCTION idem.relay_look() RETURNS boolean
 	LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-	why		CONSTANT text := coalesce(
+	why		CONSTANT pg_catalog.text := coalesce(
 		idem.copy_reason(),
 		CASE WHEN (SELECT seq FROM idem.outbox ORDER BY seq DESC LIMIT 1) > idem.last_seq() THEN 'sequence behind' END);
 BEGIN
@@ -10967,9 +10971,9 @@ CREATE OR REPLACE FUNCTION idem.uninstall() RETURNS void
 	LANGUAGE plpgsql VOLATILE SET search_path = pg_catalog, pg_temp SET client_min_messages = warning
 AS $$
 DECLARE
-	routines	CONSTANT oid[] := ARRAY(SELECT idem.routines());
-	strangers	text;
-	dependents	text;
+	routines	CONSTANT pg_catalog.oid[] := ARRAY(SELECT idem.routines());
+	strangers	pg_catalog.text;
+	dependents	pg_catalog.text;
 BEGIN
 	-- First, since its shard would count as a stranger.
 	DROP TABLE IF EXISTS idem.citus_commit;
