@@ -15,7 +15,7 @@ WITH members AS (
 ), dependencies AS (
 	DELETE FROM pg_shdepend AS s USING members AS m, pg_database AS here
 	WHERE here.datname = current_database() AND (s.dbid, s.classid, s.objid, s.deptype) = (here.oid, m.classid, m.objid, 'i')
-		AND s.refobjid NOT IN (SELECT oid FROM pg_roles WHERE rolsuper)
+		AND s.refobjid <> (SELECT nspowner FROM pg_namespace WHERE nspname = 'idem')
 )
 UPDATE pg_init_privs SET initprivs = ARRAY(
 	SELECT item FROM unnest(initprivs) AS item
