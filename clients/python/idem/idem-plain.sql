@@ -1993,7 +1993,7 @@ DECLARE
 BEGIN
 	-- The owner of the database can drop idem and put objects of these names in its place.
 	LOCK TABLE idem.idempotency IN ACCESS SHARE MODE;
-	PERFORM FROM pg_class WHERE oid = 'idem.idempotency'::regclass AND pg_has_role(relowner, current_user, 'USAGE');
+	PERFORM FROM pg_namespace WHERE oid = 'idem'::regnamespace AND pg_has_role(nspowner, current_user, 'USAGE');
 	IF NOT FOUND THEN
 		RAISE EXCEPTION 'the extension "idem" was dropped' USING ERRCODE = 'undefined_table';
 	ELSIF operation IS NULL THEN
@@ -3468,7 +3468,7 @@ DECLARE
 BEGIN
 	-- The owner of the database can drop idem and put objects of these names in its place.
 	LOCK TABLE idem.dead_letter IN ACCESS SHARE MODE;
-	PERFORM FROM pg_class WHERE oid = 'idem.dead_letter'::regclass AND pg_has_role(relowner, current_user, 'USAGE');
+	PERFORM FROM pg_namespace WHERE oid = 'idem'::regnamespace AND pg_has_role(nspowner, current_user, 'USAGE');
 	IF NOT FOUND THEN
 		RAISE EXCEPTION 'the extension "idem" was dropped' USING ERRCODE = 'undefined_table';
 	END IF;
@@ -4212,7 +4212,7 @@ DECLARE
 BEGIN
 	-- The owner of the database can drop idem and put objects of these names in its place.
 	LOCK TABLE idem.dead_letter IN ACCESS SHARE MODE;
-	PERFORM FROM pg_class WHERE oid = 'idem.dead_letter'::regclass AND pg_has_role(relowner, current_user, 'USAGE');
+	PERFORM FROM pg_namespace WHERE oid = 'idem'::regnamespace AND pg_has_role(nspowner, current_user, 'USAGE');
 	IF NOT FOUND THEN
 		RAISE EXCEPTION 'the extension "idem" was dropped' USING ERRCODE = 'undefined_table';
 	END IF;
@@ -4896,11 +4896,11 @@ BEGIN
 
 	CREATE TABLE IF NOT EXISTS idem.citus_commit ();
 	FOR command IN
-		-- A superuser may have made the table, but the trigger runs as the owner of idem.
+		-- Another role may have made the table, but the trigger runs as the owner of idem.
 		SELECT format('ALTER TABLE idem.citus_commit OWNER TO %s', proowner::regrole)
-		FROM pg_proc
-		WHERE oid = 'idem.citus_join()'::regprocedure
-			AND NOT has_table_privilege(proowner, 'idem.citus_commit', 'DELETE')
+		FROM pg_proc AS p, pg_class AS c
+		WHERE p.oid = 'idem.citus_join()'::regprocedure AND c.oid = to_regclass('idem.citus_commit')
+			AND relowner <> proowner
 		UNION ALL
 		-- A backup role has to dump it.
 		SELECT format('GRANT %s ON %s TO %s', privilege, object, role)
@@ -5011,7 +5011,8 @@ AS $$
 BEGIN
 	-- The owner of the database can drop idem and put objects of these names in its place.
 	LOCK TABLE idem.outbox IN ACCESS SHARE MODE;
-	IF NOT EXISTS (SELECT FROM pg_class WHERE oid = 'idem.outbox'::regclass AND pg_has_role(relowner, current_user, 'USAGE')) THEN
+	PERFORM FROM pg_namespace WHERE oid = 'idem'::regnamespace AND pg_has_role(nspowner, current_user, 'USAGE');
+	IF NOT FOUND THEN
 		RAISE EXCEPTION 'the extension "idem" was dropped' USING ERRCODE = 'undefined_table';
 	END IF;
 	RETURN (
@@ -11515,6 +11516,14 @@ CREATE OR REPLACE FUNCTION idem.test_end_lease(principal_id idem.id, idempotency
 AS $$ BEGIN PERFORM idem.test_end_lease(($1).value, ($2).value); END $$;
 $idem_file$;
 
+	-- CREATE OR REPLACE keeps the owner of a function that another role has created since the look for strangers.
+	IF installed IS NULL AND EXISTS (
+		SELECT FROM pg_proc WHERE pronamespace = '"public"'::regnamespace AND proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}')
+			AND proowner <> (SELECT nspowner FROM pg_namespace WHERE nspname = 'idem'))
+	THEN
+		RAISE duplicate_function USING MESSAGE = 'another role has created a function with the name of one of idem''s',
+			HINT = 'Nothing has changed. Run the file again to see which.';
+	END IF;
 	-- New objects lose what ALTER DEFAULT PRIVILEGES gave them.  The others keep their grants.
 	FOR statement IN
 		SELECT DISTINCT format('REVOKE ALL ON %s FROM %s', o.object, CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END)
