@@ -1,4 +1,3 @@
-import com.stripe.StripeClient;
 import com.twilio.exception.ApiException;
 import com.twilio.exception.RestException;
 import com.twilio.http.HttpMethod;
@@ -6,7 +5,6 @@ import com.twilio.http.NetworkHttpClient;
 import com.twilio.http.TwilioRestClient;
 import idem.Call;
 import idem.Idem;
-import idem.Response;
 import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStreamReader;
@@ -16,26 +14,18 @@ import java.util.Map;
 import okhttp3.OkHttpClient;
 import org.apache.hc.client5.http.classic.methods.HttpGet;
 import org.apache.hc.client5.http.impl.classic.HttpClients;
-import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
 import org.springframework.jdbc.support.JdbcTransactionManager;
 import org.springframework.transaction.support.TransactionTemplate;
 
 /**
- * For test/t/129_java_stripe.pl, which compiles it with the class Payments of the Java README. Its arguments are the
- * URLs of the database and of mock.py. It prints one line for each command that it reads:
- *
- * <pre>
- * pay KEY CENTS METHOD     runs a payment, and prints the response
- * recover                  recovers the payments
- * call KEY CLIENT          makes a scheduled call with that HTTP client or SDK
- * </pre>
+ * For test/t/129_java_sdks.pl. Its arguments are the URLs of the database and of mock.py. For each name of an HTTP
+ * client or SDK that it reads, it makes a scheduled call with that one, and prints a line.
  */
 final class JavaSdks {
     private final String mock;
     private final Idem idem;
     private final TransactionTemplate transactions;
-    private final Payments payments;
     private final Map<String, Call.Send<Object, Object>> clients = Map.of(
         "okhttp", (attempt, left) -> withOkHttp(),
         "apache4", (attempt, left) -> withApache4(),
@@ -48,8 +38,6 @@ final class JavaSdks {
         this.mock = mock;
         idem = new Idem(dataSource, manager);
         transactions = new TransactionTemplate(manager);
-        payments = new Payments(idem, new JdbcTemplate(dataSource),
-            StripeClient.builder().setApiKey("sk_test_mock").setApiBase(mock).build());
     }
 
     public static void main(String[] arguments) {
@@ -57,23 +45,14 @@ final class JavaSdks {
         System.setOut(System.err);      // for the log
         var program = new JavaSdks(arguments[0], arguments[1]);
         new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8)).lines()
-            .forEach(line -> out.println(program.run(line.split(" "))));
+            .forEach(line -> out.println(program.run(line)));
     }
 
-    private String run(String... words) {
-        if ("pay".equals(words[0])) {
-            Response response = payments.pay.run("shop", words[1], "{}".getBytes(StandardCharsets.UTF_8),
-                new Payments.Purchase(Long.parseLong(words[2]), words[3]));
-            return response.status() + " " + new String(response.body(), StandardCharsets.UTF_8);
-        }
-        if ("recover".equals(words[0])) {
-            payments.pay.recover();
-        } else {
-            Call<Object, Object> call = idem.call("other", Object.class).namespace(null).timeout(Duration.ofMinutes(1))
-                .send(clients.get(words[2])).build();
-            transactions.executeWithoutResult(status -> call.schedule("shop", words[1], null));
-            call.recover();
-        }
+    private String run(String client) {
+        Call<Object, Object> call = idem.call("other", Object.class).namespace(null).timeout(Duration.ofMinutes(1))
+            .send(clients.get(client)).build();
+        transactions.executeWithoutResult(status -> call.schedule("shop", "k", null));
+        call.recover();
         return "done";
     }
 
