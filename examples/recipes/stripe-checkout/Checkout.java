@@ -85,7 +85,6 @@ class Checkout {
             .build();
         refund = idem.call("refund", Charge.class)
             .namespace(NAMESPACE).timeout(TIMEOUT).dedupWindow(Duration.ofDays(7))
-            .independentFailures(true)      // one that Stripe keeps refusing must not delay the others
             .prepare(attempt -> db.update(
                 "UPDATE payment SET refund_id = ? WHERE intent = ?", attempt.resourceId(), attempt.context().intent()))
             .send((attempt, left) -> sendRefund(attempt.context().intent(), Deadline.in(left)))
@@ -341,8 +340,8 @@ class Checkout {
     /** A failure is final, since its webhook can overtake the answer that the refund was made. */
     private void recordRefund(UUID refundId, String state) {
         var changed = db.queryForList("""
-            UPDATE payment SET state = ? WHERE refund_id = ? AND state NOT IN ('refund_failed', ?)
-            RETURNING payment_id, order_id""", state, refundId, state);
+            UPDATE payment SET state = ? WHERE refund_id = ? AND state <> 'refund_failed'
+            RETURNING payment_id, order_id""", state, refundId);
         for (Map<String, Object> row : changed) {
             announce((UUID) row.get("payment_id"), (UUID) row.get("order_id"), state);
         }

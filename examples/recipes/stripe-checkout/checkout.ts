@@ -288,7 +288,6 @@ export const refund = idem.call<{ intent: string }, RefundOutcome>('refund', {
   namespace: NAMESPACE,
   timeout: `${TIMEOUT_MS}ms`,
   dedupWindow: '7d',
-  independentFailures: true, // one that Stripe keeps refusing must not delay the others
   prepare: (tx, { resourceId, context }) =>
     tx.query('UPDATE payment SET refund_id = $1 WHERE intent = $2', [resourceId, context.intent]),
   send: ({ context }, _, millisecondsLeft) => sendRefund(context.intent, deadlineIn(millisecondsLeft)),
@@ -362,8 +361,7 @@ async function checkRefund(intentId: string): Promise<void> {
 /** A failure is final, since its webhook can overtake the answer that the refund was made. */
 async function recordRefund(tx: PoolClient, refundId: string, state: RefundOutcome): Promise<void> {
   const { rows } = await tx.query<{ payment_id: string; order_id: string }>(
-    `UPDATE payment SET state = $2 WHERE refund_id = $1 AND state NOT IN ('refund_failed', $2)
-     RETURNING payment_id, order_id`,
+    "UPDATE payment SET state = $2 WHERE refund_id = $1 AND state <> 'refund_failed' RETURNING payment_id, order_id",
     [refundId, state],
   );
   for (const row of rows) {

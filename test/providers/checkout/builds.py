@@ -99,7 +99,7 @@ def java(folder):
     subprocess.run(['javac', *options.split(), *class_path, *sources], cwd=folder, check=True)
 
     text = (HERE.parents[2] / README).read_text()
-    option = text.split('Start Java with `')[1].split('`')[0]
+    option = text.split('start Java with `')[1].split('`')[0]
     restore = [word.strip('.`') for word in text.split() if word.startswith('`--spring.')]
     run = ['java', '-XX:TieredStopAtLevel=1', '-XX:+UseSerialGC', option, *class_path]
     return Build(folder, [*run, 'shop.Driver'], [[*run, 'shop.Shop']], [*run, 'shop.Shop', *restore])

@@ -14,7 +14,8 @@ CREATE FUNCTION demand_durability() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
     ASSERT current_setting('synchronous_commit') = 'on', 'the commit of an intent is not durable';
     RETURN NULL;
-END $$;
+END $$"""
+DURABILITY_TRIGGER = """
 CREATE CONSTRAINT TRIGGER demand_durability AFTER UPDATE OF intent ON payment INITIALLY DEFERRED
     FOR EACH ROW EXECUTE FUNCTION demand_durability()"""
 
@@ -39,6 +40,7 @@ def set_up():
     sql("SELECT idem.grant_rights('application', 'shop_app')")
     sql((RECIPE / 'schema.sql').read_text())
     sql(DEMAND_DURABLE_INTENTS)
+    sql(DURABILITY_TRIGGER)
 
 
 def reset(order):

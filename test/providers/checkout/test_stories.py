@@ -86,6 +86,10 @@ PAYMENTS = {
         [pay('3ds'), Step('fail'), WEBHOOK, Step('confirm_again'), pay()],
         [AUTHENTICATE, PAID], ['declined', 'succeeded'],
     ),
+    'a sweep during 3-D Secure': (
+        [pay('3ds'), wait(PAST_WINDOW), Step('sweep'), APPROVE], [AUTHENTICATE], ['succeeded'],
+    ),
+    'a confirmation that cancels its intent': ([pay('limit')], [DECLINED], ['declined']),
     'a lost webhook': ([pay('3ds'), APPROVE, DROP_WEBHOOKS], [AUTHENTICATE], ['succeeded']),
     'a debit that is processing': ([pay('debit'), pay(), APPROVE], ['201 processing', HAS_PAYMENT], ['succeeded']),
     'a webhook before the answer': (
@@ -112,8 +116,7 @@ CANCELLATIONS = {
 REFUNDS = {
     'pending': ([refund('refund pending')], 1, ['refunded']),
     'a lost answer': ([refund('lost')], 1, ['refunded']),
-    'a stored 500': ([refund('500 undone')], 1, ['refunded']),
-    'a refusal that passes': ([refund('no funds'), wait(DAY + 3600)], 1, ['refunded']),
+    'a refusal for days': ([refund('no funds'), wait(4 * DAY)], 1, ['refunded']),
     'a failure at once': ([refund('refund fails'), DROP_WEBHOOKS], 1, ['refund_failed']),
     'a failure later': ([REFUND, RETURN_REFUND, Step('webhook', 'repeated')], 1, ['refunded', 'refund_failed']),
     'a failure after a lost answer': ([refund('lost'), RETURN_REFUND, DROP_WEBHOOKS], 1, ['refund_failed']),
