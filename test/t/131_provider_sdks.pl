@@ -1,4 +1,5 @@
-# The listings of docs/calls.md and docs/scheduled-calls.md, with the SDKs of Stripe and Twilio, against the mock of test/providers.
+# The listings of docs/calls.md against a fake bank, and those of docs/scheduled-calls.md with Twilio's SDK against a
+# mock.  Both are in test/providers.
 
 use strict;
 use warnings FATAL => 'all';
