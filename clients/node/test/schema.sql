@@ -8,6 +8,10 @@ CREATE TABLE effect (id uuid PRIMARY KEY, callback text NOT NULL, ref text NOT N
 -- For the README's listings.
 CREATE TABLE orders (order_id uuid);
 CREATE TABLE payment (id uuid PRIMARY KEY, state text, call_key text UNIQUE);
+CREATE TABLE wallet AS SELECT 42 AS customer_id, 0 AS balance;
+
+-- For the example of IdemClient.call.
+CREATE TABLE top_up (id uuid PRIMARY KEY, customer bigint, amount bigint, state text);
 
 CREATE FUNCTION fail(state text) RETURNS void LANGUAGE plpgsql
 AS $$ BEGIN RAISE EXCEPTION 'scripted' USING ERRCODE = state; END $$;
@@ -25,7 +29,7 @@ CREATE FUNCTION as_owner(statement text) RETURNS void LANGUAGE plpgsql SECURITY 
 AS $$ BEGIN EXECUTE statement; END $$;
 
 SELECT idem.grant_rights(kind, ':role') FROM unnest(ARRAY['application', 'consumer', 'operator']) AS kind;
-GRANT ALL ON effect, orders, payment, purchase TO :role;
+GRANT ALL ON effect, orders, payment, wallet, top_up, purchase TO :role;
 GRANT SELECT ON ALL TABLES IN SCHEMA idem TO :role;
 
 -- No result may depend on these.

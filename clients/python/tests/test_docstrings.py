@@ -27,9 +27,9 @@ from support import ASYNC_DATABASE, DATABASE, sql
 
 TABLES = """
 SELECT idem.test_reset();
-DROP TABLE IF EXISTS orders, payments, invoices, points, wallets;
+DROP TABLE IF EXISTS orders, top_ups, invoices, points, wallets;
 CREATE TABLE orders (order_id uuid PRIMARY KEY, customer bigint);
-CREATE TABLE payments (payment_id uuid PRIMARY KEY, state text);
+CREATE TABLE top_ups (id uuid PRIMARY KEY, customer bigint, cents bigint, state text);
 CREATE TABLE invoices (invoice_id bigint PRIMARY KEY);
 CREATE TABLE points AS SELECT 0 AS balance;
 CREATE TABLE wallets (customer bigint PRIMARY KEY, points integer)"""
@@ -43,7 +43,7 @@ CASES = [
     ([idem.aio.once, idem.aio.Database], ORDERS, 1),
     ([idem.emit], 'SELECT aggregate_id FROM idem.outbox, invoices', '7'),
     ([idem.aio.emit], 'SELECT event_type FROM idem.outbox, invoices', 'invoice-due'),
-    ([idem.Call, idem.Call.run], 'SELECT state FROM payments', 'paid'),
+    ([idem.Call, idem.Call.run], 'SELECT (customer, cents, state)::text FROM top_ups', '(42,4990,paid)'),
     ([idem.Call.schedule], STATES, 'IN_PROGRESS'),
     ([idem.aio.Call], STATES, 'COMPLETED'),
     ([idem.Message, idem.Inbox, idem.Inbox.status, idem.Inbox.handle_batch], POINTS, 1),
@@ -112,6 +112,14 @@ def test_examples(documented, query, value, caplog):
             asyncio.run(outcome)
     assert sql(query) == [(value,)]
     assert [line for _, level, line in caplog.record_tuples if level > logging.INFO and 'after Done' not in line] == []
+
+
+@pytest.mark.parametrize(('before', 'after'), [('pending', 'unknown'), ('paid', 'paid')])
+def test_unknown_changes_only_a_pending_row(before, after):
+    ((top_up,),) = sql(f"INSERT INTO top_ups VALUES (gen_random_uuid(), 42, 4990, '{before}') RETURNING id")
+    with DATABASE.transaction() as db:
+        run_example(idem.Call, **names_for(is_async=False)).unknown(db, top_up)
+    assert sql('SELECT state FROM top_ups') == [(after,)]
 
 
 def test_responses_are_replayed_with_their_headers():

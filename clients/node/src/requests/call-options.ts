@@ -213,7 +213,8 @@ export interface CallOptions<Tx, Context, Result> extends Pick<OnceOptions, 'mod
 
   /**
    * Updates your own row when the call becomes UNKNOWN: it may have been made, but there is no answer and it can't be
-   * repeated safely. The client gets a 202 until a status query or an operator finds the outcome.
+   * repeated safely. The client gets a 202 until a status query or an operator finds the outcome. Change the row only
+   * if it is still pending, since a webhook may have settled it.
    *
    * @param tx - The transaction that makes the call UNKNOWN.
    * @param resourceId - The call's {@link Attempt.resourceId}.

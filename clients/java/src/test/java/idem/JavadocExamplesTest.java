@@ -44,13 +44,13 @@ class JavadocExamplesTest {
 
         class Examples {
             record Order(UUID id, String phone) { }
-            record Purchase(long cents, String paymentMethod) { }
+            record TopUp(long cents) { }
             record Sms(String phone, String text) { }
             interface Bank { Boolean charge(String key, long cents, Duration left); Boolean findCharge(String key); }
             interface Gateway { String send(Sms sms, Duration left) throws java.io.IOException; }
             interface Parcels { void pack(byte[] order); void unpack(byte[] order); }
 
-            Idem idem; Inbox inbox; InboxConsumer consumer; Call<Purchase, Boolean> pay; Call<Sms, String> sms;
+            Idem idem; Inbox inbox; InboxConsumer consumer; Call<TopUp, Boolean> pay; Call<Sms, String> sms;
             JdbcTemplate db; ObjectMapper json; Consumer<byte[], byte[]> kafka;
             Bank bank; Gateway gateway; Parcels parcels;
             long customer; String key; byte[] body; UUID orderId; UUID invoiceId;
