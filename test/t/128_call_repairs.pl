@@ -170,4 +170,25 @@ $node->value(q{UPDATE idem.idempotency SET lease_expires_at = '2000-01-01' WHERE
 is($node->value(q{SELECT idempotency_key, run FROM idem_claim_stale('payment')}), 'key-2|t',
 	'a repaired call that recovery has left without an answer is made again');
 
+# Its claim and its recovery set only a pending row to UNKNOWN.
+foreach my $case ([ claim => $first ], [ recovery => $recovery ])
+{
+	my ($name, $listing) = @$case;
+
+	foreach my $states ([qw(PENDING UNKNOWN)], [qw(AUTHORIZED AUTHORIZED)])
+	{
+		my ($before, $after) = @$states;
+
+		$node->value(q{DELETE FROM idem.idempotency WHERE operation = 'payment'; TRUNCATE payment});
+		$node->safe_psql('postgres', $first);
+		$node->value(qq{UPDATE payment SET state = '$before';
+			UPDATE idem.idempotency SET dedup_until = now(), lease_expires_at = '2000-01-01'
+			WHERE operation = 'payment'});
+		$node->safe_psql('postgres', $listing);
+		is($node->value('SELECT r.state, p.state, customer, amount FROM payment AS p
+			JOIN idem.idempotency AS r ON resource_id = payment_id'),
+			"UNKNOWN|$after|asha|4990", "the $name makes a call UNKNOWN, and its $before row is then $after");
+	}
+}
+
 done_testing();
