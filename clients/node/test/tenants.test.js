@@ -86,6 +86,16 @@ suite('tenants under row-level security', () => {
     assert.deepEqual(await payments(), both('UNKNOWN'));
   });
 
+  it('keep a settled row when its call becomes UNKNOWN', async () => {
+    await leavePaymentsOpen();
+    await asOwner(`
+      UPDATE tenants.payments SET state = 'PAID' WHERE tenant = 'north';
+      UPDATE idem.idempotency SET dedup_until = now()`);
+    await workUntil('UNKNOWN', shop('PAID'));
+    assert.deepEqual(Object.fromEntries(await payments()), { north: 'PAID', south: 'UNKNOWN' });
+    assert.doesNotMatch(logged.join(), /not found/);
+  });
+
   it('share a batch', async () => {
     await shop().inbox.handleBatch(['north', 'south', 'north'].map(orderPlaced));
     assert.deepEqual(await points(), { north: 2, south: 1 });
@@ -112,8 +122,9 @@ suite('tenants under row-level security', () => {
   });
 
   it('keep pending rows if the worker sets no tenant, which settle logs', async () => {
+    const withoutTenant = listing('In TypeScript', 'js').replaceAll(/await setTenant\(.*\)/g, '');
     await schedulePayments();
-    await workUntil('COMPLETED', shop('PAID', listing('In TypeScript', 'js').replaceAll(/await setTenant.*/g, '')));
+    await workUntil('COMPLETED', shop('PAID', withoutTenant));
     assert.deepEqual(await payments(), both('PENDING'));
     assert.equal(logged.filter((line) => line.includes('is PAID, but its row was not found')).length, 2);
   });

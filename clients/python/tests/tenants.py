@@ -15,6 +15,7 @@ from support import sql, wait_until
 PAGE = 'docs/tenants.md'
 TENANTS = 'north', 'south'
 END_WINDOWS = f'UPDATE idem.idempotency SET dedup_until = now(); {END_LEASES}'
+CALLS_OF_NORTH = "SELECT resource_id FROM call_tenants WHERE tenant = 'north'"
 TABLES_IN_SCHEMA = """
 CREATE SCHEMA IF NOT EXISTS {0};
 CREATE TABLE {0}.orders (order_id uuid PRIMARY KEY, customer bigint);
@@ -63,6 +64,8 @@ class Shop:
 class LayoutCases:
     """A subclass has the fixture `shop`, and a method `rows` that gives each row's tenant and one of its columns."""
 
+    payments_of_north = 'payments'
+
     def transaction(self, shop):
         return shop.database.transaction()
 
@@ -73,7 +76,7 @@ class LayoutCases:
 
     def leave_payments_open(self, shop):
         shop.bank.answer = None
-        assert [shop.pay_now(tenant, 42, 'key', b'{}', 4990).status for tenant in TENANTS] == [503, 503]
+        assert [shop.top_up(tenant, 42, 'key', b'{}', 4990).status for tenant in TENANTS] == [503, 503]
         assert self.rows('payments', 'state') == both('PENDING')
         shop.bank.answer = 'PAID'
 
@@ -100,6 +103,14 @@ class LayoutCases:
         answers = {'north': 'PAID', 'south': 'DECLINED'}
         work_until(shop.pay, 'COMPLETED', ask=lambda attempt: answers[attempt.context['tenant']])
         assert self.rows('payments', 'state') == list(answers.items())
+
+    def test_unknown_leaves_a_settled_row_alone(self, shop, caplog):
+        self.leave_payments_open(shop)
+        sql(f"UPDATE {self.payments_of_north} SET state = 'PAID' WHERE payment_id IN ({CALLS_OF_NORTH})")
+        sql(END_WINDOWS)
+        work_until(shop.pay, 'UNKNOWN')
+        assert self.rows('payments', 'state') == [('north', 'PAID'), ('south', 'UNKNOWN')]
+        assert 'not found' not in caplog.text
 
     def test_mixed_batch(self, shop):
         shop.inbox.handle_batch(map(order_placed, ['north', 'south', 'north']))
@@ -144,6 +155,8 @@ class LayoutCases:
 
 class SchemaCases(LayoutCases):
     """For the layouts in which each tenant has a schema.  `forget_tenant` makes a shop's callbacks set none."""
+
+    payments_of_north = 'north.payments'
 
     @pytest.fixture(autouse=True)
     def tables(self, installed):

@@ -11,7 +11,10 @@ import org.slf4j.LoggerFactory;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.stereotype.Component;
 
-/** A payment call for each tenant. Each has an operation name of its own, so that tenants can share a database. */
+/**
+ * A call for each tenant, for payments such as a top-up, where each key is a payment of its own. Each call has its own
+ * operation name, so that tenants can share a database.
+ */
 @Component
 record Payments(Idem idem, JdbcTemplate db, Bank bank) {
     record Charge(long cents) { }
@@ -23,7 +26,8 @@ record Payments(Idem idem, JdbcTemplate db, Bank bank) {
             .send((attempt, left) -> bank.charge(attempt.callKey(), attempt.context().cents(), left))
             .respond((attempt, state) -> Response.json(state.equals("PAID") ? 201 : 402, Map.of("state", state)))
             .settle((attempt, state) -> setState(attempt.resourceId(), state))
-            .unknown(id -> setState(id, "UNKNOWN"))
+            .unknown(id -> db.update(
+                "UPDATE payments SET state = 'UNKNOWN' WHERE payment_id = ? AND state = 'PENDING'", id))
             .build();
     }
 

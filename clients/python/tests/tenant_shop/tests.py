@@ -47,7 +47,7 @@ class TestDjangoTenants(SchemaCases):
             cache[connection.schema_name] = installed.Wallet.objects.get(customer=customer).points
 
         cache = {}
-        # The manual's listing supplies pay_now and pay_later.  The recipe replaces its call.
+        # The manual's listing supplies top_up and pay_later.  The recipe replaces its call.
         shop = Shop('Calls', idem=idem, database=idem.django.Database())
         recipe = run_listing(RECIPE, 'Use it', refresh_cache=refresh_cache, send=shop.send)
         vars(shop).update(pay=recipe.pay, inbox=recipe.inbox, tenant_of=tenant_of, cache=cache, monkeypatch=monkeypatch)

@@ -1,4 +1,7 @@
-"""A payment for all tenants.  The member `tenant` of each call's context has the name of a schema."""
+"""A payment for all tenants, such as a top-up, where each key is a payment of its own.
+
+The member `tenant` of each call's context has the name of a schema.
+"""
 
 import logging
 from collections.abc import Callable
@@ -21,8 +24,8 @@ def prepare(db: idem.Connection, attempt: idem.Attempt) -> None:
         Payment.objects.create(payment_id=attempt.resource_id, state='PENDING')
 
 
-def set_state(payment_id: UUID, state: str) -> None:
-    changed = 0
+def settle(db: idem.Connection, attempt: idem.Attempt, state: str) -> None:
+    payment_id, changed = attempt.resource_id, 0
     if call := CallTenant.objects.filter(resource_id=payment_id).first():
         with schema_context(call.tenant):
             changed = Payment.objects.filter(payment_id=payment_id).update(state=state)
@@ -30,12 +33,16 @@ def set_state(payment_id: UUID, state: str) -> None:
         logging.error('payment %s is %s, but its row was not found', payment_id, state)
 
 
+def unknown(db: idem.Connection, payment_id: UUID) -> None:
+    if call := CallTenant.objects.filter(resource_id=payment_id).first():
+        with schema_context(call.tenant):
+            Payment.objects.filter(payment_id=payment_id, state='PENDING').update(state='UNKNOWN')
+
+
 def payment_call(send: Callable[[idem.Attempt, float], str | None]) -> idem.Call[str]:
     """`send(attempt, seconds)` calls the provider, and returns a state such as 'PAID', or None for no answer."""
     return idem.Call(
         idem.django.Database(), 'payment', namespace='shop/production',
         timeout=timedelta(seconds=30), dedup_window=timedelta(hours=1),
-        prepare=prepare, send=send,
-        respond=lambda attempt, state: idem.Response.json(201 if state == 'PAID' else 402, {'state': state}),
-        settle=lambda db, attempt, state: set_state(attempt.resource_id, state),
-        unknown=lambda db, payment_id: set_state(payment_id, 'UNKNOWN'))
+        prepare=prepare, send=send, settle=settle, unknown=unknown,
+        respond=lambda attempt, state: idem.Response.json(201 if state == 'PAID' else 402, {'state': state}))

@@ -109,6 +109,17 @@ class TenantsTest extends ContainerCase {
     }
 
     @Test
+    void unknownLeavesASettledRowAlone() throws SQLException {
+        open(Layout.SCHEMAS);
+        leavePaymentsOpen();
+        jdbc.execute("UPDATE tenant_north.payments SET state = 'PAID'");
+        TestDatabase.execute(TestDatabase.NAME, "UPDATE idem.idempotency SET dedup_until = now()");
+        shop.answer = null;
+        runUntil("UNKNOWN", Remedy.JOB);
+        assertEquals(List.of("PAID", "UNKNOWN"), payments());
+    }
+
+    @Test
     void aWorkerOnTheRoutingDataSourceSettlesInTheDefaultSchemaAndMissesOtherDatabases() {
         open(Layout.DATABASES);
         schedulePaymentsOfOneOperation();
