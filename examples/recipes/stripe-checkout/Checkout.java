@@ -53,6 +53,7 @@ class Checkout {
     private static final String NAMESPACE = "payments/live";
     private static final Duration TIMEOUT = Duration.ofSeconds(10);
     private static final String IS_OPEN = "state IN ('PENDING', 'UNKNOWN', 'requires_action', 'processing')";
+    private static final Set<String> CANNOT_CANCEL = Set.of("succeeded", "processing", "canceled");
     private static final String DECLINED = "declined";
     private static final String REFUNDED = "refunded";
     private static final String REFUND_FAILED = "refund_failed";
@@ -115,13 +116,26 @@ class Checkout {
         if (intentId.isEmpty()) {
             return DECLINED;
         }
-        var intents = stripe.v1().paymentIntents();
-        String status = intents.retrieve(intentId, deadline.options()).getStatus();
+        String status = stripe.v1().paymentIntents().retrieve(intentId, deadline.options()).getStatus();
         // Even an intent that has failed is cancelled, since a browser that has its secret could confirm it again.
-        if (!Set.of("succeeded", "processing", "canceled").contains(status)) {
-            status = intents.cancel(intentId, deadline.options()).getStatus();  // throws if it has succeeded meanwhile
+        if (!CANNOT_CANCEL.contains(status)) {
+            status = cancelIntent(intentId, deadline);
         }
         return "canceled".equals(status) ? DECLINED : status;
+    }
+
+    /** Returns its status. It may have succeeded meanwhile, or the webhook of a decline may have cancelled it first. */
+    private String cancelIntent(String intentId, Deadline deadline) throws StripeException {
+        var intents = stripe.v1().paymentIntents();
+        try {
+            return intents.cancel(intentId, deadline.options()).getStatus();
+        } catch (InvalidRequestException error) {
+            String status = intents.retrieve(intentId, deadline.options()).getStatus();
+            if (!CANNOT_CANCEL.contains(status)) {
+                throw error;
+            }
+            return status;
+        }
     }
 
     /** The one place that stores an outcome. A late or repeated one changes nothing. */
@@ -171,7 +185,7 @@ class Checkout {
         try {
             return pay.run(customer, key, body, purchase);
         } catch (NotPayable refusal) {
-            // A retry never gets here. A new key, as after a reload, takes the place of the order's open payment.
+            // Only an unused key gets here, as after a reload. It takes the place of the order's open payment.
             tryToClose(openPayments("order_id = ?", purchase.order()));
         }
         try {
@@ -201,7 +215,7 @@ class Checkout {
             String intentId = intents.create(newIntent(attempt), deadline.options(attempt.callKey())).getId();
             if (keepIntent(attempt.resourceId(), intentId).equals(intentId)) {
                 var card = PaymentIntentConfirmParams.builder()
-                    .setPaymentMethod(attempt.context().paymentMethod()).build();
+                    .setPaymentMethod(attempt.context().paymentMethod()).setUseStripeSdk(true).build();
                 String status = intents.confirm(intentId, card, deadline.options(attempt.callKey() + "-confirm"))
                     .getStatus();
                 if (Set.of("succeeded", "processing", "requires_action").contains(status)) {
@@ -209,8 +223,8 @@ class Checkout {
                 }
             }
         } catch (CardException | InvalidRequestException | ApiException error) {
-            // A repeat would get the same error, yet it is no outcome, since this attempt or an earlier one may have
-            // charged. After any other error, such as a 429 or a timeout, idem repeats the call.
+            // A repeat would usually get the same error, yet it is no outcome, since this attempt or an earlier one
+            // may have charged. After any other error, such as a 429 or a timeout, idem repeats the call.
             LOG.warn("payment {}: {}", attempt.resourceId(), describe(error));
         }
         return outcome(attempt.resourceId(), deadline);
@@ -286,8 +300,8 @@ class Checkout {
         transactions.executeWithoutResult(status -> {
             if (db.update("UPDATE orders SET state = 'cancelled' WHERE order_id = ? AND state = 'placed'", order) > 0) {
                 idem.emit("shop.orders", order, "order-cancelled", Map.of("order", order));
-                refundIfCancelled(order);
             }
+            refundIfCancelled(order);
         });
         tryToClose(openPayments("order_id = ?", order));    // only to spare a charge and its refund
     }

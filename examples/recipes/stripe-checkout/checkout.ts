@@ -23,6 +23,7 @@ type RefundOutcome = 'refunded' | 'refund_failed' | 'refund_unknown';
 const NAMESPACE = 'payments/live';
 const TIMEOUT_MS = 10_000;
 const IS_OPEN = "state IN ('PENDING', 'UNKNOWN', 'requires_action', 'processing')";
+const CANNOT_CANCEL = new Set(['succeeded', 'processing', 'canceled']);
 
 const { StripeAPIError, StripeCardError, StripeConnectionError, StripeError, StripeInvalidRequestError } =
   Stripe.errors;
@@ -91,15 +92,24 @@ async function outcome(paymentId: string, deadline: number): Promise<Outcome> {
   if (!intentId) {
     return 'declined';
   }
-  const { status } = await stripe.paymentIntents.retrieve(intentId, {}, until(deadline));
-  if (status === 'succeeded' || status === 'processing') {
-    return status as Outcome;
-  }
+  let { status } = await stripe.paymentIntents.retrieve(intentId, {}, until(deadline));
   // Even an intent that has failed is cancelled, since a browser that has its secret could confirm it again.
-  if (status !== 'canceled') {
-    await stripe.paymentIntents.cancel(intentId, {}, until(deadline)); // throws if it has succeeded meanwhile
+  if (!CANNOT_CANCEL.has(status)) {
+    ({ status } = await cancelIntent(intentId, deadline));
   }
-  return 'declined';
+  return status === 'canceled' ? 'declined' : (status as Outcome);
+}
+
+/** It may have succeeded meanwhile, or the webhook of a decline may have cancelled it first. */
+async function cancelIntent(intentId: string, deadline: number): Promise<Stripe.PaymentIntent> {
+  try {
+    return await stripe.paymentIntents.cancel(intentId, {}, until(deadline));
+  } catch (error) {
+    if (!(error instanceof StripeInvalidRequestError)) throw error;
+    const intent = await stripe.paymentIntents.retrieve(intentId, {}, until(deadline));
+    if (!CANNOT_CANCEL.has(intent.status)) throw error;
+    return intent;
+  }
 }
 
 /** The one place that stores an outcome. A late or repeated one changes nothing. */
@@ -192,7 +202,7 @@ async function send(attempt: Attempt<Purchase>, _: AbortSignal, millisecondsLeft
     if ((await keepIntent(resourceId, id)) === id) {
       const { status } = await stripe.paymentIntents.confirm(
         id,
-        { payment_method: context.paymentMethod },
+        { payment_method: context.paymentMethod, use_stripe_sdk: true },
         { ...until(deadline), idempotencyKey: `${callKey}-confirm` },
       );
       if (status === 'succeeded' || status === 'processing' || status === 'requires_action') {
@@ -200,8 +210,8 @@ async function send(attempt: Attempt<Purchase>, _: AbortSignal, millisecondsLeft
       }
     }
   } catch (error) {
-    // A repeat would get the same error, yet it is no outcome, since this attempt or an earlier one may have charged.
-    // After any other error, such as a 429 or a timeout, idem repeats the call.
+    // A repeat would usually get the same error, yet it is no outcome, since this attempt or an earlier one may have
+    // charged. After any other error, such as a 429 or a timeout, idem repeats the call.
     const wouldRepeat =
       error instanceof StripeCardError || error instanceof StripeInvalidRequestError || error instanceof StripeAPIError;
     if (!wouldRepeat) throw error;
@@ -241,7 +251,7 @@ export async function checkout(
   } catch (error) {
     if (!(error instanceof NotPayable)) throw error;
   }
-  // A retry never gets here. A new key, as after a reload, takes the place of the order's open payment.
+  // Only an unused key gets here, as after a reload. It takes the place of the order's open payment.
   await tryToClose(await openPayments('order_id = $1', purchase.order));
   try {
     return await pay.run(customer, key, body, purchase);
@@ -305,8 +315,8 @@ export async function cancelOrder(order: string): Promise<void> {
     );
     if (rowCount) {
       await idem.emit(tx, 'shop.orders', order, 'order-cancelled', { order });
-      await refundIfCancelled(tx, order);
     }
+    await refundIfCancelled(tx, order);
   });
   await tryToClose(await openPayments('order_id = $1', order)); // only to spare a charge and its refund
 }

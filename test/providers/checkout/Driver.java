@@ -81,6 +81,7 @@ final class Driver {
         worker = switch (loop) {
             case "refund" -> recipe.refund.work(1);
             case "ask" -> recipe.pay.work(1, recipe::ask);
+            case "ask_after_restore" -> recipe.pay.work(1, recipe::askAfterRestore);
             default -> recipe.pay.work(1);
         };
         worker.start();

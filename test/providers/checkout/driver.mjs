@@ -19,7 +19,8 @@ const commands = {
   start(loop) {
     const stop = new AbortController();
     const call = loop === 'refund' ? recipe.refund : recipe.pay;
-    workers.push({ stop, ended: call.work({ ask: loop === 'ask' ? recipe.ask : undefined, signal: stop.signal }) });
+    const ask = { ask: recipe.ask, ask_after_restore: recipe.askAfterRestore }[loop];
+    workers.push({ stop, ended: call.work({ ask, signal: stop.signal }) });
   },
   stop() {
     const { stop, ended } = workers.pop();

@@ -21,7 +21,8 @@ def check_out(key, body, order, amount, payment_method):
 def start(loop):
     stop = threading.Event()
     call = checkout.refund if loop == 'refund' else checkout.pay
-    workers.append((stop, threads.submit(call.work, ask=checkout.ask if loop == 'ask' else None, stop=stop)))
+    ask = {'ask': checkout.ask, 'ask_after_restore': checkout.ask_after_restore}.get(loop)
+    workers.append((stop, threads.submit(call.work, ask=ask, stop=stop)))
 
 
 def stop():

@@ -54,6 +54,15 @@ PAYMENTS = {
     'an approval between the look and the cancellation': (
         [pay('3ds'), pay(at=(1, 'before'), inside=(APPROVE,))], [AUTHENTICATE, HAS_PAYMENT], ['succeeded'],
     ),
+    'the webhook of a decline between the look and the cancellation': (
+        [pay('declined', at=(3, 'before'), inside=(WEBHOOK,))], [DECLINED], ['declined'],
+    ),
+    'a cancellation that is refused for another reason': (
+        [pay('3ds'), pay(faults={1: 'new 400'}), APPROVE], [AUTHENTICATE, HAS_PAYMENT], ['succeeded'],
+    ),
+    'a cancellation whose answer has another status': (
+        [pay('3ds'), pay(faults={1: 'too late'}), APPROVE], [AUTHENTICATE, HAS_PAYMENT], ['succeeded'],
+    ),
     'a 400 after a lost confirmation': (
         [pay(faults={1: 'lost'}), wait(PAST_BACKOFF), Step('retry', faults={0: 'new 400'}), pay()],
         [NO_ANSWER, PAID, HAS_PAYMENT], ['succeeded'],
@@ -109,6 +118,7 @@ CANCELLATIONS = {
     'a charge after the cancellation': (
         [pay('3ds'), Step('cancel', faults={0: '429'}), APPROVE], [AUTHENTICATE], ['refunded'],
     ),
+    'an order that was cancelled in another way': ([pay(), Step('cancel_elsewhere'), CANCEL], [PAID], ['refunded']),
     'a late webhook after the refund': ([pay(), CANCEL, CANCEL, REFUND, WEBHOOK], [PAID], ['refunded']),
 }
 
@@ -118,6 +128,7 @@ REFUNDS = {
     'a lost answer': ([refund('lost')], 1, ['refunded']),
     'a refusal for days': ([refund('no funds'), wait(4 * DAY)], 1, ['refunded']),
     'a failure at once': ([refund('refund fails'), DROP_WEBHOOKS], 1, ['refund_failed']),
+    'a refund that is cancelled': ([refund('refund canceled')], 1, ['refund_failed']),
     'a failure later': ([REFUND, RETURN_REFUND, Step('webhook', 'repeated')], 1, ['refunded', 'refund_failed']),
     'a failure after a lost answer': ([refund('lost'), RETURN_REFUND, DROP_WEBHOOKS], 1, ['refund_failed']),
     'a failure before the answer': (

@@ -10,7 +10,7 @@ from collections import Counter
 
 import database
 from database import column, sql
-from mock_stripe import CONFIRMABLE, DAY, STATUS_OF, Stripe
+from mock_stripe import CONFIRMABLE, DAY, FAILED_REFUND, STATUS_OF, Stripe
 from process import Crash, Process
 from steps import HOURS, PAST_LEASE, PAST_WINDOW, Step
 
@@ -131,6 +131,9 @@ class World:
 
     def cancel(self, step, process):
         self.shop.cancel_order(self.order)
+
+    def cancel_elsewhere(self, step, process):
+        sql("UPDATE orders SET state = 'cancelled'")
 
     # The shop's workers
 
@@ -253,7 +256,7 @@ class World:
         charge = next((intent for intent in intents if intent['status'] == 'succeeded'), None)
         if not charge:
             return ['declined']
-        has_failed = any(refund['status'] == 'failed' for refund in self.stripe.refunds_of(charge['id']))
+        has_failed = any(refund['status'] in FAILED_REFUND for refund in self.stripe.refunds_of(charge['id']))
         possible = {
             'succeeded': not self.stripe.refunds_of(charge['id']),
             'refunded': self.stripe.is_refunded(charge['id']) or self.has_dropped_refund_webhook,
