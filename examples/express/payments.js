@@ -36,7 +36,8 @@ export function createPayments(idem, bank) {
     send: capture,
     respond: (attempt, verdict) => json(verdict.state === 'AUTHORIZED' ? 201 : 402, describe(attempt, verdict)),
     settle,
-    unknown: (db, payment) => db.query("UPDATE payment SET state = 'UNKNOWN' WHERE payment_id = $1", [payment]),
+    unknown: (db, payment) =>
+      db.query("UPDATE payment SET state = 'UNKNOWN' WHERE payment_id = $1 AND state = 'PENDING'", [payment]),
   });
 
   return {

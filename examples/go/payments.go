@@ -105,5 +105,6 @@ func settlePayment(ctx context.Context, tx *idem.Tx, attempt idem.Attempt, v ver
 }
 
 func markPaymentUnknown(ctx context.Context, tx *idem.Tx, attempt idem.Attempt) error {
-	return tx.Exec(ctx, "UPDATE payment SET state = 'UNKNOWN' WHERE payment_id = $1", attempt.ResourceID)
+	return tx.Exec(ctx, "UPDATE payment SET state = 'UNKNOWN' WHERE payment_id = $1 AND state = 'PENDING'",
+		attempt.ResourceID)
 }

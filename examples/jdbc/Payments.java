@@ -30,7 +30,8 @@ class Payments {
             AS claim""";
     private static final String PENDING = """
         INSERT INTO payment VALUES (?, 'PENDING') ON CONFLICT (payment_id) DO NOTHING""";
-    private static final String UNKNOWN = "UPDATE payment SET state = 'UNKNOWN' WHERE payment_id = ?";
+    private static final String UNKNOWN =
+        "UPDATE payment SET state = 'UNKNOWN' WHERE payment_id = ? AND state = 'PENDING'";
     private static final String CONFIRM = "SELECT idem_confirm(?, ?, ?)";
     private static final String COMPLETE = "SELECT * FROM idem_complete(?, ?, ?, ?, ?::jsonb)";
     private static final String SETTLED = "UPDATE payment SET state = ?, bank_ref = ? WHERE payment_id = ?";

@@ -37,10 +37,10 @@ class Listings(Case):
         with patch.dict(os.environ, PGHOST=str(ROOT / 'no-server')):
             self.assertEqual(post().status_code, 503)
 
-        run_listing('docs/events.md', 'Write an event').cancel_order(UUID(first.json['order']))
+        run_listing('docs/events.md', 'Write an event').ship_order(UUID(first.json['order']))
         self.assertEqual(
             sql('SELECT state, event_type FROM orders JOIN idem.outbox ON partition_key = order_id::text ORDER BY seq'),
-            [('cancelled', 'order-placed'), ('cancelled', 'order-cancelled')],
+            [('shipped', 'order-placed'), ('shipped', 'order-shipped')],
         )
         self.assertEqual([post(key=key).status_code for key in ('k' * 255, '"s123,2027"', r'"a\"b\\"')], [201] * 3)
 

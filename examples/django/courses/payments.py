@@ -32,7 +32,7 @@ def settle(db: Connection, attempt: Attempt, verdict: bank.Verdict) -> None:
 
 
 def unknown(db: Connection, payment_id: UUID) -> None:
-    Payment.objects.filter(pk=payment_id).update(state='UNKNOWN')
+    Payment.objects.filter(pk=payment_id, state='PENDING').update(state='UNKNOWN')
 
 
 # The window is also how late a first charge can be, and has to end well before the bank forgets the key.

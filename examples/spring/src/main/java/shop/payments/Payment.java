@@ -37,6 +37,8 @@ public class Payment {
     }
 
     void markUnknown() {
-        state = State.UNKNOWN;
+        if (state == State.PENDING) {
+            state = State.UNKNOWN;
+        }
     }
 }
