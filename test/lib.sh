@@ -21,6 +21,7 @@
 DEBEZIUM_VERSION=3.6.1.Final
 CONNECT_VERSION=4.3.1 # that Debezium uses classes of Kafka that 4.4 no longer has
 ZOOKEEPER_KAFKA_VERSION=3.9.2
+KAFKA_42_VERSION=4.2.2 # the client of Spring Boot 4.1, whose poll may return before a revoked partition is dropped
 CLOUDEVENTS_VERSION=4.0.1
 MYBATIS_VERSION=3.5.19
 MYBATIS_SPRING_VERSION=4.0.0
@@ -152,6 +153,14 @@ mirror_jars() {
 	folder=$(cache_folder "mirror-$CONNECT_VERSION" complete)
 	cached "$folder" complete fetch_jars "$folder" "MirrorMaker $CONNECT_VERSION" \
 		"org.apache.kafka:connect-mirror:$CONNECT_VERSION" org.slf4j:slf4j-simple:1.7.36
+}
+
+kafka42_jars() {
+	local folder
+
+	folder=$(cache_folder "kafka-clients-$KAFKA_42_VERSION" complete)
+	cached "$folder" complete fetch_jars "$folder" "Kafka's client $KAFKA_42_VERSION" \
+		"org.apache.kafka:kafka-clients:$KAFKA_42_VERSION"
 }
 
 mybatis_jars() {

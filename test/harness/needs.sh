@@ -24,7 +24,7 @@ packages_for() {
 		browser) echo "${BROWSER_PACKAGES[@]}" ;;
 		clang) echo clang unzip ;;
 		cloudevents | debezium | flyway | liquibase | java | java_package | java_sdks | maven | \
-			mirror | mybatis | zookeeper)
+			kafka42 | mirror | mybatis | zookeeper)
 			echo "${JAVA_PACKAGES[@]}"
 			;;
 		curl | faketime | gcovr | pgbouncer | pgpool2 | spin | valgrind) echo "$1" ;;
@@ -54,7 +54,7 @@ fill_cache_for() {
 	case $1 in
 		arm64) arm64_system ;;
 		assertions) assertions_server ;;
-		cloudevents | debezium | kafka | mirror | mybatis | zookeeper) "$1_jars" ;;
+		cloudevents | debezium | kafka | kafka42 | mirror | mybatis | zookeeper) "$1_jars" ;;
 		flyway | java | java_sdks | kubernetes | liquibase | maven | node | python | reversion | zig) libraries "$1" ;;
 		java_package) libraries java ;;
 		linters) libraries lint && checkstyle_jars && pmd_jars ;;

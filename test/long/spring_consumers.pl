@@ -1,6 +1,7 @@
 # Spring's listeners on three brokers, with Spring Boot 4: a wrong deserializer and an Error under auto-commit lose nothing,
 # requeued letters get their listener's effect and tenant, deleted records are logged, and a leader may stop.
 # A thread whose record waits stays in its group and skips nothing, and the status shows that the brokers are away.
+# With the new group protocol and kafka-clients 4.2, a member that joins during a wait leaves no partition paused.
 
 use strict;
 use warnings FATAL => 'all';
@@ -34,12 +35,13 @@ my ($service, $log);
 
 sub start
 {
-	my ($state, $program) = @_;
+	my ($state, $program, @options) = @_;
 
 	$log = "$PostgreSQL::Test::Utils::log_path/spring_consumers_$state.log";
 	$service = IPC::Run::start([
 		qw(setpriv --pdeathsig KILL env PGHOST=127.0.0.1 PGUSER=service PGDATABASE=postgres), 'PGPORT=' . $node->port,
-		qw(java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp), $class_path, "-D$state=true", '-Dbrokers=' . $kafka->brokers, $program // 'shop.Wallet'
+		qw(java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp), $class_path, @options, "-D$state=true",
+		'-Dbrokers=' . $kafka->brokers, $program // 'shop.Wallet'
 	], '<', \undef, '>', $log, '2>&1');
 	return;
 }
@@ -63,7 +65,8 @@ brokers, first, last, *topics = sys.argv[1:]
 producer = Producer({'bootstrap.servers': brokers, 'enable.idempotence': True})
 for topic in topics:
     for n in range(int(first), int(last) + 1):
-        producer.produce(topic, str(n), 'acme', n % 4 if topic == 'wide' else 0, headers={'ce_id': f'{topic}-{n}'})
+        partition = n % 4 if topic in ('wide', 'shared') else 0
+        producer.produce(topic, str(n), 'acme', partition, headers={'ce_id': f'{topic}-{n}'})
 sys.exit(producer.flush(120))
 END
 }
@@ -149,6 +152,51 @@ $kafka->kill9;
 status_becomes('WAITING_FOR_KAFKA');
 $kafka->start;
 status_becomes('WORKING');
+stop();
+
+sub tell_service
+{
+	my ($command) = @_;
+
+	return $node->value(qq{DELETE FROM entry WHERE n IS NULL; INSERT INTO entry (topic) VALUES ('$command')});
+}
+
+sub first_thread_gets
+{
+	my ($count) = @_;
+
+	return wait_until("the first thread has $count partitions", sub {
+		my $last = (slurp_file($log) =~ /^status .* with (\d+) partitions/mg)[-1] // '';
+		return ($last eq $count, $last);
+	});
+}
+
+IPC::Run::run([ 'bash', '-c', '. test/lib.sh && kafka42_jars' ], '>', \my $client) or BAIL_OUT('no jars');
+chomp $client;
+$class_path = join ':', glob("$client/kafka-clients-*.jar"), $class_path;
+$node->value('DELETE FROM entry');
+# With this name, a HashSet has a partition that the first thread gives up before those that it keeps.
+$kafka->create_topics(['shared'], 4);
+start('new_protocol', 'idem.Watched',
+	qw(-Dtopic=shared -Dprotocol=consumer -Dlogging.level.org.apache.kafka.common.utils=info));
+wait_for_log(qr/Kafka version: 4\.2\./);
+first_thread_gets(2);
+
+# The client's own thread may win the race, so there are several rounds.
+foreach my $first (100, 108, 116, 124)
+{
+	tell_service('stop the second thread');
+	first_thread_gets(4);
+	$node->value(qq{BEGIN; SELECT inbox_apply('wide', 'shared-$first'::bytea); PREPARE TRANSACTION 'frozen'});
+	produce($first, $first + 3, 'shared');
+	wait_for_log(qr/'shared-$first' .* waits for another transaction/);
+	tell_service('start the second thread');
+	first_thread_gets(2);
+	$node->value(q{ROLLBACK PREPARED 'frozen'});
+	produce($first + 4, $first + 7, 'shared');
+	entries_are('wide', [ 100 .. $first + 7 ], 'with the new protocol, all partitions go on after the wait');
+}
+unlike(slurp_file($log), qr/IllegalStateException/, 'a revoked partition is no error');
 
 stop();
 $node->stop;

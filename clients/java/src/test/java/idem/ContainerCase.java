@@ -7,11 +7,15 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import java.io.ByteArrayOutputStream;
 import java.time.Duration;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
+import java.util.Queue;
 import java.util.Set;
 import java.util.UUID;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.BooleanSupplier;
 import java.util.regex.Pattern;
@@ -60,6 +64,8 @@ abstract class ContainerCase extends DatabaseCase {
         volatile boolean hasUnsubscribed;
         volatile boolean mayJoin = true;
         volatile boolean hasPolledPaused;
+        volatile Set<TopicPartition> stillListed = Set.of();    // though revoked, as with the new group protocol
+        final Queue<Runnable> afterPoll = new ConcurrentLinkedQueue<>();
 
         Member() {
             super(OffsetResetStrategy.EARLIEST);
@@ -71,6 +77,13 @@ abstract class ContainerCase extends DatabaseCase {
         }
 
         @Override
+        public Set<TopicPartition> assignment() {
+            Set<TopicPartition> listed = new HashSet<>(super.assignment());
+            listed.addAll(stillListed);
+            return listed;
+        }
+
+        @Override
         public ConsumerRecords<Object, Object> poll(Duration timeout) {
             hasPolledPaused |= !paused().isEmpty();
             if (mayJoin && assignment().isEmpty()) {
@@ -79,7 +92,9 @@ abstract class ContainerCase extends DatabaseCase {
                 rebalance(List.of(partition));
             }
             LockSupport.parkNanos(Duration.ofMillis(10).toNanos());
-            return super.poll(timeout);
+            ConsumerRecords<Object, Object> records = super.poll(timeout);
+            Optional.ofNullable(afterPoll.poll()).ifPresent(Runnable::run);
+            return records;
         }
 
         @Override

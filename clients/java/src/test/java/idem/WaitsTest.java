@@ -1,5 +1,6 @@
 package idem;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
@@ -13,10 +14,13 @@ import idem.internal.inbox.Progress;
 import idem.internal.transactions.SharedState;
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
+import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.common.TopicPartition;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
@@ -24,6 +28,8 @@ import org.junit.jupiter.params.provider.CsvSource;
 import org.junit.jupiter.params.provider.ValueSource;
 import org.postgresql.PGConnection;
 import org.springframework.kafka.listener.ConsumerAwareRebalanceListener;
+import org.springframework.kafka.listener.DefaultErrorHandler;
+import org.springframework.util.backoff.FixedBackOff;
 
 /** A record that waits keeps its thread in the group, and no record is skipped for that. */
 class WaitsTest extends ContainerCase {
@@ -92,6 +98,34 @@ class WaitsTest extends ContainerCase {
         assertEquals(0, member.position(added));
     }
 
+    /** The client still lists partition 1, which goes before the wait, 3, which goes during it, and 5, which visits. */
+    @Test
+    void anAssignmentThatIsOutOfDateLosesNoRecordAndLeavesNothingPaused() {
+        errorHandler = new DefaultErrorHandler(new FixedBackOff(0, 0));
+        var rebalanced = new AtomicBoolean();
+        startWith(new Paid(own.inbox("paid", message -> {
+            jdbc.execute(rebalanced.get() ? "SELECT" : "SELECT FROM missing_table");
+            write("credit", text(message.value()));
+        })));
+        Member member = member("paid");
+        partitions(2, 3, 4, 5, 6).forEach(partition -> member.updateBeginningOffsets(Map.of(partition, 0L)));
+        member.schedulePollTask(() -> {
+            member.rebalance(partitions(0, 2, 3, 4));
+            member.stillListed = Set.copyOf(partitions(1, 3, 5));
+            member.addRecord(eventIn(0));
+        });
+        member.schedulePollTask(() -> {
+            member.rebalance(partitions(0, 2, 4, 5, 6));
+            List.of(eventIn(5), eventIn(6)).forEach(member::addRecord);
+            member.afterPoll.add(() -> member.rebalance(partitions(0, 2, 4, 6)));
+            rebalanced.set(true);
+        });
+        await(() -> member.committedOffset == 1);
+        awaitEffects("credit 0");
+        member.receive(List.of(eventIn(2), eventIn(4), eventIn(6)));
+        awaitEffects("credit 0", "credit 2", "credit 4", "credit 6");
+    }
+
     @ParameterizedTest
     @ValueSource(booleans = {true, false})
     void itDoesNotPollIfThatMightCommit(boolean autoCommit) {
@@ -105,6 +139,18 @@ class WaitsTest extends ContainerCase {
         member("paid").receive(List.of(event("paid", 0, "p")));
         await(() -> count("idem.inbox") == 1);
         assertFalse(member("paid").hasPolledPaused);
+    }
+
+    private static List<TopicPartition> partitions(int... numbers) {
+        return Arrays.stream(numbers).mapToObj(number -> new TopicPartition("paid", number)).toList();
+    }
+
+    /** The first of that partition, whose number is its id and its value. */
+    private static ConsumerRecord<Object, Object> eventIn(int partition) {
+        byte[] value = Integer.toString(partition).getBytes(UTF_8);
+        var record = new ConsumerRecord<Object, Object>("paid", partition, 0, null, value);
+        record.headers().add("ce_id", value);
+        return record;
     }
 
     private static void contendUnless(boolean isFree) {

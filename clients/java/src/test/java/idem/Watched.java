@@ -2,7 +2,9 @@ package idem;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
+import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
@@ -34,7 +36,8 @@ public class Watched {
                     "the first thread has " + first.getAssignedPartitions().size() + " partitions after the stop");
             }
             ConsumerStatus status = inbox.status();
-            System.out.println("status " + status.state() + " since " + status.since());
+            System.out.println("status " + status.state() + " since " + status.since() + " with "
+                + Objects.requireNonNullElse(first.getAssignedPartitions(), List.of()).size() + " partitions");
             Thread.sleep(500);
         }
     }
@@ -51,12 +54,12 @@ public class Watched {
 
     @Bean
     ConcurrentMessageListenerContainer<Object, Object> container(Inbox inbox) {
-        var properties = new ContainerProperties("wide");
+        var properties = new ContainerProperties(System.getProperty("topic", "wide"));
         properties.setGroupId("wide");
         properties.setMessageListener((MessageListener<Object, Object>) inbox::consume);
         var consumers = new DefaultKafkaConsumerFactory<>(Map.of(
             "bootstrap.servers", System.getProperty("brokers"), "auto.offset.reset", "earliest",
-            "max.poll.interval.ms", "8000",
+            "max.poll.interval.ms", "8000", "group.protocol", System.getProperty("protocol", "classic"),
             "key.deserializer", ByteArrayDeserializer.class, "value.deserializer", ByteArrayDeserializer.class));
         var container = new ConcurrentMessageListenerContainer<>(consumers, properties);
         container.setConcurrency(2);
