@@ -41,6 +41,7 @@ abstract class OwnConsumerCase extends ContainerCase {
         final AtomicInteger polls = new AtomicInteger();
         final Map<TopicPartition, OffsetAndMetadata> commits = new ConcurrentHashMap<>();
         volatile Runnable duringCommit = () -> { };
+        volatile RuntimeException failure;      // of each poll, commit and close
         private ConsumerRebalanceListener member;
 
         Client() {
@@ -79,6 +80,7 @@ abstract class OwnConsumerCase extends ContainerCase {
 
         @Override
         public ConsumerRecords<byte[], byte[]> poll(Duration timeout) {
+            failIfBroken();
             polls.incrementAndGet();
             LockSupport.parkNanos(Duration.ofMillis(10).toNanos());
             return super.poll(timeout);
@@ -86,6 +88,7 @@ abstract class OwnConsumerCase extends ContainerCase {
 
         @Override
         public void commitSync(Map<TopicPartition, OffsetAndMetadata> given, Duration timeout) {
+            failIfBroken();
             commits.putAll(given);
             given.forEach((partition, offset) -> offsets.put(partition.partition(), offset.offset()));
         }
@@ -100,6 +103,18 @@ abstract class OwnConsumerCase extends ContainerCase {
             commitSync(given, Duration.ZERO);
             duringCommit.run();
             callback.onComplete(given, null);
+        }
+
+        @Override
+        public void close(Duration timeout) {
+            super.close(timeout);
+            failIfBroken();
+        }
+
+        private void failIfBroken() {
+            if (failure != null) {
+                throw failure;
+            }
         }
     }
 

@@ -11,6 +11,7 @@ import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.CyclicBarrier;
 import java.util.concurrent.TimeUnit;
@@ -192,6 +193,25 @@ class OwnConsumerTest extends OwnConsumerCase {
         clients.get(1).receive(FIRST, 0, "a");
         awaitEffects("credit a");
         assertTrue(client.closed());
+    }
+
+    @Test
+    void afterAnUnexpectedReplyItTriesAnotherClientThoughTheOldOneThrowsAgain() {
+        var unexpected = new IllegalStateException("Unexpected error code 7 while fetching");
+        List<Exception> errors = new CopyOnWriteArrayList<>();
+        own.onError(errors::add);
+        Inbox inbox = own.inbox("wallet", message -> {
+            clients.get(0).failure = unexpected;
+            write("credit", text(message.value()));
+        });
+        Client client = consume(inbox, 1, 1);
+        awaitLog(() -> client.receive(FIRST, 0, "a"), "Unexpected error code 7 while fetching; waiting for a repair");
+        await(() -> clients.size() == 2);
+        clients.get(1).receive(FIRST, 0, "a", "b");
+        await(() -> Map.of(0, 2L).equals(offsets));
+        awaitEffects("credit a", "credit b");
+        assertEquals(List.of(unexpected), errors);
+        awaitState(inbox, State.WORKING);
     }
 
     @Test
