@@ -111,6 +111,65 @@ class ChangedContextsTest extends CallCase {
         }
     }
 
+    /** Jackson ignores the field together with its getter. */
+    static class Draft {
+        public long cents = 1;
+        private boolean dirty;
+
+        @JsonIgnore
+        public boolean isDirty() {
+            return dirty;
+        }
+
+        Draft edited() {
+            dirty = true;
+            return this;
+        }
+    }
+
+    /** Its getter inherits the annotation. */
+    static final class Offer extends Draft {
+        @Override
+        public boolean isDirty() {
+            return cents > 0 && super.isDirty();
+        }
+    }
+
+    /** As Kotlin compiles "@get:JsonIgnore val isTest", whose getter has the name of its field. */
+    static final class Trial {
+        public long cents = 1;
+        private boolean isTest;
+
+        @JsonIgnore
+        public boolean isTest() {
+            return isTest;
+        }
+
+        Trial asTest() {
+            isTest = true;
+            return this;
+        }
+    }
+
+    static class Audited {
+        public long cents = 1;
+        String createdBy;
+        String changedBy;
+
+        Audited bySomebody() {
+            createdBy = SECRET;
+            changedBy = SECRET;
+            return this;
+        }
+    }
+
+    /** It ignores only one of the fields that it inherits. */
+    @JsonIgnoreProperties("createdBy")
+    static class Invoice extends Audited { }
+
+    /** It inherits the annotation too. */
+    static final class CreditNote extends Invoice { }
+
     static final class Initial {
         private final List<String> all = new ArrayList<>(List.of("card", "sepa"));
 
@@ -189,6 +248,11 @@ class ChangedContextsTest extends CallCase {
             arguments(new Hidden().withNote(), List.of("Hidden.note")),
             arguments(new Order().asLoaded(), List.of("Line.note")),
             arguments(new Repaired().withCard(), List.of()),
+            arguments(new Draft().edited(), List.of()),
+            arguments(new Offer().edited(), List.of()),
+            arguments(new Trial().asTest(), List.of()),
+            arguments(new Invoice().bySomebody(), List.of("Audited.changedBy")),
+            arguments(new CreditNote().bySomebody(), List.of("Audited.changedBy")),
             arguments(new HashMap<>(Map.of("cents", 4990L)), List.of()),
             arguments(new Plain(OffsetDateTime.parse("2020-03-04T00:00+01:00"),
                 ZonedDateTime.parse("2020-03-04T00:00+01:00[Europe/Berlin]"), items, new byte[] {1}, null,
