@@ -84,7 +84,8 @@ def idempotent(
     - JSON gets idem's 400 if it is malformed or not in UTF-8, or has a byte order mark, `NaN`, a duplicate name, a NUL
       or half of a surrogate pair.  To accept such bodies, use `idem.once` with `mode='raw'`.
     - The principal and the response are stored in clear, for 3 days by default.  The body's hash has no salt, and the
-      body can reach PostgreSQL's statement log, so don't wrap a view that receives a password or returns a token.
+      body can reach PostgreSQL's statement log, so don't wrap a view that receives a password or a card number, or
+      that returns a token.
 
     Args:
         operation: The name of this kind of request, such as `'order'`.  Don't rename it while its keys are remembered.

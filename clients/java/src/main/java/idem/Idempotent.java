@@ -47,7 +47,7 @@ import java.lang.annotation.Target;
  *     by its {@code toString()}, which is then stored, so override the token's {@code getName()} to return the id,
  *     together with the tenant if there are several.
  * <li>The request's body can reach PostgreSQL's statement log, and the response is stored in clear. Don't wrap a
- *     handler that receives a password or returns a secret.
+ *     handler that receives a password or a card number, or that returns a secret.
  * <li>A {@code @Transactional} method joins the transaction, so its {@code isolation} and {@code timeout} are ignored.
  *     JPA is flushed when it returns, but not when it throws or after a {@code TransactionTemplate}, so flush there
  *     yourself. If the handler catches its unchecked exception, all writes are dropped, and an answer below 400 fails,
