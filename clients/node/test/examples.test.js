@@ -1,4 +1,5 @@
-// Each example of a doc comment type-checks as a module of a strict project.  listings.test.js and status.test.js run some.
+// Each example of a doc comment type-checks as a module of a strict project.  listings.test.js, status.test.js and
+// not-sent-example.test.js run some.
 
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -26,6 +27,7 @@ const APPLICATION = {
       const inbox: InboxClient, message: Message, credit: Effect<PoolClient>, consumer: Consumer;
       const pay: Call<{ amount: number }, State> & CallClient<PoolClient, { amount: number }, State>;
       const sms: CallClient<PoolClient, { customer: number }, string>;
+      const GATEWAY_URL: string;
       const gateway: { send(key: string, customer: number, signal: AbortSignal): Promise<string> };
       const bank: {
         charge(key: string, amount: number, signal: AbortSignal): Promise<State>;

@@ -53,7 +53,7 @@ CASES = [
     ([idem.sqlalchemy.Database], POINTS, 1),
     ([idem.sqlalchemy.AsyncDatabase], POINTS, 1),
 ]
-# These have tests of their own: below, in test_upgrading.py, in worker.py and in django_shop.
+# These have tests of their own: below, in test_not_sent_example.py, test_upgrading.py, worker.py and django_shop.
 OTHERS = [
     idem.Response,
     idem.NotSent,
@@ -130,16 +130,6 @@ def test_responses_are_replayed_with_their_headers():
         assert replay[:2] == response[:2]
         assert dict(replay.headers) == {**dict(response.headers), 'idempotent-replayed': 'true'}
     assert dict(example.created.headers) == {'content-type': 'application/json', 'location': '/orders/7'}
-
-
-def test_refused_connection_keeps_the_call_due():
-    names = names_for(is_async=False)
-    sms = run_example(idem.Call.schedule, **names).sms
-    names['gateway'].send.side_effect = ConnectionRefusedError
-    send = run_example(idem.NotSent, **names).send
-    idem.Call(DATABASE, sms.operation, namespace=sms.namespace, timeout=sms.timeout, send=send).recover()
-    assert sql('SELECT state, call_started_at FROM idem.idempotency') == [('IN_PROGRESS', None)]
-    names['gateway'].send.assert_called_once()
 
 
 def test_django_view_and_consumer(request):

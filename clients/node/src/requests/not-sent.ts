@@ -22,10 +22,14 @@ interface NotSentOptions {
  * becoming UNKNOWN. A call with a `dedupWindow` is tried again only until that window ends, and then becomes UNKNOWN
  * even if no attempt was sent. It needs the SQL of idem 0.7.0 or later.
  *
- * That is certain after a refused connection or a 429, if the client does not retry by itself. It is not after a reset,
- * a read timeout or a 5xx, where `NotSent` could make the call happen twice. Throw it also for a 403 that concerns your
- * account rather than this call, since a returned 403 counts as the result. Only {@link CallClient.work} and
- * {@link Call.recover} treat it specially. In {@link Call.run}, it is an error like any other.
+ * That is certain after a refused connection, a 401 or a 429, if the client neither retries nor follows redirects. It
+ * is not after a reset, a read timeout or a 5xx, where `NotSent` could make the call happen twice. Throw it also for a
+ * 403 that concerns your account rather than this call, since a returned 403 counts as the result. Only
+ * {@link CallClient.work} and {@link Call.recover} treat it specially. In {@link Call.run}, it is an error like any
+ * other.
+ *
+ * The example is for Node's `fetch`, which has the code of a refused connection in its error's `cause`. Other clients
+ * report that in other ways, so try yours against a closed port.
  *
  * @example An SMS
  * ```ts
@@ -33,9 +37,17 @@ interface NotSentOptions {
  *
  * export const sms = idem.call<{ customer: number }, string>('sms', {
  *   namespace: 'shop/live', timeout: '10s',
- *   send: ({ callKey, context }, signal) => gateway.send(callKey, context.customer, signal).catch((cause) => {
- *     throw cause.code === 'ECONNREFUSED' || cause.status === 429 ? new NotSent({ cause, delay: '30s' }) : cause;
- *   }),
+ *   async send({ context }, signal) {
+ *     const response = await fetch(GATEWAY_URL, {
+ *       method: 'POST', headers: { 'Content-Type': 'application/json' }, body: JSON.stringify(context),
+ *       redirect: 'manual', signal,
+ *     }).catch((error) => {
+ *       throw error.cause?.code === 'ECONNREFUSED' ? new NotSent({ cause: error }) : error;
+ *     });
+ *     if (response.status === 401 || response.status === 429) throw new NotSent({ cause: response, delay: '30s' });
+ *     if (!response.ok) throw new Error('the gateway gave no receipt', { cause: response });
+ *     return response.text();
+ *   },
  * });
  * ```
  *

@@ -8,13 +8,29 @@ import java.time.Duration;
  * the SDK's own retries are off.
  * <strong>Never throw it after a reset, a read timeout or a 5xx,</strong> or the provider may act twice.
  *
+ * <p>This example uses the JDK's {@code HttpClient}, which by default neither repeats a POST that it has sent nor
+ * follows a redirect. Other clients may wrap the {@code ConnectException}, as Spring's do, so try yours against a
+ * closed port.
+ *
  * <pre>{@code
+ * HttpClient client = HttpClient.newHttpClient();
+ *
  * Call.Send<Sms, String> send = (attempt, left) -> {
+ *     HttpRequest request = HttpRequest.newBuilder(gatewayUri).timeout(left).header("Content-Type", "application/json")
+ *         .POST(HttpRequest.BodyPublishers.ofString(json.writeValueAsString(attempt.context()))).build();
+ *     HttpResponse<String> response;
  *     try {
- *         return gateway.send(attempt.context(), left);
+ *         response = client.send(request, HttpResponse.BodyHandlers.ofString());
  *     } catch (ConnectException refused) {
  *         throw new NotSent(refused);
  *     }
+ *     if (response.statusCode() == 401 || response.statusCode() == 429) {
+ *         throw new NotSent(Duration.ofSeconds(30));
+ *     }
+ *     if (response.statusCode() >= 300) {
+ *         throw new IOException("the gateway has answered " + response.statusCode());
+ *     }
+ *     return response.body();
  * };
  * }</pre>
  *

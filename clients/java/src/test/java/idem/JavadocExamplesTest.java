@@ -1,30 +1,25 @@
 package idem;
 
-import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 
-import java.io.ByteArrayOutputStream;
 import java.io.IOException;
 import java.nio.file.DirectoryStream;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
-import java.util.regex.Matcher;
-import java.util.regex.Pattern;
-import javax.tools.ToolProvider;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 
 /** Compiles the examples in the doc comments of the public classes, from outside their package. */
 class JavadocExamplesTest {
-    private static final Pattern EXAMPLE = Pattern.compile("<pre>(.*?)</pre>", Pattern.DOTALL);
-
     /** The examples, with the names that they may use without declaring them. */
     private static final String SOURCE = """
         import com.fasterxml.jackson.databind.ObjectMapper;
         import idem.*;
-        import java.net.ConnectException;
+        import java.io.IOException;
+        import java.net.*;
+        import java.net.http.*;
         import java.nio.charset.StandardCharsets;
         import java.security.Principal;
         import java.time.Duration;
@@ -47,12 +42,12 @@ class JavadocExamplesTest {
             record TopUp(long cents) { }
             record Sms(String phone, String text) { }
             interface Bank { Boolean charge(String key, long cents, Duration left); Boolean findCharge(String key); }
-            interface Gateway { String send(Sms sms, Duration left) throws java.io.IOException; }
+            interface Gateway { String send(Sms sms, Duration left) throws IOException; }
             interface Parcels { void pack(byte[] order); void unpack(byte[] order); }
 
             Idem idem; Inbox inbox; InboxConsumer consumer; Call<TopUp, Boolean> pay; Call<Sms, String> sms;
             JdbcTemplate db; ObjectMapper json; Consumer<byte[], byte[]> kafka;
-            Bank bank; Gateway gateway; Parcels parcels;
+            Bank bank; Gateway gateway; URI gatewayUri; Parcels parcels;
             long customer; String key; byte[] body; UUID orderId; UUID invoiceId;
 
             %s
@@ -64,24 +59,17 @@ class JavadocExamplesTest {
         List<String> examples = new ArrayList<>();
         try (DirectoryStream<Path> files = Files.newDirectoryStream(Path.of("src/main/java/idem"), "*.java")) {
             for (Path file : files) {
-                Matcher found = EXAMPLE.matcher(Files.readString(file));
-                while (found.find()) {
-                    examples.add(asClass("Example" + examples.size(), found.group(1)));
+                for (String code : JavadocExamples.of(file)) {
+                    examples.add(asClass("Example" + examples.size(), code));
                 }
             }
         }
         assertFalse(examples.isEmpty());
-
-        Path source = Files.writeString(folder.resolve("Examples.java"), SOURCE.formatted(String.join("\n", examples)));
-        var said = new ByteArrayOutputStream();
-        int status = ToolProvider.getSystemJavaCompiler().run(null, said, said,
-            "-proc:none", "-cp", System.getProperty("java.class.path"), source.toString());
-        assertEquals(0, status, said::toString);
+        JavadocExamples.compile(folder.resolve("Examples.java"), SOURCE.formatted(String.join("\n", examples)));
     }
 
     /** An example is either an annotated method or a list of statements. */
-    private static String asClass(String name, String markup) {
-        String code = markup.replaceAll("^\\{@code|\\}$", "").replaceAll("(?m)^ *\\*", "").strip();
+    private static String asClass(String name, String code) {
         String member = code.startsWith("@") ? code : "void run() throws Exception {\n" + code + "\n}";
         return "class " + name + " {\n" + member + "\n}";
     }
