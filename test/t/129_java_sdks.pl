@@ -56,7 +56,8 @@ foreach my $case ((map { [ $_, 'HTTP 401' ] } qw(okhttp apache4 apache5)), [ twi
 	$node->value('SELECT idem.test_reset()');
 	$http->post("$mock/mock/faults", { content => encode_json(['401']) });
 	$java->("$client\n");
-	is($node->value('SELECT state, unknown_reason FROM idem.idempotency'), "UNKNOWN|$reason", "$client: a 401 is no answer");
+	is($node->value('SELECT state, unknown_reason FROM idem.idempotency'), "UNKNOWN|$reason",
+		"$client: a 401 is no answer");
 }
 
 $_->kill_kill foreach @programs;

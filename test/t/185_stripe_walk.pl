@@ -1,5 +1,5 @@
-# Random walks through the Python file of examples/recipes/stripe-checkout, with lost answers, crashes and races.  At the
-# end of each, the shop's rows must agree with the ledger of Stripe's mock.  The long form (IDEM_LONG) has thousands.
+# Random walks through the Python file of examples/recipes/stripe-checkout, with lost answers, crashes and races.  At
+# the end of each, the shop's rows must agree with the ledger of Stripe's mock.  With IDEM_LONG, there are thousands.
 
 use strict;
 use warnings FATAL => 'all';

@@ -9,7 +9,8 @@ const workers = [];
 
 const commands = {
   async checkout(key, body, order, amount, paymentMethod) {
-    const response = await recipe.checkout(42, key, Buffer.from(body), { order, amount: Number(amount), paymentMethod });
+    const purchase = { order, amount: Number(amount), paymentMethod };
+    const response = await recipe.checkout(42, key, Buffer.from(body), purchase);
     return `${response.status} ${response.body}`;
   },
   client_secret: recipe.clientSecret,
