@@ -5,7 +5,7 @@ import java.time.Duration;
 /**
  * Throw this from a call's {@link Call.Send send} if the provider has certainly not acted, so that the call is tried
  * again later. That is so after a refused connection, a 401, a 429, or a 403 that concerns your account, provided that
- * the SDK's own retries are off.
+ * the client's own retries and redirects are off.
  * <strong>Never throw it after a reset, a read timeout or a 5xx,</strong> or the provider may act twice.
  *
  * <p>This example uses the JDK's {@code HttpClient}, which by default neither repeats a POST that it has sent nor

@@ -72,6 +72,14 @@ abstract class OwnConsumerCase extends ContainerCase {
             });
         }
 
+        /** With the new group protocol, kafka-clients 4.2 can return a lost partition's record in the same poll. */
+        void loseButReturn(ConsumerRecord<byte[], byte[]> record) {
+            schedulePollTask(() -> {
+                member.onPartitionsLost(List.of(new TopicPartition(record.topic(), record.partition())));
+                addRecord(record);
+            });
+        }
+
         @Override
         public void subscribe(Collection<String> topics, ConsumerRebalanceListener listener) {
             member = listener;

@@ -87,6 +87,21 @@ class OwnConsumerEdgesTest extends OwnConsumerCase {
     }
 
     @Test
+    void aLateRecordOfALostPartitionIsNeitherAppliedNorCommitted() {
+        Client client = consume(scripted(), 1, 10);
+        client.receive(FIRST, 0, "slow", "old");
+        await(() -> begun.contains("slow"));
+        client.loseButReturn(keyed(FIRST, "k2", "late"));
+        client.receive(SECOND, 0, "b");
+        awaitPolls(client);
+        isRepaired.set(true);
+        await(() -> offsets.containsKey(1));
+        loops.get(0).stop().join();
+        assertEquals(Map.of(1, 1L), offsets);
+        awaitEffects("credit b");
+    }
+
+    @Test
     void anOffsetThatIsReachedDuringACommitIsCommittedToo() {
         Client client = consume(scripted(), 1, 1);
         client.duringCommit = () -> {
