@@ -177,8 +177,8 @@ export interface CallOptions<Tx, Context, Result> extends Pick<OnceOptions, 'mod
    *
    * `send` starts only after the SQL function `idem_confirm` has succeeded. In `work` and `recover`, a call stays due
    * if idem itself never ran `send`, as when the deadline passed first. For a call without an answer, operators see a
-   * reason that has the error's class and, where that is known, `connection refused`, `timeout` or the HTTP status. It
-   * never has the error's message.
+   * reason that has the error's code, such as `ECONNREFUSED`, or else its class. Where that does not say so, it adds
+   * `connection refused`, `timeout` or the HTTP status. It never has the error's message.
    *
    * @param attempt - The call's ids and context.
    * @param signal - Aborts when `timeout` has passed.

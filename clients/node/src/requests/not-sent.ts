@@ -3,7 +3,7 @@ import type { Duration } from '../common/duration.js';
 /** @inline */
 interface NotSentOptions {
   /**
-   * The client's error or response. Operators see its class and HTTP status, but never its message.
+   * The client's error or response. Operators see its code or class and its HTTP status, but never its message.
    *
    * @defaultValue None.
    */
