@@ -41,8 +41,12 @@ class Wire(stripe.HTTPClient):
 
 
 class WatchedConnection(psycopg.Connection):
-    @contextmanager
     def transaction(self):
+        """A thread of the package's own belongs to no step.  Recovery has one that locks a record to skip it."""
+        return self.watched_transaction() if hasattr(here, 'process') else super().transaction()
+
+    @contextmanager
+    def watched_transaction(self):
         rival = None
         try:
             with super().transaction():
