@@ -21,6 +21,7 @@ DATABASE = 'postgres'
 WARM_UP_SECONDS = 10
 MONTH_SECONDS = 30 * 86400
 ALLOWANCE_GB = 5
+EMIT = "SELECT outbox_emit('ticks', 'key', 'ticked', jsonb_build_object('text', repeat('x', 108)))"
 
 WORKER = '''
 import datetime, idem, psycopg
@@ -105,7 +106,7 @@ class Traffic(figures.Bench):
     def running_relay(self):
         return self.running(os.path.join(BUILD, 'idem-relay'), '--brokers', self.kafka.brokers)
 
-    def measure(self, name, each_second=None):
+    def measure(self, name, each_second=None, limit_gb=None):
         pass_time(WARM_UP_SECONDS, each_second)
         self.meter.sizes.clear()
         start = time.monotonic()
@@ -113,17 +114,18 @@ class Traffic(figures.Bench):
         gigabytes = sum(self.meter.sizes) / (time.monotonic() - start) * MONTH_SECONDS / 1e9
         if not gigabytes:
             raise Failed('the server has sent nothing')
-        self.figure(f'{name} (GB in 30 days), against an allowance', gigabytes, ALLOWANCE_GB,
-                    ALLOWANCE_GB / gigabytes, None)
+        allowance = limit_gb or ALLOWANCE_GB
+        self.figure(f'{name} (GB in 30 days), against an allowance', gigabytes, allowance, allowance / gigabytes,
+                    1 if limit_gb else None)
 
     def idle(self):
         with self.running_relay():
-            self.measure('an idle relay')
+            self.measure('an idle relay', limit_gb=1)
 
     def events(self):
         all_published = 'SELECT bool_and(published_at IS NOT NULL) FROM idem.outbox'
         with self.running_relay():
-            self.measure('a relay at one event a second', "SELECT outbox_emit('ticks', 'key', 'ticked', '{}')")
+            self.measure('a relay at one event a second', EMIT, limit_gb=15)
             wait_for('the publication of all events', lambda: psql(DATABASE, all_published) == 't')
 
     def work(self):
