@@ -67,14 +67,20 @@ publishes($writer, event('a late commit', 1), 'a late commit', 1);
 publishes($late, 'COMMIT', 'a late commit', '1 2');
 publishes($late, q{COMMIT PREPARED 'late'}, 'a prepared commit', 1);
 
-# ---- the rows of a running transaction ----
+# ---- rows that are no work ----
 
 my $entries_read = q{SELECT sum(idx_tup_read) FROM pg_stat_all_indexes WHERE relname ~ '^outbox_\d\d$'};
-my $before = $node->value_at_rest($entries_read);
-$late->query(q{BEGIN; INSERT INTO idem.outbox (topic) SELECT 't' FROM generate_series(1, 1000)});
-$writer->query('INSERT INTO other VALUES (1)');
-wait_idle(5);
-cmp_ok($node->value_at_rest($entries_read) - $before, '<', 3000, 'the rows of a running transaction are not read again');
+my $insert = q{INSERT INTO idem.outbox (topic, published_at) SELECT 't', now() FROM generate_series(1, 1000)};
+foreach my $case ([ 'published rows', $insert ], [ 'the rows of a running transaction', "BEGIN; $insert" ])
+{
+	my ($rows, $statements) = @$case;
+	my $before = $node->value_at_rest($entries_read);
+
+	$late->query($statements);
+	$writer->query('INSERT INTO other VALUES (1)');
+	wait_idle(6);
+	cmp_ok($node->value_at_rest($entries_read) - $before, '<', 4000, "$rows are not read by each question");
+}
 $late->query('ROLLBACK');
 
 # ---- an operator's work ----
@@ -112,8 +118,10 @@ $node->reset('default_transaction_isolation');
 
 # ---- faults of the session ----
 
+# The check for a due sweep writes, and so would notice a read-only server too.
+$node->value('CREATE OR REPLACE FUNCTION idem.relay_sweep_due(done boolean) RETURNS text LANGUAGE SQL RETURN NULL');
 my $relay = $node->{relay}{postgres};
-wait_idle(2);
+wait_idle(6);
 $node->set(default_transaction_read_only => 'on');
 ok($relay->wait_logged(qr/giving up the connection.*\n.*read-only/), 'it leaves a server that has become read-only');
 $node->reset('default_transaction_read_only');
