@@ -1,13 +1,15 @@
-# A failover to an asynchronous standby, after which the service carries on and reuses the ids of lost orders: the
-# check of docs/failover.md, and the last section of docs/recovery.md.
+# A failover to an asynchronous standby: copying the old primary's WAL and the check for lost transactions in
+# docs/failover.md, and the list of what was lost in docs/recovery.md.
 #
-# An order with an even id has that id as its Kafka key, and one with an odd id has its customer.  Two consumers of the
-# database's own topics write a row of "effect" for each event that they apply.  The tables
-# "customers" and "loans" are for the case of several tables, in which a loan takes the place of the page's order.
+# The original has three standbys, and each is promoted as if it were the only one.  "early" is cut off first, and the
+# original removes WAL that it lacks.  "slotted" and "rescued" are cut off later, and from then on no event reaches
+# Kafka.  Only "rescued" gets the missing WAL.
 
 use strict;
 use warnings FATAL => 'all';
 
+use Digest::MD5 qw(md5_hex);
+use IO::Socket::INET;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
@@ -15,223 +17,257 @@ use Idem::Cluster;
 use Idem::Consumer;
 use Idem::Kafka;
 use Idem::Readme;
-use Idem::Recovery qw(operate_on step succeed sql pause save_records);
+use Idem::Recovery qw($folder operate_on step succeed sql save_records);
 use Idem::Wait;
 
-my @topics = qw(shop.orders shop.invoices);
 my $kafka = Idem::Kafka->new;
-$kafka->create_topics(\@topics, 2);
-my $original = Idem::Cluster->start_new('original', kafka => $kafka,
-	conf => "fsync = off\nwal_level = replica\nmax_wal_senders = 2\nidem.source = '/idem/shop'\n");
+$kafka->create_topics([qw(shop.orders shop.invoices)], 1);
+my $original = Idem::Cluster->start_new('original', kafka => $kafka, conf => <<'END');
+fsync = off
+wal_level = replica
+max_wal_senders = 5
+checkpoint_timeout = 1d
+wal_retrieve_retry_interval = 100ms
+idem.source = '/idem/shop'
+END
 my $node = operate_on($original);
 
-sub sorted { my (@words) = @_; return join ' ', sort @words }
-sub column { my ($query) = @_; return sorted(split /\n/, $node->value($query)) }
+# Like the host of a failed primary, this never answers a standby that connects to it.
+my $silent_host = IO::Socket::INET->new(LocalAddr => '127.0.0.1', Listen => 16) or die "listen: $!";
 
-# Returns the new order's id.
+my ($copy_wal, $check_wal) = listings_of('docs/failover.md', q{Copy the old primary's WAL}, 'sh');
+
+sub column { my ($query) = @_; return join ' ', sort split /\n/, $node->value($query) }
+
+# A request, whose key is its customer's name.  Returns the id of its event, or nothing for a replay.
 sub place
 {
 	my ($customer) = @_;
-	my $id = $node->value("INSERT INTO orders (customer, state) VALUES ('$customer', 'open') RETURNING id");
 
-	$node->value("SELECT announce('shop.orders', 'order-placed', $id)");
-	return $id;
+	return $node->value("SELECT place('$customer')");
 }
 
-# The payment is named after the customer and the order, so it is the same if its settle runs again.
-sub pay
-{
-	my ($id) = @_;
-
-	return $node->value(<<~"END");
-		UPDATE orders SET state = 'paid' WHERE id = $id;
-		SELECT announce('shop.orders', 'order-changed', $id), announce('shop.invoices', 'invoice-issued', $id);
-		END
-}
-
-# The event of an effect that belongs to no order.  It is JSON in bytes, with a generated id, and with a character for
-# which the report shows it in hex.
-sub pay_back
-{
-	my ($payment, $cents) = @_;
-
-	return $node->value(<<~"END");
-		SELECT outbox_emit('shop.invoices', NULL, 'cashback-paid', NULL, payload_bytes => convert_to(jsonb_build_object(
-			'payment', '$payment', 'cents', $cents, 'invoice', gen_random_uuid(), 'note', U&'\\2028')::text, 'UTF8'))
-		END
-}
-
-sub create_customer
-{
-	my ($state) = @_;
-
-	return $node->value(<<~"END");
-		WITH new AS (INSERT INTO customers (state) VALUES ('$state') RETURNING id)
-		SELECT id FROM new, outbox_emit('shop.orders', id::text, 'customer-created',
-			jsonb_build_object('customer', id, 'state', '$state'))
-		END
-}
-
-# Of a loan's two events, only the first names the customer.
-sub lend
-{
-	my ($customer, $state) = @_;
-	my $id = $node->value("INSERT INTO loans (customer, state) VALUES ($customer, '$state') RETURNING id");
-
-	$node->value(<<~"END");
-		SELECT
-			outbox_emit('shop.orders', '$id', 'loan-placed', '{"loan": $id, "state": "$state", "customer": $customer}'),
-			outbox_emit('shop.invoices', '$id', 'loan-billed', '{"loan": $id, "state": "$state"}')
-		END
-	return $id;
-}
-
-# Gives a consumer the records whose values match.
+# Gives "billing" the order of each of these customers from Kafka.
 sub consume
 {
-	my ($consumer, $pattern) = @_;
+	my (@customers) = @_;
+	my %is_wanted = map { $_ => 1 } @customers;
 
-	for my $record (grep { $_->{value} =~ $pattern } map { read_topic($kafka, $_) } @topics)
+	for my $record (grep { $is_wanted{ $_->{key} } } read_topic($kafka, 'shop.orders'))
 	{
-		my ($id, $type) = map { header($record, $_) } qw(ce_id ce_type);
+		my $id = header($record, 'ce_id');
 
 		$node->value(<<~"END");
-			WITH inbox AS MATERIALIZED (SELECT inbox_apply('$consumer', '$id') AS is_new)
-			INSERT INTO effect SELECT '$consumer', '$type', '$record->{value}' FROM inbox WHERE is_new
+			WITH inbox AS MATERIALIZED (SELECT inbox_apply('billing', '$id') AS is_new)
+			INSERT INTO invoices SELECT '$record->{key}' FROM inbox WHERE is_new
 			END
 	}
 	return;
 }
 
-# ---- the original, and its standby ----
+sub make_dead_letter
+{
+	my ($id, $offset) = @_;
+
+	return $node->value("SELECT inbox_fail('ledger', 'shop.orders', 0, $offset, 'failed', '$id', max_attempts => 1)");
+}
+
+sub start_standby
+{
+	my ($name, $settings) = @_;
+	my $standby = Idem::Cluster->new($name);
+
+	$standby->init_from_backup($original, 'base', has_streaming => 1);
+	@$standby{qw(plain kafka)} = @$original{qw(plain kafka)};
+	$standby->append_conf('postgresql.conf', $settings // '');
+	$standby->start;
+	return $standby;
+}
+
+sub cut_off
+{
+	my ($standby) = @_;
+	my $senders = q{SELECT count(*) FROM pg_stat_replication WHERE application_name = '} . $standby->name . q{'};
+
+	$original->wait_for_catchup($standby, 'replay', $original->lsn('flush'));
+	$standby->set(primary_conninfo => 'host=127.0.0.1 port=' . $silent_host->sockport);
+	wait_until('the standby is cut off', sub { return !$original->value($senders) });
+	return;
+}
+
+# The listings for the WAL run as a superuser, whereas Idem::Recovery connects as idem's owner.
+sub as_superuser { my ($commands) = @_; return succeed("unset PGUSER\n$commands") }
+
+# Runs the first listing for a standby, and returns a function that runs the second and returns its "complete".
+sub copy_wal
+{
+	my ($from, $to) = @_;
+	my $folders = sprintf "OLD='%s' PGDATA='%s'", $from->data_dir, $to->data_dir;
+
+	$node = operate_on($to);
+	my ($variable) = as_superuser("$folders\n${copy_wal}echo last=\$last") =~ /^(last=.*)/m;
+	return sub { return (as_superuser("$variable\n$check_wal") =~ /^ ([tf]) +\|/m)[0] };
+}
+
+sub wal_of
+{
+	my ($standby) = @_;
+
+	return { map { $_ => md5_hex(slurp_file($_)) } glob $standby->data_dir . '/pg_wal/0*' };
+}
+
+# Takes the check after a promotion, and returns the recovery point and the events that it finds.
+sub check_for_loss
+{
+	my $point = sql(blocks('Check for lost transactions', 'sql'));
+
+	save_records($point);
+	succeed(step(5, 'sh'));
+	return ($point, sql((step(7, 'sql'))[0], 'SELECT event_id FROM lost ORDER BY kafka_offset'));
+}
+
+# Returns the rows of lost-work.txt.  Of a key's values, only the operation and the state are kept.
+sub lost_work
+{
+	my ($point) = @_;
+	my $listing = listing_of('docs/recovery.md', 'List what was lost', 'sh') =~ s/2026-11-30 14:00\+00/$point/r;
+
+	is(succeed('COPY="' . $original->connstr('postgres') . "\"\n$listing"), '', 'the listing prints nothing');
+	my (undef, @rows) = grep { /\|/ } split /\n/, slurp_file("$folder/lost-work.txt");
+	return [ sort map { s/^ +| +$//gr =~ s/ *\| */|/gr =~ s/ [-0-9a-f]{36} \d+//gr } @rows ];
+}
+
+# ---- the original, and its standbys ----
 
 sql(<<'END');
-CREATE TABLE orders (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, customer text DEFAULT 'put back', state text);
-CREATE TABLE customers (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, state text);
-CREATE TABLE loans (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, state text,
-	customer bigint REFERENCES customers);
-CREATE TABLE effect (consumer text, type text, payload jsonb);
-CREATE FUNCTION announce(topic text, type text, order_id bigint) RETURNS uuid RETURN (
-	SELECT outbox_emit(topic, CASE id % 2 WHEN 0 THEN id::text ELSE customer END, type, jsonb_strip_nulls(
-		jsonb_build_object('order', id, 'customer', customer, 'state', state,
-			'payment', CASE state WHEN 'paid' THEN customer || '-' || id END)))
-	FROM orders WHERE id = order_id);
+CREATE TABLE orders (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, customer text);
+CREATE TABLE invoices (customer text);
+CREATE FUNCTION place(customer text) RETURNS uuid LANGUAGE plpgsql AS $$
+DECLARE
+	claim record := idem_try_insert('web', customer, sha256(''), 'order');
+BEGIN
+	IF NOT claim.run THEN
+		RETURN NULL;
+	END IF;
+	INSERT INTO orders (customer) VALUES (customer);
+	PERFORM idem_complete('web', customer, claim.attempt, 201, '{}'::jsonb);
+	RETURN outbox_emit('shop.orders', customer, 'order-placed', '{}');
+END $$;
 END
-my ($settled_again, $changed, $deleted) = map { place('ann') } 1 .. 3;
-my $old_customer = create_customer('old');
-$original->wait_published;
+$original->value(q{SELECT pg_create_physical_replication_slot('slotted', true)});
 $original->backup('base');
-my $standby = Idem::Cluster->new('standby');
-$standby->init_from_backup($original, 'base', has_streaming => 1);
-@$standby{qw(plain kafka)} = @$original{qw(plain kafka)};
-$standby->start;
+my $early = start_standby('early');
+my $slotted = start_standby('slotted', q{primary_slot_name = 'slotted'});
+my $rescued = start_standby('rescued');
+
 my $began = $node->value('SELECT now()');
-consume($_, qr/./) for qw(billing ledger);
-$original->wait_for_catchup($standby);
-$standby->safe_psql('postgres', q{ALTER SYSTEM SET primary_conninfo = ''; SELECT pg_reload_conf()});
-wait_until('the standby is cut off', sub { return !$node->value('SELECT count(*) FROM pg_stat_replication') });
+my %event = map { $_ => place($_) } qw(ann bob cleo);
+$original->wait_published;
+consume('ann');
+make_dead_letter($event{ann}, 0);
+make_dead_letter($event{bob}, 1);
+$original->value(q{UPDATE idem.dead_letter SET created_at = created_at - interval '1 day' WHERE kafka_offset = 1});
+cut_off($early);
 my $cut_off = $node->value('SELECT now()');
 
-# ---- the lost transactions ----
+# ---- what only "early" loses ----
 
-pay($_) for $settled_again, $changed, $deleted;
-my @lost = map { place('dana') } 1 .. 12;
-pay($_) for @lost;
-pay_back($_, 50) for qw(repeated redone twice);
-my %customer = (old => $old_customer, map { $_ => create_customer($_) } qw(displaced missing));
-my $displaced_loan = lend($customer{old}, 'reused');
-lend($customer{$_}, $_) for qw(old displaced missing);
+$event{$_} = place($_) for qw(dana retried);
 $original->wait_published;
-$original->stop_relay('postgres');
+consume(qw(bob cleo));
+make_dead_letter($event{cleo}, 2);
+$node->value("SELECT inbox_discard('ledger', '$event{bob}', reason => 'not needed')");
+
+my $segment = $original->value('SELECT pg_walfile_name(pg_switch_wal())');
+$original->wait_for_catchup($rescued, 'replay', $original->lsn('flush'));
+wait_until('the original has removed WAL that "early" lacks',
+	sub { $original->value('CHECKPOINT'); return !-e $original->data_dir . "/pg_wal/$segment" });
+
+# ---- what all three lose, in a segment that two have partly received and in the next ----
+
+# The plain SQL install has no such setting, but a relay that is down or behind has the same effect.
+$original->{plain} ? $original->stop_relay('postgres') : $original->set('idem.standby_slots' => 'slotted');
+cut_off($_) for $slotted, $rescued;
+$event{unsent} = place('unsent');
+$original->value('SELECT pg_switch_wal()');
+$event{last} = place('last');
+$original->wait_state('waiting for standby') unless $original->{plain};
+my $all_orders = column('TABLE orders');
 $original->stop('immediate');
 
-# ---- the service carries on ----
+# ---- copy the WAL ----
 
-$standby->promote;
-$node = operate_on($standby);
+my $wal = wal_of($slotted);
+copy_wal($early, $slotted);
+is_deeply(wal_of($slotted), $wal, 'the WAL of an earlier snapshot does not overwrite that of a standby');
+
+my $complete = copy_wal($original, $rescued);
+wait_until('the standby has replayed the copied WAL', sub { return $complete->() eq 't' });
+is(column('TABLE orders'), $all_orders, 'a standby that is complete has every order before its promotion');
+
+$complete = copy_wal($original, $early);
+is($complete->(), 'f', 'with a gap in the WAL, the standby is not complete');
+$early->promote;
+is(column('SELECT customer FROM orders'), 'ann bob cleo', 'it can be promoted with the orders that it had');
+is($complete->(), 'f', 'and was not merely slow, since a promotion replays all that it can');
+
+# ---- the original, started as a copy ----
+
+$original->append_conf('postgresql.auto.conf', listing_of('docs/recovery.md', 'Take rows from a copy', 'ini'));
+$original->start;
+
+my @unsent = map { ("event|shop.orders|$event{$_}|order-placed|", "key|web|$_|order COMPLETED|") } qw(unsent last);
+
+# ---- a loss that Kafka does not show ----
+
+$slotted->promote;
+$node = operate_on($slotted);
+my ($point, $found) = check_for_loss();
+is($found, '', 'the check finds nothing if the lost events have not reached Kafka');
+is_deeply(lost_work($point), [ sort @unsent ], 'but the list has them, and their requests');
+$slotted->stop;
+
+# ---- the service carries on after a loss ----
+
+$node = operate_on($early);
 $node->start_relay('postgres');
-my @reused = map { place($_) } qw(bob bob dana dana);
-push @reused, map { $node->value(q{INSERT INTO orders (customer, state) VALUES ('eve', 'draft') RETURNING id}) } 1, 2;
-cmp_ok($reused[-1], '<=', $lost[-1], 'new orders get the ids of lost ones, also without emitting an event');
-my $stranger = create_customer('stranger');
-is("$stranger " . lend($stranger, 'stranger'), "$customer{displaced} $displaced_loan", 'so do a customer and a loan');
-pay($settled_again);
-$node->value("DELETE FROM orders WHERE id = $deleted");
-pay_back('repeated', 50);
-pay_back('twice', 20);
+place($_) for qw(retried eve);
 $node->wait_published;
-consume('billing', qr/"ann-$changed"/);
 
-my $point = sql(blocks('Check for lost transactions', 'sql'));
+($point, $found) = check_for_loss();
 is($node->value("SELECT '$point' BETWEEN timestamptz '$began' AND '$cut_off'"), 't', 'the recovery point is found');
-save_records($point);
-like(succeed(step(5, 'sh')), qr/no waiting event is compared.* 0 +0 +55 +0 +total/s,
-	'without a pause, the check lists the lost events');
+is($found, "$event{dana}\n$event{retried}", 'the check lists the lost events that Kafka has');
 is($node->value('SELECT count(*) FROM idem.paused'), 0, 'and pauses nothing');
 
-# ---- steps 3 to 7 ----
+my @lost = (
+	@unsent,
+	(map { "event|shop.orders|$event{$_}|order-placed|" } qw(dana retried)),
+	'key|web|dana|order COMPLETED|',
+	'key|web|retried|order COMPLETED|order COMPLETED',
+	(map { "message|billing|$event{$_}|applied|" } qw(bob cleo)),
+	"dead letter|ledger|$event{cleo}|dead|",
+	"dead letter|ledger|$event{bob}|discarded|");
+is_deeply(lost_work($point), [ sort @lost ], 'the list has all lost work and nothing else, and shows the retried key');
 
-pause();
-sql(step(6, 'sql'));
-my $orders = column('TABLE orders');
-my @listings = ('SET client_min_messages = warning;', (step(7, 'sql'))[0],
-	blocks('Insert only the missing rows', 'sql'));
-@listings = map { s/2026-11-30 14:00\+00/$point/r =~ s/'billing'/'billing', 'ledger'/r } @listings;
-my $listed = sql(@listings);
-my $marks = column('TABLE failover_marks');
+place('dana');
+ok((grep { $_ eq 'key|web|dana|order COMPLETED|order COMPLETED' } @{ lost_work($point) }),
+	'a later list shows a later retry');
 
-my %is_reused = map { $_ => 1 } @reused;
-my @missing = grep { !$is_reused{$_} } @lost;
-is(column(q{SELECT * FROM orders WHERE customer <> 'put back'}), $orders, 'no row is overwritten');
-is(column(q{SELECT id, state FROM orders WHERE customer = 'put back'}), sorted(map { "$_|paid" } @missing),
-	'the missing ones are put back, although their customer has gone on, but not one that was deleted since');
-is(column('SELECT row_id, count(*), row_exists, emitted_again FROM failover_events GROUP BY 1, 3, 4'),
-	sorted("$settled_again|1|t|t", "$settled_again|1|t|f", "$changed|2|t|f", "$deleted|2|f|f", '|1|f|t',
-		map { "$_|3|t|f" } @reused),
-	'the events of existing and deleted rows are listed, in both topics, and so are those that were emitted again');
-is(column('SELECT consumer, row_id FROM failover_marks JOIN failover_events USING (event_id) WHERE had_applied'),
-	"billing|$changed billing|$changed", 'the marks say which of them a consumer had applied');
+# ---- a mark, and a rewind ----
 
-# Step 14 will delete this repeat, so its lost event must still be applied.
-pay_back('redone', 50);
-is(sql(@listings), $listed, 'a second run lists the same events');
-is(column('TABLE failover_marks'), $marks, 'and keeps the marks');
+my ($mark) = section_of('docs/recovery.md', 'Repair the rows') =~ /`(SELECT inbox_apply.*?)`/ or die 'no mark';
+sql($mark =~ s/EVENT_ID/$event{bob}/r);
+consume(qw(ann bob cleo));
+is(column('TABLE invoices'), 'ann cleo', 'a rewind applies a lost message, but not one that is marked');
 
-# ---- several tables ----
+# ---- the standby that got the WAL ----
 
-my ($read, $insert, $mark) = @listings[ 2 .. 4 ];
-my ($list_orders, $move_orders) = blocks('Put back several tables', 'sql');
-my @for_customers = map { s/'order-\w+'/'customer-created'/gr =~ s/orders/customers/gr }
-  $read =~ s/body ->> 'order'/CASE WHEN type ^@ 'customer-' THEN body ->> 'customer' END/r, $insert;
-my @for_loans = map { s/order/loan/gr } $read,
-  $insert =~ s/\(id, state\)/(id, state, customer)/r =~ s/body ->> 'state'\K/, (body ->> 'customer')::bigint/r,
-  $list_orders;
-
-like(sql(@listings[ 0, 1 ], @for_customers, @for_loans), qr/^$stranger\|\{"state": "displaced", [^\n]*\s*\z/m,
-	'the customer whose id has been reused is shown');
-my $new_id = $node->value(q{INSERT INTO customers (state) VALUES ('displaced') RETURNING id});
-sql($move_orders =~ s/order/loan/gr =~ s/\b17\b/$stranger/r =~ s/1000042/$new_id/r, $mark);
-is(column('SELECT loans.state, customers.state FROM loans JOIN customers ON customers.id = customer'),
-	sorted(map { "$_|$_" } qw(old displaced missing stranger)), 'each loan belongs to its own customer');
-
-# ---- the rewind ----
-
-consume($_, qr/./) for qw(billing ledger);
-for my $consumer (qw(billing ledger))
-{
-	my $effects = "effect WHERE consumer = '$consumer'";
-	my @paid = ("ann-$settled_again", ("ann-$changed") x ($consumer eq 'billing'), map { "dana-$_" } @missing);
-
-	is(column("SELECT payload ->> 'payment' FROM $effects AND type = '$_'"), sorted(@paid),
-		"$consumer has applied $_ once for each payment, and never to another customer's order")
-	  for qw(order-changed invoice-issued);
-	is(column("SELECT payload ->> 'payment' FROM $effects AND type = 'cashback-paid'"), 'redone repeated twice twice',
-		'and the events without an order once, of which two for one payment differ');
-	is(column("SELECT payload ->> 'state' FROM $effects AND type = '$_'"), 'missing old stranger',
-		"and $_ only for loans whose id and customer's id nobody else has got")
-	  for qw(loan-placed loan-billed);
-}
-like(succeed((step(14, 'sh'))[0] =~ s/122/1/r =~ s/invoice-issued/cashback-paid/r), qr/^repeats deleted: 1$/m,
-	'what was redone since the pause is deleted');
+$rescued->promote;
+$node = operate_on($rescued);
+$node->start_relay('postgres');
+is(place('last'), '', 'after a promotion with the copied WAL, a retry of the last request is a replay');
+$node->wait_published;
+is(join(' ', map { header($_, 'ce_id') } grep { $_->{key} =~ /^(?:unsent|last)$/ } read_topic($kafka, 'shop.orders')),
+	"@event{qw(unsent last)}", 'and the events that were waiting reach Kafka');
 
 done_testing();
