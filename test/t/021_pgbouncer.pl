@@ -11,7 +11,8 @@
 #
 # Left out: canonical (it goes to databases of other encodings), settings (what a
 # session may set), hash_key and request_hash (which prepare statements), install and status (which call nothing that claims, emits or
-# applies), hostile, lookalikes and service (which tell of schemas, or drop databases that the pool has open).
+# applies), hostile, lookalikes and service (which tell of schemas, or drop databases that the pool has open),
+# definers (which only reads the catalog and the source tree).
 
 use strict;
 use warnings FATAL => 'all';
@@ -29,7 +30,8 @@ use Idem::Wait;
 use constant SESSIONS => 3;
 
 my $root = dirname(__FILE__) . '/../..';
-my %left_out = map { $_ => 1 } qw(canonical hash_key hostile install lookalikes request_hash service settings status);
+my %left_out = map { $_ => 1 } qw(
+	canonical definers hash_key hostile install lookalikes request_hash service settings status);
 my @files = grep { !$left_out{$_} } map { basename($_, '.sql') } sort glob "$root/test/sql/*.sql";
 
 my $node = Idem::Cluster->start_new('main', preload => 0, conf => "max_connections = 200\n");
