@@ -219,7 +219,7 @@ relay_loop(RelayWorker *w)
 		relay_write(w);
 		note_look(w, busy);
 		note_scan(w, busy);
-		relay_publish_state(w);
+		relay_publish_state(w, busy);
 		gather(w);
 		if (!busy && !relay_told_to_end && !w->restart)
 			sleep_until(w, Min(wake_at(w), w->oldest_at), relay_is_resting(w, REST_USEC));

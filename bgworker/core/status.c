@@ -154,19 +154,31 @@ relay_count_stored(RelayWorker *w, int64_t usec)
 	w->figures.stored_usec += usec;
 }
 
-/* Shows the state and the figures, and logs the state if it has changed. */
+/*
+ * Notes when an outage is to be shown, which is only while something waits for Kafka.  A busy worker may be about to
+ * send the rows of a rebuilt stream again, so its outage goes on although none is in flight.
+ */
+static void
+note_outage(RelayWorker *w, bool busy)
+{
+	bool		waits = w->rules.in_flight + w->rules.asked_topics > 0;
+
+	if (!w->outage || (!waits && !busy))
+		w->outage_at = RELAY_NEVER;
+	else if (waits && w->outage_at == RELAY_NEVER)
+		w->outage_at = relay_now_usec() + OUTAGE_USEC;
+}
+
+/* Shows the state and the figures, and logs the state if it has changed.  busy: the next iteration follows at once. */
 void
-relay_publish_state(RelayWorker *w)
+relay_publish_state(RelayWorker *w, bool busy)
 {
 	IdemRelayState state;
 	const char *hint;
 	const RelayCounts *counts = &w->rules.counts;
 	bool		changed;
 
-	if (!w->outage || w->rules.in_flight + w->rules.asked_topics == 0)
-		w->outage_at = RELAY_NEVER;
-	else if (w->outage_at == RELAY_NEVER)
-		w->outage_at = relay_now_usec() + OUTAGE_USEC;
+	note_outage(w, busy);
 	state = current_state(w);
 	changed = w->figures.state != state;
 	tell_oldest(w);

@@ -174,6 +174,6 @@ extern void relay_count_marks(RelayWorker *w, int marked, int missing, int64_t m
 extern const char *relay_refusal_hint(const char *error);
 extern void relay_count_stored(RelayWorker *w, int64_t usec);
 extern void relay_count_failure(RelayWorker *w, int topic, RelayClass class, const char *text);
-extern void relay_publish_state(RelayWorker *w);
+extern void relay_publish_state(RelayWorker *w, bool busy);
 
 #endif							/* RELAY_WORKER_H */

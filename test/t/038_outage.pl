@@ -57,6 +57,22 @@ sub pass_seconds
 	return ($most, (cpu_seconds($process) - $begun) / $seconds);
 }
 
+# Makes the relay rebuild its producer in an iteration that sends no row: after a resume, it reads the pauses first.
+sub rebuild_without_sending
+{
+	my $rebuilds = $node->value_at_rest('SELECT rebuilds FROM idem.relay_status');
+
+	$node->while_relay_held(sub {
+		kill 'KILL', children_of($process);
+		$node->value(q{SELECT idem_pause('t'), idem_resume('t')});
+	});
+	wait_until('the new producer has rows, and the view shows the outage', sub {
+		return $node->value(qq{SELECT count(*) FROM idem.relay_status
+			WHERE rebuilds > $rebuilds AND in_flight > 0 AND state = 'waiting for broker'});
+	});
+	return;
+}
+
 # A full window first, so that the worker has all the memory that it takes.
 write_rows(20_000);
 $node->wait_published;
@@ -73,6 +89,7 @@ foreach my $case ([ 'away', sub { $kafka->kill9 }, sub { $kafka->start }, $away 
 	my $memory = memory_of($process);
 	my $logged = -s $node->logfile;
 	my ($most, $cpu) = pass_seconds($seconds);
+	rebuild_without_sending() if $name eq 'away';
 	# A frozen broker accepts a new producer's connection, so the relay needs ten seconds to notice it again.
 	unlike(slurp_file($node->logfile, $logged), qr/: publishing$/m, "$name: the log does not say that it publishes")
 	  if $name eq 'away';
