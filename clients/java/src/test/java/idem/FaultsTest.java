@@ -22,6 +22,7 @@ import java.util.regex.Pattern;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
+import org.springframework.dao.DataAccessException;
 import org.springframework.jdbc.BadSqlGrammarException;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
@@ -142,8 +143,12 @@ class FaultsTest extends DatabaseCase {
         Inbox inbox = idem.inbox("c", message -> { }).ordered(true);
         TestDatabase.execute(TestDatabase.NAME, "REVOKE " + right + " FROM " + TestDatabase.NAME);
         try {
-            String log = safeLogOf(() -> assertInstanceOf(BadSqlGrammarException.class,
-                assertThrows(Unhandled.class, () -> inbox.handle(MESSAGE)).getCause()));
+            String log = safeLogOf(() -> {
+                Throwable cause = assertThrows(Unhandled.class, () -> inbox.handle(MESSAGE)).getCause();
+                // Which subclass stands for this SQLSTATE depends on the version of Spring.
+                assertInstanceOf(DataAccessException.class, cause);
+                assertEquals("42501", assertInstanceOf(SQLException.class, cause.getCause()).getSQLState());
+            });
             Matcher remedy = Pattern.compile("SELECT idem.grant_rights\\('consumer'.*?;").matcher(log);
             assertTrue(remedy.find(), log);
 
