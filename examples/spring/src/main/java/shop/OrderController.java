@@ -2,10 +2,10 @@ package shop;
 
 import java.io.IOException;
 import java.io.InputStream;
+import java.sql.SQLException;
 import org.apache.commons.logging.LogFactory;
 import org.springframework.context.annotation.Profile;
 import org.springframework.dao.DataAccessException;
-import org.springframework.dao.InvalidDataAccessResourceUsageException;
 import org.springframework.http.MediaType;
 import org.springframework.http.ProblemDetail;
 import org.springframework.http.ResponseEntity;
@@ -35,9 +35,11 @@ class OrderController {
         Customer customer;
         try {
             customer = credentials.startsWith(BEARER) ? customers.findByToken(credentials.substring(BEARER.length())).orElse(null) : null;
-        } catch (InvalidDataAccessResourceUsageException error) {
-            throw error;        // a missing table or privilege, which no retry brings
         } catch (DataAccessException | TransactionException error) {
+            String state = error.getMostSpecificCause() instanceof SQLException cause ? cause.getSQLState() : null;
+            if (state != null && state.startsWith("42")) {
+                throw error;    // a missing table or privilege, which no retry brings
+            }
             LogFactory.getLog(OrderController.class).warn("the sign-in failed: " + error.getClass().getSimpleName());
             return ResponseEntity.status(503).header("Retry-After", "1").body(problem(503, "try_again"));
         }
