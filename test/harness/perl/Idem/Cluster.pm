@@ -480,6 +480,8 @@ sub relay_transactions
 			return $self->value(qq{SELECT split_part(virtualtransaction, '/', 2) FROM pg_locks
 				WHERE pid = $worker AND locktype = 'advisory' AND NOT granted});
 		});
+	# A read that takes longer than READ_USEC is followed by another.  So that counts can be compared, each one does.
+	$locker->query('SELECT pg_sleep(0.02)');
 	$self->reset('idem.test_points', 'idem.relay_window_rows');
 	$locker->quit;
 	return $number;
