@@ -11,7 +11,7 @@ use Idem::Kafka;
 use Idem::Wait;
 
 my $kafka = Idem::Kafka->new;
-$kafka->create_topic('t', 1);
+$kafka->create_topic($_, 1) foreach qw(t parked);
 my $node = Idem::Cluster->start_new('main', kafka => $kafka, conf => "fsync = off\n");
 $node->allow_set;
 my ($dba, $holder) = map { $node->session } 1 .. 2;
