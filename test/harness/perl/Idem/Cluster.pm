@@ -474,14 +474,14 @@ sub relay_transactions
 	$self->set('idem.test_points' => 'relay-read=wait', 'idem.relay_window_rows' => $window);
 	wait_until('the worker has the settings', sub { return $self->value('SELECT window_rows FROM idem.relay_status') eq $window });
 	$self->emit($topic, payload => '1');
+
+	# A read that takes longer than READ_USEC is followed by another.  So that counts can be compared, each one does.
 	my $number = wait_until(
 		'the worker has read the row and stands still',
 		sub {
 			return $self->value(qq{SELECT split_part(virtualtransaction, '/', 2) FROM pg_locks
-				WHERE pid = $worker AND locktype = 'advisory' AND NOT granted});
+				WHERE pid = $worker AND locktype = 'advisory' AND waitstart < clock_timestamp() - interval '20 ms'});
 		});
-	# A read that takes longer than READ_USEC is followed by another.  So that counts can be compared, each one does.
-	$locker->query('SELECT pg_sleep(0.02)');
 	$self->reset('idem.test_points', 'idem.relay_window_rows');
 	$locker->quit;
 	return $number;
