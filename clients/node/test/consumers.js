@@ -56,7 +56,9 @@ export class FakeKafkaJs extends EventEmitter {
     GROUP_JOIN: 'join',
     HEARTBEAT: 'heartbeat',
     FETCH_START: 'fetch',
+    FETCH: 'fetched',
     END_BATCH_PROCESS: 'end',
+    STOP: 'stop',
   };
   committed = {};
   connect = nothing;

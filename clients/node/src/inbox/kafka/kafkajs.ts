@@ -8,6 +8,7 @@ import type { Membership } from '../groups.js';
 import type { KafkaRecord } from '../message.js';
 import type { Partition } from '../partition.js';
 import { trackBrokers } from './kafkajs-brokers.js';
+import { Fetchers } from './kafkajs-fetchers.js';
 import { observeResets, resetListeners } from './kafkajs-resets.js';
 import { logOutOfRange } from './out-of-range.js';
 
@@ -25,6 +26,8 @@ interface Payloads {
   GROUP_JOIN: { groupId: string; leaderId: string; memberId: string; memberAssignment: Record<string, number[]> };
   HEARTBEAT: unknown;
   FETCH_START: unknown;
+  FETCH: unknown;
+  STOP: unknown;
   END_BATCH_PROCESS: { topic: string; partition: number; lastOffset: string };
 }
 
@@ -46,6 +49,7 @@ export function onKafkaJs(consumer: KafkaJsConsumer, policy: Policy): Client {
   let member = '';
   let giveUp: ((error: unknown) => void) | undefined;
   const isOpen = (): boolean => !closed;
+  const fetchers = new Fetchers();
 
   function whileOpen<Name extends keyof Payloads>(name: Name, listener: (payload: Payloads[Name]) => void): void {
     consumer.on(consumer.events[name], ({ payload }) => {
@@ -105,9 +109,22 @@ export function onKafkaJs(consumer: KafkaJsConsumer, policy: Policy): Client {
     });
   }
 
+  function watchFetchers(): void {
+    consumer.on(consumer.events.FETCH_START, () => {
+      fetchers.fetchStarted();
+    });
+    consumer.on(consumer.events.FETCH, () => {
+      fetchers.fetchEnded();
+    });
+    consumer.on(consumer.events.STOP, () => {
+      fetchers.stopped();
+    });
+  }
+
   async function close(): Promise<void> {
     closed = true;
     await Promise.allSettled([joining]); // during a join, disconnect would leave a member that nothing can stop
+    await fetchers.stoppable();
     await consumer.disconnect().finally(() => resetListeners.delete(member));
   }
 
@@ -125,6 +142,7 @@ export function onKafkaJs(consumer: KafkaJsConsumer, policy: Policy): Client {
       });
       keepInformed(backlog);
       pauseBlocked(backlog);
+      watchFetchers();
       trackBrokers();
       await consumer.connect();
       await subscribe(consumer, topics);
