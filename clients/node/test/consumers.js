@@ -58,6 +58,7 @@ export class FakeKafkaJs extends EventEmitter {
     FETCH_START: 'fetch',
     FETCH: 'fetched',
     END_BATCH_PROCESS: 'end',
+    REBALANCING: 'rebalancing',
     STOP: 'stop',
   };
   committed = {};

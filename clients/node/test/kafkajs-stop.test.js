@@ -2,27 +2,33 @@
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { setImmediate as settle } from 'node:timers/promises';
+import { setImmediate as settle, setTimeout as sleep } from 'node:timers/promises';
 import Runner from 'kafkajs/src/consumer/runner.js';
 import { onKafkaJs } from '../dist/inbox/kafka/kafkajs.js';
-import { FakeKafkaJs } from './consumers.js';
+import { FakeKafkaJs, newInbox, start } from './consumers.js';
 import { logger, nothing, suite, until } from './support.js';
 
 /** A client with a fetch under way at each of two brokers. */
 async function fetchingClient() {
   const consumer = new FakeKafkaJs();
-  const cluster = { brokers: [1, 2], fetches: [], lateFetchers: 0, hasMember: true };
-  const silent = { namespace: () => silent, debug: nothing, info: nothing };
+  const cluster = { brokers: [1, 2], fetches: [], lateFetchers: 0, hasMember: true, isRebalancing: false };
+  const silent = { namespace: () => silent, debug: nothing, info: nothing, warn: nothing };
   const runner = new Runner({
     logger: silent,
     concurrency: 1,
+    autoCommit: false,
     instrumentationEmitter: {
       emit: (type, payload) => consumer.emit(consumer.events[type.replace('consumer.', '').toUpperCase()], { payload }),
     },
     consumerGroup: {
       connect: nothing,
-      joinAndSync: nothing,
-      heartbeat: nothing,
+      async joinAndSync() {
+        await settle();
+        cluster.isRebalancing = false;
+      },
+      heartbeat() {
+        if (cluster.isRebalancing) throw Object.assign(new Error('rejoin'), { type: 'REBALANCE_IN_PROGRESS' });
+      },
       leave() {
         cluster.hasMember = false;
       },
@@ -72,6 +78,14 @@ suite('closing KafkaJS', () => {
     assert.deepEqual([await close(client, cluster), cluster.hasMember], [2, false]);
   });
 
+  it('waits for no further fetch during a rebalance', async () => {
+    const { client, cluster } = await fetchingClient();
+    cluster.isRebalancing = true;
+    cluster.fetches.shift()();
+    await settle();
+    assert.deepEqual([await close(client, cluster), cluster.isRebalancing, cluster.hasMember], [1, false, false]);
+  });
+
   it('leaves no fetcher behind if a broker has just gone', async () => {
     const { client, cluster } = await fetchingClient();
     cluster.brokers = [2];
@@ -79,6 +93,18 @@ suite('closing KafkaJS', () => {
     await settle();
     await close(client, cluster);
     assert.deepEqual([cluster.lateFetchers, cluster.hasMember], [0, false]);
+  });
+
+  it('is awaited by consume even if it takes two idle fetches', async () => {
+    const consumer = new FakeKafkaJs();
+    consumer.disconnect = async () => {
+      await sleep(2 * 5000); // the default of maxWaitTimeInMs
+      consumer.isClosed = true;
+    };
+    const stop = start(newInbox(), () => consumer);
+    await until(() => consumer.eachBatch);
+    await stop();
+    assert.equal(consumer.isClosed, true);
   });
 
   it('ends a second time, as after a late commit', async () => {

@@ -19,7 +19,7 @@ import type { InboxSteps } from './steps.js';
 
 const PERIOD_MS = 1000; // between two commits, two checks of the monitor, and two clients
 const STOP_MS = 3000; // for the last transactions, and for the last commit
-const LEAVE_MS = 8000; // KafkaJS first waits for its fetch, by default for up to five seconds
+const LEAVE_MS = 13_000; // KafkaJS first waits for one or two fetches, by default for up to five seconds each
 const MAX_FAILED_COMMITS = 3; // in a row, for a rebalance may cost one
 
 export async function consume<Tx>(

@@ -144,7 +144,7 @@ export interface InboxClient extends Inbox {
  *
  * Keep `sessionTimeout` short: the group waits that long after a member has died, and sometimes when its coordinator
  * moves to another broker. KafkaJS finds added partitions only after `metadataMaxAge`, and waits for up to
- * `maxWaitTimeInMs` before it rejoins or leaves the group. All three are in milliseconds.
+ * `maxWaitTimeInMs` before it rejoins the group, and up to twice that before it leaves. All three are in milliseconds.
  *
  * Only Platformatic's commits carry the leader epoch, since KafkaJS can't send one.
  *

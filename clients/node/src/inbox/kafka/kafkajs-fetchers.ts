@@ -7,7 +7,7 @@
 import { EventEmitter, once } from 'node:events';
 
 export class Fetchers {
-  /** It stays too high while a broker is gone, which delays a stop by one fetch. */
+  /** After a broker has gone, it stays too high until the next rebalance, which delays a stop by one fetch. */
   #betweenFetches = 0;
   readonly #events = new EventEmitter();
 
@@ -20,6 +20,7 @@ export class Fetchers {
     this.#betweenFetches += 1;
   }
 
+  /** All fetchers have ended, and the client starts new ones only if it is still running. */
   stopped(): void {
     this.#betweenFetches = 0;
     this.#events.emit('stoppable');

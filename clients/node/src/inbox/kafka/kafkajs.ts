@@ -27,6 +27,7 @@ interface Payloads {
   HEARTBEAT: unknown;
   FETCH_START: unknown;
   FETCH: unknown;
+  REBALANCING: unknown;
   STOP: unknown;
   END_BATCH_PROCESS: { topic: string; partition: number; lastOffset: string };
 }
@@ -115,6 +116,9 @@ export function onKafkaJs(consumer: KafkaJsConsumer, policy: Policy): Client {
     });
     consumer.on(consumer.events.FETCH, () => {
       fetchers.fetchEnded();
+    });
+    consumer.on(consumer.events.REBALANCING, () => {
+      fetchers.stopped();
     });
     consumer.on(consumer.events.STOP, () => {
       fetchers.stopped();
