@@ -236,7 +236,14 @@ my $begun = time;
 my %starts;
 
 # Notes which workers there are now.  Each stays for some seconds, so this sees them all.
-sub count_starts { $starts{ $_->{datname} }{ $_->{pid} } = 1 foreach $node->rows(q{SELECT datname, pid FROM pg_stat_activity WHERE backend_type = 'idem relay'}); return }
+# PostgreSQL 18 shows a worker before it has its database.
+sub count_starts
+{
+	my $query = q{SELECT datname, pid FROM pg_stat_activity WHERE backend_type = 'idem relay' AND datname IS NOT NULL};
+
+	$starts{ $_->{datname} }{ $_->{pid} } = 1 foreach $node->rows($query);
+	return;
+}
 
 $node->emit('absent', key => $_, payload => '"refused"', database => $_) foreach @refused;
 my $called = wait_until('a database waits without a worker, and without asking for one', sub {
