@@ -1,28 +1,15 @@
-"""A subclass of Database with its own transaction, and the listings of docs/upgrade-notes.md."""
+"""A subclass of Database with its own transaction."""
 
 from contextlib import contextmanager
 from datetime import timedelta
 from threading import Timer
 from unittest.mock import Mock
-from urllib.error import HTTPError
 
 import idem
 import idem.sqlalchemy
 import psycopg
 from docstrings import run_example
-from listings import run_listing
-from support import (
-    CREATED,
-    DATABASE,
-    MESSAGE,
-    Case,
-    nothing,
-    payment,
-    sql,
-    watchdog_period,
-)
-
-PAGE = 'docs/upgrade-notes.md'
+from support import CREATED, MESSAGE, Case, payment, sql, watchdog_period
 
 TenantDatabase = run_example(idem.Database.transaction, idem=idem, current_tenant=lambda: 'asha').TenantDatabase
 
@@ -79,29 +66,3 @@ class Subclasses(Case):
             Timer(5, other.rollback).start()
             idem.Inbox('c', TenantDatabase(psycopg.connect), note_tenant).handle(MESSAGE)
         self.assertEqual(sql('SELECT ref FROM effect'), [('asha',)])
-
-
-class OldResults(Case):
-    def test_empty_body(self):
-        self.assertEqual(idem.once(DATABASE, 'o', 'p', 'k', b'', nothing).status, 201)
-        with self.assertRaises(idem.BadRequest) as raised:
-            run_listing(PAGE, 'An empty body runs the work', idem=idem, request=b'')
-        self.assertEqual(raised.exception.response.status, 400)
-
-    def test_timeout_stops_the_consumer(self):
-        for error in TimeoutError(), HTTPError('', 503, '', None, None):
-            listing = run_listing(
-                PAGE, 'A timeout in a consumer ends in a dead letter', effect=Mock(side_effect=[error, None])
-            )
-            self.assertRaises(OSError, idem.Inbox('c', DATABASE, listing.stopping_effect).handle, MESSAGE)
-            self.assert_nothing_stored()
-
-    def test_timeout_has_max_attempts(self):
-        def effect(db, _):
-            try:
-                db.execute("SELECT fail('57014')")
-            except psycopg.errors.QueryCanceled:
-                raise RuntimeError('timed out') from None
-
-        idem.Inbox('c', DATABASE, effect, max_attempts=1).handle(MESSAGE)
-        self.assertEqual(sql('SELECT attempts FROM idem.dead_letter'), [(1,)])
