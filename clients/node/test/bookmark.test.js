@@ -1,9 +1,9 @@
-// work claims through idem_claim_due, if the SQL and the grants have it.
+// work claims through idem_claim_due.
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { fromPg } from '../dist/index.js';
-import { deployments, hooked, newSms, pool, schedule, start, takeAway, untilStates } from './calls.js';
+import { deployments, newSms, pool, schedule, start, takeAway, untilStates } from './calls.js';
 import { newPool, suite, until } from './support.js';
 
 /** A database that runs around in place of each statement that calls idem_claim_due. */
@@ -43,22 +43,12 @@ suite('the bookmark', () => {
 
 suite('work', () => {
   for (const [name, deployment] of Object.entries(deployments)) {
-    it(`starts without idem_claim_due, with ${name}`, async (t) => {
-      await takeAway(t, deployment, 'idem_claim_due');
-      await schedule('a', 'b');
-      start(newSms());
-      await untilStates('COMPLETED', 'COMPLETED');
-      assert.deepEqual(hooked, []);
-    });
-
-    it(`goes on after losing idem_claim_due, with ${name}`, async (t) => {
+    it(`ends when it loses idem_claim_due, with ${name}`, async (t) => {
       await schedule('a');
-      start(newSms());
+      const ended = assert.rejects(newSms().work(), { code: deployment.code });
       await untilStates('COMPLETED');
       await takeAway(t, deployment, 'idem_claim_due');
-      await schedule('b', 'c');
-      await untilStates('COMPLETED', 'COMPLETED', 'COMPLETED');
-      assert.deepEqual(hooked, []);
+      await ended;
     });
   }
 

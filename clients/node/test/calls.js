@@ -100,12 +100,12 @@ export function intercepting(pattern, around) {
 const role = process.env.PGUSER;
 /** How to take a function away, how to bring it back, and the SQLSTATE in between. */
 export const deployments = {
-  'older SQL': {
+  'a missing function': {
     remove: 'ALTER FUNCTION %s SET SCHEMA idem',
     restore: 'ALTER FUNCTION idem.%s SET SCHEMA public',
     code: '42883',
   },
-  'older grants': {
+  'a missing grant': {
     remove: `REVOKE ALL ON FUNCTION %s FROM ${role}`,
     restore: `GRANT ALL ON FUNCTION %s TO ${role}`,
     code: '42501',

@@ -271,26 +271,6 @@ suite('consume takes the requeued letters', () => {
     await untilApplied('own');
     assert.deepEqual(await states(), ['requeued', 'applied']);
   });
-
-  it('of its topic on older SQL too, and advises an update once', async () => {
-    await requeue('own', 't', 0, 'paid');
-    await requeue('other topic', 'u', 1, 'paid');
-    const database = fromPg(pool);
-    let takes = 0;
-    const query = (tx, strings, values) => {
-      takes += strings.join().includes('inbox_take(') ? 1 : 0;
-      return database.query(
-        tx,
-        strings.map((part) => part.replace('inbox_take_from', 'missing')),
-        values,
-      );
-    };
-    const stop = start(createIdem({ ...database, query }, { logger }).inbox('c', write), () => stub([], []));
-    await until(() => takes >= 3);
-    await stop();
-    assert.deepEqual([await applied(), await states()], [['own'], ['applied', 'requeued']]);
-    assert.match(logged.join('\n'), /^idem: .*update idem's SQL, and run idem.grant_rights again$/);
-  });
 });
 
 const clientsInGroup = {

@@ -147,25 +147,23 @@ suite('a call whose send never ran', () => {
 
 for (const [name, deployment] of Object.entries(deployments)) {
   suite(name, () => {
-    it('let recover work as it did, and fail what is new', async (t) => {
-      const { code } = deployment;
-      await takeAway(t, deployment, 'idem_copy_reason', 'idem_defer', 'idem_unschedule');
+    const { code } = deployment;
 
-      await schedule('a');
-      await newSms().recover();
-      await schedule('b');
-      await newSms({ send: throwing(refused), dedupWindow: '24h' }).recover();
-      await schedule('c');
-      await newSms({}, failing(/idem_confirm/, '57014')).recover();
-      assert.deepEqual(await states(), ['COMPLETED', 'IN_PROGRESS', 'UNKNOWN']);
-
-      await schedule('d');
+    it('fails work, recover and cancel, and leaves the call due', async (t) => {
+      await takeAway(t, deployment, 'idem_copy_reason', 'idem_unschedule');
+      await schedule('k');
       await assert.rejects(newSms().work(), { code });
+      await assert.rejects(newSms().recover(), ({ errors }) => errors[0].code === code);
       await assert.rejects(
-        fromPg(pool).transaction((tx) => newSms().cancel(tx, 'p', 'd')),
+        fromPg(pool).transaction((tx) => newSms().cancel(tx, 'p', 'k')),
         { code },
       );
-      assert.deepEqual(await recordOf('d'), due(null));
+      assert.deepEqual(await recordOf('k'), due(null));
+    });
+
+    it('is reported by recover if a call is to be deferred', async (t) => {
+      await takeAway(t, deployment, 'idem_defer');
+      await schedule('k');
       await assert.rejects(
         newSms({ send: throwing(new NotSent()) }).recover(),
         ({ errors }) => errors[0].cause.code === code,

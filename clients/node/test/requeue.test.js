@@ -32,13 +32,13 @@ async function makeLetters(records) {
 }
 
 /** Consumes in order.  It shows how often each of idem's functions was called, the lines of INFO and the hook's errors. */
-async function startConsumer(effects, { ownLogger, ...options } = {}, rewrite = (text) => text) {
+async function startConsumer(effects, { ownLogger, ...options } = {}) {
   const database = fromPg(pool);
   const member = { calls: {}, infos: [], errors: [], committed: [], openTransactions: 0 };
   const query = (tx, strings, values) => {
-    const [name] = /(?<!')inbox_\w+/.exec(strings.join()) ?? ['other'];
+    const [name] = /inbox_\w+/.exec(strings.join()) ?? ['other'];
     member.calls[name] = (member.calls[name] ?? 0) + 1;
-    return database.query(tx, strings.map(rewrite), values);
+    return database.query(tx, strings, values);
   };
   const transaction = (body) => {
     member.openTransactions += 1;
@@ -170,27 +170,6 @@ suite('the new messages of a key whose letters are being applied', () => {
     );
     assert.deepEqual([await inbox.handleBatch([event(0, 2)]), infos], [['dead'], []]);
   });
-
-  const older = {
-    SQL: () => (text) => text.replace(/inbox_(is_draining|take_after)/, 'missing'),
-    async grants(t) {
-      const role = await value('SELECT current_user');
-      await asOwner(`REVOKE EXECUTE ON FUNCTION inbox_is_draining, inbox_take_after FROM ${role}`);
-      t.after(() => asOwner(`GRANT EXECUTE ON FUNCTION inbox_is_draining, inbox_take_after TO ${role}`));
-    },
-  };
-  for (const [name, actOut] of Object.entries(older)) {
-    it(`are held with older ${name}, with which letters are still applied`, async (t) => {
-      await releaseForeignLetter();
-      await makeLetters([event(1, 0, 'a'), event(1, 1, 'a')]);
-      await requeue();
-      const member = await startConsumer({ paid: write }, {}, await actOut(t));
-      member.deliver(event(0, 2), event(0, 3, 'quiet'));
-      await until(async () => (await applied()).length === 3);
-      await member.stop();
-      assert.deepEqual([await letterCount(), member.infos], [5, []]);
-    });
-  }
 });
 
 suite('requeued letters', () => {
@@ -202,6 +181,22 @@ suite('requeued letters', () => {
     await startConsumer(write);
     await until(async () => (await applied()).length === 9);
     assert.deepEqual(await applied(), ['0/0', '1/0', '2/0', '0/1', '1/1', '2/1', '0/2', '1/2', '2/2']);
+  });
+
+  it('reach the handler of handleRequeued with their own ids, under the default options', async () => {
+    await newInbox(broken).handle({ ...event(0, 0), headers: { ce_id: 'order-7:placed' } });
+    await requeue();
+    await newInbox((tx, { eventId }) => write(tx, { value: eventId })).handleRequeued();
+    assert.deepEqual(await applied(), ['order-7:placed']);
+  });
+
+  it('of a type without a handler are left by handleRequeued, and hold up no other', async () => {
+    await newInbox(broken).handle({ ...event(0, 0, 'a'), headers: { ce_id: '0/0', ce_type: 'refunded' } });
+    await newInbox(broken).handle(event(0, 1, 'b'));
+    await requeue();
+    await newInbox({ paid: write }).handleRequeued();
+    const letters = await rows('SELECT state::text FROM idem.dead_letter ORDER BY kafka_offset');
+    assert.deepEqual([await applied(), letters.flat()], [['0/1'], ['requeued', 'applied']]);
   });
 
   const blockers = {

@@ -24,7 +24,7 @@ AS $$ BEGIN PERFORM fail(right(NEW.item, 5)); RETURN NULL; END $$;
 CREATE CONSTRAINT TRIGGER at_commit AFTER INSERT ON purchase INITIALLY DEFERRED
 FOR EACH ROW WHEN (NEW.item LIKE 'fail %') EXECUTE FUNCTION fail_purchase();
 
--- To act out older SQL, a restore, and time that has passed.
+-- To act out another version, a missing grant, a restore, and time that has passed.
 CREATE FUNCTION as_owner(statement text) RETURNS void LANGUAGE plpgsql SECURITY DEFINER
 AS $$ BEGIN EXECUTE statement; END $$;
 

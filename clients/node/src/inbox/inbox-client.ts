@@ -44,6 +44,7 @@ export interface Inbox {
    *   meet too. The message's offset is not committed. Stop the program then.
    * @throws A {@link Misuse} if an option is invalid, if `create` returns another kind of consumer, or if a handler
    *   breaks a rule of {@link Work}.
+   * @throws A {@link Misuse} before anything is applied, if idem's SQL in the database is too old for this package.
    *
    * @example
    * ```ts
@@ -103,8 +104,11 @@ export interface Inbox {
    * Applies the dead letters of this inbox's name that an operator has requeued, whatever their topic. In a poll loop
    * of your own, call it about every second. `consume` does that itself.
    *
+   * A dead letter of a type for which this inbox has no handler stays requeued, for another inbox of the same name.
+   *
    * @returns A promise that resolves when none is due any more.
    * @throws A configuration error, such as a missing table or privilege.
+   * @throws A {@link Misuse} before anything is applied, if idem's SQL in the database is too old for this package.
    */
   handleRequeued(): Promise<void>;
 }

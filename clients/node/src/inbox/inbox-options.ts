@@ -52,7 +52,7 @@ export interface InboxOptions {
   /**
    * Whether later messages of a topic and key wait behind its dead letter, instead of overtaking it. They are stored as
    * *held* dead letters, and are applied in order once an operator has requeued or discarded the failed one. Other keys
-   * go on. It needs the SQL of idem 0.6.0 or later.
+   * go on.
    *
    * - If a held dead letter fails in its turn, it holds the rest.
    * - Duplicates and messages without a key are never held. If the producer sends the failed event again with the same

@@ -99,7 +99,8 @@ export class Scheduler<Tx> {
       letters.endRound();
     } else if (retries.letter) {
       letters.continueAfterPartitionOf(retries.letter);
-      if (step.isContended && letters.deferToNextRound(retries.letter)) {
+      if (step.isContended) {
+        letters.deferToNextRound(retries.letter);
         retries.uncounted = undefined; // if it was the count that waited, the next round repeats the attempt
         hasMore = true;
       }

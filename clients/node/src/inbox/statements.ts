@@ -65,15 +65,6 @@ export async function applyOrdered(sql: Sql, consumer: string, messages: Message
   return answers.map((answer) => ORDERED_OUTCOMES[answer]);
 }
 
-/** Older SQL lacks the function, and older grants lack the right. */
-export async function mayAskIfDraining(sql: Sql): Promise<boolean> {
-  const { may } = only(
-    await sql<{ may: string | null }>`
-    SELECT has_function_privilege(to_regprocedure('inbox_is_draining(text, text, bytea[])'), 'EXECUTE')::text AS may`,
-  );
-  return may === 'true';
-}
-
 /** Whether the held letters of one of these keys are being applied. */
 export async function isDraining(sql: Sql, consumer: string, topic: string, keys: Message['key'][]): Promise<boolean> {
   const { answer } = only(
@@ -119,57 +110,16 @@ export async function fail(
   return seconds === null ? undefined : 1000 * Number(seconds);
 }
 
-export async function take(sql: Sql, consumer: string): Promise<Message | undefined> {
-  const [row] = await sql<LetterRow>`
-    SELECT topic, kafka_partition::text AS partition, kafka_offset::text AS offset,
-      to_json(ARRAY(SELECT encode(unnest(ARRAY[event_id, key, value] || headers), 'base64')))::text AS parts
-    FROM inbox_take(${consumer}::text)`;
-  return row && letterOf(row);
-}
-
-/** Older SQL lacks the function, and older grants lack the right. */
-export async function mayTakeFrom(sql: Sql): Promise<boolean> {
-  const { may } = only(
-    await sql<{ may: string | null }>`
-    SELECT has_function_privilege(to_regprocedure('inbox_take_from(text, text[], bytea[])'), 'EXECUTE')::text AS may`,
-  );
-  return may === 'true';
-}
-
-/** With null as topics, it takes letters of all. */
-export async function takeFrom(
+/**
+ * The next requeued letter of these topics, or with null of all.  It begins with the partition after that of last, or
+ * else with the first, and wraps around.
+ */
+export async function take(
   sql: Sql,
   consumer: string,
   topics: string[] | null,
   exceptIds: Message['eventId'][],
-): Promise<Message | undefined> {
-  const ids = JSON.stringify(exceptIds.map(base64Of));
-  const [row] = await sql<LetterRow>`
-    SELECT topic, kafka_partition::text AS partition, kafka_offset::text AS offset,
-      to_json(ARRAY(SELECT encode(unnest(ARRAY[event_id, key, value] || headers), 'base64')))::text AS parts
-    FROM inbox_take_from(${consumer}::text,
-      (SELECT ARRAY(SELECT jsonb_array_elements_text(list))
-        FROM (VALUES (${topics && JSON.stringify(topics)}::text::jsonb)) AS topics (list) WHERE list IS NOT NULL),
-      ARRAY(SELECT decode(jsonb_array_elements_text(${ids}::text::jsonb), 'base64')))`;
-  return row && letterOf(row);
-}
-
-export async function mayTakeAfter(sql: Sql): Promise<boolean> {
-  const { may } = only(
-    await sql<{ may: string | null }>`
-    SELECT has_function_privilege(
-      to_regprocedure('inbox_take_after(text, text[], bytea[], text, integer)'), 'EXECUTE')::text AS may`,
-  );
-  return may === 'true';
-}
-
-/** Like takeFrom, but it begins with the partition after that of last, and wraps around. */
-export async function takeAfter(
-  sql: Sql,
-  consumer: string,
-  topics: string[] | null,
-  exceptIds: Message['eventId'][],
-  last: Message,
+  last: Message | undefined,
 ): Promise<Message | undefined> {
   const ids = JSON.stringify(exceptIds.map(base64Of));
   const [row] = await sql<LetterRow>`
@@ -179,7 +129,7 @@ export async function takeAfter(
       (SELECT ARRAY(SELECT jsonb_array_elements_text(list))
         FROM (VALUES (${topics && JSON.stringify(topics)}::text::jsonb)) AS topics (list) WHERE list IS NOT NULL),
       ARRAY(SELECT decode(jsonb_array_elements_text(${ids}::text::jsonb), 'base64')),
-      ${last.topic}::text, ${String(last.partition)}::text::integer)`;
+      ${last?.topic ?? null}::text, ${last ? String(last.partition) : null}::text::integer)`;
   return row && letterOf(row);
 }
 

@@ -6,16 +6,6 @@ export async function copyReason(sql: Sql): Promise<string | null> {
   return only(await sql<{ reason: string | null }>`SELECT idem_copy_reason() AS reason`).reason;
 }
 
-/** Whether the SQL and the grants have idem_copy_reason, and so idem_defer, which both came with 0.7.0. */
-export async function hasCurrentSql(sql: Sql): Promise<boolean> {
-  return (
-    only(
-      await sql<{ granted: string | null }>`
-    SELECT has_function_privilege(to_regprocedure('idem_copy_reason()'), 'EXECUTE')::text AS granted`,
-    ).granted === 'true'
-  );
-}
-
 export function adviceForCopy(reason: string): string {
   return (
     `this database is a copy (${reason}), and the original may have made the calls that are due. ` +

@@ -20,7 +20,7 @@ interface NotSentOptions {
 /**
  * Throw it in `send` if the provider has certainly not acted. The call then stays due and is tried again, instead of
  * becoming UNKNOWN. A call with a `dedupWindow` is tried again only until that window ends, and then becomes UNKNOWN
- * even if no attempt was sent. It needs the SQL of idem 0.7.0 or later.
+ * even if no attempt was sent.
  *
  * That is certain after a refused connection, a 401 or a 429, if the client neither retries nor follows redirects. It
  * is not after a reset, a read timeout or a 5xx, where `NotSent` could make the call happen twice. Throw it also for a
