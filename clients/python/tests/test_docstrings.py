@@ -53,7 +53,7 @@ CASES = [
     ([idem.sqlalchemy.Database], POINTS, 1),
     ([idem.sqlalchemy.AsyncDatabase], POINTS, 1),
 ]
-# These have tests of their own: below, in test_not_sent_example.py, test_upgrading.py, worker.py and django_shop.
+# These have tests of their own: below, in test_not_sent_example.py, test_subclasses.py, worker.py and django_shop.
 OTHERS = [
     idem.Response,
     idem.NotSent,

@@ -187,6 +187,15 @@ class OwnSession(CustomerCase):
             self.assertFalse(seen[1][0])
 
 
+class Subclass(CustomerCase):
+    def test_it_may_have_its_own_constructor(self):
+        class Shop(idem.sqlalchemy.Database):
+            def __init__(self, engine):
+                super().__init__(orm.sessionmaker(engine))
+
+        self.assertEqual(payment(database=Shop(self.engine)).run('p', 'k', None).status, 201)
+
+
 class SecondConnection(CustomerCase):
     def service(self, engine):
         def debit_by_itself(*_):
