@@ -8,7 +8,7 @@ import { randomUUID } from 'node:crypto';
 import { Misuse } from './common/faults.js';
 import { requireKnown } from './common/options.js';
 import { type Id, textOf } from './common/values.js';
-import type { Inbox } from './inbox/inbox-client.js';
+import type { Inbox } from './inbox/inbox-methods.js';
 import { testAccess } from './inbox/inbox.js';
 import { Message } from './inbox/message.js';
 import type { Outcome } from './inbox/statements.js';

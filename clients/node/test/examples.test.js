@@ -17,16 +17,16 @@ const APPLICATION = {
     import type { ServerResponse } from 'node:http';
     import type { Consumer } from 'kafkajs';
     import type { Pool, PoolClient } from 'pg';
-    import type { Call, CallClient, Effect, IdemClient, InboxClient, Key, Message, Response, Work } from 'pg-idem';
+    import type { Call, Effect, Idem, Inbox, Key, Message, Response, ScheduledCall, Work } from 'pg-idem';
 
     type State = 'paid' | 'declined';
     declare global {
-      const pool: Pool, tx: PoolClient, idem: IdemClient<PoolClient>;
+      const pool: Pool, tx: PoolClient, idem: Idem<PoolClient>;
       const customerId: number, orderId: string, key: Key, rawBody: Buffer, addCard: Work<PoolClient>;
       const response: Response, res: ServerResponse & { status(code: number): ServerResponse };
-      const inbox: InboxClient, message: Message, credit: Effect<PoolClient>, consumer: Consumer;
-      const pay: Call<{ amount: number }, State> & CallClient<PoolClient, { amount: number }, State>;
-      const sms: CallClient<PoolClient, { customer: number }, string>;
+      const inbox: Inbox, message: Message, credit: Effect<PoolClient>, consumer: Consumer;
+      const pay: Call<PoolClient, { amount: number }, State>;
+      const sms: ScheduledCall<PoolClient, { customer: number }, string>;
       const GATEWAY_URL: string;
       const gateway: { send(key: string, customer: number, signal: AbortSignal): Promise<string> };
       const bank: {

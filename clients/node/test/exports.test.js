@@ -12,70 +12,50 @@ import { createIdem, Misuse } from '../dist/index.js';
 const here = fileURLToPath(new URL('.', import.meta.url));
 
 const APPLICATION = `
-import { createIdem, type Database, type Effect, type Effects, type Message, type ScheduledCallOptions } from 'pg-idem';
+import { createIdem, type Database, type Effect, type Effects, type ScheduledCallOptions } from 'pg-idem';
 
 declare const database: Database<'tx'>;
-declare const message: Message;
-const idem = createIdem(database);
-export const { call, emit, inbox, once } = idem;
-
-declare const effect: Parameters<typeof idem.inbox>[1];
-effect('tx', message);
-declare const consumer: ReturnType<typeof idem.inbox>;
-consumer.status();
-
-declare const pay: ReturnType<typeof idem.call<{ amount: number }, string>>;
-pay.run(1, 'k', null, { amount: 5 });
-pay.schedule('tx', 1, 'k', { amount: 5 });
+export const { call, emit, inbox, once } = createIdem(database);
 
 export const withOne = (paid: Effect<'tx'>) => inbox('c', { paid, refunded: (tx, event) => paid(tx, event) });
 export const withAny = (effects: Effects<'tx'>) => inbox('c', effects);
 export const scheduled = (options: ScheduledCallOptions<'tx', object, string>) => call('sms', options);
 `;
 
-const LOGGERS = `
-import { createIdem, type Database, type Logger } from 'pg-idem';
+const INJECTED = `
+import type { Call, CallOptions, Idem, Inbox, ScheduledCall, ScheduledCallOptions } from 'pg-idem';
 
-declare const database: Database<'tx'>;
+type Amount = { amount: number };
+declare const idem: Idem<'tx'>;
+declare const all: CallOptions<'tx', Amount, string>;
+declare const some: ScheduledCallOptions<'tx', Amount, string>;
+
+const pay: Call<'tx', Amount, string> = idem.call('payment', all);
+pay.run(1, 'k', null, { amount: 5 });
+pay.schedule('tx', 1, 'k', { amount: 5 });
+const sms: ScheduledCall<'tx', Amount, string> = idem.call('sms', some);
+sms.work().then(() => sms.cancel('tx', 1, 'k')).then(() => sms.recover());
+const inbox: Inbox = idem.inbox('c', { paid: (tx) => sms.schedule(tx, 1, 'k', { amount: 5 }) });
+inbox.status();
+
+export const substitute: Pick<Idem<'tx'>, 'emit'> = { emit: async () => 'id' };
+export function withAnyResult<Result>(options: CallOptions<'tx', Amount, Result>): Call<'tx', Amount, Result> {
+  return idem.call('payment', options);
+}
+`;
+
+const LOGGERS = `
+import type { Logger } from 'pg-idem';
+
+declare const logger: Logger;
 declare function write(text: string, fields?: object): void;
 
-class WithFields implements Logger {
-  warn(line: string) { write(line); }
-  error(line: string) { write(line); }
-  info(fields: { order: number }, text: string) { write(text, fields); }
-}
-createIdem(database, { logger: new WithFields() });
-
-const withLine: Logger = { warn: write, error: write, info: (line) => write(line.trim()) };
-const forwarding: Logger = { ...withLine, info: (...values) => write(...values) };
-forwarding.info?.('a line');
-export const info: ((line: string) => void) | undefined = withLine.info;
-export const line: Parameters<NonNullable<Logger['info']>> = ['a line'];
-`;
-
-const INFERRED_LINE = `
-import type { Logger } from 'pg-idem';
-
-declare const logger: Logger;
-declare function write(text: string): void;
-
-export const splitting: Logger = { ...logger, info: (line) => line.split(',').map((part) => part.trim()) };
-export const asMethod: Logger = { ...logger, info(line) { line.split(',').forEach((part) => write(part)); } };
-export const forwarding: Logger = { ...logger, info: (...values) => write(...values) };
-export const derived = (...values: Parameters<NonNullable<Logger['info']>>) => write(...values);
-`;
-
-const CALLS_OF_INFO = `
-import type { Logger } from 'pg-idem';
-
-declare const logger: Logger;
-
-export const copy = { ...logger };
-logger.info?.({ order: 1 }, 'placed');
-logger.info?.('placed', { order: 1 });
-logger.info?.call(logger, 'placed');
-export const withMore = (line: string, ...more: unknown[]) => logger.info?.(line, ...more);
-export const derived = (...values: Parameters<NonNullable<Logger['info']>>) => logger.info?.(...values);
+export const ofConsole: Logger = console;
+export const withoutInfo: Logger = { warn: write, error: write };
+export const withLine: Logger = { ...logger, info: (line) => write(line.trim()) };
+export const withOptionalFields: Logger = { ...logger, info: write };
+// @ts-expect-error: it needs more than a line
+export const withFields: Logger = { ...logger, info: (fields: object, text: string) => write(text, fields) };
 `;
 
 const TESTS = `
@@ -112,20 +92,16 @@ function errorsOfCompiling(t, source, module = ts.ModuleKind.Node16) {
   return ts.getPreEmitDiagnostics(program).map((error) => ts.flattenDiagnosticMessageText(error.messageText, '\n'));
 }
 
-it('compiles derived and exported types, with declarations', (t) => {
+it('compiles exported methods, with declarations', (t) => {
   assert.deepEqual(errorsOfCompiling(t, APPLICATION), []);
 });
 
-it('compiles loggers whose info takes a line, or fields and a text', (t) => {
+it('has every method in the types Idem, Call, ScheduledCall and Inbox', (t) => {
+  assert.deepEqual(errorsOfCompiling(t, INJECTED), []);
+});
+
+it('compiles only loggers whose info takes a line', (t) => {
   assert.deepEqual(errorsOfCompiling(t, LOGGERS), []);
-});
-
-it('infers that info gets one string, as 0.7.0 did', (t) => {
-  assert.deepEqual(errorsOfCompiling(t, INFERRED_LINE), []);
-});
-
-it('compiles calls of info with any arguments, as 0.8.0 did', (t) => {
-  assert.deepEqual(errorsOfCompiling(t, CALLS_OF_INFO), []);
 });
 
 it('has the types of pg-idem/testing, also for a project that ignores "exports"', (t) => {
@@ -139,9 +115,10 @@ it('loads pg-idem/testing with import and with require', async (t) => {
   assert.equal((await import(file)).deliver, createRequire(file)('pg-idem/testing').deliver);
 });
 
-it('exports Misuse, which is a TypeError', () => {
+it('exports Misuse, which is a TypeError with a name of its own, in its stack too', () => {
   assert.throws(
     () => createIdem({}),
     (error) => error instanceof Misuse && error instanceof TypeError,
   );
+  assert.throws(() => createIdem({}), { name: 'Misuse', stack: /^Misuse: / });
 });

@@ -1,10 +1,10 @@
 // The mistakes of the first hour.  Each error names the argument, and says what to pass.
 
 import assert from 'node:assert/strict';
-import { it } from 'node:test';
+import { it, mock } from 'node:test';
 import pg from 'pg';
 import { createIdem, fromPg, fromPrisma, json, Misuse } from '../dist/index.js';
-import { created, logged, logger, newPool, nothing, payment, stub, suite, until, value } from './support.js';
+import { created, logged, logger, newPool, nothing, payment, stub, suite, value } from './support.js';
 
 const pool = newPool();
 const idem = createIdem(fromPg(pool), { logger, strict: true });
@@ -107,40 +107,29 @@ suite('a mistake', () => {
     }
   });
 
-  it('in an option of consume is logged, even if strict', async () => {
-    const stop = new AbortController();
-    const record = { topic: 't', partition: 0, offset: 0, eventId: 'id', value: '{}' };
-    const consuming = inbox.consume(() => stub([record], []), {
-      topics: ['t'],
-      batchsize: 5,
-      fromBeginning: false,
-      signal: stop.signal,
-    });
-    await until(async () => (await value('SELECT count(*) FROM idem.inbox')) === '1');
-    stop.abort();
-    await consuming;
-    assert.deepEqual(
-      logged,
-      ['batchsize', 'fromBeginning'].map(
-        (name) => `idem: consume has no option ${name}, and ignores it; it has topics, batchSize, concurrency, signal`,
-      ),
-    );
+  const refusalOf = (name) => ({ name: 'Misuse', message: new RegExp(`^there is no option ${name}; there are `) });
+
+  it('in an option of createIdem is refused', () => {
+    assert.throws(() => createIdem(fromPg(pool), { logger, stict: true }), refusalOf('stict'));
   });
 
-  it('in an option of the other functions that ignore it is logged once', async () => {
-    const pay = payment(createIdem(fromPg(pool), { logger, stict: true }));
-    for (const key of ['a', 'b']) assert.equal((await pay.run(1, key, '{}', {}, { hash: 'x' })).status, 201);
-    await pay.recover(1, { timeout: '1s' });
-    await pay.reconcile(nothing, { limit: 1 });
-    assert.deepEqual(
-      logged.map((line) => /^idem: (\w+) has no option (\w+)/.exec(line).slice(1)),
-      [
-        ['createIdem', 'stict'],
-        ['run', 'hash'],
-        ['recover', 'timeout'],
-        ['reconcile', 'limit'],
-      ],
-    );
+  it('in an option of consume is refused before a client is made', async () => {
+    const create = mock.fn(() => stub([], []));
+    const options = { topics: ['t'], batchsize: 5, signal: AbortSignal.abort() };
+    await assert.rejects(inbox.consume(create, options), refusalOf('batchsize'));
+    assert.equal(create.mock.callCount(), 0);
+  });
+
+  it('in an option of run, recover or reconcile is refused before anything is stored or sent', async () => {
+    const send = mock.fn(() => 'yes');
+    const pay = payment(idem, { send });
+    await assert.rejects(pay.run(1, 'k', '{}', {}, { requesthash: Buffer.alloc(32) }), refusalOf('requesthash'));
+    assert.equal(await value('SELECT count(*) FROM idem.idempotency'), '0');
+
+    await fromPg(pool).transaction((tx) => pay.schedule(tx, 1, 'k'));
+    await assert.rejects(pay.recover(1, { timeout: '1s' }), refusalOf('timeout'));
+    await assert.rejects(pay.reconcile(send, { limit: 1 }), refusalOf('limit'));
+    assert.equal(send.mock.callCount(), 0);
   });
 
   it("of Confluent's client is a rejection that advises handle", async () => {

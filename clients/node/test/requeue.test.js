@@ -135,29 +135,32 @@ suite('the new messages of a key whose letters are being applied', () => {
     await member.stop();
   }
 
-  it('are logged with an info that has as many parameters as warn', async () => {
+  it('are logged with a method info, however many parameters it has', async () => {
     const ownLogger = {
       ...logger,
       infos: [],
-      warn(line, fields) {
-        logged.push([line, fields]);
-      },
       info(line, fields) {
         this.infos.push([line, fields]);
       },
     };
     await waitWith(ownLogger);
-    assert.equal(ownLogger.infos.length, 1);
+    assert.deepEqual(ownLogger.infos, [
+      ['idem: event "0/2" from t/0/2: its partition waits while the held dead letters of a key are applied', undefined],
+    ]);
   });
 
-  it('are not logged with an info that takes fields and a text', async () => {
-    const infos = [];
-    await waitWith({ ...logger, info: (fields, text) => infos.push([fields, text]) });
-    assert.deepEqual(infos, []);
+  const warningsOfInfo = () => logged.filter((line) => line.includes("the logger's info"));
+
+  it('need no info', async () => {
+    await waitWith(logger);
+    assert.deepEqual(warningsOfInfo(), []);
   });
 
-  for (const [kind, info] of Object.entries({ 'is no method': [], throws: broken, rejects: async () => broken() })) {
-    it(`stop no consumer whose logger has an info that ${kind}`, () => waitWith({ ...logger, info }));
+  for (const [kind, info] of Object.entries({ throws: broken, rejects: async () => broken() })) {
+    it(`stop no consumer whose logger has an info that ${kind}`, async () => {
+      await waitWith({ ...logger, info });
+      assert.deepEqual(warningsOfInfo(), ["idem: the logger's info threw RangeError; it must take one string"]);
+    });
   }
 
   it('are held in handle, without a wait', async () => {

@@ -88,7 +88,7 @@ for (const [name, open] of Object.entries(stacks)) {
       const pay = payment(idem);
       for (const claim of [(options) => once('k', options, BODY), (options) => pay.run(1, 'k', BODY, {}, options)]) {
         for (const alsoAccept of [hash, hash.toString('hex'), [hash.toString('hex')], [null], null]) {
-          await assert.rejects(claim({ alsoAccept }), /^TypeError: alsoAccept is an array of hashes/);
+          await assert.rejects(claim({ alsoAccept }), /^Misuse: alsoAccept is an array of hashes/);
         }
         for (const bytes of [0, 15, 65]) {
           await assert.rejects(

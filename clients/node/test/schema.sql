@@ -10,7 +10,7 @@ CREATE TABLE orders (order_id uuid);
 CREATE TABLE payment (id uuid PRIMARY KEY, state text, call_key text UNIQUE);
 CREATE TABLE wallet AS SELECT 42 AS customer_id, 0 AS balance;
 
--- For the example of IdemClient.call.
+-- For the example of Idem.call.
 CREATE TABLE top_up (id uuid PRIMARY KEY, customer bigint, amount bigint, state text);
 
 CREATE FUNCTION fail(state text) RETURNS void LANGUAGE plpgsql

@@ -1,7 +1,7 @@
 // Schedules an SMS, and sends it in a span of the trace that scheduled it.
 
 import { context, propagation, ROOT_CONTEXT, trace } from '@opentelemetry/api';
-import type { Attempt, Id, IdemClient } from 'pg-idem';
+import type { Attempt, Id, Idem } from 'pg-idem';
 
 /** Your provider's client. */
 export interface Gateway {
@@ -14,7 +14,7 @@ interface Sms {
   trace?: { traceparent?: string; tracestate?: string };
 }
 
-export function createNotifier<Tx>(idem: IdemClient<Tx>, gateway: Gateway) {
+export function createNotifier<Tx>(idem: Idem<Tx>, gateway: Gateway) {
   const sms = idem.call<Sms, string>('sms', { namespace: 'shop/production', timeout: '10s', send });
 
   async function notify(tx: Tx, orderId: Id, phone: string): Promise<void> {

@@ -3,7 +3,7 @@
 import type { FindId } from './event-id.js';
 
 /**
- * The options of {@link IdemClient.inbox}.
+ * The options of {@link Idem.inbox}.
  *
  * @category Consumers
  */

@@ -9,7 +9,7 @@ const SILENCE_MS = 45_000; // without a heartbeat; it is Kafka's default session
 const STATES = ['stopped', 'stalled', 'waiting_for_database', 'waiting_for_kafka', 'retrying', 'working'] as const;
 
 /**
- * What a consumer is doing, as {@link InboxClient.status} returns it.
+ * What a consumer is doing, as {@link Inbox.status} returns it.
  *
  * @category Consumers
  */

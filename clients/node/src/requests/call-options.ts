@@ -74,7 +74,7 @@ export type MaybeResult<Result> = Result | null | undefined | PromiseLike<Result
 export type Ask<Context, Result> = (attempt: Attempt<Context>) => MaybeResult<Result>;
 
 /**
- * Describes one kind of external call for {@link IdemClient.call}. A request runs `prepare` in a first transaction,
+ * Describes one kind of external call for {@link Idem.call}. A request runs `prepare` in a first transaction,
  * then `send` and `respond` outside any, and `settle` in a second. The rules of {@link Work} hold for the callbacks
  * that get a transaction.
  *
@@ -116,8 +116,8 @@ export interface CallOptions<Tx, Context, Result> extends Pick<OnceOptions, 'mod
   dedupWindow?: Duration;
 
   /**
-   * The delay before the next attempt, after one without an answer. In {@link CallClient.work}, it doubles for a call
-   * that keeps failing, up to 10 minutes.
+   * The delay before the next attempt, after one without an answer. In {@link ScheduledCall.work}, it doubles for a
+   * call that keeps failing, up to 10 minutes.
    *
    * @defaultValue `'5s'`
    */
@@ -125,8 +125,8 @@ export interface CallOptions<Tx, Context, Result> extends Pick<OnceOptions, 'mod
 
   /**
    * Set it if some calls can keep failing while others succeed, as with customers' webhooks or tenants' own keys. A
-   * failure of `send` that leaves its call due then does not slow {@link CallClient.work}, and only that call waits for
-   * its `backoff`. A call that becomes UNKNOWN still slows it, and so does an error of `respond`, of `settle` or of
+   * failure of `send` that leaves its call due then does not slow {@link ScheduledCall.work}, and only that call waits
+   * for its `backoff`. A call that becomes UNKNOWN still slows it, and so does an error of `respond`, of `settle` or of
    * the deferral, but only such tries then cost a pause.
    *
    * The cost is that every due call is tried during an outage of the provider, which starts its `dedupWindow`. So use
@@ -160,7 +160,7 @@ export interface CallOptions<Tx, Context, Result> extends Pick<OnceOptions, 'mod
   /**
    * Calls the provider, with `attempt.callKey` as the idempotency key. No transaction is open meanwhile. Give your
    * client `signal` or `millisecondsLeft`, since nothing else ends the wait, and turn off its own retries.
-   * {@link CallClient.work} logs a `send` that outlasts its timeout.
+   * {@link ScheduledCall.work} logs a `send` that outlasts its timeout.
    *
    * Return a result only if the provider has clearly said yes or no, and at least `true`. Otherwise throw, or return
    * `null`. The call is then repeated within `dedupWindow`, or else becomes UNKNOWN. To keep a scheduled call due that

@@ -32,7 +32,7 @@ export type Body = Uint8Array | string | null | undefined;
  * - Await every statement, and flush an ORM that defers writes.
  * - Leave COMMIT and ROLLBACK to the package.
  * - Don't catch a database error and carry on, except with a savepoint. PostgreSQL has aborted the transaction.
- * - Do nothing that a rollback can't undo. For that, there is {@link IdemClient.call}.
+ * - Do nothing that a rollback can't undo. For that, there is {@link Idem.call}.
  *
  * @typeParam Tx - The database library's transaction, which callbacks get.
  * @param tx - The open transaction.

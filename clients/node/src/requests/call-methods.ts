@@ -22,13 +22,11 @@ type ContextAnd<Context, Options> = object extends Context
   : [context: Context, options?: Options];
 
 /**
- * Makes an external call within a request, such as a payment, with `run`.
- *
- * What {@link IdemClient.call} returns also has the methods of {@link CallClient}. This interface never gains a
- * required member, so an application may implement it.
+ * One kind of external call with all five callbacks, as {@link Idem.call} returns it. `run` makes the call within a
+ * request, as for a payment. It also has all methods of a {@link ScheduledCall}.
  *
  * If the second transaction fails after the provider has answered, idem keeps the answer and repeats the transaction,
- * both in `run` and in {@link CallClient.work}:
+ * both in `run` and in {@link ScheduledCall.work}:
  *
  * - After an outage, a lost session or a deadlock, it tries for a minute, and in `work` until a minute after the worker
  *   is stopped.
@@ -50,12 +48,13 @@ type ContextAnd<Context, Options> = object extends Context
  * answers that it has. With a password that stays wrong, each waiting answer causes about a dozen logins, which can
  * make a proxy block the client for a while, even after the password is corrected.
  *
+ * @typeParam Tx - The database library's transaction, which callbacks get.
  * @typeParam Context - The data that is stored with a call, for its callbacks.
  * @typeParam Result - The provider's answer, as `send` returns it.
  *
  * @category Calls
  */
-export interface Call<Context, Result> {
+export interface Call<Tx, Context, Result> extends ScheduledCall<Tx, Context, Result> {
   /**
    * Handles one request, for which it calls the provider at most once. A retry gets the stored response, or continues a
    * call that had no answer. If the database fails after the provider has answered, it tries for a minute to store the
@@ -72,6 +71,7 @@ export interface Call<Context, Result> {
    * @throws A {@link BadRequest} if the key is missing or malformed, or the body is not valid JSON. Send its
    *   `response`.
    * @throws An {@link Unavailable} if the database is down or busy. Send its `response`.
+   * @throws A {@link Misuse} for an unknown option.
    * @throws A `TypeError` if the body is parsed already, or the context is no JSON object or has a member `call_key`.
    * @throws The error of `prepare`, unchanged. That of `respond` or `settle` is the `cause` of an `Error`, and the call
    *   is left to a retry or a worker. An error of `send` is logged, and not thrown.
@@ -82,53 +82,13 @@ export interface Call<Context, Result> {
    * ```
    */
   run(principal: Id, key: Key, request: Body, ...rest: ContextAnd<Context, RunOptions>): Promise<Response>;
-
-  /**
-   * Makes the calls that are due, one after the other, and returns. These are scheduled calls, and those that a request
-   * has left unfinished. A call that can't be repeated safely becomes UNKNOWN instead. Use it in a test or a cron job,
-   * and {@link CallClient.work} in a service. It makes calls in every kind of restored copy of the database, although
-   * the original may have made them already, so stop the job before a restore.
-   *
-   * @param limit - The most calls to handle. The default is 100.
-   * @param options - A time limit.
-   * @throws An `AggregateError` at the end, with an error for each call that could not be handled. To get past such a
-   *   call, it needs a second connection. A call that merely gets no answer is no error. If idem's SQL in the
-   *   database is too old for this package, no call is made, and the only error in it is a {@link Misuse}.
-   *
-   * @example
-   * ```ts
-   * await pay.recover(100, { budget: '50s' });
-   * ```
-   */
-  recover(limit?: number, options?: RecoveryOptions): Promise<void>;
-
-  /**
-   * Asks the provider about each UNKNOWN call, and runs `respond` and `settle` for those with a definite answer. A call
-   * is included once its `timeout` and the setting `idem.call_grace`, by default a minute, have passed.
-   * {@link CallClient.work} does this regularly if it has the option `ask`.
-   *
-   * @param ask - Looks a call up, and returns a result like that of `send`, or `null` to leave it UNKNOWN. It must
-   *   never send the call again. "Not found" is rarely a definite no, since a search may lag.
-   *   {@link Attempt.unknownSince} tells how long the outcome has been unknown. For a scheduled call that the provider
-   *   does not find, always return `null`, since a refusal would end the call unsent.
-   * @param options - A time limit. With one, the calls are taken in random order, so that each gets its turn.
-   * @throws An `AggregateError` at the end, with an error for each call for which `ask` or storing the result has
-   *   failed.
-   * @throws An {@link Unavailable} if the database is down at the start.
-   *
-   * @example
-   * ```ts
-   * await pay.reconcile(({ callKey }) => bank.find(callKey, AbortSignal.timeout(10_000)));
-   * ```
-   */
-  reconcile(ask: (attempt: Attempt<Context>) => MaybeResult<Result>, options?: RecoveryOptions): Promise<void>;
 }
 
 /**
- * Records an external call in your transaction with `schedule`, so that it is made after the commit.
+ * One kind of external call that is made in the background, such as an SMS, as {@link Idem.call} returns it. `schedule`
+ * records a call in your transaction, and `work` makes it after the commit.
  *
- * {@link IdemClient.call} returns a {@link CallClient}, which also has `work` and `cancel`. This smaller interface
- * never gains a required member, so an application may implement it.
+ * With all five callbacks, `call` returns a {@link Call}, which also has `run`.
  *
  * @typeParam Tx - The database library's transaction, which callbacks get.
  * @typeParam Context - The data that is stored with a call, for its callbacks.
@@ -136,11 +96,11 @@ export interface Call<Context, Result> {
  *
  * @category Calls
  */
-export interface ScheduledCall<Tx, Context, Result> extends Omit<Call<Context, Result>, 'run'> {
+export interface ScheduledCall<Tx, Context, Result> {
   /**
-   * Records in your transaction that a call is due, and runs `prepare` in it. {@link CallClient.work} or
-   * {@link Call.recover} makes the call after the commit, in no particular order. This is how a handler, which may run
-   * several times, sends one SMS.
+   * Records in your transaction that a call is due, and runs `prepare` in it. {@link ScheduledCall.work} or
+   * {@link ScheduledCall.recover} makes the call after the commit, in no particular order. This is how a handler, which
+   * may run several times, sends one SMS.
    *
    * @param tx - The transaction that a callback got, or one of your own. The pool itself is refused.
    * @param principal - Whose key it is. Choose a name that no user can have, such as `'system:reminder'`. With several
@@ -181,21 +141,7 @@ export interface ScheduledCall<Tx, Context, Result> extends Omit<Call<Context, R
       }
     >
   ): Promise<boolean>;
-}
 
-/**
- * Schedules, cancels and makes one kind of external call in the background, as {@link IdemClient.call} returns it.
- *
- * If it has all five callbacks, it is also a {@link Call}, with `run`. Later releases may add members, so implement
- * {@link ScheduledCall} instead if you need a substitute.
- *
- * @typeParam Tx - The database library's transaction, which callbacks get.
- * @typeParam Context - The data that is stored with a call, for its callbacks.
- * @typeParam Result - The provider's answer, as `send` returns it.
- *
- * @category Calls
- */
-export interface CallClient<Tx, Context, Result> extends ScheduledCall<Tx, Context, Result> {
   /**
    * Removes a scheduled call in your transaction, and frees its key. The rows that `prepare` wrote stay. To move a
    * call, cancel it and schedule it again.
@@ -270,13 +216,55 @@ export interface CallClient<Tx, Context, Result> extends ScheduledCall<Tx, Conte
    * ```
    */
   work(options?: WorkOptions<Context, Result>): Promise<void>;
+
+  /**
+   * Makes the calls that are due, one after the other, and returns. These are scheduled calls, and those that a request
+   * has left unfinished. A call that can't be repeated safely becomes UNKNOWN instead. Use it in a test or a cron job,
+   * and {@link ScheduledCall.work} in a service. It makes calls in every kind of restored copy of the database,
+   * although the original may have made them already, so stop the job before a restore.
+   *
+   * @param limit - The most calls to handle. The default is 100.
+   * @param options - A time limit.
+   * @throws A {@link Misuse} for an unknown option.
+   * @throws An `AggregateError` at the end, with an error for each call that could not be handled. To get past such a
+   *   call, it needs a second connection. A call that merely gets no answer is no error. If idem's SQL in the
+   *   database is too old for this package, no call is made, and the only error in it is a {@link Misuse}.
+   *
+   * @example
+   * ```ts
+   * await pay.recover(100, { budget: '50s' });
+   * ```
+   */
+  recover(limit?: number, options?: RecoveryOptions): Promise<void>;
+
+  /**
+   * Asks the provider about each UNKNOWN call, and runs `respond` and `settle` for those with a definite answer. A call
+   * is included once its `timeout` and the setting `idem.call_grace`, by default a minute, have passed.
+   * {@link ScheduledCall.work} does this regularly if it has the option `ask`.
+   *
+   * @param ask - Looks a call up, and returns a result like that of `send`, or `null` to leave it UNKNOWN. It must
+   *   never send the call again. "Not found" is rarely a definite no, since a search may lag.
+   *   {@link Attempt.unknownSince} tells how long the outcome has been unknown. For a scheduled call that the provider
+   *   does not find, always return `null`, since a refusal would end the call unsent.
+   * @param options - A time limit. With one, the calls are taken in random order, so that each gets its turn.
+   * @throws A {@link Misuse} for an unknown option.
+   * @throws An `AggregateError` at the end, with an error for each call for which `ask` or storing the result has
+   *   failed.
+   * @throws An {@link Unavailable} if the database is down at the start.
+   *
+   * @example
+   * ```ts
+   * await pay.reconcile(({ callKey }) => bank.find(callKey, AbortSignal.timeout(10_000)));
+   * ```
+   */
+  reconcile(ask: (attempt: Attempt<Context>) => MaybeResult<Result>, options?: RecoveryOptions): Promise<void>;
 }
 
 /** @inline */
 export type Cancellation = 'cancelled' | 'absent' | 'too_late';
 
 /**
- * The options of {@link Call.recover} and {@link Call.reconcile}.
+ * The options of {@link ScheduledCall.recover} and {@link ScheduledCall.reconcile}.
  *
  * @category Calls
  */
@@ -290,7 +278,7 @@ export interface RecoveryOptions {
 }
 
 /**
- * The options of {@link CallClient.work}.
+ * The options of {@link ScheduledCall.work}.
  *
  * @typeParam Context - The data that is stored with a call, for its callbacks.
  * @typeParam Result - The provider's answer, as `send` returns it.
@@ -307,9 +295,9 @@ export interface WorkOptions<Context, Result> {
   concurrency?: number;
 
   /**
-   * Asks the provider what has become of an UNKNOWN call, as in {@link Call.reconcile}. It returns a result like that
-   * of `send`, or `null` if there is no definite one. It must never send the call again. Give its request a timeout,
-   * since a stop waits for it.
+   * Asks the provider what has become of an UNKNOWN call, as in {@link ScheduledCall.reconcile}. It returns a result
+   * like that of `send`, or `null` if there is no definite one. It must never send the call again. Give its request a
+   * timeout, since a stop waits for it.
    *
    * `work` looks for UNKNOWN calls at the start and then once a minute, and asks about each when it first sees it. It
    * asks again when a quarter of the call's time as UNKNOWN has passed since the last question, and at the latest

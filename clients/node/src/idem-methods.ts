@@ -2,11 +2,11 @@
 
 import type { Response } from './common/response.js';
 import type { Id } from './common/values.js';
-import type { Effect, Effects } from './inbox/handlers.js';
-import type { Inbox, InboxClient } from './inbox/inbox-client.js';
+import type { Effects } from './inbox/handlers.js';
+import type { Inbox } from './inbox/inbox-methods.js';
 import type { InboxOptions } from './inbox/inbox-options.js';
 import type { EmitOptions } from './outbox.js';
-import type { Call, CallClient } from './requests/call-client.js';
+import type { Call, ScheduledCall } from './requests/call-methods.js';
 import type { CallOptions, ScheduledCallOptions } from './requests/call-options.js';
 import type { Body, Key, OnceOptions, Work } from './requests/once-options.js';
 
@@ -16,10 +16,10 @@ type UnlessVoid<Result, Type> = unknown extends Result ? Type : [Result, void] e
 /* eslint-enable @typescript-eslint/no-invalid-void-type */
 
 /**
- * Handles requests, emits events, and defines calls and consumers. Use it as the type of a substitute, as in a test.
+ * The object that {@link createIdem} returns, with a method for each task: `once` for requests, `emit` for events,
+ * `call` for external calls and `inbox` for consumers.
  *
- * {@link createIdem} returns an {@link IdemClient}, which also has scheduled calls and handlers by event type. This
- * smaller interface never gains a required member, so an application may implement it.
+ * For a substitute, as in a test, name the methods that your code needs, as in `Pick<Idem<Tx>, 'once' | 'emit'>`.
  *
  * @typeParam Tx - The database library's transaction, which callbacks get.
  *
@@ -72,32 +72,6 @@ export interface Idem<Tx> {
   ): Promise<Response>;
 
   /**
-   * Defines one kind of call to an external service, such as a payment. {@link IdemClient.call} describes it fully.
-   *
-   * @typeParam Context - The data that is stored with a call, for its callbacks.
-   * @typeParam Result - The provider's answer, as `send` returns it.
-   * @param operation - The name of this kind of call, such as `'payment'`.
-   * @param options - The time limits and the five callbacks.
-   * @returns The call, whose `run` handles a request.
-   * @throws A {@link Misuse} if an option is unknown or invalid.
-   */
-  call<Context extends object, Result>(
-    operation: string,
-    options: CallOptions<Tx, Context, Result>,
-  ): UnlessVoid<Result, Call<Context, Result>>;
-
-  /**
-   * Defines a Kafka consumer that applies each event once. {@link IdemClient.inbox} describes it fully.
-   *
-   * @param consumer - The name under which the ids of applied events are stored.
-   * @param effect - The handler, which applies one event in the transaction that it gets.
-   * @param options - Which events are wanted, and what happens to those that fail.
-   * @returns The inbox, whose `consume` reads from Kafka.
-   * @throws A {@link Misuse} if an option is unknown or invalid.
-   */
-  inbox(consumer: string, effect: Effect<Tx>, options?: InboxOptions): Inbox;
-
-  /**
    * Writes an event to the outbox in your transaction. If that commits, idem's relay publishes the event to Kafka at
    * least once, always with the same id.
    *
@@ -131,20 +105,7 @@ export interface Idem<Tx> {
     payload: unknown,
     options?: EmitOptions,
   ): Promise<string>;
-}
 
-/* eslint-disable @typescript-eslint/unified-signatures -- the last overloads are there for derived types */
-/**
- * The object that {@link createIdem} returns, with a method for each task: `once` for requests, `emit` for events,
- * `call` for external calls and `inbox` for consumers.
- *
- * Later releases may add members, so implement {@link Idem} instead if you need a substitute.
- *
- * @typeParam Tx - The database library's transaction, which callbacks get.
- *
- * @category Setup
- */
-export interface IdemClient<Tx> extends Idem<Tx> {
   /**
    * Defines one kind of call to an external service, *the provider*, such as a payment. Define it once, and use its
    * {@link Call.run | run} for each request.
@@ -152,7 +113,7 @@ export interface IdemClient<Tx> extends Idem<Tx> {
    * Such a call can't be rolled back, so it is made between two transactions. The first records that the call is about
    * to be made, and the second stores its result. After a crash or a lost answer, the call is repeated only within
    * `dedupWindow`. Otherwise it becomes UNKNOWN, until a status query or an operator finds out what happened. Run
-   * {@link CallClient.work | work} as well, which finishes the calls whose client does not retry.
+   * {@link ScheduledCall.work | work} as well, which finishes the calls whose client does not retry.
    *
    * @typeParam Context - The data that is stored with a call, for its callbacks.
    * @typeParam Result - The provider's answer, as `send` returns it.
@@ -182,12 +143,12 @@ export interface IdemClient<Tx> extends Idem<Tx> {
   call<Context extends object, Result>(
     operation: string,
     options: CallOptions<Tx, Context, Result>,
-  ): UnlessVoid<Result, Call<Context, Result>> & CallClient<Tx, Context, Result>;
+  ): UnlessVoid<Result, Call<Tx, Context, Result>>;
 
   /**
    * Defines one kind of call to an external service that is only scheduled, such as an SMS. It needs no callback but
    * `send`, and has no `run`. {@link ScheduledCall.schedule | schedule} records a call in your transaction, and
-   * {@link CallClient.work | work} makes it after the commit.
+   * {@link ScheduledCall.work | work} makes it after the commit.
    *
    * @typeParam Context - The data that is stored with a call, for its callbacks.
    * @typeParam Result - The provider's answer, as `send` returns it.
@@ -207,22 +168,7 @@ export interface IdemClient<Tx> extends Idem<Tx> {
   call<Context extends object, Result>(
     operation: string,
     options: ScheduledCallOptions<Tx, Context, Result>,
-  ): UnlessVoid<Result, CallClient<Tx, Context, Result>>;
-
-  /**
-   * Defines one kind of call to an external service. This overload repeats the first, because `Parameters` and
-   * `ReturnType` see only the last.
-   *
-   * @typeParam Context - The data that is stored with a call, for its callbacks.
-   * @typeParam Result - The provider's answer, as `send` returns it.
-   * @param operation - The name of this kind of call, such as `'payment'`.
-   * @param options - The time limits and the five callbacks.
-   * @returns The call.
-   */
-  call<Context extends object, Result>(
-    operation: string,
-    options: CallOptions<Tx, Context, Result>,
-  ): UnlessVoid<Result, Call<Context, Result>> & CallClient<Tx, Context, Result>;
+  ): UnlessVoid<Result, ScheduledCall<Tx, Context, Result>>;
 
   /**
    * Defines a Kafka consumer that applies each event once, however often Kafka delivers it.
@@ -248,17 +194,5 @@ export interface IdemClient<Tx> extends Idem<Tx> {
    * }, { ignoredTypes: ['order-viewed'] });
    * ```
    */
-  inbox(consumer: string, effects: Effects<Tx>, options?: InboxOptions): InboxClient;
-
-  /**
-   * Defines a Kafka consumer with one handler. The first overload covers this case too, but `Parameters` sees only the
-   * last.
-   *
-   * @param consumer - The name under which ids and dead letters are stored.
-   * @param effect - The handler, which applies one event in the transaction that it gets.
-   * @param options - Which events are wanted, and what happens to those that fail.
-   * @returns The inbox.
-   */
-  inbox(consumer: string, effect: Effect<Tx>, options?: InboxOptions): InboxClient;
+  inbox(consumer: string, effects: Effects<Tx>, options?: InboxOptions): Inbox;
 }
-/* eslint-enable @typescript-eslint/unified-signatures */
