@@ -170,12 +170,12 @@ sub wait_count
 	return wait_until("$count of $rows", sub { my $seen = $node->value("SELECT count(*) FROM $rows", "school_$database"); return ($seen == $count, $seen) });
 }
 
-# The group of earlier releases has read past this record, which would become a letter.
+# The group has already read past this record, which would become a letter.
 IPC::Run::run([ qw(kcat -P -p 0 -H ce_id=card-old -t), $TOPIC, '-b', $kafka->brokers ], '<', \qq({"pan": "4111"}\n)) or die 'kcat failed';
 system_or_bail(qw(kcat -q -e -X auto.offset.reset=earliest -b), $kafka->brokers, '-G', 'enrollment', $TOPIC);
 
 my $acquirer = start('bank', 'python3', 'examples/acquirer', '--port', $bank);
-# At first with the migrations of 0.6.0 alone.
+# At first without the migrations that install idem.
 my ($payments, $enrollment) = (service('payments', '--spring.flyway.target=1'), service('enrollment', '--spring.flyway.target=2'));
 my $paid = 1;
 pay_until_done('first');

@@ -1,5 +1,5 @@
 # Spring's listeners on three brokers, with Spring Boot 4: a wrong deserializer and an Error under auto-commit lose nothing,
-# requeued letters get their listener's effect and tenant, deleted records are logged, and a leader may stop.
+# requeued letters get their inbox's effect, deleted records are logged, and a leader may stop.
 # A thread whose record waits stays in its group and skips nothing, and the status shows that the brokers are away.
 # With the new group protocol and kafka-clients 4.2, a member that joins during a wait leaves no partition paused.
 
@@ -29,7 +29,7 @@ my $kafka = Idem::Kafka->new(nodes => 3);
 $kafka->create_topics(\@TOPICS, 1);
 my $node = Idem::Cluster->start_new('main', preload => 0, conf => "listen_addresses = '127.0.0.1'\nmax_prepared_transactions = 1\n");
 $node->value(q{CREATE ROLE service LOGIN; SELECT idem.grant_rights('consumer', 'service');
-	CREATE TABLE entry (topic text, kind text, tenant text, n integer); GRANT SELECT, INSERT ON entry TO service});
+	CREATE TABLE entry (topic text, kind text, n integer); GRANT SELECT, INSERT ON entry TO service});
 
 my ($service, $log);
 
@@ -52,7 +52,7 @@ sub stop
 	return $service->finish;
 }
 
-# Events FIRST to LAST of each topic, whose key is the tenant.
+# Events FIRST to LAST of each topic.
 sub produce
 {
 	my ($first, $last, @topics) = @_;
@@ -98,15 +98,16 @@ is($node->value('SELECT count(*) FROM idem.dead_letter'), 0, 'no fault of the de
 
 produce(21, 30, 'paid');
 $kafka->administrate('truncate', 'paid');
-$node->value(qq{SELECT inbox_fail('wallet', '$_', 0, 0, 'bug', 'letter-$_', 'globex', '0', max_attempts => 1), inbox_requeue('wallet', 'letter-$_')})
-  foreach qw(another paid single batch);
+my %inbox_of = (paid => 'credits', single => 'debits', batch => 'debits', another => 'nobody');
+$node->value(qq{SELECT inbox_fail('$inbox_of{$_}', '$_', 0, 0, 'bug', 'letter-$_', 'acme', '0', max_attempts => 1),
+	inbox_requeue('$inbox_of{$_}', 'letter-$_')}) foreach sort keys %inbox_of;
 
 start('repaired');
 entries_are($_, [ 1 .. 20 ], "$_: after the repair, no event is missing") foreach qw(auto single batch);
 wait_until('the letters are applied', sub { return $node->value('SELECT count(*) FROM entry WHERE n = 0') >= 3 });
-is($node->value('SELECT topic, kind, tenant FROM entry WHERE n = 0 ORDER BY topic'), "batch|debit|default\npaid|credit|globex\nsingle|debit|globex",
-	'a letter gets the effect and the tenant of its listener, also on a quiet topic');
-is($node->value(q{SELECT topic FROM idem.dead_letter WHERE state = 'requeued'}), 'another', 'that of another topic stays requeued');
+is($node->value('SELECT topic, kind FROM entry WHERE n = 0 ORDER BY topic'), "batch|debit\npaid|credit\nsingle|debit",
+	'a letter gets the effect of its inbox, also on a quiet topic');
+is($node->value(q{SELECT topic FROM idem.dead_letter WHERE state = 'requeued'}), 'another', 'that of another inbox stays requeued');
 
 produce(31, 40, 'paid');
 wait_for_log(qr/Kafka no longer has/);

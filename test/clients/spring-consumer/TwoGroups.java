@@ -46,5 +46,6 @@ public class TwoGroups {
     @Scheduled(fixedDelay = 200)
     void retryDeadLetters() {
         careful.handleRequeued();
+        control.handleRequeued();
     }
 }

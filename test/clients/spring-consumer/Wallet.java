@@ -21,15 +21,17 @@ import org.springframework.kafka.config.ConcurrentKafkaListenerContainerFactory;
 import org.springframework.kafka.core.DefaultKafkaConsumerFactory;
 import org.springframework.kafka.listener.CommonErrorHandler;
 import org.springframework.kafka.support.serializer.ErrorHandlingDeserializer;
+import org.springframework.scheduling.annotation.EnableScheduling;
+import org.springframework.scheduling.annotation.Scheduled;
 
 /**
- * The listeners of test/long/spring_consumers.pl, whose inboxes share a name. The system property "brokers" names the
- * cluster, and "broken" gives it the wrong deserializer and an effect that throws an Error.
+ * The listeners of test/long/spring_consumers.pl. The system property "brokers" names the cluster, and "broken" gives
+ * it the wrong deserializer and an effect that throws an Error.
  */
 @EnableKafka
+@EnableScheduling
 @EnableAutoConfiguration
 public class Wallet {
-    private static final ThreadLocal<String> TENANT = ThreadLocal.withInitial(() -> "default");
     private static final boolean BROKEN = Boolean.getBoolean("broken");
     private static final String READER = "spring.deserializer.value.delegate.class=${reader}";
 
@@ -46,17 +48,13 @@ public class Wallet {
             "key.deserializer", StringDeserializer.class, "value.deserializer", ErrorHandlingDeserializer.class,
             ErrorHandlingDeserializer.VALUE_DESERIALIZER_CLASS, ByteArrayDeserializer.class)));
         factory.setCommonErrorHandler(handler);
-        factory.setRecordInterceptor((record, consumer) -> {
-            TENANT.set((String) record.key());
-            return record;
-        });
         return factory;
     }
 
     @Bean
     Listeners listeners(Idem idem, JdbcTemplate db) {
-        return new Listeners(idem.inbox("wallet", message -> book(db, "credit", message)),
-            idem.inbox("wallet", message -> book(db, "debit", message)));
+        return new Listeners(idem.inbox("credits", message -> book(db, "credit", message)),
+            idem.inbox("debits", message -> book(db, "debit", message)));
     }
 
     private static void book(JdbcTemplate db, String kind, Message message) {
@@ -64,7 +62,7 @@ public class Wallet {
         if (BROKEN && "auto".equals(message.topic()) && number == 6) {
             throw new NoClassDefFoundError();
         }
-        db.update("INSERT INTO entry VALUES (?, ?, ?, ?)", message.topic(), kind, TENANT.get(), number);
+        db.update("INSERT INTO entry VALUES (?, ?, ?)", message.topic(), kind, number);
     }
 
     record Listeners(Inbox credits, Inbox debits) {
@@ -86,6 +84,12 @@ public class Wallet {
         @KafkaListener(id = "batch", topics = "batch", batch = "true", properties = READER)
         void batch(List<ConsumerRecord<String, byte[]>> records) {
             debits.consume(records);
+        }
+
+        @Scheduled(fixedDelay = 1000)
+        void retryDeadLetters() {
+            credits.handleRequeued();
+            debits.handleRequeued();
         }
     }
 }

@@ -15,12 +15,15 @@ import org.springframework.context.annotation.Profile;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.kafka.annotation.KafkaListener;
 import org.springframework.kafka.core.ConsumerFactory;
+import org.springframework.scheduling.annotation.EnableScheduling;
+import org.springframework.scheduling.annotation.Scheduled;
 
 /**
  * A listener, or as spring-own an InboxConsumer, with the settings of the listings. Its arguments are its name, the
  * brokers and the batch size.
  */
 @EnableAutoConfiguration
+@EnableScheduling
 public class Member {
     public static void main(String[] arguments) {
         System.setProperty("client", arguments[0]);
@@ -54,6 +57,19 @@ public class Member {
     @Profile("batch")
     Batch batch(Inbox inbox) {
         return new Batch(inbox);
+    }
+
+    @Bean
+    @Profile("!own")
+    Letters letters(Inbox inbox) {
+        return new Letters(inbox);
+    }
+
+    record Letters(Inbox inbox) {
+        @Scheduled(fixedDelay = 1000)
+        void retry() {
+            inbox.handleRequeued();
+        }
     }
 
     record Single(Inbox inbox) {

@@ -37,32 +37,7 @@ public final class Message {
     private final List<byte[]> headers;
 
     /**
-     * Creates a message from bytes, for a test or for a source other than Kafka. Pass it to
-     * {@link Inbox#handle Inbox.handle}.
-     *
-     * @param topic the topic, or a name for your source. With the partition and the offset, it tells where a failed
-     *     message came from
-     * @param partition the partition, or 0 if the source has none
-     * @param offset the offset, or 0 if the source has none
-     * @param eventId the id by which duplicates are recognized, or null if {@link Inbox#eventId Inbox.eventId} finds it
-     * @param key the key, or null
-     * @param value the payload, or null
-     * @param headers the names and values in turn, of which a value may be null. An inbox that selects by type needs
-     *     {@code ce_type} among them
-     */
-    public Message(String topic, int partition, long offset, byte[] eventId, byte[] key, byte[] value,
-            List<byte[]> headers) {
-        this.topic = topic;
-        this.partition = partition;
-        this.offset = offset;
-        this.eventId = eventId;
-        this.key = key;
-        this.value = value;
-        this.headers = Collections.unmodifiableList(new ArrayList<>(headers));
-    }
-
-    /**
-     * Creates a message whose id and key may be text, for a test or for a source other than Kafka.
+     * Creates a message for a test or for a source other than Kafka. Pass it to {@link Inbox#handle Inbox.handle}.
      *
      * <pre>{@code
      * List<byte[]> headers = List.of("ce_type".getBytes(), "order-placed".getBytes());
@@ -83,7 +58,13 @@ public final class Message {
      */
     public Message(String topic, int partition, long offset, Object eventId, Object key, byte[] value,
             List<byte[]> headers) {
-        this(topic, partition, offset, Messages.bytesOfId(eventId), Messages.bytesOfId(key), value, headers);
+        this.topic = topic;
+        this.partition = partition;
+        this.offset = offset;
+        this.eventId = Messages.bytesOfId(eventId);
+        this.key = Messages.bytesOfId(key);
+        this.value = value;
+        this.headers = Collections.unmodifiableList(new ArrayList<>(headers));
     }
 
     /**

@@ -37,9 +37,9 @@ import java.time.Duration;
  * <p>If the provider will always refuse this one call, as for an invalid recipient, return that refusal as the result
  * instead. Otherwise the call is tried again and again.
  *
- * <p>It has this effect in {@link Call#work(int) Call.work} and {@link Call#recover() Call.recover}, and needs the SQL
- * of idem 0.7.0 or later. In {@code Call.run}, it counts like any other exception of {@code send}. A call with a
- * {@code dedupWindow} is tried again only until that window ends, and then becomes UNKNOWN even if no attempt was sent.
+ * <p>It has this effect in {@link Call#work(int) Call.work} and {@link Call#recover() Call.recover}. In
+ * {@code Call.run}, it counts like any other exception of {@code send}. A call with a {@code dedupWindow} is tried
+ * again only until that window ends, and then becomes UNKNOWN even if no attempt was sent.
  */
 public final class NotSent extends RuntimeException {
     private static final long serialVersionUID = 1;

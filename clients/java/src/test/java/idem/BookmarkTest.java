@@ -1,7 +1,6 @@
 package idem;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
-import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.sql.SQLException;
 import java.util.List;
@@ -11,10 +10,9 @@ import java.util.concurrent.atomic.AtomicBoolean;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
-import org.junit.jupiter.params.provider.EnumSource;
 import org.junit.jupiter.params.provider.ValueSource;
 
-/** A worker claims through idem_claim_due, if the SQL and the grants have it. */
+/** A worker claims through idem_claim_due. */
 class BookmarkTest extends CallCase {
     /** Its bookmark counts the searches. The first finds nothing, and a call's context shows the bookmark given. */
     private static final String COUNTING_CLAIM = """
@@ -26,8 +24,6 @@ class BookmarkTest extends CallCase {
             FROM (SELECT) AS one
                 LEFT JOIN idem_claim_stale(CASE WHEN bookmark IS NULL THEN 'other' ELSE operation END) ON true
         $$""";
-
-    enum Deployment { OLDER_SQL, OLDER_GRANTS }
 
     private String undo = "";
 
@@ -55,31 +51,22 @@ class BookmarkTest extends CallCase {
         assertEquals(1, records(COMPLETED));
     }
 
-    @ParameterizedTest
-    @EnumSource
-    void workStartsWithoutClaimDue(Deployment deployment) throws SQLException {
-        takeAway(deployment);
-        schedule("a", "b");
-        smsThatSucceeds().build().work(1).start();
-        awaitRecords(2, COMPLETED);
-        assertEquals(List.of(), errors);
-    }
-
-    @ParameterizedTest
-    @EnumSource
-    void workGoesOnAfterLosingClaimDue(Deployment deployment) throws SQLException {
+    @Test
+    void withoutTheRightToItWorkWaitsForARepair() throws SQLException {
+        String right = "EXECUTE ON FUNCTION idem_claim_due";
+        change("REVOKE " + right + " FROM " + TestDatabase.NAME, "GRANT " + right + " TO " + TestDatabase.NAME);
         schedule("a");
-        smsThatSucceeds().build().work(1).start();
+        ContainerCase.awaitLog(smsThatSucceeds().build().work(1)::start, "idem_claim_due; waiting for a repair");
+        assertEquals(List.of(), sent);
+        asOwner(undo);
         awaitRecords(1, COMPLETED);
-        takeAway(deployment);
-        schedule("b", "c");
-        awaitRecords(3, COMPLETED);
-        assertEquals(List.of(), errors);
     }
 
     @ParameterizedTest
     @ValueSource(strings = {"READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"})
     void workGoesOnAfterAConflictInItsClaim(String level) {
+        smsThatSucceeds().build().work(1).start();
+        awaitLooks(2);      // the level can't be set after the check of the version
         var hasFailed = new AtomicBoolean();
         observer = event -> {
             if (event.contains("idem_copy_reason")) {
@@ -88,24 +75,14 @@ class BookmarkTest extends CallCase {
                 own.shared().jdbc().execute("DO $$ BEGIN RAISE serialization_failure; END $$");
             }
         };
+        ContainerCase.await(hasFailed::get);
         schedule("a");
-        smsThatSucceeds().build().work(1).start();
         awaitRecords(1, COMPLETED);
-        assertTrue(hasFailed.get());
     }
 
     private void installCountingClaim() throws SQLException {
-        takeAway(Deployment.OLDER_SQL);
+        change("ALTER FUNCTION idem_claim_due RENAME TO hidden", "ALTER FUNCTION hidden RENAME TO idem_claim_due");
         change(COUNTING_CLAIM, "DROP FUNCTION idem_claim_due");
-    }
-
-    private void takeAway(Deployment deployment) throws SQLException {
-        if (deployment == Deployment.OLDER_SQL) {
-            change("ALTER FUNCTION idem_claim_due RENAME TO hidden", "ALTER FUNCTION hidden RENAME TO idem_claim_due");
-        } else {
-            change("REVOKE EXECUTE ON FUNCTION idem_claim_due FROM " + TestDatabase.NAME,
-                "GRANT EXECUTE ON FUNCTION idem_claim_due TO " + TestDatabase.NAME);
-        }
     }
 
     private void change(String statement, String opposite) throws SQLException {

@@ -86,19 +86,6 @@ class BrokenSettleTest extends CallCase {
     }
 
     @Test
-    void theHoldCoversTheTimeoutWithoutTheGrantOfRenew() throws SQLException {
-        String forms = jdbc.queryForObject(
-            "SELECT string_agg(oid::regprocedure::text, ', ') FROM pg_proc WHERE proname = 'idem_renew'", String.class);
-        call.timeout(HOUR);
-        asOwner("REVOKE EXECUTE ON FUNCTION " + forms + " FROM " + TestDatabase.NAME);
-        try {
-            assertEquals(60, minutesOfHold(HOUR));
-        } finally {
-            asOwner("GRANT EXECUTE ON FUNCTION " + forms + " TO " + TestDatabase.NAME);
-        }
-    }
-
-    @Test
     void theBackoffGrows() throws SQLException {
         asOwner("UPDATE idem.idempotency SET unknown_at = now() - interval '1 hour'");
         workUntilError();

@@ -5,15 +5,21 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import idem.ConsumerStatus.State;
 import java.util.List;
 import java.util.concurrent.atomic.AtomicReference;
+import java.util.stream.Stream;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.kafka.annotation.KafkaHandler;
 import org.springframework.kafka.annotation.KafkaListener;
+import org.springframework.kafka.config.KafkaListenerEndpointRegistry;
 import org.springframework.kafka.event.ConsumerStartedEvent;
 import org.springframework.kafka.listener.DefaultErrorHandler;
 import org.springframework.kafka.support.KafkaHeaders;
 import org.springframework.kafka.support.serializer.ErrorHandlingDeserializer;
 import org.springframework.messaging.handler.annotation.Header;
+import org.springframework.util.CollectionUtils;
+import org.springframework.util.ObjectUtils;
 
 /** Listeners that refer to an inbox, or to Idem, and may or may not use it. */
 class BystandersTest extends ContainerCase {
@@ -68,33 +74,28 @@ class BystandersTest extends ContainerCase {
     }
 
     @Test
-    void aListenerThatTakesNoRecordsGetsTheLettersOfTheInboxThatIsNamedLikeItsGroup() {
-        requeue("wallet", "paid", 0, "p");
-        startWith(new Rebuilding(inbox), new Auditor(inbox));
-        awaitEffects("credit p");
+    void aListenerThatTakesNoRecordsCountsForTheInboxThatIsNamedLikeItsGroup() {
+        startBesideAnUnrelatedListener(new Rebuilding(inbox), new Auditor(inbox));
+        assertEquals(List.of(State.WORKING, State.STOPPED), statesAfterStopping("audit", "wallet"));
     }
 
     @Test
     void butNotBesideOneThatTakesRecords() {
-        requeue("wallet", "paid", 0, "p");
-        startWith(new Mailer(inbox));
-        awaitEffects("credit p");
+        startBesideAnUnrelatedListener(new Mailer(inbox));
+        assertEquals(List.of(State.WORKING, State.STOPPED), statesAfterStopping("wallet", "credits"));
     }
 
     @Test
-    void norThoseOfAnInboxOfAnotherName() {
-        requeue("wallet", "paid", 0, "p");
-        startWith(new Auditor(inbox), new Refunded(inbox("clock", "tick")));
-        letARoundPass();
-        assertEquals(List.of(1, 0), List.of(letters("requeued"), count("effect")));
+    void norForAnInboxOfAnotherName() {
+        startBesideAnUnrelatedListener(new Auditor(inbox));
+        assertEquals(List.of(State.WORKING), statesAfterStopping("audit"));
     }
 
-    @Test
-    void aListenerThatTakesARecordAmongOtherParametersGetsLetters() {
-        requeue("wallet", "paid", 0, "p");
-        requeue("wallet", "refunded", 1, "r");
-        startWith(new WithHeader(inbox), new WithHandlers(inbox));
-        awaitEffects("credit p", "credit r");
+    @ParameterizedTest
+    @ValueSource(strings = {"header", "handlers"})
+    void aListenerThatTakesARecordAmongOtherParametersCounts(String id) {
+        startBesideAnUnrelatedListener(new WithHeader(inbox), new WithHandlers(inbox));
+        assertEquals(List.of(State.STOPPED), statesAfterStopping(id));
     }
 
     @Test
@@ -160,6 +161,21 @@ class BystandersTest extends ContainerCase {
         assertEquals(State.WORKING, inbox.status().state());
         container("wallet").stop();
         assertEquals(State.STOPPED, inbox.status().state());
+    }
+
+    /** That one keeps running, so the status is STOPPED only if a stopped listener counts for the inbox. */
+    private void startBesideAnUnrelatedListener(Object... listeners) {
+        startWith(ObjectUtils.addObjectToArray(listeners, new Paid(inbox("mail", "mail"))));
+        await(() -> application.getBean(KafkaListenerEndpointRegistry.class).getListenerContainers().stream()
+            .noneMatch(container -> CollectionUtils.isEmpty(container.getAssignedPartitions())));
+        awaitState(inbox, State.WORKING);
+    }
+
+    private List<State> statesAfterStopping(String... ids) {
+        return Stream.of(ids).map(id -> {
+            container(id).stop();
+            return inbox.status().state();
+        }).toList();
     }
 
     /** Static, or else the listener would refer to the test and its inbox. */

@@ -13,7 +13,6 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.Queue;
 import java.util.Set;
-import java.util.UUID;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.locks.LockSupport;
@@ -192,12 +191,12 @@ abstract class ContainerCase extends DatabaseCase {
         jdbc.queryForList("SELECT inbox_requeue(?::text, ?::text)", name, value);
     }
 
-    /** Waits until the inbox "clock" has applied two letters, one after the other. */
-    static void letARoundPass() {
-        for (int n = 0; n < 2; n++) {
-            requeue("clock", "refunded", n, UUID.randomUUID().toString());
-            await(() -> jdbc.update("DELETE FROM effect WHERE callback = 'tick'") == 1);
-        }
+    /** Stands in for its schedule. One call ends after a second, however few letters it has applied by then. */
+    static void handleRequeuedUntil(Inbox inbox, BooleanSupplier condition) {
+        await(() -> {
+            inbox.handleRequeued();
+            return condition.getAsBoolean();
+        });
     }
 
     static int letters(String state) {

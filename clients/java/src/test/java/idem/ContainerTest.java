@@ -116,22 +116,35 @@ class ContainerTest extends ContainerCase {
     }
 
     @Test
-    void aStopEndsTheWaitOfASecondIdemAndLetsALetterFinish() {
-        var entered = new CountDownLatch(1);
+    void aStopEndsTheWaitOfASecondIdem() {
         var failed = new CountDownLatch(1);
         own.onError(error -> failed.countDown());
-        Inbox slow = own.inbox("slow", message -> {
-            entered.countDown();
-            await(member("paid")::closed);
-            write("debit", "r");
-        });
-        startWith(new Paid(own.inbox("wallet", message -> jdbc.execute("TABLE missing"))), new Refunded(slow));
+        startWith(new Paid(own.inbox("wallet", message -> jdbc.execute("TABLE missing"))));
         member("paid").receive(List.of(event("paid", 0, "p")));
-        requeue("slow", "refunded", 0, "r");
-        await(() -> entered.getCount() + failed.getCount() == 0);
+        await(() -> failed.getCount() == 0);
         application.stop();
-        assertEquals(1, letters("applied"));
+        await(member("paid")::closed);
         assertEquals(0, member("paid").committedOffset);
+    }
+
+    @Test
+    void aContainerMadeWithNewIsLoggedOnceAndCountsAsWorking() {
+        Inbox inbox = inbox("wallet", "credit");
+        startWith();
+        var properties = new ContainerProperties("paid");
+        properties.setGroupId("wallet");
+        properties.setMessageListener((MessageListener<Object, Object>) inbox::consume);
+        var container = new KafkaMessageListenerContainer<>(factory.getConsumerFactory(), properties);
+        String log = logOf(() -> {
+            container.start();
+            member("wallet").receive(List.of(event("paid", 0, "a"), event("paid", 1, "b")));
+            await(() -> member("wallet").committedOffset == 2);
+            assertEquals(ConsumerStatus.State.WORKING, inbox.status().state());
+            assertEquals(ConsumerStatus.State.STOPPED, inbox("mail", "mail").status().state());
+            container.stop();
+        });
+        awaitEffects("credit a", "credit b");
+        assertEquals(1, log.lines().filter(line -> line.contains("container factory")).count(), log);
     }
 
     @Test

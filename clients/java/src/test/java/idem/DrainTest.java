@@ -25,8 +25,6 @@ import org.springframework.jdbc.support.JdbcTransactionManager;
 
 /** A requeue ends in an InboxConsumer, whatever else arrives or is blocked. */
 class DrainTest extends OwnConsumerCase {
-    private static final List<String> NEW_FUNCTIONS = List.of("inbox_is_draining", "inbox_take_after");
-
     private final List<String> applied = new CopyOnWriteArrayList<>();
     private final AtomicInteger triesOfA2 = new AtomicInteger();
     private final CompletableFuture<Void> drainGoesOn = new CompletableFuture<>();
@@ -106,7 +104,11 @@ class DrainTest extends OwnConsumerCase {
 
     @Test
     void partitionsTakeTurns() {
-        drainTwoPartitions();
+        makeLetters(ofKeyA(0, 3));
+        makeLetters(IntStream.range(0, 3).mapToObj(n -> keyed(SECOND, "b" + n, "paid")).toList());
+        requeueAll();
+        consume(inbox, 1, 1);
+        await(() -> letters("applied") == 6);
         assertEquals(List.of("a0", "b0", "a1", "b1", "a2", "b2"), applied);
     }
 
@@ -158,27 +160,6 @@ class DrainTest extends OwnConsumerCase {
             other.rollback();
             awaitState(blocked, State.WORKING);
             assertEquals(2, letters("applied"));
-        }
-    }
-
-    @ParameterizedTest
-    @CsvSource(delimiter = '|', value = {
-        "ALTER FUNCTION %s SET SCHEMA idem        | ALTER FUNCTION idem.%s SET SCHEMA public",
-        "REVOKE EXECUTE ON FUNCTION %s FROM %s    | GRANT EXECUTE ON FUNCTION %s TO %s"})
-    void withOlderSqlOrGrantsMessagesAreHeldAndPartitionsDrainInOrder(String remove, String restore)
-            throws SQLException {
-        forNewFunctions(remove);
-        try {
-            Client client = drainTwoPartitions();
-            assertEquals(List.of("a0", "a1", "a2", "b0", "b1", "b2"), applied);
-
-            makeLetters(List.of(keyed(FIRST, "a3", "paid"), keyed(FIRST, "a4", "refunded")));
-            awaitLog(OwnConsumerCase::requeueAll, "'a4' from paid/0/4 stays requeued");
-            client.receive(ofKeyA(5, 6));
-            await(() -> Map.of(0, 6L).equals(offsets));
-            assertEquals(1, letters("dead"));
-        } finally {
-            forNewFunctions(restore);
         }
     }
 
@@ -235,15 +216,6 @@ class DrainTest extends OwnConsumerCase {
         await(hasBegun::isDone);
     }
 
-    private Client drainTwoPartitions() {
-        makeLetters(ofKeyA(0, 3));
-        makeLetters(IntStream.range(0, 3).mapToObj(n -> keyed(SECOND, "b" + n, "paid")).toList());
-        requeueAll();
-        Client client = consume(inbox, 1, 1);
-        await(() -> letters("applied") == 6);
-        return client;
-    }
-
     private static List<ConsumerRecord<byte[], byte[]>> ofKeyA(int first, int end) {
         return IntStream.range(first, end).mapToObj(n -> keyed(FIRST, "a" + n, "paid")).toList();
     }
@@ -259,12 +231,6 @@ class DrainTest extends OwnConsumerCase {
             return logOf(action);
         } finally {
             logging.setLogLevel("idem", null);
-        }
-    }
-
-    private static void forNewFunctions(String command) throws SQLException {
-        for (String function : NEW_FUNCTIONS) {
-            TestDatabase.execute(TestDatabase.NAME, command.formatted(function, TestDatabase.NAME));
         }
     }
 }

@@ -66,7 +66,7 @@ class HandlingModeTest extends DatabaseCase {
             .build();
     }
 
-    /** Inboxes of other tests may borrow a connection for a moment, to check for requeued letters. */
+    /** A thread that another test has left behind may borrow a connection for a moment. */
     private static void awaitIdlePool() {
         var pool = spring.getBean(HikariDataSource.class).getHikariPoolMXBean();
         ContainerCase.await(() -> pool.getActiveConnections() == 0);

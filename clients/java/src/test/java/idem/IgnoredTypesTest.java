@@ -70,10 +70,7 @@ class IgnoredTypesTest extends OwnConsumerCase {
         requeue("wallet", "paid", 0, "viewed");
         requeue("wallet", "paid", 1, "refunded");
         requeue("wallet", "paid", 2, "paid");
-        String log = logOf(() -> await(() -> {
-            older.handleRequeued();
-            return !applied.isEmpty();
-        }));
+        String log = logOf(() -> handleRequeuedUntil(older, () -> !applied.isEmpty()));
         assertEquals(List.of(1, 2), List.of(letters("applied"), letters("requeued")));
         assertTrue(log.contains("passes over requeued dead letters of the type 'refunded'"), log);
     }
@@ -83,7 +80,8 @@ class IgnoredTypesTest extends OwnConsumerCase {
         startWith(new Paid(older));
         member("paid").receive(List.of(event("paid", 0, "viewed"), event("paid", 1, "refunded")));
         await(() -> member("paid").committedOffset == 2);
-        awaitLog(OwnConsumerCase::requeueAll, "'refunded' from paid/0/1 stays requeued");
+        requeueAll();
+        awaitLog(older::handleRequeued, "passes over requeued dead letters of the type 'refunded'");
         assertEquals(List.of(1, 1), List.of(count("idem.dead_letter"), letters("requeued")));
     }
 

@@ -33,6 +33,7 @@ class JavadocExamplesTest {
         import org.springframework.jdbc.core.JdbcTemplate;
         import org.springframework.kafka.annotation.KafkaListener;
         import org.springframework.kafka.core.ConsumerFactory;
+        import org.springframework.scheduling.annotation.Scheduled;
         import org.springframework.transaction.PlatformTransactionManager;
         import org.springframework.transaction.annotation.Transactional;
         import org.springframework.web.bind.annotation.*;

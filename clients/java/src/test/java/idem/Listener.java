@@ -20,6 +20,8 @@ import org.springframework.kafka.core.DefaultKafkaConsumerFactory;
 import org.springframework.kafka.core.DefaultKafkaProducerFactory;
 import org.springframework.kafka.core.KafkaTemplate;
 import org.springframework.scheduling.TaskScheduler;
+import org.springframework.scheduling.annotation.EnableScheduling;
+import org.springframework.scheduling.annotation.Scheduled;
 import org.springframework.scheduling.concurrent.ThreadPoolTaskScheduler;
 
 /**
@@ -27,6 +29,7 @@ import org.springframework.scheduling.concurrent.ThreadPoolTaskScheduler;
  * listener (spring, spring-auto-commit or spring-retryable), the brokers, the topic and the batch size.
  */
 @EnableKafka
+@EnableScheduling
 @EnableAutoConfiguration
 public class Listener {
     public static void main(String[] arguments) {
@@ -85,6 +88,18 @@ public class Listener {
     @Profile("retryable")
     Retryable retryable(Inbox inbox) {
         return new Retryable(inbox);
+    }
+
+    @Bean
+    Letters letters(Inbox inbox) {
+        return new Letters(inbox);
+    }
+
+    record Letters(Inbox inbox) {
+        @Scheduled(fixedDelay = 1000)
+        void retry() {
+            inbox.handleRequeued();
+        }
     }
 
     record Single(Inbox inbox) {

@@ -3,22 +3,12 @@ package idem;
 import static idem.ContainerCase.await;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 
-import java.sql.SQLException;
 import java.util.List;
-import java.util.concurrent.atomic.AtomicInteger;
-import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.springframework.context.SmartLifecycle;
 
 /** The order in which a worker takes calls while they fail. */
 class NewestFirstTest extends CallCase {
-    private final AtomicInteger privilegeChecks = new AtomicInteger();
-
-    @BeforeEach
-    void countPrivilegeChecks() {
-        observer = event -> privilegeChecks.addAndGet(event.contains("has_function_privilege") ? 1 : 0);
-    }
-
     @Test
     void aHealthyCallPassesABacklogOfFailingOnesAndThenTheOldestIsNext() {
         schedule("bad1", "bad2", "bad3", "bad4", "bad5", "bad6", "good");
@@ -30,7 +20,6 @@ class NewestFirstTest extends CallCase {
         schedule("bad1", "bad2", "bad3", "bad4", "bad5", "bad6", "bad7", "good1", "good2", "good3");
         assertEquals(List.of("bad1", "bad2", "bad3", "good3", "bad4", "bad5", "bad6", "good2", "good1", "bad7"),
             firstCalls(10));
-        assertEquals(2, privilegeChecks.get());     // idem_claim_due and idem_claim_newest
     }
 
     @Test
@@ -45,33 +34,9 @@ class NewestFirstTest extends CallCase {
     }
 
     @Test
-    void aHealthyWorkerTakesTheOldestAndChecksOnePrivilege() {
+    void aHealthyWorkerTakesTheOldest() {
         schedule("good1", "good2", "good3", "good4", "good5");
         assertEquals(List.of("good1", "good2", "good3", "good4", "good5"), firstCalls(5));
-        assertEquals(1, privilegeChecks.get());
-    }
-
-    @Test
-    void withOlderGrantsItTakesTheOldest() throws SQLException {
-        assertOldestFirstAfter("REVOKE EXECUTE ON FUNCTION idem_claim_newest FROM " + TestDatabase.NAME,
-            "GRANT EXECUTE ON FUNCTION idem_claim_newest TO " + TestDatabase.NAME);
-    }
-
-    @Test
-    void onOlderSqlItTakesTheOldest() throws SQLException {
-        assertOldestFirstAfter("ALTER FUNCTION idem_claim_newest RENAME TO hidden",
-            "ALTER FUNCTION hidden RENAME TO idem_claim_newest");
-    }
-
-    private void assertOldestFirstAfter(String change, String undo) throws SQLException {
-        schedule("bad1", "bad2", "bad3", "bad4", "good");
-        asOwner(change);
-        try {
-            assertEquals(List.of("bad1", "bad2", "bad3", "bad4"), firstCalls(4));
-        } finally {
-            asOwner(undo);
-        }
-        assertEquals(List.of(), errors.stream().filter(error -> !(error instanceof NotSent)).toList());
     }
 
     /** A call that fails is not due again during the test. */

@@ -5,7 +5,6 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
-import idem.internal.common.Fault;
 import java.net.ConnectException;
 import java.sql.SQLException;
 import java.time.Duration;
@@ -100,43 +99,6 @@ class NotSentTest extends CallCase {
         };
         smsThatThrows(new NotSent()).build().recover();
         assertEquals(1, records(DUE));
-    }
-
-    @ParameterizedTest
-    @CsvSource(delimiter = '|', value = {
-        "ALTER FUNCTION %s SET SCHEMA idem | ALTER FUNCTION %s SET SCHEMA public",
-        "REVOKE EXECUTE ON FUNCTION %s FROM %s | GRANT EXECUTE ON FUNCTION %s TO %s"})
-    void withOlderSqlOrRightsRecoverGoesOnAndTheNewOptionsFail(String remove, String restore) throws SQLException {
-        schedule("a");
-        forNewFunctions(remove);
-        try {
-            sms((attempt, left) -> null).dedupWindow(Duration.ofDays(1)).build().recover();
-            assertEquals(1, records("state = 'IN_PROGRESS' AND yielded AND unknown_reason IS NULL"));
-            schedule("b");
-            smsThatSucceeds().timeout(Duration.ofMillis(1)).build().recover();
-            assertEquals(1, records("state = 'UNKNOWN'"));
-
-            schedule("c");
-            Exception all = assertThrows(IllegalStateException.class, smsThatThrows(new NotSent()).build()::recover);
-            assertEquals(Fault.DEPLOYMENT, Fault.of(all.getSuppressed()[0]));
-
-            schedule("d");
-            Call<Object, Object> call = smsThatSucceeds().build();
-            assertEquals(Fault.DEPLOYMENT, Fault.of(assertThrows(RuntimeException.class,
-                () -> own.shared().transaction().run(transaction -> call.cancel("shop", "d")))));
-            ContainerCase.awaitLog(call.work(1)::start, "idem_copy_reason.*; waiting for a repair");
-            assertEquals(List.of("a", "c"), sent);
-        } finally {
-            forNewFunctions(restore);
-        }
-        awaitRecords(1, COMPLETED);
-    }
-
-    private static void forNewFunctions(String command) throws SQLException {
-        for (String function : jdbc.queryForList("SELECT oid::regprocedure::text FROM pg_proc "
-                + "WHERE proname IN ('idem_defer', 'idem_unschedule', 'idem_copy_reason')", String.class)) {
-            asOwner(command.formatted(function, TestDatabase.NAME));
-        }
     }
 
     private void recoverWith(Duration delay) {

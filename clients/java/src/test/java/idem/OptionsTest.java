@@ -51,7 +51,7 @@ class OptionsTest extends ContainerCase {
     }
 
     @Test
-    void withOlderGrantsOrderedIsAFaultOfTheDeployment() throws SQLException {
+    void aMissingRightIsAConfigurationError() throws SQLException {
         String right = "EXECUTE ON FUNCTION inbox_apply_ordered";
         TestDatabase.execute(TestDatabase.NAME, "REVOKE " + right + " FROM " + TestDatabase.NAME);
         try {
@@ -65,10 +65,7 @@ class OptionsTest extends ContainerCase {
     private static void requeueUntil(Inbox inbox, String state) {
         jdbc.queryForList("SELECT inbox_requeue('wallet', event_id::text) FROM idem.dead_letter");
         assertEquals(2, letters("requeued"));
-        await(() -> {
-            inbox.handleRequeued();
-            return letters(state) == 2;
-        });
+        handleRequeuedUntil(inbox, () -> letters(state) == 2);
     }
 
     private static Message message(long offset, String value) {

@@ -4,15 +4,13 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
-import idem.internal.listener.RequeuedLetters;
-import java.time.Duration;
+import java.sql.SQLException;
 import java.util.List;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicInteger;
-import java.util.concurrent.atomic.AtomicLong;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
@@ -37,18 +35,20 @@ class OrderedTest extends ContainerCase {
         awaitEffects("credit b1");
 
         repair("a1");
-        await(() -> count("idem.dead_letter WHERE message_id = 'a3' AND state = 'dead' AND attempts > 0") == 1);
+        handleRequeuedUntil(inbox,
+            () -> count("idem.dead_letter WHERE message_id = 'a3' AND state = 'dead' AND attempts > 0") == 1);
         awaitEffects("credit a1", "credit a2", "credit b1");
         repair("a3");
-        await(() -> letters("applied") == 4);
+        handleRequeuedUntil(inbox, () -> letters("applied") == 4);
         assertEquals(List.of("b1", "a1", "a2", "a3", "a4"), applied);
     }
 
     @ParameterizedTest
     @ValueSource(strings = {"paid", "refunded"})
-    void aMessageThatCannotBeHeldLetsItsLetterThroughTheListener(String topic) {
+    void aMessageThatCannotBeHeldTakesItsLetterAlsoWithoutTheSchedule(String topic) {
         startWith(new Paid(inbox), new Refunded(inbox));
         assertWaitsForItsLetter(() -> member(topic).receive(failingAndMasked(topic)));
+        await(() -> member(topic).committedOffset == 2);
     }
 
     @Test
@@ -58,31 +58,29 @@ class OrderedTest extends ContainerCase {
     }
 
     @Test
-    void soDoesConsumeInAPollLoopThatCalledHandleRequeuedLongAgo() {
-        var nanoTime = new AtomicLong();
-        RequeuedLetters.of(own.shared()).useClock(nanoTime::get);
-        inbox.handleRequeued();
-        nanoTime.addAndGet(Duration.ofMinutes(3).toNanos());
+    void soDoesConsumeInAPollLoop() {
         assertWaitsForItsLetter(() -> CompletableFuture.runAsync(() -> inbox.consume(failingAndMasked("paid"))));
     }
 
-    @Test
-    void heldMessagesDrainWhileEveryPollHasARecordOfTheirKey() {
+    /** The key's letters count as being applied, for which an InboxConsumer would wait. */
+    @ParameterizedTest
+    @ValueSource(strings = {"paid", "refunded"})
+    void aListenerHoldsMessagesBehindARequeuedLetterThatNobodyTakes(String topic) throws SQLException {
         failing.add("a0");
-        startWith(new Scripted(record -> {
-            inbox.consume(record);
-            if (record.offset() == member("wallet").committedOffset) {      // not for a letter
-                member("wallet").receive(List.of(keyed("paid", record.offset() + 1, "a" + (record.offset() + 1))));
-            }
-        }));
-        member("wallet").receive(List.of(keyed("paid", 0, "a0")));
-        await(() -> letters("dead") > 10);
+        startWith(new Paid(inbox), new Refunded(inbox));
+        member(topic).receive(List.of(keyed(topic, 0, "a0"), keyed(topic, 1, "a1")));
+        await(() -> member(topic).committedOffset == 2);
         repair("a0");
-        await(() -> count("effect") > count("idem.dead_letter"));
-        application.close();
-        for (int n = 0; n < applied.size(); n++) {
-            assertEquals("a" + n, applied.get(n));
-        }
+        TestDatabase.execute(TestDatabase.NAME, "UPDATE idem.inbox_attempt SET retry_at = now() + interval '1 h'");
+
+        member(topic).receive(List.of(keyed(topic, 2, "a2"), keyed(topic, 3, "b0"), keyed(topic, 4, "a3")));
+        await(() -> member(topic).committedOffset == 5);
+        assertEquals(List.of("b0"), applied);
+        assertEquals(3, count("idem.dead_letter WHERE held"));
+
+        TestDatabase.execute(TestDatabase.NAME, "UPDATE idem.inbox_attempt SET retry_at = now()");
+        handleRequeuedUntil(inbox, () -> letters("applied") == 4);
+        assertEquals(List.of("b0", "a0", "a1", "a2", "a3"), applied);
     }
 
     @Test
@@ -90,10 +88,7 @@ class OrderedTest extends ContainerCase {
         requeue("wallet", "paid", 0, "foreign");
         requeue("wallet", "paid", 1, "own");
         inbox.eventType("own");
-        await(() -> {
-            inbox.handleRequeued();
-            return !applied.isEmpty();
-        });
+        handleRequeuedUntil(inbox, () -> !applied.isEmpty());
         awaitEffects("credit own");
         assertEquals(1, letters("requeued"));
     }

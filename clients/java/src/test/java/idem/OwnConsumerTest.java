@@ -215,13 +215,12 @@ class OwnConsumerTest extends OwnConsumerCase {
     }
 
     @Test
-    void aListenerThatHoldsItsInboxGetsNoLetterAndNoSayInItsStatus() {
+    void aListenerThatHoldsItsInboxHasNoSayInItsStatus() {
         Inbox inbox = inbox("wallet", "credit");
         InboxConsumer.of(inbox, kafka(Map.of()), "paid");
-        requeue("wallet", "paid", 0, "a");
-        requeue("other", "refunded", 0, "b");
-        startWith(new Scripted(record -> write("mail", inbox.toString())), new Refunded(inbox("other", "debit")));
-        awaitEffects("debit b");
+        startWith(new Scripted(record -> write("mail", inbox.toString())));
+        member("wallet").receive(List.of(event("paid", 0, "a")));
+        await(() -> member("wallet").committedOffset == 1);
         assertEquals(State.STOPPED, inbox.status().state());
     }
 

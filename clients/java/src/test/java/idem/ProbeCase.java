@@ -22,7 +22,7 @@ public abstract class ProbeCase extends ContainerCase {
     protected abstract Probed serviceWith(Idem database, Runnable effect);
 
     @Test
-    public void itsSchedulerAppliesADeadLetterThatNoListenerWouldGet() {
+    public void itsSchedulerAppliesARequeuedLetter() {
         Object listener = serviceWith(own, () -> write("packed", "parcel")).listener();
         assertTrue(listener.getClass().isAnnotationPresent(EnableScheduling.class));
         application.register(WithScheduling.class);

@@ -65,6 +65,7 @@ public class Traced {
             kafka.subscribe(List.of(topic));
             while (true) {
                 kafka.poll(Duration.ofSeconds(1)).forEach(inbox::consume);
+                inbox.handleRequeued();
             }
         }
     }

@@ -182,10 +182,11 @@ public class TracingGuideTest extends OwnConsumerCase {
     void thePredicateDropsTheStatementsOfEachLoopAndKeepsEffectsAndCalls() {
         declare("AgentTracing", "shop.tracing.IdleStatements");
         application.registerBean("worker", SmartLifecycle.class, () -> untracedSms().work(1));
-        startWith(new Paid(observed.inbox("listener", message -> { })));
+        Inbox ofListener = observed.inbox("listener", message -> { });
+        startWith(new Paid(ofListener));
+        ofListener.handleRequeued();
         Client client = consume(observed.inbox("wallet", message -> observe("jdbc.query")), 1, 1);
-        await(() -> Stream.of("idem-sms-", "idem-wallet-", "idem-requeued")
-            .allMatch(connectedThreads.toString()::contains));
+        await(() -> Stream.of("idem-sms-", "idem-wallet-").allMatch(connectedThreads.toString()::contains));
 
         client.receive(FIRST, 0, "paid");
         inTransaction(() -> untracedSms().schedule("order-sms", 7, null));

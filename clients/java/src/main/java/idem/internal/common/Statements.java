@@ -30,8 +30,6 @@ public final class Statements extends JdbcTemplate {
     private static final Pattern OWN_PRIVILEGE =
         Pattern.compile(".*permission denied for (function (idem|inbox|outbox)_|schema idem\\b)");
 
-    private static final String MAY_CALL = "SELECT has_function_privilege(to_regprocedure(?), 'EXECUTE') IS TRUE";
-
     public Statements(DataSource dataSource) {
         super(dataSource);
     }
@@ -40,11 +38,6 @@ public final class Statements extends JdbcTemplate {
     static Optional<String> adviceIn(Throwable error) {
         String message = error instanceof DataAccessException ? String.valueOf(error.getMessage()) : "";
         return Stream.of(NOT_INSTALLED, NOT_GRANTED).filter(message::startsWith).findAny();
-    }
-
-    /** False for a function that older SQL lacks, or that older grants leave out. */
-    public boolean mayCall(String signature) {
-        return queryForObject(MAY_CALL, Boolean.class, signature);
     }
 
     /**

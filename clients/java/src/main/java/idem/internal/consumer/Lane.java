@@ -2,8 +2,6 @@ package idem.internal.consumer;
 
 import idem.internal.common.Pauses;
 import idem.internal.inbox.Caller;
-import idem.internal.inbox.InboxSteps;
-import idem.internal.inbox.Progress;
 import java.time.Duration;
 import java.util.concurrent.Callable;
 import java.util.concurrent.Semaphore;
@@ -68,11 +66,6 @@ abstract class Lane implements Caller {
     final void rest(Duration time) throws InterruptedException {
         Thread.interrupted();   // an effect may have left the flag set, and only end ends a lane
         ownPauses.pause(time);
-    }
-
-    /** A message that waits for a letter only has to pause, since the letters have a lane of their own. */
-    final InboxSteps steps(Progress progress) {
-        return plan.inbox().steps(progress, (time, applyLetters) -> progress.pause(time));
     }
 
     /** However long a try takes to fail, as with a lock_timeout, the lanes that can go on get as much time. */

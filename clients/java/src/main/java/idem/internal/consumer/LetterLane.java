@@ -94,7 +94,7 @@ final class LetterLane extends Lane {
             if (blockedStatus != null) {
                 progress.lockWaits().expectBlocker();
             }
-            return queue.apply(letter, steps(progress));
+            return queue.apply(letter, plan().inbox().steps(progress));
         } catch (BlockedLetter blocked) {
             LOG.warn("requeued " + letter + ": " + blocked.getMessage()
                 + "; trying again after the other dead letters");

@@ -1,7 +1,6 @@
 package idem.internal.inbox;
 
 import idem.Message;
-import idem.internal.transactions.SharedState;
 import idem.internal.transactions.Transaction;
 import java.time.Duration;
 import java.util.List;
@@ -12,7 +11,6 @@ import org.apache.commons.logging.LogFactory;
  * key would get letters faster than it loses them.
  */
 final class Drains {
-    private static final String SIGNATURE = "inbox_is_draining(text, text, bytea[])";
     private static final String IS_DRAINING = "SELECT inbox_is_draining(?::text, ?::text, ?::bytea[])";
     private static final Duration BETWEEN_TRIES = Duration.ofMillis(500);
 
@@ -25,20 +23,18 @@ final class Drains {
         }
     }
 
-    private final SharedState shared;
     private final String consumer;
     private final boolean mayWait;
     private boolean hasLogged;
 
-    Drains(SharedState shared, String consumer, boolean mayWait) {
-        this.shared = shared;
+    Drains(String consumer, boolean mayWait) {
         this.consumer = consumer;
         this.mayWait = mayWait;
     }
 
     /** For the messages that are about to be held. Those of a batch that may wait are all of one partition. */
     void requireNone(Transaction transaction, List<Message> toHold) {
-        if (!mayWait || toHold.isEmpty() || !shared.jdbc().mayCall(SIGNATURE)) {
+        if (!mayWait || toHold.isEmpty()) {
             return;
         }
         byte[][] keys = toHold.stream().map(Message::key).toArray(byte[][]::new);

@@ -5,7 +5,7 @@ import java.util.List;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 
-/** What the listener's route may know of a database's InboxConsumers. It never guesses that it has their inboxes. */
+/** What the listeners' part may know of a database's InboxConsumers. It never infers their inboxes for a listener. */
 public final class OwnedInboxes {
     private record Subscription(String group, String topic) { }
 

@@ -24,7 +24,6 @@ public final class InboxLifecycle implements SmartLifecycle {
     public void stop() {
         running = false;
         databases.get().forEach(shared -> shared.inboxPauses().end());
-        databases.get().forEach(shared -> RequeuedLetters.of(shared).awaitOpenSteps());
     }
 
     @Override

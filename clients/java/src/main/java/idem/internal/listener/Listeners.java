@@ -3,9 +3,11 @@ package idem.internal.listener;
 import idem.internal.common.Messages;
 import idem.internal.inbox.InboxCore;
 import idem.internal.inbox.InboxName;
+import idem.internal.inbox.InboxSteps;
 import idem.internal.inbox.Progress;
 import idem.internal.inbox.Repairs;
 import idem.internal.transactions.SharedState;
+import idem.internal.transactions.VersionCheck;
 import java.util.List;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.locks.LockSupport;
@@ -25,14 +27,18 @@ public final class Listeners {
 
     public static void consume(InboxCore inbox, List<? extends ConsumerRecord<?, ?>> records) {
         throwIfAbandoned();
-        RequeuedLetters letters = RequeuedLetters.of(inbox.name().shared());
-        LetterRoute.current().orElseGet(letters::directRoute).noteUse(inbox, records);
-        List<? extends ConsumerRecord<?, ?>> others = LetterDelivery.applyIfAmong(records, inbox);
-        // A poll loop that calls handleRequeued can't do so while it waits here.
-        boolean takesLetters =
-            LetterRoute.current().isEmpty() && letters.wasEverLeftToApplication(inbox.name().consumer());
-        waitOutFaults(inbox.name(), progress -> LetterRoute.stepsOf(inbox, progress, takesLetters)
-            .applyAll(others.stream().map(Messages::convert).toList()));
+        InboxName name = inbox.name();
+        if (GroupMember.current() == null) {
+            UnseenCallers.noteUse(name);
+        } else {
+            GroupMember.current().parent().noteUse(name);
+        }
+        VersionCheck version = name.shared().attached(VersionCheck.class, VersionCheck::new);
+        waitOutFaults(name, progress -> {
+            InboxSteps steps = inbox.steps(progress);
+            steps.requireVersion(version);
+            steps.applyAll(records.stream().map(Messages::convert).toList());
+        });
     }
 
     static void waitOutFaults(InboxName name, Consumer<Progress> work) {

@@ -9,20 +9,20 @@ import org.apache.kafka.clients.consumer.ConsumerRecords;
 import org.springframework.kafka.listener.BatchInterceptor;
 import org.springframework.kafka.listener.RecordInterceptor;
 
-/** A container's first interceptor. It keeps letters out while a poll's records are handled, and looks for gaps. */
+/** A container's first interceptor. It follows each poll, looks for gaps, and guards unreadable records. */
 final class PollObserver implements RecordInterceptor<Object, Object>, BatchInterceptor<Object, Object> {
     private static final ThreadLocal<Boolean> AMID_RECORDS = ThreadLocal.withInitial(() -> false);
 
-    private final ContainerRoute route;
+    private final WatchedContainer container;
     private final ThreadLocal<OffsetGaps> gaps = ThreadLocal.withInitial(OffsetGaps::new);
 
-    PollObserver(ContainerRoute route) {
-        this.route = route;
+    PollObserver(WatchedContainer container) {
+        this.container = container;
     }
 
     /** If that is so when the consumer closes, an Error has cut its poll short. */
     static boolean isAmidRecordsOfInbox() {
-        return AMID_RECORDS.get() && ContainerRoute.currentMayHaveInbox();
+        return AMID_RECORDS.get() && WatchedContainer.currentMayHaveInbox();
     }
 
     @Override
@@ -61,41 +61,29 @@ final class PollObserver implements RecordInterceptor<Object, Object>, BatchInte
     @Override
     public void failure(ConsumerRecord<Object, Object> record, Exception error, Consumer<Object, Object> consumer) {
         Listeners.throwIfAbandoned();
-        if (Messages.isUnreadable(record) && record.headers().lastHeader("ce_id") != null
-                && !(consumer instanceof ListenerCall.Detached)) {
+        if (Messages.isUnreadable(record) && record.headers().lastHeader("ce_id") != null) {
             observe(List.of(record), consumer);     // the container may not have called intercept
-            route.knownInbox().ifPresent(name -> Listeners.waitOutFaults(name, progress -> Messages.convert(record)));
+            container.knownInbox()
+                .ifPresent(name -> Listeners.waitOutFaults(name, progress -> Messages.convert(record)));
         }
     }
 
     /** The container calls it after each poll and its records, whatever became of them. */
     @Override
     public void clearThreadState(Consumer<?, ?> consumer) {
-        if (consumer instanceof ListenerCall.Detached) {
-            return;
-        }
         AMID_RECORDS.remove();
         if (GroupMember.current() != null) {
             GroupMember.current().endRecords();
-        }
-        if (route.turn().isHeldByCurrentThread()) {
-            route.turn().unlock();
         }
         gaps.get().endPoll(consumer);
     }
 
     private void observe(Iterable<ConsumerRecord<Object, Object>> records, Consumer<?, ?> consumer) {
-        if (consumer instanceof ListenerCall.Detached) {
-            return;
-        }
         AMID_RECORDS.set(true);
-        if (route.isSingleThreaded() && !route.turn().isHeldByCurrentThread()) {
-            route.turn().lock();
-        }
         if (GroupMember.current() != null) {
             GroupMember.current().beginRecords(consumer);
         }
-        if (ContainerRoute.currentMayHaveInbox()) {
+        if (WatchedContainer.currentMayHaveInbox()) {
             records.forEach(record -> gaps.get().note(record, consumer));
         }
     }

@@ -3,52 +3,50 @@ package idem.internal.listener;
 import idem.ConsumerStatus;
 import idem.internal.inbox.ConsumerMonitor;
 import idem.internal.inbox.ConsumerMonitors;
-import idem.internal.inbox.InboxCore;
 import idem.internal.inbox.InboxName;
 import idem.internal.inbox.OwnedInboxes;
 import idem.internal.transactions.SharedState;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Collection;
-import java.util.HashSet;
 import java.util.List;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.regex.Pattern;
 import java.util.stream.Stream;
 import org.apache.commons.logging.LogFactory;
-import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.common.TopicPartition;
 import org.springframework.kafka.listener.AbstractMessageListenerContainer;
-import org.springframework.kafka.listener.ConcurrentMessageListenerContainer;
 import org.springframework.kafka.listener.ContainerProperties;
 import org.springframework.kafka.listener.MessageListenerContainer;
 import org.springframework.kafka.support.TopicPartitionOffset;
 
 /**
- * Decides which requeued letters pass through a container's listener.
+ * A listener container, with the inboxes that its listener uses. It counts for their status, and only if it has one are
+ * its records kept from being skipped.
  *
- * <p>A listener without an inbox must get none, since it would repeat its work. Only a call of consume proves that it
- * has one, but on a quiet topic that may be hours away. Until then, a listener that takes records is expected to use
- * the inboxes that it holds, unless another listener of the topic is as likely to. One that takes no records may build
+ * <p>Only a call of consume proves that a listener has an inbox, but on a quiet topic that may be hours away. Until
+ * then, a listener that takes records is expected to use the inboxes that it holds. One that takes no records may build
  * them itself. It is the least likely, and is expected to use only a held inbox that is named like its group.
  */
-public final class ContainerRoute extends LetterRoute {
+final class WatchedContainer {
     private enum Evidence { TAKES_NO_RECORDS, HOLDS_INBOX, HAS_ITS_NAME, HOLDS_INBOX_OF_ITS_NAME, HAS_CALLED_CONSUME }
 
     private final AbstractMessageListenerContainer<Object, Object> container;
-    private final Collection<ContainerRoute> all;
+    private final Collection<WatchedContainer> all;
     private final ContainerParts parts;
-    private final Set<String> logged = new HashSet<>();
     private final AtomicBoolean hasCheckedGroup = new AtomicBoolean();
     private final List<GroupMember> members = new CopyOnWriteArrayList<>();
     private final boolean takesRecords;
     private final Set<InboxName> heldNames;
+    private final Set<InboxName> usedNames = ConcurrentHashMap.newKeySet();
+    private final Set<InboxName> names = ConcurrentHashMap.newKeySet();     // those that it has used, or is expected to
 
-    ContainerRoute(AbstractMessageListenerContainer<Object, Object> container, Collection<ContainerRoute> all) {
+    WatchedContainer(AbstractMessageListenerContainer<Object, Object> container, Collection<WatchedContainer> all) {
         this.container = container;
         this.all = all;
         parts = new ContainerParts(container);
@@ -56,54 +54,50 @@ public final class ContainerRoute extends LetterRoute {
 
         var held = new HeldInboxes(parts.listenerBean());
         heldNames = held.names();
-        heldNames.stream().filter(name -> takesRecords || isNamedLikeGroup(name)).forEach(this::expect);
+        heldNames.stream().filter(name -> takesRecords || isNamedLikeGroup(name)).forEach(names::add);
         if (takesRecords && container.getGroupId() != null) {   // the likely name of an inbox that it makes itself
             held.databases().stream().map(shared -> new InboxName(shared, container.getGroupId()))
-                .filter(name -> !OwnedInboxes.contains(name)).forEach(this::expect);
+                .filter(name -> !OwnedInboxes.contains(name)).forEach(names::add);
         }
     }
 
     /** Whether this thread's listener has used an inbox, or takes records and holds one. */
     static boolean currentHasInbox() {
-        return current().orElse(null) instanceof ContainerRoute route
-            && (route.takesRecords && !route.heldNames.isEmpty() || route.knownInbox().isPresent());
+        return currentHasKnownInbox()
+            || current().filter(one -> one.takesRecords && !one.heldNames.isEmpty()).isPresent();
     }
 
     static boolean currentHasKnownInbox() {
-        return current().orElse(null) instanceof ContainerRoute route && route.knownInbox().isPresent();
+        return current().flatMap(WatchedContainer::knownInbox).isPresent();
     }
 
     /** Also if it holds only Idem. That is enough for a check, or for a wait that ends by itself. */
     static boolean currentMayHaveInbox() {
-        return current().orElse(null) instanceof ContainerRoute route && !route.names().isEmpty();
+        return current().filter(one -> !one.names.isEmpty()).isPresent();
+    }
+
+    private static Optional<WatchedContainer> current() {
+        return Optional.ofNullable(GroupMember.current()).map(GroupMember::parent);
     }
 
     /** Only the listeners that are likeliest to use the inbox count. While none is known, any that runs may be it. */
-    private static List<ConsumerStatus> statusesOf(Collection<ContainerRoute> all, InboxName name) {
-        List<ContainerRoute> possible = all.stream().filter(route -> route.names().contains(name)).toList();
-        if (possible.isEmpty() && !OwnedInboxes.contains(name) && all.stream().anyMatch(ContainerRoute::isRunning)) {
+    private static List<ConsumerStatus> statusesOf(Collection<WatchedContainer> all, InboxName name) {
+        List<WatchedContainer> possible = all.stream().filter(one -> one.names.contains(name)).toList();
+        if (possible.isEmpty() && !OwnedInboxes.contains(name) && all.stream().anyMatch(WatchedContainer::isRunning)) {
             return List.of(ConsumerMonitor.fromNow(ConsumerStatus.State.WORKING));
         }
-        List<ContainerRoute> started = possible.stream().filter(route -> !route.members.isEmpty()).toList();
+        List<WatchedContainer> started = possible.stream().filter(one -> !one.members.isEmpty()).toList();
         List<ConsumerStatus> statuses = new ArrayList<>();
-        for (ContainerRoute route : started) {
-            if (started.stream().allMatch(other -> other.evidenceFor(name).compareTo(route.evidenceFor(name)) <= 0)) {
-                statuses.add(route.statusOfChecks(name));
-                route.members.forEach(member -> statuses.add(member.status(ConsumerMonitors.of(name.shared()))));
+        for (WatchedContainer one : started) {
+            if (started.stream().allMatch(other -> other.evidenceFor(name).compareTo(one.evidenceFor(name)) <= 0)) {
+                one.members.forEach(member -> statuses.add(member.status(ConsumerMonitors.of(name.shared()))));
             }
         }
         return statuses;
     }
 
-    static void reportTo(SharedState shared, Collection<ContainerRoute> all) {
-        ConsumerMonitors.of(shared).addSource(ContainerRoute.class, name -> {
-            // Each inbox's monitor asks every second, which is how a name without a listener becomes known.
-            if (!all.isEmpty() && !OwnedInboxes.contains(name)
-                    && all.stream().noneMatch(route -> route.isRunning() && route.names().contains(name))) {
-                RequeuedLetters.of(shared).directRoute().watch(name);
-            }
-            return statusesOf(all, name);
-        });
+    static void reportTo(SharedState shared, Collection<WatchedContainer> all) {
+        ConsumerMonitors.of(shared).addSource(WatchedContainer.class, name -> statusesOf(all, name));
     }
 
     void warnIfInGroupOfConsumer(SharedState shared) {
@@ -114,17 +108,17 @@ public final class ContainerRoute extends LetterRoute {
 
     /** An inbox that the listener has used. If it takes records, also one that it holds under its group's name. */
     Optional<InboxName> knownInbox() {
-        return names().stream().filter(name -> evidenceFor(name).compareTo(Evidence.HOLDS_INBOX_OF_ITS_NAME) >= 0)
+        return names.stream().filter(name -> evidenceFor(name).compareTo(Evidence.HOLDS_INBOX_OF_ITS_NAME) >= 0)
             .findAny();
     }
 
     /** Call it on the thread that has started, with the container of that thread alone. */
     void addMember(MessageListenerContainer child) {
-        var member = new GroupMember(child, parts.commitsOnlyHandledRecords());
+        var member = new GroupMember(this, child, parts.commitsOnlyHandledRecords());
         member.bindToThread();
         members.removeIf(earlier -> earlier.isReplacedBy(member));
         members.add(member);
-        names().forEach(name -> reportTo(name.shared(), all));
+        names.forEach(name -> reportTo(name.shared(), all));
     }
 
     boolean hasOpenRecord() {
@@ -135,48 +129,18 @@ public final class ContainerRoute extends LetterRoute {
         parts.interceptFirst(new PollObserver(this));
     }
 
-    /** With several threads, the listener has to be thread-safe anyway. */
-    boolean isSingleThreaded() {
-        return !(container instanceof ConcurrentMessageListenerContainer<?, ?> parent && parent.getConcurrency() > 1);
-    }
-
-    /** Also while it is stopped. */
-    boolean mayFeed(InboxName name, String topic) {
-        return names().contains(name) && reads(topic);
-    }
-
-    @Override
-    void noteUse(InboxCore inbox, List<? extends ConsumerRecord<?, ?>> records) {
-        reportTo(inbox.name().shared(), all);
-        super.noteUse(inbox, records);
+    /** Notes that its listener has called consume on an inbox of that name. */
+    void noteUse(InboxName name) {
+        reportTo(name.shared(), all);
+        usedNames.add(name);
+        names.add(name);
         if (!hasCheckedGroup.getAndSet(true)) {
             all.stream().filter(this::sharesPartitionsWith).forEach(this::warnOfSharedGroup);
         }
     }
 
-    @Override
     boolean isRunning() {
         return container.isRunning();
-    }
-
-    @Override
-    List<String> topicsFor(InboxName name) {
-        if (!container.isRunning() || container.isPauseRequested()) {
-            return List.of();
-        }
-        List<String> paused = parts.assignment().stream().filter(container::isPartitionPauseRequested)
-            .map(TopicPartition::topic).toList();
-        return topics().distinct()
-            .filter(topic -> !paused.contains(topic) && (hasUsed(name) || isLikeliest(name, topic))).toList();
-    }
-
-    @Override
-    void deliver(LetterDelivery delivery) {
-        InboxName name = delivery.name();
-        // Whoever calls handleRequeued may do so to set a tenant, which a letter that bypasses the listener would lack.
-        List<InboxCore> fallbacks = RequeuedLetters.of(name.shared()).wasEverLeftToApplication(name.consumer())
-            ? List.of() : seen().trusted(name, delivery.letter().topic());
-        new ListenerCall(parts, container.getGroupId(), delivery, fallbacks).deliver();
     }
 
     @Override
@@ -191,7 +155,7 @@ public final class ContainerRoute extends LetterRoute {
             + "clusters; use one inbox from inboxByType, or give each a group of its own");
     }
 
-    private boolean sharesPartitionsWith(ContainerRoute other) {
+    private boolean sharesPartitionsWith(WatchedContainer other) {
         return !other.equals(this) && other.joinsGroup()
             && Objects.equals(container.getGroupId(), other.container.getGroupId()) && topics().anyMatch(other::reads);
     }
@@ -217,24 +181,8 @@ public final class ContainerRoute extends LetterRoute {
         return parts.assignment().stream().map(TopicPartition::topic);
     }
 
-    private boolean isLikeliest(InboxName name, String topic) {
-        if (RequeuedLetters.of(name.shared()).usesHandle(name.consumer())) {
-            return false;
-        }
-        boolean hasRival = all.stream().anyMatch(other -> !other.equals(this) && other.mayFeed(name, topic)
-            && other.evidenceFor(name).compareTo(evidenceFor(name)) >= 0);
-        if (hasRival) {
-            String line = this + " gets no requeued dead letters of '" + name.consumer() + "' from " + topic
-                + " until it has called consume, since they may belong to another listener";
-            if (logged.add(line)) {
-                LogFactory.getLog("idem").info(line);
-            }
-        }
-        return !hasRival;
-    }
-
     private Evidence evidenceFor(InboxName name) {
-        if (hasUsed(name)) {
+        if (usedNames.contains(name)) {
             return Evidence.HAS_CALLED_CONSUME;
         }
         if (!takesRecords) {

@@ -18,18 +18,18 @@ import org.springframework.kafka.event.KafkaEvent;
 import org.springframework.kafka.listener.AbstractMessageListenerContainer;
 import org.springframework.kafka.listener.MessageListenerContainer;
 
-/** Gives each listener container of the application a {@link ContainerRoute}. */
-public final class ContainerRoutes implements SmartLifecycle, ApplicationListener<KafkaEvent> {
+/** Finds the listener containers of the application, and follows the start and the end of their threads. */
+public final class WatchedContainers implements SmartLifecycle, ApplicationListener<KafkaEvent> {
     private static final Duration GRACE_PERIOD = Duration.ofSeconds(5);
     private static final Duration BETWEEN_CHECKS = Duration.ofMillis(10);
 
     private final ListableBeanFactory beans;
     private final Supplier<Stream<SharedState>> databases;
-    private final Map<Object, ContainerRoute> routes = new ConcurrentHashMap<>();
+    private final Map<Object, WatchedContainer> watched = new ConcurrentHashMap<>();
     private final Set<Object> declared = ConcurrentHashMap.newKeySet();
     private volatile boolean running;
 
-    public ContainerRoutes(ListableBeanFactory beans, Supplier<Stream<SharedState>> databases) {
+    public WatchedContainers(ListableBeanFactory beans, Supplier<Stream<SharedState>> databases) {
         this.beans = beans;
         this.databases = databases;
     }
@@ -46,14 +46,12 @@ public final class ContainerRoutes implements SmartLifecycle, ApplicationListene
         beans.getBeansOfType(MessageListenerContainer.class, false, false).values().forEach(this::declare);
         beans.getBeansOfType(KafkaListenerEndpointRegistry.class).values()
             .forEach(registry -> registry.getListenerContainers().forEach(this::declare));
-        databases.get().forEach(shared -> ContainerRoute.reportTo(shared, routes.values()));
-        databases.get().forEach(shared -> RequeuedLetters.of(shared).directRoute().leaveToListeners(
-            (name, topic) -> routes.values().stream().anyMatch(route -> route.mayFeed(name, topic))));
+        databases.get().forEach(shared -> WatchedContainer.reportTo(shared, watched.values()));
     }
 
     /** Call it when everything has started. */
     public void checkGroups() {
-        databases.get().forEach(shared -> routes.values().forEach(route -> route.warnIfInGroupOfConsumer(shared)));
+        databases.get().forEach(shared -> watched.values().forEach(one -> one.warnIfInGroupOfConsumer(shared)));
     }
 
     /** A closed context delivers no events, so this waits for the threads that have yet to publish their last one. */
@@ -61,7 +59,7 @@ public final class ContainerRoutes implements SmartLifecycle, ApplicationListene
     public void stop() {
         running = false;
         long end = System.nanoTime() + GRACE_PERIOD.toNanos();
-        while (routes.values().stream().anyMatch(ContainerRoute::hasOpenRecord) && System.nanoTime() - end < 0) {
+        while (watched.values().stream().anyMatch(WatchedContainer::hasOpenRecord) && System.nanoTime() - end < 0) {
             LockSupport.parkNanos(BETWEEN_CHECKS.toNanos());
         }
     }
@@ -90,23 +88,20 @@ public final class ContainerRoutes implements SmartLifecycle, ApplicationListene
 
     /** This also reveals containers that are made at run time, which are forgotten once they have stopped. */
     private void addThread(AbstractMessageListenerContainer<?, ?> container, MessageListenerContainer child) {
-        routes.entrySet().removeIf(entry -> !declared.contains(entry.getKey()) && !entry.getValue().isRunning());
-        ContainerRoute route = routeOf(container);
-        route.bindToThread();
-        route.addMember(child);
-        route.start();
+        watched.entrySet().removeIf(entry -> !declared.contains(entry.getKey()) && !entry.getValue().isRunning());
+        watch(container).addMember(child);
     }
 
     private void declare(MessageListenerContainer container) {
         if (container instanceof AbstractMessageListenerContainer<?, ?> standard
                 && container.getContainerProperties() != null && declared.add(container)) {     // a mock has none
-            routeOf(standard).observePolls();
+            watch(standard).observePolls();
         }
     }
 
     @SuppressWarnings("unchecked")
-    private ContainerRoute routeOf(AbstractMessageListenerContainer<?, ?> container) {
-        return routes.computeIfAbsent(container, absent ->
-            new ContainerRoute((AbstractMessageListenerContainer<Object, Object>) container, routes.values()));
+    private WatchedContainer watch(AbstractMessageListenerContainer<?, ?> container) {
+        return watched.computeIfAbsent(container, absent ->
+            new WatchedContainer((AbstractMessageListenerContainer<Object, Object>) container, watched.values()));
     }
 }
