@@ -9,10 +9,10 @@ use Test::More;
 use Idem::Cluster;
 use Idem::Consumer;
 use Idem::Kafka;
-use Idem::Release qw(releases release_source dump_of events_ok upgrade_ok);
+use Idem::Release qw(releases release_source dump_of upgrade_ok);
 
 my $kafka = Idem::Kafka->new;
-$kafka->create_topic('t', 1);
+$kafka->create_topics([qw(t paused)], 1);
 
 # Other tests use the staged server, so this one has a copy.
 my $staged = $ENV{IDEM_BUILT} =~ s{/build$}{}r;
@@ -35,8 +35,7 @@ foreach my $version (releases())
 	install($ENV{IDEM_BUILT}, 'IDEM_TEST=1');
 	$node->append_conf('postgresql.conf', "idem.kafka_brokers = '" . $kafka->brokers . "'");
 	$node->restart;
-	upgrade_ok($node, $version, $dump);
-	events_ok($node, $kafka, $dump, $skip, $version);
+	upgrade_ok($node, $kafka, $version, $dump, $skip);
 	$node->stop;
 	unlike(slurp_file($node->logfile), qr/terminated by signal/, "$version: nothing has crashed");
 }

@@ -1,4 +1,4 @@
-// Prints the public names of the TypeScript package, one a line.  Every line of a release has to stay.
+// Prints the public names of the TypeScript package, one a line.  A change that breaks no program only adds lines.
 // Options count too, even where their type is not exported; a question mark says that one may be left out.
 //
 // Usage: node test/releases/typescript-names.cjs FOLDER    with the package, built and with its node_modules
