@@ -139,7 +139,7 @@ EXECUTE $idem_file$
 --
 
 -- These deferred triggers of the plain SQL install no longer fire for replicated rows.  One that was changed
--- beforehand, as docs/upgrading.md describes, takes no lock here.  idem.dead_letter gets an index in its part.
+-- beforehand, as docs/upgrade-notes.md describes, takes no lock here.  idem.dead_letter gets an index in its part.
 DO $$
 DECLARE
 	tables	CONSTANT regclass[] := ARRAY(
