@@ -24,7 +24,7 @@ my $deleted = 0;
 my %pid;
 
 my %listing = (
-	kafkajs => slurp_file('clients/node/src/inbox/inbox-client.ts') =~ /kafka\.consumer\((\{.*?\})/,
+	kafkajs => slurp_file('clients/node/src/inbox/inbox-methods.ts') =~ /kafka\.consumer\((\{.*?\})/,
 	platformatic => slurp_file('clients/node/README.md') =~ /^const settings = (.*)/m);
 my $python = (library('python') // die 'no Python libraries') . '/bin/python';
 my $kafka = Idem::Kafka->new(nodes => 3, conf => "auto.leader.rebalance.enable=false\ntransaction.state.log.num.partitions=1\n");
