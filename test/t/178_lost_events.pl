@@ -10,7 +10,7 @@ use Test::More;
 use Idem::Cluster;
 use Idem::Consumer;
 use Idem::Kafka;
-use Idem::Recovery qw(operate_on step succeed sql save_records);
+use Idem::Recovery qw(operate_on step shell succeed sql save_records);
 use Idem::Wait;
 
 my $kafka = Idem::Kafka->new;
@@ -65,6 +65,9 @@ $node->value(q{SELECT idem_pause(reason => 'recovery')});
 wait_until('the relay has stopped', sub { return $node->value('SELECT state FROM idem.relay_state()') eq 'paused' });
 $node->value(q{SELECT idem_resend(event_id) FROM idem.outbox WHERE partition_key = 'pending'});
 save_records($point);
+my ($remedy) = shell((step(14, 'sh'))[0]) =~ /^1 the relay is not paused for a recovery; first run (.*)/;
+is("$remedy;\n", (step(3, 'sql'))[0], 'a deletion insists on the reason of the pause, for which it prints the command');
+sql($remedy);
 succeed(step(5, 'sh'));
 
 my ($load, $put_back) = step(7, 'sql');
