@@ -1,5 +1,5 @@
 # examples/django and the Python package: the example's own tests, which publish nothing, and then the service itself.
-# The extension is set up with the commands of 0.6.0, and the plain SQL install with those of the README.
+# The README's commands set it up: a superuser's give the extension, and an administrator's the plain SQL install.
 
 use strict;
 use warnings FATAL => 'all';
@@ -55,7 +55,6 @@ if ($node->{plain})
 else
 {
 	$node->set_up('postgres', 'examples/django/setup.sql');
-	follow('PGUSER=courses_owner python manage.py migrate courses 0001', 'the migrations of 0.6.0 are applied');
 	follow($set_up =~ s/^.*setup\.sql\n//mr, 'the owner migrates');
 	$test =~ s/^.*mark_for_tests.*\n//m;
 }

@@ -1,5 +1,5 @@
-# The examples' setup files.  With the extension, a superuser runs them as the READMEs of 0.6.0 say.  On a server without it, an
-# administrator follows today's READMEs.  Both also load three of the files through a driver.
+# The examples' setup files.  With the extension, a superuser runs them.  On a server without it, an
+# administrator follows the READMEs.  Both also load three of the files through a driver.
 # 078_django and 136_start have those of the frameworks.
 
 use strict;
@@ -49,7 +49,7 @@ sub refusals
 	return;
 }
 
-sub released_commands
+sub superuser_commands
 {
 	runs_ok('fastapi', 'createdb shop; psql -d shop <../shop.sql', 'shop.sql');
 	runs_ok('fastapi', 'dropdb --force shop; createdb shop; psql -d shop -c "CREATE EXTENSION idem"; psql -d shop <../shop.sql',
@@ -127,7 +127,7 @@ if ($node->{plain})
 }
 else
 {
-	released_commands();
+	superuser_commands();
 	loads_through_driver($node->value('SELECT session_user'));
 }
 
