@@ -71,16 +71,20 @@ class OrderedTest extends ContainerCase {
         member(topic).receive(List.of(keyed(topic, 0, "a0"), keyed(topic, 1, "a1")));
         await(() -> member(topic).committedOffset == 2);
         repair("a0");
+        // Another instance applies that letter, which requeues the held one, and then stops.
+        jdbc.queryForList(
+            "SELECT inbox_apply('wallet', event_id) FROM inbox_take_after('wallet', NULL, NULL, NULL, NULL)");
         TestDatabase.execute(TestDatabase.NAME, "UPDATE idem.inbox_attempt SET retry_at = now() + interval '1 h'");
+        assertTrue(jdbc.queryForObject("SELECT inbox_is_draining('wallet', ?::text, '{a}')", Boolean.class, topic));
 
         member(topic).receive(List.of(keyed(topic, 2, "a2"), keyed(topic, 3, "b0"), keyed(topic, 4, "a3")));
         await(() -> member(topic).committedOffset == 5);
         assertEquals(List.of("b0"), applied);
-        assertEquals(3, count("idem.dead_letter WHERE held"));
+        assertEquals(List.of(1, 2), List.of(letters("requeued"), letters("dead")));
 
         TestDatabase.execute(TestDatabase.NAME, "UPDATE idem.inbox_attempt SET retry_at = now()");
         handleRequeuedUntil(inbox, () -> letters("applied") == 4);
-        assertEquals(List.of("b0", "a0", "a1", "a2", "a3"), applied);
+        assertEquals(List.of("b0", "a1", "a2", "a3"), applied);
     }
 
     @Test
