@@ -54,10 +54,7 @@ suite('SQL that is too old', () => {
       await schedule('a', 'b');
       const before = await attempts();
       await installed(t, '0.13.0');
-      await assert.rejects(
-        newSms({ send }, (await open(pool)).database).recover(),
-        ({ errors }) => errors.length === 1 && isRefusal(errors[0]),
-      );
+      await assert.rejects(newSms({ send }, (await open(pool)).database).recover(), isRefusal);
       assert.deepEqual([send.mock.callCount(), await attempts()], [0, before]);
     });
   }

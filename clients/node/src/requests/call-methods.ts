@@ -225,10 +225,10 @@ export interface ScheduledCall<Tx, Context, Result> {
    *
    * @param limit - The most calls to handle. The default is 100.
    * @param options - A time limit.
-   * @throws A {@link Misuse} for an unknown option.
+   * @throws A {@link Misuse} before the first call, if an option is unknown, or if idem's SQL in the database is too
+   *   old for this package.
    * @throws An `AggregateError` at the end, with an error for each call that could not be handled. To get past such a
-   *   call, it needs a second connection. A call that merely gets no answer is no error. If idem's SQL in the
-   *   database is too old for this package, no call is made, and the only error in it is a {@link Misuse}.
+   *   call, it needs a second connection. A call that merely gets no answer is no error.
    *
    * @example
    * ```ts

@@ -5,6 +5,9 @@ import type { Sql } from './sql.js';
 
 const OLDEST_SQL = '0.15.0';
 
+/** The database needs an update, which is no fault of a record or a message. */
+export class OutdatedSql extends Misuse {}
+
 /** For a loop, which would meet some functions only in an outage.  A request fails in its first statement. */
 export class VersionCheck {
   #hasPassed = false;
@@ -27,7 +30,7 @@ export class VersionCheck {
       ) AS installed (version)
       WHERE string_to_array(version, '.')::integer[] < string_to_array(${OLDEST_SQL}::text, '.')::integer[]`;
     if (outdated) {
-      throw new Misuse(
+      throw new OutdatedSql(
         `this database has idem ${outdated.version}, but the package needs ${OLDEST_SQL} or later: ` +
           "update idem's SQL first, as in docs/upgrading.md",
       );
