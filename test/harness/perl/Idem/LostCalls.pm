@@ -15,12 +15,11 @@ use IPC::Run ();
 use Idem::Recovery qw(step command_of);
 use Idem::Wait;
 
-# With a release's source, it starts that one's script.
 sub start
 {
-	my ($class, $source) = @_;
+	my ($class) = @_;
 	my $self = bless { said => '' }, $class;
-	my $command = 'exec ' . ($source // '.') . '/' . (step(9, 'sh'))[0];
+	my $command = 'exec ./' . (step(9, 'sh'))[0];
 
 	$self->{process} = IPC::Run::start(command_of($command), '<', '/dev/null', '>&', \$self->{said});
 	return $self;
