@@ -2,6 +2,7 @@ package idem;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertNotEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.sql.SQLException;
@@ -45,21 +46,25 @@ class OrderedTest extends ContainerCase {
 
     @ParameterizedTest
     @ValueSource(strings = {"paid", "refunded"})
-    void aMessageThatCannotBeHeldTakesItsLetterAlsoWithoutTheSchedule(String topic) {
+    void aMessageThatCannotBeHeldWaitsUntilTheScheduleHasAppliedItsLetter(String topic) {
         startWith(new Paid(inbox), new Refunded(inbox));
-        assertWaitsForItsLetter(() -> member(topic).receive(failingAndMasked(topic)));
+        assertWaitsForItsLetter(() -> member(topic).receive(failingAndMasked(topic)), this::applyLetterBySchedule);
         await(() -> member(topic).committedOffset == 2);
     }
 
     @Test
     void handleTakesThatLetterItself() {
         List<Message> messages = failingAndMasked("paid").stream().map(Message::from).toList();
-        assertWaitsForItsLetter(() -> CompletableFuture.runAsync(() -> inbox.handleBatch(messages)));
+        assertWaitsForItsLetter(() -> CompletableFuture.runAsync(() -> inbox.handleBatch(messages)), () -> { });
     }
 
+    /** Such a handler would apply the letter with the data of the waiting record. */
     @Test
-    void soDoesConsumeInAPollLoop() {
-        assertWaitsForItsLetter(() -> CompletableFuture.runAsync(() -> inbox.consume(failingAndMasked("paid"))));
+    void consumeGivesThatLetterToNoHandlerThatIsMadeForTheWaitingRecord() {
+        Runnable listener = () -> failingAndMasked("paid").forEach(record ->
+            own.inbox("wallet", message -> credit(record.offset() == 0 ? "a1" : "a2"))
+                .ordered(true).maxAttempts(1).mask("card").eventId(this::idOf).consume(record));
+        assertWaitsForItsLetter(() -> CompletableFuture.runAsync(listener), this::applyLetterBySchedule);
     }
 
     /** The key's letters count as being applied, for which an InboxConsumer would wait. */
@@ -97,12 +102,29 @@ class OrderedTest extends ContainerCase {
         assertEquals(1, letters("requeued"));
     }
 
-    private void assertWaitsForItsLetter(Runnable delivery) {
+    /** Otherwise enough of them would use up each call's second. A take that is rolled back changes the row's xmax. */
+    @Test
+    void andItsNextCallDoesNotBeginWithThatLetterAgain() {
+        String lastTake = "SELECT xmax::text FROM idem.dead_letter WHERE message_id = 'foreign'";
+        requeue("wallet", "paid", 0, "foreign");
+        String untaken = jdbc.queryForObject(lastTake, String.class);
+        inbox.eventType("own").handleRequeued();
+        String firstTake = jdbc.queryForObject(lastTake, String.class);
+        assertNotEquals(untaken, firstTake);
+
+        requeue("wallet", "paid", 1, "own");
+        inbox.handleRequeued();
+        assertEquals(List.of("own"), applied);
+        assertEquals(firstTake, jdbc.queryForObject(lastTake, String.class));
+    }
+
+    private void assertWaitsForItsLetter(Runnable delivery, Runnable afterRequeue) {
         failing.add("a1");
         String log = logOf(() -> {
             delivery.run();
             await(() -> triesOfMasked.get() > 1);
             repair("a1");
+            afterRequeue.run();
             awaitEffects("credit a1", "credit a2");
         });
         assertEquals(List.of("a1", "a2"), applied);
@@ -110,15 +132,26 @@ class OrderedTest extends ContainerCase {
         assertTrue(log.contains("the mask keeps it from being held"), log);
     }
 
+    /** Until then, the waiting message is tried in vain. */
+    private void applyLetterBySchedule() {
+        int tries = triesOfMasked.get();
+        await(() -> triesOfMasked.get() > tries + 1 || !applied.isEmpty());
+        assertEquals(List.of(), applied);
+        handleRequeuedUntil(inbox, () -> letters("applied") == 1);
+    }
+
     private Object idOf(Message message) {
-        if (message.header("card") != null && letters("dead") == 1) {
+        if (message.header("card") != null && count("idem.dead_letter") == 1) {
             triesOfMasked.incrementAndGet();
         }
         return message.header("ce_type");
     }
 
     private void apply(Message message) {
-        String id = text(message.eventId());
+        credit(text(message.eventId()));
+    }
+
+    private void credit(String id) {
         write("credit", failing.contains(id) ? "invalid" : id);
         applied.add(id);
     }
