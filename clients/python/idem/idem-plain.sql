@@ -4114,14 +4114,15 @@ COMMENT ON FUNCTION idem.id_for_handler(bytea, uuid) IS 'internal: the id as the
 -- The consumer's next requeued dead letter, which is settled when this transaction commits.  Handle it in the same
 -- transaction like a message from Kafka, inbox_apply included; after a failure, roll back and call inbox_fail.
 -- Skips dead letters that are in their backoff, or that another instance has taken, and the later ones of their
--- topic, partition and key.
+-- topic, partition and key.  event_id is the id as the message had it, unless that was not valid.
 CREATE OR REPLACE FUNCTION "public".inbox_take(consumer text)
 	RETURNS TABLE (topic text, kafka_partition integer, kafka_offset bigint,
 		event_id bytea, key bytea, value bytea, headers bytea[])
 	LANGUAGE SQL VOLATILE PARALLEL UNSAFE ROWS 1 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 BEGIN ATOMIC
 	SELECT FROM idem.dead_letter LIMIT 0;
-	SELECT l.topic, l.kafka_partition, l.kafka_offset, convert_to(l.event_id::text, 'UTF8'), l.key, l.value, l.headers
+	SELECT l.topic, l.kafka_partition, l.kafka_offset, idem.id_for_handler(l.message_id, l.event_id),
+		l.key, l.value, l.headers
 	FROM idem.take_letter(consumer, NULL, NULL) AS l;
 END;
 COMMENT ON FUNCTION "public".inbox_take(text)
@@ -4129,8 +4130,7 @@ COMMENT ON FUNCTION "public".inbox_take(text)
 
 -- inbox_take_from(consumer, topics, except_ids) -> one row or none
 --
--- Like inbox_take, for a handler that shares its name with others.  event_id is the id as the message had it, unless
--- that was not valid.
+-- Like inbox_take, for a handler that shares its name with others.
 --
 --	topics		only dead letters of these topics; NULL: of all
 --	except_ids	dead letters to pass over, by the event_id that this function has returned for them
