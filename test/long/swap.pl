@@ -19,6 +19,8 @@ my $staged = $ENV{IDEM_BUILT} =~ s{/build$}{}r;
 my $copy = PostgreSQL::Test::Utils::tempdir();
 system_or_bail('cp', '-aT', $staged, $copy);
 local $ENV{PATH} = $ENV{PATH} =~ s/^\Q$staged\E/$copy/r;
+my ($share) = run_command([ $ENV{PG_CONFIG}, '--sharedir' ]);
+my $todays_scripts = scripts_in("$ENV{IDEM_BUILT}/sql");
 
 foreach my $version (releases())
 {
@@ -33,6 +35,7 @@ foreach my $version (releases())
 	my $dump = dump_of($node);
 
 	install($ENV{IDEM_BUILT}, 'IDEM_TEST=1');
+	is(scripts_in("$copy$share/extension"), $todays_scripts, "$version: its scripts are gone");
 	$node->append_conf('postgresql.conf', "idem.kafka_brokers = '" . $kafka->brokers . "'");
 	$node->restart;
 	upgrade_ok($node, $kafka, $version, $dump, $skip);
@@ -40,6 +43,13 @@ foreach my $version (releases())
 	unlike(slurp_file($node->logfile), qr/terminated by signal/, "$version: nothing has crashed");
 }
 done_testing;
+
+sub scripts_in
+{
+	my ($folder) = @_;
+
+	return join ' ', map { s{.*/}{}r } glob "$folder/idem--*.sql $folder/idem_compat*";
+}
 
 # In two steps, since "make -j install" of 0.2.0 builds the relay twice at once, and can install half of it.
 sub install
