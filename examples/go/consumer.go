@@ -8,7 +8,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
 	"shop/internal/idem"
@@ -23,7 +22,7 @@ func consume(ctx context.Context, brokers []string, topic string, inbox *idem.In
 		kgo.ConsumerGroup(inbox.Consumer),
 		kgo.DisableAutoCommit(), // also at a rebalance and in Close
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
-		kgo.Balancers(compatibleBalancer{kgo.RangeBalancer()}),
+		kgo.Balancers(kgo.RangeBalancer()),
 		kgo.MetadataMaxAge(5*time.Second), // how soon a new partition is found
 		kgo.KeepRetryableFetchErrors(),    // or a missing topic would not be logged
 		kgo.WithLogger(kgo.BasicLogger(log.Writer(), kgo.LogLevelWarn, nil)),
@@ -37,13 +36,6 @@ func consume(ctx context.Context, brokers []string, topic string, inbox *idem.In
 	group.Go(func() error { return applyMessages(ctx, client, inbox) })
 	group.Go(func() error { return applyRequeued(ctx, inbox) })
 	return group.Wait()
-}
-
-// compatibleBalancer lets consumers that use kafka-go share the group. Their leader can't read a later version.
-type compatibleBalancer struct{ kgo.GroupBalancer }
-
-func (compatibleBalancer) JoinGroupMetadata(topics []string, _ map[string][]int32, _ int32) []byte {
-	return (&kmsg.ConsumerMemberMetadata{Version: 0, Topics: topics}).AppendTo(nil)
 }
 
 func applyMessages(ctx context.Context, client *kgo.Client, inbox *idem.Inbox) error {

@@ -14,7 +14,6 @@ use Test::More;
 
 use Idem::Cluster;
 use Idem::Kafka;
-use Idem::Release qw(release_source);
 use Idem::Shop;
 use Idem::Wait;
 
@@ -30,7 +29,6 @@ sub build
 	my $library = library('go') // die 'no Go libraries';
 	local @ENV{qw(PATH GOPATH GOCACHE GOFLAGS)} = ("$ENV{PATH}:/usr/local/go/bin", "$library/path", "$library/cache", '-modcacherw -buildvcs=false');
 
-	system_or_bail('env', '--chdir', release_source('0.8.0') . '/examples/go', qw(go build -o), "$folder/shop-0.8.0");
 	system_or_bail('cp', '-R', 'examples/go', "$folder/module");
 	system_or_bail('cp', '-R', 'test/conformance/go', "$folder/module/conformance");
 	system_or_bail('env', '--chdir', "$folder/module", 'go', 'build', '-o', "$folder/", './...');
@@ -71,13 +69,13 @@ sub start_shop { return Idem::Shop->new('Go', $node, 'PORT=' . PORT, "BANK_URL=h
 # Gives its process id.
 sub start_consumer
 {
-	my ($program) = @_;
+	my ($name) = @_;
 
-	$program //= 'shop';
+	$name //= 'shop';
 	open my $log, '>>', $consumer_log or die "$consumer_log: $!";
 	my $pid = open3(my $input, '>&' . fileno $log, undef,
-		'setpriv', '--pdeathsig', 'KILL', 'env', environment($node), "PGAPPNAME=$program",
-		"$folder/$program", 'consume', $kafka->brokers);
+		'setpriv', '--pdeathsig', 'KILL', 'env', environment($node), "PGAPPNAME=$name",
+		"$folder/shop", 'consume', $kafka->brokers);
 
 	close $log or die "$consumer_log: $!";
 	return $pid;
@@ -275,10 +273,9 @@ sub check_offset_beyond_end
 # A group's first member is its leader.  A lock holds that one in a transaction while the other joins.
 sub check_shared_group
 {
-	my ($leader, $joiner) = @_;
+	my ($leader, $joiner) = qw(shop-first shop-second);
 	my $blocked = q{SELECT string_agg(DISTINCT application_name, ' ' ORDER BY application_name) FROM pg_stat_activity
 		WHERE wait_event_type = 'Lock' AND application_name LIKE 'shop%'};
-	my $log_start = -s $consumer_log;
 	my $holder = $node->session('shop');
 
 	delete_topic_and_parcels();
@@ -293,17 +290,16 @@ sub check_shared_group
 	produce_to(0, 1, 0, 1);
 	comes_to($blocked, $leader, 'it waits in a transaction');
 	$consumer{$joiner} = start_consumer($joiner);
-	comes_to($blocked, 'shop shop-0.8.0', "$joiner gets a partition");
+	comes_to($blocked, "$leader $joiner", "$joiner gets a partition");
 	is(offsets(), '1 1', 'the rebalance commits no offset');
 	$holder->query('COMMIT');
 	comes_to($parcels, '6|6', 'together, they apply each event once');
 	produce_to(0, 1);
 	offsets_come_to('4 4', 'and commit the offsets');
-	unlike(slurp_file($consumer_log, $log_start), qr/unable to read/, 'each understands the other');
 
 	$holder->query('BEGIN; LOCK parcel IN SHARE MODE');
 	produce_to(0, 1);
-	comes_to($blocked, 'shop shop-0.8.0', 'both wait in a transaction');
+	comes_to($blocked, "$leader $joiner", 'both wait in a transaction');
 	stop_consumer($consumer{$leader});
 	is(offsets(), '4 4', 'a shutdown commits no offset');
 	$holder->quit;
@@ -383,8 +379,7 @@ check_consumer();
 check_missing_topic();
 check_compacted_topic();
 check_offset_beyond_end();
-check_shared_group('shop-0.8.0', 'shop');
-check_shared_group('shop', 'shop-0.8.0');
+check_shared_group();
 check_payments();
 check_recovery_after_repair();
 $_->stop foreach $shop, $bank, $node;
