@@ -27,6 +27,7 @@ my @files = map { offer_file($node, basename($_), slurp_file($_)) } glob "$sourc
 $node->value('CREATE ROLE shop_app');
 fill($database_of{$_}, $_) foreach sort keys %database_of;
 system_or_bail(qw(pg_dump --format=custom --file), "$folder/shop.dump", 'newer');
+system_or_bail(qw(pg_dump --file), "$folder/shop.sql", 'newer');
 unlink @files;
 
 foreach my $version (sort keys %database_of)
@@ -45,6 +46,12 @@ command_fails([ qw(pg_restore -1 -d shop), "$folder/shop.dump" ], 'the whole dum
 command_ok([ 'env', '--chdir', $folder, 'sh', '-ec', listing_of(@section, 'sh') ], 'with the commands it does');
 $node->value(q{SELECT idem.grant_rights('application', 'shop_app')}, 'shop');
 keeps_step_ok('shop', 'from a dump');
+
+$node->value('CREATE DATABASE from_text');
+$node->psql('from_text', slurp_file("$folder/shop.sql"), on_error_stop => 0, stderr => \my $errors);
+like($errors, qr/ERROR: .*idem_compat/, 'a text dump has errors');
+is_deeply([ grep { /ERROR: / && !/idem_compat/ } split /\n/, $errors ], [], 'but only such as name idem_compat');
+keeps_step_ok('from_text', 'from a text dump');
 
 $node->stop;
 done_testing;
