@@ -46,9 +46,9 @@
 	"one has lost an id which another still has.\n" \
 	"\n" \
 	"Unless idem.inbox_retention is set explicitly, the audit assumes that the inbox keeps ids\n" \
-	"for only 8 days, which was the default before 0.7.0. It then reports an older lost event\n" \
-	"as unknown. If your outbox keeps events for longer than 8 days, set idem.inbox_retention\n" \
-	"to its current default, 15d, but only once the inbox really holds 15 days of ids.\n" \
+	"for only 8 days, since it can't tell what earlier sweeps have kept. It then reports an\n" \
+	"older lost event as unknown. If your outbox keeps events for longer than 8 days, set\n" \
+	"idem.inbox_retention to its default, 15d, but only once the inbox holds 15 days of ids.\n" \
 	"\n" \
 	"Exit status: 0 if all is accounted for, 1 if not, 2 if it could not tell.\n"
 
