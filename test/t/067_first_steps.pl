@@ -93,7 +93,7 @@ $node->value(q{SELECT inbox_fail('wallet', 't', 0, 0, 'bug', 'other', headers =>
 $node->command_ok([ 'env', 'PYTHONPATH=clients/python', '/usr/bin/python3', '-c',
 	q{import idem, psycopg; idem.Inbox('wallet', lambda: psycopg.connect(dbname='wallet'), print, event_type='a').handle_requeued()} ],
 	'a consumer looks at a letter of a type that it skips');
-is($node->value('SELECT state FROM idem.dead_letter', 'wallet'), 'requeued', 'and leaves it requeued for another inbox');
+is($node->value('SELECT state FROM idem.dead_letter', 'wallet'), 'requeued', 'and leaves it for another inbox');
 
 # The README's consumer has another name, so it applies the same three orders.  The Python package's tests run its view.
 my (undef, $loyalty) = blocks('In your service', 'python');
