@@ -21,6 +21,7 @@ DO $$ BEGIN IF to_regclass('idem.inbox') IS NULL THEN
 		event_id	uuid NOT NULL,
 		slot		smallint NOT NULL,
 		applied_at	timestamptz NOT NULL DEFAULT clock_timestamp(),
+		source_hash	bytea,
 		PRIMARY KEY (consumer, event_id, slot),
 		CONSTRAINT inbox_slot CHECK (slot = idem.inbox_slot(event_id))
 	) PARTITION BY LIST (slot);
@@ -30,6 +31,7 @@ COMMENT ON COLUMN idem.inbox.consumer IS 'name of the consumer';
 COMMENT ON COLUMN idem.inbox.event_id IS 'id of the applied event (ce_id)';
 COMMENT ON COLUMN idem.inbox.slot IS 'number of the partition of this table, which depends on the event id alone';
 COMMENT ON COLUMN idem.inbox.applied_at IS 'when the consumer applied the event';
+COMMENT ON COLUMN idem.inbox.source_hash IS 'hash of the ce_source of an id that is no UUID; NULL: any source';
 
 DO $$
 DECLARE
@@ -101,7 +103,7 @@ COMMENT ON FUNCTION idem.inbox_has(text, uuid) IS 'internal: whether the inbox h
 -- Returns true the first time that this consumer sees this event, and false for a repeat.  Call it in the
 -- transaction that does the work for the event, and skip the work if it returns false.  If that
 -- transaction rolls back, the event is new again.  The commit of a new id is flushed, also with
--- synchronous_commit = off.
+-- synchronous_commit = off.  An event whose dead letter was discarded counts as a repeat: see inbox_discard.
 --
 --	consumer	name of the subscriber, 1 to 255 characters, no control characters
 --	event_id	id of the event (ce_id): a UUID in any usual form, or another text with 1 to 255

@@ -16,7 +16,8 @@
 --                                      (no row)    the sweep; inbox_fail or inbox_hold, if the inbox lacks its id
 -- discarded   settled without          requeued    inbox_requeue by id, with evidence
 --             being applied            applied     inbox_mark_applied
---                                      (no row)    the sweep; inbox_fail or inbox_hold, from another position in Kafka
+--                                      (no row)    the sweep; if it is masked, also inbox_fail or inbox_hold from
+--                                                  another position in Kafka
 --
 -- Stored value                         Meaning
 -- -----------------------------------  --------------------------------------------------------------------------------
@@ -201,7 +202,30 @@ END
 $$;
 COMMENT ON FUNCTION idem.maybe_applied(text, uuid) IS 'internal: whether the inbox has an id, or may have deleted it';
 
--- A settled letter must not swallow an event that was sent again, or whose id was deleted to apply it again.
+CREATE OR REPLACE FUNCTION idem.has_letters(consumer text) RETURNS boolean
+	LANGUAGE plpgsql STABLE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
+AS $$
+#variable_conflict use_variable
+BEGIN
+	RETURN EXISTS (SELECT FROM idem.dead_letter AS l WHERE l.consumer = consumer);
+END
+$$;
+COMMENT ON FUNCTION idem.has_letters(text) IS 'internal: whether a consumer has any letter, open or settled';
+
+-- A masked letter is exempt, since only another delivery can repair it.  As in src/inbox/inbox_letters.c.
+CREATE OR REPLACE FUNCTION idem.is_discarded(consumer text, id uuid) RETURNS boolean
+	LANGUAGE plpgsql STABLE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
+AS $$
+#variable_conflict use_variable
+BEGIN
+	RETURN EXISTS (
+		SELECT FROM idem.dead_letter AS l
+		WHERE l.consumer = consumer AND l.event_id = id AND l.state = 'discarded' AND NOT l.masked);
+END
+$$;
+COMMENT ON FUNCTION idem.is_discarded(text, uuid) IS 'internal: whether a discard keeps an event from being applied';
+
+-- A settled letter must not swallow a masked event that was sent again, nor one whose id was deleted to apply it again.
 CREATE OR REPLACE FUNCTION idem.drop_outdated_letter(consumer text, id uuid,
 	topic text, kafka_partition integer, kafka_offset bigint) RETURNS void
 	LANGUAGE plpgsql VOLATILE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
@@ -209,7 +233,8 @@ AS $$
 #variable_conflict use_variable
 BEGIN
 	DELETE FROM idem.dead_letter AS l WHERE l.consumer = consumer AND l.event_id = id AND CASE l.state
-		WHEN 'discarded' THEN (l.topic, l.kafka_partition, l.kafka_offset) <> (topic, kafka_partition, kafka_offset)
+		WHEN 'discarded' THEN
+			l.masked AND (l.topic, l.kafka_partition, l.kafka_offset) <> (topic, kafka_partition, kafka_offset)
 		WHEN 'applied' THEN NOT idem.inbox_has(consumer, id) END;
 END
 $$;

@@ -69,7 +69,7 @@ SELECT dead FROM (VALUES ('t', 30, 'a1'::bytea, 'a'::bytea), ('t', 31, 'b1', 'b'
 SELECT inbox_hold('held', 't', 0, 32, 'a2', 'a', '{}');
 SELECT inbox_discard('held', 'a1', reason => 'wrong');
 
--- A discarded event is held if it is resent, but not if it is only redelivered.
+-- A discarded event is not held, whether it is redelivered or resent.
 SELECT inbox_hold('held', 't', 0, 30, 'a1', 'a', '{}');
 :letters;
 SELECT inbox_hold('held', 't', 0, 33, 'a1', 'a', '{}');
@@ -89,6 +89,12 @@ SELECT dead FROM inbox_fail('held', 't', 0, 50, 'bug', 'd1', 'd', max_attempts =
 SELECT dead FROM inbox_fail('held', 't', 0, 51, 'bug', 'd2', 'd', max_attempts => 1);
 SELECT inbox_discard('held', 'd1', reason => 'wrong');
 SELECT state FROM idem.dead_letter WHERE message_id = 'd2';
+
+-- A message is held even if an owner has dropped the index of the keys.
+BEGIN;
+DROP INDEX idem.dead_letter_key;
+SELECT inbox_apply_ordered('held', '{d3}', '{t}', '{d}'), inbox_apply_ordered('held', '{d4}', '{t}', '{free}');
+ROLLBACK;
 
 -- With 100,000 open letters, an unaffected message and an idle check read only a few pages of them.
 INSERT INTO idem.dead_letter (consumer, event_id, state, topic, kafka_partition, kafka_offset, error, attempts, masked, maybe_applied, key, held)

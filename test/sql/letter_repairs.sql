@@ -145,8 +145,8 @@ SELECT dead FROM inbox_fail('repair', 't', 0, 0, 'bug', 'masked', value => '{"pi
 SELECT pg_temp.fail('copied', 'k'), pg_temp.fail('resent', NULL);
 SELECT inbox_apply_ordered('repair', '{copied}', '{t}', '{k}');
 DELETE FROM idem.inbox WHERE consumer = 'repair';
-SELECT sum(inbox_discard('repair', id, reason => 'no')) FROM unnest('{masked,copied,resent}'::text[]) AS id;
 SELECT inbox_apply('repair', 'resent');
+SELECT sum(inbox_discard('repair', id, reason => 'no')) FROM unnest('{masked,copied,resent}'::text[]) AS id;
 SELECT pg_temp.refused(format('SELECT inbox_requeue(''repair'', %L, evidence => ''1'')', id)) FROM unnest('{masked,copied,resent}'::text[]) AS id;
 :letters;
 :clear;

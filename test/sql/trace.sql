@@ -94,7 +94,7 @@ SELECT inbox_apply('applied', :'paid'), inbox_apply('busy elsewhere', 'another i
 SELECT count(*) FROM unnest('{dead,requeued,discarded,committed early,resent}'::text[]) AS consumer,
 	inbox_fail(consumer, 'shop', 3, 77, 'KeyError: secret', :'paid', 'k', max_attempts => 1);
 SELECT inbox_requeue('requeued'), inbox_discard('discarded', reason => 'no'), inbox_apply('committed early', :'paid'),
-	inbox_discard('resent', reason => 'no'), inbox_apply('resent', :'paid');
+	inbox_apply('resent', :'paid'), inbox_discard('resent', reason => 'no');
 SELECT dead FROM inbox_fail('held', 'shop', 3, 76, 'KeyError: secret', 'ahead', 'k', max_attempts => 1);
 SELECT inbox_hold('held', 'shop', 3, 77, :'paid', 'k', '');
 SELECT dead FROM inbox_fail('retrying', 'shop', 3, 77, 'KeyError: secret', :'paid');

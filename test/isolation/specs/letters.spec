@@ -74,7 +74,7 @@ permutation f_reject requeue s_rr discard s_take s_commit look
 # a requeue that has waited leaves a letter alone that was settled meanwhile
 permutation f_reject f_begin f_discard requeue f_commit s_take look
 
-# A replay leaves a settled letter alone.  An event that is meant to be applied again starts over.
+# A replay or a resend leaves a settled letter alone.  An event whose id was deleted to apply it again starts over.
 permutation f_reject discard s_fail look s_resent s_resent look
 permutation f_reject requeue f_take s_resent look forget s_fail s_fail look
 
