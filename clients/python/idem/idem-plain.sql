@@ -296,8 +296,13 @@ EXECUTE $idem_file$
 -- From 0.15.0 to 0.16.0
 --
 
--- No table changes.
 
+DO $$
+BEGIN
+	PERFORM idem.lock_tables('{idem.inbox}');
+	ALTER TABLE IF EXISTS idem.inbox ADD IF NOT EXISTS source_hash bytea;
+END
+$$;
 $idem_file$;
 END IF;
 
@@ -358,7 +363,8 @@ BEGIN
 			idem_retry, idem_schedule, idem_step_key, idem_sweep, idem_take_unresolved, idem_trace,
 			idem_trace_event, idem_try_insert, idem_try_insert_many, idem_unschedule, idem_uuid7, idem_withdraw,
 			idem_yield,
-			inbox_apply, inbox_apply_many, inbox_apply_ordered, inbox_discard, inbox_fail, inbox_hold,
+			inbox_apply, inbox_apply_many, inbox_apply_ordered, inbox_copy_reason,
+			inbox_discard, inbox_fail, inbox_hold,
 			inbox_is_draining, inbox_mark_applied, inbox_requeue, inbox_take, inbox_take_after, inbox_take_from,
 			outbox_emit}'::name[])
 		AND proname NOT IN (SELECT proname FROM pg_proc WHERE oid = ANY (members))
@@ -3089,6 +3095,7 @@ DO $$ BEGIN IF to_regclass('idem.inbox') IS NULL THEN
 		event_id	uuid NOT NULL,
 		slot		smallint NOT NULL,
 		applied_at	timestamptz NOT NULL DEFAULT clock_timestamp(),
+		source_hash	bytea,
 		PRIMARY KEY (consumer, event_id, slot),
 		CONSTRAINT inbox_slot CHECK (slot = idem.inbox_slot(event_id))
 	) PARTITION BY LIST (slot);
@@ -3157,7 +3164,7 @@ COMMENT ON FUNCTION idem.inbox_has(text, uuid) IS 'internal: whether the inbox h
 -- Returns true the first time that this consumer sees this event, and false for a repeat.  Call it in the
 -- transaction that does the work for the event, and skip the work if it returns false.  If that
 -- transaction rolls back, the event is new again.  The commit of a new id is flushed, also with
--- synchronous_commit = off.
+-- synchronous_commit = off.  An event whose dead letter was discarded counts as a repeat: see inbox_discard.
 --
 --	consumer	name of the subscriber, 1 to 255 characters, no control characters
 --	event_id	id of the event (ce_id): a UUID in any usual form, or another text with 1 to 255
@@ -3231,7 +3238,8 @@ EXECUTE replace($idem_file$
 --                                      (no row)    the sweep; inbox_fail or inbox_hold, if the inbox lacks its id
 -- discarded   settled without          requeued    inbox_requeue by id, with evidence
 --             being applied            applied     inbox_mark_applied
---                                      (no row)    the sweep; inbox_fail or inbox_hold, from another position in Kafka
+--                                      (no row)    the sweep; if it is masked, also inbox_fail or inbox_hold from
+--                                                  another position in Kafka
 --
 -- Stored value                         Meaning
 -- -----------------------------------  --------------------------------------------------------------------------------
@@ -3386,7 +3394,30 @@ END
 $$;
 COMMENT ON FUNCTION idem.maybe_applied(text, uuid) IS 'internal: whether the inbox has an id, or may have deleted it';
 
--- A settled letter must not swallow an event that was sent again, or whose id was deleted to apply it again.
+CREATE OR REPLACE FUNCTION idem.has_letters(consumer text) RETURNS boolean
+	LANGUAGE plpgsql STABLE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
+AS $$
+#variable_conflict use_variable
+BEGIN
+	RETURN EXISTS (SELECT FROM idem.dead_letter AS l WHERE l.consumer = consumer);
+END
+$$;
+COMMENT ON FUNCTION idem.has_letters(text) IS 'internal: whether a consumer has any letter, open or settled';
+
+-- A masked letter is exempt, since only another delivery can repair it.  As in src/inbox/inbox_letters.c.
+CREATE OR REPLACE FUNCTION idem.is_discarded(consumer text, id uuid) RETURNS boolean
+	LANGUAGE plpgsql STABLE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
+AS $$
+#variable_conflict use_variable
+BEGIN
+	RETURN EXISTS (
+		SELECT FROM idem.dead_letter AS l
+		WHERE l.consumer = consumer AND l.event_id = id AND l.state = 'discarded' AND NOT l.masked);
+END
+$$;
+COMMENT ON FUNCTION idem.is_discarded(text, uuid) IS 'internal: whether a discard keeps an event from being applied';
+
+-- A settled letter must not swallow a masked event that was sent again, nor one whose id was deleted to apply it again.
 CREATE OR REPLACE FUNCTION idem.drop_outdated_letter(consumer text, id uuid,
 	topic text, kafka_partition integer, kafka_offset bigint) RETURNS void
 	LANGUAGE plpgsql VOLATILE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
@@ -3394,7 +3425,8 @@ AS $$
 #variable_conflict use_variable
 BEGIN
 	DELETE FROM idem.dead_letter AS l WHERE l.consumer = consumer AND l.event_id = id AND CASE l.state
-		WHEN 'discarded' THEN (l.topic, l.kafka_partition, l.kafka_offset) <> (topic, kafka_partition, kafka_offset)
+		WHEN 'discarded' THEN
+			l.masked AND (l.topic, l.kafka_partition, l.kafka_offset) <> (topic, kafka_partition, kafka_offset)
 		WHEN 'applied' THEN NOT idem.inbox_has(consumer, id) END;
 END
 $$;
@@ -3448,7 +3480,8 @@ COMMENT ON FUNCTION idem.count_failure(text, uuid) IS 'internal: counts a failed
 --	error			why it failed; the first 2,000 characters are kept.  Write "Class: message", and idem.open_letters
 --					has the class as its cause
 --	event_id, key, value	the bytes of the message, whatever they are; NULL: it has none
---	headers			name, value, name, value, ...; or an array of pairs
+--	headers			name, value, name, value, ...; or an array of pairs.  If the consumer has had the id from
+--					another ce_source, the dead letter gets an event_id of its own
 --	max_attempts	1 or more
 --	mask			names of JSON members and of headers whose values must not be stored
 --
@@ -3475,6 +3508,8 @@ AS $$
 DECLARE
 	is_masked	boolean;
 	is_given_up	boolean;
+	source_hash	pg_catalog.bytea;
+	shared_id	pg_catalog.uuid;
 	id			pg_catalog.uuid;
 	failures	integer;
 BEGIN
@@ -3489,10 +3524,15 @@ BEGIN
 		idem.require('error', length(error) >= 0, 'Say why the attempt failed.'),
 		idem.require('max_attempts', max_attempts >= 1, 'Give 1 or more, or leave it out.');
 
+	source_hash := idem.source_of_message(event_id, headers);
 	SELECT * INTO value, headers, is_masked FROM idem.mask_message(value, headers, mask);
 	-- an error often quotes the message
 	error := CASE WHEN is_masked THEN 'masked: ' || array_to_string(mask, ', ') ELSE left(error, 2000) END;
-	id := idem.letter_id(topic, kafka_partition, kafka_offset, event_id, key, value, headers);
+	shared_id := idem.letter_id(topic, kafka_partition, kafka_offset, event_id, key, value, headers);
+	id := idem.id_by_source(consumer, shared_id, source_hash);
+	IF id <> shared_id AND starts_with(error, 'ID009') THEN
+		error := idem.error_of_second_source(event_id, headers);
+	END IF;
 
 	-- The id would commit without its effect, and every later attempt would look like a repeat.
 	IF idem.is_own_row(idem.inbox_xmin(consumer, id)) THEN
@@ -3529,6 +3569,10 @@ BEGIN
 			value = CASE WHEN is_masked THEN value ELSE l.value END,
 			headers = CASE WHEN is_masked THEN headers ELSE l.headers END
 		WHERE l.state = 'requeued';
+	IF idem.id_by_source(consumer, shared_id, source_hash) <> id THEN
+		RAISE EXCEPTION 'the same id from another ce_source has become a dead letter at this moment'
+			USING ERRCODE = 'serialization_failure', HINT = 'Call inbox_fail again in a new transaction.';
+	END IF;
 END
 $$;
 COMMENT ON FUNCTION "public".inbox_fail(text, text, integer, bigint, text,
@@ -3617,6 +3661,193 @@ END
 $$;
 COMMENT ON FUNCTION idem.mask_message(bytea, bytea[], text[]) IS 'internal: a message as a letter may keep it';
 $idem_file$, '@question_mark@', chr(63));
+
+-- sql/parts/51_sources.sql
+EXECUTE $idem_file$
+--
+-- One id from several sources
+--
+-- In CloudEvents, an id is unique only within its source, unless it is a UUID.  The inbox and the dead letters have an
+-- event under its id alone, so the id belongs to the source that has used it first.  The inbox keeps a hash of that
+-- source, and a letter has the header.  A row without either matches any source.
+--
+-- The same id from another source may be another event, or a repeat from a source that was renamed.  Only an operator
+-- can tell, so the message becomes a dead letter.  That has an id of its own, which the inbox gets after a requeue.
+--
+
+-- NULL: the source does not count.  As in src/inbox/inbox_ordered.c.
+CREATE OR REPLACE FUNCTION idem.source_hash(given_id text, id uuid, source bytea) RETURNS bytea
+	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
+	RETURN CASE
+		WHEN length(source) > 0 AND lower(translate(given_id, '{}-', '') COLLATE "C") <> replace(id::text, '-', '')
+			THEN substr(sha256(source), 1, 6)
+	END;
+COMMENT ON FUNCTION idem.source_hash(text, uuid, bytea)
+	IS 'internal: what the inbox keeps of the source of an id that is no UUID';
+
+-- The first 10 bytes have the version and the variant, so this id is in the same leaf.  As in inbox_ordered.c.
+CREATE OR REPLACE FUNCTION idem.id_of_source(id uuid, source_hash bytea) RETURNS uuid
+	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
+	RETURN encode(substr(uuid_send(id), 1, 10) || source_hash, 'hex')::uuid;
+COMMENT ON FUNCTION idem.id_of_source(uuid, bytea) IS 'internal: the id of an event whose id another source has used';
+
+-- As in the packages, the last header of that name counts.
+CREATE OR REPLACE FUNCTION idem.last_header(headers bytea[], name bytea) RETURNS bytea
+	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
+	RETURN (
+		SELECT headers[max(h.n) + 1] FROM unnest(headers) WITH ORDINALITY AS h (item, n)
+		WHERE h.item = name AND h.n % 2 = 1);
+COMMENT ON FUNCTION idem.last_header(bytea[], bytea) IS 'internal: the value of a header of a message';
+
+CREATE OR REPLACE FUNCTION idem.source_of_message(message_id bytea, headers bytea[]) RETURNS bytea
+	LANGUAGE plpgsql STABLE STRICT PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	source	CONSTANT pg_catalog.bytea := nullif(idem.last_header(headers, 'ce_source'), '***');		-- of a mask
+	id		pg_catalog.uuid;
+BEGIN
+	-- An id that the consumer has found elsewhere does not belong to the source.
+	IF source IS NULL OR idem.last_header(headers, 'ce_id') <> message_id THEN
+		RETURN NULL;
+	END IF;
+	id := idem.valid_inbox_id(message_id);
+	IF id IS NULL THEN
+		RETURN NULL;
+	END IF;
+	RETURN idem.source_hash(convert_from(message_id, 'UTF8'), id, source);
+END
+$$;
+COMMENT ON FUNCTION idem.source_of_message(bytea, bytea[]) IS 'internal: idem.source_hash for a whole message';
+
+-- An id that is no UUID is always in leaf 64.
+CREATE OR REPLACE FUNCTION idem.stored_source(consumer text, id uuid) RETURNS bytea
+	LANGUAGE plpgsql STABLE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
+AS $$
+#variable_conflict use_variable
+BEGIN
+	RETURN (SELECT i.source_hash FROM idem.inbox AS i WHERE i.consumer = consumer AND i.event_id = id AND i.slot = 64);
+END
+$$;
+COMMENT ON FUNCTION idem.stored_source(text, uuid) IS 'internal: the hash of the source that the inbox has for an id';
+
+-- The id itself if it is free or belongs to this source, and otherwise idem.id_of_source.
+CREATE OR REPLACE FUNCTION idem.id_by_source(consumer text, id uuid, source_hash bytea) RETURNS uuid
+	LANGUAGE plpgsql STABLE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
+AS $$
+#variable_conflict use_variable
+DECLARE
+	own_id		pg_catalog.uuid;
+	of_inbox	pg_catalog.bytea;
+	of_letter	pg_catalog.bytea;
+BEGIN
+	IF source_hash IS NULL THEN
+		RETURN id;
+	END IF;
+	of_inbox := idem.stored_source(consumer, id);
+	SELECT idem.source_of_message(l.message_id, l.headers) INTO of_letter FROM idem.dead_letter AS l
+	WHERE l.consumer = consumer AND l.event_id = id;
+	IF source_hash IN (of_inbox, of_letter) THEN
+		RETURN id;
+	END IF;
+
+	-- The rows of the first source may have expired before those of this one.
+	own_id := idem.id_of_source(id, source_hash);
+	IF coalesce(of_inbox, of_letter) IS NOT NULL
+		OR EXISTS (SELECT FROM idem.dead_letter AS l WHERE l.consumer = consumer AND l.event_id = own_id)
+	THEN
+		RETURN own_id;
+	END IF;
+	RETURN id;
+END
+$$;
+COMMENT ON FUNCTION idem.id_by_source(text, uuid, bytea)
+	IS 'internal: the id under which the inbox and the dead letters have an event of a source';
+
+-- Like idem.id_by_source, but an event whose id belongs to another source must have been requeued or discarded.
+CREATE OR REPLACE FUNCTION idem.check_source(consumer text, id uuid, source_hash bytea) RETURNS uuid
+	LANGUAGE plpgsql STABLE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
+AS $$
+#variable_conflict use_variable
+DECLARE
+	found_id	CONSTANT pg_catalog.uuid := idem.id_by_source(consumer, id, source_hash);
+BEGIN
+	IF found_id = id THEN
+		RETURN id;
+	ELSIF NOT idem.inbox_has(consumer, found_id) AND NOT idem.is_discarded(consumer, found_id) AND NOT EXISTS (
+		SELECT FROM idem.dead_letter AS l
+		WHERE l.consumer = consumer AND l.event_id = found_id AND l.state = 'requeued')
+	THEN
+		RAISE EXCEPTION 'consumer "%" has had the id of this event from another ce_source', consumer
+			USING ERRCODE = 'ID009',
+				DETAIL = 'It is either another event, or a repeat from a source that was renamed.',
+				HINT = 'Roll back, and give the message with its headers to inbox_fail, which makes a dead letter.';
+	END IF;
+	RETURN found_id;
+END
+$$;
+COMMENT ON FUNCTION idem.check_source(text, uuid, bytea) IS 'internal: raises ID009 for the id of another source';
+
+-- What the operator reads in place of that error.
+CREATE OR REPLACE FUNCTION idem.error_of_second_source(message_id bytea, headers bytea[]) RETURNS text
+	LANGUAGE plpgsql STABLE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	RETURN format('ID009: "%s" has sent the id "%s", which the consumer has had from another ce_source. '
+			'Requeue this letter if it is another event, and discard it if it is a repeat',
+		left(idem.readable(idem.last_header(headers, 'ce_source')), 255), idem.readable(message_id));
+END
+$$;
+COMMENT ON FUNCTION idem.error_of_second_source(bytea, bytea[]) IS 'internal: the error of a letter for ID009';
+
+-- The letter that an operator means.  A ce_id that a second source has used too could name the wrong one.
+CREATE OR REPLACE FUNCTION idem.named_letter(consumer text, given_id text) RETURNS uuid
+	LANGUAGE plpgsql STABLE STRICT PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
+AS $$
+#variable_conflict use_variable
+DECLARE
+	id	CONSTANT pg_catalog.uuid := idem.inbox_id(given_id);
+BEGIN
+	IF id::text = given_id THEN
+		RETURN id;
+	ELSIF EXISTS (
+		SELECT FROM idem.dead_letter AS l
+		WHERE l.consumer = consumer
+			AND l.event_id >= idem.id_of_source(id, decode('000000000000', 'hex'))
+			AND l.event_id <= idem.id_of_source(id, decode('ffffffffffff', 'hex'))
+			AND l.event_id <> id AND l.message_id = convert_to(given_id, 'UTF8') AND l.state <> 'applied')
+	THEN
+		RAISE EXCEPTION 'several sources have used the id "%"', given_id
+			USING ERRCODE = 'invalid_parameter_value', COLUMN = 'event_id',
+				HINT = 'Give the event_id that idem.open_letters or idem.dead_letter shows for the dead letter.';
+	END IF;
+	RETURN id;
+END
+$$;
+COMMENT ON FUNCTION idem.named_letter(text, text) IS 'internal: idem.inbox_id, unless several sources have used the id';
+
+-- For an id with a source that the inbox turned out to have.  Returns whether the event is new all the same.
+CREATE OR REPLACE FUNCTION idem.apply_known_id(consumer text, id uuid, source_hash bytea) RETURNS boolean
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
+AS $$
+#variable_conflict use_variable
+BEGIN
+	IF idem.stored_source(consumer, id) <> source_hash THEN
+		-- The two sources came at the same moment, so one has the letter of this id, and the other the inbox's row.
+		-- This transaction has taken the letter.
+		IF EXISTS (
+			SELECT FROM idem.dead_letter AS l
+			WHERE l.consumer = consumer AND l.event_id = id AND l.state = 'applied' AND l.settled_at = now())
+		THEN
+			RETURN idem.bound_apply(consumer, idem.id_of_source(id, source_hash)::text);
+		END IF;
+		PERFORM idem.check_source(consumer, id, source_hash);
+	END IF;
+	RETURN false;
+END
+$$;
+COMMENT ON FUNCTION idem.apply_known_id(text, uuid, bytea)
+	IS 'internal: tells a repeat from the same id of another source';
+$idem_file$;
 
 -- sql/parts/52_letter_verbs.sql
 EXECUTE $idem_file$
@@ -3742,7 +3973,7 @@ BEGIN
 		WHEN l.masked THEN 'A masked dead letter is incomplete: have the event sent again.'
 		WHEN NOT idem.is_evidence(evidence) THEN
 			'It may have been applied by hand, or before the inbox deleted its id. '
-			'If its effect is missing, say how you know in evidence.'
+			'If its effect is missing, and may follow the later events of its key, say how you know in evidence.'
 		END
 	INTO obstacle FROM idem.choose_letters(consumer, event_id, topic) AS l;
 
@@ -3833,7 +4064,8 @@ CREATE OR REPLACE FUNCTION idem.inbox_requeue_text(
 	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 BEGIN ATOMIC
 	SELECT FROM idem.dead_letter LIMIT 0;
-	SELECT idem.requeue_letters(consumer, idem.inbox_id(event_id::text), topic, reason, evidence, dry_run, expected);
+	SELECT idem.requeue_letters(
+		consumer, idem.named_letter(consumer, event_id::text), topic, reason, evidence, dry_run, expected);
 END;
 COMMENT ON FUNCTION idem.inbox_requeue_text(text, text, text, text, jsonb, boolean, bigint)
 	IS 'internal: offers dead letters to their consumer again';
@@ -3918,6 +4150,10 @@ COMMENT ON FUNCTION idem.discard_letters(text, uuid, text, text, boolean, bigint
 -- Settles open dead letters without applying them.  reason is needed.  Without an event_id it also takes requeued ones,
 -- and warns if there are any.  One that a corrected copy of its event has settled can still be discarded by its id.
 --
+-- From then on, any delivery of the event counts as a repeat, until inbox_requeue undoes the discard.  That lasts as
+-- long as the inbox would remember an id that it had applied.  So send a corrected copy instead of discarding.  A
+-- masked dead letter is exempt, since only another delivery can repair it, and so is one without a valid id.
+--
 -- Raises 22004, 22023, P0002.
 CREATE OR REPLACE FUNCTION idem.inbox_discard_text(
 	consumer text,
@@ -3930,7 +4166,8 @@ CREATE OR REPLACE FUNCTION idem.inbox_discard_text(
 	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 BEGIN ATOMIC
 	SELECT FROM idem.dead_letter LIMIT 0;
-	SELECT idem.discard_letters(consumer, idem.inbox_id(event_id::text), topic, reason, dry_run, expected);
+	SELECT idem.discard_letters(
+		consumer, idem.named_letter(consumer, event_id::text), topic, reason, dry_run, expected);
 END;
 COMMENT ON FUNCTION idem.inbox_discard_text(text, text, text, text, boolean, bigint)
 	IS 'internal: settles dead letters without applying them';
@@ -3977,15 +4214,14 @@ COMMENT ON FUNCTION idem.mark_letter_applied(text, uuid, text) IS 'internal: use
 -- inbox_mark_applied(consumer, event_id, reason) -> void
 --
 -- For an operator who applies the effect of a dead letter by hand, in the same transaction.  It settles the dead
--- letter, which may be open or discarded, and stores its id in the inbox, so that a rewind or a resend does not run the
--- effect again.
+-- letter, which may be open or discarded, and stores its id in the inbox, as if the consumer had applied it.
 --
 -- Raises 22004, 22023, P0002, ID002 (the consumer has applied the event meanwhile).
 CREATE OR REPLACE FUNCTION "public".inbox_mark_applied(consumer text, event_id text, reason text) RETURNS void
 	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 BEGIN ATOMIC
 	SELECT FROM idem.dead_letter LIMIT 0;
-	SELECT idem.mark_letter_applied(consumer, idem.inbox_id(event_id::text), reason);
+	SELECT idem.mark_letter_applied(consumer, idem.named_letter(consumer, event_id::text), reason);
 END;
 COMMENT ON FUNCTION "public".inbox_mark_applied(text, text, text)
 	IS 'settles a dead letter whose effect an operator has applied by hand';
@@ -4039,6 +4275,15 @@ BEGIN
 			SELECT FROM idem.dead_letter AS ahead
 			WHERE ahead.consumer = n.consumer AND ahead.topic = n.topic AND sha256(ahead.key) = sha256(n.key)
 				AND ahead.settled_at IS NULL AND ahead.created_at < n.created_at
+			ORDER BY ahead.created_at DESC OFFSET 0))
+
+		-- So does one whose id another source has used, which could not be held.  The offset keeps it from waiting for
+		-- a letter that waits for it.
+		AND NOT ((idem.valid_inbox_id(n.message_id) <> n.event_id) IS TRUE AND EXISTS (
+			SELECT FROM idem.dead_letter AS ahead
+			WHERE ahead.consumer = n.consumer AND ahead.topic = n.topic AND sha256(ahead.key) = sha256(n.key)
+				AND ahead.settled_at IS NULL AND ahead.created_at < n.created_at
+				AND (ahead.kafka_partition <> n.kafka_partition OR ahead.kafka_offset < n.kafka_offset)
 			ORDER BY ahead.created_at DESC OFFSET 0))
 	ORDER BY n.kafka_partition, n.kafka_offset LIMIT 1 FOR UPDATE SKIP LOCKED;
 END
@@ -4192,54 +4437,46 @@ BEGIN
 	IF id = head_id AND NOT head_is_held THEN
 		RETURN false;
 	END IF;
-	-- inbox_apply_many answers for a duplicate, and raises its errors for an id that is missing or too old.
-	RETURN id IS NOT NULL AND NOT idem.maybe_applied(consumer, id);
+	-- inbox_apply_many answers for a duplicate or a discarded event, and refuses an id that is missing or too old.
+	RETURN id IS NOT NULL AND NOT idem.maybe_applied(consumer, id) AND NOT idem.is_discarded(consumer, id);
 END
 $$;
 COMMENT ON FUNCTION idem.must_hold(text, uuid, uuid, boolean) IS 'internal: whether a message waits behind a letter';
 
--- inbox_apply_ordered(consumer, event_ids, topics, keys) -> text[]
---
--- Like inbox_apply_many, for messages that must not overtake an open letter of their topic and key.  For each:
---
---	new			do its work; if the event has an open letter, that is settled too
---	duplicate	skip it
---	hold		its id is not stored: pass the message to inbox_hold in this transaction
---
--- Raises what inbox_apply_many raises.
-CREATE OR REPLACE FUNCTION "public".inbox_apply_ordered(
-	consumer text, event_ids bytea[], topics text[], keys bytea[])
+-- Does the work of inbox_apply_ordered if a letter concerns one of the messages, or an argument is not valid.
+CREATE OR REPLACE FUNCTION idem.apply_behind_letters(
+	consumer text, event_ids bytea[], topics text[], keys bytea[], sources bytea[])
 	RETURNS text[]
-	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 	SET enable_seqscan = off SET enable_sort = off SET jit = off SET plan_cache_mode = force_generic_plan
 AS $$
 #variable_conflict use_variable
 DECLARE
+	has_letters	CONSTANT boolean := idem.has_letters(consumer);
 	message		pg_catalog.record;
-	free_ids	pg_catalog.text[] := '{}';
+	id			pg_catalog.uuid;
+	source_hash	pg_catalog.bytea;
+	free_ids	pg_catalog.uuid[] := '{}';
 	free_places	integer[] := '{}';
+	free_hashes	pg_catalog.bytea[] := '{}';		-- of the sources
 	letter_ids	pg_catalog.uuid[] := '{}';		-- for each free id, that of its open letter
 	are_new		boolean[];
 	outcomes	pg_catalog.text[] := '{}';
 BEGIN
-	-- The owner of the database can drop idem and put objects of these names in its place.
-	LOCK TABLE idem.dead_letter IN ACCESS SHARE MODE;
-	PERFORM FROM pg_namespace WHERE oid = 'idem'::regnamespace AND pg_has_role(nspowner, current_user, 'USAGE');
-	IF NOT FOUND THEN
-		RAISE EXCEPTION 'the extension "idem" was dropped' USING ERRCODE = 'undefined_table';
-	END IF;
 	PERFORM idem.require('event_ids', cardinality(event_ids) <= 10000, 'Apply at most 10000 in one call.'),
 		idem.require('topics', cardinality(topics) = cardinality(event_ids) AND array_position(topics, NULL) IS NULL,
 			'Give the topic of each message.'),
 		idem.require('keys', cardinality(keys) = cardinality(event_ids),
-			'Give the key of each message, or null if it has none.');
+			'Give the key of each message, or null if it has none.'),
+		idem.require('sources', sources IS NULL OR cardinality(sources) = cardinality(event_ids),
+			'Give the header ce_source of each message, or null if it has none.');
 
 	-- In one snapshot, so that no message of the list overtakes an earlier one that is held.
 	-- place has the type of free_places, or array_append would convert that whole array for each message.
 	FOR message IN
-		SELECT m.place::integer, convert_from(m.event_id, 'UTF8') AS id,
+		SELECT m.place::integer, convert_from(m.event_id, 'UTF8') AS given_id, m.source,
 			head.event_id AS head_id, head.held AS head_is_held
-		FROM unnest(event_ids, topics, keys) WITH ORDINALITY AS m (event_id, topic, key, place)
+		FROM unnest(event_ids, topics, keys, sources) WITH ORDINALITY AS m (event_id, topic, key, source, place)
 		LEFT JOIN LATERAL (
 			SELECT l.event_id, l.held FROM idem.dead_letter AS l
 			WHERE l.consumer = consumer AND l.topic = m.topic AND sha256(l.key) = sha256(m.key) AND l.settled_at IS NULL
@@ -4247,22 +4484,37 @@ BEGIN
 		ORDER BY m.place
 	LOOP
 		outcomes := array_append(outcomes, 'hold');
-		IF message.head_id IS NOT NULL THEN
-			CONTINUE WHEN idem.must_hold(consumer, idem.inbox_id(message.id), message.head_id, message.head_is_held);
+		id := idem.inbox_id(message.given_id);
+		source_hash := idem.source_hash(message.given_id, id, message.source);
+		IF source_hash IS NOT NULL AND has_letters THEN
+			id := idem.check_source(consumer, id, source_hash);
 		END IF;
-		free_ids := array_append(free_ids, message.id);
+		IF message.head_id IS NOT NULL THEN
+			CONTINUE WHEN idem.must_hold(consumer, id, message.head_id, message.head_is_held);
+		END IF;
+		free_ids := array_append(free_ids, id);
 		free_places := array_append(free_places, message.place);
+		free_hashes := array_append(free_hashes, source_hash);
 	END LOOP;
 
 	-- A letter is locked before its id, as by inbox_take, or the two could deadlock.
 	PERFORM FROM idem.dead_letter AS l WHERE l.consumer = consumer AND l.settled_at IS NULL ORDER BY l.state LIMIT 1;
 	IF FOUND THEN
-		letter_ids := ARRAY(
-			SELECT idem.lock_open_letter(consumer, idem.inbox_id(free_id)) FROM unnest(free_ids) AS free_id);
+		letter_ids := ARRAY(SELECT idem.lock_open_letter(consumer, free_id) FROM unnest(free_ids) AS free_id);
 	END IF;
 
-	are_new := idem.bound_apply_many(consumer, free_ids);
+	are_new := idem.bound_apply_many(consumer, free_ids::text[]);
 	FOR n IN 1 .. cardinality(free_places) LOOP
+		IF free_hashes[n] IS NOT NULL AND are_new[n] THEN
+			-- Another source's letter may have come since the first look, and this event must not settle it.
+			IF letter_ids[n] IS NOT NULL THEN
+				PERFORM idem.check_source(consumer, free_ids[n], free_hashes[n]);
+			END IF;
+			UPDATE idem.inbox AS i SET source_hash = free_hashes[n]
+			WHERE i.consumer = consumer AND i.event_id = free_ids[n] AND i.slot = 64;
+		ELSIF free_hashes[n] IS NOT NULL THEN
+			are_new[n] := idem.apply_known_id(consumer, free_ids[n], free_hashes[n]);
+		END IF;
 		outcomes[free_places[n]] := CASE WHEN are_new[n] THEN 'new' ELSE 'duplicate' END;
 		IF are_new[n] AND letter_ids[n] IS NOT NULL THEN
 			PERFORM idem.settle_by_copy(consumer, letter_ids[n]);
@@ -4271,6 +4523,37 @@ BEGIN
 	RETURN outcomes;
 END
 $$;
+COMMENT ON FUNCTION idem.apply_behind_letters(text, bytea[], text[], bytea[], bytea[])
+	IS 'internal: use inbox_apply_ordered';
+
+-- inbox_apply_ordered(consumer, event_ids, topics, keys, sources) -> text[]
+--
+-- Like inbox_apply_many, for messages that must not overtake an open letter of their topic and key.  For each:
+--
+--	new			do its work; if the event has an open letter, that is settled too
+--	duplicate	skip it
+--	hold		its id is not stored: pass the message to inbox_hold in this transaction
+--
+-- A message whose key is null is never held, so give null for a letter that you have from inbox_take.
+--
+--	sources		each message's header ce_source, which counts only for an id that is no UUID.  NULL, for a message
+--				or for all, matches any source
+--
+-- Raises what inbox_apply_many raises, and ID009 (the consumer has had this id from another source).
+CREATE OR REPLACE FUNCTION "public".inbox_apply_ordered(
+	consumer text, event_ids bytea[], topics text[], keys bytea[], sources bytea[])
+	RETURNS text[]
+	AS $$ BEGIN RAISE feature_not_supported USING MESSAGE = 'the plain SQL install of idem does not have inbox_apply_ordered'; END $$
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp;
+COMMENT ON FUNCTION "public".inbox_apply_ordered(text, bytea[], text[], bytea[], bytea[])
+	IS 'inbox_apply_many that keeps the order of keys: new, duplicate or hold for each message';
+
+-- For messages without a source.
+CREATE OR REPLACE FUNCTION "public".inbox_apply_ordered(
+	consumer text, event_ids bytea[], topics text[], keys bytea[])
+	RETURNS text[]
+	AS $$ BEGIN RAISE feature_not_supported USING MESSAGE = 'the plain SQL install of idem does not have inbox_apply_ordered'; END $$
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp;
 COMMENT ON FUNCTION "public".inbox_apply_ordered(text, bytea[], text[], bytea[])
 	IS 'inbox_apply_many that keeps the order of keys: new, duplicate or hold for each message';
 
@@ -4339,6 +4622,7 @@ AS $$
 #variable_conflict use_variable
 DECLARE
 	id		CONSTANT pg_catalog.uuid := idem.inbox_id(convert_from(event_id, 'UTF8'));
+	source	CONSTANT pg_catalog.bytea := idem.source_of_message(event_id, headers);
 	ahead	pg_catalog.timestamptz;
 BEGIN
 	PERFORM idem.check_message(consumer, topic, kafka_partition, kafka_offset, headers),
@@ -4349,7 +4633,10 @@ BEGIN
 
 	ahead := idem.lock_last_letter(consumer, topic, key);
 	PERFORM idem.drop_outdated_letter(consumer, id, topic, kafka_partition, kafka_offset);
-	IF EXISTS (SELECT FROM idem.dead_letter AS l WHERE l.consumer = consumer AND l.event_id = id) THEN
+	IF EXISTS (SELECT FROM idem.dead_letter AS l WHERE l.consumer = consumer AND l.event_id = id)
+		OR idem.id_by_source(consumer, id, source) <> id
+	THEN
+		PERFORM idem.check_source(consumer, id, source);
 		RETURN;		-- a redelivery
 	END IF;
 	IF (idem.mask_message(value, headers, mask)).is_masked THEN
@@ -4370,6 +4657,8 @@ BEGIN
 	-- As idem.release_next_letter would have.
 	IF FOUND AND ahead IS NULL THEN
 		INSERT INTO idem.inbox_attempt VALUES (consumer, id, 0, clock_timestamp()) ON CONFLICT DO NOTHING;
+	ELSIF NOT FOUND THEN
+		PERFORM idem.check_source(consumer, id, source);
 	END IF;
 END
 $$;
@@ -4381,7 +4670,8 @@ COMMENT ON FUNCTION idem.hold_message(text, text, integer, bigint, bytea, bytea,
 -- Stores a message as a held letter, after inbox_apply_ordered has said so.  inbox_take returns it once the earlier
 -- letters of its topic and key are settled.  The arguments are those of inbox_fail.
 --
--- Raises 22004, 22023, 25006, 40001, 55P03, ID008 (the mask would change the message, so it could never be applied).
+-- Raises 22004, 22023, 25006, 40001, 55P03, ID008 (the mask would change the message, so it could never be applied),
+-- ID009 (the consumer has had this id from another source).
 CREATE OR REPLACE FUNCTION "public".inbox_hold(
 	consumer text,
 	topic text,
@@ -4748,9 +5038,9 @@ $idem_file$;
 -- sql/parts/66_copy.sql
 EXECUTE $idem_file$
 --
--- Whether this database is a copy, whose due calls the original may have made
+-- Whether this database is a copy, whose calls and messages belong to the original
 --
--- The relay notes that in idem.paused.  But a database that only makes calls may have no relay.
+-- The relay notes that in idem.paused.  But a database that only makes calls or consumes may have no relay.
 --
 -- SELECT FROM idem.paused LIMIT 0 is a guard: a SQL-standard body locks that table by its OID, or fails if it is
 -- gone.  The owner of the database then can't drop idem in order to replace objects that PL/pgSQL looks up by name.
@@ -4765,8 +5055,16 @@ CREATE OR REPLACE FUNCTION idem.has_inherited_calls() RETURNS boolean
 			AND abs(age(xmin)) > (SELECT age(xmin) FROM pg_database WHERE datname = current_database()));
 COMMENT ON FUNCTION idem.has_inherited_calls() IS 'internal: whether a clone has unfinished calls of its template';
 
+-- Likewise for the ids of events that consumers have applied.
+CREATE OR REPLACE FUNCTION idem.has_inherited_ids() RETURNS boolean
+	LANGUAGE SQL STABLE PARALLEL SAFE
+	RETURN EXISTS (
+		SELECT FROM idem.inbox
+		WHERE abs(age(xmin)) > (SELECT age(xmin) FROM pg_database WHERE datname = current_database()));
+COMMENT ON FUNCTION idem.has_inherited_ids() IS 'internal: whether a clone has the inbox ids of its template';
 
--- The rest of idem_copy_reason, which has locked idem.paused by its OID.
+
+-- The rest of idem_copy_reason and inbox_copy_reason, which have locked idem.paused by its OID.
 CREATE OR REPLACE FUNCTION idem.look_for_copy() RETURNS text
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET jit = off
 AS $$
@@ -4785,7 +5083,7 @@ BEGIN
 	why := coalesce(pauses[1], idem.copy_reason(),
 		(SELECT 'restored copy' FROM idem.paused WHERE topic IS NULL AND detail = 'restored from a backup' LIMIT 1));
 	-- A clone of an empty template becomes an original, as it does when a relay looks.  Otherwise a later GRANT on the
-	-- database would make its own calls look older than it.
+	-- database would make its own rows look older than it.
 	IF why IS NULL AND EXISTS (SELECT FROM idem.installation WHERE database <> here) THEN
 		UPDATE idem.installation SET database = here WHERE true;
 	END IF;
@@ -4808,6 +5106,22 @@ BEGIN ATOMIC
 	SELECT idem.look_for_copy();
 END;
 COMMENT ON FUNCTION "public".idem_copy_reason() IS 'why this database is a copy, in which no call should be made; NULL: it is none';
+
+-- inbox_copy_reason() -> text
+--
+-- Why a consumer should stay out of its group until idem_resume() is called, since it would take the original's events.
+-- The reasons are those of idem_copy_reason.  But the answer is NULL during a pause with the reason 'restored from a
+-- backup', in which the consumers redo what the database has lost.  Commit its transaction.  Raises 25006 on a standby.
+CREATE OR REPLACE FUNCTION "public".inbox_copy_reason()
+	RETURNS text
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+BEGIN ATOMIC
+	SELECT FROM idem.paused LIMIT 0;
+	SELECT why FROM idem.look_for_copy() AS why
+	WHERE NOT EXISTS (SELECT FROM idem.paused WHERE topic IS NULL AND detail = 'restored from a backup');
+END;
+COMMENT ON FUNCTION "public".inbox_copy_reason()
+	IS 'why this database is a copy, whose consumers should stay out of their groups; NULL: they may run';
 
 -- During the pause of a recovery, the calls that the original may have made, and that the provider has not been asked
 -- about.  examples/lost-calls makes each of them UNKNOWN, asks the provider, and then completes the call, or gives it
@@ -5411,7 +5725,7 @@ DECLARE
 			'functions of idem that every role may call, although they should be closed'
 		FROM pg_proc AS p
 		JOIN pg_namespace AS n ON n.nspname = 'idem' AND n.nspowner = p.proowner
-		WHERE (p.pronamespace = n.oid OR (p.pronamespace = to_regnamespace('"public"') AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}')))
+		WHERE (p.pronamespace = n.oid OR (p.pronamespace = to_regnamespace('"public"') AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_copy_reason,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}')))
 			AND has_function_privilege('public', p.oid, 'EXECUTE')
 	) AS m$query$;
 	present	CONSTANT text := (SELECT pg_get_viewdef(oid) FROM pg_class WHERE oid = to_regclass('idem.metrics') AND reloptions IS NULL);
@@ -5828,8 +6142,8 @@ AS $$
 	SELECT p.oid
 	FROM pg_proc AS p
 		JOIN pg_namespace AS n ON n.nspname = 'idem' AND n.nspowner = p.proowner
-	WHERE (p.pronamespace = n.oid AND p.proname = ANY ('{advance_sequences,all_held,arg_hint,as_duration,as_unknown,audit_letters,bare_key,barrier,barrier_clock,barrier_lock_class,bound_apply,bound_apply_many,bound_claim_stale,bound_complete,bound_mark_unknown,bound_pause,bound_try_insert,bound_yield,built_in_rights,cancel_call,canonical_list,canonical_part,canonical_utf8,canonical_value,check_event,check_event_count,check_event_headers,check_hash,check_lease,check_letter_count,check_message,check_name,check_value,choose_letters,citus_join,citus_setup_missing,claim_args,claim_by_key,claim_gives_up,claim_outcome,claim_to_schedule,claim_won,clock,commit_durably,copy_reason,count_all_quotes,count_arg,count_digits,count_failure,count_json_values,count_published_events,count_quotes,daily_sweep,defer_call,discard_chosen,discard_events,discard_letters,drop_outdated_letter,durable,duration,duration_in,ended_tries,event_changed,extra_rights,fast_complete,fast_start,find_missed_events,foreign_objects,given_id,given_ids,grant_rights,has_foreign_events,has_inherited_calls,has_old_rows,has_standby,has_too_many_values,hash_hmac,hash_key_add,hash_key_import,hash_key_retire,header_pairs,headers_ok,hmac_sha256,hold_message,http_headers,id_for_handler,id_from,id_read,id_text,idem_discard_text,idem_requeue_text,idem_resend_text,idem_retry_text,idem_try_insert_many_text,in_hours,inbox_apply_many_text,inbox_discard_text,inbox_forgot,inbox_has,inbox_id,inbox_insert,inbox_requeue_text,inbox_slot,inbox_xmin,interval_arg,is_blank,is_evidence,is_jcs,is_mine,is_no_value,is_odd,is_open_letter,is_ordinary,is_own_row,is_settled_by_copy,is_stored,is_stuck_event,is_topic,is_trusted_type,is_uri_reference,is_uuid,is_waiting,json_children,jsonb_bytes,kafka_topic_valid,keep_rows,keeps_snapshot,kept_leaves,last_position,last_recovery,last_report,last_seq,leaf_day,leave_to_recovery,letter_cause,letter_id,limit_bytes,limit_digits,limit_size,limits_in,lock_key,lock_last_letter,lock_newest,lock_next_letter,lock_open_letter,lock_outbox,lock_schedule,log_position,logged_position,look_for_copy,mark_for_tests,mark_letter_applied,mask_json,mask_message,may_call,may_discard,may_resume,maybe_applied,must_hold,nearest_double,needs_quotes,next_attempt,note_answer,note_change,note_pause,note_sweep,numbers_in,numeric_word,objects,origin,outbox_emit_text,outbox_next_seq,outbox_parked,outbox_slot,outbox_slots,outbox_valid,outbox_waiting,owner_complete,parked_deleted,payload_size,plain_version,pointer_hits,pointer_token,pointers_into,problem,random_bytes,read_limits,read_pointers,readable,record_answer,record_claim,record_complete,record_for_update,record_insert_unseen,record_key,record_lock,record_lock_new,record_owned,record_read,record_renew,record_to_settle,record_update,record_valid,records_to_retry,refuse_arg,refuse_attempt,refuse_depth,refuse_id_type,refuse_read_only,refuse_snapshot,refuse_state,refuse_unwritten,relay_accepts,relay_barrier,relay_begin_topic,relay_figures,relay_flush,relay_lock,relay_look,relay_mismatch,relay_pid,relay_poll,relay_protocol,relay_start,relay_state,relay_stopped,relay_sweep_due,relay_table_rights,relay_tell,relay_window,release_next_letter,remove_waiting_call,repeated_names_size,request_hash,requeue_chosen,requeue_events,requeue_letters,require,require_arg,require_operation,require_tests,reread_events,resend_events,response_args,retry_calls,retry_seconds,revoke_extra_rights,rights_due,rights_held,rights_of,routines,scientific,setting,setting_definitions,setting_value,settle_by_copy,settled_by_copy_prefix,setup_citus,sha1,shrink_indexes,spellings,status_arg,store_hash_key,sweep_batch,sweep_due_since,sweep_inbox,sweep_notes,sweep_part,sweep_records,sweep_truncate,take_letter,take_letter_after,take_once_key,take_possession,test_end_lease,test_events,test_reset,topic_changed,trim_key,unasked_calls,undo_discard,uninstall,unquote,unsent_topics,utc_day,utf16_order,uuid7,uuid7_day,valid_inbox_id,waiting_from,warn_if_old,with_last_failure,with_lease}'))
-		OR (p.pronamespace = '"public"'::regnamespace AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}'))
+	WHERE (p.pronamespace = n.oid AND p.proname = ANY ('{advance_sequences,all_held,apply_behind_letters,apply_known_id,arg_hint,as_duration,as_unknown,audit_letters,bare_key,barrier,barrier_clock,barrier_lock_class,bound_apply,bound_apply_many,bound_claim_stale,bound_complete,bound_mark_unknown,bound_pause,bound_try_insert,bound_yield,built_in_rights,cancel_call,canonical_list,canonical_part,canonical_utf8,canonical_value,check_event,check_event_count,check_event_headers,check_hash,check_lease,check_letter_count,check_message,check_name,check_source,check_value,choose_letters,citus_join,citus_setup_missing,claim_args,claim_by_key,claim_gives_up,claim_outcome,claim_to_schedule,claim_won,clock,commit_durably,copy_reason,count_all_quotes,count_arg,count_digits,count_failure,count_json_values,count_published_events,count_quotes,daily_sweep,defer_call,discard_chosen,discard_events,discard_letters,drop_outdated_letter,durable,duration,duration_in,ended_tries,error_of_second_source,event_changed,extra_rights,fast_complete,fast_start,find_missed_events,foreign_objects,given_id,given_ids,grant_rights,has_foreign_events,has_inherited_calls,has_inherited_ids,has_letters,has_old_rows,has_standby,has_too_many_values,hash_hmac,hash_key_add,hash_key_import,hash_key_retire,header_pairs,headers_ok,hmac_sha256,hold_message,http_headers,id_by_source,id_for_handler,id_from,id_of_source,id_read,id_text,idem_discard_text,idem_requeue_text,idem_resend_text,idem_retry_text,idem_try_insert_many_text,in_hours,inbox_accept,inbox_apply_many_text,inbox_discard_text,inbox_forgot,inbox_has,inbox_id,inbox_insert,inbox_requeue_text,inbox_slot,inbox_xmin,interval_arg,is_blank,is_discarded,is_evidence,is_jcs,is_mine,is_no_value,is_odd,is_open_letter,is_ordinary,is_own_row,is_settled_by_copy,is_stored,is_stuck_event,is_topic,is_trusted_type,is_uri_reference,is_uuid,is_waiting,json_children,jsonb_bytes,kafka_topic_valid,keep_rows,keeps_snapshot,kept_leaves,last_header,last_position,last_recovery,last_report,last_seq,leaf_day,leave_to_recovery,letter_cause,letter_id,limit_bytes,limit_digits,limit_size,limits_in,lock_key,lock_last_letter,lock_newest,lock_next_letter,lock_open_letter,lock_outbox,lock_schedule,log_position,logged_position,look_for_copy,mark_for_tests,mark_letter_applied,mask_json,mask_message,may_call,may_discard,may_resume,maybe_applied,must_hold,named_letter,nearest_double,needs_quotes,next_attempt,note_answer,note_change,note_pause,note_sweep,numbers_in,numeric_word,objects,origin,outbox_emit_text,outbox_next_seq,outbox_parked,outbox_slot,outbox_slots,outbox_valid,outbox_waiting,owner_complete,parked_deleted,payload_size,plain_version,pointer_hits,pointer_token,pointers_into,problem,random_bytes,read_limits,read_pointers,readable,record_answer,record_claim,record_complete,record_for_update,record_insert_unseen,record_key,record_lock,record_lock_new,record_owned,record_read,record_renew,record_to_settle,record_update,record_valid,records_to_retry,refuse_arg,refuse_attempt,refuse_depth,refuse_id_type,refuse_read_only,refuse_snapshot,refuse_state,refuse_unwritten,relay_accepts,relay_barrier,relay_begin_topic,relay_figures,relay_flush,relay_lock,relay_look,relay_mismatch,relay_pid,relay_poll,relay_protocol,relay_start,relay_state,relay_stopped,relay_sweep_due,relay_table_rights,relay_tell,relay_window,release_next_letter,remove_waiting_call,repeated_names_size,request_hash,requeue_chosen,requeue_events,requeue_letters,require,require_arg,require_operation,require_tests,reread_events,resend_events,response_args,retry_calls,retry_seconds,revoke_extra_rights,rights_due,rights_held,rights_of,routines,scientific,setting,setting_definitions,setting_value,settle_by_copy,settled_by_copy_prefix,setup_citus,sha1,shrink_indexes,source_hash,source_of_message,spellings,status_arg,store_hash_key,stored_source,sweep_batch,sweep_due_since,sweep_inbox,sweep_letters,sweep_notes,sweep_part,sweep_records,sweep_truncate,take_letter,take_letter_after,take_once_key,take_possession,test_end_lease,test_events,test_reset,topic_changed,trim_key,unasked_calls,undo_discard,uninstall,unquote,unsent_topics,utc_day,utf16_order,uuid7,uuid7_day,valid_inbox_id,waiting_from,warn_if_old,with_last_failure,with_lease}'))
+		OR (p.pronamespace = '"public"'::regnamespace AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_copy_reason,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}'))
 $$;
 COMMENT ON FUNCTION idem.routines() IS 'internal: the functions and procedures of idem';
 
@@ -5874,14 +6188,14 @@ DECLARE
 			idem_uuid7, idem_event_id, outbox_emit, outbox_next_seq, outbox_slot, outbox_valid}'::text[]
 		WHEN 'consumer' THEN '{
 			inbox_apply, inbox_apply_many, inbox_apply_ordered, inbox_hold, inbox_is_draining, inbox_fail,
-			inbox_take, inbox_take_from, inbox_take_after,
+			inbox_take, inbox_take_from, inbox_take_after, inbox_copy_reason,
 			idem_event_id, test_reset}'::text[]
 		WHEN 'operator' THEN reading || '{
 			idem_resolve, idem_erase, idem_withdraw, idem_cancel, idem_retry,
 			idem_copy_reason, idem_take_unresolved, idem_lookup, idem_claim_stale,
 			idem_sweep, sweep_part, sweep_batch,
 			idem_pause, idem_resume, idem_requeue, idem_discard, idem_resend,
-			inbox_requeue, inbox_discard, inbox_mark_applied,
+			inbox_requeue, inbox_discard, inbox_mark_applied, inbox_copy_reason,
 			hash_key_add, hash_key_retire, kafka_topic_valid, extra_rights}'::text[]
 		WHEN 'support' THEN reading
 		WHEN 'backup' THEN '{}'::text[]
@@ -5944,9 +6258,9 @@ COMMENT ON FUNCTION idem.rights_of(text) IS 'internal: the privileges that idem.
 --	application	claim, complete and the other functions of a record's owner,
 --				hashes and keys, outbox_emit and INSERT into idem.outbox
 --	consumer	inbox_apply, inbox_apply_many, inbox_apply_ordered, inbox_hold, inbox_is_draining, inbox_fail,
---				inbox_take, inbox_take_from, inbox_take_after, idem_event_id
+--				inbox_take, inbox_take_from, inbox_take_after, inbox_copy_reason, idem_event_id
 --	operator	idem_resolve, idem_withdraw, idem_cancel, idem_retry, idem_take_unresolved, idem_lookup,
---				idem_claim_stale, idem_copy_reason,
+--				idem_claim_stale, idem_copy_reason, inbox_copy_reason,
 --				idem_sweep, idem_pause, idem_resume, idem_requeue, idem_discard, idem_resend, idem_health,
 --				idem_erase, inbox_requeue, inbox_discard, inbox_mark_applied,
 --				idem.hash_key_add, idem.hash_key_retire, idem.extra_rights,
@@ -9511,7 +9825,7 @@ $idem_file$;
 -- sql/plain/50_inbox.sql
 EXECUTE replace($idem_file$
 --
--- The inbox, as in src/inbox/idem_inbox.c
+-- The inbox, as in src/inbox/
 --
 
 -- A sweep inserts or updates the row of a leaf in each transaction that deletes ids from it.  Rows may be missing.
@@ -9540,10 +9854,10 @@ AS $$
 DECLARE
 	given	CONSTANT pg_catalog.text COLLATE pg_catalog."C" := event_id;
 BEGIN
-	-- the usual spelling, which is quicker to recognize, or another that the type uuid takes
-	IF idem.is_uuid(given)
-		OR left(given, 64) ~* '^(([0-9a-f]{4}-@question_mark@){7}[0-9a-f]{4}|[{]([0-9a-f]{4}-@question_mark@){7}[0-9a-f]{4}[}])$'
-	THEN
+	-- the usual spelling, which is quicker to recognize
+	IF idem.is_uuid(given) AND given <> '00000000-0000-0000-0000-000000000000' THEN
+		RETURN given::uuid;
+	ELSIF left(given, 64) ~* '^(([0-9a-f]{4}-@question_mark@){7}[0-9a-f]{4}|[{]([0-9a-f]{4}-@question_mark@){7}[0-9a-f]{4}[}])$' THEN
 		IF given::uuid <> '00000000-0000-0000-0000-000000000000' THEN
 			RETURN given::uuid;
 		END IF;
@@ -9577,27 +9891,24 @@ $$;
 COMMENT ON FUNCTION idem.inbox_forgot(text, uuid, smallint)
 	IS 'internal: whether the consumer may have applied an id that the inbox has deleted';
 
-CREATE OR REPLACE FUNCTION idem.inbox_insert(name text, id uuid) RETURNS boolean
+-- For an id that this transaction has just stored.  day: its idem.uuid7_day.  Always true, unless it raises ID006.
+CREATE OR REPLACE FUNCTION idem.inbox_accept(name text, id uuid, day integer) RETURNS boolean
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE
 AS $$
 DECLARE
-	leaf	CONSTANT smallint := coalesce(idem.uuid7_day(id) % 64, 64);		-- idem.inbox_slot, without its costly SET
+	leaf	smallint;
 BEGIN
-	INSERT INTO idem.inbox (consumer, event_id, slot)
-	VALUES (name, id, leaf)
-	ON CONFLICT (consumer, event_id, slot) DO NOTHING;
-	IF NOT FOUND THEN
-		PERFORM idem.barrier(insist => false);
-		RETURN false;
-	END IF;
 	-- The caller will commit its offset.  The condition spares the usual case a query.
 	IF current_setting('synchronous_commit') = 'off' THEN
 		PERFORM idem.durable();
 	END IF;
 	-- Ids of yesterday and later, and those without a time, are never noted as forgotten.
-	IF leaf = 64 OR idem.uuid7_day(id) >= idem.utc_day(idem.clock()) - 1 THEN
+	IF day IS NULL THEN
+		RETURN true;
+	ELSIF day >= idem.utc_day(idem.clock()) - 1 THEN
 		RETURN true;
 	END IF;
+	leaf := day % 64;
 
 	-- A sweep that deleted this id has committed by now, but an older snapshot does not show what it noted.  A conflict
 	-- with its row then raises 40001.  Unlike FOR SHARE, this also finds a row that is new, and keeps no lock on one.
@@ -9614,43 +9925,150 @@ BEGIN
 	RETURN true;
 END
 $$;
-COMMENT ON FUNCTION idem.inbox_insert(text, uuid) IS 'internal: inbox_apply for checked arguments';
+COMMENT ON FUNCTION idem.inbox_accept(text, uuid, integer)
+	IS 'internal: makes a new id durable, and refuses one that is too old';
+
+CREATE OR REPLACE FUNCTION idem.inbox_insert(name text, id uuid) RETURNS boolean
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE
+AS $$
+DECLARE
+	day	CONSTANT integer := idem.uuid7_day(id);
+BEGIN
+	INSERT INTO idem.inbox (consumer, event_id, slot)
+	VALUES (name, id, coalesce(day % 64, 64))		-- idem.inbox_slot, without its costly SET
+	ON CONFLICT DO NOTHING;		-- a named key would be looked up in the leaf each time
+	IF FOUND THEN
+		RETURN idem.inbox_accept(name, id, day);
+	END IF;
+	PERFORM idem.barrier(insist => false);
+	RETURN false;
+END
+$$;
+COMMENT ON FUNCTION idem.inbox_insert(text, uuid) IS 'internal: stores a checked id; false if it is there';
 
 CREATE OR REPLACE FUNCTION "public".inbox_apply(consumer text, event_id text) RETURNS boolean
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
+DECLARE
+	name	CONSTANT pg_catalog.text := idem.check_name(consumer, 'consumer');
+	id		CONSTANT pg_catalog.uuid := idem.inbox_id(idem.require_arg(event_id, 'event_id'));
 BEGIN
-	RETURN idem.inbox_insert(
-		idem.check_name(consumer, 'consumer'),
-		idem.inbox_id(idem.require_arg(event_id, 'event_id')));
+	IF idem.is_discarded(name, id) THEN
+		PERFORM idem.barrier(insist => false);
+		RETURN false;
+	END IF;
+	RETURN idem.inbox_insert(name, id);
 END
 $$;
 
 CREATE OR REPLACE FUNCTION idem.inbox_apply_many_text(consumer text, event_ids text[]) RETURNS boolean[]
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+	SET enable_seqscan = off SET jit = off
 AS $$
 DECLARE
 	name	CONSTANT pg_catalog.text := idem.check_name(consumer, 'consumer');
 	is_new	boolean[] := array_fill(false, ARRAY[cardinality(idem.require_arg(event_ids, 'event_ids'))]);
-	id		pg_catalog.uuid;
-	place	integer;
+	event	pg_catalog.record;
 BEGIN
 	IF cardinality(event_ids) > 10000 THEN
 		PERFORM idem.refuse_arg('event_ids', format('has %s elements', cardinality(event_ids)),
 			'Apply at most 10000 in one call.');
 	END IF;
-	-- In the order of the ids, so that two calls with the same events do not deadlock.
-	FOR id, place IN
-		SELECT idem.inbox_id(idem.require_arg(e, 'event_ids')), n
-		FROM unnest(event_ids) WITH ORDINALITY AS u (e, n)
-		ORDER BY 1, 2
+	-- In the order of the ids, so that two calls with the same events do not deadlock.  The subquery is
+	-- idem.is_discarded, without the cost of a statement for each id.
+	FOR event IN
+		SELECT e.id, e.place, (
+			SELECT l.state = 'discarded' AND NOT l.masked FROM idem.dead_letter AS l
+			WHERE l.consumer = name COLLATE "C" AND l.event_id = e.id) AS is_discarded
+		FROM (
+			SELECT idem.inbox_id(idem.require_arg(given, 'event_ids')) AS id, n::integer AS place
+			FROM unnest(event_ids) WITH ORDINALITY AS u (given, n)
+			ORDER BY 1, 2) AS e
+		ORDER BY e.id, e.place
 	LOOP
-		is_new[place] := idem.inbox_insert(name, id);
+		IF event.is_discarded THEN
+			PERFORM idem.barrier(insist => false);
+		ELSE
+			is_new[event.place] := idem.inbox_insert(name, event.id);
+		END IF;
 	END LOOP;
 	RETURN is_new;
 END
 $$;
 $idem_file$, '@question_mark@', chr(63));
+
+-- sql/plain/54_hold.sql
+EXECUTE $idem_file$
+--
+-- Applying messages in the order of their keys, as in src/inbox/inbox_ordered.c
+--
+
+-- Nearly always a message is new, and no letter concerns it.  idem.apply_behind_letters has the rest, and batches,
+-- whose messages share its cost.  Each statement and expression counts here: see test/bench/message.py.
+CREATE OR REPLACE FUNCTION "public".inbox_apply_ordered(
+	consumer text, event_ids bytea[], topics text[], keys bytea[], sources bytea[])
+	RETURNS text[]
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+	SET enable_seqscan = off SET enable_sort = off SET plan_cache_mode = force_generic_plan
+AS $$
+#variable_conflict use_variable
+DECLARE
+	name		CONSTANT pg_catalog.text COLLATE pg_catalog."C" := idem.check_name(consumer, 'consumer');
+	given_id	pg_catalog.text;
+	id			pg_catalog.uuid;
+	source_hash	pg_catalog.bytea;
+	own_id		pg_catalog.uuid;
+	day			integer;
+BEGIN
+	IF cardinality(event_ids) = 1 AND cardinality(topics) = 1 AND event_ids[1] IS NOT NULL AND topics[1] IS NOT NULL
+		AND keys = ARRAY[keys[1]] AND (sources IS NULL OR sources = ARRAY[sources[1]])
+	THEN
+		given_id := convert_from(event_ids[1], 'UTF8');
+		id := idem.inbox_id(given_id);
+		IF id::text <> given_id THEN
+			source_hash := idem.source_hash(given_id, id, sources[1]);
+		END IF;
+		IF source_hash IS NULL THEN
+			day := idem.uuid7_day(id);
+		ELSE
+			own_id := idem.id_of_source(id, source_hash);
+		END IF;
+
+		-- The ORDER BY chooses the index, also in a plan that was made for an empty table.  The two ids differ only
+		-- in their last bytes, so one scan finds a letter of either.
+		INSERT INTO idem.inbox (consumer, event_id, slot, source_hash)
+		SELECT name, id, coalesce(day % 64, 64), source_hash
+		WHERE (
+			SELECT l.created_at FROM idem.dead_letter AS l
+			WHERE l.consumer = name AND l.topic = topics[1] AND sha256(l.key) = sha256(keys[1]) AND l.settled_at IS NULL
+			ORDER BY l.created_at LIMIT 1) IS NULL
+		AND NOT EXISTS (
+			SELECT FROM idem.dead_letter AS l
+			WHERE l.consumer = name AND l.event_id BETWEEN least(id, own_id) AND greatest(id, own_id))
+		ON CONFLICT DO NOTHING;
+		IF FOUND THEN
+			RETURN CASE WHEN idem.inbox_accept(name, id, day) THEN '{new}'::text[] END;
+		ELSIF source_hash IS NULL AND NOT idem.has_letters(name) THEN
+			-- A rewind brings many duplicates.
+			RETURN CASE WHEN idem.inbox_insert(name, id) THEN '{new}' ELSE '{duplicate}' END::text[];
+		END IF;
+	END IF;
+	RETURN idem.apply_behind_letters(consumer, event_ids, topics, keys, sources);
+END
+$$;
+
+CREATE OR REPLACE FUNCTION "public".inbox_apply_ordered(
+	consumer text, event_ids bytea[], topics text[], keys bytea[])
+	RETURNS text[]
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	no_sources	pg_catalog.bytea[];
+BEGIN
+	RETURN "public".inbox_apply_ordered(consumer, event_ids, topics, keys, no_sources);
+END
+$$;
+$idem_file$;
 
 -- sql/plain/60_sweep.sql
 EXECUTE $idem_file$
@@ -9805,6 +10223,31 @@ $$;
 COMMENT ON FUNCTION idem.sweep_inbox(smallint, tid, tid, timestamptz)
 	IS 'internal: deletes expired ids from some pages of a leaf, and notes their range';
 
+-- A discard must outlast its letter as an applied id does.  The next sweep of the leaf joins the ranges.
+CREATE OR REPLACE FUNCTION idem.sweep_letters(first_place tid, next_place tid, cutoff timestamptz, OUT removed bigint)
+	LANGUAGE plpgsql VOLATILE SET plan_cache_mode = force_custom_plan
+AS $$
+BEGIN
+	WITH deleted AS (
+		DELETE FROM ONLY idem.dead_letter
+		WHERE ctid = ANY (ARRAY(
+			SELECT ctid FROM ONLY idem.dead_letter
+			WHERE ctid >= first_place AND ctid < next_place AND settled_at < cutoff
+			FOR UPDATE SKIP LOCKED))
+		RETURNING consumer, event_id AS id, state, masked
+	), noted AS (
+		INSERT INTO idem.inbox_forgotten (consumer, slot, first_id, last_id)
+		SELECT consumer, idem.inbox_slot(id), (array_agg(id ORDER BY id))[1], (array_agg(id ORDER BY id DESC))[1]
+		FROM deleted
+		WHERE state = 'discarded' AND NOT masked AND idem.uuid7_day(id) < idem.utc_day(idem.clock()) - 1
+		GROUP BY 1, 2
+	)
+	SELECT count(*) INTO removed FROM deleted;
+END
+$$;
+COMMENT ON FUNCTION idem.sweep_letters(tid, tid, timestamptz)
+	IS 'internal: deletes expired letters from some pages, and notes the ids of the discarded ones';
+
 -- No table has an index on the time of its rows, so each part reads the next 32 pages.  Operators can call this
 -- directly: no argument may make it remove what has not expired.
 CREATE OR REPLACE FUNCTION idem.sweep_part(name text, slot integer, part integer,
@@ -9839,6 +10282,8 @@ BEGIN
 
 	IF name = 'inbox' THEN
 		removed := idem.sweep_inbox(slot::smallint, first_place, next_place, cutoff);
+	ELSIF name = 'dead_letter' THEN
+		removed := idem.sweep_letters(first_place, next_place, cutoff);
 	ELSIF name = 'relay_note' THEN
 		removed := idem.sweep_notes(first_place, next_place);
 	ELSE
@@ -9848,7 +10293,6 @@ BEGIN
 			CASE name
 				WHEN 'outbox' THEN 'published_at'
 				WHEN 'outbox_once' THEN 'expires_at'
-				WHEN 'dead_letter' THEN 'settled_at'
 				WHEN 'inbox_attempt' THEN 'retry_at'
 			END)
 			USING first_place, next_place, cutoff;
@@ -10006,8 +10450,8 @@ CREATE OR REPLACE FUNCTION idem.last_seq() RETURNS bigint
 	RETURN (SELECT last_value - (NOT is_called)::integer FROM idem.outbox_seq);
 COMMENT ON FUNCTION idem.last_seq() IS 'internal: the last number that idem.outbox_seq has given';
 
--- pg_upgrade keeps the OIDs, and changes both version and identifier.  A clone of a template that had neither events
--- nor open calls, such as a new tenant's database, is no copy.
+-- pg_upgrade keeps the OIDs, and changes both version and identifier.  A clone of a template that had no events,
+-- open calls or inbox ids, such as a new tenant's database, is no copy.
 CREATE OR REPLACE FUNCTION idem.copy_reason() RETURNS text
 	LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
@@ -10026,7 +10470,7 @@ BEGIN
 		RETURN 'restored copy';
 	ELSIF was.database::text <> here ->> 'database' THEN
 		-- Events whose transaction is older than this database came with the template.
-		IF was.published OR idem.has_inherited_calls() OR EXISTS (
+		IF was.published OR idem.has_inherited_calls() OR idem.has_inherited_ids() OR EXISTS (
 			SELECT FROM idem.outbox
 			WHERE abs(age(xmin)) > (SELECT age(xmin) FROM pg_database WHERE datname = current_database())
 		) THEN
@@ -11158,6 +11602,7 @@ BEGIN
 			('idem.inbox', 'event_id', 'id of the applied event (ce_id)'),
 			('idem.inbox', 'slot', 'number of the partition of this table, which depends on the event id alone'),
 			('idem.inbox', 'applied_at', 'when the consumer applied the event'),
+			('idem.inbox', 'source_hash', 'hash of the ce_source of an id that is no UUID; NULL: any source'),
 			('idem.inbox_forgotten', NULL, 'ranges of event ids that the inbox has deleted, by consumer and partition'),
 			('idem.inbox_forgotten', 'consumer', 'name of the consumer'),
 			('idem.inbox_forgotten', 'slot', 'number of the inbox partition that had the ids'),
@@ -11526,7 +11971,7 @@ $idem_file$;
 
 	-- CREATE OR REPLACE keeps the owner of a function that another role has created since the look for strangers.
 	IF installed IS NULL AND EXISTS (
-		SELECT FROM pg_proc WHERE pronamespace = '"public"'::regnamespace AND proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}')
+		SELECT FROM pg_proc WHERE pronamespace = '"public"'::regnamespace AND proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_copy_reason,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}')
 			AND proowner <> (SELECT nspowner FROM pg_namespace WHERE nspname = 'idem'))
 	THEN
 		RAISE duplicate_function USING MESSAGE = 'another role has created a function with the name of one of idem''s',
@@ -11583,6 +12028,8 @@ BEGIN
 				('idem_resolve', 'idem_retry'),
 				('idem_trace', 'idem_find_events'),
 				('inbox_apply', 'inbox_apply_ordered'),
+				('inbox_apply', 'inbox_copy_reason'),
+				('inbox_requeue', 'inbox_copy_reason'),
 				('inbox_fail', 'inbox_hold'),
 				('inbox_fail', 'inbox_is_draining'),
 				('inbox_take', 'inbox_take_from'),

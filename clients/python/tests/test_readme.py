@@ -43,7 +43,7 @@ def test_service():
 
     messages = [
         idem.Message('shop.orders', 0, offset, kind, None, b'{}', {'ce_type': kind})
-        for offset, kind in enumerate(['order-placed', 'order-placed', 'order-shipped', 'order-lost'])
+        for offset, kind in enumerate(['order-placed', 'order-placed', 'order-lost'])
     ]
     shop = new_shop()
     with patch('idem._inbox.kafka.aio.AioClient', client_with(messages)), TestClient(shop['app']) as client:

@@ -68,7 +68,7 @@ def deliver(
         key: The key of a made-up event, None by default.
 
     Returns:
-        `'applied'`, `'duplicate'`, `'skipped'` for its type, or in an ordered inbox `'dead'` behind a dead letter.
+        `'applied'`, `'duplicate'`, `'skipped'` for a type in `ignored_types`, or `'dead'` behind a dead letter.
 
     Raises:
         LookupError: No event was emitted with this `event_id`.

@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from traceback import walk_tb
 
 from idem._common.faults import (
     INTERNAL_ERROR,
@@ -56,17 +55,12 @@ def may_soon_be_repaired(error: BaseException) -> bool:
 
 
 def is_unreachable(error: BaseException) -> bool:
-    """Whether psycopg2 or asyncpg could not connect, as to a replica, or has lost that connection.
-
-    asyncpg passes on the errors of its socket, which differ from those of a file only in where they were raised.
-    """
+    """Whether psycopg2 or asyncpg could not connect, as to a replica, or has lost that connection."""
     *_, innermost = causes(error)
     if (library_of(innermost), name_of(innermost)) in NO_CONNECTION:
         return True
-    if library_of(innermost) == 'asyncpg':
-        return str(innermost).endswith('connection is closed')  # its class also serves for mistakes
-    modules = {frame.f_globals.get('__name__', '') for frame, _ in walk_tb(innermost.__traceback__)}
-    return isinstance(innermost, OSError) and any(module.startswith('asyncpg.') for module in modules)
+    # This error's class also serves for mistakes.
+    return library_of(innermost) == 'asyncpg' and str(innermost).endswith('connection is closed')
 
 
 def is_invalidated(error: BaseException) -> bool:

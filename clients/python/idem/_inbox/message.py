@@ -113,17 +113,21 @@ def id_and_headers(pairs: Any) -> tuple[bytes | None, list[bytes | None]]:
 
 def flat(headers: Any) -> list[bytes | None]:
     """Name, value, name, value, also from the pairs, the mapping or the None that Kafka's clients give."""
+    if isinstance(headers, list) and set(map(type, headers)) <= {bytes}:  # as usual; each message needs a header
+        return headers
     parts = headers.items() if isinstance(headers, Mapping) else headers or ()
     return [encoded(one) for part in parts for one in (part if isinstance(part, tuple | list) else [part])]
 
 
 def encoded(part: Any) -> bytes | None:
     """As bytes, also after a deserializer.  An integer or a UUID is its text, as in idem's functions."""
+    if part is None or type(part) is bytes:
+        return part
     if isinstance(part, str):
         return part.encode()
     if isinstance(part, int | UUID):
         return str(part).encode()
     try:
-        return None if part is None else bytes(part)
+        return bytes(part)
     except (TypeError, ValueError):
         return json_of(part, 'the message').encode()

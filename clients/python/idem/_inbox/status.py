@@ -15,7 +15,9 @@ log = logging.getLogger('idem')
 SLOW_SECONDS = 60
 
 # The worst comes first.
-State = Literal['stopped', 'stalled', 'waiting_for_database', 'waiting_for_kafka', 'retrying', 'working']
+State = Literal[
+    'stopped', 'stalled', 'waiting_for_database', 'waiting_in_copy', 'waiting_for_kafka', 'retrying', 'working'
+]
 
 
 @dataclass(frozen=True)
@@ -31,6 +33,8 @@ class ConsumerStatus:
             - `stopped`: `consume` has not started, or has ended.
             - `stalled`: a transaction is still in your code after a minute, or the loop itself hangs.
             - `waiting_for_database`: the database is down, or has kept idem waiting for a minute.
+            - `waiting_in_copy`: the database is a copy, such as a restored backup, so the consumer stays out of its
+              Kafka group.  The log says what to do.
             - `waiting_for_kafka`: the consumer is starting, can't reach the brokers or can't log in, or one of its
               topics does not exist, in which case it still reads the others.  A client can take a minute to notice an
               outage.  Brokers that create topics on demand may create a misspelt one instead.
@@ -41,7 +45,7 @@ class ConsumerStatus:
     """
 
     state: State
-    """`stopped`, `stalled`, `waiting_for_database`, `waiting_for_kafka`, `retrying` or `working`."""
+    """`stopped`, `stalled`, `waiting_for_database`, `waiting_in_copy`, `waiting_for_kafka`, `retrying` or `working`."""
     since: datetime
     """When this state began, in UTC."""
 

@@ -94,7 +94,7 @@ class Database(BlockingDatabase[Connection]):
             Wallet.objects.get_or_create(customer=customer)
             Wallet.objects.filter(customer=customer).update(points=F('points') + 1)
 
-        inbox = idem.Inbox('loyalty', idem.django.Database(), {'order-placed': add_point}, ignored_types=[])
+        inbox = idem.Inbox('loyalty', idem.django.Database(), {'order-placed': add_point})
 
         class Command(BaseCommand):
             def handle(self, *args, **options):
