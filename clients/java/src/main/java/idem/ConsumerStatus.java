@@ -25,6 +25,11 @@ public record ConsumerStatus(State state, Instant since) {
         /** The database is unavailable, or has not answered for over a minute. */
         WAITING_FOR_DATABASE,
         /**
+         * The database is a copy, such as a restored backup, so the consumer reads no events, which it would take from
+         * the original's group. The log says what to do.
+         */
+        WAITING_IN_COPY,
+        /**
          * The consumer is not in its group, because it is starting, can't reach the brokers or can't log in. An
          * {@link InboxConsumer} also reports this while one of its topics does not exist. Kafka's client can take a
          * minute to notice an outage.
@@ -32,8 +37,8 @@ public record ConsumerStatus(State state, Instant since) {
         WAITING_FOR_KAFKA,
         /**
          * A message waits for its next try, because it has failed, is blocked by another transaction, or has met a
-         * configuration error such as a missing table. That includes a requeued dead letter that is blocked, and a
-         * partition that waits for the held dead letters of a key.
+         * configuration error such as a missing table. That includes a requeued dead letter that is blocked, a
+         * partition that waits for the held dead letters of a key, and a configuration error at the consumer's start.
          */
         RETRYING,
         /** All is well. This includes a consumer that is idle or has no partitions. */

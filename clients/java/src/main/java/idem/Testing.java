@@ -46,8 +46,8 @@ public final class Testing {
      * @param inbox the inbox under test
      * @param eventId the result of {@link Idem#emit(Event) Idem.emit}, or an {@code event_id} of
      *     {@code idem.test_events()}
-     * @return {@code APPLIED}, {@code DUPLICATE} or {@code SKIPPED}. It is {@code DEAD} only if an
-     *     {@link Inbox#ordered ordered} inbox holds the event behind a dead letter that was there before
+     * @return {@code APPLIED}, {@code DUPLICATE} or {@code SKIPPED}. It is {@code DEAD} only if the inbox
+     *     {@link Inbox#ordered holds} the event behind a dead letter that was there before
      * @throws IllegalArgumentException if there is no such event
      * @throws Exception whatever the handler throws, after its transaction is rolled back
      */

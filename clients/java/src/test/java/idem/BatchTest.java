@@ -30,7 +30,7 @@ class BatchTest extends DatabaseCase {
 
     @Test
     void aBatchEndsAsHandleOnEachMessageDoes() {
-        Inbox inbox = idem.inbox("wallet", BatchTest::effect).eventType("paid").maxAttempts(1);
+        Inbox inbox = idem.inbox("wallet", BatchTest::effect).eventType("paid").ignoredTypes("other").maxAttempts(1);
         Set<Inbox.Outcome> seen = EnumSet.noneOf(Inbox.Outcome.class);
         for (int seed = 0; seed < SEEDS; seed++) {
             List<Message> messages = randomMessages(seed);

@@ -51,6 +51,18 @@ class BystandersTest extends ContainerCase {
         }
     }
 
+    record Bookkeeper(Inbox inbox) {
+        @KafkaListener(id = "wallet", topics = "paid")
+        void credit(ConsumerRecord<byte[], byte[]> record) {
+            inbox.consume(record);
+        }
+
+        @KafkaListener(id = "audit", topics = "paid")
+        void audit(ConsumerRecord<byte[], byte[]> record) {
+            throw new ClassCastException();
+        }
+    }
+
     record Emitter(Idem idem) {
         @KafkaListener(id = "emitter", groupId = "wallet", topics = "paid", properties = "member=emitter")
         void listen(ConsumerRecord<byte[], byte[]> record) {
@@ -109,6 +121,13 @@ class BystandersTest extends ContainerCase {
     }
 
     @Test
+    void aListenerBesideThatOfTheInboxSkipsAnEventForWhichItThrows() {
+        startWith(new Bookkeeper(inbox));
+        member("audit").receive(List.of(event("paid", 0, "a")));
+        await(() -> member("audit").committedOffset == 1);
+    }
+
+    @Test
     void theApplicationsErrorHandlerGetsAnUnreadableRecordWithoutAnId() {
         settings.put("value.deserializer", ErrorHandlingDeserializer.class);
         errorHandler = new DefaultErrorHandler((record, error) -> write("recovered", record.topic()));
@@ -157,7 +176,7 @@ class BystandersTest extends ContainerCase {
     @Test
     void anInboxWhoseListenerIsUnknownWorksWhileAContainerRuns() {
         var hidden = new AtomicReference<>(inbox);
-        startWith(scriptedWith(hidden));
+        startWith(ListenerSettingsTest.hiding(hidden));
         assertEquals(State.WORKING, inbox.status().state());
         container("wallet").stop();
         assertEquals(State.STOPPED, inbox.status().state());
@@ -176,10 +195,5 @@ class BystandersTest extends ContainerCase {
             container(id).stop();
             return inbox.status().state();
         }).toList();
-    }
-
-    /** Static, or else the listener would refer to the test and its inbox. */
-    private static Scripted scriptedWith(AtomicReference<Inbox> hidden) {
-        return new Scripted(record -> hidden.get().consume(record));
     }
 }

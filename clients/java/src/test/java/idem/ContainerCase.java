@@ -47,7 +47,9 @@ abstract class ContainerCase extends DatabaseCase {
     final Idem own = new Idem(jdbc.getDataSource(), new JdbcTransactionManager(jdbc.getDataSource()));
     final ConcurrentKafkaListenerContainerFactory<Object, Object> factory =
         new ConcurrentKafkaListenerContainerFactory<>();
-    final Map<String, Object> settings = new HashMap<>();
+    /** Those that a listener needs whose inbox the package can't infer. */
+    final Map<String, Object> settings =
+        new HashMap<>(Map.of("auto.offset.reset", "earliest", "isolation.level", "read_committed"));
     final AnnotationConfigApplicationContext application = new AnnotationConfigApplicationContext();
     CommonErrorHandler errorHandler = new IdemAutoConfiguration.Redelivery().idemErrorHandler();
 
@@ -59,7 +61,9 @@ abstract class ContainerCase extends DatabaseCase {
     /** It is assigned partition 0 of its topic. */
     @SuppressWarnings({"deprecation", "removal"})   // Kafka 3 has only this constructor
     static final class Member extends MockConsumer<Object, Object> {
+        volatile Map<String, Object> settings;
         volatile long committedOffset;
+        volatile boolean hasPolled;
         volatile boolean hasUnsubscribed;
         volatile boolean mayJoin = true;
         volatile boolean hasPolledPaused;
@@ -84,6 +88,7 @@ abstract class ContainerCase extends DatabaseCase {
 
         @Override
         public ConsumerRecords<Object, Object> poll(Duration timeout) {
+            hasPolled = true;
             hasPolledPaused |= !paused().isEmpty();
             if (mayJoin && assignment().isEmpty()) {
                 var partition = new TopicPartition(subscription().iterator().next(), 0);
@@ -124,11 +129,12 @@ abstract class ContainerCase extends DatabaseCase {
 
     /** The tests' Idem is a second one, as for a second data source. */
     void startWith(Object... listeners) {
-        settings.put("auto.offset.reset", "earliest");
         factory.setConsumerFactory(new DefaultKafkaConsumerFactory<>(settings) {
             @Override
             protected Consumer<Object, Object> createRawConsumer(Map<String, Object> all) {
-                return member((String) all.getOrDefault("member", all.get("group.id")));
+                Member member = member((String) all.getOrDefault("member", all.get("group.id")));
+                member.settings = Map.copyOf(all);
+                return member;
             }
         });
         application.registerBean("first", Idem.class,
@@ -146,6 +152,15 @@ abstract class ContainerCase extends DatabaseCase {
             application.registerBean(listener.getClass().getName(), Object.class, () -> listener);
         }
         application.refresh();
+    }
+
+    /** Creates its container after the application's start. */
+    void startLate(MessageListener<Object, Object> listener) {
+        startWith();
+        var late = factory.createContainer("paid");
+        late.getContainerProperties().setGroupId("wallet");
+        late.setupMessageListener(listener);
+        late.start();
     }
 
     Member member(String group) {

@@ -50,7 +50,7 @@ class DeliverTest extends DatabaseCase {
     @Test
     void anEventsOwnTypeHeaderWins() throws Exception {
         UUID id = emit(Event.of("orders", 7, "placed", "{}").headers(Map.of("ce_type", "other")));
-        assertEquals(Outcome.SKIPPED, Testing.deliver(inbox, id));
+        assertEquals(Outcome.SKIPPED, Testing.deliver(inbox.ignoredTypes("other"), id));
     }
 
     @Test

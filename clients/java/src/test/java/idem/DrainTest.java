@@ -29,7 +29,7 @@ class DrainTest extends OwnConsumerCase {
     private final AtomicInteger triesOfA2 = new AtomicInteger();
     private final CompletableFuture<Void> drainGoesOn = new CompletableFuture<>();
     private volatile Inbox.Effect beforeEffect = message -> { };
-    private final Inbox inbox = own.inbox("wallet", this::apply).eventType("paid").ignoredTypes().ordered(true);
+    private final Inbox inbox = own.inbox("wallet", this::apply).eventType("paid");
 
     @ParameterizedTest
     @ValueSource(ints = {1, 100})
@@ -198,7 +198,7 @@ class DrainTest extends OwnConsumerCase {
 
     /** The first of each key becomes a dead letter, and the others are held. */
     private void makeLetters(List<ConsumerRecord<byte[], byte[]>> records) {
-        Inbox broken = own.inbox("wallet", message -> write("credit", "invalid")).ordered(true).maxAttempts(1);
+        Inbox broken = own.inbox("wallet", message -> write("credit", "invalid")).maxAttempts(1);
         messages(records).forEach(broken::handle);
     }
 

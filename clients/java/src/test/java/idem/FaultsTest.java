@@ -139,8 +139,8 @@ class FaultsTest extends DatabaseCase {
 
     @Test
     void aRoleWithoutRightsLearnsTheCallThatGrantsThem() throws SQLException {
-        String right = "EXECUTE ON FUNCTION inbox_apply_ordered";
-        Inbox inbox = idem.inbox("c", message -> { }).ordered(true);
+        String right = "EXECUTE ON FUNCTION inbox_apply_ordered(text, bytea[], text[], bytea[], bytea[])";
+        Inbox inbox = idem.inbox("c", message -> { });
         TestDatabase.execute(TestDatabase.NAME, "REVOKE " + right + " FROM " + TestDatabase.NAME);
         try {
             String log = safeLogOf(() -> {

@@ -52,7 +52,7 @@ public class Listener {
     ConcurrentKafkaListenerContainerFactory<Object, Object> kafkaListenerContainerFactory() {
         var factory = new ConcurrentKafkaListenerContainerFactory<>();
         factory.setConsumerFactory(new DefaultKafkaConsumerFactory<>(Map.of(
-            "bootstrap.servers", System.getProperty("brokers"), "auto.offset.reset", "earliest",
+            "bootstrap.servers", System.getProperty("brokers"),
             "session.timeout.ms", "6000", "heartbeat.interval.ms", "500", "max.poll.interval.ms", "10000",
             "max.poll.records", System.getProperty("batch"),
             "enable.auto.commit", System.getProperty("kind").endsWith("auto-commit"),

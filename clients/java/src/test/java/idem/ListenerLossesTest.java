@@ -20,7 +20,6 @@ import org.springframework.context.event.SimpleApplicationEventMulticaster;
 import org.springframework.jdbc.CannotGetJdbcConnectionException;
 import org.springframework.kafka.annotation.KafkaListener;
 import org.springframework.kafka.listener.ContainerProperties.AckMode;
-import org.springframework.kafka.listener.MessageListener;
 import org.springframework.kafka.support.Acknowledgment;
 
 /** No offset passes an event that has neither its effect nor a letter, whatever surrounds consume. */
@@ -156,14 +155,6 @@ class ListenerLossesTest extends ContainerCase {
         } catch (Error stopping) {
             write("caught", "");
         }
-    }
-
-    private void startLate(MessageListener<Object, Object> listener) {
-        startWith();
-        var late = factory.createContainer("paid");
-        late.getContainerProperties().setGroupId("wallet");
-        late.setupMessageListener(listener);
-        late.start();
     }
 
     private void stopDuringAWait(List<ConsumerRecord<Object, Object>> secondPoll) {

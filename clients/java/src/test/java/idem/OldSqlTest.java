@@ -4,7 +4,6 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
-import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import idem.internal.transactions.VersionCheck;
 import java.sql.SQLException;
@@ -21,7 +20,7 @@ import org.junit.jupiter.params.provider.ValueSource;
 
 /** Each loop does nothing while idem's SQL is too old for the package, and goes on after the update. */
 class OldSqlTest extends OwnConsumerCase {
-    private static final String REFUSAL = "this database has idem 0.13.0, but the package needs 0.15.0 or later: "
+    private static final String REFUSAL = "this database has idem 0.13.0, but the package needs 0.16.0 or later: "
         + "update idem's SQL first, as in docs/upgrading.md";
     /** As text, it would come before the oldest version that will do. */
     private static final String NEWER = "0.100.0";
@@ -114,9 +113,9 @@ class OldSqlTest extends OwnConsumerCase {
         awaitLog(() -> {
             client.receive(List.of(new ConsumerRecord<>("paid", 0, 0, null, BODY)));
             client.receive(SECOND, 0, "a");
-        }, "(?s)(" + REFUSAL + "; waiting for a repair.*){4}");
+        }, "(?s)(" + REFUSAL + "; waiting for a repair.*){2}");
         assertEquals(0, count("effect") + count("idem.inbox") + count("idem.dead_letter"));
-        assertTrue(offsets.values().stream().allMatch(offset -> offset == 0), offsets::toString);
+        assertEquals(List.of(0, Map.of()), List.of(client.polls.get(), offsets));
         awaitState(inbox, ConsumerStatus.State.RETRYING);
 
         pretend(NEWER);
@@ -140,7 +139,7 @@ class OldSqlTest extends OwnConsumerCase {
         startWith(new Paid(inbox));
         awaitLog(() -> member("paid").receive(List.of(event("paid", 0, "a"))), REFUSAL + "; waiting for a repair");
         assertEquals(0, count("effect") + count("idem.inbox") + count("idem.dead_letter"));
-        assertEquals(0, member("paid").committedOffset);
+        assertFalse(member("paid").hasPolled);
 
         pretend(NEWER);
         await(() -> member("paid").committedOffset == 1);
@@ -158,7 +157,6 @@ class OldSqlTest extends OwnConsumerCase {
         var version = new VersionCheck();
         CallCase.asOwner("DROP FUNCTION idem.plain_version");
         require(version);
-        assertFalse(version.hasPassed());
         pretend("0.13.0");
         assertThrows(Misuse.class, () -> require(version));
     }

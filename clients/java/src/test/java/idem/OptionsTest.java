@@ -2,13 +2,11 @@ package idem;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
-import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import idem.Inbox.Outcome;
 import java.sql.SQLException;
 import java.util.List;
 import java.util.Map;
-import java.util.stream.IntStream;
 import org.junit.jupiter.api.Test;
 
 /** Effects by type and eventId, beyond the conformance cases. */
@@ -23,12 +21,10 @@ class OptionsTest extends ContainerCase {
     }
 
     @Test
-    void skippedTypesNeedNoIdAndUpToAHundredAreLoggedOnce() {
-        Inbox inbox = own.inboxByType("wallet", Map.of("a", CREDIT)).eventId(message -> Long.valueOf("no number"));
-        List<Message> messages = IntStream.range(0, 300).mapToObj(n -> message(n, "line\n" + n / 2)).toList();
-        String log = logOf(() -> inbox.handleBatch(messages));
-        assertEquals(100, log.lines().filter(line -> line.contains("skips events of the type 'line%0A")).count(), log);
-        assertTrue(log.contains("line%0A99"), log);
+    void ignoredTypesNeedNoId() {
+        Inbox inbox = own.inboxByType("wallet", Map.of("a", CREDIT)).ignoredTypes("b")
+            .eventId(message -> Long.valueOf("no number"));
+        assertEquals(List.of(Outcome.SKIPPED), inbox.handleBatch(List.of(message(0, "b"))));
         assertEquals(0, count("idem.dead_letter"));
     }
 
@@ -52,10 +48,10 @@ class OptionsTest extends ContainerCase {
 
     @Test
     void aMissingRightIsAConfigurationError() throws SQLException {
-        String right = "EXECUTE ON FUNCTION inbox_apply_ordered";
+        String right = "EXECUTE ON FUNCTION inbox_apply_ordered(text, bytea[], text[], bytea[], bytea[])";
         TestDatabase.execute(TestDatabase.NAME, "REVOKE " + right + " FROM " + TestDatabase.NAME);
         try {
-            assertThrows(Unhandled.class, () -> own.inbox("wallet", CREDIT).ordered(true).handle(MESSAGE));
+            assertThrows(Unhandled.class, () -> own.inbox("wallet", CREDIT).handle(MESSAGE));
             assertEquals(0, count("effect") + count("idem.dead_letter"));
         } finally {
             TestDatabase.execute(TestDatabase.NAME, "GRANT " + right + " TO " + TestDatabase.NAME);

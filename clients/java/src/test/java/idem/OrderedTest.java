@@ -23,7 +23,7 @@ class OrderedTest extends ContainerCase {
     private final List<String> applied = new CopyOnWriteArrayList<>();
     private final AtomicInteger triesOfMasked = new AtomicInteger();
     private final Inbox inbox =
-        own.inbox("wallet", this::apply).ordered(true).maxAttempts(1).mask("card").eventId(this::idOf);
+        own.inbox("wallet", this::apply).maxAttempts(1).mask("card").eventId(this::idOf);
 
     @ParameterizedTest
     @ValueSource(strings = {"paid", "refunded"})
@@ -63,7 +63,7 @@ class OrderedTest extends ContainerCase {
     void consumeGivesThatLetterToNoHandlerThatIsMadeForTheWaitingRecord() {
         Runnable listener = () -> failingAndMasked("paid").forEach(record ->
             own.inbox("wallet", message -> credit(record.offset() == 0 ? "a1" : "a2"))
-                .ordered(true).maxAttempts(1).mask("card").eventId(this::idOf).consume(record));
+                .maxAttempts(1).mask("card").eventId(this::idOf).consume(record));
         assertWaitsForItsLetter(() -> CompletableFuture.runAsync(listener), this::applyLetterBySchedule);
     }
 

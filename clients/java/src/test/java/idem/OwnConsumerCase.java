@@ -50,11 +50,11 @@ abstract class OwnConsumerCase extends ContainerCase {
             schedulePollTask(() -> rebalance(List.of(FIRST, SECOND)));
         }
 
-        /** The value is also the id and the ce_type. */
+        /** The value is also the key, the id and the ce_type. */
         void receive(TopicPartition partition, long firstOffset, String... values) {
             schedulePollTask(() -> IntStream.range(0, values.length).forEach(n -> {
                 byte[] value = values[n].getBytes(UTF_8);
-                var record = new ConsumerRecord<>("paid", partition.partition(), firstOffset + n, BODY, value);
+                var record = new ConsumerRecord<>("paid", partition.partition(), firstOffset + n, value, value);
                 record.headers().add("ce_id", value).add("ce_type", value);
                 addRecord(record);
             }));

@@ -222,7 +222,8 @@ class PrivatePartsTest extends DatabaseCase {
                 default -> null;
             };
         });
-        return new DefaultKafkaConsumerFactory<>(Map.of()) {
+        return new DefaultKafkaConsumerFactory<>(
+                Map.of("auto.offset.reset", "earliest", "isolation.level", "read_committed")) {
             @Override
             protected Consumer<Object, Object> createRawConsumer(Map<String, Object> settings) {
                 return consumer;

@@ -40,12 +40,12 @@ public abstract class TenantShop {
         class RecipeShop extends TenantShop implements Bank, Tenants, Wallets {
             final Payments payments = new Payments(idem, db, this);
             final PaymentJobs jobs = new PaymentJobs(this, payments);
-            final Loyalty loyalty = new Loyalty(this, idem, this);
+            Loyalty loyalty;
 
             protected Call callOf(String tenant) { return payments.callOf(tenant); }
             protected Object context() { return new Payments.Charge(4990); }
             protected void runJobs() { jobs.recover(); jobs.reconcile(); }
-            protected Object listener() { return loyalty; }
+            protected Object listener() { return loyalty = new Loyalty(this, idem, this); }
             protected void retryDeadLetters() { loyalty.retryDeadLetters(); }
             protected SmartLifecycle workerOf(String tenant, DataSource pool) {
                 return PaymentWorkers.workerOf(tenant, pool, this);
@@ -103,6 +103,9 @@ public abstract class TenantShop {
     }
 
     public void runAs(String tenant, Runnable action) {
+        if (!all().contains(tenant)) {
+            throw new IllegalArgumentException("an unknown tenant");
+        }
         current.set(tenant);
         try {
             action.run();

@@ -158,6 +158,7 @@ class TenantsTest extends ContainerCase {
     @EnumSource
     void theListenerAppliesEventsAndRequeuedDeadLettersInTheirTenants(Layout layout) {
         open(layout);
+        settings.clear();
         application.registerBean("routed", Idem.class, () -> shop.idem);
         String log = logOf(() -> {
             startWith(shop.listener());
@@ -174,6 +175,35 @@ class TenantsTest extends ContainerCase {
         await(() -> member("loyalty").committedOffset == 5);
         requeueAndApply(shop::retryDeadLetters);
         assertEquals(List.of("3", "2"), points());
+    }
+
+    @Test
+    void withoutADefaultDatabaseTheListenerStartsAndItsFirstRecordWaitsForAnUnknownTenant() {
+        open(Layout.SCHEMAS);
+        shop.route(null, Map.of("north", north));
+        settings.clear();
+        startWith(shop.listener());
+        awaitLog(() -> member("loyalty").receive(List.of(orderPlaced("south", 0))), "trying again each second");
+
+        shop.route(null, Map.of("north", north, "south", south.get(Layout.SCHEMAS)));
+        member("loyalty").receive(List.of(orderPlaced("south", 0)));    // only if the container has gone back
+        await(() -> member("loyalty").committedOffset == 1);
+        assertEquals(List.of("0", "1"), points());
+    }
+
+    @Test
+    void aRecordWithoutATenantIsADeadLetterInTheDefaultDatabaseAndHoldsUpNoOther() {
+        open(Layout.DATABASES);
+        settings.clear();
+        startWith(shop.listener());
+        List<ConsumerRecord<Object, Object>> records =
+            List.of(orderPlaced("north", 0), orderPlaced("north", 1), orderPlaced("south", 2));
+        records.get(0).headers().remove("tenant");
+        records.get(1).headers().remove("tenant").add("tenant", null);
+        member("loyalty").receive(records);
+        await(() -> member("loyalty").committedOffset == 3);
+        assertEquals(List.of("0", "1"), points());
+        assertEquals(2, count("idem.dead_letter WHERE error LIKE '%no tenant%' AND value = '42'"));
     }
 
     @ParameterizedTest

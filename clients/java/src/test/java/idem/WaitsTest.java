@@ -7,7 +7,7 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import idem.internal.inbox.Caller;
-import idem.internal.inbox.InboxFailures;
+import idem.internal.inbox.InboxSteps;
 import idem.internal.inbox.InboxName;
 import idem.internal.inbox.LockWaits;
 import idem.internal.inbox.Progress;
@@ -73,9 +73,9 @@ class WaitsTest extends ContainerCase {
             frozen.setAutoCommit(false);
             frozen.createStatement().execute("SELECT inbox_fail('paid', 't', 0, 1, 'bug', 'id'::bytea)");
             own.shared().inboxPauses().end();
-            var failures = new InboxFailures(own.shared(), progress, "paid", 5, List.of());
-            awaitLog(() -> assertThrows(InterruptedException.class,
-                    () -> failures.fail(MESSAGE, new IllegalStateException(), own.shared().transaction())),
+            // Without a type, the message fails before its own transaction begins.
+            InboxSteps steps = inbox("paid", "credit").eventType("paid").core().steps(progress);
+            awaitLog(() -> assertThrows(Unhandled.class, () -> steps.applyAlone(MESSAGE)),
                 "waits for another transaction");
         }
     }

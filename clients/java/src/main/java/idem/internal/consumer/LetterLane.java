@@ -9,6 +9,7 @@ import idem.Unhandled;
 import idem.internal.common.Fault;
 import idem.internal.inbox.BlockedLetter;
 import idem.internal.inbox.ConsumerMonitor;
+import idem.internal.inbox.Handlers;
 import idem.internal.inbox.LetterQueue;
 import idem.internal.inbox.Progress;
 import java.time.Duration;
@@ -85,8 +86,8 @@ final class LetterLane extends Lane {
     /** False if another instance has taken the letter. */
     private boolean tryToApply(Message letter) throws InterruptedException {
         if (plan().inbox().lacksEffectFor(letter)) {
-            queue.leaveRequeued(letter, "this inbox has no effect for its ce_type, so it is left to another one of "
-                + "that name; if there is none, add an effect for it or discard it", null);
+            queue.leaveRequeued(letter, "this inbox has no handler for its ce_type; unless another inbox of that name "
+                + "has one, " + Handlers.REMEDIES, null);
             return true;
         }
         takeTurn();

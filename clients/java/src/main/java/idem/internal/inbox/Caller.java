@@ -25,4 +25,9 @@ public interface Caller {
     default void pause(Pauses pauses, Duration time) throws InterruptedException {
         pauses.pause(time);
     }
+
+    /** Like {@link #pause}, but it does nothing to stay in a consumer group. */
+    default void pauseOutsideGroup(Pauses pauses, Duration time) throws InterruptedException {
+        pauses.pause(time);
+    }
 }

@@ -12,34 +12,35 @@ import java.util.Collections;
 import java.util.Map;
 import java.util.Set;
 
-/**
- * Which events an inbox wants, and the effect of each. Without any type, the sole effect gets all events. Unless the
- * inbox names the types that it ignores, they are null, and it skips all that have no effect.
- */
+/** Which events an inbox wants, and the effect of each. Without any type, the sole effect gets all events. */
 public record Handlers(Inbox.Effect sole, Map<String, Inbox.Effect> byType, Set<String> ignored) {
+    /** For the dead letter of a type that has no effect. */
+    public static final String REMEDIES =
+        "add a handler for it and requeue the letter, or list it in ignoredTypes and discard the letter";
+
     private static final int MAX_SHOWN_LENGTH = 200;
 
     public Handlers {
-        if (ignored != null && byType.isEmpty()) {
+        if (!ignored.isEmpty() && byType.isEmpty()) {
             throw new Misuse("this effect takes every type, so none can be ignored; "
                 + "use inboxByType, or call eventType before ignoredTypes");
         }
         for (String type : byType.keySet()) {
-            if (ignored != null && ignored.contains(type)) {
+            if (ignored.contains(type)) {
                 throw new Misuse("the type '" + type + "' has an effect; take it out of ignoredTypes");
             }
         }
     }
 
     public static Handlers forAll(Inbox.Effect effect) {
-        return new Handlers(effect, Map.of(), null);
+        return new Handlers(effect, Map.of(), Set.of());
     }
 
     public static Handlers forTypes(Map<String, Inbox.Effect> effects) {
         if (effects == null || effects.isEmpty() || effects.entrySet().stream().anyMatch(Handlers::isIncomplete)) {
             throw new Misuse("the map needs an effect for each event type, like Map.of(\"order-placed\", credit)");
         }
-        return new Handlers(null, Map.copyOf(effects), null);
+        return new Handlers(null, Map.copyOf(effects), Set.of());
     }
 
     /** Safe to log, whatever the producer has sent. */
@@ -59,17 +60,13 @@ public record Handlers(Inbox.Effect sole, Map<String, Inbox.Effect> byType, Set<
 
     Handlers ignoring(String... types) {
         if (types == null || Arrays.stream(types).anyMatch(type -> type == null || type.isEmpty())) {
-            throw new Misuse("ignoredTypes takes the names of event types, or no argument at all");
+            throw new Misuse("ignoredTypes takes the names of event types");
         }
         return new Handlers(sole, byType, Set.copyOf(Arrays.asList(types)));
     }
 
-    boolean namesIgnoredTypes() {
-        return ignored != null;
-    }
-
     boolean skips(Message message) {
-        return lacksEffectFor(message) && (ignored == null || ignored.contains(typeOf(message)));
+        return ignored.contains(typeOf(message));
     }
 
     /** False for a message without a ce_type, which fails in {@link #requireType}. */
@@ -88,7 +85,7 @@ public record Handlers(Inbox.Effect sole, Map<String, Inbox.Effect> byType, Set<
     Inbox.Effect effectOf(Message message) {
         if (lacksEffectFor(message)) {
             throw safeToLog(new IllegalArgumentException("the type '" + shownTypeOf(message)
-                + "' is neither handled nor ignored; add it to the mapping, and requeue this letter"));
+                + "' is neither handled nor ignored; " + REMEDIES));
         }
         return byType.getOrDefault(typeOf(message), sole);
     }

@@ -4,59 +4,30 @@ import static idem.internal.common.Redaction.redacted;
 
 import idem.Message;
 import idem.internal.common.Fault;
-import idem.internal.common.Pauses;
 import idem.internal.transactions.SharedState;
 import idem.internal.transactions.Transaction;
 import java.time.Duration;
 import java.util.List;
 import java.util.Optional;
-import java.util.concurrent.Callable;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
 
-/** What an inbox does after an error: it retries, or counts an attempt, the last of which makes a dead letter. */
-public final class InboxFailures {
+/** Counts the attempts of a message that fails, the last of which makes a dead letter. */
+final class InboxFailures {
     private static final Log LOG = LogFactory.getLog("idem");
     private static final int DOUBTFUL_ATTEMPTS = 20;    // about 15 minutes of backoff
     private static final String FAIL = """
         (1000 * extract(epoch FROM (inbox_fail(?::text, ?::text, ?::integer, ?::bigint, ?::text, ?::bytea, ?::bytea,
             ?::bytea, ?::bytea[], ?::integer, ?::text[])).retry_after))::bigint""";
-    private static final Duration WHILE_BLOCKED = Duration.ofSeconds(2);
 
     private final SharedState shared;
     private final Progress progress;
-    private final String consumer;
-    private final int maxAttempts;
-    private final List<String> mask;
+    private final InboxPlan plan;
 
-    public InboxFailures(SharedState shared, Progress progress, String consumer, int maxAttempts, List<String> mask) {
+    InboxFailures(SharedState shared, Progress progress, InboxPlan plan) {
         this.shared = shared;
         this.progress = progress;
-        this.consumer = consumer;
-        this.maxAttempts = maxAttempts;
-        this.mask = mask;
-    }
-
-    /** Repeats a step for as long as the database is unavailable or it is blocked. The subject is for the log. */
-    <T> T retry(Object subject, Callable<T> step) throws Exception {
-        while (true) {
-            try {
-                return step.call();
-            } catch (LockWaits.Blocked blocked) {
-                waitAfter(blocked, subject);
-            } catch (Exception error) {
-                if (!Fault.isRetryable(error)) {
-                    throw error;
-                }
-                LOG.warn(about(subject, error) + "; trying again");
-                progress.pause(Pauses.briefTime());
-            }
-        }
-    }
-
-    void waitAfter(LockWaits.Blocked blocked, Object subject) throws InterruptedException {
-        LOG.warn(subject + ": " + blocked.getMessage() + "; trying again");
-        progress.pause(WHILE_BLOCKED);
+        this.plan = plan;
     }
 
     /**
@@ -83,7 +54,7 @@ public final class InboxFailures {
     private void keepLetters(List<Message> messages, Exception error) {
         try {
             for (Message message : messages) {
-                retry(message, () -> count(message, error, Fault.MALFORMED, new LockWaits(shared, false)));
+                progress.retry(message, () -> count(message, error, Fault.MALFORMED, new LockWaits(shared, false)));
             }
         } catch (Exception another) {
             LOG.error("check " + messages + ", which got no dead letters: " + Fault.nameOf(another));
@@ -102,22 +73,23 @@ public final class InboxFailures {
     }
 
     /** Counts an attempt. Returns the time until the next one, or nothing for a dead letter. */
-    public Optional<Duration> fail(Message message, Exception error, Transaction transaction) throws Exception {
+    Optional<Duration> fail(Message message, Exception error, Transaction transaction) throws Exception {
         shared.callErrorHook(error);
-        return retry(message, () -> count(message, error, classify(error, transaction), progress.lockWaits()));
+        Fault fault = classify(error, transaction);
+        return progress.retry(message, () -> count(message, error, fault, progress.lockWaits()));
     }
 
     private Optional<Duration> count(Message message, Exception error, Fault fault, LockWaits waits) throws Exception {
         int limit = switch (fault) {
             case MALFORMED -> 1;
-            case DOUBTFUL -> Math.max(maxAttempts, DOUBTFUL_ATTEMPTS);
-            default -> maxAttempts;
+            case DOUBTFUL -> Math.max(plan.maxAttempts(), DOUBTFUL_ATTEMPTS);
+            default -> plan.maxAttempts();
         };
         String reason = Fault.nameOf(error) + ": " + String.valueOf(error.getMessage()).replace("\0", "");
         Long millis = progress.run(shared.transaction(), transaction -> waits.select(transaction, FAIL,
-            (row, n) -> row.getObject(LockWaits.ANSWER, Long.class), consumer, message.topic(), message.partition(),
-            message.offset(), reason, message.eventId(), message.key(), message.value(),
-            message.headers().toArray(byte[][]::new), limit, mask.toArray(String[]::new)));
+            (row, n) -> row.getObject(LockWaits.ANSWER, Long.class), plan.consumer(), message.topic(),
+            message.partition(), message.offset(), reason, message.eventId(), message.key(), message.value(),
+            message.headers().toArray(byte[][]::new), limit, plan.mask().toArray(String[]::new)));
         LOG.warn(about(message, error) + (millis == null ? "; dead letter" : "; trying again"), redacted(error));
         return Optional.ofNullable(millis).map(Duration::ofMillis);
     }

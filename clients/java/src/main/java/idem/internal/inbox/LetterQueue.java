@@ -5,7 +5,6 @@ import static idem.internal.common.Redaction.redacted;
 import idem.Message;
 import idem.Unhandled;
 import idem.internal.transactions.Transaction;
-import idem.internal.transactions.VersionCheck;
 import idem.internal.transactions.Watchdog;
 import java.nio.ByteBuffer;
 import java.sql.Array;
@@ -30,7 +29,6 @@ public final class LetterQueue {
         "SELECT * FROM inbox_take_after(?::text, ?::text[], ?::bytea[], ?::text, ?::integer)";
 
     private final InboxName name;
-    private final VersionCheck version = new VersionCheck();
     private final Set<ByteBuffer> deferred = new HashSet<>();
     private Set<ByteBuffer> leftRequeued = new HashSet<>();
     private Set<ByteBuffer> leftRequeuedBefore = Set.of();
@@ -58,7 +56,6 @@ public final class LetterQueue {
     public Optional<Message> peek(List<String> topics) {
         try {
             return Watchdog.run(name.shared(), name.shared().transaction(), transaction -> {
-                version.require(transaction);
                 List<Message> taken = take(transaction, topics);
                 if (!taken.isEmpty()) {
                     throw new PutBack(taken.get(0));

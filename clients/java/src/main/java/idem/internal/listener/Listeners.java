@@ -1,13 +1,12 @@
 package idem.internal.listener;
 
 import idem.internal.common.Messages;
+import idem.internal.inbox.DatabaseChecks;
 import idem.internal.inbox.InboxCore;
 import idem.internal.inbox.InboxName;
-import idem.internal.inbox.InboxSteps;
 import idem.internal.inbox.Progress;
 import idem.internal.inbox.Repairs;
 import idem.internal.transactions.SharedState;
-import idem.internal.transactions.VersionCheck;
 import java.util.List;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.locks.LockSupport;
@@ -28,17 +27,22 @@ public final class Listeners {
     public static void consume(InboxCore inbox, List<? extends ConsumerRecord<?, ?>> records) {
         throwIfAbandoned();
         InboxName name = inbox.name();
-        if (GroupMember.current() == null) {
+        GroupMember member = GroupMember.current();
+        if (member == null) {
             UnseenCallers.noteUse(name);
         } else {
-            GroupMember.current().parent().noteUse(name);
+            member.parent().noteUse(name);
         }
-        VersionCheck version = name.shared().attached(VersionCheck.class, VersionCheck::new);
         waitOutFaults(name, progress -> {
-            InboxSteps steps = inbox.steps(progress);
-            steps.requireVersion(version);
-            steps.applyAll(records.stream().map(Messages::convert).toList());
+            DatabaseChecks.of(name).passOnce(progress);
+            if (member != null) {
+                member.requireSafeSettings();
+            }
+            inbox.steps(progress).applyAll(records.stream().map(Messages::convert).toList());
         });
+        if (member != null) {
+            member.noteConsumed(records);
+        }
     }
 
     static void waitOutFaults(InboxName name, Consumer<Progress> work) {

@@ -3,9 +3,11 @@ package idem.internal.listener;
 import idem.internal.common.Messages;
 import idem.internal.inbox.OffsetGaps;
 import java.util.List;
+import java.util.Set;
 import org.apache.kafka.clients.consumer.Consumer;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.ConsumerRecords;
+import org.apache.kafka.common.TopicPartition;
 import org.springframework.kafka.listener.BatchInterceptor;
 import org.springframework.kafka.listener.RecordInterceptor;
 
@@ -41,12 +43,12 @@ final class PollObserver implements RecordInterceptor<Object, Object>, BatchInte
 
     @Override
     public void success(ConsumerRecord<Object, Object> record, Consumer<Object, Object> consumer) {
-        Listeners.throwIfAbandoned();
+        noteSuccess(Set.of(new TopicPartition(record.topic(), record.partition())));
     }
 
     @Override
     public void success(ConsumerRecords<Object, Object> records, Consumer<Object, Object> consumer) {
-        Listeners.throwIfAbandoned();
+        noteSuccess(records.partitions());
     }
 
     @Override
@@ -76,6 +78,13 @@ final class PollObserver implements RecordInterceptor<Object, Object>, BatchInte
             GroupMember.current().endRecords();
         }
         gaps.get().endPoll(consumer);
+    }
+
+    private static void noteSuccess(Set<TopicPartition> partitions) {
+        Listeners.throwIfAbandoned();
+        if (GroupMember.current() != null) {
+            GroupMember.current().noteSuccess(partitions);
+        }
     }
 
     private void observe(Iterable<ConsumerRecord<Object, Object>> records, Consumer<?, ?> consumer) {

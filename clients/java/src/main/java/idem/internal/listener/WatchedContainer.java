@@ -5,10 +5,13 @@ import idem.internal.inbox.ConsumerMonitor;
 import idem.internal.inbox.ConsumerMonitors;
 import idem.internal.inbox.InboxName;
 import idem.internal.inbox.OwnedInboxes;
+import idem.internal.inbox.StartGate;
 import idem.internal.transactions.SharedState;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Collection;
+import java.util.Comparator;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Objects;
 import java.util.Optional;
@@ -39,6 +42,7 @@ final class WatchedContainer {
     private final AbstractMessageListenerContainer<Object, Object> container;
     private final Collection<WatchedContainer> all;
     private final ContainerParts parts;
+    private final SafeSettings settings;
     private final AtomicBoolean hasCheckedGroup = new AtomicBoolean();
     private final List<GroupMember> members = new CopyOnWriteArrayList<>();
     private final boolean takesRecords;
@@ -50,6 +54,7 @@ final class WatchedContainer {
         this.container = container;
         this.all = all;
         parts = new ContainerParts(container);
+        settings = new SafeSettings(container, parts);
         takesRecords = parts.takesRecords();
 
         var held = new HeldInboxes(parts.listenerBean());
@@ -63,12 +68,12 @@ final class WatchedContainer {
 
     /** Whether this thread's listener has used an inbox, or takes records and holds one. */
     static boolean currentHasInbox() {
-        return currentHasKnownInbox()
+        return currentHasLikelyInbox()
             || current().filter(one -> one.takesRecords && !one.heldNames.isEmpty()).isPresent();
     }
 
-    static boolean currentHasKnownInbox() {
-        return current().flatMap(WatchedContainer::knownInbox).isPresent();
+    static boolean currentHasLikelyInbox() {
+        return current().filter(one -> !one.likelyInboxes().isEmpty()).isPresent();
     }
 
     /** Also if it holds only Idem. That is enough for a check, or for a wait that ends by itself. */
@@ -112,21 +117,54 @@ final class WatchedContainer {
             .findAny();
     }
 
-    /** Call it on the thread that has started, with the container of that thread alone. */
+    /**
+     * Those that it has used. If it takes records, also those that it holds, except for one that another listener holds
+     * under the name of its own group.
+     */
+    private List<InboxName> likelyInboxes() {
+        return names.stream().filter(name -> usedNames.contains(name) || takesRecords && heldNames.contains(name)
+            && !belongsToAnotherListener(name)).toList();
+    }
+
+    private boolean belongsToAnotherListener(InboxName name) {
+        List<WatchedContainer> holders = all.stream().filter(one -> one.holdsUnderItsName(name)).toList();
+        return !holders.isEmpty() && holders.stream().noneMatch(holder -> parts.isOfListenerOf(holder.parts));
+    }
+
+    private boolean holdsUnderItsName(InboxName name) {
+        return takesRecords && heldNames.contains(name) && isNamedLikeGroup(name);
+    }
+
+    /**
+     * Call it on the thread that has started, with the container of that thread alone. It returns when that thread may
+     * join its group.
+     */
     void addMember(MessageListenerContainer child) {
-        var member = new GroupMember(this, child, parts.commitsOnlyHandledRecords());
+        var member = new GroupMember(this, child, parts.commitsOnlyHandledRecords(), settings.hazards(), gates());
         member.bindToThread();
         members.removeIf(earlier -> earlier.isReplacedBy(member));
         members.add(member);
         names.forEach(name -> reportTo(name.shared(), all));
+        member.passGates();
+    }
+
+    /** One for each database, since a listener may have an inbox for each of many tenants. */
+    private List<StartGate> gates() {
+        Set<SharedState> databases = new HashSet<>();
+        return likelyInboxes().stream().sorted(Comparator.comparing(name -> String.valueOf(name.consumer())))
+            .filter(name -> databases.add(name.shared())).map(StartGate::ofListener).toList();
     }
 
     boolean hasOpenRecord() {
         return members.stream().anyMatch(GroupMember::hasOpenRecord);
     }
 
-    void observePolls() {
+    /** Call it when all containers are known. A listener that holds no inbox keeps all its settings. */
+    void prepare() {
         parts.interceptFirst(new PollObserver(this));
+        if (!container.isRunning() && names.stream().anyMatch(heldNames::contains)) {
+            settings.apply(!likelyInboxes().isEmpty());
+        }
     }
 
     /** Notes that its listener has called consume on an inbox of that name. */

@@ -2,7 +2,10 @@ package idem.internal.listener;
 
 import idem.internal.transactions.SharedState;
 import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.locks.LockSupport;
@@ -34,7 +37,7 @@ public final class WatchedContainers implements SmartLifecycle, ApplicationListe
         this.databases = databases;
     }
 
-    /** Just before the containers, which read their interceptors when they start. */
+    /** Just before the containers, which read their settings and interceptors when they start. */
     @Override
     public int getPhase() {
         return AbstractMessageListenerContainer.DEFAULT_PHASE - 1;
@@ -43,9 +46,12 @@ public final class WatchedContainers implements SmartLifecycle, ApplicationListe
     @Override
     public void start() {
         running = true;
-        beans.getBeansOfType(MessageListenerContainer.class, false, false).values().forEach(this::declare);
+        List<MessageListenerContainer> containers =
+            new ArrayList<>(beans.getBeansOfType(MessageListenerContainer.class, false, false).values());
         beans.getBeansOfType(KafkaListenerEndpointRegistry.class).values()
-            .forEach(registry -> registry.getListenerContainers().forEach(this::declare));
+            .forEach(registry -> containers.addAll(registry.getListenerContainers()));
+        List<WatchedContainer> added = containers.stream().flatMap(container -> declare(container).stream()).toList();
+        added.forEach(WatchedContainer::prepare);
         databases.get().forEach(shared -> WatchedContainer.reportTo(shared, watched.values()));
     }
 
@@ -92,11 +98,13 @@ public final class WatchedContainers implements SmartLifecycle, ApplicationListe
         watch(container).addMember(child);
     }
 
-    private void declare(MessageListenerContainer container) {
+    /** Empty if it is declared already, or has no offsets to guard. */
+    private Optional<WatchedContainer> declare(MessageListenerContainer container) {
         if (container instanceof AbstractMessageListenerContainer<?, ?> standard
                 && container.getContainerProperties() != null && declared.add(container)) {     // a mock has none
-            watch(standard).observePolls();
+            return Optional.of(watch(standard));
         }
+        return Optional.empty();
     }
 
     @SuppressWarnings("unchecked")
