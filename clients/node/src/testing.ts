@@ -90,7 +90,7 @@ interface EventRow {
  * @returns `'applied'`, `'duplicate'` or `'skipped'`, after the commit.
  * @throws The error of the handler, or any other that has made the attempt fail.
  * @throws A {@link Misuse} if no event with that id was emitted, or an argument is invalid.
- * @throws An `Error` if the inbox is `ordered`, and the event would be held behind a dead letter of its key.
+ * @throws An `Error` if the event would be held behind a dead letter of its key.
  *
  * @category Tests
  */

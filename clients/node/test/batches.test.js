@@ -27,7 +27,7 @@ suite('batches', () => {
   const idem = createIdem(fromPg(pool), { logger });
 
   it('end as handle on each message does', async () => {
-    const inbox = idem.inbox('c', effect, { eventType: 'paid', maxAttempts: 1 });
+    const inbox = idem.inbox('c', effect, { eventType: 'paid', ignoredTypes: ['refunded'], maxAttempts: 1 });
     const seen = new Set();
     let seed = 1;
     const draw = (limit) => (seed = (seed * 48271) % 2147483647) % limit;

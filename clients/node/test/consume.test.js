@@ -179,27 +179,21 @@ suite('a client', () => {
     const first = stub([], []);
     const clients = [first, stub([record(1, 0)], [])];
     start(newInbox(), () => clients.shift());
+    await until(() => first.listenerCount('client:metadata') > 0);
     for (const partitionsCount of [1, 2])
       first.emit('client:metadata', { topics: new Map([['t', { partitionsCount }]]) });
     await untilApplied('1/0');
     assert.deepEqual(logged, ['idem: Kafka: t has new partitions; taking a new client']);
   });
 
-  it('of Platformatic survives a missing broker, and loses its connections if it cannot leave', async () => {
+  it('of Platformatic loses its connections if it cannot leave', async () => {
     const { connections } = new Consumer({ clientId: 'c', groupId: 'g', bootstrapBrokers: ['127.0.0.1:1'] }); // it never connects
     const client = Object.assign(stub([], []), {
       connections,
       close: () => Promise.reject(new Error('not the coordinator')),
     });
     const stop = start(newInbox(), () => client);
-    assert.match(
-      String(
-        await new Promise((resolve) => {
-          connections.get(undefined, resolve);
-        }),
-      ),
-      /has left the cluster/,
-    );
+    await until(() => client.listenerCount('error') > 0);
     await stop();
     await assert.rejects(connections.get(null), /pool is closed/);
   });

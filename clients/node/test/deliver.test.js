@@ -138,7 +138,7 @@ suite('deliver', () => {
     await idem
       .inbox('c', () => JSON.parse('{'))
       .handle({ topic: 'test', partition: 0, offset: 7, key: 'k', eventId: 'id', value: '{' });
-    const inbox = idem.inbox('c', credit, { ordered: true });
+    const inbox = idem.inbox('c', credit);
     await assert.rejects(deliver(inbox, { ...PAID, key: 'k' }), /would be held/);
     assert.deepEqual(await stored(), { ...NOTHING, letters: 1 });
   });

@@ -6,12 +6,11 @@ import { it } from 'node:test';
 import { UserError } from '@platformatic/kafka';
 import protocolErrors from 'kafkajs/src/protocol/error.js';
 import { Backlog } from '../dist/inbox/backlog.js';
-import { applied, FakeKafkaJs, heldEffect, newInbox, record, start, untilApplied, write } from './consumers.js';
+import { FakeKafkaJs, heldEffect, newInbox, record, start, untilApplied, write } from './consumers.js';
 import { logged, nothing, stub, suite, until } from './support.js';
 
 const MB = 2 ** 20;
 const MEGABYTE = Buffer.alloc(MB);
-const TRANSACTIONAL = 0x10;
 const MARKER = 0x30;
 
 const large = (partition, count) =>
@@ -19,7 +18,6 @@ const large = (partition, count) =>
 const batch = (offset, more) => ({
   firstOffset: BigInt(offset),
   partitionLeaderEpoch: 0,
-  producerId: 1n,
   attributes: 0,
   records: [record(0, offset)],
   ...more,
@@ -45,8 +43,9 @@ function platformatic() {
     },
 
     /** Fetches as the stream does, with this answer for partition 0.  Returns the partitions that the broker was asked for. */
-    async poll(records = [], abortedTransactions = [], partitions = [0, 1]) {
-      answer = { partitionIndex: 0, records, abortedTransactions };
+    async poll(records = [], partitions = [0, 1]) {
+      await until(() => client.listenerCount('client:metadata') > 0);
+      answer = { partitionIndex: 0, records };
       client.asked = [];
       client.emit('client:metadata', { topics: new Map([['t', { id: 'id', partitionsCount: 2 }]]) });
       const topics = partitions.map((partition) => ({
@@ -160,7 +159,7 @@ suite('the read-ahead', () => {
     [...large(0, 40), record(1, 0)].forEach((one) => client.stream.push(one));
     await untilApplied('1/0');
     await until(async () => (await asked()) === '1');
-    await until(async () => (await client.poll([], [], [0])).length === 0);
+    await until(async () => (await client.poll([], [0])).length === 0);
     service.isDown = false;
     await until(async () => (await asked()) === '0,1');
   });
@@ -178,7 +177,6 @@ suite('the read-ahead', () => {
 
 suite('after a transactional producer', () => {
   const marker = (offset, more) => batch(offset, { attributes: MARKER, ...more });
-  const inTransaction = (offset, more) => batch(offset, { attributes: TRANSACTIONAL, ...more });
 
   it('KafkaJS commits no position while a record before it is open', async () => {
     const held = heldEffect();
@@ -234,28 +232,6 @@ suite('after a transactional producer', () => {
     await until(() => held.letGo && client.commits.length > 0);
     assert.deepEqual(client.commits, [[8n, -1]]);
     held.letGo();
-  });
-
-  it('Platformatic applies no aborted record, even if its marker is still to come', async () => {
-    const client = platformatic();
-    start(newInbox(), () => client);
-    const aborted = [
-      { producerId: 1n, firstOffset: 0n },
-      { producerId: 1n, firstOffset: 4n },
-    ];
-    await client.poll(
-      [
-        inTransaction(0),
-        marker(1),
-        inTransaction(2),
-        marker(3),
-        inTransaction(4),
-        inTransaction(5, { producerId: 2n }),
-      ],
-      aborted,
-    );
-    await untilApplied('0/5');
-    assert.deepEqual(await applied(), ['0/2', '0/5']);
   });
 });
 

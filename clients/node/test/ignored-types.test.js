@@ -1,4 +1,4 @@
-// The option ignoredTypes, with which a type that nobody expected is kept as a dead letter.
+// The option ignoredTypes, and the dead letter of a type that nobody expected.
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
@@ -27,7 +27,7 @@ suite('ignoredTypes', () => {
       event(3, 'paid'),
       event(4, 'paid', 'other'),
     ];
-    const options = { ordered: true, ignoredTypes: ['viewed'] };
+    const options = { ignoredTypes: ['viewed'] };
     const committed = [];
     const stopOlder = start(newInbox({ paid: write }, options), () => stub(records, committed), { batchSize: 10 });
     await untilApplied('paid 4');
@@ -37,7 +37,7 @@ suite('ignoredTypes', () => {
     ]);
     assert.match(
       await value('SELECT error FROM idem.dead_letter WHERE NOT held'),
-      /"refunded".* add it to the mapping, and requeue/,
+      /"refunded".* add an effect for it and requeue this letter, or list it in ignoredTypes and discard the letter/,
     );
 
     await requeue();
@@ -68,7 +68,7 @@ suite('ignoredTypes', () => {
 
   it('lets an unexpected type be a duplicate, or be held', async () => {
     await newInbox({ refunded: write }).handle(event(0, 'refunded'));
-    const inbox = newInbox({ paid: write }, { ordered: true, ignoredTypes: [] });
+    const inbox = newInbox({ paid: write });
     assert.deepEqual(await inbox.handleBatch([0, 1, 2].map((offset) => event(offset, 'refunded'))), [
       'duplicate',
       'dead',
@@ -81,23 +81,24 @@ suite('ignoredTypes', () => {
   });
 
   it('names the type escaped and shortened', async () => {
-    await newInbox({ paid: write }, { ignoredTypes: [] }).handle(event(0, `a\nb${'x'.repeat(5000)}`));
+    await newInbox({ paid: write }).handle(event(0, `a\nb${'x'.repeat(5000)}`));
     const named = /the type "a\\nbx{197}" has no effect/;
     assert.match(await value('SELECT error FROM idem.dead_letter'), named);
     assert.match(logged.join('\n'), named);
   });
 
-  it('has handleRequeued pass over a letter of an ignored or an unexpected type', async () => {
+  it('has handleRequeued leave a letter without an effect to another inbox, even if its type is listed', async () => {
     const types = ['viewed', 'refunded', 'paid'];
-    await newInbox({ other: write }, { ignoredTypes: [] }).handleBatch(
-      types.map((type, offset) => event(offset, type, type)),
-    );
+    await newInbox({ other: write }).handleBatch(types.map((type, offset) => event(offset, type, type)));
     await requeue();
     await newInbox({ paid: write }, { ignoredTypes: ['viewed'] }).handleRequeued();
     assert.deepEqual(
       (await letters()).map(([, state]) => state),
       ['requeued', 'requeued', 'applied'],
     );
+    assert.deepEqual(await applied(), ['paid 2']);
+    await newInbox({ viewed: write }).handleRequeued();
+    assert.deepEqual(await applied(), ['paid 2', 'viewed 0']);
   });
 
   it('is refused for an effect that takes every type, unless it is an array of types, and for a handled type', () => {
@@ -106,7 +107,7 @@ suite('ignoredTypes', () => {
         () => newInbox(effects, options),
         (error) => error instanceof Misuse && pattern.test(error.message),
       );
-    refuses(write, { ignoredTypes: [] }, /needs eventType, or an object/);
+    refuses(write, { ignoredTypes: ['viewed'] }, /needs eventType, or an object/);
     for (const ignoredTypes of ['viewed', null, [7], [''], [['viewed']]])
       refuses({ paid: write }, { ignoredTypes }, /is an array of types/);
     refuses({ paid: write }, { ignoredTypes: ['viewed', 'paid'] }, /"paid" has an effect/);

@@ -21,8 +21,9 @@ async function joiningMember(t) {
   const committed = [];
   const client = stub([record(0, 0)], committed);
   const looks = t.mock.method(Joins.prototype, 'isUnderWay');
+  let endJoin;
+  client.on('newListener', () => (endJoin ??= beginJoin(client))); // as soon as consume has taken the client
   const stop = start(newInbox(), () => client);
-  const endJoin = beginJoin(client);
   await untilApplied('0/0');
   looks.mock.resetCalls();
   await until(() => looks.mock.callCount() >= 2 || committed.length > 0);

@@ -39,27 +39,17 @@ suite('effects by type', () => {
     const records = ['constructor', 'toString', '__proto__', ''].map((type, offset) => record(offset, '1', { type }));
     assert.deepEqual(await idem.inbox('c', { constructor: write }).handleBatch(records), [
       'applied',
-      'skipped',
-      'skipped',
+      'dead',
+      'dead',
       'dead',
     ]);
     assert.deepEqual(await applied(), ['e0']);
-  });
-
-  it('logs each skipped type once, escaped and shortened, up to 100 types', async () => {
-    const types = ['a\nb', 'a\nb', ...Array.from({ length: 200 }, (_, number) => String(number).padEnd(1000, 'x'))];
-    await idem.inbox('picky', write, { eventType: 'paid' }).handleBatch(types.map((type) => record(0, '1', { type })));
-    assert.equal(logged[0], 'idem: picky skips events of the type "a\\nb", for which it has no effect');
-    assert.deepEqual(
-      [logged.length, new Set(logged).size, logged.every((line) => line.length < 300)],
-      [100, 100, true],
-    );
   });
 });
 
 suite('ordered', () => {
   it('holds within a batch, and gives the held messages their own ids', async () => {
-    const inbox = idem.inbox('c', { paid: write }, { ordered: true });
+    const inbox = idem.inbox('c', { paid: write }, { ignoredTypes: ['other'] });
     await inbox.handle(record(0, 'no JSON'));
     const batch = [record(1, '1'), record(2, '1', { type: 'other' }), record(3, '1', { key: null }), record(4, '1')];
     assert.deepEqual(await inbox.handleBatch(batch), ['dead', 'skipped', 'applied', 'dead']);
@@ -78,7 +68,7 @@ suite('ordered', () => {
     ];
     const stop = new AbortController();
     const consuming = idem
-      .inbox('c', write, { ordered: true, mask: ['card'], maxAttempts: 1 })
+      .inbox('c', write, { mask: ['card'], maxAttempts: 1 })
       .consume(() => stub(records, []), { topics: ['t'], batchSize: 10, signal: stop.signal });
     t.after(() => {
       stop.abort();
@@ -101,7 +91,7 @@ suite('ordered', () => {
         strings.map((part) => part.replace('_ordered', '_absent')),
         values,
       );
-    const inbox = createIdem({ ...database, query }, { logger }).inbox('c', write, { ordered: true, maxAttempts: 1 });
+    const inbox = createIdem({ ...database, query }, { logger }).inbox('c', write, { maxAttempts: 1 });
     await assert.rejects(inbox.handle(record(0, '1')), /needs an update/);
     assert.deepEqual(await rows('SELECT FROM idem.dead_letter'), []);
   });
@@ -112,10 +102,10 @@ suite('eventId', () => {
     const inbox = idem.inbox(
       'c',
       { paid: write },
-      { eventId: (message) => JSON.parse(message.value).id, maxAttempts: 1 },
+      { eventId: (message) => JSON.parse(message.value).id, maxAttempts: 1, ignoredTypes: ['other'] },
     );
     const records = ['{"id": 7}', 'no JSON', '{"id": "7"}', '{}', '{"id": {}}'].map((body, offset) =>
-      record(offset, body, { eventId: 'same' }),
+      record(offset, body, { eventId: 'same', key: null }),
     );
     assert.deepEqual(await inbox.handleBatch([...records, record(9, '', { type: 'other' })]), [
       'applied',

@@ -210,7 +210,8 @@ suite('the Kafka clients', () => {
       .appendInt32(0)
       .appendInt16(0)
       .appendInt32(0)
-      .appendArray([TOPIC_ID], (writer, id) => writer.appendUUID(id).appendArray([1], partition));
+      .appendArray([TOPIC_ID], (writer, id) => writer.appendUUID(id).appendArray([1], partition))
+      .appendTaggedFields();
     try {
       fetchV17.parseResponse(1, 1, 17, Reader.from(response));
     } catch (error) {
@@ -271,7 +272,7 @@ suite('the Kafka clients', () => {
     const consumer = Object.assign(failingWith(undefined, committed), {
       fetch: (options, callback) => callback(fetchError(1)),
       async *consume() {
-        // as in version 2
+        // as the real stream does
         const error = await new Promise((resolve) => {
           this.fetch({ topics: [{ topicId: TOPIC_ID, partitions: [{ partition: 1 }] }] }, resolve);
         });

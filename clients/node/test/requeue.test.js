@@ -26,7 +26,7 @@ const broken = () => {
 
 /** The first record of each key becomes a dead letter, and the others are held. */
 async function makeLetters(records) {
-  const inbox = newInbox(broken, { ordered: true });
+  const inbox = newInbox(broken);
   for (const one of records) await inbox.handle(one);
   logged.length = 0;
 }
@@ -60,7 +60,7 @@ async function startConsumer(effects, { ownLogger, ...options } = {}) {
     client.emit('consumer:heartbeat:end');
     return member.inbox.status().state;
   };
-  member.inbox = idem.inbox('c', effects, { ordered: true });
+  member.inbox = idem.inbox('c', effects);
   member.stop = start(member.inbox, () => client, options);
   return member;
 }
@@ -169,7 +169,6 @@ suite('the new messages of a key whose letters are being applied', () => {
     const inbox = createIdem(fromPg(pool), { logger: { ...logger, info: (line) => infos.push(line) } }).inbox(
       'c',
       write,
-      { ordered: true },
     );
     assert.deepEqual([await inbox.handleBatch([event(0, 2)]), infos], [['dead'], []]);
   });
@@ -253,7 +252,7 @@ suite('held messages', () => {
   });
 
   it('are logged again once a message of the key has been applied, in handle too', async () => {
-    const inbox = newInbox(effect, { ordered: true });
+    const inbox = newInbox(effect);
     for (const first of [0, 10]) {
       for (const one of [bad(first), event(0, first + 1), event(0, first + 2)]) await inbox.handle(one);
       await rows("SELECT inbox_discard('c', reason => 'test')");

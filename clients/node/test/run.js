@@ -53,7 +53,8 @@ async function requireServer() {
 
 // They have a package.json of their own, because "npm pack" installs the package's devDependencies.
 async function installLibraries() {
-  const isInstalled = ([library, version]) => {
+  const isInstalled = ([library, wanted]) => {
+    const version = wanted.split('@').at(-1); // that of an alias follows a name
     const path = `test/node_modules/${library}/package.json`;
     return existsSync(path) && JSON.parse(read(path)).version === version;
   };

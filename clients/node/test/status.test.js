@@ -44,6 +44,7 @@ suite('the status', () => {
       await reaches(inbox, 'stopped', 503);
       const stop = start(inbox, () => client);
       assert.equal(inbox.status().state, 'waiting_for_kafka');
+      await until(() => client.listenerCount(heartbeat) > 0);
       client.emit(heartbeat, {});
       await reaches(inbox, 'working');
       skipMinute();

@@ -52,11 +52,36 @@ export function payment(idem, options) {
   });
 }
 
+// Platformatic's client needs this function of Node.js 22, and the tests also run on 20.
+Promise.withResolvers ??= () => {
+  const parts = {};
+  parts.promise = new Promise((resolve, reject) => {
+    Object.assign(parts, { resolve, reject });
+  });
+  return parts;
+};
+
+const GET_CONNECTION = Symbol('plt.kafka.base.getBootstrapConnection');
+
+/** Tells its version as Platformatic's client does. */
+class Stub extends EventEmitter {
+  version = '2.15.0';
+
+  [GET_CONNECTION]() {
+    throw new Error('a stub has no broker');
+  }
+
+  listApis(callback) {
+    const createRequest = () => ({ buffer: Buffer.from(this.version) });
+    this[GET_CONNECTION]((_, connection) => connection.send(18, 3, createRequest, callback));
+  }
+}
+
 /** Like a consumer of @platformatic/kafka that has these records. */
 export function stub(records, committed) {
   const stream = new Readable({ objectMode: true, read() {} });
   records.forEach((one) => stream.push(one));
-  return Object.assign(new EventEmitter(), {
+  return Object.assign(new Stub(), {
     assignments: [{ topic: 't', partitions: [0, 1] }],
     consume: async () => stream,
     commit: async ({ offsets }) => {

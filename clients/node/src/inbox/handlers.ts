@@ -1,11 +1,11 @@
 /** Which events an inbox wants, and the effect of each. */
 
 import { Misuse } from '../common/faults.js';
-import type { Logger } from '../common/policy.js';
 import { safeToLog } from '../common/safe-to-log.js';
 import type { Message } from './message.js';
 
-const LOGGED_TYPES = 100; // for each consumer, since a producer could make up any number
+export const REMEDIES =
+  'add an effect for it and requeue this letter, or list it in ignoredTypes and discard the letter';
 const EXAMPLE = "{ 'order-placed': credit, 'order-cancelled': debit }";
 
 /**
@@ -35,8 +35,8 @@ export type Effect<Tx> = (tx: Tx, message: Message) => unknown;
 
 /**
  * The handlers of an inbox: one {@link Effect} for all events, or a plain object with one for each event type. The type
- * is in the header `ce_type`. With an object, an event without that header becomes a dead letter, and
- * {@link InboxOptions.ignoredTypes} decides about the other types.
+ * is in the header `ce_type`. With an object, an event becomes a dead letter if it lacks that header, or if its type
+ * has no handler and is not in {@link InboxOptions.ignoredTypes}.
  *
  * @typeParam Tx - The database library's transaction, which callbacks get.
  *
@@ -44,16 +44,12 @@ export type Effect<Tx> = (tx: Tx, message: Message) => unknown;
  */
 export type Effects<Tx> = Effect<Tx> | Readonly<Record<string, Effect<Tx>>>;
 
-/** By consumer. */
-const loggedTypes = new Map<string, Set<string>>();
-
 export class Handlers<Tx> {
   readonly #forAll: Effect<Tx> | undefined;
   readonly #byType = new Map<string, Effect<Tx>>();
-  /** Undefined if every type without an effect is skipped. */
-  readonly #ignored: ReadonlySet<string> | undefined;
+  readonly #ignored: ReadonlySet<string>;
 
-  constructor(effects: Effects<Tx>, eventType: string | undefined, ignoredTypes: readonly string[] | undefined) {
+  constructor(effects: Effects<Tx>, eventType: string | undefined, ignoredTypes: readonly string[] = []) {
     if (eventType !== undefined && typeof eventType !== 'string') {
       throw new Misuse(`eventType is one type: for several, pass an object in place of the effect, like ${EXAMPLE}`);
     }
@@ -65,10 +61,8 @@ export class Handlers<Tx> {
     } else {
       this.#byType.set(eventType, effects);
     }
-    if (ignoredTypes !== undefined) {
-      requireIgnorable(ignoredTypes, this.types);
-      this.#ignored = new Set(ignoredTypes);
-    }
+    requireIgnorable(ignoredTypes, this.types);
+    this.#ignored = new Set(ignoredTypes);
   }
 
   /** Empty if one effect gets all events. */
@@ -82,7 +76,7 @@ export class Handlers<Tx> {
   }
 
   skips(message: Message): boolean {
-    return this.isOfOtherType(message) && (this.#ignored?.has(typeOf(message)) ?? true);
+    return this.#ignored.size > 0 && this.#ignored.has(typeOf(message));
   }
 
   requireType(message: Message): void {
@@ -97,24 +91,9 @@ export class Handlers<Tx> {
       return effect(tx, message);
     }
     if (this.isOfOtherType(message) && !this.skips(message)) {
-      throw safeToLog(
-        new RangeError(
-          `the type ${quotedTypeOf(message)} has no effect and is not in ignoredTypes: ` +
-            'add it to the mapping, and requeue this letter',
-        ),
-      );
+      throw safeToLog(new RangeError(`the type ${quotedTypeOf(message)} has no effect: ${REMEDIES}`));
     }
     throw new Misuse("a callback has changed a message's ce_type");
-  }
-}
-
-/** Once for each type, which reveals one that is misspelt. */
-export function logSkipped(logger: Logger, consumer: string, message: Message): void {
-  const logged = loggedTypes.get(consumer) ?? new Set();
-  const type = quotedTypeOf(message);
-  if (!logged.has(type) && logged.size < LOGGED_TYPES) {
-    loggedTypes.set(consumer, logged.add(type));
-    logger.warn(`idem: ${consumer} skips events of the type ${type}, for which it has no effect`);
   }
 }
 
@@ -127,11 +106,11 @@ function quotedTypeOf(message: Message): string {
 }
 
 function requireIgnorable(ignoredTypes: readonly string[], handled: string[]): void {
-  if (handled.length === 0) {
-    throw new Misuse(`ignoredTypes needs eventType, or an object in place of the effect, like ${EXAMPLE}`);
-  }
   if (!Array.isArray(ignoredTypes) || ignoredTypes.some((type) => typeof type !== 'string' || type === '')) {
-    throw new Misuse("ignoredTypes is an array of types, like ['order-viewed'], which may be empty");
+    throw new Misuse("ignoredTypes is an array of types, like ['order-viewed']");
+  }
+  if (handled.length === 0 && ignoredTypes.length > 0) {
+    throw new Misuse(`ignoredTypes needs eventType, or an object in place of the effect, like ${EXAMPLE}`);
   }
   const both = handled.find((type) => ignoredTypes.includes(type));
   if (both !== undefined) {

@@ -9,19 +9,19 @@ import type { FindId } from './event-id.js';
  */
 export interface InboxOptions {
   /**
-   * The only event type that a single handler gets. Events with another `ce_type` header are treated as `ignoredTypes`
-   * says, and one without that header becomes a dead letter. For several types, pass an object of handlers instead.
+   * The only event type that a single handler gets. An event with another `ce_type` header, or without one, becomes a
+   * dead letter, unless `ignoredTypes` lists its type. For several types, pass an object of handlers instead.
    *
    * @defaultValue None, so that a single handler gets every event.
    */
   eventType?: string;
 
   /**
-   * The event types to skip, which may be none. An event of any other type without a handler becomes a dead letter,
-   * which you can requeue once you have deployed its handler. It needs an object of handlers, or `eventType`.
+   * The event types to skip. An event of any other type without a handler becomes a dead letter. Deploy a handler for
+   * it and requeue the letter, or list its type here and discard the letter. This option needs an object of handlers,
+   * or `eventType`.
    *
-   * @defaultValue Every type without a handler is skipped, and logged once. A rolling deploy that adds a type then
-   *   loses those of its events that an old instance reads.
+   * @defaultValue None.
    */
   ignoredTypes?: readonly string[];
 
@@ -52,7 +52,7 @@ export interface InboxOptions {
   /**
    * Whether later messages of a topic and key wait behind its dead letter, instead of overtaking it. They are stored as
    * *held* dead letters, and are applied in order once an operator has requeued or discarded the failed one. Other keys
-   * go on.
+   * go on. Turn it off only if the handlers' effects commute.
    *
    * - If a held dead letter fails in its turn, it holds the rest.
    * - Duplicates and messages without a key are never held. If the producer sends the failed event again with the same
@@ -68,7 +68,7 @@ export interface InboxOptions {
    *   partition waits until you resolve the dead letter ahead of it, and the log says so. If that one is masked too,
    *   make its change by hand and call the SQL function `inbox_mark_applied`.
    *
-   * @defaultValue `false`
+   * @defaultValue `true`
    */
   ordered?: boolean;
 
@@ -77,10 +77,12 @@ export interface InboxOptions {
    * delivery of an event, and not a promise. If it returns nothing, the message becomes a dead letter. An error counts
    * like one of the handler. The handler and a dead letter get the id that it has found.
    *
-   * If two sources can use the same id, put the source in front of it, or the second event is skipped as a duplicate.
+   * This function alone defines what one event is. If two sources can use the same id, put the source in front of it,
+   * or the second event is skipped as a duplicate.
    *
    * @param message - The Kafka record.
-   * @defaultValue The header `ce_id` is the id.
+   * @defaultValue The header `ce_id` is the id. If it is no UUID, and the inbox has had it from another `ce_source`,
+   *   the message becomes a dead letter. After a requeue, the handler gets that event with a UUID as its id.
    *
    * @example
    * ```ts

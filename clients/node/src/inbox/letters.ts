@@ -1,7 +1,8 @@
-/** Which requeued letters are an inbox's own.  Other inboxes may have the same name, and even the same topic. */
+/** Which requeued letters are an inbox's own.  Others of its name may read other topics, or be of a newer release. */
 
 import type { Logger } from '../common/policy.js';
 import type { Sql } from '../transactions/sql.js';
+import { REMEDIES } from './handlers.js';
 import type { Message } from './message.js';
 import { take } from './statements.js';
 
@@ -73,8 +74,9 @@ export class OwnLetters {
     if (this.#leftRequeued.length === 0) {
       this.#forgetAt = performance.now() + LEAVE_REQUEUED_MS;
       this.logger.warn(
-        `idem: ${String(letter)} has another ce_type; ` +
-          `it stays requeued, like all such dead letters, for another inbox named ${consumer}`,
+        `idem: ${String(letter)} has another ce_type; it stays requeued, like all such dead letters: ` +
+          `unless a newer version or another inbox named ${consumer} takes that type, ${REMEDIES} ` +
+          'with inbox_discard, as in "Add a type" in docs/changing-consumers.md',
       );
     }
     this.#leftRequeued.push(letter.eventId);

@@ -9,15 +9,15 @@ import { Message } from './message.js';
  * What {@link Inbox.handleBatch} has done with a record. Its offset may be committed in each case.
  *
  * - `'applied'`: the handler has run, and its transaction has committed.
- * - `'duplicate'`: the event had been applied before.
- * - `'skipped'`: the inbox does not want events of this type.
- * - `'dead'`: it is stored as a dead letter, because it has failed, or because it waits behind one with `ordered`.
+ * - `'duplicate'`: the event had been applied before, or its dead letter was discarded.
+ * - `'skipped'`: its type is in `ignoredTypes`.
+ * - `'dead'`: it is stored as a dead letter, because it has failed, or because it waits behind one of its key.
  *
  * @category Consumers
  */
 export type Outcome = 'applied' | 'duplicate' | 'skipped' | 'dead';
 
-const ORDERED_OUTCOMES = { new: 'applied', duplicate: 'duplicate', hold: 'dead' } as const;
+const OUTCOMES = { new: 'applied', duplicate: 'duplicate', hold: 'dead' } as const;
 
 export interface Failure {
   message: Message;
@@ -33,58 +33,49 @@ interface LetterRow {
   parts: string;
 }
 
-/** Stores the ids, and tells which messages are to be applied. */
-export async function apply(sql: Sql, consumer: string, messages: Message[]): Promise<Outcome[]> {
-  const ids = messages.map(({ eventId }) => base64Of(eventId));
-  const { fresh } = only(
-    ids.length === 1
-      ? await sql<{ fresh: string }>`
-      SELECT json_build_array(inbox_apply(${consumer}::text, decode(${ids[0] ?? null}, 'base64')))::text AS fresh`
-      : await sql<{ fresh: string }>`
-      SELECT to_json(inbox_apply_many(${consumer}::text,
-        ARRAY(SELECT decode(jsonb_array_elements_text(${JSON.stringify(ids)}::text::jsonb), 'base64'))
-      ))::text AS fresh`,
-  );
-  return (JSON.parse(fresh) as boolean[]).map((isNew) => (isNew ? 'applied' : 'duplicate'));
-}
-
-/** Like apply, but a message whose key has an open letter is 'dead', and must be passed to hold. */
-export async function applyOrdered(sql: Sql, consumer: string, messages: Message[]): Promise<Outcome[]> {
-  const ids = JSON.stringify(messages.map(({ eventId }) => base64Of(eventId)));
-  const topics = JSON.stringify(messages.map(({ topic }) => topic));
-  const keys = JSON.stringify(messages.map(({ key }) => base64Of(key)));
-  const row = only(
+/**
+ * Stores the ids, and tells which messages are to be applied.  With ordered, a message whose key has an open letter is
+ * 'dead', and must be passed to hold.
+ */
+export async function apply(
+  sql: Sql,
+  consumer: string,
+  messages: Message[],
+  { ordered, withSources }: { ordered: boolean; withSources: boolean },
+): Promise<Outcome[]> {
+  const ids = arrayOf(messages.map(({ eventId }) => eventId));
+  const topics = arrayOf(messages.map(({ topic }) => topic));
+  const keys = arrayOf(messages.map(({ key }) => (ordered ? key : null)));
+  const sources = withSources ? arrayOf(messages.map(sourceOf)) : null;
+  const { answers } = only(
     await sql<{ answers: string }>`
-    SELECT to_json(inbox_apply_ordered(${consumer}::text,
-      ARRAY(SELECT decode(jsonb_array_elements_text(${ids}::text::jsonb), 'base64')),
-      ARRAY(SELECT jsonb_array_elements_text(${topics}::text::jsonb)),
-      ARRAY(SELECT decode(jsonb_array_elements_text(${keys}::text::jsonb), 'base64'))
-    ))::text AS answers`,
+    SELECT inbox_apply_ordered(${consumer}::text, ${ids}::text::bytea[], ${topics}::text::text[],
+      ${keys}::text::bytea[], ${sources}::text::bytea[])::text AS answers`,
   );
-  const answers = JSON.parse(row.answers) as (keyof typeof ORDERED_OUTCOMES)[];
-  return answers.map((answer) => ORDERED_OUTCOMES[answer]);
+  return (answers.slice(1, -1).split(',') as (keyof typeof OUTCOMES)[]).map((answer) => OUTCOMES[answer]);
 }
 
 /** Whether the held letters of one of these keys are being applied. */
 export async function isDraining(sql: Sql, consumer: string, topic: string, keys: Message['key'][]): Promise<boolean> {
   const { answer } = only(
     await sql<{ answer: string }>`
-    SELECT inbox_is_draining(${consumer}::text, ${topic}::text,
-      ARRAY(SELECT decode(jsonb_array_elements_text(${JSON.stringify(keys.map(base64Of))}::text::jsonb), 'base64'))
-    )::text AS answer`,
+    SELECT inbox_is_draining(${consumer}::text, ${topic}::text, ${arrayOf(keys)}::text::bytea[])::text AS answer`,
   );
   return answer === 'true';
 }
 
+/** Why this database is a copy, whose consumers must stay out of their groups, or else null. */
+export async function copyReason(sql: Sql): Promise<string | null> {
+  return only(await sql<{ reason: string | null }>`SELECT inbox_copy_reason() AS reason`).reason;
+}
+
 export async function hold(sql: Sql, consumer: string, message: Message, mask: readonly string[]): Promise<void> {
-  const headers = JSON.stringify(message.headers.flat().map(base64Of));
   await sql`
     SELECT inbox_hold(
       ${consumer}::text, ${message.topic}::text, ${String(message.partition)}::text::integer,
       ${String(message.offset)}::text::bigint, decode(${base64Of(message.eventId)}, 'base64'),
       decode(${base64Of(message.key)}, 'base64'), decode(${base64Of(message.value)}, 'base64'),
-      ARRAY(SELECT decode(jsonb_array_elements_text(${headers}::text::jsonb), 'base64')),
-      ARRAY(SELECT jsonb_array_elements_text(${JSON.stringify(mask)}::text::jsonb)))::text AS held`;
+      ${arrayOf(message.headers.flat())}::text::bytea[], ${arrayOf(mask)}::text::text[])::text AS held`;
 }
 
 /** Counts an attempt.  Gives the milliseconds until the next, or undefined for a dead letter. */
@@ -94,7 +85,6 @@ export async function fail(
   { message, error, maxAttempts }: Failure,
   mask: readonly string[],
 ): Promise<number | undefined> {
-  const headers = JSON.stringify(message.headers.flat().map(base64Of));
   const { seconds } = only(
     await sql<{ seconds: string | null }>`
     SELECT extract(epoch FROM (inbox_fail(
@@ -102,9 +92,8 @@ export async function fail(
       ${String(message.offset)}::text::bigint, ${reasonOf(error)}::text,
       decode(${base64Of(message.eventId)}, 'base64'), decode(${base64Of(message.key)}, 'base64'),
       decode(${base64Of(message.value)}, 'base64'),
-      ARRAY(SELECT decode(jsonb_array_elements_text(${headers}::text::jsonb), 'base64')),
-      ${String(maxAttempts)}::text::integer,
-      ARRAY(SELECT jsonb_array_elements_text(${JSON.stringify(mask)}::text::jsonb))
+      ${arrayOf(message.headers.flat())}::text::bytea[], ${String(maxAttempts)}::text::integer,
+      ${arrayOf(mask)}::text::text[]
     )).retry_after)::text AS seconds`,
   );
   return seconds === null ? undefined : 1000 * Number(seconds);
@@ -121,14 +110,11 @@ export async function take(
   exceptIds: Message['eventId'][],
   last: Message | undefined,
 ): Promise<Message | undefined> {
-  const ids = JSON.stringify(exceptIds.map(base64Of));
   const [row] = await sql<LetterRow>`
     SELECT topic, kafka_partition::text AS partition, kafka_offset::text AS offset,
       to_json(ARRAY(SELECT encode(unnest(ARRAY[event_id, key, value] || headers), 'base64')))::text AS parts
-    FROM inbox_take_after(${consumer}::text,
-      (SELECT ARRAY(SELECT jsonb_array_elements_text(list))
-        FROM (VALUES (${topics && JSON.stringify(topics)}::text::jsonb)) AS topics (list) WHERE list IS NOT NULL),
-      ARRAY(SELECT decode(jsonb_array_elements_text(${ids}::text::jsonb), 'base64')),
+    FROM inbox_take_after(${consumer}::text, ${topics && arrayOf(topics)}::text::text[],
+      ${arrayOf(exceptIds)}::text::bytea[],
       ${last?.topic ?? null}::text, ${last ? String(last.partition) : null}::text::integer)`;
   return row && letterOf(row);
 }
@@ -140,6 +126,25 @@ function letterOf(row: LetterRow): Message {
   const headers = flat.flatMap((name, index) => (index % 2 === 0 ? [[name, flat[index + 1]] as const] : []));
   const { topic, partition, offset } = row;
   return new Message({ topic, partition: Number(partition), offset, eventId, key, value, headers });
+}
+
+/** As in inbox_fail, an id that the caller has put in place of ce_id does not belong to the source. */
+function sourceOf(message: Message): Buffer | null {
+  const given = message.header('ce_id');
+  return given && message.eventId?.equals(given) === false ? null : message.header('ce_source');
+}
+
+/** An array's literal, which the server reads faster than JSON. */
+function arrayOf(elements: readonly (Buffer | string | null)[]): string {
+  return `{${elements.map(elementOf).join(',')}}`;
+}
+
+function elementOf(element: Buffer | string | null): string {
+  if (element === null) {
+    return 'NULL';
+  }
+  const text = typeof element === 'string' ? element : `\\x${element.toString('hex')}`;
+  return `"${text.replace(/["\\]/g, '\\$&')}"`;
 }
 
 /** In ASCII, which every database can store. */

@@ -6,7 +6,15 @@ import { Queue, type Retries, type Step } from './steps.js';
 
 const SLOW_MS = 60_000;
 const SILENCE_MS = 45_000; // without a heartbeat; it is Kafka's default session timeout
-const STATES = ['stopped', 'stalled', 'waiting_for_database', 'waiting_for_kafka', 'retrying', 'working'] as const;
+const STATES = [
+  'stopped',
+  'stalled',
+  'waiting_for_database',
+  'waiting_in_copy',
+  'waiting_for_kafka',
+  'retrying',
+  'working',
+] as const;
 
 /**
  * What a consumer is doing, as {@link Inbox.status} returns it.
@@ -20,6 +28,8 @@ export interface ConsumerStatus {
    * - `'stopped'`: `consume` has not started, or has ended.
    * - `'stalled'`: a transaction has been open for over a minute, and is in one of your handlers.
    * - `'waiting_for_database'`: the database is down, or has kept idem waiting for a minute.
+   * - `'waiting_in_copy'`: the database is a restored copy or a clone, so the consumer stays out of its group, where it
+   *   would take the original's events. The log says what to do.
    * - `'waiting_for_kafka'`: the consumer is not in its group, because it is starting, can't reach the brokers or can't
    *   log in, or names a topic that does not exist. A client can take a minute to notice an outage. By default, KafkaJS
    *   creates a missing topic if the brokers allow that.
@@ -38,7 +48,7 @@ export interface ConsumerStatus {
 
 interface OpenStep {
   /** Undefined for requeued letters. */
-  first: Message | undefined;
+  first: Message | string | undefined;
   since: number;
   /** On the clock of performance.now(). */
   startedAt: number;
@@ -51,6 +61,7 @@ export class Monitor {
   readonly #outages = new Map<Retries, number>();
   readonly #failures = new Map<Retries, number>();
   #letterBlockedSince: number | undefined;
+  #inCopySince: number | undefined;
   #outOfGroupSince: number | undefined = Date.now();
   #lastHeartbeat = 0;
   #workingSince = Date.now();
@@ -66,13 +77,14 @@ export class Monitor {
       ...all('stopped', this.#stoppedSince),
       ...slow.map(([{ inEffect }, { since }]) => statusOf(inEffect ? 'stalled' : 'waiting_for_database', since)),
       ...all('waiting_for_database', ...this.#outages.values()),
+      ...all('waiting_in_copy', this.#inCopySince),
       ...all('waiting_for_kafka', this.#outOfGroupSince),
       ...all('retrying', ...this.#failures.values(), this.#letterBlockedSince),
       statusOf('working', this.#workingSince),
     ].reduce(worseOf);
   }
 
-  beginStep(queue: Retries, first?: Message): void {
+  beginStep(queue: Retries, first?: Message | string): void {
     this.#open.set(queue, { first, since: Date.now(), startedAt: performance.now(), loggedMinutes: 0 });
   }
 
@@ -94,6 +106,11 @@ export class Monitor {
       this.#letterBlockedSince = undefined;
       this.#workingSince = Date.now();
     }
+  }
+
+  noteCopy(isCopy: boolean): void {
+    this.#inCopySince = isCopy ? (this.#inCopySince ?? Date.now()) : undefined;
+    this.#outOfGroupSince = Date.now();
   }
 
   inGroup(): void {

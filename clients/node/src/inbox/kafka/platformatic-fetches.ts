@@ -1,6 +1,6 @@
 /**
- * The stream of @platformatic/kafka can't pause one partition, does not tell a record's leader epoch, and lets some
- * aborted records through.  So we see to these in the fetches that it sends.
+ * The stream of @platformatic/kafka can't pause one partition, and does not tell the leader epoch of a transaction's
+ * marker.  So we see to these in the fetches that it sends.
  */
 
 import type { Backlog } from '../backlog.js';
@@ -9,8 +9,6 @@ import { labelOf, type Offset, type TopicPartition } from '../partition.js';
 export const NO_EPOCH = -1;
 const PARTITION_BYTES = 2 ** 20; // as in other clients; in this one, a single partition may fill a whole fetch
 const PAUSE_MS = 500;
-const IS_TRANSACTIONAL = 0x10;
-const IS_CONTROL = 0x20;
 
 interface Request {
   topics: { topicId: string; partitions: { partition: number; partitionMaxBytes: number }[] }[];
@@ -19,20 +17,11 @@ interface Request {
 interface Batch {
   firstOffset: bigint;
   partitionLeaderEpoch: number;
-  producerId: bigint;
-  attributes: number;
-  records: unknown[];
-}
-
-interface AbortedTransaction {
-  producerId: bigint;
-  firstOffset: bigint;
 }
 
 interface FetchedPartition {
   partitionIndex: number;
   records?: Batch[] | null;
-  abortedTransactions?: AbortedTransaction[] | null;
 }
 
 interface Response {
@@ -62,7 +51,6 @@ export class Fetches {
       }
       return fetch({ ...request, topics }, (error, response) => {
         if (!error && response && isOpen()) {
-          response.responses.flatMap(({ partitions }) => partitions).forEach(dropAborted);
           this.#noteResponse(response, backlog);
         }
         callback(error, response);
@@ -111,24 +99,6 @@ export class Fetches {
       const known = epochs.get(partitionLeaderEpoch);
       if (known === undefined || firstOffset < known) {
         epochs.set(partitionLeaderEpoch, firstOffset);
-      }
-    }
-  }
-}
-
-/**
- * Version 1 drops only a producer's last aborted transaction in a response, and only if its marker is there too.  The
- * batches themselves stay, since the stream takes its next offset from them.
- */
-function dropAborted({ records: batches, abortedTransactions }: FetchedPartition): void {
-  for (const { producerId, firstOffset } of abortedTransactions ?? []) {
-    const later = (batches ?? []).filter((one) => one.producerId === producerId && one.firstOffset >= firstOffset);
-    for (const batch of later) {
-      if (batch.attributes & IS_CONTROL) {
-        break;
-      }
-      if (batch.attributes & IS_TRANSACTIONAL) {
-        batch.records = [];
       }
     }
   }

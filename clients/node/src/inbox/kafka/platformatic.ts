@@ -11,6 +11,7 @@ import type { Offset, TopicPartition } from '../partition.js';
 import { logOutOfRange } from './out-of-range.js';
 import { type Fetch, Fetches, NO_EPOCH } from './platformatic-fetches.js';
 import { Joins } from './platformatic-joins.js';
+import { requireVersion } from './platformatic-version.js';
 
 const EARLIEST = -2n;
 const LATEST = -1n;
@@ -30,16 +31,11 @@ interface Stream extends Readable {
   offsetsToFetch?: Map<string, bigint>;
 }
 
-interface Connections {
-  get(broker: unknown, callback?: (error: Error) => void): unknown;
-  close(): Promise<void>;
-}
-
 export interface PlatformaticConsumer extends EventEmitter {
   assignments?: Assignment | null;
   groupId?: string;
   memberId?: string | null;
-  connections?: Connections;
+  connections?: { close(): Promise<void> };
   consume(options: { topics: string[]; mode: string; fallbackMode: string; autocommit: boolean }): Promise<Stream>;
   fetch?: Fetch;
   commit(options: { offsets: (Offset & { leaderEpoch: number })[] }): Promise<void>;
@@ -60,6 +56,7 @@ interface Layer {
 }
 
 export function onPlatformatic(consumer: PlatformaticConsumer, policy: Policy): Client {
+  requireVersion(consumer, policy);
   let closed = false;
   const isOpen = (): boolean => !closed;
   const fetches = new Fetches();
@@ -133,7 +130,6 @@ export function onPlatformatic(consumer: PlatformaticConsumer, policy: Policy): 
   }
 
   async function read(topics: string[], backlog: Backlog, membership: Membership): Promise<void> {
-    refuseMissingBrokers(consumer);
     preventSilentResets(consumer);
     steerFetches(backlog);
     if (consumer.groupId !== undefined) {
@@ -173,10 +169,6 @@ export function onPlatformatic(consumer: PlatformaticConsumer, policy: Policy): 
     async close() {
       closed = true;
       joins.close();
-      // A join that is still under way would take partitions that nobody reads.
-      consumer.once('consumer:group:join', () => {
-        consumer.close(true).catch((error: unknown) => error);
-      });
       try {
         await consumer.close(true);
       } catch (error) {
@@ -221,8 +213,8 @@ async function exists(consumer: PlatformaticConsumer, topic: string): Promise<bo
 /** Rejects when the client needs to be replaced although its stream goes on. */
 function untilUnfit(consumer: PlatformaticConsumer): Promise<never> {
   return new Promise((_, reject) => {
-    // After either of these, it sends no more heartbeats.
-    consumer.on('error', reject);
+    consumer.on('error', reject); // after which it sends no more heartbeats
+    // It would repeat a failed heartbeat for ever and log nothing, even if the group is forbidden to it.
     consumer.on('consumer:heartbeat:error', ({ error }: { error: Error }) => {
       reject(error);
     });
@@ -240,18 +232,9 @@ function untilUnfit(consumer: PlatformaticConsumer): Promise<never> {
   });
 }
 
-/** For a coordinator or leader that has left the cluster, the client throws a TypeError where nothing can catch it. */
-function refuseMissingBrokers({ connections }: PlatformaticConsumer): void {
-  if (connections) {
-    const get = connections.get.bind(connections);
-    connections.get = (broker, callback) =>
-      broker === undefined && callback ? callback(new Error('the broker has left the cluster')) : get(broker, callback);
-  }
-}
-
 /**
- * After an offset that is out of range, the stream of version 2 goes on at the oldest record, and tells nobody.  It
- * needs the error's own response for that.  So it gets the error in a further layer, and fails like that of version 1.
+ * After an offset that is out of range, the stream goes on at the oldest record, and tells nobody.  It needs the
+ * error's own response for that.  So it gets the error in a further layer, and fails instead.
  */
 function preventSilentResets(consumer: PlatformaticConsumer): void {
   const fetch = consumer.fetch?.bind(consumer);
