@@ -33,9 +33,8 @@ export function createCashback(idem, gateway) {
   }
 
   return {
-    // Without ordered, a cancellation could overtake the dead letter of its order, and find nothing to take back.
     inbox: idem.inbox('wallet', { 'order-placed': credit, 'order-cancelled': takeBack },
-      { ordered: true, ignoredTypes: IGNORED_TYPES }),
+      { ignoredTypes: IGNORED_TYPES }),
     work: (signal) => sms.work({ concurrency: 4, signal }),
     sendDueSms: () => sms.recover(),
   };

@@ -1,7 +1,6 @@
 // Reads shop.orders into an inbox, until a signal comes, stop aborts or a fault sets the exit code.  Each inbox needs its own group.
 
 import { Consumer } from '@platformatic/kafka';
-import './snappy.js';
 
 const topics = ['shop.orders'];
 

@@ -10,6 +10,7 @@ import psycopg
 from idem import Inbox
 
 NAME = 'warehouse'      # of the consumer group, and in the inbox
+IGNORED_TYPES = ['order-cancelled', 'order-shipped', 'placed']      # any other type becomes a dead letter
 
 
 def pack(db, message):
@@ -17,5 +18,5 @@ def pack(db, message):
 
 
 if __name__ == '__main__':
-    inbox = Inbox(NAME, psycopg.connect, pack, event_type='order-placed')
+    inbox = Inbox(NAME, psycopg.connect, pack, event_type='order-placed', ignored_types=IGNORED_TYPES)
     inbox.consume({'bootstrap.servers': sys.argv[1]}, ['shop.orders'])

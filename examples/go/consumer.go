@@ -16,6 +16,9 @@ import (
 // consume gives the inbox the messages of a topic and its requeued letters, until ctx is done or
 // the deployment needs a repair.
 func consume(ctx context.Context, brokers []string, topic string, inbox *idem.Inbox) error {
+	if err := inbox.WaitWhileCopy(ctx); err != nil {
+		return err
+	}
 	client, err := kgo.NewClient(
 		kgo.SeedBrokers(brokers...),
 		kgo.ConsumeTopics(topic),

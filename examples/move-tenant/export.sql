@@ -9,7 +9,14 @@ BEGIN ISOLATION LEVEL REPEATABLE READ;
 CREATE TEMP TABLE export_in_progress () ON COMMIT DROP;
 
 COPY (DELETE FROM idem.idempotency WHERE :of_tenant RETURNING *) TO STDOUT \g records.copy
-COPY (SELECT * FROM idem.inbox) TO STDOUT \g inbox.copy
+
+-- Dead letters don't move, so the new shard gets the ids of the discarded ones as if they had been applied.
+COPY (
+    SELECT * FROM idem.inbox
+    UNION ALL
+    SELECT consumer, event_id, idem.inbox_slot(event_id), settled_at, idem.source_of_message(message_id, headers)
+    FROM idem.dead_letter WHERE state = 'discarded' AND NOT masked
+) TO STDOUT \g inbox.copy
 COPY idem.inbox_forgotten TO STDOUT \g forgotten.copy
 COPY idem.outbox_once TO STDOUT \g once.copy
 

@@ -35,8 +35,9 @@ require_tools_of() {
 			;;
 		express)
 			# Not with apt: Debian 12 and Ubuntu 24.04 have version 18.
-			node -e 'process.exitCode = +(process.versions.node.localeCompare("20.19.4", "en", { numeric: true }) < 0)' 2>/dev/null ||
-				die "This system lacks Node.js 20.19.4 or later, in $PATH"
+			node -e 'process.exitCode =
+				+(process.versions.node.localeCompare("22.22", "en", { numeric: true }) < 0)' 2>/dev/null ||
+				die "This system lacks Node.js 22.22 or later, in $PATH"
 			command -v npm >/dev/null || install_or_name npm npm
 			;;
 		spring)

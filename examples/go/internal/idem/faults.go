@@ -46,7 +46,7 @@ func classify(err error) fault {
 		return transient
 	case errors.Is(err, errSessionLost), hasState(err, "57014", "25P03", "25P04"), isStaleStatement(err):
 		return doubtful
-	case errors.Is(err, ErrMalformed), hasState(err, "ID006", "22"):
+	case errors.Is(err, ErrMalformed), hasState(err, "ID006", "ID009", "22"):
 		return malformed
 	default:
 		return other

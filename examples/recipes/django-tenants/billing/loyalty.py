@@ -37,4 +37,4 @@ def loyalty_inbox(refresh_cache: Callable[[int], object]) -> idem.Inbox[idem.Con
                 raise ValueError('the wallet was not found')
         transaction.on_commit(after_commit)
 
-    return idem.Inbox('loyalty', idem.django.Database(), {'order-placed': add_point}, ignored_types=[])
+    return idem.Inbox('loyalty', idem.django.Database(), {'order-placed': add_point})
