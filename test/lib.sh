@@ -8,7 +8,7 @@
 #	mybatis_jars			the same of MyBatis for Spring Boot 4
 #	checkstyle_jars, pmd_jars	the same of the linters for Java
 #	hash_peers all|rust		prints the folder with other makers of canonical JSON
-#	libraries python|node|orm|platformatic2|go|java|maven|lint|kubernetes|flyway|liquibase|zig
+#	libraries python|node|orm|node22|go|java|maven|lint|kubernetes|flyway|liquibase|zig
 #							prints the folder with what clients and examples in that language need;
 #							with IDEM_NEWEST, the packages' libraries are the newest in place of the pinned ones
 #	free_port				prints a TCP port that is free on 127.0.0.1
@@ -292,6 +292,21 @@ fetch_hash_peers() {
 		note "could not install them"
 		return 1
 	fi
+}
+
+# Puts the sources of the releases into the cache, for tests that build them: the plain user's copy has no git history.
+release_sources() {
+	local commit
+
+	IDEM_RELEASES=$(cache_folder releases none)
+	export IDEM_RELEASES
+	while read -r commit; do
+		if [ ! -s "$IDEM_RELEASES/$commit.tar" ] && git cat-file -e "$commit" 2>/dev/null; then
+			mkdir -p "$IDEM_RELEASES"
+			git archive -o "$IDEM_RELEASES/partial-$$.tar" "$commit"
+			mv "$IDEM_RELEASES/partial-$$.tar" "$IDEM_RELEASES/$commit.tar"
+		fi
+	done < <(cat test/releases/*/commit)
 }
 
 # Below the ports that the system gives to clients: one of these may be taken before a server listens on it.

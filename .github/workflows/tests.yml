@@ -27,6 +27,10 @@ jobs:
         with:
           fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      # Platformatic's client needs a newer Node.js, which comes from conda-forge.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       - run: ./test/run
       - run: ./test/run rest
       - run: ./test/run ci-java

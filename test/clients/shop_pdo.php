@@ -77,7 +77,7 @@ function kind(Throwable $error): string
         hasSqlstate($error, '40001|40P01|55P03|25006|57P|08|53|58|HY000') => 'transient',
         hasSqlstate($error, '57014|25P03|25P04|26000') => 'ambiguous',
         hasSqlstate($error, '55000|28|3D|3F|42|XX'), $error::class === Error::class => 'configuration',
-        hasSqlstate($error, 'ID006|22'), $error instanceof ValueError => 'malformed',
+        hasSqlstate($error, 'ID006|ID009|22'), $error instanceof ValueError => 'malformed',
         default => 'other',
     };
 }
@@ -218,13 +218,23 @@ function storeAnswer(Database $db, array $claim, ?string $state): void
     $db->row("SELECT outbox_emit('shop.payments', ?, 'payment-settled', ?::jsonb)", $claim['resource_id'], $json);
 }
 
-// A message has the columns of inbox_take, with its headers from bytesArray().  Returns null if you may commit the
-// offset, or else the seconds after which to try this message again.  Transient and configuration errors are thrown:
-// leave the offset uncommitted, and retry or exit according to kind().
+// Join the consumer group only once this is true.  A consumer in a copy would take the original's events.
+function mayConsume(Database $db): bool
+{
+    return $db->transaction(fn () => $db->row('SELECT inbox_copy_reason() AS reason'))['reason'] === null;
+}
+
+// A message has the columns of inbox_take, with its headers from bytesArray(), and its last ce_source as "source".
+// Returns null if you may commit the offset, or else the seconds after which to try this message again.  Transient and
+// configuration errors are thrown: leave the offset uncommitted, and retry or exit according to kind().
 function consume(Database $db, array $message): ?float
 {
     try {
-        $db->transaction(fn () => apply($db, $message));
+        $db->transaction(function () use ($db, $message) {
+            if (apply($db, $message) === 'hold') {
+                hold($db, $message);
+            }
+        });
         return null;
     } catch (Throwable $error) {
         return countFailure($db, $message, $error);
@@ -238,9 +248,11 @@ function applyRequeued(Database $db): void
         $letter = null;
         try {
             $db->transaction(function () use ($db, &$letter) {
-                $letter = $db->row("SELECT * FROM inbox_take('wallet')");
+                $letter = $db->row("SELECT *, (
+                    SELECT headers[max(n) + 1] FROM unnest(headers) WITH ORDINALITY AS h (item, n)
+                    WHERE item = 'ce_source' AND n % 2 = 1) AS source FROM inbox_take('wallet')");
                 if ($letter) {
-                    apply($db, $letter);
+                    apply($db, ['key' => null] + $letter);     // or it would be held again
                 }
             });
         } catch (Throwable $error) {
@@ -249,11 +261,31 @@ function applyRequeued(Database $db): void
     } while ($letter);
 }
 
-function apply(Database $db, array $message): void
+// Returns the inbox's answer: new, duplicate or hold.
+function apply(Database $db, array $message): string
 {
-    if (!$db->row("SELECT inbox_apply('wallet', decode(?, 'hex')) AS new", hex($message['event_id']))['new']) {
-        return;
+    $answer = $db->row(
+        "SELECT unnest(inbox_apply_ordered('wallet', ARRAY[decode(?, 'hex')], ARRAY[?],
+                                           ARRAY[decode(?, 'hex')], ARRAY[decode(?, 'hex')])) AS answer",
+        hex($message['event_id']), $message['topic'], hex($message['key']), hex($message['source']),
+    )['answer'];
+    if ($answer === 'new') {
+        credit($db, $message);
     }
+    return $answer;
+}
+
+function hold(Database $db, array $message): void
+{
+    $db->row(
+        "SELECT inbox_hold('wallet', ?, ?, ?, decode(?, 'hex'), decode(?, 'hex'), decode(?, 'hex'), ?::bytea[])",
+        $message['topic'], $message['kafka_partition'], $message['kafka_offset'],
+        hex($message['event_id']), hex($message['key']), hex($message['value']), $message['headers'],
+    );
+}
+
+function credit(Database $db, array $message): void
+{
     if (strlen($message['value'] ?? '') !== 8) {
         throw new ValueError('expected two 32-bit integers');
     }

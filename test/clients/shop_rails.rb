@@ -60,7 +60,7 @@ module Idem
     when ActiveRecord::ConnectionNotEstablished, ActiveRecord::StatementInvalid, PG::Error then :transient # no SQLSTATE
     when /^(57014|25P03|25P04|26000)/, ActiveRecord::PreparedStatementCacheExpired then :ambiguous
     when /^(55000|28|3D|3F|42|XX)/, NameError then :configuration
-    when /^(ID006|22)/, ArgumentError then :malformed
+    when /^(ID006|ID009|22)/, ArgumentError then :malformed
     else :other
     end
   end
@@ -191,9 +191,12 @@ end
 class WalletConsumer
   MAX_ATTEMPTS = { malformed: 1, ambiguous: 20, other: 5 }.freeze
 
+  # Join the consumer group only once this is true.  A consumer in a copy would take the original's events.
+  def may_run? = Idem.transaction { Idem.row('SELECT inbox_copy_reason() AS reason') }[:reason].nil?
+
   # Returns nil if you may commit the offset, or else the seconds after which to try this message again.
   def consume(message)
-    Idem.transaction { apply(message) }
+    Idem.transaction { hold(message) if apply(message) == 'hold' }
     nil
   rescue StandardError => e
     count_failure(message, e)
@@ -205,7 +208,7 @@ class WalletConsumer
       letter = nil
       Idem.transaction do
         letter = Idem.row("SELECT * FROM inbox_take('wallet')")
-        apply(letter) if letter
+        apply(letter.merge(key: nil)) if letter # or it would be held again
       end
       break unless letter
     rescue StandardError => e
@@ -217,8 +220,30 @@ class WalletConsumer
 
   private
 
+  def position(message) = message.values_at(:topic, :kafka_partition, :kafka_offset)
+
+  def content(message)
+    [*message.values_at(:event_id, :key, :value).map { Idem.bytes(_1) }, Idem.bytes_array(message[:headers])]
+  end
+
+  # Returns the inbox's answer: new, duplicate or hold.
   def apply(message)
-    return unless Idem.row("SELECT inbox_apply('wallet', $1::bytea) AS new", Idem.bytes(message[:event_id]))[:new]
+    source = message[:headers].to_a.each_slice(2).to_h['ce_source']
+    binds = [Idem.bytes(message[:event_id]), message[:topic], Idem.bytes(message[:key]), Idem.bytes(source)]
+    answer = Idem.row(<<~SQL, *binds)[:answer]
+      SELECT unnest(inbox_apply_ordered('wallet', ARRAY[$1::bytea], ARRAY[$2], ARRAY[$3::bytea], ARRAY[$4::bytea]))
+        AS answer
+    SQL
+    credit(message) if answer == 'new'
+    answer
+  end
+
+  def hold(message)
+    Idem.row("SELECT 1 FROM inbox_hold('wallet', $1, $2, $3, $4::bytea, $5::bytea, $6::bytea, $7::bytea[])",
+             *position(message), *content(message))
+  end
+
+  def credit(message)
     raise ArgumentError, 'expected two 32-bit integers' unless message[:value]&.bytesize == 8
 
     wallet, points = message[:value].unpack('NN')
@@ -227,11 +252,9 @@ class WalletConsumer
 
   def count_failure(message, error)
     max_attempts = MAX_ATTEMPTS.fetch(Idem.kind(error)) { raise error }
-    position = message.values_at(:topic, :kafka_partition, :kafka_offset)
-    content = message.values_at(:event_id, :key, :value).map { Idem.bytes(_1) }
     text = "#{error.class}: #{error.message.dump}" # escapes NUL and invalid UTF-8
     failure = Idem.transaction do
-      Idem.row(<<~SQL, *position, text, *content, Idem.bytes_array(message[:headers]), max_attempts)
+      Idem.row(<<~SQL, *position(message), text, *content(message), max_attempts)
         SELECT dead, extract(epoch FROM retry_after)::float8 AS seconds
         FROM inbox_fail('wallet', $1, $2, $3, $4, $5::bytea, $6::bytea, $7::bytea, $8::bytea[], $9)
       SQL

@@ -17,7 +17,7 @@ from workload import PARTITIONS, TOPIC
 
 HERE = Path(__file__).resolve().parent
 PACKAGES = HERE.parents[1] / 'clients'
-ORDERED = 'IDEM_STORM_ORDERED' in os.environ    # the members read it too
+ORDERED = 'IDEM_STORM_UNORDERED' not in os.environ    # the members read it too
 CLIENTS = ('confluent', 'aiokafka', 'kafkajs', 'platformatic', 'spring', 'spring-own')
 PROTOCOLS = ('classic', 'consumer')     # the values of group.protocol
 PROTOCOL_VARIABLE = 'IDEM_GROUP_PROTOCOL'

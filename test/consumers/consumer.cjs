@@ -1,7 +1,6 @@
 // For each topic, a member of the group of that name.  Usage: consumer.cjs CLIENT BROKERS TOPICS BATCH_SIZE [SETTINGS]
 //
-// SETTINGS is a JSON object of the client's options, in place of those that make a test quick.  The client
-// platformatic2 is loaded from the folder IDEM_PLATFORMATIC_2.
+// SETTINGS is a JSON object of the client's options, in place of those that make a test quick.
 
 const { createRequire } = require('node:module');
 
@@ -12,12 +11,10 @@ const brokers = addresses.split(',');
 const quick = { sessionTimeout: 6000, heartbeatInterval: 500, [client === 'kafkajs' ? 'maxWaitTimeInMs' : 'maxWaitTime']: 500 };
 const settings = given ? JSON.parse(given) : quick;
 
-const platformatic = (from) => (groupId) =>
-  new (from('@platformatic/kafka').Consumer)({ ...settings, groupId, bootstrapBrokers: brokers, clientId: 'test' });
 const consumers = {
   kafkajs: (groupId) => new (load('kafkajs').Kafka)({ brokers }).consumer({ ...settings, groupId }),
-  platformatic: platformatic(load),
-  platformatic2: platformatic((name) => createRequire(`${process.env.IDEM_PLATFORMATIC_2}/`)(name)),
+  platformatic: (groupId) =>
+    new (load('@platformatic/kafka').Consumer)({ ...settings, groupId, bootstrapBrokers: brokers, clientId: 'test' }),
 };
 
 const pool = new (load('pg').Pool)();

@@ -1,4 +1,4 @@
-"""Prints the members that have partitions, and the lags, of the group that has its topic's name.
+"""For the group with its topic's name, prints the members that have partitions, how many have joined, and the lags.
 
 Usage: group.py BROKERS TOPIC PARTITIONS
 """
@@ -15,5 +15,6 @@ group = admin.describe_consumer_groups([topic])[topic].result()
 observer = Consumer({'bootstrap.servers': brokers, 'group.id': topic})     # it never joins
 offsets = observer.committed([TopicPartition(topic, number) for number in range(int(partitions))])
 print(json.dumps({'members': sorted(member.member_id for member in group.members if member.assignment.topic_partitions),
+                  'joined': len(group.members),
                   'lags': [observer.get_watermark_offsets(each)[1] - max(each.offset, 0) for each in offsets]}))
 observer.close()

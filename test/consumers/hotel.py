@@ -75,5 +75,5 @@ if __name__ == '__main__':
         work()
     else:
         topic, brokers, group = sys.argv[1:]
-        inbox = idem.Inbox(topic, psycopg.connect, effect, ordered=topic == 'needs-row', max_attempts=1)
+        inbox = idem.Inbox(topic, psycopg.connect, effect, max_attempts=1)
         inbox.consume({'bootstrap.servers': brokers, 'group.id': group}, [topic], batch_size=50)

@@ -1,17 +1,16 @@
 // Three members of one group, and a fourth that is killed and replaced, round after round.  It prints what each round
-// has caused, as JSON.  Usage: rebalances.cjs CLIENT BROKER TOPIC ROUNDS
+// has caused, as JSON.  Usage: rebalances.cjs BROKER TOPIC ROUNDS
 //
-// The topic has six partitions.  The client platformatic2 is loaded from the folder IDEM_PLATFORMATIC_2.
+// The topic has six partitions.
 
 const { randomUUID } = require('node:crypto');
 const { createRequire } = require('node:module');
 const { setInterval: every } = require('node:timers/promises');
 
-const [client, broker, topic, rounds] = process.argv.slice(2);
+const [broker, topic, rounds] = process.argv.slice(2);
 const load = createRequire(`${process.env.IDEM_NODE_PACKAGE}/`);
-const loadClient = client === 'platformatic2' ? createRequire(`${process.env.IDEM_PLATFORMATIC_2}/`) : load;
 const { createIdem, fromPg } = load('.');
-const { Consumer, Producer } = loadClient('@platformatic/kafka');
+const { Consumer, Producer } = load('@platformatic/kafka');
 
 const PARTITIONS = 6;
 const cluster = { bootstrapBrokers: [broker], clientId: 'test' };
@@ -53,7 +52,7 @@ async function generationAtRest() {
   members.forEach((member) => (member.heartbeats = 0));
   await until('the group is at rest', () => {
     const all = [...members];
-    const owned = all.flatMap(({ consumer }) => consumer.assignments ?? []).flatMap(({ partitions }) => partitions);
+    const owned = all.flatMap(({ consumer }) => consumer?.assignments ?? []).flatMap(({ partitions }) => partitions);
     return owned.length === PARTITIONS && all.every(({ heartbeats }) => heartbeats >= 2);
   });
   return [...members][0].consumer.generationId;

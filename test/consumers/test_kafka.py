@@ -16,6 +16,7 @@ from aiokafka import AIOKafkaClient
 from aiokafka.errors import NotCoordinatorForGroupError
 from confluent_kafka import ConsumerGroupTopicPartitions, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
+from psycopg.conninfo import make_conninfo
 from waiting import pause, wait_until
 
 KAFKA = {'bootstrap.servers': os.environ['BROKERS']}
@@ -31,6 +32,7 @@ class Service:
         self.client = client
         self.name = name or f'{client}-{uuid.uuid4()}'
         self.topics = [self.name]
+        self.database = DATABASE
         self.inbox = None
         self.applied = []
         self.may_return = threading.Event()
@@ -58,7 +60,7 @@ class Service:
 
     def consume(self, config, stop):
         if self.client == 'confluent':
-            self.inbox = idem.Inbox(self.name, lambda: psycopg.connect(DATABASE), self.effect)
+            self.inbox = idem.Inbox(self.name, lambda: psycopg.connect(self.database), self.effect)
             self.inbox.consume(config, self.topics, stop=stop)
         else:
             asyncio.run(self.consume_async({name.replace('.', '_'): value for name, value in config.items()}, stop))
@@ -67,7 +69,7 @@ class Service:
         async def effect(*arguments):
             await asyncio.to_thread(self.effect, *arguments)
 
-        database = idem.aio.Database(lambda: psycopg.AsyncConnection.connect(DATABASE))
+        database = idem.aio.Database(lambda: psycopg.AsyncConnection.connect(self.database))
         self.inbox = idem.aio.Inbox(self.name, database, effect)
         task = asyncio.create_task(self.inbox.consume(config, self.topics))
         while not stop.is_set() and not task.done():
@@ -118,6 +120,31 @@ def frozen_brokers():
 
 def errors(caplog):
     return [record.message for record in caplog.records if (record.name, record.levelname) == ('idem', 'ERROR')]
+
+
+def administer(database, statement):
+    with psycopg.connect(database, autocommit=True) as db:
+        db.execute(statement)
+
+
+def test_copy_takes_no_event_from_the_original(service):
+    copy = Service(service.client, service.name)
+    service.database, copy.database = (
+        make_conninfo(DATABASE, dbname=f'{role}_{service.client}') for role in ('original', 'copy'))
+    administer(DATABASE, f'CREATE DATABASE original_{service.client}')
+    administer(service.database, "CREATE EXTENSION idem; SELECT inbox_apply('any', 'event')")
+    administer(DATABASE, f'CREATE DATABASE copy_{service.client} TEMPLATE original_{service.client}')
+
+    service.produce([1])
+    with copy.running():
+        copy.wait_for_state('waiting_in_copy')
+        with service.running():
+            wait_until('the original has the event', lambda: 1 in service.applied)
+            assert len(service.members()) == 1
+        service.produce([2])
+        administer(copy.database, 'SELECT idem_resume()')
+        wait_until('the copy has replaced it', lambda: copy.applied)
+    assert (service.applied, copy.applied) == ([1], [2])
 
 
 def test_deleted_records(service, caplog):

@@ -34,7 +34,7 @@ packages_for() {
 		kafka) echo "${KAFKA_PACKAGES[@]}" ;;
 		kubernetes | python | reversion | zig) echo python3-venv ;;
 		linters) echo "${LINT_PACKAGES[@]}" php-cli ruby && node_packages && go_packages ;;
-		node | typescript) node_packages ;;
+		node | node22 | typescript) node_packages ;;
 		patroni) echo "${STORM_PACKAGES[@]}" ;;
 		peers) hash_peers_packages all ;;
 		php) echo php-cli php-pgsql php-illuminate-database ;;
@@ -45,7 +45,7 @@ packages_for() {
 		psycopg) echo "${DEMO_PACKAGES[@]}" ;;
 		rails) echo "${RAILS_PACKAGES[@]}" ;;
 		root) echo debootstrap ;;
-		audit | newest | platformatic2 | relay) ;;
+		audit | newest | relay) ;;
 		*) die "test/parts names the need \"$1\", which test/harness/needs.sh lacks" ;;
 	esac
 }
@@ -58,8 +58,8 @@ fill_cache_for() {
 		flyway | java | java_sdks | kubernetes | liquibase | maven | node | python | reversion | zig) libraries "$1" ;;
 		java_package) libraries java ;;
 		linters) libraries lint && checkstyle_jars && pmd_jars ;;
+		node22) if ! node_is_at_least 22 22 && command -v micromamba; then libraries node22; fi ;;
 		peers) hash_peers all ;;
-		platformatic2) if can_run_platformatic2; then libraries platformatic2; fi ;;
 		typescript) libraries node && if node_is_recent; then libraries orm; fi ;;
 	esac
 }

@@ -1,13 +1,11 @@
 # shellcheck shell=bash
-# The JavaScript libraries of the tests, "libraries node", "libraries orm" and "libraries platformatic2", and the build of the
-# TypeScript package.  test/lib.sh sources it.
+# The JavaScript libraries of the tests, "libraries node" and "libraries orm", a newer Node.js, "libraries node22", and
+# the build of the TypeScript package.  test/lib.sh sources it.
 
 # Clients for Kafka and PostgreSQL, a migration tool and a job queue to compare with, beside those that examples name.
-NODE_CLIENTS=(kafkajs@2.2.4 knex@3.3.0 @platformatic/kafka@1.35.0 @opentelemetry/sdk-trace-node@2.12.2 pg-boss@10.4.2
-	postgres@3.4.7)
-# Version 2 of that client needs a newer Node than Debian's.
-PLATFORMATIC_2=@platformatic/kafka@2.15.0
-CONDA_NODE=nodejs=24.16.0
+NODE_CLIENTS=(kafkajs@2.2.4 knex@3.3.0 @opentelemetry/sdk-trace-node@2.12.2 pg-boss@10.4.2 postgres@3.4.7)
+# The oldest Node that Platformatic's Kafka client supports, which is newer than Debian's.
+CONDA_NODE=nodejs=22.22.0
 
 # The packages that Node takes, unless the machine has it from elsewhere.
 node_packages() {
@@ -23,14 +21,21 @@ node_is_at_least() {
 # The TypeScript package needs Node 20, and its tests' Prisma 20.19.  Debian 12 has 18.
 node_is_recent() { node_is_at_least 20 19; }
 
-can_run_platformatic2() { node_is_at_least 22 22 || command -v micromamba >/dev/null; }
+# Prints the folder of a "node" that runs Platformatic's client: the machine's own, or else the one that is cached.
+node22_bin() {
+	if node_is_at_least 22 22; then
+		dirname "$(command -v node)"
+	else
+		[ -r "$(libraries_folder node22)/complete" ] && echo "$(libraries_folder node22)/runtime/bin"
+	fi
+}
 
-# NAME@VERSION for each package that those folders pin.
+# NAME@VERSION for each package that those folders pin, or ALIAS@npm:NAME@VERSION.
 node_versions() {
 	local folder
 
 	for folder in "$@"; do
-		sed -n 's/^    "\([^"]*\)": "\([0-9][^"]*\)".*/\1@\2/p' "$IDEM_ROOT/$folder/package.json"
+		sed -n 's/^    "\([^"]*\)": "\(\(npm:\|[0-9]\)[^"]*\)".*/\1@\2/p' "$IDEM_ROOT/$folder/package.json"
 	done
 }
 
@@ -38,14 +43,14 @@ versions_for_node() { node_versions examples/express clients/node && printf '%s\
 
 versions_for_orm() { cat "$IDEM_ROOT"/clients/node/test/{package.json,schema.prisma}; }
 
-versions_for_platformatic2() { echo "$PLATFORMATIC_2 $CONDA_NODE"; }
+versions_for_node22() { echo "$CONDA_NODE"; }
 
 # Passes on lines of NAME@VERSION.  With IDEM_NEWEST, they become ranges, of which npm takes the newest that supports this Node.
 node_ranges() {
 	[ -n "${IDEM_NEWEST:-}" ] || { cat; return; }
 	# The compiler and Node's types are the package's own tools.  OpenTelemetry's SDK installs the newest API that it
-	# supports.  fromPrisma is for Prisma 7.
-	sed -E -e '\#^(typescript|@types/node)@#b' -e '\#^@opentelemetry/api@#d' \
+	# supports.  fromPrisma is for Prisma 7.  An alias stands for an old version.
+	sed -E -e '\#^(typescript|@types/node)@|@npm:#b' -e '\#^@opentelemetry/api@#d' \
 		-e 's#^(prisma|@prisma/client|@prisma/adapter-pg)@#&^#; t' -e 's#@([0-9][^@]*)$#@>=\1#'
 }
 
@@ -61,14 +66,9 @@ install_for_orm() {
 		CHECKPOINT_DISABLE=1 npm run generate --prefix "$1"
 }
 
-# With runtime/bin/node to run it: the machine's own if that is new enough, or else that of conda-forge.
-install_for_platformatic2() {
+install_for_node22() {
 	rm -rf "$1/runtime"
-	if node_is_at_least 22 22; then
-		mkdir -p "$1/runtime/bin" && cp "$(command -v node)" "$1/runtime/bin"
-	else
-		micromamba create --yes --quiet --prefix "$1/runtime" --override-channels --channel conda-forge "$CONDA_NODE"
-	fi && npm install --no-audit --no-fund --no-package-lock --save-exact --prefix "$1" "$PLATFORMATIC_2"
+	micromamba create --yes --quiet --prefix "$1/runtime" --override-channels --channel conda-forge "$CONDA_NODE"
 }
 
 # build_node FOLDER	the TypeScript package with its tests, as "npm test" leaves them.  The tests of 0.5.0 read testing.md there.

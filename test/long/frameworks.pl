@@ -158,6 +158,35 @@ sub consumer
 	return;
 }
 
+# The first credit fails, since its wallet is missing.  The second is for another wallet, but has the same key.
+sub order_and_sources
+{
+	my @program = @_;
+	my $other = unpack 'H*', pack 'NN', 8, 1;
+	my $balances = q{SELECT string_agg(balance::text, ' ' ORDER BY id) FROM wallets};
+	my $causes = q{SELECT string_agg(cause, ' ' ORDER BY kafka_offset) FROM idem.open_letters};
+
+	value('INSERT INTO wallets VALUES (8, 0)');
+	client(@program, 'deliver', @$_) foreach [ 0, 1, 'a', '/shop', $credit ], [ 1, 2, 'a', '/shop', $other ];
+	like(value($balances) . ' ' . value($causes), qr/^0 \S+ held$/, 'a message waits behind a letter of its key');
+	requeue();
+	client(@program, 'requeued');
+	is(value($balances), '200 1', 'and follows it');
+
+	client(@program, 'deliver', @$_) foreach [ 2, 2, 'a', '/shop', $other ], [ 3, 2, 'b', '/till', $other ];
+	is(value($balances) . ' ' . value(q{SELECT kafka_offset, attempts FROM idem.open_letters}), '200 1 3|1',
+		'a repeat is skipped, and the same id of another source is a dead letter at once');
+	value(q{SELECT inbox_requeue('wallet', reason => 'another event')});
+	client(@program, 'requeued');
+	is(value($balances), '200 2', 'which a requeue applies');
+
+	is(client(@program, 'ask'), 'run', 'the consumer may run in the original');
+	$node->leave('shop');
+	$node->safe_psql('template1', 'ALTER DATABASE shop RENAME TO original; CREATE DATABASE shop TEMPLATE original');
+	is(client(@program, 'ask'), 'wait', 'but not in its clone');
+	return $node->safe_psql('template1', 'DROP DATABASE original (FORCE)');
+}
+
 sub cancelled_commit
 {
 	$node->set(synchronous_standby_names => 'absent');
@@ -263,12 +292,14 @@ my @cases = (
 	[ 'recovery in Rails', \&recovery, @rails ],
 	[ 'a broken connection in Rails', \&reconnection, @rails ],
 	[ 'a consumer in Rails', \&consumer, @rails ],
+	[ 'order, sources and copies in Rails', \&order_and_sources, @rails ],
 	[ 'a cancelled COMMIT in Rails', \&cancelled_commit ],
 	[ 'Rails without the advice', \&rails_mistakes ],
 	[ 'a request with PDO', \&request, @pdo ],
 	[ 'recovery with PDO', \&recovery, @pdo ],
 	[ 'a broken connection with PDO', \&reconnection, @pdo ],
 	[ 'a consumer with PDO', \&consumer, @pdo ],
+	[ 'order, sources and copies with PDO', \&order_and_sources, @pdo ],
 	[ 'PDO without the advice', \&pdo_mistakes ],
 	[ 'Laravel', \&laravel ],
 	[ 'MyBatis', \&mybatis ],

@@ -69,12 +69,12 @@ sub start_shop { return Idem::Shop->new('Go', $node, 'PORT=' . PORT, "BANK_URL=h
 # Gives its process id.
 sub start_consumer
 {
-	my ($name) = @_;
+	my ($name, @settings) = @_;
 
 	$name //= 'shop';
 	open my $log, '>>', $consumer_log or die "$consumer_log: $!";
 	my $pid = open3(my $input, '>&' . fileno $log, undef,
-		'setpriv', '--pdeathsig', 'KILL', 'env', environment($node), "PGAPPNAME=$name",
+		'setpriv', '--pdeathsig', 'KILL', 'env', environment($node), "PGAPPNAME=$name", @settings,
 		"$folder/shop", 'consume', $kafka->brokers);
 
 	close $log or die "$consumer_log: $!";
@@ -190,19 +190,20 @@ sub check_consumer
 	comes_to($parcels, '21|21', 'after the repair, each order has one parcel');
 	is(in_shop($letters), '', 'and there is no dead letter');
 
-	$kafka->produce_with_java('shop.orders', [ 'k', 'secret-1' ]);
-	in_shop(q{SELECT outbox_emit('shop.orders', 'k', 'order-placed', '{"order": "secret-2"}'),
-		outbox_emit('shop.orders', 'k', 'order-cancelled', '{}')});
-	comes_to($letters, 'dead 1, dead 1', 'a message that is no event, and one with a bad id, become dead letters at once');
-	is(in_shop($causes), '22P02 malformed', 'each with its own cause');
+	$kafka->produce_with_java('shop.orders', [ 'no event', 'secret-1' ]);
+	in_shop(q{SELECT outbox_emit('shop.orders', 'bad order', 'order-placed', '{"order": "secret-2"}'),
+		outbox_emit('shop.orders', 'other type', 'order-cancelled', '{}')});
+	comes_to($letters, 'dead 1, dead 1, dead 1',
+		'a message that is no event, one with a bad order and one of another type become dead letters at once');
+	is(in_shop($causes), '22004 22P02 malformed', 'each with its own cause');
 	in_shop(q{SELECT inbox_discard('parcels', reason => 'no orders')});
 
 	in_shop('ALTER TABLE parcel ADD CONSTRAINT closed CHECK (false) NOT VALID');
 	place_orders('refused');
-	comes_to($letters, 'dead 5, discarded 1, discarded 1', 'an effect that keeps failing makes a dead letter');
+	comes_to($letters, 'dead 5' . ', discarded 1' x 3, 'an effect that keeps failing makes a dead letter');
 	is(in_shop($causes), '23514', 'whose cause is the SQLSTATE');
 	in_shop(q{ALTER TABLE parcel DROP CONSTRAINT closed; SELECT inbox_requeue('parcels')});
-	comes_to($letters, 'applied 5, discarded 1, discarded 1', 'which is applied when it is requeued');
+	comes_to($letters, 'applied 5' . ', discarded 1' x 3, 'which is applied when it is requeued');
 	is(in_shop($parcels), '22|22', 'with its parcel');
 
 	$node->restart;
@@ -304,7 +305,39 @@ sub check_shared_group
 	is(offsets(), '4 4', 'a shutdown commits no offset');
 	$holder->quit;
 	comes_to($parcels, '10|10', "$joiner takes over the interrupted message");
+	offsets_come_to('5 5', 'and commits its offset');
 	stop_consumer($consumer{$joiner});
+	return;
+}
+
+# The group has the offsets of check_shared_group.
+sub check_copy
+{
+	my $log_start = -s $consumer_log;
+	my $server_log_start = -s $node->logfile;
+	my $in_copy = sub { return $node->value($_[0], 'copy') };
+
+	$node->value('CREATE DATABASE copy');
+	system_or_bail('pg_dump', '-d', $node->connstr('shop'), '-f', "$folder/dump.sql");
+	system_or_bail(qw(psql -Xq -v ON_ERROR_STOP=1 -d), $node->connstr('copy'), '-f', "$folder/dump.sql");
+	$node->value(q{ALTER ROLE shop_app IN DATABASE copy SET log_statement = 'all'});
+	produce_to(0, 1);
+	my $consumer = start_consumer('shop', 'PGDATABASE=copy');
+	wait_until('the consumer keeps asking',
+		sub { return 3 <= (() = slurp_file($node->logfile, $server_log_start) =~ /coalesce\(inbox_copy_reason/g) });
+	is(scalar(() = slurp_file($consumer_log, $log_start) =~ /reads no events: .* \(restored copy\)/g),
+		1, 'in a restored copy, the consumer says once why it waits');
+	is(offsets(), '5 5', "and leaves the group's offsets alone");
+	is($in_copy->($parcels), '10|10', 'and its events');
+	stop_consumer($consumer);
+
+	$consumer = start_consumer('shop', 'PGDATABASE=copy');
+	wait_until('it waits again',
+		sub { return 2 == (() = slurp_file($consumer_log, $log_start) =~ /reads no events/g) });
+	$in_copy->('SELECT idem_resume()');
+	offsets_come_to('6 6', 'after idem_resume(), it consumes');
+	is($in_copy->($parcels), '12|12', 'the events that have waited');
+	stop_consumer($consumer);
 	return;
 }
 
@@ -380,6 +413,7 @@ check_missing_topic();
 check_compacted_topic();
 check_offset_beyond_end();
 check_shared_group();
+check_copy();
 check_payments();
 check_recovery_after_repair();
 $_->stop foreach $shop, $bank, $node;

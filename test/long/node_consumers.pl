@@ -1,5 +1,6 @@
-# The TypeScript package's consume on three brokers, with KafkaJS, both versions of Platformatic and the documented settings:
-# deleted records, added partitions, moved leaders, a moved and a stopped coordinator, and a clean stop of two consumers in a process.
+# The TypeScript package's consume on three brokers, with KafkaJS, Platformatic and the documented settings:
+# deleted records, aborted transactions, added partitions, moved leaders, a moved and a stopped coordinator, and a clean
+# stop of two consumers in a process.
 
 use strict;
 use warnings FATAL => 'all';
@@ -12,11 +13,11 @@ use Test::More;
 
 use Idem::Cluster;
 use Idem::Kafka;
-use Idem::Node qw(node_for platformatic2_or_skip);
+use Idem::Node qw(node_for platformatic_or_skip);
 use Idem::Shop qw(library);
 use Idem::Wait;
 
-my @clients = (qw(kafkajs platformatic), platformatic2_or_skip());
+my @clients = ('kafkajs', platformatic_or_skip());
 my @topics = map { ($_, "$_-second") } @clients;    # each has a group of its name
 my $partitions = 2;
 my $produced = 0;
@@ -37,15 +38,15 @@ sub log_of { return "$PostgreSQL::Test::Utils::log_path/node_consumers_$_[0].log
 sub start
 {
 	my ($client) = @_;
-	my %settings = $listing{ $client =~ s/2$//r } =~ /(\w+): (\d+)/g;
-	my @node = node_for($client);
+	my %settings = $listing{$client} =~ /(\w+): (\d+)/g;
+	my $program = node_for($client);
 
 	$pid{$client} = fork // die "fork: $!";
 	return if $pid{$client};
 	open STDOUT, '>>', log_of($client) or POSIX::_exit(127);
 	open STDERR, '>&', \*STDOUT or POSIX::_exit(127);
 	exec qw(setpriv --pdeathsig KILL env PGHOST=127.0.0.1 PGUSER=service PGDATABASE=postgres), 'PGPORT=' . $node->port,
-	  @node, 'test/consumers/consumer.cjs', $client, $kafka->brokers, "$client,$client-second", 1,
+	  $program, 'test/consumers/consumer.cjs', $client, $kafka->brokers, "$client,$client-second", 1,
 	  encode_json({ map { $_ => $settings{$_} + 0 } keys %settings })
 	  or POSIX::_exit(127);
 }
@@ -92,6 +93,36 @@ if $transactional:
     producer.commit_transaction()
 assert producer.flush(120) == 0
 print(n)
+END
+	return;
+}
+
+# With a long linger, Kafka gets only the marker of the aborted transaction, and not its records.
+sub abort_transaction
+{
+	my ($linger_ms) = @_;
+
+	python(<<"END");
+from confluent_kafka import Consumer
+observer = Consumer(cluster | {'group.id': 'observer', 'isolation.level': 'read_uncommitted'})
+producer = Producer(cluster | {'transactional.id': 'test', 'linger.ms': $linger_ms})
+producer.init_transactions()
+
+def ends():
+    return [observer.get_watermark_offsets(TopicPartition(topic, 0), 120)[1] for topic in topics]
+
+# An abort leaves no marker in a partition that has yet to join the transaction.
+before = ends()
+for attempt in range(1000):
+    producer.begin_transaction()
+    for topic in topics:
+        producer.produce(topic, '0', headers={'ce_id': f'aborted-{topic}'}, partition=0)
+    assert $linger_ms or producer.flush(120) == 0
+    is_marked = all(end > start for end, start in zip(ends(), before))
+    producer.abort_transaction()
+    if is_marked:
+        break
+assert is_marked
 END
 	return;
 }
@@ -180,6 +211,13 @@ stops_ok('when it is idle');
 produce();
 python('results(admin.delete_records([TopicPartition(topic, *start) for topic in topics for start in [(0, 15), (1, 12)]]))');
 $deleted = 3 * @topics;
+
+# One fetch will have committed records between the two kinds of abort.
+foreach my $linger_ms (0, 50_000)
+{
+	abort_transaction($linger_ms);
+	produce('in a transaction');
+}
 start($_) foreach @clients;
 wait_consumed();
 

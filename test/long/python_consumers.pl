@@ -1,5 +1,5 @@
 # Python's consume with both Kafka clients on three brokers: records that Kafka has deleted, gaps that are no loss, a
-# member that hangs, brokers that do, and the status of a spare member or without a topic.
+# member that hangs, brokers that do, a copy of the database, and the status of a spare member or without a topic.
 # The cases are in test/consumers/test_kafka.py.
 
 use strict;

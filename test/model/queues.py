@@ -40,9 +40,12 @@ class Queues:
         return [letter.message for letter in self.having('requeued', 'held')
                 if letter is self.queue(letter.message.topic, letter.message.key)[0]]
 
+    def is_discarded(self, message: Message) -> bool:
+        return any(letter.message.event == message.event for letter in self.having('discarded'))
+
     def outcome(self, message: Message) -> str:
         """What inbox_apply_ordered answers."""
-        if message.event in self.applied:
+        if message.event in self.applied or self.is_discarded(message):
             return 'duplicate'
         queue = self.queue(message.topic, message.key)
         if not queue:
@@ -51,19 +54,16 @@ class Queues:
         return 'new' if is_copy_of_failed else 'hold'
 
     def apply(self, message: Message) -> None:
-        """A copy of a failed event settles its letter, unless it is a duplicate."""
-        letter = self.letters.get(message.event)
-        if letter and letter.state in OPEN and message.event not in self.applied:
+        """A copy of a failed event settles its letter."""
+        if letter := self.letters.get(message.event):
             letter.state = 'applied'
         self.applied.add(message.event)
 
     def needs_letter(self, message: Message) -> bool:
-        """An event has one letter, but a discard counts only for the message that it was meant for."""
-        letter = self.letters.get(message.event)
-        return letter is None or (letter.state == 'discarded' and letter.message != message)
+        """An event has one letter."""
+        return message.event not in self.letters
 
     def append(self, message: Message, state: str) -> None:
-        self.letters.pop(message.event, None)
         self.letters[message.event] = Letter(message, state)
 
     def fail(self, message: Message) -> None:

@@ -40,6 +40,7 @@ my %calls = (
 	idem_yield => q{idem_yield('p', 'k', 1)},
 	inbox_apply => q{inbox_apply('c', 'one')},
 	inbox_apply_many => q{inbox_apply_many('c', '{one,two}')},
+	inbox_apply_ordered => q{inbox_apply_ordered('c', '{one}', '{t}', '{k}', '{/shop}')},
 	outbox_emit => q{outbox_emit('t', 'k', 'e', '{}')},
 	outbox_next_seq => q{idem.outbox_next_seq()},
 	outbox_valid => q{idem.outbox_valid(1, 1::smallint, NULL, NULL, 't', NULL, NULL, NULL, NULL, NULL, NULL, NULL)},

@@ -15,7 +15,8 @@ use Idem::Wait;
 
 my $kafka = Idem::Kafka->new;
 my $address = $kafka->brokers;
-$kafka->create_topic('shop.orders', 6);
+my %partitions = (blocks('Send a test event'))[0] =~ /--topic (\S+) --partitions (\d+)/g;
+$kafka->create_topic($_, $partitions{$_}) foreach sort keys %partitions;
 
 # The server is set up as docs/install.md says; databases are the reader's own.
 my $node = Idem::Cluster->start_new('main', kafka => $kafka, databases => '*', extension => 0);
@@ -36,7 +37,7 @@ like($node->value($install, 'shop'), qr/^[0-9a-f-]{36}$/, 'install: a test event
 wait_until('the test event is published', sub {
 	my $seen = $node->without_true_silence($node->value($look, 'shop'), 'shop');
 
-	return (scalar $seen =~ /^shop\.orders\|[^|]+\|\d\|\d+\nrunning\|\|$/, $seen);
+	return (scalar $seen =~ /^shop\.test\|[^|]+\|\d\|\d+\nrunning\|\|$/, $seen);
 });
 pass('install: the event is published, and the relay says that all is well');
 
@@ -48,11 +49,13 @@ like($answers, qr/^STARTED\|201\|(\{"order": "[0-9a-f-]{36}"\})\nREPLAY\|201\|\1
 is($node->value($order =~ s/"item": /"item":/gr, 'shop'), $answers =~ s/STARTED/REPLAY/r,
 	'a retry may be written in another way');
 is($node->value('SELECT count(*) FROM orders', 'shop'), 1, 'there is one order');
-wait_until('both events have a published_at', sub { return scalar $node->value($published, 'shop') =~ /^(?:[0-9a-f-]{36}\|\d.*\n?){2}\z/ });
+wait_until('its event has a published_at',
+	sub { return scalar $node->value($published, 'shop') =~ /^[0-9a-f-]{36}\|\d.*\z/ });
 is($node->value($receipt x 2, 'shop'), "t\nf", 'inbox_apply is true once');
 
-# The consumer passes over the test event, which is of another type.  It is killed and starts anew at the beginning of
-# the topic, as after the loss of its offsets: nothing is applied again.
+# The consumer passes over an event of the type that it ignores.  It is killed and starts anew at the beginning of the
+# topic, as after the loss of its offsets: nothing is applied again.
+$node->value(q{SELECT outbox_emit('shop.orders', 'wallet', 'order-shipped', '{}')}, 'shop');
 $node->install('wallet');
 $node->value((blocks('A consumer in Python', 'sql'))[0], 'wallet');
 my ($program) = blocks('A consumer in Python', 'python');
@@ -87,12 +90,13 @@ foreach my $group (qw(wallet again))
 	consume_orders($group, $in_group);
 }
 is($node->value('SELECT balance = (SELECT count(*) FROM idem.inbox) FROM points', 'wallet'), 't', 'each event has been applied once');
+is($node->value('SELECT count(*) FROM idem.dead_letter', 'wallet'), 0, 'and none has become a dead letter');
 
 $node->value(q{SELECT inbox_fail('wallet', 't', 0, 0, 'bug', 'other', headers => '{ce_type,b}', max_attempts => 1);
 	SELECT inbox_requeue('wallet', reason => 'fixed')}, 'wallet');
 $node->command_ok([ 'env', 'PYTHONPATH=clients/python', '/usr/bin/python3', '-c',
 	q{import idem, psycopg; idem.Inbox('wallet', lambda: psycopg.connect(dbname='wallet'), print, event_type='a').handle_requeued()} ],
-	'a consumer looks at a letter of a type that it skips');
+	'a consumer looks at a letter of a type that it does not know');
 is($node->value('SELECT state FROM idem.dead_letter', 'wallet'), 'requeued', 'and leaves it for another inbox');
 
 # The README's consumer has another name, so it applies the same three orders.  The Python package's tests run its view.

@@ -45,7 +45,7 @@ my %before = (
 	inbox_mark_applied => $dead,
 	'idem.hash_key_import' => "SELECT sha256('secret') AS secret \\gset\n");
 my %table_of = (idem_try_insert => 'idempotency', outbox_emit => 'outbox', inbox_apply => 'inbox', inbox_mark_applied => 'inbox', inbox_fail => 'dead_letter');
-my %output = (inbox_apply => 't', inbox_apply_many => "t\n{t,f,f}", idem_key => 'k');
+my %output = (inbox_apply => 't', inbox_apply_many => "t\n{t,f,f}", inbox_apply_ordered => '{new}', idem_key => 'k');
 
 # The shorthands of the page, as the catalog has them.
 my %result = (claim => 'idem.idem_claim', response => 'idem.idem_http');

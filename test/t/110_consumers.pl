@@ -1,7 +1,7 @@
-# inbox.consume with two members of a group on a real Kafka: through a missing table, an outage of the database, a kill and
-# SIGTERM, every event has one effect or one dead letter.  It has the clients of the READMEs' listings, and with
-# IDEM_LONG the others, and a group that moves from a listener to Java's InboxConsumer (spring-own).  IDEM_CLIENTS names some.
-# The TypeScript member loads IDEM_NODE_PACKAGE.
+# inbox.consume with two members of a group on a real Kafka: through a missing table, an outage of the database, a kill,
+# SIGTERM and a wait in a copy of the database, every event has one effect or one dead letter.  It has the clients of
+# the READMEs' listings, and with IDEM_LONG the others, and a group that moves from a listener to Java's InboxConsumer
+# (spring-own).  IDEM_CLIENTS names some.  The TypeScript member loads IDEM_NODE_PACKAGE.
 
 use strict;
 use warnings FATAL => 'all';
@@ -14,15 +14,15 @@ use Test::More;
 
 use Idem::Cluster;
 use Idem::Kafka;
-use Idem::Node qw(node_for platformatic2_or_skip);
+use Idem::Node qw(node_for platformatic_or_skip);
 use Idem::Shop qw(library);
 use Idem::Wait;
 
 my $PARTITIONS = 4;
 my @clients =
   $ENV{IDEM_LONG}
-  ? (qw(kafkajs spring-retryable spring-auto-commit spring-own spring-own-objects spring-own-protocol), platformatic2_or_skip())
-  : qw(aiokafka confluent platformatic spring spring-own);
+  ? qw(kafkajs spring-retryable spring-auto-commit spring-own spring-own-objects spring-own-protocol)
+  : (qw(aiokafka confluent spring spring-own), platformatic_or_skip());
 @clients = split /,/, $ENV{IDEM_CLIENTS} if $ENV{IDEM_CLIENTS};
 my $python = (library('python') // die 'no Python libraries') . '/bin/python';
 
@@ -30,7 +30,7 @@ my $python = (library('python') // die 'no Python libraries') . '/bin/python';
 my $times = join '', map { "group.consumer.$_\ngroup.consumer.min.$_\n" } qw(session.timeout.ms=6000 heartbeat.interval.ms=500);
 my $kafka = Idem::Kafka->new($ENV{IDEM_LONG} ? (conf => $times) : ());
 my $node = Idem::Cluster->start_new('main', preload => 0, conf => "listen_addresses = '127.0.0.1'\n");
-$node->value(q{CREATE ROLE service LOGIN; SELECT idem.grant_rights('consumer', 'service'), idem.mark_for_tests()});
+$node->value(q{CREATE ROLE service LOGIN; SELECT idem.grant_rights('consumer', 'service')});
 
 # The Java package with its tests, without JPA.  The clients spring and spring-own run on Spring Boot 3.5, and the others on 4.
 my $jars = library('java') // die 'no Java libraries';
@@ -119,6 +119,43 @@ sub all_done
 	return is_deeply([ sort split /\n/, $node->value($outcomes) ], [ sort @wanted ], $what);
 }
 
+sub forget_events
+{
+	return $node->value('TRUNCATE idem.inbox, idem.inbox_attempt, idem.dead_letter');
+}
+
+sub replace_database_with_clone
+{
+	$node->leave('postgres');
+	$node->value($_, 'template1')
+	  foreach 'CREATE DATABASE clone TEMPLATE postgres', 'DROP DATABASE postgres',
+	  'ALTER DATABASE clone RENAME TO postgres';
+	return;
+}
+
+# Returns the member, which has waited in a copy while the topic had events for it.
+sub start_in_copy
+{
+	my ($client) = @_;
+	my $credits = $node->value('SELECT count(*) FROM credit');
+	my $lags = group_of($client)->{lags};
+	my $logged = -s $node->logfile;
+
+	replace_database_with_clone();
+	$node->value(q{ALTER ROLE service SET log_statement = 'all'});
+	my $member = start($client, 20);
+	wait_until('the member asks again, after it has said why it waits', sub {
+		my $has_said = -e $member->{log} && slurp_file($member->{log}) =~ /wallet reads no events: .* \(clone\)/;
+		$logged = -s $node->logfile if !$has_said;
+		return $has_said && slurp_file($node->logfile, $logged) =~ /inbox_copy_reason/;
+	});
+	is_deeply(group_of($client), { members => [], joined => 0, lags => $lags },
+		"$client: in a copy, a member stays outside the group, and leaves its offsets alone");
+	is($node->value('SELECT count(*) FROM credit'), $credits, "$client: and applies nothing");
+	$node->value('ALTER ROLE service RESET log_statement');
+	return $member;
+}
+
 sub try_client
 {
 	my ($client) = @_;
@@ -126,7 +163,8 @@ sub try_client
 
 	$kafka->create_topic($client, $PARTITIONS);
 	$kafka->create_topic("$client-dlt") if $client =~ /retryable/;
-	$node->value('SELECT idem.test_reset(); SET client_min_messages = warning; DROP TABLE IF EXISTS credit');
+	forget_events();
+	$node->value('SET client_min_messages = warning; DROP TABLE IF EXISTS credit');
 	produce($client, 1, 100);
 	my @members = map { start($client, $_) } 1, 20;
 	if ($in_spring)
@@ -161,7 +199,7 @@ sub try_client
 
 	# In Spring, a member waits for a statement that is under way.
 	$locker->query('BEGIN; LOCK credit') unless $in_spring;
-	produce($client, 301, 400);
+	produce($client, 301, 350);
 	wait_until('the member is in an effect', sub { return $node->value('SELECT count(*) FROM pg_locks WHERE NOT granted') }) unless $in_spring;
 	kill 'TERM', $members[0]{pid};
 	is(exit_status($members[0]), $in_spring ? 143 : 0, "$client: SIGTERM ends a member");
@@ -171,8 +209,10 @@ sub try_client
 	# Without the ids, each event that is read again is credited again.
 	$node->value(q{DELETE FROM idem.inbox WHERE event_id IN (SELECT idem.inbox_id('event-' || n) FROM generate_series(1, 100) AS n)})
 	  unless $client =~ /auto-commit/;
-	my $last = start($client, 20);
-	all_done(400, "$client: which has committed the offsets of what it did, and no others");
+	produce($client, 351, 400);
+	my $last = start_in_copy($client);
+	$node->value('SELECT idem_resume()');
+	all_done(400, "$client: after idem_resume(), it goes on exactly where SIGTERM has ended the other");
 
 	# A listener's container commits the offsets itself.
 	if (!$in_spring || $client =~ /-own/)
@@ -269,8 +309,8 @@ sub try_own_consumer
 	my $topic = "$client-moved";
 
 	$kafka->create_topic($topic, $PARTITIONS);
+	forget_events();
 	$node->value(<<'END');
-SELECT idem.test_reset();
 TRUNCATE credit;
 CREATE TABLE refused AS SELECT NULL::int4range AS events;
 CREATE FUNCTION refuse() RETURNS trigger SECURITY DEFINER LANGUAGE plpgsql AS $$
@@ -289,7 +329,8 @@ END
 	my $logged = -s $member->{log};
 	kill 'TERM', $member->{pid};
 	is(exit_status($member), 143, "$client: SIGTERM ends the wait");
-	is_deeply(group_of($topic), { members => [], lags => [ 0, 1, 0, 0 ] }, "$client: the member has left, without committing that event");
+	is_deeply(group_of($topic), { members => [], joined => 0, lags => [ 0, 1, 0, 0 ] },
+		"$client: the member has left, without committing that event");
 	is_deeply([ grep { / (?:WARN|ERROR) / && !/: status |waiting for a repair$/ } split /\n/, slurp_file($member->{log}, $logged) ], [], "$client: and without a warning");
 	$node->value('DROP TRIGGER refuse ON credit; DROP FUNCTION refuse; DROP TABLE refused');
 	return;

@@ -1,5 +1,5 @@
 # The steps of docs/changing-consumers.md, with a real broker, the relay and the Python package's own loop.  Those of
-# docs/recovery.md are here for a database that only consumes, and is restored from a dump.
+# docs/recovery.md and docs/upgrade-notes.md are here for a database that only consumes, and is restored from a dump.
 
 use strict;
 use warnings FATAL => 'all';
@@ -19,7 +19,7 @@ my $topic = 'shop.orders';
 my $kafka = Idem::Kafka->new;
 my $brokers = $kafka->brokers;
 $kafka->create_topic($topic, 2);
-my $node = Idem::Cluster->start_new('main', kafka => $kafka, conf => "fsync = off\nidem.source = '/idem/shop'\n");
+my $node = Idem::Cluster->start_new('main', kafka => $kafka, conf => "fsync = off\nidem.source = '/shop'\n");
 $node->value($_) foreach 'CREATE DATABASE wallet', 'CREATE ROLE shop_consumer LOGIN', 'CREATE ROLE operator LOGIN';
 $node->install('wallet');
 $node->value(q{SELECT idem.grant_rights('operator', 'operator')}, $_) foreach qw(postgres wallet);
@@ -36,7 +36,7 @@ import idem, psycopg
 
 def effect(db, message):
     key, event_type = message.key.decode(), message.header('ce_type').decode()
-    if db.execute('SELECT FROM bug WHERE key = %s', [key]).rowcount:
+    if message.value == b'wrong' or db.execute('SELECT FROM bug WHERE key = %s', [key]).rowcount:
         raise ValueError('bug')
     db.execute('INSERT INTO effect (key, type) VALUES (%s, %s)', [key, event_type])
     if key == 'restored':
@@ -45,27 +45,30 @@ def effect(db, message):
         idem.emit(db, 'receipts', key, 'receipt-issued', {})
 END
 database, brokers, version = sys.argv[1], sys.argv[2], json.loads(sys.argv[3])
-inbox = idem.Inbox(version['name'], lambda: psycopg.connect(database), dict.fromkeys(version['types'], effect),
-                   ignored_types=version['ignored'], ordered=version['ordered'], event_id=event_id if version['ids'] else None)
+options = version['options'] | ({'event_id': event_id} if version.get('ids') else {})
+effects = dict.fromkeys(version['types'], effect)
+inbox = idem.Inbox(version['name'], lambda: psycopg.connect(database), effects, **options)
 inbox.consume({'bootstrap.servers': brokers, 'group.id': version['group'], 'heartbeat.interval.ms': 200}, ['shop.orders'])
 END
 
 # What is deployed.  Groups outlive a test, so their names are this run's own.
-my %version = (name => 'wallet', group => "wallet-$$", types => ['order-paid'], ignored => [], ordered => \1, ids => \0);
-my $open_letters = (slurp_file('docs/changing-consumers.md') =~ /^ +(SELECT count.*)/m)[0];
+my %version = (name => 'wallet', group => "wallet-$$", types => ['order-paid'], options => {});
+my ($open_letters) = blocks('Turn `ordered` off or on', 'sql');
+my $log = "$PostgreSQL::Test::Utils::log_path/132_changing_consumers_members.log";
 
 add_a_type();
-roll_back_ordered();
+switch_ordered();
 apply_by_hand();
+send_a_corrected_copy();
 recover_from_a_restore();
+resume_after_a_move();
+share_an_id();
 change_the_ids();
 rebuild();
 done_testing;
 
 sub start
 {
-	my $log = "$PostgreSQL::Test::Utils::log_path/132_changing_consumers_members.log";
-
 	return IPC::Run::start(
 		[ qw(setpriv --pdeathsig KILL env PYTHONPATH=clients/python /usr/bin/python3 -c), $program,
 			$node->connstr('wallet') . ' user=shop_consumer', $brokers, JSON::PP::encode_json(\%version) ],
@@ -82,6 +85,17 @@ sub stop
 }
 
 sub emit { my ($key, @types) = @_; return map { $node->emit($topic, key => $key, event_type => "order-$_", payload => '{}') } @types }
+
+# Sends a message as another producer does.
+sub produce
+{
+	my ($source, $id, $key, $value) = @_;
+	my @headers = map { ('-H', $_) } "ce_id=$id", 'ce_type=order-paid', "ce_source=$source";
+
+	return IPC::Run::run([ qw(kcat -P -K | -X partitioner=murmur2 -b), $brokers, '-t', $topic, @headers ],
+		'<', \"$key|$value\n") || die 'kcat failed';
+}
+
 sub operate { my ($sql) = @_; return $node->value("SET ROLE operator;\n$sql", 'wallet') }
 sub effects { my ($key) = @_; return "SELECT string_agg(substr(type, 7), ' ' ORDER BY n) FROM effect WHERE key = '$key'" }
 
@@ -123,14 +137,18 @@ sub add_a_type
 	my $old = start();
 
 	emit('new-type', qw(paid refunded paid));
+	emit('urgent', qw(viewed viewed paid));
+	reach($open_letters, 5, 'an unexpected type holds its key');
+	operate($discard);
+	reach(effects('urgent'), 'paid', 'which a discard releases before the deploy');
 	emit('unwanted', qw(viewed viewed paid));
 	reach($open_letters, 5, 'the old version keeps the events of unexpected types, and those behind them');
 	push @{ $version{types} }, 'order-refunded';
-	push @{ $version{ignored} }, 'order-viewed';
+	$version{options}{ignored_types} = ['order-viewed'];
 	my $new = start();
 	stop($old);
-	operate($discard);
 	operate($requeue);
+	operate($discard);
 	reach($open_letters, 0, 'after the deploy, the letters are settled');
 	is($node->value(effects('new-type'), 'wallet'), 'paid refunded paid', 'the new type is applied, in order');
 	is($node->value(effects('unwanted'), 'wallet'), 'paid', 'and the key of the ignored type goes on');
@@ -138,7 +156,7 @@ sub add_a_type
 }
 
 # Each version leaves a letter to the steps, and a new message waits in Kafka during the change.
-sub roll_back_ordered
+sub switch_ordered
 {
 	foreach my $next (0, 1)
 	{
@@ -151,11 +169,12 @@ sub roll_back_ordered
 		reach($open_letters, 0, 'its letter is settled');
 		stop($member);
 		emit("change-$next", 'refunded');
-		$version{ordered} = \$next;
+		$version{options}{ordered} = \$next;
 		$member = start();
-		reach(effects("change-$next"), 'paid refunded', $next ? 'ordered is turned on' : 'ordered is rolled back');
+		reach(effects("change-$next"), 'paid refunded', $next ? 'ordered is turned on' : 'ordered is turned off');
 		stop($member);
 	}
+	delete $version{options}{ordered};
 	return;
 }
 
@@ -174,33 +193,76 @@ sub apply_by_hand
 	$member = start();
 	catch_up();
 	is($node->value('SELECT balance, (' . effects('by-hand') . ') FROM points', 'wallet'), '1|', 'a rewind does not run what was applied by hand');
-	is($node->value(effects('discarded'), 'wallet'), 'paid', 'but it runs what was discarded');
-	reach($open_letters, 0, 'and settles the letters that were open');
+	is($node->value(effects('discarded'), 'wallet'), '', 'nor what was discarded');
+	reach($open_letters, 0, 'but it settles the letters that were open');
 	is($node->value(effects('open'), 'wallet'), 'paid refunded', 'in order');
 	return stop($member);
 }
 
-sub recover_from_a_restore
+sub send_a_corrected_copy
+{
+	my $member = start();
+
+	produce('/shop', 'corrected', 'corrected', 'wrong');
+	emit('corrected', 'refunded');
+	reach($open_letters, 2, 'a wrong message holds its key');
+	produce('/shop', 'corrected', 'corrected', '{}');
+	reach($open_letters, 0, 'a corrected copy settles its open letter');
+	is($node->value(effects('corrected'), 'wallet'), 'paid refunded', 'and the key goes on in order');
+	return stop($member);
+}
+
+sub take_a_dump
 {
 	my $dump = PostgreSQL::Test::Utils::tempdir() . '/wallet.dump';
 
 	system_or_bail('pg_dump', '-Fc', '-f', $dump, $node->connstr('wallet'));
+	return $dump;
+}
+
+sub restore
+{
+	my ($dump) = @_;
+
+	$node->value($_) foreach 'DROP DATABASE wallet (FORCE)', 'CREATE DATABASE wallet';
+	return system_or_bail('pg_restore', '-d', $node->connstr('wallet'), $dump);
+}
+
+# Kafka resets the offsets of a group only while that has no member.
+sub start_in_a_copy
+{
+	my ($key) = @_;
+	my $before = -s $log;
 	my $member = start();
+
+	wait_until('the consumer says why it waits', sub {
+		my $said = slurp_file($log, $before);
+
+		return (scalar $said =~ /wallet reads no events: this database is a copy \(restored copy\)/, $said);
+	});
+	rewind();
+	is($node->value(effects($key), 'wallet'), '', 'a consumer in a restored dump waits outside its group');
+	return $member;
+}
+
+sub recover_from_a_restore
+{
+	my $dump = take_a_dump();
+	my $member = start();
+
 	emit('restored', 'paid');
 	reach(effects('restored'), 'paid', 'an event is applied after the dump');
 	stop($member);
 	emit('restored', 'refunded');
-	$node->value($_) foreach 'DROP DATABASE wallet (FORCE)', 'CREATE DATABASE wallet';
-	system_or_bail('pg_restore', '-d', $node->connstr('wallet'), $dump);
+	restore($dump);
 	like(audit(), qr/^1 .*missing .*order-paid +restored/s, 'the restore has lost it');
+	$member = start_in_a_copy('restored');
 
 	operate((blocks('3. Pause the relay', 'sql'))[0]);
 	is(operate(q{SELECT count(*) FROM idem.paused WHERE detail LIKE 'restored%'}), 1,
 		'a paused copy takes the pause too');
-	rewind();
-	$member = start();
 	catch_up();
-	is($node->value(effects('restored'), 'wallet'), 'paid refunded', 'stop, rewind and start keep the order');
+	is($node->value(effects('restored'), 'wallet'), 'paid refunded', 'in which the rewound consumer keeps the order');
 	like(audit(), qr/^0 /, 'and the audit passes');
 	printed_audit_passes();
 	like(operate((blocks('Calls in a copy', 'sql'))[0]), qr/^receipts\|order-paid\|mail\|/m, "the lost event's call is due again, and listed");
@@ -222,20 +284,58 @@ sub printed_audit_passes
 	return $node->command_ok([ 'sh', '-c', $command ], 'also with the command of the page');
 }
 
-sub change_the_ids
+sub resume_after_a_move
 {
-	my ($id) = emit('first-source', 'paid');
-	my $member = start();
+	my ($ask, $resume) = blocks('Resume an old copy', 'sql');
 
-	catch_up();
+	is(operate($ask), '', 'the original is no copy');
+	restore(take_a_dump());
+	is(operate($ask), 'restored copy', 'a database that was moved and never resumed is one');
+	emit('moved', 'paid');
+	$node->wait_published;
+	my $member = start_in_a_copy('moved');
+	$node->value($resume, 'wallet');
+	reach(effects('moved'), 'paid', 'after the resume, the same member goes on');
+	return stop($member);
+}
+
+# /till has events of its own, and /store is another name for /shop.
+sub share_an_id
+{
+	my $member = start();
+	my $letters = q{SELECT string_agg(key || ' ' || cause, ', ' ORDER BY key) FROM idem.open_letters};
+
+	produce('/shop', 1001, 'of-shop', '{}');
+	reach(effects('of-shop'), 'paid', 'the first source has used an id');
+	produce('/till', 1001, 'of-till', '{}');
+	produce('/store', 1001, 'of-shop', '{}');
+	reach($letters, 'of-shop ID009, of-till ID009', 'the same id of other sources makes dead letters');
+	operate(q{SELECT inbox_discard(consumer, event_id, reason => 'repeat') FROM idem.open_letters WHERE key = 'of-shop';
+		SELECT inbox_requeue('wallet')});
+	reach(effects('of-till'), 'paid', 'a requeue applies the other event');
 	stop($member);
-	$version{ids} = \1;
-	IPC::Run::run([ qw(kcat -P -K | -X partitioner=murmur2 -b), $brokers, '-t', $topic, map { ('-H', $_) } "ce_id=$id", 'ce_type=order-paid', 'ce_source=/till' ],
-		'<', \"second-source|{}\n") or die 'kcat failed';
 	rewind();
 	$member = start();
 	catch_up();
-	is($node->value(effects('first-source'), 'wallet'), 'paid', 'with the new ids, a rewind repeats nothing');
+	is(join(', ', map { $node->value($_, 'wallet') } effects('of-shop'), effects('of-till'), $letters), 'paid, paid, ',
+		'and a rewind brings back neither it nor the discarded repeat');
+	return stop($member);
+}
+
+# A rewind would give the events of /till and /store new ids, which the page warns of.  So the second source is another.
+sub change_the_ids
+{
+	my $member = start();
+
+	produce('/shop', 2002, 'first-source', '{}');
+	catch_up();
+	stop($member);
+	$version{ids} = \1;
+	produce('/shop', 2002, 'first-source', '{}');
+	produce('/kiosk', 2002, 'second-source', '{}');
+	$member = start();
+	catch_up();
+	is($node->value(effects('first-source'), 'wallet'), 'paid', 'with the new ids, a redelivery repeats nothing');
 	is($node->value(effects('second-source'), 'wallet'), 'paid', 'and the same id of another source is applied');
 	return stop($member);
 }
@@ -264,6 +364,7 @@ sub rebuild
 	catch_up();
 	is(join(', ', map { $node->value(effects($_), 'wallet') } qw(restored first-source second-source)), 'paid refunded, paid, paid',
 		'a new name and group apply all that the topic has');
+	is($node->value(effects('discarded'), 'wallet'), 'paid', 'even what the old name had discarded');
 	is($node->value('SELECT (' . effects('rebuilt') . '), count(*) FROM idem.outbox', 'wallet'), 'paid|1',
 		"the dead letter's effect has its row, and has emitted once");
 	operate($discard);

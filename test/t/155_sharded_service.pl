@@ -144,6 +144,13 @@ sub close_during_payment
 	return is(finish(shop('order', 'a', "closed-$round")), 503, 'and takes no order');
 }
 
+$east->value(q{INSERT INTO idem.paused (reason) VALUES ('clone')});
+my $in_copy = start_consumer();
+wait_until('the consumer ends', sub { $in_copy->{process}->pump_nb; return !$in_copy->{process}->pumpable });
+$in_copy->{process}->finish;
+like(slurp_file($log), qr/^east is a copy$/m, 'the consumer refuses a shard that is a copy');
+$east->value('SELECT idem_resume()');
+
 my @consumers = map { start_consumer() } 1, 2;
 my $load = shop(qw(load a b));
 my @calls;

@@ -108,7 +108,7 @@ sub lose_an_effect
 	my $lost = $node->value('SELECT event_id FROM idem.outbox ORDER BY seq LIMIT 1');
 
 	$node->value("DELETE FROM effect WHERE event_id = '$lost'");
-	return $node->value($forget =~ s/[-0-9a-f]{36}/$lost/r);
+	return $node->value($forget =~ s/[-0-9a-f]{36}/$lost/gr);
 }
 
 sub restart_relay

@@ -60,7 +60,8 @@ if __name__ == '__main__':
     if job == 'work':
         cashback.work()
     else:
-        inbox = idem.Inbox('billing', connect, {'paid': bill, 'invoice-issued': book, 'cashback-paid': book})
+        effects = {'paid': bill, 'invoice-issued': book, 'cashback-paid': book}
+        inbox = idem.Inbox('billing', connect, effects, ordered=job != 'consume-with-bug')
         inbox.consume({'bootstrap.servers': brokers, 'group.id': group}, ['payments', 'shop.invoices'])
 END
 
@@ -202,7 +203,8 @@ sub take_backup
 	return $node->value('SELECT now()');
 }
 
-# The payment "rejected" is a dead letter here, so after the rewind its new event precedes the repeats of its key.
+# The payment "rejected" is a dead letter here, and this consumer lets later ones overtake it.  So after the rewind, its
+# new event precedes the repeats of its key.
 sub go_on_after_backup
 {
 	pay('rejected', @lost);

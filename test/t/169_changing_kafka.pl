@@ -22,7 +22,8 @@ my $topic = 'shop.orders';
 my $keys = 6;    # of each database
 my ($pause, $show_state, $show_letters) = blocks('Pause and drain', 'sql');
 my ($show_lag) = blocks('Pause and drain');
-my ($trace, $discard, $requeue) = blocks('Clear dead letters during the pause', 'sql');
+my ($list_and_requeue, $discard) = blocks('List, requeue and discard', 'sql');
+my ($requeue) = $list_and_requeue =~ /^(SELECT inbox_requeue.*reason.*)/m;
 my ($grow, $show_partitions, $start_at_zero) = blocks('Add partitions');
 my (undef, $delete, $create, $show_created, $rewind) = blocks('Recreate a topic');
 my ($resend) = blocks('If the topic is already gone', 'sql');
@@ -206,7 +207,6 @@ sub cause_dead_letters
 {
 	$consumer->value(q{ALTER TABLE careful ADD CONSTRAINT bug CHECK (key NOT IN ('plain-1', 'unwanted')) NOT VALID});
 	$plain->emit($topic, key => 'unwanted', payload => '0');
-	publish_round();    # the page allows a discard only once the event is published
 	wait_true($consumer, 'SELECT count(DISTINCT key) = 2 FROM idem.open_letters');
 	$consumer->value('ALTER TABLE careful DROP CONSTRAINT bug');
 	return;
@@ -226,9 +226,7 @@ sub pause_and_drain
 	wait_no_lag();
 
 	my ($unwanted) = operate($consumer, $show_letters) =~ /^careful\|([^|]+)\|.*\|unwanted\|/m;
-	is_deeply([ map { operate($_, $trace =~ s/[-0-9a-f]{36}/$unwanted/r) } @producers ],
-		[ '', 'published' ], 'no producer will send the unwanted event again');
-	operate($consumer, $discard =~ s/[-0-9a-f]{36}/$unwanted/r);
+	operate($consumer, $discard =~ s/order-8812:placed/$unwanted/r);
 	operate($consumer, $requeue);
 	wait_result($consumer, $show_letters, '');
 	return stop($listeners);

@@ -1,4 +1,4 @@
-# A clone is paused even if its template's event or call is three billion transactions old.
+# A clone is paused even if its template's event, call or inbox id is three billion transactions old.
 
 use strict;
 use warnings FATAL => 'all';
@@ -12,10 +12,13 @@ use Idem::Wait;
 
 # It begins a page of pg_xact, which the server then creates.
 my $MUCH_LATER = 0xB300_0000;
-my %inherited = (event => q{outbox_emit('t', 'k', 'e', '{}')}, call => q{idem_schedule('p', 'k', 'sms')});
+my %inherited = (
+	event => q{outbox_emit('t', 'k', 'e', '{}')},
+	call => q{idem_schedule('p', 'k', 'sms')},
+	id => q{inbox_apply('c', 'e')});
 
 my $node = Idem::Cluster->start_new('main', extension => 0, kafka => Idem::Mock->new('t', 1),
-	databases => 'clone_event,clone_call', conf => "fsync = off\n");
+	databases => 'clone_event,clone_call,clone_id', conf => "fsync = off\n");
 foreach my $kind (sort keys %inherited)
 {
 	$node->value("CREATE DATABASE template_$kind");
@@ -33,8 +36,8 @@ foreach my $kind (sort keys %inherited)
 SELECT (SELECT count(*) FROM idem.paused) + count(*)
 FROM idem.installation JOIN pg_database ON oid = database WHERE datname = current_database()
 SQL
-	is($node->value('SELECT state, idem_copy_reason() FROM idem.relay_status', "clone_$kind"),
-		'paused|clone', "with an old $kind, the relay and the calls are paused");
+	is($node->value('SELECT state, idem_copy_reason(), inbox_copy_reason() FROM idem.relay_status', "clone_$kind"),
+		'paused|clone|clone', "with an old $kind, the relay, the calls and the consumers are paused");
 }
 
 $node->stop;

@@ -2,6 +2,7 @@
 
 // Runs a step of shop_pdo.php.
 // Usage: php pdo.php PROGRAM order KEY BODY | recover | consume HEX... | requeued | break SQL
+//                            | deliver OFFSET ID KEY SOURCE HEX | ask
 
 require $argv[1];
 
@@ -21,9 +22,19 @@ switch ($argv[2]) {
     case 'consume':
         foreach ($arguments as $offset => $hex) {
             $message = ['topic' => 't', 'kafka_partition' => 0, 'kafka_offset' => $offset, 'event_id' => "e-$hex",
-                'key' => null, 'value' => hex2bin($hex), 'headers' => bytesArray(['a', "\0", 'b', null])];
+                'key' => null, 'value' => hex2bin($hex), 'source' => null,
+                'headers' => bytesArray(['a', "\0", 'b', null])];
             while (consume($db, $message) !== null);
         }
+        break;
+    case 'deliver':
+        [$offset, $id, $key, $source, $hex] = $arguments;
+        $message = ['topic' => 't', 'kafka_partition' => 0, 'kafka_offset' => $offset, 'event_id' => $id, 'key' => $key,
+            'value' => hex2bin($hex), 'source' => $source, 'headers' => bytesArray(['ce_source', $source])];
+        while (consume($db, $message) !== null);
+        break;
+    case 'ask':
+        echo mayConsume($db) ? 'run' : 'wait';
         break;
     case 'break':
         $recovery = fn () => recoverPayments($db, fn () => 'DECLINED');

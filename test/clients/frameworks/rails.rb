@@ -1,5 +1,6 @@
 # Runs a step of shop_rails.rb in the executor of a Rails application, as a job does, so that the query cache is on.
 # Usage: ruby rails.rb PROGRAM order KEY BODY | recover | consume HEX... | requeued | credit SQL | break SQL
+#                              | deliver OFFSET ID KEY SOURCE HEX | ask
 
 require 'logger'
 require 'rails'
@@ -37,6 +38,13 @@ Rails.application.executor.wrap do
                   value: [hex].pack('H*'), headers: ['a', "\0", 'b', nil] }
       nil while WalletConsumer.new.consume(message)
     end
+  when 'deliver'
+    offset, id, key, source, hex = arguments
+    message = { topic: 't', kafka_partition: 0, kafka_offset: offset.to_i, event_id: id, key: key,
+                value: [hex].pack('H*'), headers: ['ce_source', source] }
+    nil while WalletConsumer.new.consume(message)
+  when 'ask'
+    print WalletConsumer.new.may_run? ? 'run' : 'wait'
   when 'credit'
     Idem.transaction do
       Wallet.find(7)

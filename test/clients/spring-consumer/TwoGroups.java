@@ -30,7 +30,7 @@ public class TwoGroups {
 
     private static Inbox inbox(Idem idem, JdbcTemplate db, String name) {
         return idem.inbox(name, message -> db.update("INSERT INTO " + name + " VALUES (?, ?::integer)",
-            new String(message.key(), UTF_8), new String(message.value(), UTF_8))).ordered(true).maxAttempts(1);
+            new String(message.key(), UTF_8), new String(message.value(), UTF_8))).maxAttempts(1);
     }
 
     @KafkaListener(id = "careful", topics = "shop.orders")

@@ -35,8 +35,9 @@ type order struct {
 	DedupWindow        float64 `json:"dedup_window"`
 	Partition          int
 	Offset             int64
-	EventID            *string `json:"event_id"`
-	EventType          string  `json:"event_type"`
+	EventID            *string  `json:"event_id"`
+	EventType          string   `json:"event_type"`
+	IgnoredTypes       []string `json:"ignored_types"`
 	Headers            []string
 	MaxAttempts        int `json:"max_attempts"`
 }
@@ -169,11 +170,16 @@ func (s service) call(o order) *idem.Call[string] {
 }
 
 func (s service) inbox(o order) *idem.Inbox {
+	ignored := map[string]bool{}
+	for _, name := range o.IgnoredTypes {
+		ignored[name] = true
+	}
 	return &idem.Inbox{
-		DB:          s.db,
-		Consumer:    "wallet",
-		EventType:   o.EventType,
-		MaxAttempts: o.MaxAttempts,
+		DB:           s.db,
+		Consumer:     "wallet",
+		EventType:    o.EventType,
+		IgnoredTypes: ignored,
+		MaxAttempts:  o.MaxAttempts,
 		Effect: func(ctx context.Context, tx *idem.Tx, message idem.Message) error {
 			_, err := callback(ctx, tx, "effect", string(message.Value), "")
 			return err

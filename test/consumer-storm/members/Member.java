@@ -36,9 +36,9 @@ public class Member {
     @Bean
     Inbox inbox(Idem idem, JdbcTemplate db) {
         String client = System.getProperty("client");
-        return idem.inbox(client, message ->
-            db.update("CALL apply_event(?, ?)", client, new String(message.value(), UTF_8)))
-            .ordered(System.getenv("IDEM_STORM_ORDERED") != null);
+        Inbox inbox = idem.inbox(client, message ->
+            db.update("CALL apply_event(?, ?)", client, new String(message.value(), UTF_8)));
+        return System.getenv("IDEM_STORM_UNORDERED") == null ? inbox : inbox.ordered(false);
     }
 
     @Bean

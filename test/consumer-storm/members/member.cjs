@@ -21,9 +21,9 @@ const consumers = {
 
 const { Pool } = load('pg');
 const pool = new Pool();
-const ordered = 'IDEM_STORM_ORDERED' in process.env;
+const options = 'IDEM_STORM_UNORDERED' in process.env ? { ordered: false } : {};
 const inbox = createIdem(fromPg(pool), { strict: true })
-  .inbox(client, (tx, { value }) => tx.query('CALL apply_event($1, $2)', [client, String(value)]), { ordered });
+  .inbox(client, (tx, { value }) => tx.query('CALL apply_event($1, $2)', [client, String(value)]), options);
 const stop = new AbortController();
 process.once('SIGTERM', () => stop.abort());
 inbox.consume(consumers[client], { topics: ['events'], batchSize: Number(batchSize), concurrency: 3, signal: stop.signal })

@@ -11,7 +11,7 @@ import psycopg
 from psycopg_pool import AsyncConnectionPool
 
 client, brokers, batch_size = sys.argv[1:]
-ordered = 'IDEM_STORM_ORDERED' in os.environ
+options = {'ordered': False} if 'IDEM_STORM_UNORDERED' in os.environ else {}
 logging.basicConfig(format='%(asctime)s %(name)s %(levelname)s %(message)s')
 
 
@@ -25,12 +25,12 @@ async def async_effect(db: Any, message: idem.Message) -> None:
 
 async def consume_async() -> None:
     async with AsyncConnectionPool(min_size=4, open=False) as pool:
-        inbox = idem.aio.Inbox(client, idem.aio.Database(pool.connection), async_effect, ordered=ordered)
+        inbox = idem.aio.Inbox(client, idem.aio.Database(pool.connection), async_effect, **options)
         await inbox.consume({'bootstrap_servers': brokers}, ['events'], batch_size=int(batch_size), concurrency=3)
 
 
 if client == 'confluent':
-    inbox = idem.Inbox(client, psycopg.connect, effect, ordered=ordered)
+    inbox = idem.Inbox(client, psycopg.connect, effect, **options)
     settings = {'bootstrap.servers': brokers, 'group.protocol': os.environ.get('IDEM_GROUP_PROTOCOL', 'classic')}
     inbox.consume(settings, ['events'], batch_size=int(batch_size))
 else:

@@ -1,4 +1,5 @@
-# The Node.js that runs a member in TypeScript.  Version 2 of Platformatic's client needs a newer one than Debian's.
+# The Node.js that runs a program in TypeScript.  Platformatic's Kafka client needs a newer one than Debian's, which a
+# part gets with the need "node22".
 
 package Idem::Node;
 
@@ -6,28 +7,38 @@ use strict;
 use warnings FATAL => 'all';
 
 use Exporter qw(import);
+use IPC::Run ();
 use Test::More;
 
-use Idem::Shop qw(library);
+our @EXPORT_OK = qw(node22_bin node_for platformatic_or_skip NO_NODE22);
 
-our @EXPORT_OK = qw(node_for platformatic2_or_skip);
+sub NO_NODE22 { return 'Platformatic needs Node.js 22.22, or micromamba to install it' }
 
-# The name of that client, for a list of clients.  If test/run could not install it, this skips a test and returns nothing.
-sub platformatic2_or_skip
+# The folder of that Node.js, for PATH, or nothing if test/run could not install it.
+sub node22_bin
 {
-	return 'platformatic2' if system('bash', '-c', '. test/lib.sh && test -r "$(libraries_folder platformatic2)/complete"') == 0;
-	Test::More->builder->skip('Platformatic 2 needs Node.js 22.22, or micromamba to install one');
+	my $printed = '';
+
+	IPC::Run::run([ 'bash', '-c', '. test/lib.sh && node22_bin' ], '>', \$printed) or return;
+	chomp $printed;
+	return $printed;
+}
+
+# The name of that client, for a list of clients.  Without its Node.js, this skips a test and returns nothing.
+sub platformatic_or_skip
+{
+	return 'platformatic' if node22_bin();
+	Test::More->builder->skip(NO_NODE22);
 	return;
 }
 
-# The command that runs a script with this client.
+# The program that runs a script with this client.
 sub node_for
 {
 	my ($client) = @_;
 
-	return 'node' if $client ne 'platformatic2';
-	my $folder = library('platformatic2') // die 'no Platformatic 2';
-	return ('env', "IDEM_PLATFORMATIC_2=$folder", "$folder/runtime/bin/node");
+	return 'node' if $client ne 'platformatic';
+	return (node22_bin() // die NO_NODE22) . '/node';
 }
 
 1;
