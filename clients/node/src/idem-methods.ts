@@ -39,12 +39,13 @@ export interface Idem<Tx> {
    * @param request - The body as it was received, not parsed, or `null` if there is none. Its hash tells a retry from
    *   another request with the same key.
    * @param work - Does the work in the transaction that it gets, and returns the response.
-   * @param options - How the body is hashed, and how long the key is remembered.
+   * @param options - The request's `path`, which you must pass if the URL says what to act on, how the body is hashed,
+   *   and how long the key is remembered.
    * @returns The response to send: that of `work`, or for a retry the stored one with `idempotent-replayed: true`. It
-   *   is a 409 while the first request is still running, if the key was used for another body or operation, or if the
-   *   response is no longer kept.
-   * @throws A {@link BadRequest} if the key is missing or malformed, or the body is not valid JSON. Send its
-   *   `response`.
+   *   is a 409 while the first request is still running, if the key was used for another body, path or operation, or if
+   *   the response is no longer kept.
+   * @throws A {@link BadRequest} if the key is missing or malformed, the body is not valid JSON, or `path` is not
+   *   valid text. Send its `response`.
    * @throws An {@link Unavailable} if the database is down or busy, or the commit is in doubt. Send its `response`.
    * @throws A {@link Misuse} for an unknown option, or if `work` breaks a rule of {@link Work}.
    * @throws A `TypeError` if the body is parsed already, or if `work` returns a 5xx or no response.

@@ -24,6 +24,7 @@ const APPLICATION = {
       const pool: Pool, tx: PoolClient, idem: Idem<PoolClient>;
       const customerId: number, orderId: string, key: Key, rawBody: Buffer, addCard: Work<PoolClient>;
       const response: Response, res: ServerResponse & { status(code: number): ServerResponse };
+      const cancelOrder: Work<PoolClient>;
       const inbox: Inbox, message: Message, credit: Effect<PoolClient>, consumer: Consumer;
       const pay: Call<PoolClient, { amount: number }, State>;
       const sms: ScheduledCall<PoolClient, { customer: number }, string>;

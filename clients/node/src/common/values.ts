@@ -21,6 +21,11 @@ export function textOf(name: string, id: Id | null | undefined): string | null {
   throw safeToLog(new TypeError(`${name} must be a string, a safe integer or a bigint: of an object, pass its id`));
 }
 
+/** PostgreSQL's text has no NUL, and the driver would replace half of a surrogate pair without a word. */
+export function isSendable(text: string): boolean {
+  return !text.includes('\0') && !/\p{Surrogate}/u.test(text);
+}
+
 export function base64Of(bytes: Uint8Array | string | null | undefined): string | null {
   return bytes === undefined || bytes === null ? null : Buffer.from(bytes).toString('base64');
 }

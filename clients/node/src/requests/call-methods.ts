@@ -14,7 +14,7 @@ import type { Body, Key, OnceOptions } from './once-options.js';
  *
  * @category Calls
  */
-export type RunOptions = Pick<OnceOptions, 'requestHash' | 'alsoAccept'>;
+export type RunOptions = Pick<OnceOptions, 'path' | 'requestHash' | 'alsoAccept'>;
 
 /** The arguments `context` and `options`. The context may be left out only if it needs no member. */
 type ContextAnd<Context, Options> = object extends Context
@@ -65,11 +65,11 @@ export interface Call<Tx, Context, Result> extends ScheduledCall<Tx, Context, Re
    * @param request - The body as it was received, not parsed, or `null` if there is none.
    * @param rest - The context, and then optionally {@link RunOptions}. The context is a plain object with all that the
    *   callbacks need, by default `{}`. It is stored as JSON, so that another process can finish the call. Operators can
-   *   read it, so keep secrets out of it.
+   *   read it, so keep secrets out of it. If the URL says what to act on, pass the option `path`.
    * @returns The response to send: that of `respond`, a 503 if there was no answer and a retry will call again, a 202
    *   if the outcome is unknown, or one of the 409s of {@link Idem.once}.
-   * @throws A {@link BadRequest} if the key is missing or malformed, or the body is not valid JSON. Send its
-   *   `response`.
+   * @throws A {@link BadRequest} if the key is missing or malformed, the body is not valid JSON, or `path` is not
+   *   valid text. Send its `response`.
    * @throws An {@link Unavailable} if the database is down or busy. Send its `response`.
    * @throws A {@link Misuse} for an unknown option.
    * @throws A `TypeError` if the body is parsed already, or the context is no JSON object or has a member `call_key`.

@@ -51,6 +51,22 @@ export type Work<Tx> = (tx: Tx, resourceId: string) => NewResponse | PromiseLike
  */
 export interface OnceOptions {
   /**
+   * The request's path with its query string, such as Express's `request.originalUrl`. Pass it whenever the URL says
+   * what to act on. It is hashed with the body, if there is one, so a key that is reused for another URL gets a 409.
+   *
+   * The hash is then that of the SQL function `idem_request_hash` for a POST, whatever the request's method. Adding the
+   * option to a running endpoint changes the hash, so retries of earlier requests need `alsoAccept`.
+   *
+   * @defaultValue None, so that only the body is hashed.
+   *
+   * @example
+   * ```ts
+   * await idem.once('cancellation', customerId, key, null, cancelOrder, { path: `/orders/${orderId}/cancellation` });
+   * ```
+   */
+  path?: string;
+
+  /**
    * How the body is hashed, and so which bodies count as the same request.
    *
    * - `'exact'` takes JSON, ignores white space and the order of members, and keeps every digit of a number.
@@ -63,10 +79,10 @@ export interface OnceOptions {
 
   /**
    * A hash of your own, of 16 to 64 bytes, such as a keyed one from the SQL function `idem_request_hmac`. It takes the
-   * place of the body, so pass `null` or `undefined` for that. Giving both is a `TypeError`, and the database refuses
-   * another length.
+   * place of the body and of `path`, so pass `null` or `undefined` for the body. Giving it with either is a
+   * `TypeError`, and the database refuses another length.
    *
-   * @defaultValue The hash of the body.
+   * @defaultValue The hash of the body and of `path`.
    */
   requestHash?: Uint8Array;
 
