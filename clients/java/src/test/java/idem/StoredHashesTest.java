@@ -1,5 +1,6 @@
 package idem;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.junit.jupiter.api.Assertions.assertAll;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 
@@ -47,6 +48,22 @@ class StoredHashesTest extends StoreCase {
                 post("/scripted", JSON, "")),
             () -> assertHash("2b802121e0acbd1cc1ac8e9e22b327519d5b35e67783ae6dc08c3fa03e94f0c2",
                 post("/scripted?b=x%20y&a")));
+    }
+
+    @Test
+    void onceWithAPathReplaysWhatTheWrapperHasStored() {
+        String body = "{\"item\": \"tea\"}";
+        assertReplayedByOnce(post("/scripted?a=1", JSON, body),
+            Request.of("asha", "key-1", body.getBytes(UTF_8)).path("/scripted?a=1"));
+        assertReplayedByOnce(post("/scripted"), Request.of("asha", "key-1", null).path("/scripted"));
+    }
+
+    private void assertReplayedByOnce(HttpRequest.Builder first, Request retry) {
+        empty();
+        assertAnswer(200, "done", send(first));
+        String operation = jdbc.queryForObject("SELECT operation FROM idem.idempotency", String.class);
+        Response replay = store.getBean(Idem.class).once(operation, retry, id -> DatabaseCase.CREATED);
+        assertEquals("done", new String(replay.body(), UTF_8));
     }
 
     private void assertHash(String hash, HttpRequest.Builder request) {

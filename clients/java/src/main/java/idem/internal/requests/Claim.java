@@ -1,12 +1,11 @@
 package idem.internal.requests;
 
-import static java.nio.charset.StandardCharsets.UTF_8;
-
 import idem.BadRequest;
 import idem.Request;
 import idem.Response;
 import idem.internal.common.Fault;
 import idem.internal.common.Responses;
+import idem.internal.common.Storable;
 import idem.internal.common.Values;
 import idem.internal.transactions.Transaction;
 import java.sql.ResultSet;
@@ -44,7 +43,7 @@ public record Claim(String outcome, boolean run, boolean changed, Owner owner, R
 
     /** Only in this statement do errors about a key or a body concern the client's. */
     public static Claim take(Transaction transaction, String operation, RequestValues request, Terms terms) {
-        requireSendable(request.key());
+        requireSendable(request);
         boolean empty = request.body() == null || request.body().length == 0;
         Request.Mode mode = empty ? Request.Mode.RAW : request.mode();
         List<Object> values = new ArrayList<>();
@@ -74,9 +73,12 @@ public record Claim(String outcome, boolean run, boolean changed, Owner owner, R
     }
 
     /** A NUL or half of a surrogate pair can't reach the server, which checks everything else. */
-    private static void requireSendable(String key) {
-        if (key != null && (key.indexOf(0) >= 0 || !UTF_8.newEncoder().canEncode(key))) {
+    private static void requireSendable(RequestValues request) {
+        if (!Storable.isText(request.key())) {
             throw new BadRequest("idempotency_key_malformed");
+        }
+        if (request.target() != null && !Storable.isText(request.target().path())) {
+            throw new BadRequest("request_malformed");
         }
     }
 
