@@ -113,6 +113,17 @@ CREATE OR REPLACE FUNCTION idem.spellings(principal_id text) RETURNS text[]
 	RETURN ARRAY[principal_id] || CASE WHEN principal_id ~* '^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$' THEN ARRAY[lower(principal_id), upper(principal_id)] END;
 COMMENT ON FUNCTION idem.spellings(text) IS 'internal: how a principal may be stored';
 
+-- What stays of a context that is erased: its call key, by which the provider's records are matched, and a member that
+-- tells idem_withdraw of the loss.  The extension's sweep has the same expression, in src/record/record_due.c.
+CREATE OR REPLACE FUNCTION idem.erased_context(context jsonb) RETURNS jsonb
+	LANGUAGE SQL STABLE PARALLEL SAFE
+	RETURN CASE
+		WHEN NOT context <@ jsonb_build_object('call_key', context -> 'call_key')
+			THEN jsonb_strip_nulls(jsonb_build_object('call_key', context -> 'call_key', 'idem_erased', true))
+		ELSE context
+	END;
+COMMENT ON FUNCTION idem.erased_context(jsonb) IS 'internal: what stays of a context that is erased';
+
 -- Locks and reads a record; NULL if there is none, or it has expired.  The caller has locked the table by its OID, and has
 -- read the key with idem_key.
 CREATE OR REPLACE FUNCTION idem.record_for_update(principal_id text, idempotency_key text, OUT stored idem.idempotency)

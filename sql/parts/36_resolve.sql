@@ -116,8 +116,8 @@ COMMENT ON FUNCTION @extschema@.idem_resolve(idem.id, idem.id, text, jsonb, inte
 --
 -- The commit waits until this is on disk, even if synchronous_commit is off.
 --
--- Raises ID001 (there is no record), ID002 (the record has no response, or idem_resolve stored it, or
--- it is earlier than idem.call_grace after the call's deadline), 22004, 22023, 40001.
+-- Raises ID001 (there is no record), ID002 (the record has no response, or idem_resolve stored it, or its context is
+-- erased, or it is earlier than idem.call_grace after the call's deadline), 22004, 22023, 40001.
 CREATE OR REPLACE FUNCTION @extschema@.idem_withdraw(
 	principal_id idem.id,
 	idempotency_key idem.id,

@@ -6,7 +6,9 @@
 --
 -- For operators: erases responses, context and references of a principal's completed records, and the evidence and
 -- reasons in idem.resolution.  Principal, key and hash stay until they expire, so a retry is RESULT_GONE and does
--- not run again.  So does call_key: after idem_withdraw, the provider has to see the same key.  Raises 22004, 22023.
+-- not run again.  So does call_key.  idem_withdraw refuses a record that has lost anything else of its context.
+--
+-- Raises 22004, 22023.
 CREATE OR REPLACE FUNCTION @extschema@.idem_erase(principal_id idem.id, reason text DEFAULT NULL, dry_run boolean DEFAULT false)
 	RETURNS bigint
 	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -20,7 +22,7 @@ BEGIN ATOMIC
 	), records AS (
 		UPDATE idem.idempotency AS r
 		SET response_body = NULL, response_digest = NULL, response_headers = '[]', unknown_reason = NULL, external_ref = NULL,
-			context = CASE WHEN r.context ? 'call_key' THEN jsonb_build_object('call_key', r.context -> 'call_key') END
+			context = idem.erased_context(r.context)
 		WHERE dry_run IS NOT TRUE AND r.principal_id = ANY (idem.spellings(idem_erase.principal_id::text)) AND r.state = 'COMPLETED'
 	), evidence AS (
 		UPDATE idem.resolution AS a SET evidence = '{}', reason = NULL

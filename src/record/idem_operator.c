@@ -127,6 +127,16 @@ idem_resolve(PG_FUNCTION_ARGS)
 	PG_RETURN_DATUM(record_answer_datum(fcinfo, &answer));
 }
 
+/* Whether the sweep or idem_erase has taken something from the context: see idem.erased_context. */
+static bool
+has_lost_context(const RecordRow *row)
+{
+	static const char member[] = "idem_erased";
+
+	return row->context != NULL && JB_ROOT_IS_OBJECT(row->context) &&
+		getKeyJsonValueFromContainer(&row->context->root, member, (int) strlen(member), NULL) != NULL;
+}
+
 /*
  * idem_withdraw(principal_id, idempotency_key, reason, evidence) -> text, the state
  *
@@ -158,6 +168,11 @@ idem_withdraw(PG_FUNCTION_ARGS)
 									record_retention(row.retention), unknown.at, &decision);
 	if (verdict != RECORD_OK)
 		refuse_operator(verdict, &row);
+	if (has_lost_context(&row))
+		ereport(ERROR,
+				(errcode(ERRCODE_IDEM_WRONG_STATE),
+				 errmsg("the context of this record is erased, so its work cannot run again"),
+				 errhint("If the work is still wanted, have the service do it under a new key.")));
 	if (record_was_cancelled(&key, &row))
 	{
 		/* the call waits again as it did before */

@@ -27,13 +27,18 @@
 	" OR claim_xid OPERATOR(pg_catalog.<>) pg_catalog.pg_current_xact_id_if_assigned())" \
 	" ORDER BY lease_expires_at LIMIT $3 FOR NO KEY UPDATE SKIP LOCKED"
 
+/* Two parts of idem.erased_context, which the last release's SQL does not have. */
+#define CALL_KEY "'call_key', context OPERATOR(pg_catalog.->) 'call_key'"
+#define ERASED_CONTEXT "pg_catalog.jsonb_strip_nulls(pg_catalog.jsonb_build_object(" CALL_KEY ", 'idem_erased', true))"
+
 /*
  * One pass over the records that have something to sweep, in the order of sweep_at, so that a batch
  * doesn't walk over what the next ones are for.  Locking a row looks at it again.
  *
  * A record that must not be forgotten has no expires_at: an UNKNOWN one, and one in progress whose
  * call was marked or scheduled.  The context stays with the record: if an operator withdraws the answer,
- * another attempt needs it.
+ * another attempt needs it.  But 400 days, the default of idem_schedule, are too long for personal data, so
+ * there it goes with the response.  A call that idem_cancel has ended, unsent and with a 410, keeps it.
  */
 #define SWEEP \
 	"WITH due AS MATERIALIZED (" \
@@ -45,7 +50,11 @@
 	" deleted AS (DELETE FROM idem.idempotency" \
 	" WHERE ctid OPERATOR(pg_catalog.=) ANY (ARRAY(SELECT tid FROM due WHERE over)) RETURNING state)," \
 	" dropped AS (UPDATE idem.idempotency SET response_body = NULL, response_digest = NULL," \
-	" response_headers = '[]', sweep_at = expires_at" \
+	" response_headers = '[]', sweep_at = expires_at," \
+	" context = CASE WHEN retention OPERATOR(pg_catalog.=) interval '400 days'" \
+	" AND (call_started_at IS NOT NULL OR response_status OPERATOR(pg_catalog.<>) 410)" \
+	" AND NOT context OPERATOR(pg_catalog.<@) pg_catalog.jsonb_build_object(" CALL_KEY ")" \
+	" THEN " ERASED_CONTEXT " ELSE context END" \
 	" WHERE ctid OPERATOR(pg_catalog.=) ANY (ARRAY(SELECT tid FROM due WHERE NOT over)) RETURNING 1)" \
 	" SELECT (SELECT pg_catalog.count(*) FROM deleted), (SELECT pg_catalog.count(*) FROM dropped)," \
 	" (SELECT pg_catalog.count(*) FROM due)," \

@@ -23,6 +23,21 @@ RECORD = """
 SELECT idem_complete('customer', key, attempt, 201, repeat('x', 100))
 FROM CAST(gen_random_uuid() AS text) AS key, idem_try_insert('customer', key, sha256(''), 'pay')
 """
+SCHEDULE = """
+SELECT count(*) FROM generate_series(1, %s) AS n, idem_schedule('system:receipt', gen_random_uuid(), 'receipt',
+    jsonb_build_object('address', 'customer-' || n || '@shop.example', 'order', n), namespace => 'shop/production')
+"""
+CLAIM_CALLS = """
+SELECT count(*) FROM idem_claim_stale('receipt', %s) AS c,
+    idem_before_call(c.principal_id, c.idempotency_key, c.attempt, '10 s', '7 days')
+"""
+COMPLETE_CALLS = """
+SELECT count(*) FROM (SELECT * FROM idem.idempotency WHERE state = 'IN_PROGRESS' OFFSET 0) AS r,
+    idem_complete(r.principal_id, r.idempotency_key, r.attempt, 201, repeat('x', 100))
+"""
+EXPIRE_RESPONSES = """
+UPDATE idem.idempotency SET response_expires_at = now(), sweep_at = now() WHERE sweep_at < now() + '1 week'
+"""
 BULK = """
 INSERT INTO idem.outbox (topic, partition_key, payload)
 SELECT %s, n %% 10000, to_jsonb(repeat('x', %s)) FROM generate_series(1, %s) AS n
@@ -63,6 +78,19 @@ class Costs(Sides):
             with self.growth(name, table, content):
                 for _ in range(ROWS):
                     self.db.execute(statement)
+
+    def keys(self) -> None:
+        """A million scheduled calls, in 400 days that each end with the sweep and a vacuum."""
+        days, batch = 400, 500
+        with self.growth('finished scheduled call', 'idem.idempotency', 36):
+            for _ in range(days):
+                for _ in range(MILLION // days // batch):
+                    self.db.execute(SCHEDULE, (batch,))
+                    self.db.execute(CLAIM_CALLS, (batch,))
+                    self.db.execute(COMPLETE_CALLS)
+                self.db.execute(EXPIRE_RESPONSES)
+                self.db.execute('SELECT idem.sweep_records(10000)')
+                self.db.execute('VACUUM idem.idempotency')
 
     def inbox(self) -> None:
         def cost(call: str) -> float:
@@ -109,4 +137,4 @@ class Costs(Sides):
 
 
 if __name__ == '__main__':
-    sys.exit(figures.main(Costs, ['disk', 'inbox', 'memory', 'bulk']))
+    sys.exit(figures.main(Costs, ['disk', 'keys', 'inbox', 'memory', 'bulk']))

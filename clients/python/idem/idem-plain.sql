@@ -929,6 +929,17 @@ CREATE OR REPLACE FUNCTION idem.spellings(principal_id text) RETURNS text[]
 	RETURN ARRAY[principal_id] || CASE WHEN principal_id ~* '^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$' THEN ARRAY[lower(principal_id), upper(principal_id)] END;
 COMMENT ON FUNCTION idem.spellings(text) IS 'internal: how a principal may be stored';
 
+-- What stays of a context that is erased: its call key, by which the provider's records are matched, and a member that
+-- tells idem_withdraw of the loss.  The extension's sweep has the same expression, in src/record/record_due.c.
+CREATE OR REPLACE FUNCTION idem.erased_context(context jsonb) RETURNS jsonb
+	LANGUAGE SQL STABLE PARALLEL SAFE
+	RETURN CASE
+		WHEN NOT context <@ jsonb_build_object('call_key', context -> 'call_key')
+			THEN jsonb_strip_nulls(jsonb_build_object('call_key', context -> 'call_key', 'idem_erased', true))
+		ELSE context
+	END;
+COMMENT ON FUNCTION idem.erased_context(jsonb) IS 'internal: what stays of a context that is erased';
+
 -- Locks and reads a record; NULL if there is none, or it has expired.  The caller has locked the table by its OID, and has
 -- read the key with idem_key.
 CREATE OR REPLACE FUNCTION idem.record_for_update(principal_id text, idempotency_key text, OUT stored idem.idempotency)
@@ -1503,8 +1514,8 @@ COMMENT ON FUNCTION "public".idem_resolve(text, text, text, jsonb, integer, json
 --
 -- The commit waits until this is on disk, even if synchronous_commit is off.
 --
--- Raises ID001 (there is no record), ID002 (the record has no response, or idem_resolve stored it, or
--- it is earlier than idem.call_grace after the call's deadline), 22004, 22023, 40001.
+-- Raises ID001 (there is no record), ID002 (the record has no response, or idem_resolve stored it, or its context is
+-- erased, or it is earlier than idem.call_grace after the call's deadline), 22004, 22023, 40001.
 CREATE OR REPLACE FUNCTION "public".idem_withdraw(
 	principal_id text,
 	idempotency_key text,
@@ -1711,7 +1722,7 @@ COMMENT ON FUNCTION "public".idem_defer(text, text, bigint, text, interval, inte
 $idem_file$;
 
 -- sql/parts/38_erase.sql
-EXECUTE replace($idem_file$
+EXECUTE $idem_file$
 --
 -- Erasing a principal's data
 --
@@ -1720,7 +1731,9 @@ EXECUTE replace($idem_file$
 --
 -- For operators: erases responses, context and references of a principal's completed records, and the evidence and
 -- reasons in idem.resolution.  Principal, key and hash stay until they expire, so a retry is RESULT_GONE and does
--- not run again.  So does call_key: after idem_withdraw, the provider has to see the same key.  Raises 22004, 22023.
+-- not run again.  So does call_key.  idem_withdraw refuses a record that has lost anything else of its context.
+--
+-- Raises 22004, 22023.
 CREATE OR REPLACE FUNCTION "public".idem_erase(principal_id text, reason text DEFAULT NULL, dry_run boolean DEFAULT false)
 	RETURNS bigint
 	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -1734,7 +1747,7 @@ BEGIN ATOMIC
 	), records AS (
 		UPDATE idem.idempotency AS r
 		SET response_body = NULL, response_digest = NULL, response_headers = '[]', unknown_reason = NULL, external_ref = NULL,
-			context = CASE WHEN r.context @question_mark@ 'call_key' THEN jsonb_build_object('call_key', r.context -> 'call_key') END
+			context = idem.erased_context(r.context)
 		WHERE dry_run IS NOT TRUE AND r.principal_id = ANY (idem.spellings(idem_erase.principal_id::text)) AND r.state = 'COMPLETED'
 	), evidence AS (
 		UPDATE idem.resolution AS a SET evidence = '{}', reason = NULL
@@ -1749,7 +1762,7 @@ BEGIN ATOMIC
 	TABLE completed;
 END;
 COMMENT ON FUNCTION "public".idem_erase(text, text, boolean) IS 'erases answers, context and evidence of the completed records of a principal';
-$idem_file$, '@question_mark@', chr(63));
+$idem_file$;
 
 -- sql/parts/39_call_verbs.sql
 EXECUTE replace($idem_file$
@@ -2161,7 +2174,15 @@ AS $$
 DECLARE
 	claim		idem.idem_claim;
 	pause_ms	integer := 1;
+	usual		pg_catalog.text;
 BEGIN
+	-- Such a key often names a period of up to a year, for which a job may schedule the call every day.
+	IF retention IS NULL THEN
+		usual := idem.setting('record_retention');
+		IF usual <> '-1' AND usual::interval <= interval '400 days' THEN
+			retention := interval '400 days';
+		END IF;
+	END IF;
 	LOOP
 		claim := idem.bound_try_insert(principal_id, idempotency_key, uuid_send(gen_random_uuid()), operation,
 			context, retention);
@@ -2219,7 +2240,10 @@ COMMENT ON FUNCTION idem.leave_to_recovery(text, text, text, interval, text, big
 -- function that is not built in and stands in the same select list, but not of one in FROM or in a subquery.  For
 -- written rows, use RETURNING (SELECT attempt FROM idem_schedule(...)).  A LIMIT counts only the new calls.
 --
---	context, retention	as for idem_try_insert; context is an object
+--	context				as for idem_try_insert, but an object
+--	retention			how long the key is kept after the completion; NULL: 400 days, or idem.record_retention if that
+--						is longer.  With 400 days, the sweep erases the context with the response, except for call_key,
+--						unless idem_cancel has ended the call.  With any other time, the context stays with the key
 --	delay				up to 100 years; NULL or less than 0: none
 --	namespace			adds call_key to the context, from idem_call_key with the SHA-256 of the operation
 --
@@ -6142,7 +6166,7 @@ AS $$
 	SELECT p.oid
 	FROM pg_proc AS p
 		JOIN pg_namespace AS n ON n.nspname = 'idem' AND n.nspowner = p.proowner
-	WHERE (p.pronamespace = n.oid AND p.proname = ANY ('{advance_sequences,all_held,apply_behind_letters,apply_known_id,arg_hint,as_duration,as_unknown,audit_letters,bare_key,barrier,barrier_clock,barrier_lock_class,bound_apply,bound_apply_many,bound_claim_stale,bound_complete,bound_mark_unknown,bound_pause,bound_try_insert,bound_yield,built_in_rights,cancel_call,canonical_list,canonical_part,canonical_utf8,canonical_value,check_event,check_event_count,check_event_headers,check_hash,check_lease,check_letter_count,check_message,check_name,check_source,check_value,choose_letters,citus_join,citus_setup_missing,claim_args,claim_by_key,claim_gives_up,claim_outcome,claim_to_schedule,claim_won,clock,commit_durably,copy_reason,count_all_quotes,count_arg,count_digits,count_failure,count_json_values,count_published_events,count_quotes,daily_sweep,defer_call,discard_chosen,discard_events,discard_letters,drop_outdated_letter,durable,duration,duration_in,ended_tries,error_of_second_source,event_changed,extra_rights,fast_complete,fast_start,find_missed_events,foreign_objects,given_id,given_ids,grant_rights,has_foreign_events,has_inherited_calls,has_inherited_ids,has_letters,has_old_rows,has_standby,has_too_many_values,hash_hmac,hash_key_add,hash_key_import,hash_key_retire,header_pairs,headers_ok,hmac_sha256,hold_message,http_headers,id_by_source,id_for_handler,id_from,id_of_source,id_read,id_text,idem_discard_text,idem_requeue_text,idem_resend_text,idem_retry_text,idem_try_insert_many_text,in_hours,inbox_accept,inbox_apply_many_text,inbox_discard_text,inbox_forgot,inbox_has,inbox_id,inbox_insert,inbox_requeue_text,inbox_slot,inbox_xmin,interval_arg,is_blank,is_discarded,is_evidence,is_jcs,is_mine,is_no_value,is_odd,is_open_letter,is_ordinary,is_own_row,is_settled_by_copy,is_stored,is_stuck_event,is_topic,is_trusted_type,is_uri_reference,is_uuid,is_waiting,json_children,jsonb_bytes,kafka_topic_valid,keep_rows,keeps_snapshot,kept_leaves,last_header,last_position,last_recovery,last_report,last_seq,leaf_day,leave_to_recovery,letter_cause,letter_id,limit_bytes,limit_digits,limit_size,limits_in,lock_key,lock_last_letter,lock_newest,lock_next_letter,lock_open_letter,lock_outbox,lock_schedule,log_position,logged_position,look_for_copy,mark_for_tests,mark_letter_applied,mask_json,mask_message,may_call,may_discard,may_resume,maybe_applied,must_hold,named_letter,nearest_double,needs_quotes,next_attempt,note_answer,note_change,note_pause,note_sweep,numbers_in,numeric_word,objects,origin,outbox_emit_text,outbox_next_seq,outbox_parked,outbox_slot,outbox_slots,outbox_valid,outbox_waiting,owner_complete,parked_deleted,payload_size,plain_version,pointer_hits,pointer_token,pointers_into,problem,random_bytes,read_limits,read_pointers,readable,record_answer,record_claim,record_complete,record_for_update,record_insert_unseen,record_key,record_lock,record_lock_new,record_owned,record_read,record_renew,record_to_settle,record_update,record_valid,records_to_retry,refuse_arg,refuse_attempt,refuse_depth,refuse_id_type,refuse_read_only,refuse_snapshot,refuse_state,refuse_unwritten,relay_accepts,relay_barrier,relay_begin_topic,relay_figures,relay_flush,relay_lock,relay_look,relay_mismatch,relay_pid,relay_poll,relay_protocol,relay_start,relay_state,relay_stopped,relay_sweep_due,relay_table_rights,relay_tell,relay_window,release_next_letter,remove_waiting_call,repeated_names_size,request_hash,requeue_chosen,requeue_events,requeue_letters,require,require_arg,require_operation,require_tests,reread_events,resend_events,response_args,retry_calls,retry_seconds,revoke_extra_rights,rights_due,rights_held,rights_of,routines,scientific,setting,setting_definitions,setting_value,settle_by_copy,settled_by_copy_prefix,setup_citus,sha1,shrink_indexes,source_hash,source_of_message,spellings,status_arg,store_hash_key,stored_source,sweep_batch,sweep_due_since,sweep_inbox,sweep_letters,sweep_notes,sweep_part,sweep_records,sweep_truncate,take_letter,take_letter_after,take_once_key,take_possession,test_end_lease,test_events,test_reset,topic_changed,trim_key,unasked_calls,undo_discard,uninstall,unquote,unsent_topics,utc_day,utf16_order,uuid7,uuid7_day,valid_inbox_id,waiting_from,warn_if_old,with_last_failure,with_lease}'))
+	WHERE (p.pronamespace = n.oid AND p.proname = ANY ('{advance_sequences,all_held,apply_behind_letters,apply_known_id,arg_hint,as_duration,as_unknown,audit_letters,bare_key,barrier,barrier_clock,barrier_lock_class,bound_apply,bound_apply_many,bound_claim_stale,bound_complete,bound_mark_unknown,bound_pause,bound_try_insert,bound_yield,built_in_rights,cancel_call,canonical_list,canonical_part,canonical_utf8,canonical_value,check_event,check_event_count,check_event_headers,check_hash,check_lease,check_letter_count,check_message,check_name,check_source,check_value,choose_letters,citus_join,citus_setup_missing,claim_args,claim_by_key,claim_gives_up,claim_outcome,claim_to_schedule,claim_won,clock,commit_durably,copy_reason,count_all_quotes,count_arg,count_digits,count_failure,count_json_values,count_published_events,count_quotes,daily_sweep,defer_call,discard_chosen,discard_events,discard_letters,drop_outdated_letter,durable,duration,duration_in,ended_tries,erased_context,error_of_second_source,event_changed,extra_rights,fast_complete,fast_start,find_missed_events,foreign_objects,given_id,given_ids,grant_rights,has_foreign_events,has_inherited_calls,has_inherited_ids,has_letters,has_old_rows,has_standby,has_too_many_values,hash_hmac,hash_key_add,hash_key_import,hash_key_retire,header_pairs,headers_ok,hmac_sha256,hold_message,http_headers,id_by_source,id_for_handler,id_from,id_of_source,id_read,id_text,idem_discard_text,idem_requeue_text,idem_resend_text,idem_retry_text,idem_try_insert_many_text,in_hours,inbox_accept,inbox_apply_many_text,inbox_discard_text,inbox_forgot,inbox_has,inbox_id,inbox_insert,inbox_requeue_text,inbox_slot,inbox_xmin,interval_arg,is_blank,is_discarded,is_evidence,is_jcs,is_mine,is_no_value,is_odd,is_open_letter,is_ordinary,is_own_row,is_settled_by_copy,is_stored,is_stuck_event,is_topic,is_trusted_type,is_uri_reference,is_uuid,is_waiting,json_children,jsonb_bytes,kafka_topic_valid,keep_rows,keeps_snapshot,kept_leaves,last_header,last_position,last_recovery,last_report,last_seq,leaf_day,leave_to_recovery,letter_cause,letter_id,limit_bytes,limit_digits,limit_size,limits_in,lock_key,lock_last_letter,lock_newest,lock_next_letter,lock_open_letter,lock_outbox,lock_schedule,log_position,logged_position,look_for_copy,mark_for_tests,mark_letter_applied,mask_json,mask_message,may_call,may_discard,may_resume,maybe_applied,must_hold,named_letter,nearest_double,needs_quotes,next_attempt,note_answer,note_change,note_pause,note_sweep,numbers_in,numeric_word,objects,origin,outbox_emit_text,outbox_next_seq,outbox_parked,outbox_slot,outbox_slots,outbox_valid,outbox_waiting,owner_complete,parked_deleted,payload_size,plain_version,pointer_hits,pointer_token,pointers_into,problem,random_bytes,read_limits,read_pointers,readable,record_answer,record_claim,record_complete,record_for_update,record_insert_unseen,record_key,record_lock,record_lock_new,record_owned,record_read,record_renew,record_to_settle,record_update,record_valid,records_to_retry,refuse_arg,refuse_attempt,refuse_depth,refuse_id_type,refuse_read_only,refuse_snapshot,refuse_state,refuse_unwritten,relay_accepts,relay_barrier,relay_begin_topic,relay_figures,relay_flush,relay_lock,relay_look,relay_mismatch,relay_pid,relay_poll,relay_protocol,relay_start,relay_state,relay_stopped,relay_sweep_due,relay_table_rights,relay_tell,relay_window,release_next_letter,remove_waiting_call,repeated_names_size,request_hash,requeue_chosen,requeue_events,requeue_letters,require,require_arg,require_operation,require_tests,reread_events,resend_events,response_args,retry_calls,retry_seconds,revoke_extra_rights,rights_due,rights_held,rights_of,routines,scientific,setting,setting_definitions,setting_value,settle_by_copy,settled_by_copy_prefix,setup_citus,sha1,shrink_indexes,source_hash,source_of_message,spellings,status_arg,store_hash_key,stored_source,sweep_batch,sweep_due_since,sweep_inbox,sweep_letters,sweep_notes,sweep_part,sweep_records,sweep_truncate,take_letter,take_letter_after,take_once_key,take_possession,test_end_lease,test_events,test_reset,topic_changed,trim_key,unasked_calls,undo_discard,uninstall,unquote,unsent_topics,utc_day,utf16_order,uuid7,uuid7_day,valid_inbox_id,waiting_from,warn_if_old,with_last_failure,with_lease}'))
 		OR (p.pronamespace = '"public"'::regnamespace AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_copy_reason,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}'))
 $$;
 COMMENT ON FUNCTION idem.routines() IS 'internal: the functions and procedures of idem';
@@ -9151,6 +9175,10 @@ DECLARE
 BEGIN
 	reason := idem.require_arg(reason, 'reason');
 	r := idem.record_to_settle(id, 'COMPLETED');
+	IF r.context -> 'idem_erased' IS NOT NULL THEN
+		PERFORM idem.refuse_state('the context of this record is erased, so its work cannot run again',
+			'If the work is still wanted, have the service do it under a new key.');
+	END IF;
 	now := idem.clock();
 	was_cancelled := r.call_started_at IS NULL AND EXISTS (
 		SELECT FROM idem.resolution AS a
@@ -10103,7 +10131,12 @@ BEGIN
 		RETURNING state
 	), dropped AS (
 		UPDATE idem.idempotency
-		SET response_body = NULL, response_digest = NULL, response_headers = '[]', sweep_at = expires_at
+		SET response_body = NULL, response_digest = NULL, response_headers = '[]', sweep_at = expires_at,
+			context = CASE	-- see SWEEP in src/record/record_due.c
+				WHEN retention = interval '400 days' AND (call_started_at IS NOT NULL OR response_status <> 410)
+					THEN idem.erased_context(context)
+				ELSE context
+			END
 		WHERE ctid = ANY (ARRAY(SELECT place FROM due WHERE NOT expired))
 		RETURNING 1
 	)
