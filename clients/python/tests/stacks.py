@@ -89,7 +89,7 @@ class SQLAlchemy(Stack):
         from sqlalchemy import create_engine, orm
 
         self.engine = create_engine(url, **options)
-        self.database = idem.sqlalchemy.Database(orm.sessionmaker(self.engine), strict=True)
+        self.database = idem.sqlalchemy.Database(orm.sessionmaker(self.engine))
 
     def write(self, session, callback, ref):
         session.add(self.model(callback=callback, ref=ref))
@@ -114,7 +114,7 @@ class AsyncSQLAlchemy(SQLAlchemy):
         from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 
         self.engine = create_async_engine(url, **options)
-        self.database = idem.sqlalchemy.AsyncDatabase(async_sessionmaker(self.engine), strict=True)
+        self.database = idem.sqlalchemy.AsyncDatabase(async_sessionmaker(self.engine))
 
     async def close(self):
         await self.engine.dispose()

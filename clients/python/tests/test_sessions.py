@@ -210,7 +210,7 @@ class SecondConnection(CustomerCase):
                 self.service(self.engine)()
             return CREATED
 
-        database = idem.sqlalchemy.Database(orm.sessionmaker(self.engine), strict=True)
+        database = idem.sqlalchemy.Database(orm.sessionmaker(self.engine))
         for callback in self.service(self.engine), hiding:
             self.assertRaisesRegex(RuntimeError, 'second connection', idem.once, database, 'o', 1, 'k', None, callback)
             self.assertRaisesRegex(RuntimeError, 'second', idem.Inbox('c', database, callback).handle, MESSAGE)
@@ -228,7 +228,7 @@ class SecondConnection(CustomerCase):
             engine = create_async_engine('postgresql+asyncpg://', **ONE_CONNECTION)
             sessions = async_sessionmaker(engine)
             try:
-                await idem.aio.once(idem.sqlalchemy.AsyncDatabase(sessions, strict=True), 'o', 1, 'k', None, work)
+                await idem.aio.once(idem.sqlalchemy.AsyncDatabase(sessions), 'o', 1, 'k', None, work)
             finally:
                 await engine.dispose()
 
@@ -244,7 +244,7 @@ class SecondConnection(CustomerCase):
         self.assertIn('strict=True', logs.output[0])
 
     def test_another_engine_and_a_nested_call_are_allowed(self):
-        database = idem.sqlalchemy.Database(orm.sessionmaker(self.new_engine()), strict=True)
+        database = idem.sqlalchemy.Database(orm.sessionmaker(self.new_engine()))
         idem.once(database, 'o', 1, 'a', None, self.service(self.engine))
         idem.once(database, 'o', 1, 'b', None, lambda *_: idem.once(database, 'o', 1, 'c', None, debit))
         self.assertEqual(credit(), 80)

@@ -7,7 +7,7 @@ from uuid import UUID
 from idem._api.databases import database_of
 from idem._common.ids import Id
 from idem._common.runtime import ASYNCIO, BLOCKING, run_blocking
-from idem._requests.record import Mode, Request, run_once
+from idem._requests.record import Mode, Request, run_once, target_of
 from idem._requests.response import Response
 from idem._transactions.connection import Handle
 from idem._transactions.protocols import Asyncio, Blocking
@@ -21,6 +21,7 @@ def once(
     request: bytes | None,
     work: Callable[[Handle, UUID], Response],
     *,
+    path: str | None = None,
     mode: Mode = 'exact',
     request_hash: bytes | None = None,
     also_accept: Collection[bytes] | None = None,
@@ -45,16 +46,19 @@ def once(
         key: The value of the header `Idempotency-Key`, of 1 to 255 characters.  Pass None if the header is missing,
             which raises `idem.BadRequest`.
         request: The body as it was received, or None if there is none.  Only its hash is stored, so that a key that is
-            reused for another body gets a 409.  The URL is not hashed.
+            reused for another body gets a 409.
         work: Called as `work(db, resource_id)`, with the connection or session of the transaction and a new UUID for
             the row that it creates.  It returns an `idem.Response`, which is stored even if it is a 4xx.  A 429 is
             returned but rolled back, and so is the `operation_in_progress` or `operation_uncertain` of a nested call.
             Write only through `db`, don't commit, and do nothing that a rollback can't undo.  Requests with different
             keys run concurrently, so lock a row before you change it.
+        path: The request's path with its query string, such as `'/orders/7/cancel'`.  Pass it whenever the URL names a
+            resource, so that a key that is reused for another one gets a 409.  By default, only the body is hashed.
+            Adding it to a running endpoint changes the hash, so retries of earlier requests need `also_accept`.
         mode: How the body is hashed.  The default, `'exact'`, compares JSON by content, with all digits of its numbers.
             `'jcs'` rounds numbers to doubles, as in RFC 8785.  `'raw'` compares the bytes, for a body that is not JSON.
         request_hash: A hash of your own, of 16 to 64 bytes, such as the result of the SQL function `idem_request_hmac`.
-            `request` must then be None.  By default, idem hashes the body.
+            `request` and `path` must then be None.  By default, idem hashes the body.
         also_accept: Further hashes that count as the same request, each of 16 to 64 bytes; by default there are none.
             Use it while you change the way you hash, or rotate the secret of a keyed hash as the manual's page
             "Hashes" describes.  They are only compared: a new key is stored with the hash of the body or
@@ -73,7 +77,7 @@ def once(
         idem.BadRequest: The key is missing or malformed, or the body is not valid JSON.  Send its `response`.
         idem.Unavailable: The database could not complete the transaction just now.  Answer with a 503.
         idem.Misuse: A transaction is already open, `work` has committed, or `work` or `database` is of the wrong kind.
-        ValueError: `work` has returned a 5xx, or both `request` and `request_hash` are given.
+        ValueError: `work` has returned a 5xx, or `request_hash` is given together with `request` or `path`.
         TypeError: `work` has returned no response, or `also_accept` is not a list of bytes.
         Exception: The driver's error with SQLSTATE 22023, if a hash has a wrong length.
 
@@ -88,6 +92,14 @@ def once(
         assert retry.body == first.body
         ```
 
+        If the URL names a resource, pass its path:
+
+        ```python
+        cancelled = idem.once(database, 'cancel', 42, 'key-3', None, work, path='/orders/7/cancel')
+        another = idem.once(database, 'cancel', 42, 'key-3', None, work, path='/orders/8/cancel')
+        assert another.code == 'idempotency_key_reused'
+        ```
+
         A form is not JSON, so it needs the mode `raw`:
 
         ```python
@@ -98,7 +110,7 @@ def once(
     return run_blocking(
         run_once(
             database_of(BLOCKING, database),
-            Request(operation, principal, key, request, mode, request_hash, retention, also_accept),
+            Request(operation, principal, key, request, mode, request_hash, retention, also_accept, target_of(path)),
             work,
         )
     )
@@ -112,6 +124,7 @@ async def async_once(
     request: bytes | None,
     work: Callable[[Handle, UUID], Awaitable[Response]],
     *,
+    path: str | None = None,
     mode: Mode = 'exact',
     request_hash: bytes | None = None,
     also_accept: Collection[bytes] | None = None,
@@ -130,6 +143,7 @@ async def async_once(
         request: The body as it was received, or None if there is none.  Unless it is JSON, pass `mode='raw'`.
         work: An `async def work(db, resource_id)`, which writes through `db` and returns an `idem.Response`.
             `resource_id` is a new UUID for the row that it creates.
+        path: The request's path with its query string.  Pass it whenever the URL names a resource.
 
     Returns:
         The response to send: that of `work`, the stored one, or one of idem's own, such as a 409.
@@ -149,6 +163,6 @@ async def async_once(
     """
     return await run_once(
         database_of(ASYNCIO, database),
-        Request(operation, principal, key, request, mode, request_hash, retention, also_accept),
+        Request(operation, principal, key, request, mode, request_hash, retention, also_accept, target_of(path)),
         work,
     )

@@ -29,12 +29,12 @@ class UnclaimedChanges(Exception):
 
 class BorrowedConnection(ABC):
     may_roll_back_silently = False  # as an ORM does after a hidden error
-    strict = False  # the Database's option
+    strict = True  # the Database's option
 
     def __init__(self, runtime: Runtime, driver: Any) -> None:
         self.runtime = runtime
         self.driver = driver
-        self.pool: object = None  # if the adapter can watch it
+        self.sources: list[object] = []  # the pool and the function from which a callback must not take another
 
     @abstractmethod
     def begin(self, guard: Guard) -> AbstractAsyncContextManager[None]:
@@ -70,6 +70,10 @@ class BorrowedConnection(ABC):
     def handle(self, guard: Guard) -> Any:
         """What a callback gets: a connection or a session."""
 
+    def own_handle(self) -> Any:
+        """What the application gets in a transaction of its own."""
+        return self.driver
+
     async def flush(self) -> None:  # noqa: B027
         """Sends the writes that an ORM has deferred."""
 
@@ -97,6 +101,10 @@ class BaseDatabase(ABC, Generic[Handle]):
 
     @abstractmethod
     def _borrow(self) -> AbstractAsyncContextManager[BorrowedConnection]: ...
+
+    def _source(self) -> object:
+        """The pool or the function that gives its connections, if that is known before one is borrowed."""
+        return None
 
     def _current(self) -> 'BaseDatabase[Handle]':
         """With the session of the current request in place of a scoped one, which other tasks would not share."""

@@ -21,8 +21,7 @@ class Phase(Enum):
 
 
 class Guard:
-    def __init__(self, strict: bool = False) -> None:
-        self.strict = strict  # whether to refuse what a correct program might do on purpose
+    def __init__(self) -> None:
         self.phase = Phase.BEFORE_CALLBACK
         self.misuse: Misuse | None = None  # it fails the transaction, even if the callback catches it
         self.hook_thread: int | None = None  # the one that is in the library's commit, with blocking I/O

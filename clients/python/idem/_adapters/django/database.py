@@ -1,7 +1,7 @@
 """idem.django.Database, and the connection that it lends."""
 
 from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import asynccontextmanager, contextmanager, nullcontext
+from contextlib import AbstractContextManager, asynccontextmanager, contextmanager, nullcontext
 from dataclasses import dataclass
 from typing import Any
 
@@ -19,6 +19,7 @@ from idem._common.warnings import warn_guard_is_off
 from idem._transactions.connection import BlockingDatabase, BorrowedConnection
 from idem._transactions.guard import Guard
 from idem._transactions.hooks import IsolatedHook
+from idem._transactions.own import own_blocking_transaction
 
 
 @dataclass(frozen=True)
@@ -104,6 +105,22 @@ class Database(BlockingDatabase[Connection]):
 
     using: str = db.DEFAULT_DB_ALIAS
     """The alias in the setting `DATABASES`."""
+
+    def transaction(self) -> AbstractContextManager[Connection]:
+        """Opens a transaction of your own, for example for `idem.emit`, and commits it at the end of the `with` block.
+
+        An exception rolls it back.  Models write in the same transaction.  Unlike `atomic`, it never becomes a part of
+        an outer transaction, except for that of a `TestCase`.  idem's own transactions don't go through this method, so
+        overriding it does not change them.
+
+        Returns:
+            A context manager that gives the ORM's psycopg connection, as callbacks get it.
+
+        Raises:
+            idem.Misuse: A transaction is already open, as in a callback, inside `atomic` or with `ATOMIC_REQUESTS`.
+            idem.Unavailable: The database could not complete the transaction just now.
+        """
+        return own_blocking_transaction(self)
 
     @asynccontextmanager
     async def _borrow(self) -> AsyncIterator[BorrowedConnection]:

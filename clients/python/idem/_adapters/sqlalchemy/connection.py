@@ -34,6 +34,7 @@ from idem._transactions import drivers
 from idem._transactions.connection import BorrowedConnection
 from idem._transactions.guard import ENDED, Guard, Phase
 from idem._transactions.hooks import IsolatedHook
+from idem._transactions.pool import watch
 
 IN_USE = 'idem.in_use'  # in session.info
 OTHER_BIND = "the session used a second connection, outside idem's transaction"
@@ -79,6 +80,9 @@ class BorrowedSession(BorrowedConnection):
         self.earlier_work.require_adopted()
 
     def handle(self, guard: Guard) -> Any:
+        return self.given
+
+    def own_handle(self) -> Any:
         return self.given
 
     async def flush(self) -> None:
@@ -159,8 +163,9 @@ class BorrowedSession(BorrowedConnection):
             warn_guard_is_off('the refusal of an engine in AUTOCOMMIT', "SQLAlchemy's dbapi_connection.autocommit")
         elif pooled.dbapi_connection.autocommit:
             raise Misuse('idem needs transactions: give it an engine without isolation_level="AUTOCOMMIT"')
-        self.driver, self.pool = pooled.driver_connection, self.connection.engine.pool
-        pool.watch(self.pool)
+        self.driver = pooled.driver_connection
+        self.sources = [self.connection.engine.pool]
+        watch(self.connection.engine.pool, 'connect')
 
     def listen(self, guard: Guard, listeners: ExitStack) -> None:
         def refuse_commit(session: Session) -> None:
