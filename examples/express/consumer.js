@@ -7,7 +7,7 @@ import { createIdem, fromPg } from 'pg-idem';
 import { consumeOrders } from './kafka.js';
 import { createInbox } from './parcels.js';
 
-const inbox = createInbox(createIdem(fromPg(new pg.Pool({ max: 2, connectionTimeoutMillis: 10000 })), { strict: true }));
+const inbox = createInbox(createIdem(fromPg(new pg.Pool({ max: 2, connectionTimeoutMillis: 10000 }))));
 
 await consumeOrders(inbox, 'warehouse', process.argv[2]);
 process.exit();

@@ -10,7 +10,7 @@ import { repeat } from './repeat.js';
 
 // A request waits 2 seconds for a connection, then it is answered with 503.
 const pool = new pg.Pool({ connectionTimeoutMillis: 2000 });
-const idem = createIdem(fromPg(pool), { strict: true });
+const idem = createIdem(fromPg(pool));
 const payments = createPayments(idem, { url: process.env.BANK_URL ?? 'http://127.0.0.1:8001', dedupWindow: '5min' });
 
 createApp(idem, payments, pool).listen(process.env.PORT ?? 3000, '127.0.0.1', (error) => {

@@ -15,7 +15,7 @@ const gateway = {
   },
 };
 
-const idem = createIdem(fromPg(new pg.Pool({ connectionTimeoutMillis: 10000 })), { strict: true });
+const idem = createIdem(fromPg(new pg.Pool({ connectionTimeoutMillis: 10000 })));
 const cashback = createCashback(idem, gateway);
 
 // When either ends, so does the other.

@@ -47,7 +47,7 @@ export interface Idem<Tx> {
    * @throws A {@link BadRequest} if the key is missing or malformed, the body is not valid JSON, or `path` is not
    *   valid text. Send its `response`.
    * @throws An {@link Unavailable} if the database is down or busy, or the commit is in doubt. Send its `response`.
-   * @throws A {@link Misuse} for an unknown option, or if `work` breaks a rule of {@link Work}.
+   * @throws A {@link Misuse} for an unknown option or an `undefined` body, or if `work` breaks a rule of {@link Work}.
    * @throws A `TypeError` if the body is parsed already, or if `work` returns a 5xx or no response.
    * @throws Any other error of `work` or of the database, unchanged.
    *

@@ -127,9 +127,9 @@ suite('batches', () => {
     assert.deepEqual([begun, client.committed], [['0/0'], {}]);
   });
 
-  it('are strict in consume', async () => {
+  it('take no second connection in consume, even if strict is off', async () => {
     const committed = [];
-    const consuming = idem
+    const consuming = createIdem(fromPg(pool), { logger, strict: false })
       .inbox('c', () => pool.query('SELECT'))
       .consume(() => stub([record(0, 'a')], committed), { topics: ['t'] });
     await assert.rejects(consuming, /second connection/);

@@ -24,7 +24,7 @@ class Repaired extends Money {
   }
 }
 
-const newPayment = (options) => payment(createIdem(fromPg(pool), { logger, strict: true }), options);
+const newPayment = (options) => payment(createIdem(fromPg(pool), { logger }), options);
 const getters = () => logged.map((line) => /leaves out the getter (\S+),/.exec(line)[1]);
 
 suite('a context', () => {

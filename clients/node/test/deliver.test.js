@@ -11,7 +11,7 @@ import { logged, logger, newPool, rows, suite, value } from './support.js';
 
 const pool = newPool();
 const { database, write } = await stacks.pg(pool);
-const idem = createIdem(database, { logger, strict: true });
+const idem = createIdem(database, { logger });
 const PAID = { eventType: 'paid', payload: {} };
 const NOTHING = { effects: 0, ids: 0, attempts: 0, letters: 0 };
 
@@ -160,7 +160,7 @@ suite('deliver', () => {
   for (const name of ['prisma', 'drizzle', 'kysely']) {
     it(`works with ${name}`, async () => {
       const stack = await stacks[name](pool);
-      const inbox = createIdem(stack.database, { strict: true }).inbox('c', (tx, message) =>
+      const inbox = createIdem(stack.database).inbox('c', (tx, message) =>
         stack.write(tx, 'effect', String(message.value)),
       );
       await deliver(inbox, { eventId: await emit('t', null, 'paid', 1) });

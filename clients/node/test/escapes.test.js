@@ -17,32 +17,31 @@ for (const [name, open] of Object.entries(stacks)) {
   suite(name, async () => {
     const single = newPool({ max: 1 });
     const stack = await open(single);
-    const strict = createIdem(stack.database, { logger, strict: true });
+    const idem = createIdem(stack.database, { logger });
     const roomy = await open(newPool());
-    const lenient = () => createIdem(roomy.database, { logger });
     const service = async ({ write, root }) => created(await write(root, 'service', ''));
 
-    it('refuses a second connection when strict, without waiting for one', async () => {
+    it('refuses a second connection, without waiting for one', async () => {
       for (const callback of [() => service(stack), () => service(stack).catch(created)]) {
-        await assert.rejects(strict.once('order', 1, 'k', null, callback), /second connection/);
-        await assert.rejects(strict.inbox('c', callback).handle(record), /second connection/);
+        await assert.rejects(idem.once('order', 1, 'k', null, callback), /second connection/);
+        await assert.rejects(idem.inbox('c', callback).handle(record), /second connection/);
       }
       assert.deepEqual(await counts(), NONE);
     });
 
-    it('logs it once otherwise', async () => {
-      const idem = lenient();
-      for (const key of ['a', 'b']) await idem.once('order', 1, key, null, () => service(roomy));
+    it('allows it silently if strict is off', async () => {
+      const lenient = createIdem(roomy.database, { logger, strict: false });
+      for (const key of ['a', 'b']) await lenient.once('order', 1, key, null, () => service(roomy));
       assert.equal(await value('SELECT count(*) FROM effect'), '2');
-      assert.match(logged.join('\n'), /^idem: a callback took a second connection.*strict refuses this$/);
+      assert.deepEqual(logged, []);
     });
 
     it('allows another pool, a nested call, and the pool in send and respond', async () => {
-      const idem = createIdem(roomy.database, { logger, strict: true });
-      await idem.once('order', 1, 'a', null, () => service(stack));
-      await idem.once('order', 1, 'b', null, () => idem.once('order', 1, 'c', null, created));
+      const other = createIdem(roomy.database, { logger });
+      await other.once('order', 1, 'a', null, () => service(stack));
+      await other.once('order', 1, 'b', null, () => other.once('order', 1, 'c', null, created));
       assert.equal(
-        (await payment(strict, { send: () => service(stack), respond: () => service(stack) }).run(1, 'd', null)).status,
+        (await payment(idem, { send: () => service(stack), respond: () => service(stack) }).run(1, 'd', null)).status,
         201,
       );
       assert.deepEqual([await value('SELECT count(*) FROM effect'), logged], ['3', []]);
@@ -50,8 +49,8 @@ for (const [name, open] of Object.entries(stacks)) {
 
     it('runs no statement of a finished callback in the next transaction', async () => {
       let kept;
-      await strict.once('order', 1, 'a', null, (tx) => created((kept = tx)));
-      await strict.once('order', 1, 'b', null, () =>
+      await idem.once('order', 1, 'a', null, (tx) => created((kept = tx)));
+      await idem.once('order', 1, 'b', null, () =>
         assert.rejects(async () => stack.write(kept, 'work', 'late')).then(created),
       );
       assert.deepEqual(await counts(), [[0, 2, 0, 0]]);
@@ -63,7 +62,7 @@ for (const [name, open] of Object.entries(stacks)) {
       single.on('acquire', note);
       for (const key of ['a', 'b']) {
         await assert.rejects(
-          strict.once('order', 1, key, null, () => {
+          idem.once('order', 1, key, null, () => {
             throw new Error('sold out');
           }),
           /sold out/,
@@ -75,7 +74,7 @@ for (const [name, open] of Object.entries(stacks)) {
 
     it('refuses a COMMIT before it happens, even if the callback goes on', async () => {
       await assert.rejects(
-        strict.once('order', 1, 'k', null, async (tx) => {
+        idem.once('order', 1, 'k', null, async (tx) => {
           await stack.write(tx, 'work', '');
           return stack.execute(tx, ' commit').catch(created);
         }),
@@ -86,7 +85,7 @@ for (const [name, open] of Object.entries(stacks)) {
 
     it('passes on the error of a callback that has rolled back first', async () => {
       await assert.rejects(
-        strict.once('order', 1, 'k', null, async (tx) => {
+        idem.once('order', 1, 'k', null, async (tx) => {
           await stack.execute(tx, 'ROLLBACK');
           throw new Error('sold out');
         }),
@@ -95,7 +94,7 @@ for (const [name, open] of Object.entries(stacks)) {
     });
 
     it('allows savepoints', async () => {
-      await strict.once('order', 1, 'k', null, async (tx) => {
+      await idem.once('order', 1, 'k', null, async (tx) => {
         await stack.execute(tx, 'SAVEPOINT a');
         await assert.rejects(async () => stack.write(tx, 'work', 'invalid'));
         await stack.execute(tx, 'ROLLBACK TO SAVEPOINT a');
@@ -105,8 +104,7 @@ for (const [name, open] of Object.entries(stacks)) {
     });
 
     it('warns once of an effect that sends no statement', async () => {
-      const idem = lenient();
-      await idem.inbox('busy', (tx) => roomy.write(tx, 'effect', '')).handle(record);
+      await idem.inbox('busy', (tx) => stack.write(tx, 'effect', '')).handle(record);
       for (const id of ['a', 'b']) await idem.inbox('idle', nothing).handle({ ...record, eventId: id });
       assert.match(logged.join('\n'), /^idem: the effect of idle sent no statement.*$/);
     });
@@ -115,25 +113,37 @@ for (const [name, open] of Object.entries(stacks)) {
 
 suite('any adapter', () => {
   const pool = newPool({ max: 1 });
-  const strict = createIdem(fromPg(pool), { logger, strict: true });
+  const idem = createIdem(fromPg(pool), { logger });
+  const lenient = createIdem(fromPg(pool), { logger, strict: false });
   const write = (tx) => tx.query("INSERT INTO effect VALUES (gen_random_uuid(), 'effect', '')");
 
-  it('fails a strict effect whose statements go on after it has returned', async () => {
+  it('fails an effect whose statements go on after it has returned', async () => {
     const refusals = [];
     const effect = (tx) => {
       write(tx)
         .then(() => write(tx))
         .catch((error) => refusals.push(error));
     };
-    await assert.rejects(strict.inbox('c', effect).handle(record), /after its callback had returned/);
+    await assert.rejects(idem.inbox('c', effect).handle(record), /after its callback had returned/);
     assert.deepEqual([await counts(), refusals.length], [NONE, 1]);
-    await createIdem(fromPg(pool), { logger }).inbox('c', effect).handle(record);
-    assert.deepEqual(await counts(), [[2, 0, 1, 0]]);
+  });
+
+  it('stores no response for a loop that nothing awaits, even if strict is off', async () => {
+    const work = (tx) => {
+      (async () => {
+        for (let line = 0; line < 10; line += 1) await write(tx);
+      })().catch(nothing);
+      return created();
+    };
+    for (const one of [idem, lenient]) {
+      await assert.rejects(one.once('order', 1, 'k', null, work), /after its callback had returned/);
+    }
+    assert.deepEqual(await counts(), NONE);
   });
 
   it('logs a statement that comes after the commit, in each style', async () => {
     let kept;
-    await strict.once('order', 1, 'k', null, (tx) => created((kept = tx)));
+    await idem.once('order', 1, 'k', null, (tx) => created((kept = tx)));
     await assert.rejects(write(kept), /after its transaction had ended/);
     assert.match((await new Promise((resolve) => kept.query('SELECT', resolve))).message, /had ended/);
     assert.throws(() => kept.query(new pg.Query('SELECT')), /had ended/);
@@ -142,7 +152,7 @@ suite('any adapter', () => {
 
   it('takes the late statement of a failed callback for no misuse', async () => {
     const work = (tx) => Promise.all([write(tx).then(() => write(tx)), Promise.reject(new Error('sold out'))]);
-    await assert.rejects(strict.once('order', 1, 'k', null, work), /sold out/);
+    await assert.rejects(idem.once('order', 1, 'k', null, work), /sold out/);
     assert.deepEqual([await counts(), logged], [NONE, []]);
   });
 
@@ -153,16 +163,16 @@ suite('any adapter', () => {
           .then(() => tx.query(text))
           .then(() => write(tx))
           .then(created);
-      await assert.rejects(strict.once('order', 1, key, null, work), /a part of its work is stored/);
+      await assert.rejects(idem.once('order', 1, key, null, work), /a part of its work is stored/);
       await rows('SELECT idem.test_end_lease(1, $1::text)', key);
-      assert.equal((await strict.once('order', 1, key, null, work)).status, 202);
+      assert.equal((await idem.once('order', 1, key, null, work)).status, 202);
     }
     assert.equal(await value('SELECT count(*) FROM effect'), '2');
   });
 
   it('counts an effect that has replaced the transaction', async () => {
     const effect = (tx) => tx.query('SELECT; ROLLBACK; BEGIN').then(() => write(tx));
-    await strict.inbox('c', effect, { maxAttempts: 1 }).handle(record);
+    await idem.inbox('c', effect, { maxAttempts: 1 }).handle(record);
     assert.deepEqual([await counts(), await value('SELECT state FROM idem.dead_letter')], [NONE, 'dead']);
   });
 
@@ -177,31 +187,21 @@ suite('any adapter', () => {
         },
       }),
     });
-    const idem = createIdem({
+    const onKysely = createIdem({
       ...(await stacks.kysely(pool)).database,
       transaction: (body) => db.transaction().execute(body),
     });
     await db.selectFrom('effect').execute();
-    for (const key of ['a', 'b']) await idem.once('order', 1, key, null, created);
+    for (const key of ['a', 'b']) await onKysely.once('order', 1, key, null, created);
     assert.equal(setUps, 1);
   });
 
-  it('notices an undefined body', async () => {
-    await assert.rejects(strict.once('order', 1, 'k', undefined, created), /body is undefined.*rawBody/);
-    await assert.rejects(payment(strict).run(1, 'k', undefined), /body is undefined/);
-    await strict.once('order', 1, 'hashed', undefined, created, { requestHash: Buffer.alloc(16) });
-    await strict.once('order', 1, 'none', null, created);
-    const lenient = createIdem(fromPg(pool), { logger });
-    for (const key of ['a', 'b']) assert.equal((await lenient.once('order', 1, key, undefined, created)).status, 201);
-    assert.equal(logged.length, 1);
-  });
-
-  it('sends no context that JSON would leave empty', async () => {
-    class Purchase {
-      get amount() {
-        return 4990;
-      }
-    }
-    await assert.rejects(payment(strict, { send: assert.fail }).run(1, 'k', null, new Purchase()), /stored empty/);
+  it('refuses an undefined body, even if strict is off', async () => {
+    await assert.rejects(idem.once('order', 1, 'k', undefined, created), /body is undefined.*rawBody/);
+    await assert.rejects(payment(idem).run(1, 'k', undefined), /body is undefined/);
+    await idem.once('order', 1, 'hashed', undefined, created, { requestHash: Buffer.alloc(16) });
+    await idem.once('order', 1, 'none', null, created);
+    await assert.rejects(lenient.once('order', 1, 'k', undefined, created), /body is undefined/);
+    assert.deepEqual(await counts(), [[0, 2, 0, 0]]);
   });
 });

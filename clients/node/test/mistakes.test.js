@@ -7,7 +7,7 @@ import { createIdem, fromPg, fromPrisma, json, Misuse } from '../dist/index.js';
 import { created, logged, logger, newPool, nothing, payment, stub, suite, value } from './support.js';
 
 const pool = newPool();
-const idem = createIdem(fromPg(pool), { logger, strict: true });
+const idem = createIdem(fromPg(pool), { logger });
 const inbox = idem.inbox('c', (tx) => tx.query('SELECT'));
 
 function notImplemented() {

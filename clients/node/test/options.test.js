@@ -7,7 +7,7 @@ import { stacks } from './stacks.js';
 import { logged, logger, newPool, nothing, rows, stub, suite, until, value } from './support.js';
 
 const pool = newPool();
-const idem = createIdem(fromPg(pool), { logger, strict: true });
+const idem = createIdem(fromPg(pool), { logger });
 const record = (offset, body, { type = 'paid', ...more } = {}) => ({
   topic: 't',
   partition: 0,

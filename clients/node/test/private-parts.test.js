@@ -17,7 +17,7 @@ const effects = () => value('SELECT count(*)::integer FROM effect');
 
 /** Runs two requests, a replay, a rollback, a call and a message, and gives the guards that were logged as off. */
 async function offWhileWorking(database, insert = write) {
-  const idem = createIdem(database, { logger, strict: true });
+  const idem = createIdem(database, { logger });
   const work = async (tx) => created(await insert(tx, 'work', ''));
   for (const key of ['a', 'b', 'a']) assert.equal((await idem.once('order', 1, key, '{}', work)).status, 201);
   await assert.rejects(

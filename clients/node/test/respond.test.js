@@ -24,7 +24,7 @@ const METHODS = {
 for (const name of ['pg', 'prisma']) {
   const pool = newPool({ idleTimeoutMillis: 0 });
   const { database, root, execute } = await stacks[name](pool);
-  const idem = createIdem(database, { logger, strict: true });
+  const idem = createIdem(database, { logger });
   const read = () => execute(root, 'SELECT 1').then(created);
 
   // The next connections that the pool lends lose their sockets, which gives an error without a SQLSTATE.

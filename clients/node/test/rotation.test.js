@@ -34,7 +34,7 @@ const written = () => value('SELECT ARRAY(SELECT ref FROM effect ORDER BY ref)')
 
 for (const [name, open] of Object.entries(stacks)) {
   const { database, write } = await open(newPool());
-  const idem = createIdem(database, { logger, strict: true });
+  const idem = createIdem(database, { logger });
   const once = (key, options, body) =>
     idem.once('card', 1, key, body, (tx) => write(tx, 'work', key).then(() => json(201, {})), options).then(summaryOf);
 

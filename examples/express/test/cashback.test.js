@@ -10,7 +10,7 @@ import { createCashback } from '../cashback.js';
 import { Orders } from '../orders.js';
 
 const pool = new pg.Pool({ database: 'shop_test' });
-const idem = createIdem(fromPg(pool), { strict: true });
+const idem = createIdem(fromPg(pool));
 const orders = new Orders(idem);
 const { rows: [{ missing }] } = await pool.query("SELECT to_regclass('cashback') IS NULL AS missing");
 

@@ -24,7 +24,7 @@ bank.post('/captures', (request, response) => {
 bank.get('/captures/:key', (request, response) => response.json({ status: bankSays, acquirer_ref: 'acq_1' }));
 
 const pool = new pg.Pool({ database: 'shop_test' });
-const idem = createIdem(fromPg(pool), { strict: true });
+const idem = createIdem(fromPg(pool));
 const bankUrl = await serve(bank);
 const payments = createPayments(idem, { url: bankUrl, dedupWindow: '5min' });
 const shop = await serve(createApp(idem, payments, pool));

@@ -6,7 +6,7 @@ import pg from 'pg';
 import { BadRequest, createIdem, fromPg, type Id, type Key, type NewResponse, Unavailable } from 'pg-idem';
 
 export const pool = new pg.Pool({ connectionTimeoutMillis: 5000 });
-export const idem = createIdem(fromPg(pool), { strict: true });
+export const idem = createIdem(fromPg(pool));
 
 const transaction = new AsyncLocalStorage<pg.PoolClient>();
 export const db = () => transaction.getStore() ?? pool;

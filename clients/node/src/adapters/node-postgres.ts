@@ -14,7 +14,7 @@ import type { Database } from '../transactions/database.js';
  * import pg from 'pg';
  * import { createIdem, fromPg } from 'pg-idem';
  *
- * export const idem = createIdem(fromPg(new pg.Pool({ connectionTimeoutMillis: 5000 })), { strict: true });
+ * export const idem = createIdem(fromPg(new pg.Pool({ connectionTimeoutMillis: 5000 })));
  * ```
  *
  * @category Setup

@@ -1,6 +1,7 @@
 import type { Pool } from 'pg';
 import { Misuse } from '../common/faults.js';
 import type { Database } from '../transactions/database.js';
+import { separateLoaders } from './prisma-loaders.js';
 
 /** What the package needs of an interactive transaction. */
 interface PrismaTransaction {
@@ -18,6 +19,10 @@ interface PrismaClient<Tx> {
  * By default, Prisma waits 2 seconds for a connection, and ends a transaction after 5 seconds. A request gets
  * {@link Unavailable} in both cases. The client's `transactionOptions` changes these limits.
  *
+ * Prisma's usual extension for row-level security moves each query into a transaction of its own, which a retry would
+ * repeat, so such a query fails with a {@link Misuse}. Pass the client without that extension here, and begin each
+ * callback with `` await tx.$executeRaw`SELECT set_config('app.tenant', ${tenant}, true)` ``.
+ *
  * @typeParam Tx - The client's interactive transaction, which is inferred.
  * @param prisma - The `PrismaClient`, which may have extensions.
  * @param pool - The pool that the client's `PrismaPg` adapter was given.
@@ -33,7 +38,7 @@ interface PrismaClient<Tx> {
  *
  * const pool = new pg.Pool();
  * const prisma = new PrismaClient({ adapter: new PrismaPg(pool) });
- * export const idem = createIdem(fromPrisma(prisma, pool), { strict: true });
+ * export const idem = createIdem(fromPrisma(prisma, pool));
  * ```
  *
  * @category Setup
@@ -45,6 +50,7 @@ export function fromPrisma<Tx extends PrismaTransaction>(prisma: PrismaClient<Tx
         'for Prisma 8, pass createIdem the Database that the README of pg-idem lists under "Prisma 8"',
     );
   }
+  separateLoaders(prisma);
   return {
     pool,
     transaction: (body) => prisma.$transaction(body),

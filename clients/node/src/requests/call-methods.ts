@@ -71,7 +71,7 @@ export interface Call<Tx, Context, Result> extends ScheduledCall<Tx, Context, Re
    * @throws A {@link BadRequest} if the key is missing or malformed, the body is not valid JSON, or `path` is not
    *   valid text. Send its `response`.
    * @throws An {@link Unavailable} if the database is down or busy. Send its `response`.
-   * @throws A {@link Misuse} for an unknown option.
+   * @throws A {@link Misuse} for an unknown option or an `undefined` body.
    * @throws A `TypeError` if the body is parsed already, or the context is no JSON object or has a member `call_key`.
    * @throws The error of `prepare`, unchanged. That of `respond` or `settle` is the `cause` of an `Error`, and the call
    *   is left to a retry or a worker. An error of `send` is logged, and not thrown.

@@ -13,8 +13,8 @@ import type { Id } from '../common/values.js';
 export type Key = Id | string[] | null | undefined;
 
 /**
- * A request's body as it was received, or `null` if it has none. An empty body counts as none. Pass `undefined` only
- * with a `requestHash`, since it usually means that the framework has not kept the bytes.
+ * A request's body as it was received, or `null` if it has none. An empty body counts as none. Without a
+ * `requestHash`, `undefined` is a {@link Misuse}, since it usually means that the framework has not kept the bytes.
  *
  * In Express, keep them with `express.json({ verify })`, as the README shows. TypeScript then needs `declare module
  * 'http' { interface IncomingMessage { rawBody?: Buffer } }`. Of a fetch `Request`, pass

@@ -28,7 +28,7 @@ import { isNative } from './driver.js';
  *   pool,
  *   transaction: (body) => db.transaction(body),
  *   query: async (tx, strings, values) => (await tx.execute(sql(strings, ...values))).rows,
- * }, { strict: true });
+ * });
  * ```
  *
  * @example Kysely
@@ -45,7 +45,7 @@ import { isNative } from './driver.js';
  *   pool,
  *   transaction: (body) => db.transaction().execute(body),
  *   query: async (tx, strings, values) => (await sql(strings, ...values).execute(tx)).rows,
- * }, { strict: true });
+ * });
  * ```
  *
  * @example TypeORM
@@ -60,7 +60,7 @@ import { isNative } from './driver.js';
  *   pool: (dataSource.driver as PostgresDriver).master,
  *   transaction: (body) => dataSource.transaction(body),
  *   query: (tx, strings, values) => tx.query(strings.reduce((before, after, n) => `${before}$${n}${after}`), values),
- * }, { strict: true });
+ * });
  * ```
  *
  * @category Setup

@@ -51,15 +51,8 @@ export class Guard {
     return result as Awaited<T>;
   }
 
-  warnOrRefuse(advice: string): void {
-    try {
-      this.#policy.warnOrRefuse(advice);
-    } catch (misuse) {
-      this.#refuse(misuse as Misuse);
-    }
-  }
-
-  #refuse(misuse: Misuse): never {
+  refuse(advice: string): never {
+    const misuse = new Misuse(advice);
     this.misuse ??= misuse;
     throw misuse;
   }
@@ -75,7 +68,7 @@ export class Guard {
     }
     const [, command] = BEGIN_OR_COMMIT.exec(text) ?? [];
     if (command && (this.active || isOfCallback)) {
-      this.#refuse(new Misuse(`a callback ran ${command.toUpperCase()}: leave that to idem, or use a savepoint`));
+      this.refuse(`a callback ran ${command.toUpperCase()}: leave that to idem, or use a savepoint`);
     }
     if (command) {
       if (this.misuse) {
@@ -87,7 +80,7 @@ export class Guard {
     if (isOfCallback) {
       this.statements += 1;
       if (this.#returned) {
-        this.warnOrRefuse(`a statement was sent after its callback had returned: ${AWAIT}`);
+        this.refuse(`a statement was sent after its callback had returned: ${AWAIT}`);
       }
     }
   }
