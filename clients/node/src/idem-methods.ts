@@ -86,6 +86,8 @@ export interface Idem<Tx> {
    * @returns The event's id, a UUID, which consumers get in the header `ce_id`.
    * @throws A {@link Misuse} if `tx` is not in a transaction, or an option is unknown.
    * @throws A `TypeError` if the payload is `undefined`, or holds a value that JSON lacks, such as a bigint or a `Map`.
+   * @throws A `RangeError` if the payload holds `NaN` or an infinity, or if any text of the event has a NUL or half of
+   *   a surrogate pair. A payload of bytes may hold anything.
    * @throws The database's error for an invalid topic or header, or an event of more than 16 MB.
    *
    * @example

@@ -1,8 +1,8 @@
 /** Writing an event in the caller's transaction. */
 
-import { ENCODED_TWICE, holdsJsonObject, jsonOf } from './common/json.js';
+import { ENCODED_TWICE, holdsJsonObject, jsonbOf } from './common/json.js';
 import { withTrace } from './common/tracing.js';
-import { base64Of, type Id, textOf } from './common/values.js';
+import { base64Of, type Id, sendable, sendableTextOf } from './common/values.js';
 import { only, requireTransaction } from './transactions/sql.js';
 import type { Transactions } from './transactions/transactions.js';
 
@@ -72,22 +72,28 @@ interface Event extends EmitOptions {
 }
 
 export async function emit<Tx>(transactions: Transactions<Tx>, tx: Tx, event: Event): Promise<string> {
-  const { payload, onceKey = null } = event;
+  const topic = sendable('topic', event.topic);
+  const key = sendableTextOf('key', event.key);
+  const eventType = sendable('eventType', event.eventType);
+  const onceKey = sendable('onceKey', event.onceKey);
+  const aggregateType = sendable('aggregateType', event.aggregateType);
+  const aggregateId = sendableTextOf('aggregateId', event.aggregateId);
+  const { json, bytes } = encodePayload(event.payload);
   // With a onceKey, the headers are part of the content that a retry must repeat.
   const headers = onceKey === null ? withTrace(transactions.policy, event.headers) : event.headers;
-  if (holdsJsonObject(payload)) {
+  const headersJson = headers ? jsonbOf('headers', headers) : null;
+  if (holdsJsonObject(event.payload)) {
     transactions.policy.warnOnce(ENCODED_TWICE);
   }
   const sql = transactions.sqlIn(tx);
   if (!transactions.isOpen(tx)) {
     await requireTransaction(sql, 'an event belongs in the transaction of its cause, but emit was given none');
   }
-  const { json, bytes } = encodePayload(payload);
   const { id } = only(
     await sql<{ id: string }>`
-    SELECT outbox_emit(${event.topic}::text, ${textOf('key', event.key)}::text, ${event.eventType}::text,
-      ${json}::text::jsonb, ${headers ? jsonOf('headers', headers) : null}::text::jsonb, ${onceKey}::text,
-      ${event.aggregateType ?? null}::text, ${textOf('aggregateId', event.aggregateId)}::text,
+    SELECT outbox_emit(${topic}::text, ${key}::text, ${eventType}::text,
+      ${json}::text::jsonb, ${headersJson}::text::jsonb, ${onceKey}::text,
+      ${aggregateType}::text, ${aggregateId}::text,
       decode(${bytes}, 'base64'), ${String(event.ordered ?? false)}::text::boolean)::text AS id`,
   );
   return id;
@@ -96,6 +102,6 @@ export async function emit<Tx>(transactions: Transactions<Tx>, tx: Tx, event: Ev
 /** As JSON text or as base64.  A tombstone has neither. */
 export function encodePayload(payload: unknown): { json: string | null; bytes: string | null } {
   const bytes = payload instanceof Uint8Array ? base64Of(payload) : null;
-  const json = payload === null || bytes !== null ? null : jsonOf('payload', payload);
+  const json = payload === null || bytes !== null ? null : jsonbOf('payload', payload);
   return { json, bytes };
 }

@@ -19,6 +19,10 @@ import { logged, nothing, suite } from './support.js';
 let status; // of the provider's answers.  Undefined: it hangs
 const provider = createServer((request, reply) => {
   if (!status) return;
+  if (request.url.startsWith('/redirect/')) {
+    reply.writeHead(Number(request.url.slice(-3)), { location: '/' }).end();
+    return;
+  }
   reply.writeHead(status, { 'content-type': 'application/json' });
   reply.end(JSON.stringify({ statusCode: status, message: 'secret', error: { message: 'secret' } }));
 });
@@ -56,50 +60,71 @@ const returning = {
   Resend: () => resend(url),
 };
 
+const following = {
+  fetch: (to) => fetch(to, { method: 'POST' }),
+  axios: (to) => axios.post(to, {}, { proxy: false }),
+  got: (to) => got.post(to),
+  ky: (to) => ky.post(to),
+  "undici's fetch": (to) => undici.fetch(to, { method: 'POST' }),
+  "undici's request": (to) => undici.request(to, { method: 'POST', dispatcher }),
+};
+const dispatcher = new undici.Agent().compose(undici.interceptors.redirect({ maxRedirections: 3 }));
+const EXAMINING = [{ settle: nothing }, { respond: () => json(200, {}) }];
+
+suite('a followed redirect', () => {
+  for (const [name, post] of Object.entries(following)) {
+    it(`of ${name} is no result, unless send returns a value of its own`, async () => {
+      status = 200;
+      for (const options of [{}, ...EXAMINING]) {
+        for (const redirect of [301, 302, 307]) {
+          assert.equal(
+            await outcomeOf(() => post(`${url}/redirect/${redirect}`), options),
+            'HTTP 200 after a redirect',
+          );
+        }
+        assert.equal(await outcomeOf(() => post(url), options), 'COMPLETED');
+      }
+      assert.equal(await outcomeOf(() => post(`${url}/redirect/307`).then(() => 'sent')), 'COMPLETED');
+    });
+  }
+});
+
 suite('a returned error', () => {
   for (const [name, send] of Object.entries(returning)) {
-    it(`of ${name} is no result, unless it is a refusal`, async (t) => {
+    it(`of ${name} is no result without respond and settle`, async (t) => {
       t.mock.method(console, 'error', nothing); // Resend's
-      for (status of [401, 408, 429, 503]) assert.equal(await outcomeOf(send), `HTTP ${status}`);
-      for (status of [200, 422]) assert.equal(await outcomeOf(send), 'COMPLETED');
-      assert.match(
-        logged.filter((line) => line.includes('refused')).join('\n'),
-        /^.* with HTTP 422, which counts as its result$/,
-      );
-    });
-  }
-
-  for (const [name, send] of Object.entries(returning).filter(([name]) => name !== 'Resend')) {
-    it(`of ${name} is no result if it is a redirect that asks for the same request, and another is logged`, async () => {
-      for (status of [301, 307, 308]) assert.equal(await outcomeOf(send), `HTTP ${status}`);
-      logged.length = 0;
-      status = 302;
+      for (status of [301, 302, 303, 307, 308, 400, 401, 402, 403, 404, 405, 408, 422, 429, 503]) {
+        assert.equal(await outcomeOf(send), `HTTP ${status}`);
+      }
+      status = 200;
       assert.equal(await outcomeOf(send), 'COMPLETED');
-      assert.match(
-        logged.join('\n'),
-        /^idem: sms \S+: the provider has answered with HTTP 302, a redirect, which counts as its result$/,
-      );
+    });
+
+    it(`of ${name} is left to respond or settle, unless its status is no answer`, async (t) => {
+      t.mock.method(console, 'error', nothing);
+      for (const options of EXAMINING) {
+        for (status of [301, 307, 308, 401, 408, 429, 503]) {
+          assert.equal(await outcomeOf(send, options), `HTTP ${status}`);
+        }
+        for (status of [200, 303, 402]) assert.equal(await outcomeOf(send, options), 'COMPLETED');
+      }
     });
   }
 
-  it('of an SDK is no result for any redirect, but is one for a 403', async () => {
-    const withStatus = (statusCode) => outcomeOf(() => ({ data: null, error: { statusCode } }));
-    assert.deepEqual(
-      [await withStatus(301), await withStatus(302), await withStatus(403)],
-      ['HTTP 301', 'send returned an error', 'COMPLETED'],
-    );
-  });
-
-  it('without a status is no result', async (t) => {
+  it('is no result if the SDK got no response', async (t) => {
     t.mock.method(console, 'error', nothing);
-    assert.equal(await outcomeOf(() => resend(closedUrl)), 'send returned an error');
+    for (const options of [{}, ...EXAMINING]) {
+      for (const send of [() => resend(closedUrl), () => ({ data: null, error: { code: '' }, status: 0 })]) {
+        assert.equal(await outcomeOf(send, options), 'send returned an error');
+      }
+    }
   });
 
   it('may have its status beside it, as with Supabase', async () => {
     const withStatus = (status) => outcomeOf(() => ({ data: null, error: { code: '' }, status }));
     assert.deepEqual(
       [await withStatus(0), await withStatus(503), await withStatus(409)],
-      ['send returned an error', 'HTTP 503', 'COMPLETED'],
+      ['send returned an error', 'HTTP 503', 'HTTP 409'],
     );
   });
 
@@ -114,14 +139,10 @@ suite('a returned error', () => {
     }
   });
 
-  it("is left to respond or settle, but for fetch's 5xx", async () => {
-    for (const options of [{ settle: nothing }, { respond: () => json(200, {}) }]) {
-      for (status of [301, 429]) assert.equal(await outcomeOf(returning.fetch, options), 'COMPLETED');
-      status = 503;
-      assert.equal(await outcomeOf(returning.axios, options), 'COMPLETED');
-      assert.equal(await outcomeOf(() => ({ data: null, error: {} }), options), 'COMPLETED');
-      assert.equal(await outcomeOf(returning.fetch, options), 'HTTP 503');
-    }
+  it("of the application's own is a result only for respond or settle", async () => {
+    const send = () => ({ data: null, error: 'declined' });
+    assert.equal(await outcomeOf(send), 'send returned an error');
+    for (const options of EXAMINING) assert.equal(await outcomeOf(send, options), 'COMPLETED');
   });
 
   it('of ask settles nothing', async () => {
@@ -129,6 +150,7 @@ suite('a returned error', () => {
     await makeDue(String(keys));
     for (const [answer, state] of [
       [429, 'UNKNOWN'],
+      [404, 'UNKNOWN'],
       [200, 'COMPLETED'],
     ]) {
       status = answer;

@@ -17,7 +17,7 @@ import { lastValueFrom, of } from 'rxjs';
 import { runOnce } from './idempotency.js';
 
 const OPERATION = 'idem:operation';
-const REPLAYED_HEADERS = ['content-type', 'location']; // never set-cookie
+const REPLAYED_HEADERS = ['content-type', 'location'];
 
 export const Idempotent = (operation: string): MethodDecorator => SetMetadata(OPERATION, operation);
 

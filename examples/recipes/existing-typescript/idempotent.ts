@@ -34,16 +34,13 @@ export async function idempotent(
     path: pathname + search,
     body: await bodyOf(request),
   };
-  let cookies: [string, string][] = [];
   try {
     const { status, headers, body } = await runOnce(operation, incoming, async () => {
       const response = await handle();
       if (response.status >= 500) throw new Failed(response);
-      cookies = [...response.headers].filter(([name]) => name === 'set-cookie');
-      const others = [...response.headers].filter(([name]) => name !== 'set-cookie');
-      return { status: response.status, headers: others, body: new Uint8Array(await response.arrayBuffer()) };
+      const bytes = new Uint8Array(await response.arrayBuffer());
+      return { status: response.status, headers: [...response.headers], body: bytes };
     });
-    if (status < 500) headers.push(...cookies); // a 503 means that the COMMIT has failed
     return new Response(body.length > 0 ? new Uint8Array(body) : null, { status, headers }); // a 204 needs null
   } catch (error) {
     if (error instanceof Failed) return error.response;

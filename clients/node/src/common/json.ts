@@ -1,8 +1,11 @@
 /** JavaScript's values as JSON. */
 
 import { safeToLog } from './safe-to-log.js';
+import { unsendable } from './values.js';
 
-const INEXPRESSIBLE = 'NaN, an infinity, a Map, a Set, an ArrayBuffer or a promise';
+const INEXPRESSIBLE = 'a Map, a Set, an ArrayBuffer or a promise';
+/** JSON.stringify escapes a NUL like this, and a surrogate only if it is alone. */
+const UNSENDABLE_ESCAPE = /\\u(0000|d[89a-f])/;
 
 /**
  * JSON.stringify turns NaN into null, and a Map, a Set or a promise into {}, without a word.  visit gets each value
@@ -13,6 +16,9 @@ export function jsonOf(name: string, document: unknown, visit?: (value: unknown)
     throw safeToLog(new TypeError(`${name} is ${typeof document}`));
   }
   return JSON.stringify(document, (_, value: unknown) => {
+    if (typeof value === 'number' && !Number.isFinite(value)) {
+      throw safeToLog(new RangeError(`${name} holds NaN or an infinity: not JSON`));
+    }
     if (isInexpressible(value)) {
       throw safeToLog(new TypeError(`${name} holds ${INEXPRESSIBLE}: not JSON`));
     }
@@ -22,6 +28,16 @@ export function jsonOf(name: string, document: unknown, visit?: (value: unknown)
     visit?.(value);
     return value;
   });
+}
+
+/** For JSON that the server parses, unlike a response's body. */
+export function jsonbOf(name: string, document: unknown, visit?: (value: unknown) => void): string {
+  const json = jsonOf(name, document, visit);
+  // The second test leaves out escaped backslashes, after which "u0000" is harmless.
+  if (UNSENDABLE_ESCAPE.test(json) && UNSENDABLE_ESCAPE.test(json.replaceAll('\\\\', ''))) {
+    throw unsendable(name);
+  }
+  return json;
 }
 
 export const ENCODED_TWICE =
@@ -39,22 +55,7 @@ export function holdsJsonObject(document: unknown): boolean {
   }
 }
 
-/** The getters that an instance has from its classes, as "Money.cents".  JSON leaves them out. */
-export function gettersOf(instance: object): string[] {
-  const prototype = Object.getPrototypeOf(instance) as { constructor?: { name?: string } } | null;
-  if (prototype === null || prototype === Object.prototype || prototype === Array.prototype) {
-    return [];
-  }
-  const getters = Object.entries(Object.getOwnPropertyDescriptors(prototype))
-    .filter(([name, member]) => name !== '__proto__' && 'get' in member)
-    .map(([name]) => `${prototype.constructor?.name ?? ''}.${name}`);
-  return [...getters, ...gettersOf(prototype)];
-}
-
 function isInexpressible(value: unknown): boolean {
-  if (typeof value === 'number') {
-    return !Number.isFinite(value);
-  }
   return (
     value instanceof Map ||
     value instanceof Set ||

@@ -26,6 +26,23 @@ export function isSendable(text: string): boolean {
   return !text.includes('\0') && !/\p{Surrogate}/u.test(text);
 }
 
+/** The server's error for such a text could put the data around it into the server's log. */
+export function unsendable(name: string): Error {
+  return safeToLog(new RangeError(`${name} holds a NUL or half of a surrogate pair, which PostgreSQL can't store`));
+}
+
+/** Leaves all other checks to the server. */
+export function sendable(name: string, text: string | null | undefined): string | null {
+  if (typeof text === 'string' && !isSendable(text)) {
+    throw unsendable(name);
+  }
+  return text ?? null;
+}
+
+export function sendableTextOf(name: string, id: Id | null | undefined): string | null {
+  return sendable(name, textOf(name, id));
+}
+
 export function base64Of(bytes: Uint8Array | string | null | undefined): string | null {
   return bytes === undefined || bytes === null ? null : Buffer.from(bytes).toString('base64');
 }

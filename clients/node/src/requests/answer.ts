@@ -1,12 +1,14 @@
 /** What has come of sending a call, and how to tell operators why it had no result. */
 
-import { causesOf, nameOf } from '../common/faults.js';
+import { causesOf, isProgrammingError, nameOf } from '../common/faults.js';
 import {
   awsStatusOf,
+  isRedirected,
   isRefused,
   isResponse,
   isReturnedError,
   isTimeout,
+  isUnanswered,
   REFUSED,
   statusOf,
   TIMED_OUT,
@@ -20,37 +22,53 @@ export interface NoAnswer {
   reason: string;
   /** If the provider has certainly not acted: what send has thrown, or that idem never ran it. */
   unsent?: NotSent | 'never run';
+  /** What send has thrown, if that can only be a mistake in the program, with which each call would fail. */
+  mistake?: unknown;
 }
 
-/** status is that of a returned refusal or redirect that counts as the result. */
-export type Answer<Result> = { result: Result; status?: number } | NoAnswer;
+export type Answer<Result> = { result: Result } | NoAnswer;
 
 /** isExamined: whether the application looks at the result, in respond or settle. */
 export function answerOfResult<Result>(result: Result | null | undefined, isExamined: boolean): Answer<Result> {
   if (result === undefined || result === null) {
     return { reason: 'send had no definite answer' };
   }
-  if (result instanceof globalThis.Response && result.status >= 500) {
-    return { reason: `HTTP ${String(result.status)}` };
+  const reason = isResponse(result) ? doubtAboutResponse(result, isExamined) : doubtAboutValue(result, isExamined);
+  return reason === undefined ? { result } : { reason };
+}
+
+/** Why a client's response is no result, if it is none. */
+function doubtAboutResponse(response: unknown, isExamined: boolean): string | undefined {
+  const status = statusOf(response) ?? 0;
+  if (!isResultStatus(status, isExamined)) {
+    return `HTTP ${String(status)}`;
   }
-  if (isExamined || !(isResponse(result) || isReturnedError(result))) {
-    return { result };
+  // After a 301 or 302, the response answers a GET and not the call.
+  return isRedirected(response) ? `HTTP ${String(status)} after a redirect` : undefined;
+}
+
+/** Why any other value is no result, if it is none. */
+function doubtAboutValue(value: unknown, isExamined: boolean): string | undefined {
+  if (!isReturnedError(value)) {
+    return undefined;
   }
-  const status = (isReturnedError(result) ? statusOf(result.error) : undefined) ?? statusOf(result) ?? 0;
-  if (NO_ANSWER.includes(status) || status >= 500) {
-    return { reason: `HTTP ${String(status)}` };
+  const status = statusOf(value.error) ?? statusOf(value);
+  if (status !== undefined && !isResultStatus(status, isExamined)) {
+    return `HTTP ${String(status)}`;
   }
-  if (status < 400 && !isResponse(result)) {
-    return { reason: 'send returned an error' };
-  }
-  return status < 300 ? { result } : { result, status };
+  return isExamined && !isUnanswered(value) ? undefined : 'send returned an error';
+}
+
+function isResultStatus(status: number, isExamined: boolean): boolean {
+  return status >= 200 && status < (isExamined ? 500 : 300) && !NO_ANSWER.includes(status);
 }
 
 export function answerOfError(error: unknown): NoAnswer {
   if (error instanceof NotSent) {
     return { reason: error.cause ? `not sent: ${reasonOf(error.cause)}` : 'not sent', unsent: error };
   }
-  return { reason: `send threw ${reasonOf(error)}` };
+  const reason = `send threw ${reasonOf(error)}`;
+  return isProgrammingError(error) ? { reason, mistake: error } : { reason };
 }
 
 /** The name and the kind of failure, but never the message, which may quote the request. */

@@ -71,8 +71,10 @@ export interface Call<Tx, Context, Result> extends ScheduledCall<Tx, Context, Re
    * @throws A {@link BadRequest} if the key is missing or malformed, the body is not valid JSON, or `path` is not
    *   valid text. Send its `response`.
    * @throws An {@link Unavailable} if the database is down or busy. Send its `response`.
-   * @throws A {@link Misuse} for an unknown option or an `undefined` body.
+   * @throws A {@link Misuse} for an unknown option, an `undefined` body, or a context with a getter that JSON would
+   *   leave out.
    * @throws A `TypeError` if the body is parsed already, or the context is no JSON object or has a member `call_key`.
+   * @throws A `RangeError` if the context holds `NaN`, an infinity, a NUL or half of a surrogate pair.
    * @throws The error of `prepare`, unchanged. That of `respond` or `settle` is the `cause` of an `Error`, and the call
    *   is left to a retry or a worker. An error of `send` is logged, and not thrown.
    *
@@ -102,6 +104,11 @@ export interface ScheduledCall<Tx, Context, Result> {
    * {@link ScheduledCall.recover} makes the call after the commit, in no particular order. This is how a handler, which
    * may run several times, sends one SMS.
    *
+   * The key of a finished call is remembered for 400 days, or for `idem.record_retention` if that is longer. After
+   * that, the same key schedules the call again. With those 400 days, the context is erased along with the response,
+   * after 3 days, unless the call was cancelled by an operator. To reuse keys sooner, give the call a `retention`,
+   * for which its context is then kept too.
+   *
    * @param tx - The transaction that a callback got, or one of your own. The pool itself is refused.
    * @param principal - Whose key it is. Choose a name that no user can have, such as `'system:reminder'`. With several
    *   tenants, begin it with the tenant, or one tenant's call is taken for a repeat of another's, and is never made.
@@ -110,11 +117,11 @@ export interface ScheduledCall<Tx, Context, Result> {
    * @param rest - The context, and then optionally `{ delay }`, a {@link Duration} until the call is due. The context
    *   is a plain object with all that the callbacks need, by default `{}`. Operators can read it, so keep secrets out
    *   of it.
-   * @returns `true`, or `false` if this principal and key have been scheduled before, in which case nothing changes. A
-   *   finished call is remembered for its `retention`, 3 days by default. After that, the same key schedules the call
-   *   again.
-   * @throws A {@link Misuse} if `tx` is not in a transaction, or an option is unknown.
+   * @returns `true`, or `false` if this principal and key have been scheduled before, in which case nothing changes.
+   * @throws A {@link Misuse} if `tx` is not in a transaction, an option is unknown, or the context has a getter that
+   *   JSON would leave out.
    * @throws A `TypeError` if the context is no JSON object, or has a member `call_key`.
+   * @throws A `RangeError` if the context holds `NaN`, an infinity, a NUL or half of a surrogate pair.
    * @throws The database's error if the principal and key belong to another operation, or the error of `prepare`.
    *
    * @example A reminder
@@ -199,7 +206,8 @@ export interface ScheduledCall<Tx, Context, Result> {
    *
    * @param options - How many calls to make at once, a status query, and the signal that stops it.
    * @returns A promise that resolves after the signal has aborted.
-   * @throws A configuration error, such as a missing table or privilege, after logging it. Other errors are logged and
+   * @throws A configuration error, such as a missing table or privilege, or a programming error in
+   *   {@link CallOptions.send | send}, after logging it and finishing the open calls. Other errors are logged and
    *   passed to `onError`, and the work goes on.
    * @throws A {@link Misuse} before the first call, if an option is unknown or invalid, or if idem's SQL in the
    *   database is too old for this package.
@@ -227,6 +235,8 @@ export interface ScheduledCall<Tx, Context, Result> {
    * @param options - A time limit.
    * @throws A {@link Misuse} before the first call, if an option is unknown, or if idem's SQL in the database is too
    *   old for this package.
+   * @throws A programming error in {@link CallOptions.send | send}, as soon as that attempt has ended. Any errors of
+   *   earlier calls are then logged.
    * @throws An `AggregateError` at the end, with an error for each call that could not be handled. To get past such a
    *   call, it needs a second connection. A call that merely gets no answer is no error.
    *
@@ -311,7 +321,7 @@ export interface WorkOptions<Context, Result> {
   /**
    * When it aborts, `work` finishes the open calls, begins no other, and resolves.
    *
-   * @defaultValue None, so that only a configuration error ends it.
+   * @defaultValue None, so that only a configuration or programming error ends it.
    */
   signal?: AbortSignal;
 }

@@ -45,7 +45,8 @@ export interface Attempt<Context> {
 
   /**
    * The context of the first `run`, or of `schedule`. It has been stored as JSON, so a `Date` comes back as a string,
-   * and an object's keys lose their order. The getters of a class are missing, and the package logs each of them once.
+   * and an object's keys lose their order. An instance of a class with a getter is refused unless it has a `toJSON`,
+   * since JSON would leave the getter out.
    */
   readonly context: Context;
 
@@ -79,7 +80,8 @@ export type Ask<Context, Result> = (attempt: Attempt<Context>) => MaybeResult<Re
  * that get a transaction.
  *
  * Choose a `retention` that is longer than the provider may remember a key. Otherwise its replay for an expired request
- * looks like a new payment.
+ * looks like a new payment. Without one, the key of a request is kept for 3 days, and that of a scheduled call for 400:
+ * see {@link ScheduledCall.schedule}.
  *
  * @typeParam Tx - The database library's transaction, which callbacks get.
  * @typeParam Context - The data that is stored with a call, for its callbacks.
@@ -166,12 +168,17 @@ export interface CallOptions<Tx, Context, Result> extends Pick<OnceOptions, 'mod
    * `null`. The call is then repeated within `dedupWindow`, or else becomes UNKNOWN. To keep a scheduled call due that
    * has certainly not been sent, throw {@link NotSent}.
    *
-   * `fetch` also resolves for an error status, so check the status. The package takes a returned 5xx of `fetch` for no
-   * answer. If the call has neither `respond` nor `settle`, it also examines the responses of fetch, ky, axios, got and
-   * undici, and the `{ data: null, error }` of Resend and Supabase. A 301, 307, 308, 401, 408, 429, 5xx or an error
-   * without a status is then no answer. Any other 4xx, and a response with any other 3xx, is logged and counts as the
-   * result. Most clients follow a redirect by themselves, and turn a POST into a GET after a 301, so turn that off, for
-   * `fetch` with `redirect: 'manual'`.
+   * If you return a response of fetch, ky, axios, got or undici, or the `{ data: null, error }` of Resend or Supabase,
+   * the package examines it. Without `respond` and `settle`, only a 2xx is a result. With either, other statuses are
+   * left to them, but a 301, 307, 308, 401, 408, 429 or 5xx is no answer. Nor is a response for which the client has
+   * followed a redirect, since that can turn a POST into a GET. Only axios's fetch adapter hides that it has.
+   *
+   * A value of your own is always a result, so return one to end a call that the provider has refused. When you make it
+   * from a response, check the status yourself, and turn off redirects, for `fetch` with `redirect: 'manual'`.
+   *
+   * An error that can only be a mistake in the program ends its attempt like any other, and then stops
+   * {@link ScheduledCall.work} and {@link ScheduledCall.recover}. These are a `ReferenceError`, a missing module, a
+   * {@link Misuse}, and the database's errors of class 42, such as a missing column.
    *
    * A returned error never counts as {@link NotSent}, because idem can't tell whether the client has retried.
    *
@@ -196,7 +203,7 @@ export interface CallOptions<Tx, Context, Result> extends Pick<OnceOptions, 'mod
    *
    * @param attempt - The call's ids and context.
    * @param result - What `send` or `ask` has returned.
-   * @returns The response, with a status below 500. Don't return a 429, which would be stored and replayed.
+   * @returns The response. A 429 or a 5xx is refused, since every retry would get it too.
    */
   respond: (attempt: Attempt<Context>, result: Result) => NewResponse | PromiseLike<NewResponse>;
 

@@ -39,6 +39,21 @@ export function isReturnedError(result: unknown): result is { data: null; error:
   return isObject(result) && result.data === null && Boolean(result.error);
 }
 
+/** How Resend and Supabase report that they got no response.  An application's own `{ data, error }` has neither. */
+export function isUnanswered(result: { error: unknown; status?: unknown }): boolean {
+  return result.status === 0 || memberOf(result, 'error', 'statusCode') === null;
+}
+
+/** Whether the client has followed a redirect to get this response.  None of them tells its status. */
+export function isRedirected(response: unknown): boolean {
+  return (
+    memberOf(response, 'redirected') === true || // fetch, ky and undici's fetch
+    Number(memberOf(response, 'redirectUrls', 'length')) > 0 || // got
+    Number(memberOf(response, 'request', '_redirectable', '_redirectCount')) > 0 || // axios
+    Number(memberOf(response, 'context', 'history', 'length')) > 1 // undici's request, which lists the first URL too
+  );
+}
+
 export function isRefused(error: unknown): boolean {
   return layersOf(error).some(({ code }) => typeof code === 'string' && REFUSED.test(code));
 }
@@ -59,6 +74,10 @@ function layersOf(error: unknown): Record<string, unknown>[] {
 /** axios does not name the reason of an aborted signal as the cause. */
 function hasTimedOut(config: unknown): boolean {
   return isObject(config) && config.signal instanceof AbortSignal && isTimeout(config.signal.reason);
+}
+
+function memberOf(value: unknown, ...path: string[]): unknown {
+  return path.reduce((holder, name) => (isObject(holder) ? holder[name] : undefined), value);
 }
 
 function tagOf(value: unknown): unknown {

@@ -24,7 +24,7 @@ interface NotSentOptions {
  *
  * That is certain after a refused connection, a 401 or a 429, if the client neither retries nor follows redirects. It
  * is not after a reset, a read timeout or a 5xx, where `NotSent` could make the call happen twice. Throw it also for a
- * 403 that concerns your account rather than this call, since a returned 403 counts as the result. Only
+ * 403 that concerns your account rather than this call. Only
  * {@link ScheduledCall.work} and {@link ScheduledCall.recover} treat it specially. In {@link Call.run}, it is an error
  * like any other.
  *

@@ -113,7 +113,8 @@ export interface OnceOptions {
    * response itself is kept for at most `idem.response_retention`, 3 days by default, after which a retry gets the 409
    * `operation_result_expired`.
    *
-   * @defaultValue The setting `idem.record_retention`, which is 3 days unless it was changed.
+   * @defaultValue The setting `idem.record_retention`, which is 3 days unless it was changed. For a call that is
+   *   scheduled, it is at least 400 days.
    */
   retention?: Duration;
 }
