@@ -200,7 +200,6 @@ STACKS = {
     'async-psycopg': AsyncPsycopg,
     'django': Django,
     'sqlalchemy-psycopg': lambda: SQLAlchemy('psycopg'),
-    'sqlalchemy-psycopg2': lambda: SQLAlchemy('psycopg2'),
     'async-sqlalchemy-psycopg': lambda: AsyncSQLAlchemy('psycopg'),
     'async-sqlalchemy-asyncpg': lambda: AsyncSQLAlchemy('asyncpg'),
     'flask': lambda: Flask('psycopg'),

@@ -65,7 +65,7 @@ def on_asyncpg():
 SERVICES = {
     'psycopg': lambda: Service(DATABASE),
     'async-psycopg': lambda: Service(ASYNC_DATABASE, is_async=True),
-    'psycopg2': lambda: on_sqlalchemy('psycopg2'),
+    'sqlalchemy': lambda: on_sqlalchemy('psycopg'),
     'asyncpg': on_asyncpg,
 }
 

@@ -144,7 +144,7 @@ def test_sqlalchemy_replaces_the_broken_connection_of_a_second_engine(driver):
         terminate(read())
         return 'approved'
 
-    first, second = (create_engine(f'postgresql+{driver}://') for _ in range(2))
+    first, second = create_engine('postgresql+psycopg://'), create_engine(f'postgresql+{driver}://')
     settle = with_two_tries(read)
     payment(database=idem.sqlalchemy.Database(orm.sessionmaker(first)), send=send, settle=settle).run('p', 'k', b'{}')
     assert (sql(STATES), settle.call_count) == (COMPLETED, 2)

@@ -14,7 +14,7 @@ from stacks import AsyncPsycopg, AsyncSQLAlchemy, SQLAlchemy
 from support import MESSAGE, Case, sql, watchdog_period
 
 STACKS = {
-    'psycopg2': lambda: SQLAlchemy('psycopg2'),
+    'blocking': lambda: SQLAlchemy('psycopg'),
     'asyncpg': lambda: AsyncSQLAlchemy('asyncpg'),
     'psycopg': AsyncPsycopg,
 }
@@ -37,7 +37,7 @@ def handle(name, effect):
         await idem.aio.Inbox(name, stack.inbox_database, awaited).handle(message)
         await stack.close()
 
-    if name == 'psycopg2':
+    if name == 'blocking':
         stack = STACKS[name]()
         idem.Inbox(name, stack.database, lambda db, _: counted(stack, db)).handle(message)
         stack.engine.dispose()

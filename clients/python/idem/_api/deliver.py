@@ -8,7 +8,7 @@ from uuid import uuid4
 
 from idem._api.inbox import AsyncInbox, BaseInbox, Inbox
 from idem._common.ids import Id, text_of
-from idem._common.json import json_of
+from idem._common.json import jsonb_of
 from idem._common.runtime import BLOCKING, run_blocking
 from idem._inbox.message import Message, encoded, flat
 from idem._inbox.statements import Outcome
@@ -118,7 +118,7 @@ async def emitted(inbox: BaseInbox[Any], event_id: str) -> Message:
 
 def made_up(event_id: Id, key: Id | None, event_type: str, payload: object) -> Message:
     is_json = payload is not None and not isinstance(payload, bytes)
-    value = encoded(json_of(payload, 'payload') if is_json else payload)
+    value = encoded(jsonb_of(payload, 'payload') if is_json else payload)
     return Message(
         'test', 0, next(offsets), encoded(event_id), encoded(key), value, headers_of(event_id, event_type, is_json)
     )

@@ -37,6 +37,9 @@ class Options(TypedDict, total=False):
 def emit(db: Writer, topic: str, key: Id | None, event_type: str, payload: object, **options: Unpack[Options]) -> UUID:
     """Writes an event in your transaction.  If that commits, idem's relay publishes the event to Kafka at least once.
 
+    A SQLAlchemy session is flushed first, so that the rows that you have changed are locked before the event is
+    written.  In a listener of the flush, emit from `after_flush`, by when those rows are locked.
+
     If the program has imported OpenTelemetry, the current trace is added to the headers, unless you pass `traceparent`
     or `tracestate` yourself.  An event with a `once_key` gets none, because a repeat from another trace would be
     refused for its different headers.  The trace is also lost if the propagator lacks W3C Trace Context, which the
@@ -69,8 +72,10 @@ def emit(db: Writer, topic: str, key: Id | None, event_type: str, payload: objec
         The event's id, which consumers get in the header `ce_id`.
 
     Raises:
-        idem.Misuse: `db` is no connection or session, or it is in autocommit mode without an open transaction.
+        idem.Misuse: `db` is no connection or session, it is in autocommit mode without an open transaction, or its
+            driver is psycopg2.
         TypeError: The payload can't be written as JSON.
+        ValueError: A JSON payload has a NaN or an infinity, or any text has a NUL or half of a surrogate pair.
         Exception: The driver's error, with SQLSTATE ID005 if the `once_key` was used with other content.
 
     Example:

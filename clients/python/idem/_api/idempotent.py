@@ -58,8 +58,7 @@ def idempotent(
     These are its limits:
 
     - Checks inside the view, such as REST framework's object permissions, don't run before a replay.
-    - If tenants share user ids, or one user can switch between them, pass a `principal` that includes the tenant.
-    - `atomic(durable=True)` fails inside the view.
+    - `atomic(durable=True)` on the same alias fails inside the view.
     - Code before the handler, such as `dispatch` or a permission, is outside the transaction, even with
       `ATOMIC_REQUESTS`.  Its writes commit by themselves, and its locks and `SET LOCAL` don't last.
     - A view that catches a database error or calls `set_rollback`, and then answers below 400, fails.  Put
@@ -71,8 +70,8 @@ def idempotent(
       an `atomic`, catch its error outside that, and report it yourself, without calling `handle_exception`.
     - A subclass takes the marks on `dispatch`, such as `csrf_exempt`, from the decorated class, and not from a later
       base.
-    - A write through another alias commits by itself, so a retry may repeat it.  A read through one, as from a replica,
-      does not see the view's own rows.
+    - A read through another alias, as from a replica, does not see the view's own rows.  For a write through one, see
+      `idem.django.Database`.
     - A changed session is saved right after the commit, so outer code can't discard the change by resetting `modified`.
       A crash between the two loses it, unless the view calls `save()` on a session in the same database.  A new session
       key, or a session in a signed cookie, is lost if the first response is.
@@ -93,8 +92,8 @@ def idempotent(
             such as `'create'`.  For several, such as `'update'` and `'partial_update'`, repeat the decorator.  For a
             function, leave it out.
         principal: A function that gets the request, and returns the id of whoever owns the key.  Each principal has
-            keys of its own.  The default is `request.user.pk`.  For a guest, use a random id in a signed cookie that
-            you set with the form.  Don't use the session key, which is a secret and can change before a retry.
+            keys of its own.  The default is `request.user.pk`.  With tenants, include the tenant.  For a guest, use a
+            random id in a signed cookie that you set with the form.
         required: With False, a request without a key runs as it did without the decorator, so that old clients go on
             working.  Its transaction from `ATOMIC_REQUESTS` begins only at this decorator, so a write by an outer one
             survives the view's exception.  The default is True, with which such a request gets a 400.
@@ -105,8 +104,10 @@ def idempotent(
 
     Raises:
         idem.Misuse: The view is asynchronous, `method` is not one of its handlers, or the decorator stands above
-            `@api_view`.  A request raises it if it has a key but no principal, if a transaction is already open, or if
-            the response is a stream.
+            `@api_view` or django-ninja's `@api.post`, or in its `decorate_view`.  A request raises it if it has a key
+            but no principal, if it has a `tenant` but the default principal, or if the principal contains the session
+            key.  It also does if a transaction is already open, if the view writes through another alias, or if the
+            response is a stream.
 
     Example:
         ```python

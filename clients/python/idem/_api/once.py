@@ -76,7 +76,8 @@ def once(
     Raises:
         idem.BadRequest: The key is missing or malformed, or the body is not valid JSON.  Send its `response`.
         idem.Unavailable: The database could not complete the transaction just now.  Answer with a 503.
-        idem.Misuse: A transaction is already open, `work` has committed, or `work` or `database` is of the wrong kind.
+        idem.Misuse: A transaction is already open, `work` has committed or has taken a second connection, or `work`
+            or `database` is of the wrong kind.
         ValueError: `work` has returned a 5xx, or `request_hash` is given together with `request` or `path`.
         TypeError: `work` has returned no response, or `also_accept` is not a list of bytes.
         Exception: The driver's error with SQLSTATE 22023, if a hash has a wrong length.

@@ -12,7 +12,7 @@ from uuid import UUID
 from idem._common.faults import Advice, causes, sqlstate_of
 
 CANNOT_CAST = '42846'
-# How psycopg, psycopg2 and asyncpg refuse a value before they send it.  Only asyncpg gives that a SQLSTATE.
+# How psycopg and asyncpg refuse a value before they send it.  Only asyncpg gives that a SQLSTATE.
 REFUSALS = (('ProgrammingError', ''), ('DataError', '22000'))
 
 

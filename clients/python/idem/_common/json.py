@@ -8,6 +8,7 @@ from functools import partial
 from uuid import UUID
 
 from idem._common.redaction import safe_to_log
+from idem._common.text import refuse_number, require_jsonb
 from idem._common.warnings import warn_once
 
 # Up to this power of ten, a decimal is written without an exponent.
@@ -23,6 +24,13 @@ def json_of(document: object, argument: str) -> str:
         return json.dumps(with_string_keys(document, default), default=default)
 
 
+def jsonb_of(document: object, argument: str) -> str:
+    """For a parameter of a statement."""
+    text = json_of(document, argument)
+    require_jsonb(text, argument)
+    return text
+
+
 def with_string_keys(value: object, text_of: Callable[[object], str]) -> object:
     if isinstance(value, dict):
         return {
@@ -36,7 +44,9 @@ def as_string(value: object, argument: str) -> str:
     """A decimal is a string too, since most readers of JSON would make a float of a number."""
     if isinstance(value, UUID):
         return str(value)
-    if isinstance(value, Decimal) and value.is_finite():
+    if isinstance(value, Decimal):
+        if not value.is_finite():
+            refuse_number(argument)
         return format(value, 'f' if abs(value.adjusted()) <= PLAIN_EXPONENT else 'E')
     if isinstance(value, date | time):
         return value.isoformat()

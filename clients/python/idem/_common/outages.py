@@ -20,7 +20,7 @@ from idem._common.redaction import safe_to_log
 
 REFUSALS = ('28', '3D', '42')
 SESSION_TIMEOUTS = ('25P03', '25P04')
-DRIVERS = ('psycopg', 'psycopg_pool', 'psycopg2', 'asyncpg', 'sqlalchemy', 'socket', 'ssl')
+DRIVERS = ('psycopg', 'psycopg_pool', 'asyncpg', 'sqlalchemy', 'socket', 'ssl')
 # With a SQLSTATE, an error has that as its name.
 NO_CONNECTION = (('psycopg2', 'OperationalError'), ('asyncpg', 'TargetServerAttributeNotMatched'))
 OF_LOGIN = '_idem_of_login'  # an attribute of an error, which has to keep its class
@@ -55,7 +55,7 @@ def may_soon_be_repaired(error: BaseException) -> bool:
 
 
 def is_unreachable(error: BaseException) -> bool:
-    """Whether psycopg2 or asyncpg could not connect, as to a replica, or has lost that connection."""
+    """Whether a callback's own psycopg2 or asyncpg could not connect, as to a replica, or has lost that connection."""
     *_, innermost = causes(error)
     if (library_of(innermost), name_of(innermost)) in NO_CONNECTION:
         return True

@@ -1,4 +1,4 @@
-"""What SQL can't tell or do, for a connection of psycopg, psycopg2 or asyncpg."""
+"""What SQL can't tell or do, for a connection of psycopg or asyncpg."""
 
 import os
 import socket
@@ -59,14 +59,8 @@ def notices(driver: Any, note: Callable[[Any], None]) -> Iterator[None]:
     """Passes the source function of each notice to note."""
     if is_asyncpg(driver):
         add, remove = driver.add_log_listener, driver.remove_log_listener
-    elif hasattr(driver, 'add_notice_handler'):
+    else:
         add, remove = driver.add_notice_handler, driver.remove_notice_handler
-    else:  # psycopg2 keeps only the text, so any notice has to count
-        driver.notices.clear()
-        yield
-        if driver.notices:
-            note(STANDBY_WAIT)
-        return
 
     def listener(*arguments: Any) -> None:
         note(source_function_of(arguments[-1]))

@@ -3,15 +3,18 @@
 import re
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from typing import Any
 
 from django.core.exceptions import ImproperlyConfigured
 from django.db import Error, connections
 
 from idem._adapters.django.wrappers import wrapping_statements
-from idem._common.warnings import warn_once
+from idem._common.faults import Misuse
+from idem._transactions.guard import Guard
+from idem._transactions.transaction import enclosing
 
-WRITE = re.compile(r'\s*(INSERT|UPDATE|DELETE|MERGE)\b', re.IGNORECASE)
+WRITE = re.compile(r'\s*(WITH\b.*?[()]\s*)?(INSERT|UPDATE|DELETE|MERGE)\s', re.IGNORECASE | re.DOTALL)
 
 
 def renew_others(own_alias: str) -> None:
@@ -45,19 +48,36 @@ def is_broken(wrapper: Any) -> bool:
 
 
 @contextmanager
-def other_writes_logged(own_alias: str) -> Iterator[None]:
+def other_writes_refused(own_alias: str, guard: Guard) -> Iterator[None]:
     with ExitStack() as stack:
         for alias in connections:
             if alias != own_alias:
                 with suppress(ImproperlyConfigured):  # this process lacks the driver, so it can't write there
-                    stack.enter_context(wrapping_statements(connections[alias], log_write))
+                    stack.enter_context(wrapping_statements(connections[alias], partial(refuse_write, guard)))
         yield
 
 
-def log_write(execute: Callable[..., object], statement: object, values: object, many: bool, context: Any) -> object:
-    if isinstance(statement, str) and WRITE.match(statement):
-        warn_once(
-            f'a callback writes through the alias "{context["connection"].alias}", '
-            "outside idem's transaction, so a retry repeats that write"
+def refuse_write(
+    guard: Guard, execute: Callable[..., object], statement: object, values: object, many: bool, context: Any
+) -> object:
+    wrapper = context['connection']
+    if is_in_callback(guard) and isinstance(statement, str) and WRITE.match(statement) and not is_durable(wrapper):
+        guard.refuse(
+            Misuse(
+                f'a callback writes through the alias "{wrapper.alias}", outside idem\'s transaction, so a retry would '
+                f'repeat that write: give idem using="{wrapper.alias}", or if the write may be repeated, put it into '
+                f'atomic(using="{wrapper.alias}", durable=True)'
+            )
         )
     return execute(statement, values, many, context)
+
+
+def is_in_callback(guard: Guard) -> bool:
+    """Not in that of a nested request, which has a guard of its own."""
+    transaction = enclosing.get()
+    return transaction is not None and transaction.guard is guard
+
+
+def is_durable(wrapper: Any) -> bool:
+    """Whether the program has asked for a commit of its own."""
+    return any(block.durable for block in wrapper.atomic_blocks)

@@ -8,7 +8,7 @@ from typing import Any
 from django import db
 from django.db.transaction import atomic, get_autocommit, get_rollback
 
-from idem._adapters.django.aliases import close_broken_others, other_writes_logged, renew_others
+from idem._adapters.django.aliases import close_broken_others, other_writes_refused, renew_others
 from idem._adapters.django.wrappers import wrapping_statements
 from idem._adapters.psycopg.database import BorrowedPsycopg, Connection
 from idem._common.faults import Fault, Misuse, Unavailable, classify, name_of, require_postgresql
@@ -27,7 +27,9 @@ class Database(BlockingDatabase[Connection]):
     """Runs idem's transactions on one of Django's databases, so that callbacks can use the ORM.
 
     Pass it to `idem.once`, `idem.Call` and `idem.Inbox`.  Callbacks get the ORM's psycopg connection as `db`, and
-    models write in the same transaction.  A write through another alias commits by itself, so a retry repeats it.
+    models write in the same transaction.  A write through another alias raises `idem.Misuse`, since a retry would
+    repeat it.  If it may be repeated, as for an audit row, put it into `atomic(using=alias, durable=True)`, which needs
+    `non_atomic_requests(alias)` if that alias has `ATOMIC_REQUESTS`.
 
     For a view, `idem.django.idempotent` is shorter than `once`.  idem has to commit, and raises `idem.Misuse` inside
     `atomic`.  With `ATOMIC_REQUESTS`, decorate a view function with `transaction.non_atomic_requests`.  On a class,
@@ -193,7 +195,7 @@ class BorrowedDjango(BorrowedPsycopg):
         with (
             self.own_atomic(),
             wrapping_statements(self.wrapper, admit),
-            other_writes_logged(self.wrapper.alias),
+            other_writes_refused(self.wrapper.alias, guard),
         ):
             yield
             if get_rollback(self.wrapper.alias):

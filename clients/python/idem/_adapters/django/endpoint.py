@@ -12,7 +12,7 @@ from django.http import HttpResponse
 from idem._adapters.django.content import content_of, is_of_rest_framework
 from idem._adapters.django.database import Database, is_in_test_case
 from idem._adapters.django.rollback import Rollback, is_refusal
-from idem._adapters.django.session import save_session, warn_of_session_key
+from idem._adapters.django.session import has_session_key, save_session
 from idem._common.faults import Misuse, Unavailable, name_of
 from idem._common.ids import Id
 from idem._common.runtime import run_blocking
@@ -79,14 +79,12 @@ class Endpoint:
                     'failed item. Otherwise give each item an atomic block, catch its error outside that block, and '
                     'report it yourself, without calling handle_exception'
                 )
-            headers = [(name, value) for name, value in own_response.items() if name.lower() != 'set-cookie']
-            return Response(own_response.status_code, own_response.content, headers)
+            return Response(own_response.status_code, own_response.content, list(own_response.items()))
 
         key = request.headers.get('Idempotency-Key')
         if key is None:
             raise BadRequest('idempotency_key_missing')
         principal = self._principal_of(request)
-        warn_of_session_key(self.operation, request, principal)
         body, mode = content_of(request)
         claim = Request(
             self.operation,
@@ -111,6 +109,17 @@ class Endpoint:
             raise Misuse(
                 f'a request to "{self.operation}" has a key but no principal to own it: '
                 'require a login before idempotent, or give it a function as principal='
+            )
+        if self.principal is None and getattr(request, 'tenant', None) is not None:
+            raise Misuse(
+                f'a request to "{self.operation}" has a tenant, and users of two tenants can have the same id: '
+                "give idempotent principal=lambda request: f'{request.tenant.pk}:{request.user.pk}'"
+            )
+        if has_session_key(request, principal):
+            raise Misuse(
+                f'the principal of "{self.operation}" contains the session key, which is a secret and changes at '
+                'login(): identify a guest by a random id in a signed cookie, as under "Guests" in '
+                'docs/existing-django-service.md'
             )
         return principal
 

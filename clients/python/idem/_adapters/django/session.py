@@ -23,20 +23,12 @@ def save_session(operation: str, request: Any) -> None:
         )
 
 
-def warn_of_session_key(operation: str, request: Any, principal: Id) -> None:
+def has_session_key(request: Any, principal: Id) -> bool:
     try:
         key = session_key_of(request)
-        if key and key in str(principal):
-            warn_once(
-                f'the principal of "{operation}" contains the session key, so idem stores that key in clear, and '
-                'a retry runs again once it has changed, as after login(): identify a guest by a random id in a '
-                'signed cookie, as under "Guests" in docs/existing-django-service.md'
-            )
-    except Exception as error:
-        warn_once(
-            f'idem could not compare the principal of "{operation}" with the session key '
-            f'({type(error).__name__}): make sure that it does not contain that key, or a retry may run again'
-        )
+    except Exception:  # then the principal's function could not read it either, and save_session reports the error
+        return False
+    return isinstance(key, str) and key != '' and key in str(principal)
 
 
 def session_key_of(request: Any) -> str | None:

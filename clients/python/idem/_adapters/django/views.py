@@ -1,5 +1,6 @@
 """Puts an Endpoint around a view function, or around one handler of a view class."""
 
+import inspect
 from collections.abc import Callable
 from functools import partial, wraps
 from typing import Any
@@ -10,11 +11,16 @@ from django.db import connections, transaction
 from idem._adapters.django.content import is_of_rest_framework
 from idem._adapters.django.endpoint import Endpoint
 from idem._adapters.django.rollback import contain_rollback
-from idem._common.faults import Misuse
+from idem._common.faults import Misuse, library_of
 
 BEFORE_AUTHENTICATION = (
     "idempotent would replay a response before REST framework's authentication: "
     'put it below @api_view, or on the class with method='
+)
+ABOVE_NINJA = 'django-ninja has registered the view without idempotent, which protects nothing: put it below @api.post'
+AROUND_NINJA = (
+    "idempotent would replay a response before django-ninja's authentication: "
+    'put it directly below @api.post, without decorate_view'
 )
 ON_A_CLASS = "for a class, put idempotent on the class itself, and name its handler, as in method='post' or 'create'"
 SYNCHRONOUS = 'idempotent needs a synchronous view, since Django has no transactions in asynchronous code'
@@ -23,6 +29,10 @@ SYNCHRONOUS = 'idempotent needs a synchronous view, since Django has no transact
 def wrap_function(view: Callable[..., Any], endpoint: Endpoint) -> Any:
     if hasattr(view, 'cls'):
         raise Misuse(BEFORE_AUTHENTICATION)
+    if hasattr(view, '_ninja_operation'):
+        raise Misuse(ABOVE_NINJA)
+    if library_of(getattr(inspect.unwrap(view), '__self__', None)) == 'ninja':  # the method that authenticates
+        raise Misuse(AROUND_NINJA)
     if iscoroutinefunction(view):
         raise Misuse(SYNCHRONOUS)
     run_as_before = as_before(view, endpoint.using)

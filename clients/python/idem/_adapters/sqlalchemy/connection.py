@@ -11,8 +11,7 @@ from contextlib import (
 )
 from typing import Any
 
-from psycopg.types.json import Jsonb
-from sqlalchemy import Connection, event, exc, text
+from sqlalchemy import Connection, Dialect, event, exc, text
 from sqlalchemy.orm import Session, SessionTransactionOrigin
 
 from idem._adapters.sqlalchemy import pool
@@ -25,7 +24,7 @@ from idem._adapters.sqlalchemy.internals import (
     hide_parameters,
 )
 from idem._common.faults import Misuse, require_postgresql
-from idem._common.json import json_of
+from idem._common.json import jsonb_of
 from idem._common.outages import logging_in
 from idem._common.redaction import ErrorHook, safe_to_log
 from idem._common.runtime import ASYNCIO, Runtime, WrongKind
@@ -34,6 +33,7 @@ from idem._transactions import drivers
 from idem._transactions.connection import BorrowedConnection
 from idem._transactions.guard import ENDED, Guard, Phase
 from idem._transactions.hooks import IsolatedHook
+from idem._transactions.parameters import parameters_of
 from idem._transactions.pool import watch
 
 IN_USE = 'idem.in_use'  # in session.info
@@ -157,6 +157,7 @@ class BorrowedSession(BorrowedConnection):
                 self.connection = self.session.connection()
             self.held.enter_context(close_deferred(self.connection))
         require_postgresql(self.connection.dialect.name)
+        refuse_psycopg2(self.connection.dialect)
         pooled = self.connection.connection
         self.has_autocommit = hasattr(pooled.dbapi_connection, 'autocommit')
         if not self.has_autocommit:
@@ -232,8 +233,16 @@ def sync_session_of(runtime: Runtime, session: Any) -> Session:
     return sync_session
 
 
+def refuse_psycopg2(dialect: Dialect) -> None:
+    if dialect.driver.startswith('psycopg2'):
+        raise Misuse(
+            "idem does not work with psycopg2, which would show request bodies and events in the server's log and to "
+            "pg_monitor: begin the engine's URL with postgresql+psycopg://"
+        )
+
+
 def execute(target: Session | Connection, sql: str, values: dict[str, object]) -> list[Any]:
-    plain = {name: json_of(value.obj, name) if isinstance(value, Jsonb) else value for name, value in values.items()}
+    plain = parameters_of(values, lambda document, name: jsonb_of(document.obj, name))
     try:
         result: Any = target.execute(text(sql), plain)
     except exc.StatementError as error:
