@@ -1,7 +1,7 @@
 import type { Pool } from 'pg';
 import { Misuse } from '../common/faults.js';
 import type { Database } from '../transactions/database.js';
-import { separateLoaders } from './prisma-loaders.js';
+import { type Scope, scopes } from '../transactions/pool.js';
 
 /** What the package needs of an interactive transaction. */
 interface PrismaTransaction {
@@ -11,6 +11,15 @@ interface PrismaTransaction {
 /** What the package needs of a `PrismaClient`. */
 interface PrismaClient<Tx> {
   $transaction<T>(body: (tx: Tx) => Promise<T>): Promise<T>;
+}
+
+interface Loader {
+  readonly options: unknown;
+  request(query: unknown): Promise<unknown>;
+}
+
+interface Internals {
+  _requestHandler?: { dataloader?: Partial<Loader> };
 }
 
 /**
@@ -60,4 +69,37 @@ export function fromPrisma<Tx extends PrismaTransaction>(prisma: PrismaClient<Tx
 
 function isPrisma8(client: { $transaction?: unknown; transaction?: unknown } | undefined): boolean {
   return client?.$transaction === undefined && typeof client?.transaction === 'function';
+}
+
+/**
+ * Prisma gathers the queries of one tick in a loader, and sends them all in the async context of the first.  A query
+ * of one request would then look like a second connection of another's callback, so each scope gets its own loader.
+ * A client shares the handler with its extensions and transactions.
+ */
+function separateLoaders(prisma: object): void {
+  const handler = (prisma as Internals | undefined)?._requestHandler;
+  const shared = handler?.dataloader;
+  if (!handler || !isOfPrisma(shared)) {
+    return;
+  }
+  const PrismaLoader = shared.constructor as new (options: unknown) => Loader;
+  const loaders = new WeakMap<Scope, Loader>();
+
+  function loaderOf(scope: Scope, options: unknown): Loader {
+    const loader = loaders.get(scope) ?? new PrismaLoader(options);
+    loaders.set(scope, loader);
+    return loader;
+  }
+
+  handler.dataloader = {
+    request(query) {
+      const scope = scopes.getStore();
+      return (scope ? loaderOf(scope, shared.options) : shared).request(query);
+    },
+  };
+}
+
+/** Our replacement has no options, so a client that is adapted twice keeps it. */
+function isOfPrisma(loader: Partial<Loader> | undefined): loader is Loader {
+  return typeof loader?.request === 'function' && loader.options !== undefined;
 }
