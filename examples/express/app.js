@@ -18,7 +18,8 @@ export function createApp(idem, payments, pool) {
   });
 
   app.post('/orders/:order/cancellation', async (request, response) => {
-    send(response, await orders.cancel(response.locals.customer, request.get('Idempotency-Key'), request.params.order));
+    const key = request.get('Idempotency-Key');
+    send(response, await orders.cancel(response.locals.customer, key, request.originalUrl, request.params.order));
   });
 
   app.post('/payments', async (request, response) => {

@@ -18,15 +18,15 @@ export class Orders {
     });
   }
 
-  // The id takes the place of a body, so that a key can't be reused for another order.
-  cancel(customer, key, id) {
-    return this.idem.once('cancellation', customer, key, JSON.stringify({ order: id }), async (db) => {
+  // The request has no body, so only its path keeps a key from being reused for another order.
+  cancel(customer, key, path, id) {
+    return this.idem.once('cancellation', customer, key, null, async (db) => {
       const order = await this.find(db, customer, id);
       if (!order) return json(404, { status: 404, code: 'order_not_found' });
       const { rowCount } = await db.query('INSERT INTO cancellation (order_id) VALUES ($1) ON CONFLICT DO NOTHING', [order]);
       if (rowCount > 0) await this.idem.emit(db, 'shop.orders', order, 'order-cancelled', { order });
       return json(200, { order, cancelled: true });
-    });
+    }, { path });
   }
 
   // Gives the id as it is stored, which is the key of the order's events.

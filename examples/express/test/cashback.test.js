@@ -12,6 +12,7 @@ import { Orders } from '../orders.js';
 const pool = new pg.Pool({ database: 'shop_test' });
 const idem = createIdem(fromPg(pool));
 const orders = new Orders(idem);
+const cancel = (customer, key, id) => orders.cancel(customer, key, `/orders/${id}/cancellation`, id);
 const { rows: [{ missing }] } = await pool.query("SELECT to_regclass('cashback') IS NULL AS missing");
 
 let order;
@@ -112,13 +113,18 @@ describe('the cashback', { skip: missing && 'the database lacks cashback.sql' },
   });
 
   test('an order is cancelled once, and only by its customer', async () => {
-    assert.equal((await orders.cancel(43, 'key-2', order)).status, 404);
-    assert.equal((await orders.cancel(42, 'key-2', 'no-order')).status, 404);
-    assert.equal((await orders.cancel(42, 'key-3', order.toUpperCase())).status, 200);
-    assert.equal((await orders.cancel(42, 'key-4', order)).status, 200);
+    assert.equal((await cancel(43, 'key-2', order)).status, 404);
+    assert.equal((await cancel(42, 'key-2', 'no-order')).status, 404);
+    assert.equal((await cancel(42, 'key-3', order.toUpperCase())).status, 200);
+    assert.equal((await cancel(42, 'key-4', order)).status, 200);
 
     const { rows } = await pool.query("SELECT payload FROM idem.test_events() WHERE event_type = 'order-cancelled'");
     assert.deepEqual(rows, [{ payload: { order } }]);
+  });
+
+  test("a cancellation's key can't be reused for another order", async () => {
+    assert.equal((await cancel(42, 'key-2', order)).status, 200);
+    assert.equal((await cancel(42, 'key-2', 'another-order')).code, 'idempotency_key_reused');
   });
 
   test('a cancellation waits for a credit that has failed, and then takes it back', async () => {
