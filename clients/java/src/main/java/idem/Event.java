@@ -1,6 +1,7 @@
 package idem;
 
 import idem.internal.common.Json;
+import idem.internal.common.Storable;
 import idem.internal.common.Tracing;
 import idem.internal.common.Values;
 import java.util.LinkedHashMap;
@@ -17,6 +18,9 @@ import org.springframework.jdbc.core.JdbcTemplate;
  *     .onceKey("invoice-due:" + invoiceId)
  *     .aggregateType("invoice").aggregateId(invoiceId));
  * }</pre>
+ *
+ * <p>{@code emit} throws an {@code IllegalArgumentException} for what PostgreSQL can't store: a NaN or an infinite
+ * number in a JSON payload, and a NUL or half of a surrogate pair anywhere but in a payload of bytes.
  *
  * <p>Each option changes this object and returns it, so don't share one between threads.
  */
@@ -135,10 +139,19 @@ public final class Event {
 
     UUID write(JdbcTemplate jdbc, Tracing tracing) {
         byte[] bytes = payload instanceof byte[] given ? given : null;
-        String json = payload == null || bytes != null ? null : Json.argument("the event's payload", payload);
+        String json = payload == null || bytes != null ? null : Json.payload(payload);
         Map<String, String> all = withTrace(tracing);
-        return jdbc.queryForObject(EMIT, UUID.class, topic, key, eventType, json, all == null ? null : Json.text(all),
-            onceKey, aggregateType, aggregateId, bytes, ordered);
+        return jdbc.queryForObject(EMIT, UUID.class,
+            Storable.text("the event's topic", topic),
+            Storable.text("the event's key", key),
+            Storable.text("the event's type", eventType),
+            json,
+            all == null ? null : Storable.json("the event's headers", Json.text(all)),
+            Storable.text("the event's onceKey", onceKey),
+            Storable.text("the event's aggregateType", aggregateType),
+            Storable.text("the event's aggregateId", aggregateId),
+            bytes,
+            ordered);
     }
 
     /** A trace that the caller names wins. With a onceKey, the headers are part of what a retry must repeat. */

@@ -45,7 +45,9 @@ public final class Response {
      * @param status the HTTP status. A handler must not return a 5xx, and should throw an exception instead
      * @param body the bytes of the body, which are copied, or an empty array for none. A body over the database's
      *     {@code idem.max_response_bytes}, 1 MB by default, is sent once but not replayed
-     * @param headers the names and values of the headers, in which a name may repeat. No {@code Content-Type} is added
+     * @param headers the names and values of the headers, in which a name may repeat. No {@code Content-Type} is added.
+     *     {@code Set-Cookie} is not stored, so only the first response has it. A NUL or half of a surrogate pair in
+     *     another header is refused when the response is stored
      */
     public Response(int status, byte[] body, List<Map.Entry<String, String>> headers) {
         this.status = status;
@@ -64,11 +66,10 @@ public final class Response {
      * @param document the body. A {@code String} or a {@code byte[]} must be JSON already, and Jackson writes any other
      *     object, such as a record or a {@code Map}
      * @return a new response
+     * @throws IllegalArgumentException if the object has a NaN or an infinite number
      */
     public static Response json(int status, Object document) {
-        byte[] body = document instanceof byte[] bytes
-            ? bytes
-            : Json.argument("the response's document", document).getBytes(UTF_8);
+        byte[] body = document instanceof byte[] bytes ? bytes : Json.document(document).getBytes(UTF_8);
         return new Response(status, body, List.of(JSON));
     }
 

@@ -85,7 +85,7 @@ public final class Testing {
      */
     public static Inbox.Outcome deliver(Inbox inbox, String eventType, Object payload, Object key) throws Exception {
         byte[] bytes = payload instanceof byte[] given ? given : null;
-        String json = payload == null || bytes != null ? null : Json.argument("the event's payload", payload);
+        String json = payload == null || bytes != null ? null : Json.payload(payload);
         return inbox.tryOnce(read(inbox, MADE_UP, Values.id("the event's key", key), eventType, bytes, json).get(0));
     }
 

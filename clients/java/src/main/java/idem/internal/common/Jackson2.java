@@ -1,5 +1,6 @@
 package idem.internal.common;
 
+import com.fasterxml.jackson.core.json.JsonWriteFeature;
 import com.fasterxml.jackson.databind.DeserializationFeature;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import com.fasterxml.jackson.databind.SerializationFeature;
@@ -10,6 +11,7 @@ import java.io.IOException;
 final class Jackson2 implements Json.Mapper {
     private final ObjectMapper mapper = JsonMapper.builder()
         .findAndAddModules()
+        .disable(JsonWriteFeature.WRITE_NAN_AS_STRINGS)
         .disable(DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES)
         .enable(DeserializationFeature.USE_BIG_DECIMAL_FOR_FLOATS)
         .disable(SerializationFeature.WRITE_DATES_AS_TIMESTAMPS)

@@ -1,6 +1,7 @@
 package idem.internal.common;
 
 import com.fasterxml.jackson.annotation.JsonAutoDetect.Visibility;
+import tools.jackson.core.json.JsonWriteFeature;
 import tools.jackson.databind.DeserializationFeature;
 import tools.jackson.databind.MapperFeature;
 import tools.jackson.databind.ObjectMapper;
@@ -42,6 +43,7 @@ final class Jackson3 implements Json.Mapper {
     private static JsonMapper.Builder builder() {
         return JsonMapper.builder()
             .findAndAddModules()
+            .disable(JsonWriteFeature.WRITE_NAN_AS_STRINGS)
             .disable(DeserializationFeature.FAIL_ON_NULL_FOR_PRIMITIVES)
             .enable(DeserializationFeature.USE_BIG_DECIMAL_FOR_FLOATS);
     }

@@ -1,5 +1,7 @@
 package idem.internal.common;
 
+import static idem.internal.common.Redaction.safeToLog;
+
 import idem.Misuse;
 import java.io.IOException;
 import java.io.UncheckedIOException;
@@ -11,6 +13,7 @@ import org.springframework.util.ClassUtils;
  * application's settings can't make the context of an open record unreadable.
  */
 public final class Json {
+    /** It writes NaN and the infinities without quotes, so that they can be told from strings. */
     interface Mapper {
         String write(Object value) throws IOException;
 
@@ -33,14 +36,19 @@ public final class Json {
         }
     }
 
-    /** For a value of the application. */
-    public static String argument(String name, Object value) {
-        return writeArgument(name, value, false);
+    /** For a response's body, which is stored as bytes, and so may have any character. */
+    public static String document(Object value) {
+        return value instanceof String text ? text : writeArgument("the response's document", value, false);
+    }
+
+    /** For an event's payload. */
+    public static String payload(Object value) {
+        return forJsonb("the event's payload", value, false);
     }
 
     /** For a call's context, which the provider must not get with defaults in place of its values. */
     public static String context(Object value) {
-        return writeArgument("the call's context", value, true);
+        return forJsonb("the call's context", value, true);
     }
 
     public static <T> T read(String text, Class<T> type) {
@@ -52,19 +60,46 @@ public final class Json {
     }
 
     /** A String is JSON text already. */
+    private static String forJsonb(String name, Object value, boolean strictly) {
+        String json = value instanceof String text ? finite(name, text) : writeArgument(name, value, strictly);
+        return Storable.json(name, json);
+    }
+
     private static String writeArgument(String name, Object value, boolean strictly) {
-        if (value instanceof String text) {
-            return text;
-        }
         Mapper mapper = mapper();
+        String json;
         try {
-            return strictly ? mapper.writeStrictly(value) : mapper.write(value);
+            json = strictly ? mapper.writeStrictly(value) : mapper.write(value);
         } catch (IOException error) {
             throw new UncheckedIOException(advice(name, value) + ": " + error, error);
         } catch (RuntimeException error) {      // Jackson 3's, whose class the application may count on
             error.addSuppressed(new Misuse(advice(name, value)));
             throw error;
         }
+        return finite(name, json);
+    }
+
+    private static String finite(String name, String json) {
+        if ((json.contains("NaN") || json.contains("Infinity")) && hasNonFiniteNumber(json)) {
+            throw safeToLog(new IllegalArgumentException(
+                "JSON has neither NaN nor infinity; in " + name + ", put null or a string in its place"));
+        }
+        return json;
+    }
+
+    private static boolean hasNonFiniteNumber(String json) {
+        boolean isInString = false;
+        int index = 0;
+        while (index < json.length()) {
+            char character = json.charAt(index);
+            if (character == '"') {
+                isInString = !isInString;
+            } else if (!isInString && (json.startsWith("NaN", index) || json.startsWith("Infinity", index))) {
+                return true;
+            }
+            index += character == '\\' ? 2 : 1;
+        }
+        return false;
     }
 
     private static String advice(String name, Object value) {

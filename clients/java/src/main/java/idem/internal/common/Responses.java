@@ -10,6 +10,7 @@ import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import java.util.stream.Stream;
 
 /** Makes the package's own responses, and converts those that are stored. */
 public final class Responses {
@@ -47,14 +48,26 @@ public final class Responses {
             Arrays.stream(pairs).map(pair -> Map.entry(pair[0], pair[1])).toList());
     }
 
-    public static String headersAsJson(Response response) {
-        return Json.text(
-            response.headers().stream().map(header -> List.of(header.getKey(), header.getValue())).toList());
+    /** The headers that are stored, as JSON. A cookie is a credential, so only the first response has it. */
+    public static String storedHeaders(Response response) {
+        List<List<String>> pairs = response.headers().stream().filter(header -> !isCookie(header))
+            .map(header -> List.of(header.getKey(), header.getValue())).toList();
+        return Storable.json("the response's headers", Json.text(pairs));
+    }
+
+    /** The first response, which is the stored one with the cookies of the original. */
+    public static Response withCookies(Response stored, Response original) {
+        Stream<Map.Entry<String, String>> cookies = original.headers().stream().filter(Responses::isCookie);
+        return new Response(stored.status(), stored.body(), Stream.concat(stored.headers().stream(), cookies).toList());
     }
 
     /** Such a response is not stored, or the retry would get it again. */
     public static boolean asksForRetry(Response response) {
         String code = response.code();
         return response.status() == 429 || "operation_in_progress".equals(code) || "operation_uncertain".equals(code);
+    }
+
+    private static boolean isCookie(Map.Entry<String, String> header) {
+        return "set-cookie".equalsIgnoreCase(header.getKey());
     }
 }

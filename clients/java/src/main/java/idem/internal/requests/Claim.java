@@ -74,6 +74,7 @@ public record Claim(String outcome, boolean run, boolean changed, Owner owner, R
 
     /** A NUL or half of a surrogate pair can't reach the server, which checks everything else. */
     private static void requireSendable(RequestValues request) {
+        Storable.text("the principal", request.principal());
         if (!Storable.isText(request.key())) {
             throw new BadRequest("idempotency_key_malformed");
         }

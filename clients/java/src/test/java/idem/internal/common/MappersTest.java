@@ -47,6 +47,13 @@ class MappersTest {
     }
 
     @Test
+    void bothWriteNanAndInfinityWithoutQuotes() throws IOException {
+        Object[] numbers = {Double.NaN, Float.POSITIVE_INFINITY, new double[] {Double.NEGATIVE_INFINITY}, "NaN"};
+        assertEquals("[NaN,Infinity,[-Infinity],\"NaN\"]", JACKSON_2.write(numbers));
+        assertEquals("[NaN,Infinity,[-Infinity],\"NaN\"]", JACKSON_3.write(numbers));
+    }
+
+    @Test
     void annotationsKeepTheNames() throws IOException {
         Object context = new Contexts.Annotated().with("ann");
         assertEquals(DEFAULTS.readTree(JACKSON_2.write(context)), DEFAULTS.readTree(JACKSON_3.write(context)));
