@@ -16,13 +16,17 @@ import java.net.http.HttpResponse;
 import java.nio.channels.UnresolvedAddressException;
 import java.time.Duration;
 import java.util.List;
+import java.util.Optional;
 import java.util.concurrent.ExecutionException;
+import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
 import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.http.HttpMethod;
+import org.springframework.http.HttpStatusCode;
 import org.springframework.http.ResponseEntity;
 import org.springframework.http.client.SimpleClientHttpRequestFactory;
 import org.springframework.web.client.RestClient;
@@ -43,12 +47,14 @@ class AnswersTest extends CallCase {
     private HttpServer provider;
     private int port;
 
-    /** It answers with the status in the path. */
+    /** It answers with the first status in the path, and the rest of the path is the location. */
     @BeforeEach
     void startProvider() throws IOException {
         provider = HttpServer.create(new InetSocketAddress("127.0.0.1", 0), 0);
         provider.createContext("/", exchange -> {
-            exchange.sendResponseHeaders(Integer.parseInt(exchange.getRequestURI().getPath().substring(1)), -1);
+            String path = exchange.getRequestURI().getPath();
+            exchange.getResponseHeaders().set("Location", path.substring("/200".length()));
+            exchange.sendResponseHeaders(Integer.parseInt(path.split("/")[1]), -1);
             exchange.close();
         });
         provider.start();
@@ -61,43 +67,62 @@ class AnswersTest extends CallCase {
     }
 
     @ParameterizedTest
-    @ValueSource(ints = {301, 307, 308, 401, 408, 429, 500, 503})
-    void aReturnedErrorIsNoAnswer(int status) {
+    @ValueSource(ints = {301, 302, 303, 307, 308, 400, 401, 402, 403, 404, 405, 408, 429, 500, 503})
+    void withoutRespondAndSettleOnlyASuccessIsAResult(int status) {
         List<Call.Send<Object, Object>> clients = List.of(
             (attempt, left) -> get(status),
+            (attempt, left) -> Optional.of(get(status)),
             (attempt, left) -> ResponseEntity.status(status).build(),
-            (attempt, left) -> new SimpleClientHttpRequestFactory().createRequest(uri(status), HttpMethod.GET)
+            (attempt, left) -> new SimpleClientHttpRequestFactory().createRequest(uri(status), HttpMethod.POST)
                 .execute());
         clients.forEach(client -> assertEquals("HTTP " + status, reasonAfter(client)));
     }
 
-    @Test
-    void anotherRefusalIsAResultAndIsLogged() {
-        schedule("200", "404");
-        String log = logOf(sms((attempt, left) -> get(Integer.parseInt(attempt.key()))).build()::recover);
-        assertEquals(2, records(COMPLETED));
-        assertEquals(1, log.lines().filter(line -> line.contains("has refused")).count(), log);
-        assertContains(log, "refused the call with HTTP 404");
+    @ParameterizedTest
+    @ValueSource(ints = {301, 307, 308, 401, 408, 429, 500, 503})
+    void someStatusesAreNoAnswerWithThemEither(int status) {
+        assertEquals("HTTP " + status, reasonAfter(withRespond((attempt, left) -> get(status))));
+        assertEquals("HTTP " + status, reasonAfter(withSettle((attempt, left) -> get(status))));
     }
 
     @Test
-    void anotherRedirectIsAResultAndIsLogged() {
-        schedule("200", "302");
-        String log = logOf(sms((attempt, left) -> get(Integer.parseInt(attempt.key()))).build()::recover);
-        assertEquals(2, records(COMPLETED));
-        assertEquals(1, log.lines().filter(line -> line.contains("counts as its result")).count(), log);
-        assertContains(log, "the provider has answered with HTTP 302, a redirect, which counts as its result");
+    void aSuccessIsAResultAndSoAreARefusalThatACallbackReadsAndAnyOtherObject() {
+        assertCompletes(sms((attempt, left) -> get(200)));
+        assertCompletes(withRespond((attempt, left) -> get(402)));
+        assertCompletes(withSettle((attempt, left) -> get(402)));
+        assertCompletes(sms((attempt, left) -> new Parcel(503)));
+    }
+
+    @ParameterizedTest
+    @CsvSource({"/301/200,301", "/302/200,302", "/302/402,302", "/302/307/200,302", "/307/302/200,302"})
+    void theResponseToAGetInPlaceOfTheCallIsNoAnswer(String path, int redirect) {
+        assertEquals("HTTP " + redirect, reasonAfter((attempt, left) -> postAndFollow(path)));
+        assertEquals("HTTP " + redirect, reasonAfter(withSettle((attempt, left) -> postAndFollow(path))));
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"/303/200", "/307/200", "/308/200"})
+    void aSuccessAfterAnotherRedirectIsAResult(String path) {
+        assertCompletes(sms((attempt, left) -> postAndFollow(path)));
     }
 
     @Test
-    void anyOtherObjectIsAResultAndSoIsAResponseThatACallbackReads() {
-        schedule("a");
-        sms((attempt, left) -> new Parcel(503)).build().recover();
-        schedule("b");
-        sms((attempt, left) -> get(503)).respond((attempt, result) -> CREATED).build().recover();
-        schedule("c");
-        sms((attempt, left) -> get(503)).settle((attempt, result) -> { }).build().recover();
-        assertEquals(3, records(COMPLETED));
+    void aResponseThatNoCallbackGetsIsClosed() {
+        var closed = new AtomicInteger();
+        class Streamed extends ResponseEntity<Void> implements AutoCloseable {
+            Streamed(int status) {
+                super(HttpStatusCode.valueOf(status));
+            }
+
+            @Override
+            public void close() {
+                closed.incrementAndGet();
+            }
+        }
+        assertCompletes(withSettle((attempt, left) -> new Streamed(200)));
+        assertEquals(0, closed.get());
+        assertEquals("HTTP 503", reasonAfter(withSettle((attempt, left) -> new Streamed(503))));
+        assertEquals(1, closed.get());
     }
 
     @Test
@@ -105,6 +130,9 @@ class AnswersTest extends CallCase {
         reasonAfter((attempt, left) -> null);
         makeDue("a");
         smsThatSucceeds().build().reconcile(attempt -> get(503));
+        smsThatSucceeds().build().reconcile(attempt -> get(404));
+        withSettle((attempt, left) -> true).build().reconcile(attempt -> get(503));
+        withSettle((attempt, left) -> true).build().reconcile(attempt -> postAndFollow("/302/200"));
         assertEquals(0, records(COMPLETED));
         smsThatSucceeds().build().reconcile(attempt -> get(200));
         assertEquals(1, records(COMPLETED));
@@ -149,11 +177,39 @@ class AnswersTest extends CallCase {
     }
 
     private String reasonAfter(Call.Send<Object, Object> send) {
-        empty();
-        schedule("a");
-        sms(send).build().recover();
+        return reasonAfter(sms(send));
+    }
+
+    private String reasonAfter(Call.Builder<Object, Object> call) {
+        makeOne(call);
         assertEquals(1, records("state = 'UNKNOWN'"));
         return reason();
+    }
+
+    private void assertCompletes(Call.Builder<Object, Object> call) {
+        makeOne(call);
+        assertEquals(1, records(COMPLETED));
+    }
+
+    private void makeOne(Call.Builder<Object, Object> call) {
+        empty();
+        schedule("a");
+        call.build().recover();
+    }
+
+    private Call.Builder<Object, Object> withRespond(Call.Send<Object, Object> send) {
+        return sms(send).respond((attempt, result) -> CREATED);
+    }
+
+    private Call.Builder<Object, Object> withSettle(Call.Send<Object, Object> send) {
+        return sms(send).settle((attempt, result) -> { });
+    }
+
+    private HttpResponse<Void> postAndFollow(String path) throws IOException, InterruptedException {
+        var request = HttpRequest.newBuilder(URI.create("http://127.0.0.1:" + port + path))
+            .POST(HttpRequest.BodyPublishers.noBody());
+        return HttpClient.newBuilder().followRedirects(HttpClient.Redirect.NORMAL).build()
+            .send(request.build(), HttpResponse.BodyHandlers.discarding());
     }
 
     private HttpResponse<Void> get(int status) throws IOException, InterruptedException {

@@ -2,6 +2,7 @@ package idem;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.params.provider.Arguments.arguments;
 
 import com.fasterxml.jackson.annotation.JsonBackReference;
@@ -21,19 +22,18 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
 import java.util.UUID;
-import java.util.regex.Pattern;
 import java.util.stream.IntStream;
 import java.util.stream.Stream;
 import org.hibernate.collection.spi.PersistentBag;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.function.Executable;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.Arguments;
 import org.junit.jupiter.params.provider.MethodSource;
 import org.springframework.transaction.support.TransactionTemplate;
 
-/** The log names each field of a context that JSON changes, and the call is made all the same. */
+/** A context that JSON changes is refused before anything is stored, and the error names each changed field. */
 class ChangedContextsTest extends CallCase {
-    private static final Pattern CHANGED = Pattern.compile("another value of (\\S+) ");
     private static final String SECRET = "4111-1111";
 
     /** As Lombok's @Value makes it. */
@@ -76,7 +76,7 @@ class ChangedContextsTest extends CallCase {
         }
     }
 
-    /** With both remedies of the log, and other fields that don't count. */
+    /** With both remedies of the error, and other fields that don't count. */
     @JsonIgnoreProperties("hint")
     static final class Repaired {
         public long cents = 1;
@@ -230,72 +230,96 @@ class ChangedContextsTest extends CallCase {
     static final class Awkward {
         public long cents = 1;
         Map<String, String> prices = new HashMap<>();
+        String card;
+
+        Awkward withPrices() {
+            prices = Collections.synchronizedMap(new HashMap<>() {
+                @Override
+                public int size() {
+                    throw new IllegalStateException(SECRET);
+                }
+            });
+            return this;
+        }
     }
 
-    static Stream<Arguments> contexts() {
+    static Stream<Arguments> changed() {
+        return Stream.of(
+            arguments(new Refund(4990, true), "Refund.isRefund"),
+            arguments(new Hidden().withCard(), "Hidden.card"),
+            arguments(new Hidden().withCard().withNote(), "Hidden.card, Hidden.note"),
+            arguments(new Initial().withoutCard(), "Initial.all"),
+            arguments(new Taxed(1000), "Taxed.cents"),
+            arguments(new ReadOnly(SECRET, 1), "ReadOnly.card"),
+            arguments(new InList(List.of(new Hidden(), new Hidden().withCard())), "Hidden.card"),
+            arguments(new InSet(Set.copyOf(IntStream.range(0, 500).boxed().toList()),
+                Set.of(new Refund(1, true), new Refund(2, true))), "Refund.isRefund"),
+            arguments(new InMap(Map.of(7L, new Hidden[] {new Hidden().withCard()})), "Hidden.card"),
+            arguments(new Order().asLoaded(), "Line.note"),
+            arguments(new Invoice().bySomebody(), "Audited.changedBy"),
+            arguments(new CreditNote().bySomebody(), "Audited.changedBy"));
+    }
+
+    static Stream<Object> restored() {
         Set<Item> items = new LinkedHashSet<>();
         Stream.of("tea", "cup", "jam", "pot").forEach(sku -> items.add(new Item(sku, new BigDecimal("1E+2"))));
         return Stream.of(
-            arguments(new Refund(4990, true), List.of("Refund.isRefund")),
-            arguments(new Hidden().withCard(), List.of("Hidden.card")),
-            arguments(new Initial().withoutCard(), List.of("Initial.all")),
-            arguments(new Taxed(1000), List.of("Taxed.cents")),
-            arguments(new ReadOnly(SECRET, 1), List.of("ReadOnly.card")),
-            arguments(new InList(List.of(new Hidden(), new Hidden().withCard())), List.of("Hidden.card")),
-            arguments(new InSet(Set.copyOf(IntStream.range(0, 500).boxed().toList()),
-                Set.of(new Refund(1, true), new Refund(2, true))), List.of("Refund.isRefund")),
-            arguments(new InMap(Map.of(7L, new Hidden[] {new Hidden().withCard()})), List.of("Hidden.card")),
-            arguments(new Hidden().withNote(), List.of("Hidden.note")),
-            arguments(new Order().asLoaded(), List.of("Line.note")),
-            arguments(new Repaired().withCard(), List.of()),
-            arguments(new Draft().edited(), List.of()),
-            arguments(new Offer().edited(), List.of()),
-            arguments(new Trial().asTest(), List.of()),
-            arguments(new Invoice().bySomebody(), List.of("Audited.changedBy")),
-            arguments(new CreditNote().bySomebody(), List.of("Audited.changedBy")),
-            arguments(new HashMap<>(Map.of("cents", 4990L)), List.of()),
-            arguments(new Plain(OffsetDateTime.parse("2020-03-04T00:00+01:00"),
+            new Repaired().withCard(),
+            new Draft().edited(),
+            new Offer().edited(),
+            new Trial().asTest(),
+            new HashMap<>(Map.of("cents", 4990L)),
+            new Plain(OffsetDateTime.parse("2020-03-04T00:00+01:00"),
                 ZonedDateTime.parse("2020-03-04T00:00+01:00[Europe/Berlin]"), items, new byte[] {1}, null,
-                Map.of("order", UUID.randomUUID(), "cents", 4990L, "item", new Item("tea", null)), true), List.of()));
+                Map.of("order", UUID.randomUUID(), "cents", 4990L, "item", new Item("tea", null)), true));
     }
 
     @ParameterizedTest
-    @MethodSource("contexts")
-    <C> void runLogsEachChangedFieldOnce(C context, List<String> fields) {
-        assertLogged(fields, runTwice(context));
+    @MethodSource("changed")
+    <C> void runAndScheduleRefuseIt(C context, String fields) {
+        assertRefusedFor(fields, () -> payWith(context).run("shop", "a", BODY, context));
+        new TransactionTemplate(manager).executeWithoutResult(
+            status -> assertRefusedFor(fields, () -> payWith(context).schedule("shop", "b", context)));
+        assertEquals(0, count("idem.idempotency"));
     }
 
     @ParameterizedTest
-    @MethodSource("contexts")
-    <C> void soDoesSchedule(C context, List<String> fields) {
-        assertLogged(fields, logOf(() -> new TransactionTemplate(manager).executeWithoutResult(
-            status -> Stream.of("a", "b").forEach(key -> payWith(context).schedule("shop", key, context)))));
-        assertEquals(2, records(DUE));
+    @MethodSource("restored")
+    void aContextThatComesBackWholeIsSent(Object context) {
+        assertEquals("", runAndSchedule(context));
     }
 
     @Test
-    void anErrorEndsOnlyTheComparison() {
-        var context = new Awkward();
-        context.prices = Collections.synchronizedMap(new HashMap<>() {
-            @Override
-            public Set<String> keySet() {
-                throw new IllegalStateException(SECRET);
-            }
-        });
-        String log = runTwice(context);
-        assertEquals(1, log.lines().filter(line -> line.contains("could not check whether JSON")).count(), log);
+    void aFieldThatCannotBeComparedIsOnlyLogged() {
+        String log = runAndSchedule(new Awkward().withPrices());
+        assertEquals(1, log.lines().count(), log);
+        assertContains(log, "could not check whether JSON restores Awkward.prices: IllegalStateException");
         assertFalse(log.contains(SECRET), log);
     }
 
-    private <C> String runTwice(C context) {
-        String log = logOf(() -> Stream.of("a", "b").forEach(key -> payWith(context).run("shop", key, BODY, context)));
+    @Test
+    void andHidesNoOtherField() {
+        Awkward context = new Awkward().withPrices();
+        context.card = SECRET;
+        assertRefusedFor("Awkward.card", () -> payWith(context).run("shop", "a", BODY, context));
+    }
+
+    /** Returns the log. */
+    private <C> String runAndSchedule(C context) {
+        Call<C, Boolean> pay = payWith(context);
+        String log = logOf(() -> {
+            pay.run("shop", "a", BODY, context);
+            new TransactionTemplate(manager).executeWithoutResult(status -> pay.schedule("shop", "b", context));
+            pay.recover();
+        });
         assertEquals(2, records(COMPLETED));
         return log;
     }
 
-    private static void assertLogged(List<String> fields, String log) {
-        assertEquals(fields, CHANGED.matcher(log).results().map(found -> found.group(1)).toList(), log);
-        assertFalse(log.contains(SECRET) || log.contains("could not check"), log);
+    private static void assertRefusedFor(String fields, Executable action) {
+        String message = assertThrows(Misuse.class, action).getMessage();
+        assertContains(message, "JSON does not restore " + fields + " of the context");
+        assertFalse(message.contains(SECRET), message);
     }
 
     @SuppressWarnings("unchecked")

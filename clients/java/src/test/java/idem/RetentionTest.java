@@ -13,6 +13,7 @@ import org.springframework.transaction.support.TransactionTemplate;
 
 /** How long the key of a finished call is remembered. */
 class RetentionTest extends CallCase {
+    private static final Duration THREE_DAYS = Duration.ofDays(3);
     private static final Duration FIVE_WEEKS = Duration.ofDays(35);
     private static final String A_DAY_PASSES = """
         UPDATE idem.idempotency SET expires_at = expires_at - interval '24 hours',
@@ -26,19 +27,28 @@ class RetentionTest extends CallCase {
 
     @Test
     void aDailyJobChargesAMonthlyKeyOnce() throws SQLException {
-        billDaily(charge.retention(FIVE_WEEKS).build(), 31);
+        billDaily(charge.build(), 31);
         assertCharges(1);
     }
 
     @Test
-    void byDefaultThatKeyIsForgottenEveryThreeDays() throws SQLException {
-        billDaily(charge.build(), 31);
+    void byDefaultAScheduledKeyIsKeptFor400DaysAndThatOfARequestForThree() {
+        Call<Object, Object> call = charge.build();
+        scheduleMonth(call);
+        call.recover();
+        call.run("shop", "a", BODY, null);
+        assertEquals(List.of(400, 3), daysKept());
+    }
+
+    @Test
+    void withAShortRetentionTheKeyCanBeUsedAgain() throws SQLException {
+        billDaily(charge.retention(THREE_DAYS).build(), 31);
         assertCharges(11);
     }
 
     @Test
     void aCallThatIsAlreadyRecordedKeepsItsRetention() throws SQLException {
-        scheduleMonth(charge.build());
+        scheduleMonth(charge.retention(THREE_DAYS).build());
         billDaily(charge.retention(FIVE_WEEKS).build(), 31);
         assertCharges(2);
     }

@@ -1,5 +1,6 @@
 package idem.internal.requests;
 
+import idem.Misuse;
 import idem.NotSent;
 import idem.internal.common.Fault;
 import java.io.InterruptedIOException;
@@ -10,10 +11,10 @@ import java.util.Optional;
 /**
  * What has come of a call: the provider's definite result, or null and the reason for operators.
  *
- * @param notSent as send has thrown it, or else null
+ * @param error what send has thrown, or else null
  * @param isTried whether idem ran send at all
  */
-public record Answer<R>(R result, String reason, NotSent notSent, boolean isTried) {
+public record Answer<R>(R result, String reason, Throwable error, boolean isTried) {
     public static <R> Answer<R> of(R result) {
         return new Answer<>(result, "no definite answer", null, true);
     }
@@ -26,16 +27,27 @@ public record Answer<R>(R result, String reason, NotSent notSent, boolean isTrie
         return new Answer<>(null, reason, null, false);
     }
 
-    static <R> Answer<R> ofError(Exception error) {
-        if (error instanceof NotSent notSent) {
+    static <R> Answer<R> ofError(Throwable error) {
+        if (error instanceof NotSent) {
             String reason = error.getCause() == null ? "not sent" : "not sent: " + reasonOf(error.getCause());
-            return new Answer<>(null, reason, notSent, true);
+            return new Answer<>(null, reason, error, true);
         }
-        return none(reasonOf(error));
+        return new Answer<>(null, reasonOf(error), error, true);
+    }
+
+    /** As send has thrown it, or else null. */
+    NotSent notSent() {
+        return error instanceof NotSent notSent ? notSent : null;
     }
 
     boolean isUnsent() {
-        return notSent != null || !isTried;
+        return notSent() != null || !isTried;
+    }
+
+    /** Whether send has failed in a way that neither data nor the network can cause, so that every call would. */
+    boolean showsMistake() {
+        return error != null && notSent() == null && (Fault.has(error, LinkageError.class)
+            || Fault.has(error, Misuse.class) || Fault.sqlState(error).startsWith("42"));
     }
 
     /** The class and the kind of failure, but never the message, which may quote the request. */

@@ -16,6 +16,7 @@ final class WorkFailures {
     private final SharedState shared;
     private final String operation;
     private final AtomicReference<String> lastFault = new AtomicReference<>();
+    private final AtomicReference<Throwable> firstMistake = new AtomicReference<>();
 
     WorkFailures(SharedState shared, String operation) {
         this.shared = shared;
@@ -43,6 +44,21 @@ final class WorkFailures {
     /** Has the next configuration error reported in full, even if it is the same again. */
     void noteRepair() {
         lastFault.set(null);
+    }
+
+    /** For a programming error of send, which stops the worker. */
+    void noteMistake(Throwable mistake) {
+        if (firstMistake.compareAndSet(null, mistake)) {
+            LOG.error(operation + ": the worker stops, because send has a programming error: " + Fault.nameOf(mistake),
+                redacted(mistake));
+        }
+    }
+
+    /** The hook gets a mistake once the worker has ended, so that it can end the process without cutting off a call. */
+    void noteEnd() {
+        if (firstMistake.get() != null) {
+            callErrorHook(firstMistake.get());
+        }
     }
 
     /** The owner is null if the error concerns no record. */
