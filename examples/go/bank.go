@@ -16,6 +16,11 @@ const (
 	declined = "declined"
 )
 
+// bankClient follows no redirect, since the response to the GET that follows a 302 is not the answer to a charge.
+var bankClient = &http.Client{
+	CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+}
+
 // A bank is the payment provider, here ../acquirer.
 type bank struct {
 	url string
@@ -76,7 +81,7 @@ func (b bank) status(ctx context.Context, attempt idem.Attempt) (*verdict, error
 }
 
 func fetchVerdict(request *http.Request) (v verdict, err error) {
-	response, err := http.DefaultClient.Do(request)
+	response, err := bankClient.Do(request)
 	if err != nil {
 		return v, err
 	}

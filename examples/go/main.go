@@ -32,7 +32,7 @@ func run(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	defer db.Pool.Close()
+	defer db.Close()
 
 	switch {
 	case len(args) == 1 && args[0] == "serve":

@@ -69,7 +69,8 @@ func (route route) respond(w http.ResponseWriter, r *http.Request) (idem.Respons
 	if err != nil {
 		return idem.Problem(http.StatusBadRequest, "request_malformed", "The body is too large or incomplete."), nil
 	}
-	return route.handle(r.Context(), idem.Request{Principal: customer, Key: r.Header.Get("Idempotency-Key"), Body: body})
+	key := r.Header.Get("Idempotency-Key")
+	return route.handle(r.Context(), idem.Request{Principal: customer, Key: key, Path: r.URL.RequestURI(), Body: body})
 }
 
 // signIn stands in for your own authentication. It returns the customer's id, or pgx.ErrNoRows.

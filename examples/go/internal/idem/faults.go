@@ -18,6 +18,8 @@ var (
 	errSessionLost    = errors.New("the session was lost during a callback")
 	errEnded          = errors.New("a callback has ended the transaction")
 	errCommittedEarly = errors.New("a callback ran COMMIT, so a part of its work is stored")
+	errNested         = errors.New("a callback has begun a second transaction: use the Tx that it is given")
+	errNotFinal       = errors.New("the response asks for a retry, so it can't be stored")
 )
 
 // A pooler may refuse a login with any SQLSTATE.
@@ -36,7 +38,7 @@ const (
 
 func classify(err error) fault {
 	switch {
-	case errors.Is(err, errCommittedEarly), errors.Is(err, errRefused):
+	case errors.Is(err, errCommittedEarly), errors.Is(err, errNested), errors.Is(err, errRefused):
 		return deployment
 	case isOfCitusWorker(err):
 		return doubtful

@@ -9,8 +9,6 @@ import (
 // Work writes the rows and events of a request, and returns its response. It calls no other service.
 type Work func(ctx context.Context, tx *Tx, resourceID string) (Response, error)
 
-var errNotFinal = errors.New("the response asks for a retry")
-
 // Once claims the key, does the work and stores its response, in one transaction. A retry gets that response.
 func (db *DB) Once(ctx context.Context, operation string, request Request, work Work) (Response, error) {
 	var claimed claim
@@ -27,9 +25,6 @@ func (db *DB) Once(ctx context.Context, operation string, request Request, work 
 		})
 		if err != nil {
 			return err
-		}
-		if !response.isFinal() {
-			return errNotFinal
 		}
 		response, err = tx.complete(ctx, claimed.Attempt, response)
 		return err

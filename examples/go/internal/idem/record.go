@@ -14,6 +14,7 @@ import (
 type Request struct {
 	Principal string // who has signed in
 	Key       string // the header Idempotency-Key
+	Path      string // with the query, so that a key is not replayed for another resource
 	Body      []byte // JSON, as it was received
 }
 
@@ -63,7 +64,8 @@ func (tx *Tx) claim(ctx context.Context, operation string, request Request, call
 		SELECT outcome, run, changed, coalesce(status, 0), headers, body, ` + attemptColumns + `
 		FROM (SELECT $1::text, $2::text, idem_key($2::text), $5::text)
 				AS request (principal_id, sent_key, idempotency_key, namespace),
-			(SELECT idem_hash($3::bytea) OFFSET 0) AS hashed (hash),
+			(SELECT CASE $9::text WHEN '' THEN idem_hash($3::bytea)
+				ELSE idem_request_hash('POST', $9::text, $3::bytea) END OFFSET 0) AS hashed (hash),
 			idem_try_insert(principal_id, sent_key, hash, $4::text,
 				call_timeout => $6::interval, dedup_window => $7::interval,
 				context => CASE WHEN namespace IS NOT NULL THEN $8::jsonb ||
@@ -73,14 +75,15 @@ func (tx *Tx) claim(ctx context.Context, operation string, request Request, call
 	switch {
 	case request.Key == "":
 		return c, badRequest("idempotency_key_missing")
-	case !utf8.ValidString(request.Key), strings.ContainsRune(request.Key, 0): // these can't be sent as text
+	case !isText(request.Key):
 		return c, badRequest("idempotency_key_malformed")
-	case len(request.Body) == 0:
+	case len(request.Body) == 0, !isText(request.Path):
 		return c, badRequest("request_malformed")
 	}
 	fields := []any{&c.outcome, &c.run, &c.changed, &c.response.Status, &c.response.Headers, &c.response.Body}
 	err := tx.conn.QueryRow(ctx, sql, request.Principal, request.Key, request.Body, operation,
-		call.namespace, call.timeout, call.dedupWindow, call.context).Scan(append(fields, c.fields()...)...)
+		call.namespace, call.timeout, call.dedupWindow, call.context, request.Path).
+		Scan(append(fields, c.fields()...)...)
 	switch serverError(err).ColumnName {
 	case "idempotency_key":
 		return c, badRequest("idempotency_key_malformed")
@@ -90,6 +93,11 @@ func (tx *Tx) claim(ctx context.Context, operation string, request Request, call
 	return c, err
 }
 
+// isText tells whether PostgreSQL takes s as text.
+func isText(s string) bool {
+	return utf8.ValidString(s) && !strings.ContainsRune(s, 0)
+}
+
 // refuse turns a badRequest into its response, and passes on any other error.
 func (db *DB) refuse(ctx context.Context, err error) (Response, error) {
 	var code badRequest
@@ -97,7 +105,7 @@ func (db *DB) refuse(ctx context.Context, err error) (Response, error) {
 		return Response{}, err
 	}
 	if code == "request_malformed" {
-		return Problem(http.StatusBadRequest, string(code), "The body is not valid JSON."), nil
+		return Problem(http.StatusBadRequest, string(code), "The path is malformed, or the body is not valid JSON."), nil
 	}
 	var response Response
 	err = db.Transact(ctx, func(ctx context.Context, tx *Tx) (err error) {
@@ -107,10 +115,24 @@ func (db *DB) refuse(ctx context.Context, err error) (Response, error) {
 	return response, err
 }
 
-// complete stores a response, and returns it as each retry will get it.
+// complete stores a response without its cookies, and returns it with them. It refuses one that is not final.
 func (tx *Tx) complete(ctx context.Context, a Attempt, r Response) (Response, error) {
-	return tx.response(ctx, "idem_complete($1::text, $2::text, $3::bigint, $4::integer, $5::bytea, coalesce($6::jsonb, '[]'))",
-		a.Principal, a.Key, a.number, r.Status, r.Body, r.Headers)
+	const function = "idem_complete($1::text, $2::text, $3::bigint, $4::integer, $5::bytea, coalesce($6::jsonb, '[]'))"
+
+	if !r.isFinal() {
+		return r, errNotFinal
+	}
+	var headers, cookies [][]string
+	for _, header := range r.Headers {
+		if strings.EqualFold(header[0], "set-cookie") {
+			cookies = append(cookies, header)
+		} else {
+			headers = append(headers, header)
+		}
+	}
+	stored, err := tx.response(ctx, function, a.Principal, a.Key, a.number, r.Status, r.Body, headers)
+	stored.Headers = append(stored.Headers, cookies...)
+	return stored, err
 }
 
 func (tx *Tx) markUnknown(ctx context.Context, a Attempt, reason string) (Response, error) {

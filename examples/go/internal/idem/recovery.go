@@ -46,7 +46,7 @@ func (c *Call[Result]) Recover(ctx context.Context) error {
 // record, and is then rolled back.
 func (c *Call[Result]) claimStale(ctx context.Context, skip int) (claimed claim, err error) {
 	if skip > 0 {
-		locks, err := c.DB.Pool.Begin(ctx)
+		locks, err := c.DB.pool.Begin(ctx)
 		if err != nil {
 			return claimed, err
 		}

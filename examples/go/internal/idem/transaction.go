@@ -20,8 +20,8 @@ const transactionTimeout = 30 * time.Second
 
 // DB is a database that has idem.
 type DB struct {
-	// Pool is for reading outside a callback. What a callback sent through it would commit by itself.
-	Pool *pgxpool.Pool
+	// It is private, since what a callback sent through it would commit by itself.
+	pool *pgxpool.Pool
 
 	// The connections whose COMMIT has stopped waiting for the standby.
 	unreplicated sync.Map
@@ -42,8 +42,13 @@ func Open(ctx context.Context, conninfo string) (*DB, error) {
 			db.unreplicated.Store(conn, true)
 		}
 	}
-	db.Pool, err = pgxpool.NewWithConfig(ctx, config)
+	db.pool, err = pgxpool.NewWithConfig(ctx, config)
 	return db, err
+}
+
+// Close waits for the open transactions, and closes the pool.
+func (db *DB) Close() {
+	db.pool.Close()
 }
 
 // Tx is the transaction that a callback writes in. It is committed for the callback, and rolled back
@@ -91,12 +96,19 @@ func (tx *Tx) guard(ctx context.Context, callback func() error) error {
 	return nil
 }
 
+// inTransaction is the key that marks the context of a transaction's body.
+type inTransaction struct{}
+
 // Transact runs body in a transaction. It returns nil only if that has committed, also on the standby.
+// It refuses the context of a callback, whose retry would repeat the second transaction.
 func (db *DB) Transact(ctx context.Context, body func(context.Context, *Tx) error) error {
-	ctx, cancel := context.WithTimeout(ctx, transactionTimeout)
+	if ctx.Value(inTransaction{}) != nil {
+		return errNested
+	}
+	ctx, cancel := context.WithTimeout(context.WithValue(ctx, inTransaction{}, true), transactionTimeout)
 	defer cancel()
 
-	pooled, err := db.Pool.Acquire(ctx)
+	pooled, err := db.pool.Acquire(ctx)
 	if err != nil {
 		return loginError(err)
 	}
