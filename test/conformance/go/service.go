@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log"
 	"net/http"
@@ -14,6 +15,14 @@ import (
 
 	"shop/internal/idem"
 )
+
+var errRollBack = errors.New("the outer transaction is rolled back")
+
+var statuses = map[string]int{
+	"approved": http.StatusCreated,
+	"declined": http.StatusPaymentRequired,
+	"busy":     http.StatusTooManyRequests,
+}
 
 // An id is text or a number in JSON.
 type id string
@@ -30,6 +39,7 @@ func (i *id) UnmarshalJSON(raw []byte) error {
 type order struct {
 	Principal, Key     id
 	Body, Topic, Value string
+	Path, Cookie       string
 	Outer              bool
 	Timeout            float64
 	DedupWindow        float64 `json:"dedup_window"`
@@ -43,7 +53,7 @@ type order struct {
 }
 
 func (o order) request() idem.Request {
-	return idem.Request{Principal: string(o.Principal), Key: string(o.Key), Body: []byte(o.Body)}
+	return idem.Request{Principal: string(o.Principal), Key: string(o.Key), Path: o.Path, Body: []byte(o.Body)}
 }
 
 func (o order) message() idem.Message {
@@ -78,20 +88,29 @@ func (s service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s service) respond(r *http.Request) (idem.Response, error) {
-	ctx := r.Context()
 	var o order
 	if err := json.NewDecoder(r.Body).Decode(&o); err != nil {
 		return idem.Response{}, err
 	}
-	if o.Outer {
-		outer, err := s.db.Pool.Begin(ctx)
-		if err != nil {
-			return idem.Response{}, err
-		}
-		defer func() { log.Printf("rolled back the outer transaction: %v", outer.Rollback(ctx)) }()
+	if !o.Outer {
+		return s.route(r.Context(), r.URL.Path, o)
 	}
 
-	switch strings.TrimPrefix(r.URL.Path, "/") {
+	var response idem.Response
+	err := s.db.Transact(r.Context(), func(ctx context.Context, _ *idem.Tx) (err error) {
+		if response, err = s.route(ctx, r.URL.Path, o); err != nil {
+			return err
+		}
+		return errRollBack
+	})
+	if errors.Is(err, errRollBack) {
+		return response, nil
+	}
+	return response, err
+}
+
+func (s service) route(ctx context.Context, path string, o order) (idem.Response, error) {
+	switch strings.TrimPrefix(path, "/") {
 	case "once":
 		return s.once(ctx, o)
 	case "call":
@@ -118,8 +137,12 @@ func outcome(err error) (idem.Response, error) {
 	return idem.Response{Status: http.StatusOK}, nil
 }
 
-func withRef(status int, ref string) idem.Response {
-	return idem.JSON(status, fmt.Sprintf(`{"ref": %q}`, ref))
+func (o order) response(status int, ref string) idem.Response {
+	response := idem.JSON(status, fmt.Sprintf(`{"ref": %q}`, ref))
+	if o.Cookie != "" {
+		response.Headers = append(response.Headers, []string{"Set-Cookie", o.Cookie})
+	}
+	return response
 }
 
 func (s service) once(ctx context.Context, o order) (idem.Response, error) {
@@ -129,11 +152,11 @@ func (s service) once(ctx context.Context, o order) (idem.Response, error) {
 		case err != nil:
 			return idem.Response{}, err
 		case script.Do == "respond":
-			return withRef(script.Status, ref), nil
+			return o.response(script.Status, ref), nil
 		case script.Do == "respond_in_progress":
-			return s.once(ctx, o)
+			return s.once(context.Background(), o)
 		default:
-			return withRef(http.StatusCreated, ref), nil
+			return o.response(http.StatusCreated, ref), nil
 		}
 	})
 }
@@ -158,10 +181,7 @@ func (s service) call(o order) *idem.Call[string] {
 			return askBank(ctx, "ask", attempt)
 		},
 		Respond: func(attempt idem.Attempt, result string) idem.Response {
-			if result == "approved" {
-				return withRef(http.StatusCreated, attempt.ResourceID)
-			}
-			return withRef(http.StatusPaymentRequired, attempt.ResourceID)
+			return o.response(statuses[result], attempt.ResourceID)
 		},
 		Settle: func(ctx context.Context, tx *idem.Tx, attempt idem.Attempt, _ string) error {
 			return writing("settle")(ctx, tx, attempt)

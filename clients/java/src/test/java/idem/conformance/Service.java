@@ -58,7 +58,7 @@ public class Service {
             return error.response();
         } catch (Unavailable error) {
             return error.response();
-        } catch (Exception error) {
+        } catch (Exception | LinkageError error) {
             LogFactory.getLog(Service.class).error(path + " failed", error);
             return Response.json(500, "{}");
         }
