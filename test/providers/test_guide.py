@@ -101,7 +101,7 @@ def pay(call, card='visa'):
 
 def check_out(shop, key, card='visa', order=ORDER):
     """Returns the status, with the code of a refusal or else the payment's state."""
-    response = shop.checkout(42, key, json.dumps({'order': order, 'card': card}).encode(), order, 4990, card)
+    response = shop.checkout(42, key, json.dumps({'card': card}).encode(), order, 4990, card)
     document = json.loads(response.body)
     return response.status, document.get('code') or document['state']
 
@@ -273,6 +273,7 @@ def test_late_webhook_does_not_undo_a_refund(bank, shop, state):
 def test_each_order_is_charged_once_and_its_response_is_replayed(bank, shop):
     assert [check_out(shop, 'a'), check_out(shop, 'a')] == [(201, 'succeeded')] * 2
     assert check_out(shop, 'b') == HAS_PAYMENT
+    assert check_out(shop, 'a', order=OTHER_ORDER) == (409, 'idempotency_key_reused')
     assert check_out(shop, 'b', order=OTHER_ORDER) == (201, 'succeeded')
     assert (charges(bank), sql(PAYMENTS), sql(PAID_TWICE)) == (2, [('succeeded',)] * 2, [])
 

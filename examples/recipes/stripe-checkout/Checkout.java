@@ -19,6 +19,7 @@ import com.stripe.param.RefundListParams;
 import idem.Attempt;
 import idem.Call;
 import idem.Idem;
+import idem.Request;
 import idem.Response;
 import java.time.Duration;
 import java.util.List;
@@ -180,16 +181,17 @@ class Checkout {
 
     // Pay
 
-    /** Pays for an order. The body must name the order and the payment method, since it identifies a retry. */
+    /** Pays for an order. The order and the body, which names the payment method, identify a retry. */
     Response checkout(long customer, String key, byte[] body, Purchase purchase) {
+        Request request = Request.of(customer, key, body).path("/orders/" + purchase.order() + "/payments");
         try {
-            return pay.run(customer, key, body, purchase);
+            return pay.run(request, purchase);
         } catch (NotPayable refusal) {
             // Only an unused key gets here, as after a reload. It takes the place of the order's open payment.
             tryToClose(openPayments("order_id = ?", purchase.order()));
         }
         try {
-            return pay.run(customer, key, body, purchase);
+            return pay.run(request, purchase);
         } catch (NotPayable refusal) {
             return Response.json(409, Map.of("code", refusal.getMessage()));
         }

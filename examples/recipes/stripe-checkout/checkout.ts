@@ -39,7 +39,7 @@ const pool = new pg.Pool({ connectionTimeoutMillis: 5000, allowExitOnIdle: true 
 // ends the process. The transaction itself still fails with the error.
 pool.on('connect', (client) => client.on('error', () => undefined));
 const database = fromPg(pool);
-const idem = createIdem(database, { strict: true });
+const idem = createIdem(database);
 
 /** The order can't get a new payment. The message is the code for the client. */
 class NotPayable extends Error {}
@@ -239,22 +239,23 @@ export async function askAfterRestore(attempt: Attempt<Purchase>): Promise<Outco
   return ask(attempt);
 }
 
-/** Pays for an order. The body must name the order and the payment method, since it identifies a retry. */
+/** Pays for an order. The order and the body, which names the payment method, identify a retry. */
 export async function checkout(
   customer: number,
   key: string | undefined,
   body: Buffer,
   purchase: Purchase,
 ): Promise<Response> {
+  const path = `/orders/${purchase.order}/payments`;
   try {
-    return await pay.run(customer, key, body, purchase);
+    return await pay.run(customer, key, body, purchase, { path });
   } catch (error) {
     if (!(error instanceof NotPayable)) throw error;
   }
   // Only an unused key gets here, as after a reload. It takes the place of the order's open payment.
   await tryToClose(await openPayments('order_id = $1', purchase.order));
   try {
-    return await pay.run(customer, key, body, purchase);
+    return await pay.run(customer, key, body, purchase, { path });
   } catch (error) {
     if (!(error instanceof NotPayable)) throw error;
     return json(409, { code: error.message });
