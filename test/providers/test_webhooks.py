@@ -11,6 +11,7 @@ from datetime import timedelta
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import circuitbreaker
+import psycopg
 import pytest
 from listings import ROOT
 from test_guide import end_lease, sql
@@ -139,6 +140,23 @@ def test_410_is_final_until_it_is_delivered_again(sender, endpoints):
     work_until(sender, STATUSES, gone | {('410', 200, 1)})
     first, second = endpoints.ids_at('410')
     assert first != second
+
+
+def test_key_outlasts_the_event_and_a_suffix_delivers_it_again(sender, endpoints):
+    notify(sender, endpoints, ['200'])
+    work_until(sender, STATUSES, {('200', 200, 1)})
+    month = "interval '30 days'"
+    sql(f"""UPDATE idem.idempotency SET completed_at = completed_at - {month}, expires_at = expires_at - {month},
+                response_expires_at = response_expires_at - {month}, sweep_at = sweep_at - {month}""")
+    with psycopg.connect(autocommit=True) as db:
+        db.execute('CALL idem_sweep()')
+    assert sql("SELECT response_status, context ?| '{event,url}' FROM idem.idempotency") == [(200, False)]
+
+    with sender.database.transaction() as db:
+        for suffix in '', ':2':
+            sender.notify(db, '200', endpoints.named('200'), {'id': 0}, suffix)
+    work_until(sender, STATUSES, {('200', 200, 2)})
+    assert [event for *_, event in endpoints.received] == [{'id': 0}] * 2
 
 
 def test_no_endpoint_keeps_its_slot(sender, endpoints):
