@@ -8,6 +8,7 @@ from unittest.mock import patch
 import psycopg
 import pytest
 from databases import administer, database_with_idem
+from programs import DATABASES, Program
 from stacks import django
 
 pytest.register_assert_rewrite('tenants')
@@ -38,3 +39,10 @@ def database():
 def stack():
     yield django()
     django().connection.close()
+
+
+@pytest.fixture(params=DATABASES)
+def program(request):
+    yield Program(DATABASES[request.param](), request.param.startswith('async'))
+    if request.param == 'django':
+        django().connection.close()

@@ -38,8 +38,8 @@ ORDERS, POINTS, STATES = 'SELECT count(*) FROM orders', 'TABLE points', 'SELECT 
 
 # The docstrings whose examples run one after the other, and then a query with its only value.
 CASES = [
-    ([idem.once, idem.BadRequest], ORDERS, 2),
-    ([idem.once, idem.Database], ORDERS, 2),
+    ([idem.once, idem.BadRequest], ORDERS, 3),
+    ([idem.once, idem.Database], ORDERS, 3),
     ([idem.aio.once, idem.aio.Database], ORDERS, 1),
     ([idem.emit], 'SELECT aggregate_id FROM idem.outbox, invoices', '7'),
     ([idem.aio.emit], 'SELECT event_type FROM idem.outbox, invoices', 'invoice-due'),

@@ -5,6 +5,7 @@ from contextlib import suppress
 from unittest.mock import Mock, patch
 
 import idem
+import idem.django
 import idem.sqlalchemy
 import pytest
 from calls import STATES, schedule, sms, working
@@ -13,7 +14,7 @@ from django.db import transaction
 from django.test import override_settings
 from sqlalchemy import create_engine, orm, text
 from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
-from support import WRITE, async_nothing, empty_tables, payment, sql, wait_until  # noqa: F401
+from support import CREATED, WRITE, async_nothing, empty_tables, payment, sql, wait_until  # noqa: F401
 
 COMPLETED = [('COMPLETED', 1)]
 PID = 'SELECT pg_backend_pid()'
@@ -55,6 +56,51 @@ def with_two_tries(callback):
 
     mock = Mock(side_effect=limited)
     return mock
+
+
+def write_to_replica(stack):
+    stack.model.objects.using('replica').create(callback='work')
+    return CREATED
+
+
+@pytest.mark.parametrize('statement', [WRITE, f'WITH written AS (\n{WRITE} RETURNING id) TABLE written'])
+def test_write_through_another_alias_is_refused_even_if_the_error_is_caught(stack, replica, statement):
+    def work(*_):
+        with suppress(idem.Misuse):
+            replica.cursor().execute(statement)
+        return CREATED
+
+    with pytest.raises(idem.Misuse, match='alias "replica".*using="replica".*durable=True'):
+        idem.once(stack.database, 'o', 1, 'k', None, work)
+    assert (sql('TABLE effect'), sql(STATES)) == ([], [])
+
+
+def test_plain_atomic_block_on_that_alias_is_refused_too(stack, replica):
+    with pytest.raises(idem.Misuse, match='alias "replica"'):
+        idem.once(stack.database, 'o', 1, 'k', None, transaction.atomic('replica')(lambda *_: write_to_replica(stack)))
+    assert sql('TABLE effect') == []
+
+
+def test_durable_block_and_that_alias_as_the_database_may_write(stack, replica):
+    def work(*_):
+        return write_to_replica(stack)
+
+    def nested(*_):
+        return idem.once(idem.django.Database('replica'), 'o', 1, 'inner', None, work)
+
+    idem.once(stack.database, 'o', 1, 'durable', None, transaction.atomic('replica', durable=True)(work))
+    idem.once(idem.django.Database('replica'), 'o', 1, 'using', None, work)
+    idem.once(stack.database, 'o', 1, 'outer', None, nested)
+    assert len(sql('TABLE effect')) == 3
+
+
+def test_read_and_commit_hook_may_use_another_alias(stack, replica):
+    def work(*_):
+        replica.cursor().execute('WITH locked AS (SELECT id FROM effect FOR UPDATE) TABLE locked')
+        transaction.on_commit(lambda: write_to_replica(stack))
+        return idem.Response.json(201, stack.model.objects.count())
+
+    assert (idem.once(stack.database, 'o', 1, 'k', None, work).body, len(sql('TABLE effect'))) == (b'0', 1)
 
 
 @pytest.mark.parametrize('method', ['run', 'recover', 'work'])

@@ -204,7 +204,7 @@ class SecondConnection(CustomerCase):
 
         return debit_by_itself
 
-    def test_strict_refuses_it_without_waiting_for_the_pool(self):
+    def test_it_is_refused_without_waiting_for_the_pool(self):
         def hiding(*_):
             with suppress(Exception):
                 self.service(self.engine)()
@@ -234,14 +234,12 @@ class SecondConnection(CustomerCase):
 
         self.assertRaisesRegex(RuntimeError, 'second connection', asyncio.run, request())
 
-    def test_otherwise_it_is_logged_once(self):
+    def test_without_strict_it_is_allowed(self):
         engine = self.new_engine()
-        database = idem.sqlalchemy.Database(orm.sessionmaker(engine))
-        with self.assertLogs('idem', 'WARNING') as logs:
-            for key in 'a', 'b':
-                idem.once(database, 'o', 1, key, None, self.service(engine))
-        self.assertEqual((len(logs.output), credit()), (1, 80))
-        self.assertIn('strict=True', logs.output[0])
+        database = idem.sqlalchemy.Database(orm.sessionmaker(engine), strict=False)
+        with self.assertNoLogs('idem'):
+            idem.once(database, 'o', 1, 'k', None, self.service(engine))
+        self.assertEqual(credit(), 90)
 
     def test_another_engine_and_a_nested_call_are_allowed(self):
         database = idem.sqlalchemy.Database(orm.sessionmaker(self.new_engine()))

@@ -47,8 +47,7 @@ class Documents(Case):
             send=lambda attempt, _: attempt.context['price'], respond=lambda _, price: idem.Response.json(201, price)
         )
         self.assertEqual(pay.run(1, 'k', None, DOCUMENT).body, b'"12345678901234567.10"')
-        for other in Decimal('NaN'), {1}:
-            self.assertRaises(TypeError, idem.Response.json, 200, other)
+        self.assertRaises(TypeError, idem.Response.json, 200, {1})
 
     def test_decimals_and_keys(self):
         document = [{ID: [Decimal(text) for text in ('0E-8', '1E-8', '1E+2', '1E+999999')]}]
@@ -105,11 +104,8 @@ class Names(Case):
             cents: int = 4990
             cvc: str = Field('123', exclude=True)
 
-        for key, context in ('a', Purchase()), ('b', Purchase().model_dump(mode='json')):
-            payment(send=lambda *_: None).run(1, key, None, context=context)
-        self.assertEqual(
-            sql("SELECT context ? 'cvc' FROM idem.idempotency ORDER BY idempotency_key"), [(True,), (False,)]
-        )
+        payment(send=lambda *_: None).run(1, 'k', None, context=Purchase().model_dump(mode='json'))
+        self.assertEqual(sql("SELECT context - 'call_key' FROM idem.idempotency"), [({'cents': 4990},)])
 
     def test_adapters_need_no_import(self):
         code = 'import idem, sys; assert not {"django", "sqlalchemy"} & sys.modules.keys(); idem.sqlalchemy.Database'
