@@ -76,7 +76,7 @@ if ($ENV{IDEM_LONG})
 		IPC::Run::run([ 'java', '-cp', $path, 'remedies.Remedies', @options ], '>&', \my $said);
 		is($node->value(q{SELECT count(DISTINCT name) FROM parcel WHERE name LIKE 'number%'}), $numbers, $name);
 		like($said, qr/^retried: 500 200$/m, 'Retryable cannot commit, but the retry of the client does');
-		like($said, qr/Packer\.pack in a transaction that can only roll back.*Retryable/, 'the log names the danger');
+		like($said, qr/Packer\.pack is called in a .* only roll back.*Retryable/, 'the refusal names the danger');
 		is($node->value(q{SELECT count(*) FROM parcel WHERE name = 'retried'}), 1, 'that retry writes one row');
 		is($node->value(q{SELECT count(*) FROM parcel WHERE name = 'exempt'}), 2, 'noRollbackFor would write two');
 	}

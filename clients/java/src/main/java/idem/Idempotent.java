@@ -7,9 +7,8 @@ import java.lang.annotation.RetentionPolicy;
 import java.lang.annotation.Target;
 
 /**
- * <strong>Acts as {@code @Transactional} on a Spring MVC controller's method, and replays its response</strong> to each
- * retry with the same {@code Idempotency-Key}. If {@code @Transactional} in that place would break the handler, so does
- * this annotation: its services no longer commit by themselves, and they share one persistence context. Go through the
+ * <strong>Runs a Spring MVC controller's method in one transaction, and replays its response</strong> to each retry
+ * with the same {@code Idempotency-Key}. The handler's services then no longer commit by themselves, so go through the
  * checklist in {@code docs/existing-spring-service.md} first.
  *
  * <pre>{@code
@@ -39,51 +38,63 @@ import java.lang.annotation.Target;
  * <p>A key belongs to the name of the request's {@code getUserPrincipal()}. A retry must have the same method, path,
  * query and body. JSON is compared by content, a form by its fields and files, and any other body byte for byte.
  *
+ * <h2>JPA</h2>
+ *
+ * <p>Entities behave as they do without the annotation. JPA is flushed where a service or repository would have
+ * committed. Without open-in-view, each of them also loads its entities afresh, and returns them detached. So to change
+ * an entity without {@code save}, or to load lazily, the handler needs {@code @Transactional}. There are three
+ * exceptions:
+ * <ul>
+ * <li>An entity that is still managed at the end is written, even without {@code save}. That concerns open-in-view, and
+ *     what the handler's own {@code EntityManager} or {@code TransactionTemplate} has loaded since the last service.
+ *     Detach such an entity before you blank a field in order to hide it from the response.
+ * <li>JPA is not flushed at the end of a {@code TransactionTemplate}, so flush there before SQL reads its rows.
+ * <li>Once code has called the transaction manager itself, as AspectJ's weaving also does, the remaining services share
+ *     their entities. So do all under a {@code HibernateTransactionManager}. A service then gets an entity as it was
+ *     loaded earlier, even if it locks the row, unless you call {@code EntityManager.clear()} before it.
+ * </ul>
+ *
+ * <h2>What is refused</h2>
+ *
+ * <p>The application does not start if the annotation is on a method that returns a future or a reactive type, or where
+ * it has no effect: on a service's method, on a delegate of OpenAPI Generator, in a {@code @RepositoryRestController}
+ * or in WebFlux. A request fails with a {@link Misuse} in these cases:
+ * <ul>
+ * <li>It has a key but no principal, or a user of your own class whom Spring Security names by {@code toString()}.
+ *     Override the token's {@code getName()} to return the user's id.
+ * <li>The handler calls a {@code @Transactional} method whose {@code isolation} is stronger than the pool's, or one
+ *     that is not {@code readOnly} when the transaction can only roll back. Catching the {@code Misuse} does not help.
+ * <li>A transaction is already open, or a filter has consumed the body.
+ * <li>The result is asynchronous, a stream or a view, which includes {@code "redirect:"}.
+ * </ul>
+ *
  * <h2>Limits</h2>
  * <ul>
  * <li>Filters and interceptors run before a replay, but {@code @PreAuthorize} and the handler's own checks of
  *     permissions don't. Move only checks of the user into a filter, and none that the request itself makes false.
- * <li>The names of principals must be stable, and unique across tenants. Spring Security names a user of your own class
- *     by its {@code toString()}, which is then stored, so override the token's {@code getName()} to return the id,
- *     together with the tenant if there are several.
+ * <li>The names of principals must be stable, and unique across tenants.
  * <li>The request's body can reach PostgreSQL's statement log, and the response is stored in clear. Don't wrap a
  *     handler that receives a password or a card number, or that returns a secret.
- * <li>A {@code @Transactional} method joins the transaction, so its {@code isolation} and {@code timeout} are ignored.
- *     JPA is flushed when it returns, but not when it throws or after a {@code TransactionTemplate}, so flush there
- *     yourself. If the handler catches its unchecked exception, all writes are dropped, and an answer below 400 fails,
- *     unless {@code noRollbackFor} names the exception. Name it only if the method throws it before it changes
+ * <li>A {@code @Transactional} method joins the transaction, so its {@code timeout} is ignored, as is the isolation
+ *     level of a {@code TransactionTemplate}.
+ * <li>If the handler catches the unchecked exception of such a method, all writes are dropped, and an answer below 400
+ *     fails, unless {@code noRollbackFor} names the exception. Name it only if the method throws it before it changes
  *     anything: a failed call's writes would be kept, and {@code @Retryable} would repeat them. It does not help after
  *     a database error, so avoid a duplicate key with {@code ON CONFLICT}.
  * <li>A JDBC transaction manager beside JPA's, on the same data source, commits the handler's rows early, and the
  *     request then fails. Use JPA's manager for JDBC too.
  * <li>A method with {@code REQUIRES_NEW} commits by itself, and is repeated by a retry after a rollback. It does not
  *     see the handler's rows, and waits for ever for one that the handler has changed.
- * <li>Entities stay managed until the commit, so each change that the handler makes to one is written, even without
- *     {@code save}. Don't blank an entity's field in order to hide it from the response.
- * <li>A service gets an entity that was loaded earlier as it was then, even if it locks the row, and so can overwrite a
- *     concurrent change. Call {@code EntityManager.clear()} or {@code detach} before that service.
  * <li>JSON that idem can't hash gets idem's 400, even if your parser accepts it. That is JSON which is malformed or not
  *     in UTF-8, or has a byte order mark, a duplicate name, a NUL or half a surrogate pair. To accept it, call
  *     {@code Idem.once} with {@link Request.Mode#RAW} instead.
  * <li>A body over the property {@link IdemAutoConfiguration idem.max-body-size} gets a 413.
  * <li>A form that the handler reads as a stream has been encoded again, so {@code a=x%20y} arrives as {@code a=x+y}.
  *     Don't wrap a handler that verifies a signature of that stream.
- * <li>These are a {@link Misuse}: a key without a principal, a transaction that is already open, a body that a filter
- *     has consumed, an asynchronous or streaming result, and a view, which includes {@code "redirect:"}.
  * <li>With several {@link Idem} beans, one must be {@code @Primary}.
- * <li>The annotation has no effect on a service's method, on a delegate of OpenAPI Generator, in a
- *     {@code @RepositoryRestController} or in WebFlux. Nor has it any without {@link IdemAutoConfiguration}, as in a
- *     plain {@code @WebMvcTest} or MockMvc's {@code standaloneSetup}.
+ * <li>The annotation has no effect without {@link IdemAutoConfiguration}, as in a plain {@code @WebMvcTest} or
+ *     MockMvc's {@code standaloneSetup}.
  * </ul>
- *
- * <h2>What is logged</h2>
- *
- * <p>At the start, the logger {@code idem} reports an error for each annotation that is misplaced, or whose method
- * returns a future or a reactive type. During requests, it may warn of a user's class that is named by
- * {@code toString()}, and of a handler that calls a {@code @Transactional} service while entities are managed, at too
- * weak an isolation level, or in a transaction that can only roll back. The warning of entities comes once for each
- * service of a handler, and is harmless unless that service checks or changes a row that was already loaded. To see the
- * warnings, test each handler with a key and without {@code @Transactional}. They don't find every case.
  */
 @Documented
 @Retention(RetentionPolicy.RUNTIME)

@@ -6,17 +6,18 @@ import idem.bank.Clerk;
 import idem.bank.Rival;
 import java.net.http.HttpRequest;
 import java.net.http.HttpResponse;
-import java.util.ArrayList;
 import java.util.List;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.MethodSource;
 
-/** The wrapper's rule: a handler does with a key what it does under Transactional, except where the table says so. */
+/** The wrapper's rule: a handler does with a key what it does without one, except where the table says so. */
 class BothWaysTest extends BankCase {
     private enum Difference {
-        FLUSHES_WHERE_A_SERVICE_WOULD_COMMIT, ROLLS_BACK_A_429_OR_5XX, ROLLS_BACK_A_CHECKED_EXCEPTION,
-        SENDS_THE_4XX_OF_A_DOOMED_TRANSACTION, DROPS_COOKIES_AFTER_AN_EXCEPTION, REFUSES_JSON_THAT_IT_CANNOT_HASH,
-        ENCODES_A_FORM_AGAIN, FAILS_IF_ANOTHER_MANAGER_COMMITS, FAILS_AFTER_A_DATABASE_ERROR
+        WRITES_WHAT_THE_ENTITY_MANAGER_HAS_LOADED, KEEPS_A_WRITE_WITHIN_A_READ_ONLY_SERVICE, HOLDS_LOCKS_TO_THE_END,
+        COMMITS_AFTER_THE_EVICTION, ROLLS_BACK_AFTER_AN_EXCEPTION, ROLLS_BACK_A_429_OR_5XX,
+        SENDS_THE_4XX_OF_A_DOOMED_TRANSACTION, FAILS_IN_A_DOOMED_TRANSACTION, REFUSES_A_SERVICE,
+        DROPS_COOKIES_AFTER_AN_EXCEPTION, REFUSES_JSON_THAT_IT_CANNOT_HASH, ENCODES_A_FORM_AGAIN,
+        FAILS_IF_ANOTHER_MANAGER_COMMITS
     }
 
     private static final String FORM = "application/x-www-form-urlencoded";
@@ -34,16 +35,16 @@ class BothWaysTest extends BankCase {
         --cut--
         """.replace("\n", "\r\n");
 
-    private static final String STALE = " while entities are managed.*harmless unless.*EntityManager.clear";
-    private static final String DOOMED =
-        " in a transaction that can only roll back.*noRollbackFor only if.*before it changes anything";
-    private static final String WEAKER = " at a weaker isolation level.*Lock the rows(?!.*hikari)";
+    private static final String FAILURE = "500 Internal Server Error";
+    private static final String DOOMED = " is called in a transaction that can only roll back.*declare it readOnly"
+        + ".*noRollbackFor only if.*before it changes anything";
+    private static final String WEAKER = " would join .* at a weaker isolation level.*Lock the rows";
 
     /** An outcome is the status, the body and the cookies, and after a bar the wallets, a new fee and a stale cache. */
     private static final class Row {
         final String path;
-        final String transactional;
-        final List<String> warnings = new ArrayList<>();
+        final String unwrapped;
+        String refusal;
         String wrapped;
         String type = StoreCase.JSON;
         String body = "{\"amount\": 3}";
@@ -51,7 +52,7 @@ class BothWaysTest extends BankCase {
 
         Row(String path, String outcome) {
             this.path = path;
-            transactional = outcome;
+            unwrapped = outcome;
             wrapped = outcome;
         }
 
@@ -67,9 +68,9 @@ class BothWaysTest extends BankCase {
             return this;
         }
 
-        Row warns(String ofService) {
-            warnings.add("WARN.* idem.bank.Handlers." + path + " calls idem.bank." + ofService);
-            return this;
+        Row refuses(String service) {
+            refusal = "idem.bank." + service;
+            return but(Difference.REFUSES_A_SERVICE, "500 | 100 open");
         }
 
         @Override
@@ -80,75 +81,88 @@ class BothWaysTest extends BankCase {
 
     static List<Row> table() {
         return List.of(
-            // One persistence context
+            // A persistence context for each service
             new Row("debit", "200 99 | 99 open"),
             new Row("loadAndSave", "200 | 50 open"),
-            new Row("loadThenLock", "200 | 99 open").warns("Teller.debit" + STALE),
-            new Row("clearThenLock?id=1", "200 | 89 open"),
-            new Row("detachThenLock", "200 | 89 open"),
-            new Row("insertThenLock", "200 | 99 open, 0 open")
-                .warns("Teller.open" + STALE).warns("Teller.debit" + STALE),
-            new Row("lockInTemplate", "200 | 99 open"),
-            new Row("persistInTemplate?flush=false", "200 | 100 open"),
-            new Row("persistInTemplate?flush=true", "200 | 100 open, 0 open"),
-            new Row("bulkUpdate", "200 | 100 blocked")
-                .warns("Wallets.chargeFees" + STALE).warns("Teller.block" + STALE),
-            new Row("compare", "200 0 | 99 open").warns("Teller.debit" + STALE),
-            new Row("compareDetached", "200 1 | 99 open"),
-            new Row("oldVersion?detach=false", "200 | 100 open, fee 9"),
-            new Row("oldVersion?detach=true", "409 OptimisticLockException | 100 open"),
-            new Row("refuseUnsaved", "422 overdrawn | -400 open"),
-            new Row("refuseDetached", "422 overdrawn | 100 open"),
-            new Row("preview", "200 80 | 80 open"),
-            new Row("detachThenPreview", "200 80 | 80 open"),
-            new Row("previewThenClear?detach=false", "200 80 | 80 open"),
-            new Row("previewThenClear?detach=true", "200 80 | 100 open"),
+            new Row("loadThenLock", "200 | 89 open"),
+            new Row("queryThenLock", "200 | 89 open"),
+            new Row("findThenLock", "200 | 89 open"),
+            new Row("emitThenLock", "200 | 89 open"),
+            new Row("insertThenLock", "200 | 89 open, 0 open"),
+            new Row("bulkUpdate", "200 | 90 blocked"),
+            new Row("compare", "200 1 | 99 open"),
+            new Row("oldVersion", "409 outdated | 100 open"),
+            new Row("forceIncrement", "200 3 | 100 open"),
+            new Row("checkVersion?changed=false", "200 | 99 open"),
+            new Row("checkVersion?changed=true", "409 outdated | 100 open"),
+            new Row("refuseUnsaved?by=id", "422 overdrawn | 100 open"),
+            new Row("refuseUnsaved?by=query", "422 overdrawn | 100 open"),
+            new Row("refuseUnsaved?by=service", "422 overdrawn | 100 open"),
+            new Row("refuseUnsaved?by=entityManager", "422 overdrawn | 100 open")
+                .but(Difference.WRITES_WHAT_THE_ENTITY_MANAGER_HAS_LOADED, "422 overdrawn | -400 open"),
+            new Row("changeInTransaction", "200 | 50 open"),
+            new Row("preview", "200 80 | 100 open"),
+            new Row("previewAndQuery", "200 80 | 100 open"),
+            new Row("writeWhileReading", "200 | 100 open")
+                .but(Difference.KEEPS_A_WRITE_WITHIN_A_READ_ONLY_SERVICE, "200 | 100 open, 0 open"),
+            new Row("catchChecked", "202 in review | 100 open, 0 open"),
+            new Row("discardRefused", "422 overdrawn | 100 open"),
+            new Row("queryInListener", "200 | 99 blocked"),
+
+            // Transactions without an annotation
+            new Row("lockInTemplate", "200 | 89 open"),
+            new Row("changeInTemplate", "200 | 49 open, 0 open"),
+            new Row("changeByHand", "200 | 50 open, 0 open"),
+            new Row("templateAfterCommit", "200 | 99 open"),
 
             // Locks and caches
-            new Row("raceSerializable", "200 | 99 open").warns("Clerk.debitSerializably" + WEAKER),
+            new Row("raceSerializable", FAILURE + " | 90 open").refuses("Clerk.debitSerializably" + WEAKER),
             new Row("raceLocked", "200 | 89 open"),
-            new Row("javaLock", "200 a second debit would hang | 90 open"),
+            new Row("javaLock", "200 free | 80 open")
+                .but(Difference.HOLDS_LOCKS_TO_THE_END, "200 a second debit would hang | 90 open"),
             new Row("rowLock", "200 | 88 open"),
-            new Row("evict?again=false", "200 row 90, cache 100 | 90 open, cached 100"),
-            new Row("evict?again=true", "200 row 90, cache 100 | 90 open"),
-            new Row("evictThenFail?again=false", "409 WrongPin | 100 open, cached 90"),
-            new Row("evictThenFail?again=true", "409 WrongPin | 100 open"),
+            new Row("evict?again=false", "200 row 90, cache 90 | 90 open")
+                .but(Difference.COMMITS_AFTER_THE_EVICTION, "200 row 90, cache 100 | 90 open, cached 100"),
+            new Row("evict?again=true", "200 row 90, cache 90 | 90 open")
+                .but(Difference.COMMITS_AFTER_THE_EVICTION, "200 row 90, cache 100 | 90 open"),
+            new Row("evictThenFail?again=false", "409 WrongPin | 90 open")
+                .but(Difference.ROLLS_BACK_AFTER_AN_EXCEPTION, "409 WrongPin | 100 open, cached 90"),
+            new Row("evictThenFail?again=true", "409 WrongPin | 90 open")
+                .but(Difference.ROLLS_BACK_AFTER_AN_EXCEPTION, "409 WrongPin | 100 open"),
 
             // One transaction
-            new Row("isolation", "200 read committed | 100 open")
-                .warns("Teller.serializable" + WEAKER).warns("Teller.repeatable" + WEAKER),
-            new Row("isolationAfterError", "409 sorry | 100 open"),     // here the check itself fails
-            new Row("requiresNew", "409 WrongPin | 90 open").warns("Teller.refuse" + STALE),
-            new Row("joined", "409 WrongPin | 100 open"),
+            new Row("isolation", "200 repeatable read | 100 open").refuses("Teller.repeatable" + WEAKER),
+            new Row("catchAll", "200 serializable | 100 open").refuses("Teller.serializable" + WEAKER),
+            new Row("isolationApart", "200 read committed | 100 open"),
+            new Row("requiresNew", "409 WrongPin | 89 open")
+                .but(Difference.ROLLS_BACK_AFTER_AN_EXCEPTION, "409 WrongPin | 90 open"),
+            new Row("joined", "409 WrongPin | 90 open")
+                .but(Difference.ROLLS_BACK_AFTER_AN_EXCEPTION, "409 WrongPin | 100 open"),
             new Row("manager?second=true", "200 | 90 open")
-                .but(Difference.FAILS_IF_ANOTHER_MANAGER_COMMITS, "500 Internal Server Error | 90 open"),
+                .but(Difference.FAILS_IF_ANOTHER_MANAGER_COMMITS, "500 | 90 open"),
             new Row("manager?second=false", "200 | 90 open"),
             new Row("noRollbackFor", "403 wrong PIN | 100 blocked"),
-            new Row("writeBeforeCatch?exempt=false", "500 Internal Server Error | 100 open")
+            new Row("writeBeforeCatch?exempt=false", "403 wrong PIN | 90 open")
                 .but(Difference.SENDS_THE_4XX_OF_A_DOOMED_TRANSACTION, "403 wrong PIN | 100 open"),
             new Row("writeBeforeCatch?exempt=true", "403 wrong PIN | 90 blocked"),
-            new Row("nested?exempt=false", "500 Internal Server Error | 100 open"),
+            new Row("nested?exempt=false", "200 wrong PIN | 100 open")
+                .but(Difference.FAILS_IN_A_DOOMED_TRANSACTION, FAILURE + " | 100 open"),
             new Row("nested?exempt=true", "200 wrong PIN | 100 open"),
             new Row("exemptAfterWrite", "200 | 80 open"),
             new Row("duplicate?onConflict=false", "200 false | 100 open")
-                .but(Difference.FAILS_AFTER_A_DATABASE_ERROR, "500 Internal Server Error | 100 open"),
+                .but(Difference.FAILS_IN_A_DOOMED_TRANSACTION, FAILURE + " | 100 open"),
             new Row("duplicate?onConflict=true", "200 false | 100 open"),
-            new Row("findOrCreate", "500 Internal Server Error | 100 open").warns("Teller.open" + DOOMED),
-            new Row("writeAfterCatch", "500 Internal Server Error | 100 open").warns("Teller.block" + DOOMED)
-                .but(Difference.SENDS_THE_4XX_OF_A_DOOMED_TRANSACTION, "403 wrong PIN | 100 open"),
-            new Row("onlyCatch", "500 Internal Server Error | 100 open")
-                .but(Difference.SENDS_THE_4XX_OF_A_DOOMED_TRANSACTION, "403 wrong PIN | 100 open"),
+            new Row("findOrCreate", "200 created | 100 open, 0 open").refuses("Teller.open" + DOOMED),
+            new Row("writeAfterCatch", "403 wrong PIN | 100 blocked").refuses("Teller.block" + DOOMED),
+            new Row("writeAfterCatchInService", FAILURE + " | 100 open").refuses("Teller.block" + DOOMED),
+            new Row("readAfterCatch", "403 balance 100 | 100 open"),
+            new Row("onlyCatch", "403 wrong PIN | 100 open"),
 
             // Proxies
-            new Row("secondProxy", "200 | 100 open, fee 0").warns("Wallets.waiveFees" + STALE)
-                .but(Difference.FLUSHES_WHERE_A_SERVICE_WOULD_COMMIT, "200 | 100 open, 0 open, fee 0"),
-            new Row("circularService", "200 | 100 open")
-                .but(Difference.FLUSHES_WHERE_A_SERVICE_WOULD_COMMIT, "200 | 100 open, 0 open"),
-            new Row("supportingService", "200 | 100 open")
-                .but(Difference.FLUSHES_WHERE_A_SERVICE_WOULD_COMMIT, "200 | 100 open, 0 open"),
-            new Row("catchChecked?flush=false", "202 in review | 100 open"),
-            new Row("catchChecked?flush=true", "202 in review | 100 open, 0 open"),
-            new Row("discardRefused", "422 overdrawn | 100 open").warns("Teller.requireCover" + STALE),
+            new Row("secondProxy", "200 | 100 open, 0 open, fee 0"),
+            new Row("circularService", "200 | 100 open, 0 open"),
+            new Row("supportingService", "200 | 100 open, 0 open"),
+            new Row("queryInSupportingService", "200 true | 100 open"),
 
             // Inheritance
             new Row("inherited", "200 97 | 97 open"),
@@ -163,14 +177,14 @@ class BothWaysTest extends BankCase {
                 .but(Difference.ROLLS_BACK_A_429_OR_5XX, "429 answer seen=1 | 100 open"),
             new Row("status?code=502", "502 answer seen=1 | 99 open")
                 .but(Difference.ROLLS_BACK_A_429_OR_5XX, "502 answer seen=1 | 100 open"),
-            new Row("statusException", "410 Gone | 100 open"),
+            new Row("statusException", "410 Gone | 99 open")
+                .but(Difference.ROLLS_BACK_AFTER_AN_EXCEPTION, "410 Gone | 100 open"),
             new Row("statusWithReason", "410 Gone | 99 open"),
             new Row("cookieThenThrow", "409 WrongPin seen=1 | 100 open")
                 .but(Difference.DROPS_COOKIES_AFTER_AN_EXCEPTION, "409 WrongPin | 100 open"),
             new Row("throwChecked?id=2", "409 NeedsReview | 100 open, 0 open")
-                .but(Difference.ROLLS_BACK_A_CHECKED_EXCEPTION, "409 NeedsReview | 100 open"),
-            new Row("throwChecked?id=1", "500 Internal Server Error | 100 open")
-                .but(Difference.ROLLS_BACK_A_CHECKED_EXCEPTION, "409 NeedsReview | 100 open"),
+                .but(Difference.ROLLS_BACK_AFTER_AN_EXCEPTION, "409 NeedsReview | 100 open"),
+            new Row("throwChecked?id=1", FAILURE + " | 100 open"),
 
             // Parsers
             new Row("json", "200 97 | 97 open"),
@@ -202,22 +216,18 @@ class BothWaysTest extends BankCase {
     @ParameterizedTest
     @MethodSource("table")
     void aHandlerDoesTheSameBothWays(Row row) {
-        var unwrapped = StoreCase.send(post("/transactional/" + row.path, row.type, row.body));
-        assertEquals(row.transactional, outcomeOf(unwrapped), "under Transactional: " + row);
+        HttpRequest.Builder request = post("/" + row.path, row.type, row.body);
+        assertEquals(row.unwrapped, outcomeOf(StoreCase.send(request)), "without a key: " + row);
 
         reset();
-        HttpRequest.Builder request = post("/wrapped/" + row.path, row.type, row.body);
-        Exchange first = sendWithKey(request);
-        assertEquals(row.wrapped, outcomeOf(first.response()), "with a key: " + row);
-        assertLogged(row.warnings, first.log());
-        if (first.response().statusCode() < 400) {
-            StoreCase.assertReplay(first.response(), sendWithKey(request).response());
-            assertEquals(row.wrapped, outcomeOf(first.response()), "after a replay: " + row);
+        HttpResponse<String> first = sendWithKey(request);
+        assertEquals(row.wrapped, outcomeOf(first), "with a key: " + row);
+        if (row.refusal != null) {
+            assertMisuse(row.refusal, first);
         }
-        if (!row.warnings.isEmpty()) {
-            reset();
-            assertEquals(List.of(), sendWithKey(request).log(), "each warning comes once");
-            bank.getBean(Rival.class).awaitEnd();
+        if (first.statusCode() < 400) {
+            StoreCase.assertReplay(first, sendWithKey(request));
+            assertEquals(row.wrapped, outcomeOf(first), "after a replay: " + row);
         }
     }
 

@@ -10,6 +10,7 @@ import java.net.http.HttpRequest;
 import java.net.http.HttpRequest.BodyPublishers;
 import java.net.http.HttpResponse;
 import java.security.Principal;
+import java.util.List;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
@@ -22,7 +23,7 @@ import org.springframework.transaction.annotation.Transactional;
 import org.springframework.web.bind.annotation.PostMapping;
 import org.springframework.web.bind.annotation.RestController;
 
-/** A web service that sends itself one request twice, and ends. {@link ExistingServiceTest} gives it few libraries. */
+/** A web service that sends itself each request twice, and ends. {@link ExistingServiceTest} gives it few libraries. */
 @EnableAutoConfiguration
 @Import(JdbcOnly.Ledger.class)
 @RestController
@@ -46,11 +47,13 @@ public class JdbcOnly {
     public static void main(String[] arguments) throws IOException, InterruptedException {
         try (ConfigurableApplicationContext spring = SpringApplication.run(JdbcOnly.class, arguments)) {
             String port = spring.getEnvironment().getProperty("local.server.port");
-            HttpRequest request = HttpRequest.newBuilder(URI.create("http://127.0.0.1:" + port + "/debits"))
-                .header("Idempotency-Key", "key-1").POST(BodyPublishers.noBody()).build();
             HttpClient http = HttpClient.newHttpClient();
-            http.send(request, HttpResponse.BodyHandlers.discarding());
-            http.send(request, HttpResponse.BodyHandlers.discarding());
+            for (String path : List.of("/debits", "/serializable")) {
+                HttpRequest request = HttpRequest.newBuilder(URI.create("http://127.0.0.1:" + port + path))
+                    .header("Idempotency-Key", path).POST(BodyPublishers.noBody()).build();
+                http.send(request, HttpResponse.BodyHandlers.discarding());
+                http.send(request, HttpResponse.BodyHandlers.discarding());
+            }
         }
     }
 
@@ -69,6 +72,11 @@ public class JdbcOnly {
     @PostMapping("/debits")
     void debit() {
         ledger.debit(1);
+    }
+
+    @Idempotent("debit")
+    @PostMapping("/serializable")
+    void debitSerializably() {
         ledger.debitSerializably(10);
     }
 }

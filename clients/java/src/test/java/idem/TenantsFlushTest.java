@@ -11,11 +11,10 @@ import java.time.Duration;
 import java.util.List;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
-import org.junit.jupiter.params.ParameterizedTest;
-import org.junit.jupiter.params.provider.CsvSource;
+import org.junit.jupiter.api.Test;
 import org.springframework.orm.jpa.SharedEntityManagerCreator;
 
-/** The advice of docs/tenants.md to flush JPA before a tenant is set, here with a schema for each tenant. */
+/** JPA writes one tenant's rows before schedule's prepare sets the next, here with a schema for each tenant. */
 class TenantsFlushTest extends DatabaseCase {
     private static final List<String> TENANTS = List.of("east", "west");
 
@@ -32,16 +31,12 @@ class TenantsFlushTest extends DatabaseCase {
         CallCase.asOwner("DROP SCHEMA IF EXISTS east, west CASCADE");
     }
 
-    @ParameterizedTest
-    @CsvSource({"false, west", "true, east"})
-    void aJobKeepsTwoTenantsApartOnlyWithTheFlush(boolean flushes, String schemaOfEastsRow) {
+    @Test
+    void aJobKeepsTwoTenantsApart() {
         EntityManager entities =
             SharedEntityManagerCreator.createSharedEntityManager(spring.getBean(EntityManagerFactory.class));
         Call<Object, String> pay = idem.call("payment", Object.class).namespace("test").timeout(Duration.ofMinutes(5))
             .prepare(attempt -> {
-                if (flushes) {
-                    entities.flush();
-                }
                 jdbc.queryForObject("SELECT set_config('search_path', quote_ident(?) || ', public', true)",
                     String.class, attempt.principal());
                 entities.persist(new Effect("prepare", attempt.principal()));
@@ -52,7 +47,7 @@ class TenantsFlushTest extends DatabaseCase {
         transactions(PROPAGATION_REQUIRED).executeWithoutResult(status ->
             TENANTS.forEach(tenant -> pay.schedule(tenant, "invoice:7", null)));
 
-        assertEquals(List.of("east in " + schemaOfEastsRow, "west in west"), jdbc.queryForList("""
+        assertEquals(List.of("east in east", "west in west"), jdbc.queryForList("""
             SELECT ref || ' in east' FROM east.effect
             UNION ALL SELECT ref || ' in west' FROM west.effect
             ORDER BY 1""", String.class));

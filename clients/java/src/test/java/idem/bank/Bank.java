@@ -1,5 +1,6 @@
 package idem.bank;
 
+import idem.Misuse;
 import jakarta.servlet.Filter;
 import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletRequestWrapper;
@@ -14,18 +15,15 @@ import org.springframework.boot.autoconfigure.SpringBootApplication;
 import org.springframework.cache.CacheManager;
 import org.springframework.cache.annotation.EnableCaching;
 import org.springframework.cache.concurrent.ConcurrentMapCacheManager;
-import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.security.authentication.UsernamePasswordAuthenticationToken;
 import org.springframework.security.core.AuthenticatedPrincipal;
 import org.springframework.security.core.Authentication;
 import org.springframework.security.core.GrantedAuthority;
-import org.springframework.transaction.TransactionManager;
-import org.springframework.transaction.interceptor.MatchAlwaysTransactionAttributeSource;
-import org.springframework.transaction.interceptor.TransactionInterceptor;
-import org.springframework.web.bind.annotation.RequestMapping;
 import org.springframework.web.multipart.MultipartRequest;
+import org.springframework.web.servlet.HandlerExceptionResolver;
 import org.springframework.web.servlet.HandlerInterceptor;
+import org.springframework.web.servlet.ModelAndView;
 import org.springframework.web.servlet.handler.MappedInterceptor;
 
 /** A web service with Spring Data, a cache and a login filter of its own, and without open-in-view. */
@@ -35,21 +33,6 @@ public class Bank {
     record User(long id, String password) implements Serializable { }
 
     record Guest(long id) { }
-
-    /** Not static, so that the scan leaves it out. */
-    @RequestMapping("/transactional")
-    class Twin extends Handlers { }
-
-    /** The same handlers, each with the interceptor and the defaults of a Transactional annotation. */
-    @Bean
-    Twin twin(ConfigurableApplicationContext context, TransactionManager manager) {
-        var twin = new Twin();
-        context.getBeanFactory().autowireBean(twin);
-        var proxy = new ProxyFactory(twin);
-        proxy.setProxyTargetClass(true);
-        proxy.addAdvice(new TransactionInterceptor(manager, new MatchAlwaysTransactionAttributeSource()));
-        return (Twin) proxy.getProxy();
-    }
 
     @Bean
     CacheManager caches() {
@@ -62,10 +45,26 @@ public class Bank {
         return ProxyFactory.getProxy(WalletApi.class, (MethodInterceptor) call -> 0);
     }
 
+    /** As that client's fallback. */
+    @Bean
+    WalletApi fallback() {
+        return new WalletApi() {
+            @Override
+            public int annotatedInInterface() {
+                return 0;
+            }
+
+            @Override
+            public int mappedInInterface() {
+                return 0;
+            }
+        };
+    }
+
     /** As a virus scanner that removes an upload. */
     @Bean
     MappedInterceptor scanner() {
-        return new MappedInterceptor(new String[] {"/*/screened"}, new HandlerInterceptor() {
+        return new MappedInterceptor(new String[] {"/screened"}, new HandlerInterceptor() {
             @Override
             public boolean preHandle(HttpServletRequest request, HttpServletResponse response, Object handler) {
                 ((MultipartRequest) request).getMultiFileMap().remove("file");
@@ -74,7 +73,20 @@ public class Bank {
         });
     }
 
-    /** The header Login chooses the kind of token. */
+    /** Shows a refusal to the tests, in the header Misuse. */
+    @Bean
+    HandlerExceptionResolver refusals() {
+        return (request, response, handler, error) -> {
+            if (!(error instanceof Misuse)) {
+                return null;
+            }
+            response.setStatus(500);
+            response.setHeader("Misuse", error.getMessage());
+            return new ModelAndView();
+        };
+    }
+
+    /** The header Login chooses the kind of token, or else is the name. */
     @Bean
     Filter login() {
         return (request, response, chain) -> {
@@ -103,7 +115,8 @@ public class Bank {
             case "tenant" -> (AuthenticatedPrincipal) () -> tenant + ":" + user.id();
             case "number" -> 7L;
             case "uuid" -> new UUID(0, 7);
-            default -> "7";
+            case "null", "text" -> "7";
+            default -> login;
         };
         return new UsernamePasswordAuthenticationToken(principal, null, List.of());
     }

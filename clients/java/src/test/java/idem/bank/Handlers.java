@@ -1,8 +1,6 @@
 package idem.bank;
 
 import idem.Idempotent;
-import jakarta.persistence.EntityManager;
-import jakarta.persistence.OptimisticLockException;
 import jakarta.servlet.http.Cookie;
 import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
@@ -22,7 +20,6 @@ import org.springframework.web.bind.annotation.ExceptionHandler;
 import org.springframework.web.bind.annotation.ModelAttribute;
 import org.springframework.web.bind.annotation.PostMapping;
 import org.springframework.web.bind.annotation.RequestBody;
-import org.springframework.web.bind.annotation.RequestMapping;
 import org.springframework.web.bind.annotation.RequestParam;
 import org.springframework.web.bind.annotation.RequestPart;
 import org.springframework.web.bind.annotation.ResponseStatus;
@@ -31,16 +28,12 @@ import org.springframework.web.multipart.MultipartFile;
 import org.springframework.web.multipart.MultipartHttpServletRequest;
 import org.springframework.web.server.ResponseStatusException;
 
-/** Ordinary handlers, not all of them right in one transaction. {@link Bank} also serves them without the wrapper. */
+/** Ordinary handlers, not all of them right in one transaction. Without a key, they run without the wrapper. */
 @RestController
-@RequestMapping("/wrapped")
 public class Handlers extends BaseHandlers<Handlers.Debit> implements WalletApi {
     public record Debit(int amount) { }
 
-    @Autowired Wallets wallets;
     @Autowired Teller teller;
-    @Autowired Teller.Branch branch;
-    @Autowired EntityManager entityManager;
     @Autowired JdbcTemplate db;
     @Autowired Clerk clerk;
     @Autowired Rival rival;
@@ -51,142 +44,6 @@ public class Handlers extends BaseHandlers<Handlers.Debit> implements WalletApi 
     @PostMapping("/debit")
     public int debit() {
         return teller.debit(1, 1).balance;
-    }
-
-    @Idempotent(value = "bank", required = false)
-    @PostMapping("/loadAndSave")
-    public void loadAndSave() {
-        Wallet wallet = wallets.findById(1L).orElseThrow();
-        wallet.balance = 50;
-        wallets.save(wallet);
-    }
-
-    @Idempotent(value = "bank", required = false)
-    @PostMapping("/loadThenLock")
-    public void loadThenLock() {
-        wallets.findById(1L).orElseThrow();
-        teller.debitSeparately(10);
-        teller.debit(1, 1);
-    }
-
-    @Idempotent(value = "bank", required = false)
-    @PostMapping("/detachThenLock")
-    public void detachThenLock() {
-        Wallet wallet = wallets.findById(1L).orElseThrow();
-        teller.debitSeparately(10);
-        entityManager.detach(wallet);
-        teller.debit(1, 1);
-    }
-
-    @Idempotent(value = "bank", required = false)
-    @PostMapping("/clearThenLock")
-    public void clearThenLock(@RequestParam long id) {
-        Wallet wallet = wallets.findById(id).orElseThrow();
-        requireOpen(wallet);
-        entityManager.clear();
-        teller.debit(id, 1);    // locks the row, and now reads its current balance
-    }
-
-    @Idempotent(value = "bank", required = false)
-    @PostMapping("/insertThenLock")
-    public void insertThenLock() {
-        wallets.findById(1L).orElseThrow();
-        teller.open(2);
-        teller.debitSeparately(10);
-        teller.debit(1, 1);
-    }
-
-    @Idempotent(value = "bank", required = false)
-    @PostMapping("/lockInTemplate")
-    public void lockInTemplate() {
-        wallets.findById(1L).orElseThrow();
-        teller.debitSeparately(10);
-        template.executeWithoutResult(status -> wallets.findLockedById(1).balance--);
-    }
-
-    @Idempotent(value = "bank", required = false)
-    @PostMapping("/persistInTemplate")
-    public void persistInTemplate(@RequestParam boolean flush) {
-        template.executeWithoutResult(status -> entityManager.persist(Wallet.numbered(2)));
-        if (flush) {
-            entityManager.flush();
-        }
-        entityManager.clear();
-    }
-
-    @Idempotent(value = "bank", required = false)
-    @PostMapping("/bulkUpdate")
-    public void bulkUpdate() {
-        wallets.findById(1L).orElseThrow();
-        wallets.chargeFees();
-        teller.block();
-    }
-
-    @Idempotent(value = "bank", required = false)
-    @PostMapping("/compare")
-    public int compare() {
-        Wallet before = wallets.findById(1L).orElseThrow();
-        Wallet after = teller.debit(1, 1);
-        return before.balance - after.balance;
-    }
-
-    @Idempotent(value = "bank", required = false)
-    @PostMapping("/compareDetached")
-    public int compareDetached() {
-        Wallet before = wallets.findById(1L).orElseThrow();
-        entityManager.detach(before);
-        Wallet after = teller.debit(1, 1);
-        return before.balance - after.balance;
-    }
-
-    @Idempotent(value = "bank", required = false)
-    @PostMapping("/oldVersion")
-    public void oldVersion(@RequestParam boolean detach) {
-        Terms terms = entityManager.find(Terms.class, 1L);
-        if (detach) {
-            entityManager.detach(terms);
-        }
-        terms.version = 1;
-        terms.fee = 9;
-        entityManager.merge(terms);
-    }
-
-    @Idempotent(value = "bank", required = false)
-    @PostMapping("/refuseUnsaved")
-    public ResponseEntity<String> refuseUnsaved() {
-        wallets.findById(1L).orElseThrow().balance -= 500;
-        return ResponseEntity.status(422).body("overdrawn");
-    }
-
-    @Idempotent(value = "bank", required = false)
-    @PostMapping("/refuseDetached")
-    public ResponseEntity<String> refuseDetached() {
-        Wallet wallet = wallets.findById(1L).orElseThrow();
-        entityManager.detach(wallet);
-        wallet.balance -= 500;
-        return ResponseEntity.status(422).body("overdrawn");
-    }
-
-    @Idempotent(value = "bank", required = false)
-    @PostMapping("/preview")
-    public int preview() {
-        wallets.findById(1L).orElseThrow();
-        return teller.preview(20);
-    }
-
-    @Idempotent(value = "bank", required = false)
-    @PostMapping("/detachThenPreview")
-    public int detachThenPreview() {
-        entityManager.detach(wallets.findById(1L).orElseThrow());
-        return teller.preview(20);
-    }
-
-    @Idempotent(value = "bank", required = false)
-    @PostMapping("/previewThenClear")
-    public int previewThenClear(@RequestParam boolean detach) {
-        int balance = teller.previewAndQuery(20, detach ? entityManager::detach : wallet -> { });
-        entityManager.clear();
-        return balance;
     }
 
     @Idempotent(value = "bank", required = false)
@@ -251,18 +108,23 @@ public class Handlers extends BaseHandlers<Handlers.Debit> implements WalletApi 
     @Idempotent(value = "bank", required = false)
     @PostMapping("/isolation")
     public String isolation() {
-        teller.serializable();
         return teller.repeatable();
     }
 
     @Idempotent(value = "bank", required = false)
-    @PostMapping("/isolationAfterError")
-    public ResponseEntity<String> isolationAfterError() {
+    @PostMapping("/catchAll")
+    public ResponseEntity<String> catchAll() {
         try {
-            return ResponseEntity.ok(db.queryForObject("SELECT 1 / 0", String.class));
-        } catch (DataAccessException error) {
-            return ResponseEntity.status(409).body(teller.apology());
+            return ResponseEntity.ok(teller.serializable());
+        } catch (RuntimeException error) {
+            return ResponseEntity.status(409).body("sold out");
         }
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/isolationApart")
+    public String isolationApart() {
+        return teller.separately(teller::serializable);
     }
 
     @Idempotent(value = "bank", required = false)
@@ -274,6 +136,24 @@ public class Handlers extends BaseHandlers<Handlers.Debit> implements WalletApi 
         } catch (Teller.WrongPin error) {
             teller.block();
             return ResponseEntity.status(403).body("wrong PIN");
+        }
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/writeAfterCatchInService")
+    public ResponseEntity<String> writeAfterCatchInService() {
+        clerk.passOn(this::writeAfterCatch);
+        return ResponseEntity.status(403).body("wrong PIN");
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/readAfterCatch")
+    public ResponseEntity<String> readAfterCatch() {
+        try {
+            teller.refuse();
+            return ResponseEntity.ok("passed");
+        } catch (Teller.WrongPin error) {
+            return ResponseEntity.status(403).body("balance " + teller.preview(0));
         }
     }
 
@@ -348,56 +228,6 @@ public class Handlers extends BaseHandlers<Handlers.Debit> implements WalletApi 
             return clerk.open(onConflict);
         } catch (DataAccessException error) {
             return false;
-        }
-    }
-
-    @Idempotent(value = "bank", required = false)
-    @PostMapping("/secondProxy")
-    public void secondProxy() {
-        wallets.save(Wallet.numbered(2));
-        wallets.waiveFees();
-    }
-
-    @Idempotent(value = "bank", required = false)
-    @PostMapping("/circularService")
-    public void circularService() {
-        branch.open(2);
-        entityManager.clear();
-    }
-
-    @Idempotent(value = "bank", required = false)
-    @PostMapping("/supportingService")
-    public void supportingService() {
-        teller.coordinate(() -> teller.open(2));
-        entityManager.clear();
-    }
-
-    @Idempotent(value = "bank", required = false)
-    @PostMapping("/catchChecked")
-    public ResponseEntity<String> catchChecked(@RequestParam boolean flush) {
-        try {
-            teller.openForReview(2);
-            return ResponseEntity.ok("passed");
-        } catch (Teller.NeedsReview error) {
-            if (flush) {
-                entityManager.flush();
-            }
-            entityManager.clear();
-            return ResponseEntity.accepted().body("in review");
-        }
-    }
-
-    @Idempotent(value = "bank", required = false)
-    @PostMapping("/discardRefused")
-    public ResponseEntity<String> discardRefused() {
-        Wallet wallet = wallets.findById(1L).orElseThrow();
-        wallet.balance -= 500;
-        try {
-            teller.requireCover(wallet);
-            return ResponseEntity.ok("passed");
-        } catch (Teller.NeedsReview error) {
-            entityManager.detach(wallet);
-            return ResponseEntity.status(422).body("overdrawn");
         }
     }
 
@@ -516,16 +346,8 @@ public class Handlers extends BaseHandlers<Handlers.Debit> implements WalletApi 
         return debit();
     }
 
-    @ExceptionHandler({Teller.WrongPin.class, Teller.NeedsReview.class, OptimisticLockException.class})
+    @ExceptionHandler({Teller.WrongPin.class, Teller.NeedsReview.class})
     public ResponseEntity<String> conflict(Exception error) {
         return ResponseEntity.status(409).body(error.getClass().getSimpleName());
-    }
-
-    /** Another request debits the wallet meanwhile. */
-    private void requireOpen(Wallet wallet) {
-        teller.debitSeparately(10);
-        if (!"open".equals(wallet.state)) {
-            throw new ResponseStatusException(HttpStatus.GONE);
-        }
     }
 }

@@ -5,7 +5,6 @@ import java.util.concurrent.CompletableFuture;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.http.ResponseEntity;
 import org.springframework.stereotype.Component;
-import org.springframework.stereotype.Service;
 import org.springframework.transaction.annotation.Transactional;
 import org.springframework.web.bind.annotation.PostMapping;
 import org.springframework.web.bind.annotation.RestController;
@@ -13,15 +12,12 @@ import org.springframework.web.context.request.async.DeferredResult;
 import org.springframework.web.servlet.mvc.method.RequestMappingInfo;
 import org.springframework.web.servlet.mvc.method.annotation.RequestMappingHandlerMapping;
 
-/** Annotations in unusual places. Only the last one works. */
-public final class Placements {
-    private Placements() { }
-
+/** Annotations in unusual places. Only the last one works, and the scan finds no other. */
+public class Placements {
     public interface ApiDelegate {
         void place();
     }
 
-    @Service
     public static class Delegate implements ApiDelegate {
         @Override
         @Idempotent("stray")
@@ -30,15 +26,15 @@ public final class Placements {
     }
 
     /** Like a RepositoryRestController, it is no Controller. */
-    @Component
-    static class NoController {
+    public static class NoController {
         @Idempotent("stray")
         @PostMapping("/unmapped")
         void place() { }
     }
 
+    /** Not static, so that the scan leaves it out. */
     @RestController
-    static class Later {
+    public class Later {
         @Idempotent("later")
         @PostMapping("/future")
         CompletableFuture<String> future() {

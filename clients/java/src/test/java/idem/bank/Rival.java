@@ -19,7 +19,7 @@ public class Rival {
     private volatile CompletableFuture<Void> running = CompletableFuture.completedFuture(null);
 
     /** Returns when the work has ended, or waits for the caller's transaction. */
-    void start(Runnable work) {
+    public void start(Runnable work) {
         running = CompletableFuture.runAsync(work);
         Instant deadline = Instant.now().plus(DEADLINE);
         while (!running.isDone() && !db.queryForObject(IS_BLOCKED, Boolean.class)) {

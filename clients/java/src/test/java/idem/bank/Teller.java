@@ -1,7 +1,8 @@
 package idem.bank;
 
 import jakarta.persistence.EntityManager;
-import java.util.function.Consumer;
+import jakarta.persistence.LockModeType;
+import java.util.function.Supplier;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.stereotype.Service;
@@ -45,7 +46,7 @@ public class Teller {
 
     @Transactional(propagation = Propagation.REQUIRES_NEW)
     public void debitSeparately(int amount) {
-        db.update("UPDATE wallet SET balance = balance - ?", amount);
+        db.update("UPDATE wallet SET balance = balance - ? WHERE id = 1", amount);
     }
 
     @Transactional(isolation = Isolation.SERIALIZABLE)
@@ -58,9 +59,24 @@ public class Teller {
         return serializable();
     }
 
-    @Transactional(isolation = Isolation.SERIALIZABLE)
-    public String apology() {
-        return "sorry";
+    @Transactional(propagation = Propagation.REQUIRES_NEW)
+    public <T> T separately(Supplier<T> work) {
+        return work.get();
+    }
+
+    @Transactional
+    public Terms terms(LockModeType lock) {
+        return entities.find(Terms.class, 1L, lock);
+    }
+
+    @Transactional
+    public void save(Terms terms) {
+        entities.merge(terms);
+    }
+
+    @Transactional(readOnly = true)
+    public void whileReading(Runnable steps) {
+        steps.run();
     }
 
     @Transactional(readOnly = true)
@@ -70,11 +86,10 @@ public class Teller {
         return wallet.balance;
     }
 
-    /** Its query flushes the change, unless the wallet was detached. */
+    /** In a transaction that is not read-only, its query would flush the change. */
     @Transactional(readOnly = true)
-    public int previewAndQuery(int amount, Consumer<Wallet> afterLoad) {
+    public int previewAndQuery(int amount) {
         Wallet wallet = wallets.findById(1L).orElseThrow();
-        afterLoad.accept(wallet);
         wallet.balance -= amount;
         wallets.count();
         return wallet.balance;

@@ -13,6 +13,8 @@ public interface Wallets extends JpaRepository<Wallet, Long> {
     @Cacheable("counts")
     long countByState(String state);
 
+    Wallet findByState(String state);
+
     @Lock(LockModeType.PESSIMISTIC_WRITE)
     Wallet findLockedById(long id);
 

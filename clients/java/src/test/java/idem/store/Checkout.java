@@ -13,8 +13,10 @@ public class Checkout {
     }
 
     @Transactional
-    public void buy(String item) {
-        entities.persist(Purchase.of(item));
+    public Purchase buy(String item) {
+        Purchase purchase = Purchase.of(item);
+        entities.persist(purchase);
+        return purchase;
     }
 
     /** As a query with clearAutomatically does. */

@@ -13,14 +13,15 @@ import org.springframework.util.ClassUtils;
 
 /** The EntityManagers that Spring has bound to this thread, for a transaction or, with open-in-view, a request. */
 public final class EntityManagers {
+    static final boolean HAS_HIBERNATE = isPresent("org.hibernate.Session");
+
     private static final boolean HAS_JPA = isPresent("org.springframework.orm.jpa.EntityManagerHolder")
         && isPresent("jakarta.persistence.EntityManager");
-    private static final boolean HAS_HIBERNATE = isPresent("org.hibernate.Session");
 
     static {
         if (!HAS_JPA && isPresent("jakarta.persistence.EntityManager")
                 && isPresent("org.springframework.orm.jpa.SharedEntityManagerCreator")) {
-            LogFactory.getLog("idem").warn("the guards for JPA's batches and open-in-view are off, since this Spring "
+            LogFactory.getLog("idem").warn("the flushes of JPA and the guards for open-in-view are off, since this Spring "
                 + "has no EntityManagerHolder; set spring.jpa.open-in-view=false, and use no batch listener");
         }
     }
@@ -32,9 +33,19 @@ public final class EntityManagers {
         return HAS_JPA && !Jpa.holders().isEmpty();
     }
 
-    /** Whether the transaction's persistence context has any. JPA can't tell, so it is false without Hibernate. */
-    public static boolean hasManagedEntities() {
-        return HAS_JPA && HAS_HIBERNATE && Jpa.hasManagedEntities();
+    /**
+     * Writes what JPA has deferred, before an event or a scheduled call. A key's events are in order only if the row
+     * that has changed is locked first, and a row has to be written before another tenant is set.
+     */
+    public static void flushPending() {
+        List<JoinedEntities> joined = joined();
+        if (!joined.isEmpty() && !JoinedEntities.isInEntityListener()) {
+            joined.forEach(JoinedEntities::flush);
+        }
+    }
+
+    static List<JoinedEntities> joined() {
+        return HAS_JPA ? JoinedEntities.all() : List.of();
     }
 
     /** Commits without what the request has changed before its claim, and drops that, as a rollback would. */
@@ -47,8 +58,8 @@ public final class EntityManagers {
     }
 
     static void flushAndClear() {
-        if (HAS_JPA) {
-            Jpa.flushAndClear();
+        for (JoinedEntities context : joined()) {
+            context.flushAndClear();
         }
     }
 
@@ -68,20 +79,6 @@ public final class EntityManagers {
             return holders().stream().filter(EntityManagerHolder::isSynchronizedWithTransaction)
                 .map(EntityManagerHolder::getEntityManager)
                 .max(Comparator.comparing(EntityManager::isJoinedToTransaction)).orElse(null);
-        }
-
-        static boolean hasManagedEntities() {
-            EntityManager entities = current();
-            return entities != null && entities.getDelegate() instanceof Session session
-                && session.getStatistics().getEntityCount() > 0;
-        }
-
-        static void flushAndClear() {
-            EntityManager entities = current();
-            if (entities != null) {
-                entities.flush();
-                entities.clear();
-            }
         }
 
         static void commitWithoutChanges(Runnable commit) {

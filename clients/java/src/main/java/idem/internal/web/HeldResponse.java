@@ -24,7 +24,7 @@ import org.springframework.web.util.ContentCachingResponseWrapper;
 final class HeldResponse extends ContentCachingResponseWrapper {
     /** Stands for sendError in a stored response, whose body is then the message. The container renders the page. */
     private static final Map.Entry<String, String> ERROR_PAGE = Map.entry("idem-error-page", "true");
-    private static final Set<String> NOT_STORED = Set.of("set-cookie", "content-length", "transfer-encoding");
+    private static final Set<String> NOT_STORED = Set.of("content-length", "transfer-encoding");
 
     private final HttpServletResponse real;
     private final Map<String, List<String>> outerHeaders;   // those of filters and interceptors
@@ -112,7 +112,7 @@ final class HeldResponse extends ContentCachingResponseWrapper {
         }
     }
 
-    /** Sends the first response and its replays alike. The handler's cookies are on the real response already. */
+    /** Sends the first response and its replays alike. */
     void send(Response response) throws IOException {
         byte[] body = response.body();
         real.setStatus(response.status());

@@ -8,17 +8,16 @@ import idem.Request;
 import idem.Response;
 import idem.Unavailable;
 import idem.internal.requests.RequestValues.Target;
-import idem.internal.transactions.SharedState;
+import idem.internal.transactions.Callback;
+import idem.internal.transactions.EntityManagers;
 import idem.internal.transactions.Transaction;
 import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
 import java.security.Principal;
-import java.sql.Connection;
 import java.util.Collections;
 import java.util.List;
 import java.util.Set;
 import java.util.function.BiFunction;
-import java.util.function.Function;
 import java.util.function.Supplier;
 import org.apache.commons.logging.LogFactory;
 import org.springframework.beans.factory.ListableBeanFactory;
@@ -40,18 +39,14 @@ public final class IdempotentAdapter implements HandlerAdapter, Ordered {
     private final Supplier<Idem> idem;
     private final Supplier<? extends HandlerAdapter> spring;
     private final BiFunction<Request, Target, Request> withTarget;
-    private final Function<Idem, SharedState> sharedState;
     private final BodyLimit bodyLimit;
-    private final Warnings warnings = new Warnings();
 
     /** The beans are looked up late, since an application that never uses the annotation may have several. */
     public IdempotentAdapter(Supplier<Idem> idem, Supplier<? extends HandlerAdapter> spring,
-            BiFunction<Request, Target, Request> withTarget, Function<Idem, SharedState> sharedState,
-            BodyLimit bodyLimit) {
+            BiFunction<Request, Target, Request> withTarget, BodyLimit bodyLimit) {
         this.idem = idem;
         this.spring = spring;
         this.withTarget = withTarget;
-        this.sharedState = sharedState;
         this.bodyLimit = bodyLimit;
     }
 
@@ -116,10 +111,10 @@ public final class IdempotentAdapter implements HandlerAdapter, Ordered {
         String principal = principalOf(request);
         RequestContent content = RequestContent.read(request, bodyLimit);
         Request claim = Request.of(principal, key, content.toHash()).mode(content.mode());
-        var checks = new ServiceChecks((HandlerMethod) handler, warnings, this::currentIsolation);
+        boolean isOpenInView = EntityManagers.isAnyBound();     // the transaction binds one too
         try {
             return idem.get().once(operation, withTarget.apply(claim, targetOf(request)),
-                resourceId -> invoke(BufferedRequest.of(request, content.body()), held, handler, checks));
+                resourceId -> invoke(BufferedRequest.of(request, content.body()), held, handler, isOpenInView));
         } catch (ServerError rolledBack) {
             return held.toResponse();
         } catch (RuntimeException error) {
@@ -130,10 +125,10 @@ public final class IdempotentAdapter implements HandlerAdapter, Ordered {
         }
     }
 
-    private Response invoke(HttpServletRequest request, HeldResponse held, Object handler, ServiceChecks checks)
+    private Response invoke(HttpServletRequest request, HeldResponse held, Object handler, boolean isOpenInView)
             throws Exception {
-        ModelAndView view = CurrentRequest.with(request, held,
-            () -> ServiceFlush.during(checks, () -> spring.get().handle(request, held, handler)));
+        Callback.wrapsHandler(isOpenInView);
+        ModelAndView view = CurrentRequest.with(request, held, () -> spring.get().handle(request, held, handler));
         if (view != null) {
             throw new Misuse("an @Idempotent method can't return a view, which is rendered only after the commit; "
                 + "return a body or a ResponseEntity, also for a redirect");
@@ -145,23 +140,19 @@ public final class IdempotentAdapter implements HandlerAdapter, Ordered {
         return held.toResponse();
     }
 
-    private int currentIsolation() {
-        return sharedState.apply(idem.get()).jdbc().execute(Connection::getTransactionIsolation);
-    }
-
     /** Several headers are joined, as for a {@code @RequestHeader}. */
     private static String keyOf(HttpServletRequest request) {
         List<String> keys = Collections.list(request.getHeaders("Idempotency-Key"));
         return keys.isEmpty() ? null : String.join(",", keys);
     }
 
-    private String principalOf(HttpServletRequest request) {
+    private static String principalOf(HttpServletRequest request) {
         Principal user = request.getUserPrincipal();
         if (user == null || user.getName() == null || user.getName().isEmpty()) {
             throw new Misuse("an idempotency key belongs to a user, but this request has no getUserPrincipal() with a "
                 + "name; require a login for this @Idempotent method, or call Idem.once with a principal of your own");
         }
-        Warnings.tryCheck(() -> PrincipalCheck.check(user, warnings));
+        PrincipalCheck.check(user);
         return user.getName();
     }
 

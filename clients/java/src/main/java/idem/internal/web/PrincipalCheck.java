@@ -1,5 +1,6 @@
 package idem.internal.web;
 
+import idem.Misuse;
 import java.security.Principal;
 import java.util.List;
 import java.util.UUID;
@@ -7,8 +8,8 @@ import org.springframework.util.ClassUtils;
 import org.springframework.util.ReflectionUtils;
 
 /**
- * Warns if Spring Security names a user by toString, as it does for a class that it doesn't know. That library is no
- * dependency, so its types are given by name. The text may hold a secret, so only types are examined and logged.
+ * Refuses a user whom Spring Security names by toString, as it does for a class that it doesn't know. That library is
+ * no dependency, so its types are given by name. The text may hold a secret, so only types are examined and reported.
  */
 final class PrincipalCheck {
     private static final String BASE_TOKEN = "org.springframework.security.authentication.AbstractAuthenticationToken";
@@ -18,23 +19,16 @@ final class PrincipalCheck {
 
     private PrincipalCheck() { }
 
-    static void check(Principal token, Warnings warnings) {
+    static void check(Principal token) {
         Class<?> sourceOfName = ClassUtils.getMethod(token.getClass(), "getName").getDeclaringClass();
         if (!BASE_TOKEN.equals(sourceOfName.getName())) {
             return;
         }
         Object user = ReflectionUtils.invokeMethod(ClassUtils.getMethod(sourceOfName, "getPrincipal"), token);
-        List<Object> subject = List.of(user.getClass());
-        if (warnings.isSettled(subject)) {
-            return;
-        }
-        if (isId(user) || hasName(user, sourceOfName.getClassLoader())) {
-            warnings.settle(subject);
-        } else {
-            warnings.warnOnce(subject, "@Idempotent identifies a user by toString() of " + user.getClass().getName()
-                + ", and stores that text with any secret in it. If the text changes, a retry runs again, and if two "
-                + "users have the same, they share responses. Have the authentication token's getName() return the "
-                + "user's id, and move the stored keys");
+        if (!isId(user) && !hasName(user, sourceOfName.getClassLoader())) {
+            throw new Misuse("@Idempotent would identify a user by toString() of " + user.getClass().getName()
+                + ", which may change, hold a secret, or be the same for two users. Have the authentication token's "
+                + "getName() return the user's id; see docs/existing-spring-service.md");
         }
     }
 
