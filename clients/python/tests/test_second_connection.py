@@ -10,7 +10,7 @@ import pytest
 from psycopg_pool import AsyncConnectionPool, ConnectionPool
 from support import CREATED, DATABASE, MESSAGE, WRITE, empty_tables, nothing, payment, sql  # noqa: F401
 
-REFUSAL = 'second connection.*another pool.*strict=False'
+REFUSAL = 'second connection.*another pool'
 
 
 class Subclass(idem.Database):

@@ -46,15 +46,23 @@ def test_work_ends_that_attempt_and_stops(kind, send):
 @pytest.mark.parametrize(('kind', 'send'), MISTAKES)
 def test_recover_does_the_same(kind, send):
     schedule(3)
-    with pytest.raises(ExceptionGroup) as raised:
+    with pytest.raises(kind):
         sms(send).recover()
-    assert [type(error) for error in raised.value.exceptions] == [kind]
     assert sorted(sql(RECORDS)) == [UNTOUCHED, UNTOUCHED, ('UNKNOWN', True, kind.__name__)]
+
+
+def test_recover_then_reports_the_errors_of_earlier_calls(caplog):
+    errors = []
+    call = sms(Mock(side_effect=['receipt', NameError]), settle=Mock(side_effect=KeyError), on_error=errors.append)
+    schedule(2)
+    with pytest.raises(NameError):
+        call.recover()
+    assert (list(map(type, errors)), 'sms: KeyError' in caplog.text) == ([NameError, KeyError], True)
 
 
 def test_call_with_a_window_stays_due():
     schedule()
-    with pytest.raises(ExceptionGroup):
+    with pytest.raises(NameError):
         sms(Mock(side_effect=NameError), dedup_window=24 * HOUR).recover()
     assert sql(RECORDS) == [('IN_PROGRESS', True, 'NameError')]
 

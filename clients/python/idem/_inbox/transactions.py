@@ -27,7 +27,9 @@ class OpenTransactions:
         async with borrow(self.database, may_join_test=not self.in_consume) as borrowed:
             if borrowed.driver is not None and borrowed.driver in self.connections():
                 raise Misuse(NEEDS_POOL)
-            transaction = self.in_use[backlog] = Transaction(borrowed, in_loop=self.in_consume)
+            transaction = self.in_use[backlog] = Transaction(
+                borrowed, in_loop=self.in_consume, is_always_strict=self.in_consume
+            )
             search = backlog.blocker.searching(transaction, self.second_database) if backlog.blocker else nullcontext()
             try:
                 with Watchdog(transaction, self.second_database), search:

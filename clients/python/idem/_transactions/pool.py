@@ -11,8 +11,7 @@ from idem._transactions.transaction import enclosing
 
 SECOND_CONNECTION = (
     "a callback took a second connection, outside idem's transaction, so a retry would repeat what it writes there: "
-    'use the db that the callback is given. For a deliberate second transaction, use another pool or engine, '
-    'or give the Database strict=False'
+    'use the db that the callback is given. For a deliberate second transaction, use another pool or engine'
 )
 
 
@@ -21,7 +20,7 @@ def refuse_second_connection(source: object) -> None:
     transaction = enclosing.get()
     if source is None or transaction is None or transaction.guard.phase is not Phase.IN_CALLBACK:
         return
-    if transaction.borrowed.strict and source in transaction.borrowed.sources:
+    if (transaction.is_always_strict or transaction.borrowed.strict) and source in transaction.borrowed.sources:
         transaction.guard.refuse(Misuse(SECOND_CONNECTION))
 
 
