@@ -89,17 +89,30 @@ class SetTenantCases:
         shop.inbox.handle_batch(map(order_placed, TENANTS))
         assert self.rows('wallets', 'points') == [('north', 2), ('south', 0)]
 
-    @pytest.mark.parametrize(
-        ('flush', 'payments'), [('', [('south', 'PAID'), ('south', 'PENDING')]), ('session.flush()', both('PAID'))]
-    )
-    def test_job_for_two_tenants_without_and_with_the_flush(self, shop, flush, payments):
+    def with_an_orm(self, flush):
+        """The functions of the guide's listing, with this in place of its flush, and sessions for them."""
         listing = listing_of(PAGE, 'With an ORM', 'python').replace('session.flush()', flush)
         names = {'CallTenant': CallTenant, 'Payment': Payment}
         exec(listing.replace("'app.tenant', :tenant", self.setting), names)
         engine = sqlalchemy.create_engine(
             'postgresql+psycopg://', connect_args={'options': self.options}, poolclass=sqlalchemy.NullPool
         )
-        sessions = sessionmaker(engine, autoflush=False)  # otherwise, SQLAlchemy 2.1 flushes before text(), unlike 2.0
+        return names, sessionmaker(engine, autoflush=False)  # or SQLAlchemy 2.1 would flush before text(), unlike 2.0
+
+    @pytest.mark.parametrize(
+        ('flush', 'payments'), [('', [('south', 'PENDING')] * 2), ('session.flush()', both('PENDING'))]
+    )
+    def test_job_for_two_tenants_without_and_with_the_flush(self, shop, flush, payments):
+        names, sessions = self.with_an_orm(flush)
+        with sessions.begin() as session:
+            for tenant in TENANTS:
+                names['set_tenant'](session, tenant)
+                session.add(Payment(payment_id=uuid.uuid4(), state='PENDING'))
+        assert sorted(self.rows('payments', 'state')) == payments
+
+    @pytest.mark.parametrize('flush', ['', 'session.flush()'])
+    def test_schedule_flushes_by_itself(self, shop, flush):
+        names, sessions = self.with_an_orm(flush)
         pay = replace(shop.pay, database=idem.sqlalchemy.Database(sessions), prepare=names['prepare'])
 
         with sessions.begin() as session:
@@ -108,7 +121,7 @@ class SetTenantCases:
         shop.pay.recover()
 
         assert len(shop.bank.charges) == 2
-        assert sorted(self.rows('payments', 'state')) == payments
+        assert sorted(self.rows('payments', 'state')) == both('PAID')
 
 
 class TestRowLevelSecurity(SetTenantCases, LayoutCases):
