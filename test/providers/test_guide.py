@@ -445,8 +445,8 @@ def test_value_of_the_wrong_type_makes_a_dead_letter(gateway, wrong):
     assert (sql('SELECT balance FROM wallet'), sql(RECORDS)) == ([(0,)], [])
 
 
-@pytest.mark.parametrize(('retention', 'messages'), [(None, 2), (timedelta(days=40), 1)])
-def test_monthly_key_needs_a_retention_of_over_a_month(gateway, retention, messages):
+@pytest.mark.parametrize(('retention', 'messages'), [(None, 1), (timedelta(days=3), 2)])
+def test_monthly_key_outlasts_its_month_by_default(gateway, retention, messages):
     sms = replace(run_listings('scheduled-calls.md', 'Schedule an SMS').sms,
                   timeout=timedelta(minutes=2), retention=retention)
     for _ in range(2):
