@@ -21,8 +21,9 @@ public final class EntityManagers {
     static {
         if (!HAS_JPA && isPresent("jakarta.persistence.EntityManager")
                 && isPresent("org.springframework.orm.jpa.SharedEntityManagerCreator")) {
-            LogFactory.getLog("idem").warn("the flushes of JPA and the guards for open-in-view are off, since this Spring "
-                + "has no EntityManagerHolder; set spring.jpa.open-in-view=false, and use no batch listener");
+            LogFactory.getLog("idem").warn("JPA's flush before an event, and the guards for batches, @Idempotent and "
+                + "open-in-view are off, since this Spring has no EntityManagerHolder; flush before emit, set "
+                + "spring.jpa.open-in-view=false, and use neither a batch listener nor @Idempotent");
         }
     }
 

@@ -29,7 +29,7 @@ record JoinedEntities(Object factory, EntityManagerHolder holder) {
 
     /**
      * Hibernate can't flush in the middle of its own work. Its session tells of a flush and of a cascade, but not that
-     * it is calling a listener for {@code persist} or {@code remove}, so only the stack shows all listeners.
+     * it is calling a listener before or after {@code persist}, so only the stack shows all listeners.
      */
     static boolean isInEntityListener() {
         return StackWalker.getInstance().walk(

@@ -141,13 +141,18 @@ final class ServiceBoundaries {
     }
 
     private Object proceedIn(Place inner, MethodInvocation call) throws Throwable {
-        Place outer = place;
-        place = inner;
+        Place outer = moveTo(inner);
         try {
             return call.proceed();
         } finally {
-            place = outer;
+            moveTo(outer);
         }
+    }
+
+    private Place moveTo(Place next) {
+        Place previous = place;
+        place = next;
+        return previous;
     }
 
     /** Whatever is still managed here may have been changed in a template, so it is written. */
