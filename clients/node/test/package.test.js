@@ -224,7 +224,7 @@ suite('any adapter', () => {
       [1, '{}', nothing],
       [1, '{}', () => ({ status: 201, body: {} })],
       [1, '{}', () => json(201, { id: Promise.resolve() })],
-      ...[undefined, { amount: NaN }, { items: new Set() }, 1n, new ArrayBuffer(1), nothing].map((payload) => [
+      ...[undefined, { items: new Set() }, 1n, new ArrayBuffer(1), nothing].map((payload) => [
         1,
         '{}',
         emitting(payload),
@@ -233,6 +233,7 @@ suite('any adapter', () => {
     for (const [principal, body, work] of attempts) {
       await assert.rejects(idem.once('order', principal, 'k', body, work), TypeError);
     }
+    await assert.rejects(idem.once('order', 1, 'k', '{}', emitting({ amount: NaN })), RangeError);
     await assert.rejects(payment(idem).run(1, 'k', '{}', { call_key: 'mine' }), TypeError);
     assert.throws(() => payment(idem, { settle: undefined }), /needs the function settle/);
     assert.throws(() => payment(idem, { namespace: undefined }), /needs a namespace/);
