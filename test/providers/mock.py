@@ -5,7 +5,7 @@ Usage: python3 test/providers/mock.py [PORT]     prints its port, and serves unt
 It creates messages, and refuses a number that does not begin with a plus or is in ERROR_OF_NUMBER.  A test has these
 routes:
 
-    POST /mock/faults   a JSON list, of which each following request takes one: see REFUSALS, and "kept 500",
+    POST /mock/faults   a JSON list, of which each following request takes one: see REFUSALS, "302", and "kept 500",
                         "reset" and "hang", which come after the provider has acted
     GET  /mock/state    the number of requests, and the messages that were created
     POST /mock/reset    forgets everything
@@ -42,6 +42,8 @@ class Providers:
         return twilio_error(500, 20500) if fault == 'kept 500' else (201, self.messages[-1])
 
     def answer(self, form, fault):
+        if fault == '302':
+            return 302, {}
         return twilio_error(int(fault), 20000 + int(fault)) if fault in REFUSALS else self.create_message(form, fault)
 
 
@@ -62,6 +64,8 @@ class Handler(BaseHTTPRequestHandler):
             self.rfile.read()       # until the client gives up
         if fault not in ('hang', 'reset'):
             self.send_response(status)
+            if status == 302:
+                self.send_header('Location', '/mock/state')
             self.send_header('Content-Type', 'application/json')
             self.send_header('Content-Length', str(len(reply)))
             self.end_headers()

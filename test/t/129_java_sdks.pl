@@ -60,6 +60,12 @@ foreach my $case ((map { [ $_, 'HTTP 401' ] } qw(okhttp apache4 apache5)), [ twi
 		"$client: a 401 is no answer");
 }
 
+$node->value('SELECT idem.test_reset()');
+$http->post("$mock/mock/faults", { content => encode_json(['302']) });
+$java->("okhttp\n");
+is($node->value('SELECT state, unknown_reason FROM idem.idempotency'), 'UNKNOWN|HTTP 302',
+	'okhttp: the 200 after a followed 302 is no answer');
+
 $_->kill_kill foreach @programs;
 $node->stop;
 done_testing;
