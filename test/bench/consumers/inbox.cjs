@@ -38,7 +38,7 @@ async function handwritten() {
 
 function consume(batchSize) {
   const { createIdem, fromPg } = load('.');
-  const inbox = createIdem(fromPg(pool), { strict: true }).inbox(name, effect);
+  const inbox = createIdem(fromPg(pool)).inbox(name, effect);
   return inbox.consume(newConsumer, { topics: [topic], batchSize, concurrency });
 }
 

@@ -8,7 +8,7 @@ const { Pool } = load('pg');
 const [concurrency, port, ...operations] = process.argv.slice(2);
 
 const pool = new Pool({ max: 10 }).on('error', (error) => console.warn(`an idle connection: ${error.message}`));
-const idem = createIdem(fromPg(pool), { strict: true });
+const idem = createIdem(fromPg(pool));
 const stop = new AbortController();
 process.on('SIGTERM', () => stop.abort());
 
