@@ -17,7 +17,7 @@ class BothWaysTest extends BankCase {
         COMMITS_AFTER_THE_EVICTION, ROLLS_BACK_AFTER_AN_EXCEPTION, ROLLS_BACK_A_429_OR_5XX,
         SENDS_THE_4XX_OF_A_DOOMED_TRANSACTION, FAILS_IN_A_DOOMED_TRANSACTION, REFUSES_A_SERVICE,
         DROPS_COOKIES_AFTER_AN_EXCEPTION, REFUSES_JSON_THAT_IT_CANNOT_HASH, ENCODES_A_FORM_AGAIN,
-        FAILS_IF_ANOTHER_MANAGER_COMMITS
+        FAILS_IF_ANOTHER_MANAGER_COMMITS, MISSES_THE_END_OF_A_TRANSACTION
     }
 
     private static final String FORM = "application/x-www-form-urlencoded";
@@ -100,6 +100,7 @@ class BothWaysTest extends BankCase {
             new Row("refuseUnsaved?by=service", "422 overdrawn | 100 open"),
             new Row("refuseUnsaved?by=entityManager", "422 overdrawn | 100 open")
                 .but(Difference.WRITES_WHAT_THE_ENTITY_MANAGER_HAS_LOADED, "422 overdrawn | -400 open"),
+            new Row("refuseDetached", "422 overdrawn | 100 open"),
             new Row("changeInTransaction", "200 | 50 open"),
             new Row("preview", "200 80 | 100 open"),
             new Row("previewAndQuery", "200 80 | 100 open"),
@@ -113,6 +114,12 @@ class BothWaysTest extends BankCase {
             new Row("lockInTemplate", "200 | 89 open"),
             new Row("changeInTemplate", "200 | 49 open, 0 open"),
             new Row("changeByHand", "200 | 50 open, 0 open"),
+            new Row("readAfterTemplate?flush=false", "200 50 | 50 open")
+                .but(Difference.MISSES_THE_END_OF_A_TRANSACTION, "200 100 | 50 open"),
+            new Row("readAfterTemplate?flush=true", "200 50 | 50 open"),
+            new Row("lockAfterTransactionByHand?clear=false", "200 | 89 open")
+                .but(Difference.MISSES_THE_END_OF_A_TRANSACTION, "200 | 99 open"),
+            new Row("lockAfterTransactionByHand?clear=true", "200 | 89 open"),
             new Row("templateAfterCommit", "200 | 99 open"),
 
             // Locks and caches

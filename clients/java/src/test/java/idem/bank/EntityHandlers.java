@@ -144,6 +144,15 @@ public class EntityHandlers {
     }
 
     @Idempotent(value = "bank", required = false)
+    @PostMapping("/refuseDetached")
+    public ResponseEntity<String> refuseDetached() {
+        Wallet wallet = entityManager.find(Wallet.class, 1L);
+        entityManager.detach(wallet);
+        wallet.balance -= 500;
+        return ResponseEntity.status(422).body("overdrawn");
+    }
+
+    @Idempotent(value = "bank", required = false)
     @PostMapping("/changeInTransaction")
     @Transactional
     public void changeInTransaction() {
@@ -195,6 +204,30 @@ public class EntityHandlers {
         teller.open(2);
         wallet.balance = 50;
         manager.commit(status);
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/readAfterTemplate")
+    public int readAfterTemplate(@RequestParam boolean flush) {
+        template.executeWithoutResult(status -> {
+            wallets.findById(1L).orElseThrow().balance = 50;
+            if (flush) {
+                entityManager.flush();
+            }
+        });
+        return clerk.balance();
+    }
+
+    @Idempotent(value = "bank", required = false)
+    @PostMapping("/lockAfterTransactionByHand")
+    public void lockAfterTransactionByHand(@RequestParam boolean clear) {
+        manager.commit(manager.getTransaction(null));
+        wallets.findById(1L).orElseThrow();
+        teller.debitSeparately(10);
+        if (clear) {
+            entityManager.clear();
+        }
+        teller.debit(1, 1);
     }
 
     @Idempotent(value = "bank", required = false)
