@@ -1,6 +1,7 @@
 package idem;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import java.util.List;
@@ -12,7 +13,7 @@ import org.junit.jupiter.api.Test;
 class StoredResponsesTest extends CallCase {
     private static final Map.Entry<String, String> LOCATION = Map.entry("location", "/orders/7");
     private static final Response WITH_COOKIES = new Response(201, BODY,
-        List.of(LOCATION, Map.entry("Set-Cookie", "session=secret"), Map.entry("set-cookie", "basket=secret")));
+        List.of(LOCATION, Map.entry("Set-Cookie", "session=secret"), Map.entry("set-cookie", "id=secret;\tPath=/")));
 
     @Test
     void onlyTheFirstResponseOfOnceHasCookies() {
@@ -22,6 +23,18 @@ class StoredResponsesTest extends CallCase {
     @Test
     void andOnlyTheFirstOfRun() {
         assertCookiesAreSentOnce(() -> payWith((attempt, left) -> true, WITH_COOKIES).run("shop", "a", BODY, null));
+    }
+
+    @Test
+    void aCookieIsCheckedLikeAnyHeader() {
+        for (char bad : new char[] {'\r', '\n', 0, 0x7f, Character.MIN_SURROGATE}) {
+            var response = new Response(201, BODY, List.of(Map.entry("Set-Cookie", "a=secret" + bad + "X: y")));
+            var error = assertThrows(IllegalArgumentException.class,
+                () -> own.once("order", "shop", "a", BODY, id -> response));
+            assertContains(error.getMessage(), "Set-Cookie");
+            assertFalse(error.getMessage().contains("secret"));
+        }
+        assertEquals(0, records("true"));
     }
 
     @Test
