@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
+import { promisify } from 'node:util';
 import pg from 'pg';
 import { createIdem, fromPg } from '../dist/index.js';
 import { stacks } from './stacks.js';
@@ -45,6 +46,25 @@ for (const [name, open] of Object.entries(stacks)) {
         201,
       );
       assert.deepEqual([await value('SELECT count(*) FROM effect'), logged], ['3', []]);
+    });
+
+    it('allows the pool in send, respond and ask of a nested call, but not after it', async () => {
+      const other = createIdem(roomy.database, { logger });
+      const write = () => service(roomy);
+      const call = payment(other, { send: write, respond: write });
+      const nested = (key, action) => other.once('order', 1, key, null, () => action().then(created));
+
+      await nested('run', () => call.run(1, 'a', null));
+      await rows("SELECT idem_schedule('p', 'b', 'payment')");
+      await nested('recover', () => call.recover());
+      await payment(other, { send: nothing }).run('p', 'c', null);
+      await rows("SELECT idem.test_end_lease('p', 'c')");
+      await nested('reconcile', () => call.reconcile(write));
+      assert.deepEqual(await rows('SELECT state, count(*)::int FROM idem.idempotency GROUP BY 1'), [['COMPLETED', 6]]);
+
+      const writesAfterwards = () => call.run(1, 'a', null).then(write);
+      await assert.rejects(nested('afterwards', writesAfterwards), /second connection/);
+      assert.equal(await value('SELECT count(*) FROM effect'), '6');
     });
 
     it('runs no statement of a finished callback in the next transaction', async () => {
@@ -203,5 +223,20 @@ suite('any adapter', () => {
     await idem.once('order', 1, 'none', null, created);
     await assert.rejects(lenient.once('order', 1, 'k', undefined, created), /body is undefined/);
     assert.deepEqual(await counts(), [[0, 2, 0, 0]]);
+  });
+});
+
+suite('a socket that a running callback has opened', () => {
+  it('does not pass for that callback in other code that awaits its answer', async () => {
+    const [pool, another] = [newPool(), newPool({ max: 1 })];
+    const [opened, finished] = [Promise.withResolvers(), Promise.withResolvers()];
+    const request = createIdem(fromPg(pool), { logger }).once('order', 1, 'k', null, async () => {
+      opened.resolve(await another.query('SELECT 1'));
+      return created(await finished.promise);
+    });
+    await opened.promise;
+    await promisify((callback) => another.query('SELECT 1', callback))();
+    await pool.query('SELECT 1').finally(finished.resolve);
+    assert.equal((await request).status, 201);
   });
 });

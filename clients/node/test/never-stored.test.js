@@ -9,7 +9,7 @@ import { logger, payment, rows, suite, value } from './support.js';
 const idem = createIdem(fromPg(pool), { logger });
 const COOKIES = [
   ['Set-Cookie', 'session=secret'],
-  ['set-cookie', 'csrf=secret'],
+  ['set-cookie', 'csrf=secret;\tPath=/'],
 ];
 const LOCATION = ['location', '/orders/7'];
 const signedIn = () => ({ status: 201, body: '', headers: [COOKIES[0], LOCATION, COOKIES[1]] });
@@ -25,6 +25,17 @@ suite('a cookie', () => {
       assert.deepEqual((await request()).headers, [LOCATION, ['idempotent-replayed', 'true']]);
     });
   }
+
+  it('is checked like any header', async () => {
+    for (const cookie of ['a=secret\r\nX: y', 'a=secret\0', 'a=secret\x7f', 'a=secret\ud83d', null]) {
+      const work = () => ({ status: 201, body: '', headers: [['Set-Cookie', cookie]] });
+      await assert.rejects(idem.once('order', 'p', 'k', null, work), {
+        name: 'RangeError',
+        message: /^Set-Cookie has a(?!.*secret)/s,
+      });
+    }
+    assert.deepEqual(await rows('TABLE idem.idempotency'), []);
+  });
 });
 
 suite('a 429', () => {

@@ -22,7 +22,7 @@ export interface NoAnswer {
   reason: string;
   /** If the provider has certainly not acted: what send has thrown, or that idem never ran it. */
   unsent?: NotSent | 'never run';
-  /** What send has thrown, if that can only be a mistake in the program, with which each call would fail. */
+  /** What send has thrown, if that points to a mistake in the program, with which each call would fail. */
   mistake?: unknown;
 }
 

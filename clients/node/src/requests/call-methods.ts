@@ -104,10 +104,10 @@ export interface ScheduledCall<Tx, Context, Result> {
    * {@link ScheduledCall.recover} makes the call after the commit, in no particular order. This is how a handler, which
    * may run several times, sends one SMS.
    *
-   * The key of a finished call is remembered for 400 days, or for `idem.record_retention` if that is longer. After
-   * that, the same key schedules the call again. With those 400 days, the context is erased along with the response,
-   * after 3 days, unless the call was cancelled by an operator. To reuse keys sooner, give the call a `retention`,
-   * for which its context is then kept too.
+   * By default, the key of a finished call is remembered for 400 days, or for `idem.record_retention` if that is
+   * longer. After that, the same key schedules the call again, so give the call a `retention` to reuse keys sooner. A
+   * key that is kept for exactly 400 days loses its context with its response, unless an operator has cancelled the
+   * call. With any other retention, the context stays as long as the key.
    *
    * @param tx - The transaction that a callback got, or one of your own. The pool itself is refused.
    * @param principal - Whose key it is. Choose a name that no user can have, such as `'system:reminder'`. With several

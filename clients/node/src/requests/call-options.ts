@@ -176,9 +176,10 @@ export interface CallOptions<Tx, Context, Result> extends Pick<OnceOptions, 'mod
    * A value of your own is always a result, so return one to end a call that the provider has refused. When you make it
    * from a response, check the status yourself, and turn off redirects, for `fetch` with `redirect: 'manual'`.
    *
-   * An error that can only be a mistake in the program ends its attempt like any other, and then stops
+   * An error that points to a mistake in the program ends its attempt like any other, and then stops
    * {@link ScheduledCall.work} and {@link ScheduledCall.recover}. These are a `ReferenceError`, a missing module, a
-   * {@link Misuse}, and the database's errors of class 42, such as a missing column.
+   * {@link Misuse}, and the database's errors of class 42, such as a missing column. Data can cause those too, as in
+   * `to_tsquery`, so catch them where they concern only some calls.
    *
    * A returned error never counts as {@link NotSent}, because idem can't tell whether the client has retried.
    *

@@ -13,10 +13,15 @@ export interface Scope {
 
 type ConnectCallback = (error: unknown, client?: PoolClient, release?: PoolClient['release']) => void;
 
-export const scopes = new AsyncLocalStorage<Scope>();
+export const scopes = new AsyncLocalStorage<Scope | undefined>();
 /** Is told when the pool gets a client back. */
 export const releaseListeners = new WeakMap<PoolClient, () => void>();
 const observed = new WeakSet<Pool>();
+
+/** For what a callback may start, and whose send, respond and ask are no part of that callback. */
+export function outsideCallback<T>(action: () => T): T {
+  return scopes.run(undefined, action); // on Node.js 20, exit ends as soon as the action enters another scope
+}
 
 export function observe(pool: Pool, logger: Logger): void {
   if (observed.has(pool)) {
