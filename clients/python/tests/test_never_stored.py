@@ -16,7 +16,7 @@ from support import DATABASE, MESSAGE, empty_tables, payment, sql  # noqa: F401
 NUMBERS = [math.nan, math.inf, -math.inf, Decimal('NaN')]
 TEXTS = ['a\0b', '\\\0', 'a\ud83d', '\ude00b']
 TYPE = ['content-type', 'text/plain']
-COOKIES = [['Set-Cookie', 'session=secret'], ['Set-Cookie', 'guest=secret']]
+COOKIES = [['Set-Cookie', 'session=secret'], ['Set-Cookie', 'guest=secret;\tPath=/']]
 
 
 def refused(argument, action, *arguments, **options):
@@ -33,6 +33,16 @@ def test_only_the_first_response_has_the_cookies(program, headers):
         first, retry = (send(returns=lambda *_: idem.Response(201, b'', headers)) for _ in range(2))
         assert (first.headers, retry.headers) == ([TYPE, *COOKIES], [TYPE, ['idempotent-replayed', 'true']])
     assert sql('SELECT response_headers FROM idem.idempotency') == [([TYPE],)] * 2
+
+
+@pytest.mark.parametrize('cookie', ['a=secret\r\nX: y', 'a=secret\0', 'a=secret\x7f', 'a=secret\ud83d', None])
+def test_cookie_is_checked_like_any_header(cookie):
+    def respond(*_):
+        return idem.Response(201, b'', [('Set-Cookie', cookie)])
+
+    refused('Set-Cookie', idem.once, DATABASE, 'o', 1, 'a', None, respond)
+    refused('Set-Cookie', payment(respond=respond).run, 1, 'b', None)
+    assert sql('SELECT idempotency_key, state FROM idem.idempotency') == [('b', 'IN_PROGRESS')]
 
 
 def test_429_of_respond_is_refused():

@@ -5,10 +5,13 @@ from contextlib import contextmanager, suppress
 from functools import partial
 
 import idem
+import idem.sqlalchemy
 import psycopg
 import pytest
+from calls import STATES, make_unknown, schedule, sms
 from psycopg_pool import AsyncConnectionPool, ConnectionPool
-from support import CREATED, DATABASE, MESSAGE, WRITE, empty_tables, nothing, payment, sql  # noqa: F401
+from sqlalchemy import create_engine, event, orm, text
+from support import CREATED, DATABASE, MESSAGE, WRITE, async_nothing, empty_tables, nothing, payment, sql  # noqa: F401
 
 REFUSAL = 'second connection.*another pool'
 
@@ -22,7 +25,7 @@ class Subclass(idem.Database):
 
 @pytest.fixture
 def pool():
-    with ConnectionPool(min_size=2) as pool:
+    with ConnectionPool(min_size=2, max_size=3) as pool:
         yield pool
 
 
@@ -109,3 +112,75 @@ def test_another_pool_a_nested_request_and_send_are_allowed(pool, kind):
     idem.once(database, 'o', 1, 'b', None, lambda *_: idem.once(database, 'o', 1, 'c', None, nothing))
     assert payment(database=database, send=writing_through(database.transaction)).run(1, 'd', None).status == 201
     assert (rows(), len(sql('TABLE idem.idempotency'))) == (2, 4)
+
+
+@pytest.mark.parametrize('callback', ['send', 'respond'])
+def test_nested_call_may_use_the_pool_outside_its_transactions(pool, callback):
+    database = idem.Database(pool.connection)
+    call = payment(database=database, **{callback: writing_through(pool.connection)})
+    idem.once(database, 'o', 1, 'outer', None, lambda *_: call.run(1, 'inner', None))
+    assert (rows(), sql(STATES)) == (1, [('COMPLETED', 2)])
+
+
+def test_nested_call_in_asyncio():
+    async def request():
+        async def send(*_):
+            async with pool.connection() as other:
+                return await other.execute(WRITE)
+
+        async def work(*_):
+            return await payment(idem.aio.Call, database, async_nothing, send=send).run(1, 'inner', None)
+
+        async with AsyncConnectionPool(min_size=2, open=False) as pool:
+            database = idem.aio.Database(pool.connection)
+            await idem.aio.once(database, 'o', 1, 'outer', None, work)
+
+    asyncio.run(request())
+    assert (rows(), sql(STATES)) == (1, [('COMPLETED', 2)])
+
+
+@pytest.mark.parametrize('method', ['recover', 'reconcile'])
+def test_nested_recovery_may_use_the_pool(pool, method):
+    database, callback = idem.Database(pool.connection), writing_through(pool.connection)
+    call = sms(callback, database=database)
+    if method == 'recover':
+        schedule()
+        nested = call.recover
+    else:
+        make_unknown()
+        nested = partial(call.reconcile, callback)
+    idem.once(database, 'o', 1, 'outer', None, lambda *_: nothing(nested()))
+    assert (rows(), sql(STATES)) == (1, [('COMPLETED', 2)])
+
+
+@pytest.mark.parametrize('method', ['once', 'run', 'handle'])
+def test_commit_hook_of_a_nested_request_may_use_the_pool(method):
+    def hook(_):
+        with engine.begin() as other:
+            other.execute(text(WRITE))
+
+    def add_hook(session, *_):
+        event.listen(session, 'after_commit', hook, once=True)
+        return CREATED
+
+    engine = create_engine('postgresql+psycopg://')
+    database = idem.sqlalchemy.Database(orm.sessionmaker(engine))
+    nested = {
+        'once': lambda: idem.once(database, 'o', 1, 'inner', None, add_hook),
+        'run': lambda: payment(database=database, settle=add_hook).run(1, 'inner', None),
+        'handle': lambda: idem.Inbox('c', database, add_hook).handle(MESSAGE),
+    }[method]
+    response = idem.once(database, 'o', 1, 'outer', None, lambda *_: nothing(nested()))
+    engine.dispose()
+    assert (response.status, rows()) == (201, 1)
+
+
+def test_refusal_holds_in_the_settle_of_a_nested_call_and_after_that_call(pool):
+    database, write = idem.Database(pool.connection), writing_through(pool.connection)
+    for work in (
+        lambda *_: payment(database=database, settle=write).run(1, 'a', None),
+        lambda *_: write(payment(database=database).run(1, 'b', None)),
+    ):
+        with pytest.raises(idem.Misuse, match=REFUSAL):
+            idem.once(database, 'o', 1, 'outer', None, work)
+    assert rows() == 0

@@ -12,6 +12,7 @@ from calls import STATES, schedule, sms, working
 from django import db
 from django.db import transaction
 from django.test import override_settings
+from psycopg.sql import SQL
 from sqlalchemy import create_engine, orm, text
 from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 from support import CREATED, WRITE, async_nothing, empty_tables, payment, sql, wait_until  # noqa: F401
@@ -63,7 +64,16 @@ def write_to_replica(stack):
     return CREATED
 
 
-@pytest.mark.parametrize('statement', [WRITE, f'WITH written AS (\n{WRITE} RETURNING id) TABLE written'])
+@pytest.mark.parametrize(
+    'statement',
+    [
+        WRITE,
+        f'WITH written AS (\n{WRITE} RETURNING id) TABLE written',
+        f'-- a note\n /* and\n another */{WRITE}',
+        SQL('{}').format(SQL(WRITE)),
+        WRITE.encode(),
+    ],
+)
 def test_write_through_another_alias_is_refused_even_if_the_error_is_caught(stack, replica, statement):
     def work(*_):
         with suppress(idem.Misuse):
@@ -94,9 +104,45 @@ def test_durable_block_and_that_alias_as_the_database_may_write(stack, replica):
     assert len(sql('TABLE effect')) == 3
 
 
+def test_transaction_of_another_alias_is_refused(stack, replica):
+    def work(*_):
+        with idem.django.Database('replica').transaction() as other:
+            other.execute(WRITE)
+        return CREATED
+
+    with pytest.raises(idem.Misuse, match='alias "replica".*durable=True'):
+        idem.once(stack.database, 'o', 1, 'k', None, work)
+    assert sql('TABLE effect') == []
+
+
+@pytest.mark.parametrize('function', ['emit', 'schedule'])
+def test_event_or_call_on_another_alias_needs_a_durable_block(stack, replica, function):
+    stored = 'TABLE idem.outbox' if function == 'emit' else "SELECT 1 FROM idem.idempotency WHERE operation = 'sms'"
+
+    def work(*_):
+        if function == 'emit':
+            idem.emit(replica, 't', 'k', 'e', {})
+        else:
+            sms(Mock(), database=stack.database).schedule(replica, 'p', 'k')
+        return CREATED
+
+    with pytest.raises(idem.Misuse, match='alias "replica".*durable=True'):
+        idem.once(stack.database, 'o', 1, 'k', None, transaction.atomic('replica')(work))
+    assert sql(stored) == []
+    idem.once(stack.database, 'o', 1, 'k', None, transaction.atomic('replica', durable=True)(work))
+    assert len(sql(stored)) == 1
+
+
+def test_send_of_a_nested_call_may_write_through_its_alias(stack, replica):
+    call = payment(database=idem.django.Database('replica'), send=lambda *_: write_to_replica(stack))
+    idem.once(stack.database, 'o', 1, 'outer', None, lambda *_: call.run(1, 'inner', None))
+    assert (len(sql('TABLE effect')), sql(STATES)) == (1, [('COMPLETED', 2)])
+
+
 def test_read_and_commit_hook_may_use_another_alias(stack, replica):
     def work(*_):
         replica.cursor().execute('WITH locked AS (SELECT id FROM effect FOR UPDATE) TABLE locked')
+        replica.cursor().execute('-- update nothing\n' + '/* -- */ ' * 1000 + 'SELECT /**/ update FROM abs(1) update')
         transaction.on_commit(lambda: write_to_replica(stack))
         return idem.Response.json(201, stack.model.objects.count())
 

@@ -1,4 +1,4 @@
-"""An error of send that can only be a mistake in the program stops the worker, so that it spares the backlog."""
+"""An error of send that points to a mistake in the program stops the worker, so that it spares the backlog."""
 
 import asyncio
 import threading

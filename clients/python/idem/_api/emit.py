@@ -119,7 +119,10 @@ async def async_emit(
 
 def driver_or_session(db: Any) -> Any:
     if hasattr(db, 'ensure_connection'):  # Django's
+        from idem._adapters.django.database import admit_write  # an optional dependency
+
         require_postgresql(db.vendor)
+        admit_write(db)
         db.ensure_connection()
         return db.connection
     return db

@@ -1,13 +1,18 @@
 """Refuses a callback that takes a second connection from its pool, and so would work beside its transaction."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
-from typing import Any
+from functools import wraps
+from typing import Any, ParamSpec, TypeVar
 
 from idem._common.faults import Misuse
 from idem._common.warnings import warn_guard_is_off
 from idem._transactions.guard import Phase
 from idem._transactions.transaction import enclosing
+
+Arguments = ParamSpec('Arguments')
+Value = TypeVar('Value')
+Flow = Callable[Arguments, Coroutine[Any, Any, Value]]
 
 SECOND_CONNECTION = (
     "a callback took a second connection, outside idem's transaction, so a retry would repeat what it writes there: "
@@ -51,3 +56,14 @@ def own_request() -> Iterator[None]:
         yield
     finally:
         enclosing.reset(outer)
+
+
+def nestable(flow: Flow[Arguments, Value]) -> Flow[Arguments, Value]:
+    """For what a callback may start.  Its send, respond, ask and commit hooks are no part of that callback."""
+
+    @wraps(flow)
+    async def on_its_own(*arguments: Arguments.args, **options: Arguments.kwargs) -> Value:
+        with own_request():
+            return await flow(*arguments, **options)
+
+    return on_its_own

@@ -8,13 +8,17 @@ from typing import Any
 
 from django.core.exceptions import ImproperlyConfigured
 from django.db import Error, connections
+from psycopg.sql import Composable
 
 from idem._adapters.django.wrappers import wrapping_statements
 from idem._common.faults import Misuse
 from idem._transactions.guard import Guard
 from idem._transactions.transaction import enclosing
 
-WRITE = re.compile(r'\s*(WITH\b.*?[()]\s*)?(INSERT|UPDATE|DELETE|MERGE)\s', re.IGNORECASE | re.DOTALL)
+BLANKS_AND_COMMENTS = r'(?>(?:\s|--[^\r\n]*|/\*.*?\*/)*)'  # atomic, so that no match is tried inside them
+WRITE = re.compile(
+    BLANKS_AND_COMMENTS + r'(WITH\b.*?[()]\s*)?(INSERT|UPDATE|DELETE|MERGE)\s', re.IGNORECASE | re.DOTALL
+)
 
 
 def renew_others(own_alias: str) -> None:
@@ -61,7 +65,20 @@ def refuse_write(
     guard: Guard, execute: Callable[..., object], statement: object, values: object, many: bool, context: Any
 ) -> object:
     wrapper = context['connection']
-    if is_in_callback(guard) and isinstance(statement, str) and WRITE.match(statement) and not is_durable(wrapper):
+    if is_in_callback(guard) and WRITE.match(text_of(statement, wrapper)):
+        require_durable(guard, wrapper)
+    return execute(statement, values, many, context)
+
+
+def text_of(statement: object, wrapper: Any) -> str:
+    if isinstance(statement, Composable):
+        return statement.as_string(wrapper.connection)
+    return statement.decode(errors='replace') if isinstance(statement, bytes) else str(statement)
+
+
+def require_durable(guard: Guard, wrapper: Any) -> None:
+    """With a durable block, the program has asked for a commit of its own."""
+    if not any(block.durable for block in wrapper.atomic_blocks):
         guard.refuse(
             Misuse(
                 f'a callback writes through the alias "{wrapper.alias}", outside idem\'s transaction, so a retry would '
@@ -69,15 +86,9 @@ def refuse_write(
                 f'atomic(using="{wrapper.alias}", durable=True)'
             )
         )
-    return execute(statement, values, many, context)
 
 
 def is_in_callback(guard: Guard) -> bool:
     """Not in that of a nested request, which has a guard of its own."""
     transaction = enclosing.get()
     return transaction is not None and transaction.guard is guard
-
-
-def is_durable(wrapper: Any) -> bool:
-    """Whether the program has asked for a commit of its own."""
-    return any(block.durable for block in wrapper.atomic_blocks)

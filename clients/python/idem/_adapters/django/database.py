@@ -1,14 +1,14 @@
 """idem.django.Database, and the connection that it lends."""
 
 from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import AbstractContextManager, asynccontextmanager, contextmanager, nullcontext
+from contextlib import asynccontextmanager, contextmanager, nullcontext
 from dataclasses import dataclass
 from typing import Any
 
 from django import db
 from django.db.transaction import atomic, get_autocommit, get_rollback
 
-from idem._adapters.django.aliases import close_broken_others, other_writes_refused, renew_others
+from idem._adapters.django.aliases import close_broken_others, other_writes_refused, renew_others, require_durable
 from idem._adapters.django.wrappers import wrapping_statements
 from idem._adapters.psycopg.database import BorrowedPsycopg, Connection
 from idem._common.faults import Fault, Misuse, Unavailable, classify, name_of, require_postgresql
@@ -17,9 +17,10 @@ from idem._common.redaction import ErrorHook, safe_to_log
 from idem._common.runtime import BLOCKING
 from idem._common.warnings import warn_guard_is_off
 from idem._transactions.connection import BlockingDatabase, BorrowedConnection
-from idem._transactions.guard import Guard
+from idem._transactions.guard import Guard, Phase
 from idem._transactions.hooks import IsolatedHook
 from idem._transactions.own import own_blocking_transaction
+from idem._transactions.transaction import enclosing
 
 
 @dataclass(frozen=True)
@@ -108,7 +109,8 @@ class Database(BlockingDatabase[Connection]):
     using: str = db.DEFAULT_DB_ALIAS
     """The alias in the setting `DATABASES`."""
 
-    def transaction(self) -> AbstractContextManager[Connection]:
+    @contextmanager
+    def transaction(self) -> Iterator[Connection]:
         """Opens a transaction of your own, for example for `idem.emit`, and commits it at the end of the `with` block.
 
         An exception rolls it back.  Models write in the same transaction.  Unlike `atomic`, it never becomes a part of
@@ -119,10 +121,13 @@ class Database(BlockingDatabase[Connection]):
             A context manager that gives the ORM's psycopg connection, as callbacks get it.
 
         Raises:
-            idem.Misuse: A transaction is already open, as in a callback, inside `atomic` or with `ATOMIC_REQUESTS`.
+            idem.Misuse: It is used in a callback, even of another alias.  Or a transaction is already open, as inside
+                `atomic` or with `ATOMIC_REQUESTS`, or the block has ended this one.
             idem.Unavailable: The database could not complete the transaction just now.
         """
-        return own_blocking_transaction(self)
+        admit_write(db.connections[self.using])
+        with own_blocking_transaction(self) as connection:
+            yield connection
 
     @asynccontextmanager
     async def _borrow(self) -> AsyncIterator[BorrowedConnection]:
@@ -148,6 +153,15 @@ class Database(BlockingDatabase[Connection]):
 
     def _close_broken_connections(self) -> None:
         close_broken_others(self.using)
+
+
+def admit_write(wrapper: Any) -> None:
+    """For writes through the driver's connection, which Django's execute wrappers don't see."""
+    transaction = enclosing.get()
+    if transaction is None or transaction.guard.phase is not Phase.IN_CALLBACK:
+        return
+    if isinstance(transaction.borrowed, BorrowedDjango) and transaction.borrowed.wrapper.alias != wrapper.alias:
+        require_durable(transaction.guard, wrapper)
 
 
 def connect(wrapper: Any) -> None:
