@@ -3,8 +3,8 @@ package idem;
 import idem.internal.common.Responses;
 
 /**
- * Thrown when the client's idempotency key is missing or malformed, or its body is not valid JSON. Nothing has been
- * stored.
+ * Thrown when the client's idempotency key is missing or malformed, its body is not valid JSON, or its path has a NUL
+ * or half of a surrogate pair. Nothing has been stored.
  *
  * <p>Spring MVC answers it with a 400 by itself. A catch-all {@code @ExceptionHandler} of yours would get it first, so
  * put this one beside that:

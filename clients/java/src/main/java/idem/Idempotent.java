@@ -41,17 +41,26 @@ import java.lang.annotation.Target;
  * <h2>JPA</h2>
  *
  * <p>Entities behave as they do without the annotation. JPA is flushed where a service or repository would have
- * committed. Without open-in-view, each of them also loads its entities afresh, and returns them detached. So to change
- * an entity without {@code save}, or to load lazily, the handler needs {@code @Transactional}. There are three
- * exceptions:
+ * committed, and a change that none of them has written is dropped. So to change an entity without {@code save}, the
+ * handler needs {@code @Transactional}, even if a repository has locked the row. Without open-in-view, each service
+ * also loads its entities afresh and returns them detached, so they can't load lazily. These are the exceptions:
  * <ul>
- * <li>An entity that is still managed at the end is written, even without {@code save}. That concerns open-in-view, and
- *     what the handler's own {@code EntityManager} or {@code TransactionTemplate} has loaded since the last service.
- *     Detach such an entity before you blank a field in order to hide it from the response.
+ * <li>Changes are written even without {@code save} once the handler has used a {@code TransactionTemplate}, the
+ *     transaction manager or {@code REQUIRES_NEW}, or has used an {@code EntityManager} to write, lock or unwrap.
+ *     Without open-in-view, that concerns only the entities that are still managed, and ends with the next service.
+ *     They are also written under a {@code HibernateTransactionManager}, if a {@code TransactionSynchronization} has a
+ *     {@code beforeCommit}, and if an event for a {@code @TransactionalEventListener} is published outside a service.
+ *     {@code emit} and {@code schedule} write the changes up to then. In such a handler, detach an entity before you
+ *     blank a field in order to hide it from the response.
  * <li>JPA is not flushed at the end of a {@code TransactionTemplate}, so flush there before SQL reads its rows.
  * <li>Once code has called the transaction manager itself, as AspectJ's weaving also does, the remaining services share
  *     their entities. So do all under a {@code HibernateTransactionManager}. A service then gets an entity as it was
  *     loaded earlier, even if it locks the row, unless you call {@code EntityManager.clear()} before it.
+ * <li>A {@code BEFORE_COMMIT} listener runs at the end of the service that has published its event. Other listeners and
+ *     synchronizations wait for the real commit. Without open-in-view, the service's entities are detached by then if
+ *     the handler has called another service or repository, so give such a listener an id.
+ * <li>With open-in-view, or in a service whose listener waits for the commit, {@code OPTIMISTIC_FORCE_INCREMENT} takes
+ *     effect only after the response is written.
  * </ul>
  *
  * <h2>What is refused</h2>

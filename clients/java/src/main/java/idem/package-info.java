@@ -28,7 +28,7 @@
  *     and {@code cancel}, which need an open transaction.
  * <li>A method that a callback calls may be {@code @Transactional}, and then joins the transaction. With
  *     {@code REQUIRES_NEW}, or on another thread, it writes outside the transaction, and a retry would repeat those
- *     writes.
+ *     writes. One that joins with a stronger {@code isolation} than the pool's is refused.
  * <li>Don't commit in a callback.
  * <li>Don't catch a database error and carry on, because PostgreSQL has already aborted the transaction. Use
  *     {@code ON CONFLICT} or, without JPA, {@code Propagation.NESTED}.

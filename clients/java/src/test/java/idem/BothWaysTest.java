@@ -2,22 +2,29 @@ package idem;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 
+import idem.bank.Bank;
 import idem.bank.Clerk;
 import idem.bank.Rival;
 import java.net.http.HttpRequest;
 import java.net.http.HttpResponse;
 import java.util.List;
+import java.util.function.UnaryOperator;
+import java.util.stream.Stream;
+import org.junit.jupiter.api.AfterAll;
+import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.MethodSource;
+import org.springframework.boot.SpringApplication;
+import org.springframework.context.ConfigurableApplicationContext;
 
 /** The wrapper's rule: a handler does with a key what it does without one, except where the table says so. */
 class BothWaysTest extends BankCase {
     private enum Difference {
-        WRITES_WHAT_THE_ENTITY_MANAGER_HAS_LOADED, KEEPS_A_WRITE_WITHIN_A_READ_ONLY_SERVICE, HOLDS_LOCKS_TO_THE_END,
+        NEEDS_NO_TRANSACTIONAL, KEEPS_A_WRITE_WITHIN_A_READ_ONLY_SERVICE, HOLDS_LOCKS_TO_THE_END,
         COMMITS_AFTER_THE_EVICTION, ROLLS_BACK_AFTER_AN_EXCEPTION, ROLLS_BACK_A_429_OR_5XX,
         SENDS_THE_4XX_OF_A_DOOMED_TRANSACTION, FAILS_IN_A_DOOMED_TRANSACTION, REFUSES_A_SERVICE,
         DROPS_COOKIES_AFTER_AN_EXCEPTION, REFUSES_JSON_THAT_IT_CANNOT_HASH, ENCODES_A_FORM_AGAIN,
-        FAILS_IF_ANOTHER_MANAGER_COMMITS, MISSES_THE_END_OF_A_TRANSACTION
+        FAILS_IF_ANOTHER_MANAGER_COMMITS, MISSES_THE_END_OF_A_TRANSACTION, INCREMENTS_AT_THE_COMMIT
     }
 
     private static final String FORM = "application/x-www-form-urlencoded";
@@ -40,10 +47,13 @@ class BothWaysTest extends BankCase {
         + ".*noRollbackFor only if.*before it changes anything";
     private static final String WEAKER = " would join .* at a weaker isolation level.*Lock the rows";
 
-    /** An outcome is the status, the body and the cookies, and after a bar the wallets, a new fee and a stale cache. */
+    private static ConfigurableApplicationContext bankInView;
+
+    /** An outcome is the status, the body and the cookies, and after a bar the wallets, and what else is new. */
     private static final class Row {
         final String path;
         final String unwrapped;
+        UnaryOperator<Row> inView = UnaryOperator.identity();
         String refusal;
         String wrapped;
         String type = StoreCase.JSON;
@@ -68,6 +78,20 @@ class BothWaysTest extends BankCase {
             return this;
         }
 
+        /** With open-in-view, services share their entities both ways, so some outcomes are others. */
+        Row inView(String outcome) {
+            return inView(same -> new Row(path, outcome));
+        }
+
+        Row inView(UnaryOperator<Row> change) {
+            inView = change;
+            return this;
+        }
+
+        Row asInView() {
+            return inView.apply(this);
+        }
+
         Row refuses(String service) {
             refusal = "idem.bank." + service;
             return but(Difference.REFUSES_A_SERVICE, "500 | 100 open");
@@ -79,49 +103,91 @@ class BothWaysTest extends BankCase {
         }
     }
 
-    static List<Row> table() {
+    static List<Row> entities() {
         return List.of(
             // A persistence context for each service
             new Row("debit", "200 99 | 99 open"),
             new Row("loadAndSave", "200 | 50 open"),
-            new Row("loadThenLock", "200 | 89 open"),
-            new Row("queryThenLock", "200 | 89 open"),
-            new Row("findThenLock", "200 | 89 open"),
-            new Row("emitThenLock", "200 | 89 open"),
-            new Row("insertThenLock", "200 | 89 open, 0 open"),
-            new Row("bulkUpdate", "200 | 90 blocked"),
-            new Row("compare", "200 1 | 99 open"),
-            new Row("oldVersion", "409 outdated | 100 open"),
-            new Row("forceIncrement", "200 3 | 100 open"),
+            new Row("loadThenLock", "200 | 89 open").inView("200 | 99 open"),
+            new Row("queryThenLock", "200 | 89 open").inView("200 | 99 open"),
+            new Row("findThenLock", "200 | 89 open").inView("200 | 99 open"),
+            new Row("emitThenLock", "200 | 89 open").inView("200 | 99 open"),
+            new Row("insertThenLock", "200 | 89 open, 0 open").inView("200 | 99 open, 0 open"),
+            new Row("bulkUpdate", "200 | 90 blocked").inView("200 | 100 blocked"),
+            new Row("compare", "200 1 | 99 open").inView("200 0 | 99 open"),
+            new Row("oldVersion", "409 outdated | 100 open").inView("200 | 100 open, fee 9, version 3"),
+            new Row("forceIncrement", "200 3 | 100 open, version 3")
+                .inView(same -> same.but(Difference.INCREMENTS_AT_THE_COMMIT, "200 2 | 100 open, version 3")),
             new Row("checkVersion?changed=false", "200 | 99 open"),
-            new Row("checkVersion?changed=true", "409 outdated | 100 open"),
+            new Row("checkVersion?changed=true", "409 outdated | 100 open, version 3"),
             new Row("refuseUnsaved?by=id", "422 overdrawn | 100 open"),
             new Row("refuseUnsaved?by=query", "422 overdrawn | 100 open"),
             new Row("refuseUnsaved?by=service", "422 overdrawn | 100 open"),
-            new Row("refuseUnsaved?by=entityManager", "422 overdrawn | 100 open")
-                .but(Difference.WRITES_WHAT_THE_ENTITY_MANAGER_HAS_LOADED, "422 overdrawn | -400 open"),
-            new Row("refuseDetached", "422 overdrawn | 100 open"),
+            new Row("refuseUnsaved?by=entityManager", "422 overdrawn | 100 open"),
+            new Row("queryAfterUnsaved?by=query", "200 | 100 open"),
+            new Row("queryAfterUnsaved?by=service", "200 | 100 open"),
+            new Row("queryAfterUnsaved?by=entityManager", "200 | 100 open"),
+            new Row("queryAfterUnsaved?by=nativeQuery", "200 | 100 open"),
+            new Row("queryAfterUnsaved?by=supportingService", "200 | 100 open"),
+            new Row("writeAfterUnsaved", "200 | 100 open, 0 open").inView("200 | 50 open, 0 open"),
+            new Row("queryInService", "200 1 | 100 blocked"),
             new Row("changeInTransaction", "200 | 50 open"),
             new Row("preview", "200 80 | 100 open"),
             new Row("previewAndQuery", "200 80 | 100 open"),
             new Row("writeWhileReading", "200 | 100 open")
                 .but(Difference.KEEPS_A_WRITE_WITHIN_A_READ_ONLY_SERVICE, "200 | 100 open, 0 open"),
             new Row("catchChecked", "202 in review | 100 open, 0 open"),
-            new Row("discardRefused", "422 overdrawn | 100 open"),
+            new Row("discardRefused", "422 overdrawn | 100 open").inView("422 overdrawn | -400 open"),
             new Row("queryInListener", "200 | 99 blocked"),
 
+            // Writes without a transaction
+            ownWrite("persist", "200 2 | 100 open, 0 open"),
+            ownWrite("merge", "200 1 | 50 open"),
+            ownWrite("remove", "200 1 | 100 open, no terms"),
+            ownWrite("lock", "200 1 | 50 open"),
+            ownWrite("refresh", "200 1 | 50 open"),
+            new Row("ownWrite?by=session", "200 1 | 100 open")
+                .but(Difference.NEEDS_NO_TRANSACTIONAL, "200 2 | 100 open, 0 open"),
+            new Row("persistWhileReading", "200 | 100 open")
+                .but(Difference.KEEPS_A_WRITE_WITHIN_A_READ_ONLY_SERVICE, "200 | 100 open, 0 open"),
+
+            // Listeners of the commit
+            new Row("changeBeforeCommit?more=false", "200 | 98 open"),
+            new Row("changeBeforeCommit?more=true", "200 | 98 open, 0 open"),
+            new Row("failBeforeCommit", "409 outdated | 100 open"),
+            new Row("changeInSynchronization", "200 | 98 open"),
+            new Row("loadAfterCommit", "200 | 99 gold"),
+
             // Transactions without an annotation
-            new Row("lockInTemplate", "200 | 89 open"),
+            new Row("lockInTemplate", "200 | 89 open").inView("200 | 99 open"),
             new Row("changeInTemplate", "200 | 49 open, 0 open"),
             new Row("changeByHand", "200 | 50 open, 0 open"),
+            new Row("changeLast?in=template", "200 | 50 open"),
+            new Row("changeLast?in=manualTransaction", "200 | 50 open"),
+            new Row("changeLast?in=frozenProxy", "200 | 50 open"),
+            new Row("loadInFrozenProxy", "200 | 50 open"),
+            new Row("hideAfterTemplate?detach=false", "200 | 100 open")
+                .but(Difference.MISSES_THE_END_OF_A_TRANSACTION, "200 | 100 hidden"),
+            new Row("hideAfterTemplate?detach=true", "200 | 100 open"),
             new Row("readAfterTemplate?flush=false", "200 50 | 50 open")
                 .but(Difference.MISSES_THE_END_OF_A_TRANSACTION, "200 100 | 50 open"),
             new Row("readAfterTemplate?flush=true", "200 50 | 50 open"),
             new Row("lockAfterTransactionByHand?clear=false", "200 | 89 open")
-                .but(Difference.MISSES_THE_END_OF_A_TRANSACTION, "200 | 99 open"),
+                .but(Difference.MISSES_THE_END_OF_A_TRANSACTION, "200 | 99 open").inView("200 | 99 open"),
             new Row("lockAfterTransactionByHand?clear=true", "200 | 89 open"),
-            new Row("templateAfterCommit", "200 | 99 open"),
+            new Row("templateAfterCommit", "200 | 99 open"));
+    }
 
+    static List<Row> entitiesInView() {
+        Stream<Row> loadingLazily = Stream.of(
+            new Row("hideInResponse", "200 [\"gold\"] | 99 open"),
+            new Row("changeApart", "200 | 50 open"),
+            new Row("addUnsaved", "200 | 100 open"));
+        return Stream.concat(entities().stream().map(Row::asInView), loadingLazily).toList();
+    }
+
+    static List<Row> others() {
+        return List.of(
             // Locks and caches
             new Row("raceSerializable", FAILURE + " | 90 open").refuses("Clerk.debitSerializably" + WEAKER),
             new Row("raceLocked", "200 | 89 open"),
@@ -215,15 +281,40 @@ class BothWaysTest extends BankCase {
             new Row("cast", "200 3 bytes | 100 open").with(MULTIPART, PARTS));
     }
 
+    private static Row ownWrite(String method, String outcome) {
+        return new Row("ownWrite?by=" + method, FAILURE + " | 100 open")
+            .but(Difference.NEEDS_NO_TRANSACTIONAL, outcome);
+    }
+
     private static Row unhashable(String json) {
         return new Row("entity", "200 " + json + " | 100 open").with(StoreCase.JSON, json)
             .but(Difference.REFUSES_JSON_THAT_IT_CANNOT_HASH, "400 request_malformed | 100 open");
     }
 
+    @BeforeAll
+    static void startInView() {
+        bankInView = SpringApplication.run(Bank.class, arguments(true));
+    }
+
+    @AfterAll
+    static void stopInView() {
+        bankInView.close();
+    }
+
     @ParameterizedTest
-    @MethodSource("table")
+    @MethodSource({"entities", "others"})
     void aHandlerDoesTheSameBothWays(Row row) {
-        HttpRequest.Builder request = post("/" + row.path, row.type, row.body);
+        assertBothWays(bank, row);
+    }
+
+    @ParameterizedTest
+    @MethodSource("entitiesInView")
+    void alsoWithOpenInView(Row row) {
+        assertBothWays(bankInView, row);
+    }
+
+    private void assertBothWays(ConfigurableApplicationContext service, Row row) {
+        HttpRequest.Builder request = post(service, "/" + row.path, row.type, row.body);
         assertEquals(row.unwrapped, outcomeOf(StoreCase.send(request)), "without a key: " + row);
 
         reset();
@@ -245,7 +336,10 @@ class BothWaysTest extends BankCase {
         String cookies = String.join(" ", response.headers().allValues("Set-Cookie"));
         String rows = jdbc.queryForObject("""
             SELECT concat_ws(', ', string_agg(balance || ' ' || state, ', ' ORDER BY id),
-                             (SELECT 'fee ' || fee FROM terms WHERE fee <> 5))
+                             (SELECT 'fee ' || fee FROM terms WHERE fee <> 5),
+                             (SELECT 'version ' || version FROM terms WHERE version <> 2),
+                             (SELECT 'no terms' WHERE NOT EXISTS (SELECT FROM terms)),
+                             (SELECT string_agg(tags, ', ') FROM wallet_tags WHERE tags <> 'gold'))
             FROM wallet""", String.class);
         Clerk clerk = bank.getBean(Clerk.class);
         String stale = clerk.cachedBalance() == clerk.balance() ? "" : ", cached " + clerk.cachedBalance();

@@ -144,15 +144,6 @@ public class EntityHandlers {
     }
 
     @Idempotent(value = "bank", required = false)
-    @PostMapping("/refuseDetached")
-    public ResponseEntity<String> refuseDetached() {
-        Wallet wallet = entityManager.find(Wallet.class, 1L);
-        entityManager.detach(wallet);
-        wallet.balance -= 500;
-        return ResponseEntity.status(422).body("overdrawn");
-    }
-
-    @Idempotent(value = "bank", required = false)
     @PostMapping("/changeInTransaction")
     @Transactional
     public void changeInTransaction() {

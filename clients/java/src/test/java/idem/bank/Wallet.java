@@ -1,9 +1,12 @@
 package idem.bank;
 
+import jakarta.persistence.ElementCollection;
 import jakarta.persistence.Entity;
 import jakarta.persistence.Id;
 import jakarta.persistence.PreUpdate;
 import jakarta.persistence.Transient;
+import java.util.ArrayList;
+import java.util.List;
 
 @Entity
 public class Wallet {
@@ -11,6 +14,8 @@ public class Wallet {
     long id;
     int balance;
     String state = "open";
+    @ElementCollection
+    List<String> tags = new ArrayList<>();
     @Transient
     private Runnable listener = () -> { };
 

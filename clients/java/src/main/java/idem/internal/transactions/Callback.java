@@ -35,7 +35,7 @@ public final class Callback {
         Callback callback = current();
         if (callback != null) {     // a mock of Idem has none
             callback.isWrappedHandler = true;
-            callback.boundaries = ServiceBoundaries.of(callback.transaction, isOpenInView);
+            callback.boundaries = ServiceBoundaries.open(callback.transaction, isOpenInView);
         }
     }
 
@@ -56,11 +56,19 @@ public final class Callback {
             throw refusal == null ? error : refusal;
         } finally {
             RUNNING.set(outer);
+            if (boundaries != null) {
+                boundaries.close();
+            }
         }
         if (refusal != null) {
             throw refusal;
         }
         return result;
+    }
+
+    /** After the run, whether JPA's remaining changes are to be written. */
+    boolean leavesWrites() {
+        return boundaries == null || boundaries.leavesWrites();
     }
 
     /** For a transactional method, once Spring has dealt with its propagation. */

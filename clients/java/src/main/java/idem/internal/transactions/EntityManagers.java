@@ -51,16 +51,25 @@ public final class EntityManagers {
 
     /** Commits without what the request has changed before its claim, and drops that, as a rollback would. */
     static void commitWithoutChanges(Runnable commit) {
-        if (HAS_JPA) {
-            Jpa.commitWithoutChanges(commit);
-        } else {
-            commit.run();
-        }
+        commitWithoutFlush(commit, true);
+    }
+
+    /** Commits only what JPA has flushed. Hibernate's entities stay attached, so that they can load lazily. */
+    static void commitWithoutFlush(Runnable commit) {
+        commitWithoutFlush(commit, false);
     }
 
     static void flushAndClear() {
         for (JoinedEntities context : joined()) {
             context.flushAndClear();
+        }
+    }
+
+    private static void commitWithoutFlush(Runnable commit, boolean dropsChanges) {
+        if (HAS_JPA) {
+            Jpa.commitWithoutFlush(commit, dropsChanges);
+        } else {
+            commit.run();
         }
     }
 
@@ -82,10 +91,10 @@ public final class EntityManagers {
                 .max(Comparator.comparing(EntityManager::isJoinedToTransaction)).orElse(null);
         }
 
-        static void commitWithoutChanges(Runnable commit) {
+        static void commitWithoutFlush(Runnable commit, boolean dropsChanges) {
             EntityManager entities = current();
             if (entities != null && HAS_HIBERNATE && entities.getDelegate() instanceof Session session) {
-                commitWithoutFlush(session, commit);
+                commitWithoutFlush(session, commit, dropsChanges);
                 return;
             }
             if (entities != null) {
@@ -95,7 +104,7 @@ public final class EntityManagers {
         }
 
         /** Without changes, the entities stay attached, so that the request can go on loading lazily. */
-        private static void commitWithoutFlush(Session session, Runnable commit) {
+        private static void commitWithoutFlush(Session session, Runnable commit, boolean dropsChanges) {
             FlushMode usual = session.getHibernateFlushMode();
             session.setHibernateFlushMode(FlushMode.MANUAL);
             try {
@@ -103,7 +112,7 @@ public final class EntityManagers {
             } finally {
                 if (session.isOpen()) {
                     session.setHibernateFlushMode(usual);
-                    if (mayHaveChanges(session)) {
+                    if (dropsChanges && mayHaveChanges(session)) {
                         session.clear();
                     }
                 }

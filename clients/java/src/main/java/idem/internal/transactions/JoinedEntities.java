@@ -16,10 +16,6 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
 
 /** A persistence context that takes part in this thread's transaction. Use this class only if JPA is present. */
 record JoinedEntities(Object factory, EntityManagerHolder holder) {
-    interface Invocation {
-        Object proceed() throws Throwable;
-    }
-
     static List<JoinedEntities> all() {
         return TransactionSynchronizationManager.getResourceMap().entrySet().stream()
             .filter(bound -> bound.getValue() instanceof EntityManagerHolder)
@@ -43,25 +39,28 @@ record JoinedEntities(Object factory, EntityManagerHolder holder) {
     /** Does what a commit would do to the entities. */
     void flushAndClear() {
         flush();
+        enforceOptimisticLocks();
+        clear();
+    }
+
+    /** This has to precede a clear. */
+    void enforceOptimisticLocks() {
         if (EntityManagers.HAS_HIBERNATE) {
             translating(() -> OptimisticLocks.enforce(entities()));
         }
-        clear();
     }
 
     void clear() {
         entities().clear();
     }
 
-    /** Keeps a query from writing changes, as in a read-only transaction. */
-    Object withoutAutoFlush(Invocation invocation) throws Throwable {
-        FlushModeType usual = entities().getFlushMode();
-        entities().setFlushMode(FlushModeType.COMMIT);
-        try {
-            return invocation.proceed();
-        } finally {
-            entities().setFlushMode(usual);
-        }
+    /** Whether a query first writes the changes that concern it. */
+    boolean hasAutoFlush() {
+        return entities().getFlushMode() == FlushModeType.AUTO;
+    }
+
+    void setAutoFlush(boolean isOn) {
+        entities().setFlushMode(isOn ? FlushModeType.AUTO : FlushModeType.COMMIT);
     }
 
     /** Open-in-view binds a proxy of Spring's, which says no although its target is in the transaction. */

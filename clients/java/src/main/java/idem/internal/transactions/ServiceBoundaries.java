@@ -1,61 +1,90 @@
 package idem.internal.transactions;
 
 import java.util.List;
-import java.util.stream.Stream;
 import org.aopalliance.intercept.MethodInvocation;
 import org.springframework.transaction.TransactionDefinition;
-import org.springframework.transaction.TransactionManager;
 import org.springframework.transaction.TransactionStatus;
-import org.springframework.transaction.interceptor.TransactionAspectSupport;
 import org.springframework.transaction.interceptor.TransactionAttribute;
 import org.springframework.transaction.interceptor.TransactionInterceptor;
+import org.springframework.transaction.support.TransactionSynchronization;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.transaction.support.TransactionTemplate;
 
 /**
  * Has JPA treat a wrapped handler's services as if each still had a transaction of its own.
  *
  * <p>JPA is flushed where a service would have committed, so that SQL finds its rows and the response has generated
- * values. The persistence context is cleared where the service's own would have begun and ended. Otherwise the next
- * service would get an entity as it was loaded earlier, even under a lock, and a change that was never saved would be
- * written.
+ * values. Elsewhere it is not, so a change that was never saved is dropped. Without open-in-view, the persistence
+ * context is also cleared where the service's own would have begun and ended. Otherwise the next service would get an
+ * entity as it was loaded earlier, even under a lock.
  *
- * <p>A clear inside a transaction of the application would lose its later changes. So there is none in a
- * TransactionTemplate, and none after a transaction has begun whose end can't be seen.
+ * <p>No write that the application has asked for may be lost. So once it may have asked outside a service, all changes
+ * are written. For the same reason, there is no clear in a TransactionTemplate, and none after a transaction has begun
+ * whose end can't be seen.
  */
-final class ServiceBoundaries {
+final class ServiceBoundaries implements WatchedHolder.Watcher, TransactionSynchronization {
     private enum Place { HANDLER, SUPPORTING_SERVICE, SERVICE }
 
-    private static final StackWalker STACK = StackWalker.getInstance(StackWalker.Option.RETAIN_CLASS_REFERENCE);
+    private interface Invocation {
+        Object proceed() throws Throwable;
+    }
 
     private final JoinedEntities entities;
     private final TransactionStatus transaction;
+    private final boolean isOpenInView;
     private Place place = Place.HANDLER;
-    private boolean sharesEntities;
-    /** Whether the outermost service that is running, or any that it has called, is not read-only. */
-    private boolean writes;
+    private boolean mayBeInManualTransaction;
+    /** Whether the outermost service that is running, or anything that it has called, is not read-only. */
+    private boolean serviceWrites;
+    /** Whether a write may have been asked for outside a service, since the last clear. */
+    private boolean handlerWrites;
+    /** The transactional methods that have not come to {@link #aroundService}, such as those of a frozen proxy. */
+    private int unseenServices;
+    private boolean hasSuspendedAutoFlush;
+    private boolean isClosed;
 
-    private ServiceBoundaries(JoinedEntities entities, TransactionStatus transaction) {
+    private ServiceBoundaries(JoinedEntities entities, TransactionStatus transaction, boolean isOpenInView) {
         this.entities = entities;
         this.transaction = transaction;
+        this.isOpenInView = isOpenInView;
     }
 
     /** Null if the transaction is not JPA's. With open-in-view, services share entities without the wrapper too. */
-    static ServiceBoundaries of(TransactionStatus transaction, boolean isOpenInView) {
+    static ServiceBoundaries open(TransactionStatus transaction, boolean isOpenInView) {
         List<JoinedEntities> joined = EntityManagers.joined();
         if (joined.isEmpty()) {
             return null;
         }
-        var boundaries = new ServiceBoundaries(joined.get(0), transaction);
-        boundaries.sharesEntities = isOpenInView || !WatchedHolder.replace(joined.get(0), boundaries::beforeJoin);
+        var boundaries = new ServiceBoundaries(joined.get(0), transaction, isOpenInView);
+        if (!WatchedHolder.replace(joined.get(0), boundaries)) {
+            boundaries.loseSight();
+        }
+        TransactionSynchronizationManager.registerSynchronization(boundaries);
+        boundaries.adjustAutoFlush();
         return boundaries;
+    }
+
+    /** The handler has ended. */
+    void close() {
+        WatchedHolder.restore(entities);
+        isClosed = true;
+        adjustAutoFlush();
+    }
+
+    /** Whether the commit has to flush. If not, any change that is left is one that nobody has saved. */
+    boolean leavesWrites() {
+        return hasWritesOutsideServices() || CommitListeners.mayWriteAtCommit();
     }
 
     Object aroundService(MethodInvocation call, TransactionAttribute declared, TransactionStatus status)
             throws Throwable {
         if (isInService()) {
-            writes |= !declared.isReadOnly();
+            if (!declared.isReadOnly()) {
+                beforeWrite();
+            }
             return call.proceed();
         }
+        unseenServices = Math.max(0, unseenServices - 1);
         if (declared.getPropagationBehavior() == TransactionDefinition.PROPAGATION_SUPPORTS) {
             return aroundSupportingService(call, declared, status);
         }
@@ -63,17 +92,16 @@ final class ServiceBoundaries {
         if (hasOwnEntities) {
             startAfresh();
         }
-        writes = !declared.isReadOnly();
+        var listeners = new CommitListeners();      // if there are any, they may still load lazily, so no clear follows
+        serviceWrites = !declared.isReadOnly();
         Object result;
         try {
-            result = hasOwnEntities && !writes
-                ? entities.withoutAutoFlush(() -> proceedIn(Place.SERVICE, call))
-                : proceedIn(Place.SERVICE, call);
+            result = proceedIn(Place.SERVICE, () -> proceedToCommit(call, status, listeners));
         } catch (Throwable error) {
-            endAfter(error, status, writes && !declared.rollbackOn(error), hasOwnEntities);
+            endAfter(error, status, serviceWrites && !declared.rollbackOn(error), hasOwnEntities && !listeners.exist());
             throw error;
         }
-        end(status, writes, hasOwnEntities);
+        end(status, serviceWrites, hasOwnEntities && !listeners.exist());
         return result;
     }
 
@@ -83,9 +111,60 @@ final class ServiceBoundaries {
             return call.proceed();
         }
         startAfresh();
-        Object result = proceedIn(Place.SUPPORTING_SERVICE, call);
-        if (!sharesEntities) {
+        Object result = proceedIn(Place.SUPPORTING_SERVICE, call::proceed);
+        if (wouldHaveOwnEntities()) {
             startAfresh();
+        }
+        return result;
+    }
+
+    /** Deals with the transactions that pass no proxy. */
+    @Override
+    public void beforeJoin() {
+        if (isInService()) {
+            return;
+        }
+        Class<?> caller = Callers.ofJoin();
+        if (caller == TransactionInterceptor.class) {
+            unseenServices++;
+        } else if (caller != CurrentTransaction.class) {
+            beforeOwnTransaction(caller == TransactionTemplate.class);
+        }
+        adjustAutoFlush();
+    }
+
+    @Override
+    public void beforeWrite() {
+        if (place == Place.SERVICE) {
+            serviceWrites = true;
+        } else {
+            handlerWrites = true;
+        }
+        adjustAutoFlush();
+    }
+
+    @Override
+    public void beforePossibleWrite() {
+        if (place != Place.SERVICE) {
+            beforeWrite();
+        }
+    }
+
+    /** A service with REQUIRES_NEW doesn't join. With open-in-view, it may rely on a flush of the entities it gets. */
+    @Override
+    public void suspend() {
+        if (!isClosed && !isInService()) {
+            unseenServices = Math.max(0, unseenServices - 1);
+            beforeWrite();
+        }
+    }
+
+    /** Without the wrapper, these listeners would run at the service's commit, and their changes would be written. */
+    private Object proceedToCommit(MethodInvocation call, TransactionStatus status, CommitListeners listeners)
+            throws Throwable {
+        Object result = call.proceed();
+        if (isOutermost(0) && !status.isRollbackOnly()) {
+            listeners.runBeforeCommit();
         }
         return result;
     }
@@ -93,42 +172,28 @@ final class ServiceBoundaries {
     /** It would begin no transaction, so the services that it calls would commit. Its queries share their entities. */
     private Object aroundSupportingService(MethodInvocation call, TransactionAttribute declared,
             TransactionStatus status) throws Throwable {
-        Object result = proceedIn(Place.SUPPORTING_SERVICE, call);
-        boolean hasOwnEntities = place == Place.HANDLER && wouldHaveOwnEntities();
-        end(status, hasOwnEntities || !declared.isReadOnly(), hasOwnEntities);
+        Object result = proceedIn(Place.SUPPORTING_SERVICE, call::proceed);
+        end(status, !declared.isReadOnly(), false);
+        if (place == Place.HANDLER && wouldHaveOwnEntities()) {
+            startAfresh();
+        }
         return result;
     }
 
-    /** Deals with the transactions that pass no proxy, unless the handler has returned. */
-    private void beforeJoin() {
-        if (sharesEntities || Callback.current() == null || isInService()) {
-            return;
-        }
-        Class<?> caller = STACK.walk(frames -> classesOf(frames).dropWhile(ServiceBoundaries::isPartOfJoin)
-            .findFirst().orElseThrow());
-        if (caller == TransactionInterceptor.class || caller == CurrentTransaction.class) {
-            return;
-        }
-        boolean isTemplate = caller == TransactionTemplate.class;
-        if (openTemplates() == (isTemplate ? 1 : 0)) {
+    private void beforeOwnTransaction(boolean isTemplate) {
+        if (!isOpenInView && Callback.current() != null && isOutermost(isTemplate ? 1 : 0)) {
             startAfresh();
         }
-        sharesEntities = !isTemplate;
+        handlerWrites = true;
+        if (!isTemplate) {
+            loseSight();
+        }
     }
 
-    private static boolean isPartOfJoin(Class<?> type) {
-        Class<?> host = type.getNestHost();
-        return host == ServiceBoundaries.class || host == WatchedHolder.class || host == TransactionAspectSupport.class
-            || TransactionManager.class.isAssignableFrom(host);
-    }
-
-    private static long openTemplates() {
-        return STACK.walk(frames -> classesOf(frames).filter(TransactionTemplate.class::equals).count());
-    }
-
-    private static Stream<Class<?>> classesOf(Stream<StackWalker.StackFrame> frames) {
-        return frames.<Class<?>>map(StackWalker.StackFrame::getDeclaringClass)
-            .takeWhile(type -> type != Transaction.class);
+    /** From here on, a transaction of the application may be open at any time. */
+    private void loseSight() {
+        mayBeInManualTransaction = true;
+        handlerWrites = true;
     }
 
     /** What an entity listener calls is part of the flush or query that runs it. */
@@ -137,13 +202,34 @@ final class ServiceBoundaries {
     }
 
     private boolean wouldHaveOwnEntities() {
-        return !sharesEntities && openTemplates() == 0;
+        return !isOpenInView && isOutermost(0);
     }
 
-    private Object proceedIn(Place inner, MethodInvocation call) throws Throwable {
+    /** Whether no transaction of the application can be open, apart from so many templates. */
+    private boolean isOutermost(int templates) {
+        return !mayBeInManualTransaction && unseenServices == 0 && Callers.openTemplates() == templates;
+    }
+
+    private boolean hasWritesOutsideServices() {
+        return handlerWrites || unseenServices > 0;
+    }
+
+    /** A query may flush only what is to be written anyway. */
+    private void adjustAutoFlush() {
+        boolean suspends = !isClosed && !hasWritesOutsideServices() && !(place == Place.SERVICE && serviceWrites);
+        if (suspends && !hasSuspendedAutoFlush && entities.hasAutoFlush()) {
+            entities.setAutoFlush(false);
+            hasSuspendedAutoFlush = true;
+        } else if (!suspends && hasSuspendedAutoFlush) {
+            entities.setAutoFlush(true);
+            hasSuspendedAutoFlush = false;
+        }
+    }
+
+    private Object proceedIn(Place inner, Invocation invocation) throws Throwable {
         Place outer = moveTo(inner);
         try {
-            return call.proceed();
+            return invocation.proceed();
         } finally {
             moveTo(outer);
         }
@@ -152,12 +238,20 @@ final class ServiceBoundaries {
     private Place moveTo(Place next) {
         Place previous = place;
         place = next;
+        adjustAutoFlush();
         return previous;
     }
 
-    /** Whatever is still managed here may have been changed in a template, so it is written. */
     private void startAfresh() {
-        end(transaction, true, true);
+        if (!transaction.isRollbackOnly()) {
+            if (hasWritesOutsideServices()) {
+                entities.flush();
+            }
+            entities.enforceOptimisticLocks();
+        }
+        entities.clear();
+        handlerWrites = false;
+        adjustAutoFlush();
     }
 
     /** As in Spring, a failure to write takes the place of the service's exception. */

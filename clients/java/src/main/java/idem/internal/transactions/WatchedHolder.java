@@ -1,18 +1,40 @@
 package idem.internal.transactions;
 
+import jakarta.persistence.EntityManager;
+import jakarta.persistence.LockModeType;
+import java.lang.reflect.InvocationHandler;
+import java.lang.reflect.Proxy;
+import java.util.Set;
+import java.util.stream.Stream;
+import org.springframework.aop.support.AopUtils;
 import org.springframework.orm.jpa.EntityManagerHolder;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
+import org.springframework.util.ClassUtils;
 
 /**
- * Reports each call of {@code getTransaction} during a JPA transaction. Spring has no hook for one that only joins, but
- * its manager then asks the holder whether a transaction is active.
+ * Reports what the application does with a JPA transaction and its EntityManager. Spring has no hook for a call of
+ * {@code getTransaction} that only joins, but its manager then asks the holder whether a transaction is active.
  */
 final class WatchedHolder extends EntityManagerHolder {
-    private final Runnable beforeJoin;
+    interface Watcher {
+        void beforeJoin();
 
-    private WatchedHolder(EntityManagerHolder original, Runnable beforeJoin) {
-        super(original.getEntityManager());
-        this.beforeJoin = beforeJoin;
+        void beforeWrite();
+
+        /** For a lock, which announces a change, and for access to the provider's own session, which hides one. */
+        void beforePossibleWrite();
+    }
+
+    /** JPA's methods, and those that Hibernate's Session adds. */
+    private static final Set<String> WRITES =
+        Set.of("persist", "merge", "remove", "save", "saveOrUpdate", "update", "delete", "replicate");
+    private static final Set<String> POSSIBLE_WRITES = Set.of("lock", "unwrap", "getDelegate");
+
+    private final Watcher watcher;
+
+    private WatchedHolder(EntityManagerHolder original, Watcher watcher) {
+        super(watched(original.getEntityManager(), watcher));
+        this.watcher = watcher;
         setSynchronizedWithTransaction(true);
         setTransactionActive(true);
         if (original.hasTimeout()) {
@@ -21,23 +43,51 @@ final class WatchedHolder extends EntityManagerHolder {
     }
 
     /**
-     * Takes the place of a holder that the manager has bound, and will unbind with the transaction.
+     * Takes the place of the context's holder until {@link #restore}.
      *
      * @return false if that is of a subclass, which its manager needs
      */
-    static boolean replace(JoinedEntities context, Runnable beforeJoin) {
+    static boolean replace(JoinedEntities context, Watcher watcher) {
         if (context.holder().getClass() != EntityManagerHolder.class) {
             return false;
         }
-        TransactionSynchronizationManager.unbindResource(context.factory());
-        TransactionSynchronizationManager.bindResource(context.factory(),
-            new WatchedHolder(context.holder(), beforeJoin));
+        rebind(context.factory(), new WatchedHolder(context.holder(), watcher));
         return true;
+    }
+
+    static void restore(JoinedEntities context) {
+        if (TransactionSynchronizationManager.getResource(context.factory()) instanceof WatchedHolder) {
+            rebind(context.factory(), context.holder());
+        }
     }
 
     @Override
     protected boolean isTransactionActive() {
-        beforeJoin.run();
+        watcher.beforeJoin();
         return super.isTransactionActive();
+    }
+
+    private static void rebind(Object factory, EntityManagerHolder holder) {
+        TransactionSynchronizationManager.unbindResource(factory);
+        TransactionSynchronizationManager.bindResource(factory, holder);
+    }
+
+    private static EntityManager watched(EntityManager target, Watcher watcher) {
+        InvocationHandler reporter = (proxy, method, arguments) -> {
+            if (WRITES.contains(method.getName())) {
+                watcher.beforeWrite();
+            } else if (POSSIBLE_WRITES.contains(method.getName()) || hasLockMode(arguments)) {
+                watcher.beforePossibleWrite();
+            }
+            return AopUtils.invokeJoinpointUsingReflection(target, method, arguments);
+        };
+        ClassLoader loader = target.getClass().getClassLoader();
+        Class<?>[] interfaces = ClassUtils.getAllInterfacesForClass(target.getClass(), loader);
+        return (EntityManager) Proxy.newProxyInstance(loader, interfaces, reporter);
+    }
+
+    private static boolean hasLockMode(Object[] arguments) {
+        return arguments != null
+            && Stream.of(arguments).anyMatch(one -> one instanceof LockModeType && one != LockModeType.NONE);
     }
 }
