@@ -87,7 +87,7 @@ def test_with_a_subclass_only_the_applications_block_has_a_further_statement():
 
 
 def test_it_is_refused_in_a_callback(program):
-    with pytest.raises(idem.Misuse, match='second connection|already open'):
+    with pytest.raises(idem.Misuse, match='use the db that the callback is given'):
         program.once(returns=lambda *_: program.in_transaction(lambda db: emit(program, db)))
     assert sql(EVENTS) == []
 

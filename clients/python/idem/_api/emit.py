@@ -139,4 +139,5 @@ def query_on(runtime: Runtime, db: Any, function: str = 'emit') -> protocols.Que
         from idem._adapters.sqlalchemy.database import query  # an optional dependency
 
         return partial(query, runtime, db)
-    raise Misuse(f'{function} needs a psycopg connection or a SQLAlchemy session, not a {type(db).__name__}')
+    given = f'{type(db).__module__}.{type(db).__name__}'
+    raise Misuse(f'{function} needs a psycopg connection or a SQLAlchemy session, not a {given}')

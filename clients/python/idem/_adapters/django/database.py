@@ -125,6 +125,8 @@ class Database(BlockingDatabase[Connection]):
                 `atomic` or with `ATOMIC_REQUESTS`, or the block has ended this one.
             idem.Unavailable: The database could not complete the transaction just now.
         """
+        if alias_of_callback() == self.using:
+            raise Misuse('a callback is in a transaction already: use the db that the callback is given')
         admit_write(db.connections[self.using])
         with own_blocking_transaction(self) as connection:
             yield connection
@@ -158,10 +160,16 @@ class Database(BlockingDatabase[Connection]):
 def admit_write(wrapper: Any) -> None:
     """For writes through the driver's connection, which Django's execute wrappers don't see."""
     transaction = enclosing.get()
-    if transaction is None or transaction.guard.phase is not Phase.IN_CALLBACK:
-        return
-    if isinstance(transaction.borrowed, BorrowedDjango) and transaction.borrowed.wrapper.alias != wrapper.alias:
+    if transaction is not None and alias_of_callback() not in (None, wrapper.alias):
         require_durable(transaction.guard, wrapper)
+
+
+def alias_of_callback() -> str | None:
+    """That of the transaction whose callback is running, if it is one of Django's."""
+    transaction = enclosing.get()
+    if transaction is None or transaction.guard.phase is not Phase.IN_CALLBACK:
+        return None
+    return transaction.borrowed.wrapper.alias if isinstance(transaction.borrowed, BorrowedDjango) else None
 
 
 def connect(wrapper: Any) -> None:
