@@ -85,12 +85,12 @@ def test_value_of_the_program_is_a_result_whatever_its_status():
 
 
 @pytest.mark.parametrize('client', FOLLOWING_CLIENTS)
-@pytest.mark.parametrize(('status', 'options'), [(301, {}), (302, {}), (302, EXAMINERS[0])])
-def test_page_after_a_301_or_302_is_no_answer(url, client, status, options):
+@pytest.mark.parametrize(('status', 'options'), [(301, {}), (302, {}), (302, EXAMINERS[0]), (303, {})])
+def test_page_after_a_redirect_is_no_answer(url, client, status, options):
     assert_no_answer(FOLLOWING_CLIENTS[client](f'{url}/{status}'), status, **options)
 
 
 @pytest.mark.parametrize('client', FOLLOWING_CLIENTS)
-@pytest.mark.parametrize('status', [303, 307])
-def test_success_after_another_redirect_is_a_result(url, client, status):
-    assert_result(FOLLOWING_CLIENTS[client](f'{url}/{status}'))
+@pytest.mark.parametrize(('status', 'options'), [(303, EXAMINERS[0]), (307, {})])
+def test_success_after_another_redirect_is_a_result(url, client, status, options):
+    assert_result(FOLLOWING_CLIENTS[client](f'{url}/{status}'), **options)

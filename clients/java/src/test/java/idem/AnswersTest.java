@@ -100,8 +100,14 @@ class AnswersTest extends CallCase {
         assertEquals("HTTP " + redirect, reasonAfter(withSettle((attempt, left) -> postAndFollow(path))));
     }
 
+    @Test
+    void thePageAfterA303IsAResultOnlyIfACallbackReadsIt() {
+        assertEquals("HTTP 303", reasonAfter((attempt, left) -> postAndFollow("/303/200")));
+        assertCompletes(withSettle((attempt, left) -> postAndFollow("/303/200")));
+    }
+
     @ParameterizedTest
-    @ValueSource(strings = {"/303/200", "/307/200", "/308/200"})
+    @ValueSource(strings = {"/307/200", "/308/200"})
     void aSuccessAfterAnotherRedirectIsAResult(String path) {
         assertCompletes(sms((attempt, left) -> postAndFollow(path)));
     }

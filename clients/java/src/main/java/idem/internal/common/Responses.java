@@ -67,7 +67,7 @@ public final class Responses {
         return response.status() == 429 || "operation_in_progress".equals(code) || "operation_uncertain".equals(code);
     }
 
-    private static boolean isCookie(Map.Entry<String, String> header) {
+    public static boolean isCookie(Map.Entry<String, String> header) {
         return "set-cookie".equalsIgnoreCase(header.getKey());
     }
 }

@@ -44,7 +44,7 @@ public record Answer<R>(R result, String reason, Throwable error, boolean isTrie
         return notSent() != null || !isTried;
     }
 
-    /** Whether send has failed in a way that neither data nor the network can cause, so that every call would. */
+    /** Whether the error of send points to the program. Data can cause class 42 too, but a stop loses nothing. */
     boolean showsMistake() {
         return error != null && notSent() == null && (Fault.has(error, LinkageError.class)
             || Fault.has(error, Misuse.class) || Fault.sqlState(error).startsWith("42"));

@@ -13,6 +13,8 @@ final class Returned {
     private static final Set<Integer> NO_ANSWER = Set.of(301, 307, 308, 401, 408, 429);
     /** Clients follow these with a GET in place of the POST, whose response says nothing about the call. */
     private static final Set<Integer> DROPS_THE_CALL = Set.of(300, 301, 302);
+    /** This may lead to the call's outcome or to a login page, which only the application can tell apart. */
+    private static final int SEE_OTHER = 303;
 
     private Returned() { }
 
@@ -37,7 +39,8 @@ final class Returned {
     }
 
     private static Optional<String> whyNoAnswer(Object value, boolean isRead) throws ReflectiveOperationException {
-        Optional<Integer> redirect = HttpStatuses.before(value).stream().filter(DROPS_THE_CALL::contains).findFirst();
+        Optional<Integer> redirect = HttpStatuses.before(value).stream()
+            .filter(status -> DROPS_THE_CALL.contains(status) || status == SEE_OTHER && !isRead).findFirst();
         if (redirect.isPresent()) {
             return Optional.of("HTTP " + redirect.get());
         }
