@@ -42,8 +42,8 @@ import java.lang.annotation.Target;
  *
  * <p>Entities behave as they do without the annotation. JPA is flushed where a service or repository would have
  * committed, and a change that none of them has written is dropped. So to change an entity without {@code save}, the
- * handler needs {@code @Transactional}, even if a repository has locked the row. Without open-in-view, each service
- * also loads its entities afresh and returns them detached, so they can't load lazily. These are the exceptions:
+ * handler needs {@code @Transactional}. Without open-in-view, each service also loads its entities afresh and returns
+ * them detached, so they can't load lazily. These are the exceptions:
  * <ul>
  * <li>Changes are written even without {@code save} once the handler has used a {@code TransactionTemplate}, the
  *     transaction manager or {@code REQUIRES_NEW}, or has used an {@code EntityManager} to write, lock or unwrap.
@@ -56,6 +56,7 @@ import java.lang.annotation.Target;
  * <li>Once code has called the transaction manager itself, as AspectJ's weaving also does, the remaining services share
  *     their entities. So do all under a {@code HibernateTransactionManager}. A service then gets an entity as it was
  *     loaded earlier, even if it locks the row, unless you call {@code EntityManager.clear()} before it.
+ * <li>A handler that itself calls a repository's query with {@code @Lock} acts as {@code @Transactional} from then on.
  * <li>A {@code BEFORE_COMMIT} listener runs at the end of the service that has published its event. Other listeners and
  *     synchronizations wait for the real commit. Without open-in-view, the service's entities are detached by then if
  *     the handler has called another service or repository, so give such a listener an id.

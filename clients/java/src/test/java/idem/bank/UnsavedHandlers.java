@@ -117,6 +117,11 @@ public class UnsavedHandlers {
                 entityManager.refresh(wallet, LockModeType.PESSIMISTIC_WRITE);
                 wallet.balance = 50;
             }
+            case "repository" -> {
+                Wallet wallet = wallets.findLockedById(1);
+                wallets.count();
+                wallet.balance = 50;
+            }
             default -> teller.coordinate(
                 () -> entityManager.unwrap(SessionImplementor.class).persist(Wallet.numbered(2)));
         }

@@ -2,6 +2,7 @@ package idem.internal.transactions;
 
 import java.util.List;
 import org.aopalliance.intercept.MethodInvocation;
+import org.springframework.core.annotation.MergedAnnotations;
 import org.springframework.transaction.TransactionDefinition;
 import org.springframework.transaction.TransactionStatus;
 import org.springframework.transaction.interceptor.TransactionAttribute;
@@ -28,6 +29,8 @@ final class ServiceBoundaries implements WatchedHolder.Watcher, TransactionSynch
     private interface Invocation {
         Object proceed() throws Throwable;
     }
+
+    private static final String LOCK = "org.springframework.data.jpa.repository.Lock";
 
     private final JoinedEntities entities;
     private final TransactionStatus transaction;
@@ -107,6 +110,10 @@ final class ServiceBoundaries implements WatchedHolder.Watcher, TransactionSynch
 
     /** Outside a service, a query's results would be detached at once. */
     Object aroundQuery(MethodInvocation call) throws Throwable {
+        if (!isInService() && isOutermost(0) && MergedAnnotations.from(call.getMethod()).isPresent(LOCK)) {
+            beforeOwnTransaction(false);    // a lock needs a transaction, so this handler relies on ours
+            adjustAutoFlush();
+        }
         if (place != Place.HANDLER || isInService() || !wouldHaveOwnEntities()) {
             return call.proceed();
         }
