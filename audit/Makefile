@@ -15,7 +15,8 @@ RPATH = $(patsubst -L%,-Wl$(comma)-rpath$(comma)%,$(shell pkg-config --silence-e
 build/idem-audit: $(SOURCES) audit.h ../bgworker/standalone/conninfo.h ../idem.control
 	@pkg-config --exists libpq || { echo "idem-audit needs pkg-config, and libpq with its headers (libpq-dev)." >&2; exit 1; }
 	@mkdir -p build
-	$(CC) -D_GNU_SOURCE -DIDEM_VERSION='"$(IDEM_VERSION)"' -I../bgworker $(CPPFLAGS) -Wall -Wextra $(CFLAGS) $(COPT) \
+	$(CC) -D_GNU_SOURCE -DIDEM_VERSION='"$(IDEM_VERSION)"' -I../bgworker $(CPPFLAGS) \
+		-std=gnu2x -Wall -Wextra $(CFLAGS) $(COPT) \
 		$(SOURCES) $$(pkg-config --cflags --libs libpq) $(RPATH) $(LDFLAGS) -o $@
 
 install: build/idem-audit

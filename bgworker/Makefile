@@ -15,7 +15,7 @@ EXTRA_CLEAN = idem-kafka $(PROGRAM_OBJS)
 PG_CONFIG ?= pg_config
 
 PG_CPPFLAGS = -isystem $(shell $(PG_CONFIG) --includedir-server) -isystem $(includedir_internal) $(RELAY_CPPFLAGS)
-PG_CFLAGS = -Wall -Wextra
+PG_CFLAGS = -std=gnu2x -Wall -Wextra
 
 override with_llvm = no
 

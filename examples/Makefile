@@ -2,7 +2,7 @@
 # The other examples are scripts.
 
 CFLAGS ?= -O2 -g
-override CFLAGS += -std=gnu11 -D_GNU_SOURCE -Wall -Wextra
+override CFLAGS += -std=gnu2x -D_GNU_SOURCE -Wall -Wextra
 PKG_CONFIG ?= pkg-config
 
 # A library beside the system's (PKG_CONFIG_PATH) is found at run time where it is now.

@@ -26,7 +26,7 @@ LIBPQ_CPPFLAGS := $(shell pkg-config --silence-errors --cflags libpq)
 build/%.o: ../%.c ../../idem.control ../../src/common/idem_figures.h $(wildcard ../*/*.h ../kafka/*/*.h) | check-librdkafka check-libpq
 	@mkdir -p $(@D)
 	$(CC) -D_GNU_SOURCE $(RELAY_CPPFLAGS) $(LIBPQ_CPPFLAGS) $(CPPFLAGS) -fwrapv -fno-strict-aliasing \
-		-Wall -Wextra -Wno-format-truncation -Wno-unknown-warning-option $(CFLAGS) $(COPT) -c $< -o $@
+		-std=gnu2x -Wall -Wextra -Wno-format-truncation -Wno-unknown-warning-option $(CFLAGS) $(COPT) -c $< -o $@
 
 check-libpq:
 	@pkg-config --atleast-version=14 libpq || { echo "idem-relay needs libpq 14 or later, with its headers (libpq-dev)." >&2; exit 1; }

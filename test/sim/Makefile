@@ -9,7 +9,7 @@ BUILD ?= ../../tmp_check/sim/none
 
 CC ?= cc
 CFLAGS ?= -O2 -g
-WARNINGS = -std=c11 -Wall -Wextra -Werror
+WARNINGS = -std=c2x -Wall -Wextra -Werror
 
 MORE_PLAIN_PARTS = $(patsubst ../../bgworker/rules/%.c,%,$(wildcard ../../bgworker/rules/*.c))
 
