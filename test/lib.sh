@@ -8,7 +8,7 @@
 #	mybatis_jars			the same of MyBatis for Spring Boot 4
 #	checkstyle_jars, pmd_jars	the same of the linters for Java
 #	hash_peers all|rust		prints the folder with other makers of canonical JSON
-#	libraries python|node|orm|node22|go|java|maven|lint|kubernetes|flyway|liquibase|zig
+#	libraries python|node|orm|go|java|maven|lint|kubernetes|flyway|liquibase|zig
 #							prints the folder with what clients and examples in that language need;
 #							with IDEM_NEWEST, the packages' libraries are the newest in place of the pinned ones
 #	free_port				prints a TCP port that is free on 127.0.0.1
@@ -40,7 +40,7 @@ LIQUIBASE_JARS=(org.liquibase:liquibase-core:4.31.1 info.picocli:picocli:4.7.6 "
 GO_CLIENTS=(github.com/jackc/pgx/v5@v5.5.5)
 
 # A cluster that fails over by itself, for long:storm.
-STORM_PACKAGES=(patroni etcd-server python3-etcd python3-psutil)
+STORM_PACKAGES=(patroni etcd-server python3-etcd)
 # promtool, for long:alerts.
 ALERTS_PACKAGES=(prometheus)
 # Rails, for long:migration_tools.
@@ -48,9 +48,7 @@ RAILS_PACKAGES=(ruby-activerecord ruby-railties ruby-pg)
 # A browser, for the page of the lab.
 BROWSER_PACKAGES=(chromium chromium-driver)
 # Linters that Debian has; test/checks/lint names the others.
-JAVA_PACKAGES=(maven)
-type -P javac >/dev/null || JAVA_PACKAGES+=(default-jdk-headless)
-LINT_PACKAGES=(clang-tidy shellcheck libperl-critic-perl python3-venv "${JAVA_PACKAGES[@]}")
+LINT_PACKAGES=(clang-tidy shellcheck libperl-critic-perl)
 # What it takes to fuzz: the clang of Debian 12, of 13, or a later one.
 case $(sed -n 's/^VERSION_ID="\([0-9]*\).*/\1/p' /etc/os-release 2>/dev/null) in
 	12) FUZZ_PACKAGES=(clang-14 libclang-rt-14-dev) ;;
@@ -225,16 +223,16 @@ fetch_libraries() {
 }
 
 install_for_lint() {
-	/usr/bin/python3 -m venv "$1" && "$1/bin/pip" install --quiet -r "$IDEM_ROOT/test/checks/lint/requirements.txt" &&
+	make_venv "$1" && "$1/bin/pip" install --quiet -r "$IDEM_ROOT/test/checks/lint/requirements.txt" &&
 		cp "$IDEM_ROOT/test/checks/lint/package.json" "$1" && npm install --silent --no-audit --no-fund --prefix "$1"
 }
 
 install_for_kubernetes() {
-	/usr/bin/python3 -m venv "$1" && "$1/bin/pip" install --quiet "$KUBERNETES_VALIDATE"
+	make_venv "$1" && "$1/bin/pip" install --quiet "$KUBERNETES_VALIDATE"
 }
 
 install_for_zig() {
-	/usr/bin/python3 -m venv "$1" && "$1/bin/pip" install --quiet --target "$1/zig" "$ZIG"
+	make_venv "$1" && "$1/bin/pip" install --quiet --target "$1/zig" "$ZIG"
 }
 
 install_for_flyway() { fetch_jars "$1" Flyway "${FLYWAY_JARS[@]}"; }
@@ -266,15 +264,11 @@ hash_peers_folder() {
 	cache_folder "hash-peers-${state:0:12}" "complete-$1"
 }
 
-# Packages to run the peers with and, when they are not there yet, to install them
-# with; a cargo or an npm from elsewhere will do.
+# The package that builds the peer in Rust, unless that is there already; a cargo from elsewhere will do.
 hash_peers_packages() {
-	[ "$1" = rust ] || echo nodejs
 	[ ! -r "$(hash_peers_folder "$1")/complete-$1" ] || return 0
 	# Debian 12's cargo is too old for them; this one is kept up to date.
 	command -v cargo >/dev/null || echo cargo-web
-	[ "$1" = rust ] || echo python3-pip
-	[ "$1" = rust ] || command -v npm >/dev/null || echo npm
 }
 
 # All of them, or the one that is written in Rust.

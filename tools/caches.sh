@@ -2,8 +2,10 @@
 # What is fetched once and kept.
 #
 #	kafka_jars				prints the folder with Apache Kafka's jars
+#	python_environment		prints the folder of a virtual environment for the worked examples and the tests' programs
 
 KAFKA_VERSION=4.4.0
+PYTHON_LIBRARIES=('psycopg[binary]==3.3.11' confluent-kafka==2.16.2 psutil==7.2.2)
 
 # Where something fetched is, or is to go.  A folder that root filled serves all.
 # "stamp" is a file in it that says that it is complete.
@@ -37,9 +39,23 @@ cached() {
 	printf '%s\n' "$folder"
 }
 
+python_folder() {
+	cache_folder "python-$PYTHON_VERSION-$(echo "${PYTHON_LIBRARIES[*]}" | cksum | cut -d' ' -f1)" complete
+}
+
+python_environment() {
+	local folder
+
+	folder=$(python_folder)
+	cached "$folder" complete fetch_python "$folder"
+}
+
+fetch_python() {
+	note "fetching libraries for Python into $1"
+	make_venv "$1" && "$1/bin/pip" install --quiet "${PYTHON_LIBRARIES[@]}" >&2 </dev/null
+}
+
 kafka_folder() { cache_folder "kafka-$KAFKA_VERSION" complete; }
-# Maven fetches it.
-[ -r "$(kafka_folder)/complete" ] || KAFKA_PACKAGES+=(maven)
 
 kafka_jars() {
 	local folder
@@ -59,6 +75,7 @@ fetch_jars() {
 	local folder=$1 what=$2 artifact group version
 	shift 2
 
+	need_languages java maven
 	note "fetching $what into $folder"
 	{
 		cat <<-POM

@@ -45,6 +45,8 @@ forward_signals() {
 
 # shellcheck source=packages.sh
 . "$IDEM_ROOT/tools/packages.sh"
+# shellcheck source=languages.sh
+. "$IDEM_ROOT/tools/languages.sh"
 # shellcheck source=staging.sh
 . "$IDEM_ROOT/tools/staging.sh"
 # shellcheck source=caches.sh

@@ -32,11 +32,10 @@ find_pg_config || PG_PACKAGES=(postgresql postgresql-server-dev-all)
 
 # What it takes to build idem, on top of PG_PACKAGES.
 BUILD_PACKAGES=(build-essential pkg-config librdkafka-dev)
-# What it takes to run Apache Kafka and to look into it.  (The JDK compiles clients in Java.)
+# What it takes to look into Apache Kafka.
 KAFKA_PACKAGES=(kafkacat openssl)
-type -P javac >/dev/null || KAFKA_PACKAGES+=(default-jdk-headless)
-# What it takes to run the worked examples, which are in Python.
-DEMO_PACKAGES=(python3-psycopg python3-confluent-kafka procps)
+# What it takes to run the worked examples, and to fetch their libraries.
+DEMO_PACKAGES=(ca-certificates procps)
 
 has_apt() { command -v apt-get >/dev/null && command -v dpkg-query >/dev/null; }
 

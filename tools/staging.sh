@@ -45,10 +45,9 @@ as_plain_user() {
 	copy=$(mktemp -d "$base/idem.XXXXXX")
 	copy_source "$copy"
 	chown -R "$user": "$copy"
-	# Not the caller's PATH: it may lead into folders that are closed to the user.
 	forward_signals setpriv --reuid "$user" --regid "$(id -g "$user")" --init-groups --pdeathsig TERM \
 		env --chdir "$copy" HOME="$(getent passwd "$user" | cut -d: -f6)" USER="$user" LOGNAME="$user" TMPDIR="$base" \
-		PATH=/usr/sbin:/usr/bin:/sbin:/bin "./$script" "$@" || status=$?
+		PATH="$(path_open_to "$user")" "./$script" "$@" || status=$?
 
 	if [ "$status" -eq 0 ] && [ -z "${IDEM_KEEP:-}" ] && [ ! -d "$copy/tmp_check/coverage" ]; then
 		rm -rf "$copy"
@@ -56,6 +55,17 @@ as_plain_user() {
 		note "${DIM}left for a look: $copy$RESET"
 	fi
 	exit "$status"
+}
+
+# Prints PATH without the folders that are closed to a user, such as those in root's home.
+path_open_to() {
+	local folder folders path=
+
+	IFS=: read -r -a folders <<<"$PATH"
+	for folder in "${folders[@]}"; do
+		if runuser -u "$1" -- test -x "$folder"; then path+=$folder:; fi
+	done
+	printf '%s\n' "${path%:}"
 }
 
 # Makes the folders of one tree in another, with a link to each file.

@@ -2,7 +2,7 @@
 # What examples/demo, lab and start run on.  Source it after tools/lib.sh.  It works in bash 3.2, which macOS has.
 #
 #	require [kafka]		finds PostgreSQL, librdkafka, Python and the rest, with "kafka" also Java, and sets
-#						PG_CONFIG and PYTHON.  What is missing it installs with apt, or else names, and exits
+#						PG_CONFIG and PYTHON.  It installs missing packages with apt, and otherwise names what is missing
 #	require_tools_of EXAMPLE	the same for what builds a framework's example; call it after require
 
 require() {
@@ -10,11 +10,11 @@ require() {
 
 	if has_apt; then
 		refuse_old_librdkafka
+		need_languages python ${kafka:+java}
 		look_for_requirements "$kafka"
 		# Root goes on as user postgres, who finds only what the packages hold.
 		if [ ${#missing[@]} -gt 0 ] || [ "$(id -u)" -eq 0 ]; then
 			need ${PG_PACKAGES[@]+"${PG_PACKAGES[@]}"} "${BUILD_PACKAGES[@]}" "${DEMO_PACKAGES[@]}" libpq-dev ${kafka:+"${KAFKA_PACKAGES[@]}"}
-			PYTHON=/usr/bin/python3
 		fi
 	else
 		[ "$(id -u)" -ne 0 ] || die 'PostgreSQL does not run as root; please run this as another user'
@@ -25,25 +25,14 @@ require() {
 		fi
 	fi
 	"$IDEM_ROOT/bgworker/check-librdkafka" || exit
+	PYTHON=$(python_environment)/bin/python || exit
 }
 
 require_tools_of() {
 	command -v curl >/dev/null || install_or_name curl curl
 	case $1 in
-		django | fastapi)
-			"$PYTHON" -c 'import ensurepip' 2>/dev/null || install_or_name "Python's modules venv and ensurepip" python3-venv
-			;;
-		express)
-			# Not with apt: Debian 12 and Ubuntu 24.04 have version 18.
-			node -e 'process.exitCode =
-				+(process.versions.node.localeCompare("22.22", "en", { numeric: true }) < 0)' 2>/dev/null ||
-				die "This system lacks Node.js 22.22 or later, in $PATH"
-			command -v npm >/dev/null || install_or_name npm npm
-			;;
-		spring)
-			javac -version >/dev/null 2>&1 || install_or_name 'a JDK, version 17 or later' default-jdk-headless
-			command -v mvn >/dev/null || install_or_name Maven maven
-			;;
+		express) need_languages node ;;
+		spring) need_languages java maven ;;
 	esac
 }
 
@@ -80,22 +69,11 @@ look_for_requirements() {
 	fi
 	pkg-config --exists libpq 2>/dev/null || missing+=('libpq, with its headers')
 	pkg-config --exists rdkafka 2>/dev/null || missing+=('librdkafka, with its headers')
-	find_python || missing+=('python3, version 3.11 or later, with psycopg and confluent-kafka')
+	has_python || missing+=("$(name_of_language python)")
 	if [ -n "$kafka" ]; then
-		# Without Java, macOS has a program of that name which fails.
-		java -version 2>/dev/null || missing+=('Java 17 or later')
-		[ -r "$(kafka_folder)/complete" ] || command -v mvn >/dev/null || missing+=(Maven)
+		has_java || missing+=("$(name_of_language java)")
+		[ -r "$(kafka_folder)/complete" ] || has_maven || missing+=("$(name_of_language maven)")
 	fi
-}
-
-# Sets PYTHON.  Debian's packages are for /usr/bin/python3, whichever is first in PATH.
-find_python() {
-	for PYTHON in $(! has_apt || echo /usr/bin/python3) python3; do
-		if "$PYTHON" -c 'import sys, psycopg, confluent_kafka; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; then
-			return
-		fi
-	done
-	return 1
 }
 
 # explain_missing KAFKA WHAT...
@@ -108,14 +86,11 @@ explain_missing() {
 	cat <<-TEXT
 
 		With Homebrew:
-		  brew install pkgconf postgresql@18 librdkafka python${kafka:+ maven}
+		  brew install pkgconf postgresql@18 librdkafka python@$PYTHON_VERSION${kafka:+ maven}
 		  export PATH=\$(brew --prefix postgresql@18)/bin:${kafka:+\$(brew --prefix openjdk)/bin:}\$PATH
 
 		On Fedora:
-		  sudo dnf install gcc make perl procps-ng redhat-rpm-config postgresql-server postgresql-server-devel postgresql-contrib librdkafka-devel${kafka:+ maven}
-
-		Then, on both:
-		  python3 -m venv ~/idem-venv && . ~/idem-venv/bin/activate && pip install 'psycopg[binary]' confluent-kafka
+		  sudo dnf install gcc make perl procps-ng redhat-rpm-config postgresql-server postgresql-server-devel postgresql-contrib librdkafka-devel python$PYTHON_VERSION${kafka:+ maven}
 
 		For other systems, "Install the tools" in docs/tutorial.md has a command for conda-forge.
 	TEXT

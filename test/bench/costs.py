@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Figures for sizing a server: disk space per row, the cost of heavy calls, and the delay behind a bulk insert."""
 
 import contextlib

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """The extension's relay, idem-relay and a warm, tuned Debezium, by turns on one Kafka."""
 
 import sys

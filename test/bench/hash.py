@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """The hash of canonical JSON against what one would use without it.
 
 test/bench/run starts the server, sets PGHOST, and runs this with the Rust

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """The README's order at full load, until its event is in Kafka: by hand with Debezium, and with both forms of idem."""
 
 import os

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """The README's order and a body's hash, in the plain SQL install and in the extension, in CPU time of the backend."""
 
 import json

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Idempotency records against the hand-written statements of a careful engineer.
 
 test/bench/run starts the server, sets PGHOST and PATH, and runs this.  Both

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """The relay against a loop written by hand and a producer that only
 produces, on one real Kafka.
 

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """What a start, a scrape, an order and the sweep cost at one and at ten million rows in each table, in both forms."""
 
 import os

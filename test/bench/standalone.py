@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """idem-relay on the plain SQL install, with the workloads and baselines of relay.py."""
 
 import contextlib

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """The bytes that a server with the plain SQL install sends to idem-relay, and to the Python package's idle loops."""
 
 import contextlib

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Reads a topic with confluent-kafka: a line of JSON for each record.
 
 Usage: read_topic.py BROKERS TOPIC

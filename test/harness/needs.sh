@@ -13,8 +13,17 @@
 # shellcheck source=assertions.sh
 . "$IDEM_ROOT/test/harness/assertions.sh"
 
-go_packages() {
-	[ -x /usr/local/go/bin/go ] || echo golang-go
+# Those that the machine has to bring.  Python is needed by all parts.
+languages_for() {
+	case $1 in
+		cloudevents | debezium | flyway | liquibase | java | java_package | java_sdks | maven | jdbc | \
+			kafka | kafka42 | mirror | mybatis | zookeeper)
+			echo java
+			;;
+		go) echo go ;;
+		linters) echo go java node ;;
+		node | peers | typescript) echo node ;;
+	esac
 }
 
 packages_for() {
@@ -23,29 +32,23 @@ packages_for() {
 		assertions) echo "${ASSERTIONS_PACKAGES[@]}" ;;
 		browser) echo "${BROWSER_PACKAGES[@]}" ;;
 		clang) echo clang unzip ;;
-		cloudevents | debezium | flyway | liquibase | java | java_package | java_sdks | maven | \
-			kafka42 | mirror | mybatis | zookeeper)
-			echo "${JAVA_PACKAGES[@]}"
-			;;
 		curl | faketime | gcovr | pgbouncer | pgpool2 | spin | valgrind) echo "$1" ;;
 		fuzzer) echo "${FUZZ_PACKAGES[@]}" ;;
-		go) go_packages ;;
-		jdbc) echo libpostgresql-jdbc-java "${JAVA_PACKAGES[@]}" ;;
+		jdbc) echo libpostgresql-jdbc-java ;;
 		kafka) echo "${KAFKA_PACKAGES[@]}" ;;
-		kubernetes | python | reversion | zig) echo python3-venv ;;
-		linters) echo "${LINT_PACKAGES[@]}" php-cli ruby && node_packages && go_packages ;;
-		node | node22 | typescript) node_packages ;;
+		linters) echo "${LINT_PACKAGES[@]}" php-cli ruby ;;
 		patroni) echo "${STORM_PACKAGES[@]}" ;;
 		peers) hash_peers_packages all ;;
 		php) echo php-cli php-pgsql php-illuminate-database ;;
 		plpgsql_check) need "${PG_PACKAGES[@]}" && echo "postgresql-$(server_major)-plpgsql-check" ;;
 		plproxy) plproxy_package ;;
 		promtool) echo "${ALERTS_PACKAGES[@]}" ;;
-		psutil) echo python3-psutil ;;
-		psycopg) echo "${DEMO_PACKAGES[@]}" ;;
+		psycopg) echo python3-psycopg ;; # for the recovery's scripts, which run on Debian's Python
 		rails) echo "${RAILS_PACKAGES[@]}" ;;
 		root) echo debootstrap ;;
 		audit | newest | relay) ;;
+		cloudevents | debezium | flyway | liquibase | java | java_package | java_sdks | maven | kafka42 | mirror) ;;
+		go | kubernetes | mybatis | node | python | reversion | typescript | zig | zookeeper) ;;
 		*) die "test/parts names the need \"$1\", which test/harness/needs.sh lacks" ;;
 	esac
 }
@@ -58,9 +61,8 @@ fill_cache_for() {
 		flyway | java | java_sdks | kubernetes | liquibase | maven | node | python | reversion | zig) libraries "$1" ;;
 		java_package) libraries java ;;
 		linters) libraries lint && checkstyle_jars && pmd_jars ;;
-		node22) if ! node_is_at_least 22 22 && command -v micromamba; then libraries node22; fi ;;
 		peers) hash_peers all ;;
-		typescript) libraries node && if node_is_recent; then libraries orm; fi ;;
+		typescript) libraries node && libraries orm ;;
 	esac
 }
 
@@ -76,13 +78,18 @@ provide_newest() {
 }
 
 provide() {
-	local word packages="${PG_PACKAGES[*]} ${BUILD_PACKAGES[*]} ccache git libipc-run-perl libpq-dev"
+	local word languages=python
+	local packages="${PG_PACKAGES[*]} ${BUILD_PACKAGES[*]} ${DEMO_PACKAGES[*]} ccache git libipc-run-perl libpq-dev"
 
 	for word in "$@"; do
+		languages+=" $(languages_for "$word")"
 		packages+=" $(packages_for "$word")"
 	done
 	# shellcheck disable=SC2046	# a list of names
+	need_languages $(tr -s ' ' '\n' <<<"$languages" | sort -u)
+	# shellcheck disable=SC2046	# a list of names
 	need $(tr -s ' ' '\n' <<<"$packages" | sort -u)
+	python_environment >/dev/null
 	for word in "$@"; do
 		fill_cache_for "$word" >/dev/null
 	done

@@ -1,34 +1,9 @@
 # shellcheck shell=bash
-# The JavaScript libraries of the tests, "libraries node" and "libraries orm", a newer Node.js, "libraries node22", and
-# the build of the TypeScript package.  test/lib.sh sources it.
+# The JavaScript libraries of the tests, "libraries node" and "libraries orm", and the build of the TypeScript
+# package.  test/lib.sh sources it.
 
 # Clients for Kafka and PostgreSQL, a migration tool and a job queue to compare with, beside those that examples name.
 NODE_CLIENTS=(kafkajs@2.2.4 knex@3.3.0 @opentelemetry/sdk-trace-node@2.12.2 pg-boss@10.4.2 postgres@3.4.7)
-# The oldest Node that Platformatic's Kafka client supports, which is newer than Debian's.
-CONDA_NODE=nodejs=22.22.0
-
-# The packages that Node takes, unless the machine has it from elsewhere.
-node_packages() {
-	command -v node >/dev/null || echo nodejs
-	command -v npm >/dev/null || echo npm
-}
-
-# node_is_at_least MAJOR MINOR
-node_is_at_least() {
-	node -e 'const [major, minor] = process.versions.node.split(".").map(Number); process.exitCode = +(major * 100 + minor < process.argv[1])' $(($1 * 100 + $2))
-}
-
-# The TypeScript package needs Node 20, and its tests' Prisma 20.19.  Debian 12 has 18.
-node_is_recent() { node_is_at_least 20 19; }
-
-# Prints the folder of a "node" that runs Platformatic's client: the machine's own, or else the one that is cached.
-node22_bin() {
-	if node_is_at_least 22 22; then
-		dirname "$(command -v node)"
-	else
-		[ -r "$(libraries_folder node22)/complete" ] && echo "$(libraries_folder node22)/runtime/bin"
-	fi
-}
 
 # NAME@VERSION for each package that those folders pin, or ALIAS@npm:NAME@VERSION.
 node_versions() {
@@ -42,8 +17,6 @@ node_versions() {
 versions_for_node() { node_versions examples/express clients/node && printf '%s\n' "${NODE_CLIENTS[@]}"; }
 
 versions_for_orm() { cat "$IDEM_ROOT"/clients/node/test/{package.json,schema.prisma}; }
-
-versions_for_node22() { echo "$CONDA_NODE"; }
 
 # Passes on lines of NAME@VERSION.  With IDEM_NEWEST, they become ranges, of which npm takes the newest that supports this Node.
 node_ranges() {
@@ -64,11 +37,6 @@ install_for_orm() {
 	cp "$IDEM_ROOT"/clients/node/test/{package.json,schema.prisma} "$1" && npm pkg delete dependencies --prefix "$1" &&
 		node_versions clients/node/test | node_ranges | xargs npm install --no-audit --no-fund --save-exact --ignore-scripts --prefix "$1" &&
 		CHECKPOINT_DISABLE=1 npm run generate --prefix "$1"
-}
-
-install_for_node22() {
-	rm -rf "$1/runtime"
-	micromamba create --yes --quiet --prefix "$1/runtime" --override-channels --channel conda-forge "$CONDA_NODE"
 }
 
 # build_node FOLDER	the TypeScript package with its tests, as "npm test" leaves them.  The tests of 0.5.0 read testing.md there.

@@ -11,7 +11,7 @@ versions_for_python() { printf '%s\n' "${PYTHON_CLIENTS[@]}" && cat "$IDEM_ROOT/
 
 # Without a version, pip takes the newest release that this Python can run.
 install_for_python() {
-	library_versions python | sed "${IDEM_NEWEST:+s/==.*//}" >"$1/requirements.txt" && /usr/bin/python3 -m venv "$1" &&
+	library_versions python | sed "${IDEM_NEWEST:+s/==.*//}" >"$1/requirements.txt" && make_venv "$1" &&
 		"$1/bin/pip" install --quiet -r "$1/requirements.txt"
 }
 
@@ -19,6 +19,6 @@ versions_for_reversion() { echo django-reversion==6.6.0; }
 
 # Its folder "packages" goes into PYTHONPATH, and Django comes from the set "python".
 install_for_reversion() {
-	/usr/bin/python3 -m venv "$1" &&
+	make_venv "$1" &&
 		"$1/bin/pip" install --quiet --no-deps --target "$1/packages" "$(library_versions reversion)"
 }

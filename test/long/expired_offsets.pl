@@ -38,7 +38,7 @@ sub consume
 {
 	my ($kafka) = @_;
 	my $id = produce($kafka);
-	my $consumer = IPC::Run::start([ qw(setpriv --pdeathsig KILL env PYTHONPATH=clients/python /usr/bin/python3 -B -c),
+	my $consumer = IPC::Run::start([ qw(setpriv --pdeathsig KILL env PYTHONPATH=clients/python python3 -B -c),
 		$program, $node->connstr('postgres'), $kafka->brokers ], '<', '/dev/null', '2>', \my $log);
 
 	wait_until("$id is applied", sub { return $node->value("SELECT state FROM idem_trace_event('$id')") eq 'applied' });

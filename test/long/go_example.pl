@@ -41,7 +41,7 @@ sub conforms
 {
 	my ($form, @options) = @_;
 	my $passed = IPC::Run::run(
-		[ '/usr/bin/python3', '-B', 'test/conformance/run', '--without', 'test/conformance/go/left-out.toml', @options, "$folder/conformance" ],
+		[ 'python3', '-B', 'test/conformance/run', '--without', 'test/conformance/go/left-out.toml', @options, "$folder/conformance" ],
 		'>&', \my $said);
 
 	note $said;
@@ -119,7 +119,7 @@ sub in_group
 {
 	my ($statement) = @_;
 
-	IPC::Run::run([ '/usr/bin/python3', '-c', <<"END", $kafka->brokers ], '>', \my $printed) or die "$statement failed";
+	IPC::Run::run([ 'python3', '-c', <<"END", $kafka->brokers ], '>', \my $printed) or die "$statement failed";
 import sys
 from confluent_kafka import Consumer, TopicPartition
 group = Consumer({'bootstrap.servers': sys.argv[1], 'group.id': 'parcels'})

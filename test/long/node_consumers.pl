@@ -13,11 +13,10 @@ use Test::More;
 
 use Idem::Cluster;
 use Idem::Kafka;
-use Idem::Node qw(node_for platformatic_or_skip);
 use Idem::Shop qw(library);
 use Idem::Wait;
 
-my @clients = ('kafkajs', platformatic_or_skip());
+my @clients = qw(kafkajs platformatic);
 my @topics = map { ($_, "$_-second") } @clients;    # each has a group of its name
 my $partitions = 2;
 my $produced = 0;
@@ -39,14 +38,13 @@ sub start
 {
 	my ($client) = @_;
 	my %settings = $listing{$client} =~ /(\w+): (\d+)/g;
-	my $program = node_for($client);
 
 	$pid{$client} = fork // die "fork: $!";
 	return if $pid{$client};
 	open STDOUT, '>>', log_of($client) or POSIX::_exit(127);
 	open STDERR, '>&', \*STDOUT or POSIX::_exit(127);
 	exec qw(setpriv --pdeathsig KILL env PGHOST=127.0.0.1 PGUSER=service PGDATABASE=postgres), 'PGPORT=' . $node->port,
-	  $program, 'test/consumers/consumer.cjs', $client, $kafka->brokers, "$client,$client-second", 1,
+	  'node', 'test/consumers/consumer.cjs', $client, $kafka->brokers, "$client,$client-second", 1,
 	  encode_json({ map { $_ => $settings{$_} + 0 } keys %settings })
 	  or POSIX::_exit(127);
 }

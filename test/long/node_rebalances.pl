@@ -11,9 +11,6 @@ use Test::More;
 
 use Idem::Cluster;
 use Idem::Kafka;
-use Idem::Node qw(node22_bin node_for NO_NODE22);
-
-plan skip_all => NO_NODE22 unless node22_bin();
 
 my $rounds = 3;
 my $kafka = Idem::Kafka->new;
@@ -25,7 +22,7 @@ $kafka->create_topics(['orders'], 6);
 # With a name that is not the advertised one, metadata gets a connection of its own, as it does in a cluster.
 my $bootstrap = 'localhost:' . $kafka->port;
 my @login = (qw(env PGHOST=127.0.0.1 PGUSER=service PGDATABASE=postgres), 'PGPORT=' . $node->port);
-my @command = (@login, node_for('platformatic'), 'test/consumers/rebalances.cjs', $bootstrap, 'orders', $rounds);
+my @command = (@login, 'node', 'test/consumers/rebalances.cjs', $bootstrap, 'orders', $rounds);
 my ($output, $log);
 
 IPC::Run::run(\@command, '>', \$output, '2>', \$log) or die "the members have failed: $log";

@@ -23,7 +23,7 @@ $node->allow_set;
 sub model
 {
 	my ($program, $counted, @arguments) = @_;
-	my ($out, $err) = run_command([ '/usr/bin/python3', "$model/$program", $connstr, @arguments ]);
+	my ($out, $err) = run_command([ 'python3', "$model/$program", $connstr, @arguments ]);
 	my ($count) = $out =~ /(\d+) $counted\b.* 0 differ/;
 
 	is($err, '', "$program raises no error");
@@ -70,7 +70,7 @@ $node->safe_psql('postgres', 'ALTER SEQUENCE idem.attempt INCREMENT 2 MAXVALUE 2
 foreach my $program ([ 'states', '--only', 'lease over × claim, same' ], [ 'interleave', '--only', 'over: claim and complete RC RC' ])
 {
 	my ($name, @arguments) = @$program;
-	my ($out, $err) = run_command([ '/usr/bin/python3', "$model/$name", $connstr, @arguments ]);
+	my ($out, $err) = run_command([ 'python3', "$model/$name", $connstr, @arguments ]);
 
 	like($out, qr/^\d+ (?:cases|histories).* [1-9]\d* differ/m, "$name sees that an attempt number is used twice");
 }

@@ -163,7 +163,7 @@ sub same_as_written
 	return;
 }
 
-same_as_written('Python', read_by('Python', '/usr/bin/python3', 'test/clients/read_topic.py'));
+same_as_written('Python', read_by('Python', 'python3', 'test/clients/read_topic.py'));
 same_as_written('Java', map { JSON::PP::decode_json($_) } split /\n/, $kafka->run_java('ReadTopic', $kafka->brokers, $topic));
 same_as_written('JavaScript', read_by('JavaScript', 'node', 'test/clients/read_topic.js', $ENV{IDEM_NODE}));
 

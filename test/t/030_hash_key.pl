@@ -168,7 +168,7 @@ END
 	like($shown, qr/42704: hash key "nine" does not exist/, 'one that is not there is an error');
 
 	# The extended protocol, with parameters.
-	my ($out, $err) = run_command([ '/usr/bin/python3', '-c', <<'END', $node->connstr('postgres') ]);
+	my ($out, $err) = run_command([ 'python3', '-c', <<'END', $node->connstr('postgres') ]);
 import sys
 import psycopg
 

@@ -98,7 +98,7 @@ foreach my $case (
 append_to_file("$folder/aws_msk_iam_sasl_signer.py",
 	sprintf("class MSKAuthTokenProvider:\n    def generate_auth_token(region): return '%s', %d\n", token(60), 1000 * (time + 60)));
 append_to_file("$folder/renew.py", (blocks('Tokens', 'python'))[0] =~ s{/run/kafka}{$folder}gr);
-command_ok([ '/usr/bin/python3', "$folder/renew.py" ], 'the script for Amazon MSK runs');
+command_ok([ 'python3', "$folder/renew.py" ], 'the script for Amazon MSK runs');
 $node->wait_published;
 pass('a token that another program writes is used');
 

@@ -24,7 +24,7 @@ my $folder = PostgreSQL::Test::Utils::tempdir('examples');
 @ENV{qw(PGHOST PGPORT)} = ($node->host, $node->port);
 system_or_bail('cp', '-R', (map { "examples/$_" } qw(partner-file refund books lib)), 'test/data/settlement-stripe.csv', $folder);
 
-command_ok([ '/usr/bin/python3', '-B', 'test/harness/files.py' ], 'the file readers: cases, properties and a fuzz');
+command_ok([ 'python3', '-B', 'test/harness/files.py' ], 'the file readers: cases, properties and a fuzz');
 
 # The blocks of commands in the README of an example, for the extension.  135_example_setups has the plain SQL install.
 sub commands
@@ -161,7 +161,7 @@ like(charge('--allow-odd-ids --total 2', qw(Apr-02 07)), qr/status 3$/, 'partner
 like(charge('--strict', 'Apr-02'), qr/replayed.*status 0$/s, 'partner-file: an odd id that was charged replays');
 is($node->value(q{SELECT string_agg(student_id, ' ' ORDER BY student_id) FROM partner.charge WHERE amount_cents = 100}, 'partner'), '007 Apr-02 math-101', 'partner-file: no other spelling is charged');
 like(charge('--strict', 's-1001'), qr/1 conflict.*status 3$/s, 'partner-file: --strict fails on a conflict');
-like(with_file('partner-file', q{/usr/bin/python3 -c 'import pty, sys; pty.spawn(sys.argv[1:])' ./charge --decimal comma}, 'student_id;offering_id;term;amount', 'd-1;a;2027-spring;1.200'),
+like(with_file('partner-file', q{python3 -c 'import pty, sys; pty.spawn(sys.argv[1:])' ./charge --decimal comma}, 'student_id;offering_id;term;amount', 'd-1;a;2027-spring;1.200'),
 	qr/#{40} 1 lines/, 'partner-file: a terminal shows progress');
 is($node->value(q{SELECT amount_cents FROM partner.charge WHERE student_id = 'd-1'}, 'partner'), 120_000, 'partner-file: --decimal settles an amount');
 

@@ -69,7 +69,7 @@ sub consume_orders
 
 	append_to_file($file, $listing =~ s/kafka1:9092/$address/r);
 	my $consumer = IPC::Run::start([ 'setpriv', '--pdeathsig', 'KILL', 'env', 'PYTHONPATH=clients/python', 'PGHOST=' . $node->host, 'PGPORT=' . $node->port,
-			'PGUSER=shop_consumer', 'PGDATABASE=wallet', '/usr/bin/python3', $file ],
+			'PGUSER=shop_consumer', 'PGDATABASE=wallet', 'python3', $file ],
 		'<', \undef, '>', "$PostgreSQL::Test::Utils::log_path/067_first_steps_$name.log", '2>&1');
 	my $events = $node->value(q{SELECT count(*) FROM idem.outbox WHERE event_type = 'order-placed'}, 'shop');
 	wait_until("the consumer $name has applied $events events", sub {
@@ -94,7 +94,7 @@ is($node->value('SELECT count(*) FROM idem.dead_letter', 'wallet'), 0, 'and none
 
 $node->value(q{SELECT inbox_fail('wallet', 't', 0, 0, 'bug', 'other', headers => '{ce_type,b}', max_attempts => 1);
 	SELECT inbox_requeue('wallet', reason => 'fixed')}, 'wallet');
-$node->command_ok([ 'env', 'PYTHONPATH=clients/python', '/usr/bin/python3', '-c',
+$node->command_ok([ 'env', 'PYTHONPATH=clients/python', 'python3', '-c',
 	q{import idem, psycopg; idem.Inbox('wallet', lambda: psycopg.connect(dbname='wallet'), print, event_type='a').handle_requeued()} ],
 	'a consumer looks at a letter of a type that it does not know');
 is($node->value('SELECT state FROM idem.dead_letter', 'wallet'), 'requeued', 'and leaves it for another inbox');

@@ -31,7 +31,7 @@ sub start
 	$consumer = fork // die "fork: $!";
 	return if $consumer;
 	open STDERR, '>>', $log or POSIX::_exit(127);
-	exec qw(setpriv --pdeathsig KILL env PYTHONPATH=clients/python /usr/bin/python3), @arguments or POSIX::_exit(127);
+	exec qw(setpriv --pdeathsig KILL env PYTHONPATH=clients/python python3), @arguments or POSIX::_exit(127);
 }
 
 sub crash
@@ -59,7 +59,7 @@ sub produce
 	return IPC::Run::run([ qw(kcat -P -b), $brokers, '-t', $topic, map { ('-H', $_) } @headers ], '<', \"$value\n") || die 'kcat failed';
 }
 
-system_or_bail('/usr/bin/python3', '-c', <<'END', $brokers, $events, $large);
+system_or_bail('python3', '-c', <<'END', $brokers, $events, $large);
 import sys
 from confluent_kafka import Producer
 

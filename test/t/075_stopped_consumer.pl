@@ -36,7 +36,7 @@ sub start
 {
 	my @arguments = @_;
 	my $said = '';
-	my $process = IPC::Run::start([ qw(setpriv --pdeathsig KILL env PYTHONPATH=clients/python /usr/bin/python3), @arguments ], '<', \undef, '>&', \$said);
+	my $process = IPC::Run::start([ qw(setpriv --pdeathsig KILL env PYTHONPATH=clients/python python3), @arguments ], '<', \undef, '>&', \$said);
 
 	return { process => $process, said => \$said };
 }

@@ -178,7 +178,7 @@ $attempt = $primary->value(claim('attempt', 'late', '100 ms'));
 like($primary->try("SELECT idem_confirm('p', 'late', $attempt)")->{error}, qr/57014.*deadline/, 'idem_confirm gives up at call_deadline');
 
 # The Python package does not let the offset be committed after a cancelled COMMIT: it tries again, and waits again.
-my $consumer = IPC::Run::start([ '/usr/bin/python3', '-B', '-c', <<'PYTHON', $primary->connstr('postgres') ], '2>', \my $logged);
+my $consumer = IPC::Run::start([ 'python3', '-B', '-c', <<'PYTHON', $primary->connstr('postgres') ], '2>', \my $logged);
 import sys
 sys.path.insert(0, 'clients/python')
 import idem, psycopg

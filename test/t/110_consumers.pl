@@ -14,7 +14,6 @@ use Test::More;
 
 use Idem::Cluster;
 use Idem::Kafka;
-use Idem::Node qw(node_for platformatic_or_skip);
 use Idem::Shop qw(library);
 use Idem::Wait;
 
@@ -22,7 +21,7 @@ my $PARTITIONS = 4;
 my @clients =
   $ENV{IDEM_LONG}
   ? qw(kafkajs spring-retryable spring-auto-commit spring-own spring-own-objects spring-own-protocol)
-  : (qw(aiokafka confluent spring spring-own), platformatic_or_skip());
+  : qw(aiokafka confluent spring spring-own platformatic);
 @clients = split /,/, $ENV{IDEM_CLIENTS} if $ENV{IDEM_CLIENTS};
 my $python = (library('python') // die 'no Python libraries') . '/bin/python';
 
@@ -51,7 +50,7 @@ sub start
 	my @command =
 		$client =~ /^spring/ ? (qw(java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp), class_path($client), $client =~ /-own/ ? 'idem.OwnMember' : 'idem.Listener')
 	  : $client =~ /^(?:confluent|aiokafka)/ ? ($python, 'test/consumers/consumer.py')
-	  : (node_for($client), 'test/consumers/consumer.cjs');
+	  : ('node', 'test/consumers/consumer.cjs');
 	my $pid = fork // die "fork: $!";
 
 	return { pid => $pid, log => $log } if $pid;

@@ -70,7 +70,7 @@ done_testing;
 sub start
 {
 	return IPC::Run::start(
-		[ qw(setpriv --pdeathsig KILL env PYTHONPATH=clients/python /usr/bin/python3 -c), $program,
+		[ qw(setpriv --pdeathsig KILL env PYTHONPATH=clients/python python3 -c), $program,
 			$node->connstr('wallet') . ' user=shop_consumer', $brokers, JSON::PP::encode_json(\%version) ],
 		'<', \undef, '>>', $log, '2>&1');
 }

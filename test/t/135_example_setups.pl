@@ -110,7 +110,7 @@ sub loads_through_driver
 		local $ENV{PGDATABASE} = "driver_$name";
 		my $install = $node->{plain} ? 'psql -v ON_ERROR_STOP=1 -f ../clients/python/idem/idem-plain.sql;' : '';
 
-		runs_ok('.', "createdb; $install /usr/bin/python3 -c '$program' <$name.sql", "$name.sql loads through a driver");
+		runs_ok('.', "createdb; $install python3 -c '$program' <$name.sql", "$name.sql loads through a driver");
 		is($node->safe_psql("driver_$name", "SELECT has_schema_privilege('$services{$name}', 'idem', 'USAGE')"), 't', "$name.sql: its service may use idem");
 	}
 	is($node->value(q{SELECT array_agg(rolname ORDER BY rolname) FROM pg_roles WHERE rolname LIKE '%relay'}),

@@ -9,7 +9,6 @@ use PostgreSQL::Test::Utils;
 use Test::More;
 
 use Idem::Readme;
-use Idem::Node qw(node22_bin NO_NODE22);
 use Idem::Shop qw(library);
 use Idem::Wait;
 
@@ -149,13 +148,7 @@ if ($ENV{IDEM_LONG})
 	local $ENV{MAVEN_OPTS} = '-XX:TieredStopAtLevel=1 -Dmaven.repo.local=' . (library('maven') // die 'no Java libraries') . '/repository';
 
 	try_failures();
-  SKIP:
-	{
-		my $node22 = node22_bin() or skip NO_NODE22, 1;
-		local $ENV{PATH} = "$node22:$ENV{PATH}";
-
-		try_example('express', qr/\bpass [1-9]/);
-	}
+	try_example('express', qr/\bpass [1-9]/);
 	try_example('spring', qr/Tests run: [1-9]\d*, Failures: 0, Errors: 0, Skipped: 0\b/);
 }
 else

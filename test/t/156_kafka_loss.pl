@@ -45,7 +45,7 @@ sub publish
 sub consume
 {
 	my @keys = @_;
-	my $consumer = IPC::Run::start([ qw(setpriv --pdeathsig KILL env PYTHONPATH=clients/python /usr/bin/python3 -B -c),
+	my $consumer = IPC::Run::start([ qw(setpriv --pdeathsig KILL env PYTHONPATH=clients/python python3 -B -c),
 		$program, $node->connstr('postgres'), $kafka->brokers ], '<', '/dev/null');
 
 	for my $key (@keys)

@@ -146,7 +146,7 @@ sub pay
 {
 	my (@payments) = @_;
 
-	return system_or_bail('/usr/bin/python3', '-c', <<~'END', $kafka->brokers, @payments);
+	return system_or_bail('python3', '-c', <<~'END', $kafka->brokers, @payments);
 		import sys, confluent_kafka
 		producer = confluent_kafka.Producer({'bootstrap.servers': sys.argv[1], 'enable.idempotence': True})
 		for n, payment in enumerate(sys.argv[2:]):

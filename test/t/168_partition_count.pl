@@ -116,7 +116,7 @@ $node->wait_new_worker($backend);
 $node->wait_published;
 
 $node->value('CREATE TABLE effect (topic text, key text, number integer, n serial)');
-my $process = IPC::Run::start([ qw(setpriv --pdeathsig KILL env PYTHONPATH=clients/python /usr/bin/python3 -B -c),
+my $process = IPC::Run::start([ qw(setpriv --pdeathsig KILL env PYTHONPATH=clients/python python3 -B -c),
 	$consumer, $node->connstr('postgres'), $kafka->brokers, @topics ], '<', '/dev/null');
 wait_until('the consumer has caught up', sub {
 	my $seen = $node->value('SELECT count(*) FROM effect WHERE number > 0');

@@ -17,7 +17,7 @@ my $node = Idem::Cluster->start_new('main', plain => 1, conf => "listen_addresse
 $node->value(q{CREATE ROLE relay LOGIN; SELECT idem.grant_rights('relay', 'relay')});
 
 my $proxy = open2(my $from_proxy, my $to_proxy,
-	qw(env PYTHONPATH=test/conformance /usr/bin/python3 -B test/harness/outages.py), $node->port);
+	qw(env PYTHONPATH=test/conformance python3 -B test/harness/outages.py), $node->port);
 chomp(my $port = readline $from_proxy);
 my $relay = Idem::Relay->start(
 	[ '--dbname', "host=127.0.0.1 port=$port dbname=postgres user=relay", '--brokers', $kafka->brokers ]);

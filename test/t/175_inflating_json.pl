@@ -96,7 +96,7 @@ if ($ENV{IDEM_PLAIN})
 	  foreach 'idem_hash(body)', q{idem_request_hash('POST', '/', body)};
 
 	# The planner copies a parameter for each statement that gets it.
-	my (undef, $err) = run_command([ '/usr/bin/python3', '-c', <<'END', $node->connstr('postgres') ]);
+	my (undef, $err) = run_command([ 'python3', '-c', <<'END', $node->connstr('postgres') ]);
 import resource, sys, psycopg
 db = psycopg.connect(sys.argv[1])
 resource.prlimit(db.info.backend_pid, resource.RLIMIT_DATA, (200_000_000, 200_000_000))

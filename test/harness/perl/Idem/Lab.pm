@@ -31,7 +31,7 @@ sub new
 	$self->{process} = IPC::Run::start(
 		[
 			'setpriv', '--pdeathsig', 'TERM', 'env', 'PYTHONDONTWRITEBYTECODE=1', 'PYTHONPATH=examples/showcase:examples/lib',
-			'/usr/bin/python3', 'examples/showcase/lab', '--folder', $folder, '--bin', dirname($postgres),
+			'python3', 'examples/showcase/lab', '--folder', $folder, '--bin', dirname($postgres),
 			'--kafka-jars', $ENV{IDEM_KAFKA_JARS}, '--port', 8050
 		],
 		'<', \undef, '>&', $self->{log}, IPC::Run::timeout(1800));

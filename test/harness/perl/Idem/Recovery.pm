@@ -53,7 +53,7 @@ sub command_of
 
 	$commands =~ s/(-d |dbname=)shop\b/$1postgres/g;
 	$commands =~ s/kafka1:9092/$node->{kafka}->brokers/e;
-	$commands =~ s{ python3 }{ /usr/bin/python3 -B };
+	$commands =~ s{ python3 }{ python3 -B };
 	return [ qw(setpriv --pdeathsig KILL env --chdir), $folder, @environment, 'sh', '-ec', $commands ];
 }
 

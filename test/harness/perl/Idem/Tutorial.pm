@@ -78,7 +78,7 @@ sub _setup
 	my ($page) = @_;
 	my $folder = tempdir(CLEANUP => 1);
 	my ($cleanup) = $page =~ /^## Clean up\n.*?^```sh\n(.*?)^```$/ms or BAIL_OUT('the tutorial does not clean up');
-	my $path = $ENV{IDEM_TOOLS_IN_PATH} ? $ENV{PATH} : '/usr/bin:/bin';
+	my $path = $ENV{IDEM_TOOLS_IN_PATH} ? $ENV{PATH} : '/usr/local/bin:/usr/bin:/bin';
 	# With the options of test/run's shipped build, ccache already has the extension.  Otherwise -O0 is fastest.
 	my $options = $ENV{IDEM_TOOLS_IN_PATH} || $ENV{IDEM_PLAIN} ? '-O0' : '-Werror';
 
@@ -88,6 +88,13 @@ mkdir '$folder/idem'
 (. tools/lib.sh; copy_source '$folder/idem'; stage_server '$folder/server')
 export PATH='$folder/server'\$("\$PG_CONFIG" --bindir):'$path'
 export DESTDIR='$folder/server' COPT=$options CCACHE_BASEDIR='$folder/idem'
+# The tests' own virtual environment has the drivers already, so pip needs no network.
+environment=\$(. tools/lib.sh; python_environment)
+export CCACHE_DIR=\$(ccache --get-config cache_dir 2>/dev/null || true) HOME='$folder'
+python3.15() {
+	[ "\$1 \$2" = '-m venv' ]
+	ln -s "\$environment" "\$3"
+}
 cd '$folder/idem'
 # A copy of conda-forge's server looks for extensions in the original's folders, unless settings add the staged ones.
 initdb() {
