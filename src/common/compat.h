@@ -57,6 +57,13 @@
 #define RelationGetPrimaryKeyIndex(table, deferrable_ok) RelationGetPrimaryKeyIndex(table)
 #endif
 
+/* 16 declares the parameters of a walker; without that, C23 takes it for a function that has none */
+#if PG_VERSION_NUM < 160000
+#include "nodes/nodeFuncs.h"
+#define expression_tree_walker(node, walker, context) \
+	expression_tree_walker(node, (bool (*) ()) (void (*) (void)) (walker), context)
+#endif
+
 /* 18 tells these from the expressions of NOT NULL constraints */
 #if PG_VERSION_NUM < 180000
 #define ri_CheckConstraintExprs ri_ConstraintExprs

@@ -18,6 +18,8 @@
 #include "nodes/supportnodes.h"
 #include "utils/lsyscache.h"
 
+#include "common/compat.h"
+
 typedef struct SelectList
 {
 	Oid			schedule;		/* the function to look for */

@@ -40,7 +40,9 @@ fetch_server_source() {
 		tar --strip-components 1 -xf "$package"_*.orig.tar.*
 }
 
+# PostgreSQL 15 is no C23.
 compile_server() {
-	./configure --prefix "$1" --enable-cassert --enable-debug --with-icu --with-openssl --without-readline CFLAGS=-Og &&
+	./configure --prefix "$1" --enable-cassert --enable-debug --with-icu --with-openssl --without-readline \
+		CFLAGS='-Og -std=gnu17' &&
 		make -s -j"$(nproc)" world-bin && make -s install-world-bin
 }

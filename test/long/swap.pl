@@ -55,7 +55,8 @@ sub scripts_in
 sub install
 {
 	my ($source, @options) = @_;
-	my @make = (qw(make -s -j2 -C), $source, "PG_CONFIG=$ENV{PG_CONFIG}", "DESTDIR=$copy", @options);
+	# Some releases don't compile as C23 on PostgreSQL 15.
+	my @make = (qw(make -s -j2 PROFILE=-std=gnu17 -C), $source, "PG_CONFIG=$ENV{PG_CONFIG}", "DESTDIR=$copy", @options);
 
 	system_or_bail(@make, 'all');
 	return system_or_bail(@make, 'install');
