@@ -27,10 +27,7 @@ jobs:
         with:
           fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      # Platformatic's client needs a newer Node.js, which comes from conda-forge.
-      - uses: mamba-org/setup-micromamba@v2
-        with:
-          init-shell: none
+      - uses: ./.github/actions/languages
       - run: ./test/run
       - run: ./test/run rest
       - run: ./test/run ci-java
@@ -40,11 +37,10 @@ jobs:
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v4
-      - run: brew install libpq librdkafka pkgconf postgresql@18
-      - run: python3 -m venv "$RUNNER_TEMP/python" && "$RUNNER_TEMP/python/bin/pip" install 'psycopg[binary]' confluent-kafka
+      - run: brew install libpq librdkafka pkgconf postgresql@18 python@3.15
       # Homebrew keeps libpq and a versioned PostgreSQL out of the search paths.
       - run: |
-          printf '%s\n' "$(brew --prefix postgresql@18)/bin" "$RUNNER_TEMP/python/bin" >>"$GITHUB_PATH"
+          echo "$(brew --prefix postgresql@18)/bin" >>"$GITHUB_PATH"
           echo "PKG_CONFIG_PATH=$(brew --prefix libpq)/lib/pkgconfig" >>"$GITHUB_ENV"
       - run: make idem-relay idem-audit COPT=-Werror
       - run: make -C examples broker
