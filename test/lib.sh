@@ -23,19 +23,20 @@ CONNECT_VERSION=4.3.1 # that Debezium uses classes of Kafka that 4.4 no longer h
 ZOOKEEPER_KAFKA_VERSION=3.9.2
 KAFKA_42_VERSION=4.2.2 # the client of Spring Boot 4.1, whose poll may return before a revoked partition is dropped
 CLOUDEVENTS_VERSION=4.0.1
-MYBATIS_VERSION=3.5.19
-MYBATIS_SPRING_VERSION=4.0.0
+MYBATIS_VERSION=3.6.0
+MYBATIS_SPRING_VERSION=4.1.0
 # The Java package is built with the Spring Boot of its pom.xml, and also run with this one.
-BOOT_4_VERSION=4.2.0
-CHECKSTYLE_VERSION=12.3.1
-PMD_VERSION=7.28.0
+BOOT_4_VERSION=4.2.1
+CHECKSTYLE_VERSION=14.6.0
+PMD_VERSION=7.28.0 # the newest pmd-cli that could be fetched
 KUBERNETES_VALIDATE=kubernetes-validate==1.37.0
 # Zig has a C compiler, and the headers of macOS and musl.
 ZIG=ziglang==0.17.1
 # Migration tools in Java.
-JDBC_DRIVER=org.postgresql:postgresql:42.7.14
-FLYWAY_JARS=(org.flywaydb:flyway-database-postgresql:12.11.0 "$JDBC_DRIVER")
-LIQUIBASE_JARS=(org.liquibase:liquibase-core:4.31.1 info.picocli:picocli:4.7.6 "$JDBC_DRIVER")
+JDBC_DRIVER=org.postgresql:postgresql:42.7.15
+FLYWAY_JARS=(org.flywaydb:flyway-database-postgresql:13.15.0 "$JDBC_DRIVER")
+# Liquibase 5 has no open-source licence.
+LIQUIBASE_JARS=(org.liquibase:liquibase-core:4.33.0 info.picocli:picocli:4.7.7 "$JDBC_DRIVER")
 # This pgx is the last one that Debian 12's Go compiles.
 GO_CLIENTS=(github.com/jackc/pgx/v5@v5.5.5)
 

@@ -5,10 +5,10 @@
 # With IDEM_NEWEST, these may be newer than what Spring Boot manages.
 NEWEST_JAVA_LIBRARIES=(org.postgresql:postgresql org.hibernate.orm:hibernate-core com.zaxxer:HikariCP org.apache.kafka:kafka-clients
 	org.springframework.kafka:spring-kafka)
-# The last one that runs on Debian 12's Maven.
-VERSIONS_PLUGIN=org.codehaus.mojo:versions-maven-plugin:2.23.0
+VERSIONS_PLUGIN=org.codehaus.mojo:versions-maven-plugin:2.26.1
 # The SDKs and HTTP clients of tap:129_java_sdks and 130.  Twilio's brings Apache HttpClient 5.
-JAVA_SDKS=(com.stripe:stripe-java:33.3.0 com.twilio.sdk:twilio:13.0.1 com.squareup.okhttp3:okhttp:4.12.0 org.apache.httpcomponents:httpclient:4.5.14)
+JAVA_SDKS=(com.stripe:stripe-java:34.1.0 com.twilio.sdk:twilio:13.1.0 com.squareup.okhttp3:okhttp-jvm:5.5.1
+	org.apache.httpcomponents:httpclient:4.5.14)
 
 versions_for_java_sdks() { printf '%s\n' "${JAVA_SDKS[@]}"; }
 
