@@ -17,7 +17,7 @@ class Link:
         self.process = subprocess.Popen([program, self.port, server_port, str(milliseconds * 1000)],
                                         stdout=subprocess.PIPE, text=True)
 
-    def __enter__(self) -> 'Link':
+    def __enter__(self) -> Link:
         ready = ['pg_isready', '-q', '-h', '127.0.0.1', '-p', self.port]
         wait_for('the link', lambda: subprocess.run(ready, check=False).returncode == 0)
         return self

@@ -57,7 +57,7 @@ class Shop:
     def hash(self, body: str, mode: str) -> None:
         self.connection.execute('SELECT idem_hash(%s::text, mode => %s::text)', (body, mode))
 
-    def cost(self, transaction: Callable[['Shop'], None]) -> float:
+    def cost(self, transaction: Callable[[Shop], None]) -> float:
         before = cpu_usec(self.connection.info.backend_pid)
         for _ in range(CALLS):
             transaction(self)

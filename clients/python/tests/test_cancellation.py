@@ -66,11 +66,14 @@ def test_work_goes_on_after_ask():
 def test_consume_counts_an_attempt(batch_size):
     async def effect(db, received):
         await db.execute("INSERT INTO effect VALUES (gen_random_uuid(), 'effect', %s)", [received.offset])
-        if received.offset == 0:  # before Python 3.13, this leaves Task.cancelling() at 1
-            with suppress(ExceptionGroup):
+        if received.offset == 0:  # this leaves Task.cancelling() at 1
+            with suppress(asyncio.CancelledError):
+                asyncio.current_task().cancel()
+                await asyncio.Event().wait()
+        if received.offset == 1:
+            with suppress(ExceptionGroup):  # the group cancels the task, and takes that back
                 async with asyncio.TaskGroup() as group:
                     group.create_task(AsyncMock(side_effect=KeyError)())
-        if received.offset == 1:
             await await_cancelled()
 
     inbox = idem.aio.Inbox('c', ASYNC_DATABASE, effect, max_attempts=1)

@@ -28,7 +28,7 @@ def add_exception_handlers(app: FastAPI) -> None:
 
 
 @contextmanager
-def commits_deferred(db: 'Session | AsyncSession') -> Iterator[None]:
+def commits_deferred(db: Session | AsyncSession) -> Iterator[None]:
     """Turns session.commit() into a flush inside work. Other routes that share the code still commit."""
     session: Any = getattr(db, 'sync_session', db)  # behind an AsyncSession
 

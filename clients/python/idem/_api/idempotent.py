@@ -1,7 +1,7 @@
 """idem.django.idempotent."""
 
 from collections.abc import Callable
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from django.db import DEFAULT_DB_ALIAS
 
@@ -10,10 +10,8 @@ from idem._adapters.django.views import ON_A_CLASS, wrap_class, wrap_function
 from idem._common.faults import Misuse
 from idem._common.ids import Id
 
-View = TypeVar('View', bound=Callable[..., Any])
 
-
-def idempotent(
+def idempotent[View: Callable[..., Any]](
     operation: str,
     *,
     method: str | None = None,

@@ -9,11 +9,10 @@ from idem._common.ids import Id
 from idem._common.runtime import ASYNCIO, BLOCKING, run_blocking
 from idem._requests.record import Mode, Request, run_once, target_of
 from idem._requests.response import Response
-from idem._transactions.connection import Handle
 from idem._transactions.protocols import Asyncio, Blocking
 
 
-def once(
+def once[Handle](
     database: Blocking[Handle],
     operation: str,
     principal: Id,
@@ -117,7 +116,7 @@ def once(
     )
 
 
-async def async_once(
+async def async_once[Handle](
     database: Asyncio[Handle],
     operation: str,
     principal: Id,

@@ -67,5 +67,5 @@ def warn_if_encoded(document: object) -> None:
 def is_object(text: str) -> bool:
     try:
         return text.lstrip().startswith('{') and isinstance(json.loads(text), dict)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False

@@ -5,13 +5,11 @@ import os
 import re
 import traceback
 from collections.abc import Callable
-from typing import TypeVar
 
 from idem._common.faults import Advice, Misuse, name_of, sqlstate_of
 
 log = logging.getLogger('idem')
 
-Error = TypeVar('Error', bound=BaseException)
 ErrorHook = Callable[[Exception], object]
 
 SAFE_TO_LOG = '_idem_safe_to_log'  # an attribute of an error
@@ -25,7 +23,7 @@ SAFE_SERVER_MESSAGE = re.compile(
 )
 
 
-def safe_to_log(error: Error) -> Error:
+def safe_to_log[Error: BaseException](error: Error) -> Error:
     """Marks an error of the package's own, whose message quotes no data."""
     setattr(error, SAFE_TO_LOG, True)
     return error

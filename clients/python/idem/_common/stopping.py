@@ -67,7 +67,7 @@ def stopped_by_sigterm(loop: RunningLoop) -> Iterator[None]:
         replaced_handler = signal.signal(signal.SIGTERM, on_sigterm)
     try:
         yield
-    except (SystemExit, asyncio.CancelledError):
+    except SystemExit, asyncio.CancelledError:
         if not loop.is_terminated:
             raise
     finally:

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 
 class Timer:
-    def __init__(self, timers: 'Timers', due: float, job: Callable[[], None]) -> None:
+    def __init__(self, timers: Timers, due: float, job: Callable[[], None]) -> None:
         self.timers = timers
         self.due = due
         self.job = job

@@ -14,7 +14,7 @@ class Member(NamedTuple):
     group: str
     loop: ConsumerLoop
 
-    def shares_partitions(self, other: 'Member') -> bool:
+    def shares_partitions(self, other: Member) -> bool:
         is_same_group = (self.brokers, self.group) == (other.brokers, other.group)
         return is_same_group and not set(self.loop.topics).isdisjoint(other.loop.topics)
 

@@ -69,7 +69,7 @@ class Message(Fields):
         ) -> Self: ...
 
     @classmethod
-    def from_confluent(cls, record: Any) -> 'Message':
+    def from_confluent(cls, record: Any) -> Message:
         """Converts a record of confluent-kafka, for `idem.Inbox.handle` in a poll loop of your own.
 
         Args:
@@ -81,7 +81,7 @@ class Message(Fields):
         try:
             # With a name that is not UTF-8, the client returns a broken list; an indirect call always detects that.
             pairs = methodcaller('headers')(record) or []
-        except (SystemError, UnicodeError):
+        except SystemError, UnicodeError:
             pairs = []  # no id, so it becomes a letter
         event_id, headers = id_and_headers(pairs)
         return cls(record.topic(), record.partition(), record.offset(), event_id, record.key(), record.value(), headers)
@@ -129,5 +129,5 @@ def encoded(part: Any) -> bytes | None:
         return str(part).encode()
     try:
         return bytes(part)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return json_of(part, 'the message').encode()

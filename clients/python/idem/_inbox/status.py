@@ -76,7 +76,7 @@ class Health:
         if self.troubles.pop(source, None):
             self.working = from_now('working')
 
-    def is_replaced_by(self, other: 'Health') -> bool:
+    def is_replaced_by(self, other: Health) -> bool:
         return self.status().state == 'stopped' and not self.topics.isdisjoint(other.topics)
 
 

@@ -9,7 +9,7 @@ from contextlib import (
     asynccontextmanager,
     nullcontext,
 )
-from typing import Any, ClassVar, Generic, TypeVar
+from typing import Any, ClassVar
 
 import psycopg
 
@@ -19,8 +19,6 @@ from idem._common.redaction import ErrorHook, safe_to_log
 from idem._common.runtime import ASYNCIO, BLOCKING, Runtime
 from idem._transactions import drivers
 from idem._transactions.guard import Guard
-
-Handle = TypeVar('Handle', covariant=True)
 
 
 class UnclaimedChanges(Exception):
@@ -96,7 +94,7 @@ class BorrowedConnection(ABC):
         return self.driver is not None and drivers.is_closed(self.driver)
 
 
-class BaseDatabase(ABC, Generic[Handle]):
+class BaseDatabase[Handle](ABC):
     _runtime: ClassVar[Runtime]
 
     @abstractmethod
@@ -106,7 +104,7 @@ class BaseDatabase(ABC, Generic[Handle]):
         """The pool or the function that gives its connections, if that is known before one is borrowed."""
         return None
 
-    def _current(self) -> 'BaseDatabase[Handle]':
+    def _current(self) -> BaseDatabase[Handle]:
         """With the session of the current request in place of a scoped one, which other tasks would not share."""
         return self
 
@@ -125,16 +123,16 @@ class BaseDatabase(ABC, Generic[Handle]):
         """Whether it is a session, which the caller will close."""
         return False
 
-    def _for_second_connection(self) -> 'BaseDatabase[Handle]':
+    def _for_second_connection(self) -> BaseDatabase[Handle]:
         """For a second connection, which a single session can't give."""
         return self
 
 
-class BlockingDatabase(BaseDatabase[Handle]):
+class BlockingDatabase[Handle](BaseDatabase[Handle]):
     _runtime = BLOCKING
 
 
-class AsyncioDatabase(BaseDatabase[Handle]):
+class AsyncioDatabase[Handle](BaseDatabase[Handle]):
     _runtime = ASYNCIO
 
 

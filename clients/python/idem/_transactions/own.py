@@ -41,11 +41,8 @@ async def own_transaction(database: BaseDatabase[Any]) -> AsyncIterator[Any]:
 
 @contextmanager
 def opening_for_idem() -> Iterator[None]:
-    outer = opened_by_idem.set(True)
-    try:
+    with opened_by_idem.set(True):
         yield
-    finally:
-        opened_by_idem.reset(outer)
 
 
 @contextmanager

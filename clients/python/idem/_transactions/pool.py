@@ -3,16 +3,14 @@
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
 from functools import wraps
-from typing import Any, ParamSpec, TypeVar
+from typing import Any
 
 from idem._common.faults import Misuse
 from idem._common.warnings import warn_guard_is_off
 from idem._transactions.guard import Phase
 from idem._transactions.transaction import enclosing
 
-Arguments = ParamSpec('Arguments')
-Value = TypeVar('Value')
-Flow = Callable[Arguments, Coroutine[Any, Any, Value]]
+type Flow[**Arguments, Value] = Callable[Arguments, Coroutine[Any, Any, Value]]
 
 SECOND_CONNECTION = (
     "a callback took a second connection, outside idem's transaction, so a retry would repeat what it writes there: "
@@ -51,14 +49,11 @@ def watch(pool: Any, method: str) -> None:
 @contextmanager
 def own_request() -> Iterator[None]:
     """Around the package's own request for a connection, which may be nested in a callback."""
-    outer = enclosing.set(None)
-    try:
+    with enclosing.set(None):
         yield
-    finally:
-        enclosing.reset(outer)
 
 
-def nestable(flow: Flow[Arguments, Value]) -> Flow[Arguments, Value]:
+def nestable[**Arguments, Value](flow: Flow[Arguments, Value]) -> Flow[Arguments, Value]:
     """For what a callback may start.  Its send, respond, ask and commit hooks are no part of that callback."""
 
     @wraps(flow)

@@ -46,7 +46,7 @@ class Watchdog:
         self.busy = False
         self.timers: list[Cancellable] = []
 
-    def __enter__(self) -> 'Watchdog':
+    def __enter__(self) -> Watchdog:
         self.start(self.period.seconds, self.check)
         return self
 

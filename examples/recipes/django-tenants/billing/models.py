@@ -1,7 +1,5 @@
 """What each tenant has in its own schema.  This app is in TENANT_APPS, and not in SHARED_APPS."""
 
-from __future__ import annotations
-
 from uuid import UUID
 
 from django.db import models

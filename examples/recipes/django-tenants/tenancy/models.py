@@ -1,7 +1,5 @@
 """What all tenants share.  This app is in SHARED_APPS, and not in TENANT_APPS."""
 
-from __future__ import annotations
-
 from uuid import UUID
 
 from django.db import models

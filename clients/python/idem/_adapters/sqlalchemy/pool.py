@@ -17,7 +17,7 @@ def connecting() -> Iterator[None]:
     try:
         with own_request():
             yield
-    except (TypeError, ValueError, exc.ProgrammingError, exc.InvalidRequestError):  # a wrong option or session
+    except TypeError, ValueError, exc.ProgrammingError, exc.InvalidRequestError:  # a wrong option or session
         raise
     except Exception as error:  # each driver has classes of its own
         unavailable = Unavailable(f'could not connect: {error}')
