@@ -56,6 +56,10 @@ class Documents(Case):
             [{str(ID): ['0.00000000', '0.00000001', '100', '1E+999999']}],
         )
 
+    def test_keys_of_a_frozendict(self):
+        document = frozendict({ID: frozendict({date(2030, 1, 2): Decimal('1.10')})})
+        self.assertEqual(json.loads(idem.Response.json(200, document).body), {str(ID): {'2030-01-02': '1.10'}})
+
     def test_dumps_of_the_application_comes_first(self):
         with psycopg.connect() as db:
             set_json_dumps(lambda document: json.dumps(document, default=float), db)

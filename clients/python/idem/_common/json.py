@@ -32,7 +32,7 @@ def jsonb_of(document: object, argument: str) -> str:
 
 
 def with_string_keys(value: object, text_of: Callable[[object], str]) -> object:
-    if isinstance(value, dict):
+    if isinstance(value, dict | frozendict):
         return {
             text_of(key) if isinstance(key, UUID | Decimal | date | time) else key: with_string_keys(member, text_of)
             for key, member in value.items()
