@@ -255,7 +255,7 @@ class Checkout {
             .getData();
         String isRecent = "payment_id = ? AND intent IS NULL AND created_at > now() - interval '70 minutes'";
         if (!found.isEmpty()) {
-            keepIntent(attempt.resourceId(), found.get(0).getId());
+            keepIntent(attempt.resourceId(), found.getFirst().getId());
         } else if (!openPayments(isRecent, attempt.resourceId()).isEmpty()) {
             throw new IllegalStateException(
                 "Stripe's search can lag by an hour, so ask again when the payment is 70 minutes old");
@@ -271,7 +271,8 @@ class Checkout {
             return Optional.empty();
         }
         return Optional.of(
-            stripe.v1().paymentIntents().retrieve(intents.get(0), Deadline.in(TIMEOUT).options()).getClientSecret());
+            stripe.v1().paymentIntents().retrieve(intents.getFirst(), Deadline.in(TIMEOUT).options())
+                .getClientSecret());
     }
 
     /** Takes a webhook. Events come late, twice and in any order, so each only prompts a look at Stripe. */
@@ -349,7 +350,7 @@ class Checkout {
         List<UUID> refunds = db.queryForList(
             "SELECT refund_id FROM payment WHERE intent = ? AND refund_id IS NOT NULL", UUID.class, intentId);
         if (!refunds.isEmpty() && hasFailedRefund(intentId, Deadline.in(TIMEOUT))) {
-            transactions.executeWithoutResult(status -> recordRefund(refunds.get(0), REFUND_FAILED));
+            transactions.executeWithoutResult(status -> recordRefund(refunds.getFirst(), REFUND_FAILED));
         }
     }
 

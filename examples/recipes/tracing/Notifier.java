@@ -46,7 +46,7 @@ class Notifier {
     private String send(Attempt<Sms> attempt, Duration left) throws Exception {
         Map<String, String> headers = Objects.requireNonNullElse(attempt.context().trace(), Map.of());
         Span span = propagator.extract(headers, Map::get).name("send sms").start();
-        try (Tracer.SpanInScope ignored = tracer.withSpan(span)) {
+        try (Tracer.SpanInScope _ = tracer.withSpan(span)) {
             return gateway.send(attempt.context().phone(), left);
         } finally {
             span.end();

@@ -66,9 +66,9 @@ public class Remedies {
     @Autowired JdbcTemplate db;
 
     public static void main(String[] arguments) throws IOException, InterruptedException {
-        try (ConfigurableApplicationContext spring = SpringApplication.run(Remedies.class, arguments)) {
+        try (ConfigurableApplicationContext spring = SpringApplication.run(Remedies.class, arguments);
+                HttpClient http = HttpClient.newHttpClient()) {
             String port = spring.getEnvironment().getProperty("local.server.port");
-            HttpClient http = HttpClient.newHttpClient();
             for (String path : List.of("retried", "exempt", "numbered")) {
                 HttpRequest request = HttpRequest.newBuilder(URI.create("http://127.0.0.1:" + port + "/" + path))
                     .header("Idempotency-Key", path + spring.getStartupDate())

@@ -57,7 +57,7 @@ public final class Testing {
             throw new IllegalArgumentException("idem.test_events() has no event " + eventId
                 + "; it must have been emitted and committed in the inbox's database");
         }
-        return inbox.tryOnce(found.get(0));
+        return inbox.tryOnce(found.getFirst());
     }
 
     /**
@@ -86,12 +86,13 @@ public final class Testing {
     public static Inbox.Outcome deliver(Inbox inbox, String eventType, Object payload, Object key) throws Exception {
         byte[] bytes = payload instanceof byte[] given ? given : null;
         String json = payload == null || bytes != null ? null : Json.payload(payload);
-        return inbox.tryOnce(read(inbox, MADE_UP, Values.id("the event's key", key), eventType, bytes, json).get(0));
+        List<Message> madeUp = read(inbox, MADE_UP, Values.id("the event's key", key), eventType, bytes, json);
+        return inbox.tryOnce(madeUp.getFirst());
     }
 
     private static List<Message> read(Inbox inbox, String sql, Object... values) throws Exception {
         return inbox.shared().transaction().run(
-            transaction -> transaction.query(sql, (row, n) -> messageOf(row), values));
+            transaction -> transaction.query(sql, (row, _) -> messageOf(row), values));
     }
 
     private static Message messageOf(ResultSet row) throws SQLException {

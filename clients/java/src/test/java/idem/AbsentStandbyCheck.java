@@ -20,16 +20,14 @@ class AbsentStandbyCheck extends DatabaseCase {
     @ParameterizedTest
     @ValueSource(strings = {"DELAYED_ACQUISITION_AND_HOLD", "DELAYED_ACQUISITION_AND_RELEASE_AFTER_TRANSACTION"})
     void aCancelledWaitIsNoSuccess(String mode) {
-        ScheduledExecutorService operator = Executors.newSingleThreadScheduledExecutor();
-        operator.scheduleWithFixedDelay(() -> jdbc.execute(CANCEL), 0, 50, TimeUnit.MILLISECONDS);
-        try (var unit = new PersistenceUnit(jdbc.getDataSource(), mode)) {
+        try (ScheduledExecutorService operator = Executors.newSingleThreadScheduledExecutor();
+                var unit = new PersistenceUnit(jdbc.getDataSource(), mode)) {
+            operator.scheduleWithFixedDelay(() -> jdbc.execute(CANCEL), 0, 50, TimeUnit.MILLISECONDS);
             var error = assertThrows(Unavailable.class, () -> unit.idem.once("order", 1, "k", BODY, id -> {
                 jdbc.execute("SET LOCAL synchronous_commit = on");
                 return CREATED;
             }));
             assertTrue(error.getMessage().contains("standby"), error.getMessage());
-        } finally {
-            operator.shutdown();
         }
     }
 }

@@ -214,13 +214,15 @@ class AnswersTest extends CallCase {
     private HttpResponse<Void> postAndFollow(String path) throws IOException, InterruptedException {
         var request = HttpRequest.newBuilder(URI.create("http://127.0.0.1:" + port + path))
             .POST(HttpRequest.BodyPublishers.noBody());
-        return HttpClient.newBuilder().followRedirects(HttpClient.Redirect.NORMAL).build()
-            .send(request.build(), HttpResponse.BodyHandlers.discarding());
+        try (HttpClient client = HttpClient.newBuilder().followRedirects(HttpClient.Redirect.NORMAL).build()) {
+            return client.send(request.build(), HttpResponse.BodyHandlers.discarding());
+        }
     }
 
     private HttpResponse<Void> get(int status) throws IOException, InterruptedException {
-        return HttpClient.newHttpClient()
-            .send(HttpRequest.newBuilder(uri(status)).build(), HttpResponse.BodyHandlers.discarding());
+        try (HttpClient client = HttpClient.newHttpClient()) {
+            return client.send(HttpRequest.newBuilder(uri(status)).build(), HttpResponse.BodyHandlers.discarding());
+        }
     }
 
     private URI uri(int status) {

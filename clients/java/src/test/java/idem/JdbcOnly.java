@@ -45,9 +45,9 @@ public class JdbcOnly {
     @Autowired Ledger ledger;
 
     public static void main(String[] arguments) throws IOException, InterruptedException {
-        try (ConfigurableApplicationContext spring = SpringApplication.run(JdbcOnly.class, arguments)) {
+        try (ConfigurableApplicationContext spring = SpringApplication.run(JdbcOnly.class, arguments);
+                HttpClient http = HttpClient.newHttpClient()) {
             String port = spring.getEnvironment().getProperty("local.server.port");
-            HttpClient http = HttpClient.newHttpClient();
             for (String path : List.of("/debits", "/serializable")) {
                 HttpRequest request = HttpRequest.newBuilder(URI.create("http://127.0.0.1:" + port + path))
                     .header("Idempotency-Key", path).POST(BodyPublishers.noBody()).build();

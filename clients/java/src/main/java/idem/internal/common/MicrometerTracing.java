@@ -36,14 +36,13 @@ public final class MicrometerTracing implements Tracing {
     }
 
     @Override
-    @SuppressWarnings("try")    // the scope only has to be closed
     public void apply(String consumer, Message message, Inbox.Effect effect) throws Exception {
         Span span = start(consumer, message);
         if (span == null) {
             effect.apply(message);
             return;
         }
-        try (Tracer.SpanInScope ignored = tracer.withSpan(span)) {
+        try (Tracer.SpanInScope _ = tracer.withSpan(span)) {
             effect.apply(message);
         } catch (Exception error) {
             span.tag("error.type", Fault.nameOf(error)).error(redacted(error));

@@ -27,6 +27,6 @@ record Batch(Transaction transaction, List<Message> messages, List<Outcome> outc
 
     /** What the log calls it. */
     Object subject() {
-        return messages.isEmpty() ? REQUEUED : messages.get(0);
+        return messages.isEmpty() ? REQUEUED : messages.getFirst();
     }
 }

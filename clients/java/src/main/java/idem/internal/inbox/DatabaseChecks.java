@@ -97,6 +97,6 @@ public final class DatabaseChecks {
 
     private static String copyReason(Transaction transaction) {
         new VersionCheck().require(transaction);
-        return transaction.query("SELECT inbox_copy_reason()", (row, n) -> row.getString(1)).get(0);
+        return transaction.query("SELECT inbox_copy_reason()", (row, _) -> row.getString(1)).getFirst();
     }
 }

@@ -38,7 +38,8 @@ final class Drains {
             return;
         }
         byte[][] keys = toHold.stream().map(Message::key).toArray(byte[][]::new);
-        if (transaction.queryOne(IS_DRAINING, (row, n) -> row.getBoolean(1), consumer, toHold.get(0).topic(), keys)) {
+        String topic = toHold.getFirst().topic();
+        if (transaction.queryOne(IS_DRAINING, (row, _) -> row.getBoolean(1), consumer, topic, keys)) {
             throw new UnderWay();
         }
     }

@@ -4,7 +4,7 @@ import idem.Inbox.Outcome;
 import idem.Message;
 import idem.internal.transactions.SharedState;
 import java.util.LinkedHashSet;
-import java.util.Set;
+import java.util.SequencedSet;
 import java.util.zip.CRC32C;
 import org.apache.commons.logging.LogFactory;
 
@@ -21,7 +21,7 @@ final class HeldKeys {
         }
     }
 
-    private final Set<Key> logged = new LinkedHashSet<>();
+    private final SequencedSet<Key> logged = new LinkedHashSet<>();
 
     static HeldKeys of(SharedState shared) {
         return shared.attached(HeldKeys.class, HeldKeys::new);
@@ -37,7 +37,7 @@ final class HeldKeys {
                     + "later ones of that key are not logged");
             }
             if (logged.size() > MAX_KEYS) {
-                logged.remove(logged.iterator().next());
+                logged.removeFirst();
             }
         }
     }

@@ -87,7 +87,7 @@ final class InboxFailures {
         };
         String reason = Fault.nameOf(error) + ": " + String.valueOf(error.getMessage()).replace("\0", "");
         Long millis = progress.run(shared.transaction(), transaction -> waits.select(transaction, FAIL,
-            (row, n) -> row.getObject(LockWaits.ANSWER, Long.class), plan.consumer(), message.topic(),
+            (row, _) -> row.getObject(LockWaits.ANSWER, Long.class), plan.consumer(), message.topic(),
             message.partition(), message.offset(), reason, message.eventId(), message.key(), message.value(),
             message.headers().toArray(byte[][]::new), limit, plan.mask().toArray(String[]::new)));
         LOG.warn(about(message, error) + (millis == null ? "; dead letter" : "; trying again"), redacted(error));

@@ -37,7 +37,7 @@ final class InboxStatements {
             return List.of();
         }
         List<String> answers = waits.select(transaction, APPLY,
-            (row, n) -> List.of((String[]) row.getArray(ANSWER).getArray()), plan.consumer(),
+            (row, _) -> List.of((String[]) row.getArray(ANSWER).getArray()), plan.consumer(),
             messages.stream().map(Message::eventId).toArray(byte[][]::new),
             messages.stream().map(Message::topic).toArray(String[]::new),
             messages.stream().map(message -> areOrdered ? message.key() : null).toArray(byte[][]::new),
@@ -51,7 +51,7 @@ final class InboxStatements {
     }
 
     private void hold(Transaction transaction, Message message) {
-        waits.select(transaction, HOLD, (row, n) -> n, plan.consumer(), message.topic(), message.partition(),
+        waits.select(transaction, HOLD, (_, n) -> n, plan.consumer(), message.topic(), message.partition(),
             message.offset(), message.eventId(), message.key(), message.value(),
             message.headers().toArray(byte[][]::new), plan.mask().toArray(String[]::new));
     }

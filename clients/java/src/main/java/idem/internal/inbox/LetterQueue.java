@@ -47,7 +47,7 @@ public final class LetterQueue {
      */
     static List<Message> takeAfter(Transaction transaction, String consumer, List<String> topics,
             List<byte[]> exceptIds, Message last) {
-        return transaction.query(TAKE_AFTER, (row, n) -> letterOf(row), consumer,
+        return transaction.query(TAKE_AFTER, (row, _) -> letterOf(row), consumer,
             topics == null ? null : topics.toArray(String[]::new), exceptIds.toArray(byte[][]::new),
             last == null ? null : last.topic(), last == null ? null : last.partition());
     }
@@ -58,7 +58,7 @@ public final class LetterQueue {
             return Watchdog.run(name.shared(), name.shared().transaction(), transaction -> {
                 List<Message> taken = take(transaction, topics);
                 if (!taken.isEmpty()) {
-                    throw new PutBack(taken.get(0));
+                    throw new PutBack(taken.getFirst());
                 }
                 return Optional.empty();
             });
@@ -74,8 +74,8 @@ public final class LetterQueue {
         try {
             return steps.applyRequeued(transaction -> {
                 List<Message> taken = take(transaction, List.of(letter.topic()));
-                if (!taken.isEmpty() && !idOf(taken.get(0)).equals(idOf(letter))) {
-                    throw new PutBack(taken.get(0));
+                if (!taken.isEmpty() && !idOf(taken.getFirst()).equals(idOf(letter))) {
+                    throw new PutBack(taken.getFirst());
                 }
                 return taken;
             });

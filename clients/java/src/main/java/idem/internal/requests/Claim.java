@@ -56,7 +56,7 @@ public record Claim(String outcome, boolean run, boolean changed, Owner owner, R
             Values.interval(terms.timeout()), Values.interval(terms.dedupWindow()), terms.context());
         try {
             String claim = request.target() == null ? BY_BODY : BY_TARGET_AND_BODY;
-            return transaction.queryOne(claim, (row, n) -> of(row), values.toArray());
+            return transaction.queryOne(claim, (row, _) -> of(row), values.toArray());
         } catch (DataAccessException error) {
             throw asBadRequest(error);
         }

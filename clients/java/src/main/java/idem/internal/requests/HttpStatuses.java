@@ -73,7 +73,7 @@ final class HttpStatuses {
             return holder instanceof Integer status && status >= 100 && status <= 599
                 ? Optional.of(status) : Optional.empty();
         }
-        Method getter = type.getMethod(getters.get(0));
+        Method getter = type.getMethod(getters.getFirst());
         return read(getter.invoke(holder), getter.getReturnType(), getters.subList(1, getters.size()));
     }
 

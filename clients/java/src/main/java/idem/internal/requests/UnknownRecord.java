@@ -18,7 +18,7 @@ public record UnknownRecord(Owner owner, Duration age) {
 
     /** The oldest comes first. */
     static List<UnknownRecord> list(JdbcTemplate jdbc, String operation) {
-        return jdbc.query(LIST, (row, n) -> of(row), operation);
+        return jdbc.query(LIST, (row, _) -> of(row), operation);
     }
 
     private static UnknownRecord of(ResultSet row) throws SQLException {

@@ -58,8 +58,8 @@ final class ServiceBoundaries implements WatchedHolder.Watcher, TransactionSynch
         if (joined.isEmpty()) {
             return null;
         }
-        var boundaries = new ServiceBoundaries(joined.get(0), transaction, isOpenInView);
-        if (!WatchedHolder.replace(joined.get(0), boundaries)) {
+        var boundaries = new ServiceBoundaries(joined.getFirst(), transaction, isOpenInView);
+        if (!WatchedHolder.replace(joined.getFirst(), boundaries)) {
             boundaries.loseSight();
         }
         TransactionSynchronizationManager.registerSynchronization(boundaries);

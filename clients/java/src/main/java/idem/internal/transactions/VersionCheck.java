@@ -33,7 +33,7 @@ public final class VersionCheck {
             return;
         }
         for (Installed installed : transaction.query(INSTALLED,
-                (row, n) -> new Installed(row.getString("version"), row.getBoolean("is_old")), OLDEST_SQL)) {
+                (row, _) -> new Installed(row.getString("version"), row.getBoolean("is_old")), OLDEST_SQL)) {
             if (installed.isOld()) {
                 throw new Misuse("this database has idem " + installed.version() + ", but the package needs "
                     + OLDEST_SQL + " or later: update idem's SQL first, as in docs/upgrading.md");
