@@ -32,7 +32,8 @@ my $node = Idem::Cluster->start_new('main', kafka => $kafka, databases => '*', e
 my $server = 'jdbc:postgresql://127.0.0.1:' . $node->port;
 
 # The repository has the libraries, but not the package.
-system_or_bail('cp', '-R', (library('maven') // die 'no Java libraries') . '/repository', $folder);
+my $libraries = library('maven') // die 'no Java libraries';
+my @repositories = ("-Dmaven.repo.local=$folder/repository", "-Dmaven.repo.local.tail=$libraries/repository");
 system_or_bail('cp', '-R', '--parents', 'LICENSE', 'examples/spring', 'clients/java', 'clients/python/idem/idem-plain.sql', $folder);
 
 sub maven
@@ -40,7 +41,7 @@ sub maven
 	my ($project, @arguments) = @_;
 	my $said;
 
-	ok(IPC::Run::run([ qw(mvn -o -B -f), "$folder/$project/pom.xml", "-Dmaven.repo.local=$folder/repository", @arguments ], '>&', \$said),
+	ok(IPC::Run::run([ qw(mvn -o -B -f), "$folder/$project/pom.xml", @repositories, @arguments ], '>&', \$said),
 		"$project: mvn @arguments") or diag $said;
 	return $said;
 }

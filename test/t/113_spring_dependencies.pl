@@ -19,8 +19,8 @@ my ($version) = $pom =~ /<version>(.*?)</;
 my ($boot) = $pom =~ /<boot\.version>(.*?)</;
 
 local $ENV{JAVA_TOOL_OPTIONS} = '-XX:TieredStopAtLevel=1 -XX:+UseSerialGC';
-my @maven = (qw(mvn -o -q -B), "-Dmaven.repo.local=$folder/repository", '-f');
-system_or_bail('cp', '-R', "$libraries/repository", $folder);
+my @maven = (qw(mvn -o -q -B), "-Dmaven.repo.local=$folder/repository",
+	"-Dmaven.repo.local.tail=$libraries/repository", '-f');
 system_or_bail(qw(cp -R --parents clients/java clients/python/idem/idem-plain.sql test/clients/spring-plain), $folder);
 system_or_bail(@maven, "$folder/clients/java", qw(install -Dmaven.test.skip));
 system_or_bail(@maven, $service, qw(compile dependency:build-classpath), "-Dmdep.outputFile=$folder/resolved", "-Didem.version=$version", "-Dboot.version=$boot");
