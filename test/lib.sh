@@ -37,8 +37,7 @@ JDBC_DRIVER=org.postgresql:postgresql:42.7.15
 FLYWAY_JARS=(org.flywaydb:flyway-database-postgresql:13.15.0 "$JDBC_DRIVER")
 # Liquibase 5 has no open-source licence.
 LIQUIBASE_JARS=(org.liquibase:liquibase-core:4.33.0 info.picocli:picocli:4.7.7 "$JDBC_DRIVER")
-# This pgx is the last one that Debian 12's Go compiles.
-GO_CLIENTS=(github.com/jackc/pgx/v5@v5.5.5)
+GO_CLIENTS=(github.com/jackc/pgx/v5@v5.14.1)
 
 # A cluster that fails over by itself, for long:storm.
 STORM_PACKAGES=(patroni etcd-server python3-etcd)

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -19,7 +18,7 @@ func TestARedirectIsNoAnswerToACharge(t *testing.T) {
 	server := httptest.NewServer(routes)
 	defer server.Close()
 
-	v, err := bank{server.URL}.capture(context.Background(), idem.Attempt{Context: []byte(`{}`)})
+	v, err := bank{server.URL}.capture(t.Context(), idem.Attempt{Context: []byte(`{}`)})
 	if err == nil || err.Error() != "the bank has answered with HTTP 302" {
 		t.Errorf("got %v and %v", v, err)
 	}

@@ -1,20 +1,19 @@
 module shop
 
-go 1.19
+go 1.27
 
 require (
-	github.com/jackc/pgx/v5 v5.5.5
-	github.com/twmb/franz-go v1.16.1
-	golang.org/x/sync v0.1.0
+	github.com/jackc/pgx/v5 v5.14.1
+	github.com/twmb/franz-go v1.22.6
+	golang.org/x/sync v0.25.0
 )
 
 require (
 	github.com/jackc/pgpassfile v1.0.0 // indirect
-	github.com/jackc/pgservicefile v0.0.0-20221227161230-091c0ba34f0a // indirect
-	github.com/jackc/puddle/v2 v2.2.1 // indirect
-	github.com/klauspost/compress v1.17.4 // indirect
-	github.com/pierrec/lz4/v4 v4.1.19 // indirect
-	github.com/twmb/franz-go/pkg/kmsg v1.7.0 // indirect
-	golang.org/x/crypto v0.17.0 // indirect
-	golang.org/x/text v0.14.0 // indirect
+	github.com/jackc/pgservicefile v0.0.0-20240606120523-5a60cdf6a761 // indirect
+	github.com/jackc/puddle/v2 v2.2.4 // indirect
+	github.com/klauspost/compress v1.21.1 // indirect
+	github.com/pierrec/lz4/v4 v4.2.1 // indirect
+	github.com/twmb/franz-go/pkg/kmsg v1.15.3 // indirect
+	golang.org/x/text v0.45.0 // indirect
 )

@@ -124,8 +124,7 @@ func hasState(err error, prefixes ...string) bool {
 
 // serverError is the error of PostgreSQL that err wraps, or else an empty one.
 func serverError(err error) *pgconn.PgError {
-	var found *pgconn.PgError
-	if errors.As(err, &found) {
+	if found, ok := errors.AsType[*pgconn.PgError](err); ok {
 		return found
 	}
 	return &pgconn.PgError{}

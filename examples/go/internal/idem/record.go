@@ -100,8 +100,8 @@ func isText(s string) bool {
 
 // refuse turns a badRequest into its response, and passes on any other error.
 func (db *DB) refuse(ctx context.Context, err error) (Response, error) {
-	var code badRequest
-	if !errors.As(err, &code) {
+	code, ok := errors.AsType[badRequest](err)
+	if !ok {
 		return Response{}, err
 	}
 	if code == "request_malformed" {

@@ -6,7 +6,7 @@ import (
 	"context"
 	"fmt"
 	"log"
-	"math/rand"
+	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -195,7 +195,7 @@ func (db *DB) persist(ctx context.Context, body func(context.Context, *Tx) error
 
 // shortPause is random, so that two transactions that have collided don't meet again.
 func shortPause() time.Duration {
-	return time.Duration(100+rand.Intn(400)) * time.Millisecond
+	return 100*time.Millisecond + rand.N(400*time.Millisecond)
 }
 
 // Sleep waits for a duration, or until ctx is done.
