@@ -3,7 +3,12 @@
 # package.  test/lib.sh sources it.
 
 # Clients for Kafka and PostgreSQL, a migration tool and a job queue to compare with, beside those that examples name.
-NODE_CLIENTS=(kafkajs@2.2.4 knex@3.3.0 @opentelemetry/sdk-trace-node@2.12.2 pg-boss@10.4.2 postgres@3.4.7)
+NODE_CLIENTS=(kafkajs@2.2.4 knex@3.3.0 @opentelemetry/sdk-trace-node@2.12.2 pg-boss@12.45.0 postgres@4.4.0)
+
+# A package.json takes no comments, so these are the reasons for its pins that are not the latest release:
+#	typescript			TypeDoc and typescript-eslint take nothing newer than 6.0
+#	@opentelemetry/api	OpenTelemetry's SDK takes nothing newer than 1.9
+#	prisma				it generates the client of Prisma 7, which fromPrisma is for
 
 # NAME@VERSION for each package that those folders pin, or ALIAS@npm:NAME@VERSION.
 node_versions() {

@@ -9,7 +9,7 @@ const { resolve } = require('node:path');
 const index = resolve(process.argv[2], 'dist/index.d.ts');
 const testing = resolve(index, '../testing.d.ts');
 const ts = createRequire(index)('typescript');
-const program = ts.createProgram([index, testing], { strict: true, module: ts.ModuleKind.Node16, target: ts.ScriptTarget.ES2022 });
+const program = ts.createProgram([index, testing], { strict: true, module: ts.ModuleKind.Node20, target: ts.ScriptTarget.ES2025 });
 const checker = program.getTypeChecker();
 const names = new Set();
 

@@ -5,11 +5,10 @@ import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { it } from 'node:test';
-import { fileURLToPath } from 'node:url';
 import ts from 'typescript';
 import { examples } from './examples.js';
 
-const here = fileURLToPath(new URL('.', import.meta.url));
+const here = import.meta.dirname;
 
 /** What the examples take to be the application's own. */
 const APPLICATION = {
@@ -55,8 +54,8 @@ it('has examples that type-check', (t) => {
   });
   const program = ts.createProgram(files, {
     strict: true,
-    module: ts.ModuleKind.Node16,
-    target: ts.ScriptTarget.ES2022,
+    module: ts.ModuleKind.Node20,
+    target: ts.ScriptTarget.ES2025,
     types: [],
   });
   const errors = files

@@ -4,12 +4,11 @@ import assert from 'node:assert/strict';
 import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, beforeEach, describe, it } from 'node:test';
-import { fileURLToPath } from 'node:url';
 import { ApplicationConfig, NestFactory, Reflector } from '@nestjs/core';
 import ts from 'typescript';
 import { reset, rows, value } from './support.js';
 
-const here = fileURLToPath(new URL('.', import.meta.url));
+const here = import.meta.dirname;
 const recipe = join(here, '../../../examples/recipes/existing-typescript');
 const folder = mkdtempSync(join(here, 'listings-'));
 after(() => rmSync(folder, { recursive: true }));
@@ -33,8 +32,8 @@ function compile() {
     isolatedModules: true,
     experimentalDecorators: true,
     emitDecoratorMetadata: true,
-    module: ts.ModuleKind.Node16,
-    target: ts.ScriptTarget.ES2022,
+    module: ts.ModuleKind.Node20,
+    target: ts.ScriptTarget.ES2025,
     types: [],
   });
   const errors = files

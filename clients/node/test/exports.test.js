@@ -5,11 +5,10 @@ import { cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { it } from 'node:test';
-import { fileURLToPath } from 'node:url';
 import ts from 'typescript';
 import { createIdem, Misuse } from '../dist/index.js';
 
-const here = fileURLToPath(new URL('.', import.meta.url));
+const here = import.meta.dirname;
 
 const APPLICATION = `
 import { createIdem, type Database, type Effect, type Effects, type ScheduledCallOptions } from 'pg-idem';
@@ -78,15 +77,15 @@ function newProject(t) {
   return folder;
 }
 
-function errorsOfCompiling(t, source, module = ts.ModuleKind.Node16) {
+function errorsOfCompiling(t, source, modules = { module: ts.ModuleKind.Node20 }) {
   const file = join(newProject(t), 'application.ts');
   writeFileSync(file, source);
   const program = ts.createProgram([file], {
     strict: true,
     declaration: true,
     skipLibCheck: true,
-    module,
-    target: ts.ScriptTarget.ES2022,
+    ...modules,
+    target: ts.ScriptTarget.ES2025,
     types: [],
   });
   return ts.getPreEmitDiagnostics(program).map((error) => ts.flattenDiagnosticMessageText(error.messageText, '\n'));
@@ -106,7 +105,12 @@ it('compiles only loggers whose info takes a line', (t) => {
 
 it('has the types of pg-idem/testing, also for a project that ignores "exports"', (t) => {
   assert.deepEqual(errorsOfCompiling(t, TESTS), []);
-  assert.deepEqual(errorsOfCompiling(t, TESTS, ts.ModuleKind.CommonJS), []);
+  const withoutExports = {
+    module: ts.ModuleKind.CommonJS,
+    moduleResolution: ts.ModuleResolutionKind.Node10,
+    ignoreDeprecations: '6.0',
+  };
+  assert.deepEqual(errorsOfCompiling(t, TESTS, withoutExports), []);
 });
 
 it('loads pg-idem/testing with import and with require', async (t) => {

@@ -19,7 +19,7 @@ const unknown = (reason) => ({ state: 'UNKNOWN', reason, isMarked: true });
 
 /** Uses the example's send, but not its timeout, which a busy machine could miss. */
 function recover(url, ownSignal) {
-  const source = ts.transpile(example('An SMS'), { module: ts.ModuleKind.CommonJS, target: ts.ScriptTarget.ES2022 });
+  const source = ts.transpile(example('An SMS'), { module: ts.ModuleKind.CommonJS, target: ts.ScriptTarget.ES2025 });
   const exported = {};
   const idem = { call: (operation, options) => options };
   compileFunction(source, ['exports', 'require', 'idem', 'GATEWAY_URL'])(exported, () => pgIdem, idem, url);

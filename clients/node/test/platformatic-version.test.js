@@ -30,7 +30,7 @@ suite("the version of Platformatic's client", () => {
       refuses(
         new (class extends Old {})(SETTINGS),
         `consume can't use @platformatic/kafka ${version}, which can lose records: ` +
-          'run "npm install @platformatic/kafka@^2.15" on Node.js 22.22 or later, or use KafkaJS',
+          'run "npm install @platformatic/kafka@^2.15", or use KafkaJS',
       ));
   }
 
@@ -43,13 +43,6 @@ suite("the version of Platformatic's client", () => {
     const consumer = new Consumer(SETTINGS);
     for (let round = 0; round < 2; round += 1) requireVersion(consumer, new Policy(logger, true));
     assert.deepEqual([logged, Object.hasOwn(consumer, kGetBootstrapConnection)], [[], false]);
-  });
-
-  it('is refused on a Node.js that it does not run on', async (t) => {
-    const { withResolvers } = Promise;
-    t.after(() => Object.assign(Promise, { withResolvers }));
-    delete Promise.withResolvers;
-    await refuses(new Consumer(SETTINGS), /needs Node\.js 22\.22 or later/);
   });
 
   it('is accepted if it is newer', async () => {

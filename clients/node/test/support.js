@@ -52,15 +52,6 @@ export function payment(idem, options) {
   });
 }
 
-// Platformatic's client needs this function of Node.js 22, and the tests also run on 20.
-Promise.withResolvers ??= () => {
-  const parts = {};
-  parts.promise = new Promise((resolve, reject) => {
-    Object.assign(parts, { resolve, reject });
-  });
-  return parts;
-};
-
 const GET_CONNECTION = Symbol('plt.kafka.base.getBootstrapConnection');
 
 /** Tells its version as Platformatic's client does. */

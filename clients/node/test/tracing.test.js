@@ -13,7 +13,7 @@ import { logged, logger, newPool, suite, until, value } from './support.js';
 const pathOf = (relative) => fileURLToPath(new URL(relative, import.meta.url));
 
 const RECIPE = pathOf('../../../examples/recipes/tracing/traced-sms.ts');
-const MODULE = { module: ts.ModuleKind.Preserve, target: ts.ScriptTarget.ES2022 };
+const MODULE = { module: ts.ModuleKind.Preserve, target: ts.ScriptTarget.ES2025 };
 const RECORD = { topic: 't', partition: 0, offset: 0, eventId: 'id', value: '{}' };
 const TRACE = { traceparent: `00-${'1'.repeat(32)}-${'2'.repeat(16)}-01`, tracestate: 'vendor=1' };
 const database = fromPg(newPool());

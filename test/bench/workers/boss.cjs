@@ -3,7 +3,7 @@
 
 const { createRequire } = require('node:module');
 
-const PgBoss = createRequire(`${process.env.IDEM_NODE_PACKAGE}/`)('pg-boss');
+const { PgBoss } = createRequire(`${process.env.IDEM_NODE_PACKAGE}/`)('pg-boss');
 const [callsAtOnce, port, ...queues] = process.argv.slice(2);
 const concurrency = Number(callsAtOnce);
 
@@ -25,8 +25,8 @@ async function main() {
     await boss.stop();
     return;
   }
-  // A worker fetches at most twice a second, and each fetch sorts the backlog.  So large batches are its fastest way.
-  const options = { batchSize: 10 * concurrency, pollingIntervalSeconds: 0.5, priority: false };
+  // By default, a worker fetches at most twice a second.  So it needs large batches.
+  const options = { batchSize: 10 * concurrency, pollingIntervalSeconds: 0.5 };
   for (const queue of queues) await boss.work(queue, options, sendBatch);
 }
 

@@ -23,7 +23,7 @@ export function textOf(name: string, id: Id | null | undefined): string | null {
 
 /** PostgreSQL's text has no NUL, and the driver would replace half of a surrogate pair without a word. */
 export function isSendable(text: string): boolean {
-  return !text.includes('\0') && !/\p{Surrogate}/u.test(text);
+  return !text.includes('\0') && text.isWellFormed();
 }
 
 /** The server's error for such a text could put the data around it into the server's log. */

@@ -13,11 +13,9 @@ export function aborted(signal: AbortSignal): Promise<void> {
 
 /** Waits for the task, but no longer than this, and tells whether it has ended. */
 export async function within(milliseconds: number, task: Promise<void>): Promise<boolean> {
-  let timer: NodeJS.Timeout | undefined;
-  const late = new Promise<boolean>((resolve) => {
-    timer = setTimeout(resolve, milliseconds, false);
-  });
-  const hasEnded = await Promise.race([task.then(() => true), late]);
+  const late = Promise.withResolvers<boolean>();
+  const timer = setTimeout(late.resolve, milliseconds, false);
+  const hasEnded = await Promise.race([task.then(() => true), late.promise]);
   clearTimeout(timer);
   return hasEnded;
 }

@@ -20,7 +20,7 @@ const observed = new WeakSet<Pool>();
 
 /** For what a callback may start, and whose send, respond and ask are no part of that callback. */
 export function outsideCallback<T>(action: () => T): T {
-  return scopes.run(undefined, action); // on Node.js 20, exit ends as soon as the action enters another scope
+  return scopes.run(undefined, action);
 }
 
 export function observe(pool: Pool, logger: Logger): void {

@@ -8,7 +8,7 @@ import type { Policy } from '../../common/policy.js';
 
 const [MAJOR, MINOR] = [2, 15];
 const GET_CONNECTION = 'plt.kafka.base.getBootstrapConnection';
-const ADVICE = 'run "npm install @platformatic/kafka@^2.15" on Node.js 22.22 or later, or use KafkaJS';
+const ADVICE = 'run "npm install @platformatic/kafka@^2.15", or use KafkaJS';
 
 type Callback = (error: null, result: object) => void;
 
@@ -26,10 +26,6 @@ export function requireVersion(consumer: object, policy: Policy): void {
   const [major = 0, minor = 0] = version.split('.').map(Number);
   if (major < MAJOR || (major === MAJOR && minor < MINOR)) {
     throw new Misuse(`consume can't use @platformatic/kafka ${version}, which can lose records: ${ADVICE}`);
-  }
-  if (!('withResolvers' in Promise)) {
-    // each of its calls would throw, and look like an outage of Kafka
-    throw new Misuse(`@platformatic/kafka ${version} needs Node.js 22.22 or later: update Node.js, or use KafkaJS`);
   }
 }
 
