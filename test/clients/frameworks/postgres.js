@@ -1,6 +1,6 @@
 // Emits JSON text with each cast, and bytes, through postgres.js.
 
-const sql = require('postgres')();
+const sql = require('postgres').default();
 
 const json = JSON.stringify({ n: 1 });
 
