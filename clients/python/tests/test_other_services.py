@@ -11,6 +11,7 @@ import urllib.request
 from unittest.mock import Mock, patch
 
 import httpx
+import httpx2
 import idem
 import pytest
 import requests
@@ -42,6 +43,7 @@ CLIENTS = {
     'urllib': lambda port: urllib.request.urlopen(f'http://{HOST}:{port}'),
     'urllib3': lambda port: urllib3.PoolManager(retries=0).request('GET', f'http://{HOST}:{port}'),
     'httpx': lambda port: httpx.get(f'http://{HOST}:{port}', verify=False),
+    'httpx2': lambda port: httpx2.get(f'http://{HOST}:{port}', verify=False),
     'socket': lambda port: socket.create_connection((HOST, port)),
     'asyncio': with_two_addresses,
 }
@@ -69,6 +71,7 @@ def test_refused_connection_gets_20_attempts(client, closed_port):
         ssl.SSLCertVerificationError(ssl.SSL_ERROR_SSL, 'certificate has expired'),
         http.client.IncompleteRead(b''),
         smtplib.SMTPServerDisconnected('Connection unexpectedly closed'),
+        httpx2.ReadTimeout('timed out'),
         requests.ReadTimeout(),
         requests.JSONDecodeError('Expecting value', '<html>', 0),
     ],

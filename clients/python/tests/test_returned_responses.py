@@ -7,6 +7,7 @@ from types import SimpleNamespace
 from unittest.mock import Mock
 
 import httpx
+import httpx2
 import idem
 import pytest
 import requests
@@ -18,6 +19,7 @@ EXAMINERS = [{'settle': Mock()}, {'respond': lambda *_: idem.Response(200, b'')}
 FOLLOWING_CLIENTS = {
     'requests': requests.post,
     'httpx': lambda url: httpx.post(url, follow_redirects=True),
+    'httpx2': lambda url: httpx2.post(url, follow_redirects=True),
     'urllib3': lambda url: urllib3.PoolManager().request('POST', url),
 }
 
@@ -73,6 +75,11 @@ def test_refusal_is_no_answer_if_nothing_examines_it(status):
 @pytest.mark.parametrize('options', EXAMINERS)
 def test_refusal_is_a_result_for_respond_or_settle(options):
     assert_result(httpx.Response(402), **options)
+
+
+@pytest.mark.parametrize('client', FOLLOWING_CLIENTS)
+def test_server_error_is_no_answer_with_any_client(url, client):
+    assert_no_answer(FOLLOWING_CLIENTS[client](f'{url}/503'), 503)
 
 
 def test_success_is_a_result(url):
