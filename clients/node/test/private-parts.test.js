@@ -3,7 +3,8 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { it } from 'node:test';
-import { Consumer, fetchV17, Reader, Writer } from '@platformatic/kafka';
+import { Consumer, Reader, Writer } from '@platformatic/kafka';
+import { fetchV17 } from '@platformatic/kafka/apis';
 import kafkajs from 'kafkajs';
 import pg from 'pg';
 import { createIdem, fromPg, Unavailable } from '../dist/index.js';
