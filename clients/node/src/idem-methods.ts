@@ -12,7 +12,11 @@ import type { Body, Key, OnceOptions, Work } from './requests/once-options.js';
 
 /* eslint-disable @typescript-eslint/no-invalid-void-type -- it is about that type */
 /** `Type`, or `never` if `send` returns nothing, which would mean that no call ever gets an answer. */
-type UnlessVoid<Result, Type> = unknown extends Result ? Type : [Result, void] extends [void, Result] ? never : Type;
+type UnlessVoid<Result, Type> = unknown extends Result
+  ? Type
+  : [Awaited<Result>, undefined] extends [void, Awaited<Result>] // TypeScript infers void, undefined or a promise of it
+    ? never
+    : Type;
 /* eslint-enable @typescript-eslint/no-invalid-void-type */
 
 /**
