@@ -145,7 +145,9 @@ if ($ENV{IDEM_LONG})
 {
 	system_or_bail('cp', '-R', "$ENV{IDEM_NODE}/cache", $caches);
 	local @ENV{qw(npm_config_cache npm_config_offline)} = ("$caches/cache", 'true');
-	local $ENV{MAVEN_OPTS} = '-XX:TieredStopAtLevel=1 -Dmaven.repo.local=' . (library('maven') // die 'no Java libraries') . '/repository';
+	my $maven = library('maven') // die 'no Java libraries';
+	local $ENV{MAVEN_OPTS} =
+	  "-XX:TieredStopAtLevel=1 -Dmaven.repo.local=$caches/repository -Dmaven.repo.local.tail=$maven/repository";
 
 	try_failures();
 	try_example('express', qr/\bpass [1-9]/);
