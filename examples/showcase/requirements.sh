@@ -25,6 +25,7 @@ require() {
 		fi
 	fi
 	"$IDEM_ROOT/bgworker/check-librdkafka" || exit
+	# shellcheck disable=SC2034 # it is for those who source this file
 	PYTHON=$(python_environment)/bin/python || exit
 }
 
