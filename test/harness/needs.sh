@@ -86,9 +86,10 @@ provide() {
 		packages+=" $(packages_for "$word")"
 	done
 	# shellcheck disable=SC2046	# a list of names
-	need_languages $(tr -s ' ' '\n' <<<"$languages" | sort -u)
-	# shellcheck disable=SC2046	# a list of names
 	need $(tr -s ' ' '\n' <<<"$packages" | sort -u)
+	# After the packages, which bring the libatomic that Node.js needs in a bare Debian.
+	# shellcheck disable=SC2046	# a list of names
+	need_languages $(tr -s ' ' '\n' <<<"$languages" | sort -u)
 	python_environment >/dev/null
 	for word in "$@"; do
 		fill_cache_for "$word" >/dev/null
