@@ -37,7 +37,10 @@ foreach my $name (sort keys %programs)
 			@{ $programs{$name} }, $kafka->brokers, $name, "00-$GIVEN-01" ],
 		'<', \undef, '>', "$PostgreSQL::Test::Utils::log_path/112_traces_$name.log", '2>&1');
 
-	my $letter = wait_until("$name: a dead letter", sub { return $node->value("SELECT event_id FROM idem.dead_letter WHERE consumer = '$name'") });
+	# Later events of its key may be held behind it, and its requeue releases them.
+	my $failed = "SELECT event_id FROM idem.dead_letter WHERE consumer = '$name'"
+	  . q{ AND event_id::text IN (SELECT event_id::text FROM idem.outbox WHERE event_type = 'requeued')};
+	my $letter = wait_until("$name: a dead letter", sub { return $node->value($failed) });
 	$node->value("ALTER TABLE seen DROP CONSTRAINT broken; SELECT inbox_requeue('$name', '$letter')");
 	wait_until("$name: all effects", sub { return $node->value('SELECT count(*) FROM seen') == 5 });
 	$program->kill_kill;
