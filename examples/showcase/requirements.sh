@@ -12,7 +12,7 @@ require() {
 		refuse_old_librdkafka
 		need_languages python ${kafka:+java}
 		look_for_requirements "$kafka"
-		# Root goes on as user postgres, who finds only what the packages hold.
+		# Root goes on as user postgres, who may not be able to reach what root has found.
 		if [ ${#missing[@]} -gt 0 ] || [ "$(id -u)" -eq 0 ]; then
 			need ${PG_PACKAGES[@]+"${PG_PACKAGES[@]}"} "${BUILD_PACKAGES[@]}" "${DEMO_PACKAGES[@]}" libpq-dev ${kafka:+"${KAFKA_PACKAGES[@]}"}
 		fi
