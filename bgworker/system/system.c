@@ -92,17 +92,6 @@ relay_system_wait(struct pollfd *file, int64_t usec)
 #endif
 }
 
-/* The nanoseconds that belong to st_mtime. */
-long
-relay_system_modified_nsec(const struct stat *file)
-{
-#ifdef __APPLE__
-	return file->st_mtimespec.tv_nsec;
-#else
-	return file->st_mtim.tv_nsec;
-#endif
-}
-
 /* Closes all files but the three standard ones. */
 void
 relay_system_close_inherited_files(void)

@@ -11,7 +11,6 @@
 #include <poll.h>
 #include <stdbool.h>
 #include <stdint.h>
-#include <sys/stat.h>
 
 /* NOLINTNEXTLINE(readability-redundant-declaration): POSIX puts it in no header, though glibc does */
 extern char **environ;
@@ -22,7 +21,6 @@ extern bool relay_system_pipe(int ends[2]);
 extern bool relay_system_own_path(char *path);
 extern int	relay_system_wait(struct pollfd *file, int64_t usec);
 
-extern long relay_system_modified_nsec(const struct stat *file);
 extern void relay_system_close_inherited_files(void);
 
 /* These do nothing on a system that has no such setting. */

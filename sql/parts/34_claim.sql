@@ -184,7 +184,8 @@ COMMENT ON FUNCTION @extschema@.idem_try_insert_many(idem.id, idem.id[], bytea[]
 --	lease		for how long no other attempt can take the records over, > 0; NULL: idem.lease
 --
 -- Mark calls to other services with idem_before_call.  Never waits.  The commit waits until the claims
--- are on disk, even if synchronous_commit is off.  Raises 22004, 22023, 25006, 40001.
+-- are on disk, even if synchronous_commit is off.  Raises 22004, 22023, 25006, 40001, and 55000 if it finds a record
+-- while idem_copy_reason has an answer.
 CREATE OR REPLACE FUNCTION @extschema@.idem_claim_stale(
 	operation text,
 	max_rows integer DEFAULT 1,

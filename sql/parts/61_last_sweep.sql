@@ -28,3 +28,26 @@ BEGIN ATOMIC
 		-- plain: CAST(idem.setting('retention_at') AS interval) AS daily;
 END;
 COMMENT ON FUNCTION idem.sweep_due_since(timestamptz) IS 'internal: whether retention_at has passed since a sweep';
+
+-- Why the daily sweep must not run now; NULL: it may.
+--
+-- A copy may have been restored for its old rows, or lack the original's retentions.  On a subscriber, the publisher
+-- may claim an expired key again, by an update that would find no row.  A gap of days may be a jump of the clock, which
+-- makes live keys look expired.  Then this notes the time, so that the sweep comes at its next regular hour.
+CREATE OR REPLACE FUNCTION idem.why_sweep_waits() RETURNS text
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	IF idem.look_for_copy() IS NOT NULL THEN
+		RETURN 'the database is a copy';
+	ELSIF EXISTS (SELECT FROM pg_subscription_rel WHERE srrelid = 'idem.idempotency'::regclass) THEN
+		RETURN 'its records come from a publisher';
+	ELSIF (SELECT now() - to_timestamp(last_value) > interval '72 hours' FROM idem.last_sweep) THEN
+		PERFORM idem.note_sweep();
+		-- plain: UPDATE idem.relay_report SET swept_at = now() WHERE true;
+		RETURN 'the last sweep was over 3 days ago, so the clock may be wrong';
+	END IF;
+	RETURN NULL;
+END
+$$;
+COMMENT ON FUNCTION idem.why_sweep_waits() IS 'internal: why the daily sweep must not run now';

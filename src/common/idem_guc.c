@@ -13,6 +13,7 @@
 #include "tcop/pquery.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
+#include "utils/rls.h"
 #include "utils/timestamp.h"
 #include "utils/varlena.h"
 
@@ -367,10 +368,29 @@ check_retention(int *newval, void **extra, GucSource source)
 	return false;
 }
 
-/* A key or id that expires early lets work run twice, so here even whole hours are suspect. */
+/*
+ * Whether somebody gives a new value, by SET or ALTER.  One that is already stored is not refused, since the default
+ * would take its place.  That includes one which a restore or pg_upgrade stores again.
+ */
+static bool
+is_new_value(GucSource source)
+{
+	if (IsBinaryUpgrade || !row_security)	/* pg_dump's scripts begin by turning that off */
+		return false;
+	return source == PGC_S_SESSION || source == PGC_S_TEST ||
+		(ActivePortal != NULL && ActivePortal->commandTag == CMDTAG_ALTER_SYSTEM);
+}
+
+/* A key or id that expires early lets work run twice, so here even whole hours are suspect, and less is refused. */
 static bool
 check_dedup_retention(int *newval, void **extra, GucSource source)
 {
+	if (*newval >= 0 && *newval < MINS_PER_HOUR && is_new_value(source))
+	{
+		GUC_check_errdetail("Keys and ids must be kept for an hour or more. A number without a unit means minutes.");
+		GUC_check_errhint("Write a unit, such as '30d', or -1 for rows that never expire.");
+		return false;
+	}
 	if (*newval < MINUTES_PER_DAY && *newval % MINS_PER_HOUR == 0)
 		warn_short(*newval, "minutes", "d", source);
 	return check_retention(newval, extra, source);

@@ -40,6 +40,7 @@
 #include "common/compat.h"
 #include "daily_sweep.h"
 #include "databases.h"
+#include "failover/idem_origin.h"
 #include "idem_launcher.h"
 #include "outbox/idem_shmem.h"
 #include "start_worker.h"
@@ -542,13 +543,11 @@ static void
 sleep_until_woken(void)
 {
 	static uint32 wait_event = 0;
-	long		timeout = -1;
+	long		timeout = Max(TimestampDifferenceMilliseconds(GetCurrentTimestamp(), wake_at), 1);
 
 	if (wait_event == 0)
 		wait_event = WaitEventExtensionNew("IdemLauncher");
-	if (wake_at != NEVER)
-		timeout = Max((long) ((wake_at - GetCurrentTimestamp()) / 1000 + 1), 1);
-	(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_EXIT_ON_PM_DEATH | (timeout >= 0 ? WL_TIMEOUT : 0), timeout, wait_event);
+	(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_EXIT_ON_PM_DEATH | WL_TIMEOUT, timeout, wait_event);
 	ResetLatch(MyLatch);
 }
 
@@ -581,7 +580,7 @@ launcher_main(Datum arg)
 			crowded = false;
 			ProcessConfigFile(PGC_SIGHUP);
 		}
-		wake_at = NEVER;
+		wake_at = idem_note_alive();
 		follow_clock();
 		hear_calls(reloaded);
 		look_at_places();

@@ -280,6 +280,8 @@ idem_claim_stale(PG_FUNCTION_ARGS)
 	idem_retry_hint_push(&hint);
 	keys = palloc0(sizeof(RecordKey) * max_rows);
 	n = record_lock_stale(operation, template.claim.now, max_rows, keys);
+	if (n > 0)
+		record_refuse_copy();
 	for (int i = 0; i < n; i++)
 	{
 		Claim		claim = template;

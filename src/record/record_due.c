@@ -89,6 +89,16 @@ record_lock_stale(text *operation, TimestampTz now, int max_rows, RecordKey *key
 	return n;
 }
 
+/* Raises 55000 in a copy of the database.  The last release's SQL does not have the function. */
+void
+record_refuse_copy(void)
+{
+	static SPIPlanPtr plan = NULL;
+
+	if (OidIsValid(idem_function_by_name("refuse_copy")))
+		(void) record_run(&plan, "SELECT idem.refuse_copy()", 0, NULL, NULL, NULL, SPI_OK_SELECT);
+}
+
 /*
  * Deletes records that have expired and drops responses that are no longer kept,
  * of at most max_rows records.  If nothing of a full batch could be deleted, because a trigger

@@ -90,6 +90,7 @@ extern void record_add_resolution(const RecordKey *key, int64 attempt, Jsonb *ev
 
 /* record_due.c */
 extern int	record_lock_stale(text *operation, TimestampTz now, int max_rows, RecordKey *keys);
+extern void record_refuse_copy(void);
 extern RecordSwept record_sweep(TimestampTz from, TimestampTz now, int max_rows);
 
 #endif							/* RECORD_STORE_H */

@@ -53,9 +53,12 @@ SET idem.inbox_retention = 0;
 SET idem.inbox_retention = '61 d';
 \set VERBOSITY default
 SET idem.mismatch_status = 410;
+-- less than an hour for keys or ids is usually a missing unit
+SET idem.record_retention = 30;
+SET idem.inbox_retention = '59 min';
 -- a retention begins at the end of the lease, so it can be shorter: nothing is forgotten while somebody works on it
 SET idem.lease = '2 h';
-SET idem.record_retention = '1 min';
+SET idem.record_retention = '1 h';
 SELECT outcome FROM idem_try_insert('settings', 'lease', sha256('1'));
 SELECT lease_expires_at - claimed_at AS lease, expires_at - lease_expires_at AS remembered FROM idem.idempotency WHERE principal_id = 'settings';
 DELETE FROM idem.idempotency WHERE principal_id = 'settings';

@@ -169,7 +169,7 @@ RESET idem.inbox_retention;
 CALL idem_sweep() \g /dev/null
 TABLE days_with;
 SET idem.event_retention = '1 min';
-SET idem.inbox_retention = '1 min';
+SET idem.inbox_retention = '1 h';
 CALL idem_sweep() \g /dev/null
 TABLE days_with;
 RESET idem.event_retention;

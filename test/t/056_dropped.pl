@@ -29,11 +29,9 @@ my %calls = (
 	hash_key_retire => q{idem.hash_key_retire('key')},
 	idem_lookup => q{idem_lookup('p', 'k')},
 	idem_mark_unknown => q{idem_mark_unknown('p', 'k', 1)},
-	idem_pause => q{idem_pause()},
 	idem_renew => q{idem_renew('p', 'k', 1)},
 	idem_resolve => q{idem_resolve('p', 'k', 'completed', '{}', 200, 'x'::bytea)},
 	idem_resolve_jsonb => q{idem_resolve('p', 'k', 'completed', '{}', 200, '1'::jsonb)},
-	idem_resume => q{idem_resume()},
 	idem_try_insert => q{idem_try_insert('p', 'k', sha256('1'))},
 	idem_try_insert_many => q{idem_try_insert_many('p', '{k,l}', ARRAY[sha256('1'), sha256('2')])},
 	idem_withdraw => q{idem_withdraw('p', 'k', 'wrong')},
@@ -45,11 +43,13 @@ my %calls = (
 	outbox_next_seq => q{idem.outbox_next_seq()},
 	outbox_valid => q{idem.outbox_valid(1, 1::smallint, NULL, NULL, 't', NULL, NULL, NULL, NULL, NULL, NULL, NULL)},
 	sweep_records => q{idem.sweep_records()},
-	unsent_topics => q{idem.unsent_topics(NULL, true)});
+	unsent_topics => q{idem.unsent_topics(NULL, true)},
+	wake_relay => q{idem.wake_relay()});
 # Those that wait for no lock, and only count rows.
 my %figures = (kept_leaves => 'idem.kept_leaves()', outbox_parked => 'idem.outbox_parked()', outbox_waiting => 'idem.outbox_waiting()');
 # Those that touch no table.
-my @others = qw(definition_change id_from_bytes idem_http_problem idem_relay_sweep idem_setting idem_uuid7 inbox_apply_support note_answer outbox_slot parked_deleted relay_figures relay_state relay_stopped reread_events schedule_support topic_changed);
+my @others = qw(definition_change id_from_bytes idem_http_problem idem_relay_sweep idem_setting idem_uuid7 inbox_apply_support note_answer outbox_slot parked_deleted relay_figures relay_state relay_stopped reread_events schedule_support topic_changed
+  database_made_at last_outage last_restore timeline_history);
 
 $node->value('CREATE ROLE owner LOGIN');
 $node->value('CREATE DATABASE shop OWNER owner');

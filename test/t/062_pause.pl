@@ -34,8 +34,6 @@ sub reason
 	my ($seen) = $on->rows('SELECT state, hint, reason FROM idem.relay_status', $database);
 	is($seen->{state}, 'paused', "$seen->{reason}: the view says that the relay is paused");
 	like($seen->{hint}, qr/SELECT idem_resume\(\)\.$/, "$seen->{reason}: and how it goes on");
-	like($seen->{hint}, qr/pg_upgrade.* keep .* delete/, 'it names an upgrade before it offers to delete events')
-	  if $on->{plain} && $seen->{reason} eq 'restored copy';
 	return $seen->{reason};
 }
 

@@ -57,7 +57,8 @@ like($session->try($_)->{error}, qr/HINT: .*-C idem/, 'a statement of pg_repack 
 # ---- mistaken values ----
 
 like($session->try("ALTER DATABASE restored0 SET idem.$_")->{error}, qr/WARNING: .* is only \d+ mi/, "a warning for $_")
-  foreach 'inbox_retention = 30', 'inbox_retention = 60', 'record_retention = 72', 'record_retention = 180', 'lease = 30';
+  foreach 'event_retention = 30', 'inbox_retention = 60', 'record_retention = 72', 'record_retention = 180',
+  'lease = 30';
 is($session->try("ALTER DATABASE restored0 SET idem.$_")->{error}, '', "none for $_") foreach q{inbox_retention = '30d'}, 'event_retention = -1';
 is($node->try('SELECT 1', 'restored0')->{error}, '', 'none for a session that inherits the values');
 like($session->try(q{ALTER SYSTEM SET idem.databases = 'sh*'})->{error}, qr/WARNING: .*not as a pattern/, 'a warning for a pattern');

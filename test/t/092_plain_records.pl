@@ -183,7 +183,7 @@ sub is_sweep_due
 }
 
 my $day_passed = q{UPDATE idem.relay_report SET swept_at = now() - interval '2 d'};
-my $missed = q{SELECT setval('idem.last_sweep', 1)};
+my $missed = q{SELECT setval('idem.last_sweep', extract(epoch FROM now() - interval '2 d')::bigint)};
 my $pause = q{INSERT INTO idem.paused (reason, topic) SELECT 'operator',};
 ok(is_sweep_due("$day_passed; $pause NULL"), 'the daily sweep is due on time, also during a pause');
 ok(!is_sweep_due("$day_passed; $missed; SELECT idem.relay_sweep_due(true)"), 'but only once');

@@ -7,6 +7,7 @@ use warnings FATAL => 'all';
 use PostgreSQL::Test::Utils;
 use Test::More;
 
+use Idem::Clock;
 use Idem::Cluster;
 use Idem::Kafka;
 use Idem::Wait;
@@ -112,60 +113,31 @@ ok(wait_swept('postgres'), 'a sweep that is noted for next year does not put off
 $node->stop_relay('postgres');
 $node->stop;
 
-my $folder = PostgreSQL::Test::Utils::tempdir();
-
-# A library that puts the clock ahead by a day for each byte of a file.  libfaketime misses the workers of PostgreSQL 15.
-sub build_clock
-{
-	append_to_file("$folder/days", '');
-	append_to_file("$folder/clock.c", <<"END");
-#include <sys/stat.h>
-#include <sys/time.h>
-#include <time.h>
-
-int
-gettimeofday(struct timeval *now, void *zone)
-{
-	struct timespec real;
-	struct stat days;
-
-	if (clock_gettime(CLOCK_REALTIME, &real) != 0 || stat("$folder/days", &days) != 0)
-		return -1;
-	now->tv_sec = real.tv_sec + days.st_size * $day;
-	now->tv_usec = real.tv_nsec / 1000;
-	return 0;
-}
-END
-	system_or_bail('cc', '-shared', '-fPIC', '-o', "$folder/clock.so", "$folder/clock.c");
-	return "$folder/clock.so";
-}
+my $clock = Idem::Clock->new;
 
 # The launcher keeps the time of the next sweep in memory.  Nothing shows when it has read the clock, so the clock
 # alternates between today and a later day until there is a sweep.
 sub sweeps_after
 {
-	my ($days) = @_;
+	my ($days, $outcome) = @_;
 	my $launcher = $node->value(q{SELECT pid FROM pg_stat_activity WHERE backend_type = 'idem launcher'});
 	my $offset = -s $node->logfile;
 	my $turn = 0;
 
 	return wait_until("a sweep $days days from now", sub {
-		truncate "$folder/days", $turn++ % 2 * $days or die "could not set the clock: $!";
+		$clock->set_ahead($turn++ % 2 * $days * $day);
 		kill 'USR1', $launcher;
-		return slurp_file($node->logfile, $offset) =~ /idem sweep of database "postgres" removed/ ? 1 : 0;
+		return slurp_file($node->logfile, $offset) =~ /idem sweep of database "postgres" $outcome/ ? 1 : 0;
 	});
 }
 
 if (!$is_plain)
 {
 	$node->append_conf('postgresql.conf', "idem.databases = 'postgres'\n");
-	{
-		local $ENV{LD_PRELOAD} = join ' ', build_clock(), $ENV{LD_PRELOAD} // ();
-		$node->start;
-	}
+	$clock->start($node);
 	$node->wait_state($working);
-	ok(sweeps_after(12), 'a clock that jumps ahead starts a sweep');
-	ok(sweeps_after(1), 'and after its return, the next day has one');
+	ok(sweeps_after(12, 'waits'), 'a clock that jumps ahead starts a sweep, which waits');
+	ok(sweeps_after(1, 'removed'), 'and after its return, the next day has one');
 	$node->stop;
 }
 

@@ -299,8 +299,14 @@ EXECUTE $idem_file$
 
 DO $$
 BEGIN
-	PERFORM idem.lock_tables('{idem.inbox}');
+	-- Of idem.paused, only a comment changes.
+	PERFORM idem.lock_tables('{idem.inbox,idem.installation,idem.paused}');
 	ALTER TABLE IF EXISTS idem.inbox ADD IF NOT EXISTS source_hash bytea;
+	ALTER TABLE IF EXISTS idem.installation
+		ADD IF NOT EXISTS restored_at timestamptz,
+		ADD IF NOT EXISTS outage_at timestamptz,
+		ADD IF NOT EXISTS calls_held boolean NOT NULL DEFAULT false,
+		ADD IF NOT EXISTS retentions jsonb;
 END
 $$;
 $idem_file$;
@@ -818,8 +824,9 @@ $idem_file$;
 -- sql/parts/25_installation.sql
 EXECUTE $idem_file$
 --
--- The database
+-- The database, and what its server tells of it
 --
+
 
 -- The last line of the timeline's history that tells of a recovery to a target; empty: there is none.  Later
 -- timelines inherit the line.
@@ -830,6 +837,20 @@ BEGIN ATOMIC
 END;
 COMMENT ON FUNCTION idem.last_recovery() IS 'internal: the last point-in-time recovery of this server';
 
+
+-- When this server last began with a crash recovery, over 35 minutes after its last sign of life; NULL: never, or
+-- it is no longer known.  A disk snapshot starts like that.
+CREATE OR REPLACE FUNCTION idem.last_outage() RETURNS timestamptz
+	AS $$ BEGIN RAISE feature_not_supported USING MESSAGE = 'the plain SQL install of idem does not have last_outage'; END $$
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION idem.last_outage() IS 'internal: the last start of this server from a snapshot or a long outage';
+
+-- A time by which the files of this database were made.  Rows that it has from a template are older.
+CREATE OR REPLACE FUNCTION idem.database_made_at() RETURNS timestamptz
+	AS $$ BEGIN RAISE feature_not_supported USING MESSAGE = 'the plain SQL install of idem does not have database_made_at'; END $$
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION idem.database_made_at() IS 'internal: a time by which this database was created';
+
 -- The OID of this database.  A dump or a clone has the row of the original database.  So the relay finds
 -- out that a database is a copy, and pauses.  pg_upgrade keeps the OIDs of databases.
 DO $$ BEGIN IF to_regclass('idem.installation') IS NULL THEN
@@ -838,6 +859,10 @@ DO $$ BEGIN IF to_regclass('idem.installation') IS NULL THEN
 		installed_at	timestamptz NOT NULL DEFAULT clock_timestamp(),
 		published		boolean NOT NULL,
 		recovery		text,
+		restored_at		timestamptz,
+		outage_at		timestamptz,
+		calls_held		boolean NOT NULL DEFAULT false,
+		retentions		jsonb,
 		PRIMARY KEY (installed_at, database)
 	);
 	-- An outbox that is older than this table may have been published.
@@ -1139,7 +1164,8 @@ COMMENT ON FUNCTION idem.idem_try_insert_many_text(text, text[], bytea[], text, 
 --	lease		for how long no other attempt can take the records over, > 0; NULL: idem.lease
 --
 -- Mark calls to other services with idem_before_call.  Never waits.  The commit waits until the claims
--- are on disk, even if synchronous_commit is off.  Raises 22004, 22023, 25006, 40001.
+-- are on disk, even if synchronous_commit is off.  Raises 22004, 22023, 25006, 40001, and 55000 if it finds a record
+-- while idem_copy_reason has an answer.
 CREATE OR REPLACE FUNCTION "public".idem_claim_stale(
 	operation text,
 	max_rows integer DEFAULT 1,
@@ -1970,6 +1996,7 @@ DECLARE
 	claim	idem.idem_claim;
 BEGIN
 	IF key IS NOT NULL THEN
+		PERFORM idem.refuse_copy();
 		claim := idem.bound_try_insert(principal, key, request_hash, NULL, NULL, NULL);
 	END IF;
 
@@ -2002,7 +2029,7 @@ COMMENT ON FUNCTION idem.claim_by_key(text, text, text, bytea) IS 'internal: cla
 -- million calls.  idem_claim_stale stays slow, and with it the packages' recover, and their work while it skips a
 -- record whose claim fails.  So does idem_claim_newest for calls that are older than five minutes.
 --
--- Raises 22004, 22023, 25006, and 40001 at any isolation level.
+-- Raises 22004, 22023, 25006, 55000 as idem_claim_stale does, and 40001 at any isolation level.
 CREATE OR REPLACE FUNCTION "public".idem_claim_due(operation text, INOUT bookmark jsonb,
 	OUT principal_id text, OUT idempotency_key text, OUT outcome text, OUT run boolean, OUT changed boolean,
 	OUT attempt bigint, OUT resource_id uuid, OUT call_deadline timestamptz, OUT context jsonb,
@@ -4954,12 +4981,47 @@ BEGIN ATOMIC
 		CAST(idem.setting('retention_at') AS interval) AS daily;
 END;
 COMMENT ON FUNCTION idem.sweep_due_since(timestamptz) IS 'internal: whether retention_at has passed since a sweep';
+
+-- Why the daily sweep must not run now; NULL: it may.
+--
+-- A copy may have been restored for its old rows, or lack the original's retentions.  On a subscriber, the publisher
+-- may claim an expired key again, by an update that would find no row.  A gap of days may be a jump of the clock, which
+-- makes live keys look expired.  Then this notes the time, so that the sweep comes at its next regular hour.
+CREATE OR REPLACE FUNCTION idem.why_sweep_waits() RETURNS text
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	IF idem.look_for_copy() IS NOT NULL THEN
+		RETURN 'the database is a copy';
+	ELSIF EXISTS (SELECT FROM pg_subscription_rel WHERE srrelid = 'idem.idempotency'::regclass) THEN
+		RETURN 'its records come from a publisher';
+	ELSIF (SELECT now() - to_timestamp(last_value) > interval '72 hours' FROM idem.last_sweep) THEN
+		PERFORM idem.note_sweep();
+		UPDATE idem.relay_report SET swept_at = now() WHERE true;
+		RETURN 'the last sweep was over 3 days ago, so the clock may be wrong';
+	END IF;
+	RETURN NULL;
+END
+$$;
+COMMENT ON FUNCTION idem.why_sweep_waits() IS 'internal: why the daily sweep must not run now';
+$idem_file$;
+
+-- sql/parts/62_retentions.sql
+EXECUTE $idem_file$
+--
+-- The retentions of the extension, which a copy must not lose
+--
+-- They are settings of the server, so a dump or a clone comes without them.  Those of the plain SQL install are rows.
+--
+
 $idem_file$;
 
 -- sql/parts/65_pause.sql
 EXECUTE $idem_file$
 --
 -- Pausing the relay
+--
+-- SELECT FROM idem.paused LIMIT 0 is a guard: see 66_copy.sql.
 --
 
 -- Pauses of the relay.  A row with a topic pauses that topic.  A row without a topic pauses the whole relay
@@ -4996,8 +5058,9 @@ BEGIN
 		WHEN 'BEFORE idem.paused' THEN
 			PERFORM set_config(setting, coalesce(json_agg(p ORDER BY paused_at), '[]')::text, true) FROM idem.paused AS p WHERE topic IS NULL;
 		WHEN 'AFTER idem.installation' THEN
-			INSERT INTO idem.installation (database, installed_at, published, recovery)
-				SELECT database, clock_timestamp() + ordinality * interval '1 microsecond', published, recovery
+			INSERT INTO idem.installation
+				SELECT database, clock_timestamp() + ordinality * interval '1 microsecond', published, recovery,
+					restored_at, outage_at, calls_held, retentions
 				FROM json_populate_recordset(NULL::idem.installation, current_setting(setting)::json) WITH ORDINALITY;
 		WHEN 'AFTER idem.paused' THEN
 			INSERT INTO idem.paused (reason, detail, paused_at, paused_by)
@@ -5018,6 +5081,40 @@ DO $$ BEGIN IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = 'idem.paused':
 	ALTER TABLE idem.paused ENABLE ALWAYS TRIGGER save_rows, ENABLE ALWAYS TRIGGER restore_rows;
 END IF; END $$;
 
+-- Has the relay read the pauses, the parked events and the settings of topics again, when this transaction commits.
+CREATE OR REPLACE FUNCTION idem.wake_relay() RETURNS void
+	AS $$ BEGIN RAISE feature_not_supported USING MESSAGE = 'the plain SQL install of idem does not have wake_relay'; END $$
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION idem.wake_relay() IS 'internal: tells the relay that pauses have changed';
+
+CREATE OR REPLACE FUNCTION idem.note_pause(verdict text, topic text, reason text) RETURNS void
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE
+BEGIN ATOMIC
+	INSERT INTO idem.resolution (verdict, evidence, reason, resolved_by, resolved_at)
+	VALUES (verdict, jsonb_strip_nulls(jsonb_build_object('topic', topic)), reason, session_user, clock_timestamp());
+END;
+COMMENT ON FUNCTION idem.note_pause(text, text, text) IS 'internal: records who paused or resumed what';
+
+-- The rest of idem_pause.
+CREATE OR REPLACE FUNCTION idem.add_pause(topic text, reason text) RETURNS void
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	INSERT INTO idem.paused (reason, topic, detail) VALUES ('operator', topic, reason);
+	-- Without the subquery, the plan would have a copy of the name, however long, for each partition.
+	IF topic IS NOT NULL AND NOT EXISTS (SELECT FROM idem.outbox AS o WHERE o.topic = (SELECT add_pause.topic)) THEN
+		RAISE EXCEPTION 'there is no event of topic "%"', left(topic, 255)
+			USING ERRCODE = 'no_data_found',
+				HINT = 'Check the name of the topic: it can be paused only after an event was written to it. '
+					'To pause all topics and give a reason, call idem_pause(reason => ''...'').';
+	END IF;
+	PERFORM idem.durable();
+	PERFORM idem.note_pause('paused', topic, reason);
+	PERFORM idem.wake_relay();
+END
+$$;
+COMMENT ON FUNCTION idem.add_pause(text, text) IS 'internal: use idem_pause';
+
 -- idem_pause(topic, reason) -> void
 --
 -- Pauses the relay of this database, from the commit of this transaction until idem_resume() is called.
@@ -5030,33 +5127,12 @@ END IF; END $$;
 --
 -- Raises P0002 (the outbox has no event of this topic), 25006.
 CREATE OR REPLACE FUNCTION "public".idem_pause(topic text DEFAULT NULL, reason text DEFAULT NULL) RETURNS void
-	AS $$ BEGIN RAISE feature_not_supported USING MESSAGE = 'the plain SQL install of idem does not have idem_pause'; END $$
-	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp;
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+BEGIN ATOMIC
+	SELECT FROM idem.paused LIMIT 0;
+	SELECT idem.add_pause(topic, reason);
+END;
 COMMENT ON FUNCTION "public".idem_pause(text, text) IS 'pauses the relay of this database, or one topic, until idem_resume() is called';
-
--- idem_resume(topic) -> void
---
--- Ends the pause of the relay of this database, from the commit of this transaction on.  Before you call it,
--- read hint in the view idem.relay_status: it says what to check.  A notice names each pause that ends.
--- If a relay starts in a copy during this transaction, the copy can stay paused.  Then call it again.
---
---	topic	ends only the pause of this topic.  NULL: ends the pause of the relay, but not those of single
---			topics
---
--- If the tables came from another server, their numbers (seq, attempt) may be higher than those that this
--- database gives next.  Then its sequences are set to higher numbers.  Events that were written here in the
--- meantime get new numbers, so that they are published after earlier events of their key.  Until the
--- commit, all sessions that write events or claim keys wait.  With a topic, none of this happens.
---
--- Raises 25006, P0002 (the topic is not paused), 25001 (sequences have to be set, and the transaction is
--- REPEATABLE READ or SERIALIZABLE), 55P03 (a transaction that has written events, claimed keys or taken records stays open
--- for more than 2 seconds), 40P01 (deadlock; the application's transaction goes on).  After the last two,
--- call it again.
-CREATE OR REPLACE FUNCTION "public".idem_resume(topic text DEFAULT NULL) RETURNS void
-	AS $$ BEGIN RAISE feature_not_supported USING MESSAGE = 'the plain SQL install of idem does not have idem_resume'; END $$
-	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '2s'
-	SET jit = off;
-COMMENT ON FUNCTION "public".idem_resume(text) IS 'ends the pause of the relay of this database, or of one topic';
 $idem_file$;
 
 -- sql/parts/66_copy.sql
@@ -5070,30 +5146,101 @@ EXECUTE $idem_file$
 -- gone.  The owner of the database then can't drop idem in order to replace objects that PL/pgSQL looks up by name.
 --
 
--- Whether calls that are not finished came with this database's template: their transaction is older than the database.
-CREATE OR REPLACE FUNCTION idem.has_inherited_calls() RETURNS boolean
-	LANGUAGE SQL STABLE PARALLEL SAFE
-	RETURN EXISTS (
-		SELECT FROM idem.idempotency
-		WHERE state = 'IN_PROGRESS' AND expires_at IS NULL
-			AND abs(age(xmin)) > (SELECT age(xmin) FROM pg_database WHERE datname = current_database()));
-COMMENT ON FUNCTION idem.has_inherited_calls() IS 'internal: whether a clone has unfinished calls of its template';
+CREATE OR REPLACE FUNCTION idem.last_seq() RETURNS bigint
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE
+	RETURN (SELECT last_value - (NOT is_called)::integer FROM idem.outbox_seq);
+COMMENT ON FUNCTION idem.last_seq() IS 'internal: the last number that idem.outbox_seq has given';
 
--- Likewise for the ids of events that consumers have applied.
-CREATE OR REPLACE FUNCTION idem.has_inherited_ids() RETURNS boolean
-	LANGUAGE SQL STABLE PARALLEL SAFE
-	RETURN EXISTS (
-		SELECT FROM idem.inbox
-		WHERE abs(age(xmin)) > (SELECT age(xmin) FROM pg_database WHERE datname = current_database()));
-COMMENT ON FUNCTION idem.has_inherited_ids() IS 'internal: whether a clone has the inbox ids of its template';
+-- Sequences are not replicated, so events of another server may have numbers that a new event would go before.
+CREATE OR REPLACE FUNCTION idem.is_sequence_behind() RETURNS boolean
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	highest	CONSTANT bigint := (SELECT seq FROM idem.outbox ORDER BY seq DESC LIMIT 1);
+BEGIN
+	RETURN (highest > idem.last_seq()) IS TRUE;
+END
+$$;
+COMMENT ON FUNCTION idem.is_sequence_behind() IS 'internal: whether the outbox has numbers of another server';
 
+-- Whether an event, an open call or an inbox id came with this database's template.  A clone may have written its own
+-- before the first look.  Those are newer than the database, or at least their transaction is, since a row can state
+-- any time.  The age of a frozen row turns negative after 2^31 transactions.
+CREATE OR REPLACE FUNCTION idem.has_inherited_work() RETURNS boolean
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	made_at			CONSTANT pg_catalog.timestamptz := idem.database_made_at();
+	database_age	CONSTANT integer := (SELECT age(xmin) FROM pg_database WHERE datname = current_database());
+BEGIN
+	RETURN EXISTS (SELECT FROM idem.outbox WHERE created_at < made_at AND abs(age(xmin)) > database_age)
+		OR EXISTS (SELECT FROM idem.inbox WHERE applied_at < made_at AND abs(age(xmin)) > database_age)
+		OR EXISTS (
+			SELECT FROM idem.idempotency
+			WHERE state = 'IN_PROGRESS' AND expires_at IS NULL
+				AND created_at < made_at AND abs(age(xmin)) > database_age);
+END
+$$;
+COMMENT ON FUNCTION idem.has_inherited_work() IS 'internal: whether a clone has work of its template';
 
--- The rest of idem_copy_reason and inbox_copy_reason, which have locked idem.paused by its OID.
+-- A restored dump of the extension has the original's row of idem.installation beside its own, and a clone has only
+-- the original's.  A clone of a template without any work, such as a new tenant's database, is no copy.
+CREATE OR REPLACE FUNCTION idem.copy_reason() RETURNS text
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	was		pg_catalog.record;
+	change	CONSTANT pg_catalog.text := idem.origin_change();
+BEGIN
+	SELECT count(*) OVER () AS origins, * INTO was FROM idem.installation;
+	IF NOT FOUND THEN
+		RETURN NULL;
+	ELSIF was.origins > 1 THEN
+		RETURN 'restored copy';
+	ELSIF change = 'restored copy' THEN
+		RETURN change;
+	ELSIF was.database <> (SELECT oid FROM pg_database WHERE datname = current_database()) THEN
+		IF was.published THEN
+			RETURN 'clone';
+		END IF;
+		RETURN CASE WHEN idem.has_inherited_work() THEN 'clone' END;
+	END IF;
+	RETURN change;
+END
+$$;
+COMMENT ON FUNCTION idem.copy_reason() IS 'internal: restored copy, recovered copy, clone, or NULL';
+
+-- Makes the row of idem.installation this database's own, as after a pg_upgrade or in a clone of an empty template.
+-- Otherwise a later GRANT on that clone could make its own rows look older than it.  What the row has noted of a
+-- recovery stays, since a standby may lack the files that told of it.
+--
+-- It does not wait, because idem_take_unresolved locks the row until the end of an operator's transaction.
+CREATE OR REPLACE FUNCTION idem.note_origin() RETURNS void
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	here	CONSTANT pg_catalog.oid := (SELECT oid FROM pg_database WHERE datname = current_database());
+	was		idem.installation;
+	own		idem.installation;
+BEGIN
+	SELECT * INTO was FROM idem.installation;
+	own := was;
+	own.database := here;
+	own.recovery := idem.origin_note();
+	IF own IS DISTINCT FROM was AND current_setting('transaction_read_only') = 'off' THEN
+		UPDATE idem.installation
+		SET database = own.database, recovery = own.recovery, restored_at = own.restored_at
+		WHERE ctid IN (SELECT ctid FROM idem.installation FOR NO KEY UPDATE SKIP LOCKED);
+	END IF;
+END
+$$;
+COMMENT ON FUNCTION idem.note_origin() IS 'internal: notes that this database is an original';
+
+-- Why this database is a copy, by its pauses or by its tables; NULL: it is none, or it is marked for tests.
 CREATE OR REPLACE FUNCTION idem.look_for_copy() RETURNS text
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET jit = off
 AS $$
 DECLARE
-	here	CONSTANT pg_catalog.oid := (SELECT oid FROM pg_database WHERE datname = current_database());
 	pauses	CONSTANT pg_catalog.text[] := ARRAY(
 		SELECT reason FROM idem.paused WHERE reason NOT IN ('operator', 'died twice') ORDER BY paused_at);
 	why		pg_catalog.text;
@@ -5106,36 +5253,48 @@ BEGIN
 	END IF;
 	why := coalesce(pauses[1], idem.copy_reason(),
 		(SELECT 'restored copy' FROM idem.paused WHERE topic IS NULL AND detail = 'restored from a backup' LIMIT 1));
-	-- A clone of an empty template becomes an original, as it does when a relay looks.  Otherwise a later GRANT on the
-	-- database would make its own rows look older than it.
-	IF why IS NULL AND EXISTS (SELECT FROM idem.installation WHERE database <> here) THEN
-		UPDATE idem.installation SET database = here WHERE true;
+	IF why IS NULL THEN
+		PERFORM idem.note_origin();
 	END IF;
 	RETURN why;
 END
 $$;
 COMMENT ON FUNCTION idem.look_for_copy() IS 'internal: use idem_copy_reason';
 
--- idem_copy_reason() -> text
---
--- Why recovery should make no call in this database until idem_resume() is called: restored copy, recovered copy, clone
--- or sequence behind, as in idem.paused.  A copy that idem can't recognize is a restored copy during a pause with the
--- reason 'restored from a backup'.  NULL: it is no copy, or it is marked for tests.  Call it in the transaction of
--- idem_claim_stale, before that.  Raises 25006 on a standby.
-CREATE OR REPLACE FUNCTION "public".idem_copy_reason()
-	RETURNS text
-	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-BEGIN ATOMIC
-	SELECT FROM idem.paused LIMIT 0;
-	SELECT idem.look_for_copy();
-END;
-COMMENT ON FUNCTION "public".idem_copy_reason() IS 'why this database is a copy, in which no call should be made; NULL: it is none';
+-- What a relay does before it publishes.  It pauses a copy, and returns whether it has done so now.
+CREATE OR REPLACE FUNCTION idem.relay_look() RETURNS boolean
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+	SECURITY DEFINER
+AS $$
+DECLARE
+	why		CONSTANT pg_catalog.text :=
+		coalesce(idem.copy_reason(), CASE WHEN idem.is_sequence_behind() THEN 'sequence behind' END);
+BEGIN
+	IF why IS NOT NULL THEN
+		INSERT INTO idem.paused (reason)
+		SELECT why
+		WHERE NOT EXISTS (SELECT FROM idem.paused WHERE topic IS NULL AND why IN (reason, 'sequence behind'));
+		RETURN FOUND;
+	END IF;
+	-- A restore of the schema alone leaves no row, and then no copy of this database would be recognized.
+	INSERT INTO idem.installation (database, published) SELECT 0, true WHERE NOT EXISTS (SELECT FROM idem.installation);
+	-- A new tenant's database must have its own row before it publishes, so this waits.
+	PERFORM FROM idem.installation
+	WHERE database <> (SELECT oid FROM pg_database WHERE datname = current_database())
+	FOR NO KEY UPDATE;
+	PERFORM idem.note_origin();
+	PERFORM idem.look_for_outage();
+	RETURN false;
+END
+$$;
+COMMENT ON FUNCTION idem.relay_look() IS 'internal: pauses the relay in a copy';
 
 -- inbox_copy_reason() -> text
 --
 -- Why a consumer should stay out of its group until idem_resume() is called, since it would take the original's events.
--- The reasons are those of idem_copy_reason.  But the answer is NULL during a pause with the reason 'restored from a
--- backup', in which the consumers redo what the database has lost.  Commit its transaction.  Raises 25006 on a standby.
+-- The reasons are those of idem_copy_reason, except for snapshot or long outage.  The answer is also NULL during a
+-- pause with the reason 'restored from a backup', in which the consumers redo what the database has lost.  Commit its
+-- transaction.  Raises 25006 on a standby.
 CREATE OR REPLACE FUNCTION "public".inbox_copy_reason()
 	RETURNS text
 	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -5146,6 +5305,107 @@ BEGIN ATOMIC
 END;
 COMMENT ON FUNCTION "public".inbox_copy_reason()
 	IS 'why this database is a copy, whose consumers should stay out of their groups; NULL: they may run';
+$idem_file$;
+
+-- sql/parts/66_held_calls.sql
+EXECUTE $idem_file$
+--
+-- Calls that wait, because the original of this database may have made them
+--
+-- SELECT FROM idem.paused LIMIT 0 is a guard: see 66_copy.sql.
+--
+
+-- Whether calls are held back, because the server may have been started from a disk snapshot.  A long outage looks the
+-- same, so this stops neither events nor consumers, and applies only if a call was open.  The first look after the
+-- start decides that.  If it is rolled back, the next one decides again.
+CREATE OR REPLACE FUNCTION idem.look_for_outage() RETURNS boolean
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+DECLARE
+	outage		CONSTANT pg_catalog.timestamptz := idem.last_outage();
+	may_write	CONSTANT boolean := current_setting('transaction_read_only') = 'off';
+	decided_for	pg_catalog.timestamptz;
+	is_held		boolean;
+BEGIN
+	SELECT max(outage_at), bool_or(calls_held) IS TRUE INTO decided_for, is_held FROM idem.installation;
+	IF outage > coalesce(decided_for, '-infinity') THEN
+		is_held := is_held OR EXISTS (
+			SELECT FROM idem.idempotency
+			WHERE state = 'IN_PROGRESS' AND expires_at IS NULL AND created_at < outage
+				AND NOT EXISTS (SELECT FROM idem.paused WHERE reason = 'tests'));
+		IF may_write THEN
+			UPDATE idem.installation SET outage_at = outage, calls_held = is_held
+			WHERE ctid IN (SELECT ctid FROM idem.installation FOR NO KEY UPDATE SKIP LOCKED);
+		END IF;
+	END IF;
+	-- A sign of life erases that of the outage, and no rollback brings it back.
+	IF may_write AND NOT is_held THEN
+		PERFORM idem.note_alive();
+	END IF;
+	RETURN is_held;
+END
+$$;
+COMMENT ON FUNCTION idem.look_for_outage() IS 'internal: whether calls wait after a snapshot or a long outage';
+
+-- The answer of idem_copy_reason.  If calls may be made, the claims of this transaction rely on that.  So a worker that
+-- has asked first pays for one look, and gets no error from a pause that begins between the two.
+CREATE OR REPLACE FUNCTION idem.why_calls_wait() RETURNS text
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	why		pg_catalog.text := idem.look_for_copy();
+BEGIN
+	IF why IS NULL THEN
+		why := CASE WHEN idem.look_for_outage() THEN 'snapshot or long outage' END;
+	END IF;
+	PERFORM set_config('idem_calls.may_claim', (why IS NULL)::text, true);
+	RETURN why;
+END
+$$;
+COMMENT ON FUNCTION idem.why_calls_wait() IS 'internal: use idem_copy_reason';
+
+-- The searches for due calls run this when they have found one, and before they write it: a claim would erase the sign
+-- that a clone has inherited the call.
+CREATE OR REPLACE FUNCTION idem.refuse_copy() RETURNS void
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	why		pg_catalog.text;
+BEGIN
+	IF current_setting('idem_calls.may_claim', true) = 'true' THEN
+		RETURN;
+	END IF;
+	why := idem.why_calls_wait();
+	IF why IS NOT NULL THEN
+		RAISE EXCEPTION 'this database is a copy (%), and the original may have made the calls that are due', why
+			USING ERRCODE = 'object_not_in_prerequisite_state',
+				HINT = CASE why
+					WHEN 'snapshot or long outage' THEN 'If this is the original, and it was only down for long, '
+						'run SELECT idem_resume(). Otherwise see "Calls in a copy" in docs/backups.md first.'
+					ELSE 'See "Calls in a copy" in docs/backups.md, and only then run SELECT idem_resume().'
+				END;
+	END IF;
+END
+$$;
+COMMENT ON FUNCTION idem.refuse_copy() IS 'internal: raises 55000 if calls wait';
+
+-- idem_copy_reason() -> text
+--
+-- Why recovery should make no call in this database until idem_resume() is called: restored copy, recovered copy, clone
+-- or sequence behind, as in idem.paused, or else snapshot or long outage.  A copy that idem can't recognize is a
+-- restored copy during a pause with the reason 'restored from a backup'.  NULL: it is no copy, or it is marked for
+-- tests.
+--
+-- While there is a reason, idem_claim_stale, idem_claim_due and idem_claim_newest refuse to hand out a call.  A worker
+-- that would rather wait asks first, in the same transaction.  Raises 25006 on a standby.
+CREATE OR REPLACE FUNCTION "public".idem_copy_reason()
+	RETURNS text
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+BEGIN ATOMIC
+	SELECT FROM idem.paused LIMIT 0;
+	SELECT idem.why_calls_wait();
+END;
+COMMENT ON FUNCTION "public".idem_copy_reason() IS 'why this database is a copy, in which no call should be made; NULL: it is none';
 
 -- During the pause of a recovery, the calls that the original may have made, and that the provider has not been asked
 -- about.  examples/lost-calls makes each of them UNKNOWN, asks the provider, and then completes the call, or gives it
@@ -5171,6 +5431,221 @@ BEGIN ATOMIC
 	END;
 END;
 COMMENT ON FUNCTION idem.unasked_calls() IS 'internal: the calls that a recovery has yet to ask the provider about';
+$idem_file$;
+
+-- sql/parts/67_resume.sql
+EXECUTE $idem_file$
+--
+-- Ending a pause, and making a copy the original
+--
+-- SELECT FROM idem.paused LIMIT 0 is a guard: see 66_copy.sql.
+--
+
+-- An event that was written while the sequence was behind may be later than one of its key from the other server.
+-- It gets a number beyond the highest, and so do the events of its key that were written here after it.
+CREATE OR REPLACE FUNCTION idem.advance_sequences() RETURNS void
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	-- This reads all records, so it comes before the lock.  What is claimed meanwhile has lower numbers.
+	last_attempt	CONSTANT bigint := (SELECT max(attempt) FROM idem.idempotency);
+	backends		CONSTANT integer :=
+		current_setting('max_connections')::integer + current_setting('max_worker_processes')::integer;
+	given			bigint;
+	highest			bigint;
+BEGIN
+	IF current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN
+		RAISE EXCEPTION 'idem_resume() must run in a READ COMMITTED transaction'
+			USING ERRCODE = 'active_sql_transaction',
+				DETAIL = 'This database has events or records of another server, so its sequences have to be set.';
+	END IF;
+	LOCK TABLE idem.outbox, idem.idempotency IN SHARE ROW EXCLUSIVE MODE;
+	SELECT idem.last_seq(), max(seq) INTO given, highest FROM idem.outbox;
+	IF highest > given THEN
+		WITH waiting AS (
+			SELECT seq, slot, topic, partition_key,
+				created_at > min(created_at) FILTER (WHERE seq > given) OVER (PARTITION BY topic, partition_key)
+					AS overtakes
+			FROM idem.outbox
+			WHERE published_at IS NULL AND parked_at IS NULL AND partition_key IS NOT NULL
+		), own AS (
+			SELECT seq, slot, bool_or(overtakes) OVER (PARTITION BY topic, partition_key ORDER BY seq) AS moves
+			FROM waiting
+			WHERE seq <= given
+		), late AS (
+			SELECT seq, slot, row_number() OVER (ORDER BY seq) AS n
+			FROM own
+			WHERE moves
+		)
+		UPDATE idem.outbox AS o
+		SET seq = highest + late.n
+		FROM late
+		WHERE o.seq = late.seq AND o.slot = late.slot;
+		-- Unlike setval, this rolls back with the new numbers.
+		EXECUTE format('ALTER SEQUENCE idem.outbox_seq RESTART WITH %s', (SELECT max(seq) + 1 FROM idem.outbox));
+	END IF;
+	-- Each backend may have drawn an attempt, and now wait for the lock.
+	PERFORM setval('idem.attempt', greatest(last_value, last_attempt + backends))
+	FROM idem.attempt;
+END
+$$;
+COMMENT ON FUNCTION idem.advance_sequences() IS 'internal: sets the sequences beyond the numbers of another server';
+
+-- One row of idem.installation always stays: idem_take_unresolved updates it, so that its callers wait for each other.
+CREATE OR REPLACE FUNCTION idem.take_possession() RETURNS void
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	-- An attempt counts until its record is completed, and an index has the records that are not.
+	IF idem.is_sequence_behind()
+		OR (SELECT max(attempt) FROM idem.idempotency WHERE state <> 'COMPLETED')
+			> (SELECT last_value - (NOT is_called)::integer FROM idem.attempt)
+	THEN
+		PERFORM idem.advance_sequences();
+	END IF;
+	PERFORM setval('idem.resolution_resolution_id_seq', max(resolution_id))
+	FROM idem.resolution
+	HAVING max(resolution_id) > (SELECT last_value - (NOT is_called)::integer FROM idem.resolution_resolution_id_seq);
+
+	DELETE FROM idem.installation
+	WHERE (installed_at, database) <> (
+		SELECT installed_at, database FROM idem.installation ORDER BY 1 DESC, 2 DESC LIMIT 1);
+	UPDATE idem.installation
+	SET published = idem.last_seq() > 0, outage_at = greatest(outage_at, idem.last_outage()), calls_held = false
+	WHERE true;
+	PERFORM idem.note_origin();
+END
+$$;
+COMMENT ON FUNCTION idem.take_possession() IS 'internal: makes the tables this database''s own';
+
+-- A restore without privileges lets every role call every function, and so read the stored responses.  The sign is
+-- that of an internal function, which nobody grants by hand.
+CREATE OR REPLACE FUNCTION idem.close_to_public() RETURNS void
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	IF has_function_privilege('public', 'idem.copy_reason()', 'EXECUTE') THEN
+		PERFORM idem.revoke_extra_rights('PUBLIC');
+		RAISE NOTICE 'this database was restored without its privileges, and PUBLIC has now lost its rights on idem'
+			USING HINT = 'As the owner of idem, call idem.grant_rights for each role that uses it.';
+	END IF;
+END
+$$;
+COMMENT ON FUNCTION idem.close_to_public() IS 'internal: revokes what a restore has given to PUBLIC';
+
+-- Deletes the pauses of a topic, or those of the whole relay, and tells whose they were.  False: there was none.
+CREATE OR REPLACE FUNCTION idem.end_pauses(topic text) RETURNS boolean
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	ended	idem.paused;
+BEGIN
+	FOR ended IN DELETE FROM idem.paused AS p WHERE p.topic IS NOT DISTINCT FROM end_pauses.topic RETURNING * LOOP
+		RAISE NOTICE 'this ends a pause by "%"%', ended.paused_by,
+			coalesce(': ' || coalesce(ended.detail, nullif(ended.reason, 'operator')), '');
+	END LOOP;
+	RETURN FOUND;
+END
+$$;
+COMMENT ON FUNCTION idem.end_pauses(text) IS 'internal: use idem_resume';
+
+-- Records the end of a pause, and warns if the events that it releases are old.
+CREATE OR REPLACE FUNCTION idem.note_resume(topic text) RETURNS void
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	PERFORM idem.warn_if_old(min(o.created_at))
+	FROM idem.outbox AS o
+	WHERE o.published_at IS NULL AND o.parked_at IS NULL
+		AND o.seq >= (SELECT idem.waiting_from())
+		AND coalesce(o.topic = note_resume.topic, NOT EXISTS (SELECT FROM idem.paused AS p WHERE p.topic = o.topic));
+	PERFORM idem.note_pause('resumed', topic, NULL);
+END
+$$;
+COMMENT ON FUNCTION idem.note_resume(text) IS 'internal: use idem_resume';
+
+CREATE OR REPLACE FUNCTION idem.resume_topic(topic text) RETURNS void
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	IF NOT idem.end_pauses(topic) THEN
+		RAISE EXCEPTION 'topic "%" is not paused', left(topic, 255)
+			USING ERRCODE = 'no_data_found', HINT = 'The table idem.paused lists what is paused.';
+	END IF;
+	PERFORM idem.note_resume(topic);
+END
+$$;
+COMMENT ON FUNCTION idem.resume_topic(text) IS 'internal: use idem_resume';
+
+CREATE OR REPLACE FUNCTION idem.resume_database() RETURNS void
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	is_copy		CONSTANT boolean := idem.look_for_copy() IS NOT NULL;
+	is_held		CONSTANT boolean := idem.look_for_outage();
+	was_paused	boolean;
+BEGIN
+	IF EXISTS (SELECT FROM idem.paused WHERE reason = 'tests') THEN
+		RAISE EXCEPTION 'this database is marked for tests, and never publishes'
+			USING ERRCODE = 'object_not_in_prerequisite_state',
+				HINT = 'To remove the mark, the owner of idem runs DELETE FROM idem.paused WHERE reason = ''tests''.';
+	ELSIF is_copy THEN
+		PERFORM idem.close_to_public();
+	END IF;
+	-- Rows may have come without notes: in a restore before the triggers, or on a read-only subscriber.
+	PERFORM idem.note_change('all') WHERE is_copy OR idem.has_foreign_events();
+	PERFORM idem.take_possession();
+	was_paused := idem.end_pauses(NULL);
+
+	IF EXISTS (SELECT FROM idem.paused) THEN
+		RAISE NOTICE 'some topics are still paused'
+			USING HINT = 'The table idem.paused lists them. '
+				'To end the pause of a topic, call idem_resume(topic => ''...'').';
+	END IF;
+	IF is_held THEN
+		RAISE NOTICE 'this releases the calls that were held back after a snapshot or a long outage';
+	END IF;
+	IF was_paused OR is_copy OR is_held THEN
+		PERFORM idem.note_resume(NULL);
+	ELSE
+		RAISE NOTICE 'the relay was not paused';
+	END IF;
+END
+$$;
+COMMENT ON FUNCTION idem.resume_database() IS 'internal: use idem_resume';
+
+-- idem_resume(topic) -> void
+--
+-- Ends the pause of the relay of this database, from the commit of this transaction on.  Before you call it,
+-- read hint in the view idem.relay_status: it says what to check.  A notice names each pause that ends.
+-- If a relay starts in a copy during this transaction, the copy can stay paused.  Then call it again.
+--
+--	topic	ends only the pause of this topic.  NULL: ends the pause of the relay, but not those of single
+--			topics
+--
+-- If the tables came from another server, their numbers (seq, attempt) may be higher than those that this
+-- database gives next.  Then its sequences are set to higher numbers.  Events that were written here in the
+-- meantime get new numbers, so that they are published after earlier events of their key.  Until the
+-- commit, all sessions that write events or claim keys wait.  With a topic, none of this happens.
+--
+-- A copy becomes an original: its calls and consumers go on too.  If it was restored without its privileges, PUBLIC
+-- loses the rights that this has given it.
+--
+-- Raises 55000 (the database is marked for tests, or it is a copy with shorter retentions than its original had),
+-- 25006, P0002 (the topic is not paused), 25001 (sequences have to be set, and the transaction is REPEATABLE READ or
+-- SERIALIZABLE), 55P03 (a transaction that has written events, claimed keys or taken records stays open for more than 2
+-- seconds), 40P01 (deadlock; the application's transaction goes on).  After the last two, call it again.
+CREATE OR REPLACE FUNCTION "public".idem_resume(topic text DEFAULT NULL) RETURNS void
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+	SET lock_timeout = '2s' SET jit = off
+BEGIN ATOMIC
+	SELECT FROM idem.paused LIMIT 0;
+	SELECT idem.resume_database() WHERE topic IS NULL;
+	SELECT idem.resume_topic(topic) WHERE topic IS NOT NULL;
+	-- also without a pause, since events may have new numbers
+	SELECT idem.wake_relay();
+END;
+COMMENT ON FUNCTION "public".idem_resume(text) IS 'ends the pause of the relay of this database, or of one topic';
 $idem_file$;
 
 -- sql/parts/68_citus.sql
@@ -5437,18 +5912,18 @@ DECLARE
 		r.last_error, r.last_error_at, r.unmarked, r.window_rows, r.trying_keys, r.held_keys,
 		r.stopped_topics, r.parked, r.rebuilds, r.order_violations,
 		p.reason, (w.seen).waiting, (w.seen).seen_at - (w.seen).oldest AS oldest_age,
-		CASE WHEN (w.seen).waiting > 0 THEN (w.seen).seen_at - greatest((w.seen).oldest, r.last_published_at) END AS stalled
+		CASE WHEN (w.seen).waiting > 0 THEN (w.seen).seen_at - greatest((w.seen).oldest, r.last_published_at) END AS stalled,
+		EXISTS (SELECT FROM idem.installation WHERE calls_held) AS calls_held
 	FROM idem.relay_state() AS r,
 		-- OFFSET 0: outbox_waiting() is called once, and not at all if the query needs none of its columns
 		(SELECT idem.outbox_waiting() AS seen OFFSET 0) AS w,
 		(SELECT string_agg(reason || coalesce(': ' || detail, ''), '; ' ORDER BY paused_at) AS reason,
 			CASE WHEN bool_or(reason = 'tests') THEN 'This database is marked for tests, and never publishes.' ELSE string_agg(DISTINCT CASE reason
 				WHEN 'operator' THEN 'Ask the role that called idem_pause() whether publishing can go on: idem.paused has its name.'
-				WHEN 'restored copy' THEN 'This database was restored from a dump, or moved by pg_upgrade '
-					'within one major version, as some providers do. After such an upgrade, keep its events. '
-					'Otherwise make sure that the original database no longer publishes them, '
-					'or delete them here.'
-				WHEN 'recovered copy' THEN 'This server was recovered to a point in time. Make sure that it replaces the original server, or has a Kafka of its own. Kafka may have newer events than those that wait here.'
+				WHEN 'restored copy' THEN 'This database was restored from a dump. Make sure that the original database no longer publishes these events, or delete them here.'
+				WHEN 'recovered copy' THEN 'This server was started from a backup, or is a branch of another. '
+					'Make sure that it replaces the original server, or has a Kafka of its own. '
+					'Kafka may have newer events than those that wait here.'
 				WHEN 'clone' THEN 'This database was created with another database as its template. Make sure that the template does not publish these events, or delete them here.'
 				WHEN 'sequence behind' THEN 'The outbox has events of another server. Wait until that server neither writes nor publishes events, and all its events have arrived here.'
 				WHEN 'died twice' THEN 'The worker crashed twice before it had published an event. Look for the cause in the log of the server.'
@@ -5471,7 +5946,7 @@ COMMENT ON VIEW idem.relay_status IS 'the relay of this database: one row, also 
 -- idem_health(max_age, each_topic) -> void
 --
 -- For scripts: raises an error if events wait and none is published, if that can't be told, if Citus manages a table
--- of idem, or if the library or idem-relay does not match this SQL.
+-- of idem, if the library or idem-relay does not match this SQL, or if calls are held back after a long outage.
 --
 --	max_age		for how long that is no error, 0 or more.  It is an error at once if the relay is paused,
 --				misconfigured, not enabled, not preloaded or without brokers, or if no idem-relay is
@@ -5519,6 +5994,14 @@ BEGIN
 	SELECT * INTO relay FROM idem.relay_status;
 	IF idem.relay_mismatch() IS NOT NULL THEN
 		RAISE EXCEPTION 'idem-relay and the SQL of idem do not match' USING ERRCODE = 'ID007', HINT = relay.hint;
+	END IF;
+	IF relay.calls_held AND NOT pg_is_in_recovery() THEN
+		RAISE EXCEPTION 'calls are held back, because this server may have been started from a disk snapshot'
+			USING ERRCODE = 'ID007',
+				DETAIL = 'It began with a crash recovery over 35 minutes after its last sign of life, '
+					'and a call was open.',
+				HINT = 'If this is the original, and it was only down for long, run SELECT idem_resume(). '
+					'Otherwise see "Calls in a copy" in docs/backups.md first.';
 	END IF;
 	halted := relay.state IN ('paused', 'misconfigured', 'no brokers', 'not enabled', 'not preloaded');
 	halted := halted OR relay.state = 'not running';
@@ -6166,7 +6649,7 @@ AS $$
 	SELECT p.oid
 	FROM pg_proc AS p
 		JOIN pg_namespace AS n ON n.nspname = 'idem' AND n.nspowner = p.proowner
-	WHERE (p.pronamespace = n.oid AND p.proname = ANY ('{advance_sequences,all_held,apply_behind_letters,apply_known_id,arg_hint,as_duration,as_unknown,audit_letters,bare_key,barrier,barrier_clock,barrier_lock_class,bound_apply,bound_apply_many,bound_claim_stale,bound_complete,bound_mark_unknown,bound_pause,bound_try_insert,bound_yield,built_in_rights,cancel_call,canonical_list,canonical_part,canonical_utf8,canonical_value,check_event,check_event_count,check_event_headers,check_hash,check_lease,check_letter_count,check_message,check_name,check_source,check_value,choose_letters,citus_join,citus_setup_missing,claim_args,claim_by_key,claim_gives_up,claim_outcome,claim_to_schedule,claim_won,clock,commit_durably,copy_reason,count_all_quotes,count_arg,count_digits,count_failure,count_json_values,count_published_events,count_quotes,daily_sweep,defer_call,discard_chosen,discard_events,discard_letters,drop_outdated_letter,durable,duration,duration_in,ended_tries,erased_context,error_of_second_source,event_changed,extra_rights,fast_complete,fast_start,find_missed_events,foreign_objects,given_id,given_ids,grant_rights,has_foreign_events,has_inherited_calls,has_inherited_ids,has_letters,has_old_rows,has_standby,has_too_many_values,hash_hmac,hash_key_add,hash_key_import,hash_key_retire,header_pairs,headers_ok,hmac_sha256,hold_message,http_headers,id_by_source,id_for_handler,id_from,id_of_source,id_read,id_text,idem_discard_text,idem_requeue_text,idem_resend_text,idem_retry_text,idem_try_insert_many_text,in_hours,inbox_accept,inbox_apply_many_text,inbox_discard_text,inbox_forgot,inbox_has,inbox_id,inbox_insert,inbox_requeue_text,inbox_slot,inbox_xmin,interval_arg,is_blank,is_discarded,is_evidence,is_jcs,is_mine,is_no_value,is_odd,is_open_letter,is_ordinary,is_own_row,is_settled_by_copy,is_stored,is_stuck_event,is_topic,is_trusted_type,is_uri_reference,is_uuid,is_waiting,json_children,jsonb_bytes,kafka_topic_valid,keep_rows,keeps_snapshot,kept_leaves,last_header,last_position,last_recovery,last_report,last_seq,leaf_day,leave_to_recovery,letter_cause,letter_id,limit_bytes,limit_digits,limit_size,limits_in,lock_key,lock_last_letter,lock_newest,lock_next_letter,lock_open_letter,lock_outbox,lock_schedule,log_position,logged_position,look_for_copy,mark_for_tests,mark_letter_applied,mask_json,mask_message,may_call,may_discard,may_resume,maybe_applied,must_hold,named_letter,nearest_double,needs_quotes,next_attempt,note_answer,note_change,note_pause,note_sweep,numbers_in,numeric_word,objects,origin,outbox_emit_text,outbox_next_seq,outbox_parked,outbox_slot,outbox_slots,outbox_valid,outbox_waiting,owner_complete,parked_deleted,payload_size,plain_version,pointer_hits,pointer_token,pointers_into,problem,random_bytes,read_limits,read_pointers,readable,record_answer,record_claim,record_complete,record_for_update,record_insert_unseen,record_key,record_lock,record_lock_new,record_owned,record_read,record_renew,record_to_settle,record_update,record_valid,records_to_retry,refuse_arg,refuse_attempt,refuse_depth,refuse_id_type,refuse_read_only,refuse_snapshot,refuse_state,refuse_unwritten,relay_accepts,relay_barrier,relay_begin_topic,relay_figures,relay_flush,relay_lock,relay_look,relay_mismatch,relay_pid,relay_poll,relay_protocol,relay_start,relay_state,relay_stopped,relay_sweep_due,relay_table_rights,relay_tell,relay_window,release_next_letter,remove_waiting_call,repeated_names_size,request_hash,requeue_chosen,requeue_events,requeue_letters,require,require_arg,require_operation,require_tests,reread_events,resend_events,response_args,retry_calls,retry_seconds,revoke_extra_rights,rights_due,rights_held,rights_of,routines,scientific,setting,setting_definitions,setting_value,settle_by_copy,settled_by_copy_prefix,setup_citus,sha1,shrink_indexes,source_hash,source_of_message,spellings,status_arg,store_hash_key,stored_source,sweep_batch,sweep_due_since,sweep_inbox,sweep_letters,sweep_notes,sweep_part,sweep_records,sweep_truncate,take_letter,take_letter_after,take_once_key,take_possession,test_end_lease,test_events,test_reset,topic_changed,trim_key,unasked_calls,undo_discard,uninstall,unquote,unsent_topics,utc_day,utf16_order,uuid7,uuid7_day,valid_inbox_id,waiting_from,warn_if_old,with_last_failure,with_lease}'))
+	WHERE (p.pronamespace = n.oid AND p.proname = ANY ('{add_pause,advance_sequences,all_held,apply_behind_letters,apply_known_id,arg_hint,as_duration,as_unknown,audit_letters,bare_key,barrier,barrier_clock,barrier_lock_class,bound_apply,bound_apply_many,bound_claim_stale,bound_complete,bound_mark_unknown,bound_pause,bound_try_insert,bound_yield,branch,built_in_rights,cancel_call,canonical_list,canonical_part,canonical_utf8,canonical_value,check_event,check_event_count,check_event_headers,check_hash,check_lease,check_letter_count,check_message,check_name,check_source,check_value,choose_letters,citus_join,citus_setup_missing,claim_args,claim_by_key,claim_gives_up,claim_outcome,claim_to_schedule,claim_won,clock,close_to_public,commit_durably,copy_reason,count_all_quotes,count_arg,count_digits,count_failure,count_json_values,count_published_events,count_quotes,daily_sweep,database_made_at,defer_call,discard_chosen,discard_events,discard_letters,drop_outdated_letter,durable,duration,duration_in,end_pauses,ended_tries,erased_context,error_of_second_source,event_changed,extra_rights,fast_complete,fast_start,find_missed_events,foreign_objects,given_id,given_ids,grant_rights,has_foreign_events,has_inherited_work,has_letters,has_old_rows,has_standby,has_too_many_values,hash_hmac,hash_key_add,hash_key_import,hash_key_retire,header_pairs,headers_ok,hmac_sha256,hold_message,http_headers,id_by_source,id_for_handler,id_from,id_of_source,id_read,id_text,idem_discard_text,idem_requeue_text,idem_resend_text,idem_retry_text,idem_try_insert_many_text,in_hours,inbox_accept,inbox_apply_many_text,inbox_discard_text,inbox_forgot,inbox_has,inbox_id,inbox_insert,inbox_requeue_text,inbox_slot,inbox_xmin,interval_arg,is_blank,is_discarded,is_evidence,is_jcs,is_mine,is_no_value,is_odd,is_open_letter,is_ordinary,is_own_row,is_sequence_behind,is_settled_by_copy,is_stored,is_stuck_event,is_topic,is_trusted_type,is_uri_reference,is_uuid,is_waiting,json_children,jsonb_bytes,kafka_topic_valid,keep_rows,keeps_snapshot,kept_leaves,last_header,last_outage,last_position,last_recovery,last_report,last_seq,leaf_day,leave_to_recovery,letter_cause,letter_id,limit_bytes,limit_digits,limit_size,limits_in,lock_key,lock_last_letter,lock_newest,lock_next_letter,lock_open_letter,lock_outbox,lock_schedule,log_position,logged_position,look_for_copy,look_for_outage,mark_for_tests,mark_letter_applied,mask_json,mask_message,may_call,may_discard,may_resume,maybe_applied,must_hold,named_letter,nearest_double,needs_quotes,next_attempt,note_alive,note_answer,note_change,note_origin,note_pause,note_resume,note_sweep,numbers_in,numeric_word,objects,origin,origin_change,origin_note,outbox_emit_text,outbox_next_seq,outbox_parked,outbox_slot,outbox_slots,outbox_valid,outbox_waiting,owner_complete,parked_deleted,payload_size,plain_version,pointer_hits,pointer_token,pointers_into,problem,random_bytes,read_limits,read_pointers,readable,record_answer,record_claim,record_complete,record_for_update,record_insert_unseen,record_key,record_lock,record_lock_new,record_owned,record_read,record_renew,record_to_settle,record_update,record_valid,records_to_retry,refuse_arg,refuse_attempt,refuse_copy,refuse_depth,refuse_id_type,refuse_read_only,refuse_snapshot,refuse_state,refuse_unwritten,relay_accepts,relay_barrier,relay_begin_topic,relay_figures,relay_flush,relay_lock,relay_look,relay_mismatch,relay_pid,relay_poll,relay_protocol,relay_start,relay_state,relay_stopped,relay_sweep_due,relay_table_rights,relay_tell,relay_window,release_next_letter,remove_waiting_call,repeated_names_size,request_hash,requeue_chosen,requeue_events,requeue_letters,require,require_arg,require_operation,require_tests,reread_events,resend_events,response_args,resume_database,resume_topic,retry_calls,retry_seconds,revoke_extra_rights,rights_due,rights_held,rights_of,routines,scientific,setting,setting_definitions,setting_value,settle_by_copy,settled_by_copy_prefix,setup_citus,sha1,shrink_indexes,source_hash,source_of_message,spellings,status_arg,store_hash_key,stored_source,sweep_batch,sweep_due_since,sweep_inbox,sweep_letters,sweep_notes,sweep_part,sweep_records,sweep_truncate,take_letter,take_letter_after,take_once_key,take_possession,test_end_lease,test_events,test_reset,topic_changed,trim_key,unasked_calls,undo_discard,uninstall,unquote,unsent_topics,utc_day,utf16_order,uuid7,uuid7_day,valid_inbox_id,waiting_from,wake_relay,warn_if_old,why_calls_wait,why_sweep_waits,with_last_failure,with_lease}'))
 		OR (p.pronamespace = '"public"'::regnamespace AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_copy_reason,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}'))
 $$;
 COMMENT ON FUNCTION idem.routines() IS 'internal: the functions and procedures of idem';
@@ -6299,7 +6782,7 @@ COMMENT ON FUNCTION idem.rights_of(text) IS 'internal: the privileges that idem.
 --			regrole: else a call could run another function of this name that has two texts
 --
 -- Raises 22004, 22023 (no such kind), 42704 (no such role).  Only a superuser
--- can call it.  Undo with REVOKE or DROP OWNED BY.
+-- can call it.  To take the rights back, see "Rights" in docs/administration.md.
 CREATE OR REPLACE FUNCTION idem.grant_rights(kind text, role text) RETURNS void
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 AS $$
@@ -6344,7 +6827,8 @@ BEGIN
 	-- pg_dump reads these sequences even with --schema-only, which the owner of the database must be able to run.
 	RETURN QUERY VALUES ('pg_database_owner', 'SCHEMA idem', 'USAGE');
 	RETURN QUERY SELECT 'pg_database_owner', 'TABLE idem.' || unnest('{attempt,outbox_seq,resolution_resolution_id_seq}'::text[]), 'SELECT';
-	RETURN QUERY SELECT 'pg_database_owner', 'TABLE idem.' || unnest('{barrier_seq,last_sweep,relay_missed}'::text[]), 'SELECT';
+	RETURN QUERY SELECT 'pg_database_owner', 'TABLE idem.' ||
+		unnest('{barrier_seq,last_sweep,relay_missed,relay_seen,relay_seen_intact}'::text[]), 'SELECT';
 END
 $$;
 COMMENT ON FUNCTION idem.built_in_rights() IS 'internal: the privileges of PUBLIC, pg_monitor and pg_database_owner';
@@ -7728,6 +8212,113 @@ CREATE OR REPLACE FUNCTION idem.uuid7_day(id uuid) RETURNS integer
 COMMENT ON FUNCTION idem.uuid7_day(uuid) IS 'internal: the UTC day in a version 7 UUID; NULL for others';
 $idem_file$;
 
+-- sql/plain/25_installation.sql
+EXECUTE $idem_file$
+--
+-- What a server without the library tells of this database
+--
+
+-- A restored dump often gets the OID of the original database, on another server.  So idem.installation also has
+-- the outbox's OID and the server's identifier, in its column recovery.  Some providers hide the identifier.
+CREATE OR REPLACE FUNCTION idem.origin(OUT database oid, OUT outbox oid, OUT major integer, OUT server bigint)
+	LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	SELECT oid, 'idem.outbox'::regclass, current_setting('server_version_num')::integer / 10000
+	INTO database, outbox, major
+	FROM pg_database
+	WHERE datname = current_database();
+	IF has_function_privilege('pg_control_system()', 'EXECUTE') THEN
+		server := (pg_control_system()).system_identifier;
+	END IF;
+END
+$$;
+COMMENT ON FUNCTION idem.origin() IS 'internal: what tells this database from its copies';
+
+-- Neon names each branch in a setting.  NULL: this is another server.
+CREATE OR REPLACE FUNCTION idem.branch() RETURNS text
+	LANGUAGE SQL STABLE
+	RETURN nullif(current_setting('neon.timeline_id', true), '');
+COMMENT ON FUNCTION idem.branch() IS 'internal: the branch of Neon that this server runs';
+
+CREATE OR REPLACE FUNCTION idem.origin_note() RETURNS text
+	LANGUAGE SQL STABLE
+	RETURN to_jsonb(idem.origin()) || jsonb_strip_nulls(jsonb_build_object('branch', idem.branch()));
+COMMENT ON FUNCTION idem.origin_note() IS 'internal: what idem.installation.recovery is in an original';
+UPDATE idem.installation SET recovery = idem.origin_note() WHERE coalesce(recovery, '') = '';
+
+-- Why a database is not the one that its only row of idem.installation was written in, apart from a clone.
+--
+-- pg_upgrade keeps the OIDs, but changes the server's identifier.  Within one major version, it shows only in that the
+-- row is older than its table, which no restore brings about.
+CREATE OR REPLACE FUNCTION idem.origin_change() RETURNS text
+	LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	here		CONSTANT pg_catalog.jsonb := idem.origin_note();
+	was			pg_catalog.jsonb;
+	written_by	pg_catalog.xid;
+BEGIN
+	SELECT recovery, xmin INTO was, written_by FROM idem.installation WHERE recovery LIKE '{%';
+	IF was ->> 'outbox' <> here ->> 'outbox' THEN
+		RETURN 'restored copy';
+	ELSIF was ->> 'major' = here ->> 'major' AND was ->> 'server' <> here ->> 'server' THEN
+		PERFORM FROM pg_depend
+		WHERE classid = 'pg_type'::regclass AND objid = 'idem.installation'::regtype
+			AND abs(age(xmin)) < abs(age(written_by));
+		IF NOT FOUND THEN
+			RETURN 'restored copy';
+		END IF;
+	END IF;
+	RETURN CASE WHEN was ->> 'branch' <> here ->> 'branch' THEN 'recovered copy' END;
+END
+$$;
+COMMENT ON FUNCTION idem.origin_change() IS 'internal: restored copy, recovered copy, or NULL';
+
+CREATE OR REPLACE FUNCTION idem.database_made_at() RETURNS timestamptz
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE
+	RETURN 'infinity'::timestamptz;
+
+-- The sign of life comes from the relay and the workers.  A crash recovery and a promotion both reset the unlogged
+-- sequence.  A standby that is promoted has started before the last sign.
+DO $$
+BEGIN
+	IF to_regclass('idem.relay_seen') IS NULL THEN
+		CREATE SEQUENCE idem.relay_seen;
+		CREATE UNLOGGED SEQUENCE idem.relay_seen_intact;
+	END IF;
+END
+$$;
+COMMENT ON SEQUENCE idem.relay_seen IS 'internal: when a relay or a worker last looked, in seconds since 1970';
+COMMENT ON SEQUENCE idem.relay_seen_intact IS 'internal: has no value after a recovery, until idem.relay_seen is set';
+
+-- Neon begins with a recovery whenever it wakes up, and its copies are known by their branch.
+CREATE OR REPLACE FUNCTION idem.last_outage() RETURNS timestamptz
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE
+	RETURN CASE
+		WHEN pg_sequence_last_value('idem.relay_seen_intact') IS NULL AND idem.branch() IS NULL
+			AND pg_postmaster_start_time() > to_timestamp(pg_sequence_last_value('idem.relay_seen')) + interval '35 min'
+		THEN pg_postmaster_start_time()
+	END;
+
+-- It writes once in five minutes.  A time in the future comes from a clock that was ahead.
+CREATE OR REPLACE FUNCTION idem.note_alive() RETURNS void
+	LANGUAGE plpgsql VOLATILE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	now		CONSTANT bigint := extract(epoch FROM clock_timestamp());
+BEGIN
+	IF pg_sequence_last_value('idem.relay_seen_intact') IS NULL
+		OR (abs(now - pg_sequence_last_value('idem.relay_seen')) < 300) IS NOT TRUE
+	THEN
+		PERFORM setval('idem.relay_seen', now);
+		PERFORM setval('idem.relay_seen_intact', 1);
+	END IF;
+END
+$$;
+COMMENT ON FUNCTION idem.note_alive() IS 'internal: notes that this database is at work';
+$idem_file$;
+
 -- sql/plain/30_record_table.sql
 EXECUTE $idem_file$
 --
@@ -8679,29 +9270,32 @@ AS $$
 DECLARE
 	terms	CONSTANT idem.claim_terms :=
 		idem.claim_args(idem.require_arg(operation, 'operation'), lease, NULL, NULL, NULL, NULL, NULL);
+	stale	pg_catalog.record;
 BEGIN
 	max_rows := idem.count_arg(max_rows, 'max_rows', 1000);
 	IF current_setting('transaction_read_only') = 'on' THEN
 		PERFORM idem.refuse_read_only();
 	END IF;
-	RETURN QUERY
-		WITH stale AS MATERIALIZED (
-			SELECT r.principal_id, r.idempotency_key, r.request_hash
-			FROM idem.idempotency AS r
-			WHERE r.state = 'IN_PROGRESS'
-				AND r.lease_expires_at <= terms.now
-				AND r.operation = terms.operation
-				AND (r.state = 'UNKNOWN') IS FALSE		-- these two lead the index idempotency_unsettled
-				AND hashtext(r.operation) = hashtext(terms.operation)
-				AND (r.expires_at IS NULL OR r.expires_at > terms.now)
-				AND NOT idem.is_mine(r.claim_xid)
-			ORDER BY r.lease_expires_at
-			LIMIT max_rows
-			FOR NO KEY UPDATE SKIP LOCKED
-		)
-		SELECT s.principal_id, s.idempotency_key, claim.*
-		FROM stale AS s,
-			idem.record_claim((s.principal_id, s.idempotency_key, false), s.request_hash, terms) AS claim;
+	FOR stale IN
+		SELECT r.principal_id, r.idempotency_key, r.request_hash
+		FROM idem.idempotency AS r
+		WHERE r.state = 'IN_PROGRESS'
+			AND r.lease_expires_at <= terms.now
+			AND r.operation = terms.operation
+			AND (r.state = 'UNKNOWN') IS FALSE		-- these two lead the index idempotency_unsettled
+			AND hashtext(r.operation) = hashtext(terms.operation)
+			AND (r.expires_at IS NULL OR r.expires_at > terms.now)
+			AND NOT idem.is_mine(r.claim_xid)
+		ORDER BY r.lease_expires_at
+		LIMIT max_rows
+		FOR NO KEY UPDATE SKIP LOCKED
+	LOOP
+		PERFORM idem.refuse_copy();
+		RETURN QUERY
+			SELECT stale.principal_id, stale.idempotency_key, claim.*
+			FROM idem.record_claim((stale.principal_id, stale.idempotency_key, false), stale.request_hash, terms)
+				AS claim;
+	END LOOP;
 END
 $$;
 
@@ -10457,161 +11051,14 @@ $idem_file$;
 -- sql/plain/65_pause.sql
 EXECUTE $idem_file$
 --
--- Pauses, and copies of the database
+-- What idem-relay hears of a pause
 --
 
--- A restored dump often gets the OID of the original database, on another server.  So idem.installation also has
--- the outbox's OID and the server's identifier, in its column recovery.  Some providers hide the identifier.
-CREATE OR REPLACE FUNCTION idem.origin(OUT database oid, OUT outbox oid, OUT major integer, OUT server bigint)
-	LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
-AS $$
-BEGIN
-	SELECT oid, 'idem.outbox'::regclass, current_setting('server_version_num')::integer / 10000
-	INTO database, outbox, major
-	FROM pg_database
-	WHERE datname = current_database();
-	IF has_function_privilege('pg_control_system()', 'EXECUTE') THEN
-		server := (pg_control_system()).system_identifier;
-	END IF;
-END
-$$;
-COMMENT ON FUNCTION idem.origin() IS 'internal: what tells this database from its copies';
-UPDATE idem.installation SET recovery = to_jsonb(idem.origin()) WHERE coalesce(recovery, '') = '';
-
-CREATE OR REPLACE FUNCTION idem.last_seq() RETURNS bigint
-	LANGUAGE SQL VOLATILE
-	RETURN (SELECT last_value - (NOT is_called)::integer FROM idem.outbox_seq);
-COMMENT ON FUNCTION idem.last_seq() IS 'internal: the last number that idem.outbox_seq has given';
-
--- pg_upgrade keeps the OIDs, and changes both version and identifier.  A clone of a template that had no events,
--- open calls or inbox ids, such as a new tenant's database, is no copy.
-CREATE OR REPLACE FUNCTION idem.copy_reason() RETURNS text
-	LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
-AS $$
-DECLARE
-	here	CONSTANT pg_catalog.jsonb := to_jsonb(idem.origin());
-	was		pg_catalog.record;
-BEGIN
-	SELECT count(*) OVER () AS origins, database, published,
-		CASE WHEN recovery LIKE '{%' THEN recovery::jsonb END AS origin
-	INTO was
-	FROM idem.installation;
-	IF was.origins > 1
-		OR was.origin ->> 'outbox' <> here ->> 'outbox'
-		OR (was.origin ->> 'major' = here ->> 'major' AND was.origin ->> 'server' <> here ->> 'server')
-	THEN
-		RETURN 'restored copy';
-	ELSIF was.database::text <> here ->> 'database' THEN
-		-- Events whose transaction is older than this database came with the template.
-		IF was.published OR idem.has_inherited_calls() OR idem.has_inherited_ids() OR EXISTS (
-			SELECT FROM idem.outbox
-			WHERE abs(age(xmin)) > (SELECT age(xmin) FROM pg_database WHERE datname = current_database())
-		) THEN
-			RETURN 'clone';
-		END IF;
-	END IF;
-	RETURN NULL;
-END
-$$;
-COMMENT ON FUNCTION idem.copy_reason() IS 'internal: restored copy, clone, or NULL';
-
-CREATE OR REPLACE FUNCTION idem.note_pause(verdict text, topic text, reason text) RETURNS void
-	LANGUAGE SQL VOLATILE
+CREATE OR REPLACE FUNCTION idem.wake_relay() RETURNS void
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE
 BEGIN ATOMIC
-	INSERT INTO idem.resolution (verdict, evidence, reason, resolved_by, resolved_at)
-	VALUES (verdict, jsonb_strip_nulls(jsonb_build_object('topic', topic)), reason, session_user, clock_timestamp());
 	INSERT INTO idem.relay_note (what) VALUES ('holds'), ('settings');
 END;
-COMMENT ON FUNCTION idem.note_pause(text, text, text)
-	IS 'internal: records who paused or resumed what, and tells the relay';
-
-CREATE OR REPLACE FUNCTION "public".idem_pause(topic text DEFAULT NULL, reason text DEFAULT NULL) RETURNS void
-	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$
-BEGIN
-	INSERT INTO idem.paused (reason, topic, detail) VALUES ('operator', topic, reason);
-	-- Without the subquery, the plan would have a copy of the name, however long, for each partition.
-	IF topic IS NOT NULL AND NOT EXISTS (SELECT FROM idem.outbox AS o WHERE o.topic = (SELECT idem_pause.topic)) THEN
-		RAISE EXCEPTION 'there is no event of topic "%"', left(topic, 255)
-			USING ERRCODE = 'no_data_found',
-				HINT = 'Check the name of the topic. '
-					'To pause all topics and give a reason, call idem_pause(reason => ''...'').';
-	END IF;
-	PERFORM idem.durable();
-	PERFORM idem.note_pause('paused', topic, reason);
-END
-$$;
-
--- An event that was written while the sequence was behind may be later than one of its key from the other server.
--- It gets a number beyond the highest, and so do the events of its key that were written here after it.
-CREATE OR REPLACE FUNCTION idem.advance_sequences() RETURNS void
-	LANGUAGE plpgsql VOLATILE SET search_path = pg_catalog, pg_temp
-AS $$
-DECLARE
-	last_attempt	CONSTANT bigint := (SELECT max(attempt) FROM idem.idempotency);
-	given			bigint;
-	highest			bigint;
-BEGIN
-	IF current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN
-		RAISE EXCEPTION 'idem_resume() must run in a READ COMMITTED transaction'
-			USING ERRCODE = 'active_sql_transaction',
-				DETAIL = 'This database has events or records of another server, so its sequences have to be set.';
-	END IF;
-	LOCK TABLE idem.outbox, idem.idempotency IN SHARE ROW EXCLUSIVE MODE;
-	SELECT idem.last_seq(), max(seq) INTO given, highest FROM idem.outbox;
-	IF highest > given THEN
-		WITH waiting AS (
-			SELECT seq, slot, topic, partition_key,
-				created_at > min(created_at) FILTER (WHERE seq > given) OVER (PARTITION BY topic, partition_key)
-					AS overtakes
-			FROM idem.outbox
-			WHERE published_at IS NULL AND parked_at IS NULL AND partition_key IS NOT NULL
-		), own AS (
-			SELECT seq, slot, bool_or(overtakes) OVER (PARTITION BY topic, partition_key ORDER BY seq) AS moves
-			FROM waiting
-			WHERE seq <= given
-		), late AS (
-			SELECT seq, slot, row_number() OVER (ORDER BY seq) AS n
-			FROM own
-			WHERE moves
-		)
-		UPDATE idem.outbox AS o
-		SET seq = highest + late.n
-		FROM late
-		WHERE o.seq = late.seq AND o.slot = late.slot;
-		-- Unlike setval, this rolls back with the new numbers.
-		EXECUTE format('ALTER SEQUENCE idem.outbox_seq RESTART WITH %s', (SELECT max(seq) + 1 FROM idem.outbox));
-	END IF;
-	-- Each backend may have drawn an attempt, and now wait for the lock.
-	PERFORM setval('idem.attempt', greatest(last_value, last_attempt + current_setting('max_connections')::integer))
-	FROM idem.attempt;
-END
-$$;
-COMMENT ON FUNCTION idem.advance_sequences() IS 'internal: sets the sequences beyond the numbers of another server';
-
-CREATE OR REPLACE FUNCTION idem.take_possession() RETURNS void
-	LANGUAGE plpgsql VOLATILE SET search_path = pg_catalog, pg_temp
-AS $$
-BEGIN
-	IF (SELECT max(seq) FROM idem.outbox) > idem.last_seq()
-		OR (SELECT max(attempt) FROM idem.idempotency WHERE state <> 'COMPLETED')
-			> (SELECT last_value - (NOT is_called)::integer FROM idem.attempt)
-	THEN
-		PERFORM idem.advance_sequences();
-	END IF;
-	PERFORM setval('idem.resolution_resolution_id_seq', max(resolution_id))
-	FROM idem.resolution
-	HAVING max(resolution_id) > (SELECT last_value - (NOT is_called)::integer FROM idem.resolution_resolution_id_seq);
-	DELETE FROM idem.installation
-	WHERE (installed_at, database) <> (
-		SELECT installed_at, database FROM idem.installation ORDER BY 1 DESC, 2 DESC LIMIT 1);
-	UPDATE idem.installation
-	SET database = o.database, recovery = to_jsonb(o), published = idem.last_seq() > 0
-	FROM idem.origin() AS o
-	WHERE true;
-END
-$$;
-COMMENT ON FUNCTION idem.take_possession() IS 'internal: makes the tables this database''s own';
 
 CREATE OR REPLACE FUNCTION idem.has_foreign_events() RETURNS boolean
 	LANGUAGE plpgsql VOLATILE SET search_path = pg_catalog, pg_temp
@@ -10619,60 +11066,10 @@ AS $$
 BEGIN
 	RETURN EXISTS (SELECT FROM idem.paused WHERE reason <> 'operator')
 		OR EXISTS (SELECT FROM pg_subscription_rel WHERE pg_partition_root(srrelid) = 'idem.outbox'::regclass)
-		OR (SELECT max(seq) > idem.last_seq() FROM idem.outbox) IS TRUE;
+		OR idem.is_sequence_behind();
 END
 $$;
 COMMENT ON FUNCTION idem.has_foreign_events() IS 'internal: whether events may have come from another database';
-
-CREATE OR REPLACE FUNCTION "public".idem_resume(topic text DEFAULT NULL) RETURNS void
-	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-	SET lock_timeout = '2s' SET jit = off
-AS $$
-DECLARE
-	copied	CONSTANT boolean := topic IS NULL AND idem.copy_reason() IS NOT NULL;
-	ended	idem.paused;
-BEGIN
-	IF topic IS NULL AND EXISTS (SELECT FROM idem.paused WHERE reason = 'tests') THEN
-		RAISE EXCEPTION 'this database is marked for tests, and never publishes'
-			USING ERRCODE = 'object_not_in_prerequisite_state',
-				HINT = 'To remove the mark, the owner runs DELETE FROM idem.paused WHERE reason = ''tests''.';
-	END IF;
-	-- Rows may have come without notes: in a restore before the triggers, or on a read-only subscriber.
-	INSERT INTO idem.relay_note (what)
-	VALUES (CASE WHEN topic IS NULL AND (copied OR idem.has_foreign_events()) THEN 'all' ELSE 'holds' END);
-	FOR ended IN
-		DELETE FROM idem.paused AS p WHERE p.topic IS NOT DISTINCT FROM idem_resume.topic RETURNING *
-	LOOP
-		RAISE NOTICE 'this ends a pause by "%"%', ended.paused_by,
-			coalesce(': ' || coalesce(ended.detail, nullif(ended.reason, 'operator')), '');
-	END LOOP;
-	IF ended.reason IS NOT NULL OR copied THEN
-		PERFORM idem.warn_if_old(min(o.created_at))
-		FROM idem.outbox AS o
-		WHERE o.seq >= (SELECT idem.waiting_from())
-			AND o.published_at IS NULL AND o.parked_at IS NULL
-			AND coalesce(
-				o.topic = idem_resume.topic,
-				NOT EXISTS (SELECT FROM idem.paused AS p WHERE p.topic = o.topic));
-	ELSIF topic IS NOT NULL THEN
-		RAISE EXCEPTION 'topic "%" is not paused', left(topic, 255)
-			USING ERRCODE = 'no_data_found',
-				HINT = 'The table idem.paused lists what is paused.';
-	END IF;
-	IF topic IS NULL THEN
-		PERFORM idem.take_possession();
-		IF EXISTS (SELECT FROM idem.paused) THEN
-			RAISE NOTICE 'some topics are still paused'
-				USING HINT = 'The table idem.paused lists them. Call idem_resume(topic => ''...'') for each.';
-		END IF;
-	END IF;
-	IF ended.reason IS NOT NULL OR copied THEN
-		PERFORM idem.note_pause('resumed', topic, NULL);
-	ELSE
-		RAISE NOTICE 'the relay was not paused';
-	END IF;
-END
-$$;
 $idem_file$;
 
 -- sql/plain/70_status.sql
@@ -10752,8 +11149,7 @@ BEGIN ATOMIC
 			'hint', 'Events are sent when the standby has them: see pg_stat_replication and synchronous_standby_names.')
 		WHEN r.pid = idem.relay_pid() THEN r.report || jsonb_build_object('pid', r.pid)
 		WHEN idem.copy_reason() IS NOT NULL THEN jsonb_build_object('state', 'paused', 'hint',
-			'This database is a copy, or was moved by pg_upgrade within one major version, as some providers do. '
-			'After such an upgrade, keep its events. Otherwise make sure that the original no longer publishes them, '
+			'This database is a copy. Make sure that the original no longer publishes its events, '
 			'or delete them here. After that, run SELECT idem_resume().')
 		ELSE coalesce(r.report, '{}') - '{brokers,librdkafka,started_at,in_flight}'::text[] ||
 			jsonb_build_object('state', 'not running', 'hint', CASE current_setting('default_transaction_read_only')
@@ -11119,34 +11515,6 @@ END
 $$;
 COMMENT ON FUNCTION idem.relay_lock(integer, boolean) IS 'internal: locks a leaf of the outbox for reading';
 
--- Pauses a copy, and returns whether it has done so now.
-CREATE OR REPLACE FUNCTION idem.relay_look() RETURNS boolean
-	LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$
-DECLARE
-	why		CONSTANT pg_catalog.text := coalesce(
-		idem.copy_reason(),
-		CASE WHEN (SELECT seq FROM idem.outbox ORDER BY seq DESC LIMIT 1) > idem.last_seq() THEN 'sequence behind' END);
-BEGIN
-	IF why IS NOT NULL THEN
-		INSERT INTO idem.paused (reason)
-		SELECT why
-		WHERE NOT EXISTS (SELECT FROM idem.paused WHERE topic IS NULL AND why IN (reason, 'sequence behind'));
-		RETURN FOUND;
-	END IF;
-	-- after a restore of the schema alone, a pg_upgrade, or in a clone without events
-	INSERT INTO idem.installation (database, published)
-	SELECT 0, true
-	WHERE NOT EXISTS (SELECT FROM idem.installation);
-	UPDATE idem.installation
-	SET database = o.database, recovery = to_jsonb(o)
-	FROM idem.origin() AS o
-	WHERE recovery IS DISTINCT FROM to_jsonb(o)::text;
-	RETURN false;
-END
-$$;
-COMMENT ON FUNCTION idem.relay_look() IS 'internal: pauses the relay in a copy';
-
 CREATE OR REPLACE FUNCTION idem.relay_window(OUT window_rows integer, OUT window_bytes bigint)
 	LANGUAGE SQL STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 BEGIN ATOMIC
@@ -11245,17 +11613,20 @@ EXECUTE $idem_file$
 --
 -- The report begins anew after a crash and in a copy, so only idem.last_sweep shows a sweep that was missed before.  That
 -- one is not made up during a pause: a copy may have been restored for the sake of its old rows.
+--
+-- Even an idle relay asks every 10 seconds, so this also leaves its sign of life.
 CREATE OR REPLACE FUNCTION idem.relay_sweep_due(done boolean) RETURNS text
 	LANGUAGE SQL VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 BEGIN ATOMIC
 	UPDATE idem.relay_report SET swept_at = now() WHERE done;
 	SELECT idem.note_sweep() WHERE done;
+	SELECT idem.look_for_outage();
 	SELECT 'CALL idem.daily_sweep()'
 	FROM idem.relay_report, idem.last_sweep
 	WHERE CASE
-		WHEN idem.sweep_due_since(swept_at) THEN true
-		WHEN idem.sweep_due_since(to_timestamp(last_value))
-			THEN NOT EXISTS (SELECT FROM idem.paused WHERE topic IS NULL) AND idem.copy_reason() IS NULL
+		WHEN idem.sweep_due_since(swept_at) THEN idem.why_sweep_waits() IS NULL
+		WHEN EXISTS (SELECT FROM idem.paused WHERE topic IS NULL) THEN false
+		WHEN idem.sweep_due_since(to_timestamp(last_value)) THEN idem.why_sweep_waits() IS NULL
 	END;
 END;
 COMMENT ON FUNCTION idem.relay_sweep_due(boolean) IS 'internal: whether the relay is to start the daily sweep';
@@ -11438,7 +11809,7 @@ AS $$
 		AND member.deptype = 'n'
 		AND CASE member.classid::regclass
 			WHEN 'pg_proc'::regclass THEN member.objid NOT IN (SELECT idem.routines())
-			ELSE coalesce(object.name, '') <> ALL ('{attempt,attempt_intact,barrier_seq,citus_commit,claim_terms,dead_letter,granted_kinds,hash_key,hash_keys,id,idem_claim,idem_http,idempotency,inbox,inbox_attempt,inbox_forgotten,inbox_swept,installation,last_sweep,metrics,open_letters,outbox,outbox_once,outbox_seq,paused,record_id,record_limits,relay_missed,relay_note,relay_report,relay_status,resolution,selection_step,settings,stopped_topics,topic,unresolved,wanted_view}')
+			ELSE coalesce(object.name, '') <> ALL ('{attempt,attempt_intact,barrier_seq,citus_commit,claim_terms,dead_letter,granted_kinds,hash_key,hash_keys,id,idem_claim,idem_http,idempotency,inbox,inbox_attempt,inbox_forgotten,inbox_swept,installation,last_sweep,metrics,open_letters,outbox,outbox_once,outbox_seq,paused,record_id,record_limits,relay_missed,relay_note,relay_report,relay_seen,relay_seen_intact,relay_status,resolution,selection_step,settings,stopped_topics,topic,unresolved,wanted_view}')
 		END
 		-- A partition, a column's sequence and statistics go with their table.
 		AND NOT EXISTS (
@@ -11523,6 +11894,10 @@ BEGIN
 			('idem.installation', 'installed_at', 'when the extension was created'),
 			('idem.installation', 'published', 'whether events of these tables may have been published; if not, a clone needs no pause'),
 			('idem.installation', 'recovery', 'the last point-in-time recovery that needs no further pause; empty: none'),
+			('idem.installation', 'restored_at', 'the last start from a base backup that needs no further pause'),
+			('idem.installation', 'outage_at', 'the last start from a snapshot or a long outage for which calls_held was decided'),
+			('idem.installation', 'calls_held', 'whether a call was open at such a start, and calls wait for idem_resume'),
+			('idem.installation', 'retentions', 'the retention settings of the extension at the last sweep'),
 			('idem.idempotency', NULL, 'records: one for each principal and key, with the attempt that owns it, and then the answer'),
 			('idem.idempotency', 'principal_id', 'whoever the key belongs to: tenant, user or API client, from the credentials'),
 			('idem.idempotency', 'idempotency_key', 'the client''s Idempotency-Key'),
@@ -11679,7 +12054,7 @@ BEGIN
 			('idem.open_letters', 'error', 'why the last attempt failed; it may quote the message'),
 			('idem.open_letters', 'value', 'value of the message; with octal escapes if it is not UTF-8'),
 			('idem.paused', NULL, 'pauses of the relay of this database: of the whole relay, or of one topic'),
-			('idem.paused', 'reason', 'operator: somebody called idem_pause; restored copy: the database was made from a dump; clone: another database was its template; sequence behind: the outbox has events of another server; died twice: the worker crashed twice, and no event is known to be the cause; tests: the database is marked for tests; recovered copy: the server was recovered to a point in time'),
+			('idem.paused', 'reason', 'operator: somebody called idem_pause; restored copy: the database was made from a dump; clone: another database was its template; sequence behind: the outbox has events of another server; died twice: the worker crashed twice, and no event is known to be the cause; tests: the database is marked for tests; recovered copy: the server was started from a backup, or is a branch'),
 			('idem.paused', 'detail', 'reason that was given to idem_pause'),
 			('idem.paused', 'paused_at', 'when the pause began'),
 			('idem.paused', 'paused_by', 'role that was logged in; for the relay, the superuser that it runs as'),
@@ -11713,6 +12088,7 @@ BEGIN
 			('idem.relay_status', 'waiting', 'events that wait to be published, without parked ones; an estimate if there are more than 10,000 rows since the oldest of them; NULL: not known'),
 			('idem.relay_status', 'oldest_age', 'time since the oldest waiting event was written; NULL: none waits, or it is not known'),
 			('idem.relay_status', 'stalled', 'for how long events have waited without one being published; NULL: none waits, or it is not known'),
+			('idem.relay_status', 'calls_held', 'whether calls wait for idem_resume, because the server was started from a snapshot or after a long outage'),
 			('idem.metrics', 'name', 'name of the figure'),
 			('idem.metrics', 'labels', 'labels for Prometheus: the database, and what else distinguishes rows of the same name'),
 			('idem.metrics', 'value', 'the figure; NULL: it is not known now'),
@@ -12028,6 +12404,7 @@ EXECUTE $idem_file$
 
 -- The bodies of their callers depended on these until the parts replaced them.
 DROP FUNCTION IF EXISTS idem.put_newest_first(text);
+DROP FUNCTION IF EXISTS idem.has_inherited_calls();
 DROP FUNCTION IF EXISTS idem.change_letters(text, text, uuid, text, text, jsonb, boolean, bigint);
 DROP FUNCTION IF EXISTS idem.change_events(
 	text, uuid, text, text, timestamptz, timestamptz, text, boolean, bigint);
@@ -12159,7 +12536,8 @@ DECLARE
 	reader text;
 BEGIN
 	FOR reader IN SELECT role FROM idem.rights_held() WHERE (object, privilege) = ('TABLE idem.attempt', 'SELECT') LOOP
-		EXECUTE format('GRANT SELECT ON SEQUENCE idem.barrier_seq, idem.last_sweep, idem.relay_missed TO %s', reader);
+		EXECUTE format('GRANT SELECT ON SEQUENCE idem.barrier_seq, idem.last_sweep, idem.relay_missed, '
+			'idem.relay_seen, idem.relay_seen_intact TO %s', reader);
 	END LOOP;
 END
 $$;
