@@ -178,9 +178,8 @@ export interface ScheduledCall<Tx, Context, Result> {
    * It looks for due calls twice a second, and outlasts outages of the database, also those that leave its connections
    * silent. While the database is down, it keeps the results that it has until it can store them or is stopped.
    *
-   * **Stop it before any restore.** In a restored dump or a clone, it makes no calls until an operator runs
-   * `idem_resume`. But idem can't recognize a disk snapshot or a base backup, in which it repeats the calls that the
-   * original has made since. See "Calls in a copy" in `docs/backups.md`.
+   * **Stop it before any restore.** In a copy of the database, it makes no calls until an operator runs `idem_resume`.
+   * But idem can't recognize every copy: see "Calls in a copy" in `docs/backups.md`.
    *
    * After about 20 seconds without an answer from the database, it asks through a second connection whether the server
    * is still working, and reconnects if not.
@@ -228,8 +227,8 @@ export interface ScheduledCall<Tx, Context, Result> {
   /**
    * Makes the calls that are due, one after the other, and returns. These are scheduled calls, and those that a request
    * has left unfinished. A call that can't be repeated safely becomes UNKNOWN instead. Use it in a test or a cron job,
-   * and {@link ScheduledCall.work} in a service. It makes calls in every kind of restored copy of the database,
-   * although the original may have made them already, so stop the job before a restore.
+   * and {@link ScheduledCall.work} in a service. In a copy of the database in which `work` would wait, it makes no
+   * call, and fails with SQLSTATE 55000.
    *
    * @param limit - The most calls to handle. The default is 100.
    * @param options - A time limit.

@@ -61,15 +61,6 @@ func (c *Call[Result]) claimStale(ctx context.Context, skip int) (claimed claim,
 	}
 
 	err = c.DB.Transact(ctx, func(ctx context.Context, tx *Tx) error {
-		// In a copy of the database, the original may have made these calls.
-		var copyReason *string
-		if err := tx.conn.QueryRow(ctx, "SELECT idem_copy_reason()").Scan(&copyReason); err != nil {
-			return err
-		}
-		if copyReason != nil {
-			return fmt.Errorf("this database is a copy (%s), so no call is made", *copyReason)
-		}
-
 		const sql = "SELECT " + attemptColumns + ", run FROM idem_claim_stale($1::text)"
 		claimed.deadline = time.Now().Add(c.Timeout)
 		if err := tx.conn.QueryRow(ctx, sql, c.Operation).Scan(append(claimed.fields(), &claimed.run)...); err != nil {

@@ -168,7 +168,7 @@ class WorkTest extends CallCase {
     }
 
     @Test
-    void inACopyItWaitsForIdemResumeWhileRecoverOnlyLogs() throws SQLException {
+    void inACopyItWaitsForIdemResumeWhileRecoverFails() throws SQLException {
         leaveUnknown("a");
         schedule("b", "c");
         sent.clear();
@@ -185,8 +185,9 @@ class WorkTest extends CallCase {
             assertContains(log, "sms makes no call: this database is a copy (restored copy)");
             assertContains(log, "only at their end run SELECT idem_resume()");
 
-            assertContains(logOf(() -> call.recover(1)), "sms is recovered, although this database is a copy");
-            assertEquals(List.of("b"), sent);
+            var refused = assertThrows(IllegalStateException.class, call::recover);
+            assertContains(refused.getSuppressed()[0].getMessage(), "this database is a copy (restored copy)");
+            assertEquals(List.of(), sent);
             jdbc.execute("SELECT idem_resume()");
             awaitRecords(2, COMPLETED + " AND idempotency_key <> 'a'");
         } finally {
