@@ -1,8 +1,6 @@
 --
 -- Ending a pause, and making a copy the original
 --
--- SELECT FROM idem.paused LIMIT 0 is a guard: see 66_copy.sql.
---
 
 -- An event that was written while the sequence was behind may be later than one of its key from the other server.
 -- It gets a number beyond the highest, and so do the events of its key that were written here after it.
@@ -208,13 +206,22 @@ COMMENT ON FUNCTION idem.resume_database() IS 'internal: use idem_resume';
 -- SERIALIZABLE), 55P03 (a transaction that has written events, claimed keys or taken records stays open for more than 2
 -- seconds), 40P01 (deadlock; the application's transaction goes on).  After the last two, call it again.
 CREATE OR REPLACE FUNCTION @extschema@.idem_resume(topic text DEFAULT NULL) RETURNS void
-	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 	SET lock_timeout = '2s' SET deadlock_timeout = '10ms' SET jit = off
-BEGIN ATOMIC
-	SELECT FROM idem.paused LIMIT 0;
-	SELECT idem.resume_database() WHERE topic IS NULL;
-	SELECT idem.resume_topic(topic) WHERE topic IS NOT NULL;
+AS $$
+BEGIN
+	-- The owner of the database can drop idem and put objects of these names in its place.
+	LOCK TABLE idem.paused IN ACCESS SHARE MODE;
+	PERFORM FROM pg_namespace WHERE oid = 'idem'::regnamespace AND pg_has_role(nspowner, current_user, 'USAGE');
+	IF NOT FOUND THEN
+		RAISE EXCEPTION 'the extension "idem" was dropped' USING ERRCODE = 'undefined_table';
+	ELSIF topic IS NULL THEN
+		PERFORM idem.resume_database();
+	ELSE
+		PERFORM idem.resume_topic(topic);
+	END IF;
 	-- also without a pause, since events may have new numbers
-	SELECT idem.wake_relay();
-END;
+	PERFORM idem.wake_relay();
+END
+$$;
 COMMENT ON FUNCTION @extschema@.idem_resume(text) IS 'ends the pause of the relay of this database, or of one topic';

@@ -259,7 +259,7 @@ sub take_rows_from_copy
 	return $beside->stop;
 }
 
-# This leaves out the setting of step 2, so that nothing but the pause holds back the extension's relay.
+# This leaves out the setting of step 2, so that the extension's relay has to pause itself.
 sub restore_and_pause
 {
 	$original->stop_relay('postgres');
@@ -268,9 +268,10 @@ sub restore_and_pause
 	$node = operate_on(restore($original, 'restored', ''));
 	unless ($node->{plain})
 	{
-		$node->wait_published;
-		ok(wait_until('the sweep', sub { return !count(q{idem.outbox_once WHERE once_key = 'expired'}) }),
-			'without settings, the same backup publishes and sweeps at once');
+		$node->wait_state('paused');
+		is(count(q{idem.outbox WHERE event_type = 'pending' AND published_at IS NULL})
+			  . count(q{idem.outbox_once WHERE once_key = 'expired'}),
+			'11', 'even without settings, the backup neither publishes nor sweeps');
 	}
 	is(sql(step(4, 'sql')), "shop.invoices\nshop.orders", 'the topics are listed');
 	unlike(save_records($point), qr/FAILED/, 'their records are saved');

@@ -5021,8 +5021,6 @@ EXECUTE $idem_file$
 --
 -- Pausing the relay
 --
--- SELECT FROM idem.paused LIMIT 0 is a guard: see 66_copy.sql.
---
 
 -- Pauses of the relay.  A row with a topic pauses that topic.  A row without a topic pauses the whole relay
 -- of this database.  idem_pause and the relay write rows, and idem_resume deletes them.
@@ -5095,26 +5093,6 @@ BEGIN ATOMIC
 END;
 COMMENT ON FUNCTION idem.note_pause(text, text, text) IS 'internal: records who paused or resumed what';
 
--- The rest of idem_pause.
-CREATE OR REPLACE FUNCTION idem.add_pause(topic text, reason text) RETURNS void
-	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
-AS $$
-BEGIN
-	INSERT INTO idem.paused (reason, topic, detail) VALUES ('operator', topic, reason);
-	-- Without the subquery, the plan would have a copy of the name, however long, for each partition.
-	IF topic IS NOT NULL AND NOT EXISTS (SELECT FROM idem.outbox AS o WHERE o.topic = (SELECT add_pause.topic)) THEN
-		RAISE EXCEPTION 'there is no event of topic "%"', left(topic, 255)
-			USING ERRCODE = 'no_data_found',
-				HINT = 'Check the name of the topic: it can be paused only after an event was written to it. '
-					'To pause all topics and give a reason, call idem_pause(reason => ''...'').';
-	END IF;
-	PERFORM idem.durable();
-	PERFORM idem.note_pause('paused', topic, reason);
-	PERFORM idem.wake_relay();
-END
-$$;
-COMMENT ON FUNCTION idem.add_pause(text, text) IS 'internal: use idem_pause';
-
 -- idem_pause(topic, reason) -> void
 --
 -- Pauses the relay of this database, from the commit of this transaction until idem_resume() is called.
@@ -5127,11 +5105,29 @@ COMMENT ON FUNCTION idem.add_pause(text, text) IS 'internal: use idem_pause';
 --
 -- Raises P0002 (the outbox has no event of this topic), 25006.
 CREATE OR REPLACE FUNCTION "public".idem_pause(topic text DEFAULT NULL, reason text DEFAULT NULL) RETURNS void
-	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-BEGIN ATOMIC
-	SELECT FROM idem.paused LIMIT 0;
-	SELECT idem.add_pause(topic, reason);
-END;
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	-- The owner of the database can drop idem and put objects of these names in its place.
+	LOCK TABLE idem.paused IN ACCESS SHARE MODE;
+	PERFORM FROM pg_namespace WHERE oid = 'idem'::regnamespace AND pg_has_role(nspowner, current_user, 'USAGE');
+	IF NOT FOUND THEN
+		RAISE EXCEPTION 'the extension "idem" was dropped' USING ERRCODE = 'undefined_table';
+	END IF;
+
+	INSERT INTO idem.paused (reason, topic, detail) VALUES ('operator', topic, reason);
+	-- Without the subquery, the plan would have a copy of the name, however long, for each partition.
+	IF topic IS NOT NULL AND NOT EXISTS (SELECT FROM idem.outbox AS o WHERE o.topic = (SELECT idem_pause.topic)) THEN
+		RAISE EXCEPTION 'there is no event of topic "%"', left(topic, 255)
+			USING ERRCODE = 'no_data_found',
+				HINT = 'Check the name of the topic: it can be paused only after an event was written to it. '
+					'To pause all topics and give a reason, call idem_pause(reason => ''...'').';
+	END IF;
+	PERFORM idem.durable();
+	PERFORM idem.note_pause('paused', topic, reason);
+	PERFORM idem.wake_relay();
+END
+$$;
 COMMENT ON FUNCTION "public".idem_pause(text, text) IS 'pauses the relay of this database, or one topic, until idem_resume() is called';
 $idem_file$;
 
@@ -5438,8 +5434,6 @@ EXECUTE $idem_file$
 --
 -- Ending a pause, and making a copy the original
 --
--- SELECT FROM idem.paused LIMIT 0 is a guard: see 66_copy.sql.
---
 
 -- An event that was written while the sequence was behind may be later than one of its key from the other server.
 -- It gets a number beyond the highest, and so do the events of its key that were written here after it.
@@ -5636,15 +5630,24 @@ COMMENT ON FUNCTION idem.resume_database() IS 'internal: use idem_resume';
 -- SERIALIZABLE), 55P03 (a transaction that has written events, claimed keys or taken records stays open for more than 2
 -- seconds), 40P01 (deadlock; the application's transaction goes on).  After the last two, call it again.
 CREATE OR REPLACE FUNCTION "public".idem_resume(topic text DEFAULT NULL) RETURNS void
-	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 	SET lock_timeout = '2s' SET jit = off
-BEGIN ATOMIC
-	SELECT FROM idem.paused LIMIT 0;
-	SELECT idem.resume_database() WHERE topic IS NULL;
-	SELECT idem.resume_topic(topic) WHERE topic IS NOT NULL;
+AS $$
+BEGIN
+	-- The owner of the database can drop idem and put objects of these names in its place.
+	LOCK TABLE idem.paused IN ACCESS SHARE MODE;
+	PERFORM FROM pg_namespace WHERE oid = 'idem'::regnamespace AND pg_has_role(nspowner, current_user, 'USAGE');
+	IF NOT FOUND THEN
+		RAISE EXCEPTION 'the extension "idem" was dropped' USING ERRCODE = 'undefined_table';
+	ELSIF topic IS NULL THEN
+		PERFORM idem.resume_database();
+	ELSE
+		PERFORM idem.resume_topic(topic);
+	END IF;
 	-- also without a pause, since events may have new numbers
-	SELECT idem.wake_relay();
-END;
+	PERFORM idem.wake_relay();
+END
+$$;
 COMMENT ON FUNCTION "public".idem_resume(text) IS 'ends the pause of the relay of this database, or of one topic';
 $idem_file$;
 
@@ -6649,7 +6652,7 @@ AS $$
 	SELECT p.oid
 	FROM pg_proc AS p
 		JOIN pg_namespace AS n ON n.nspname = 'idem' AND n.nspowner = p.proowner
-	WHERE (p.pronamespace = n.oid AND p.proname = ANY ('{add_pause,advance_sequences,all_held,apply_behind_letters,apply_known_id,arg_hint,as_duration,as_unknown,audit_letters,bare_key,barrier,barrier_clock,barrier_lock_class,bound_apply,bound_apply_many,bound_claim_stale,bound_complete,bound_mark_unknown,bound_pause,bound_try_insert,bound_yield,branch,built_in_rights,cancel_call,canonical_list,canonical_part,canonical_utf8,canonical_value,check_event,check_event_count,check_event_headers,check_hash,check_lease,check_letter_count,check_message,check_name,check_source,check_value,choose_letters,citus_join,citus_setup_missing,claim_args,claim_by_key,claim_gives_up,claim_outcome,claim_to_schedule,claim_won,clock,close_to_public,commit_durably,copy_reason,count_all_quotes,count_arg,count_digits,count_failure,count_json_values,count_published_events,count_quotes,daily_sweep,database_made_at,defer_call,discard_chosen,discard_events,discard_letters,drop_outdated_letter,durable,duration,duration_in,end_pauses,ended_tries,erased_context,error_of_second_source,event_changed,extra_rights,fast_complete,fast_start,find_missed_events,foreign_objects,given_id,given_ids,grant_rights,has_foreign_events,has_inherited_work,has_letters,has_old_rows,has_standby,has_too_many_values,hash_hmac,hash_key_add,hash_key_import,hash_key_retire,header_pairs,headers_ok,hmac_sha256,hold_message,http_headers,id_by_source,id_for_handler,id_from,id_of_source,id_read,id_text,idem_discard_text,idem_requeue_text,idem_resend_text,idem_retry_text,idem_try_insert_many_text,in_hours,inbox_accept,inbox_apply_many_text,inbox_discard_text,inbox_forgot,inbox_has,inbox_id,inbox_insert,inbox_requeue_text,inbox_slot,inbox_xmin,interval_arg,is_blank,is_discarded,is_evidence,is_jcs,is_mine,is_no_value,is_odd,is_open_letter,is_ordinary,is_own_row,is_sequence_behind,is_settled_by_copy,is_stored,is_stuck_event,is_topic,is_trusted_type,is_uri_reference,is_uuid,is_waiting,json_children,jsonb_bytes,kafka_topic_valid,keep_rows,keeps_snapshot,kept_leaves,last_header,last_outage,last_position,last_recovery,last_report,last_seq,leaf_day,leave_to_recovery,letter_cause,letter_id,limit_bytes,limit_digits,limit_size,limits_in,lock_key,lock_last_letter,lock_newest,lock_next_letter,lock_open_letter,lock_outbox,lock_schedule,log_position,logged_position,look_for_copy,look_for_outage,mark_for_tests,mark_letter_applied,mask_json,mask_message,may_call,may_discard,may_resume,maybe_applied,must_hold,named_letter,nearest_double,needs_quotes,next_attempt,note_alive,note_answer,note_change,note_origin,note_pause,note_resume,note_sweep,numbers_in,numeric_word,objects,origin,origin_change,origin_note,outbox_emit_text,outbox_next_seq,outbox_parked,outbox_slot,outbox_slots,outbox_valid,outbox_waiting,owner_complete,parked_deleted,payload_size,plain_version,pointer_hits,pointer_token,pointers_into,problem,random_bytes,read_limits,read_pointers,readable,record_answer,record_claim,record_complete,record_for_update,record_insert_unseen,record_key,record_lock,record_lock_new,record_owned,record_read,record_renew,record_to_settle,record_update,record_valid,records_to_retry,refuse_arg,refuse_attempt,refuse_copy,refuse_depth,refuse_id_type,refuse_read_only,refuse_snapshot,refuse_state,refuse_unwritten,relay_accepts,relay_barrier,relay_begin_topic,relay_figures,relay_flush,relay_lock,relay_look,relay_mismatch,relay_pid,relay_poll,relay_protocol,relay_start,relay_state,relay_stopped,relay_sweep_due,relay_table_rights,relay_tell,relay_window,release_next_letter,remove_waiting_call,repeated_names_size,request_hash,requeue_chosen,requeue_events,requeue_letters,require,require_arg,require_operation,require_tests,reread_events,resend_events,response_args,resume_database,resume_topic,retry_calls,retry_seconds,revoke_extra_rights,rights_due,rights_held,rights_of,routines,scientific,setting,setting_definitions,setting_value,settle_by_copy,settled_by_copy_prefix,setup_citus,sha1,shrink_indexes,source_hash,source_of_message,spellings,status_arg,store_hash_key,stored_source,sweep_batch,sweep_due_since,sweep_inbox,sweep_letters,sweep_notes,sweep_part,sweep_records,sweep_truncate,take_letter,take_letter_after,take_once_key,take_possession,test_end_lease,test_events,test_reset,topic_changed,trim_key,unasked_calls,undo_discard,uninstall,unquote,unsent_topics,utc_day,utf16_order,uuid7,uuid7_day,valid_inbox_id,waiting_from,wake_relay,warn_if_old,why_calls_wait,why_sweep_waits,with_last_failure,with_lease}'))
+	WHERE (p.pronamespace = n.oid AND p.proname = ANY ('{advance_sequences,all_held,apply_behind_letters,apply_known_id,arg_hint,as_duration,as_unknown,audit_letters,bare_key,barrier,barrier_clock,barrier_lock_class,bound_apply,bound_apply_many,bound_claim_stale,bound_complete,bound_mark_unknown,bound_pause,bound_try_insert,bound_yield,branch,built_in_rights,cancel_call,canonical_list,canonical_part,canonical_utf8,canonical_value,check_event,check_event_count,check_event_headers,check_hash,check_lease,check_letter_count,check_message,check_name,check_source,check_value,choose_letters,citus_join,citus_setup_missing,claim_args,claim_by_key,claim_gives_up,claim_outcome,claim_to_schedule,claim_won,clock,close_to_public,commit_durably,copy_reason,count_all_quotes,count_arg,count_digits,count_failure,count_json_values,count_published_events,count_quotes,daily_sweep,database_made_at,defer_call,discard_chosen,discard_events,discard_letters,drop_outdated_letter,durable,duration,duration_in,end_pauses,ended_tries,erased_context,error_of_second_source,event_changed,extra_rights,fast_complete,fast_start,find_missed_events,foreign_objects,given_id,given_ids,grant_rights,has_foreign_events,has_inherited_work,has_letters,has_old_rows,has_standby,has_too_many_values,hash_hmac,hash_key_add,hash_key_import,hash_key_retire,header_pairs,headers_ok,hmac_sha256,hold_message,http_headers,id_by_source,id_for_handler,id_from,id_of_source,id_read,id_text,idem_discard_text,idem_requeue_text,idem_resend_text,idem_retry_text,idem_try_insert_many_text,in_hours,inbox_accept,inbox_apply_many_text,inbox_discard_text,inbox_forgot,inbox_has,inbox_id,inbox_insert,inbox_requeue_text,inbox_slot,inbox_xmin,interval_arg,is_blank,is_discarded,is_evidence,is_jcs,is_mine,is_no_value,is_odd,is_open_letter,is_ordinary,is_own_row,is_sequence_behind,is_settled_by_copy,is_stored,is_stuck_event,is_topic,is_trusted_type,is_uri_reference,is_uuid,is_waiting,json_children,jsonb_bytes,kafka_topic_valid,keep_rows,keeps_snapshot,kept_leaves,last_header,last_outage,last_position,last_recovery,last_report,last_seq,leaf_day,leave_to_recovery,letter_cause,letter_id,limit_bytes,limit_digits,limit_size,limits_in,lock_key,lock_last_letter,lock_newest,lock_next_letter,lock_open_letter,lock_outbox,lock_schedule,log_position,logged_position,look_for_copy,look_for_outage,mark_for_tests,mark_letter_applied,mask_json,mask_message,may_call,may_discard,may_resume,maybe_applied,must_hold,named_letter,nearest_double,needs_quotes,next_attempt,note_alive,note_answer,note_change,note_origin,note_pause,note_resume,note_sweep,numbers_in,numeric_word,objects,origin,origin_change,origin_note,outbox_emit_text,outbox_next_seq,outbox_parked,outbox_slot,outbox_slots,outbox_valid,outbox_waiting,owner_complete,parked_deleted,payload_size,plain_version,pointer_hits,pointer_token,pointers_into,problem,random_bytes,read_limits,read_pointers,readable,record_answer,record_claim,record_complete,record_for_update,record_insert_unseen,record_key,record_lock,record_lock_new,record_owned,record_read,record_renew,record_to_settle,record_update,record_valid,records_to_retry,refuse_arg,refuse_attempt,refuse_copy,refuse_depth,refuse_id_type,refuse_read_only,refuse_snapshot,refuse_state,refuse_unwritten,relay_accepts,relay_barrier,relay_begin_topic,relay_figures,relay_flush,relay_lock,relay_look,relay_mismatch,relay_pid,relay_poll,relay_protocol,relay_start,relay_state,relay_stopped,relay_sweep_due,relay_table_rights,relay_tell,relay_window,release_next_letter,remove_waiting_call,repeated_names_size,request_hash,requeue_chosen,requeue_events,requeue_letters,require,require_arg,require_operation,require_tests,reread_events,resend_events,response_args,resume_database,resume_topic,retry_calls,retry_seconds,revoke_extra_rights,rights_due,rights_held,rights_of,routines,scientific,setting,setting_definitions,setting_value,settle_by_copy,settled_by_copy_prefix,setup_citus,sha1,shrink_indexes,source_hash,source_of_message,spellings,status_arg,store_hash_key,stored_source,sweep_batch,sweep_due_since,sweep_inbox,sweep_letters,sweep_notes,sweep_part,sweep_records,sweep_truncate,take_letter,take_letter_after,take_once_key,take_possession,test_end_lease,test_events,test_reset,topic_changed,trim_key,unasked_calls,undo_discard,uninstall,unquote,unsent_topics,utc_day,utf16_order,uuid7,uuid7_day,valid_inbox_id,waiting_from,wake_relay,warn_if_old,why_calls_wait,why_sweep_waits,with_last_failure,with_lease}'))
 		OR (p.pronamespace = '"public"'::regnamespace AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_copy_reason,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}'))
 $$;
 COMMENT ON FUNCTION idem.routines() IS 'internal: the functions and procedures of idem';

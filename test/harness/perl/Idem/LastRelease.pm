@@ -17,7 +17,7 @@ use List::Util qw(any);
 use PostgreSQL::Test::Utils;
 use Test::More;
 
-our @EXPORT_OK = qw(keeps_ok keeps_plain_ok);
+our @EXPORT_OK = qw(keeps_ok keeps_plain_ok keeps_before_update_ok);
 
 my $folder = 'test/releases/last';
 
@@ -35,6 +35,22 @@ sub keeps_plain_ok
 	my ($what, @command) = @_;
 
 	return _compare({ map { _facts(slurp_file("$folder/$_")) } qw(calls plain-calls) }, 'calls', $what, @command);
+}
+
+# The same for the calls on the last release's SQL with today's library, which asks for the update in those that match.
+sub keeps_before_update_ok
+{
+	my ($needs_update, $what, @command) = @_;
+	my %recorded = _facts(slurp_file("$folder/calls"));
+	IPC::Run::run(\@command, '>', \my $printed) or croak "@command failed";
+	my %today = _facts($printed);
+
+	foreach my $call (sort grep { $_ =~ $needs_update } keys %recorded)
+	{
+		like($today{$call}, qr/\A\tERROR:  55000$/m, "$what: $call asks for the update");
+		delete $recorded{$call};
+	}
+	return _compare(\%recorded, 'calls', $what, @command);
 }
 
 sub _compare
