@@ -209,6 +209,7 @@ foreach my $case (
 	[ 'a stray backslash', "bootstrap.servers=127.0.0.1:1,\\\nsasl.password: wrong-secret\n", qr/line 1: it ends with a backslash/ ],
 	[ 'another JAAS login', "sasl.jaas.config=a.OtherModule required key='wrong-secret';\n", qr/line 1: .*set sasl.username/ ],
 	[ 'UTF-16', $good =~ s/(.)/$1\0/gsr, qr/save it as UTF-8/ ],
+	[ 'no protocol', $good =~ s/^security.protocol.*//mr, qr/set security.protocol to sasl_ssl/ ],
 	[ 'no mechanism', $good =~ s/^sasl.mechanism.*//mr, qr/set sasl.mechanism/ ],
 	[ 'a command in a principal', "${good}sasl.kerberos.principal=shop; true\n", qr/"sasl.kerberos.principal" is refused, because it can run/ ],
 	[ 'a comment after topics', "${good}idem.topics=audit # not t\n", qr/line 7: .*nor a comment/ ],

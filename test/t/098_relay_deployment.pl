@@ -144,6 +144,11 @@ foreach my $case (
 
 	check("a mistake in IDEM_KAFKA__$name", properties(%login, $name => $value), [], 1, qr/ IDEM_KAFKA__$name: $reason/);
 }
+check("only $_ and no protocol", {}, [ '--kafka-config', file_with("$_\n"), @plaintext ], 1, qr/set security.protocol/)
+  foreach "ssl.ca.location=$folder", 'sasl.password=sesame', 'idem.kafka_token_file=/token';
+check('a variable and no protocol', properties(SSL_CA_LOCATION => $folder), \@plaintext,
+	1, qr/set security.protocol to ssl,/);
+passes('explicit plaintext', properties(SECURITY_PROTOCOL => 'plaintext', SSL_CA_LOCATION => $folder), @plaintext);
 check('a password that is set twice', properties(%login, SASL_JAAS_CONFIG => qq{$module username="a" password="sesame";}),
 	[], 1, qr/"sasl.password" is already set by IDEM_KAFKA__SASL_/);
 

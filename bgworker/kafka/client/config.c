@@ -420,6 +420,14 @@ is_set(const RelayConfig *config, const char *name, const char *begin)
 static const char *
 check_login(const RelayConfig *config)
 {
+	bool		logs_in = is_set(config, "sasl.", "") || config->token_file != NULL;
+	bool		has_tls = is_set(config, "ssl.", "") || is_set(config, "enable.ssl.", "");
+
+	/* librdkafka's default is plaintext, whatever else is set */
+	if (!is_set(config, "security.protocol", "") && logs_in)
+		return "set security.protocol to sasl_ssl or sasl_plaintext, or the SASL settings would be ignored";
+	if (!is_set(config, "security.protocol", "") && has_tls)
+		return "set security.protocol to ssl, or the TLS settings would be ignored";
 	/* librdkafka's default is Kerberos */
 	if (is_set(config, "security.protocol", "sasl") && !is_set(config, "sasl.mechanism", "") && !is_set(config, "sasl.kerberos.", ""))
 		return "set sasl.mechanism, for example to PLAIN";
