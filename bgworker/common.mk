@@ -4,6 +4,7 @@ RELAY_OBJS = \
 	core/basics.o \
 	core/connection.o \
 	core/event.o \
+	core/partitions.o \
 	core/producers.o \
 	core/publish.o \
 	core/reading.o \

@@ -291,8 +291,14 @@ hear_partitions(RelayWorker *w, const RelayKafkaEvent *answer, int64_t now)
 {
 	const RelayTopic *topic = &w->rules.topic[answer->topic];
 	int32_t		before = topic->last_partitions;
+	int32_t		used = relay_partitions_used(w, answer->topic, answer->partitions);
 
-	relay_rules_partitions(&w->rules, answer->topic, answer->partitions, now);
+	if (used == 0)
+	{
+		no_topic(w, answer->topic, RELAY_CLASS_TRANSIENT, false, w->error->message, now);
+		return;
+	}
+	relay_rules_partitions(&w->rules, answer->topic, used, now);
 	relay_topics_in_use(answer->topic);
 	if (before != 0 && before != topic->last_partitions)
 		relay_host_log(RELAY_LOG,
@@ -332,7 +338,11 @@ hear_answer(RelayWorker *w, const RelayKafkaEvent *answer, int64_t now)
 			relay_rules_ask_later(&w->rules, now + NO_CLIENT_USEC);
 	}
 	else
+	{
 		no_topic(w, answer->topic, answer->class, answer->missing, answer->text, now);
+		if (answer->missing)
+			relay_partitions_missing(w, answer->topic);
+	}
 }
 
 /* Handles what the Kafka program has sent.  Events of a producer that was closed since are dropped. */

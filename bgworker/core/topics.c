@@ -103,6 +103,13 @@ relay_topics_stamped(int topic, int64_t now)
 	rules->topic[topic].stamped_at = now;
 }
 
+/* Notes whether Kafka has denied a topic: see partitions.c. */
+void
+relay_topics_missing(int topic, bool was_missing)
+{
+	rules->topic[topic].was_missing = was_missing;
+}
+
 /* Notes that settings may have changed. */
 void
 relay_topics_changed(void)

@@ -142,6 +142,11 @@ extern void relay_topics_in_use(int topic);
 extern void relay_topics_stamped(int topic, int64_t now);
 extern void relay_topics_changed(void);
 extern void relay_topics_refresh(RelayWorker *w);
+extern void relay_topics_missing(int topic, bool was_missing);
+
+/* partitions.c */
+extern void relay_partitions_missing(const RelayWorker *w, int topic);
+extern int32_t relay_partitions_used(RelayWorker *w, int topic, int32_t available);
 
 /* writeback.c */
 extern void relay_write(RelayWorker *w);

@@ -167,6 +167,7 @@ typedef struct RelayTopic
 	int64_t		stamped_at;		/* when one last got it */
 	uint8_t		partitioner;	/* a RelayPartitioner */
 	uint32_t	settings;		/* number of changes of idem.topic when it was last read */
+	bool		was_missing;	/* Kafka has denied it, and no row of it was sent since */
 
 	bool		skip;			/* a parked row does not hold its key (on_failure in idem.topic) */
 	RelayTopicState state;
@@ -197,7 +198,7 @@ typedef struct RelayTopic
 	int64_t		pause_until;
 
 	int			deferring;		/* number of its partitions in RelayRules.deferring */
-	int32_t		partitions;		/* how many it has, as Kafka says; 0: not known */
+	int32_t		partitions;		/* how many of them are used; 0: not known */
 	int32_t		last_partitions;	/* the last number that was known */
 	int64_t		known_at;		/* when Kafka last said that */
 	bool		asked;			/* Kafka is to be asked about it, or is being asked */

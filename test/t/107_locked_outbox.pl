@@ -17,6 +17,8 @@ my $kafka = Idem::Kafka->new;
 $kafka->create_topic('t', 1);
 my $node = Idem::Cluster->start_new('main', kafka => $kafka, conf => "fsync = off\nwal_level = replica\nmax_wal_senders = 4\n");
 $node->value(q{CREATE ROLE watcher IN ROLE pg_monitor; CREATE ROLE clerk; SELECT idem.grant_rights('operator', 'clerk')});
+# Its hint must change no answer of idem_health.
+$node->value(q{INSERT INTO idem.topic_partitions VALUES ('grown', 1, 2)});
 my ($today, $old) = map { $node->value("SELECT 'idem.outbox_' || lpad(((idem.outbox_slot() + $_) % 64)::text, 2, '0')") } 0, 32;
 my ($checklist) = blocks('What to alert on', 'sql');
 my $locker = $node->session;

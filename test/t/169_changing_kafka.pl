@@ -25,6 +25,9 @@ my ($show_lag) = blocks('Pause and drain');
 my ($list_and_requeue, $discard) = blocks('List, requeue and discard', 'sql');
 my ($requeue) = $list_and_requeue =~ /^(SELECT inbox_requeue.*reason.*)/m;
 my ($grow, $show_partitions, $start_at_zero) = blocks('Add partitions');
+my ($move_grown) = blocks('Add partitions', 'sql');
+my ($move_recreated) = blocks('Recreate a topic', 'sql');
+my ($move_all) = blocks('Move to another cluster', 'sql');
 my (undef, $delete, $create, $show_created, $rewind) = blocks('Recreate a topic');
 my ($resend) = blocks('If the topic is already gone', 'sql');
 my (undef, $show_last_records, $start_at_end) = blocks('Move to another cluster');
@@ -250,6 +253,7 @@ sub add_partitions
 	run_printed($grow);
 	wait_output(qr/from broker \S+ \Q$_\E.* with 6 partitions/s, $show_partitions, $_) for split /,/, $kafka->brokers;
 	set_offsets($start_at_zero);
+	operate($_, $move_grown) for @producers;
 	resume_ok('added partitions');
 
 	my @moved = map {
@@ -268,6 +272,7 @@ sub recreate_topic
 	run_printed($create =~ s/factor 3/factor 1/r);
 	wait_output(qr/with 2 partitions/, $show_created);
 	set_offsets($rewind);
+	operate($_, $move_recreated) for @producers;
 	return resume_ok('a recreated topic');
 }
 
@@ -284,6 +289,7 @@ sub replace_deleted_topic
 	pause_relays();
 	$kafka->create_topic($topic, 3);
 	set_offsets($rewind);
+	operate($_, $move_recreated) for @producers;
 	operate($_, $resend =~ s/since => '.*?'/since => '$since'/r) for @producers;
 	return resume_ok('a topic that was gone');
 }
@@ -328,10 +334,13 @@ sub switch_to
 
 	$kafka = $new;
 	set_offsets($start_at_end);
+	operate($_, $move_all) for @producers;
 	$extension->value($set_brokers =~ s/new-kafka1:9092/$new->brokers/er);
 	wait_result($extension, $show_brokers, $new->brokers);
 	switch_idem_relay($old, $new);
 	resume_ok($change);
+	is($_->value('SELECT used = available FROM idem.topic_partitions'), 't', "$change: all partitions are used")
+	  for @producers;
 	return $old->kill9;
 }
 
