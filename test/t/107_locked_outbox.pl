@@ -17,8 +17,6 @@ my $kafka = Idem::Kafka->new;
 $kafka->create_topic('t', 1);
 my $node = Idem::Cluster->start_new('main', kafka => $kafka, conf => "fsync = off\nwal_level = replica\nmax_wal_senders = 4\n");
 $node->value(q{CREATE ROLE watcher IN ROLE pg_monitor; CREATE ROLE clerk; SELECT idem.grant_rights('operator', 'clerk')});
-# Its hint must change no answer of idem_health.
-$node->value(q{INSERT INTO idem.topic_partitions VALUES ('grown', 1, 2)});
 my ($today, $old) = map { $node->value("SELECT 'idem.outbox_' || lpad(((idem.outbox_slot() + $_) % 64)::text, 2, '0')") } 0, 32;
 my ($checklist) = blocks('What to alert on', 'sql');
 my $locker = $node->session;
@@ -59,6 +57,9 @@ $node->wait_state('running');
 
 $locker->query("BEGIN; LOCK TABLE $old");
 is(health('0'), '', 'an idle relay that runs is healthy');
+$node->value(q{INSERT INTO idem.topic_partitions VALUES ('grown', 1, 2)});
+is(health('0'), '', 'also with a hint that partitions are unused');
+$node->value(q{DELETE FROM idem.topic_partitions WHERE topic = 'grown'});
 
 $kafka->freeze;
 emit();
