@@ -32,6 +32,7 @@ INSERT INTO idem.outbox (topic, partition_key, payload, slot) SELECT 't', 'k' ||
 INSERT INTO idem.outbox (topic, published_at, kafka_partition, kafka_offset) VALUES ('t', now(), 0, 777);
 INSERT INTO idem.outbox (topic, parked_at, last_error, attempts) VALUES ('t', now(), 'too large', 5);
 INSERT INTO idem.topic VALUES ('t', 'skip', 'send');
+INSERT INTO idem.topic_partitions VALUES ('grown', 3, 6);
 CREATE FUNCTION claim(account integer) RETURNS text BEGIN ATOMIC SELECT outcome FROM idem_try_insert(account, 'a key', decode(repeat('05', 32), 'hex')); END;
 SELECT inbox_apply('c', idem_uuid7());
 SELECT inbox_apply('c', (lpad(to_hex(86400000::bigint * (20000 + i)), 12, '0') || '70008000000000000000')::uuid) FROM generate_series(0, 70) AS i;
@@ -66,7 +67,7 @@ is($node->try('ALTER TABLE idem.idempotency ADD COLUMN note text', 'source')->{s
 $node->value('ALTER TABLE idem.idempotency SET (fillfactor = 90); CREATE ROLE chief SUPERUSER; ALTER TABLE idem.outbox_03 OWNER TO chief', 'source');
 
 my $source = contents('source');
-is(scalar(grep { !/^0 / } values %$source), 64 + 65 + 5, 'every table and every leaf has rows in it');
+is(scalar(grep { !/^0 / } values %$source), 64 + 65 + 6, 'every table and every leaf has rows in it');
 
 my $folder = PostgreSQL::Test::Utils::tempdir;
 my %restore = (

@@ -36,6 +36,7 @@ my %before = (
 	(map { $_ => example(qw(idem_try_insert idem_complete)) } qw(idem_withdraw idem_erase)),
 	(map { $_ => example('idem_schedule') } qw(idem_unschedule idem_cancel)),
 	idem_confirm => example(qw(idem_try_insert idem_before_call)),
+	idem_move_keys => example('idem_pause') . "INSERT INTO idem.topic_partitions VALUES ('shop.orders', 3, 6);\n",
 	idem_requeue => $parked,
 	idem_discard => $parked,
 	idem_resend => example('outbox_emit') . "UPDATE idem.outbox SET published_at = now(), kafka_partition = 0, kafka_offset = 0;\n",
