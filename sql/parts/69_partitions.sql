@@ -1,9 +1,9 @@
 --
 -- How many partitions of each topic the relay uses
 --
--- With more partitions, keys would move, and a consumer that lags would read their events out of order.  A consumer that
--- starts new partitions at their end would also skip events, with a key or without.  So the relay keeps to the number
--- that a topic had at its first event, until an operator moves its keys during a pause.
+-- With more partitions, keys would move, and a consumer that lags would read their events out of order.  A consumer
+-- that starts new partitions at their end would also skip events, with a key or without.  So the relay keeps to the
+-- number that a topic had at its first event, until an operator moves its keys during a pause.
 --
 
 DO $$ BEGIN IF to_regclass('idem.topic_partitions') IS NULL THEN
