@@ -364,7 +364,8 @@ BEGIN
 			idem_claim_due, idem_claim_newest, idem_claim_stale,
 			idem_complete, idem_confirm, idem_copy_reason, idem_defer, idem_discard, idem_erase, idem_event_id,
 			idem_find_events, idem_hash, idem_health, idem_http_problem, idem_key, idem_list_unknown,
-			idem_lookup, idem_mark_unknown, idem_pause, idem_pending_events, idem_relay_sweep, idem_renew,
+			idem_lookup, idem_mark_unknown, idem_move_keys,
+			idem_pause, idem_pending_events, idem_relay_sweep, idem_renew,
 			idem_request_hash, idem_request_hmac, idem_requeue, idem_resend, idem_resolve, idem_resume,
 			idem_retry, idem_schedule, idem_step_key, idem_sweep, idem_take_unresolved, idem_trace,
 			idem_trace_event, idem_try_insert, idem_try_insert_many, idem_unschedule, idem_uuid7, idem_withdraw,
@@ -5761,6 +5762,101 @@ $$;
 COMMENT ON FUNCTION idem.setup_citus() IS 'makes the writes of idem commit atomically with those on Citus worker nodes';
 $idem_file$;
 
+-- sql/parts/69_partitions.sql
+EXECUTE $idem_file$
+--
+-- How many partitions of each topic the relay uses
+--
+-- With more partitions, keys would move, and a consumer that lags would read their events out of order.  A consumer
+-- that starts new partitions at their end would also skip events, with a key or without.  So the relay keeps to the
+-- number that a topic had at its first event, until an operator moves its keys during a pause.
+--
+
+DO $$ BEGIN IF to_regclass('idem.topic_partitions') IS NULL THEN
+	CREATE TABLE idem.topic_partitions (
+		topic		text COLLATE "C" PRIMARY KEY,
+		used		integer NOT NULL,
+		available	integer NOT NULL,
+		CONSTRAINT topic_partitions_used CHECK (used BETWEEN 1 AND available)
+	);
+END IF; END $$;
+
+-- Takes Kafka's answer about a topic, and returns how many partitions the relay uses.  It writes only after a change.
+--
+--	in_use		the number by which the relay is sending; 0: none, since it has just started or was paused
+--	was_missing	Kafka has denied the topic, and no event was sent to it since
+--
+-- A broker's metadata can be outdated, so neither a missing topic nor a lower number alone proves that a topic is new.
+CREATE OR REPLACE FUNCTION idem.relay_partitions(topic text, available integer, in_use integer, was_missing boolean)
+	RETURNS integer
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+	SECURITY DEFINER
+AS $$
+#variable_conflict use_variable
+DECLARE
+	stored	pg_catalog.record;
+	used	integer;
+BEGIN
+	SELECT p.used, p.available INTO stored FROM idem.topic_partitions AS p WHERE p.topic = topic;
+	IF was_missing AND available <> stored.available THEN
+		used := available;
+	ELSE
+		used := least(coalesce(stored.used, nullif(in_use, 0)), available);
+	END IF;
+	IF (used, available) IS DISTINCT FROM (stored.used, stored.available) THEN
+		-- The commit must not wait for a standby.  The records do that, and the standby then has this row too.
+		PERFORM set_config('synchronous_commit', 'local', true);
+		INSERT INTO idem.topic_partitions VALUES (topic, used, available)
+		ON CONFLICT ON CONSTRAINT topic_partitions_pkey
+			DO UPDATE SET used = excluded.used, available = excluded.available;
+	END IF;
+	RETURN used;
+END
+$$;
+COMMENT ON FUNCTION idem.relay_partitions(text, integer, integer, boolean)
+	IS 'internal: stores and returns how many partitions of a topic the relay uses';
+
+-- idem_move_keys(topic) -> void
+--
+-- Has the relay use all partitions that the topic has after the pause.  Most keys then move to another partition, so
+-- let the consumers catch up first: see docs/changing-kafka.md.
+--
+-- Raises 22004, 25006, 55000 (the whole relay is not paused, or has not stopped sending yet), P0002 (no number is
+-- stored for the topic).
+CREATE OR REPLACE FUNCTION "public".idem_move_keys(topic text) RETURNS void
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	-- The owner of the database can drop idem and put objects of these names in its place.
+	LOCK TABLE idem.topic_partitions IN ACCESS SHARE MODE;
+	PERFORM FROM pg_namespace WHERE oid = 'idem'::regnamespace AND pg_has_role(nspowner, current_user, 'USAGE');
+	IF NOT FOUND THEN
+		RAISE EXCEPTION 'the extension "idem" was dropped' USING ERRCODE = 'undefined_table';
+	END IF;
+	PERFORM idem.require('topic', length(topic) > 0, 'Give the name of a Kafka topic.');
+
+	-- A relay that has not seen the pause would go on with the old number.
+	IF NOT EXISTS (SELECT FROM idem.paused AS p WHERE p.topic IS NULL) OR EXISTS (
+		SELECT FROM idem.relay_state() WHERE pid IS NOT NULL AND (state <> 'paused' OR in_flight > 0))
+	THEN
+		RAISE EXCEPTION 'keys can move only while the whole relay is paused'
+			USING ERRCODE = 'object_not_in_prerequisite_state',
+				HINT = 'Call idem_pause(), wait until idem.relay_state() shows that the relay is paused, '
+					'and let the consumers catch up. See "Pause and drain" in docs/changing-kafka.md.';
+	END IF;
+	DELETE FROM idem.topic_partitions AS p WHERE p.topic = idem_move_keys.topic;
+	IF NOT FOUND THEN
+		RAISE EXCEPTION 'no number of partitions is stored for topic "%"', left(topic, 255)
+			USING ERRCODE = 'no_data_found',
+				HINT = 'Check the name of the topic. If it is right, the relay will use all of its partitions.';
+	END IF;
+	PERFORM idem.durable();
+END
+$$;
+COMMENT ON FUNCTION "public".idem_move_keys(text)
+	IS 'during a pause, has the relay use all partitions of a topic from now on';
+$idem_file$;
+
 -- sql/parts/70_status.sql
 EXECUTE $idem_file$
 --
@@ -5910,7 +6006,13 @@ DECLARE
 			CASE r.state WHEN 'misconfigured' THEN r.hint END,
 			p.hint, r.hint, (
 			SELECT format('Paused by idem_pause: topic %s. SELECT idem_resume(topic => ...) ends the pause.', string_agg(DISTINCT topic, ', '))
-			FROM idem.paused HAVING count(topic) > 0)) AS hint,
+			FROM idem.paused HAVING count(topic) > 0), (
+			-- idem_health knows this hint by its first words
+			SELECT format('Partitions are unused: topic %s has %s, and its events stay in the first %s%s. To use all, '
+				'pause and drain as in docs/changing-kafka.md, and then run SELECT idem_move_keys(%L).',
+				topic, available, used, ' (more such topics: ' || nullif(count(*) OVER () - 1, 0) || ')', topic)
+				COLLATE "default"
+			FROM idem.topic_partitions WHERE used < available ORDER BY topic LIMIT 1)) AS hint,
 		r.brokers, r.librdkafka, r.started_at, r.in_flight, r.published, r.failed, r.last_published_at,
 		r.last_error, r.last_error_at, r.unmarked, r.window_rows, r.trying_keys, r.held_keys,
 		r.stopped_topics, r.parked, r.rebuilds, r.order_violations,
@@ -5995,6 +6097,9 @@ BEGIN
 		END IF;
 	END IF;
 	SELECT * INTO relay FROM idem.relay_status;
+	IF starts_with(relay.hint, 'Partitions are unused') THEN
+		relay.hint := NULL;		-- no event waits because of that
+	END IF;
 	IF idem.relay_mismatch() IS NOT NULL THEN
 		RAISE EXCEPTION 'idem-relay and the SQL of idem do not match' USING ERRCODE = 'ID007', HINT = relay.hint;
 	END IF;
@@ -6235,7 +6340,7 @@ DECLARE
 			'functions of idem that every role may call, although they should be closed'
 		FROM pg_proc AS p
 		JOIN pg_namespace AS n ON n.nspname = 'idem' AND n.nspowner = p.proowner
-		WHERE (p.pronamespace = n.oid OR (p.pronamespace = to_regnamespace('"public"') AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_copy_reason,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}')))
+		WHERE (p.pronamespace = n.oid OR (p.pronamespace = to_regnamespace('"public"') AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_move_keys,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_copy_reason,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}')))
 			AND has_function_privilege('public', p.oid, 'EXECUTE')
 	) AS m$query$;
 	present	CONSTANT text := (SELECT pg_get_viewdef(oid) FROM pg_class WHERE oid = to_regclass('idem.metrics') AND reloptions IS NULL);
@@ -6652,8 +6757,8 @@ AS $$
 	SELECT p.oid
 	FROM pg_proc AS p
 		JOIN pg_namespace AS n ON n.nspname = 'idem' AND n.nspowner = p.proowner
-	WHERE (p.pronamespace = n.oid AND p.proname = ANY ('{advance_sequences,all_held,apply_behind_letters,apply_known_id,arg_hint,as_duration,as_unknown,audit_letters,bare_key,barrier,barrier_clock,barrier_lock_class,bound_apply,bound_apply_many,bound_claim_stale,bound_complete,bound_mark_unknown,bound_pause,bound_try_insert,bound_yield,branch,built_in_rights,cancel_call,canonical_list,canonical_part,canonical_utf8,canonical_value,check_event,check_event_count,check_event_headers,check_hash,check_lease,check_letter_count,check_message,check_name,check_source,check_value,choose_letters,citus_join,citus_setup_missing,claim_args,claim_by_key,claim_gives_up,claim_outcome,claim_to_schedule,claim_won,clock,close_to_public,commit_durably,copy_reason,count_all_quotes,count_arg,count_digits,count_failure,count_json_values,count_published_events,count_quotes,daily_sweep,database_made_at,defer_call,discard_chosen,discard_events,discard_letters,drop_outdated_letter,durable,duration,duration_in,end_pauses,ended_tries,erased_context,error_of_second_source,event_changed,extra_rights,fast_complete,fast_start,find_missed_events,foreign_objects,given_id,given_ids,grant_rights,has_foreign_events,has_inherited_work,has_letters,has_old_rows,has_standby,has_too_many_values,hash_hmac,hash_key_add,hash_key_import,hash_key_retire,header_pairs,headers_ok,hmac_sha256,hold_message,http_headers,id_by_source,id_for_handler,id_from,id_of_source,id_read,id_text,idem_discard_text,idem_requeue_text,idem_resend_text,idem_retry_text,idem_try_insert_many_text,in_hours,inbox_accept,inbox_apply_many_text,inbox_discard_text,inbox_forgot,inbox_has,inbox_id,inbox_insert,inbox_requeue_text,inbox_slot,inbox_xmin,interval_arg,is_blank,is_discarded,is_evidence,is_jcs,is_mine,is_no_value,is_odd,is_open_letter,is_ordinary,is_own_row,is_sequence_behind,is_settled_by_copy,is_stored,is_stuck_event,is_topic,is_trusted_type,is_uri_reference,is_uuid,is_waiting,json_children,jsonb_bytes,kafka_topic_valid,keep_rows,keeps_snapshot,kept_leaves,last_header,last_outage,last_position,last_recovery,last_report,last_seq,leaf_day,leave_to_recovery,letter_cause,letter_id,limit_bytes,limit_digits,limit_size,limits_in,lock_key,lock_last_letter,lock_newest,lock_next_letter,lock_open_letter,lock_outbox,lock_schedule,log_position,logged_position,look_for_copy,look_for_outage,mark_for_tests,mark_letter_applied,mask_json,mask_message,may_call,may_discard,may_resume,maybe_applied,must_hold,named_letter,nearest_double,needs_quotes,next_attempt,note_alive,note_answer,note_change,note_origin,note_pause,note_resume,note_sweep,numbers_in,numeric_word,objects,origin,origin_change,origin_note,outbox_emit_text,outbox_next_seq,outbox_parked,outbox_slot,outbox_slots,outbox_valid,outbox_waiting,owner_complete,parked_deleted,payload_size,plain_version,pointer_hits,pointer_token,pointers_into,problem,random_bytes,read_limits,read_pointers,readable,record_answer,record_claim,record_complete,record_for_update,record_insert_unseen,record_key,record_lock,record_lock_new,record_owned,record_read,record_renew,record_to_settle,record_update,record_valid,records_to_retry,refuse_arg,refuse_attempt,refuse_copy,refuse_depth,refuse_id_type,refuse_read_only,refuse_snapshot,refuse_state,refuse_unwritten,relay_accepts,relay_barrier,relay_begin_topic,relay_figures,relay_flush,relay_lock,relay_look,relay_mismatch,relay_pid,relay_poll,relay_protocol,relay_start,relay_state,relay_stopped,relay_sweep_due,relay_table_rights,relay_tell,relay_window,release_next_letter,remove_waiting_call,repeated_names_size,request_hash,requeue_chosen,requeue_events,requeue_letters,require,require_arg,require_operation,require_tests,reread_events,resend_events,response_args,resume_database,resume_topic,retry_calls,retry_seconds,revoke_extra_rights,rights_due,rights_held,rights_of,routines,scientific,setting,setting_definitions,setting_value,settle_by_copy,settled_by_copy_prefix,setup_citus,sha1,shrink_indexes,source_hash,source_of_message,spellings,status_arg,store_hash_key,stored_source,sweep_batch,sweep_due_since,sweep_inbox,sweep_letters,sweep_notes,sweep_part,sweep_records,sweep_truncate,take_letter,take_letter_after,take_once_key,take_possession,test_end_lease,test_events,test_reset,topic_changed,trim_key,unasked_calls,undo_discard,uninstall,unquote,unsent_topics,utc_day,utf16_order,uuid7,uuid7_day,valid_inbox_id,waiting_from,wake_relay,warn_if_old,why_calls_wait,why_sweep_waits,with_last_failure,with_lease}'))
-		OR (p.pronamespace = '"public"'::regnamespace AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_copy_reason,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}'))
+	WHERE (p.pronamespace = n.oid AND p.proname = ANY ('{advance_sequences,all_held,apply_behind_letters,apply_known_id,arg_hint,as_duration,as_unknown,audit_letters,bare_key,barrier,barrier_clock,barrier_lock_class,bound_apply,bound_apply_many,bound_claim_stale,bound_complete,bound_mark_unknown,bound_pause,bound_try_insert,bound_yield,branch,built_in_rights,cancel_call,canonical_list,canonical_part,canonical_utf8,canonical_value,check_event,check_event_count,check_event_headers,check_hash,check_lease,check_letter_count,check_message,check_name,check_source,check_value,choose_letters,citus_join,citus_setup_missing,claim_args,claim_by_key,claim_gives_up,claim_outcome,claim_to_schedule,claim_won,clock,close_to_public,commit_durably,copy_reason,count_all_quotes,count_arg,count_digits,count_failure,count_json_values,count_published_events,count_quotes,daily_sweep,database_made_at,defer_call,discard_chosen,discard_events,discard_letters,drop_outdated_letter,durable,duration,duration_in,end_pauses,ended_tries,erased_context,error_of_second_source,event_changed,extra_rights,fast_complete,fast_start,find_missed_events,foreign_objects,given_id,given_ids,grant_rights,has_foreign_events,has_inherited_work,has_letters,has_old_rows,has_standby,has_too_many_values,hash_hmac,hash_key_add,hash_key_import,hash_key_retire,header_pairs,headers_ok,hmac_sha256,hold_message,http_headers,id_by_source,id_for_handler,id_from,id_of_source,id_read,id_text,idem_discard_text,idem_requeue_text,idem_resend_text,idem_retry_text,idem_try_insert_many_text,in_hours,inbox_accept,inbox_apply_many_text,inbox_discard_text,inbox_forgot,inbox_has,inbox_id,inbox_insert,inbox_requeue_text,inbox_slot,inbox_xmin,interval_arg,is_blank,is_discarded,is_evidence,is_jcs,is_mine,is_no_value,is_odd,is_open_letter,is_ordinary,is_own_row,is_sequence_behind,is_settled_by_copy,is_stored,is_stuck_event,is_topic,is_trusted_type,is_uri_reference,is_uuid,is_waiting,json_children,jsonb_bytes,kafka_topic_valid,keep_rows,keeps_snapshot,kept_leaves,last_header,last_outage,last_position,last_recovery,last_report,last_seq,leaf_day,leave_to_recovery,letter_cause,letter_id,limit_bytes,limit_digits,limit_size,limits_in,lock_key,lock_last_letter,lock_newest,lock_next_letter,lock_open_letter,lock_outbox,lock_schedule,log_position,logged_position,look_for_copy,look_for_outage,mark_for_tests,mark_letter_applied,mask_json,mask_message,may_call,may_discard,may_resume,maybe_applied,must_hold,named_letter,nearest_double,needs_quotes,next_attempt,note_alive,note_answer,note_change,note_origin,note_pause,note_resume,note_sweep,numbers_in,numeric_word,objects,origin,origin_change,origin_note,outbox_emit_text,outbox_next_seq,outbox_parked,outbox_slot,outbox_slots,outbox_valid,outbox_waiting,owner_complete,parked_deleted,payload_size,plain_version,pointer_hits,pointer_token,pointers_into,problem,random_bytes,read_limits,read_pointers,readable,record_answer,record_claim,record_complete,record_for_update,record_insert_unseen,record_key,record_lock,record_lock_new,record_owned,record_read,record_renew,record_to_settle,record_update,record_valid,records_to_retry,refuse_arg,refuse_attempt,refuse_copy,refuse_depth,refuse_id_type,refuse_read_only,refuse_snapshot,refuse_state,refuse_unwritten,relay_accepts,relay_barrier,relay_begin_topic,relay_figures,relay_flush,relay_lock,relay_look,relay_mismatch,relay_partitions,relay_pid,relay_poll,relay_protocol,relay_start,relay_state,relay_stopped,relay_sweep_due,relay_table_rights,relay_tell,relay_window,release_next_letter,remove_waiting_call,repeated_names_size,request_hash,requeue_chosen,requeue_events,requeue_letters,require,require_arg,require_operation,require_tests,reread_events,resend_events,response_args,resume_database,resume_topic,retry_calls,retry_seconds,revoke_extra_rights,rights_due,rights_held,rights_of,routines,scientific,setting,setting_definitions,setting_value,settle_by_copy,settled_by_copy_prefix,setup_citus,sha1,shrink_indexes,source_hash,source_of_message,spellings,status_arg,store_hash_key,stored_source,sweep_batch,sweep_due_since,sweep_inbox,sweep_letters,sweep_notes,sweep_part,sweep_records,sweep_truncate,take_letter,take_letter_after,take_once_key,take_possession,test_end_lease,test_events,test_reset,topic_changed,trim_key,unasked_calls,undo_discard,uninstall,unquote,unsent_topics,utc_day,utf16_order,uuid7,uuid7_day,valid_inbox_id,waiting_from,wake_relay,warn_if_old,why_calls_wait,why_sweep_waits,with_last_failure,with_lease}'))
+		OR (p.pronamespace = '"public"'::regnamespace AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_move_keys,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_copy_reason,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}'))
 $$;
 COMMENT ON FUNCTION idem.routines() IS 'internal: the functions and procedures of idem';
 
@@ -6704,7 +6809,7 @@ DECLARE
 			idem_resolve, idem_erase, idem_withdraw, idem_cancel, idem_retry,
 			idem_copy_reason, idem_take_unresolved, idem_lookup, idem_claim_stale,
 			idem_sweep, sweep_part, sweep_batch,
-			idem_pause, idem_resume, idem_requeue, idem_discard, idem_resend,
+			idem_pause, idem_resume, idem_move_keys, idem_requeue, idem_discard, idem_resend,
 			inbox_requeue, inbox_discard, inbox_mark_applied, inbox_copy_reason,
 			hash_key_add, hash_key_retire, kafka_topic_valid, extra_rights}'::text[]
 		WHEN 'support' THEN reading
@@ -6712,7 +6817,7 @@ DECLARE
 		WHEN 'relay' THEN '{
 			relay_accepts, relay_protocol, relay_start, relay_stopped,
 			relay_poll, relay_lock, relay_look, relay_window, relay_begin_topic, relay_flush,
-			relay_barrier, has_standby, relay_tell,
+			relay_barrier, has_standby, relay_tell, relay_partitions,
 			relay_sweep_due, daily_sweep, find_missed_events, idem_sweep, sweep_part, sweep_batch,
 			outbox_valid}'::text[]
 	END;
@@ -6741,7 +6846,8 @@ BEGIN
 		RETURN QUERY SELECT 'TABLE idem.' ||
 			unnest('{
 				idempotency, resolution, unresolved, outbox, outbox_once, inbox, inbox_forgotten, inbox_attempt,
-				dead_letter, open_letters, relay_status, stopped_topics, metrics, paused, hash_keys}'::text[]),
+				dead_letter, open_letters, relay_status, stopped_topics, metrics, paused, hash_keys,
+				topic_partitions}'::text[]),
 			'SELECT';
 		RETURN QUERY SELECT 'TABLE idem.topic', unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]);
 		RETURN QUERY SELECT 'TABLE idem.settings', 'SELECT';
@@ -6772,7 +6878,7 @@ COMMENT ON FUNCTION idem.rights_of(text) IS 'internal: the privileges that idem.
 --	operator	idem_resolve, idem_withdraw, idem_cancel, idem_retry, idem_take_unresolved, idem_lookup,
 --				idem_claim_stale, idem_copy_reason, inbox_copy_reason,
 --				idem_sweep, idem_pause, idem_resume, idem_requeue, idem_discard, idem_resend, idem_health,
---				idem_erase, inbox_requeue, inbox_discard, inbox_mark_applied,
+--				idem_move_keys, idem_erase, inbox_requeue, inbox_discard, inbox_mark_applied,
 --				idem.hash_key_add, idem.hash_key_retire, idem.extra_rights,
 --				changing idem.topic, and reading tables and views of schema idem, but no secrets.
 --				Also all that support has
@@ -11812,7 +11918,7 @@ AS $$
 		AND member.deptype = 'n'
 		AND CASE member.classid::regclass
 			WHEN 'pg_proc'::regclass THEN member.objid NOT IN (SELECT idem.routines())
-			ELSE coalesce(object.name, '') <> ALL ('{attempt,attempt_intact,barrier_seq,citus_commit,claim_terms,dead_letter,granted_kinds,hash_key,hash_keys,id,idem_claim,idem_http,idempotency,inbox,inbox_attempt,inbox_forgotten,inbox_swept,installation,last_sweep,metrics,open_letters,outbox,outbox_once,outbox_seq,paused,record_id,record_limits,relay_missed,relay_note,relay_report,relay_seen,relay_seen_intact,relay_status,resolution,selection_step,settings,stopped_topics,topic,unresolved,wanted_view}')
+			ELSE coalesce(object.name, '') <> ALL ('{attempt,attempt_intact,barrier_seq,citus_commit,claim_terms,dead_letter,granted_kinds,hash_key,hash_keys,id,idem_claim,idem_http,idempotency,inbox,inbox_attempt,inbox_forgotten,inbox_swept,installation,last_sweep,metrics,open_letters,outbox,outbox_once,outbox_seq,paused,record_id,record_limits,relay_missed,relay_note,relay_report,relay_seen,relay_seen_intact,relay_status,resolution,selection_step,settings,stopped_topics,topic,topic_partitions,unresolved,wanted_view}')
 		END
 		-- A partition, a column's sequence and statistics go with their table.
 		AND NOT EXISTS (
@@ -12062,6 +12168,10 @@ BEGIN
 			('idem.paused', 'paused_at', 'when the pause began'),
 			('idem.paused', 'paused_by', 'role that was logged in; for the relay, the superuser that it runs as'),
 			('idem.paused', 'topic', 'topic that is paused; NULL: the whole relay is paused'),
+			('idem.topic_partitions', NULL, 'how many partitions of each topic the relay uses; see idem_move_keys'),
+			('idem.topic_partitions', 'topic', 'Kafka topic'),
+			('idem.topic_partitions', 'used', 'the relay sends events to the partitions below this number'),
+			('idem.topic_partitions', 'available', 'how many partitions Kafka had when the relay last asked'),
 			('idem.stopped_topics', 'topic', 'Kafka topic'),
 			('idem.stopped_topics', 'cause', 'why its events wait: the error of Kafka, a pause, or parked events'),
 			('idem.stopped_topics', 'since', 'since when its events wait; for an error of Kafka, at most since the server started'),
@@ -12383,7 +12493,7 @@ $idem_file$;
 
 	-- CREATE OR REPLACE keeps the owner of a function that another role has created since the look for strangers.
 	IF installed IS NULL AND EXISTS (
-		SELECT FROM pg_proc WHERE pronamespace = '"public"'::regnamespace AND proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_copy_reason,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}')
+		SELECT FROM pg_proc WHERE pronamespace = '"public"'::regnamespace AND proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_move_keys,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_copy_reason,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}')
 			AND proowner <> (SELECT nspowner FROM pg_namespace WHERE nspname = 'idem'))
 	THEN
 		RAISE duplicate_function USING MESSAGE = 'another role has created a function with the name of one of idem''s',
@@ -12439,6 +12549,7 @@ BEGIN
 				('idem_claim_stale', 'idem_copy_reason'),
 				('idem_resolve', 'idem_cancel'),
 				('idem_resolve', 'idem_retry'),
+				('idem_resume', 'idem_move_keys'),
 				('idem_trace', 'idem_find_events'),
 				('inbox_apply', 'inbox_apply_ordered'),
 				('inbox_apply', 'inbox_copy_reason'),
@@ -12454,6 +12565,7 @@ BEGIN
 				('relay_start', 'relay_protocol'),
 				('relay_start', 'relay_barrier'),
 				('relay_start', 'has_standby'),
+				('relay_start', 'relay_partitions'),
 				('relay_sweep_due', 'daily_sweep'),
 				('relay_sweep_due', 'find_missed_events'),
 				('sweep_part', 'sweep_batch'),
@@ -12526,6 +12638,28 @@ BEGIN
 		SELECT format('GRANT %s ON %s TO %s', privilege, object, role) FROM idem.rights_due()
 		WHERE object ~ '[.](idem_trace|idem_trace_event|idem_find_events|idem_pending_events|readable|letter_cause)[(]'
 			OR object = 'TABLE idem.open_letters'
+	LOOP
+		EXECUTE command;
+	END LOOP;
+END
+$$;
+
+-- 0.16.0 brought idem.topic_partitions.  Whoever reads idem.topic, as operators and pg_dump do, reads it too.  As in a
+-- first install, default privileges must not let a role run its code when the relay writes there.
+DO $$
+DECLARE
+	command text;
+BEGIN
+	IF EXISTS (SELECT FROM idem.routines_before WHERE name = 'idem_move_keys') THEN
+		RETURN;
+	END IF;
+	FOR command IN
+		SELECT format('GRANT SELECT ON idem.topic_partitions TO %s', role) FROM idem.rights_held()
+		WHERE (object, privilege) = ('TABLE idem.topic', 'SELECT')
+			AND role NOT IN (SELECT role FROM idem.rights_due() WHERE object = 'TABLE idem.relay_note')
+		UNION ALL
+		SELECT format('REVOKE %s ON %s FROM %s', privilege, object, role) FROM idem.rights_held()
+		WHERE object = 'TABLE idem.topic_partitions' AND privilege IN ('REFERENCES', 'TRIGGER')
 	LOOP
 		EXECUTE command;
 	END LOOP;
