@@ -61,8 +61,11 @@ COMMENT ON COLUMN idem.idem_http.body IS 'body to send';
 --	operation		name of what is asked for, such as payment.  If two claims of a key have
 --					different names, the second is a MISMATCH.  So don't rename an operation
 --					while its keys are remembered.  idem_claim_stale finds records by it
---	lease			for how long no other attempt can take the record over, > 0; NULL:
---					idem.lease
+--	lease			for how long no other attempt can take the record over, > 0.  Give it if
+--					the claim is committed before the work.  NULL: idem.lease.  A claim with
+--					neither lease nor call_timeout is for work that commits with its response.
+--					If it finds that an attempt has ended without a response, a yield or a
+--					marked call, it makes the record UNKNOWN, since that work may have committed
 --	call_timeout	marks a call to another service, which is made after the commit.
 --					It must be sent before now + call_timeout (> 0), or not at all.  The lease
 --					ends idem.call_margin after that time, or later.  Commit before the call:

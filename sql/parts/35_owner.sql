@@ -6,7 +6,8 @@
 --	the lease
 --
 -- Renews the lease of an attempt that needs more time than its lease, and makes no call to another
--- service.  Call it well before the lease is over, and commit each time.
+-- service.  Call it well before the lease is over, and commit each time.  Give the claim a lease as
+-- well, or a retry after a crash gets UNKNOWN.
 --
 --	lease	for how long from now no other attempt can take the record over, > 0; NULL: idem.lease.
 --			It never makes the lease shorter
@@ -29,7 +30,8 @@ COMMENT ON FUNCTION @extschema@.idem_renew(idem.id, idem.id, bigint, interval)
 -- idem_before_call(principal_id, idempotency_key, attempt, timeout, dedup_window)
 --	-> timestamptz, the call's deadline
 --
--- Marks a call of an attempt to another service, if idem_try_insert did not mark it.
+-- Marks a call of an attempt to another service, if idem_try_insert did not mark it.  Give that
+-- claim a lease, or a retry after a crash before the mark gets UNKNOWN.
 -- Commit before the call.  Send the call before the time that this returns, or not at all.
 --
 --	timeout			how long from now the call may be sent, > 0

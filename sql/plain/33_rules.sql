@@ -38,6 +38,15 @@ CREATE OR REPLACE FUNCTION idem.may_resume(r idem.idempotency, now timestamptz, 
 COMMENT ON FUNCTION idem.may_resume(idem.idempotency, timestamptz, interval)
 	IS 'internal: whether work may run again after its lease';
 
+-- Work whose claim names neither a lease nor a call commits with its response, so it leaves a record in progress only
+-- by mistake, unless it yields.  Such a claim turns RESUMED into BECOMES_UNKNOWN.
+CREATE OR REPLACE FUNCTION idem.may_be_half_done(r idem.idempotency, lease interval, call_timeout interval)
+	RETURNS boolean
+	LANGUAGE SQL IMMUTABLE
+	RETURN lease IS NULL AND call_timeout IS NULL AND NOT r.yielded AND r.call_started_at IS NULL;
+COMMENT ON FUNCTION idem.may_be_half_done(idem.idempotency, interval, interval)
+	IS 'internal: whether a part of the work may have committed, which this claim would repeat';
+
 -- The record has to be written for STARTED, RESUMED and BECOMES_UNKNOWN.
 CREATE OR REPLACE FUNCTION idem.claim_outcome(r idem.idempotency, hashes bytea[], operation text,
 	now timestamptz, call_timeout interval) RETURNS text

@@ -92,6 +92,7 @@ claim_args(FunctionCallInfo fcinfo, Claim *claim)
 	claim->claim.now = idem_now();
 	claim->claim.call_margin = idem_call_margin * USECS_PER_MS;
 	claim->claim.max_tries = idem_max_tries;
+	claim->claim.one_transaction = PG_ARGISNULL(4) && PG_ARGISNULL(5);
 }
 
 /*

@@ -15,6 +15,7 @@
 #include "utils/builtins.h"
 #include "utils/timestamp.h"
 
+#include "catalog/idem_version.h"
 #include "common/compat.h"
 #include "failover/idem_failover.h"
 #include "common/idem_guc.h"
@@ -50,6 +51,15 @@ same_request(const Claim *claim)
 		 record_same_bytes(claim->row.operation, claim->operation));
 }
 
+/* In the SQL of 0.15.0, idem_claim_due and idem_claim_newest claim as work in one transaction does. */
+static bool
+recovery_names_no_lease(void)
+{
+	const char *installed = idem_installed_version();
+
+	return installed != NULL && strcmp(installed, "0.15.0") == 0;
+}
+
 /* Applies the rules to the row as it was read last. */
 RecordAction
 record_claim_decide(Claim *claim)
@@ -62,6 +72,11 @@ record_claim_decide(Claim *claim)
 	{
 		/* the new record is kept as this claim says, not as the expired one did */
 		claim->claim.record_retention = record_retention(claim->retention);
+		claim->decision = record_rules_claim(&claim->row.facts, &claim->claim);
+	}
+	else if (claim->decision.action == RECORD_SET_UNKNOWN && claim->claim.one_transaction && recovery_names_no_lease())
+	{
+		claim->claim.one_transaction = false;
 		claim->decision = record_rules_claim(&claim->row.facts, &claim->claim);
 	}
 	return claim->decision.action;
@@ -112,6 +127,8 @@ set_unknown(Claim *claim)
 	unknown.at = claim->claim.now;
 	if (claim->decision.tries >= claim->claim.max_tries)
 		unknown.reason = cstring_to_text("idem.max_tries attempts have ended without an answer");
+	else if (claim->row.facts.call_started_at == RECORD_TIME_UNSET)
+		unknown.reason = cstring_to_text("the claim was committed without a response");
 	else
 		unknown.reason = record_with_last_failure(&claim->row, cstring_to_text("the lease was over, and the call cannot be repeated"));
 	unknown.status = UNKNOWN_STATUS;

@@ -81,6 +81,16 @@ may_resume(const RecordFacts *record, const RecordClaim *claim)
 		may_call(record, claim->now + (is_set(claim->call_timeout) ? claim->call_timeout : 0));
 }
 
+/*
+ * Whether a part of the work may have committed, which this claim would repeat.  Work whose claim names neither a lease
+ * nor a call commits with its response, so it leaves a record in progress only by mistake, unless it yields.
+ */
+static bool
+may_be_half_done(const RecordFacts *record, const RecordClaim *claim)
+{
+	return claim->one_transaction && !record->yielded && !is_set(record->call_started_at);
+}
+
 static RecordDecision
 answer(RecordOutcome outcome, int32_t retry_after)
 {
@@ -158,7 +168,7 @@ claim_in_progress(const RecordFacts *record, const RecordClaim *claim)
 		return answer(record->claimed_here ? RECORD_OUTCOME_ALREADY_YOURS : RECORD_OUTCOME_IN_PROGRESS,
 					  pause_seconds(record->yielded ? left : earlier(left, elapsed)));
 	}
-	if (may_resume(record, claim))
+	if (may_resume(record, claim) && !may_be_half_done(record, claim))
 		return won(RECORD_OUTCOME_RESUMED, RECORD_TAKE_OVER, record, claim);
 
 	decision = answer(RECORD_OUTCOME_UNKNOWN, 1);

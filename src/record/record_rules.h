@@ -61,6 +61,7 @@ typedef struct RecordClaim
 	int64_t		call_margin;
 	int64_t		record_retention;
 	int32_t		max_tries;
+	bool		one_transaction;	/* it names neither a lease nor a call */
 } RecordClaim;
 
 /* outcomes of a claim; the names are those of the SQL function */

@@ -86,10 +86,12 @@ def claims(many):
                        f"ARRAY[{literal(request_hash)}::bytea], {rest})")
             else:
                 sql = f"SELECT * FROM idem_try_insert($where, {literal(request_hash)}, {rest})"
+            is_bare = column == 'claim' and timeout == 'none' and lease is None
             yield Event(
                 f"{'claim of many' if many else 'claim'}, {name}, call {timeout}, window {window}"
                 f", lease {lease}, retention {retention}",
-                column, 'claim', sql, timeout=timeout, window=window, lease=lease, looks=True,
+                'bare claim' if is_bare else column, 'claim', sql,
+                timeout=timeout, window=window, lease=lease, looks=True,
                 given={'request_hash': request_hash, 'operation': operation, 'context': context, 'retention': retention})
 
 

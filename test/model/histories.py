@@ -4,7 +4,7 @@ A step is a statement, or several joined by " + " that are sent as one:
 
     begin L         opens a transaction of level RC, RR or SER
     snap L          the same, and a query that takes its snapshot
-    claim, claim other, claim call, stale, lookup, sweep
+    claim, claim bare, claim other, claim call, stale, lookup, sweep
     complete, give back, yield, unknown, renew, before, resolve, withdraw
     savepoint, rollback to, commit, rollback
     prepare, commit prepared, rollback prepared
@@ -52,7 +52,7 @@ def first_claims():
 MEETS = (
     ('alive', 'complete'), ('alive', 'give back'), ('alive', 'yield'), ('alive', 'unknown'), ('alive', 'before'),
     ('over', 'complete'), ('over', 'claim'), ('over', 'stale'), ('over', 'yield'), ('over', 'renew'), ('over', 'before'),
-    ('over, called', 'complete'), ('over, called', 'claim'), ('over, called', 'stale'),
+    ('over', 'claim bare'), ('over, called', 'complete'), ('over, called', 'claim'), ('over, called', 'stale'),
     ('expired', 'sweep'), ('expired', 'claim'),
     ('unknown', 'complete'), ('unknown', 'resolve'),
     ('completed', 'complete'), ('completed', 'withdraw'),
@@ -74,6 +74,7 @@ def owners_meet():
     for start, first, second in (
             ('over', 'claim', 'complete'), ('alive', 'complete', 'yield'), ('alive', 'yield', 'complete'),
             ('alive', 'unknown', 'complete'), ('unknown', 'resolve', 'complete'), ('over, called', 'claim', 'complete'),
+            ('over', 'claim bare', 'complete'), ('over', 'complete', 'claim bare'), ('over', 'yield', 'claim bare'),
             ('completed', 'withdraw', 'complete'), ('completed', 'withdraw', 'withdraw')):
         for name, sessions in levels(lambda level: transaction(level, first), lambda level: transaction(level, second)):
             yield History(f'{start}: {first} and {second} {name}', start, sessions)
@@ -130,8 +131,8 @@ def prepared():
 
 # Calls for histories by lot: each is a statement of its own, or those before the
 # last are in a transaction.
-CALLS = ('claim', 'claim', 'claim call', 'claim other', 'complete', 'complete', 'give back', 'yield', 'unknown', 'renew', 'before',
-         'resolve', 'withdraw', 'stale', 'sweep', 'lookup')
+CALLS = ('claim', 'claim', 'claim bare', 'claim call', 'claim other', 'complete', 'complete', 'give back', 'yield',
+         'unknown', 'renew', 'before', 'resolve', 'withdraw', 'stale', 'sweep', 'lookup')
 STARTS = ('none', 'alive', 'over', 'over, called', 'expired', 'unknown', 'completed')
 
 

@@ -22,7 +22,8 @@ from records import DEFAULTS
 WRITES = ('STARTED', 'RESUMED', 'BECOMES', 'done', 'given back', 'unknown', 'renewed', 'call', 'yielded', 'settled', 'deleted',
           'withdrawn', 'withdrawn, unknown')
 RUNS = ('STARTED', 'RESUMED')
-CLAIMS = ('claim', 'other request')
+# Events that claim, and the request that each is for.
+CLAIMS = {'claim': 'claim', 'bare claim': 'claim', 'other request': 'other request'}
 # Events that take the row's lock, waiting for it; the first with an attempt.
 OWNERS = ('complete', 'give back', 'yield', 'mark_unknown', 'renew', 'before_call')
 WAITS = (*OWNERS, 'resolve', 'withdraw')
@@ -122,8 +123,10 @@ class Model:
             facts |= {'state': record.state, 'lease': record.lease, 'call': record.call, 'yielded': record.yielded,
                       'expired': record.expired, 'grace': record.grace, 'verdict': record.verdict,
                       'mine': record.claimed_in is transaction, 'call_here': record.called_in is transaction}
-            if event in CLAIMS:
-                event = 'claim' if event == record.request else 'other request'
+            if event in CLAIMS and CLAIMS[event] != record.request:
+                event = 'other request'
+            elif event == 'other request':
+                event = 'claim'
             elif event in OWNERS and record.attempt != attempt:
                 event = 'fenced'
         return table.verdict(facts, event, timeout)
@@ -170,7 +173,7 @@ class Model:
         claim = {'attempt': attempt, 'claimed_in': transaction, **call}
         withdrawn = {'lease': 'over', 'yielded': True, 'attempt': None, 'claimed_in': transaction, 'answered_by': None}
         change = {
-            'STARTED': lambda: Record(request=event, row=old.row if old else object(), **claim),
+            'STARTED': lambda: Record(request=CLAIMS[event], row=old.row if old else object(), **claim),
             'RESUMED': lambda: dataclasses.replace(old, lease='alive', yielded=False, **claim),
             'BECOMES': lambda: dataclasses.replace(old, state='UNKNOWN'),
             'done': lambda: dataclasses.replace(old, state='COMPLETED', answered_by=session),

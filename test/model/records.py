@@ -209,7 +209,7 @@ def own_records():
     yield Record('own: claimed', mine, None, [claim])
     yield Record('own: claimed with a call', calling, None, [call])
     yield Record('own: claimed and then a call', calling, None, [claim, before])
-    yield Record('own: taken over', mine, over, [claim])
+    yield Record('own: taken over', mine, over, [claim[:-1] + f", lease => '{LEASE} s')"])
     yield Record('own: taken over with a call', calling, over, [call])
     yield Record('own: call of an earlier claim', {**calling, 'mine': False}, alive, [before])
     yield Record('own: claimed and its lease over', {**over, 'mine': True}, None, [claim, lapse])

@@ -4,12 +4,14 @@ import records
 from events import fill
 
 CLAIM = 'SELECT outcome, changed, attempt FROM idem_try_insert($where, %s, $operation%s)'
+LEASE = f", lease => '{records.LEASE} s'"
 HTTP = 'SELECT status FROM idem_%s'
 
 # Step: (event of the table, SQL, length of the call it marks).
 CALLS = {
-    'claim': ('claim', CLAIM % (records.literal(records.SAME), ''), 'none'),
-    'claim other': ('other request', CLAIM % (records.literal(records.OTHER), ''), 'none'),
+    'claim': ('claim', CLAIM % (records.literal(records.SAME), LEASE), 'none'),
+    'claim bare': ('bare claim', CLAIM % (records.literal(records.SAME), ''), 'none'),
+    'claim other': ('other request', CLAIM % (records.literal(records.OTHER), LEASE), 'none'),
     'claim call': ('claim', CLAIM % (records.literal(records.SAME), ", call_timeout => '10 minutes'"), 'short'),
     'stale': ('claim_stale', 'SELECT outcome, changed, attempt FROM idem_claim_stale($operation)', 'none'),
     'lookup': ('lookup', 'SELECT outcome, changed FROM idem_lookup($where)', 'none'),

@@ -70,7 +70,8 @@ CLASSES = (
 # Every record × every event.  A code is an error; what was done once is one.
 # A dash: nothing happens, and nothing or no row is answered.  "fenced", not
 # shown, is any of the owner's functions with another attempt: ID001 throughout;
-# nor is "give back", see given_back().  For "withdraw" see withdrawn().
+# nor is "give back", see given_back(), or "bare claim", see bare_claim().  For
+# "withdraw" see withdrawn().
 TABLE = """
 record          | claim         | other request | complete | mark_unknown | renew   | before_call | yield   | resolve | withdraw  | claim_stale | sweep    | lookup
 none            | STARTED       | STARTED       | ID001    | ID001        | ID001   | ID001       | ID001   | ID001   | ID001     | -           | -        | -
@@ -222,11 +223,21 @@ def verdict(facts, event, timeout='none'):
     """What the table says of an event: a verdict, or an error's code."""
     if event == 'fenced':
         return 'ID001'
+    if event == 'bare claim':
+        return bare_claim(facts)
     if event == 'give back':
         return given_back(facts)
     if event.startswith('withdraw'):
         return withdrawn(facts, evidence=event == 'withdraw, evidence')
     return CELLS[class_of(facts, timeout)][event]
+
+
+def bare_claim(facts):
+    """A claim that names neither a lease nor a call.  Its work commits with its
+    response, so an attempt that has left no response, yield or call mark may have
+    committed a part of the work, which must not run again."""
+    row = class_of(facts)
+    return 'BECOMES' if row == 'over' and facts['call'] == 'none' else CELLS[row]['claim']
 
 
 def given_back(facts):

@@ -89,6 +89,20 @@ check_answer(World *world, const Worker *worker)
 			  outcome_name(decision->outcome), state_name(facts->state));
 }
 
+/*
+ * A claim takes over the row that it has locked.  Work that is meant for one transaction does not look at what an
+ * earlier attempt has committed, so that attempt has to have given up, or to have been a call.
+ */
+void
+check_resumed(World *world, const Worker *worker)
+{
+	const Row  *row = &worker->row;
+
+	if (worker->claim.one_transaction && !row->facts.yielded && !is_set(row->first_call_real))
+		broke(world, INVARIANT_work_once, "record %d: work runs again that attempt %lld may have committed",
+			  row->record, (long long) row->facts.attempt);
+}
+
 /* A function of the owner is allowed: the attempt has to own the record. */
 void
 check_owner(World *world, const Worker *worker, const char *function)

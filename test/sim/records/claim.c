@@ -108,6 +108,7 @@ begin_claim(World *world, Worker *worker)
 	worker->claim.lease = worker->lease;
 	worker->claim.call_timeout = config->style[worker->key] == STYLE_CLAIM_CALL && !worker->stale
 		? worker->timeout : RECORD_TIME_UNSET;
+	worker->claim.one_transaction = worker->one_transaction && !worker->stale && !is_set(worker->claim.call_timeout);
 	worker->claim.dedup_window = worker->window;
 	worker->claim.call_margin = config->margin;
 	worker->claim.record_retention = config->record_retention;
@@ -323,10 +324,13 @@ write_locked(World *world, Worker *worker)
 		case RECORD_TAKE_OVER:
 			if (worker->stale)
 				SEEN(stale_resumed);
+			check_resumed(world, worker);
 			own(world, worker);
 			break;
 		case RECORD_SET_UNKNOWN:
-			if (!is_set(worker->row.facts.call_started_at))
+			if (worker->decision.tries < world->config.max_tries && !is_set(worker->row.facts.call_started_at))
+				SEEN(half_done);
+			else if (!is_set(worker->row.facts.call_started_at))
 				SEEN(max_tries);
 			worker->row.facts.state = RECORD_UNKNOWN;
 			worker->row.facts.tries = worker->decision.tries;

@@ -17,6 +17,7 @@
 	/* in the rules */ \
 	F(skip_fence, "zombies-refused", "an attempt that lost the record may complete it") \
 	F(forget_dedup, "call-once", "a call that nobody deduplicates is made again when the lease is over") \
+	F(resume_bare, "work-once", "a claim that names neither a lease nor a call resumes work that may be half done") \
 	F(dedup_start_only, "dedup-window", "a repeated call has to start, not to end, before the far side forgets") \
 	F(dedup_moves, "dedup-window", "the far side's memory is counted from the last call") \
 	F(lease_over_early, "one-owner", "a lease counts as over a tick too early") \

@@ -36,6 +36,8 @@ bend_claim(RecordFacts *facts, const RecordClaim *claim)
 	}
 	if (FAULT == FAULT_forget_dedup && !is_set(facts->dedup_until))
 		facts->call_started_at = RECORD_TIME_UNSET;
+	if (FAULT == FAULT_resume_bare && claim->one_transaction && facts->lease_expires_at <= claim->now)
+		facts->yielded = true;
 	if (FAULT == FAULT_dedup_start_only && is_set(facts->dedup_until) && is_set(claim->call_timeout))
 		facts->dedup_until += claim->call_timeout;
 	if (FAULT == FAULT_lease_over_early)

@@ -29,6 +29,7 @@
 	H(commit_unheard, "the acknowledgement of a commit was lost") \
 	H(stale_resumed, "the sweeper of unfinished work resumed a record") \
 	H(max_tries, "a record without a call became UNKNOWN") \
+	H(half_done, "a claim that names no lease made a record UNKNOWN") \
 	H(too_late, "an owner was too late for its call") \
 	H(deduplicated, "the acquirer knew the call") \
 	H(answer_lost, "an answer was lost") \

@@ -33,6 +33,7 @@
 	I(mismatch, "mismatch-never-replays") \
 	I(call_deadline, "call-deadline") \
 	I(call_once, "call-once") \
+	I(work_once, "work-once") \
 	I(dedup_window, "dedup-window") \
 	I(one_capture, "one-capture") \
 	I(unknown_stays, "unknown-stays") \
@@ -362,6 +363,7 @@ extern void acquirer_deliver(World *world, Message *message);
 /* checks.c: what has to hold */
 extern void check_drawn(World *world, int key, int64_t attempt);
 extern void check_answer(World *world, const Worker *worker);
+extern void check_resumed(World *world, const Worker *worker);
 extern void check_owner(World *world, const Worker *worker, const char *function);
 extern void check_told(World *world, const Worker *worker);
 extern void check_leaves(World *world, const Worker *worker);
