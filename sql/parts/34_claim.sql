@@ -73,7 +73,7 @@ COMMENT ON COLUMN idem.idem_http.body IS 'body to send';
 --					marked
 --	dedup_window	how long that service recognises a repeat of the call by its key, counted
 --					from the first call.  NULL or 0: it does not, and the call can't be
---					repeated.  Only with call_timeout
+--					repeated.  At most 90 days, and only with call_timeout
 --	context			data that a later attempt needs to continue, such as ids; never secrets
 --	also_accept		other valid hashes of this request, for the time in which the definition of
 --					the hash or its secret changes

@@ -36,7 +36,7 @@ COMMENT ON FUNCTION @extschema@.idem_renew(idem.id, idem.id, bigint, interval)
 --
 --	timeout			how long from now the call may be sent, > 0
 --	dedup_window	how long that service recognises a repeat of the call by its key, counted
---					from the first call; 0: it does not
+--					from the first call, at most 90 days; 0: it does not
 --
 -- The lease then ends idem.call_margin after the returned time, or later.  The commit waits until
 -- this is on disk, even if synchronous_commit is off.

@@ -270,6 +270,23 @@ idem_interval_arg(FunctionCallInfo fcinfo, int argno, const char *name,
 	return true;
 }
 
+/* A dedup_window; 0 for NULL.  One that is too long lets a call be repeated after the provider has forgotten it. */
+int64
+idem_window_arg(FunctionCallInfo fcinfo, int argno)
+{
+	int64		usec;
+
+	if (!idem_interval_arg(fcinfo, argno, "dedup_window", 0, &usec))
+		return 0;
+	if (usec > 90 * USECS_PER_DAY)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errargument("dedup_window"),
+				 errmsg("dedup_window is longer than 90 days"),
+				 errhint("A number without a unit is read as seconds, not milliseconds. Give a unit, such as '24 h'. "
+						 "If the provider keeps its keys for longer, give '90 days'.")));
+	return usec;
+}
+
 /* Warns of an interval argument that is longer than is likely to be meant. */
 void
 idem_warn_long(const char *name, int64 usec, int64 limit)

@@ -14,9 +14,8 @@
 /* most characters of a principal, key, consumer or once_key */
 #define IDEM_NAME_MAX_CHARS		255
 
-/* beyond these, a time is probably milliseconds that were read as seconds */
+/* beyond this, a time is probably milliseconds that were read as seconds */
 #define IDEM_LONG_CALL			USECS_PER_HOUR
-#define IDEM_LONG_WINDOW		(90 * USECS_PER_DAY)
 
 extern const char *idem_arg_hint(const char *name);
 extern char *idem_excerpt(const char *value, int len);
@@ -28,6 +27,7 @@ extern text *idem_id_read(text *given);
 extern bool idem_is_no_value(const text *value, const char *also);
 extern bool idem_interval_arg(FunctionCallInfo fcinfo, int argno, const char *name,
 							  int64 min, int64 *usec);
+extern int64 idem_window_arg(FunctionCallInfo fcinfo, int argno);
 extern void idem_warn_long(const char *name, int64 usec, int64 limit);
 extern int64 idem_interval_usec(const Interval *value);
 extern int	idem_count_arg(FunctionCallInfo fcinfo, int argno, const char *name, int max);

@@ -73,7 +73,7 @@ claim_args(FunctionCallInfo fcinfo, Claim *claim)
 		? usec : idem_lease * USECS_PER_MS;
 	claim->claim.call_timeout = idem_interval_arg(fcinfo, 5, "call_timeout", 1, &usec)
 		? usec : RECORD_TIME_UNSET;
-	claim->claim.dedup_window = idem_interval_arg(fcinfo, 6, "dedup_window", 0, &usec) ? usec : 0;
+	claim->claim.dedup_window = idem_window_arg(fcinfo, 6);
 	if (PG_ARGISNULL(5) && claim->claim.dedup_window > 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errargument("dedup_window"),
@@ -81,7 +81,6 @@ claim_args(FunctionCallInfo fcinfo, Claim *claim)
 				 errdetail("Without call_timeout no call is marked, and a retry would repeat the call."),
 				 errhint("Give call_timeout as well, such as interval '10 s'. If there is no call, leave dedup_window out.")));
 	idem_warn_long("call_timeout", claim->claim.call_timeout, IDEM_LONG_CALL);
-	idem_warn_long("dedup_window", claim->claim.dedup_window, IDEM_LONG_WINDOW);
 	claim->context = PG_ARGISNULL(7) ? NULL : idem_limit_stored_jsonb("context", PG_GETARG_JSONB_P(7), 0);
 	if (!PG_ARGISNULL(8))
 		claim->naccepted = array_arg(fcinfo, 8, "also_accept", &claim->accepted);

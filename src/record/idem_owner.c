@@ -227,9 +227,8 @@ idem_before_call(PG_FUNCTION_ARGS)
 
 	if (!idem_interval_arg(fcinfo, 3, "timeout", 1, &claim.call_timeout))
 		idem_require_arg(fcinfo, 3, "timeout");
-	idem_interval_arg(fcinfo, 4, "dedup_window", 0, &claim.dedup_window);
+	claim.dedup_window = idem_window_arg(fcinfo, 4);
 	idem_warn_long("timeout", claim.call_timeout, IDEM_LONG_CALL);
-	idem_warn_long("dedup_window", claim.dedup_window, IDEM_LONG_WINDOW);
 	PG_RETURN_TIMESTAMPTZ(renew(fcinfo, &claim).call_deadline);
 }
 

@@ -23,7 +23,7 @@ DECLARE
 BEGIN
 	INSERT INTO idem.idempotency (principal_id, idempotency_key, request_hash, state, attempt, claim_xid, resource_id, created_at, claimed_at, lease_expires_at)
 		SELECT principal, old, sha256('one'), 'IN_PROGRESS', 0, '1', gen_random_uuid(), now(), now(), now() - interval '1 h' WHERE old IS NOT NULL;
-	SELECT * INTO claim FROM idem_try_insert_many(principal, ARRAY[key], ARRAY[sha256('one')]);
+	SELECT * INTO claim FROM idem_try_insert_many(principal, ARRAY[key], ARRAY[sha256('one')], lease => '30 s');
 	result := concat_ws(' ', claim.outcome, claim.idempotency_key, idem_complete(principal, key, claim.attempt, 200, ''::bytea, headers));
 	RAISE raise_exception;
 EXCEPTION WHEN raise_exception OR invalid_parameter_value THEN

@@ -168,7 +168,7 @@ SELECT outcome FROM idem_try_insert('record', 'resumed', sha256('one'), 'pay', c
 SELECT attempt AS first, resource_id FROM pg_temp.record('resumed') \gset
 SELECT pg_temp.lease_over('resumed') \g /dev/null
 SELECT :answer, attempt > :first AS later_attempt, resource_id = :'resource_id' AS same_resource, call_deadline
-  FROM idem_try_insert('record', 'resumed', sha256('one'), 'pay', context => '{"order": 1}');
+  FROM idem_try_insert('record', 'resumed', sha256('one'), 'pay', context => '{"order": 1}', lease => '30 s');
 SELECT state, tries, attempt > :first AS later_attempt, resource_id = :'resource_id' AS same_resource, context FROM pg_temp.record('resumed');
 SELECT attempt AS second FROM pg_temp.record('resumed') \gset
 -- the new owner's lease is alive
@@ -212,7 +212,7 @@ SELECT extract(epoch FROM lease_expires_at - claimed_at)::int AS lease FROM idem
 
 -- attempts that ended without an answer: at the limit it becomes UNKNOWN
 SET idem.max_tries = 3;
-\set next_try 'SELECT outcome, run, changed FROM idem_try_insert(\'record\', \'tries\', sha256(\'one\')); SELECT pg_temp.lease_over(\'tries\') \\g /dev/null'
+\set next_try 'SELECT outcome, run, changed FROM idem_try_insert(\'record\', \'tries\', sha256(\'one\'), lease => \'30 s\'); SELECT pg_temp.lease_over(\'tries\') \\g /dev/null'
 :next_try
 :next_try
 :next_try
@@ -496,21 +496,21 @@ COMMIT;
 SELECT outcome FROM idem_try_insert('record', 'yours', sha256('one'));
 SELECT pg_temp.lease_over('yours') \g /dev/null
 BEGIN;
-SELECT outcome FROM idem_try_insert('record', 'yours', sha256('one'));
+SELECT outcome FROM idem_try_insert('record', 'yours', sha256('one'), lease => '30 s');
 SELECT outcome FROM idem_try_insert('record', 'yours', sha256('one'));
 ROLLBACK;
 -- the take-over was rolled back
-SELECT outcome FROM idem_try_insert('record', 'yours', sha256('one'));
+SELECT outcome FROM idem_try_insert('record', 'yours', sha256('one'), lease => '30 s');
 
 -- nobody takes a record over from itself; who comes after the commit may
 BEGIN;
-SELECT outcome FROM idem_try_insert('record', 'yours: no call', sha256('one'));
+SELECT outcome FROM idem_try_insert('record', 'yours: no call', sha256('one'), lease => '30 s');
 SELECT outcome FROM idem_try_insert('record', 'yours: call', sha256('one'), call_timeout => '1 s');
 SELECT pg_temp.lease_over('yours: no call'), pg_temp.lease_over('yours: call') \g /dev/null
 SELECT outcome, retry_after FROM idem_try_insert('record', 'yours: no call', sha256('one'));
 SELECT outcome, retry_after FROM idem_try_insert('record', 'yours: call', sha256('one'));
 COMMIT;
-SELECT outcome FROM idem_try_insert('record', 'yours: no call', sha256('one'));
+SELECT outcome FROM idem_try_insert('record', 'yours: no call', sha256('one'), lease => '30 s');
 SELECT outcome FROM idem_try_insert('record', 'yours: call', sha256('one'));
 
 -- An attempt number never repeats: a claim that was rolled back can't complete
@@ -527,9 +527,9 @@ SELECT attempt > :first AS later_attempt, state FROM pg_temp.record('savepoint')
 SELECT pg_temp.lease_over('savepoint') \g /dev/null
 BEGIN;
 SAVEPOINT s;
-SELECT outcome, attempt AS first FROM idem_try_insert('record', 'savepoint', sha256('one')) \gset
+SELECT outcome, attempt AS first FROM idem_try_insert('record', 'savepoint', sha256('one'), lease => '30 s') \gset
 ROLLBACK TO SAVEPOINT s;
-SELECT outcome, attempt > :first AS later_attempt FROM idem_try_insert('record', 'savepoint', sha256('one'));
+SELECT outcome, attempt > :first AS later_attempt FROM idem_try_insert('record', 'savepoint', sha256('one'), lease => '30 s');
 COMMIT;
 -- a transaction that was rolled back leaves no record
 BEGIN;
@@ -571,7 +571,7 @@ SELECT outcome, changed, status FROM idem_try_insert('record', 'other: call lost
 SELECT txid_current_if_assigned();
 -- it would have to write
 SELECT pg_temp.refused('SELECT idem_try_insert(''record'', ''read only'', sha256(''one''))') \g (format=unaligned tuples_only=on)
-SELECT pg_temp.refused('SELECT idem_try_insert(''record'', ''other: lease over'', sha256(''one''))') \g (format=unaligned tuples_only=on)
+SELECT pg_temp.refused('SELECT idem_try_insert(''record'', ''other: lease over'', sha256(''one''), lease => ''30 s'')') \g (format=unaligned tuples_only=on)
 SELECT pg_temp.refused('SELECT idem_try_insert(''record'', ''read only: expired'', sha256(''one''))') \g (format=unaligned tuples_only=on)
 SELECT left(pg_temp.refused(format('SELECT idem_complete(''record'', ''other: alive'', %s, 201, ''{}'')', :alive)), 5) \g (format=unaligned tuples_only=on)
 COMMIT;

@@ -37,7 +37,7 @@ SELECT outcome, expires_at - interval '168 h 30 s' BETWEEN statement_timestamp()
 SELECT extract(epoch FROM expires_at - lease_expires_at)::int AS record FROM idem.idempotency WHERE principal_id = 'sweep' AND idempotency_key = 'in progress';
 -- also when a claim without one takes it over, and when its owner renews the lease
 SELECT pg_temp.age('sweep', 'in progress', '1 h') \g /dev/null
-SELECT outcome FROM idem_try_insert('sweep', 'in progress', sha256('one'), retention => '1 day');
+SELECT outcome FROM idem_try_insert('sweep', 'in progress', sha256('one'), retention => '1 day', lease => '30 s');
 SELECT extract(epoch FROM expires_at - lease_expires_at)::int AS record, retention FROM idem.idempotency WHERE principal_id = 'sweep' AND idempotency_key = 'in progress';
 DELETE FROM idem.idempotency;
 

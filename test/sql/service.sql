@@ -55,8 +55,11 @@ SELECT * FROM faults($$idem_try_insert(1, 'a,b', sha256(''))$$, $$idem_try_inser
 	$$idem_yield(1, 'k', 1, '-1 s')$$, $$idem_call_key('n', 1, NULL, sha256(''))$$, $$idem_call_key('', 1, 1, sha256(''))$$, $$idem.test_end_lease(1, 'none')$$);
 
 -- milliseconds for seconds
-SELECT attempt FROM idem_try_insert(1, 'ms', sha256(''), call_timeout => '10000', dedup_window => '86400000') \gset
-SELECT idem_before_call(1, 'ms', :attempt, '3601', '91 d') > now(), idem_before_call(1, 'ms', :attempt, '1 h', '90 d') > now();
+SELECT attempt FROM idem_try_insert(1, 'ms', sha256(''), call_timeout => '10000', dedup_window => '90 days') \gset
+SELECT idem_before_call(1, 'ms', :attempt, '3601', '24 h') > now(), idem_before_call(1, 'ms', :attempt, '1 h', '90 d') > now();
+SELECT * FROM faults($$idem_try_insert(1, 'window', sha256(''), call_timeout => '10 s', dedup_window => '86400000')$$,
+	$$idem_try_insert_many(1, '{window}', ARRAY[sha256('')], call_timeout => '10 s', dedup_window => '2160 h 1 s')$$,
+	$$idem_before_call(1, 'ms', 1, '10 s', '91 d')$$);
 
 -- a yield with a delay
 \set claim 'idem_try_insert(1, ''k"é'', sha256(''''), ''pay'', context => ''{"call_key": "c", "name": "Asha"}'')'

@@ -18,7 +18,7 @@ my @sessions = map { $node->session } 1 .. SESSIONS;
 my $hash = "decode(repeat('01', 32), 'hex')";
 my $calls = 0;
 
-sub claim { return "SELECT outcome FROM idem_try_insert('p', '$_[0]', $hash, 'race'" . ($_[1] ? ", $_[1]" : '') . ')' }
+sub claim { return "SELECT outcome FROM idem_try_insert('p', '$_[0]', $hash, 'race', " . ($_[1] // "lease => '1 h'") . ')' }
 
 # The owner's functions, for the attempt that the winner drew last.
 sub own { return "SELECT * FROM $_[0]('p', '$_[1]', currval('idem.attempt')" . ($_[2] ? ", $_[2]" : '') . ')' }

@@ -64,7 +64,8 @@ foreach my $more ('', "call_timeout => '10 s'")
 }
 
 # Killed after the commit: the lease protects it for as long as it may be at work.
-my %after = ('no call' => [ '', 'RESUMED' ], 'a call that the far side honours' => [ "call_timeout => '10 s', dedup_window => '1 day'", 'RESUMED' ], 'a call that can not be repeated' => [ "call_timeout => '10 s'", 'UNKNOWN' ]);
+my %after = ('no lease' => [ '', 'UNKNOWN' ], 'no call' => [ "lease => '30 min'", 'RESUMED' ],
+	'a call that the far side honours' => [ "call_timeout => '10 s', dedup_window => '1 day'", 'RESUMED' ], 'a call that can not be repeated' => [ "call_timeout => '10 s'", 'UNKNOWN' ]);
 foreach my $what (sort keys %after)
 {
 	my ($more, $next) = @{ $after{$what} };
@@ -100,7 +101,7 @@ foreach my $case (
 	is(outcome($client, $name, '', $name), 'IN_PROGRESS', "$name: nobody takes it over meanwhile");
 	kill_session($victim);
 	is($client->query("SELECT state, call_started_at IS NULL, tries FROM idem.idempotency WHERE idempotency_key = '$name'"), 'IN_PROGRESS|t|0', "$name: the record is as before");
-	is(outcome($client, $name, '', $name), $next, "$name: the next claim is $next");
+	is(outcome($client, $name, "lease => '1 h'", $name), $next, "$name: the next claim is $next");
 }
 
 # Over expiry, take-over, sweep, savepoint and a crash of the server.
@@ -112,7 +113,7 @@ is(outcome($client, 'grows', "lease => '1 us'", 'take-over'), 'RESUMED', 'and a 
 $client->query('BEGIN; SAVEPOINT s');
 is(outcome($client, 'grows', "lease => '1 us'", 'take-over in a savepoint'), 'RESUMED', 'a take-over that is rolled back to a savepoint');
 $client->query('ROLLBACK TO SAVEPOINT s');
-is(outcome($client, 'grows', '', 'after the savepoint'), 'RESUMED', 'and one in its place');
+is(outcome($client, 'grows', "lease => '1 h'", 'after the savepoint'), 'RESUMED', 'and one in its place');
 $client->query('ROLLBACK');
 is($client->query("SELECT tries FROM idem.idempotency WHERE idempotency_key = 'grows'"), 1, 'none of the two is there');
 $client->quit;

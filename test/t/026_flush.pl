@@ -74,7 +74,7 @@ is(flushed("SELECT outcome FROM idem_try_insert('p', 'call', $hash, call_timeout
 is(flushed("SELECT count(*) FROM idem_try_insert_many('p', '{many 1,many 2}', ARRAY[$hash, $hash])"), 't', 'claims of many keys are flushed');
 is(flushed("SAVEPOINT s; SELECT outcome FROM idem_try_insert('p', 'savepoint', $hash); RELEASE SAVEPOINT s"), 't', 'a claim in a savepoint is flushed');
 in_progress('taken over');
-is(flushed("SELECT outcome FROM idem_try_insert('p', 'taken over', $hash)"), 't', 'a take-over is flushed');
+is(flushed("SELECT outcome FROM idem_try_insert('p', 'taken over', $hash, lease => '1 h')"), 't', 'a take-over is flushed');
 in_progress('expired', ", retention => '1 us'");
 is(flushed("SELECT outcome FROM idem_try_insert('p', 'expired', $hash)"), 't', 'the renewal of an expired record is flushed');
 in_progress('stale');

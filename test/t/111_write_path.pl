@@ -34,7 +34,8 @@ is(outcome("SELECT FROM idem_try_insert('p', '$key', sha256('')); $searches"), 1
 
 # 0.1.0 stored a UUID as it was given.
 $node->value(q{UPDATE idem.idempotency SET idempotency_key = upper(idempotency_key)});
-my $unfinished = q{UPDATE idem.idempotency SET state = 'IN_PROGRESS', completed_at = NULL, lease_expires_at = now();};
+my $unfinished = q{UPDATE idem.idempotency SET state = 'IN_PROGRESS', completed_at = NULL, lease_expires_at = now(),
+	yielded = true;};
 my $records = q{SELECT string_agg(idempotency_key || ' ' || state, ', ') FROM idem.idempotency};
 is(outcome("SELECT outcome FROM idem_try_insert('p', '$key', sha256(''))"), 'REPLAY', 'a record in capitals is replayed');
 is(outcome("SELECT outcome FROM idem_lookup('p', '$key')"), 'REPLAY', 'is looked up');

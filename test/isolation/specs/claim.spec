@@ -21,7 +21,7 @@ step w_begin	{ BEGIN; }
 step w_rr		{ BEGIN ISOLATION LEVEL REPEATABLE READ; }
 step w_ser		{ BEGIN ISOLATION LEVEL SERIALIZABLE; }
 step w_save		{ SAVEPOINT s; }
-step w_claim	{ SELECT outcome FROM idem_try_insert('isolation', 'k', sha256('one')); }
+step w_claim	{ SELECT outcome FROM idem_try_insert('isolation', 'k', sha256('one'), lease => '30 s'); }
 # hash_bytes_extended() gives these two pairs the same number
 step w_pair		{ SELECT outcome FROM idem_try_insert('tenant-7', 'order-8812', sha256('one')); }
 step w_undo		{ ROLLBACK TO SAVEPOINT s; }
@@ -38,7 +38,7 @@ step l_rr		{ BEGIN ISOLATION LEVEL REPEATABLE READ; }
 step l_ser		{ BEGIN ISOLATION LEVEL SERIALIZABLE; }
 # takes the snapshot of REPEATABLE READ and SERIALIZABLE
 step l_look		{ SELECT count(*) FROM idem.idempotency WHERE principal_id = 'isolation'; }
-step l_claim	{ SELECT outcome FROM idem_try_insert('isolation', 'k', sha256('one')); }
+step l_claim	{ SELECT outcome FROM idem_try_insert('isolation', 'k', sha256('one'), lease => '30 s'); }
 step l_pair		{ SELECT outcome FROM idem_try_insert('evil-tenant', 'Yj_w8W3V6F3u', sha256('one')); }
 step l_other	{ SELECT outcome FROM idem_try_insert('isolation', 'k', sha256('two')); }
 step l_key		{ SELECT outcome FROM idem_try_insert('isolation', 'k 2', sha256('one')); }
@@ -58,7 +58,7 @@ step l_hint		{
 step l_commit	{ COMMIT; }
 
 session third
-step t_claim	{ SELECT outcome FROM idem_try_insert('isolation', 'k', sha256('one')); }
+step t_claim	{ SELECT outcome FROM idem_try_insert('isolation', 'k', sha256('one'), lease => '30 s'); }
 step t_lock		{ BEGIN; SELECT state FROM idem.idempotency WHERE principal_id = 'isolation' FOR UPDATE; }
 step t_unlock	{ ROLLBACK; }
 step t_records	{ SELECT state, count(*) FROM idem.idempotency WHERE principal_id = 'isolation' GROUP BY state; }

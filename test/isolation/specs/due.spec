@@ -58,7 +58,7 @@ setup			{ SET idem.lease = '1h'; SET client_min_messages = error; }
 step begin		{ BEGIN; }
 step late_a		{ SELECT FROM idem_schedule('p', 'a', 'sms'); CALL make_due('a', '2 min'); }
 step again_a	{ SELECT count(*) FROM idem_schedule('p', 'a', 'sms'); }
-step request	{ SELECT outcome FROM idem_try_insert('p', 'a', sha256('one'), 'sms'); }
+step request	{ SELECT outcome FROM idem_try_insert('p', 'a', sha256('one'), 'sms', lease => '30 s'); }
 step unschedule	{ SELECT idem_unschedule('p', 'a', 'sms'); }
 step cancel		{ SELECT count(*) FROM idem_cancel('p', 'a', 'by hand'); }
 step sweep		{ SELECT * FROM idem.sweep_records(); }

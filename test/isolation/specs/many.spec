@@ -11,9 +11,9 @@ teardown { DELETE FROM idem.idempotency WHERE principal_id = 'isolation'; }
 session first
 step f_begin	{ BEGIN; }
 step f_rr		{ BEGIN ISOLATION LEVEL REPEATABLE READ; }
-step f_a		{ SELECT outcome FROM idem_try_insert('isolation', 'a', sha256('one')); }
-step f_b		{ SELECT outcome FROM idem_try_insert('isolation', 'b', sha256('one')); }
-step f_abc		{ SELECT ord, idempotency_key AS key, outcome FROM idem_try_insert_many('isolation', ARRAY['a', 'b', 'c'], array_fill(sha256('one'), ARRAY[3])); }
+step f_a		{ SELECT outcome FROM idem_try_insert('isolation', 'a', sha256('one'), lease => '30 s'); }
+step f_b		{ SELECT outcome FROM idem_try_insert('isolation', 'b', sha256('one'), lease => '30 s'); }
+step f_abc		{ SELECT ord, idempotency_key AS key, outcome FROM idem_try_insert_many('isolation', ARRAY['a', 'b', 'c'], array_fill(sha256('one'), ARRAY[3]), lease => '30 s'); }
 step f_over		{ UPDATE idem.idempotency SET lease_expires_at = clock_timestamp() - interval '1 s' WHERE principal_id = 'isolation'; }
 step f_expire	{ UPDATE idem.idempotency SET lease_expires_at = clock_timestamp() - interval '1 s', expires_at = clock_timestamp() - interval '1 s' WHERE principal_id = 'isolation'; }
 step f_undo		{ SAVEPOINT s; }
@@ -26,9 +26,9 @@ step s_begin	{ BEGIN; }
 step s_rr		{ BEGIN ISOLATION LEVEL REPEATABLE READ; }
 step s_ser		{ BEGIN ISOLATION LEVEL SERIALIZABLE; }
 step s_look		{ SELECT count(*) FROM idem.idempotency WHERE principal_id = 'isolation'; }
-step s_a		{ SELECT outcome FROM idem_try_insert('isolation', 'a', sha256('one')); }
-step s_b		{ SELECT outcome FROM idem_try_insert('isolation', 'b', sha256('one')); }
-step s_dcba		{ SELECT ord, idempotency_key AS key, outcome FROM idem_try_insert_many('isolation', ARRAY['d', 'c', 'b', 'a'], array_fill(sha256('one'), ARRAY[4])); }
+step s_a		{ SELECT outcome FROM idem_try_insert('isolation', 'a', sha256('one'), lease => '30 s'); }
+step s_b		{ SELECT outcome FROM idem_try_insert('isolation', 'b', sha256('one'), lease => '30 s'); }
+step s_dcba		{ SELECT ord, idempotency_key AS key, outcome FROM idem_try_insert_many('isolation', ARRAY['d', 'c', 'b', 'a'], array_fill(sha256('one'), ARRAY[4]), lease => '30 s'); }
 step s_commit	{ COMMIT; }
 step s_rollback	{ ROLLBACK; }
 step s_records	{ SELECT idempotency_key AS key, tries FROM idem.idempotency WHERE principal_id = 'isolation' ORDER BY 1; }

@@ -39,7 +39,7 @@ step t_begin	{ BEGIN; }
 step t_rr		{ BEGIN ISOLATION LEVEL REPEATABLE READ; }
 step t_ser		{ BEGIN ISOLATION LEVEL SERIALIZABLE; }
 step t_look		{ SELECT state FROM idem.idempotency WHERE principal_id = 'isolation'; }
-step t_claim	{ SELECT outcome, changed, status FROM idem_try_insert('isolation', 'k', sha256('one')); }
+step t_claim	{ SELECT outcome, changed, status FROM idem_try_insert('isolation', 'k', sha256('one'), lease => '30 s'); }
 step t_call		{ SELECT outcome, changed, status FROM idem_try_insert('isolation', 'k', sha256('one'), call_timeout => '10 s'); }
 step t_hash		{ SELECT outcome FROM idem_try_insert('isolation', 'k', sha256('two')); }
 step t_look_up	{ SELECT outcome FROM idem_lookup('isolation', 'k'); }

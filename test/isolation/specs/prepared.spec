@@ -16,7 +16,7 @@ teardown
 
 session winner
 step w_begin	{ BEGIN; }
-step w_claim	{ SELECT outcome FROM idem_try_insert('isolation', 'k', sha256('one'), 'prepared'); }
+step w_claim	{ SELECT outcome FROM idem_try_insert('isolation', 'k', sha256('one'), 'prepared', lease => '30 s'); }
 step w_over		{ UPDATE idem.idempotency SET lease_expires_at = clock_timestamp() - interval '1 s' WHERE principal_id = 'isolation'; }
 step w_done		{ SELECT status FROM idem_complete('isolation', 'k', currval('idem.attempt'), 201, 'done'); }
 step w_expire	{ UPDATE idem.idempotency SET lease_expires_at = clock_timestamp() - interval '1 s', expires_at = clock_timestamp() - interval '1 s', sweep_at = '-infinity' WHERE principal_id = 'isolation'; }
@@ -31,7 +31,7 @@ step w_commit	{ COMMIT PREPARED 'idem_isolation'; }
 step w_rollback	{ ROLLBACK PREPARED 'idem_isolation'; }
 
 session loser
-step l_claim	{ SELECT outcome FROM idem_try_insert('isolation', 'k', sha256('one'), 'prepared'); }
+step l_claim	{ SELECT outcome FROM idem_try_insert('isolation', 'k', sha256('one'), 'prepared', lease => '30 s'); }
 step l_stale	{ SELECT outcome FROM idem_claim_stale('prepared'); }
 step l_sweep	{ SELECT records FROM idem.sweep_records(); }
 # another session ends the prepared transaction

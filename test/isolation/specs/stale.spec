@@ -34,7 +34,7 @@ step s_begin	{ BEGIN; }
 step s_rr		{ BEGIN ISOLATION LEVEL REPEATABLE READ; }
 step s_look		{ SELECT count(*) FROM idem.idempotency; }
 step s_stale	{ SELECT idempotency_key AS key, outcome, changed, attempt FROM idem_claim_stale('pay', 10); }
-step s_claim	{ SELECT outcome, changed, attempt FROM idem_try_insert('isolation', 'a', sha256('one'), 'pay'); }
+step s_claim	{ SELECT outcome, changed, attempt FROM idem_try_insert('isolation', 'a', sha256('one'), 'pay', lease => '30 s'); }
 step s_other	{ SELECT outcome FROM idem_try_insert('isolation', 'a', sha256('two'), 'pay'); }
 step s_commit	{ COMMIT; }
 step s_rollback	{ ROLLBACK; }

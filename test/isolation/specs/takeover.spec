@@ -33,7 +33,7 @@ step o_rollback	{ ROLLBACK; }
 
 session first
 step f_begin	{ BEGIN; }
-step f_take		{ SELECT outcome, changed FROM idem_try_insert('isolation', 'k', sha256('one')); }
+step f_take		{ SELECT outcome, changed FROM idem_try_insert('isolation', 'k', sha256('one'), lease => '30 s'); }
 step f_pay		{ INSERT INTO payment VALUES ('first'); }
 step f_done		{ SELECT status FROM idem_complete('isolation', 'k', currval('idem.attempt'), 201, 'by the first'); }
 step f_commit	{ COMMIT; }
@@ -44,7 +44,7 @@ step s_rc		{ BEGIN ISOLATION LEVEL READ COMMITTED; }
 step s_rr		{ BEGIN ISOLATION LEVEL REPEATABLE READ; }
 step s_ser		{ BEGIN ISOLATION LEVEL SERIALIZABLE; }
 step s_look		{ SELECT state, lease_expires_at <= clock_timestamp() AS over FROM idem.idempotency WHERE principal_id = 'isolation'; }
-step s_take		{ SELECT outcome, changed, convert_from(body, 'UTF8') ~ '^by' AS response FROM idem_try_insert('isolation', 'k', sha256('one')); }
+step s_take		{ SELECT outcome, changed, convert_from(body, 'UTF8') ~ '^by' AS response FROM idem_try_insert('isolation', 'k', sha256('one'), lease => '30 s'); }
 step s_other	{ SELECT outcome FROM idem_try_insert('isolation', 'k', sha256('two')); }
 step s_commit	{ COMMIT; }
 step s_paid		{ SELECT by FROM payment; }

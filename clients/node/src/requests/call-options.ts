@@ -110,7 +110,7 @@ export interface CallOptions<Tx, Context, Result> extends Pick<OnceOptions, 'mod
    * How long after the first attempt a call without an answer may be repeated. It must be shorter than the time for
    * which the provider remembers idempotency keys. It is also how late a first charge can be, so give a checkout
    * minutes rather than hours. After it, the call becomes UNKNOWN. A repeat begins only if its whole `timeout` fits
-   * into the window, so make the window several times as long.
+   * into the window, so make the window several times as long, but at most 90 days.
    *
    * @defaultValue `'0s'`, for a provider without idempotency keys. A call that may have been sent is then never
    *   repeated.
