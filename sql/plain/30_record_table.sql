@@ -31,9 +31,9 @@ BEGIN
 END
 $$;
 
--- Callers act on a committed record, so it must survive a crash.  The trigger is deferred, because the caller may
--- turn synchronous_commit off after its last call.  It does not fire for replicated rows: since PostgreSQL 16, an
--- apply worker can't run deferred triggers.
+-- Callers act on a committed record, so it must survive a crash or a failover.  The trigger is deferred, because the
+-- caller may turn synchronous_commit off after its last call.  It does not fire for replicated rows: since
+-- PostgreSQL 16, an apply worker can't run deferred triggers.
 --
 -- Like idem.record_valid, it runs with the rights and the search_path of the writer.
 CREATE OR REPLACE FUNCTION idem.commit_durably() RETURNS trigger
@@ -41,12 +41,12 @@ CREATE OR REPLACE FUNCTION idem.commit_durably() RETURNS trigger
 AS $$
 BEGIN
 	IF pg_catalog.current_setting('synchronous_commit') OPERATOR(pg_catalog.=) 'off' THEN
-		SET LOCAL synchronous_commit = local;
+		SET LOCAL synchronous_commit = on;
 	END IF;
 	RETURN NEW;		-- is ignored, and cheaper than an expression
 END
 $$;
-COMMENT ON FUNCTION idem.commit_durably() IS 'internal: makes the commit wait for the disk';
+COMMENT ON FUNCTION idem.commit_durably() IS 'internal: makes the commit wait for the disk and the standby';
 
 DO $$
 BEGIN

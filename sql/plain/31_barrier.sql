@@ -27,7 +27,7 @@ $$;
 COMMENT ON FUNCTION idem.has_standby() IS 'internal: whether events and answers wait for a synchronous standby';
 
 -- Has the commit of this transaction wait until the standby has all that it has seen.  insist: even if the session
--- has asked not to wait.
+-- has asked not to wait, by synchronous_commit = local.
 CREATE OR REPLACE FUNCTION idem.barrier(insist boolean) RETURNS void
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE
 AS $$
@@ -35,7 +35,8 @@ BEGIN
 	IF NOT idem.has_standby() OR current_setting('transaction_read_only') = 'on' THEN
 		RETURN;
 	END IF;
-	IF insist AND current_setting('synchronous_commit') IN ('off', 'local') THEN
+	IF current_setting('synchronous_commit') = 'off' OR (insist AND current_setting('synchronous_commit') = 'local')
+	THEN
 		PERFORM set_config('synchronous_commit', 'on', true);
 	END IF;
 	-- a cancelled wait is a mere warning

@@ -31,8 +31,9 @@
 static bool commits_durably = false;
 
 /*
- * Has the commit of this transaction flushed, even with synchronous_commit = off.  ForceSyncCommit would do that too,
- * but it marks the commit record, and a standby then fsyncs pg_control when it replays each of them.
+ * Has the commit of this transaction flushed, here and on a synchronous standby, even with synchronous_commit = off.
+ * A session that has chosen "local" keeps that.  ForceSyncCommit would not wait for the standby.  It also marks the
+ * commit record, and a standby then fsyncs pg_control when it replays each of them.
  */
 void
 idem_commit_durably(void)
@@ -49,7 +50,7 @@ flush_at_commit(XactEvent event, void *arg)
 {
 	(void) arg;
 	if (commits_durably && event == XACT_EVENT_PRE_COMMIT && synchronous_commit == SYNCHRONOUS_COMMIT_OFF)
-		(void) set_config_option("synchronous_commit", "local", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_LOCAL,
+		(void) set_config_option("synchronous_commit", "on", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_LOCAL,
 								 true, ERROR, false);
 	commits_durably = false;
 }
@@ -126,7 +127,7 @@ at_transaction_end(XactEvent event, void *arg)
 	(void) arg;
 	answered_at = InvalidXLogRecPtr;
 	if (position != InvalidXLogRecPtr && (event == XACT_EVENT_PRE_COMMIT || event == XACT_EVENT_PRE_PREPARE) &&
-		synchronous_commit > SYNCHRONOUS_COMMIT_LOCAL_FLUSH)
+		synchronous_commit != SYNCHRONOUS_COMMIT_LOCAL_FLUSH)
 		wait_for(position, false, DT_NOEND);
 }
 

@@ -172,7 +172,7 @@ $primary->value("$answers{f}; $once; $dead");
 is(interrupted('cancel', $_)->{sqlstate}, '57014', "a cancel is an error: $_")
   foreach sort(values %answers), $once, $confirm, q{SELECT inbox_apply_many('c', ARRAY['id'])},
   q{SELECT outcome FROM idem_try_insert_many('erased', ARRAY['k'], ARRAY[sha256('')])}, q{SELECT idem_lookup('erased', 'k')}, "BEGIN; $replay; PREPARE TRANSACTION 'x'", "BEGIN; SAVEPOINT s; $replay; ROLLBACK TO s; COMMIT";
-is($primary->value("SET synchronous_commit = $_; $replay"), 'REPLAY', "no wait with synchronous_commit = $_") foreach qw(local off);
+is($primary->value("SET synchronous_commit = local; $replay"), 'REPLAY', 'no wait with synchronous_commit = local');
 is($primary->value("SET synchronous_commit = on; BEGIN; $replay; ROLLBACK; SELECT 1"), "REPLAY\n1", 'no wait in or after a rollback');
 $attempt = $primary->value(claim('attempt', 'late', '100 ms'));
 like($primary->try("SELECT idem_confirm('p', 'late', $attempt)")->{error}, qr/57014.*deadline/, 'idem_confirm gives up at call_deadline');

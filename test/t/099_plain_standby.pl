@@ -14,7 +14,7 @@ use Idem::Relay;
 use Idem::Wait;
 
 my $kafka = Idem::Kafka->new;
-$kafka->create_topic('t', 1);
+$kafka->create_topic($_, 1) foreach qw(t many);
 
 # With "local", a commit is visible at once, as after a cancelled wait or a restart.  The relay's role hides warnings.
 my $primary = Idem::Cluster->start_new('primary', plain => 1, conf => <<'END');
@@ -105,8 +105,8 @@ foreach my $level (qw(off local))
 
 	$primary->value('SELECT pg_cancel_backend(' . $session->pid . ')');
 	like($session->answer->{error}, qr/WARNING.*canceling wait/, "idem_confirm waits with synchronous_commit = $level, and a cancel shows");
-	is(application($level)->query(claim('done')), 'REPLAY', "a replay does not wait with $level");
 }
+is(application('local')->query(claim('done')), 'REPLAY', 'a replay does not wait with local');
 is(application('on')->query("BEGIN READ ONLY; $_; COMMIT"), $answers{$_}, "read-only: $_") foreach grep { !/inbox/ } sort keys %answers;
 is(application('on')->query(claim('call')), 'IN_PROGRESS', 'an answer that promises nothing does not wait');
 
@@ -160,6 +160,16 @@ emit(3);
 $primary->wait_published;
 is(values_read(), '1 2 3', 'with wait_for_standby off, the relay does not wait');
 is(application('on')->query($confirm), 'confirmed', 'nor does idem_confirm');
+
+# The relay flushes the count of a refusal, and its marks after each window, but only to the local disk.
+$primary->value(q{INSERT INTO idem.settings VALUES ('relay_window_rows', '10');
+	INSERT INTO idem.outbox (topic, payload_bytes)
+	SELECT 'small', string_agg(sha512(i::text::bytea), '') FROM generate_series(1, 100) AS i});
+wait_until('a refusal is counted', sub { return $primary->value('SELECT max(attempts) FROM idem.outbox') > 0 });
+$primary->value(q{DELETE FROM idem.outbox WHERE topic = 'small';
+	SELECT outbox_emit('many', 'k', 'e', to_jsonb(i)) FROM generate_series(1, 100) AS i});
+$primary->wait_published;
+is(scalar(uniq map { $_->{value} } read_topic($kafka, 'many')), 100, 'nor do the flushes of the relay');
 $primary->value(q{DELETE FROM idem.settings WHERE name = 'wait_for_standby'});
 $standby->start;
 $primary->wait_for_catchup($standby, 'flush', $primary->lsn('insert'));

@@ -160,7 +160,7 @@ foreach my $change (
 
 	is($node->try("$shadowed UPDATE idem.idempotency SET $columns")->{sqlstate} || 'valid', $wanted, "shadowed: $columns");
 }
-is($node->value(<<"END"), "t\nlocal", 'shadowed: a writer with few rights still commits durably');
+is($node->value(<<"END"), "t\non", 'shadowed: a writer with few rights still commits durably');
 $shadowed
 BEGIN;
 SET LOCAL synchronous_commit = off;
