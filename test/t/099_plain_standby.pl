@@ -15,6 +15,7 @@ use Idem::Wait;
 
 my $kafka = Idem::Kafka->new;
 $kafka->create_topic($_, 1) foreach qw(t many);
+$kafka->create_topic('small', 1, 'max.message.bytes' => 2000);
 
 # With "local", a commit is visible at once, as after a cancelled wait or a restart.  The relay's role hides warnings.
 my $primary = Idem::Cluster->start_new('primary', plain => 1, conf => <<'END');
@@ -170,6 +171,14 @@ $primary->value(q{DELETE FROM idem.outbox WHERE topic = 'small';
 	SELECT outbox_emit('many', 'k', 'e', to_jsonb(i)) FROM generate_series(1, 100) AS i});
 $primary->wait_published;
 is(scalar(uniq map { $_->{value} } read_topic($kafka, 'many')), 100, 'nor do the flushes of the relay');
+is($primary->value(<<'END'), 'local', "nor would a subscription's worker");
+BEGIN;
+SET LOCAL session_replication_role = replica;
+SET LOCAL synchronous_commit = off;
+INSERT INTO idem.outbox (topic, xid) VALUES ('many', '3');
+SHOW synchronous_commit;
+ROLLBACK
+END
 $primary->value(q{DELETE FROM idem.settings WHERE name = 'wait_for_standby'});
 $standby->start;
 $primary->wait_for_catchup($standby, 'flush', $primary->lsn('insert'));
