@@ -19,7 +19,9 @@ synchronous_commit = off
 synchronous_standby_names = '*'
 END
 my $claim = sub { return "idem_try_insert('p', '$_[0]', sha256(''))" };
-my $request = sub { return "SELECT (idem_complete('p', '$_[0]', attempt, 201, '{}'::jsonb)).status FROM " . $claim->($_[0]) };
+my $request = sub {
+	return "SELECT (idem_complete('p', '$_[0]', attempt, 201, '{}'::jsonb)).status FROM " . $claim->($_[0]);
+};
 my %writes = (
 	$request->('new') => 201,
 	q{SELECT inbox_apply('c', 'new')} => 't',
@@ -90,4 +92,9 @@ END
 	return wait_until('the statement waits or ends', sub { return $primary->value($sql) });
 }
 
-sub run { return start(@_)->answer }
+sub run
+{
+	my ($synchronous_commit, $sql) = @_;
+
+	return start($synchronous_commit, $sql)->answer;
+}
