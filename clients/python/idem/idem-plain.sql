@@ -411,12 +411,18 @@ END IF; END $$;
 --
 
 -- A SET clause of the caller restores only the setting that it names, so this one lasts until the commit.
+--
+-- In the plain SQL install, idem-relay and a subscription's worker get here too.  They only flush to the local disk,
+-- since they must go on while a standby is down.
 CREATE OR REPLACE FUNCTION idem.durable() RETURNS text
 	LANGUAGE SQL VOLATILE PARALLEL UNSAFE
 	RETURN CASE current_setting('synchronous_commit')
-		WHEN 'off' THEN set_config('synchronous_commit', 'local', true)
+		WHEN 'off' THEN set_config('synchronous_commit', coalesce(
+			CASE WHEN current_setting('idem_relay.writes', true) = 'on' THEN 'local' END,
+			CASE WHEN current_setting('session_replication_role') = 'replica' THEN 'local' END,
+			'on'), true)
 	END;
-COMMENT ON FUNCTION idem.durable() IS 'internal: has the commit of this transaction flushed to disk';
+COMMENT ON FUNCTION idem.durable() IS 'internal: has the commit of this transaction wait for the disk and the standby';
 
 -- Checks an argument of a function in SQL: raises 22004 if valid is NULL, and 22023 if it is false.
 CREATE OR REPLACE FUNCTION idem.require(argument text, valid boolean, hint text) RETURNS void
@@ -1042,8 +1048,11 @@ COMMENT ON TYPE idem.idem_http IS 'an HTTP answer to send';
 --	operation		name of what is asked for, such as payment.  If two claims of a key have
 --					different names, the second is a MISMATCH.  So don't rename an operation
 --					while its keys are remembered.  idem_claim_stale finds records by it
---	lease			for how long no other attempt can take the record over, > 0; NULL:
---					idem.lease
+--	lease			for how long no other attempt can take the record over, > 0.  Give it if
+--					the claim is committed before the work.  NULL: idem.lease.  A claim with
+--					neither lease nor call_timeout is for work that commits with its response.
+--					If it finds that an attempt has ended without a response, a yield or a
+--					marked call, it makes the record UNKNOWN, since that work may have committed
 --	call_timeout	marks a call to another service, which is made after the commit.
 --					It must be sent before now + call_timeout (> 0), or not at all.  The lease
 --					ends idem.call_margin after that time, or later.  Commit before the call:
@@ -1051,7 +1060,7 @@ COMMENT ON TYPE idem.idem_http IS 'an HTTP answer to send';
 --					marked
 --	dedup_window	how long that service recognises a repeat of the call by its key, counted
 --					from the first call.  NULL or 0: it does not, and the call can't be
---					repeated.  Only with call_timeout
+--					repeated.  At most 90 days, and only with call_timeout
 --	context			data that a later attempt needs to continue, such as ids; never secrets
 --	also_accept		other valid hashes of this request, for the time in which the definition of
 --					the hash or its secret changes
@@ -1257,7 +1266,8 @@ EXECUTE $idem_file$
 --	the lease
 --
 -- Renews the lease of an attempt that needs more time than its lease, and makes no call to another
--- service.  Call it well before the lease is over, and commit each time.
+-- service.  Call it well before the lease is over, and commit each time.  Give the claim a lease as
+-- well, or a retry after a crash gets UNKNOWN.
 --
 --	lease	for how long from now no other attempt can take the record over, > 0; NULL: idem.lease.
 --			It never makes the lease shorter
@@ -1280,12 +1290,13 @@ COMMENT ON FUNCTION "public".idem_renew(text, text, bigint, interval)
 -- idem_before_call(principal_id, idempotency_key, attempt, timeout, dedup_window)
 --	-> timestamptz, the call's deadline
 --
--- Marks a call of an attempt to another service, if idem_try_insert did not mark it.
+-- Marks a call of an attempt to another service, if idem_try_insert did not mark it.  Give that
+-- claim a lease, or a retry after a crash before the mark gets UNKNOWN.
 -- Commit before the call.  Send the call before the time that this returns, or not at all.
 --
 --	timeout			how long from now the call may be sent, > 0
 --	dedup_window	how long that service recognises a repeat of the call by its key, counted
---					from the first call; 0: it does not
+--					from the first call, at most 90 days; 0: it does not
 --
 -- The lease then ends idem.call_margin after the returned time, or later.  The commit waits until
 -- this is on disk, even if synchronous_commit is off.
@@ -1927,9 +1938,10 @@ BEGIN
 		RAISE EXCEPTION 'expected must be the number of records that would change, which is %', records
 			USING ERRCODE = 'invalid_parameter_value', COLUMN = 'expected', HINT = format('If you want to change all of them, add expected => %s.', records);
 	ELSIF repeats > 0 AND until IS NULL THEN
-		RAISE WARNING 'records that were retried before are sent again: %', repeats
-			USING DETAIL = 'If your evidence is older than their last attempt, the provider may now act twice.',
-				HINT = 'Give until, a time from before you looked. To stop a call that is not sent yet, roll back, or use idem_cancel.';
+		RAISE EXCEPTION 'until is needed for records that were retried before: %', repeats
+			USING ERRCODE = 'invalid_parameter_value', COLUMN = 'until',
+				DETAIL = 'If your evidence is older than their last attempt, the provider could act twice.',
+				HINT = 'Give until, a time from before you checked with the provider.';
 	END IF;
 	RETURN records;
 END
@@ -1948,14 +1960,14 @@ COMMENT ON FUNCTION idem.retry_calls(text, text, text, timestamptz, timestamptz,
 --	principal_id, idempotency_key		one record, as idem.unresolved has it
 --	operation, since, unknown_reason	or all that have become UNKNOWN at or after since, with exactly this reason
 --	until		only those that became UNKNOWN before this time.  Give a literal time from before you checked, so that
---				a repeat of this statement can't send a later attempt again.  Without it, a record that was retried
---				before gets a warning
+--				a repeat of this statement can't send a later attempt again.  It is needed for a record that was
+--				retried before
 --	evidence	how the operator knows that the calls did nothing; kept in idem.resolution
 --	dry_run		true: changes nothing, and returns how many records fit
 --	expected	how many records fit; needed unless one is named
 --
--- Raises 22004 (no records are named, or evidence is missing), 22023 (expected is another number, or missing), P0002 (no
--- record fits), 40001.
+-- Raises 22004 (no records are named, or evidence is missing), 22023 (expected is another number, or it or until is
+-- missing), P0002 (no record fits), 40001.
 CREATE OR REPLACE FUNCTION idem.idem_retry_text(
 	principal_id text DEFAULT NULL,
 	idempotency_key text DEFAULT NULL,
@@ -6529,11 +6541,12 @@ EXECUTE $idem_file$
 -- that no other call remains.
 --
 
+-- It names the lease, so that recovery resumes a record whose attempt has crashed.
 CREATE OR REPLACE FUNCTION idem.bound_try_insert(principal text, key text, request_hash bytea, operation text,
 	context jsonb, retention interval) RETURNS idem.idem_claim
 	LANGUAGE SQL VOLATILE PARALLEL UNSAFE
 	RETURN "public".idem_try_insert(principal::text, key::text, request_hash, operation,
-		context => context, retention => retention);
+		lease => idem.setting('lease')::interval, context => context, retention => retention);
 COMMENT ON FUNCTION idem.bound_try_insert IS 'internal: use idem_try_insert';
 
 -- The planner inlines a set-returning function only if it is not VOLATILE.  The call in its body stays volatile.
@@ -6757,7 +6770,7 @@ AS $$
 	SELECT p.oid
 	FROM pg_proc AS p
 		JOIN pg_namespace AS n ON n.nspname = 'idem' AND n.nspowner = p.proowner
-	WHERE (p.pronamespace = n.oid AND p.proname = ANY ('{advance_sequences,all_held,apply_behind_letters,apply_known_id,arg_hint,as_duration,as_unknown,audit_letters,bare_key,barrier,barrier_clock,barrier_lock_class,bound_apply,bound_apply_many,bound_claim_stale,bound_complete,bound_mark_unknown,bound_pause,bound_try_insert,bound_yield,branch,built_in_rights,cancel_call,canonical_list,canonical_part,canonical_utf8,canonical_value,check_event,check_event_count,check_event_headers,check_hash,check_lease,check_letter_count,check_message,check_name,check_source,check_value,choose_letters,citus_join,citus_setup_missing,claim_args,claim_by_key,claim_gives_up,claim_outcome,claim_to_schedule,claim_won,clock,close_to_public,commit_durably,copy_reason,count_all_quotes,count_arg,count_digits,count_failure,count_json_values,count_published_events,count_quotes,daily_sweep,database_made_at,defer_call,discard_chosen,discard_events,discard_letters,drop_outdated_letter,durable,duration,duration_in,end_pauses,ended_tries,erased_context,error_of_second_source,event_changed,extra_rights,fast_complete,fast_start,find_missed_events,foreign_objects,given_id,given_ids,grant_rights,has_foreign_events,has_inherited_work,has_letters,has_old_rows,has_standby,has_too_many_values,hash_hmac,hash_key_add,hash_key_import,hash_key_retire,header_pairs,headers_ok,hmac_sha256,hold_message,http_headers,id_by_source,id_for_handler,id_from,id_of_source,id_read,id_text,idem_discard_text,idem_requeue_text,idem_resend_text,idem_retry_text,idem_try_insert_many_text,in_hours,inbox_accept,inbox_apply_many_text,inbox_discard_text,inbox_forgot,inbox_has,inbox_id,inbox_insert,inbox_requeue_text,inbox_slot,inbox_xmin,interval_arg,is_blank,is_discarded,is_evidence,is_jcs,is_mine,is_no_value,is_odd,is_open_letter,is_ordinary,is_own_row,is_sequence_behind,is_settled_by_copy,is_stored,is_stuck_event,is_topic,is_trusted_type,is_uri_reference,is_uuid,is_waiting,json_children,jsonb_bytes,kafka_topic_valid,keep_rows,keeps_snapshot,kept_leaves,last_header,last_outage,last_position,last_recovery,last_report,last_seq,leaf_day,leave_to_recovery,letter_cause,letter_id,limit_bytes,limit_digits,limit_size,limits_in,lock_key,lock_last_letter,lock_newest,lock_next_letter,lock_open_letter,lock_outbox,lock_schedule,log_position,logged_position,look_for_copy,look_for_outage,mark_for_tests,mark_letter_applied,mask_json,mask_message,may_call,may_discard,may_resume,maybe_applied,must_hold,named_letter,nearest_double,needs_quotes,next_attempt,note_alive,note_answer,note_change,note_origin,note_pause,note_resume,note_sweep,numbers_in,numeric_word,objects,origin,origin_change,origin_note,outbox_emit_text,outbox_next_seq,outbox_parked,outbox_slot,outbox_slots,outbox_valid,outbox_waiting,owner_complete,parked_deleted,payload_size,plain_version,pointer_hits,pointer_token,pointers_into,problem,random_bytes,read_limits,read_pointers,readable,record_answer,record_claim,record_complete,record_for_update,record_insert_unseen,record_key,record_lock,record_lock_new,record_owned,record_read,record_renew,record_to_settle,record_update,record_valid,records_to_retry,refuse_arg,refuse_attempt,refuse_copy,refuse_depth,refuse_id_type,refuse_read_only,refuse_snapshot,refuse_state,refuse_unwritten,relay_accepts,relay_barrier,relay_begin_topic,relay_figures,relay_flush,relay_lock,relay_look,relay_mismatch,relay_partitions,relay_pid,relay_poll,relay_protocol,relay_start,relay_state,relay_stopped,relay_sweep_due,relay_table_rights,relay_tell,relay_window,release_next_letter,remove_waiting_call,repeated_names_size,request_hash,requeue_chosen,requeue_events,requeue_letters,require,require_arg,require_operation,require_tests,reread_events,resend_events,response_args,resume_database,resume_topic,retry_calls,retry_seconds,revoke_extra_rights,rights_due,rights_held,rights_of,routines,scientific,setting,setting_definitions,setting_value,settle_by_copy,settled_by_copy_prefix,setup_citus,sha1,shrink_indexes,source_hash,source_of_message,spellings,status_arg,store_hash_key,stored_source,sweep_batch,sweep_due_since,sweep_inbox,sweep_letters,sweep_notes,sweep_part,sweep_records,sweep_truncate,take_letter,take_letter_after,take_once_key,take_possession,test_end_lease,test_events,test_reset,topic_changed,trim_key,unasked_calls,undo_discard,uninstall,unquote,unsent_topics,utc_day,utf16_order,uuid7,uuid7_day,valid_inbox_id,waiting_from,wake_relay,warn_if_old,why_calls_wait,why_sweep_waits,with_last_failure,with_lease}'))
+	WHERE (p.pronamespace = n.oid AND p.proname = ANY ('{advance_sequences,all_held,apply_behind_letters,apply_known_id,arg_hint,as_duration,as_unknown,audit_letters,bare_key,barrier,barrier_clock,barrier_lock_class,bound_apply,bound_apply_many,bound_claim_stale,bound_complete,bound_mark_unknown,bound_pause,bound_try_insert,bound_yield,branch,built_in_rights,cancel_call,canonical_list,canonical_part,canonical_utf8,canonical_value,check_event,check_event_count,check_event_headers,check_hash,check_lease,check_letter_count,check_message,check_name,check_source,check_value,choose_letters,citus_join,citus_setup_missing,claim_args,claim_by_key,claim_gives_up,claim_outcome,claim_to_schedule,claim_won,clock,close_to_public,commit_durably,copy_reason,count_all_quotes,count_arg,count_digits,count_failure,count_json_values,count_published_events,count_quotes,daily_sweep,database_made_at,defer_call,discard_chosen,discard_events,discard_letters,drop_outdated_letter,durable,duration,duration_in,end_pauses,ended_tries,erased_context,error_of_second_source,event_changed,extra_rights,fast_complete,fast_start,find_missed_events,foreign_objects,given_id,given_ids,grant_rights,has_foreign_events,has_inherited_work,has_letters,has_old_rows,has_standby,has_too_many_values,hash_hmac,hash_key_add,hash_key_import,hash_key_retire,header_pairs,headers_ok,hmac_sha256,hold_message,http_headers,id_by_source,id_for_handler,id_from,id_of_source,id_read,id_text,idem_discard_text,idem_requeue_text,idem_resend_text,idem_retry_text,idem_try_insert_many_text,in_hours,inbox_accept,inbox_apply_many_text,inbox_discard_text,inbox_forgot,inbox_has,inbox_id,inbox_insert,inbox_requeue_text,inbox_slot,inbox_xmin,interval_arg,is_blank,is_discarded,is_evidence,is_jcs,is_mine,is_no_value,is_odd,is_open_letter,is_ordinary,is_own_row,is_sequence_behind,is_settled_by_copy,is_stored,is_stuck_event,is_topic,is_trusted_type,is_uri_reference,is_uuid,is_waiting,json_children,jsonb_bytes,kafka_topic_valid,keep_rows,keeps_snapshot,kept_leaves,last_header,last_outage,last_position,last_recovery,last_report,last_seq,leaf_day,leave_to_recovery,letter_cause,letter_id,limit_bytes,limit_digits,limit_size,limits_in,lock_key,lock_last_letter,lock_newest,lock_next_letter,lock_open_letter,lock_outbox,lock_schedule,log_position,logged_position,look_for_copy,look_for_outage,mark_for_tests,mark_letter_applied,mask_json,mask_message,may_be_half_done,may_call,may_discard,may_resume,maybe_applied,must_hold,named_letter,nearest_double,needs_quotes,next_attempt,note_alive,note_answer,note_change,note_origin,note_pause,note_resume,note_sweep,numbers_in,numeric_word,objects,origin,origin_change,origin_note,outbox_emit_text,outbox_next_seq,outbox_parked,outbox_slot,outbox_slots,outbox_valid,outbox_waiting,owner_complete,parked_deleted,payload_size,plain_version,pointer_hits,pointer_token,pointers_into,problem,random_bytes,read_limits,read_pointers,readable,record_answer,record_claim,record_complete,record_for_update,record_insert_unseen,record_key,record_lock,record_lock_new,record_owned,record_read,record_renew,record_to_settle,record_update,record_valid,records_to_retry,refuse_arg,refuse_attempt,refuse_copy,refuse_depth,refuse_id_type,refuse_read_only,refuse_snapshot,refuse_state,refuse_unwritten,relay_accepts,relay_barrier,relay_begin_topic,relay_figures,relay_flush,relay_lock,relay_look,relay_mismatch,relay_partitions,relay_pid,relay_poll,relay_protocol,relay_start,relay_state,relay_stopped,relay_sweep_due,relay_table_rights,relay_tell,relay_window,release_next_letter,remove_waiting_call,repeated_names_size,request_hash,requeue_chosen,requeue_events,requeue_letters,require,require_arg,require_operation,require_tests,reread_events,resend_events,response_args,resume_database,resume_topic,retry_calls,retry_seconds,revoke_extra_rights,rights_due,rights_held,rights_of,routines,scientific,setting,setting_definitions,setting_value,settle_by_copy,settled_by_copy_prefix,setup_citus,sha1,shrink_indexes,source_hash,source_of_message,spellings,status_arg,store_hash_key,stored_source,sweep_batch,sweep_due_since,sweep_inbox,sweep_letters,sweep_notes,sweep_part,sweep_records,sweep_truncate,take_letter,take_letter_after,take_once_key,take_possession,test_end_lease,test_events,test_reset,topic_changed,trim_key,unasked_calls,undo_discard,uninstall,unquote,unsent_topics,utc_day,utf16_order,uuid7,uuid7_day,valid_inbox_id,waiting_from,wake_relay,warn_if_old,why_calls_wait,why_sweep_waits,window_arg,with_last_failure,with_lease}'))
 		OR (p.pronamespace = '"public"'::regnamespace AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_move_keys,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_copy_reason,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}'))
 $$;
 COMMENT ON FUNCTION idem.routines() IS 'internal: the functions and procedures of idem';
@@ -7384,6 +7397,22 @@ END
 $$;
 COMMENT ON FUNCTION idem.interval_arg(interval, text, boolean, interval)
 	IS 'internal: checks a length of time, and warns if it is longer than usual';
+
+-- A window that is too long lets a call be repeated after the provider has forgotten it.
+CREATE OR REPLACE FUNCTION idem.window_arg(value interval) RETURNS interval
+	LANGUAGE plpgsql STABLE STRICT PARALLEL SAFE
+AS $$
+BEGIN
+	value := idem.interval_arg(value, 'dedup_window', may_be_zero => true);
+	IF value > '90 days' THEN
+		PERFORM idem.refuse_arg('dedup_window', 'is longer than 90 days',
+			'A number without a unit is read as seconds, not milliseconds. Give a unit, such as ''24 h''. '
+			'If the provider keeps its keys for longer, give ''90 days''.');
+	END IF;
+	RETURN value;
+END
+$$;
+COMMENT ON FUNCTION idem.window_arg(interval) IS 'internal: checks a dedup_window';
 
 CREATE OR REPLACE FUNCTION idem.count_arg(value integer, argument text, most integer) RETURNS integer
 	LANGUAGE plpgsql IMMUTABLE PARALLEL SAFE
@@ -8463,9 +8492,9 @@ BEGIN
 END
 $$;
 
--- Callers act on a committed record, so it must survive a crash.  The trigger is deferred, because the caller may
--- turn synchronous_commit off after its last call.  It does not fire for replicated rows: since PostgreSQL 16, an
--- apply worker can't run deferred triggers.
+-- Callers act on a committed record, so it must survive a crash or a failover.  The trigger is deferred, because the
+-- caller may turn synchronous_commit off after its last call.  It does not fire for replicated rows: since
+-- PostgreSQL 16, an apply worker can't run deferred triggers.
 --
 -- Like idem.record_valid, it runs with the rights and the search_path of the writer.
 CREATE OR REPLACE FUNCTION idem.commit_durably() RETURNS trigger
@@ -8473,12 +8502,12 @@ CREATE OR REPLACE FUNCTION idem.commit_durably() RETURNS trigger
 AS $$
 BEGIN
 	IF pg_catalog.current_setting('synchronous_commit') OPERATOR(pg_catalog.=) 'off' THEN
-		SET LOCAL synchronous_commit = local;
+		SET LOCAL synchronous_commit = on;
 	END IF;
 	RETURN NEW;		-- is ignored, and cheaper than an expression
 END
 $$;
-COMMENT ON FUNCTION idem.commit_durably() IS 'internal: makes the commit wait for the disk';
+COMMENT ON FUNCTION idem.commit_durably() IS 'internal: makes the commit wait for the disk and the standby';
 
 DO $$
 BEGIN
@@ -8688,7 +8717,7 @@ $$;
 COMMENT ON FUNCTION idem.has_standby() IS 'internal: whether events and answers wait for a synchronous standby';
 
 -- Has the commit of this transaction wait until the standby has all that it has seen.  insist: even if the session
--- has asked not to wait.
+-- has asked not to wait, by synchronous_commit = local.
 CREATE OR REPLACE FUNCTION idem.barrier(insist boolean) RETURNS void
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE
 AS $$
@@ -8696,7 +8725,8 @@ BEGIN
 	IF NOT idem.has_standby() OR current_setting('transaction_read_only') = 'on' THEN
 		RETURN;
 	END IF;
-	IF insist AND current_setting('synchronous_commit') IN ('off', 'local') THEN
+	IF current_setting('synchronous_commit') = 'off' OR (insist AND current_setting('synchronous_commit') = 'local')
+	THEN
 		PERFORM set_config('synchronous_commit', 'on', true);
 	END IF;
 	-- a cancelled wait is a mere warning
@@ -9069,6 +9099,15 @@ CREATE OR REPLACE FUNCTION idem.may_resume(r idem.idempotency, now timestamptz, 
 COMMENT ON FUNCTION idem.may_resume(idem.idempotency, timestamptz, interval)
 	IS 'internal: whether work may run again after its lease';
 
+-- Work whose claim names neither a lease nor a call commits with its response, so it leaves a record in progress only
+-- by mistake, unless it yields.  Such a claim turns RESUMED into BECOMES_UNKNOWN.
+CREATE OR REPLACE FUNCTION idem.may_be_half_done(r idem.idempotency, lease interval, call_timeout interval)
+	RETURNS boolean
+	LANGUAGE SQL IMMUTABLE
+	RETURN lease IS NULL AND call_timeout IS NULL AND NOT r.yielded AND r.call_started_at IS NULL;
+COMMENT ON FUNCTION idem.may_be_half_done(idem.idempotency, interval, interval)
+	IS 'internal: whether a part of the work may have committed, which this claim would repeat';
+
 -- The record has to be written for STARTED, RESUMED and BECOMES_UNKNOWN.
 CREATE OR REPLACE FUNCTION idem.claim_outcome(r idem.idempotency, hashes bytea[], operation text,
 	now timestamptz, call_timeout interval) RETURNS text
@@ -9175,7 +9214,7 @@ BEGIN
 	IF NOT (lease, call_timeout, dedup_window, context, retention) IS NULL THEN
 		lease := idem.interval_arg(lease, 'lease');
 		call_timeout := idem.interval_arg(call_timeout, 'call_timeout', usual => '1 hour');
-		dedup_window := idem.interval_arg(dedup_window, 'dedup_window', may_be_zero => true, usual => '90 days');
+		dedup_window := idem.window_arg(dedup_window);
 		retention := idem.interval_arg(retention, 'retention');
 		IF call_timeout IS NULL AND dedup_window > '0' THEN
 			PERFORM idem.refuse_arg('dedup_window', 'needs call_timeout',
@@ -9261,6 +9300,7 @@ BEGIN
 	r := idem.as_unknown(r, now, CASE
 		WHEN r.tries >= idem.setting('max_tries')::integer
 			THEN 'idem.max_tries attempts have ended without an answer'
+		WHEN r.call_started_at IS NULL THEN 'the claim was committed without a response'
 		ELSE idem.with_last_failure(r, 'the lease was over, and the call cannot be repeated')
 	END);
 	PERFORM idem.record_update(r);
@@ -9298,6 +9338,8 @@ BEGIN
 					PERFORM idem.barrier(insist => false);
 				END IF;
 				RETURN idem.record_answer(outcome, r, terms.now);
+			ELSIF outcome = 'RESUMED' AND idem.may_be_half_done(r, terms.lease, terms.call_timeout) THEN
+				outcome := 'BECOMES_UNKNOWN';
 			END IF;
 		END IF;
 		EXIT WHEN locked IS NOT NULL;
@@ -9377,8 +9419,8 @@ CREATE OR REPLACE FUNCTION "public".idem_claim_stale(operation text,
 	SET enable_seqscan = off SET enable_sort = off SET jit = off
 AS $$
 DECLARE
-	terms	CONSTANT idem.claim_terms :=
-		idem.claim_args(idem.require_arg(operation, 'operation'), lease, NULL, NULL, NULL, NULL, NULL);
+	terms	CONSTANT idem.claim_terms := idem.claim_args(idem.require_arg(operation, 'operation'),
+		coalesce(lease, idem.duration('lease')), NULL, NULL, NULL, NULL, NULL);
 	stale	pg_catalog.record;
 BEGIN
 	max_rows := idem.count_arg(max_rows, 'max_rows', 1000);
@@ -9618,7 +9660,7 @@ CREATE OR REPLACE FUNCTION "public".idem_before_call(principal_id text, idempote
 AS $$
 BEGIN
 	timeout := idem.interval_arg(idem.require_arg(timeout, 'timeout'), 'timeout', usual => '1 hour');
-	dedup_window := idem.interval_arg(dedup_window, 'dedup_window', may_be_zero => true, usual => '90 days');
+	dedup_window := idem.window_arg(dedup_window);
 	RETURN (idem.record_renew(idem.record_key(principal_id, idempotency_key), attempt,
 		'0', timeout, dedup_window)).call_deadline;
 END

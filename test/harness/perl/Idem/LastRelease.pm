@@ -38,6 +38,7 @@ sub keeps_plain_ok
 }
 
 # The same for the calls on the last release's SQL with today's library, which asks for the update in those that match.
+# A break that comes with the update does not show yet.
 sub keeps_before_update_ok
 {
 	my ($needs_update, $what, @command) = @_;
@@ -50,10 +51,25 @@ sub keeps_before_update_ok
 		like($today{$call}, qr/\A\tERROR:  55000$/m, "$what: $call asks for the update");
 		delete $recorded{$call};
 	}
-	return _compare(\%recorded, 'calls', $what, @command);
+	_changed(\%recorded, 'calls', $what, @command);
+	return;
 }
 
 sub _compare
+{
+	my ($recorded, $file, $what, @command) = @_;
+	my @changed = _changed($recorded, $file, $what, @command);
+
+	foreach my $break (_breaks($file))
+	{
+		ok((any { $_ =~ $break->{pattern} } @changed), "$what: $break->{pattern} matches a break");
+		like(_checklist(), qr/\Q$break->{quote}\E/, "$what: the upgrade checklist announces it");
+	}
+	return;
+}
+
+# The facts that have changed.  Each must be intended to break.
+sub _changed
 {
 	my ($recorded, $file, $what, @command) = @_;
 
@@ -66,12 +82,7 @@ sub _compare
 
 	is(scalar @unintended, 0, "$what: what the last release has recorded still holds")
 	  or diag map { "$_\n$recorded->{$_}" . (exists $today{$_} ? "is now\n$today{$_}" : "is gone\n") } @unintended;
-	foreach my $break (@breaks)
-	{
-		ok((any { $_ =~ $break->{pattern} } @changed), "$what: $break->{pattern} matches a break");
-		like(_checklist(), qr/\Q$break->{quote}\E/, "$what: the upgrade checklist announces it");
-	}
-	return;
+	return @changed;
 }
 
 # first line => the indented lines below it
