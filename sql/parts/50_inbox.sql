@@ -111,7 +111,8 @@ COMMENT ON FUNCTION idem.inbox_has(text, uuid) IS 'internal: whether the inbox h
 --				idem_event_id('611a84fb-79f6-4f5d-b435-9aa34e877022', event_id)
 --
 -- In a WHERE clause, write (SELECT inbox_apply(...)).  A bare call runs for each row, and again after a concurrent
--- update, so its one true can go to a row that is not changed.  The cost only puts it behind simple conditions.
+-- update, so its one true can go to a row that is not changed.  The extension refuses such a statement with 42809.
+-- The plain SQL install can't, and there the cost only puts the call behind simple conditions.
 --
 -- If another transaction applies the same event at this moment, it waits for that one: false if it
 -- commits, true if it rolls back.  lock_timeout applies.
@@ -137,7 +138,7 @@ COMMENT ON FUNCTION @extschema@.inbox_apply(text, idem.id) IS 'true the first ti
 CREATE OR REPLACE FUNCTION idem.inbox_apply_support(request internal) RETURNS internal
 	AS 'MODULE_PATHNAME', 'inbox_apply_support'
 	LANGUAGE C STRICT;
-COMMENT ON FUNCTION idem.inbox_apply_support(internal) IS 'internal: warns of inbox_apply as a bare condition';
+COMMENT ON FUNCTION idem.inbox_apply_support(internal) IS 'internal: refuses inbox_apply as a bare condition';
 ALTER FUNCTION @extschema@.inbox_apply(text, text) SUPPORT idem.inbox_apply_support;
 ALTER FUNCTION @extschema@.inbox_apply(text, idem.id) SUPPORT idem.inbox_apply_support;
 -- end of extension only
