@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * schedule_support.c
- *		A warning for idem_schedule in a select list, beside another call that may write.
+ *		Refuses idem_schedule in a select list, beside another call that may write.
  *
  * The function returns a set of one row or none.  Depending on the plan, the executor evaluates the rest of
  * the select list once for each of those rows, or also once more to find that the set has ended.
@@ -27,20 +27,29 @@ typedef struct SelectList
 	Oid			writer;			/* one beside it that may write, or InvalidOid */
 } SelectList;
 
-/* Built-in functions such as clock_timestamp() are volatile too, but they write nothing of the application's. */
+/*
+ * Built-in functions such as clock_timestamp() are volatile too, but they write nothing of the application's.  Nor does
+ * one that is allowed in a parallel query, such as idem_uuid7().
+ */
 static bool
 may_write(Oid function)
 {
-	return function >= FirstNormalObjectId && func_volatile(function) == PROVOLATILE_VOLATILE;
+	return function >= FirstNormalObjectId && func_volatile(function) == PROVOLATILE_VOLATILE &&
+		func_parallel(function) == PROPARALLEL_UNSAFE;
 }
 
-/* A set's arguments, and a call that takes its rows, run as their author expects.  Subqueries are not entered. */
+/*
+ * The arguments of a set or an aggregate, and a call that takes a set's rows, run as their author expects.  Subqueries
+ * are not entered.
+ */
 static bool
 find_calls(Node *node, void *context)
 {
 	SelectList *list = context;
 
-	if (node != NULL && IsA(node, FuncExpr))
+	if (node == NULL || IsA(node, Aggref) || IsA(node, WindowFunc))
+		return false;
+	if (IsA(node, FuncExpr))
 	{
 		FuncExpr   *call = (FuncExpr *) node;
 
@@ -64,25 +73,22 @@ PG_FUNCTION_INFO_V1(schedule_support);
 Datum
 schedule_support(PG_FUNCTION_ARGS)
 {
-	static bool has_warned = false;
 	SupportRequestSimplify *request = (SupportRequestSimplify *) PG_GETARG_POINTER(0);
 	SelectList	list = {0};
 
-	if (has_warned || !IsA(request, SupportRequestSimplify) || request->root == NULL || request->root->parse == NULL)
+	if (!IsA(request, SupportRequestSimplify) || request->root == NULL || request->root->parse == NULL)
 		PG_RETURN_POINTER(NULL);
 
 	list.schedule = request->fcall->funcid;
 	find_calls((Node *) request->root->parse->targetList, &list);
 	if (list.has_schedule && OidIsValid(list.writer))
-	{
-		has_warned = true;
-		ereport(WARNING,
-				(errmsg("beside idem_schedule in a select list, %s can run twice, or not at all",
+		ereport(ERROR,
+				(errcode(ERRCODE_WRONG_OBJECT_TYPE),
+				 errmsg("beside idem_schedule in a select list, %s can run twice, or not at all",
 						get_func_name(list.writer)),
-				 errdetail("idem_schedule returns a set, whose rows decide how often the rest of the list runs. "
-						   "This warning comes once for each connection."),
-				 errhint("Call idem_schedule in a statement of its own. "
+				 errdetail("idem_schedule returns a set, whose rows decide how often the rest of the list runs."),
+				 errhint("Call idem_schedule in a statement of its own. If the other function writes nothing, "
+						 "declare it STABLE. "
 						 "See \"Where to claim, emit and schedule\" in docs/plpgsql.md.")));
-	}
 	PG_RETURN_POINTER(NULL);
 }

@@ -1,4 +1,4 @@
-# What goes wrong beside idem_schedule and for several rows, that the guide's forms help, and the extension's warning.
+# What goes wrong beside idem_schedule and for several rows, that the guide's forms help, and what is refused.
 
 use strict;
 use warnings FATAL => 'all';
@@ -8,8 +8,7 @@ use Test::More;
 use Idem::Cluster;
 use Idem::Readme;
 
-# test/run fails a test whose server has logged the warning.
-my $node = Idem::Cluster->start_new('main', preload => 0, conf => "fsync = off\nlog_min_messages = error\n");
+my $node = Idem::Cluster->start_new('main', preload => 0, conf => "fsync = off\n");
 my (undef, $counted) = blocks('Where to claim, emit and schedule', 'sql');
 my $EMIT = q{outbox_emit('t', 'k', 'e', '{}')};
 my ($NEW, $KNOWN) = map { "idem_schedule('p', '$_', 'sms')" } qw(new known);
@@ -21,45 +20,73 @@ SELECT $KNOWN;
 CREATE TABLE account AS SELECT id, 0 AS balance FROM generate_series(6, 1, -1) AS id;
 CREATE TABLE consent AS SELECT id, id % 2 = 0 AS wants_sms FROM generate_series(1, 6) AS id;
 CREATE FUNCTION own_write() RETURNS uuid RETURN $EMIT;
+CREATE FUNCTION own_read() RETURNS bigint STABLE RETURN (SELECT count(*) FROM account);
 END
 
-# Runs a statement twice in a new connection, and rolls each back.  Checks the keys of its events, those of the calls
-# afterwards, and the number of warnings.
+# Runs a statement and rolls it back.  Checks the keys of its events, and those of the calls afterwards.
 sub leaves
 {
-	my ($statement, $events, $calls, $warns) = @_;
-	my $answer = $node->try(<<"END" x 2);
+	my ($statement, $events, $calls) = @_;
+	my $answer = $node->try(<<"END");
 BEGIN;
 $statement;
 SELECT (SELECT string_agg(partition_key, ' ' ORDER BY seq) FROM idem.outbox),
 	(SELECT string_agg(idempotency_key, ' ' ORDER BY attempt) FROM idem.idempotency);
 ROLLBACK;
 END
-	my $warnings = () = $answer->{error} =~ /WARNING: .*beside idem_schedule/g;
 
 	die $answer->{error} if $answer->{sqlstate};
-	return is_deeply([ $answer->{output} =~ /(.*)\|(.*)\z/, $warnings ],
-		[ $events, $calls, $warns && !$node->{plain} ? 1 : 0 ], $statement =~ s/\s+/ /gr);
+	return is_deeply([ $answer->{output} =~ /(.*)\|(.*)\z/ ], [ $events, $calls ], $statement =~ s/\s+/ /gr);
 }
+
+sub is_refused
+{
+	my ($statement) = @_;
+
+	return like($node->try("BEGIN; $statement; ROLLBACK")->{error}, qr/42809: beside idem_schedule/, $statement);
+}
+
+# The plain SQL install has no planner's hook.
+sub only_plain_leaves { my @case = @_; return $node->{plain} ? leaves(@case) : is_refused($case[0]) }
 
 sub fetching_one_row { my ($query) = @_; return "DECLARE result CURSOR FOR $query; FETCH result" }
 
-subtest 'a write beside idem_schedule' => sub {
-	leaves("SELECT $CANCEL, $KNOWN", '', '', 'warns');
-	leaves("SELECT $EMIT, $NEW", 'k k', 'known new', 'warns');
-	leaves("SELECT $NEW, own_write()::text", 'k k', 'known new', 'warns');
-	leaves("SELECT $EMIT, ($KNOWN).attempt", '', 'known', 'warns');
-	leaves("SELECT jsonb_build_array($EMIT, $KNOWN)", '', 'known', 'warns');
-	leaves("SELECT count(*) FROM (SELECT $EMIT, $NEW) AS done", 'k k', 'known new', 'warns');
-	leaves("DO \$\$ BEGIN PERFORM $EMIT, $FOR_ROW FROM account WHERE id < 3; END \$\$",
-		'k k k k', 'known 2 1', 'warns');
+subtest 'idem_unschedule beside idem_schedule' => sub {
+	for my $ids (q{'p', 'known'}, q{'p', '"quoted"'}, q{7, 'k'}, q{'p', 7}, q{7, md5('')::uuid})
+	{
+		my ($cancel, $schedule) = map { "idem_$_($ids, 'sms')" } qw(unschedule schedule);
+
+		is_refused("SELECT $cancel, $schedule");
+		is_refused("DO \$\$ BEGIN PERFORM $cancel, $schedule; END \$\$");
+		is($node->value("BEGIN; SELECT $cancel \\gset\nSELECT count(*) FROM (SELECT $schedule) AS s; ROLLBACK"),
+			1, "$ids: in statements of their own, the call is scheduled");
+	}
+	leaves("SELECT $NEW; SELECT idem_unschedule('p', 'new', 'sms')", '', 'known');
+	leaves("SELECT idem_schedule(7, 7, 'sms'); SELECT idem_unschedule(7, 7, 'sms')", '', 'known');
+	leaves("DO \$\$ BEGIN PERFORM $CANCEL; PERFORM $KNOWN; PERFORM $CANCEL; PERFORM $KNOWN; END \$\$", '', 'known');
+	leaves("DO \$\$ DECLARE r record; BEGIN PERFORM $CANCEL; SELECT $KNOWN INTO r; PERFORM $CANCEL; END \$\$", '', '');
+	leaves("DO \$\$ DECLARE r record; BEGIN
+		FOR r IN SELECT id FROM account, LATERAL $FOR_ROW LOOP PERFORM idem_unschedule('p', r.id, 'sms'); END LOOP;
+		END \$\$", '', 'known');
+};
+
+subtest 'another write beside idem_schedule' => sub {
+	only_plain_leaves("SELECT $EMIT, $NEW", 'k k', 'known new');
+	only_plain_leaves("SELECT $NEW, own_write()::text", 'k k', 'known new');
+	only_plain_leaves("SELECT $EMIT, ($KNOWN).attempt", '', 'known');
+	only_plain_leaves("SELECT jsonb_build_array($EMIT, $KNOWN)", '', 'known');
+	only_plain_leaves("SELECT count(*) FROM (SELECT $EMIT, $NEW) AS done", 'k k', 'known new');
+	only_plain_leaves("DO \$\$ BEGIN PERFORM $EMIT, $FOR_ROW FROM account WHERE id < 3; END \$\$",
+		'k k k k', 'known 2 1');
 	leaves("SELECT * FROM $KNOWN, $EMIT", '', 'known');
 };
 
-subtest 'what gets no warning' => sub {
+subtest 'what is accepted' => sub {
 	leaves("SELECT $CANCEL; SELECT $KNOWN", '', 'known');
 	leaves("SELECT $EMIT; SELECT $NEW", 'k', 'known new');
 	leaves("SELECT clock_timestamp(), random(), idem_hash('{}'), $NEW", '', 'known new');
+	leaves("SELECT idem_uuid7(), own_read(), $NEW", '', 'known new');
+	leaves("SELECT count($EMIT), $NEW FROM account WHERE id < 3", 'k k', 'known new');
 	leaves("SELECT $KNOWN, $NEW", '', 'known new');
 	leaves("SELECT $EMIT, (SELECT attempt FROM $KNOWN)", 'k', 'known');
 	leaves("SELECT $EMIT FROM $NEW", 'k', 'known new');
