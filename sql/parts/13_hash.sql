@@ -25,19 +25,20 @@ CREATE OR REPLACE FUNCTION @extschema@.idem_canonical(body jsonb, mode text DEFA
 	LANGUAGE C IMMUTABLE STRICT PARALLEL SAFE;
 COMMENT ON FUNCTION @extschema@.idem_canonical(jsonb, text) IS 'canonical text of a JSON value (RFC 8785 layout, exact numbers)';
 
--- For JSON text, these errors are possible as well:
+-- JSON text may begin with a UTF-8 byte order mark, which is skipped.  These errors are possible as well:
 --
---	22P02	it is not JSON (RFC 8259), or has a byte-order mark or half of a surrogate pair
+--	22P02	it is not JSON (RFC 8259), or has half of a surrogate pair
 --	22P05	it has \u0000, or a character that the database's encoding does not have
---	22021	it is not valid UTF-8
+--	22021	it is not valid UTF-8, looks like UTF-16 or UTF-32, or has a zero byte
 --	22030	an object has the same name twice
 --	22003	jsonb can't hold one of its numbers
 --	54000	it has more than 16,777,216 members
 --
--- Each names the byte where the problem is, counted from 1 in the text as UTF-8.
+-- Each message names the cause, and quotes nothing of the text, so it can go to the client.  It names the byte where
+-- the problem is, counted from 1 in the text as UTF-8.
 --
--- The plain SQL install names no position, raises 22021 for a zero byte, and checks the syntax before the
--- depth.  Before all that, it raises 54000 for more than two million names and values.
+-- The plain SQL install names no position, has one message for most faults of syntax, and checks the encoding first and
+-- the depth last.  Before all that, it raises 54000 for more than two million names and values.
 CREATE OR REPLACE FUNCTION @extschema@.idem_canonical(body text, mode text DEFAULT 'exact') RETURNS text
 	AS 'MODULE_PATHNAME', 'idem_canonical_text'
 	LANGUAGE C IMMUTABLE STRICT PARALLEL SAFE;

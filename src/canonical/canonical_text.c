@@ -139,18 +139,14 @@ check_opening(TextPasses *passes, const char *at, bool *empty)
 	return bracket == '{' ? check_name(reader, at) : at;
 }
 
-/* Check all of the text but for repeated names. */
+/* Check all of the text from "at" on, but for repeated names. */
 static bool
-check_text(TextPasses *passes)
+check_text(TextPasses *passes, const char *at)
 {
 	CanonicalReader *reader = &passes->reader;
 	const char *end = reader->end;
-	const char *at = reader->text;
 	bool		value_ended;
 
-	if (end - at >= 3 && memcmp(at, "\xEF\xBB\xBF", 3) == 0)
-		return canonical_refuse(reader, CANONICAL_TEXT_BYTE_ORDER_MARK, at, 3);
-	at = canonical_skip_space(at, end);
 	do
 	{
 		canonical_tick(reader, at);
@@ -171,6 +167,24 @@ check_text(TextPasses *passes)
 
 	at = canonical_skip_space(at, end);
 	return at == end || canonical_refuse(reader, CANONICAL_TEXT_GOES_ON, at, 1);
+}
+
+/* After a refusal, name the encoding or a zero byte if that is the cause. */
+static void
+blame_bytes(CanonicalReader *reader)
+{
+	const char *text = reader->text;
+	CanonicalTextError *error = reader->error;
+	size_t		len = (size_t) (reader->end - text);
+
+	if (error->fault == CANONICAL_TEXT_NO_MEMORY)
+		return;
+	/* a byte order mark of UTF-16, or an ASCII character in it */
+	if (len > 0 && len % 2 == 0 &&
+		(text[0] == '\0' || text[1] == '\0' || memcmp(text, "\xFF\xFE", 2) == 0 || memcmp(text, "\xFE\xFF", 2) == 0))
+		(void) canonical_refuse(reader, CANONICAL_TEXT_WIDE, text, 2);
+	else if (error->at < len && text[error->at] == '\0')
+		error->fault = CANONICAL_TEXT_ZERO_BYTE;
 }
 
 /*
@@ -436,6 +450,13 @@ write_value(TextPasses *passes, const char *at)
 	}
 }
 
+/* The length of a byte order mark at the start, which RFC 8259 lets a parser ignore; 0 without one. */
+size_t
+canonical_mark_length(const char *utf8, size_t len)
+{
+	return len >= 3 && memcmp(utf8, "\xEF\xBB\xBF", 3) == 0 ? 3 : 0;
+}
+
 /*
  * Write the canonical form of a JSON text.  On false, "error" says what is
  * wrong; the sink may have got a part of the text then.  The caller flushes the
@@ -453,6 +474,7 @@ canonical_text(CanonicalSink *sink, const char *utf8, size_t len,
 {
 	TextPasses	passes;
 	CanonicalReader *reader = &passes.reader;
+	const char *value;
 	bool		done;
 
 	error->fault = CANONICAL_TEXT_FINE;
@@ -473,13 +495,16 @@ canonical_text(CanonicalSink *sink, const char *utf8, size_t len,
 	passes.nmembers = 0;
 	passes.members_space = SMALL_MEMBERS;
 
-	done = canonical_ends_init(&passes.ends, reader) && check_text(&passes);
+	value = canonical_skip_space(utf8 + canonical_mark_length(utf8, len), reader->end);
+	done = canonical_ends_init(&passes.ends, reader) && check_text(&passes, value);
 	if (done)
 	{
 		canonical_ends_complete(&passes.ends);
 		reader->next_tick = utf8;
-		done = write_value(&passes, canonical_skip_space(utf8, reader->end)) != NULL;
+		done = write_value(&passes, value) != NULL;
 	}
+	else
+		blame_bytes(reader);
 	canonical_ends_release(&passes.ends, reader);
 	if (passes.members != passes.small_members)
 		canonical_release(reader, passes.members);

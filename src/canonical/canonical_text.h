@@ -28,7 +28,8 @@ typedef enum CanonicalTextFault
 {
 	CANONICAL_TEXT_FINE,
 	CANONICAL_TEXT_TOO_LONG,	/* more than CANONICAL_TEXT_MAX bytes */
-	CANONICAL_TEXT_BYTE_ORDER_MARK,
+	CANONICAL_TEXT_WIDE,		/* UTF-16 or UTF-32 */
+	CANONICAL_TEXT_ZERO_BYTE,
 	CANONICAL_TEXT_ENDS_EARLY,
 	CANONICAL_TEXT_NO_VALUE,	/* a value was due, this is none */
 	CANONICAL_TEXT_NO_NAME,		/* a member's name was due */
@@ -73,6 +74,7 @@ typedef struct CanonicalTextHost
 	void	   *ctx;
 } CanonicalTextHost;
 
+extern size_t canonical_mark_length(const char *utf8, size_t len);
 extern bool canonical_text(CanonicalSink *sink, const char *utf8, size_t len,
 						   CanonicalMode mode, const CanonicalTextHost *host,
 						   CanonicalTextError *error);

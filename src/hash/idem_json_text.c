@@ -35,14 +35,14 @@ release_block(void *ctx pg_attribute_unused(), void *block)
 	pfree(block);
 }
 
-/* Say what is wrong with a text: SQLSTATE, message and what helps. */
+/*
+ * Say what is wrong with a text: SQLSTATE, message and what helps.  The packages send the message to the client, and
+ * it goes into the log, so it must not quote the text.
+ */
 static void
-report_text(const CanonicalTextError *error, const char *utf8)
+report_text(const CanonicalTextError *error)
 {
 	size_t		byte = error->at + 1;
-	int			shown = (int) Min(error->len, IDEM_SHOWN_NUMBER_LEN);
-	const char *dots = error->len > IDEM_SHOWN_NUMBER_LEN ? "..." : "";
-	const char *begin = utf8 + error->at;
 
 	switch (error->fault)
 	{
@@ -51,11 +51,15 @@ report_text(const CanonicalTextError *error, const char *utf8)
 					(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED), errargument("body"),
 					 errmsg("JSON text is longer than %d bytes in UTF-8",
 							CANONICAL_TEXT_MAX)));
-		case CANONICAL_TEXT_BYTE_ORDER_MARK:
+		case CANONICAL_TEXT_WIDE:
 			ereport(ERROR,
-					(errcode(ERRCODE_INVALID_TEXT_REPRESENTATION), errargument("body"),
-					 errmsg("JSON text begins with a byte-order mark, at byte %zu", byte),
-					 errhint("Send the text without the first three bytes, EF BB BF.")));
+					(errcode(ERRCODE_CHARACTER_NOT_IN_REPERTOIRE), errargument("body"),
+					 errmsg("JSON text looks like UTF-16 or UTF-32, and must be UTF-8"),
+					 errhint("Use mode \"raw\" for a body that is not JSON in UTF-8.")));
+		case CANONICAL_TEXT_ZERO_BYTE:
+			ereport(ERROR,
+					(errcode(ERRCODE_CHARACTER_NOT_IN_REPERTOIRE), errargument("body"),
+					 errmsg("JSON text has a NUL byte at byte %zu", byte)));
 		case CANONICAL_TEXT_ENDS_EARLY:
 			ereport(ERROR,
 					(errcode(ERRCODE_INVALID_TEXT_REPRESENTATION), errargument("body"),
@@ -118,15 +122,13 @@ report_text(const CanonicalTextError *error, const char *utf8)
 		case CANONICAL_TEXT_RANGE:
 			ereport(ERROR,
 					(errcode(ERRCODE_NUMERIC_VALUE_OUT_OF_RANGE), errargument("body"),
-					 errmsg("JSON number %.*s%s at byte %zu is out of range",
-							shown, begin, dots, byte),
+					 errmsg("JSON number is out of range at byte %zu", byte),
 					 errdetail("A number can have up to %d digits before the decimal point and %d after it.",
 							   CANONICAL_WHOLE_DIGITS_MAX, CANONICAL_FRACTION_DIGITS_MAX)));
 		case CANONICAL_TEXT_JCS:
 			ereport(ERROR,
 					(errcode(ERRCODE_NUMERIC_VALUE_OUT_OF_RANGE), errargument("body"),
-					 errmsg("JSON number %.*s%s at byte %zu has no canonical form in mode \"jcs\"",
-							shown, begin, dots, byte),
+					 errmsg("JSON number at byte %zu has no canonical form in mode \"jcs\"", byte),
 					 errdetail("RFC 8785 writes the nearest double, and the number is beyond the range of doubles."),
 					 errhint("Use mode \"exact\", or send the number as a string.")));
 		case CANONICAL_TEXT_DUPLICATE:
@@ -152,7 +154,7 @@ report_text(const CanonicalTextError *error, const char *utf8)
  *
  * Raises what canonical_text refuses, each with its own message that names the
  * byte, counted from 1: 22P02 for what is not JSON
- * text, 22P05 for \u0000, 22021 for invalid UTF-8, 22030 for a repeated name,
+ * text, 22P05 for \u0000, 22021 for invalid UTF-8 or a zero byte, 22030 for a repeated name,
  * 22003 for a number that is out of range, in mode jcs that of doubles, 54001 for
  * more than 1,000 levels, 54000 for more than 2 GB of UTF-8 or 16,777,216
  * members of objects that are open at one place.
@@ -171,6 +173,6 @@ idem_write_utf8(CanonicalSink *sink, const char *utf8, size_t len,
 	/* What it takes for 1,000 levels is within what the server keeps in reserve. */
 	check_stack_depth();
 	if (!canonical_text(sink, utf8, len, mode, &host, &error))
-		report_text(&error, utf8);
+		report_text(&error);
 }
 

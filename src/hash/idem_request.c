@@ -22,6 +22,7 @@
 #include "utils/builtins.h"
 #include "utils/fmgrprotos.h"
 
+#include "canonical/canonical_text.h"
 #include "common/compat.h"
 #include "common/idem_args.h"
 #include "idem_canonical.h"
@@ -93,6 +94,7 @@ static Jsonb *
 strict_jsonb(const char *utf8, size_t len)
 {
 	CanonicalSink sink;
+	size_t		mark = canonical_mark_length(utf8, len);
 	char	   *json;
 
 	if (len > SELECT_MAX_BYTES)
@@ -104,7 +106,9 @@ strict_jsonb(const char *utf8, size_t len)
 	canonical_init(&sink, discard, NULL);
 	idem_write_utf8(&sink, utf8, len, CANONICAL_EXACT);
 
-	/* the encoding of the database, and a zero byte at the end */
+	/* no byte order mark, the encoding of the database, and a zero byte at the end */
+	utf8 += mark;
+	len -= mark;
 	json = pg_any_to_server(utf8, (int) len, PG_UTF8);
 	if (json == utf8)
 		json = pnstrdup(utf8, len);

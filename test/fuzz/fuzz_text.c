@@ -114,6 +114,21 @@ check_canonical(const Answer *answer, CanonicalMode mode)
 	free(other.text);
 }
 
+/* A byte order mark changes nothing in a text that is accepted. */
+static void
+check_mark(const char *text, size_t len, const Answer *exact)
+{
+	size_t		mark = canonical_mark_length(text, len);
+	Answer		other;
+
+	if (mark == 0)
+		return;
+	other = read_text(text + mark, len - mark, CANONICAL_EXACT, 0, -1);
+	if (exact->accepted || (other.accepted && canonical_mark_length(text + mark, len - mark) == 0))
+		EXPECT(same_answer(exact, &other));
+	free(other.text);
+}
+
 /* One allocation fails: it says so. */
 static void
 check_without_memory(const char *text, size_t len,
@@ -144,6 +159,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 
 	check_modes(&exact, &jcs);
 	check_limits(text, len, &exact, lot);
+	check_mark(text, len, &exact);
 	if (exact.accepted)
 		check_canonical(&exact, CANONICAL_EXACT);
 	if (jcs.accepted)

@@ -50,6 +50,7 @@ SELECT bool_and(idem_request_hmac(key_id, 'POST', '/p', '{"n": 1.0}') = hmac(ide
 	   bool_and(idem_request_hmac(mode => 'jcs', path => '/p', key_id => key_id, method => 'POST', exclude => '{m}', body => '{"n": 1, "m": 2}'::jsonb) = hmac(idem_request_hash('POST', '/p', '{"n": 1, "m": 2}', exclude => '{m}', mode => 'jcs'), secret, 'sha256')) AS by_name,
 	   count(DISTINCT idem_request_hmac(key_id, 'POST', '/p', '{"n": 1.0}')) AS hashes
   FROM idem.hash_key;
+SELECT idem_request_hmac('one', 'POST', '/p', E'\ufeff{}') = idem_request_hmac('one', 'POST', '/p', '{}') AS marked;
 -- in a read-only transaction, a parallel worker, a prepared statement
 BEGIN READ ONLY;
 SELECT length(idem_request_hmac('one', 'POST', '/p', '{}'));

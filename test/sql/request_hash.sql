@@ -125,3 +125,14 @@ DROP SCHEMA request_test CASCADE;
 -- A selection from a text that is longer than the buffer in which it is checked
 SELECT idem_request_hash('POST', '/', format('{"pad": "%s", "a": 1}', repeat('x', 20000)), include => '{/a}')
 	= idem_request_hash('POST', '/', '{"a": 1}'::text, include => '{/a}') AS same;
+
+-- A byte order mark is skipped, also before a selection, but not in mode raw
+SELECT mode, include, exclude,
+	idem_request_hash('POST', '/', marked, include, exclude, mode => mode) = unmarked AS text,
+	idem_request_hash('POST', '/', convert_to(marked, 'UTF8'), include, exclude, mode => mode) = unmarked AS bytea
+FROM (
+	VALUES ('exact', NULL::text[], NULL::text[]), ('jcs', NULL, NULL), ('exact', '{a}', NULL), ('exact', NULL, '{a}'),
+		('raw', NULL, NULL)
+) AS how (mode, include, exclude),
+	concat(E'\ufeff', '{"a": 1, "b": 2}') AS marked,
+	idem_request_hash('POST', '/', '{"a": 1, "b": 2}', include, exclude, mode => mode) AS unmarked;
