@@ -49,3 +49,23 @@ suite('a body with too many values', () => {
     });
   }
 });
+
+suite("a client's body", () => {
+  const refused = [
+    [Buffer.from('\ufeff{}', 'utf16le'), 'text looks like UTF-16 or UTF-32, and must be UTF-8'],
+    ['{"secret": ', 'text ends too early'],
+    ['{"secret": 1e999999}', 'number is out of range'],
+  ];
+
+  for (const [name, open] of Object.entries(stacks)) {
+    it(`is refused with its cause, but not for a byte order mark, with ${name}`, async () => {
+      const idem = createIdem((await open(pool)).database, { logger });
+      for (const [body, cause] of refused) {
+        const { response } = await idem.once('order', 1, 'k', body, created).catch((error) => error);
+        assert.equal(JSON.parse(response.body).detail, `The body of the request is not valid: JSON ${cause}.`);
+      }
+      assert.equal((await idem.once('order', 1, 'k', Buffer.from('\ufeff{}'), created)).status, 201);
+      assert.equal((await idem.once('order', 1, 'k', '{}', assert.fail)).status, 201);
+    });
+  }
+});

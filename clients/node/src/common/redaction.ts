@@ -57,11 +57,16 @@ export function explainSetup(error: unknown): never {
 }
 
 function adviceFor(error: unknown): string | undefined {
-  const text = textOf(causesOf(error).at(-1));
+  const text = serverMessageOf(error);
   if (sqlstateOf(error) === '42883' && OWN_FUNCTION.test(text)) {
     return NOT_INSTALLED;
   }
   return sqlstateOf(error) === '42501' && OWN_PRIVILEGE.test(text) ? NOT_GRANTED : undefined;
+}
+
+/** The message of the innermost error, which may quote data. */
+export function serverMessageOf(error: unknown): string {
+  return textOf(causesOf(error).at(-1));
 }
 
 /** Prisma keeps the server's message in a property of its own. */

@@ -78,8 +78,8 @@ def idempotent[View: Callable[..., Any]](
     - The response is rendered inside the transaction.  A later change to its data or context, as in `dispatch` or
       `process_template_response`, is lost, so don't remove hidden fields there.
     - A replay is a plain `HttpResponse` without `data`, so add an envelope in a renderer, and not in a middleware.
-    - JSON gets idem's 400 if it is malformed or not in UTF-8, or has a byte order mark, `NaN`, a duplicate name, a NUL
-      or half of a surrogate pair.  To accept such bodies, use `idem.once` with `mode='raw'`.
+    - JSON gets idem's 400 if it is malformed or not in UTF-8, or has `NaN`, a duplicate name, a NUL or half of a
+      surrogate pair.  To accept such bodies, use `idem.once` with `mode='raw'`.
     - The principal and the response are stored in clear, for 3 days by default.  The body's hash has no salt, and the
       body can reach PostgreSQL's statement log, so don't wrap a view that receives a password or a card number, or
       that returns a token.

@@ -113,6 +113,19 @@ class Rules(Shop):
         self.assert_stored(0, 0)
         self.assertEqual(self.post(body='{', kind='text/plain').status_code, 201)
 
+    def test_refused_body_is_told_the_cause(self):
+        for body, cause in (
+            ('{}'.encode('utf-16'), 'UTF-16'),
+            (b'["caf\xe9"]', 'UTF-8'),
+            ('[' * 1001 + ']' * 1001, 'deep'),
+        ):
+            self.assertIn(cause, json.loads(self.post(body=body).content)['detail'])
+
+    def test_byte_order_mark_is_skipped(self):
+        first = self.post(body='\ufeff{"item": "tea"}')
+        self.assertEqual(first.status_code, 201)
+        self.assert_replay(first, self.post(body='{"item": "tea"}'))
+
     def test_body_with_too_many_values(self):
         with self.settings(DATA_UPLOAD_MAX_MEMORY_SIZE=None):
             self.assert_problem(self.post(body='[' + '0,' * 2_100_000 + '0]'), 400, 'request_malformed')

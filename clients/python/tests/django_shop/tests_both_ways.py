@@ -159,9 +159,10 @@ TABLE = {
     'caught error around a savepoint': Row(h.function(h.catch_duplicate_around_savepoint), 201, TEA),
     **ERROR_HANDLERS,
     'JSON': Row(h.rest(h.echo_data), 200, TEA, request={'body': '{"price": 4.90}', 'kind': JSON}),
+    'JSON with a byte order mark': Row(h.function(h.echo_body), 200, TEA, request={'body': '\ufeff{}', 'kind': JSON}),
     **{
         f'JSON {body}': Row(h.function(h.echo_body), 200, TEA, JSON_MUST_BE_STRICT, {'body': body, 'kind': JSON})
-        for body in (b'{', b'\xef\xbb\xbf{}', b'"th\xe9"', b'NaN', rb'"\ud83d"', rb'"\u0000"', b'{"a": 1, "a": 2}')
+        for body in (b'{', b'"th\xe9"', b'NaN', rb'"\ud83d"', rb'"\u0000"', b'{"a": 1, "a": 2}')
     },
     'bytes of a form': Row(h.function(h.echo_body), 200, TEA),
     'bytes of a multipart form': Row(h.function(h.echo_body), 200, TEA, FORM_HAS_USED_THE_STREAM, UPLOAD),

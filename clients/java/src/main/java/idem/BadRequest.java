@@ -22,14 +22,28 @@ public final class BadRequest extends RuntimeException {
     /** What is wrong with the request. */
     private final String code;
 
+    /** The response's detail, or null for the general one. */
+    private final String detail;
+
     /**
      * Creates the exception, for example for a mock in a test.
      *
      * @param code what is wrong with the request: one of the values of {@link #code()}, or a code of your own
      */
     public BadRequest(String code) {
+        this(code, null);
+    }
+
+    /**
+     * Creates the exception with a detail of its own. For a body that idem refuses, that names the cause.
+     *
+     * @param code what is wrong with the request: one of the values of {@link #code()}, or a code of your own
+     * @param detail a sentence for the client, or null for the general one for that code
+     */
+    public BadRequest(String code, String detail) {
         super(code);
         this.code = code;
+        this.detail = detail;
     }
 
     /**
@@ -49,15 +63,18 @@ public final class BadRequest extends RuntimeException {
      */
     public Response response() {
         return switch (code) {
-            case "idempotency_key_missing" -> Responses.problem(400, code, "Idempotency-Key missing",
+            case "idempotency_key_missing" -> problem("Idempotency-Key missing",
                 "This operation needs an Idempotency-Key header. "
                     + "Make a new key for each new request, and keep it for retries.");
-            case "idempotency_key_malformed" -> Responses.problem(400, code, "Idempotency-Key malformed",
+            case "idempotency_key_malformed" -> problem("Idempotency-Key malformed",
                 "Send one Idempotency-Key header, with a key of 1 to 255 characters and without control characters."
                 + " A comma is not allowed, unless the key is in double quotes.");
-            case "request_malformed" -> Responses.problem(400, code, "Request malformed",
-                "The body of the request is not valid.");
-            default -> Responses.problem(400, code, "Bad request", "The request is not valid.");
+            case "request_malformed" -> problem("Request malformed", "The body of the request is not valid.");
+            default -> problem("Bad request", "The request is not valid.");
         };
+    }
+
+    private Response problem(String title, String generalDetail) {
+        return Responses.problem(400, code, title, detail == null ? generalDetail : detail);
     }
 }

@@ -96,7 +96,7 @@ import java.lang.annotation.Target;
  * <li>A method with {@code REQUIRES_NEW} commits by itself, and is repeated by a retry after a rollback. It does not
  *     see the handler's rows, and waits for ever for one that the handler has changed.
  * <li>JSON that idem can't hash gets idem's 400, even if your parser accepts it. That is JSON which is malformed or not
- *     in UTF-8, or has a byte order mark, a duplicate name, a NUL or half a surrogate pair. To accept it, call
+ *     in UTF-8, or has a duplicate name, a NUL or half a surrogate pair. To accept it, call
  *     {@code Idem.once} with {@link Request.Mode#RAW} instead.
  * <li>A body over the property {@link IdemAutoConfiguration idem.max-body-size} gets a 413.
  * <li>A form that the handler reads as a stream has been encoded again, so {@code a=x%20y} arrives as {@code a=x+y}.

@@ -265,8 +265,7 @@ class BothWaysTest extends BankCase {
             new Row("json", "400 Bad Request | 100 open").with(StoreCase.JSON, "{\"amount\": \"all\"}"),
             new Row("json", "400 Bad Request | 100 open").with(StoreCase.JSON, ""),
             new Row("json", "415 Unsupported Media Type | 100 open").with("text/plain", "3"),
-            new Row("json", "200 97 | 97 open").with(StoreCase.JSON, "\uFEFF{\"amount\": 3}")
-                .but(Difference.REFUSES_JSON_THAT_IT_CANNOT_HASH, "400 request_malformed | 100 open"),
+            new Row("json", "200 97 | 97 open").with(StoreCase.JSON, "\uFEFF{\"amount\": 3}"),
             unhashable("{"),
             unhashable("{\"a\":1,\"a\":2}"),
             unhashable("\"\\ud83d\""),

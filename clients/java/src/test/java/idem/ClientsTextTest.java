@@ -59,6 +59,17 @@ class ClientsTextTest extends StoreCase {
         assertStored(0, 0);
     }
 
+    @Test
+    void aWrappedHandlersClientIsToldWhyItsBodyIsRefused() {
+        assertAnswer(400, "duplicate member name", send(post("/scripted", JSON, "{\"a\": 1, \"a\": 2}")));
+        assertStored(0, 0);
+    }
+
+    @Test
+    void aByteOrderMarkIsSkipped() {
+        assertReplay(send(post("/scripted", JSON, "\uFEFF{}")), send(post("/scripted", JSON, "{}")));
+    }
+
     private static Response respondWith(Response response) {
         return store.getBean(Idem.class).once("order", 1, "k", null, id -> {
             jdbc.update("INSERT INTO effect VALUES (?, 'work', 'row')", id);

@@ -10,9 +10,11 @@ import java.time.DateTimeException;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.TimeoutException;
+import java.util.function.Function;
 import java.util.regex.Pattern;
 import org.postgresql.util.PSQLException;
 import org.postgresql.util.PSQLWarning;
+import org.postgresql.util.ServerErrorMessage;
 import org.springframework.dao.OptimisticLockingFailureException;
 import org.springframework.transaction.NestedTransactionNotSupportedException;
 
@@ -159,9 +161,18 @@ public enum Fault {
 
     /** The argument that one of idem's functions has refused, or else null. */
     public static String argument(Throwable error) {
+        return fieldOf(error, ServerErrorMessage::getColumn);
+    }
+
+    /** The server's primary message, without its detail and context, or else null. It may quote data. */
+    public static String serverMessage(Throwable error) {
+        return fieldOf(error, ServerErrorMessage::getMessage);
+    }
+
+    private static String fieldOf(Throwable error, Function<ServerErrorMessage, String> field) {
         for (Throwable cause : causes(error)) {
             if (cause instanceof PSQLException sql && sql.getServerErrorMessage() != null) {
-                return sql.getServerErrorMessage().getColumn();
+                return field.apply(sql.getServerErrorMessage());
             }
         }
         return null;

@@ -86,17 +86,19 @@ public record Claim(String outcome, boolean run, boolean changed, Owner owner, R
     private static RuntimeException asBadRequest(DataAccessException error) {
         String argument = Fault.argument(error);
         if ("body".equals(argument)) {
-            return badRequest("request_malformed", error);
+            // idem's messages about a body name the cause, and quote nothing of it.
+            String detail = "The body of the request is not valid: " + Fault.serverMessage(error) + ".";
+            return badRequest("request_malformed", detail, error);
         }
         if ("idempotency_key".equals(argument)) {
             boolean missing = "22004".equals(Fault.sqlState(error));
-            return badRequest(missing ? "idempotency_key_missing" : "idempotency_key_malformed", error);
+            return badRequest(missing ? "idempotency_key_missing" : "idempotency_key_malformed", null, error);
         }
         return error;
     }
 
-    private static BadRequest badRequest(String code, Throwable cause) {
-        var error = new BadRequest(code);
+    private static BadRequest badRequest(String code, String detail, Throwable cause) {
+        var error = new BadRequest(code, detail);
         error.initCause(cause);
         return error;
     }
