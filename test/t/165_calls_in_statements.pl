@@ -46,7 +46,7 @@ sub is_refused
 	return like($node->try("BEGIN; $statement; ROLLBACK")->{error}, qr/42809: beside idem_schedule/, $statement);
 }
 
-# The plain SQL install has no planner's hook.
+# The plain SQL install has no planner hook.
 sub only_plain_leaves { my @case = @_; return $node->{plain} ? leaves(@case) : is_refused($case[0]) }
 
 sub fetching_one_row { my ($query) = @_; return "DECLARE result CURSOR FOR $query; FETCH result" }
