@@ -440,7 +440,7 @@ define_record_settings(void)
 							409, 409, 422,
 							PGC_SUSET, 0, check_mismatch_status, NULL, NULL);
 	DefineCustomBoolVariable("idem.allow_citus_worker",
-							 "Whether idem may be called on a Citus worker node without a warning.",
+							 "Whether idem may be called on a Citus worker node.",
 							 NULL,
 							 &idem_allow_citus_worker,
 							 false,

@@ -523,19 +523,20 @@ CREATE OR REPLACE FUNCTION "public".idem_canonical(body jsonb, mode text DEFAULT
 	LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL SAFE;
 COMMENT ON FUNCTION "public".idem_canonical(jsonb, text) IS 'canonical text of a JSON value (RFC 8785 layout, exact numbers)';
 
--- For JSON text, these errors are possible as well:
+-- JSON text may begin with a UTF-8 byte order mark, which is skipped.  These errors are possible as well:
 --
---	22P02	it is not JSON (RFC 8259), or has a byte-order mark or half of a surrogate pair
+--	22P02	it is not JSON (RFC 8259), or has half of a surrogate pair
 --	22P05	it has \u0000, or a character that the database's encoding does not have
---	22021	it is not valid UTF-8
+--	22021	it is not valid UTF-8, looks like UTF-16 or UTF-32, or has a zero byte
 --	22030	an object has the same name twice
 --	22003	jsonb can't hold one of its numbers
 --	54000	it has more than 16,777,216 members
 --
--- Each names the byte where the problem is, counted from 1 in the text as UTF-8.
+-- Each message names the cause, and quotes nothing of the text, so it can go to the client.  It names the byte where
+-- the problem is, counted from 1 in the text as UTF-8.
 --
--- The plain SQL install names no position, raises 22021 for a zero byte, and checks the syntax before the
--- depth.  Before all that, it raises 54000 for more than two million names and values.
+-- The plain SQL install names no position, has one message for most faults of syntax, and checks the encoding first and
+-- the depth last.  Before all that, it raises 54000 for more than two million names and values.
 CREATE OR REPLACE FUNCTION "public".idem_canonical(body text, mode text DEFAULT 'exact') RETURNS text
 	AS $$ BEGIN RAISE feature_not_supported USING MESSAGE = 'the plain SQL install of idem does not have idem_canonical_text'; END $$
 	LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL SAFE;
@@ -2269,6 +2270,26 @@ END
 $$;
 COMMENT ON FUNCTION idem.leave_to_recovery(text, text, text, interval, text, bigint) IS 'internal: use idem_schedule';
 
+-- Beside idem_schedule in a select list, idem_unschedule runs once more before the set ends, and removes the
+-- new call.  Without a planner hook, only the end of the set can tell.  Returns false, for no further row.
+CREATE OR REPLACE FUNCTION idem.refuse_lost_call(principal_id text, idempotency_key text, outcome text)
+	RETURNS boolean
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE
+AS $$
+BEGIN
+	IF outcome <> 'STARTED' OR current_setting('idem_schedule.removed', true) IS DISTINCT FROM 'on' THEN
+		RETURN false;		-- spares the usual case the query
+	ELSIF (idem.record_for_update(principal_id, idempotency_key)).state IS NULL THEN
+		RAISE wrong_object_type
+			USING MESSAGE = 'beside idem_schedule in a select list, idem_unschedule has removed the new call',
+				HINT = 'Call idem_schedule in a statement of its own. '
+					'See "Where to claim, emit and schedule" in docs/plpgsql.md.';
+	END IF;
+	RETURN false;
+END
+$$;
+COMMENT ON FUNCTION idem.refuse_lost_call(text, text, text) IS 'internal: use idem_schedule';
+
 -- idem_schedule(principal_id, idempotency_key, operation, context, delay, retention, namespace) -> one row, or none
 --
 -- Records in the caller's transaction that a call is due.  idem_claim_stale returns the record after the delay.  It does
@@ -2276,9 +2297,10 @@ COMMENT ON FUNCTION idem.leave_to_recovery(text, text, text, interval, text, big
 -- there is no row, and the commit waits for a synchronous standby as that of a replay does.  Waits for another transaction
 -- that has scheduled the same key.
 --
--- Since it returns a set, another call in its statement can run twice or not at all.  The extension warns of a volatile
--- function that is not built in and stands in the same select list, but not of one in FROM or in a subquery.  For
--- written rows, use RETURNING (SELECT attempt FROM idem_schedule(...)).  A LIMIT counts only the new calls.
+-- Since it returns a set, another call in its statement can run twice or not at all.  The extension refuses, with
+-- 42809, a function in the same select list that is volatile, parallel unsafe and not built in, but not one in FROM or
+-- in a subquery.  The plain SQL install raises 42809 only if the new call is gone when the set ends.  For written rows,
+-- use RETURNING (SELECT attempt FROM idem_schedule(...)).  A LIMIT counts only the new calls.
 --
 --	context				as for idem_try_insert, but an object
 --	retention			how long the key is kept after the completion; NULL: 400 days, or idem.record_retention if that
@@ -2305,13 +2327,20 @@ BEGIN ATOMIC
 		idem.require('delay', delay IS NULL OR delay <= interval '100 years', 'Give at most 100 years.');
 	-- A claim never waits, but this call must not be lost if the other transaction rolls back.
 	SELECT idem.lock_schedule(principal_id::text, "public".idem_key(idempotency_key));
+	-- In a select list, this query stops after its row, and takes the second step when the set ends.
 	SELECT c.attempt, c.resource_id, c.context
 	FROM idem.claim_to_schedule(principal_id::text, idempotency_key::text, operation, retention => retention,
 		context => coalesce(context, '{}') || CASE WHEN namespace IS NULL THEN '{}' ELSE jsonb_build_object('call_key',
 			"public".idem_call_key(namespace, principal_id, idempotency_key, sha256(convert_to(operation, 'UTF8')))) END) AS c
-	WHERE idem.leave_to_recovery(
-		principal_id::text, "public".idem_key(idempotency_key), operation, greatest(delay, '0'),
-		c.outcome, c.attempt);
+		, unnest('{false,true}'::boolean[]) AS set_ends
+	WHERE
+		CASE WHEN set_ends
+		THEN idem.refuse_lost_call(principal_id, "public".idem_key(idempotency_key), c.outcome) ELSE
+		idem.leave_to_recovery(
+			principal_id::text, "public".idem_key(idempotency_key), operation, greatest(delay, '0'),
+			c.outcome, c.attempt)
+		END
+	;
 END;
 COMMENT ON FUNCTION "public".idem_schedule(text, text, text, jsonb, interval, interval, text)
 	IS 'records that a call is due, for recovery to make it';
@@ -2345,6 +2374,7 @@ BEGIN
 		RETURN 'too_late';
 	END IF;
 	DELETE FROM idem.idempotency AS i WHERE i.principal_id = stored.principal_id AND i.idempotency_key = stored.idempotency_key;
+	PERFORM set_config('idem_schedule.removed', 'on', true);		-- for idem.refuse_lost_call
 	PERFORM idem.durable();
 	RETURN 'cancelled';
 END
@@ -3236,7 +3266,8 @@ COMMENT ON FUNCTION idem.inbox_has(text, uuid) IS 'internal: whether the inbox h
 --				idem_event_id('611a84fb-79f6-4f5d-b435-9aa34e877022', event_id)
 --
 -- In a WHERE clause, write (SELECT inbox_apply(...)).  A bare call runs for each row, and again after a concurrent
--- update, so its one true can go to a row that is not changed.  The cost only puts it behind simple conditions.
+-- update, so its one true can go to a row that is not changed.  The extension refuses such a statement with 42809.
+-- The plain SQL install can't, and there the cost only puts the call behind simple conditions.
 --
 -- If another transaction applies the same event at this moment, it waits for that one: false if it
 -- commits, true if it rolls back.  lock_timeout applies.
@@ -5704,8 +5735,10 @@ BEGIN
 	END IF;
 	RETURN NOT EXISTS (SELECT FROM pg_dist_partition WHERE logicalrelid = to_regclass('idem.citus_commit'))
 		OR written_tables > (
-			SELECT count(*) FROM pg_trigger
-			WHERE tgfoid = to_regprocedure('idem.citus_join()') AND tgenabled IN ('O', 'A'));
+			-- pg_trigger has no index on the function
+			SELECT count(*) FROM pg_depend AS d JOIN pg_trigger AS t ON t.oid = d.objid
+			WHERE d.refclassid = 'pg_proc'::regclass AND d.refobjid = to_regprocedure('idem.citus_join()')
+				AND d.classid = 'pg_trigger'::regclass AND t.tgenabled IN ('O', 'A'));
 END
 $$;
 COMMENT ON FUNCTION idem.citus_setup_missing()
@@ -5713,8 +5746,9 @@ COMMENT ON FUNCTION idem.citus_setup_missing()
 
 -- idem.setup_citus() -> void
 --
--- For the owner of idem, on the coordinator.  It adds only what is missing, and does nothing without Citus.  An install
--- does not call it, because Citus then refuses a program's own PREPARE TRANSACTION.
+-- For the owner of idem, on the coordinator.  It adds only what is missing, and does nothing without Citus.  Until
+-- then, a coordinator with worker nodes refuses claims, events and inbox ids with 55000.  The plain SQL install's file
+-- calls it.  CREATE EXTENSION can't: a restore would then fail on the table that its dump creates again.
 --
 -- Raises 55000 on a worker node.  It locks the tables against writes, and raises 55P03 if it has to wait for long.
 -- Even so, Citus may cancel an application's transaction with 40P01.
@@ -5733,6 +5767,10 @@ BEGIN
 	ELSIF EXISTS (SELECT FROM pg_dist_local_group WHERE groupid > 0) THEN
 		RAISE EXCEPTION 'this is a Citus worker node'
 			USING ERRCODE = 'object_not_in_prerequisite_state', HINT = 'Call idem.setup_citus() on the coordinator.';
+	ELSIF NOT (SELECT pg_has_role(relowner, 'USAGE') FROM pg_class WHERE oid = to_regclass('idem.citus_commit')) THEN
+		RAISE EXCEPTION 'table idem.citus_commit belongs to another role'
+			USING ERRCODE = 'insufficient_privilege',
+				HINT = format('As a superuser, run: ALTER TABLE idem.citus_commit OWNER TO %I;', current_user);
 	END IF;
 
 	CREATE TABLE IF NOT EXISTS idem.citus_commit ();
@@ -6770,7 +6808,7 @@ AS $$
 	SELECT p.oid
 	FROM pg_proc AS p
 		JOIN pg_namespace AS n ON n.nspname = 'idem' AND n.nspowner = p.proowner
-	WHERE (p.pronamespace = n.oid AND p.proname = ANY ('{advance_sequences,all_held,apply_behind_letters,apply_known_id,arg_hint,as_duration,as_unknown,audit_letters,bare_key,barrier,barrier_clock,barrier_lock_class,bound_apply,bound_apply_many,bound_claim_stale,bound_complete,bound_mark_unknown,bound_pause,bound_try_insert,bound_yield,branch,built_in_rights,cancel_call,canonical_list,canonical_part,canonical_utf8,canonical_value,check_event,check_event_count,check_event_headers,check_hash,check_lease,check_letter_count,check_message,check_name,check_source,check_value,choose_letters,citus_join,citus_setup_missing,claim_args,claim_by_key,claim_gives_up,claim_outcome,claim_to_schedule,claim_won,clock,close_to_public,commit_durably,copy_reason,count_all_quotes,count_arg,count_digits,count_failure,count_json_values,count_published_events,count_quotes,daily_sweep,database_made_at,defer_call,discard_chosen,discard_events,discard_letters,drop_outdated_letter,durable,duration,duration_in,end_pauses,ended_tries,erased_context,error_of_second_source,event_changed,extra_rights,fast_complete,fast_start,find_missed_events,foreign_objects,given_id,given_ids,grant_rights,has_foreign_events,has_inherited_work,has_letters,has_old_rows,has_standby,has_too_many_values,hash_hmac,hash_key_add,hash_key_import,hash_key_retire,header_pairs,headers_ok,hmac_sha256,hold_message,http_headers,id_by_source,id_for_handler,id_from,id_of_source,id_read,id_text,idem_discard_text,idem_requeue_text,idem_resend_text,idem_retry_text,idem_try_insert_many_text,in_hours,inbox_accept,inbox_apply_many_text,inbox_discard_text,inbox_forgot,inbox_has,inbox_id,inbox_insert,inbox_requeue_text,inbox_slot,inbox_xmin,interval_arg,is_blank,is_discarded,is_evidence,is_jcs,is_mine,is_no_value,is_odd,is_open_letter,is_ordinary,is_own_row,is_sequence_behind,is_settled_by_copy,is_stored,is_stuck_event,is_topic,is_trusted_type,is_uri_reference,is_uuid,is_waiting,json_children,jsonb_bytes,kafka_topic_valid,keep_rows,keeps_snapshot,kept_leaves,last_header,last_outage,last_position,last_recovery,last_report,last_seq,leaf_day,leave_to_recovery,letter_cause,letter_id,limit_bytes,limit_digits,limit_size,limits_in,lock_key,lock_last_letter,lock_newest,lock_next_letter,lock_open_letter,lock_outbox,lock_schedule,log_position,logged_position,look_for_copy,look_for_outage,mark_for_tests,mark_letter_applied,mask_json,mask_message,may_be_half_done,may_call,may_discard,may_resume,maybe_applied,must_hold,named_letter,nearest_double,needs_quotes,next_attempt,note_alive,note_answer,note_change,note_origin,note_pause,note_resume,note_sweep,numbers_in,numeric_word,objects,origin,origin_change,origin_note,outbox_emit_text,outbox_next_seq,outbox_parked,outbox_slot,outbox_slots,outbox_valid,outbox_waiting,owner_complete,parked_deleted,payload_size,plain_version,pointer_hits,pointer_token,pointers_into,problem,random_bytes,read_limits,read_pointers,readable,record_answer,record_claim,record_complete,record_for_update,record_insert_unseen,record_key,record_lock,record_lock_new,record_owned,record_read,record_renew,record_to_settle,record_update,record_valid,records_to_retry,refuse_arg,refuse_attempt,refuse_copy,refuse_depth,refuse_id_type,refuse_read_only,refuse_snapshot,refuse_state,refuse_unwritten,relay_accepts,relay_barrier,relay_begin_topic,relay_figures,relay_flush,relay_lock,relay_look,relay_mismatch,relay_partitions,relay_pid,relay_poll,relay_protocol,relay_start,relay_state,relay_stopped,relay_sweep_due,relay_table_rights,relay_tell,relay_window,release_next_letter,remove_waiting_call,repeated_names_size,request_hash,requeue_chosen,requeue_events,requeue_letters,require,require_arg,require_operation,require_tests,reread_events,resend_events,response_args,resume_database,resume_topic,retry_calls,retry_seconds,revoke_extra_rights,rights_due,rights_held,rights_of,routines,scientific,setting,setting_definitions,setting_value,settle_by_copy,settled_by_copy_prefix,setup_citus,sha1,shrink_indexes,source_hash,source_of_message,spellings,status_arg,store_hash_key,stored_source,sweep_batch,sweep_due_since,sweep_inbox,sweep_letters,sweep_notes,sweep_part,sweep_records,sweep_truncate,take_letter,take_letter_after,take_once_key,take_possession,test_end_lease,test_events,test_reset,topic_changed,trim_key,unasked_calls,undo_discard,uninstall,unquote,unsent_topics,utc_day,utf16_order,uuid7,uuid7_day,valid_inbox_id,waiting_from,wake_relay,warn_if_old,why_calls_wait,why_sweep_waits,window_arg,with_last_failure,with_lease}'))
+	WHERE (p.pronamespace = n.oid AND p.proname = ANY ('{advance_sequences,all_held,apply_behind_letters,apply_known_id,arg_hint,as_duration,as_unknown,audit_letters,bare_key,barrier,barrier_clock,barrier_lock_class,bound_apply,bound_apply_many,bound_claim_stale,bound_complete,bound_mark_unknown,bound_pause,bound_try_insert,bound_yield,branch,built_in_rights,cancel_call,canonical_list,canonical_part,canonical_utf8,canonical_value,check_citus,check_event,check_event_count,check_event_headers,check_hash,check_lease,check_letter_count,check_message,check_name,check_source,check_value,choose_letters,citus_join,citus_setup_missing,claim_args,claim_by_key,claim_gives_up,claim_outcome,claim_to_schedule,claim_won,clock,close_to_public,commit_durably,copy_reason,count_all_quotes,count_arg,count_digits,count_failure,count_json_values,count_published_events,count_quotes,daily_sweep,database_made_at,defer_call,discard_chosen,discard_events,discard_letters,drop_outdated_letter,durable,duration,duration_in,end_pauses,ended_tries,erased_context,error_of_second_source,event_changed,extra_rights,fast_complete,fast_start,find_missed_events,foreign_objects,given_id,given_ids,grant_rights,has_foreign_events,has_inherited_work,has_letters,has_old_rows,has_standby,has_too_many_values,hash_hmac,hash_key_add,hash_key_import,hash_key_retire,header_pairs,headers_ok,hmac_sha256,hold_message,http_headers,id_by_source,id_for_handler,id_from,id_of_source,id_read,id_text,idem_discard_text,idem_requeue_text,idem_resend_text,idem_retry_text,idem_try_insert_many_text,in_hours,inbox_accept,inbox_apply_many_text,inbox_discard_text,inbox_forgot,inbox_has,inbox_id,inbox_insert,inbox_requeue_text,inbox_slot,inbox_xmin,interval_arg,is_blank,is_discarded,is_evidence,is_jcs,is_mine,is_no_value,is_odd,is_open_letter,is_ordinary,is_own_row,is_sequence_behind,is_settled_by_copy,is_stored,is_stuck_event,is_topic,is_trusted_type,is_uri_reference,is_uuid,is_waiting,json_children,jsonb_bytes,kafka_topic_valid,keep_rows,keeps_snapshot,kept_leaves,last_header,last_outage,last_position,last_recovery,last_report,last_seq,leaf_day,leave_to_recovery,letter_cause,letter_id,limit_bytes,limit_digits,limit_size,limits_in,lock_key,lock_last_letter,lock_newest,lock_next_letter,lock_open_letter,lock_outbox,lock_schedule,log_position,logged_position,look_for_copy,look_for_outage,mark_for_tests,mark_letter_applied,mask_json,mask_message,may_be_half_done,may_call,may_discard,may_resume,maybe_applied,must_hold,named_letter,nearest_double,needs_quotes,next_attempt,note_alive,note_answer,note_change,note_origin,note_pause,note_resume,note_sweep,numbers_in,numeric_word,objects,origin,origin_change,origin_note,outbox_emit_text,outbox_next_seq,outbox_parked,outbox_slot,outbox_slots,outbox_valid,outbox_waiting,owner_complete,parked_deleted,payload_size,plain_version,pointer_hits,pointer_token,pointers_into,problem,random_bytes,read_limits,read_pointers,readable,record_answer,record_claim,record_complete,record_for_update,record_insert_unseen,record_key,record_lock,record_lock_new,record_owned,record_read,record_renew,record_to_settle,record_update,record_valid,records_to_retry,refuse_arg,refuse_attempt,refuse_copy,refuse_depth,refuse_id_type,refuse_json,refuse_lost_call,refuse_read_only,refuse_snapshot,refuse_state,refuse_unwritten,relay_accepts,relay_barrier,relay_begin_topic,relay_figures,relay_flush,relay_lock,relay_look,relay_mismatch,relay_partitions,relay_pid,relay_poll,relay_protocol,relay_start,relay_state,relay_stopped,relay_sweep_due,relay_table_rights,relay_tell,relay_window,release_next_letter,remove_waiting_call,repeated_names_size,request_hash,requeue_chosen,requeue_events,requeue_letters,require,require_arg,require_operation,require_tests,reread_events,resend_events,response_args,resume_database,resume_topic,retry_calls,retry_seconds,revoke_extra_rights,rights_due,rights_held,rights_of,routines,scientific,setting,setting_definitions,setting_value,settle_by_copy,settled_by_copy_prefix,setup_citus,sha1,shrink_indexes,source_hash,source_of_message,spellings,status_arg,store_hash_key,stored_source,sweep_batch,sweep_due_since,sweep_inbox,sweep_letters,sweep_notes,sweep_part,sweep_records,sweep_truncate,take_letter,take_letter_after,take_once_key,take_possession,test_end_lease,test_events,test_reset,topic_changed,trim_key,unasked_calls,undo_discard,uninstall,unquote,unsent_topics,utc_day,utf16_order,uuid7,uuid7_day,valid_inbox_id,waiting_from,wake_relay,warn_if_old,why_calls_wait,why_sweep_waits,window_arg,with_last_failure,with_lease}'))
 		OR (p.pronamespace = '"public"'::regnamespace AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_move_keys,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_copy_reason,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}'))
 $$;
 COMMENT ON FUNCTION idem.routines() IS 'internal: the functions and procedures of idem';
@@ -7151,6 +7189,7 @@ CREATE OR REPLACE FUNCTION idem.setting_definitions() RETURNS jsonb
 		"max_tries":			["10", "number", "1", "1000000"],
 		"mismatch_status":		["409", "status"],
 		"wait_for_standby":		["on", "switch"],
+		"allow_citus_worker":	["off", "switch"],
 		"retention_at":			["03:00", "time of day", "00:00", "23:59"],
 		"source":				["", "URI reference"]}';
 COMMENT ON FUNCTION idem.setting_definitions() IS 'internal: defaults and limits of the settings';
@@ -7576,6 +7615,50 @@ $$;
 COMMENT ON FUNCTION idem.limit_digits(jsonb, text) IS 'internal: raises 54000 if exponents inflate a value''s text';
 $idem_file$, '@question_mark@', chr(63));
 
+-- sql/plain/11_json_errors.sql
+EXECUTE replace($idem_file$
+--
+-- Why JSON text is refused, in the words of src/hash/idem_json_text.c
+--
+
+-- For the SQLSTATE and the detail of the server's own error, which quotes the body.  The packages send the message to
+-- the client.  A server that translates its messages gets the general one for each fault of syntax.
+CREATE OR REPLACE FUNCTION idem.refuse_json(body bytea, code text, detail text) RETURNS void
+	LANGUAGE plpgsql VOLATILE PARALLEL SAFE
+AS $$
+DECLARE
+	-- a byte order mark of UTF-16, or an ASCII character in it
+	is_wide	CONSTANT boolean :=
+		length(body) % 2 = 0 AND encode(substr(body, 1, 2), 'hex') COLLATE "C" ~ '^(fffe|feff|00..|..00)$';
+	-- the beginning of a literal or a number
+	stub	CONSTANT pg_catalog.bytea := convert_to(substring(left(detail, 100) COLLATE "C"
+		FROM '^Token "(tr@question_mark@|tru|fa@question_mark@|fals@question_mark@|nu@question_mark@|nul|-|-@question_mark@[0-9]+[.]|-@question_mark@[0-9.]+[eE][-+]@question_mark@)"'), 'UTF8');
+BEGIN
+	RAISE USING ERRCODE = code,
+		COLUMN = 'body',
+		MESSAGE = CASE
+			WHEN is_wide THEN 'JSON text looks like UTF-16 or UTF-32, and must be UTF-8'
+			WHEN position(decode('00', 'hex') IN body) > 0 THEN 'JSON text has a NUL byte'
+			WHEN code = '22021' THEN 'JSON text is not valid UTF-8'
+			WHEN code = '22P05' THEN E'JSON string has \\u0000'
+			WHEN code = '22003' THEN 'JSON number is out of range'
+			WHEN code = '54001' THEN 'JSON text is nested more than 1000 levels deep'
+			WHEN code <> '22P02' THEN 'JSON text is too large'
+			WHEN detail LIKE 'The input string ended%' OR detail LIKE 'Token ""%'
+				OR substr(body, length(body) - length(stub) + 1) = stub THEN 'JSON text ends too early'
+			WHEN detail LIKE 'Unicode % surrogate must %' THEN 'JSON string has a surrogate without its other half'
+			WHEN detail LIKE 'Character with value %' THEN 'JSON string has a control character that is not escaped'
+			WHEN detail LIKE 'Escape sequence %' OR detail LIKE '"_u" must %' THEN 'JSON string has an invalid escape'
+			WHEN detail LIKE 'Expected end of input%' THEN 'JSON text continues after its value'
+			ELSE 'JSON text has a syntax error'
+		END,
+		HINT = 'Use mode "raw" for a body that is empty or not JSON. '
+			'Pass NULL to idem_request_hash for a request without a body.';
+END
+$$;
+COMMENT ON FUNCTION idem.refuse_json(bytea, text, text) IS 'internal: raises the error for text that is not JSON';
+$idem_file$, '@question_mark@', chr(63));
+
 -- sql/plain/12_canonical.sql
 EXECUTE $idem_file$
 --
@@ -7617,7 +7700,7 @@ BEGIN
 	-- The limits at which a number rounds to infinity and to zero.  The cast to float8 would fail for both.
 	IF abs(number) >= 2.0 ^ 1024 - 2.0 ^ 970 THEN
 		RAISE numeric_value_out_of_range
-			USING MESSAGE = 'a number has no canonical form in mode "jcs"',
+			USING MESSAGE = 'JSON number has no canonical form in mode "jcs"',
 				COLUMN = 'body',
 				HINT = 'It is beyond the range of doubles. Use mode "exact", or send the number as a string.';
 	ELSIF abs(number) < 1e-323 AND abs(number) * trunc(2.0 ^ 1075) <= 1 THEN
@@ -7744,6 +7827,8 @@ CREATE OR REPLACE FUNCTION idem.count_quotes(document text) RETURNS integer
 		- octet_length(replace(replace(replace(document, E'\\\\', ''), E'\\"', ''), '"', ''));
 COMMENT ON FUNCTION idem.count_quotes(text) IS 'internal: the number of unescaped quotation marks in JSON text';
 
+-- It skips a byte order mark.
+--
 -- The server's own errors quote the body, and would put it into the log.  Catching them takes a subtransaction,
 -- so this function and its callers are PARALLEL UNSAFE.
 CREATE OR REPLACE FUNCTION idem.canonical_utf8(body bytea, jcs boolean) RETURNS text
@@ -7753,6 +7838,7 @@ DECLARE
 	document	pg_catalog.text;
 	parsed		pg_catalog.jsonb;
 	canonical	pg_catalog.text;
+	detail		pg_catalog.text;
 BEGIN
 	IF length(body) > 2000000 THEN		-- spares a usual body the call; a PERFORM would copy a large one twice
 		IF idem.has_too_many_values(body) THEN
@@ -7764,14 +7850,12 @@ BEGIN
 		END IF;
 	END IF;
 	BEGIN
-		document := convert_from(body, 'UTF8');
+		document := convert_from(
+			CASE substr(body, 1, 3) WHEN decode('efbbbf', 'hex') THEN substr(body, 4) ELSE body END, 'UTF8');
 		parsed := document::jsonb;
 	EXCEPTION WHEN data_exception OR program_limit_exceeded THEN
-		RAISE USING ERRCODE = SQLSTATE,
-			MESSAGE = 'cannot read the body as JSON: ' || SQLERRM,
-			COLUMN = 'body',
-			HINT = 'Use mode "raw" for a body that is empty or not JSON. '
-				'Pass NULL to idem_request_hash for a request without a body.';
+		GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL;
+		PERFORM idem.refuse_json(body, SQLSTATE, detail);
 	END;
 	canonical := idem.canonical_value(parsed, jcs);
 	-- jsonb drops one of two members with the same name, and with it at least one string.
@@ -9252,6 +9336,9 @@ DECLARE
 	has_row		CONSTANT boolean := r.state IS NOT NULL;
 	retention	interval;
 BEGIN
+	IF current_setting('citus.version', true) IS NOT NULL THEN
+		PERFORM idem.check_citus();
+	END IF;
 	IF outcome = 'STARTED' THEN
 		r := NULL;
 		r.principal_id := id.principal;
@@ -9989,6 +10076,9 @@ DECLARE
 	call_ends		pg_catalog.timestamptz;
 	dedup_ends		pg_catalog.timestamptz;
 BEGIN
+	IF current_setting('citus.version', true) IS NOT NULL THEN
+		PERFORM idem.check_citus();
+	END IF;
 	IF terms.lease IS NULL AND current_setting('idem.lease', true) <> '' THEN
 		limits.lease := idem.duration('lease');
 	END IF;
@@ -10196,6 +10286,9 @@ CREATE OR REPLACE FUNCTION idem.outbox_next_seq() RETURNS bigint
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
+	IF current_setting('citus.version', true) IS NOT NULL THEN
+		PERFORM idem.check_citus();
+	END IF;
 	RETURN nextval('idem.outbox_seq');
 END
 $$;
@@ -10486,6 +10579,9 @@ BEGIN
 			RETURN earlier_id;
 		END IF;
 	END IF;
+	IF current_setting('citus.version', true) IS NOT NULL THEN
+		PERFORM idem.check_citus();
+	END IF;
 	-- The seq is drawn under the lock, so the transactions of a key commit in the order of their seq.
 	IF ordered THEN
 		PERFORM pg_advisory_xact_lock(idem.lock_key('order', topic, key));
@@ -10664,7 +10760,7 @@ $$;
 COMMENT ON FUNCTION idem.inbox_forgot(text, uuid, smallint)
 	IS 'internal: whether the consumer may have applied an id that the inbox has deleted';
 
--- For an id that this transaction has just stored.  day: its idem.uuid7_day.  Always true, unless it raises ID006.
+-- For an id that this transaction has just stored.  day: its idem.uuid7_day.  Always true, unless it raises an error.
 CREATE OR REPLACE FUNCTION idem.inbox_accept(name text, id uuid, day integer) RETURNS boolean
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE
 AS $$
@@ -10674,6 +10770,9 @@ BEGIN
 	-- The caller will commit its offset.  The condition spares the usual case a query.
 	IF current_setting('synchronous_commit') = 'off' THEN
 		PERFORM idem.durable();
+	END IF;
+	IF current_setting('citus.version', true) IS NOT NULL THEN
+		PERFORM idem.check_citus();
 	END IF;
 	-- Ids of yesterday and later, and those without a time, are never noted as forgotten.
 	IF day IS NULL THEN
@@ -11221,6 +11320,38 @@ BEGIN
 END
 $$;
 COMMENT ON FUNCTION idem.has_foreign_events() IS 'internal: whether events may have come from another database';
+$idem_file$;
+
+-- sql/plain/68_citus.sql
+EXECUTE $idem_file$
+--
+-- Writes that Citus would let take effect twice, as in src/catalog/idem_citus.c
+--
+
+-- For a claim, an event or an inbox id on a server that has citus.version.  The caller tests that setting, which
+-- spares other servers the call.  COMMIT would be too late, since Citus lets a worker node commit a lone statement at
+-- once.
+CREATE OR REPLACE FUNCTION idem.check_citus() RETURNS void
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE
+AS $$
+BEGIN
+	IF current_setting('idem_citus.checked', true) = 'on' OR to_regclass('pg_catalog.pg_dist_node') IS NULL THEN
+		RETURN;
+	ELSIF idem.citus_setup_missing() THEN
+		RAISE object_not_in_prerequisite_state
+			USING MESSAGE = 'writes of idem do not commit atomically with those on Citus worker nodes',
+				HINT = 'As the owner of idem, run: SELECT idem.setup_citus();';
+	ELSIF EXISTS (SELECT FROM pg_dist_local_group WHERE groupid > 0) AND idem.setting('allow_citus_worker') = 'off' THEN
+		RAISE object_not_in_prerequisite_state
+			USING MESSAGE = 'idem was called on a Citus worker node',
+				DETAIL = 'This node does not have the coordinator''s records and inbox, so work may be done twice.',
+				HINT = 'Call idem on the coordinator. If this node is meant, run: '
+					'INSERT INTO idem.settings VALUES (''allow_citus_worker'', ''on'');';
+	END IF;
+	PERFORM set_config('idem_citus.checked', 'on', true);
+END
+$$;
+COMMENT ON FUNCTION idem.check_citus() IS 'internal: raises 55000 on a worker node, and without idem.setup_citus()';
 $idem_file$;
 
 -- sql/plain/70_status.sql
@@ -12461,14 +12592,14 @@ CREATE OR REPLACE FUNCTION "public".idem_retry(principal_id anycompatible DEFAUL
 	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$ SELECT idem.idem_retry_text(idem.given_id(coalesce($1, NULL)), $2, $3, $4, $5, $6, $7, $8, $9) $$;
 CREATE OR REPLACE FUNCTION "public".idem_schedule(principal_id idem.id, idempotency_key text, operation text, context jsonb DEFAULT NULL, delay interval DEFAULT NULL, retention interval DEFAULT NULL, namespace text DEFAULT NULL) RETURNS TABLE (attempt bigint, resource_id uuid, claim_context jsonb)
-	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE ROWS 1 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN QUERY SELECT * FROM "public".idem_schedule(($1).value, $2, $3, $4, $5, $6, $7); END $$;
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE ROWS 1 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$ SELECT (s.result).* FROM (SELECT "public".idem_schedule(($1).value, $2, $3, $4, $5, $6, $7) AS result) AS s $$;
 CREATE OR REPLACE FUNCTION "public".idem_schedule(principal_id text, idempotency_key idem.id, operation text, context jsonb DEFAULT NULL, delay interval DEFAULT NULL, retention interval DEFAULT NULL, namespace text DEFAULT NULL) RETURNS TABLE (attempt bigint, resource_id uuid, claim_context jsonb)
-	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE ROWS 1 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN QUERY SELECT * FROM "public".idem_schedule($1, ($2).value, $3, $4, $5, $6, $7); END $$;
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE ROWS 1 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$ SELECT (s.result).* FROM (SELECT "public".idem_schedule($1, ($2).value, $3, $4, $5, $6, $7) AS result) AS s $$;
 CREATE OR REPLACE FUNCTION "public".idem_schedule(principal_id idem.id, idempotency_key idem.id, operation text, context jsonb DEFAULT NULL, delay interval DEFAULT NULL, retention interval DEFAULT NULL, namespace text DEFAULT NULL) RETURNS TABLE (attempt bigint, resource_id uuid, claim_context jsonb)
-	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE ROWS 1 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN QUERY SELECT * FROM "public".idem_schedule(($1).value, ($2).value, $3, $4, $5, $6, $7); END $$;
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE ROWS 1 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$ SELECT (s.result).* FROM (SELECT "public".idem_schedule(($1).value, ($2).value, $3, $4, $5, $6, $7) AS result) AS s $$;
 CREATE OR REPLACE FUNCTION "public".idem_unschedule(principal_id idem.id, idempotency_key text, operation text) RETURNS text
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$ BEGIN RETURN "public".idem_unschedule(($1).value, $2, $3); END $$;
@@ -12755,11 +12886,11 @@ $$;
 
 $idem_file$;
 
-	IF idem.citus_setup_missing() THEN
-		RAISE WARNING 'writes of idem do not commit atomically with those on Citus worker nodes'
-			USING HINT = 'As the owner of idem, run: SELECT idem.setup_citus();';
-	END IF;
 	PERFORM set_config('citus.enable_ddl_propagation', callers_citus, true) WHERE callers_citus IS NOT NULL;
+	-- move.sql sets this, and does the setup after its commit.
+	IF current_setting('idem_citus.checked', true) IS DISTINCT FROM 'on' AND idem.citus_setup_missing() THEN
+		PERFORM idem.setup_citus();
+	END IF;
 	PERFORM set_config('standard_conforming_strings', callers_strings, true), set_config('client_min_messages', callers_level, true),
 		set_config('lock_timeout', callers_timeout, true), set_config('search_path', callers_path, true);
 EXCEPTION WHEN lock_not_available THEN
