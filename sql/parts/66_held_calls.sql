@@ -5,10 +5,39 @@
 --
 
 -- Whether calls are held back, because the server may have been started from a disk snapshot.  A long outage looks the
--- same, so this stops neither events nor consumers, and applies only if a call was open.  The first look after the
--- start decides that.  If it is rolled back, the next one decides again.
+-- same, so this stops neither events nor consumers, and applies only if a call was open.  Until a look has stored its
+-- decision, this tells what it would be.
+CREATE OR REPLACE FUNCTION idem.are_calls_held() RETURNS boolean
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+DECLARE
+	outage	pg_catalog.timestamptz;
+BEGIN
+	-- The owner of the database can drop idem and put objects of these names in its place.
+	LOCK TABLE idem.installation IN ACCESS SHARE MODE;
+	PERFORM FROM pg_namespace WHERE oid = 'idem'::regnamespace AND pg_has_role(nspowner, current_user, 'USAGE');
+	IF NOT FOUND THEN
+		RAISE EXCEPTION 'the extension "idem" was dropped' USING ERRCODE = 'undefined_table';
+	ELSIF pg_is_in_recovery() THEN
+		RETURN false;
+	ELSIF EXISTS (SELECT FROM idem.installation WHERE calls_held) THEN
+		RETURN true;
+	END IF;
+
+	outage := idem.last_outage();
+	IF NOT EXISTS (SELECT FROM idem.installation WHERE outage > coalesce(outage_at, '-infinity')) THEN
+		RETURN false;
+	END IF;
+	RETURN EXISTS (
+			SELECT FROM idem.idempotency WHERE state = 'IN_PROGRESS' AND expires_at IS NULL AND created_at < outage)
+		AND NOT EXISTS (SELECT FROM idem.paused WHERE reason = 'tests');
+END
+$$;
+COMMENT ON FUNCTION idem.are_calls_held() IS 'internal: whether calls wait after a snapshot or a long outage';
+
+-- The same, but the first look after such a start stores its decision.  If that is rolled back, the next one decides.
 CREATE OR REPLACE FUNCTION idem.look_for_outage() RETURNS boolean
-	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET jit = off
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
 	outage		CONSTANT pg_catalog.timestamptz := idem.last_outage();
@@ -18,13 +47,13 @@ DECLARE
 BEGIN
 	SELECT max(outage_at), bool_or(calls_held) IS TRUE INTO decided_for, is_held FROM idem.installation;
 	IF outage > coalesce(decided_for, '-infinity') THEN
-		is_held := is_held OR EXISTS (
-			SELECT FROM idem.idempotency
-			WHERE state = 'IN_PROGRESS' AND expires_at IS NULL AND created_at < outage
-				AND NOT EXISTS (SELECT FROM idem.paused WHERE reason = 'tests'));
+		is_held := idem.are_calls_held();
 		IF may_write THEN
+			-- A resume that has committed meanwhile has decided too.
 			UPDATE idem.installation SET outage_at = outage, calls_held = is_held
-			WHERE ctid IN (SELECT ctid FROM idem.installation FOR NO KEY UPDATE SKIP LOCKED);
+			WHERE ctid IN (
+				SELECT ctid FROM idem.installation WHERE outage > coalesce(outage_at, '-infinity')
+				FOR NO KEY UPDATE SKIP LOCKED);
 		END IF;
 	END IF;
 	-- plain: -- A sign of life erases that of the outage, and no rollback brings it back.
@@ -34,7 +63,7 @@ BEGIN
 	RETURN is_held;
 END
 $$;
-COMMENT ON FUNCTION idem.look_for_outage() IS 'internal: whether calls wait after a snapshot or a long outage';
+COMMENT ON FUNCTION idem.look_for_outage() IS 'internal: decides whether calls wait after a snapshot or a long outage';
 
 -- The answer of idem_copy_reason.  If calls may be made, the claims of this transaction rely on that.  So a worker that
 -- has asked first pays for one look, and gets no error from a pause that begins between the two.

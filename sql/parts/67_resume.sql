@@ -153,12 +153,11 @@ BEGIN
 		RAISE EXCEPTION 'this database is marked for tests, and never publishes'
 			USING ERRCODE = 'object_not_in_prerequisite_state',
 				HINT = 'To remove the mark, the owner of idem runs DELETE FROM idem.paused WHERE reason = ''tests''.';
-	ELSIF is_copy THEN
-		-- extension only
-		PERFORM idem.require_retentions();
-		-- end of extension only
-		PERFORM idem.close_to_public();
 	END IF;
+	-- extension only
+	PERFORM idem.require_retentions() WHERE is_copy;
+	-- end of extension only
+	PERFORM idem.close_to_public();
 	-- plain: -- Rows may have come without notes: in a restore before the triggers, or on a read-only subscriber.
 	-- plain: PERFORM idem.note_change('all') WHERE is_copy OR idem.has_foreign_events();
 	PERFORM idem.take_possession();

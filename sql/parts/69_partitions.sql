@@ -25,7 +25,8 @@ COMMENT ON COLUMN idem.topic_partitions.available IS 'how many partitions Kafka 
 --	in_use		the number by which the relay is sending; 0: none, since it has just started or was paused
 --	was_missing	Kafka has denied the topic, and no event was sent to it since
 --
--- A broker's metadata can be outdated, so neither a missing topic nor a lower number alone proves that a topic is new.
+-- A broker's metadata can be outdated, so a missing topic alone does not prove that it is new.  A number below the one
+-- in use is kept even then, because the keys have to move for it, and should not move a second time.
 CREATE OR REPLACE FUNCTION idem.relay_partitions(topic text, available integer, in_use integer, was_missing boolean)
 	RETURNS integer
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp

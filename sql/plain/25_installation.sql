@@ -101,3 +101,15 @@ BEGIN
 END
 $$;
 COMMENT ON FUNCTION idem.note_alive() IS 'internal: notes that this database is at work';
+
+-- A worker that finds no call is a sign of life too.  One that has asked idem_copy_reason has left it already.
+CREATE OR REPLACE FUNCTION idem.note_empty_poll() RETURNS void
+	LANGUAGE plpgsql VOLATILE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	IF current_setting('idem_calls.may_claim', true) IS DISTINCT FROM 'true' THEN
+		PERFORM idem.look_for_outage();
+	END IF;
+END
+$$;
+COMMENT ON FUNCTION idem.note_empty_poll() IS 'internal: notes that a worker has looked for a due call';

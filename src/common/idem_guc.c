@@ -370,7 +370,8 @@ check_retention(int *newval, void **extra, GucSource source)
 
 /*
  * Whether somebody gives a new value, by SET or ALTER.  One that is already stored is not refused, since the default
- * would take its place.  That includes one which a restore or pg_upgrade stores again.
+ * would take its place.  That includes one which pg_restore or pg_upgrade stores again, but not a role's in a script of
+ * pg_dumpall, which can't be told from a new one.
  */
 static bool
 is_new_value(GucSource source)

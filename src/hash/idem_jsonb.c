@@ -150,32 +150,13 @@ idem_write_string(CanonicalSink *sink, const char *str, int len)
 	write_string(sink, &source, str, (size_t) len);
 }
 
-/* Sink: append to a StringInfo. */
+/* Complain about a number beyond doubles, in mode jcs.  It is not shown, since errors get into logs and responses. */
 static void
-append_text(void *ctx, const char *data, size_t len)
+report_beyond_doubles(void)
 {
-	appendBinaryStringInfo((StringInfo) ctx, data, (int) len);
-}
-
-/*
- * Complain about a number beyond doubles, in mode jcs.  It is shown as mode exact
- * writes it: numeric_out would write every zero of 1e131071.
- */
-static void
-report_beyond_doubles(const CanonicalNumber *number)
-{
-	CanonicalSink sink;
-	StringInfoData str;
-
-	initStringInfo(&str);
-	canonical_init(&sink, append_text, &str);
-	canonical_number(&sink, number);
-	canonical_flush(&sink);
 	ereport(ERROR,
 			(errcode(ERRCODE_NUMERIC_VALUE_OUT_OF_RANGE), errargument("body"),
-			 errmsg("number %.*s%s has no canonical form in mode \"jcs\"",
-					IDEM_SHOWN_NUMBER_LEN, str.data,
-					str.len > IDEM_SHOWN_NUMBER_LEN ? "..." : ""),
+			 errmsg("JSON number has no canonical form in mode \"jcs\""),
 			 errdetail("RFC 8785 writes the nearest double, and the number is beyond the range of doubles."),
 			 errhint("Use mode \"exact\", or send the number as a string.")));
 }
@@ -217,7 +198,7 @@ write_number(CanonicalWalk *walk, Numeric numeric)
 	if (walk->mode == CANONICAL_EXACT)
 		canonical_number(walk->sink, &number);
 	else if (!canonical_double(walk->sink, &number))
-		report_beyond_doubles(&number);
+		report_beyond_doubles();
 
 	if (digits != short_digits)
 		pfree(digits);

@@ -39,6 +39,8 @@
  * call was marked or scheduled.  The context stays with the record: if an operator withdraws the answer,
  * another attempt needs it.  But 400 days, the default of idem_schedule, are too long for personal data, so
  * there it goes with the response.  A call that idem_cancel has ended, unsent and with a 410, keeps it.
+ *
+ * A subscriber leaves its records to the publisher, which may claim an expired key again by an update.
  */
 #define SWEEP \
 	"WITH due AS MATERIALIZED (" \
@@ -46,6 +48,8 @@
 	" FROM idem.idempotency WHERE sweep_at OPERATOR(pg_catalog.>=) $3 AND sweep_at OPERATOR(pg_catalog.<=) $1" \
 	" AND (expires_at OPERATOR(pg_catalog.<=) $1 OR response_expires_at OPERATOR(pg_catalog.<=) $1" \
 	" AND (response_body IS NOT NULL OR response_digest IS NOT NULL))" \
+	" AND NOT EXISTS (SELECT FROM pg_catalog.pg_subscription_rel" \
+	" WHERE srrelid OPERATOR(pg_catalog.=) 'idem.idempotency'::pg_catalog.regclass)" \
 	" ORDER BY sweep_at LIMIT $2 FOR UPDATE SKIP LOCKED)," \
 	" deleted AS (DELETE FROM idem.idempotency" \
 	" WHERE ctid OPERATOR(pg_catalog.=) ANY (ARRAY(SELECT tid FROM due WHERE over)) RETURNING state)," \

@@ -36,6 +36,7 @@ check_backups();
 check_snapshots();
 check_snapshot_without_call();
 check_originals();
+check_idle_workers() if $is_plain;
 check_failovers();
 check_upgrade();
 check_branches() if $is_plain;
@@ -174,11 +175,11 @@ sub check_snapshots
 {
 	my $node = started('snapshot', 3 * $HOURS);
 
-	is(goes_on($node), $NO_CALL, 'a snapshot that starts hours later holds back only its calls');
-	is($node->value('SET ROLE shop; SELECT idem_copy_reason()'), 'snapshot or long outage', 'workers are told to wait');
 	my $health = $node->try('SET ROLE dana; SELECT idem_health()');
-	is($health->{sqlstate}, 'ID007', 'idem_health fails');
+	is($health->{sqlstate}, 'ID007', 'in a snapshot that starts hours later, idem_health fails before any relay');
 	my ($remedy) = $health->{error} =~ /HINT:  If this is the original.* run (SELECT [^.]+)\./ or die $health->{error};
+	is(goes_on($node), $NO_CALL, 'it holds back only its calls');
+	is($node->value('SET ROLE shop; SELECT idem_copy_reason()'), 'snapshot or long outage', 'workers are told to wait');
 
 	$node->stop;
 	$clock->start($node);
@@ -226,6 +227,23 @@ sub check_originals
 	$clock->start($node, 3 * $HOURS + 10 * $MINUTES);
 	is(offers_call($node), 'call', 'and one that crashes after hours of work');
 	$node->stop;
+	return;
+}
+
+# Without a relay, only the workers show that the plain SQL install is alive.
+sub check_idle_workers
+{
+	foreach my $poll (q{idem_claim_stale('other')}, q{idem_claim_due('other', NULL)})
+	{
+		my $node = started('stopped', 3 * $HOURS);
+
+		# The last commit flushes what the poll has written.
+		$node->value($_) foreach "SET ROLE shop; SELECT FROM $poll", 'CREATE TABLE flushed ()';
+		$node->stop('immediate');
+		$clock->start($node, 3 * $HOURS + $MINUTES);
+		is(offers_call($node), 'call', "a short crash holds nothing back if $poll has just found no call");
+		$node->stop;
+	}
 	return;
 }
 

@@ -100,6 +100,10 @@ sub check_restore_without_privileges
 	as($owner, 'opened', q{SELECT idem.grant_rights('application', 'shop')});
 	is(as('shop', 'opened', $read)->{output}, '{"token": 1}', 'until it is given its rights');
 
+	restore('structure', '--schema-only', '--no-acl', '--no-owner');
+	as($owner, 'structure', 'SELECT idem_resume()');
+	is(as('visitor', 'structure', $read)->{sqlstate}, '42501', 'nor after a restore of the schema alone');
+
 	clone('granted');
 	as($owner, 'granted', 'GRANT EXECUTE ON FUNCTION idem_health TO PUBLIC; SELECT idem_resume()');
 	is($node->safe_psql('granted', q{SELECT has_function_privilege('visitor', 'idem_health'::regproc, 'EXECUTE')}),
@@ -209,6 +213,33 @@ sub pass_hour_in_plain
 	return;
 }
 
+sub subscribe
+{
+	my ($database) = @_;
+	my $publisher = $node->connstr('shop');
+
+	$node->safe_psql($database, <<~"SQL");
+		CREATE SUBSCRIPTION upgrade CONNECTION \$\$$publisher\$\$ PUBLICATION upgrade
+		WITH (create_slot = false, slot_name = NONE, copy_data = false, enabled = false)
+		SQL
+	return;
+}
+
+# A job of the operator's, as in pg_cron, leaves replicated records to the publisher, which may claim their keys again.
+sub check_own_sweep
+{
+	my ($database) = @_;
+	my $sweep = q{CALL idem_sweep() \g /dev/null
+		SELECT count(*) FROM idem.idempotency WHERE idempotency_key = 'k'};
+
+	$clock->set_ahead(40 * $DAYS);
+	subscribe($database);
+	is($node->safe_psql($database, $sweep), 1, 'CALL idem_sweep() keeps an expired record on a subscriber');
+	$node->safe_psql($database, 'DROP SUBSCRIPTION upgrade');
+	is($node->safe_psql($database, $sweep), 0, 'and removes it otherwise');
+	return;
+}
+
 sub check_sweeps
 {
 	$node->stop;
@@ -223,13 +254,12 @@ sub check_sweeps
 	$clock->set_ahead(0);
 	clone('green');
 	$node->safe_psql('green', 'SELECT idem_resume()');
-	$node->safe_psql('shop', q{CREATE PUBLICATION upgrade FOR ALL TABLES;
-		SELECT pg_create_logical_replication_slot('upgrade', 'pgoutput')});
-	$node->safe_psql('green', "CREATE SUBSCRIPTION upgrade CONNECTION \$\$@{[ $node->connstr('shop') ]}\$\$
-		PUBLICATION upgrade WITH (create_slot = false, copy_data = false, enabled = false)");
+	$node->safe_psql('shop', 'CREATE PUBLICATION upgrade FOR ALL TABLES');
+	subscribe('green');
 	ok(!sweeps('green', 1), 'it waits on a subscriber');
 	$node->safe_psql('green', 'DROP SUBSCRIPTION upgrade');
 	ok(sweeps('green', 2), 'until the subscription is dropped');
+	check_own_sweep('green');
 
 	ok(!sweeps('shop', 365), 'it waits when the clock has jumped by a year');
 	$clock->set_ahead(0);

@@ -2090,6 +2090,8 @@ BEGIN
 		SELECT * FROM idem.claim_by_key(operation, due.principal_id, due.idempotency_key, due.request_hash)
 		INTO principal_id, idempotency_key, outcome, run, changed, attempt, resource_id, call_deadline, context,
 			retry_after, expires_at, status, headers, body;
+	ELSE
+		PERFORM idem.note_empty_poll();
 	END IF;
 END
 $$;
@@ -5356,10 +5358,39 @@ EXECUTE $idem_file$
 --
 
 -- Whether calls are held back, because the server may have been started from a disk snapshot.  A long outage looks the
--- same, so this stops neither events nor consumers, and applies only if a call was open.  The first look after the
--- start decides that.  If it is rolled back, the next one decides again.
+-- same, so this stops neither events nor consumers, and applies only if a call was open.  Until a look has stored its
+-- decision, this tells what it would be.
+CREATE OR REPLACE FUNCTION idem.are_calls_held() RETURNS boolean
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+DECLARE
+	outage	pg_catalog.timestamptz;
+BEGIN
+	-- The owner of the database can drop idem and put objects of these names in its place.
+	LOCK TABLE idem.installation IN ACCESS SHARE MODE;
+	PERFORM FROM pg_namespace WHERE oid = 'idem'::regnamespace AND pg_has_role(nspowner, current_user, 'USAGE');
+	IF NOT FOUND THEN
+		RAISE EXCEPTION 'the extension "idem" was dropped' USING ERRCODE = 'undefined_table';
+	ELSIF pg_is_in_recovery() THEN
+		RETURN false;
+	ELSIF EXISTS (SELECT FROM idem.installation WHERE calls_held) THEN
+		RETURN true;
+	END IF;
+
+	outage := idem.last_outage();
+	IF NOT EXISTS (SELECT FROM idem.installation WHERE outage > coalesce(outage_at, '-infinity')) THEN
+		RETURN false;
+	END IF;
+	RETURN EXISTS (
+			SELECT FROM idem.idempotency WHERE state = 'IN_PROGRESS' AND expires_at IS NULL AND created_at < outage)
+		AND NOT EXISTS (SELECT FROM idem.paused WHERE reason = 'tests');
+END
+$$;
+COMMENT ON FUNCTION idem.are_calls_held() IS 'internal: whether calls wait after a snapshot or a long outage';
+
+-- The same, but the first look after such a start stores its decision.  If that is rolled back, the next one decides.
 CREATE OR REPLACE FUNCTION idem.look_for_outage() RETURNS boolean
-	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET jit = off
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
 	outage		CONSTANT pg_catalog.timestamptz := idem.last_outage();
@@ -5369,13 +5400,13 @@ DECLARE
 BEGIN
 	SELECT max(outage_at), bool_or(calls_held) IS TRUE INTO decided_for, is_held FROM idem.installation;
 	IF outage > coalesce(decided_for, '-infinity') THEN
-		is_held := is_held OR EXISTS (
-			SELECT FROM idem.idempotency
-			WHERE state = 'IN_PROGRESS' AND expires_at IS NULL AND created_at < outage
-				AND NOT EXISTS (SELECT FROM idem.paused WHERE reason = 'tests'));
+		is_held := idem.are_calls_held();
 		IF may_write THEN
+			-- A resume that has committed meanwhile has decided too.
 			UPDATE idem.installation SET outage_at = outage, calls_held = is_held
-			WHERE ctid IN (SELECT ctid FROM idem.installation FOR NO KEY UPDATE SKIP LOCKED);
+			WHERE ctid IN (
+				SELECT ctid FROM idem.installation WHERE outage > coalesce(outage_at, '-infinity')
+				FOR NO KEY UPDATE SKIP LOCKED);
 		END IF;
 	END IF;
 	-- A sign of life erases that of the outage, and no rollback brings it back.
@@ -5385,7 +5416,7 @@ BEGIN
 	RETURN is_held;
 END
 $$;
-COMMENT ON FUNCTION idem.look_for_outage() IS 'internal: whether calls wait after a snapshot or a long outage';
+COMMENT ON FUNCTION idem.look_for_outage() IS 'internal: decides whether calls wait after a snapshot or a long outage';
 
 -- The answer of idem_copy_reason.  If calls may be made, the claims of this transaction rely on that.  So a worker that
 -- has asked first pays for one look, and gets no error from a pause that begins between the two.
@@ -5627,9 +5658,8 @@ BEGIN
 		RAISE EXCEPTION 'this database is marked for tests, and never publishes'
 			USING ERRCODE = 'object_not_in_prerequisite_state',
 				HINT = 'To remove the mark, the owner of idem runs DELETE FROM idem.paused WHERE reason = ''tests''.';
-	ELSIF is_copy THEN
-		PERFORM idem.close_to_public();
 	END IF;
+	PERFORM idem.close_to_public();
 	-- Rows may have come without notes: in a restore before the triggers, or on a read-only subscriber.
 	PERFORM idem.note_change('all') WHERE is_copy OR idem.has_foreign_events();
 	PERFORM idem.take_possession();
@@ -5836,7 +5866,8 @@ END IF; END $$;
 --	in_use		the number by which the relay is sending; 0: none, since it has just started or was paused
 --	was_missing	Kafka has denied the topic, and no event was sent to it since
 --
--- A broker's metadata can be outdated, so neither a missing topic nor a lower number alone proves that a topic is new.
+-- A broker's metadata can be outdated, so a missing topic alone does not prove that it is new.  A number below the one
+-- in use is kept even then, because the keys have to move for it, and should not move a second time.
 CREATE OR REPLACE FUNCTION idem.relay_partitions(topic text, available integer, in_use integer, was_missing boolean)
 	RETURNS integer
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
@@ -6004,8 +6035,8 @@ COMMENT ON FUNCTION idem.all_held() IS 'internal: whether all waiting events are
 -- idem.relay_figures() -> rows: name, label, value
 --
 -- Figures of the relay of this database.  A figure with a label has several rows: one for each class of error,
--- or one for each bucket of a histogram.  One is the result of idem.all_held, which idem.metrics can't call itself:
--- the roles of an earlier release's dump would be denied it.
+-- or one for each bucket of a histogram.  Two are the results of idem.all_held and idem.are_calls_held, which
+-- idem.metrics and idem_health can't call themselves: the roles of an earlier release's dump would be denied them.
 CREATE OR REPLACE FUNCTION idem.relay_figures(OUT name text, OUT label text, OUT value double precision)
 	RETURNS SETOF record
 	AS $$ BEGIN RAISE feature_not_supported USING MESSAGE = 'the plain SQL install of idem does not have relay_figures'; END $$
@@ -6067,8 +6098,7 @@ DECLARE
 		r.last_error, r.last_error_at, r.unmarked, r.window_rows, r.trying_keys, r.held_keys,
 		r.stopped_topics, r.parked, r.rebuilds, r.order_violations,
 		p.reason, (w.seen).waiting, (w.seen).seen_at - (w.seen).oldest AS oldest_age,
-		CASE WHEN (w.seen).waiting > 0 THEN (w.seen).seen_at - greatest((w.seen).oldest, r.last_published_at) END AS stalled,
-		EXISTS (SELECT FROM idem.installation WHERE calls_held) AS calls_held
+		CASE WHEN (w.seen).waiting > 0 THEN (w.seen).seen_at - greatest((w.seen).oldest, r.last_published_at) END AS stalled
 	FROM idem.relay_state() AS r,
 		-- OFFSET 0: outbox_waiting() is called once, and not at all if the query needs none of its columns
 		(SELECT idem.outbox_waiting() AS seen OFFSET 0) AS w,
@@ -6120,7 +6150,7 @@ COMMENT ON VIEW idem.relay_status IS 'the relay of this database: one row, also 
 -- Raises ID007, with the reason and what to do; 22004, 22023.  On a standby there is nothing to
 -- publish, so no event counts as waiting.
 CREATE OR REPLACE FUNCTION "public".idem_health(max_age interval DEFAULT '1 minute', each_topic boolean DEFAULT false) RETURNS void
-	LANGUAGE plpgsql VOLATILE PARALLEL SAFE SET search_path = pg_catalog, pg_temp
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
 	relay	pg_catalog.record;
@@ -6153,7 +6183,7 @@ BEGIN
 	IF idem.relay_mismatch() IS NOT NULL THEN
 		RAISE EXCEPTION 'idem-relay and the SQL of idem do not match' USING ERRCODE = 'ID007', HINT = relay.hint;
 	END IF;
-	IF relay.calls_held AND NOT pg_is_in_recovery() THEN
+	IF EXISTS (SELECT FROM idem.relay_figures() WHERE name = 'idem_calls_held' AND value = 1) THEN
 		RAISE EXCEPTION 'calls are held back, because this server may have been started from a disk snapshot'
 			USING ERRCODE = 'ID007',
 				DETAIL = 'It began with a crash recovery over 35 minutes after its last sign of life, '
@@ -6808,7 +6838,7 @@ AS $$
 	SELECT p.oid
 	FROM pg_proc AS p
 		JOIN pg_namespace AS n ON n.nspname = 'idem' AND n.nspowner = p.proowner
-	WHERE (p.pronamespace = n.oid AND p.proname = ANY ('{advance_sequences,all_held,apply_behind_letters,apply_known_id,arg_hint,as_duration,as_unknown,audit_letters,bare_key,barrier,barrier_clock,barrier_lock_class,bound_apply,bound_apply_many,bound_claim_stale,bound_complete,bound_mark_unknown,bound_pause,bound_try_insert,bound_yield,branch,built_in_rights,cancel_call,canonical_list,canonical_part,canonical_utf8,canonical_value,check_citus,check_event,check_event_count,check_event_headers,check_hash,check_lease,check_letter_count,check_message,check_name,check_source,check_value,choose_letters,citus_join,citus_setup_missing,claim_args,claim_by_key,claim_gives_up,claim_outcome,claim_to_schedule,claim_won,clock,close_to_public,commit_durably,copy_reason,count_all_quotes,count_arg,count_digits,count_failure,count_json_values,count_published_events,count_quotes,daily_sweep,database_made_at,defer_call,discard_chosen,discard_events,discard_letters,drop_outdated_letter,durable,duration,duration_in,end_pauses,ended_tries,erased_context,error_of_second_source,event_changed,extra_rights,fast_complete,fast_start,find_missed_events,foreign_objects,given_id,given_ids,grant_rights,has_foreign_events,has_inherited_work,has_letters,has_old_rows,has_standby,has_too_many_values,hash_hmac,hash_key_add,hash_key_import,hash_key_retire,header_pairs,headers_ok,hmac_sha256,hold_message,http_headers,id_by_source,id_for_handler,id_from,id_of_source,id_read,id_text,idem_discard_text,idem_requeue_text,idem_resend_text,idem_retry_text,idem_try_insert_many_text,in_hours,inbox_accept,inbox_apply_many_text,inbox_discard_text,inbox_forgot,inbox_has,inbox_id,inbox_insert,inbox_requeue_text,inbox_slot,inbox_xmin,interval_arg,is_blank,is_discarded,is_evidence,is_jcs,is_mine,is_no_value,is_odd,is_open_letter,is_ordinary,is_own_row,is_sequence_behind,is_settled_by_copy,is_stored,is_stuck_event,is_topic,is_trusted_type,is_uri_reference,is_uuid,is_waiting,json_children,jsonb_bytes,kafka_topic_valid,keep_rows,keeps_snapshot,kept_leaves,last_header,last_outage,last_position,last_recovery,last_report,last_seq,leaf_day,leave_to_recovery,letter_cause,letter_id,limit_bytes,limit_digits,limit_size,limits_in,lock_key,lock_last_letter,lock_newest,lock_next_letter,lock_open_letter,lock_outbox,lock_schedule,log_position,logged_position,look_for_copy,look_for_outage,mark_for_tests,mark_letter_applied,mask_json,mask_message,may_be_half_done,may_call,may_discard,may_resume,maybe_applied,must_hold,named_letter,nearest_double,needs_quotes,next_attempt,note_alive,note_answer,note_change,note_origin,note_pause,note_resume,note_sweep,numbers_in,numeric_word,objects,origin,origin_change,origin_note,outbox_emit_text,outbox_next_seq,outbox_parked,outbox_slot,outbox_slots,outbox_valid,outbox_waiting,owner_complete,parked_deleted,payload_size,plain_version,pointer_hits,pointer_token,pointers_into,problem,random_bytes,read_limits,read_pointers,readable,record_answer,record_claim,record_complete,record_for_update,record_insert_unseen,record_key,record_lock,record_lock_new,record_owned,record_read,record_renew,record_to_settle,record_update,record_valid,records_to_retry,refuse_arg,refuse_attempt,refuse_copy,refuse_depth,refuse_id_type,refuse_json,refuse_lost_call,refuse_read_only,refuse_snapshot,refuse_state,refuse_unwritten,relay_accepts,relay_barrier,relay_begin_topic,relay_figures,relay_flush,relay_lock,relay_look,relay_mismatch,relay_partitions,relay_pid,relay_poll,relay_protocol,relay_start,relay_state,relay_stopped,relay_sweep_due,relay_table_rights,relay_tell,relay_window,release_next_letter,remove_waiting_call,repeated_names_size,request_hash,requeue_chosen,requeue_events,requeue_letters,require,require_arg,require_operation,require_tests,reread_events,resend_events,response_args,resume_database,resume_topic,retry_calls,retry_seconds,revoke_extra_rights,rights_due,rights_held,rights_of,routines,scientific,setting,setting_definitions,setting_value,settle_by_copy,settled_by_copy_prefix,setup_citus,sha1,shrink_indexes,source_hash,source_of_message,spellings,status_arg,store_hash_key,stored_source,sweep_batch,sweep_due_since,sweep_inbox,sweep_letters,sweep_notes,sweep_part,sweep_records,sweep_truncate,take_letter,take_letter_after,take_once_key,take_possession,test_end_lease,test_events,test_reset,topic_changed,trim_key,unasked_calls,undo_discard,uninstall,unquote,unsent_topics,utc_day,utf16_order,uuid7,uuid7_day,valid_inbox_id,waiting_from,wake_relay,warn_if_old,why_calls_wait,why_sweep_waits,window_arg,with_last_failure,with_lease}'))
+	WHERE (p.pronamespace = n.oid AND p.proname = ANY ('{advance_sequences,all_held,apply_behind_letters,apply_known_id,are_calls_held,arg_hint,as_duration,as_unknown,audit_letters,bare_key,barrier,barrier_clock,barrier_lock_class,bound_apply,bound_apply_many,bound_claim_stale,bound_complete,bound_mark_unknown,bound_pause,bound_try_insert,bound_yield,branch,built_in_rights,cancel_call,canonical_list,canonical_part,canonical_utf8,canonical_value,check_citus,check_event,check_event_count,check_event_headers,check_hash,check_lease,check_letter_count,check_message,check_name,check_source,check_value,choose_letters,citus_join,citus_setup_missing,claim_args,claim_by_key,claim_gives_up,claim_outcome,claim_to_schedule,claim_won,clock,close_to_public,commit_durably,copy_reason,count_all_quotes,count_arg,count_digits,count_failure,count_json_values,count_published_events,count_quotes,daily_sweep,database_made_at,defer_call,discard_chosen,discard_events,discard_letters,drop_outdated_letter,durable,duration,duration_in,end_pauses,ended_tries,erased_context,error_of_second_source,event_changed,extra_rights,fast_complete,fast_start,find_missed_events,foreign_objects,given_id,given_ids,grant_rights,has_foreign_events,has_inherited_work,has_letters,has_old_rows,has_standby,has_too_many_values,hash_hmac,hash_key_add,hash_key_import,hash_key_retire,header_pairs,headers_ok,hmac_sha256,hold_message,http_headers,id_by_source,id_for_handler,id_from,id_of_source,id_read,id_text,idem_discard_text,idem_requeue_text,idem_resend_text,idem_retry_text,idem_try_insert_many_text,in_hours,inbox_accept,inbox_apply_many_text,inbox_discard_text,inbox_forgot,inbox_has,inbox_id,inbox_insert,inbox_requeue_text,inbox_slot,inbox_xmin,interval_arg,is_blank,is_discarded,is_evidence,is_jcs,is_mine,is_no_value,is_odd,is_open_letter,is_ordinary,is_own_row,is_sequence_behind,is_settled_by_copy,is_stored,is_stuck_event,is_topic,is_trusted_type,is_uri_reference,is_uuid,is_waiting,json_children,jsonb_bytes,kafka_topic_valid,keep_rows,keeps_snapshot,kept_leaves,last_header,last_outage,last_position,last_recovery,last_report,last_seq,leaf_day,leave_to_recovery,letter_cause,letter_id,limit_bytes,limit_digits,limit_size,limits_in,lock_key,lock_last_letter,lock_newest,lock_next_letter,lock_open_letter,lock_outbox,lock_schedule,log_position,logged_position,look_for_copy,look_for_outage,mark_for_tests,mark_letter_applied,mask_json,mask_message,may_be_half_done,may_call,may_discard,may_resume,maybe_applied,must_hold,named_letter,nearest_double,needs_quotes,next_attempt,note_alive,note_answer,note_change,note_empty_poll,note_origin,note_pause,note_resume,note_sweep,numbers_in,numeric_word,objects,origin,origin_change,origin_note,outbox_emit_text,outbox_next_seq,outbox_parked,outbox_slot,outbox_slots,outbox_valid,outbox_waiting,owner_complete,parked_deleted,payload_size,plain_version,pointer_hits,pointer_token,pointers_into,problem,random_bytes,read_limits,read_pointers,readable,record_answer,record_claim,record_complete,record_for_update,record_insert_unseen,record_key,record_lock,record_lock_new,record_owned,record_read,record_renew,record_to_settle,record_update,record_valid,records_to_retry,refuse_arg,refuse_attempt,refuse_copy,refuse_depth,refuse_id_type,refuse_json,refuse_lost_call,refuse_read_only,refuse_snapshot,refuse_state,refuse_unwritten,relay_accepts,relay_barrier,relay_begin_topic,relay_figures,relay_flush,relay_lock,relay_look,relay_mismatch,relay_partitions,relay_pid,relay_poll,relay_protocol,relay_start,relay_state,relay_stopped,relay_sweep_due,relay_table_rights,relay_tell,relay_window,release_next_letter,remove_waiting_call,repeated_names_size,request_hash,requeue_chosen,requeue_events,requeue_letters,require,require_arg,require_operation,require_tests,reread_events,resend_events,response_args,resume_database,resume_topic,retry_calls,retry_seconds,revoke_extra_rights,rights_due,rights_held,rights_of,routines,scientific,setting,setting_definitions,setting_value,settle_by_copy,settled_by_copy_prefix,setup_citus,sha1,shrink_indexes,source_hash,source_of_message,spellings,status_arg,store_hash_key,stored_source,sweep_batch,sweep_due_since,sweep_inbox,sweep_letters,sweep_notes,sweep_part,sweep_records,sweep_truncate,take_letter,take_letter_after,take_once_key,take_possession,test_end_lease,test_events,test_reset,topic_changed,trim_key,unasked_calls,undo_discard,uninstall,unquote,unsent_topics,utc_day,utf16_order,uuid7,uuid7_day,valid_inbox_id,waiting_from,wake_relay,warn_if_old,why_calls_wait,why_sweep_waits,window_arg,with_last_failure,with_lease}'))
 		OR (p.pronamespace = '"public"'::regnamespace AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_move_keys,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_copy_reason,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}'))
 $$;
 COMMENT ON FUNCTION idem.routines() IS 'internal: the functions and procedures of idem';
@@ -8539,6 +8569,18 @@ BEGIN
 END
 $$;
 COMMENT ON FUNCTION idem.note_alive() IS 'internal: notes that this database is at work';
+
+-- A worker that finds no call is a sign of life too.  One that has asked idem_copy_reason has left it already.
+CREATE OR REPLACE FUNCTION idem.note_empty_poll() RETURNS void
+	LANGUAGE plpgsql VOLATILE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	IF current_setting('idem_calls.may_claim', true) IS DISTINCT FROM 'true' THEN
+		PERFORM idem.look_for_outage();
+	END IF;
+END
+$$;
+COMMENT ON FUNCTION idem.note_empty_poll() IS 'internal: notes that a worker has looked for a due call';
 $idem_file$;
 
 -- sql/plain/30_record_table.sql
@@ -9534,6 +9576,9 @@ BEGIN
 			FROM idem.record_claim((stale.principal_id, stale.idempotency_key, false), stale.request_hash, terms)
 				AS claim;
 	END LOOP;
+	IF NOT FOUND THEN
+		PERFORM idem.note_empty_poll();
+	END IF;
 END
 $$;
 
@@ -10966,6 +11011,7 @@ BEGIN
 		WHERE sweep_at BETWEEN reached AND now
 			AND (expires_at <= now
 				OR (response_expires_at <= now AND num_nonnulls(response_body, response_digest) > 0))
+			AND NOT EXISTS (SELECT FROM pg_subscription_rel WHERE srrelid = 'idem.idempotency'::regclass)
 		ORDER BY sweep_at
 		LIMIT max_rows
 		FOR UPDATE SKIP LOCKED
@@ -11458,6 +11504,8 @@ BEGIN ATOMIC
 	UNION ALL
 	SELECT 'idem_outbox_all_held', NULL, CASE WHEN (r.report -> 'held_keys')::bigint > 0 THEN idem.all_held()::integer ELSE 0 END
 	FROM idem.last_report() AS r
+	UNION ALL
+	SELECT 'idem_calls_held', NULL, idem.are_calls_held()::integer
 	UNION ALL
 	SELECT 'idem_citus_setup_missing', NULL, idem.citus_setup_missing()::integer
 	FROM pg_extension WHERE extname = 'citus';
@@ -12374,7 +12422,6 @@ BEGIN
 			('idem.relay_status', 'waiting', 'events that wait to be published, without parked ones; an estimate if there are more than 10,000 rows since the oldest of them; NULL: not known'),
 			('idem.relay_status', 'oldest_age', 'time since the oldest waiting event was written; NULL: none waits, or it is not known'),
 			('idem.relay_status', 'stalled', 'for how long events have waited without one being published; NULL: none waits, or it is not known'),
-			('idem.relay_status', 'calls_held', 'whether calls wait for idem_resume, because the server was started from a snapshot or after a long outage'),
 			('idem.metrics', 'name', 'name of the figure'),
 			('idem.metrics', 'labels', 'labels for Prometheus: the database, and what else distinguishes rows of the same name'),
 			('idem.metrics', 'value', 'the figure; NULL: it is not known now'),

@@ -79,7 +79,7 @@ public record Claim(String outcome, boolean run, boolean changed, Owner owner, R
             throw new BadRequest("idempotency_key_malformed");
         }
         if (request.target() != null && !Storable.isText(request.target().path())) {
-            throw new BadRequest("request_malformed");
+            throw new BadRequest("request_malformed", "The path of the request is not valid.");
         }
     }
 
