@@ -1,10 +1,9 @@
 """A timedelta is an exact time, also where the session's clocks change within it."""
 
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from unittest.mock import Mock
 
 import idem
-import pytest
 from calls import END_LEASES, sms
 from support import DATABASE, empty_tables, sql  # noqa: F401
 
@@ -14,10 +13,13 @@ def hours_until(column):
     return hours
 
 
-@pytest.mark.parametrize('days', [120, 240])  # on any date, one of them ends in the other season
-def test_days_have_24_hours(days, monkeypatch):
-    monkeypatch.setenv('PGTZ', 'Europe/Berlin')
+def test_days_have_24_hours(monkeypatch):
+    # On any date, the summer time of this zone begins in 30 days, and lasts for 150.
+    today = datetime.now(UTC).timetuple().tm_yday
+    monkeypatch.setenv('PGTZ', f'STD-1DST,{(today + 30) % 365},{(today + 180) % 365}')
+    days = 60
     duration = timedelta(days=days)
+    assert sql("SELECT extract(epoch FROM now() + '60 days' - now()) / 3600") == [(24 * days - 1,)]
     send = Mock(side_effect=[idem.NotSent(delay=duration), OSError, 'receipt'])
     call = sms(send, dedup_window=duration, backoff=duration, retention=duration)
     with DATABASE.connect() as db:

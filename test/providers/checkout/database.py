@@ -44,7 +44,8 @@ def set_up():
 
 
 def reset(order):
-    sql('DELETE FROM idem.idempotency; DELETE FROM idem.outbox; DELETE FROM payment; DELETE FROM orders')
+    sql('DELETE FROM idem.idempotency; DELETE FROM idem.resolution; DELETE FROM idem.outbox')
+    sql('DELETE FROM payment; DELETE FROM orders')
     sql('INSERT INTO orders VALUES (%s, 42)', order)
 
 
