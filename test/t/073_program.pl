@@ -29,7 +29,7 @@ local $ENV{IDEM_RELAY} = "$root$lib/idem-relay";
 
 my $kafka = Idem::Kafka->new;
 $kafka->create_topic('t', 1);
-append_to_file("$root/kafka.conf", "sasl.password = open-sesame\n");
+append_to_file("$root/kafka.conf", "security.protocol = plaintext\nsasl.password = open-sesame\n");
 chmod 0600, "$root/kafka.conf";
 my $node = Idem::Cluster->start_new('main', kafka => $kafka, conf => "idem.kafka_config_file = '$root/kafka.conf'\n");
 $node->emit('t', key => 'k', payload => 0);

@@ -16,7 +16,7 @@ my $kafka = Idem::Kafka->new;
 $kafka->create_topic('t', 1);
 my $primary = Idem::Cluster->start_new('primary', plain => 1, conf => "fsync = off\nwal_level = replica\nmax_wal_senders = 4\n");
 $primary->value(q{CREATE ROLE relay LOGIN; SELECT idem.grant_rights('relay', 'relay')});
-$primary->value(q{SELECT setval('idem.last_sweep', 1)});
+$primary->value(q{SELECT setval('idem.last_sweep', last_value - 86400) FROM idem.last_sweep});
 $primary->backup('b');
 my $standby = Idem::Cluster->new('standby');
 $standby->init_from_backup($primary, 'b', has_streaming => 1);

@@ -196,7 +196,7 @@ sub take_backup
 			WHERE context ->> 'payment' = 'begun';
 			INSERT INTO idem.outbox (topic, event_type, payload, parked_at) VALUES ('shop.orders', 'twin', '{}', now());
 			INSERT INTO idem.outbox_once VALUES ('expired', gen_random_uuid(), sha256('1'), '2001-01-01');
-			SELECT setval('idem.last_sweep', 1);
+			SELECT setval('idem.last_sweep', last_value - 86400) FROM idem.last_sweep;
 			END
 		$node->backup('base');
 	});
