@@ -86,7 +86,7 @@ sub portable
 {
 	my ($text) = @_;
 
-	return $text =~ s/\bpg_temp\./pooled./gr =~ s/\bCREATE TEMP (TABLE|VIEW)\b/CREATE $1/gr;
+	return $text =~ s/\bpg_temp\./pooled./gr =~ s/\bCREATE TEMP(?:ORARY)? (TABLE|VIEW)\b/CREATE $1/gr;
 }
 
 # What the files include, in a folder as they expect it.
