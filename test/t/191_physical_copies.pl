@@ -4,6 +4,7 @@
 use strict;
 use warnings FATAL => 'all';
 
+use List::Util qw(uniq);
 use PostgreSQL::Test::Utils;
 use Test::More;
 
@@ -19,7 +20,7 @@ my $ALL = 'event call consumer';
 my $NO_CALL = 'event consumer';
 
 my $clock = Idem::Clock->new;
-my $kafka = Idem::Mock->new('t', 1);
+my $kafka = Idem::Mock->new('t', 7);
 my $images = PostgreSQL::Test::Utils::tempdir();
 my $original = Idem::Cluster->start_new('original', conf => <<"END");
 fsync = off
@@ -40,6 +41,8 @@ check_idle_workers() if $is_plain;
 check_failovers();
 check_upgrade();
 check_branches() if $is_plain;
+is_deeply([ uniq map { $_->{partition} } read_topic($kafka, 't') ], [0],
+	'after each of these starts, the key stays in the only partition that its topic once had');
 done_testing;
 
 # The original has no broker, so its event waits in each image.  A worker has looked, as it does all the time.
@@ -48,6 +51,7 @@ sub take_images
 	$original->value(<<~'SQL');
 		CREATE ROLE shop; SELECT idem.grant_rights(kind, 'shop') FROM unnest('{application,consumer}'::text[]) AS kind;
 		CREATE ROLE dana; SELECT idem.grant_rights('operator', 'dana');
+		INSERT INTO idem.topic_partitions VALUES ('t', 1, 1);
 		SELECT idem_copy_reason(), outbox_emit('t', 'k', 'e', '{}')
 		SQL
 	wait_until('the launcher has left a sign of life', sub { return -s $original->data_dir . '/idem_alive' })
@@ -223,6 +227,8 @@ sub check_originals
 		return $seen > time + 2 * $HOURS;
 	});
 	$node->stop_relay('postgres');
+	# The relay does not wait for the disk, so this commit flushes its sign.
+	$node->value('CREATE TABLE flushed ()');
 	$node->stop('immediate');
 	$clock->start($node, 3 * $HOURS + 10 * $MINUTES);
 	is(offers_call($node), 'call', 'and one that crashes after hours of work');
