@@ -29,6 +29,8 @@
 -- masked                               The stored message is incomplete, so it is never requeued.
 -- maybe_applied                        When it failed, the inbox had its id or may have deleted it.  A requeue needs
 --                                      evidence, unless the inbox has the id.
+-- redone                               A transaction that the database has lost may have applied it, so whoever applies
+--                                      it is checked: see 57_inbox_redo.sql.  A requeue with evidence clears this.
 -- inbox_attempt.attempts > 0           Failures that no letter has counted yet.  retry_at is the end of the backoff.
 -- inbox_attempt.attempts = 0           No failure: retry_at is when a held letter was released, for inbox_is_draining.
 --
@@ -65,6 +67,7 @@ DO $$ BEGIN IF to_regclass('idem.dead_letter') IS NULL THEN
 		value			bytea,
 		headers			bytea[],
 		held			boolean NOT NULL DEFAULT false,
+		redone			boolean NOT NULL DEFAULT false,
 		PRIMARY KEY (consumer, event_id),
 		CONSTRAINT dead_letter_state CHECK (state = ANY (
 			CASE WHEN settled_at IS NULL THEN '{dead,requeued}'::text[] ELSE '{applied,discarded}' END))
@@ -114,6 +117,8 @@ COMMENT ON COLUMN idem.dead_letter.value IS 'value of the message';
 COMMENT ON COLUMN idem.dead_letter.headers IS 'headers of the message: name, value, name, value, ...';
 COMMENT ON COLUMN idem.dead_letter.held
 	IS 'whether the message has not failed, but was stored to wait behind an earlier letter of its key';
+COMMENT ON COLUMN idem.dead_letter.redone
+	IS 'whether a lost transaction may have applied the message; it then emits or schedules only after evidence';
 COMMENT ON TABLE idem.inbox_attempt IS 'internal: attempt counters of inbox_fail';
 COMMENT ON COLUMN idem.inbox_attempt.consumer IS 'name of the consumer';
 COMMENT ON COLUMN idem.inbox_attempt.event_id IS 'as in idem.dead_letter';

@@ -300,7 +300,8 @@ EXECUTE $idem_file$
 DO $$
 BEGIN
 	-- Of idem.paused, only a comment changes.
-	PERFORM idem.lock_tables('{idem.inbox,idem.installation,idem.paused}');
+	PERFORM idem.lock_tables('{idem.dead_letter,idem.inbox,idem.installation,idem.paused}');
+	ALTER TABLE IF EXISTS idem.dead_letter ADD IF NOT EXISTS redone boolean NOT NULL DEFAULT false;
 	ALTER TABLE IF EXISTS idem.inbox ADD IF NOT EXISTS source_hash bytea;
 	ALTER TABLE IF EXISTS idem.installation
 		ADD IF NOT EXISTS restored_at timestamptz,
@@ -370,9 +371,10 @@ BEGIN
 			idem_retry, idem_schedule, idem_step_key, idem_sweep, idem_take_unresolved, idem_trace,
 			idem_trace_event, idem_try_insert, idem_try_insert_many, idem_unschedule, idem_uuid7, idem_withdraw,
 			idem_yield,
-			inbox_apply, inbox_apply_many, inbox_apply_ordered, inbox_copy_reason,
-			inbox_discard, inbox_fail, inbox_hold,
-			inbox_is_draining, inbox_mark_applied, inbox_requeue, inbox_take, inbox_take_after, inbox_take_from,
+			inbox_advance, inbox_apply, inbox_apply_many, inbox_apply_ordered, inbox_copy_reason,
+			inbox_discard, inbox_fail, inbox_hold, inbox_is_draining, inbox_mark_applied,
+			inbox_redo, inbox_replaced, inbox_requeue, inbox_server, inbox_start,
+			inbox_take, inbox_take_after, inbox_take_from,
 			outbox_emit}'::name[])
 		AND proname NOT IN (SELECT proname FROM pg_proc WHERE oid = ANY (members))
 	LIMIT 1;
@@ -3348,6 +3350,8 @@ EXECUTE replace($idem_file$
 -- masked                               The stored message is incomplete, so it is never requeued.
 -- maybe_applied                        When it failed, the inbox had its id or may have deleted it.  A requeue needs
 --                                      evidence, unless the inbox has the id.
+-- redone                               A transaction that the database has lost may have applied it, so whoever applies
+--                                      it is checked: see 57_inbox_redo.sql.  A requeue with evidence clears this.
 -- inbox_attempt.attempts > 0           Failures that no letter has counted yet.  retry_at is the end of the backoff.
 -- inbox_attempt.attempts = 0           No failure: retry_at is when a held letter was released, for inbox_is_draining.
 --
@@ -3384,6 +3388,7 @@ DO $$ BEGIN IF to_regclass('idem.dead_letter') IS NULL THEN
 		value			bytea,
 		headers			bytea[],
 		held			boolean NOT NULL DEFAULT false,
+		redone			boolean NOT NULL DEFAULT false,
 		PRIMARY KEY (consumer, event_id),
 		CONSTRAINT dead_letter_state CHECK (state = ANY (
 			CASE WHEN settled_at IS NULL THEN '{dead,requeued}'::text[] ELSE '{applied,discarded}' END))
@@ -3622,6 +3627,9 @@ BEGIN
 		idem.require('max_attempts', max_attempts >= 1, 'Give 1 or more, or leave it out.');
 
 	source_hash := idem.source_of_message(event_id, headers);
+	IF starts_with(error, 'ID010') THEN
+		error := idem.error_of_redo(headers);
+	END IF;
 	SELECT * INTO value, headers, is_masked FROM idem.mask_message(value, headers, mask);
 	-- an error often quotes the message
 	error := CASE WHEN is_masked THEN 'masked: ' || array_to_string(mask, ', ') ELSE left(error, 2000) END;
@@ -3658,9 +3666,10 @@ BEGIN
 	DELETE FROM idem.inbox_attempt AS a WHERE a.consumer = consumer AND a.event_id = id;
 	INSERT INTO idem.dead_letter AS l
 		(consumer, event_id, topic, kafka_partition, kafka_offset, message_id, key, value, headers,
-		state, error, attempts, masked, maybe_applied)
+		state, error, attempts, masked, maybe_applied, redone)
 	VALUES (consumer, id, topic, kafka_partition, kafka_offset, event_id, key, value, headers,
-		'dead', error, failures, is_masked, idem.maybe_applied(consumer, id))
+		'dead', error, failures, is_masked, idem.maybe_applied(consumer, id),
+		idem.is_redone(consumer, topic, kafka_partition, kafka_offset))
 	ON CONFLICT ON CONSTRAINT dead_letter_pkey DO UPDATE
 		SET state = 'dead', held = false, error = error, attempts = l.attempts + failures, masked = is_masked,
 			value = CASE WHEN is_masked THEN value ELSE l.value END,
@@ -4040,7 +4049,8 @@ BEGIN
 	FOR id IN SELECT unnest(chosen) ORDER BY 1 LOOP
 		-- After a wait for this lock, the UPDATE also sees a letter that has replaced this one.
 		PERFORM FROM idem.dead_letter AS l WHERE l.consumer = consumer AND l.event_id = id FOR NO KEY UPDATE;
-		UPDATE idem.dead_letter AS l SET state = 'requeued', settled_at = NULL
+		UPDATE idem.dead_letter AS l
+		SET state = 'requeued', settled_at = NULL, redone = l.redone AND NOT idem.is_evidence(evidence)
 		WHERE l.consumer = consumer AND l.event_id = id AND l.state = ANY (states) AND NOT l.masked;
 		IF FOUND THEN
 			requeued := array_append(requeued, id);
@@ -4140,7 +4150,8 @@ COMMENT ON FUNCTION idem.requeue_letters(text, uuid, text, text, jsonb, boolean,
 --
 --	event_id, topic		which ones; without them, all of the consumer.  A held one is chosen only by its id
 --	evidence			how the operator knows that the effect is missing.  A discarded one needs it, and so does an
---						event that is too old for the inbox (ID006)
+--						event that is too old for the inbox (ID006).  Only with it may a redone message emit or
+--						schedule (ID010)
 --	reason, dry_run, expected	as for idem_requeue
 --
 -- A discarded dead letter is chosen only by its id, until the sweep removes it.  It is refused if it is masked, if a
@@ -4398,6 +4409,7 @@ AS $$
 #variable_conflict use_variable
 DECLARE
 	created_at	pg_catalog.timestamptz;
+	is_redone	boolean;
 BEGIN
 	PERFORM idem.require('consumer', consumer <> '', 'Give the same name as to inbox_apply.');
 	-- On a standby, this fails even if there is no letter, so that an idle consumer looks for the primary.
@@ -4424,8 +4436,11 @@ BEGIN
 	-- inbox_apply recognizes the letter that its transaction has taken by settled_at = now().
 	UPDATE idem.dead_letter AS l SET state = 'applied', settled_at = now()
 	WHERE l.consumer = consumer AND l.event_id = event_id
-	RETURNING l.kafka_partition, l.kafka_offset, l.message_id, l.key, l.value, l.headers, l.created_at
-	INTO kafka_partition, kafka_offset, message_id, key, value, headers, created_at;
+	RETURNING l.kafka_partition, l.kafka_offset, l.message_id, l.key, l.value, l.headers, l.created_at, l.redone
+	INTO kafka_partition, kafka_offset, message_id, key, value, headers, created_at, is_redone;
+	IF is_redone THEN
+		PERFORM idem.watch_redone_letter(headers);
+	END IF;
 	PERFORM idem.release_next_letter(consumer, topic, key, created_at);
 	RETURN NEXT;
 END
@@ -4457,6 +4472,8 @@ COMMENT ON FUNCTION idem.id_for_handler(bytea, uuid) IS 'internal: the id as the
 -- transaction like a message from Kafka, inbox_apply included; after a failure, roll back and call inbox_fail.
 -- Skips dead letters that are in their backoff, or that another instance has taken, and the later ones of their
 -- topic, partition and key.  event_id is the id as the message had it, unless that was not valid.
+--
+-- For the letter of a redone message, the COMMIT can raise ID010, as after inbox_redo.
 CREATE OR REPLACE FUNCTION "public".inbox_take(consumer text)
 	RETURNS TABLE (topic text, kafka_partition integer, kafka_offset bigint,
 		event_id bytea, key bytea, value bytea, headers bytea[])
@@ -4677,7 +4694,10 @@ BEGIN
 	UPDATE idem.dead_letter AS l
 	SET state = 'applied', settled_at = clock_timestamp(), error = idem.settled_by_copy_prefix() || l.error
 	WHERE l.consumer = consumer AND l.event_id = id
-	RETURNING l.topic, l.key, l.created_at INTO letter;
+	RETURNING l.topic, l.key, l.created_at, l.redone, l.headers INTO letter;
+	IF letter.redone THEN
+		PERFORM idem.watch_redone_letter(letter.headers);
+	END IF;
 	PERFORM idem.release_next_letter(consumer, letter.topic, letter.key, letter.created_at);
 END
 $$;
@@ -4746,9 +4766,10 @@ BEGIN
 	-- The letter ahead may have been settled meanwhile, and the clock may have stepped back.
 	INSERT INTO idem.dead_letter
 		(consumer, event_id, topic, kafka_partition, kafka_offset, message_id, key, value, headers,
-		held, error, attempts, masked, maybe_applied, state, created_at)
+		held, error, attempts, masked, maybe_applied, redone, state, created_at)
 	VALUES (consumer, id, topic, kafka_partition, kafka_offset, event_id, key, value, headers,
 		true, 'held behind an earlier letter of its key', 0, false, false,
+		idem.is_redone(consumer, topic, kafka_partition, kafka_offset),
 		CASE WHEN ahead IS NULL THEN 'requeued' ELSE 'dead' END, greatest(clock_timestamp(), ahead + interval '1 us'))
 	ON CONFLICT ON CONSTRAINT dead_letter_pkey DO NOTHING;
 	-- As idem.release_next_letter would have.
@@ -4897,6 +4918,405 @@ END
 $view$;
 COMMENT ON VIEW idem.open_letters IS 'dead letters that are neither applied nor discarded, as text';
 $idem_file$, '@colon@', chr(58));
+
+-- sql/parts/56_inbox_position.sql
+EXECUTE $idem_file$
+--
+-- How far a consumer has read
+--
+-- The group's offset in Kafka decides where a member starts, so Kafka's tools can move it.  About once a second, a
+-- member also stores its position here, after the effects.  A database loses only its last transactions, so it has the
+-- effects of all records before the position that it has.  That shows when the database or Kafka has forgotten
+-- something.  docs/internals/positions.md has a member's steps.
+--
+-- SELECT FROM idem.inbox_position LIMIT 0 is a guard: a SQL-standard body locks that table by its OID, or fails if it
+-- is gone.  The owner of the database then can't drop idem in order to replace objects that PL/pgSQL looks up by name.
+--
+
+DO $$ BEGIN IF to_regclass('idem.inbox_position') IS NULL THEN
+	CREATE TABLE idem.inbox_position (
+		consumer		text COLLATE "C" NOT NULL,
+		kafka_group		text COLLATE "C" NOT NULL,
+		topic			text COLLATE "C" NOT NULL,
+		kafka_partition	integer NOT NULL,
+		next_offset		bigint NOT NULL,
+		last_offset		bigint,
+		last_record		bytea,
+		redo_until		bigint NOT NULL,
+		server			text NOT NULL,
+		PRIMARY KEY (topic, kafka_partition, kafka_group)
+	) WITH (fillfactor = 20);
+END IF; END $$;
+
+-- inbox_server() -> text
+--
+-- A mark of the server and the database.  As long as it stays the same, no durable commit was lost.  It changes with
+-- each restart and failover, and with a restore, since the path has the ids of the database and of the table's file.
+CREATE OR REPLACE FUNCTION "public".inbox_server() RETURNS text
+	LANGUAGE SQL STABLE PARALLEL SAFE
+	RETURN extract(epoch FROM pg_postmaster_start_time())::text || ' ' || pg_relation_filepath('idem.inbox_position');
+COMMENT ON FUNCTION "public".inbox_server() IS 'a mark that changes whenever the database may have lost commits';
+
+-- A dead letter for records that no longer exist.  Without a key it holds up nothing, and as an incomplete one it can
+-- only be discarded.  The position is part of its id, since a topic that is created again has the same offsets.
+CREATE OR REPLACE FUNCTION idem.note_loss(at idem.inbox_position, error text) RETURNS void
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	id	CONSTANT pg_catalog.uuid := idem.letter_id(at.topic, at.kafka_partition, at.next_offset,
+		NULL, at.last_record, convert_to(error, 'UTF8'), NULL);
+BEGIN
+	PERFORM idem.durable();
+	INSERT INTO idem.dead_letter
+		(consumer, event_id, topic, kafka_partition, kafka_offset, state, error, attempts, masked, maybe_applied)
+	VALUES (at.consumer, id, at.topic, at.kafka_partition, at.next_offset, 'dead', 'Lost: ' || error, 0, true, false)
+	ON CONFLICT ON CONSTRAINT dead_letter_pkey DO NOTHING;
+END
+$$;
+COMMENT ON FUNCTION idem.note_loss(idem.inbox_position, text) IS 'internal: stores a dead letter for lost records';
+
+CREATE OR REPLACE FUNCTION idem.note_replaced(at idem.inbox_position) RETURNS void
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE
+	RETURN idem.note_loss(at, format(
+		'Kafka no longer has the records that the consumer had read up to offset %s, so it has read the partition again '
+		'from its oldest record. Follow "Kafka has lost records" in docs/troubleshooting.md, and discard this letter',
+		at.next_offset - 1));
+COMMENT ON FUNCTION idem.note_replaced(idem.inbox_position) IS 'internal: use inbox_replaced';
+
+-- Does the work of inbox_start.
+CREATE OR REPLACE FUNCTION idem.start_partition(consumer text, kafka_group text, topic text, kafka_partition integer,
+	group_offset bigint, oldest bigint, end_offset bigint, server text) RETURNS idem.inbox_position
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS $$
+#variable_conflict use_variable
+DECLARE
+	stored	idem.inbox_position;
+	started	idem.inbox_position;
+BEGIN
+	PERFORM idem.check_message(consumer, topic, kafka_partition, 0, '{}'),
+		idem.require('kafka_group', length(kafka_group) BETWEEN 1 AND 1000, 'Give the id of the consumer group.'),
+		idem.require('group_offset', group_offset IS NULL OR group_offset >= 0, 'Give null if the group has none.'),
+		idem.require('oldest', oldest >= 0, 'Give the offset of the oldest record that the partition has.'),
+		idem.require('end_offset', end_offset >= 0, 'Give the offset that the next record of the partition will get.');
+	-- The group's offset may be moved back on the word of this.
+	PERFORM idem.durable();
+
+	-- What another consumer has read in this group says nothing about this one.
+	SELECT * INTO stored FROM idem.inbox_position AS p
+	WHERE (p.topic, p.kafka_partition, p.kafka_group, p.consumer) = (topic, kafka_partition, kafka_group, consumer)
+	FOR UPDATE;
+	started := ROW(consumer, kafka_group, topic, kafka_partition, group_offset, NULL, NULL,
+		coalesce(stored.redo_until, 0), server);
+
+	IF group_offset IS NULL THEN
+		-- Without a record to recognize, the position could skip the records of a topic that was created again.
+		started.next_offset := CASE
+			WHEN stored.last_record IS NOT NULL THEN stored.next_offset
+			ELSE least(stored.next_offset, oldest)
+		END;
+	ELSIF group_offset > stored.next_offset AND (server <> stored.server OR group_offset <= stored.redo_until) THEN
+		-- The database may have lost the effects in between.  On the same server, an operator may have skipped them.
+		started.next_offset := stored.next_offset;
+		started.redo_until := greatest(stored.redo_until, group_offset);
+	ELSIF group_offset < oldest AND group_offset < stored.next_offset THEN
+		-- The last commits did not reach Kafka.
+		started.next_offset := least(stored.next_offset, oldest);
+	END IF;
+
+	IF started.next_offset = stored.next_offset THEN
+		started.last_offset := stored.last_offset;
+		started.last_record := stored.last_record;
+	END IF;
+	IF started.next_offset < oldest THEN
+		PERFORM idem.note_loss(started, format(
+			'Kafka has deleted offsets %s to %s before the consumer had dealt with them. '
+			'Follow "When Kafka has deleted unread records" in docs/consumers.md, and discard this letter',
+			started.next_offset, oldest - 1));
+	ELSIF started.next_offset > greatest(oldest, end_offset) THEN
+		PERFORM idem.note_replaced(started);
+	END IF;
+	IF started.next_offset NOT BETWEEN oldest AND greatest(oldest, end_offset) THEN
+		started.next_offset := oldest;
+		started.last_offset := NULL;
+		started.last_record := NULL;
+	END IF;
+	started.redo_until := CASE WHEN started.redo_until > started.next_offset THEN started.redo_until ELSE 0 END;
+
+	INSERT INTO idem.inbox_position SELECT started.*
+	ON CONFLICT ON CONSTRAINT inbox_position_pkey DO UPDATE
+		SET consumer = excluded.consumer, next_offset = excluded.next_offset, last_offset = excluded.last_offset,
+			last_record = excluded.last_record, redo_until = excluded.redo_until, server = excluded.server;
+	RETURN started;
+END
+$$;
+COMMENT ON FUNCTION idem.start_partition(text, text, text, integer, bigint, bigint, bigint, text)
+	IS 'internal: use inbox_start';
+
+-- inbox_start(consumer, kafka_group, topic, kafka_partition, group_offset, oldest, end_offset) -> one row
+--
+-- Where a member goes on in a partition.  Call it, and commit, when the member gets the partition, when its offset is
+-- out of range, and when inbox_server() has changed.  If Kafka lacks that offset, this stores a dead letter.
+--
+--	group_offset		the offset that the group has committed; NULL: it has none.  Read it before the next two
+--	oldest, end_offset	the partition's range of offsets
+--
+--	next_offset			the first offset to apply
+--	last_offset			if it is not NULL, read from there, and compare that record with last_record
+--	redo_until			call inbox_redo for each new message before this offset
+--	server				apply the partition's messages only while inbox_server() is this
+--
+-- Raises 22004, 22023, 25006, 40001, 55P03.
+CREATE OR REPLACE FUNCTION "public".inbox_start(consumer text, kafka_group text, topic text, kafka_partition integer,
+	group_offset bigint, oldest bigint, end_offset bigint)
+	RETURNS TABLE (next_offset bigint, last_offset bigint, last_record bytea, redo_until bigint, server text)
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE ROWS 1 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+BEGIN ATOMIC
+	SELECT FROM idem.inbox_position LIMIT 0;
+	SELECT p.next_offset, CASE WHEN p.last_offset >= oldest THEN p.last_offset END,
+		CASE WHEN p.last_offset >= oldest THEN p.last_record END, p.redo_until, p.server
+	FROM idem.start_partition(consumer, kafka_group, topic, kafka_partition, group_offset, oldest, end_offset,
+		"public".inbox_server()) AS p;
+END;
+COMMENT ON FUNCTION "public".inbox_start(text, text, text, integer, bigint, bigint, bigint)
+	IS 'where a member of a consumer group goes on in a partition';
+
+-- Does the work of inbox_advance.  The position never goes back here, since a member that has lost the partition may
+-- come late.
+CREATE OR REPLACE FUNCTION idem.advance_partition(consumer text, kafka_group text, topic text, kafka_partition integer,
+	is_same_server boolean, next_offset bigint, last_offset bigint, last_record bytea) RETURNS void
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
+AS $$
+#variable_conflict use_variable
+BEGIN
+	PERFORM idem.require('server', is_same_server OR NOT is_same_server, 'Give the server that inbox_start has named.'),
+		idem.require('next_offset', next_offset >= 0, 'Give the offset that the member may commit.'),
+		idem.require('last_offset', last_offset IS NULL OR last_offset < next_offset, 'It comes before next_offset.'),
+		idem.require('last_record', (last_offset IS NULL) = (last_record IS NULL), 'Give it with last_offset.');
+	IF is_same_server THEN
+		UPDATE idem.inbox_position AS p
+		SET next_offset = next_offset, last_offset = coalesce(last_offset, p.last_offset),
+			last_record = coalesce(last_record, p.last_record),
+			redo_until = CASE WHEN p.redo_until > next_offset THEN p.redo_until ELSE 0 END
+		WHERE (p.topic, p.kafka_partition, p.kafka_group, p.consumer) = (topic, kafka_partition, kafka_group, consumer)
+			AND p.next_offset <= next_offset;
+	ELSE
+		-- The member may have applied more than it has committed to Kafka.
+		UPDATE idem.inbox_position AS p SET redo_until = next_offset
+		WHERE (p.topic, p.kafka_partition, p.kafka_group, p.consumer) = (topic, kafka_partition, kafka_group, consumer)
+			AND greatest(p.next_offset, p.redo_until) < next_offset;
+	END IF;
+END
+$$;
+COMMENT ON FUNCTION idem.advance_partition(text, text, text, integer, boolean, bigint, bigint, bytea)
+	IS 'internal: use inbox_advance';
+
+-- inbox_advance(consumer, kafka_group, topic, kafka_partition, server, next_offset, last_offset, last_record) -> void
+--
+-- Stores that a member has dealt with all records before next_offset.  Call it after their transactions have committed.
+--
+--	server			as inbox_start has returned it.  If it has changed, those effects may be lost, and this only notes
+--					how far they have to be redone
+--	last_offset		the offset of the last record that is done; NULL: there was none since inbox_start
+--	last_record		that record's timestamp in milliseconds, a space, and the first 255 bytes of its ce_id
+--
+-- Raises 22004, 22023, 25006, 40001, 55P03.
+CREATE OR REPLACE FUNCTION "public".inbox_advance(consumer text, kafka_group text, topic text,
+	kafka_partition integer, server text, next_offset bigint, last_offset bigint, last_record bytea) RETURNS void
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+BEGIN ATOMIC
+	SELECT FROM idem.inbox_position LIMIT 0;
+	SELECT idem.advance_partition(consumer, kafka_group, topic, kafka_partition, server = "public".inbox_server(),
+		next_offset, last_offset, last_record);
+END;
+COMMENT ON FUNCTION "public".inbox_advance(text, text, text, integer, text, bigint, bigint, bytea)
+	IS 'stores how far a member of a consumer group has read a partition';
+
+-- inbox_replaced(consumer, kafka_group, topic, kafka_partition) -> void
+--
+-- Stores a dead letter, because the record at the last_offset of inbox_start is another than last_record.  Newer
+-- records have then taken offsets that the member has passed.  So after the commit, it moves the group to the oldest
+-- record, and calls inbox_start again.
+--
+-- Raises 25006, 40001, 55P03.
+CREATE OR REPLACE FUNCTION "public".inbox_replaced(consumer text, kafka_group text, topic text,
+	kafka_partition integer) RETURNS void
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+BEGIN ATOMIC
+	SELECT idem.note_replaced(p) FROM idem.inbox_position AS p
+	WHERE (p.topic, p.kafka_partition, p.kafka_group, p.consumer)
+		= (inbox_replaced.topic, inbox_replaced.kafka_partition, inbox_replaced.kafka_group, inbox_replaced.consumer);
+END;
+COMMENT ON FUNCTION "public".inbox_replaced(text, text, text, integer)
+	IS 'stores a dead letter for a partition whose records Kafka has replaced';
+$idem_file$;
+
+-- sql/parts/57_inbox_redo.sql
+EXECUTE $idem_file$
+--
+-- Effects that are redone, because the database has lost them
+--
+-- An effect that only writes rows is right when it is redone.  One that emits or schedules is not, since others may
+-- have seen its first run.  Nor is that of an event which this database has lost: its rows are gone, and their ids may
+-- be somebody else's by now.  Such a transaction fails with ID010.
+--
+-- The check runs at COMMIT, so it also sees what an ORM's flush or a deferred trigger writes, and it needs nothing of
+-- the program that takes a dead letter.
+--
+
+DO $$ BEGIN IF to_regclass('idem.redo_check') IS NULL THEN
+	CREATE TABLE idem.redo_check (
+		is_lost_event	boolean NOT NULL,
+		is_last			boolean NOT NULL
+	);
+	ALTER TABLE idem.redo_check REPLICA IDENTITY FULL;
+END IF; END $$;
+
+CREATE OR REPLACE FUNCTION idem.is_redone(consumer text, topic text, kafka_partition integer, kafka_offset bigint)
+	RETURNS boolean
+	LANGUAGE plpgsql STABLE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
+AS $$
+#variable_conflict use_variable
+BEGIN
+	RETURN EXISTS (
+		SELECT FROM idem.inbox_position AS p
+		WHERE (p.topic, p.kafka_partition, p.consumer) = (topic, kafka_partition, consumer)
+			AND p.redo_until > kafka_offset);
+END
+$$;
+COMMENT ON FUNCTION idem.is_redone(text, text, integer, bigint)
+	IS 'internal: whether a lost transaction may have applied the message at an offset';
+
+-- As in bgworker/core/relay.c.
+CREATE OR REPLACE FUNCTION idem.own_source() RETURNS text
+	LANGUAGE SQL STABLE PARALLEL SAFE
+	RETURN coalesce(nullif(idem.setting('source'), ''), (
+		SELECT '/idem/' || string_agg(CASE
+			WHEN encode(byte, 'escape') COLLATE "C" ~ '^[A-Za-z0-9._~-]$' THEN encode(byte, 'escape')
+			ELSE '%' || upper(encode(byte, 'hex'))
+		END, '' ORDER BY n)
+		FROM convert_to(current_database()::text, 'UTF8') AS name, generate_series(1, length(name)) AS n,
+			substr(name, n, 1) AS byte));
+COMMENT ON FUNCTION idem.own_source() IS 'internal: the ce_source that the relay gives the events of this database';
+
+CREATE OR REPLACE FUNCTION idem.is_lost_event(event_id bytea, source bytea) RETURNS boolean
+	LANGUAGE plpgsql STABLE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
+AS $$
+DECLARE
+	id	CONSTANT pg_catalog.uuid := idem.valid_inbox_id(event_id);
+BEGIN
+	IF source IS DISTINCT FROM convert_to(idem.own_source(), 'UTF8') THEN
+		RETURN false;
+	END IF;
+	RETURN NOT EXISTS (SELECT FROM idem.outbox AS o WHERE o.event_id = id);
+END
+$$;
+COMMENT ON FUNCTION idem.is_lost_event(bytea, bytea)
+	IS 'internal: whether an event is from this database, whose outbox lacks it';
+
+CREATE OR REPLACE FUNCTION idem.queue_redo_check(is_lost_event boolean, is_last boolean) RETURNS void
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
+AS $$
+DECLARE
+	place	pg_catalog.tid;
+BEGIN
+	-- This fires nothing.  It undoes a SET CONSTRAINTS ALL IMMEDIATE of the application.
+	SET CONSTRAINTS idem.redo_check DEFERRED;
+	INSERT INTO idem.redo_check VALUES (is_lost_event, is_last) RETURNING ctid INTO place;
+	DELETE FROM idem.redo_check WHERE ctid = place;
+END
+$$;
+COMMENT ON FUNCTION idem.queue_redo_check(boolean, boolean) IS 'internal: has idem.check_redo run at COMMIT';
+
+CREATE OR REPLACE FUNCTION idem.redo_error(is_lost_event boolean) RETURNS text
+	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
+	RETURN CASE
+		WHEN is_lost_event THEN
+			'the database has lost the transaction that emitted this event, so the ids in it may be somebody else''s now'
+		ELSE 'the database has lost this message''s effect, whose events or calls others may have got already'
+	END;
+COMMENT ON FUNCTION idem.redo_error(boolean) IS 'internal: the message of ID010';
+
+CREATE OR REPLACE FUNCTION idem.check_redo() RETURNS trigger
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	IF NOT NEW.is_last THEN
+		-- That goes behind the deferred triggers of the effect.
+		PERFORM idem.queue_redo_check(NEW.is_lost_event, is_last => true);
+	ELSIF NEW.is_lost_event OR EXISTS (
+		-- Whatever writes an event or a call holds this lock until its transaction ends.
+		SELECT FROM pg_locks
+		WHERE pid = pg_backend_pid() AND mode = 'RowExclusiveLock'
+			AND coalesce(pg_partition_root(relation), relation) IN ('idem.outbox'::regclass, 'idem.idempotency'::regclass))
+	THEN
+		RAISE EXCEPTION '%', idem.redo_error(NEW.is_lost_event)
+			USING ERRCODE = 'ID010', HINT = 'Give the message to inbox_fail, which makes a dead letter.';
+	END IF;
+	RETURN NULL;
+END
+$$;
+COMMENT ON FUNCTION idem.check_redo() IS 'internal: refuses the COMMIT of a redone effect that may do harm';
+
+DO $$ BEGIN IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = 'idem.redo_check'::regclass) THEN
+	CREATE CONSTRAINT TRIGGER redo_check AFTER INSERT ON idem.redo_check DEFERRABLE INITIALLY DEFERRED
+		FOR EACH ROW EXECUTE FUNCTION idem.check_redo();
+END IF; END $$;
+
+-- docs/recovery.md finds the repeats during that pause.
+CREATE OR REPLACE FUNCTION idem.watch_redo(event_id bytea, source bytea) RETURNS void
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	IF NOT EXISTS (SELECT FROM idem.paused WHERE topic IS NULL AND detail = 'restored from a backup') THEN
+		PERFORM idem.queue_redo_check(idem.is_lost_event(event_id, source), is_last => false);
+	END IF;
+END
+$$;
+COMMENT ON FUNCTION idem.watch_redo(bytea, bytea) IS 'internal: use inbox_redo';
+
+-- For the transaction that takes a dead letter of a redone message, or applies a copy of its event.
+CREATE OR REPLACE FUNCTION idem.watch_redone_letter(headers bytea[]) RETURNS void
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE
+	RETURN idem.watch_redo(idem.last_header(headers, 'ce_id'), idem.last_header(headers, 'ce_source'));
+COMMENT ON FUNCTION idem.watch_redone_letter(bytea[]) IS 'internal: inbox_redo for a dead letter';
+
+-- What the operator reads in place of ID010.
+CREATE OR REPLACE FUNCTION idem.error_of_redo(headers bytea[]) RETURNS text
+	LANGUAGE plpgsql STABLE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	is_lost_event	CONSTANT boolean :=
+		idem.is_lost_event(idem.last_header(headers, 'ce_id'), idem.last_header(headers, 'ce_source'));
+BEGIN
+	RETURN format('ID010: %s. %s See "Decide on a redone message" in docs/failover.md', idem.redo_error(is_lost_event),
+		CASE
+			WHEN is_lost_event THEN
+				'If you have put its rows back under the same ids, requeue this letter with evidence. Otherwise discard it.'
+			ELSE 'If Kafka and the provider have none of them, requeue this letter with evidence. '
+				'Otherwise write the effect''s rows by hand, and call inbox_mark_applied.'
+		END);
+END
+$$;
+COMMENT ON FUNCTION idem.error_of_redo(bytea[]) IS 'internal: the error of a letter for ID010';
+
+-- inbox_redo(event_id, source) -> void
+--
+-- Says that this transaction applies a message which a lost transaction may have applied: one that is new to the inbox,
+-- and before the redo_until of inbox_start.  The arguments are its headers ce_id and ce_source, or NULL.
+--
+-- The COMMIT then raises ID010 if the transaction has written an event or an idempotency record, such as a call, or if
+-- the event is from this database and the outbox lacks it.  Give the message to inbox_fail.  Nothing is checked during
+-- a pause with the reason 'restored from a backup'.
+CREATE OR REPLACE FUNCTION "public".inbox_redo(event_id bytea, source bytea) RETURNS void
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+BEGIN ATOMIC
+	-- The guard of 56_inbox_position.sql.
+	SELECT FROM idem.inbox_position LIMIT 0;
+	SELECT idem.watch_redo(event_id, source);
+END;
+COMMENT ON FUNCTION "public".inbox_redo(bytea, bytea)
+	IS 'keeps the redone effect of a message from emitting or scheduling again';
+$idem_file$;
 
 -- sql/parts/60_sweep.sql
 EXECUTE $idem_file$
@@ -6420,7 +6840,7 @@ DECLARE
 			'functions of idem that every role may call, although they should be closed'
 		FROM pg_proc AS p
 		JOIN pg_namespace AS n ON n.nspname = 'idem' AND n.nspowner = p.proowner
-		WHERE (p.pronamespace = n.oid OR (p.pronamespace = to_regnamespace('"public"') AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_move_keys,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_copy_reason,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}')))
+		WHERE (p.pronamespace = n.oid OR (p.pronamespace = to_regnamespace('"public"') AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_move_keys,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_advance,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_copy_reason,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_redo,inbox_replaced,inbox_requeue,inbox_server,inbox_start,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}')))
 			AND has_function_privilege('public', p.oid, 'EXECUTE')
 	) AS m$query$;
 	present	CONSTANT text := (SELECT pg_get_viewdef(oid) FROM pg_class WHERE oid = to_regclass('idem.metrics') AND reloptions IS NULL);
@@ -6717,6 +7137,7 @@ BEGIN ATOMIC
 	DELETE FROM idem.inbox WHERE true;
 	DELETE FROM idem.inbox_forgotten WHERE true;
 	DELETE FROM idem.inbox_attempt WHERE true;
+	DELETE FROM idem.inbox_position WHERE true;
 	DELETE FROM idem.dead_letter WHERE true;
 END;
 COMMENT ON FUNCTION idem.test_reset() IS 'in a test database: deletes all records, events, inbox ids and dead letters';
@@ -6838,8 +7259,8 @@ AS $$
 	SELECT p.oid
 	FROM pg_proc AS p
 		JOIN pg_namespace AS n ON n.nspname = 'idem' AND n.nspowner = p.proowner
-	WHERE (p.pronamespace = n.oid AND p.proname = ANY ('{advance_sequences,all_held,apply_behind_letters,apply_known_id,are_calls_held,arg_hint,as_duration,as_unknown,audit_letters,bare_key,barrier,barrier_clock,barrier_lock_class,bound_apply,bound_apply_many,bound_claim_stale,bound_complete,bound_mark_unknown,bound_pause,bound_try_insert,bound_yield,branch,built_in_rights,cancel_call,canonical_list,canonical_part,canonical_utf8,canonical_value,check_citus,check_event,check_event_count,check_event_headers,check_hash,check_lease,check_letter_count,check_message,check_name,check_source,check_value,choose_letters,citus_join,citus_setup_missing,claim_args,claim_by_key,claim_gives_up,claim_outcome,claim_to_schedule,claim_won,clock,close_to_public,commit_durably,copy_reason,count_all_quotes,count_arg,count_digits,count_failure,count_json_values,count_published_events,count_quotes,daily_sweep,database_made_at,defer_call,discard_chosen,discard_events,discard_letters,drop_outdated_letter,durable,duration,duration_in,end_pauses,ended_tries,erased_context,error_of_second_source,event_changed,extra_rights,fast_complete,fast_start,find_missed_events,foreign_objects,given_id,given_ids,grant_rights,has_foreign_events,has_inherited_work,has_letters,has_old_rows,has_standby,has_too_many_values,hash_hmac,hash_key_add,hash_key_import,hash_key_retire,header_pairs,headers_ok,hmac_sha256,hold_message,http_headers,id_by_source,id_for_handler,id_from,id_of_source,id_read,id_text,idem_discard_text,idem_requeue_text,idem_resend_text,idem_retry_text,idem_try_insert_many_text,in_hours,inbox_accept,inbox_apply_many_text,inbox_discard_text,inbox_forgot,inbox_has,inbox_id,inbox_insert,inbox_requeue_text,inbox_slot,inbox_xmin,interval_arg,is_blank,is_discarded,is_evidence,is_jcs,is_mine,is_no_value,is_odd,is_open_letter,is_ordinary,is_own_row,is_sequence_behind,is_settled_by_copy,is_stored,is_stuck_event,is_topic,is_trusted_type,is_uri_reference,is_uuid,is_waiting,json_children,jsonb_bytes,kafka_topic_valid,keep_rows,keeps_snapshot,kept_leaves,last_header,last_outage,last_position,last_recovery,last_report,last_seq,leaf_day,leave_to_recovery,letter_cause,letter_id,limit_bytes,limit_digits,limit_size,limits_in,lock_key,lock_last_letter,lock_newest,lock_next_letter,lock_open_letter,lock_outbox,lock_schedule,log_position,logged_position,look_for_copy,look_for_outage,mark_for_tests,mark_letter_applied,mask_json,mask_message,may_be_half_done,may_call,may_discard,may_resume,maybe_applied,must_hold,named_letter,nearest_double,needs_quotes,next_attempt,note_alive,note_answer,note_change,note_empty_poll,note_origin,note_pause,note_resume,note_sweep,numbers_in,numeric_word,objects,origin,origin_change,origin_note,outbox_emit_text,outbox_next_seq,outbox_parked,outbox_slot,outbox_slots,outbox_valid,outbox_waiting,owner_complete,parked_deleted,payload_size,plain_version,pointer_hits,pointer_token,pointers_into,problem,random_bytes,read_limits,read_pointers,readable,record_answer,record_claim,record_complete,record_for_update,record_insert_unseen,record_key,record_lock,record_lock_new,record_owned,record_read,record_renew,record_to_settle,record_update,record_valid,records_to_retry,refuse_arg,refuse_attempt,refuse_copy,refuse_depth,refuse_id_type,refuse_json,refuse_lost_call,refuse_read_only,refuse_snapshot,refuse_state,refuse_unwritten,relay_accepts,relay_barrier,relay_begin_topic,relay_figures,relay_flush,relay_lock,relay_look,relay_mismatch,relay_partitions,relay_pid,relay_poll,relay_protocol,relay_start,relay_state,relay_stopped,relay_sweep_due,relay_table_rights,relay_tell,relay_window,release_next_letter,remove_waiting_call,repeated_names_size,request_hash,requeue_chosen,requeue_events,requeue_letters,require,require_arg,require_operation,require_tests,reread_events,resend_events,response_args,resume_database,resume_topic,retry_calls,retry_seconds,revoke_extra_rights,rights_due,rights_held,rights_of,routines,scientific,setting,setting_definitions,setting_value,settle_by_copy,settled_by_copy_prefix,setup_citus,sha1,shrink_indexes,source_hash,source_of_message,spellings,status_arg,store_hash_key,stored_source,sweep_batch,sweep_due_since,sweep_inbox,sweep_letters,sweep_notes,sweep_part,sweep_records,sweep_truncate,take_letter,take_letter_after,take_once_key,take_possession,test_end_lease,test_events,test_reset,topic_changed,trim_key,unasked_calls,undo_discard,uninstall,unquote,unsent_topics,utc_day,utf16_order,uuid7,uuid7_day,valid_inbox_id,waiting_from,wake_relay,warn_if_old,why_calls_wait,why_sweep_waits,window_arg,with_last_failure,with_lease}'))
-		OR (p.pronamespace = '"public"'::regnamespace AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_move_keys,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_copy_reason,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}'))
+	WHERE (p.pronamespace = n.oid AND p.proname = ANY ('{advance_partition,advance_sequences,all_held,apply_behind_letters,apply_known_id,are_calls_held,arg_hint,as_duration,as_unknown,audit_letters,bare_key,barrier,barrier_clock,barrier_lock_class,bound_apply,bound_apply_many,bound_claim_stale,bound_complete,bound_mark_unknown,bound_pause,bound_try_insert,bound_yield,branch,built_in_rights,cancel_call,canonical_list,canonical_part,canonical_utf8,canonical_value,check_citus,check_event,check_event_count,check_event_headers,check_hash,check_lease,check_letter_count,check_message,check_name,check_redo,check_source,check_value,choose_letters,citus_join,citus_setup_missing,claim_args,claim_by_key,claim_gives_up,claim_outcome,claim_to_schedule,claim_won,clock,close_to_public,commit_durably,copy_reason,count_all_quotes,count_arg,count_digits,count_failure,count_json_values,count_published_events,count_quotes,daily_sweep,database_made_at,defer_call,discard_chosen,discard_events,discard_letters,drop_outdated_letter,durable,duration,duration_in,end_pauses,ended_tries,erased_context,error_of_redo,error_of_second_source,event_changed,extra_rights,fast_complete,fast_start,find_missed_events,foreign_objects,given_id,given_ids,grant_rights,has_foreign_events,has_inherited_work,has_letters,has_old_rows,has_standby,has_too_many_values,hash_hmac,hash_key_add,hash_key_import,hash_key_retire,header_pairs,headers_ok,hmac_sha256,hold_message,http_headers,id_by_source,id_for_handler,id_from,id_of_source,id_read,id_text,idem_discard_text,idem_requeue_text,idem_resend_text,idem_retry_text,idem_try_insert_many_text,in_hours,inbox_accept,inbox_apply_many_text,inbox_discard_text,inbox_forgot,inbox_has,inbox_id,inbox_insert,inbox_requeue_text,inbox_slot,inbox_xmin,interval_arg,is_blank,is_discarded,is_evidence,is_jcs,is_lost_event,is_mine,is_no_value,is_odd,is_open_letter,is_ordinary,is_own_row,is_redone,is_sequence_behind,is_settled_by_copy,is_stored,is_stuck_event,is_topic,is_trusted_type,is_uri_reference,is_uuid,is_waiting,json_children,jsonb_bytes,kafka_topic_valid,keep_rows,keeps_snapshot,kept_leaves,last_header,last_outage,last_position,last_recovery,last_report,last_seq,leaf_day,leave_to_recovery,letter_cause,letter_id,limit_bytes,limit_digits,limit_size,limits_in,lock_key,lock_last_letter,lock_newest,lock_next_letter,lock_open_letter,lock_outbox,lock_schedule,log_position,logged_position,look_for_copy,look_for_outage,mark_for_tests,mark_letter_applied,mask_json,mask_message,may_be_half_done,may_call,may_discard,may_resume,maybe_applied,must_hold,named_letter,nearest_double,needs_quotes,next_attempt,note_alive,note_answer,note_change,note_empty_poll,note_loss,note_origin,note_pause,note_replaced,note_resume,note_sweep,numbers_in,numeric_word,objects,origin,origin_change,origin_note,outbox_emit_text,outbox_next_seq,outbox_parked,outbox_slot,outbox_slots,outbox_valid,outbox_waiting,own_source,owner_complete,parked_deleted,payload_size,plain_version,pointer_hits,pointer_token,pointers_into,problem,queue_redo_check,random_bytes,read_limits,read_pointers,readable,record_answer,record_claim,record_complete,record_for_update,record_insert_unseen,record_key,record_lock,record_lock_new,record_owned,record_read,record_renew,record_to_settle,record_update,record_valid,records_to_retry,redo_error,refuse_arg,refuse_attempt,refuse_copy,refuse_depth,refuse_id_type,refuse_json,refuse_lost_call,refuse_read_only,refuse_snapshot,refuse_state,refuse_unwritten,relay_accepts,relay_barrier,relay_begin_topic,relay_figures,relay_flush,relay_lock,relay_look,relay_mismatch,relay_partitions,relay_pid,relay_poll,relay_protocol,relay_start,relay_state,relay_stopped,relay_sweep_due,relay_table_rights,relay_tell,relay_window,release_next_letter,remove_waiting_call,repeated_names_size,request_hash,requeue_chosen,requeue_events,requeue_letters,require,require_arg,require_operation,require_tests,reread_events,resend_events,response_args,resume_database,resume_topic,retry_calls,retry_seconds,revoke_extra_rights,rights_due,rights_held,rights_of,routines,scientific,setting,setting_definitions,setting_value,settle_by_copy,settled_by_copy_prefix,setup_citus,sha1,shrink_indexes,source_hash,source_of_message,spellings,start_partition,status_arg,store_hash_key,stored_source,sweep_batch,sweep_due_since,sweep_inbox,sweep_letters,sweep_notes,sweep_part,sweep_records,sweep_truncate,take_letter,take_letter_after,take_once_key,take_possession,test_end_lease,test_events,test_reset,topic_changed,trim_key,unasked_calls,undo_discard,uninstall,unquote,unsent_topics,utc_day,utf16_order,uuid7,uuid7_day,valid_inbox_id,waiting_from,wake_relay,warn_if_old,watch_redo,watch_redone_letter,why_calls_wait,why_sweep_waits,window_arg,with_last_failure,with_lease}'))
+		OR (p.pronamespace = '"public"'::regnamespace AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_move_keys,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_advance,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_copy_reason,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_redo,inbox_replaced,inbox_requeue,inbox_server,inbox_start,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}'))
 $$;
 COMMENT ON FUNCTION idem.routines() IS 'internal: the functions and procedures of idem';
 
@@ -6885,6 +7306,7 @@ DECLARE
 		WHEN 'consumer' THEN '{
 			inbox_apply, inbox_apply_many, inbox_apply_ordered, inbox_hold, inbox_is_draining, inbox_fail,
 			inbox_take, inbox_take_from, inbox_take_after, inbox_copy_reason,
+			inbox_server, inbox_start, inbox_advance, inbox_replaced, inbox_redo,
 			idem_event_id, test_reset}'::text[]
 		WHEN 'operator' THEN reading || '{
 			idem_resolve, idem_erase, idem_withdraw, idem_cancel, idem_retry,
@@ -6931,6 +7353,7 @@ BEGIN
 				topic_partitions}'::text[]),
 			'SELECT';
 		RETURN QUERY SELECT 'TABLE idem.topic', unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]);
+		RETURN QUERY SELECT 'TABLE idem.inbox_position', unnest('{SELECT,DELETE}'::text[]);
 		RETURN QUERY SELECT 'TABLE idem.settings', 'SELECT';
 	ELSIF kind = 'support' THEN
 		RETURN QUERY SELECT 'TABLE idem.' || unnest('{relay_status,stopped_topics,metrics,paused}'::text[]), 'SELECT';
@@ -12139,7 +12562,7 @@ AS $$
 		AND member.deptype = 'n'
 		AND CASE member.classid::regclass
 			WHEN 'pg_proc'::regclass THEN member.objid NOT IN (SELECT idem.routines())
-			ELSE coalesce(object.name, '') <> ALL ('{attempt,attempt_intact,barrier_seq,citus_commit,claim_terms,dead_letter,granted_kinds,hash_key,hash_keys,id,idem_claim,idem_http,idempotency,inbox,inbox_attempt,inbox_forgotten,inbox_swept,installation,last_sweep,metrics,open_letters,outbox,outbox_once,outbox_seq,paused,record_id,record_limits,relay_missed,relay_note,relay_report,relay_seen,relay_seen_intact,relay_status,resolution,selection_step,settings,stopped_topics,topic,topic_partitions,unresolved,wanted_view}')
+			ELSE coalesce(object.name, '') <> ALL ('{attempt,attempt_intact,barrier_seq,citus_commit,claim_terms,dead_letter,granted_kinds,hash_key,hash_keys,id,idem_claim,idem_http,idempotency,inbox,inbox_attempt,inbox_forgotten,inbox_position,inbox_swept,installation,last_sweep,metrics,open_letters,outbox,outbox_once,outbox_seq,paused,record_id,record_limits,redo_check,relay_missed,relay_note,relay_report,relay_seen,relay_seen_intact,relay_status,resolution,selection_step,settings,stopped_topics,topic,topic_partitions,unresolved,wanted_view}')
 		END
 		-- A partition, a column's sequence and statistics go with their table.
 		AND NOT EXISTS (
@@ -12364,6 +12787,7 @@ BEGIN
 			('idem.dead_letter', 'value', 'value of the message'),
 			('idem.dead_letter', 'headers', 'headers of the message: name, value, name, value, ...'),
 			('idem.dead_letter', 'held', 'whether the message has not failed, but was stored to wait behind an earlier letter of its key'),
+			('idem.dead_letter', 'redone', 'whether a lost transaction may have applied the message; it then emits or schedules only after evidence'),
 			('idem.inbox_attempt', NULL, 'internal: attempt counters of inbox_fail'),
 			('idem.inbox_attempt', 'consumer', 'name of the consumer'),
 			('idem.inbox_attempt', 'event_id', 'as in idem.dead_letter'),
@@ -12383,6 +12807,19 @@ BEGIN
 			('idem.open_letters', 'kafka_offset', 'offset of the message'),
 			('idem.open_letters', 'error', 'why the last attempt failed; it may quote the message'),
 			('idem.open_letters', 'value', 'value of the message; with octal escapes if it is not UTF-8'),
+			('idem.inbox_position', NULL, 'how far each consumer group has read each partition'),
+			('idem.inbox_position', 'consumer', 'name of the consumer'),
+			('idem.inbox_position', 'kafka_group', 'its consumer group'),
+			('idem.inbox_position', 'topic', 'Kafka topic'),
+			('idem.inbox_position', 'kafka_partition', 'number of the partition'),
+			('idem.inbox_position', 'next_offset', 'the consumer has dealt with all records before this offset'),
+			('idem.inbox_position', 'last_offset', 'offset of the last of those records; NULL: not known'),
+			('idem.inbox_position', 'last_record', 'timestamp and ce_id of that record, by which it is recognized'),
+			('idem.inbox_position', 'redo_until', 'a lost transaction may have applied the records from next_offset to before this one; 0: none'),
+			('idem.inbox_position', 'server', 'inbox_server() when a member last started the partition'),
+			('idem.redo_check', NULL, 'internal: always empty; a row that is written and deleted has its COMMIT checked'),
+			('idem.redo_check', 'is_lost_event', 'whether the message is an event that this database has lost'),
+			('idem.redo_check', 'is_last', 'whether the other deferred triggers have had their turn'),
 			('idem.paused', NULL, 'pauses of the relay of this database: of the whole relay, or of one topic'),
 			('idem.paused', 'reason', 'operator: somebody called idem_pause; restored copy: the database was made from a dump; clone: another database was its template; sequence behind: the outbox has events of another server; died twice: the worker crashed twice, and no event is known to be the cause; tests: the database is marked for tests; recovered copy: the server was started from a backup, or is a branch'),
 			('idem.paused', 'detail', 'reason that was given to idem_pause'),
@@ -12713,7 +13150,7 @@ $idem_file$;
 
 	-- CREATE OR REPLACE keeps the owner of a function that another role has created since the look for strangers.
 	IF installed IS NULL AND EXISTS (
-		SELECT FROM pg_proc WHERE pronamespace = '"public"'::regnamespace AND proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_move_keys,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_copy_reason,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_requeue,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}')
+		SELECT FROM pg_proc WHERE pronamespace = '"public"'::regnamespace AND proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_move_keys,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_advance,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_copy_reason,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_redo,inbox_replaced,inbox_requeue,inbox_server,inbox_start,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}')
 			AND proowner <> (SELECT nspowner FROM pg_namespace WHERE nspname = 'idem'))
 	THEN
 		RAISE duplicate_function USING MESSAGE = 'another role has created a function with the name of one of idem''s',
@@ -12773,6 +13210,11 @@ BEGIN
 				('idem_trace', 'idem_find_events'),
 				('inbox_apply', 'inbox_apply_ordered'),
 				('inbox_apply', 'inbox_copy_reason'),
+				('inbox_apply', 'inbox_server'),
+				('inbox_apply', 'inbox_start'),
+				('inbox_apply', 'inbox_advance'),
+				('inbox_apply', 'inbox_replaced'),
+				('inbox_apply', 'inbox_redo'),
 				('inbox_requeue', 'inbox_copy_reason'),
 				('inbox_fail', 'inbox_hold'),
 				('inbox_fail', 'inbox_is_draining'),
@@ -12864,8 +13306,9 @@ BEGIN
 END
 $$;
 
--- 0.16.0 brought idem.topic_partitions.  Whoever reads idem.topic, as operators and pg_dump do, reads it too.  As in a
--- first install, default privileges must not let a role run its code when the relay writes there.
+-- 0.16.0 brought three tables.  Whoever reads idem.topic, as operators and pg_dump do, reads idem.topic_partitions too,
+-- and the other two likewise follow an older one.  As in a first install, default privileges must not let a role run
+-- its code when idem writes there.
 DO $$
 DECLARE
 	command text;
@@ -12878,8 +13321,18 @@ BEGIN
 		WHERE (object, privilege) = ('TABLE idem.topic', 'SELECT')
 			AND role NOT IN (SELECT role FROM idem.rights_due() WHERE object = 'TABLE idem.relay_note')
 		UNION ALL
+		SELECT format('GRANT SELECT ON idem.inbox_position TO %s', role) FROM idem.rights_held()
+		WHERE (object, privilege) = ('TABLE idem.inbox_forgotten', 'SELECT')
+		UNION ALL
+		SELECT format('GRANT SELECT ON idem.redo_check TO %s', role) FROM idem.rights_held()
+		WHERE (object, privilege) = ('TABLE idem.attempt', 'SELECT')
+		UNION ALL
+		SELECT format('GRANT DELETE ON idem.inbox_position TO %s', role) FROM idem.rights_due()
+		WHERE (object, privilege) = ('TABLE idem.inbox_position', 'DELETE')
+		UNION ALL
 		SELECT format('REVOKE %s ON %s FROM %s', privilege, object, role) FROM idem.rights_held()
-		WHERE object = 'TABLE idem.topic_partitions' AND privilege IN ('REFERENCES', 'TRIGGER')
+		WHERE object IN ('TABLE idem.topic_partitions', 'TABLE idem.inbox_position', 'TABLE idem.redo_check')
+			AND privilege IN ('REFERENCES', 'TRIGGER')
 	LOOP
 		EXECUTE command;
 	END LOOP;
