@@ -8,6 +8,15 @@ from unittest.mock import Mock, patch
 
 import idem
 import psycopg
+from idem._inbox.positions import Position
+
+
+def hand_over(loop, *messages):
+    """Gives the loop these messages, in partitions that have started at offset 0 without the database."""
+    for message in messages:
+        partition = message.topic, message.partition
+        loop.positions.started.setdefault(partition, Position(partition, 'any server', 0, 0, 0, None))
+        loop.receive(message, 0)
 
 
 def client_with(messages):
@@ -20,7 +29,7 @@ def client_with(messages):
             await loop.steps.database._runtime.sleep(seconds)
             loop.set_in_group(True)
             while waiting:
-                loop.receive(waiting.pop(0))
+                hand_over(loop, waiting.pop(0))
 
         async def close():
             await loop.steps.database._runtime.sleep(0.2 if loop.steps.consumer == 'slow' else 0)

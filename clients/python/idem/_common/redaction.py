@@ -14,11 +14,11 @@ ErrorHook = Callable[[Exception], object]
 
 SAFE_TO_LOG = '_idem_safe_to_log'  # an attribute of an error
 PACKAGE = os.path.dirname(os.path.dirname(__file__)) + os.sep
-# A SQLSTATE and a message that names a missing table, function, privilege or argument, a refused login, or
-# the consumer that has had an id from another source.
+# A SQLSTATE and a message that names a missing table, function, privilege or argument, a refused login,
+# the consumer that has had an id from another source, or why a message is not redone.
 # Applications raise some of these states too, with messages of their own.
 SAFE_SERVER_MESSAGE = re.compile(
-    r'(42703|42883|42P01|3D000|3F000|28P01|ID009) |42501 permission denied for '
+    r'(42703|42883|42P01|3D000|3F000|28P01|ID009|ID010) |42501 permission denied for '
     r'|28000 (role "|no pg_hba)|22004 \w+ must not '
 )
 

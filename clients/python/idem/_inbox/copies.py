@@ -8,17 +8,18 @@ from idem._transactions.version import VersionCheck
 
 log = logging.getLogger('idem')
 
-COPY_REASON = 'SELECT inbox_copy_reason() AS reason'
+COPY_REASON = 'SELECT inbox_copy_reason() AS reason, inbox_server() AS server'
 
 
 class CopyCheck(Backlog):
-    """The first step of consume, which is repeated until it has passed."""
+    """The step before each new Kafka client, which is repeated until it has passed."""
 
     def __init__(self, consumer: str, version_check: VersionCheck) -> None:
         self.consumer = consumer
         self.version_check = version_check
         self.reason: str | None = None
         self.has_passed = False
+        self.server: str | None = None  # the mark of the one that has answered
 
     def __str__(self) -> str:
         return f'the start of {self.consumer}'
@@ -26,6 +27,7 @@ class CopyCheck(Backlog):
     async def ask(self, transaction: Transaction) -> str | None:
         await self.version_check.require(transaction)
         (row,) = await transaction.query(COPY_REASON)
+        self.server = row.server
         reason: str | None = row.reason
         return reason
 

@@ -7,7 +7,8 @@ import time
 from collections.abc import Callable
 
 from idem._common import stopping
-from idem._inbox.consumer import CLOSE_SECONDS, POLL_SECONDS, Client, ConsumerLoop
+from idem._inbox.client import CLOSE_SECONDS, Client
+from idem._inbox.consumer import POLL_SECONDS, ConsumerLoop
 
 log = logging.getLogger('idem')
 

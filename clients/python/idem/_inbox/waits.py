@@ -1,4 +1,7 @@
-"""Bounds the wait for another member, which may have frozen with the same message in its transaction."""
+"""Bounds the wait for another member, which may have frozen with the same message in its transaction.
+
+The same statement tells whether the server is still the one on which the member has started.
+"""
 
 import logging
 from collections.abc import Iterator
@@ -15,7 +18,7 @@ log = logging.getLogger('idem')
 LOCK_NOT_AVAILABLE = '55P03'
 # The list is evaluated from left to right, so the effect has the application's own timeout again.
 BOUNDED = """
-SELECT set_config('lock_timeout', '200ms', true) AS bound, {} AS answer,
+SELECT set_config('lock_timeout', '200ms', true) AS bound, {} AS answer, inbox_server() AS server,
     set_config('lock_timeout', own, true) AS restored
 FROM current_setting('lock_timeout') AS own"""
 ASK_AFTER_SECONDS = 0.05  # early in that wait
@@ -26,13 +29,23 @@ class Blocked(Exception):
     """One of idem's own statements has given up waiting for another transaction."""
 
 
-async def call_bounded(transaction: Transaction, call: str, **values: object) -> Any:
+class OtherServer(Exception):
+    """The database may have lost the effects of earlier messages, which have to come first."""
+
+
+def require_server(expected: str | None, found: str) -> None:
+    if expected not in (None, found):
+        raise OtherServer
+
+
+async def call_bounded(transaction: Transaction, call: str, server: str | None, **values: object) -> Any:
     try:
         (row,) = await transaction.query(BOUNDED.format(call), **values)
     except Exception as error:
         if sqlstate_of(error) == LOCK_NOT_AVAILABLE:
             raise Blocked from error
         raise
+    require_server(server, row.server)
     return row.answer
 
 
