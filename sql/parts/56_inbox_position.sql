@@ -172,22 +172,22 @@ COMMENT ON FUNCTION @extschema@.inbox_start(text, text, text, integer, bigint, b
 -- Does the work of inbox_advance.  The position never goes back here, since a member that has lost the partition may
 -- come late.
 CREATE OR REPLACE FUNCTION idem.advance_partition(consumer text, kafka_group text, topic text, kafka_partition integer,
-	is_same_server boolean, next_offset bigint, last_offset bigint, last_record bytea) RETURNS void
+	server text, next_offset bigint, last_offset bigint, last_record bytea, this_server text) RETURNS void
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
 AS $$
 #variable_conflict use_variable
 BEGIN
-	PERFORM idem.require('server', is_same_server OR NOT is_same_server, 'Give the server that inbox_start has named.'),
+	PERFORM idem.require('server', server <> '', 'Give the server that inbox_start has named.'),
 		idem.require('next_offset', next_offset >= 0, 'Give the offset that the member may commit.'),
 		idem.require('last_offset', last_offset IS NULL OR last_offset < next_offset, 'It comes before next_offset.'),
 		idem.require('last_record', (last_offset IS NULL) = (last_record IS NULL), 'Give it with last_offset.');
-	IF is_same_server THEN
+	IF server = this_server THEN
 		UPDATE idem.inbox_position AS p
 		SET next_offset = next_offset, last_offset = coalesce(last_offset, p.last_offset),
 			last_record = coalesce(last_record, p.last_record),
 			redo_until = CASE WHEN p.redo_until > next_offset THEN p.redo_until ELSE 0 END
 		WHERE (p.topic, p.kafka_partition, p.kafka_group, p.consumer) = (topic, kafka_partition, kafka_group, consumer)
-			AND p.next_offset <= next_offset;
+			AND p.server = server AND p.next_offset <= next_offset;
 	ELSE
 		-- The member may have applied more than it has committed to Kafka.
 		UPDATE idem.inbox_position AS p SET redo_until = next_offset
@@ -196,12 +196,13 @@ BEGIN
 	END IF;
 END
 $$;
-COMMENT ON FUNCTION idem.advance_partition(text, text, text, integer, boolean, bigint, bigint, bytea)
+COMMENT ON FUNCTION idem.advance_partition(text, text, text, integer, text, bigint, bigint, bytea, text)
 	IS 'internal: use inbox_advance';
 
 -- inbox_advance(consumer, kafka_group, topic, kafka_partition, server, next_offset, last_offset, last_record) -> void
 --
 -- Stores that a member has dealt with all records before next_offset.  Call it after their transactions have committed.
+-- It stores nothing for a partition that inbox_start has not started on this server.
 --
 --	server			as inbox_start has returned it.  If it has changed, those effects may be lost, and this only notes
 --					how far they have to be redone
@@ -214,8 +215,8 @@ CREATE OR REPLACE FUNCTION @extschema@.inbox_advance(consumer text, kafka_group 
 	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 BEGIN ATOMIC
 	SELECT FROM idem.inbox_position LIMIT 0;
-	SELECT idem.advance_partition(consumer, kafka_group, topic, kafka_partition, server = @extschema@.inbox_server(),
-		next_offset, last_offset, last_record);
+	SELECT idem.advance_partition(consumer, kafka_group, topic, kafka_partition,
+		server, next_offset, last_offset, last_record, @extschema@.inbox_server());
 END;
 COMMENT ON FUNCTION @extschema@.inbox_advance(text, text, text, integer, text, bigint, bigint, bytea)
 	IS 'stores how far a member of a consumer group has read a partition';

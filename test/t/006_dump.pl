@@ -33,6 +33,7 @@ INSERT INTO idem.outbox (topic, published_at, kafka_partition, kafka_offset) VAL
 INSERT INTO idem.outbox (topic, parked_at, last_error, attempts) VALUES ('t', now(), 'too large', 5);
 INSERT INTO idem.topic VALUES ('t', 'skip', 'send');
 INSERT INTO idem.topic_partitions VALUES ('grown', 3, 6);
+SELECT FROM inbox_start('c', 'g', 't', 0, 7, 0, 9);
 CREATE FUNCTION claim(account integer) RETURNS text BEGIN ATOMIC SELECT outcome FROM idem_try_insert(account, 'a key', decode(repeat('05', 32), 'hex')); END;
 SELECT inbox_apply('c', idem_uuid7());
 SELECT inbox_apply('c', (lpad(to_hex(86400000::bigint * (20000 + i)), 12, '0') || '70008000000000000000')::uuid) FROM generate_series(0, 70) AS i;
