@@ -118,8 +118,10 @@ def frozen_brokers():
         signal_brokers(signal.SIGCONT)
 
 
-def errors(caplog):
-    return [record.message for record in caplog.records if (record.name, record.levelname) == ('idem', 'ERROR')]
+def losses(service):
+    with psycopg.connect(DATABASE) as db:
+        letters = db.execute('SELECT error FROM idem.open_letters WHERE consumer = %s', [service.name])
+        return [error for (error,) in letters]
 
 
 def administer(database, statement):
@@ -147,7 +149,7 @@ def test_copy_takes_no_event_from_the_original(service):
     assert (service.applied, copy.applied) == ([1], [2])
 
 
-def test_deleted_records(service, caplog):
+def test_deleted_records(service):
     service.produce(range(5))
     service.read_up_to(4)
     assert not service.members()
@@ -161,10 +163,27 @@ def test_deleted_records(service, caplog):
 
     service.read_up_to(19)
     assert service.applied == [*range(5), *range(15, 20)]
-    assert [f'offsets 5 to 14 of {service.name}/0' in line for line in errors(caplog)] == [True, True]
+    assert ['offsets 5 to 14 ' in error for error in losses(service)] == [True]
 
 
-def test_gaps_that_are_no_loss(service, caplog):
+def test_group_beyond_an_open_transaction_has_lost_nothing(service):
+    """As after --reset-offsets --to-latest.  A client is told an end before that transaction."""
+    service.produce([0])
+    producer = Producer(KAFKA | {'transactional.id': service.name})
+    producer.init_transactions()
+    producer.begin_transaction()
+    service.produce([1], producer)
+    at_the_end = ConsumerGroupTopicPartitions(service.name, [TopicPartition(service.name, 0, 2)])
+    ADMIN.alter_consumer_group_offsets([at_the_end])[service.name].result()
+    with service.running():
+        service.wait_for_state('working')
+        producer.commit_transaction()
+        service.produce([2])
+        wait_until('the event is applied', lambda: 2 in service.applied)
+    assert (service.applied, losses(service)) == ([2], [])
+
+
+def test_gaps_that_are_no_loss(service):
     service.produce(range(3))
     service.delete_before(2)
     producer = Producer(KAFKA | {'transactional.id': service.name})
@@ -174,10 +193,10 @@ def test_gaps_that_are_no_loss(service, caplog):
         service.produce([number], producer)
         (producer.abort_transaction if number == 4 else producer.commit_transaction)()
     service.read_up_to(5)
-    assert (service.applied, errors(caplog)) == ([2, 3, 5], [])
+    assert (service.applied, losses(service)) == ([2, 3, 5], [])
 
 
-def test_deleted_markers_are_no_loss(service, caplog):
+def test_deleted_markers_are_no_loss(service):
     def committed():
         request = ConsumerGroupTopicPartitions(service.name)
         return ADMIN.list_consumer_group_offsets([request])[service.name].result().topic_partitions
@@ -194,7 +213,7 @@ def test_deleted_markers_are_no_loss(service, caplog):
     service.delete_before(6)
     service.produce([4])
     service.read_up_to(4)
-    assert (service.applied, errors(caplog)) == ([0, 4], [])
+    assert (service.applied, losses(service)) == ([0, 4], [])
 
 
 @pytest.mark.parametrize(('client', 'config'), [('aiokafka', {}), ('confluent', {}), ('confluent', NEW_PROTOCOL)])

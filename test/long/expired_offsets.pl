@@ -1,4 +1,4 @@
-# A consumer reports records that Kafka has deleted unread, but only if offsets.retention.minutes has kept its offsets.
+# Records that Kafka has deleted unread become a dead letter, also after offsets.retention.minutes has really passed.
 
 use strict;
 use warnings FATAL => 'all';
@@ -12,8 +12,7 @@ use Idem::Kafka;
 use Idem::Wait;
 
 my $node = Idem::Cluster->start_new('main', preload => 0);
-my ($forgets, $keeps) =
-  map { Idem::Kafka->new(conf => "offsets.retention.minutes=$_\noffsets.retention.check.interval.ms=1000\n") } 1, 43200;
+my $kafka = Idem::Kafka->new(conf => "offsets.retention.minutes=1\noffsets.retention.check.interval.ms=1000\n");
 my $program = <<'END';
 import sys
 import idem, psycopg
@@ -26,41 +25,37 @@ my $events = 0;
 # Returns the event's id.
 sub produce
 {
-	my ($kafka) = @_;
 	my $id = 'event-' . ++$events;
 
 	IPC::Run::run([ qw(kcat -P -t t -b), $kafka->brokers, '-H', "ce_id=$id" ], '<', \"{}\n") or die 'kcat has failed';
 	return $id;
 }
 
-# Runs the consumer until it has applied a new event, and returns its log.
+# Runs the consumer until it has applied a new event.
 sub consume
 {
-	my ($kafka) = @_;
-	my $id = produce($kafka);
+	my $id = produce();
 	my $consumer = IPC::Run::start([ qw(setpriv --pdeathsig KILL env PYTHONPATH=clients/python python3 -B -c),
 		$program, $node->connstr('postgres'), $kafka->brokers ], '<', '/dev/null', '2>', \my $log);
 
 	wait_until("$id is applied", sub { return $node->value("SELECT state FROM idem_trace_event('$id')") eq 'applied' });
 	$consumer->signal('TERM');
 	$consumer->finish or die $log;
-	return $log;
+	return;
 }
 
-for my $kafka ($keeps, $forgets)
-{
-	$kafka->create_topic('t');
-	consume($kafka);
-	produce($kafka);
-	$kafka->administrate('truncate', 't');
-}
+$kafka->create_topic('t');
+consume();
+produce();
+$kafka->administrate('truncate', 't');
 wait_until('the group has expired', sub {
-	return $forgets->run_java('org.apache.kafka.tools.consumer.group.ConsumerGroupCommand',
-		'--bootstrap-server', $forgets->brokers, '--list') !~ /wallet/;
+	return $kafka->run_java('org.apache.kafka.tools.consumer.group.ConsumerGroupCommand',
+		'--bootstrap-server', $kafka->brokers, '--list') !~ /wallet/;
 }, deadline => 300);
 
-unlike(consume($forgets), qr/Kafka has deleted/, 'after its offsets have expired, the consumer reports nothing');
-like(consume($keeps), qr/Kafka has deleted offsets 1 to 1/, 'with a longer retention of offsets, it reports the loss');
-is($node->value('SELECT count(*) FROM idem.inbox'), $events - 2, 'each has lost an event');
+consume();
+like($node->value('SELECT error FROM idem.open_letters'), qr/^Lost: Kafka has deleted offsets 1 to 1 /,
+	'a dead letter names the lost record');
+is($node->value('SELECT count(*) FROM idem.inbox'), $events - 1, 'and the others are applied');
 
 done_testing();

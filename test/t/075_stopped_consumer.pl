@@ -181,8 +181,10 @@ like(skip_message(0), qr/^1 .*next message is at offset 1, not 0/s, 'once more, 
 is($node->value($letters), $letter, 'there is one letter, with all bytes and headers');
 is($node->value(q{SELECT cause FROM idem.open_letters WHERE consumer = 'wallet'}), 'Skipped', 'and a cause of its own');
 
+# A real restart would end the sessions of the other consumers.
+$node->value(qq{UPDATE idem.inbox_position SET server = 'before a restart' WHERE kafka_group = '$group'});
 my $consumer = readme_consumer('shop.orders', $group, $deadly, $session);
-reach($consumer, $effects, 'after', 'the consumer goes on behind the message');
+reach($consumer, $effects, 'after', 'the consumer goes on behind the message, also after a restart of the database');
 
 # It hangs in the effect of the next message, as a member of its group.
 my $holder = $node->session;

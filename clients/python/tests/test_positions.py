@@ -208,6 +208,13 @@ def test_records_at_reused_offsets_are_applied(kafka):
     assert (effects(), sql(CAUSES)) == (['a', 'b', 'c', 'd'], [('Lost', 2)])
 
 
+def test_compaction_of_the_last_record_is_no_loss(kafka):
+    kafka.send('c')
+    kafka.records[1] = kafka.records[2]  # what a fetch from there finds
+    run(kafka, [applied('c')])
+    assert (effects(), sql(CAUSES)) == (['a', 'b', 'c'], [])
+
+
 def test_operator_moves_the_group_forward(kafka):
     kafka.send('c')
     kafka.of_group = 3
