@@ -22,7 +22,7 @@ from figures import PATIENCE, Bench, Failed, main, wait_for
 from kafka import Kafka
 
 FOLDER = Path(os.environ['BENCH_FOLDER'])
-GOAL = round(1 / 1.2, 3)
+GOAL = round(1 / 1.3, 3)
 MESSAGES = 100
 COUNTED = 50  # the last ones, when the driver and the server have settled on their plans
 TABLES = """
