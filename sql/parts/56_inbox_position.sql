@@ -118,8 +118,8 @@ BEGIN
 	END IF;
 	IF started.next_offset < oldest THEN
 		PERFORM idem.note_loss(started, format(
-			'Kafka has deleted offsets %s to %s before the consumer had dealt with them. '
-			'Follow "When Kafka has deleted unread records" in docs/consumers.md, and discard this letter',
+			'Kafka has deleted offsets %s to %s after the consumer''s last stored position, so their events may be '
+			'missing. Follow "When Kafka has deleted unread records" in docs/consumers.md, and discard this letter',
 			started.next_offset, oldest - 1));
 	ELSIF started.next_offset > greatest(oldest, end_offset) THEN
 		PERFORM idem.note_replaced(started);

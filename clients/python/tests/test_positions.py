@@ -136,8 +136,11 @@ def test_idle_member_redoes_what_it_has_not_committed_either(kafka):
         restore()
         kafka.of_group = 2
 
+    def has_stored_its_position():
+        return sql('SELECT next_offset FROM idem.inbox_position') == [(4,)] and not kafka.loop.busy
+
     kafka.send('emits d')
-    run(kafka, [applied('d'), fail_over], [applied('d')])
+    run(kafka, [has_stored_its_position, fail_over], [applied('d')])
     assert (effects(), sql(CAUSES)) == (['a', 'b', 'd'], [('ID010', 2)])
 
 

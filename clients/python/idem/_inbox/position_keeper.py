@@ -91,6 +91,11 @@ class PositionKeeper:
         if self._moved():
             await self._store_and_run(None)
 
+    def doubt_what_is_stored(self) -> None:
+        """If the server has changed and the commits to Kafka have failed, only this member knows how far it was."""
+        for position in self.started.values():
+            position.stored_offset = None
+
     async def rewind_replaced(self, client: Client) -> bool:
         """Moves the group to the oldest record where Kafka has replaced some.  Tells whether it has done so."""
 

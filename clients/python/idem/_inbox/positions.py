@@ -68,7 +68,8 @@ class Position:
     expected: Record | None  # the last one that was done before the start
 
     def __post_init__(self) -> None:
-        self.next_offset = self.stored_offset = self.first_offset
+        self.next_offset = self.first_offset
+        self.stored_offset: int | None = self.first_offset
         self.last_done: tuple[Message, int] | None = None  # with its timestamp
         self.is_replaced = False
 
