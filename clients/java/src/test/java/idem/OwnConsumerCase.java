@@ -15,6 +15,7 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.locks.LockSupport;
+import java.util.stream.Collectors;
 import java.util.stream.IntStream;
 import org.apache.kafka.clients.consumer.ConsumerRebalanceListener;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
@@ -37,7 +38,7 @@ abstract class OwnConsumerCase extends ContainerCase {
     final Map<Integer, Long> offsets = new ConcurrentHashMap<>();
 
     @SuppressWarnings({"deprecation", "removal"})   // Kafka 3 has only this constructor
-    final class Client extends MockConsumer<byte[], byte[]> {
+    class Client extends MockConsumer<byte[], byte[]> {
         final AtomicInteger polls = new AtomicInteger();
         final Map<TopicPartition, OffsetAndMetadata> commits = new ConcurrentHashMap<>();
         volatile Runnable duringCommit = () -> { };
@@ -45,7 +46,7 @@ abstract class OwnConsumerCase extends ContainerCase {
         private ConsumerRebalanceListener member;
 
         Client() {
-            super(OffsetResetStrategy.EARLIEST);
+            super(OffsetResetStrategy.NONE);
             updateBeginningOffsets(Map.of(FIRST, 0L, SECOND, 0L));
             schedulePollTask(() -> rebalance(List.of(FIRST, SECOND)));
         }
@@ -106,6 +107,12 @@ abstract class OwnConsumerCase extends ContainerCase {
             return Map.copyOf(commits);
         }
 
+        /** The partitions have all the records that a test will receive. */
+        @Override
+        public Map<TopicPartition, Long> endOffsets(Collection<TopicPartition> partitions, Duration timeout) {
+            return partitions.stream().collect(Collectors.toMap(partition -> partition, _ -> Long.MAX_VALUE));
+        }
+
         @Override
         public void commitAsync(Map<TopicPartition, OffsetAndMetadata> given, OffsetCommitCallback callback) {
             commitSync(given, Duration.ZERO);
@@ -131,6 +138,10 @@ abstract class OwnConsumerCase extends ContainerCase {
         loops.forEach(loop -> loop.stop().join());
     }
 
+    Client newClient() {
+        return new Client();
+    }
+
     Client consume(Inbox inbox, int concurrency, int batchSize) {
         return consume(inbox, concurrency, batchSize, List.of("paid"));
     }
@@ -139,7 +150,7 @@ abstract class OwnConsumerCase extends ContainerCase {
         String group = inbox.core().name().consumer();
         loops.add(ConsumerLoop.start(
             new ConsumerPlan(inbox.core(), NO_BROKER, group, topics, concurrency, batchSize), () -> {
-                var client = new Client();
+                Client client = newClient();
                 clients.add(client);
                 return client;
             }));

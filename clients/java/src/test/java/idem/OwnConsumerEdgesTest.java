@@ -128,17 +128,6 @@ class OwnConsumerEdgesTest extends OwnConsumerCase {
     }
 
     @Test
-    void aPositionBeyondDeletedRecordsIsReportedAsAGap() {
-        Client client = consume(scripted(), 1, 1);
-        client.receive(FIRST, 0, "a");
-        await(() -> Map.of(0, 1L).equals(offsets));
-        awaitLog(() -> client.schedulePollTask(() -> {
-            client.updateBeginningOffsets(Map.of(FIRST, 4L));
-            client.seek(FIRST, 4);
-        }), "no longer has offsets 1 to 3 of paid/0");
-    }
-
-    @Test
     void manyPartitionsShareTheReadAheadAndThoseThatWaitHoldUpNoOther() {
         List<TopicPartition> all = IntStream.range(0, 48).mapToObj(n -> new TopicPartition("paid", n)).toList();
         Client client = consume(scripted(), 1, 1);

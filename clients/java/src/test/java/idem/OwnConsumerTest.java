@@ -245,7 +245,7 @@ class OwnConsumerTest extends OwnConsumerCase {
             "isolation.level", "read_uncommitted", "group.id", "shop", "security.protocol", "SSL");
         Map<String, Object> used = new KafkaClients(kafka(given)).settingsFor("wallet");
         used.keySet().retainAll(given.keySet());
-        assertEquals(Map.of("enable.auto.commit", false, "auto.offset.reset", "earliest",
+        assertEquals(Map.of("enable.auto.commit", false, "auto.offset.reset", "none",
             "isolation.level", "read_committed", "group.id", "wallet", "security.protocol", "SSL"), used);
     }
 

@@ -41,7 +41,7 @@ public enum Fault {
     private static final Pattern TRANSIENT_STATES = Pattern.compile("(40001|40P01|55P03|08|53|58|57P|25006).*");
     private static final Pattern CONTENTION_STATES = Pattern.compile("40001|40P01|55P03");
     private static final Pattern TIMEOUT_STATES = Pattern.compile("57014|25P03|25P04");
-    private static final Pattern MALFORMED_STATES = Pattern.compile("(22|ID006|ID009).*");
+    private static final Pattern MALFORMED_STATES = Pattern.compile("(22|ID006|ID009|ID010).*");
 
     /** With the server's function, since others raise these states too, for mistakes in the SQL. */
     private static final List<String> STALE_STATEMENT = List.of("0A000 RevalidateCachedQuery",

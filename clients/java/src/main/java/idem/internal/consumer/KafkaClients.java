@@ -67,7 +67,7 @@ public final class KafkaClients {
         Map<String, Object> settings = new HashMap<>(factory.getConfigurationProperties());
         settings.put(GROUP_ID_CONFIG, group);
         settings.put(ENABLE_AUTO_COMMIT_CONFIG, false);
-        settings.put(AUTO_OFFSET_RESET_CONFIG, "earliest");
+        settings.put(AUTO_OFFSET_RESET_CONFIG, "none");     // the database says where a partition goes on
         settings.put(ISOLATION_LEVEL_CONFIG, "read_committed");
         settings.putIfAbsent(METADATA_MAX_AGE_CONFIG, METADATA_MILLIS);
         SMALL_FETCHES.forEach(settings::putIfAbsent);

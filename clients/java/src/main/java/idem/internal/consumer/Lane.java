@@ -7,27 +7,32 @@ import java.util.concurrent.Callable;
 import java.util.concurrent.Semaphore;
 
 /**
- * Work that is done in order: that of one partition, or the requeued letters. Each lane with work has a thread, but
- * only as many as the concurrency have a turn. A lane gives up its turn while it waits, so it holds up no other.
+ * Work that is done in order: that of one partition, the requeued letters, or an {@link Errand}. Each lane with work
+ * has a thread, but only as many as the concurrency have a turn. A lane gives up its turn while it waits, so it holds
+ * up no other.
  */
 abstract class Lane implements Caller {
-    private final ConsumerPlan plan;
+    private final Session session;
     private final Semaphore turns;
     private final Pauses ownPauses = new Pauses();
     private volatile boolean isAbandoned;
     private boolean hasTurn;
     private long turnBegan;     // of System.nanoTime
 
-    Lane(ConsumerPlan plan, Semaphore turns) {
-        this.plan = plan;
-        this.turns = turns;
+    Lane(Session session) {
+        this.session = session;
+        turns = session.turns();
     }
 
     /** Returns when there is no more work, and throws once the lane is ended. */
     abstract void work() throws InterruptedException;
 
     final ConsumerPlan plan() {
-        return plan;
+        return session.plan();
+    }
+
+    final boolean hasServerChanged() {
+        return session.hasServerChanged();
     }
 
     /** Lets the open transaction finish, and cuts every wait short. */
@@ -80,22 +85,38 @@ abstract class Lane implements Caller {
         return true;
     }
 
+    @Override
+    public final void requireServer(String server) throws InterruptedException {
+        session.noteServer(server);
+        endIfServerHasChanged();
+    }
+
     /** No one interrupts a lane's thread, and an overflow has unwound by now, so both are failures of the message. */
     @Override
     public final <T> T callHandler(Callable<T> handler) throws Exception {
         if (isAbandoned) {
             throw new InterruptedException("the consumer has stopped, or has given up this partition");
         }
+        T result;
         try {
-            return handler.call();
+            result = handler.call();
         } catch (InterruptedException | StackOverflowError error) {
             throw new IllegalStateException(error);
         }
+        endIfServerHasChanged();    // the old server may still take a commit, which the new one would not know of
+        return result;
     }
 
     @Override
     public final void pause(Pauses ofApplication, Duration time) throws InterruptedException {
         pauseForOtherLanes(time);
         takeTurn();
+    }
+
+    private void endIfServerHasChanged() throws InterruptedException {
+        if (hasServerChanged()) {
+            abandon();
+            throw new InterruptedException("the database's server has changed");
+        }
     }
 }

@@ -14,7 +14,6 @@ import idem.internal.inbox.LetterQueue;
 import idem.internal.inbox.Progress;
 import java.time.Duration;
 import java.util.Optional;
-import java.util.concurrent.Semaphore;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
 
@@ -31,9 +30,9 @@ final class LetterLane extends Lane {
     private volatile ConsumerStatus outageStatus;
     private volatile ConsumerStatus blockedStatus;
 
-    LetterLane(ConsumerPlan plan, Semaphore turns) {
-        super(plan, turns);
-        queue = new LetterQueue(plan.name());
+    LetterLane(Session session) {
+        super(session);
+        queue = new LetterQueue(plan().name(), this);
     }
 
     /** The checks for letters show an outage also while no record arrives. */
@@ -57,7 +56,7 @@ final class LetterLane extends Lane {
         }
     }
 
-    private Optional<Message> peekNextLetter() {
+    private Optional<Message> peekNextLetter() throws InterruptedException {
         try {
             Optional<Message> letter = queue.peek(plan().topics());
             lastFault = null;

@@ -1,5 +1,6 @@
 package idem.internal.inbox;
 
+import idem.Message;
 import idem.internal.common.Pauses;
 import java.time.Duration;
 import java.util.concurrent.Callable;
@@ -10,6 +11,14 @@ public interface Caller {
 
     /** Whether other partitions and letters go on while this thread's message waits or its letter is deferred. */
     default boolean isLane() {
+        return false;
+    }
+
+    /** Gets the result of inbox_server() in a lane's transaction, and throws if that may not go on there. */
+    default void requireServer(String server) throws InterruptedException { }
+
+    /** Whether a transaction that the database has lost may have applied this delivered message. */
+    default boolean isRedone(Message message) {
         return false;
     }
 

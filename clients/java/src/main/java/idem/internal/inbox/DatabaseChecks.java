@@ -27,6 +27,9 @@ public final class DatabaseChecks {
     /** Those of one database. */
     private record All(Map<InboxName, DatabaseChecks> byName) { }
 
+    /** Why the database is a copy, or null, and its server's mark. */
+    private record Answer(String copyReason, String server) { }
+
     private final InboxName name;
     private final AtomicReference<String> lastReason = new AtomicReference<>();
     private volatile boolean hasPassedOnce;
@@ -52,12 +55,17 @@ public final class DatabaseChecks {
      * Waits through outages, and while the database is a copy.
      *
      * @param mayLackDatabase whether it passes if the data source has no database to give, or one without idem
+     * @return the result of inbox_server() where it has passed, or null if it has passed without a database
      * @throws Unhandled after a configuration error, or if the wait is cut short
      */
-    void pass(Progress progress, boolean mayLackDatabase) {
+    String pass(Progress progress, boolean mayLackDatabase) {
         progress.turnTo(name.consumer(), null);
         try {
-            while (progress.retry(name.consumer(), () -> isCopy(progress, mayLackDatabase))) {
+            while (true) {
+                Answer answer = progress.retry(name.consumer(), () -> ask(progress, mayLackDatabase));
+                if (answer.copyReason() == null) {
+                    return answer.server();
+                }
                 progress.pauseInCopy(BETWEEN_LOOKS);
             }
         } catch (Exception error) {
@@ -68,24 +76,25 @@ public final class DatabaseChecks {
     }
 
     /** It logs each change. */
-    private boolean isCopy(Progress progress, boolean mayLackDatabase) throws Exception {
-        String reason;
+    private Answer ask(Progress progress, boolean mayLackDatabase) throws Exception {
+        Answer answer;
         try {
-            reason = progress.run(name.shared().transaction(), DatabaseChecks::copyReason);
+            answer = progress.run(name.shared().transaction(), DatabaseChecks::query);
         } catch (Exception error) {
             if (!mayLackDatabase || !showsNoDatabase(error)) {
                 throw error;
             }
             LOG.debug(name.consumer() + " has no database to ask at its start", redacted(error));
-            return false;
+            return new Answer(null, null);
         }
+        String reason = answer.copyReason();
         String before = lastReason.getAndSet(reason);
         if (reason != null && !reason.equals(before)) {
             LOG.warn(IN_COPY.formatted(name.consumer(), reason));
         } else if (reason == null && before != null) {
             LOG.info(name.consumer() + " goes on: this database no longer counts as a copy");
         }
-        return reason != null;
+        return answer;
     }
 
     /** A server's or the driver's error has a SQLSTATE. A pool that has run out of time may have none. */
@@ -95,8 +104,9 @@ public final class DatabaseChecks {
             || state.isEmpty() && !Fault.has(error, SQLTransientException.class) && !Fault.has(error, Misuse.class);
     }
 
-    private static String copyReason(Transaction transaction) {
+    private static Answer query(Transaction transaction) {
         new VersionCheck().require(transaction);
-        return transaction.query("SELECT inbox_copy_reason()", (row, _) -> row.getString(1)).getFirst();
+        return transaction.queryOne("SELECT inbox_copy_reason(), inbox_server()",
+            (row, _) -> new Answer(row.getString(1), row.getString(2)));
     }
 }

@@ -54,7 +54,8 @@ final class InboxFailures {
     private void keepLetters(List<Message> messages, Exception error) {
         try {
             for (Message message : messages) {
-                progress.retry(message, () -> count(message, error, Fault.MALFORMED, new LockWaits(shared, false)));
+                var waits = new LockWaits(shared, false, Caller.WITHOUT_DUTIES);
+                progress.retry(message, () -> count(message, error, Fault.MALFORMED, waits));
             }
         } catch (Exception another) {
             LOG.error("check " + messages + ", which got no dead letters: " + Fault.nameOf(another));
@@ -86,7 +87,7 @@ final class InboxFailures {
             default -> plan.maxAttempts();
         };
         String reason = Fault.nameOf(error) + ": " + String.valueOf(error.getMessage()).replace("\0", "");
-        Long millis = progress.run(shared.transaction(), transaction -> waits.select(transaction, FAIL,
+        Long millis = progress.run(shared.transaction(), transaction -> waits.selectFirst(transaction, FAIL,
             (row, _) -> row.getObject(LockWaits.ANSWER, Long.class), plan.consumer(), message.topic(),
             message.partition(), message.offset(), reason, message.eventId(), message.key(), message.value(),
             message.headers().toArray(byte[][]::new), limit, plan.mask().toArray(String[]::new)));

@@ -15,6 +15,7 @@ final class InboxStatements {
     private static final String APPLY = "inbox_apply_ordered(?::text, ?::bytea[], ?::text[], ?::bytea[], ?::bytea[])";
     private static final String HOLD =
         "inbox_hold(?::text, ?::text, ?::integer, ?::bigint, ?::bytea, ?::bytea, ?::bytea, ?::bytea[], ?::text[])";
+    private static final String REDO = "SELECT inbox_redo(?::bytea, ?::bytea)";
     private static final Map<String, Outcome> OUTCOMES =
         Map.of("new", Outcome.APPLIED, "duplicate", Outcome.DUPLICATE, "hold", Outcome.DEAD);
 
@@ -32,11 +33,12 @@ final class InboxStatements {
      * If they are ordered, a message whose key has an open letter becomes a held letter, unless it has to wait for a
      * drain. Otherwise the database does not get their keys.
      */
-    List<Outcome> store(Transaction transaction, List<Message> messages, boolean areOrdered) {
+    List<Outcome> store(Transaction transaction, List<Message> messages, boolean areOrdered)
+            throws InterruptedException {
         if (messages.isEmpty()) {
             return List.of();
         }
-        List<String> answers = waits.select(transaction, APPLY,
+        List<String> answers = waits.selectFirst(transaction, APPLY,
             (row, _) -> List.of((String[]) row.getArray(ANSWER).getArray()), plan.consumer(),
             messages.stream().map(Message::eventId).toArray(byte[][]::new),
             messages.stream().map(Message::topic).toArray(String[]::new),
@@ -48,6 +50,11 @@ final class InboxStatements {
         drains.requireNone(transaction, toHold);
         toHold.forEach(message -> hold(transaction, message));
         return outcomes;
+    }
+
+    /** Has the COMMIT fail with ID010 if it would do harm to apply this message a second time. */
+    void redo(Transaction transaction, Message message) {
+        transaction.query(REDO, (_, n) -> n, message.header("ce_id"), message.header("ce_source"));
     }
 
     private void hold(Transaction transaction, Message message) {

@@ -25,35 +25,43 @@ public final class LetterQueue {
     private static final Log LOG = LogFactory.getLog("idem");
     private static final Duration LEAVE_REQUEUED_FOR = Duration.ofMinutes(1);
 
-    private static final String TAKE_AFTER =
-        "SELECT * FROM inbox_take_after(?::text, ?::text[], ?::bytea[], ?::text, ?::integer)";
+    private static final String TAKE_FIRST =
+        "SELECT * FROM inbox_take_after(?::text, ?::text[], ?::bytea[], NULL, NULL)";
+
+    /** It has a row also if there is no letter, so that an idle consumer notices a change of the server. */
+    private static final String TAKE_AFTER = """
+        SELECT letter.*, server FROM inbox_server() AS server
+        LEFT JOIN inbox_take_after(?::text, ?::text[], ?::bytea[], ?::text, ?::integer) AS letter ON true""";
+
+    private record Taken(String server, List<Message> letters) { }
 
     private final InboxName name;
+    private final Caller lane;
     private final Set<ByteBuffer> deferred = new HashSet<>();
     private Set<ByteBuffer> leftRequeued = new HashSet<>();
     private Set<ByteBuffer> leftRequeuedBefore = Set.of();
     private long leftRequeuedSince;
     private Message lastTaken;      // null at first
 
-    public LetterQueue(InboxName name) {
+    public LetterQueue(InboxName name, Caller lane) {
         this.name = name;
+        this.lane = lane;
     }
 
     /**
-     * Takes the next letter, if there is one, with the id that its record had. The commit settles it.
+     * For a caller without a lane: takes the first letter, if there is one, with the id that its record had. The commit
+     * settles it.
      *
      * @param topics null for all
-     * @param last the letter whose partition has had its turn, or null to begin with the first partition
      */
-    static List<Message> takeAfter(Transaction transaction, String consumer, List<String> topics,
-            List<byte[]> exceptIds, Message last) {
-        return transaction.query(TAKE_AFTER, (row, _) -> letterOf(row), consumer,
-            topics == null ? null : topics.toArray(String[]::new), exceptIds.toArray(byte[][]::new),
-            last == null ? null : last.topic(), last == null ? null : last.partition());
+    static List<Message> takeFirst(Transaction transaction, String consumer, List<String> topics,
+            List<byte[]> exceptIds) {
+        return transaction.query(TAKE_FIRST, (row, _) -> letterOf(row), consumer,
+            topics == null ? null : topics.toArray(String[]::new), exceptIds.toArray(byte[][]::new));
     }
 
     /** The next letter of these topics, which stays requeued. */
-    public Optional<Message> peek(List<String> topics) {
+    public Optional<Message> peek(List<String> topics) throws InterruptedException {
         try {
             return Watchdog.run(name.shared(), name.shared().transaction(), transaction -> {
                 List<Message> taken = take(transaction, topics);
@@ -64,6 +72,8 @@ public final class LetterQueue {
             });
         } catch (PutBack found) {
             return Optional.of(found.letter());
+        } catch (InterruptedException ended) {
+            throw ended;
         } catch (Exception error) {
             throw new Unhandled(InboxFailures.about(Batch.REQUEUED, error), error);
         }
@@ -125,10 +135,19 @@ public final class LetterQueue {
         }
     }
 
-    private List<Message> take(Transaction transaction, List<String> topics) {
-        List<byte[]> exceptIds =
-            Stream.concat(leftRequeued.stream(), deferred.stream()).map(ByteBuffer::array).toList();
-        return takeAfter(transaction, name.consumer(), topics, exceptIds, lastTaken);
+    /** Takes the next letter, if there is one, after the partition that has had its turn. */
+    private List<Message> take(Transaction transaction, List<String> topics) throws InterruptedException {
+        byte[][] exceptIds =
+            Stream.concat(leftRequeued.stream(), deferred.stream()).map(ByteBuffer::array).toArray(byte[][]::new);
+        Taken taken = transaction.queryOne(TAKE_AFTER, (row, _) -> takenOf(row), name.consumer(),
+            topics.toArray(String[]::new), exceptIds, lastTaken == null ? null : lastTaken.topic(),
+            lastTaken == null ? null : lastTaken.partition());
+        lane.requireServer(taken.server());
+        return taken.letters();
+    }
+
+    private static Taken takenOf(ResultSet row) throws SQLException {
+        return new Taken(row.getString("server"), row.getString("topic") == null ? List.of() : List.of(letterOf(row)));
     }
 
     private static ByteBuffer idOf(Message letter) {

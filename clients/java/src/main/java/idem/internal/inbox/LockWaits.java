@@ -33,18 +33,34 @@ public final class LockWaits {
         }
     }
 
+    private record OnServer<T>(String server, T answer) { }
+
     private final SharedState shared;
     private final boolean bounded;
+    private final Caller caller;
     private boolean wasBlocked;
 
-    LockWaits(SharedState shared, boolean bounded) {
+    LockWaits(SharedState shared, boolean bounded, Caller caller) {
         this.shared = shared;
         this.bounded = bounded;
+        this.caller = caller;
     }
 
     /** For work that was blocked in an earlier call: the next wait finds out by whom. */
     public void expectBlocker() {
         wasBlocked = true;
+    }
+
+    /** Like {@link #select}, for a message's first statement. In a lane, it also checks which server has answered. */
+    <T> T selectFirst(Transaction transaction, String expression, RowMapper<T> mapper, Object... values)
+            throws InterruptedException {
+        if (!caller.isLane()) {
+            return select(transaction, expression, mapper, values);
+        }
+        OnServer<T> found = select(transaction, "inbox_server() AS server, " + expression,
+            (row, n) -> new OnServer<>(row.getString("server"), mapper.mapRow(row, n)), values);
+        caller.requireServer(found.server());
+        return found.answer();
     }
 
     /** The mapper finds the expression's value in the column {@link #ANSWER}. */

@@ -21,6 +21,7 @@ public final class StartGate implements Caller {
     private final Instant since = Instant.now();
     private final Pauses ownPauses = new Pauses();
     private volatile Progress progress;
+    private volatile String server;
     private volatile boolean isOpen;
 
     private StartGate(InboxName name, boolean mayLackDatabase) {
@@ -51,6 +52,11 @@ public final class StartGate implements Caller {
         } finally {
             ownPauses.end();
         }
+    }
+
+    /** The result of inbox_server() in the database that has passed. */
+    public String server() {
+        return server;
     }
 
     /** Empty once the member may join. */
@@ -86,7 +92,8 @@ public final class StartGate implements Caller {
     private boolean passChecks() throws InterruptedException {
         try (Progress own = Progress.ofConsume(name, this)) {
             progress = own;
-            Repairs.repeatUntilDone(name.shared(), own, () -> DatabaseChecks.of(name).pass(own, mayLackDatabase));
+            Repairs.repeatUntilDone(name.shared(), own,
+                () -> server = DatabaseChecks.of(name).pass(own, mayLackDatabase));
             return true;
         }
     }

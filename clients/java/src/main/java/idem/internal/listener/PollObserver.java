@@ -1,7 +1,6 @@
 package idem.internal.listener;
 
 import idem.internal.common.Messages;
-import idem.internal.inbox.OffsetGaps;
 import java.util.List;
 import java.util.Set;
 import org.apache.kafka.clients.consumer.Consumer;

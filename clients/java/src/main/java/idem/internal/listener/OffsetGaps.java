@@ -1,4 +1,4 @@
-package idem.internal.inbox;
+package idem.internal.listener;
 
 import idem.internal.common.Fault;
 import java.time.Duration;
@@ -19,7 +19,7 @@ import org.apache.kafka.common.TopicPartition;
  * Logs the records that Kafka deleted before one consumer had read them. Compaction and transactions leave gaps too,
  * so a gap counts only if it lies before the beginning of the partition.
  */
-public final class OffsetGaps {
+final class OffsetGaps {
     private static final Log LOG = LogFactory.getLog("idem");
     private static final Duration TIMEOUT = Duration.ofSeconds(2);
 
@@ -35,21 +35,12 @@ public final class OffsetGaps {
     private long nextCheck = System.nanoTime();
 
     /** Call it before the record's offset is committed. */
-    public void note(ConsumerRecord<?, ?> record, Consumer<?, ?> consumer) {
+    void note(ConsumerRecord<?, ?> record, Consumer<?, ?> consumer) {
         var partition = new TopicPartition(record.topic(), record.partition());
         long next = nextOffsets.getOrDefault(partition, 0L);
         nextOffsets.put(partition, record.offset() + 1);
         if (inThisPoll.add(partition) && record.offset() > next) {      // a position is only reset between polls
             noteJump(partition, next, record.offset(), consumer);
-        }
-    }
-
-    /** Call it before that position is committed, since it may have been reset past deleted records. */
-    public void notePosition(TopicPartition partition, long position, Consumer<?, ?> consumer) {
-        long next = nextOffsets.getOrDefault(partition, 0L);
-        nextOffsets.put(partition, position);
-        if (position > next) {
-            noteJump(partition, next, position, consumer);
         }
     }
 
@@ -69,7 +60,7 @@ public final class OffsetGaps {
         }
     }
 
-    public void endPoll(Consumer<?, ?> consumer) {
+    void endPoll(Consumer<?, ?> consumer) {
         inThisPoll.clear();
         hasLookupFailed = false;
         if (unchecked.isEmpty() || System.nanoTime() - nextCheck < 0) {
