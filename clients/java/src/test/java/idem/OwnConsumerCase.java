@@ -15,6 +15,7 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.locks.LockSupport;
+import java.util.function.Supplier;
 import java.util.stream.Collectors;
 import java.util.stream.IntStream;
 import org.apache.kafka.clients.consumer.ConsumerRebalanceListener;
@@ -65,10 +66,14 @@ abstract class OwnConsumerCase extends ContainerCase {
             schedulePollTask(() -> records.forEach(this::addRecord));
         }
 
-        /** As after an eviction from the group. The mock's own rebalance only revokes. */
+        /** For a poll task. As after an eviction from the group; the mock's own rebalance only revokes. */
+        void lose(TopicPartition partition) {
+            member.onPartitionsLost(List.of(partition));
+        }
+
         void loseAndRegain(TopicPartition partition) {
             schedulePollTask(() -> {
-                member.onPartitionsLost(List.of(partition));
+                lose(partition);
                 member.onPartitionsAssigned(List.of(partition));
             });
         }
@@ -76,7 +81,7 @@ abstract class OwnConsumerCase extends ContainerCase {
         /** With the new group protocol, kafka-clients 4.2 can return a lost partition's record in the same poll. */
         void loseButReturn(ConsumerRecord<byte[], byte[]> record) {
             schedulePollTask(() -> {
-                member.onPartitionsLost(List.of(new TopicPartition(record.topic(), record.partition())));
+                lose(new TopicPartition(record.topic(), record.partition()));
                 addRecord(record);
             });
         }
@@ -147,10 +152,14 @@ abstract class OwnConsumerCase extends ContainerCase {
     }
 
     Client consume(Inbox inbox, int concurrency, int batchSize, List<String> topics) {
+        return consume(inbox, concurrency, batchSize, topics, this::newClient);
+    }
+
+    Client consume(Inbox inbox, int concurrency, int batchSize, List<String> topics, Supplier<Client> opener) {
         String group = inbox.core().name().consumer();
         loops.add(ConsumerLoop.start(
             new ConsumerPlan(inbox.core(), NO_BROKER, group, topics, concurrency, batchSize), () -> {
-                Client client = newClient();
+                Client client = opener.get();
                 clients.add(client);
                 return client;
             }));
