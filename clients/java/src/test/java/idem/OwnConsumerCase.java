@@ -166,6 +166,12 @@ abstract class OwnConsumerCase extends ContainerCase {
         return clients.get(clients.size() - 1);
     }
 
+    /** A partition is paused until it has started, and its start takes a turn. */
+    static Client started(Client client) {
+        await(() -> !client.assignment().isEmpty() && client.paused().isEmpty());
+        return client;
+    }
+
     /** Its key is the first character of its id, and its offset the rest. */
     static ConsumerRecord<byte[], byte[]> keyed(TopicPartition partition, String id, String type) {
         var record = new ConsumerRecord<>(partition.topic(), partition.partition(), Long.parseLong(id.substring(1)),

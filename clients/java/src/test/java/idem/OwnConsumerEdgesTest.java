@@ -115,7 +115,7 @@ class OwnConsumerEdgesTest extends OwnConsumerCase {
 
     @Test
     void thePositionIsCommittedOnlyWhenAllThatWasPolledIsDone() {
-        Client client = consume(scripted(), 1, 1);
+        Client client = started(consume(scripted(), 1, 1));
         client.receive(List.of(inFirst(0, "slow", BODY)));
         await(() -> begun.contains("slow"));
         client.schedulePollTask(() -> List.of(FIRST, SECOND).forEach(partition -> client.seek(partition, 6)));
@@ -133,6 +133,7 @@ class OwnConsumerEdgesTest extends OwnConsumerCase {
         Client client = consume(scripted(), 1, 1);
         client.updateBeginningOffsets(all.stream().collect(Collectors.toMap(partition -> partition, partition -> 0L)));
         client.schedulePollTask(() -> client.rebalance(all));
+        await(() -> client.assignment().size() == all.size() && client.paused().isEmpty());
         byte[] large = new byte[100_000];
         client.receive(IntStream.range(0, 10).mapToObj(n -> inFirst(n, "missing", large)).toList());
         await(() -> client.paused().equals(Set.of(FIRST)));

@@ -99,7 +99,7 @@ class OwnConsumerTest extends OwnConsumerCase {
     @Test
     void aWaitingPartitionIsPausedWhileTheMemberGoesOnPolling() {
         var isBroken = new AtomicBoolean(true);
-        Client client = consume(failingAtB(isBroken), 1, 500);
+        Client client = started(consume(failingAtB(isBroken), 1, 500));
         client.receive(FIRST, 0, IntStream.range(0, 2100).mapToObj(n -> "b").toArray(String[]::new));
         await(() -> client.paused().equals(Set.of(FIRST)));
         int polls = client.polls.get();
@@ -111,7 +111,7 @@ class OwnConsumerTest extends OwnConsumerCase {
     /** The mock goes on calling it paused, as a client of the new group protocol does for a moment. */
     @Test
     void aPausedPartitionThatIsTakenAwayIsNotResumed() {
-        Client client = consume(failingAtB(new AtomicBoolean(true)), 1, 1);
+        Client client = started(consume(failingAtB(new AtomicBoolean(true)), 1, 1));
         client.receive(FIRST, 0, IntStream.range(0, 1100).mapToObj(n -> "b").toArray(String[]::new));
         await(() -> client.paused().equals(Set.of(FIRST)));
         client.schedulePollTask(() -> client.rebalance(List.of(SECOND)));

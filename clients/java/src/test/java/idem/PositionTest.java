@@ -31,7 +31,7 @@ class PositionTest extends PositionCase {
         String longId = "x".repeat(300);
         append("a", longId);
         end += 2;
-        Client client = consume(wallet(own), 1, 1);
+        Client client = started(consume(wallet(own), 1, 1));
         await(() -> storedPosition().equals("4, 1, " + TIMESTAMP + " " + longId.substring(0, 255)));
 
         String versions = "SELECT xmin::text FROM idem.inbox_position ORDER BY kafka_partition";
@@ -132,15 +132,17 @@ class PositionTest extends PositionCase {
 
     @Test
     void recordsThatAreDeletedMeanwhileMakeALetterAfterThoseThatWerePolled() {
+        Client client = started(consume(wallet(own), 1, 1));
         heldUp.add("a");
         append("a", "b");
-        Client client = consume(wallet(own), 1, 1);
         await(() -> begun.contains("a"));
         client.schedulePollTask(() -> {
             append("gone", "gone too", "c");
             deleteRecordsBefore(4);
         });
         await(() -> client.paused().contains(FIRST));
+        client.schedulePollTask(() -> client.seek(SECOND, 1));
+        await(() -> offsets.containsKey(1));    // so the member has looked at its lanes since
         heldUp.clear();
         assertAppliedInTheEnd("a", "b", "c");
         assertLetters(DELETED + "2 to 3 ");
