@@ -203,7 +203,7 @@ abstract class PositionCase extends OwnConsumerCase {
             event("paid", offset, value).headers(), Optional.empty());
     }
 
-    @SuppressWarnings("deprecation")    // Kafka 3 has only this constructor
+    @SuppressWarnings({"deprecation", "removal"})   // Kafka 3 has only this constructor
     private static ConsumerRecords<byte[], byte[]> recordsOf(List<ConsumerRecord<byte[], byte[]>> records) {
         return new ConsumerRecords<>(records.isEmpty() ? Map.of() : Map.of(FIRST, records));
     }
