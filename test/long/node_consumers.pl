@@ -191,14 +191,6 @@ sub all_but_leader
 	return grep { $_ != $leader } 1 .. 3;
 }
 
-sub losses_of
-{
-	my ($client) = @_;
-	my @losses = slurp_file(log_of($client)) =~ /^idem: (\S+: Kafka (?:has deleted offsets \d+ to \d+|ends before))/mg;
-
-	return [ sort @losses ];
-}
-
 $kafka->create_topics(\@topics, $partitions);
 produce('in a transaction') foreach 1, 2;    # the markers have the offsets 5 and 11
 start($_) foreach @clients;
@@ -243,11 +235,10 @@ start($_) foreach @clients;
 wait_consumed();
 stops_ok('after it has applied the rest');
 
-foreach my $client (@clients)
-{
-	is_deeply(losses_of($client), [ map { "$_/0: Kafka has deleted offsets 12 to 14" } "$client-second", $client ],
-		"$client has logged the deleted events, and no other loss");
-}
+is( $node->value(q{SELECT string_agg(format('%s/%s %s', topic, kafka_partition, substring(error, '^.*? before')), ', '
+		ORDER BY topic COLLATE "C") FROM idem.dead_letter}),
+	join(', ', map { "$_/0 Lost: Kafka has deleted offsets 12 to 14 before" } sort @topics),
+	'the deleted events have dead letters, and there is no other');
 
 $node->stop;
 done_testing();

@@ -84,8 +84,7 @@ suite('batches', () => {
     const client = new FakeKafkaJs();
     const stop = start(inbox, () => client, { batchSize: 4 });
     const messages = [record(0, 'a'), record(1, 'b', 'bad'), record(2, 'c'), record(3, 'd', 'locked')];
-    await until(() => client.eachBatch);
-    await client.eachBatch({ batch: { topic: 't', partition: 0, messages }, isRunning: () => true });
+    await client.deliverRecords(0, messages);
     await until(() => tried.filter((id) => id === 'd').length >= 2);
     await stop();
     assert.deepEqual([tried.slice(0, 7).join(''), client.committed], ['ababcdd', { 0: 3 }]);

@@ -1,10 +1,21 @@
 // Partitions that do not wait for each other: the option concurrency, and locks of other transactions.
 
 import assert from 'node:assert/strict';
+import { AsyncLocalStorage } from 'node:async_hooks';
 import { it } from 'node:test';
-import { Backlog } from '../dist/inbox/backlog.js';
 import { createIdem, fromPg } from '../dist/index.js';
-import { applied, FakeKafkaJs, heldEffect, newInbox, pool, record, start, untilApplied, write } from './consumers.js';
+import {
+  applied,
+  FakeKafkaJs,
+  heldEffect,
+  newInbox,
+  pool,
+  record,
+  start,
+  startedBacklog,
+  untilApplied,
+  write,
+} from './consumers.js';
 import { created, logged, logger, newPool, stub, suite, until, value } from './support.js';
 
 const smallPool = newPool({ max: 2 });
@@ -19,18 +30,17 @@ suite('concurrency', () => {
       committed,
     );
     client.assignments = [{ topic: 't', partitions }];
-    let open = 0;
+    const open = new Set(); // the transactions for messages and letters
     let most = 0;
     const database = fromPg(pool);
-    function transaction(body) {
-      open += 1;
-      most = Math.max(most, open);
-      return database.transaction(body).finally(() => {
-        open -= 1;
-      });
+    const current = new AsyncLocalStorage();
+    const transaction = (body) => current.run(body, () => database.transaction(body)).finally(() => open.delete(body));
+    function query(tx, strings, values) {
+      if (/inbox_(apply|take)/.test(strings.join())) most = Math.max(most, open.add(current.getStore()).size);
+      return database.query(tx, strings, values);
     }
     const inEffects = new Set();
-    const inbox = createIdem({ ...database, transaction }, { logger }).inbox('c', async (tx, message) => {
+    const inbox = createIdem({ ...database, transaction, query }, { logger }).inbox('c', async (tx, message) => {
       inEffects.add(message.partition);
       await until(() => inEffects.size >= 3);
       await write(tx, message);
@@ -89,7 +99,7 @@ suite('concurrency', () => {
   it('reads ahead until each place has a partition, but not without limit', () => {
     const megabyte = Buffer.alloc(2 ** 20);
     function megabytesUntilFull(concurrency, partitionAt) {
-      const backlog = new Backlog(concurrency);
+      const backlog = startedBacklog(concurrency, 10);
       let count = 0;
       for (; count < 100 && !backlog.isFull(); count += 1)
         backlog.add({ ...record(partitionAt(count), count), value: megabyte });

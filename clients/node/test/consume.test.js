@@ -5,7 +5,6 @@ import { it } from 'node:test';
 import { Consumer } from '@platformatic/kafka';
 import kafkajs from 'kafkajs';
 import BrokerPool from 'kafkajs/src/cluster/brokerPool.js';
-import OffsetManager from 'kafkajs/src/consumer/offsetManager/index.js';
 import pg from 'pg';
 import { createIdem, fromPg } from '../dist/index.js';
 import { applied, FakeKafkaJs, heldEffect, newInbox, pool, record, start, untilApplied, write } from './consumers.js';
@@ -24,20 +23,15 @@ suite('a rebalance', () => {
     return { client, stop, letGo: held.letGo };
   }
 
-  for (const [name, assignments] of [
-    ['is kept', [[0]]],
-    ['is revoked and assigned again', [[1], [0]]],
-  ]) {
-    it(`loses nothing to a fetch that is under way, if the partition ${name}`, async () => {
-      const { client, stop, letGo } = await busyMember();
-      assignments.forEach((partitions) => client.join(partitions));
-      await client.deliver(0, [2]);
-      letGo();
-      await untilApplied('0/2');
-      await stop();
-      assert.deepEqual([await applied(), client.committed], [['0/0', '0/1', '0/2'], { 0: 3 }]);
-    });
-  }
+  it('loses nothing to a fetch that is under way, if the partition is kept', async () => {
+    const { client, stop, letGo } = await busyMember();
+    client.join([0]);
+    await client.deliver(0, [2]);
+    letGo();
+    await untilApplied('0/2');
+    await stop();
+    assert.deepEqual([await applied(), client.committed], [['0/0', '0/1', '0/2'], { 0: 3 }]);
+  });
 
   it('leaves a revoked partition to its new owner', async () => {
     const held = heldEffect();
@@ -53,26 +47,14 @@ suite('a rebalance', () => {
     assert.deepEqual([await applied(), Object.fromEntries(committed)], [['0/0', '1/0', '1/1', '1/2'], { 1: 3n }]);
   });
 
-  it("does not move the group's offset back after an eviction", async () => {
+  it("drops its messages after an eviction, and does not move the group's offset back", async () => {
     const { client, stop, letGo } = await busyMember();
-    client.join([0], 'another');
+    client.join([0, 1], 'another');
+    await client.deliver(1, [0]);
     letGo();
-    await untilApplied('0/1');
+    await untilApplied('1/0');
     await stop();
-    assert.deepEqual(client.committed, {});
-  });
-
-  it('takes a new client for a partition that comes back much later', async (test) => {
-    const { client, letGo } = await busyMember();
-    client.join([1]);
-    const now = performance.now.bind(performance);
-    test.mock.method(performance, 'now', () => now() + 3_600_000);
-    client.join([0]);
-    await client.deliver(0, [2]);
-    letGo();
-    await untilApplied('0/0');
-    await until(() => client.isClosed);
-    assert.deepEqual([await applied(), client.committed], [['0/0'], {}]);
+    assert.deepEqual([await applied(), client.committed], [['0/0', '1/0'], { 1: 1 }]);
   });
 });
 
@@ -99,29 +81,6 @@ suite('a client', () => {
     await until(() => client.committed[0]);
     await stop();
     assert.deepEqual(client.committed, { 0: 2 });
-  });
-
-  it('of KafkaJS has the range logged when it resets an offset', async () => {
-    const client = new FakeKafkaJs();
-    const stop = start(newInbox(), () => client);
-    await until(() => client.eachBatch);
-    const resets = [];
-    const cluster = { defaultOffset: () => -2, fetchTopicsOffset: async () => [{ partitions: [{ offset: '20' }] }] };
-    const coordinator = { isConnected: () => true, offsetCommit: ({ memberId }) => resets.push(memberId) };
-    for (const memberId of ['member', 'stranger']) {
-      const manager = new OffsetManager({
-        cluster,
-        coordinator,
-        memberId,
-        memberAssignment: { t: [0] },
-        topicConfigurations: {},
-      });
-      manager.resolveOffset({ topic: 't', partition: 0, offset: '9' });
-      await manager.setDefaultOffset({ topic: 't', partition: 0 });
-    }
-    await stop();
-    assert.match(logged.join('\n'), /^idem: t\/0: Kafka has deleted offsets 10 to 19 .*$/);
-    assert.deepEqual([resets, client.committed], [['member', 'stranger'], { 0: 20 }]);
   });
 
   it('of KafkaJS closes a broker that its pool has dropped', async () => {
@@ -267,14 +226,14 @@ suite('consume takes the requeued letters', () => {
   });
 });
 
+const REFUSED = 99; // the offset of a client that never gets to read
 const clientsInGroup = {
   KafkaJS: (groupId, cluster, offset) =>
     Object.assign(new FakeKafkaJs(), {
-      join(partitions) {
-        this.emit('join', {
-          payload: { groupId, leaderId: cluster, memberId: offset, memberAssignment: { t: partitions } },
-        });
-        this.deliver(0, [offset]);
+      async run({ eachBatch }) {
+        this.eachBatch = eachBatch;
+        this.join([0], offset, { groupId, leaderId: cluster });
+        if (offset !== REFUSED) this.deliver(0, [offset]);
       },
     }),
   Platformatic: (groupId, cluster, offset) =>
@@ -293,7 +252,7 @@ for (const [name, client] of Object.entries(clientsInGroup)) {
       await untilApplied('0/0');
       for (const inbox of [another(), newInbox({ paid: write })]) {
         await assert.rejects(
-          inbox.consume(() => client('g', 'east', 1), { topics: ['t'] }),
+          inbox.consume(() => client('g', 'east', REFUSED), { topics: ['t'] }),
           /another inbox already reads/,
         );
       }

@@ -1,10 +1,12 @@
 // For the tests of consume: an inbox, its effects and a fake KafkaJS.
 
+import { randomUUID } from 'node:crypto';
 import { EventEmitter } from 'node:events';
 import { afterEach } from 'node:test';
-import 'kafkajs'; // the package looks for its OffsetManager
+import ConsumerGroup from 'kafkajs/src/consumer/consumerGroup.js';
+import { Backlog } from '../dist/inbox/backlog.js';
 import { createIdem, fromPg } from '../dist/index.js';
-import { logger, newPool, nothing, until, value } from './support.js';
+import { FAR_END, logger, newPool, nothing, until, value } from './support.js';
 
 export const record = (partition, offset) => ({
   topic: 't',
@@ -36,6 +38,14 @@ export function start(inbox, create, options = {}) {
   return stop;
 }
 
+/** A backlog whose partitions have all started at offset 0. */
+export function startedBacklog(concurrency, count) {
+  const backlog = new Backlog(concurrency);
+  backlog.assign('member', [{ topic: 't', partitions: [...Array(count).keys()] }]);
+  for (const partition of backlog.assignedPartitions()) partition.begin({ offset: 0n });
+  return backlog;
+}
+
 /** An effect that waits at its first message, until it is let go. */
 export function heldEffect() {
   const held = {
@@ -50,6 +60,13 @@ export function heldEffect() {
   return held;
 }
 
+const answer = (offset) => ({ responses: [{ partitions: [{ offset: String(offset) }] }] });
+const broker = {
+  offsetFetch: () => answer(-1),
+  listOffsets: ({ topics }) => answer(topics[0].partitions[0].timestamp === -2 ? 0 : FAR_END),
+};
+
+/** A member of a new group.  brokers.js has the real client. */
 export class FakeKafkaJs extends EventEmitter {
   events = {
     CRASH: 'crash',
@@ -57,13 +74,23 @@ export class FakeKafkaJs extends EventEmitter {
     HEARTBEAT: 'heartbeat',
     FETCH_START: 'fetch',
     FETCH: 'fetched',
-    END_BATCH_PROCESS: 'end',
     REBALANCING: 'rebalancing',
     STOP: 'stop',
   };
   committed = {};
   connect = nothing;
   subscribe = nothing;
+  pause = nothing;
+  resume = nothing;
+  /** The partitions that it was told where to read. */
+  started = new Set();
+  group = {
+    groupId: randomUUID(),
+    cluster: { findLeaderForPartitions: () => ({ 1: [] }), findBroker: () => broker },
+    offsetManager: { getCoordinator: () => broker },
+    resolveOffset: ({ partition }) => this.started.add(partition),
+    recoverFromFetch: nothing, // so each fetch gets nothing
+  };
 
   async run({ eachBatch }) {
     this.eachBatch = eachBatch;
@@ -78,14 +105,25 @@ export class FakeKafkaJs extends EventEmitter {
     this.isClosed = true;
   }
 
-  join(partitions, memberId = 'member') {
-    this.emit('join', { payload: { memberId, memberAssignment: { t: partitions } } });
+  join(partitions, memberId = 'member', { groupId = this.group.groupId, leaderId } = {}) {
+    Object.assign(this.group, { groupId, memberId, assigned: () => [{ topic: 't', partitions }] });
+    this.started.clear();
+    this.emit('join', { payload: { groupId, leaderId, memberId, memberAssignment: { t: partitions } } });
+    this.fetch();
   }
 
-  async deliver(partition, offsets, lastOffset = offsets.at(-1)) {
-    await until(() => this.eachBatch);
-    const batch = { topic: 't', partition, messages: offsets.map((offset) => record(partition, offset)) };
+  fetch() {
+    return ConsumerGroup.prototype.fetch.call(this.group, 1);
+  }
+
+  deliver(partition, offsets, lastOffset) {
+    const messages = offsets.map((offset) => record(partition, offset));
+    return this.deliverRecords(partition, messages, lastOffset);
+  }
+
+  async deliverRecords(partition, messages, lastOffset = messages.at(-1).offset) {
+    await until(async () => this.eachBatch && (await this.fetch()) && this.started.has(partition));
+    const batch = { topic: 't', partition, fetchedOffset: '0', messages, lastOffset: () => String(lastOffset) };
     await this.eachBatch({ batch, heartbeat: nothing, isRunning: () => true });
-    this.emit('end', { payload: { topic: 't', partition, lastOffset } });
   }
 }

@@ -1,13 +1,11 @@
 // What consume fetches and commits: blocked partitions, transactions, leader epochs and missing topics.
 
 import assert from 'node:assert/strict';
-import { Readable } from 'node:stream';
 import { it } from 'node:test';
 import { UserError } from '@platformatic/kafka';
 import protocolErrors from 'kafkajs/src/protocol/error.js';
-import { Backlog } from '../dist/inbox/backlog.js';
-import { FakeKafkaJs, heldEffect, newInbox, record, start, untilApplied, write } from './consumers.js';
-import { logged, nothing, stub, suite, until } from './support.js';
+import { FakeKafkaJs, heldEffect, newInbox, record, start, startedBacklog, untilApplied, write } from './consumers.js';
+import { logged, stub, suite, until } from './support.js';
 
 const MB = 2 ** 20;
 const MEGABYTE = Buffer.alloc(MB);
@@ -25,26 +23,27 @@ const batch = (offset, more) => ({
 
 /** A consumer of Platformatic whose fetches are sent by the test. */
 function platformatic() {
-  const stream = Object.assign(new Readable({ objectMode: true, read: nothing }), { offsetsToFetch: new Map() });
   let answer;
-  const client = Object.assign(stub([], []), {
-    stream,
+  const client = stub([], []);
+  const { stream } = client;
+  Object.assign(client, {
     commits: [],
-    consume: async () => stream,
     commit: async ({ offsets }) => {
       client.commits.push(...offsets.map(({ offset, leaderEpoch }) => [offset, leaderEpoch]));
-    },
-    close: async () => {
-      stream.push(null);
     },
     fetch(request, callback) {
       client.asked = request.topics.flatMap(({ partitions }) => partitions);
       callback(null, { responses: [{ topicId: 'id', partitions: [answer] }] });
     },
 
+    async heartbeat() {
+      client.emit('consumer:heartbeat:end');
+      await new Promise(setImmediate);
+    },
+
     /** Fetches as the stream does, with this answer for partition 0.  Returns the partitions that the broker was asked for. */
     async poll(records = [], partitions = [0, 1]) {
-      await until(() => client.listenerCount('client:metadata') > 0);
+      await until(client.hasStarted);
       answer = { partitionIndex: 0, records };
       client.asked = [];
       client.emit('client:metadata', { topics: new Map([['t', { id: 'id', partitionsCount: 2 }]]) });
@@ -78,36 +77,30 @@ suite('the read-ahead', () => {
   }
 
   function backlogOf(concurrency, megabytes) {
-    const backlog = new Backlog(concurrency);
+    const backlog = startedBacklog(concurrency, megabytes.length);
     megabytes.forEach((count, partition) => large(partition, count).forEach((one) => backlog.add(one)));
     return backlog;
   }
 
   it('has one limit for all partitions, even if they are blocked', () => {
-    const backlog = backlogOf(1, Array(48).fill(1));
+    const backlog = backlogOf(1, [...Array(48).fill(1), 0]);
     backlog.assignedPartitions().forEach((partition) => {
       partition.due = Infinity;
     });
     assert.deepEqual([backlog.partitionsToPause().length, backlog.isFull()], [48, false]);
     large(48, 17).forEach((one) => backlog.add(one));
-    backlog.partitionOf({ topic: 't', partition: 48 }).due = Infinity;
     assert.equal(backlog.isFull(), true);
   });
 
   it('goes on beside an effect that hangs', async (test) => {
     const held = heldEffect();
-    const client = Object.assign(new FakeKafkaJs(), { pause: nothing });
+    const client = new FakeKafkaJs();
     start(
       newInbox((tx, message) => (message.partition === 0 ? held.effect(tx, { value: 'held' }) : write(tx, message))),
       () => client,
       { concurrency: 2 },
     );
-    await until(() => client.eachBatch);
-    await client.eachBatch({
-      batch: { topic: 't', partition: 0, messages: large(0, 40) },
-      heartbeat: nothing,
-      isRunning: () => true,
-    });
+    await client.deliverRecords(0, large(0, 40));
     await until(() => held.letGo);
     const now = performance.now.bind(performance);
     test.mock.method(performance, 'now', () => now() + 10_000);
@@ -130,21 +123,16 @@ suite('the read-ahead', () => {
         },
       ]) => paused.delete(partition),
     });
-    const pausedAtFetch = () => {
-      client.emit('fetch', {});
+    const pausedAtFetch = async () => {
+      await client.fetch();
       return [...paused].join();
     };
     start(service.inbox, () => client);
-    await until(() => client.eachBatch);
-    await client.eachBatch({
-      batch: { topic: 't', partition: 0, messages: large(0, 40) },
-      heartbeat: nothing,
-      isRunning: () => true,
-    });
-    await until(() => pausedAtFetch() === '0');
+    await client.deliverRecords(0, large(0, 40));
+    await until(async () => (await pausedAtFetch()) === '0');
     await Promise.all([client.deliver(1, [0]), untilApplied('1/0')]);
     service.isDown = false;
-    await until(() => pausedAtFetch() === '');
+    await until(async () => (await pausedAtFetch()) === '');
   });
 
   it('of Platformatic leaves out a blocked partition, and the others go on', async () => {
@@ -156,7 +144,7 @@ suite('the read-ahead', () => {
         .sort()
         .join();
     start(service.inbox, () => client);
-    [...large(0, 40), record(1, 0)].forEach((one) => client.stream.push(one));
+    client.deliver(...large(0, 40), record(1, 0));
     await untilApplied('1/0');
     await until(async () => (await asked()) === '1');
     await until(async () => (await client.poll([], [0])).length === 0);
@@ -196,8 +184,7 @@ suite('after a transactional producer', () => {
     const client = platformatic();
     const stop = start(newInbox(), () => client);
     await client.poll([marker(5)]);
-    await until(() => client.listenerCount('consumer:heartbeat:end') === 2);
-    client.emit('consumer:heartbeat:end');
+    await client.heartbeat();
     await stop();
     assert.deepEqual([client.commits, logged], [[[6n, 0]], []]);
   });
@@ -209,8 +196,7 @@ suite('after a transactional producer', () => {
     client.assignments = [{ topic: 't', partitions: [1] }];
     client.emit('consumer:group:join');
     client.assignments = [{ topic: 't', partitions: [0] }];
-    await until(() => client.listenerCount('consumer:heartbeat:end') === 2);
-    client.emit('consumer:heartbeat:end');
+    await client.heartbeat();
     await stop();
     assert.deepEqual(client.commits, []);
   });
@@ -224,10 +210,9 @@ suite('after a transactional producer', () => {
       { concurrency: 2 },
     );
     await client.poll([marker(0)]);
-    await until(() => client.listenerCount('consumer:heartbeat:end') === 2);
     client.stream.offsetsToFetch.set('t:0', 3n);
     client.stream.push(record(0, 1));
-    client.emit('consumer:heartbeat:end');
+    await client.heartbeat();
     client.stream.push(record(1, 7));
     await until(() => held.letGo && client.commits.length > 0);
     assert.deepEqual(client.commits, [[8n, -1]]);
@@ -272,7 +257,7 @@ suite('a missing topic', () => {
         },
         async consume() {
           this.emit('consumer:group:join');
-          return new Readable({ read: nothing });
+          return this.stream;
         },
       }),
   };

@@ -6,7 +6,7 @@ import { setImmediate as settle, setTimeout as sleep } from 'node:timers/promise
 import Runner from 'kafkajs/src/consumer/runner.js';
 import { onKafkaJs } from '../dist/inbox/kafka/kafkajs.js';
 import { FakeKafkaJs, newInbox, start } from './consumers.js';
-import { logger, nothing, suite, until } from './support.js';
+import { nothing, suite, until } from './support.js';
 
 /** A client with a fetch under way at each of two brokers. */
 async function fetchingClient() {
@@ -45,8 +45,8 @@ async function fetchingClient() {
     await runner.stop();
     consumer.emit(consumer.events.STOP, {});
   };
-  const client = onKafkaJs(consumer, { logger });
-  client.read(['t'], { partitionsToPause: () => [] }, {});
+  const client = onKafkaJs(consumer);
+  client.read(['t'], {}, {});
   await until(() => cluster.fetches.length === 2);
   return { client, cluster };
 }

@@ -2,14 +2,15 @@
 
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
 import { it } from 'node:test';
-import { Consumer, Reader, Writer } from '@platformatic/kafka';
-import { fetchV17 } from '@platformatic/kafka/apis';
+import { Consumer } from '@platformatic/kafka';
 import kafkajs from 'kafkajs';
 import pg from 'pg';
 import { createIdem, fromPg, Unavailable } from '../dist/index.js';
+import { fetchError } from './brokers.js';
 import { stacks } from './stacks.js';
-import { created, logged, logger, newPool, nothing, payment, stub, suite, until, value } from './support.js';
+import { created, logged, logger, newPool, payment, stub, suite, until, value } from './support.js';
 
 const RECORD = { topic: 't', partition: 0, offset: 0, eventId: 'id', value: '{}' };
 const INSERT = "INSERT INTO effect VALUES (gen_random_uuid(), 'work', '')";
@@ -185,7 +186,6 @@ suite('a guard is off, with one warning,', () => {
 });
 
 suite('the Kafka clients', () => {
-  const TOPIC_ID = '5f0c2a52-7d1e-4b6a-9c33-0e8a41d7b600';
   const newInbox = () => createIdem(fromPg(newPool()), { logger }).inbox('c', write);
 
   async function consumeUntil(holds, create) {
@@ -195,42 +195,7 @@ suite('the Kafka clients', () => {
     await consuming;
   }
 
-  /** What @platformatic/kafka throws for a fetch of partition 1 that has this error code. */
-  function fetchError(code) {
-    const partition = (writer) =>
-      writer
-        .appendInt32(1)
-        .appendInt16(code)
-        .appendInt64(0n)
-        .appendInt64(0n)
-        .appendInt64(0n)
-        .appendArray([], nothing)
-        .appendInt32(-1)
-        .appendUnsignedVarInt(1);
-    const response = Writer.create()
-      .appendInt32(0)
-      .appendInt16(0)
-      .appendInt32(0)
-      .appendArray([TOPIC_ID], (writer, id) => writer.appendUUID(id).appendArray([1], partition))
-      .appendTaggedFields();
-    try {
-      fetchV17.parseResponse(1, 1, 17, Reader.from(response));
-    } catch (error) {
-      return error;
-    }
-    return assert.fail('the response has no error');
-  }
-
-  function failingWith(error, committed) {
-    return Object.assign(stub([], committed), {
-      async *consume() {
-        yield await Promise.reject(error);
-      },
-      metadata: async () => ({ topics: new Map([['t', { id: TOPIC_ID }]]) }),
-      listOffsets: async () => new Map([['t', [3n, 7n]]]),
-      listCommittedOffsets: async () => new Map([['t', [3n, 2n]]]),
-    });
-  }
+  const failingWith = (error) => Object.assign(stub([], []), { consume: () => Promise.reject(error) });
 
   it("have Platformatic's assignments and events", async () => {
     const consumer = new Consumer({ clientId: 'c', groupId: 'g', bootstrapBrokers: ['127.0.0.1:1'] }); // it never connects
@@ -246,66 +211,44 @@ suite('the Kafka clients', () => {
     assert.equal(typeof consumer.clearMetadata, 'function');
   });
 
-  it("commit without Platformatic's assignments, with one warning", async () => {
-    const committed = [];
-    await consumeUntil(
-      () => committed.length > 0,
-      () => Object.assign(stub([RECORD], committed), { assignments: undefined }),
-    );
-    assert.deepEqual(
-      [committed, guardsOff()],
-      [[[0, 1n]], ['this version of @platformatic/kafka lacks consumer.assignments']],
-    );
-  });
-
-  it("find a lost offset in Platformatic's error", async () => {
-    const committed = [];
-    await consumeUntil(
-      () => logged.length > 0,
-      () => failingWith(fetchError(1), committed),
-    );
-    assert.deepEqual([committed[0], guardsOff()], [[1, 7n], []]);
-    assert.match(logged[0], /t\/1: Kafka has deleted offsets 2 to 6 /);
-  });
-
-  it("keep Platformatic's stream from resetting a lost offset by itself", async () => {
-    const committed = [];
-    const consumer = Object.assign(failingWith(undefined, committed), {
-      fetch: (options, callback) => callback(fetchError(1)),
-      async *consume() {
-        // as the real stream does
-        const error = await new Promise((resolve) => {
-          this.fetch({ topics: [{ topicId: TOPIC_ID, partitions: [{ partition: 1 }] }] }, resolve);
-        });
-        yield error.response ? RECORD : await Promise.reject(error);
-      },
+  for (const [part, remove] of Object.entries({
+    assignments: (client) => delete client.assignments,
+    fetch: (client) => delete client.fetch,
+    offsetsToFetch: (client) => delete client.stream.offsetsToFetch,
+  })) {
+    it(`are refused without Platformatic's ${part}`, async () => {
+      const client = stub([RECORD], []);
+      remove(client);
+      await assert.rejects(
+        consumeUntil(
+          () => logged.length > 0,
+          () => client,
+        ),
+        { name: 'Misuse', message: `consume can't use this version of @platformatic/kafka, which lacks ${part}` },
+      );
     });
-    await consumeUntil(
-      () => committed.length > 0,
-      () => consumer,
-    );
-    assert.deepEqual(committed[0], [1, 7n]);
-    assert.match(logged[0], /t\/1: Kafka has deleted offsets 2 to 6 /);
-  });
+  }
 
-  it("go on without the response in Platformatic's error, with one warning", async () => {
-    let clients = 0;
-    const error = new AggregateError(fetchError(1).errors);
-    await consumeUntil(
-      () => clients > 2,
-      () => {
-        clients += 1;
-        return failingWith(error, []);
-      },
+  it("are refused without KafkaJS's ConsumerGroup, as in a bundle", async (t) => {
+    const { cache, resolve } = createRequire(import.meta.url);
+    const path = resolve('kafkajs/src/consumer/consumerGroup.js');
+    const module = cache[path];
+    t.after(() => (cache[path] = module));
+    Reflect.deleteProperty(cache, path);
+    await assert.rejects(
+      consumeUntil(
+        () => logged.length > 0,
+        () => new kafkajs.Kafka({ brokers: [], logLevel: kafkajs.logLevel.NOTHING }).consumer({ groupId: 'g' }),
+      ),
+      { name: 'Misuse', message: /mark kafkajs as external/ },
     );
-    assert.deepEqual(guardsOff(), ['this version of @platformatic/kafka lacks error.response']);
   });
 
   it("give up at Platformatic's error of a missing right", async () => {
     await assert.rejects(
       consumeUntil(
         () => logged.length > 0,
-        () => failingWith(fetchError(29), []),
+        () => failingWith(fetchError(29)),
       ),
       /^Error: Kafka: /,
     );

@@ -54,8 +54,7 @@ async function startConsumer(effects, { ownLogger, ...options } = {}) {
     },
   );
   const client = stub([], member.committed);
-  const stream = await client.consume();
-  member.deliver = (...records) => records.forEach((one) => stream.push(one));
+  member.deliver = client.deliver;
   member.state = () => {
     client.emit('consumer:heartbeat:end');
     return member.inbox.status().state;

@@ -1,5 +1,6 @@
 // The tests use the database that run.js has made, with schema.sql.
 
+import { randomUUID } from 'node:crypto';
 import { EventEmitter } from 'node:events';
 import { Readable } from 'node:stream';
 import { after, beforeEach, describe } from 'node:test';
@@ -68,12 +69,31 @@ class Stub extends EventEmitter {
   }
 }
 
-/** Like a consumer of @platformatic/kafka that has these records. */
+/** Where the partitions of a fake client end. */
+export const FAR_END = 1_000_000n;
+
+/** Like a consumer of @platformatic/kafka in a new group.  It delivers once all its partitions have started. */
 export function stub(records, committed) {
-  const stream = new Readable({ objectMode: true, read() {} });
-  records.forEach((one) => stream.push(one));
-  return Object.assign(new Stub(), {
+  const stream = Object.assign(new Readable({ objectMode: true, read() {} }), { offsetsToFetch: new Map() });
+  const waiting = [...records];
+  const client = new Stub();
+  stream.offsetsToFetch.set = function (key, offset) {
+    Map.prototype.set.call(this, key, offset);
+    client.deliver();
+  };
+  return Object.assign(client, {
+    stream,
+    groupId: randomUUID(),
     assignments: [{ topic: 't', partitions: [0, 1] }],
+    hasStarted: () => client.assignments[0].partitions.every((one) => stream.offsetsToFetch.has(`t:${one}`)),
+    deliver(...more) {
+      waiting.push(...more);
+      if (client.hasStarted()) waiting.splice(0).forEach((one) => stream.push(one));
+    },
+    metadata: async () => ({ id: 'cluster', brokers: new Map() }),
+    listCommittedOffsets: async () => new Map(),
+    listOffsets: async ({ timestamp }) => new Map([['t', Array(10).fill(timestamp === -2n ? 0n : FAR_END)]]),
+    fetch: nothing,
     consume: async () => stream,
     commit: async ({ offsets }) => {
       committed.push(...offsets.map(({ partition, offset }) => [partition, offset]));

@@ -1,7 +1,6 @@
 /** The messages that a Kafka client has fetched, by partition, and the offsets that may be committed. */
 
-import { type KafkaRecord, Message } from './message.js';
-import { labelOf, type Offset, Partition, type TopicPartition } from './partition.js';
+import { type FetchedRecord, labelOf, type Offset, Partition, type TopicPartition } from './partition.js';
 
 /** How far to read ahead for each step that may run at once. */
 const READY_BYTES = 2 ** 20;
@@ -19,63 +18,53 @@ export type Assignment = readonly { topic: string; partitions: number[] }[];
 export class Backlog {
   readonly #partitions = new Map<string, Partition>();
   readonly #waiters = new Set<() => void>();
-  /** Unless the client tells it, all that it delivers counts as assigned. */
-  #assignment: Assignment | undefined;
+  #assignment: Assignment = [];
   #memberId: unknown;
 
   constructor(readonly concurrency: number) {}
 
-  add(record: KafkaRecord): void {
-    const message = new Message(record);
-    this.partitionOf(message).add(message);
+  add(record: FetchedRecord): void {
+    this.partitionOf(record)?.add(record);
     this.wake();
   }
 
-  partitionOf({ topic, partition }: TopicPartition): Partition {
-    const id = { topic, partition };
-    let found = this.#partitions.get(labelOf(id));
-    if (!found) {
-      found = new Partition(id);
-      this.#partitions.set(labelOf(id), found);
-      this.#applyAssignment(found);
-    }
-    return found;
+  /** Undefined unless it is assigned. */
+  partitionOf(id: TopicPartition): Partition | undefined {
+    return this.#partitions.get(labelOf(id));
   }
 
-  assign(memberId: unknown, assignment: Assignment): void {
+  /** A partition that stays goes on as it was.  Tells whether the assignment is a new one. */
+  assign(memberId: unknown, assignment: Assignment): boolean {
     if (assignment === this.#assignment) {
-      return;
+      return false;
     }
     const wasEvicted = memberId !== this.#memberId; // so others may have had its partitions meanwhile
+    const ids = assignment.flatMap(({ topic, partitions }) => partitions.map((partition) => ({ topic, partition })));
+    const kept = new Set(wasEvicted ? [] : ids.map(labelOf));
     this.#assignment = assignment;
     this.#memberId = memberId;
-    for (const partition of this.#partitions.values()) {
-      if (wasEvicted) {
-        partition.revoke();
-      }
-      this.#applyAssignment(partition);
+    for (const partition of this.assignedPartitions().filter(({ label }) => !kept.has(label))) {
+      partition.revoke();
+      this.#partitions.delete(partition.label);
+    }
+    for (const id of ids.filter((one) => !this.partitionOf(one))) {
+      this.#partitions.set(labelOf(id), new Partition(id));
     }
     this.wake();
+    return true;
   }
 
   assignedTopics(): string[] {
-    return this.#assignment?.map(({ topic }) => topic) ?? [];
+    return this.#assignment.map(({ topic }) => topic);
   }
 
   assignedPartitions(): Partition[] {
-    return [...this.#partitions.values()].filter(({ isAssigned }) => isAssigned);
+    return [...this.#partitions.values()];
   }
 
-  dropExpired(): void {
-    this.#partitions.forEach((partition) => {
-      partition.dropIfExpired();
-    });
-  }
-
-  /** Only between two clients, since only a new one is sure to start at the committed offsets. */
+  /** Between two clients. */
   clear(): void {
-    this.#partitions.clear();
-    this.#assignment = undefined;
+    this.assign(undefined, []);
   }
 
   /** The partition that has waited longest, of those that have messages and whose label is not busy. */
@@ -85,7 +74,7 @@ export class Backlog {
   }
 
   isFull(): boolean {
-    const all = this.assignedPartitions();
+    const all = this.#withMessages();
     const now = performance.now();
     const budget = this.#budget(all.length);
     const moving = all.filter(({ isBlocked }) => !isBlocked);
@@ -94,13 +83,16 @@ export class Backlog {
   }
 
   /**
-   * The partitions that a client must leave out of its next fetch: they are blocked, and have their share of the
-   * budget.  Others may exceed theirs, since a fetch without them could wait for seconds while they run dry.
+   * The partitions that a client must leave out of its next fetch: they wait for a start, or are blocked and have their
+   * share of the budget.  Others may exceed theirs, since a fetch without them could wait for seconds while they run
+   * dry.
    */
   partitionsToPause(): Partition[] {
-    const all = this.assignedPartitions();
-    const share = this.#budget(all.length) / (all.length + 1); // one is for those that have had no message yet
-    return all.filter(({ isBlocked, bytes }) => isBlocked && bytes >= share);
+    const { length } = this.#withMessages();
+    const share = this.#budget(length) / (length + 1); // one is for those that have had no message yet
+    const mustPause = ({ isReadable, isBlocked, bytes }: Partition): boolean =>
+      !isReadable || (isBlocked && bytes >= share);
+    return this.assignedPartitions().filter(mustPause);
   }
 
   async commit(send: (offsets: Offset[]) => Promise<void>): Promise<void> {
@@ -138,18 +130,13 @@ export class Backlog {
     });
   }
 
+  #withMessages(): Partition[] {
+    return this.assignedPartitions().filter(({ hasHadMessages }) => hasHadMessages);
+  }
+
   #budget(partitions: number): number {
     const fetches = Math.min(this.concurrency, partitions) + 1;
     return Math.min(fetches * FETCH_BYTES, MAX_BYTES);
-  }
-
-  #applyAssignment(one: Partition): void {
-    const { topic, partition } = one.id;
-    if (this.#assignment?.some((part) => part.topic === topic && part.partitions.includes(partition)) ?? true) {
-      one.assign();
-    } else {
-      one.revoke();
-    }
   }
 }
 

@@ -6,16 +6,22 @@ import type { InboxSteps, Retries } from './steps.js';
 
 const PERIOD_MS = 2000; // between two questions
 
-/** Resolves when the database is no copy, or after ending.  Throws configuration errors. */
-export async function waitWhileInCopy<Tx>(steps: InboxSteps<Tx>, monitor: Monitor, ending: AbortSignal): Promise<void> {
+/** Resolves to the server's mark when the database is no copy, or to nothing after ending.  Throws like a step. */
+export async function waitWhileInCopy<Tx>(
+  steps: InboxSteps<Tx>,
+  monitor: Monitor,
+  ending: AbortSignal,
+): Promise<string | undefined> {
   const { consumer, transactions } = steps;
   const subject = `the start of ${consumer}`;
   const retries: Retries = { uncounted: undefined };
   const ended = aborted(ending);
+  const isAborted = (): boolean => ending.aborted;
   let logged: string | null = null;
-  while (!ending.aborted) {
+  while (!isAborted()) {
     monitor.beginStep(retries, subject);
-    const { reason, ...step } = await steps.stepCopy(retries, subject);
+    const { result, ...step } = await steps.stepCopy(retries, subject);
+    const reason = result?.reason;
     monitor.endStep(retries, step);
     if (reason !== undefined && reason !== logged) {
       transactions.logger.warn(`idem: ${consumer} ${newsOf(reason)}`);
@@ -23,10 +29,11 @@ export async function waitWhileInCopy<Tx>(steps: InboxSteps<Tx>, monitor: Monito
       logged = reason;
     }
     if (reason === null) {
-      return;
+      return isAborted() ? undefined : result?.server;
     }
     await within(step.waitMs || PERIOD_MS, ended);
   }
+  return undefined;
 }
 
 function newsOf(reason: string | null): string {

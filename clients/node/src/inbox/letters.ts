@@ -56,9 +56,14 @@ export class OwnLetters {
   }
 
   /** The next letter that is due.  Throws ForeignLetter if it turns out to be another inbox's. */
-  async take(sql: Sql, consumer: string, isOfOtherType: (letter: Message) => boolean): Promise<Message | undefined> {
+  async take(
+    sql: Sql,
+    consumer: string,
+    server: string | undefined,
+    isOfOtherType: (letter: Message) => boolean,
+  ): Promise<Message | undefined> {
     const { blocked, last } = this.#round;
-    const letter = await take(sql, consumer, this.topics(), [...this.#leftRequeued, ...blocked], last);
+    const letter = await take(sql, consumer, this.topics(), [...this.#leftRequeued, ...blocked], last, server);
     if (letter && isOfOtherType(letter)) {
       this.#leaveRequeued(letter, consumer);
       throw new ForeignLetter();

@@ -1,18 +1,17 @@
 /**
- * What one Kafka client has delivered of a partition.
+ * One partition, from its assignment to a Kafka client until its revocation.  If it comes back, it is a new Partition,
+ * so no message outlives the start under which it was read.
  *
- * A client goes on either at the committed offset or behind what it has delivered, and after a rebalance neither
- * library says which.  Both are safe as long as each delivered message is handled before any later one.  So a rebalance
- * removes no message, and a partition whose messages have been dropped is never read through the same client again.
+ * It takes no record before it has started.  From then on a client must deliver all records from readAt on, without a
+ * gap, and may repeat any.
  */
 
-import type { Message } from './message.js';
+import { type KafkaRecord, Message } from './message.js';
 import { Queue } from './steps.js';
 
 const BYTES_PER_MESSAGE = 1000;
-/** How long a revoked partition keeps its messages.  Much later, the inbox would not know them as duplicates. */
-const KEEP_MS = 60_000;
 const BLOCKED_MS = 5000; // in which no try has finished a message
+const FINGERPRINT_ID_BYTES = 255;
 
 export interface TopicPartition {
   topic: string;
@@ -24,6 +23,24 @@ export interface Offset extends TopicPartition {
   offset: bigint;
 }
 
+export interface FetchedRecord extends KafkaRecord {
+  /** In milliseconds. */
+  timestamp?: bigint | string;
+}
+
+/** How far a group has read a partition, as the database stores it. */
+export interface Position extends Offset {
+  group: string;
+  /** The mark of the server on which the partition has started. */
+  server: string;
+  /** The last record before the offset, by which the partition is recognized. */
+  last: { offset: bigint; fingerprint: Buffer } | undefined;
+}
+
+export interface Start extends Position {
+  redoUntil: bigint;
+}
+
 export class Partition extends Queue {
   readonly label: string;
   /** On the clock of performance.now(). */
@@ -32,28 +49,41 @@ export class Partition extends Queue {
   triedSince: number | undefined;
   wasContended = false;
   bytes = 0;
+  hasHadMessages = false;
+  /** Where the client reads on, once the partition has started. */
+  readAt: bigint | undefined;
+  /** What Kafka has yet to be told. */
   uncommitted: Offset | undefined;
-  /** Where the client reads on, if it has delivered anything since the partition was assigned. */
-  position: bigint | undefined;
-  /** The client has fetched something since the partition was assigned, if only the markers of transactions. */
-  hasFetched = false;
-  hasDropped = false;
+  /** How far it is done, if it has moved since its start. */
+  position: Position | undefined;
+  /** Kafka has no record at readAt, and will have none. */
+  isOutOfRange = false;
+  /** Kafka has another record at the offset of the last one that was done. */
+  isReplaced = false;
+  isAssigned = true;
 
-  #revokedAt: number | undefined;
-  /** So many messages are of an earlier assignment.  A commit of theirs could move the group's offset back. */
-  #leftOver = 0;
+  #start: Start | undefined;
+  /** All before it is done. */
+  #doneUntil = 0n;
+  #lastDone: Position['last'];
+  /** One for each of the messages. */
+  readonly #timestamps: FetchedRecord['timestamp'][] = [];
 
   constructor(readonly id: TopicPartition) {
     super();
     this.label = labelOf(id);
   }
 
-  get isAssigned(): boolean {
-    return this.#revokedAt === undefined;
+  get hasStarted(): boolean {
+    return this.#start !== undefined;
+  }
+
+  get isReadable(): boolean {
+    return this.hasStarted && !this.isOutOfRange && !this.isReplaced;
   }
 
   get hasWork(): boolean {
-    return this.isAssigned && this.messages.length > 0;
+    return this.messages.length > 0;
   }
 
   /** It is in a backoff, or its first message takes long. */
@@ -62,74 +92,83 @@ export class Partition extends Queue {
     return this.due > now || now - (this.triedSince ?? now) > BLOCKED_MS;
   }
 
-  add(message: Message): void {
-    if (this.hasDropped) {
+  begin(start: Start): void {
+    this.#start = start;
+    this.#doneUntil = start.offset;
+    this.readAt = start.last?.offset ?? start.offset;
+    this.server = start.server;
+    this.redoUntil = start.redoUntil;
+  }
+
+  add(record: FetchedRecord): void {
+    const start = this.#start;
+    const message = new Message(record);
+    if (!start || !this.#passes(message.offset + 1n)) {
       return;
     }
-    this.messages.push(message);
-    this.bytes += sizeOf(message);
-    if (this.isAssigned) {
-      this.position = message.offset + 1n;
-    } else {
-      this.#leftOver += 1;
+    if (message.offset === start.last?.offset) {
+      this.isReplaced = !fingerprintOf(message, record.timestamp).equals(start.last.fingerprint);
+    } else if (message.offset >= start.offset) {
+      this.messages.push(message);
+      this.#timestamps.push(record.timestamp);
+      this.bytes += sizeOf(message);
+      this.hasHadMessages = true;
     }
   }
 
   /** The client has no further message before this offset, but perhaps the markers of transactions. */
   advance(offset: bigint): void {
-    if (this.isAssigned && !this.hasDropped) {
-      this.position = offset;
-      this.#commitPositionIfEmpty();
+    if (this.#passes(offset) && !this.hasWork) {
+      this.#moveTo(offset);
     }
   }
 
   /** For the messages that a step has taken off the queue. */
   markDone(messages: Message[]): void {
-    for (const message of messages) {
-      this.triedSince = undefined;
-      this.bytes -= sizeOf(message);
-      if (this.#leftOver > 0) {
-        this.#leftOver -= 1;
-      } else if (this.isAssigned) {
-        this.uncommitted = { ...this.id, offset: message.offset + 1n };
-      }
+    const last = messages.at(-1);
+    if (!last || !this.isAssigned) {
+      return;
     }
-    this.#commitPositionIfEmpty();
-  }
-
-  assign(): void {
-    this.dropIfExpired();
-    this.#revokedAt = undefined;
+    const timestamp = this.#timestamps.splice(0, messages.length).at(-1);
+    this.#lastDone = { offset: last.offset, fingerprint: fingerprintOf(last, timestamp) };
+    this.triedSince = undefined;
+    this.bytes -= messages.reduce((sum, message) => sum + sizeOf(message), 0);
+    this.#moveTo((this.hasWork ? undefined : this.readAt) ?? last.offset + 1n);
   }
 
   revoke(): void {
-    this.#revokedAt ??= performance.now();
-    this.#leftOver = this.messages.length;
-    this.uncommitted = undefined;
-    this.uncounted = undefined;
-    this.isDraining = false;
-    this.position = undefined;
-    this.hasFetched = false;
-    this.due = 0;
-    this.triedSince = undefined;
+    this.isAssigned = false;
+    this.messages.length = 0;
+    this.#timestamps.length = 0;
   }
 
-  dropIfExpired(): void {
-    if (this.#revokedAt !== undefined && performance.now() - this.#revokedAt > KEEP_MS && this.messages.length > 0) {
-      this.messages.length = 0;
-      this.hasDropped = true;
+  /** Moves readAt, and tells whether that was forward. */
+  #passes(offset: bigint): boolean {
+    if (this.readAt === undefined || offset <= this.readAt || this.isReplaced) {
+      return false;
     }
+    this.readAt = offset;
+    return true;
   }
 
-  #commitPositionIfEmpty(): void {
-    if (this.messages.length === 0 && this.position !== undefined) {
-      this.uncommitted = { ...this.id, offset: this.position };
+  #moveTo(offset: bigint): void {
+    if (this.#start && offset > this.#doneUntil) {
+      const { group, server } = this.#start;
+      this.#doneUntil = offset;
+      this.uncommitted = { ...this.id, offset };
+      this.position = { ...this.id, offset, group, server, last: this.#lastDone };
     }
   }
 }
 
 export function labelOf({ topic, partition }: TopicPartition): string {
   return `${topic}/${String(partition)}`;
+}
+
+/** As inbox_advance defines it, so that a member in another language recognizes the record too. */
+function fingerprintOf(message: Message, timestamp: FetchedRecord['timestamp'] = '-1'): Buffer {
+  const id = message.header('ce_id')?.subarray(0, FINGERPRINT_ID_BYTES) ?? Buffer.alloc(0);
+  return Buffer.concat([Buffer.from(`${String(timestamp)} `), id]);
 }
 
 function sizeOf({ value }: Message): number {

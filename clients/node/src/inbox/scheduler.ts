@@ -3,6 +3,7 @@
 import type { Backlog } from './backlog.js';
 import type { OwnLetters } from './letters.js';
 import type { Partition } from './partition.js';
+import type { ServerMark } from './server-mark.js';
 import type { Monitor } from './status.js';
 import type { InboxSteps, Retries, Step } from './steps.js';
 
@@ -10,7 +11,7 @@ const PERIOD_MS = 1000; // between two checks for requeued letters
 const LETTERS = 'letters';
 
 export class Scheduler<Tx> {
-  /** By label, since a new client has new Partitions, while a step of the old one may still be open. */
+  /** By label, since a partition may come back as a new Partition while a step of the old one may still be open. */
   readonly #running = new Map<string, Promise<void>>();
   readonly #letterRetries: Retries = { uncounted: undefined };
   #lettersDue = 0;
@@ -20,6 +21,7 @@ export class Scheduler<Tx> {
     private readonly steps: InboxSteps<Tx>,
     private readonly backlog: Backlog,
     private readonly letters: OwnLetters,
+    private readonly mark: ServerMark,
     private readonly monitor: Monitor,
     private readonly batchSize: number,
   ) {}
@@ -43,7 +45,8 @@ export class Scheduler<Tx> {
       const partition = backlog.next(this.#running);
       const lettersDue = this.#running.has(LETTERS) ? Infinity : this.#lettersDue;
       const hasPlace = this.#running.size < backlog.concurrency;
-      const due = hasPlace ? Math.min(partition?.due ?? Infinity, lettersDue) : Infinity;
+      const due =
+        hasPlace && this.mark.current !== undefined ? Math.min(partition?.due ?? Infinity, lettersDue) : Infinity;
       const waitMs = Math.max(due, this.#outageUntil) - performance.now();
       if (waitMs > 0) {
         await backlog.changed(Math.min(waitMs, PERIOD_MS));
@@ -79,7 +82,7 @@ export class Scheduler<Tx> {
     const mustYield = (): boolean =>
       performance.now() > turnEnds && performance.now() >= (this.backlog.next(this.#running)?.due ?? Infinity);
     let hasMore = true;
-    while (hasMore && !ending.aborted && !mustYield()) {
+    while (hasMore && !ending.aborted && this.mark.current !== undefined && !mustYield()) {
       hasMore = await this.#applyLetter();
     }
     // Partitions that only wait for letters get one try each, and no period.
@@ -91,6 +94,7 @@ export class Scheduler<Tx> {
     const { letters } = this;
     const retries = this.#letterRetries;
     retries.wasLockedOut ||= letters.hasBlocked; // so that the next round can log who blocks it
+    retries.server = this.mark.current;
     this.monitor.beginStep(retries);
     const step = await this.steps.stepRequeued(retries, letters);
     this.#endStep(retries, step);
@@ -120,6 +124,9 @@ export class Scheduler<Tx> {
 
   #endStep(queue: Retries, step: Step): void {
     this.monitor.endStep(queue, step);
+    if (step.isOnOtherServer) {
+      this.mark.lose(queue.server);
+    }
     if (step.isOutage) {
       this.#outageUntil = performance.now() + step.waitMs;
     }

@@ -1,9 +1,13 @@
-/** The statements of an inbox.  Those that can wait for another member have no FROM, so that they can be bounded. */
+/**
+ * The statements of an inbox.  Those that can wait for another member have no FROM, so that they can be bounded.  Those
+ * that begin a transaction take the mark that the server must have, if any, and throw OtherServer for another.
+ */
 
 import { messageOf, nameOf } from '../common/faults.js';
 import { base64Of } from '../common/values.js';
 import { only, type Sql } from '../transactions/sql.js';
 import { Message } from './message.js';
+import { OtherServer } from './server-mark.js';
 
 /**
  * What {@link Inbox.handleBatch} has done with a record. Its offset may be committed in each case.
@@ -25,8 +29,21 @@ export interface Failure {
   maxAttempts: number;
 }
 
-interface LetterRow {
-  topic: string;
+export interface CopyCheck {
+  /** Why this database is a copy, whose consumers must stay out of their groups, or else null. */
+  reason: string | null;
+  /** The server's mark. */
+  server: string;
+}
+
+interface MarkedRow {
+  /** Null if no mark was given. */
+  is_same_server: string | null;
+}
+
+interface LetterRow extends MarkedRow {
+  /** Null if no letter is due. */
+  topic: string | null;
   partition: string;
   offset: string;
   /** A JSON array of the id, the key, the value and the headers' names and values, in base64. */
@@ -41,18 +58,30 @@ export async function apply(
   sql: Sql,
   consumer: string,
   messages: Message[],
-  { ordered, withSources }: { ordered: boolean; withSources: boolean },
+  { ordered, withSources, server }: { ordered: boolean; withSources: boolean; server: string | undefined },
 ): Promise<Outcome[]> {
   const ids = arrayOf(messages.map(({ eventId }) => eventId));
   const topics = arrayOf(messages.map(({ topic }) => topic));
   const keys = arrayOf(messages.map(({ key }) => (ordered ? key : null)));
   const sources = withSources ? arrayOf(messages.map(sourceOf)) : null;
-  const { answers } = only(
-    await sql<{ answers: string }>`
+  const { answers } = onlyOfSameServer(
+    await sql<MarkedRow & { answers: string }>`
     SELECT inbox_apply_ordered(${consumer}::text, ${ids}::text::bytea[], ${topics}::text::text[],
-      ${keys}::text::bytea[], ${sources}::text::bytea[])::text AS answers`,
+      ${keys}::text::bytea[], ${sources}::text::bytea[])::text AS answers,
+      (inbox_server() = ${server ?? null}::text)::text AS is_same_server`,
   );
   return (answers.slice(1, -1).split(',') as (keyof typeof OUTCOMES)[]).map((answer) => OUTCOMES[answer]);
+}
+
+/** For new messages that a lost transaction may have applied.  The COMMIT raises ID010 if a repeat may do harm. */
+export async function redo(sql: Sql, messages: Message[]): Promise<void> {
+  const ids = arrayOf(messages.map((message) => message.header('ce_id')));
+  const sources = arrayOf(messages.map((message) => message.header('ce_source')));
+  await sql`
+    SELECT (
+      SELECT count(inbox_redo(id, source))
+      FROM unnest(${ids}::text::bytea[], ${sources}::text::bytea[]) AS message (id, source)
+    )::text AS redone`;
 }
 
 /** Whether the held letters of one of these keys are being applied. */
@@ -64,9 +93,8 @@ export async function isDraining(sql: Sql, consumer: string, topic: string, keys
   return answer === 'true';
 }
 
-/** Why this database is a copy, whose consumers must stay out of their groups, or else null. */
-export async function copyReason(sql: Sql): Promise<string | null> {
-  return only(await sql<{ reason: string | null }>`SELECT inbox_copy_reason() AS reason`).reason;
+export async function checkCopy(sql: Sql): Promise<CopyCheck> {
+  return only(await sql<CopyCheck>`SELECT inbox_copy_reason() AS reason, inbox_server() AS server`);
 }
 
 export async function hold(sql: Sql, consumer: string, message: Message, mask: readonly string[]): Promise<void> {
@@ -84,9 +112,10 @@ export async function fail(
   consumer: string,
   { message, error, maxAttempts }: Failure,
   mask: readonly string[],
+  server: string | undefined,
 ): Promise<number | undefined> {
-  const { seconds } = only(
-    await sql<{ seconds: string | null }>`
+  const { seconds } = onlyOfSameServer(
+    await sql<MarkedRow & { seconds: string | null }>`
     SELECT extract(epoch FROM (inbox_fail(
       ${consumer}::text, ${message.topic}::text, ${String(message.partition)}::text::integer,
       ${String(message.offset)}::text::bigint, ${reasonOf(error)}::text,
@@ -94,7 +123,7 @@ export async function fail(
       decode(${base64Of(message.value)}, 'base64'),
       ${arrayOf(message.headers.flat())}::text::bytea[], ${String(maxAttempts)}::text::integer,
       ${arrayOf(mask)}::text::text[]
-    )).retry_after)::text AS seconds`,
+    )).retry_after)::text AS seconds, (inbox_server() = ${server ?? null}::text)::text AS is_same_server`,
   );
   return seconds === null ? undefined : 1000 * Number(seconds);
 }
@@ -109,22 +138,34 @@ export async function take(
   topics: string[] | null,
   exceptIds: Message['eventId'][],
   last: Message | undefined,
+  server: string | undefined,
 ): Promise<Message | undefined> {
-  const [row] = await sql<LetterRow>`
+  const row = onlyOfSameServer(
+    await sql<LetterRow>`
     SELECT topic, kafka_partition::text AS partition, kafka_offset::text AS offset,
-      to_json(ARRAY(SELECT encode(unnest(ARRAY[event_id, key, value] || headers), 'base64')))::text AS parts
-    FROM inbox_take_after(${consumer}::text, ${topics && arrayOf(topics)}::text::text[],
+      to_json(ARRAY(SELECT encode(unnest(ARRAY[event_id, key, value] || headers), 'base64')))::text AS parts,
+      (inbox_server() = ${server ?? null}::text)::text AS is_same_server
+    FROM (SELECT) AS always LEFT JOIN inbox_take_after(${consumer}::text, ${topics && arrayOf(topics)}::text::text[],
       ${arrayOf(exceptIds)}::text::bytea[],
-      ${last?.topic ?? null}::text, ${last ? String(last.partition) : null}::text::integer)`;
-  return row && letterOf(row);
+      ${last?.topic ?? null}::text, ${last ? String(last.partition) : null}::text::integer) ON true`,
+  );
+  return row.topic === null ? undefined : letterOf(row.topic, row);
 }
 
-function letterOf(row: LetterRow): Message {
+function onlyOfSameServer<Row extends MarkedRow>(rows: Row[]): Row {
+  const row = only(rows);
+  if (row.is_same_server === 'false') {
+    throw new OtherServer();
+  }
+  return row;
+}
+
+function letterOf(topic: string, row: LetterRow): Message {
   const [eventId, key, value, ...flat] = (JSON.parse(row.parts) as (string | null)[]).map((part) =>
     part === null ? null : Buffer.from(part, 'base64'),
   );
   const headers = flat.flatMap((name, index) => (index % 2 === 0 ? [[name, flat[index + 1]] as const] : []));
-  const { topic, partition, offset } = row;
+  const { partition, offset } = row;
   return new Message({ topic, partition: Number(partition), offset, eventId, key, value, headers });
 }
 
@@ -135,7 +176,7 @@ function sourceOf(message: Message): Buffer | null {
 }
 
 /** An array's literal, which the server reads faster than JSON. */
-function arrayOf(elements: readonly (Buffer | string | null)[]): string {
+export function arrayOf(elements: readonly (Buffer | string | null)[]): string {
   return `{${elements.map(elementOf).join(',')}}`;
 }
 

@@ -34,7 +34,7 @@ export interface ConsumerStatus {
    *   log in, or names a topic that does not exist. A client can take a minute to notice an outage. By default, KafkaJS
    *   creates a missing topic if the brokers allow that.
    * - `'retrying'`: a message or a requeued dead letter has failed or is blocked, and waits for its next try, or a
-   *   partition waits for the held dead letters of a key.
+   *   partition waits for the held dead letters of a key, or can't start yet.
    * - `'working'`: all is well, also when there is nothing to do.
    *
    * If a handler or a batch may rightly take over a minute, let a liveness probe look at `since` too. Such a step is
@@ -99,6 +99,12 @@ export class Monitor {
     this.#note(this.#failures, queue, queue instanceof Queue && done.length === 0);
   }
 
+  /** Ends the troubles of a partition that has started, or is gone. */
+  forget(queue: Retries): void {
+    this.#note(this.#outages, queue, false);
+    this.#note(this.#failures, queue, false);
+  }
+
   noteLetters(hasBlocked: boolean): void {
     if (hasBlocked) {
       this.#letterBlockedSince ??= Date.now();
@@ -135,8 +141,7 @@ export class Monitor {
       this.outOfGroup();
     }
     for (const revoked of [...this.#failures.keys()].filter((queue) => !assigned.includes(queue))) {
-      this.#note(this.#outages, revoked, false);
-      this.#note(this.#failures, revoked, false);
+      this.forget(revoked);
     }
     for (const [{ inEffect }, step] of this.#open) {
       if (minutesOf(step) > step.loggedMinutes) {

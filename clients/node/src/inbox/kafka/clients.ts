@@ -15,7 +15,7 @@ export function clientOf(consumer: unknown, policy: Policy): Client {
           'run it yourself, and call inbox.handle({ topic, partition, ...message }) in its eachMessage',
       );
     }
-    return onKafkaJs(consumer as KafkaJsConsumer, policy);
+    return onKafkaJs(consumer as KafkaJsConsumer);
   }
   if (has('consume') && has('close')) {
     return onPlatformatic(consumer as PlatformaticConsumer, policy);

@@ -1,22 +1,20 @@
 /** KafkaJS under Inbox.consume. */
 
 import { causesOf } from '../../common/faults.js';
-import type { Policy } from '../../common/policy.js';
 import type { Assignment, Backlog } from '../backlog.js';
 import { type Client, MissingTopics } from '../client.js';
 import type { Membership } from '../groups.js';
-import type { KafkaRecord } from '../message.js';
 import type { Partition } from '../partition.js';
 import { trackBrokers } from './kafkajs-brokers.js';
 import { Fetchers } from './kafkajs-fetchers.js';
-import { observeResets, resetListeners } from './kafkajs-resets.js';
-import { logOutOfRange } from './out-of-range.js';
+import { type Batch, bundled, type ConsumerGroup, offsetsIn, readAt, steerers, wrapGroups } from './kafkajs-groups.js';
 
 const HEARTBEAT_MS = 500; // the client leaves out those that come before its own interval
+const START_MS = 1000; // for which a fetch waits for new partitions, since it may then take seconds without them
 const PERMANENT = /^KafkaJS(NotImplemented|SASLAuthenticationError)$|AUTHORIZATION_FAILED$/;
 
 interface EachBatch {
-  batch: { topic: string; partition: number; messages: Omit<KafkaRecord, 'topic' | 'partition'>[] };
+  batch: Batch;
   heartbeat: () => Promise<void>;
   isRunning: () => boolean;
 }
@@ -29,7 +27,6 @@ interface Payloads {
   FETCH: unknown;
   REBALANCING: unknown;
   STOP: unknown;
-  END_BATCH_PROCESS: { topic: string; partition: number; lastOffset: string };
 }
 
 export interface KafkaJsConsumer {
@@ -44,11 +41,15 @@ export interface KafkaJsConsumer {
   disconnect(): Promise<void>;
 }
 
-export function onKafkaJs(consumer: KafkaJsConsumer, policy: Policy): Client {
+export function onKafkaJs(consumer: KafkaJsConsumer): Client {
+  wrapGroups();
   let closed = false;
   let joining: Promise<void> | undefined;
   let member = '';
   let giveUp: ((error: unknown) => void) | undefined;
+  let isSteered = false;
+  let paused: Partition[] = [];
+  const firstFetch = Promise.withResolvers<ConsumerGroup>();
   const isOpen = (): boolean => !closed;
   const fetchers = new Fetchers();
 
@@ -75,39 +76,64 @@ export function onKafkaJs(consumer: KafkaJsConsumer, policy: Policy): Client {
   }
 
   function keepInformed(backlog: Backlog): void {
-    observeResets(policy);
     whileOpen('GROUP_JOIN', ({ memberId, memberAssignment }) => {
       backlog.assign(
         memberId,
         Object.entries(memberAssignment).map(([topic, partitions]) => ({ topic, partitions })),
       );
-      resetListeners.delete(member);
+      steerers.delete(member);
       member = memberId;
-      resetListeners.set(member, (next, oldest) => {
-        logOutOfRange(policy.logger, next, oldest);
-        if (isOpen()) {
-          backlog.partitionOf(next).advance(oldest); // KafkaJS commits -2, which would hide the next loss
-        }
+      steerers.set(member, {
+        fetch: (group, send) => fetch(backlog, group, send),
+        noteOutOfRange(id) {
+          const partition = isOpen() ? backlog.partitionOf(id) : undefined;
+          if (partition?.hasStarted) {
+            partition.isOutOfRange = true;
+          }
+        },
       });
-    });
-    whileOpen('END_BATCH_PROCESS', (batch) => {
-      backlog.partitionOf(batch).advance(BigInt(batch.lastOffset) + 1n);
     });
   }
 
-  function pauseBlocked(backlog: Backlog): void {
+  async function fetch(backlog: Backlog, group: ConsumerGroup, send: () => Promise<Batch[]>): Promise<Batch[]> {
+    const canFetch = (): boolean =>
+      !isOpen() || backlog.assignedPartitions().every(({ hasStarted, isBlocked }) => hasStarted || isBlocked);
+    isSteered = true;
+    firstFetch.resolve(group);
+    if (!canFetch()) {
+      await backlog.changed(START_MS, canFetch);
+    }
+    if (isOpen()) {
+      pause(backlog.partitionsToPause());
+      readAt(group, (id) => backlog.partitionOf(id)?.readAt);
+    }
+    const batches = await send();
+    for (const batch of batches.filter((one) => one.isEmptyDueToFiltering())) {
+      take(backlog, batch); // eachBatch does not get it
+    }
+    return batches;
+  }
+
+  function pause(wanted: Partition[]): void {
     const listed = ({ id }: Partition): Assignment => [{ topic: id.topic, partitions: [id.partition] }];
-    let paused: Partition[] = [];
-    whileOpen('FETCH_START', () => {
-      const wanted = backlog.partitionsToPause();
-      for (const partition of paused.filter((one) => !wanted.includes(one))) {
-        consumer.resume(listed(partition));
+    for (const partition of paused.filter((one) => !wanted.includes(one))) {
+      consumer.resume(listed(partition));
+    }
+    for (const partition of wanted.filter((one) => !paused.includes(one))) {
+      consumer.pause(listed(partition));
+    }
+    paused = wanted;
+  }
+
+  /** A fetch that was under way during a join may leave a gap.  It is dropped, and the next one is at readAt again. */
+  function take(backlog: Backlog, batch: Batch): void {
+    const partition = isOpen() ? backlog.partitionOf(batch) : undefined;
+    if (partition?.readAt !== undefined && BigInt(batch.fetchedOffset) <= partition.readAt) {
+      for (const message of batch.messages) {
+        backlog.add({ ...partition.id, ...message });
       }
-      for (const partition of wanted.filter((one) => !paused.includes(one))) {
-        consumer.pause(listed(partition));
-      }
-      paused = wanted;
-    });
+      partition.advance(BigInt(batch.lastOffset()) + 1n);
+    }
   }
 
   function watchFetchers(): void {
@@ -129,7 +155,14 @@ export function onKafkaJs(consumer: KafkaJsConsumer, policy: Policy): Client {
     closed = true;
     await Promise.allSettled([joining]); // during a join, disconnect would leave a member that nothing can stop
     await fetchers.stoppable();
-    await consumer.disconnect().finally(() => resetListeners.delete(member));
+    await consumer.disconnect().finally(() => steerers.delete(member));
+  }
+
+  /** After a request that may have connected again, which would keep the process alive. */
+  async function stayClosed(): Promise<void> {
+    if (closed) {
+      await close();
+    }
   }
 
   return {
@@ -145,7 +178,6 @@ export function onKafkaJs(consumer: KafkaJsConsumer, policy: Policy): Client {
         membership.confirm();
       });
       keepInformed(backlog);
-      pauseBlocked(backlog);
       watchFetchers();
       trackBrokers();
       await consumer.connect();
@@ -155,19 +187,22 @@ export function onKafkaJs(consumer: KafkaJsConsumer, policy: Policy): Client {
       }
       joining = consumer.run({
         autoCommit: false,
-        async eachBatch({ batch: { topic, partition, messages }, heartbeat, isRunning }) {
+        async eachBatch({ batch, heartbeat, isRunning }) {
+          if (!isSteered) {
+            giveUp?.(bundled()); // beside a copy that is not
+          }
           while (isOpen() && isRunning() && backlog.isFull()) {
             await backlog.changed(HEARTBEAT_MS, () => !backlog.isFull());
             await heartbeat(); // if it throws, the batch is fetched again
           }
-          for (const message of isOpen() ? messages : []) {
-            backlog.add({ topic, partition, ...message });
-          }
+          take(backlog, batch);
         },
       });
       await joining;
       throw await failure;
     },
+
+    offsetsOf: async (id) => offsetsIn(await firstFetch.promise, id).finally(stayClosed),
 
     async commit(offsets) {
       try {
@@ -179,9 +214,7 @@ export function onKafkaJs(consumer: KafkaJsConsumer, policy: Policy): Client {
         }
         throw error;
       } finally {
-        if (closed) {
-          await close(); // a retry may have connected again, which would keep the process alive
-        }
+        await stayClosed();
       }
     },
 

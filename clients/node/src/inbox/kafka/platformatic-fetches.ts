@@ -1,26 +1,36 @@
 /**
- * The stream of @platformatic/kafka can't pause one partition, and does not tell the leader epoch of a transaction's
- * marker.  So we see to these in the fetches that it sends.
+ * The stream of @platformatic/kafka can't pause one partition, resets an offset that is out of range without telling
+ * anybody, and does not tell the leader epoch of a transaction's marker.  So we see to these in the fetches that it
+ * sends.
  */
 
 import type { Backlog } from '../backlog.js';
 import { labelOf, type Offset, type TopicPartition } from '../partition.js';
+import { layersOf } from './platformatic-errors.js';
 
-export const NO_EPOCH = -1;
+const NO_EPOCH = -1;
 const PARTITION_BYTES = 2 ** 20; // as in other clients; in this one, a single partition may fill a whole fetch
 const PAUSE_MS = 500;
+const OFFSET_OUT_OF_RANGE = 1;
+const LOG_APPEND_TIME = 0x08; // among a batch's attributes
 
 interface Request {
+  maxWaitTime?: number;
   topics: { topicId: string; partitions: { partition: number; partitionMaxBytes: number }[] }[];
 }
 
 interface Batch {
   firstOffset: bigint;
   partitionLeaderEpoch: number;
+  attributes: number;
+  firstTimestamp: bigint;
+  maxTimestamp: bigint;
+  records: { timestampDelta: bigint }[];
 }
 
 interface FetchedPartition {
   partitionIndex: number;
+  errorCode: number;
   records?: Batch[] | null;
 }
 
@@ -37,21 +47,31 @@ export class Fetches {
   readonly #epochs = new Map<string, Map<number, bigint>>();
   #count = 0;
 
-  /** Returns a fetch that leaves out the paused partitions, and takes note of what it gets. */
-  wrap(fetch: Fetch, backlog: Backlog, isOpen: () => boolean): Fetch {
+  /**
+   * Returns a fetch that leaves out the paused partitions, and takes note of what it gets.  isDrained tells whether the
+   * backlog has all that the stream has fetched.
+   */
+  wrap(fetch: Fetch, backlog: Backlog, isDrained: () => boolean): Fetch {
     return (request, callback) => {
       if (!callback) {
         // so it is not the stream's
         return fetch(request);
       }
+      const answerNothing = (): unknown => setTimeout(callback, PAUSE_MS, null, { responses: [] });
       const topics = this.#select(request, backlog);
       if (topics.length === 0) {
-        // a broker would answer at once
-        return setTimeout(callback, PAUSE_MS, null, { responses: [] });
+        return answerNothing(); // a broker would answer at once
       }
-      return fetch({ ...request, topics }, (error, response) => {
-        if (!error && response && isOpen()) {
-          this.#noteResponse(response, backlog);
+      const isStarting = backlog.assignedPartitions().some(({ hasStarted }) => !hasStarted);
+      return fetch({ ...request, topics, ...(isStarting && { maxWaitTime: PAUSE_MS }) }, (error, response) => {
+        const lost = error ? this.#outOfRange(error) : [];
+        if (lost.length > 0) {
+          markOutOfRange(backlog, isDrained() ? lost : []); // or else a later fetch finds them again
+          answerNothing();
+          return;
+        }
+        if (!error && response) {
+          this.#noteResponse(response);
         }
         callback(error, response);
       });
@@ -65,10 +85,14 @@ export class Fetches {
   }
 
   #select(request: Request, backlog: Backlog): Request['topics'] {
-    const paused = new Set(backlog.partitionsToPause().map(({ label }) => label));
+    const paused = new Set(backlog.partitionsToPause());
+    const isWanted = (topicId: string, partition: number): boolean => {
+      const found = backlog.partitionOf(this.#idOf(topicId, partition));
+      return found !== undefined && !paused.has(found);
+    };
     const wanted = request.topics.flatMap(({ topicId, partitions }) =>
       partitions
-        .filter(({ partition }) => !paused.has(labelOf({ topic: this.topics.get(topicId) ?? '', partition })))
+        .filter(({ partition }) => isWanted(topicId, partition))
         .map((one) => ({ ...one, partitionMaxBytes: Math.min(one.partitionMaxBytes, PARTITION_BYTES) }))
         .map((one) => ({ topicId, partitions: [one] })),
     );
@@ -79,17 +103,28 @@ export class Fetches {
     return [...wanted.slice(first), ...wanted.slice(0, first)];
   }
 
-  #noteResponse({ responses }: Response, backlog: Backlog): void {
+  /** The stream resets only the offsets that it finds in the error's response.  Without one, it fails. */
+  #outOfRange(error: Error): TopicPartition[] {
+    return layersOf(error)
+      .flatMap(({ response }) => (response as Partial<Response> | undefined)?.responses ?? [])
+      .flatMap(({ topicId, partitions }) =>
+        partitions
+          .filter(({ errorCode }) => errorCode === OFFSET_OUT_OF_RANGE)
+          .map(({ partitionIndex }) => this.#idOf(topicId, partitionIndex)),
+      );
+  }
+
+  #noteResponse({ responses }: Response): void {
     for (const { topicId, partitions } of responses) {
-      const topic = this.topics.get(topicId);
       for (const { partitionIndex, records } of partitions) {
-        if (topic !== undefined && records?.length) {
-          const partition = backlog.partitionOf({ topic, partition: partitionIndex });
-          partition.hasFetched = partition.isAssigned;
-          this.#noteEpochs(partition.id, records);
-        }
+        this.#noteEpochs(this.#idOf(topicId, partitionIndex), records ?? []);
+        records?.forEach(useAppendTime);
       }
     }
+  }
+
+  #idOf(topicId: string, partition: number): TopicPartition {
+    return { topic: this.topics.get(topicId) ?? '', partition };
   }
 
   #noteEpochs(id: TopicPartition, batches: Batch[]): void {
@@ -100,6 +135,24 @@ export class Fetches {
       if (known === undefined || firstOffset < known) {
         epochs.set(partitionLeaderEpoch, firstOffset);
       }
+    }
+  }
+}
+
+function markOutOfRange(backlog: Backlog, ids: TopicPartition[]): void {
+  for (const partition of ids.map((id) => backlog.partitionOf(id))) {
+    if (partition?.hasStarted) {
+      partition.isOutOfRange = true;
+    }
+  }
+}
+
+/** The stream would give the producer's timestamps, and so other fingerprints than every other client. */
+function useAppendTime(batch: Batch): void {
+  if (batch.attributes & LOG_APPEND_TIME) {
+    batch.firstTimestamp = batch.maxTimestamp;
+    for (const record of batch.records) {
+      record.timestampDelta = 0n;
     }
   }
 }

@@ -2,21 +2,20 @@
 
 import type { EventEmitter } from 'node:events';
 import type { Readable } from 'node:stream';
+import { Misuse } from '../../common/faults.js';
 import type { Policy } from '../../common/policy.js';
 import type { Assignment, Backlog } from '../backlog.js';
-import { type Client, MissingTopics } from '../client.js';
+import { type Client, knownOffset, MissingTopics, type Offsets } from '../client.js';
 import type { Membership } from '../groups.js';
-import type { KafkaRecord } from '../message.js';
-import type { Offset, TopicPartition } from '../partition.js';
-import { logOutOfRange } from './out-of-range.js';
-import { type Fetch, Fetches, NO_EPOCH } from './platformatic-fetches.js';
+import type { FetchedRecord, Offset, Partition, TopicPartition } from '../partition.js';
+import { type Layer, layersOf } from './platformatic-errors.js';
+import { type Fetch, Fetches } from './platformatic-fetches.js';
 import { Joins } from './platformatic-joins.js';
 import { requireVersion } from './platformatic-version.js';
 
 const EARLIEST = -2n;
 const LATEST = -1n;
-const OFFSET_OUT_OF_RANGE = 1;
-const LACKS = 'this version of @platformatic/kafka lacks';
+const READ_UNCOMMITTED = 0;
 const WAIT_MS = 500;
 const PERMANENT = /^PLT_KFK_(UNSUPPORTED_COMPRESSION|AUTHENTICATION)$|AUTHORIZATION_FAILED$/;
 
@@ -28,36 +27,37 @@ interface Metadata {
 
 interface Stream extends Readable {
   /** By "topic:partition". */
-  offsetsToFetch?: Map<string, bigint>;
+  offsetsToFetch: Map<string, bigint>;
 }
 
 export interface PlatformaticConsumer extends EventEmitter {
-  assignments?: Assignment | null;
-  groupId?: string;
+  assignments: Assignment | null;
+  groupId: string;
   memberId?: string | null;
   connections?: { close(): Promise<void> };
   consume(options: { topics: string[]; mode: string; fallbackMode: string; autocommit: boolean }): Promise<Stream>;
-  fetch?: Fetch;
+  fetch: Fetch;
   commit(options: { offsets: (Offset & { leaderEpoch: number })[] }): Promise<void>;
-  listOffsets(options: { topics: string[]; timestamp: bigint }): Promise<Map<string, bigint[]>>;
+  listOffsets(options: {
+    topics: string[];
+    partitions: Record<string, number[]>;
+    timestamp: bigint;
+    isolationLevel: number;
+  }): Promise<Map<string, bigint[]>>;
   listCommittedOffsets(options: { topics: Assignment }): Promise<Map<string, bigint[]>>;
   metadata(options: { topics: string[] }): Promise<Metadata>;
   clearMetadata?(): void;
   close(force: boolean): Promise<void>;
 }
 
-/** The client wraps its errors in layers. */
-interface Layer {
-  code?: string;
-  apiId?: string;
-  errors?: Layer[];
-  cause?: Layer;
-  response?: { responses?: { topicId: string; partitions: { partitionIndex: number; errorCode: number }[] }[] };
-}
-
 export function onPlatformatic(consumer: PlatformaticConsumer, policy: Policy): Client {
   requireVersion(consumer, policy);
+  requireMembers(consumer, 'assignments', 'fetch');
   let closed = false;
+  let stream: Stream | undefined;
+  /** Resolves when the stream has none of the records that it had at the last assignment. */
+  let drained: PromiseWithResolvers<undefined> | undefined;
+  const isDrained = (): boolean => !stream?.readableLength;
   const isOpen = (): boolean => !closed;
   const fetches = new Fetches();
   const joins = new Joins(consumer);
@@ -74,74 +74,64 @@ export function onPlatformatic(consumer: PlatformaticConsumer, policy: Policy): 
         }
       }
     });
-    if (consumer.fetch) {
-      consumer.fetch = fetches.wrap(consumer.fetch.bind(consumer), backlog, isOpen);
-    }
+    consumer.fetch = fetches.wrap(consumer.fetch.bind(consumer), backlog, () => isOpen() && isDrained());
   }
 
   function reportAssignment(backlog: Backlog): void {
-    if (consumer.assignments === undefined) {
-      policy.guardIsOff(`${LACKS} consumer.assignments`, "a commit may move another member's offset back");
-    } else if (isOpen()) {
-      backlog.assign(consumer.memberId, consumer.assignments ?? []);
+    if (isOpen() && backlog.assign(consumer.memberId, consumer.assignments ?? []) && !isDrained()) {
+      drained ??= Promise.withResolvers();
     }
   }
 
-  async function fill(backlog: Backlog, stream: Stream): Promise<void> {
+  function seek({ id, readAt }: Partition): void {
+    if (readAt !== undefined) {
+      stream?.offsetsToFetch.set(keyOf(id), readAt);
+    }
+  }
+
+  /** The stream's offset of a partition that has started is never ahead of readAt by more than it has fetched. */
+  function passMarkers(backlog: Backlog): void {
+    for (const partition of isOpen() && !stream?.destroyed && isDrained() ? backlog.assignedPartitions() : []) {
+      partition.advance(stream?.offsetsToFetch.get(keyOf(partition.id)) ?? 0n);
+    }
+  }
+
+  async function fill(backlog: Backlog, records: Stream): Promise<void> {
     let paused = false;
-    consumer.on('consumer:heartbeat:end', () => {
-      reportAssignment(backlog); // with groupProtocol 'consumer', it changes without a join
-      if (isOpen() && !paused && !stream.destroyed && stream.readableLength === 0) {
-        passMarkers(backlog, stream);
-      }
-    });
-    for await (const record of stream as AsyncIterable<KafkaRecord>) {
-      if (backlog.isFull()) {
-        paused = true;
-        stream.pause(); // or each answer of an idle broker would make it fetch from the others too
-        while (isOpen() && !stream.destroyed && backlog.isFull()) {
-          await backlog.changed(WAIT_MS);
-        }
-      }
-      if (paused && stream.readableLength === 0) {
-        // not earlier, since it fetches at once
-        stream.resume();
-        paused = false;
-      }
+    for await (const record of records as AsyncIterable<FetchedRecord>) {
       if (!isOpen()) {
         return;
       }
       reportAssignment(backlog);
       backlog.add(record);
-    }
-  }
-
-  /** What the backlog has of these partitions may be the last copy, and so is handled first. */
-  async function drainAndReset(backlog: Backlog, partitions: TopicPartition[]): Promise<void> {
-    for (const id of partitions) {
-      while (isOpen() && backlog.partitionOf(id).hasWork) {
-        await backlog.changed(WAIT_MS);
+      if (isDrained()) {
+        drained?.resolve(undefined);
+        drained = undefined;
       }
-      if (isOpen() && backlog.partitionOf(id).isAssigned) {
-        await backlog.commit(commit);
-        await resetIfOutOfRange(consumer, id, policy);
+      if (backlog.isFull()) {
+        paused = true;
+        records.pause(); // or each answer of an idle broker would make it fetch from the others too
+        while (isOpen() && !records.destroyed && backlog.isFull()) {
+          await backlog.changed(WAIT_MS);
+        }
+      }
+      if (paused && isDrained()) {
+        // not earlier, since it fetches at once
+        records.resume();
+        paused = false;
       }
     }
   }
 
   async function read(topics: string[], backlog: Backlog, membership: Membership): Promise<void> {
-    preventSilentResets(consumer);
     steerFetches(backlog);
-    if (consumer.groupId !== undefined) {
-      membership.enter({ name: consumer.groupId, cluster: await clusterOf(consumer) });
-      await requireTopics(consumer, topics);
-    }
+    membership.enter({ name: consumer.groupId, cluster: await clusterOf(consumer) });
+    await requireTopics(consumer, topics);
     if (!isOpen()) {
       return;
     }
     consumer.on('consumer:group:join', () => {
       consumer.clearMetadata?.(); // an assigned partition that its cache lacks would end the process
-      reportAssignment(backlog);
     });
     for (const event of ['consumer:group:join', 'consumer:heartbeat:end']) {
       consumer.on(event, () => {
@@ -150,17 +140,35 @@ export function onPlatformatic(consumer: PlatformaticConsumer, policy: Policy): 
         }
       });
     }
-    const stream = await consumer.consume({ topics, mode: 'committed', fallbackMode: 'earliest', autocommit: false });
-    try {
-      await fill(backlog, stream);
-    } catch (error) {
-      await drainAndReset(backlog, await partitionsOutOfRange(consumer, topics, error as Layer, policy));
-      throw error;
-    }
+    stream = await consumer.consume({ topics, mode: 'committed', fallbackMode: 'earliest', autocommit: false });
+    requireMembers(stream, 'offsetsToFetch');
+    consumer.on('consumer:group:join', () => {
+      reportAssignment(backlog);
+    });
+    consumer.on('consumer:heartbeat:end', () => {
+      reportAssignment(backlog); // with groupProtocol 'consumer', it changes without a join
+      setImmediate(passMarkers, backlog); // when no record is on its way from the stream to the backlog
+    });
+    // After each join, the stream takes the group's offsets, and emits this before it fetches again.
+    stream.on('offsets', () => {
+      reportAssignment(backlog);
+      for (const partition of isOpen() ? backlog.assignedPartitions() : []) {
+        seek(partition);
+      }
+    });
+    reportAssignment(backlog);
+    await fill(backlog, stream);
   }
 
   return {
     read: (topics, backlog, membership) => Promise.race([untilUnfit(consumer), read(topics, backlog, membership)]),
+
+    async offsetsOf(id) {
+      await drained?.promise;
+      return offsetsOf(consumer, id);
+    },
+
+    seek,
 
     commit,
 
@@ -177,8 +185,16 @@ export function onPlatformatic(consumer: PlatformaticConsumer, policy: Policy): 
       }
     },
 
-    isPermanent: (error) => layersOf(error as Layer).some(({ code, apiId }) => PERMANENT.test(apiId ?? code ?? '')),
+    isPermanent: (error) => layersOf(error).some(({ code, apiId }) => PERMANENT.test(apiId ?? code ?? '')),
   };
+}
+
+/** Without them, the client can't be made to read where the database says. */
+function requireMembers(owner: object, ...names: string[]): void {
+  const missing = names.find((name) => Reflect.get(owner, name) === undefined);
+  if (missing) {
+    throw new Misuse(`consume can't use this version of @platformatic/kafka, which lacks ${missing}`);
+  }
 }
 
 /** Clusters that were made from one container image can have the same id. */
@@ -232,88 +248,27 @@ function untilUnfit(consumer: PlatformaticConsumer): Promise<never> {
   });
 }
 
-/**
- * After an offset that is out of range, the stream goes on at the oldest record, and tells nobody.  It needs the
- * error's own response for that.  So it gets the error in a further layer, and fails instead.
- */
-function preventSilentResets(consumer: PlatformaticConsumer): void {
-  const fetch = consumer.fetch?.bind(consumer);
-  if (fetch) {
-    consumer.fetch = (options, callback) =>
-      fetch(
-        options,
-        callback &&
-          ((error, response) => {
-            const isLost = error && isOutOfRange(error as Layer);
-            callback(isLost ? new Error('a fetch has failed', { cause: error }) : error, response);
-          }),
-      );
+async function offsetsOf(consumer: PlatformaticConsumer, { topic, partition }: TopicPartition): Promise<Offsets> {
+  async function offsetAt(timestamp: bigint): Promise<bigint> {
+    const partitions = { [topic]: [partition] };
+    const found = await consumer.listOffsets({
+      topics: [topic],
+      partitions,
+      timestamp,
+      isolationLevel: READ_UNCOMMITTED,
+    });
+    return knownOffset(found.get(topic)?.[partition]);
   }
+  const ofGroup = await consumer.listCommittedOffsets({ topics: [{ topic, partitions: [partition] }] });
+  const committed = ofGroup.get(topic)?.[partition] ?? -1n;
+  return {
+    group: consumer.groupId,
+    committed: committed < 0n ? undefined : committed,
+    oldest: await offsetAt(EARLIEST),
+    end: await offsetAt(LATEST),
+  };
 }
 
-/** Only when the backlog has every record that the stream has fetched. */
-function passMarkers(backlog: Backlog, { offsetsToFetch }: Stream): void {
-  for (const partition of backlog.assignedPartitions()) {
-    const next = offsetsToFetch?.get(`${partition.id.topic}:${String(partition.id.partition)}`);
-    if (next === undefined) {
-      continue;
-    }
-    // Until a partition has been fetched, the stream's offset may be older than the group's.
-    const hasMoved = partition.position === undefined ? partition.hasFetched : next > partition.position;
-    if (hasMoved) {
-      partition.advance(next);
-    }
-  }
-}
-
-/** Those of which a fetch has failed for that reason. */
-async function partitionsOutOfRange(
-  consumer: PlatformaticConsumer,
-  topics: string[],
-  error: Layer,
-  policy: Policy,
-): Promise<TopicPartition[]> {
-  const lost = layersOf(error)
-    .flatMap(({ response }) => response?.responses ?? [])
-    .flatMap(({ topicId, partitions }) =>
-      partitions
-        .filter(({ errorCode }) => errorCode === OFFSET_OUT_OF_RANGE)
-        .map(({ partitionIndex }) => ({ topicId, partition: partitionIndex })),
-    );
-  if (lost.length === 0) {
-    if (isOutOfRange(error)) {
-      policy.guardIsOff(`${LACKS} error.response`, 'an offset that Kafka no longer has must be reset by hand');
-    }
-    return [];
-  }
-  const metadata = await consumer.metadata({ topics });
-  return topics.flatMap((topic) =>
-    lost
-      .filter(({ topicId }) => topicId === metadata.topics.get(topic)?.id)
-      .map(({ partition }) => ({ topic, partition })),
-  );
-}
-
-/** If Kafka no longer has the committed offset, the next client goes on at the oldest that it has. */
-async function resetIfOutOfRange(
-  consumer: PlatformaticConsumer,
-  { topic, partition }: TopicPartition,
-  policy: Policy,
-): Promise<void> {
-  const pick = (offsets: Map<string, bigint[]>): bigint => offsets.get(topic)?.[partition] ?? -1n;
-  const offset = pick(await consumer.listCommittedOffsets({ topics: [{ topic, partitions: [partition] }] }));
-  const oldest = pick(await consumer.listOffsets({ topics: [topic], timestamp: EARLIEST }));
-  const end = pick(await consumer.listOffsets({ topics: [topic], timestamp: LATEST }));
-  if (offset >= 0n && (offset < oldest || offset > end)) {
-    logOutOfRange(policy.logger, { topic, partition, offset }, oldest);
-    await consumer.commit({ offsets: [{ topic, partition, offset: oldest, leaderEpoch: NO_EPOCH }] });
-  }
-}
-
-function isOutOfRange(error: Layer): boolean {
-  return layersOf(error).some(({ apiId }) => apiId === 'OFFSET_OUT_OF_RANGE');
-}
-
-function layersOf(error: Layer): Layer[] {
-  return [error, ...(error.errors ?? (error.cause ? [error.cause] : [])).flatMap(layersOf)];
+function keyOf({ topic, partition }: TopicPartition): string {
+  return `${topic}:${String(partition)}`;
 }
