@@ -16,6 +16,10 @@ const TOPIC_ID = '5f0c2a52-7d1e-4b6a-9c33-0e8a41d7b600';
 const PARTITIONS = [0, 1];
 const WAIT_MS = 20;
 const LOG_APPEND_TIME = 0x08;
+const CONTROL = 0x20;
+
+/** The name of a transaction's marker. */
+export const MARKER = '#';
 
 /** What @platformatic/kafka throws for a fetch of a partition that has this error code. */
 export function fetchError(code, index = 1) {
@@ -44,7 +48,7 @@ export function fetchError(code, index = 1) {
 }
 
 export class Broker {
-  /** For each partition, by offset.  A name is a record's value and its ce_id. */
+  /** For each partition, by offset.  A name is a record's value and its ce_id.  Compaction leaves an empty one. */
   names = [[], []];
   oldest = [0, 0];
   committed = [];
@@ -112,6 +116,7 @@ function onKafkaJs(broker) {
       timestamp: String(timestamp),
       value: name,
       headers: { ce_id: name },
+      isControlRecord: String(name) === MARKER,
     }));
     return { highWatermark: String(broker.names[partition].length), messages };
   };
@@ -170,7 +175,7 @@ function onPlatformatic(broker) {
   };
   const byPartition = (offsetOf) => new Map([['t', PARTITIONS.map((one) => BigInt(offsetOf(one)))]]);
   const batchOf = ({ offset, name, timestamp }) => ({
-    attributes: LOG_APPEND_TIME,
+    attributes: String(name) === MARKER ? CONTROL : LOG_APPEND_TIME,
     firstOffset: BigInt(offset),
     lastOffsetDelta: 0,
     firstTimestamp: 5n, // the producer's

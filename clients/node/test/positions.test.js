@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { createIdem, fromPg } from '../dist/index.js';
-import { Broker, clients } from './brokers.js';
+import { Broker, clients, MARKER } from './brokers.js';
 import { asOwner } from './calls.js';
 import { applied, FakeKafkaJs, heldEffect, newInbox, pool, record, start, untilApplied, write } from './consumers.js';
 import { stacks } from './stacks.js';
@@ -136,12 +136,14 @@ for (const [name, create] of Object.entries(clients)) {
       assert.match((await letters()).join('\n'), /^Lost: Kafka no longer has .* up to offset 2,.*$/);
     });
 
-    it('go on if compaction has removed the last record', async () => {
+    it('go on if compaction has removed the last record, and pass a marker', async () => {
       const broker = await consumed('a b');
       broker.names[0] = ['a', '', 'c'];
       member(broker);
       await untilApplied('c');
-      assert.deepEqual([await applied(), await letters(), logged], [['a', 'b', 'c'], [], []]);
+      broker.send(MARKER);
+      await untilStored(4);
+      assert.deepEqual([await applied(), await position(), logged], [['a', 'b', 'c'], [4, 2, '1002 c'], []]);
     });
 
     it("keep a redo through a rebalance, and start a partition that comes back at the group's offset", async () => {
@@ -158,6 +160,7 @@ for (const [name, create] of Object.entries(clients)) {
       await until(() => held.letGo && starts === 2);
       await until(() => broker.fetched.includes(3));
       broker.fetched.length = 0;
+      broker.committed[0] = 0; // which a partition that stays does not look at
       await broker.rebalance([0]);
       const before = broker.fetched.length;
       await until(() => broker.fetched.length > before + 1);
