@@ -2,6 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
+import { setImmediate as settle } from 'node:timers/promises';
+import { Positions } from '../dist/inbox/positions.js';
 import { createIdem, fromPg } from '../dist/index.js';
 import { Broker, clients, MARKER } from './brokers.js';
 import { asOwner } from './calls.js';
@@ -258,6 +260,20 @@ suite('a member', () => {
     });
     await untilStored(3);
     assert.deepEqual([await position(), logged[0]], [[3, 1, '-1 0/1'], 'idem: c could not store its positions: 55P03']);
+  });
+
+  it('stores at once when it loses a partition', async (t) => {
+    const client = new FakeKafkaJs();
+    const stores = t.mock.method(Positions.prototype, 'store');
+    start(newInbox(), () => client);
+    await client.deliver(0, [], 0);
+    await untilStored(1);
+    await Promise.all(stores.mock.calls.map(({ result }) => result));
+    await settle();
+    stores.mock.resetCalls();
+    client.join([1]);
+    await settle();
+    assert.equal(stores.mock.callCount(), 1);
   });
 
   it('stores the first 255 bytes of a long id, and counts a dead letter as done', async () => {

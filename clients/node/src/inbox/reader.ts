@@ -92,8 +92,13 @@ export class Reader<Tx> {
 
   /** Rejects when the client is closing.  It is a loop of its own, so that the database holds up no commit. */
   async #keepStoring(closing: AbortSignal): Promise<never> {
+    let assigned = this.backlog.assignedPartitions();
+    // The next owner of a partition is about to start it.
+    const cannotWait = (): boolean => closing.aborted || assigned.some(({ isAssigned }) => !isAssigned);
     for (;;) {
-      await sleep(PERIOD_MS, undefined, { signal: closing });
+      await this.backlog.changed(PERIOD_MS, cannotWait);
+      closing.throwIfAborted();
+      assigned = this.backlog.assignedPartitions();
       await this.positions.store();
     }
   }
