@@ -235,9 +235,9 @@ start($_) foreach @clients;
 wait_consumed();
 stops_ok('after it has applied the rest');
 
-is( $node->value(q{SELECT string_agg(format('%s/%s %s', topic, kafka_partition, substring(error, '^.*? before')), ', '
+is( $node->value(q{SELECT string_agg(format('%s/%s %s', topic, kafka_partition, substring(error, '^\D+\d+ to \d+')), ', '
 		ORDER BY topic COLLATE "C") FROM idem.dead_letter}),
-	join(', ', map { "$_/0 Lost: Kafka has deleted offsets 12 to 14 before" } sort @topics),
+	join(', ', map { "$_/0 Lost: Kafka has deleted offsets 12 to 14" } sort @topics),
 	'the deleted events have dead letters, and there is no other');
 
 $node->stop;
