@@ -64,6 +64,18 @@ END
 $$;
 COMMENT ON FUNCTION idem.note_loss(idem.inbox_position, text) IS 'internal: stores a dead letter for lost records';
 
+CREATE OR REPLACE FUNCTION idem.is_loss(consumer text, id uuid) RETURNS boolean
+	LANGUAGE plpgsql STABLE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
+AS $$
+#variable_conflict use_variable
+BEGIN
+	RETURN EXISTS (
+		SELECT FROM idem.dead_letter AS l
+		WHERE l.consumer = consumer AND l.event_id = id AND starts_with(l.error, 'Lost: '));
+END
+$$;
+COMMENT ON FUNCTION idem.is_loss(text, uuid) IS 'internal: whether a dead letter is one of idem.note_loss';
+
 CREATE OR REPLACE FUNCTION idem.note_replaced(at idem.inbox_position) RETURNS void
 	LANGUAGE SQL VOLATILE PARALLEL UNSAFE
 	RETURN idem.note_loss(at, format(

@@ -158,16 +158,12 @@ final class Starts {
             add(partition, StartReason.OUT_OF_RANGE);
             return;
         }
-        boolean followsGroup = ofGroup != null && ofGroup.offset() == next;
-        if (ofGroup != null && !followsGroup) {
+        if (ofGroup != null && ofGroup.offset() != next) {
             LOG.warn(("%s goes on in %s at offset %d, and not at its group's offset %d, because the database or Kafka "
                 + "may have lost something").formatted(consumer, partition, next, ofGroup.offset()));
         }
-        if (last == null && followsGroup) {
-            kafka.seek(partition, ofGroup);     // by its leader epoch, the client notices a truncation
-        } else {
-            kafka.seek(partition, last == null ? next : last);
-        }
+        // Without the group's leader epoch, which can be older than a marker's, and would then pass for a truncation.
+        kafka.seek(partition, last == null ? next : last);
         reader.read(partition, start, ofGroup);
     }
 
