@@ -162,7 +162,8 @@ COMMENT ON FUNCTION idem.start_partition(text, text, text, integer, bigint, bigi
 --	oldest, end_offset	the partition's range of offsets
 --
 --	next_offset			the first offset to apply
---	last_offset			if it is not NULL, read from there, and compare that record with last_record
+--	last_offset			if it is not NULL, read from there, and compare that record with last_record.  Compaction may
+--						have removed it, but without a group_offset, a missing record counts as another
 --	redo_until			call inbox_redo for each new message before this offset
 --	server				apply the partition's messages only while inbox_server() is this
 --

@@ -174,6 +174,31 @@ def test_kafka_forgets_or_an_operator_moves_the_group(service):
     assert found == {name: (story.applied, ['Lost'] * story.is_loss) for name, story in STORIES.items()}
 
 
+def test_topic_is_created_again_with_a_marker_at_the_last_offset(service):
+    service.create_topic(2)
+    for partition in service.ends:
+        service.produce(partition, [1, 2])
+    service.read()
+
+    results(ADMIN.delete_consumer_groups([service.name]))
+    results(ADMIN.delete_topics([service.name]))
+    service.create_topic(2)
+    service.producer = Producer(KAFKA | {'transactional.id': service.name})
+    service.producer.init_transactions()
+    for partition, number in (0, 3), (1, 3), (1, 4):  # in the first, no record follows that marker
+        service.producer.begin_transaction()
+        service.produce(partition, [number])
+        service.producer.commit_transaction()
+        service.ends[partition] += 1
+    with service.running():
+        wait_until('the events are applied', lambda: 3 in service.applied(0) and 4 in service.applied(1))
+
+    assert [(service.applied(partition), service.letters(partition)) for partition in service.ends] == [
+        ([1, 2, 3], ['Lost']),
+        ([1, 2, 3, 4], ['Lost']),
+    ]
+
+
 @pytest.mark.parametrize('while_it_runs', [False, True])
 def test_database_goes_back(service, while_it_runs):
     busy, idle, emitting, complete = range(4)

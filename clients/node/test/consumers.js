@@ -42,7 +42,7 @@ export function start(inbox, create, options = {}) {
 export function startedBacklog(concurrency, count) {
   const backlog = new Backlog(concurrency);
   backlog.assign('member', [{ topic: 't', partitions: [...Array(count).keys()] }]);
-  for (const partition of backlog.assignedPartitions()) partition.begin({ offset: 0n });
+  for (const partition of backlog.assignedPartitions()) partition.begin({ offset: 0n }, true);
   return backlog;
 }
 

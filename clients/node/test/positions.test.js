@@ -138,6 +138,15 @@ for (const [name, create] of Object.entries(clients)) {
       assert.match((await letters()).join('\n'), /^Lost: Kafka no longer has .* up to offset 2,.*$/);
     });
 
+    it('do not skip the records of a new topic that has a marker at the last offset', async () => {
+      const broker = await consumed('a b');
+      broker.names[0] = ['c', MARKER, 'd'];
+      broker.committed = [];
+      member(broker);
+      await untilApplied('d');
+      assert.deepEqual([await applied(), (await letters()).length], [['a', 'b', 'c', 'd'], 1]);
+    });
+
     it('go on if compaction has removed the last record, and pass a marker', async () => {
       const broker = await consumed('a b');
       broker.names[0] = ['a', '', 'c'];

@@ -5075,7 +5075,8 @@ COMMENT ON FUNCTION idem.start_partition(text, text, text, integer, bigint, bigi
 --	oldest, end_offset	the partition's range of offsets
 --
 --	next_offset			the first offset to apply
---	last_offset			if it is not NULL, read from there, and compare that record with last_record
+--	last_offset			if it is not NULL, read from there, and compare that record with last_record.  Compaction may
+--						have removed it, but without a group_offset, a missing record counts as another
 --	redo_until			call inbox_redo for each new message before this offset
 --	server				apply the partition's messages only while inbox_server() is this
 --
@@ -5262,7 +5263,8 @@ BEGIN
 		-- Whatever writes an event or a call holds this lock until its transaction ends.
 		SELECT FROM pg_locks
 		WHERE pid = pg_backend_pid() AND mode = 'RowExclusiveLock'
-			AND coalesce(pg_partition_root(relation), relation) IN ('idem.outbox'::regclass, 'idem.idempotency'::regclass))
+			AND coalesce(pg_partition_root(relation), relation)
+				IN ('idem.outbox'::regclass, 'idem.idempotency'::regclass))
 	THEN
 		RAISE EXCEPTION '%', idem.redo_error(NEW.is_lost_event)
 			USING ERRCODE = 'ID010', HINT = 'Give the message to inbox_fail, which makes a dead letter.';
@@ -5306,7 +5308,9 @@ BEGIN
 	RETURN format('ID010: %s. %s See "Decide on a redone message" in docs/failover.md', idem.redo_error(is_lost_event),
 		CASE
 			WHEN is_lost_event THEN
-				'If you have put its rows back under the same ids, requeue this letter with evidence. Otherwise discard it.'
+				'Requeue this letter with evidence if you have put its rows back under the same ids, if another '
+				'database with this ce_source has emitted it, or if it has only expired from the outbox. '
+				'Otherwise discard it.'
 			ELSE 'If Kafka and the provider have none of them, requeue this letter with evidence. '
 				'Otherwise write the effect''s rows by hand, and call inbox_mark_applied.'
 		END);
@@ -5321,7 +5325,7 @@ COMMENT ON FUNCTION idem.error_of_redo(bytea[]) IS 'internal: the error of a let
 --
 -- The COMMIT then raises ID010 if the transaction has written an event or an idempotency record, such as a call, or if
 -- the event is from this database and the outbox lacks it.  Give the message to inbox_fail.  Nothing is checked during
--- a pause with the reason 'restored from a backup'.
+-- a pause with the reason 'restored from a backup', nor after a second SET CONSTRAINTS ALL IMMEDIATE.
 CREATE OR REPLACE FUNCTION "public".inbox_redo(event_id bytea, source bytea) RETURNS void
 	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 BEGIN ATOMIC

@@ -218,6 +218,14 @@ def test_compaction_of_the_last_record_is_no_loss(kafka):
     assert (effects(), sql(CAUSES)) == (['a', 'b', 'c'], [])
 
 
+def test_new_topic_with_a_marker_at_the_last_offset_is_read_whole(kafka):
+    kafka.records, kafka.of_group = [], None
+    kafka.send('c marker d')
+    kafka.records[1] = kafka.records[2]  # what a fetch from there finds
+    run(kafka, [applied('d')])
+    assert (effects(), sql(CAUSES)) == (['a', 'b', 'c', 'd'], [('Lost', 2)])
+
+
 def test_operator_moves_the_group_forward(kafka):
     kafka.send('c')
     kafka.of_group = 3

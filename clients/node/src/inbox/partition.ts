@@ -63,6 +63,8 @@ export class Partition extends Queue {
   isAssigned = true;
 
   #start: Start | undefined;
+  /** Without the group's offset, only the last record shows that the topic is the same. */
+  #mustFindLast = false;
   /** All before it is done. */
   #doneUntil = 0n;
   #lastDone: Position['last'];
@@ -92,8 +94,9 @@ export class Partition extends Queue {
     return this.due > now || now - (this.triedSince ?? now) > BLOCKED_MS;
   }
 
-  begin(start: Start): void {
+  begin(start: Start, hasGroupOffset: boolean): void {
     this.#start = start;
+    this.#mustFindLast = !hasGroupOffset && start.last !== undefined;
     this.#doneUntil = start.offset;
     this.readAt = start.last?.offset ?? start.offset;
     this.server = start.server;
@@ -108,6 +111,9 @@ export class Partition extends Queue {
     }
     if (message.offset === start.last?.offset) {
       this.isReplaced = !fingerprintOf(message, record.timestamp).equals(start.last.fingerprint);
+      this.#mustFindLast = false;
+    } else if (this.#mustFindLast) {
+      this.isReplaced = true;
     } else if (message.offset >= start.offset) {
       this.messages.push(message);
       this.#timestamps.push(record.timestamp);
@@ -118,7 +124,12 @@ export class Partition extends Queue {
 
   /** The client has no further message before this offset, but perhaps the markers of transactions. */
   advance(offset: bigint): void {
-    if (this.#passes(offset) && !this.hasWork) {
+    if (!this.#passes(offset)) {
+      return;
+    }
+    if (this.#mustFindLast) {
+      this.isReplaced = true;
+    } else if (!this.hasWork) {
       this.#moveTo(offset);
     }
   }

@@ -52,7 +52,7 @@ export class Starter<Tx> {
     if (step.isOnOtherServer) {
       this.mark.lose(server);
     } else if (start && partition.isAssigned) {
-      partition.begin(start);
+      partition.begin(start, offsets.committed !== undefined);
       client.seek?.(partition);
       if (offsets.committed !== undefined && offsets.committed !== start.offset) {
         const instead = `instead of the group's offset ${String(offsets.committed)}`;

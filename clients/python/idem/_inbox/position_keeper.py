@@ -49,24 +49,37 @@ class PositionKeeper:
     async def start(self, client: Client, read: Callable[[Position], None], partitions: list[Partition]) -> None:
         """Starts those about which Kafka and the database answer.  Retries of the others get little of the time."""
 
-        async def start(transaction: Transaction) -> None:
-            positions[:] = await self.statements.start(transaction, located)
-            require_server(self.steps.server, positions[0].server)
-
         def still_waits(partition: Partition) -> bool:
             return self.waiting.get(partition) is assignments[partition]  # aiokafka revokes at any time
 
         began = time.monotonic()
         assignments = {partition: self.waiting[partition] for partition in partitions}
-        positions: list[Position] = []
         located = await client.locate(partitions)
-        if located and await self._store_and_run(start):
-            for position in positions:
-                if still_waits(position.partition):
-                    self._begin(client, position, located[position.partition].of_group)
-                    read(position)
+        for position in await self._ask_for_starts(located) if located else []:
+            if still_waits(position.partition):
+                self._begin(client, position, located[position.partition].of_group)
+                read(position)
+        for partition in filter(still_waits, located):  # it is no longer Kafka that they wait for
+            if self.health.troubles[partition].state != 'retrying':
+                self.health.end(partition)
+                self.health.begin(partition, 'retrying')
         if any(map(still_waits, partitions)):
             self.start_due = time.monotonic() + 3 * (time.monotonic() - began)
+
+    async def _ask_for_starts(self, located: dict[Partition, Offsets]) -> list[Position]:
+        """A member that has frozen may hold the lock of one partition's position, which must not stop the others."""
+
+        async def start(transaction: Transaction) -> None:
+            positions[:] = await self.statements.start(transaction, located)
+            require_server(self.steps.server, positions[0].server)
+
+        positions: list[Position] = []
+        step = await self._store_and_run(start)
+        if not step.is_transient:
+            return positions
+        if step.is_outage or step.is_other_server or len(located) == 1:
+            return []
+        return [position for one in located for position in await self._ask_for_starts({one: located[one]})]
 
     def _begin(self, client: Client, position: Position, of_group: int | None) -> None:
         partition = position.partition
@@ -104,7 +117,7 @@ class PositionKeeper:
                 await self.statements.report_replaced(transaction, position.partition)
 
         replaced = [position for position in self.started.values() if position.is_replaced]
-        if not replaced or not await self._store_and_run(report):
+        if not replaced or (await self._store_and_run(report)).is_transient:
             return False
         for position in replaced:
             log.error('%s: Kafka has replaced records of %s/%d', self.steps.consumer, *position.partition)
@@ -116,8 +129,8 @@ class PositionKeeper:
         self.revoked = [position for position in self.revoked if position.has_moved()]
         return [*self.revoked, *(position for position in self.started.values() if position.has_moved())]
 
-    async def _store_and_run(self, body: Callable[[Transaction], Awaitable[None]] | None) -> bool:
-        """Tells whether it has committed.  The positions come first, since they would undo a start that goes back."""
+    async def _store_and_run(self, body: Callable[[Transaction], Awaitable[None]] | None) -> Step:
+        """The positions come first, since they would undo a start that goes back."""
 
         async def store_and_run(transaction: Transaction) -> None:
             await self.statements.advance(transaction, advances)
@@ -128,8 +141,7 @@ class PositionKeeper:
         advances = [position.advance() for position in moved]
         chore = Chore(f'the positions of {self.steps.consumer}')
         step = await self.run_step(chore, str(chore), self.steps.step_chore(chore, store_and_run))
-        if step.is_transient:
-            return False
-        for position, advance in zip(moved, advances, strict=True):
-            position.stored_offset = advance.next_offset
-        return True
+        if not step.is_transient:
+            for position, advance in zip(moved, advances, strict=True):
+                position.stored_offset = advance.next_offset
+        return step

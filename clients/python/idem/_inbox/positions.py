@@ -66,6 +66,7 @@ class Position:
     first_offset: int
     redo_until: int
     expected: Record | None  # the last one that was done before the start
+    must_find_expected: bool = False  # without the group's offset, nothing else shows that the topic is the same
 
     def __post_init__(self) -> None:
         self.next_offset = self.first_offset
@@ -80,7 +81,14 @@ class Position:
         """Whether a delivered message is to be handled."""
         if self.expected and message.offset == self.expected.offset:
             self.is_replaced = Record.of(message, timestamp) != self.expected
+            self.must_find_expected = False
+        self.note_reached(message.offset)
         return message.offset >= self.first_offset and not self.is_replaced
+
+    def note_reached(self, offset: int) -> None:
+        """The client has delivered all records before this offset."""
+        if self.must_find_expected and self.expected and offset > self.expected.offset:
+            self.is_replaced = True
 
     def note_done(self, message: Message, timestamp: int) -> None:
         self.next_offset = message.offset + 1
@@ -133,6 +141,7 @@ class PositionStatements:
                 row.next_offset,
                 row.redo_until,
                 None if row.last_offset is None else Record(row.last_offset, bytes(row.last_record)),
+                must_find_expected=located[row.topic, row.number].of_group is None,
             )
             for row in rows
         ]

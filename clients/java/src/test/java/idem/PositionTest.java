@@ -131,6 +131,19 @@ class PositionTest extends PositionCase {
     }
 
     @Test
+    void aNewTopicWithAMarkerAtTheLastOffsetIsReadWhole() {
+        append("a", "b");
+        consumeAllAndStop();
+        offsets.clear();
+        log.put(0L, "c");
+        log.remove(1L);
+        append("d");
+        consumeAllAndStop();
+        assertEquals(List.of("a", "b", "c", "d"), applied());
+        assertLetters("Lost: Kafka no longer has");
+    }
+
+    @Test
     void recordsThatAreDeletedMeanwhileMakeALetterAfterThoseThatWerePolled() {
         Client client = started(consume(wallet(own), 1, 1));
         heldUp.add("a");
