@@ -29,6 +29,14 @@ class Recovery(NamedTuple):
     end: float
 
 
+def stop_cleanly(members: list[Part]) -> None:
+    for member in members:
+        member.ask_to_end()
+    for member in members:
+        if (status := member.exit_status()) not in CLEAN_EXITS:
+            raise RuntimeError(f'SIGTERM ended {member.name} with status {status}')
+
+
 class Faults:
     def __init__(self, system: System, workload: Workload, seed: str) -> None:
         self.system, self.kafka, self.workload = system, system.kafka, workload
@@ -37,23 +45,32 @@ class Faults:
 
     def run_round(self, faults: list[str]) -> None:
         for fault in self.dice.sample(faults, len(faults)):
-            self.system.query('UPDATE pace SET seconds = %s', SLOW_EFFECT_SECONDS)
-            self.workload.send(BACKLOG_PER_PARTITION)
-            self.system.requeue_letters()
-            pause(self.dice.uniform(0.5, 2))
-            log(fault)
-            getattr(self, fault)()
-            self.recover(fault)
+            self.run_fault(fault)
+
+    def run_fault(self, fault: str) -> None:
+        self.build_backlog()
+        log(fault)
+        getattr(self, fault)()
+        self.recover(fault)
+
+    def build_backlog(self) -> None:
+        self.set_pace(SLOW_EFFECT_SECONDS)
+        self.workload.send(BACKLOG_PER_PARTITION)
+        self.system.requeue_letters()
+        pause(self.dice.uniform(0.5, 2))
 
     def recover(self, fault: str) -> None:
         start = time.time()
         try:
             pause(3)    # the backlog lasts while the clients react
-            self.system.query('UPDATE pace SET seconds = 0')
+            self.set_pace(0)
             self.system.wait_for_members()
             self.system.wait_for_commits(self.workload.send(1))
         finally:
             self.recoveries.append(Recovery(fault, start, time.time()))
+
+    def set_pace(self, seconds: float) -> None:
+        self.system.query('UPDATE pace SET seconds = %s', seconds)
 
     def some_partitions(self) -> list[int]:
         return self.dice.sample(range(self.workload.partitions), 3)
@@ -95,11 +112,7 @@ class Faults:
         them return records.
         """
         members = self.one_member_of_each_group()
-        for member in members:
-            member.ask_to_end()
-        for member in members:
-            if (status := member.exit_status()) not in CLEAN_EXITS:
-                raise RuntimeError(f'SIGTERM ended {member.name} with status {status}')
+        stop_cleanly(members)
         with self.workload.trickle(0.4):
             for partition in self.some_partitions():
                 pause(4)

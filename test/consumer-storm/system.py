@@ -4,6 +4,7 @@ import os
 import re
 import subprocess
 import time
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
@@ -19,6 +20,7 @@ HERE = Path(__file__).resolve().parent
 PACKAGES = HERE.parents[1] / 'clients'
 ORDERED = 'IDEM_STORM_UNORDERED' not in os.environ    # the members read it too
 CLIENTS = ('confluent', 'aiokafka', 'kafkajs', 'platformatic', 'spring', 'spring-own')
+DATABASE = 'postgres'
 PROTOCOLS = ('classic', 'consumer')     # the values of group.protocol
 PROTOCOL_VARIABLE = 'IDEM_GROUP_PROTOCOL'
 WITH_BOTH_PROTOCOLS = ('confluent', 'spring', 'spring-own')
@@ -42,12 +44,20 @@ def build_member(client: str, folder: Path) -> list[str]:
     return ['java', '-XX:TieredStopAtLevel=1', '-XX:+UseSerialGC', '-cp', ':'.join(class_path), 'storm.Member']
 
 
+def connect(port: int) -> psycopg.Connection:
+    return psycopg.connect(host=HOST, port=port, dbname=DATABASE, autocommit=True)
+
+
+def wait_for_server(port: int) -> psycopg.Connection:
+    return wait_until('the database is up', lambda: connect(port), psycopg.OperationalError)
+
+
 class System:
     def __init__(self, folder: Path, clients: list[str]) -> None:
         self.folder, self.clients = folder, clients
         self.network = Network()
         self.parts: list[Part] = []
-        self.port = free_port()
+        self.port = free_port()     # of the database that the members use
 
     def add(self, name: str, *command: str) -> Part:
         self.parts.append(Part(name, self.folder, self.network, list(command)))
@@ -71,18 +81,28 @@ class System:
         for part in reversed(self.parts):
             part.stop()
 
+    def remove(self, part: Part, number: int) -> None:
+        """Ends it for good with that signal."""
+        part.ask_to_end(number)
+        part.exit_status()
+        self.parts.remove(part)
+
+    def make_cluster(self, name: str) -> None:
+        subprocess.run(['initdb', '-D', self.folder / name, '-A', 'trust', '-N', '-E', 'UTF8'], check=True)
+
+    def start_server(self, name: str, port: int) -> Part:
+        return self.add(name, 'postgres', '-D', name, '-h', HOST, '-p', str(port), '-k', '',
+                        '-c', 'fsync=off', '-c', 'jit=off')
+
     def start_database(self, install: Path) -> None:
-        subprocess.run(['initdb', '-D', self.folder / 'database', '-A', 'trust', '-N', '-E', 'UTF8'], check=True)
-        self.database = self.add('database', 'postgres', '-D', 'database', '-h', HOST, '-p', str(self.port), '-k', '',
-                                 '-c', 'fsync=off', '-c', 'jit=off')
+        self.make_cluster('database')
+        self.database = self.start_server('database', self.port)
         self.wait_for_database()
         for script in (install.read_text(), CREATE_PAUSE, (HERE / 'schema.sql').read_text()):
             self.query(script)
 
     def wait_for_database(self) -> None:
-        def connect() -> psycopg.Connection:
-            return psycopg.connect(host=HOST, port=self.port, dbname='postgres', autocommit=True)
-        self.session = wait_until('the database is up', connect, psycopg.OperationalError)
+        self.session = wait_for_server(self.port)
 
     def query(self, sql: str, *values: object) -> list[Any]:
         cursor = self.session.execute(sql, values or None)
@@ -91,7 +111,7 @@ class System:
     def start_member(self, client: str, mode: str, command: list[str]) -> Part:
         name = f'{client}-{mode}'
         return self.add(name, 'env', f'PYTHONPATH={PACKAGES}/python', f'PGHOST={HOST}', f'PGPORT={self.port}',
-                        'PGUSER=service', 'PGDATABASE=postgres', f'PGAPPNAME={name}',
+                        'PGUSER=service', f'PGDATABASE={DATABASE}', f'PGAPPNAME={name}',
                         *command, client, self.kafka.bootstrap['direct'], str(BATCH_SIZES[mode]))
 
     def use_protocol(self, protocol: str) -> None:
@@ -125,21 +145,27 @@ class System:
             for member in members:
                 wait_until(f'{member.name} applies events', lambda member=member: has_applied(member))
 
+    def committed(self, client: str, partitions: Iterable[int]) -> dict[int, int]:
+        offsets = self.observers[client].committed([TopicPartition(TOPIC, partition) for partition in partitions], 5)
+        return {each.partition: each.offset for each in offsets}
+
     def wait_for_commits(self, ends: dict[int, int]) -> None:
         """Until each group has committed those offsets.  A client may take five minutes to notice a partition."""
         def has_committed(client: str) -> bool:
             self.require_running()
-            offsets = self.observers[client].committed([TopicPartition(TOPIC, partition) for partition in ends], 5)
-            return all(each.offset >= ends[each.partition] for each in offsets)
+            return all(offset >= ends[partition] for partition, offset in self.committed(client, ends).items())
 
         for client in self.clients:
             wait_until(f'{client} has committed {ends}', lambda client=client: has_committed(client), KafkaException,
                        seconds=480)
 
-    def requeue_letters(self) -> None:
-        """A copy may settle a letter meanwhile, or fail just before the repair and make it dead again."""
+    def repair_letters(self) -> None:
         self.query("""INSERT INTO repair SELECT consumer, event_id FROM idem.dead_letter
                       WHERE state = 'dead' AND NOT held ON CONFLICT DO NOTHING RETURNING client""")
+
+    def requeue_letters(self) -> None:
+        """A copy may settle a letter meanwhile, or fail just before the repair and make it dead again."""
+        self.repair_letters()
         self.query("""SELECT inbox_requeue(consumer, event_id, reason => 'repaired')
                       FROM (SELECT l.consumer, l.event_id FROM idem.dead_letter AS l
                             JOIN repair ON (repair.client, repair.event_id) = (l.consumer, l.event_id)

@@ -15,28 +15,49 @@ from pace import pause
 
 TOPIC = 'events'
 PARTITIONS = 6
-KEYS_PER_PARTITION = 2
 KINDS = {'sound': 97, 'poison': 2, 'flaky': 1}
 DUPLICATE_SHARE = 0.02      # small, since a copy hides a loss
 
 
-class Event(NamedTuple):
+class Content(NamedTuple):
+    """The value of a record."""
     number: int
     kind: str
+    id: str
+    emits: bool = False             # whether its effect does
+    source: str | None = None       # only the service's own events have one
+
+
+class Event(NamedTuple):
+    content: Content
     key: bytes
     partition: int
-    offset: int
+    offsets: list[int]      # of all its copies
     stored_at: float
+
+    @property
+    def number(self) -> int:
+        return self.content.number
+
+    @property
+    def kind(self) -> str:
+        return self.content.kind
+
+    @property
+    def offset(self) -> int:
+        return self.offsets[0]
 
 
 class Workload:
+    keys_per_partition = 2
+
     def __init__(self, settings: dict[str, object], seed: str) -> None:
         self.producer = Producer({**settings, 'enable.idempotence': True})
         self.dice = random.Random(f'{seed} workload')
         self.lock = threading.Lock()
         self.partitions = PARTITIONS
         self.sent = 0
-        self.events: dict[int, Event] = {}      # the first copy of each
+        self.events: dict[int, Event] = {}
         self.ends: dict[int, int] = {}
 
     def send(self, per_partition: int) -> dict[int, int]:
@@ -44,25 +65,41 @@ class Workload:
         with self.lock:
             for _ in range(per_partition * self.partitions):
                 self.send_one()
-            if self.producer.flush(180):
-                raise TimeoutError('Kafka does not acknowledge events')
-            return dict(self.ends)
+            return self.flush()
+
+    def send_again(self, numbers: list[int]) -> dict[int, int]:
+        with self.lock:
+            for event in (self.events[number] for number in numbers):
+                self.produce(event.content, event.key, event.partition)
+            return self.flush()
+
+    def flush(self) -> dict[int, int]:
+        if self.producer.flush(180):
+            raise TimeoutError('Kafka does not acknowledge events')
+        return dict(self.ends)
 
     def send_one(self) -> None:
         self.sent += 1
-        number = self.sent
-        key = number % (self.partitions * KEYS_PER_PARTITION)
-        [kind] = self.dice.choices(list(KINDS), list(KINDS.values()))
+        key = self.sent % (self.partitions * self.keys_per_partition)
+        content = self.make_content(self.sent)
         for _ in range(2 if self.dice.random() < DUPLICATE_SHARE else 1):
-            self.producer.produce(TOPIC, json.dumps({'number': number, 'kind': kind}), str(key),
-                                  partition=key % self.partitions, headers={'ce_id': f'event-{number}'},
-                                  on_delivery=partial(self.record, number, kind))
+            self.produce(content, str(key).encode(), key % self.partitions)
 
-    def record(self, number: int, kind: str, error: KafkaError | None, message: Message) -> None:
+    def make_content(self, number: int) -> Content:
+        [kind] = self.dice.choices(list(KINDS), list(KINDS.values()))
+        return Content(number, kind, f'event-{number}')
+
+    def produce(self, content: Content, key: bytes, partition: int) -> None:
+        headers = {'ce_id': content.id} | ({'ce_source': content.source} if content.source else {})
+        self.producer.produce(TOPIC, json.dumps(content._asdict()), key, partition=partition, headers=headers,
+                              on_delivery=partial(self.record, content))
+
+    def record(self, content: Content, error: KafkaError | None, message: Message) -> None:
         if error:
             raise KafkaException(error)
         partition, offset = message.partition(), message.offset()
-        self.events.setdefault(number, Event(number, kind, message.key(), partition, offset, time.time()))
+        event = self.events.setdefault(content.number, Event(content, message.key(), partition, [], time.time()))
+        event.offsets.append(offset)
         self.ends[partition] = offset + 1
 
     def find_new_partitions(self) -> bool:
