@@ -25,6 +25,7 @@ PROTOCOLS = ('classic', 'consumer')     # the values of group.protocol
 PROTOCOL_VARIABLE = 'IDEM_GROUP_PROTOCOL'
 WITH_BOTH_PROTOCOLS = ('confluent', 'spring', 'spring-own')
 BATCH_SIZES = {'single': 1, 'batch': 10}
+SECONDS_UNTIL_REQUEUE = 20      # a member applies nothing while all of its keys have dead letters
 UNUSED_JARS = re.compile('jooq|r2dbc|-data-|aspect|spring-web|hibernate|persistence|spring-orm|tracing|opentelemetry')
 
 
@@ -134,11 +135,15 @@ class System:
             part.require_running()
 
     def wait_for_members(self) -> None:
-        """Until each has applied another event."""
+        """Until each has applied another event from Kafka."""
         def has_applied(member: Part) -> list[Any]:
             self.require_running()
-            return self.query('SELECT 1 FROM effect WHERE member = %s AND applied_at > to_timestamp(%s) LIMIT 1',
-                              member.name, since)
+            if time.time() > since + SECONDS_UNTIL_REQUEUE:
+                self.requeue_letters()
+            return self.query("""
+                SELECT 1 FROM effect WHERE member = %s AND applied_at > to_timestamp(%s)
+                    AND NOT EXISTS (SELECT FROM letter WHERE (consumer, number) = (client, effect.number))
+                LIMIT 1""", member.name, since)
 
         since = time.time()
         for members in self.members.values():
