@@ -17,8 +17,9 @@ from schedule import log
 from system import System, connect
 from workload import TOPIC, Workload
 
-LOSSES = ('lagging_promotion', 'site_loss', 'synchronous_promotion', 'restored_backup', 'restored_dump',
-          'expired_offsets', 'deleted_while_stopped', 'deleted_while_behind', 'database_restart', 'database_crash')
+WITH_REDO = ('lagging_promotion', 'site_loss', 'restored_backup', 'restored_dump')
+LOSSES = (*WITH_REDO, 'expired_offsets', 'deleted_while_stopped', 'deleted_while_behind',
+          'synchronous_promotion', 'database_restart', 'database_crash')
 OVERLAPS = ('none', 'stop', 'kill', 'freeze', 'reassignment', 'database_crash')
 ABRUPT_OVERLAPS = ('kill', 'freeze')    # a member can't tell anybody how far it has come
 REDO_EFFECT_SECONDS = 0.5
@@ -30,7 +31,9 @@ class Losses(Faults):
         super().__init__(system, workload, seed)
         self.memories = {client: Memory() for client in system.clients}
         self.operator = Operator(system, self.memories, seed)
-        self.overlaps = cycle(self.dice.sample(overlaps, len(overlaps)))
+        # Two rounds bring each of them during a redo, and after another fault.
+        self.overlaps_of_redos = cycle(self.dice.sample(overlaps, len(overlaps)))
+        self.other_overlaps = cycle(self.dice.sample(overlaps, len(overlaps)))
         self.members: list[Part] = [member for of_mode in system.members.values() for member in of_mode]
 
     def run_round(self, faults: list[str]) -> None:
@@ -38,7 +41,7 @@ class Losses(Faults):
         super().run_round(faults)
 
     def run_fault(self, fault: str) -> None:
-        self.overlap = next(self.overlaps)
+        self.overlap = next(self.overlaps_of_redos if fault in WITH_REDO else self.other_overlaps)
         super().run_fault(fault)
 
     def recover(self, fault: str) -> None:
@@ -48,7 +51,7 @@ class Losses(Faults):
             self.wait_for_groups()
             pause(self.dice.uniform(0, 1.5))
             if self.overlap != 'none':
-                log(f'  and {self.overlap}, with so many lost effects still missing: {self.count_missing()}')
+                log(f'  and {self.overlap}, with these effects left to redo: {self.count_missing()}')
                 getattr(self, self.overlap)()
             pause(3)
             self.set_pace(0)

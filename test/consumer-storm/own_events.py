@@ -1,7 +1,6 @@
 """The workload of the losses: some effects emit, and the service reads events of its own."""
 
 import psycopg
-from schedule import log
 from system import DATABASE, System, connect
 from workload import TOPIC, Content, Workload
 
@@ -34,7 +33,6 @@ class WorkloadWithOwnEvents(Workload):
             if self.session.closed:
                 self.session = connect(self.port)
             [(event_id,)] = self.session.execute("SELECT outbox_emit(%s, NULL, 'own', '{}')::text", [TOPIC])
-        except (psycopg.OperationalError, psycopg.errors.ReadOnlySqlTransaction) as error:
-            log(f'no own event, because of {type(error).__name__}')
+        except (psycopg.OperationalError, psycopg.errors.ReadOnlySqlTransaction):
             return None
         return event_id
