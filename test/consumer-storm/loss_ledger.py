@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 import ledger
 from memory import Deletion, Memory
-from system import System
+from system import BATCH_SIZES, System
 from workload import Event
 
 
@@ -24,6 +24,7 @@ class LossLedger:
     events: dict[int, Event]
     memory: Memory
     applied: set[int]
+    transactions: dict[int, str]    # of their effects
     letters: set[int]       # the events that have a dead letter, even a held one
     refused: set[int]       # those whose letter has the cause ID010
     emitting: set[int]      # the events whose effects emit
@@ -48,6 +49,7 @@ def read(system: System, client: str, events: dict[int, Event], memory: Memory) 
     return LossLedger(
         events, memory,
         applied=numbers('SELECT number FROM effect WHERE client = %s'),
+        transactions=dict(system.query('SELECT number, transaction::text FROM effect WHERE client = %s', client)),
         letters=numbers('SELECT number FROM letter WHERE consumer = %s'),
         refused=numbers("SELECT number FROM letter WHERE consumer = %s AND error ~ 'ID010'"),
         emitting={number for number, event in events.items() if event.content.emits},
@@ -69,12 +71,18 @@ def violations(books: LossLedger) -> dict[str, set[int]]:
         'refused with ID010 without a cause': books.refused - may_be_refused}
 
 
+def begins_too_early(books: LossLedger, gap: Gap) -> bool:
+    """It may have the one transaction that was under way when its partition went to the next owner."""
+    done = {number for number in books.applied | books.letters if gap.has(books.events[number])}
+    transactions = {books.transactions[number] for number in done - books.letters}
+    return len(transactions) > 1 or any(
+        books.events[number].offset >= gap.offsets.start + max(BATCH_SIZES.values()) for number in done)
+
+
 def is_true(books: LossLedger, gap: Gap) -> bool:
-    """It ends where a deletion did, and has no event that the client has dealt with."""
-    has_done_event = any(gap.has(books.events[number]) for number in books.applied | books.letters)
     return bool(gap.offsets) and any(
         (deletion.partition, deletion.oldest) == (gap.partition, gap.offsets.stop)
-        and not (deletion.is_exact and has_done_event) for deletion in books.memory.deletions)
+        and not (deletion.is_exact and begins_too_early(books, gap)) for deletion in books.memory.deletions)
 
 
 def planted(books: LossLedger, event: Event) -> dict[str, LossLedger]:
@@ -90,7 +98,7 @@ def planted(books: LossLedger, event: Event) -> dict[str, LossLedger]:
 
 def misses_false_gap(books: LossLedger, event: Event) -> bool:
     """Plants a gap without a deletion, and one that begins too early."""
-    gap = Gap(event.partition, range(event.offset, event.offsets[-1] + 1))
+    gap = Gap(event.partition, range(event.offset - max(BATCH_SIZES.values()), event.offsets[-1] + 1))
     return any(is_true(replace(books, memory=replace(books.memory, deletions=deletions)), gap) for deletions in (
         [], [Deletion(gap.partition, gap.offsets.stop, is_exact=True)]))
 

@@ -123,11 +123,11 @@ class Losses(Faults):
         return {event.number for event in list(self.workload.events.values())
                 if event.offset >= offsets[event.partition]}
 
-    def go_back_to(self, copy: Copy, *, members_are_killed: bool = False) -> None:
+    def go_back_to(self, copy: Copy, *, members_are_gone: bool = False) -> None:
         before = self.crash_between_commits()
         pause(self.dice.uniform(0, 2))
         for client, memory in self.memories.items():
-            may_forget = members_are_killed or self.overlap in ABRUPT_OVERLAPS
+            may_forget = members_are_gone or self.overlap in ABRUPT_OVERLAPS
             memory.note_loss(before[client], Snapshot.read(copy.session, client), set(self.workload.events),
                              forgotten=self.uncommitted_events(client) if may_forget else set())
         copy.take_over()
@@ -147,7 +147,7 @@ class Losses(Faults):
         with ExitStack() as faults:
             for member in self.members:
                 faults.enter_context(member.kill())
-            self.go_back_to(standby, members_are_killed=True)
+            self.go_back_to(standby, members_are_gone=True)
 
     def synchronous_promotion(self) -> None:
         standby = Standby(self.system)
@@ -159,8 +159,9 @@ class Losses(Faults):
 
     def restore(self, copy: Copy) -> None:
         self.get_ahead()
+        are_stopped = self.dice.random() < 0.5
         with ExitStack() as faults:
-            if self.dice.random() < 0.5:
+            if are_stopped:
                 log('  with the members stopped')
                 faults.enter_context(self.members_stopped())
             self.go_back_to(copy)
