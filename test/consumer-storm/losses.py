@@ -2,7 +2,7 @@
 
 import signal
 import time
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import ExitStack, contextmanager
 from itertools import cycle
 
@@ -22,6 +22,7 @@ LOSSES = (*WITH_REDO, 'expired_offsets', 'deleted_while_stopped', 'deleted_while
           'synchronous_promotion', 'database_restart', 'database_crash')
 OVERLAPS = ('none', 'stop', 'kill', 'freeze', 'reassignment', 'database_crash')
 ABRUPT_OVERLAPS = ('kill', 'freeze')    # a member can't tell anybody how far it has come
+STOP_WITHOUT_COMMIT = ('kafkajs', 'platformatic')   # a rebalance does not wait for their transactions
 REDO_EFFECT_SECONDS = 0.5
 COPIES_OF_REFUSED_EVENTS = 3
 
@@ -123,11 +124,11 @@ class Losses(Faults):
         return {event.number for event in list(self.workload.events.values())
                 if event.offset >= offsets[event.partition]}
 
-    def go_back_to(self, copy: Copy, *, members_are_gone: bool = False) -> None:
+    def go_back_to(self, copy: Copy, forgetful_clients: Collection[str] = ()) -> None:
         before = self.crash_between_commits()
         pause(self.dice.uniform(0, 2))
         for client, memory in self.memories.items():
-            may_forget = members_are_gone or self.overlap in ABRUPT_OVERLAPS
+            may_forget = client in forgetful_clients or self.overlap in ABRUPT_OVERLAPS
             memory.note_loss(before[client], Snapshot.read(copy.session, client), set(self.workload.events),
                              forgotten=self.uncommitted_events(client) if may_forget else set())
         copy.take_over()
@@ -147,7 +148,7 @@ class Losses(Faults):
         with ExitStack() as faults:
             for member in self.members:
                 faults.enter_context(member.kill())
-            self.go_back_to(standby, members_are_gone=True)
+            self.go_back_to(standby, forgetful_clients=self.system.clients)
 
     def synchronous_promotion(self) -> None:
         standby = Standby(self.system)
@@ -164,7 +165,7 @@ class Losses(Faults):
             if are_stopped:
                 log('  with the members stopped')
                 faults.enter_context(self.members_stopped())
-            self.go_back_to(copy)
+            self.go_back_to(copy, forgetful_clients=STOP_WITHOUT_COMMIT if are_stopped else ())
 
     def restored_backup(self) -> None:
         self.restore(Backup(self.system))
