@@ -1,4 +1,4 @@
-"""The cases of test/long/positions.pl.  Each partition tells a story of its own, so a member starts only a few times."""
+"""The cases of test/long/positions.pl.  Each partition has a story of its own, so a member starts only a few times."""
 
 import os
 import signal

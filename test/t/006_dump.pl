@@ -68,7 +68,8 @@ is($node->try('ALTER TABLE idem.idempotency ADD COLUMN note text', 'source')->{s
 $node->value('ALTER TABLE idem.idempotency SET (fillfactor = 90); CREATE ROLE chief SUPERUSER; ALTER TABLE idem.outbox_03 OWNER TO chief', 'source');
 
 my $source = contents('source');
-is(scalar(grep { !/^0 / } values %$source), 64 + 65 + 6, 'every table and every leaf has rows in it');
+is(scalar(grep { !/^0 / } values %$source), 64 + 65 + 7,
+	'every leaf has rows in it, and every table but idem.redo_check, which never has any');
 
 my $folder = PostgreSQL::Test::Utils::tempdir;
 my %restore = (

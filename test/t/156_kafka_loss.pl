@@ -144,7 +144,8 @@ my ($heading) =
   or die 'the warning lacks its offsets or its hint';
 is(scalar(() = read_topic($kafka, $topic)), 110, 'the relay goes on, and resends nothing');
 consume($busy);
-like(audit(), qr/ 45  missing/, 'the audit finds 42 skipped events, and 3 lost ones of the quiet partition');
+like(audit(), qr/ 3  missing/, 'the consumer skips no new event, and the audit finds the lost ones that it had not read');
+is($node->value('SELECT cause, kafka_offset FROM idem.open_letters'), 'Lost|47', 'a dead letter tells of the loss');
 
 lose_an_effect();
 follow_runbook($heading);
