@@ -37,6 +37,18 @@ function skipPauses(t) {
 const pay = ({ database, send }) => payment(createIdem(database, { logger }), { send }).run('p', 'k', '{}');
 
 suite('an error at login', () => {
+  it('does not end the process if it arrives along with the login, before anybody has the client', async (t) => {
+    const fresh = new pg.Pool();
+    t.after(() => fresh.end());
+    createIdem(fromPg(fresh), { logger });
+    const client = await fresh.connect();
+    try {
+      assert.doesNotThrow(() => client.emit('error', ofServer('57P01')));
+    } finally {
+      client.release();
+    }
+  });
+
   for (const state of ['XX000', 'F0000', '55000', '3F000', '57014']) {
     it(`is an outage with ${state}, which the log names`, async () => {
       const cause = ofServer(state);

@@ -32,6 +32,8 @@ export function observe(pool: Pool, logger: Logger): void {
   pool.on('error', (error) => {
     logger.warn(`idem: an idle connection was lost: ${nameOf(error)}`);
   });
+  // Nor has a client one between the pool and its borrower, whose first query then rejects.
+  pool.on('connect', (client) => client.on('error', () => undefined));
   pool.on('release', (_, client) => releaseListeners.get(client)?.());
 
   // TypeORM and pool.query pass a callback.

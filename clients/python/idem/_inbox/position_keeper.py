@@ -87,9 +87,9 @@ class PositionKeeper:
         self.started[partition] = position
         self.out_of_range.discard(partition)
         self.health.end(partition)
-        if of_group != position.first_offset:
-            client.move_group(partition, position.first_offset)
+        # A group without an offset gets none yet, or the next start would no longer have to find the last record.
         if of_group not in (None, position.first_offset):
+            client.move_group(partition, position.first_offset)
             log.warning(
                 "%s goes on in %s/%d at offset %d instead of its group's %d: %s",
                 self.steps.consumer,
