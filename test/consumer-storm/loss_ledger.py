@@ -125,6 +125,7 @@ def check(system: System, client: str, events: dict[int, Event], memory: Memory)
           f'({len(books.refused & books.orphans)} of own events, {len(memory.vouched)} requeued with evidence), '
           f'{len(books.gaps)} gaps with {len(deleted)} events')
     basic = ledger.read(system, client, events)
-    basic = replace(basic, letters=basic.letters - books.refused,
+    # A frozen member can wake up with a deleted record, when the next owner has already gone on behind the gap.
+    basic = replace(basic, letters=basic.letters - books.refused, may_be_late=basic.may_be_late | deleted,
                     covered=frozenset(deleted | (books.refused & memory.given_up)))
     return [f'{client}: {failure}' for failure in ledger.failures(basic) + failures(books)]

@@ -320,7 +320,7 @@ suite('a member', () => {
     await client.deliver(0, [0]);
     await untilApplied('0/0');
     client.join([0], 'another');
-    await client.deliver(0, [], 0);
+    await client.deliver(0, [0]); // its last record, which it reads again
     const batch = { topic: 't', partition: 0, fetchedOffset: '2', messages: [record(0, 2)], lastOffset: () => '2' };
     await client.eachBatch({ batch, isRunning: () => true });
     await client.deliver(0, [1, 2]);
