@@ -4954,9 +4954,15 @@ END IF; END $$;
 --
 -- A mark of the server and the database.  As long as it stays the same, no durable commit was lost.  It changes with
 -- each restart and failover, and with a restore, since the path has the ids of the database and of the table's file.
+--
+-- A SQL-standard body would be inlined for each message of a client that prepares no statements, which costs more.
 CREATE OR REPLACE FUNCTION "public".inbox_server() RETURNS text
-	LANGUAGE SQL STABLE PARALLEL SAFE
+	LANGUAGE plpgsql STABLE PARALLEL SAFE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
 	RETURN extract(epoch FROM pg_postmaster_start_time())::text || ' ' || pg_relation_filepath('idem.inbox_position');
+END
+$$;
 COMMENT ON FUNCTION "public".inbox_server() IS 'a mark that changes whenever the database may have lost commits';
 
 -- A dead letter for records that no longer exist.  Without a key it holds up nothing, and as an incomplete one it can
