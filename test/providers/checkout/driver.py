@@ -1,28 +1,38 @@
-"""Serves the functions of a copy of checkout.py, as remote_shop.py describes."""
+"""Serves the functions of a copy of the recipe in Python, as remote_shop.py describes."""
 
 import json
 import threading
 import traceback
 from concurrent.futures import ThreadPoolExecutor
+from datetime import date
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import checkout
 import stripe
 
+CALLS = {
+    'payment': (checkout.pay, checkout.ask),
+    'renewal': (checkout.renewal, checkout.ask),
+    'refund': (checkout.refund, checkout.ask_refund),
+}
+
 threads = ThreadPoolExecutor()
 workers = []
 
 
-def check_out(key, body, order, amount, payment_method):
-    response = checkout.checkout(42, key, body.encode(), order, int(amount), payment_method)
+def check_out(key, body, order, amount, payment_method, stripe_customer):
+    response = checkout.checkout(42, key, body.encode(), order, int(amount), payment_method, stripe_customer or None)
     return f'{response.status} {response.body.decode()}'
 
 
-def start(loop):
+def renew(customer, subscription, period, amount, *rest):
+    return str(checkout.renew(int(customer), subscription, date.fromisoformat(period), int(amount), *rest))
+
+
+def start(operation, job):
     stop = threading.Event()
-    call = checkout.refund if loop == 'refund' else checkout.pay
-    ask = {'ask': checkout.ask, 'ask_after_restore': checkout.ask_after_restore}.get(loop)
-    workers.append((stop, threads.submit(call.work, ask=ask, stop=stop)))
+    call, ask = CALLS[operation]
+    workers.append((stop, threads.submit(call.work, ask=ask if job == 'ask' else None, stop=stop)))
 
 
 def stop():
@@ -36,7 +46,13 @@ COMMANDS = {
     'client_secret': checkout.client_secret,
     'receive': lambda body, signature: checkout.receive(body.encode(), signature),
     'cancel_order': checkout.cancel_order,
+    'stop_payment': checkout.stop_payment,
     'close_abandoned': checkout.close_abandoned,
+    'refund_part': lambda order, key, amount: checkout.refund_part(order, key, int(amount)),
+    'close_refund': lambda order, key, amount: checkout.close_refund(order, key, int(amount)),
+    'renew': renew,
+    'retry_renewal': checkout.retry_renewal,
+    'reconcile_after_restore': checkout.reconcile_after_restore,
     'start': start,
     'stop': stop,
 }
@@ -49,6 +65,8 @@ class Handler(BaseHTTPRequestHandler):
             status, text = 200, COMMANDS[command](*arguments) or ''
         except stripe.StripeError as error:
             status, text = 502, type(error).__name__
+        except (checkout.NotPayable, checkout.NotRefundable) as refusal:
+            status, text = 409, str(refusal)
         except Exception:
             status, text = 500, traceback.format_exc()
         self.send_response(status)

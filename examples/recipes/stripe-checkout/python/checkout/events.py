@@ -1,0 +1,68 @@
+"""Stripe's events come late, twice, in any order or not at all.  So each only prompts a look at Stripe."""
+
+import json
+import os
+from typing import Any
+
+import stripe
+
+from .ledger import copy_ledger
+from .outcomes import close, open_payments, try_to_close, why_it_failed
+from .stripe_api import api, deadline_in
+from .tables import query
+
+PAYMENT_EVENTS = ['payment_intent.succeeded', 'payment_intent.payment_failed', 'payment_intent.canceled']
+LEDGER_EVENTS = [
+    'refund.created',
+    'refund.updated',
+    'refund.failed',
+    'charge.dispute.created',
+    'charge.dispute.updated',
+    'charge.dispute.closed',
+    'charge.dispute.funds_withdrawn',
+    'charge.dispute.funds_reinstated',
+]
+
+
+def receive(body: bytes, signature: str) -> None:
+    """Takes a webhook.  It reads only what is the same in each version of Stripe's API."""
+    secret = os.environ['STRIPE_WEBHOOK_SECRET']
+    stripe.WebhookSignature.verify_header(body.decode(), signature, secret, stripe.Webhook.DEFAULT_TOLERANCE)
+    event = json.loads(body)
+    if event['object'] != 'event':
+        events = ', '.join(PAYMENT_EVENTS + LEDGER_EVENTS)
+        raise ValueError(f'this is a thin event: subscribe the webhook to the snapshot events {events}')
+    if event['type'] in PAYMENT_EVENTS:
+        follow_intent(event['data']['object'])
+    elif event['type'] in LEDGER_EVENTS:
+        follow_charge(event['data']['object'].get('payment_intent'))
+
+
+def follow_intent(intent: dict[str, Any]) -> None:
+    reason, stripe_code = why_it_failed(intent) or ('cancelled_at_stripe', None)
+    for payment_id in open_payments('intent = %s', intent['id']):
+        close(payment_id, reason, stripe_code)
+    # The whole design assumes that this never happens, and the customer may have paid again.
+    is_declined = "SELECT payment_id FROM payment WHERE call_key = %s AND state = 'declined'"
+    if intent['status'] == 'succeeded' and query(is_declined, intent['metadata'].get('call_key')):
+        raise RuntimeError(f"{intent['id']} has succeeded, but its payment is declined: refund it in the Dashboard")
+
+
+def follow_charge(intent_id: str | None) -> None:
+    if intent_id:
+        for payment_id in open_payments('intent = %s', intent_id):  # the news of a refund can overtake its charge's
+            close(payment_id, 'cancelled_at_stripe')
+        copy_ledger(intent_id, deadline_in())
+
+
+def close_abandoned() -> None:
+    """The sweep, for customers who have left during 3-D Secure and for lost webhooks."""
+    is_abandoned = "created_at < now() - interval '1 hour' AND NOT (off_session AND state = 'PENDING')"
+    try_to_close(open_payments(is_abandoned), 'abandoned')  # a renewal waits for its worker
+
+    # It goes back a little, since the clocks may differ, and an event may be listed late.
+    [(start, now)] = query("SELECT extract(epoch FROM read_until - interval '15 minutes'), now() FROM stripe_events")
+    events = api(deadline_in()).v1.events.list({'types': LEDGER_EVENTS, 'created': {'gte': int(start)}, 'limit': 100})
+    for intent_id in {event.data.object.to_dict().get('payment_intent') for event in events.auto_paging_iter()}:
+        follow_charge(intent_id)
+    query('UPDATE stripe_events SET read_until = %s WHERE read_until < %s', now, now)

@@ -1,0 +1,151 @@
+"""What has become of a payment.
+
+A payment's row has the id of its intent before that is confirmed.  So any doubt about a payment ends in the same way:
+`outcome` looks at the intent, and cancels it unless it is too late.
+"""
+
+import logging
+from typing import Any, NamedTuple
+from uuid import UUID
+
+import idem
+import stripe
+
+from .refunds import refund_if_cancelled
+from .settings import database
+from .stripe_api import api, deadline_in, describe
+from .tables import Db, lock, query, rows
+
+IS_OPEN = "state IN ('PENDING', 'UNKNOWN', 'requires_action', 'processing')"
+CANNOT_CANCEL = ('succeeded', 'processing', 'canceled')
+
+log = logging.getLogger(__name__)
+
+
+class Outcome(NamedTuple):
+    state: str
+    reason: str | None = None  # only a declined payment has one
+    stripe_code: str | None = None
+
+
+class InCopy(Exception):
+    """The database is restored or cloned, and not resumed.  The original may know more of a payment than its row."""
+
+
+def payment_of(payment_id: UUID) -> Any:
+    columns = 'intent, amount, currency, off_session, reason, stripe_code, extract(epoch FROM created_at) AS created'
+    return query(f'SELECT {columns} FROM payment WHERE payment_id = %s', payment_id)[0]
+
+
+def keep_intent(payment_id: UUID, intent_id: str) -> str:
+    """The first caller wins.  Returns the payment's intent, or '' if it will never have one."""
+    with database.transaction() as db:
+        # If a crash or a failover lost this commit, the payment would be declined although it was charged.
+        db.execute(
+            "SELECT set_config('synchronous_commit', 'on', true)"
+            " WHERE current_setting('synchronous_commit') IN ('off', 'local')"
+        )
+        [(kept,)] = db.execute(
+            'UPDATE payment SET intent = coalesce(intent, %s) WHERE payment_id = %s RETURNING intent',
+            [intent_id, payment_id],
+        )
+    return str(kept)
+
+
+def keep_reason(payment_id: UUID, reason: str, stripe_code: str | None) -> None:
+    """The first reason wins, and only the card's replaces it."""
+    with database.transaction() as db:
+        db.execute(
+            f'UPDATE payment SET reason = %s, stripe_code = %s WHERE payment_id = %s AND {IS_OPEN}'
+            " AND (reason IS NULL OR %s = 'card')",
+            [reason, stripe_code, payment_id, reason],
+        )
+
+
+def why_it_failed(intent: dict[str, Any]) -> tuple[str, str | None] | None:
+    """The reason and the code of the intent's last confirmation, if that has failed."""
+    if not (error := intent.get('last_payment_error')):
+        return None
+    if error['type'] == 'card_error' or error.get('code') == 'payment_intent_authentication_failure':
+        return 'card', error.get('code')
+    return ('invalid_request' if error['type'] == 'invalid_request_error' else 'no_answer'), error.get('code')
+
+
+def outcome(payment_id: UUID, deadline: float, reason: str, stripe_code: str | None = None) -> Outcome:
+    """Stops the payment unless it is too late.  After 'declined', nothing can charge it."""
+    keep_reason(payment_id, reason, stripe_code)  # first, so that whoever finds the payment stopped also finds why
+    if intent_id := keep_intent(payment_id, ''):  # this bars a `send` that is still creating its intent
+        intent = api(deadline).v1.payment_intents.retrieve(intent_id)
+        if failure := why_it_failed(intent.to_dict()):  # cancelling clears it
+            keep_reason(payment_id, *failure)
+        # Even an intent that has failed is cancelled, since a browser that has its secret could confirm it again.
+        status = intent.status if intent.status in CANNOT_CANCEL else cancel_intent(intent_id, deadline)
+        if status != 'canceled':
+            return Outcome(status)
+    payment = payment_of(payment_id)
+    return Outcome('declined', payment.reason or reason, payment.stripe_code)
+
+
+def cancel_intent(intent_id: str, deadline: float) -> str:
+    """Returns its status.  It may have succeeded meanwhile, or the webhook of a decline may have cancelled it first."""
+    try:
+        return api(deadline).v1.payment_intents.cancel(intent_id).status
+    except stripe.InvalidRequestError:
+        status = api(deadline).v1.payment_intents.retrieve(intent_id).status
+        if status not in CANNOT_CANCEL:
+            raise
+        return status
+
+
+def record(db: Db, payment_id: UUID, result: Outcome) -> None:
+    """The one place that stores and announces an outcome.  A late or repeated one changes nothing."""
+    [(order,)] = rows(db, 'SELECT order_id FROM payment WHERE payment_id = %s', payment_id)
+    lock(db, order)  # or this and cancel_order could each miss the other's commit, and neither would refund
+    change = (
+        'UPDATE payment SET state = %s, reason = %s, stripe_code = %s'
+        f' WHERE payment_id = %s AND {IS_OPEN} AND state <> %s'
+        ' RETURNING order_id AS order, state, reason, stripe_code, amount, currency'
+    )
+    for changed in rows(db, change, *result, payment_id, result.state):
+        idem.emit(db, 'payments', payment_id, 'payment-changed', changed._asdict(), aggregate_id=order)
+        refund_if_cancelled(db, order)
+
+
+def open_payments(condition: str, *values: object) -> list[UUID]:
+    found = query(f'SELECT payment_id FROM payment WHERE {IS_OPEN} AND {condition}', *values)
+    return [each.payment_id for each in found]
+
+
+def close(payment_id: UUID, reason: str, stripe_code: str | None = None) -> None:
+    [(copy_reason,)] = query('SELECT idem_copy_reason()')
+    if copy_reason:
+        raise InCopy(f'this database is a copy ({copy_reason}), which closes no payment until idem_resume()')
+    result = outcome(payment_id, deadline_in(), reason, stripe_code)
+    with database.transaction() as db:
+        record(db, payment_id, result)
+
+
+def try_to_close(payments: list[UUID], reason: str) -> None:
+    """A payment that can't be closed now is left to the webhook, to a worker or to close_abandoned."""
+    for payment_id in payments:
+        try:
+            close(payment_id, reason)
+        except stripe.StripeError as error:
+            log.warning('payment %s stays open: %s', payment_id, describe(error))
+        except InCopy as error:
+            log.warning('payment %s stays open: %s', payment_id, error)
+
+
+def stop_payment(order: UUID) -> None:
+    """Declines the order's open payment if that is still possible, so that the order can get another price."""
+    try_to_close(open_payments('order_id = %s', order), 'replaced')
+
+
+def cancel_order(order: UUID) -> None:
+    """Cancels the order, also while its payment is open.  If that is charged, now or later, it gets refunded."""
+    with database.transaction() as db:
+        changed = db.execute("UPDATE orders SET state = 'cancelled' WHERE order_id = %s AND state = 'placed'", [order])
+        if changed.rowcount:
+            idem.emit(db, 'shop.orders', order, 'order-cancelled', {'order': order})
+        refund_if_cancelled(db, order)
+    try_to_close(open_payments('order_id = %s', order), 'order_cancelled')  # only to spare a charge and its refund

@@ -1,0 +1,11 @@
+"""What you choose for your shop."""
+
+from datetime import timedelta
+
+import idem
+import psycopg
+
+NAMESPACE = 'payments/live'  # give each environment its own
+TIMEOUT = timedelta(seconds=10)
+
+database = idem.Database(psycopg.connect)  # or one with your pool, or idem.django.Database()
