@@ -6,10 +6,11 @@ that an order or a payment is the customer's, and call these functions outside a
 
 from .events import close_abandoned, receive
 from .outcomes import cancel_order, stop_payment
-from .payments import NotPayable, ask, ask_after_restore, checkout, client_secret, pay, renew, renewal, retry_renewal
+from .payments import NotPayable, ask, checkout, client_secret, pay, renew, renewal, retry_renewal
 from .refunds import NotRefundable, ask_refund, close_refund, refund, refund_part
+from .restore import ask_after_restore, reconcile_after_restore
 from .settings import database
-from .workers import reconcile_after_restore, work
+from .workers import work
 
 __all__ = [
     'NotPayable',

@@ -7,7 +7,7 @@ from typing import Any
 import stripe
 
 from .ledger import copy_ledger
-from .outcomes import close, open_payments, try_to_close, why_it_failed
+from .outcomes import close, open_payments, require_original, try_to_close, why_it_failed
 from .stripe_api import api, deadline_in
 from .tables import query
 
@@ -57,12 +57,21 @@ def follow_charge(intent_id: str | None) -> None:
 
 def close_abandoned() -> None:
     """The sweep, for customers who have left during 3-D Secure and for lost webhooks."""
+    require_original()
     is_abandoned = "created_at < now() - interval '1 hour' AND NOT (off_session AND state = 'PENDING')"
     try_to_close(open_payments(is_abandoned), 'abandoned')  # a renewal waits for its worker
+    read_events()
 
-    # It goes back a little, since the clocks may differ, and an event may be listed late.
-    [(start, now)] = query("SELECT extract(epoch FROM read_until - interval '15 minutes'), now() FROM stripe_events")
-    events = api(deadline_in()).v1.events.list({'types': LEDGER_EVENTS, 'created': {'gte': int(start)}, 'limit': 100})
+
+def last_read() -> int:
+    """In seconds since 1970.  It goes back a little, since the clocks may differ, and an event may be listed late."""
+    [(seconds,)] = query("SELECT extract(epoch FROM read_until - interval '15 minutes') FROM stripe_events")
+    return int(seconds)
+
+
+def read_events() -> None:
+    [(now,)] = query('SELECT now()')
+    events = api(deadline_in()).v1.events.list({'types': LEDGER_EVENTS, 'created': {'gte': last_read()}, 'limit': 100})
     for intent_id in {event.data.object.to_dict().get('payment_intent') for event in events.auto_paging_iter()}:
         follow_charge(intent_id)
     query('UPDATE stripe_events SET read_until = %s WHERE read_until < %s', now, now)

@@ -116,13 +116,21 @@ def open_payments(condition: str, *values: object) -> list[UUID]:
     return [each.payment_id for each in found]
 
 
-def close(payment_id: UUID, reason: str, stripe_code: str | None = None) -> None:
-    [(copy_reason,)] = query('SELECT idem_copy_reason()')
-    if copy_reason:
-        raise InCopy(f'this database is a copy ({copy_reason}), which closes no payment until idem_resume()')
+def finish(payment_id: UUID, reason: str, stripe_code: str | None = None) -> None:
     result = outcome(payment_id, deadline_in(), reason, stripe_code)
     with database.transaction() as db:
         record(db, payment_id, result)
+
+
+def require_original() -> None:
+    [(copy_reason,)] = query('SELECT idem_copy_reason()')
+    if copy_reason:
+        raise InCopy(f'this database is a copy ({copy_reason}), so the checkout waits for idem_resume()')
+
+
+def close(payment_id: UUID, reason: str, stripe_code: str | None = None) -> None:
+    require_original()
+    finish(payment_id, reason, stripe_code)
 
 
 def try_to_close(payments: list[UUID], reason: str) -> None:

@@ -78,7 +78,7 @@ def create_intent(attempt: idem.Attempt, payment: Any, deadline: float) -> str:
         'amount': payment.amount,
         'currency': payment.currency.lower(),
         'allowed_payment_method_types': ['card'],
-        'metadata': {'call_key': attempt.call_key, 'order': attempt.context['order']},
+        'metadata': {'namespace': NAMESPACE, 'call_key': attempt.call_key, 'order': attempt.context['order']},
     }
     if stripe_customer := attempt.context['stripe_customer']:
         params['customer'] = stripe_customer
@@ -139,14 +139,6 @@ def unknown(db: Db, payment_id: UUID) -> None:
 
 def ask(attempt: idem.Attempt) -> Outcome:
     return outcome(attempt.resource_id, deadline_in(), 'no_answer')
-
-
-def ask_after_restore(attempt: idem.Attempt) -> Outcome | None:
-    """A backup can be older than the row's intent, so here a row without one may have been charged."""
-    payment = payment_of(attempt.resource_id)
-    if payment.intent is None and (found := find_intent(attempt, payment, deadline_in())):
-        keep_intent(attempt.resource_id, found)
-    return None if payment.off_session else ask(attempt)  # a renewal goes on with its intent after the resume
 
 
 pay = idem.Call(

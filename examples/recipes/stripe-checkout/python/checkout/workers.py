@@ -1,4 +1,4 @@
-"""All that runs in the background, and what takes its place after a restore."""
+"""All that runs in the background."""
 
 import logging
 import threading
@@ -7,9 +7,10 @@ from concurrent.futures import ThreadPoolExecutor
 import stripe
 
 from .events import close_abandoned
-from .payments import ask, ask_after_restore, pay, renewal
-from .refunds import ask_refund, look_up_refund, refund
-from .stripe_api import deadline_in, describe
+from .outcomes import InCopy
+from .payments import ask, pay, renewal
+from .refunds import ask_refund, refund
+from .stripe_api import describe
 
 SWEEP_SECONDS = 300
 
@@ -41,19 +42,8 @@ def sweep(stop: threading.Event) -> None:
             close_abandoned()
         except stripe.StripeError as error:
             log.error('the sweep has failed: %s', describe(error))
+        except InCopy as error:
+            log.warning('no sweep: %s', error)
         except Exception:
             log.exception('the sweep has failed')
         stop.wait(SWEEP_SECONDS)
-
-
-def reconcile_after_restore(operation: str) -> None:
-    """Settles the open calls of one operation in a restored database, for idem's script lost-calls."""
-    match operation:
-        case 'payment':
-            pay.reconcile(ask_after_restore)
-        case 'renewal':
-            renewal.reconcile(ask_after_restore)
-        case 'refund':
-            refund.reconcile(lambda attempt: look_up_refund(attempt, deadline_in()))
-        case _:
-            raise ValueError(f'{operation} is not an operation of the checkout, so reconcile it yourself')

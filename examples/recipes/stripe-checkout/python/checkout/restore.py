@@ -1,0 +1,86 @@
+"""Brings a restored database up to date with Stripe, during the pause in which repeated events can be found."""
+
+from uuid import UUID
+
+import idem
+import stripe
+
+from .events import last_read, read_events
+from .outcomes import CANNOT_CANCEL, Outcome, cancel_intent, finish, keep_intent, open_payments, payment_of, record
+from .payments import ask, find_intent, pay, renewal
+from .refunds import look_up_refund, refund
+from .settings import NAMESPACE, database
+from .stripe_api import api, deadline_in
+from .tables import lock, query, rows
+
+HAS_ROW = 'SELECT payment_id FROM payment WHERE call_key = %s'
+
+
+def reconcile_after_restore(operation: str) -> None:
+    """idem's script lost-calls names an operation of the open calls.  Once that is idle, name 'lost-payments'."""
+    match operation:
+        case 'payment':
+            pay.reconcile(ask_after_restore)
+        case 'renewal':
+            renewal.reconcile(ask_after_restore)
+        case 'refund':
+            refund.reconcile(lambda attempt: look_up_refund(attempt, deadline_in()))
+        case 'lost-payments':
+            find_lost_payments()
+        case _:
+            raise ValueError(f'{operation} is not an operation of the checkout, so reconcile it yourself')
+
+
+def ask_after_restore(attempt: idem.Attempt) -> Outcome | None:
+    """A backup can be older than the row's intent, so here a row without one may have been charged."""
+    payment = payment_of(attempt.resource_id)
+    intent_id = payment.intent
+    if intent_id is None and (found := find_intent(attempt, payment, deadline_in())):
+        intent_id = keep_intent(attempt.resource_id, found)
+    if payment.off_session and not (intent_id and is_decided(intent_id)):
+        return None  # the renewal goes on after the resume
+    return ask(attempt)
+
+
+def is_decided(intent_id: str) -> bool:
+    return api(deadline_in()).v1.payment_intents.retrieve(intent_id).status in CANNOT_CANCEL
+
+
+def find_lost_payments() -> None:
+    """A payment that began after the backup has no row, so its order could be paid again."""
+    without_order = []
+    intents = api(deadline_in()).v1.payment_intents.list({'created': {'gte': last_read()}, 'limit': 100})
+    for intent in intents.auto_paging_iter():
+        metadata = intent.metadata.to_dict()
+        if metadata.get('namespace') != NAMESPACE or query(HAS_ROW, metadata['call_key']):
+            continue
+        status = intent.status if intent.status in CANNOT_CANCEL else cancel_intent(intent.id, deadline_in())
+        if status != 'canceled' and not put_back(intent, UUID(metadata['order']), status):
+            without_order.append(f'{intent.id} of order {metadata["order"]}')
+    if without_order:
+        raise LookupError(f'put back the orders of these charges, and run this again: {", ".join(without_order)}')
+    for payment_id in open_payments("state IN ('requires_action', 'processing')"):
+        finish(payment_id, 'abandoned')
+    read_events()
+
+
+def put_back(intent: stripe.PaymentIntent, order: UUID, status: str) -> bool:
+    """Returns False if the order is lost too."""
+    for payment_id in open_payments('order_id = %s', order):  # the original had declined it, or there would be no other
+        finish(payment_id, 'replaced')
+    with database.transaction() as db:
+        if not (locked := lock(db, order)):
+            return False
+        if (locked.amount, locked.currency.lower()) != (intent.amount, intent.currency):
+            change = 'UPDATE orders SET amount = %s, currency = %s WHERE order_id = %s'
+            db.execute(change, [intent.amount, intent.currency, order])
+        insert = (
+            'INSERT INTO payment (payment_id, state, order_id, amount, currency,'
+            '     call_key, intent, stripe_customer, payment_method, created_at)'
+            " SELECT gen_random_uuid(), 'UNKNOWN', order_id, amount, currency, %s, %s, %s, %s, to_timestamp(%s)"
+            ' FROM orders WHERE order_id = %s RETURNING payment_id'
+        )
+        card = intent.customer, intent.payment_method
+        [(payment_id,)] = rows(db, insert, intent.metadata['call_key'], intent.id, *card, intent.created, order)
+        record(db, payment_id, Outcome(status))
+    return True
