@@ -7,7 +7,7 @@ from typing import Any
 import stripe
 
 from .ledger import copy_ledger
-from .outcomes import close, open_payments, require_original, try_to_close, why_it_failed
+from .outcomes import close, is_copy, open_payments, try_to_close, why_it_failed
 from .stripe_api import api, deadline_in
 from .tables import query
 
@@ -57,7 +57,8 @@ def follow_charge(intent_id: str | None) -> None:
 
 def close_abandoned() -> None:
     """The sweep, for customers who have left during 3-D Secure and for lost webhooks."""
-    require_original()
+    if is_copy():
+        return  # the recovery needs read_until as the backup has it
     is_abandoned = "created_at < now() - interval '1 hour' AND NOT (off_session AND state = 'PENDING')"
     try_to_close(open_payments(is_abandoned), 'abandoned')  # a renewal waits for its worker
     read_events()

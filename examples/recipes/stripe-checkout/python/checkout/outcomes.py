@@ -28,10 +28,6 @@ class Outcome(NamedTuple):
     stripe_code: str | None = None
 
 
-class InCopy(Exception):
-    """The database is restored or cloned, and not resumed.  The original may know more of a payment than its row."""
-
-
 def payment_of(payment_id: UUID) -> Any:
     columns = 'intent, amount, currency, off_session, reason, stripe_code, extract(epoch FROM created_at) AS created'
     return query(f'SELECT {columns} FROM payment WHERE payment_id = %s', payment_id)[0]
@@ -116,32 +112,29 @@ def open_payments(condition: str, *values: object) -> list[UUID]:
     return [each.payment_id for each in found]
 
 
-def finish(payment_id: UUID, reason: str, stripe_code: str | None = None) -> None:
+def close(payment_id: UUID, reason: str, stripe_code: str | None = None) -> None:
     result = outcome(payment_id, deadline_in(), reason, stripe_code)
     with database.transaction() as db:
         record(db, payment_id, result)
 
 
-def require_original() -> None:
-    [(copy_reason,)] = query('SELECT idem_copy_reason()')
-    if copy_reason:
-        raise InCopy(f'this database is a copy ({copy_reason}), so the checkout waits for idem_resume()')
-
-
-def close(payment_id: UUID, reason: str, stripe_code: str | None = None) -> None:
-    require_original()
-    finish(payment_id, reason, stripe_code)
+def is_copy() -> bool:
+    """In a restored or cloned database, a row may lack the intent that the original has charged, or is charging."""
+    [(reason,)] = query('SELECT idem_copy_reason()')
+    if reason:
+        log.warning('this database is a copy (%s), so the checkout stops no payment until idem_resume()', reason)
+    return bool(reason)
 
 
 def try_to_close(payments: list[UUID], reason: str) -> None:
     """A payment that can't be closed now is left to the webhook, to a worker or to close_abandoned."""
+    if not payments or is_copy():
+        return
     for payment_id in payments:
         try:
             close(payment_id, reason)
         except stripe.StripeError as error:
             log.warning('payment %s stays open: %s', payment_id, describe(error))
-        except InCopy as error:
-            log.warning('payment %s stays open: %s', payment_id, error)
 
 
 def stop_payment(order: UUID) -> None:

@@ -6,7 +6,7 @@ import idem
 import stripe
 
 from .events import last_read, read_events
-from .outcomes import CANNOT_CANCEL, Outcome, cancel_intent, finish, keep_intent, open_payments, payment_of, record
+from .outcomes import CANNOT_CANCEL, Outcome, cancel_intent, close, keep_intent, open_payments, payment_of, record
 from .payments import ask, find_intent, pay, renewal
 from .refunds import look_up_refund, refund
 from .settings import NAMESPACE, database
@@ -60,14 +60,14 @@ def find_lost_payments() -> None:
     if without_order:
         raise LookupError(f'put back the orders of these charges, and run this again: {", ".join(without_order)}')
     for payment_id in open_payments("state IN ('requires_action', 'processing')"):
-        finish(payment_id, 'abandoned')
+        close(payment_id, 'abandoned')
     read_events()
 
 
 def put_back(intent: stripe.PaymentIntent, order: UUID, status: str) -> bool:
     """Returns False if the order is lost too."""
     for payment_id in open_payments('order_id = %s', order):  # the original had declined it, or there would be no other
-        finish(payment_id, 'replaced')
+        close(payment_id, 'replaced')
     with database.transaction() as db:
         if not (locked := lock(db, order)):
             return False

@@ -7,7 +7,6 @@ from concurrent.futures import ThreadPoolExecutor
 import stripe
 
 from .events import close_abandoned
-from .outcomes import InCopy
 from .payments import ask, pay, renewal
 from .refunds import ask_refund, refund
 from .stripe_api import describe
@@ -42,8 +41,6 @@ def sweep(stop: threading.Event) -> None:
             close_abandoned()
         except stripe.StripeError as error:
             log.error('the sweep has failed: %s', describe(error))
-        except InCopy as error:
-            log.warning('no sweep: %s', error)
         except Exception:
             log.exception('the sweep has failed')
         stop.wait(SWEEP_SECONDS)
