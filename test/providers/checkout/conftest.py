@@ -1,4 +1,6 @@
-import builds
+import build_java
+import build_python
+import build_typescript
 import database
 import pytest
 from remote_shop import RemoteShop
@@ -10,7 +12,7 @@ def tables():
     database.set_up()
 
 
-@pytest.fixture(scope='session', params=[builds.python, builds.typescript, builds.java])
+@pytest.fixture(scope='session', params=[build_python.python, build_typescript.typescript, build_java.java])
 def build(request, tmp_path_factory):
     return request.param(tmp_path_factory.mktemp(request.param.__name__))
 

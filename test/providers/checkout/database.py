@@ -43,34 +43,29 @@ def set_up():
     sql(DURABILITY_TRIGGER)
 
 
-def reset(order):
+def reset(order, amount):
     sql('DELETE FROM idem.idempotency; DELETE FROM idem.resolution; DELETE FROM idem.outbox')
-    sql('DELETE FROM payment; DELETE FROM orders')
-    sql('INSERT INTO orders VALUES (%s, 42)', order)
+    sql('DELETE FROM refund; DELETE FROM payment; DELETE FROM orders; UPDATE stripe_events SET read_until = now()')
+    sql("INSERT INTO orders (order_id, customer, amount, currency) VALUES (%s, 42, %s, 'eur')", order, amount)
 
 
 @cache
-def times_of(table):
-    return column(
-        "SELECT attname FROM pg_attribute WHERE attrelid = %s::regclass AND atttypid = 'timestamptz'::regtype", table
-    )
+def stored_columns(table):
+    """Their names and types."""
+    return dict(sql(
+        """SELECT attname, atttypid::regtype::text FROM pg_attribute
+           WHERE attrelid = %s::regclass AND attnum > 0 AND attgenerated = '' AND NOT attisdropped""",
+        table,
+    ))
 
 
 def age(seconds, db=None):
-    """Moves all times of the records and payments into the past."""
-    for table in 'idem.idempotency', 'payment':
-        changes = ', '.join(f"{name} = {name} - interval '{seconds} s'" for name in times_of(table))
+    """Moves the times into the past.  copied_at stays, since it is only compared with that of a copy under way."""
+    for table in 'idem.idempotency', 'payment', 'stripe_events':
+        times = [name for name, kind in stored_columns(table).items() if 'zone' in kind and name != 'copied_at']
+        changes = ', '.join(f"{name} = {name} - interval '{seconds} s'" for name in times)
         (db or session()).execute(f'UPDATE {table} SET {changes}')
 
 
 def blocked_sessions():
     return column("SELECT pid FROM pg_stat_activity WHERE pg_blocking_pids(pid) <> '{}'")
-
-
-def source_of(name, *replacements):
-    """A file of the recipe, in which each old text is there once and is replaced."""
-    text = (RECIPE / name).read_text()
-    for old, new in replacements:
-        assert text.count(old) == 1, f'{name} has "{old}" {text.count(old)} times'
-        text = text.replace(old, new)
-    return text

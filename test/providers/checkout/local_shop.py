@@ -1,22 +1,23 @@
-"""The recipe's checkout.py in this process, so that it can die or be overtaken at each commit and each request.
+"""The recipe in Python, run in this process, so that it can die or be overtaken at each commit and each request.
 
 The mock takes the place of the HTTP client under Stripe's SDK.
 """
 
+import importlib
 import json
 import os
+import sys
 import threading
 from contextlib import contextmanager
-from types import SimpleNamespace
 from urllib.parse import parse_qsl, urlsplit
 
-import database
 import idem
 import psycopg
 import stripe
+from builds import copy_recipe
 from mock_stripe import Request
 from steps import TIMEOUT
-from world import WEBHOOK_SECRET, ShopError
+from world import WEBHOOK_SECRET, Refusal, ShopError
 
 EXPECTED_ERRORS = (stripe.StripeError, idem.Unavailable, psycopg.errors.SerializationFailure)
 
@@ -73,21 +74,31 @@ def pooled_connection():
 
 
 class LocalShop:
-    def __init__(self):
+    def __init__(self, folder):
         os.environ.update(STRIPE_API_KEY='sk_test_mock', STRIPE_WEBHOOK_SECRET=WEBHOOK_SECRET)
         stripe.RequestsClient = Wire
-        source = database.source_of(
-            'checkout.py', ('seconds=10', f'seconds={TIMEOUT}'), ('(psycopg.connect)', '(pooled_connection)')
+        copy_recipe(
+            'python',
+            folder,
+            ('checkout/settings.py', 'seconds=10', f'seconds={TIMEOUT}'),
+            ('checkout/settings.py', 'import psycopg', 'from local_shop import pooled_connection'),
+            ('checkout/settings.py', '(psycopg.connect)', '(pooled_connection)'),
         )
-        names = {'__name__': 'checkout', 'pooled_connection': pooled_connection}
-        exec(compile(source, 'checkout.py', 'exec'), names)
-        self.recipe = SimpleNamespace(**names)
+        sys.path.insert(0, str(folder))
+        self.recipe = recipe = importlib.import_module('checkout')
+        self.calls = {
+            'payment': (recipe.pay, recipe.ask),
+            'renewal': (recipe.renewal, recipe.ask),
+            'refund': (recipe.refund, recipe.ask_refund),
+        }
 
     @contextmanager
     def running_as(self, process):
         outer, here.process = getattr(here, 'process', None), process
         try:
             yield
+        except (self.recipe.NotPayable, self.recipe.NotRefundable) as refusal:
+            raise Refusal(str(refusal)) from refusal
         except Exception as error:
             errors = error.exceptions if isinstance(error, ExceptionGroup) else [error]
             if all(isinstance(each, EXPECTED_ERRORS) for each in errors):
@@ -96,24 +107,20 @@ class LocalShop:
         finally:
             here.process = outer
 
-    def checkout(self, key, body, order, amount, payment_method):
-        response = self.recipe.checkout(42, key, body.encode(), order, amount, payment_method)
-        return response.status, json.loads(response.body)
+    def __getattr__(self, name):
+        """The recipe's other functions."""
+        return getattr(self.recipe, name)
 
-    def client_secret(self, payment):
-        return self.recipe.client_secret(payment)
+    def checkout(self, key, body, order, amount, payment_method, stripe_customer):
+        response = self.recipe.checkout(42, key, body.encode(), order, amount, payment_method, stripe_customer or None)
+        return response.status, json.loads(response.body)
 
     def receive(self, body, signature):
         self.recipe.receive(body.encode(), signature)
 
-    def cancel_order(self, order):
-        self.recipe.cancel_order(order)
-
-    def close_abandoned(self):
-        self.recipe.close_abandoned()
-
     def make_calls(self, operation):
-        (self.recipe.pay if operation == 'payment' else self.recipe.refund).recover()
+        self.calls[operation][0].recover()
 
-    def ask_about_payments(self):
-        self.recipe.pay.reconcile(self.recipe.ask)
+    def ask_about(self, operation):
+        call, ask = self.calls[operation]
+        call.reconcile(ask)

@@ -16,7 +16,6 @@ class Process:
         self.world, self.step, self.depth = world, step, depth
         self.points = self.requests = self.commits = 0
         self.is_dead = False
-        self.follows_failed_refund = bool(world.stripe.refunds) and world.stripe.refunds[-1]['status'] == 'failed'
 
     def say(self, text):
         self.world.say(self.depth + 1, text)
@@ -47,8 +46,6 @@ class Process:
         overtake('before')
         self.world.requests.append(request.name)
         self.world.counts['faults'] += bool(fault)
-        if request.name == 'refund' and self.follows_failed_refund:
-            self.world.wrong.add('a refund that had failed was sent again')
         answer = None
         if fault == 'late':
             stripe.delay(300, lambda: stripe.serve(request))

@@ -1,8 +1,8 @@
-"""One of the recipe's files in a process of its own, which reaches the mock of Stripe over a socket.
+"""The recipe in one of its languages, in a process of its own, which reaches the mock of Stripe over a socket.
 
 Its driver takes a POST with a JSON list of texts: a function's name and its arguments.  It answers with the result as
-text, with a 502 for an error of Stripe's SDK, or with a 500.  "start" starts one of the loops of `work`, which are
-"payment", "ask" and "refund", and "stop" waits until that has stopped.
+text, with a 502 for an error of Stripe's SDK, with a 409 for the recipe's refusal, or with a 500.  "start" starts the
+`work` of an operation, with its `ask` if the next argument is "ask", and "stop" waits until that has stopped.
 """
 
 import json
@@ -12,6 +12,7 @@ import subprocess
 import tempfile
 import threading
 from contextlib import contextmanager
+from functools import partial
 from http.client import HTTPConnection
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -20,7 +21,7 @@ from urllib.parse import parse_qsl, urlsplit
 from database import column, sql
 from mock_stripe import Request
 from steps import TIMEOUT
-from world import WEBHOOK_SECRET, ShopError
+from world import WEBHOOK_SECRET, Refusal, ShopError
 
 from waiting import wait_until
 
@@ -101,6 +102,8 @@ class RemoteShop:
         connection.close()
         if response.status == 502:
             raise ShopError(text)
+        if response.status == 409:
+            raise Refusal(text)
         if response.status != 200:
             raise RuntimeError(text)
         return text
@@ -109,25 +112,17 @@ class RemoteShop:
         status, document = self.call('checkout', *arguments).split(' ', 1)
         return int(status), json.loads(document)
 
-    def client_secret(self, payment):
-        return self.call('client_secret', payment)
-
-    def receive(self, body, signature):
-        self.call('receive', body, signature)
-
-    def cancel_order(self, order):
-        self.call('cancel_order', order)
-
-    def close_abandoned(self):
-        self.call('close_abandoned')
+    def __getattr__(self, name):
+        """The recipe's other functions."""
+        return partial(self.call, name)
 
     def make_calls(self, operation):
-        self.work(operation, f"operation = '{operation}' AND state = 'IN_PROGRESS' AND lease_expires_at <= now()")
+        self.work(operation, 'send', "state = 'IN_PROGRESS' AND lease_expires_at <= now()")
 
-    def ask_about_payments(self):
-        self.work('ask', "operation = 'payment' AND state = 'UNKNOWN'")
+    def ask_about(self, operation):
+        self.work(operation, 'ask', "state = 'UNKNOWN'")
 
-    def work(self, loop, is_waiting):
+    def work(self, operation, job, is_waiting):
         """Runs a loop until it has made an attempt at each record that is waiting now."""
         def is_done(resource, attempt):
             return not column(
@@ -137,9 +132,10 @@ class RemoteShop:
                 attempt,
             )
 
-        if waiting := sql(f'SELECT resource_id, attempt FROM idem.idempotency WHERE {is_waiting}'):
-            self.call('start', loop)
+        records = f'SELECT resource_id, attempt FROM idem.idempotency WHERE operation = %s AND {is_waiting}'
+        if waiting := sql(records, operation):
+            self.call('start', operation, job)
             try:
-                wait_until(f'the loop "{loop}" has done its work', lambda: all(is_done(*each) for each in waiting))
+                wait_until(f'each {operation} has had its {job}', lambda: all(is_done(*each) for each in waiting))
             finally:
                 self.call('stop')

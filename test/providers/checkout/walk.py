@@ -1,4 +1,4 @@
-"""Seeded random walks through the recipe's checkout.py, with real transactions and Stripe's own SDK.
+"""Seeded random walks through the recipe in Python, with real transactions and Stripe's own SDK.
 
 For each kind of failure, it prints the story of a walk, after leaving out the steps that don't matter.
 test/t/185_stripe_walk.pl runs it in a new database with idem.
@@ -7,21 +7,26 @@ test/t/185_stripe_walk.pl runs it in a new database with idem.
 import argparse
 import logging
 import sys
+import tempfile
 from collections import Counter
+from pathlib import Path
 
 import database
 from local_shop import LocalShop
 from steps import random_walk, smaller_walks
 from world import World
 
-EXPECTED_COUNTS = ('charges', 'refunds', 'faults', 'crashes', 'interleavings', 'races')
+EXPECTED_COUNTS = (
+    'charges', 'renewals', 'refunds', 'refunds by hand', 'refunds closed', 'disputes', 'prices kept', 'faults',
+    'crashes', 'interleavings', 'races', 'restores',
+)
 
 
 def walk(shop, steps):
     world = World(shop)
     world.live_through(steps)
     world.counts.update(charges=len(world.stripe.charges()), refunds=len(world.stripe.refunds))
-    world.pay_at_last()
+    world.go_on()
     return world
 
 
@@ -40,14 +45,16 @@ def main():
 
     logging.disable(logging.CRITICAL)  # the faults fill the shop's log
     database.set_up()
-    shop, counts, failures = LocalShop(), Counter(), {}
+    with tempfile.TemporaryDirectory() as folder:
+        shop = LocalShop(Path(folder))
+    counts, failures = Counter(), {}
     for seed in range(settings.first_seed, settings.first_seed + settings.walks):
         world = walk(shop, random_walk(seed))
         counts.update(world.counts, failed=int(bool(world.wrong)))
         for finding in world.wrong:
             failures.setdefault(finding, (seed, world))
         if seed % 50 == 0:
-            database.sql('VACUUM idem.idempotency, idem.outbox, payment, orders')
+            database.sql('VACUUM idem.idempotency, idem.outbox, refund, payment, orders, stripe_events')
 
     for finding, (seed, world) in failures.items():
         print(f'seed {seed}: {finding}', *shortest_story(shop, random_walk(seed), world, finding), sep='\n    ')
