@@ -38,8 +38,13 @@ def set_up():
     if column("SELECT to_regrole('shop_app')") == [None]:
         sql('CREATE ROLE shop_app LOGIN')
     sql("SELECT idem.grant_rights('application', 'shop_app')")
-    sql((RECIPE / 'schema.sql').read_text())
     sql(DEMAND_DURABLE_INTENTS)
+    create_tables((RECIPE / 'schema.sql').read_text())
+
+
+def create_tables(schema):
+    sql('DROP TABLE IF EXISTS orders, payment, refund, stripe_events CASCADE')
+    sql(schema)
     sql(DURABILITY_TRIGGER)
 
 
@@ -62,6 +67,8 @@ def stored_columns(table):
 def age(seconds, db=None):
     """Moves the times into the past.  copied_at stays, since it is only compared with that of a copy under way."""
     for table in 'idem.idempotency', 'payment', 'stripe_events':
+        if column('SELECT to_regclass(%s)', table) == [None]:  # before the migration
+            continue
         times = [name for name, kind in stored_columns(table).items() if 'zone' in kind and name != 'copied_at']
         changes = ', '.join(f"{name} = {name} - interval '{seconds} s'" for name in times)
         (db or session()).execute(f'UPDATE {table} SET {changes}')

@@ -20,8 +20,8 @@ STATUS_OF = {
 FAILED_REFUND = ('failed', 'canceled')
 MESSAGE = 'a message that quotes customer data'
 
-DECLINE = {'type': 'card_error', 'code': 'card_declined'}
-NEEDS_CUSTOMER = {'type': 'card_error', 'code': 'authentication_required'}
+DECLINE = {'type': 'card_error', 'code': 'card_declined', 'decline_code': 'stolen_card'}
+NEEDS_CUSTOMER = DECLINE | {'decline_code': 'authentication_required'}
 NOT_AUTHENTICATED = {'type': 'invalid_request_error', 'code': 'payment_intent_authentication_failure'}
 DETACHED = {'type': 'invalid_request_error'}
 
@@ -87,9 +87,9 @@ class Ledger:
         self.events.append(event)
         self.webhooks.append(event)
 
-    def refuse(self, code=None):
+    def refuse(self, code=None, status=400):
         self.has_refused_request = True
-        return invalid(code)
+        return invalid(code, status)
 
     # Intents
 
@@ -119,7 +119,7 @@ class Ledger:
         if not is_off_session and form.get('use_stripe_sdk') != 'true':
             return self.refuse('parameter_missing')  # Stripe.js could not take over
         if kind == 'sepa' and intent['allowed_payment_method_types'] == ['card']:
-            return self.refuse('payment_intent_incompatible_payment_method')
+            return self.refuse('payment_intent_incompatible_payment_method', 402)  # yet no card was refused
         if method in self.saved and self.saved[method] != intent['customer']:
             return self.refuse('parameter_missing')
         if method not in self.saved and method in self.spent:
@@ -132,7 +132,7 @@ class Ledger:
         intent['payment_method'] = method
         if kind == 'declined' or (kind == '3ds' and is_off_session):
             self.fail(intent, DECLINE if kind == 'declined' else NEEDS_CUSTOMER)
-            return error(402, 'card_error', intent['last_payment_error']['code'])
+            return 402, {'error': intent['last_payment_error'] | {'message': MESSAGE}}
         self.move(intent, STATUS_OF[kind])
         return 200, intent
 

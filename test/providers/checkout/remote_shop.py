@@ -57,11 +57,11 @@ class RemoteShop:
         _, self.log = self.start(build.driver)
         self.port = int(wait_until('the driver listens', lambda: re.search(r'listening on (\d+)\n', self.said()))[1])
 
-    def start(self, command, database=None):
-        """Starts a program as the shop's role.  Returns it, and the file with its output."""
+    def start(self, command, database=None, user='shop_app'):
+        """Starts a program.  Returns it, and the file with its output."""
         database = database or os.environ['PGDATABASE']
         environment = os.environ | {
-            'PGUSER': 'shop_app',
+            'PGUSER': user,
             'PGDATABASE': database,
             'SPRING_DATASOURCE_URL': f'jdbc:postgresql://127.0.0.1:{os.environ["PGPORT"]}/{database}?user=shop_app',
             'STRIPE_API_KEY': 'sk_test_mock',

@@ -92,7 +92,7 @@ class World:
         return column('SELECT state FROM orders') == ['cancelled']
 
     def payment_states(self):
-        return column("SELECT concat_ws(' ', state, reason) FROM payment ORDER BY created_at")
+        return column("SELECT concat_ws(' ', state, reason) FROM payment ORDER BY state <> 'declined', created_at")
 
     def owed(self):
         return dict(sql('SELECT key, owed FROM refund_for_a_person ORDER BY key'))

@@ -39,7 +39,8 @@ def receive(body: bytes, signature: str) -> None:
 
 
 def follow_intent(intent: dict[str, Any]) -> None:
-    reason, stripe_code = why_it_failed(intent) or ('cancelled_at_stripe', None)
+    error = intent.get('last_payment_error')
+    reason, stripe_code = why_it_failed(error) if error else ('cancelled_at_stripe', None)
     for payment_id in open_payments('intent = %s', intent['id']):
         close(payment_id, reason, stripe_code)
     # The whole design assumes that this never happens, and the customer may have paid again.

@@ -58,13 +58,17 @@ def keep_reason(payment_id: UUID, reason: str, stripe_code: str | None) -> None:
         )
 
 
-def why_it_failed(intent: dict[str, Any]) -> tuple[str, str | None] | None:
-    """The reason and the code of the intent's last confirmation, if that has failed."""
-    if not (error := intent.get('last_payment_error')):
-        return None
-    if error['type'] == 'card_error' or error.get('code') == 'payment_intent_authentication_failure':
-        return 'card', error.get('code')
-    return ('invalid_request' if error['type'] == 'invalid_request_error' else 'no_answer'), error.get('code')
+def why_it_failed(error: dict[str, Any]) -> tuple[str, str | None]:
+    """The reason and the code for an error object of Stripe, from an answer or from an intent's last_payment_error."""
+    code = error.get('code')
+    # Other decline codes are left out, since the customer sees this one, and must not read `stolen_card`.
+    if error.get('decline_code') == 'authentication_required':
+        return 'card', 'authentication_required'
+    if error.get('type') == 'card_error' or code == 'payment_intent_authentication_failure':
+        return 'card', code
+    if code == 'payment_intent_unexpected_state':
+        return 'cancelled_at_stripe', code
+    return ('invalid_request' if error.get('type') == 'invalid_request_error' else 'no_answer'), code
 
 
 def outcome(payment_id: UUID, deadline: float, reason: str, stripe_code: str | None = None) -> Outcome:
@@ -72,8 +76,8 @@ def outcome(payment_id: UUID, deadline: float, reason: str, stripe_code: str | N
     keep_reason(payment_id, reason, stripe_code)  # first, so that whoever finds the payment stopped also finds why
     if intent_id := keep_intent(payment_id, ''):  # this bars a `send` that is still creating its intent
         intent = api(deadline).v1.payment_intents.retrieve(intent_id)
-        if failure := why_it_failed(intent.to_dict()):  # cancelling clears it
-            keep_reason(payment_id, *failure)
+        if intent.last_payment_error:  # cancelling clears it
+            keep_reason(payment_id, *why_it_failed(intent.last_payment_error.to_dict()))
         # Even an intent that has failed is cancelled, since a browser that has its secret could confirm it again.
         status = intent.status if intent.status in CANNOT_CANCEL else cancel_intent(intent_id, deadline)
         if status != 'canceled':

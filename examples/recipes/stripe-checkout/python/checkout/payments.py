@@ -8,10 +8,10 @@ from uuid import UUID
 import idem
 import stripe
 
-from .outcomes import Outcome, keep_intent, outcome, payment_of, record, stop_payment
+from .outcomes import Outcome, keep_intent, outcome, payment_of, record, stop_payment, why_it_failed
 from .settings import NAMESPACE, TIMEOUT, database
-from .stripe_api import api, code_of, deadline_in, describe
-from .tables import Db, lock, query, require_amount, rows
+from .stripe_api import api, deadline_in, describe
+from .tables import Db, lock, query, require_amount, require_id, rows
 
 STATUS_OF_REASON = {
     'card': 402,  # only this one says anything about the card
@@ -96,14 +96,6 @@ def confirm_intent(attempt: idem.Attempt, payment: Any, intent_id: str, deadline
     return api(deadline).v1.payment_intents.confirm(intent_id, params, options(attempt, payment, '-confirm')).status
 
 
-def reason_of(error: stripe.StripeError) -> str:
-    if isinstance(error, stripe.CardError):
-        return 'card'
-    if code_of(error) == 'payment_intent_unexpected_state':
-        return 'cancelled_at_stripe'
-    return 'invalid_request' if isinstance(error, stripe.InvalidRequestError) else 'no_answer'
-
-
 def send(attempt: idem.Attempt, seconds: float) -> Outcome:
     payment_id, deadline = attempt.resource_id, deadline_in(seconds)
     payment = payment_of(payment_id)
@@ -116,11 +108,12 @@ def send(attempt: idem.Attempt, seconds: float) -> Outcome:
                 return Outcome(status)
     except (stripe.CardError, stripe.InvalidRequestError, stripe.APIError) as error:
         log.warning('payment %s: %s', payment_id, describe(error))
+        reason, stripe_code = why_it_failed(error.error.to_dict() if error.error else {})
         # idem repeats the call after these two, as after a 429 or a timeout.  A 409 means that it is still running.
-        if error.http_status == 409 or (payment.off_session and reason_of(error) == 'no_answer'):
+        if error.http_status == 409 or (payment.off_session and reason == 'no_answer'):
             raise
         # An error is no outcome, since this attempt or an earlier one may have charged.
-        return outcome(payment_id, deadline, reason_of(error), code_of(error))
+        return outcome(payment_id, deadline, reason, stripe_code)
     return outcome(payment_id, deadline, 'cancelled_at_stripe')
 
 
@@ -216,6 +209,7 @@ def renew(
     `subscription` is the id of one customer's subscription, and `period` the first day that the order pays for.  A
     repeat changes nothing.  Raises NotPayable if the amount is not above zero.
     """
+    require_id(subscription, 'subscription')
     require_amount(amount)
     with database.transaction() as db:
         # The id is the same for each run of the billing job, and after a restore.
@@ -234,13 +228,14 @@ def renew(
 
 def retry_renewal(order: UUID, key: str, stripe_customer: str, payment_method: str) -> None:
     """Has a worker try a declined order again with a saved card, once for each key.  Raises NotPayable."""
+    require_id(key, 'key')
     with database.transaction() as db:
         schedule_renewal(db, order, f'retry:{key}', stripe_customer, payment_method)
 
 
 def schedule_renewal(db: Db, order: UUID, key: str, stripe_customer: str, payment_method: str) -> None:
-    if not stripe_customer or not payment_method:
-        raise ValueError('a renewal needs the stripe_customer and the payment_method of a saved card')
+    require_id(stripe_customer, 'stripe_customer')
+    require_id(payment_method, 'payment_method')
     if not (locked := lock(db, order)):
         raise NotPayable('order_not_open')
     card = {'payment_method': payment_method, 'stripe_customer': stripe_customer, 'off_session': True}

@@ -11,7 +11,7 @@ import stripe
 from .ledger import announce_refund, copy_ledger
 from .settings import NAMESPACE, TIMEOUT, database
 from .stripe_api import api, code_of, deadline_in, describe
-from .tables import Db, lock, query, require_amount, rows
+from .tables import Db, lock, query, require_amount, require_id, rows
 
 log = logging.getLogger(__name__)
 
@@ -34,8 +34,7 @@ def refund_if_cancelled(db: Db, order: UUID) -> None:
 def refund_part(order: UUID, key: str, amount: int) -> None:
     """Has a worker refund the amount, once for each order and key.  Raises NotRefundable."""
     require_amount(amount)
-    if not key:
-        raise ValueError('a refund needs a key that tells it from the others of its order, such as the id of a return')
+    require_id(key, 'key')
     key = f'part:{key}'
     with database.transaction() as db:
         charge = lock_charge(db, order)

@@ -13,7 +13,7 @@ from .settings import NAMESPACE, database
 from .stripe_api import api, deadline_in
 from .tables import lock, query, rows
 
-HAS_ROW = 'SELECT payment_id FROM payment WHERE call_key = %s'
+CHARGED = ('succeeded', 'processing')
 
 
 def reconcile_after_restore(operation: str) -> None:
@@ -52,10 +52,15 @@ def find_lost_payments() -> None:
     intents = api(deadline_in()).v1.payment_intents.list({'created': {'gte': last_read()}, 'limit': 100})
     for intent in intents.auto_paging_iter():
         metadata = intent.metadata.to_dict()
-        if metadata.get('namespace') != NAMESPACE or query(HAS_ROW, metadata['call_key']):
+        if metadata.get('namespace') != NAMESPACE:
+            continue
+        if known := query('SELECT payment_id, intent FROM payment WHERE call_key = %s', metadata['call_key']):
+            if known[0].intent is None and intent.status in CHARGED:  # a renewal that was placed again just now
+                keep_intent(known[0].payment_id, intent.id)
+                close(known[0].payment_id, 'no_answer')
             continue
         status = intent.status if intent.status in CANNOT_CANCEL else cancel_intent(intent.id, deadline_in())
-        if status != 'canceled' and not put_back(intent, UUID(metadata['order']), status):
+        if status in CHARGED and not put_back(intent, UUID(metadata['order']), status):
             without_order.append(f'{intent.id} of order {metadata["order"]}')
     if without_order:
         raise LookupError(f'put back the orders of these charges, and run this again: {", ".join(without_order)}')

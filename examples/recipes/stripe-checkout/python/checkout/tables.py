@@ -32,3 +32,9 @@ def require_amount(amount: object) -> None:
     """The database would round 49.90 to 50 cents."""
     if not isinstance(amount, int):
         raise TypeError("an amount is an int in its currency's smallest unit, such as 4990 for 49.90 euros")
+
+
+def require_id(value: object, name: str) -> None:
+    """A missing key would be the same each time, so that a second refund or renewal passed for a repeat."""
+    if value is None or value == '':
+        raise ValueError(f'the {name} is missing')
