@@ -9,26 +9,26 @@ from builds import HERE, README, RESTORE, WORKERS, Build, copy_recipe
 
 from listings import listing_of
 
+MOCK = "host: '127.0.0.1', port: new URL(process.env.MOCK_URL ?? '').port, protocol: 'http'"
+ON_LOOPBACK = (
+    ('checkout/settings.ts', '10_000', '1000 * Number(process.env.TIMEOUT)'),
+    ('checkout/settings.ts', 'Millis: 5000', 'Millis: 60_000'),
+    ('checkout/stripe-api.ts', 'httpClient:', f'{MOCK}, httpClient:'),
+)
+OPTIONS = '--strict --noUncheckedIndexedAccess --skipLibCheck --module nodenext --target esnext --types node'.split()
+
 
 def typescript(folder):
+    copy_recipe('typescript', folder, *ON_LOOPBACK)
     package = Path(os.environ['IDEM_NODE_PACKAGE'])
     (folder / 'node_modules').mkdir()
     (folder / 'node_modules/pg-idem').symlink_to(package)
     (folder / 'node_modules/@types').symlink_to(package / 'node_modules/@types')
     for library in 'pg', 'stripe':
         (folder / 'node_modules' / library).symlink_to(package / 'test/node_modules' / library)
-    on_loopback = "host: '127.0.0.1', port: new URL(process.env.MOCK_URL ?? '').port, protocol: 'http', httpClient:"
-    files = {
-        'checkout.ts': source_of(
-            'checkout.ts', ('10_000', '1000 * Number(process.env.TIMEOUT)'), ('httpClient:', on_loopback),
-            ('Millis: 5000', 'Millis: 60_000'),
-        ),
-        'workers.ts': listing_of(README, WORKERS, 'ts'),
-        'reconcile.ts': listing_of(README, RESTORE, 'ts'),
-    }
-    for name, text in (files | {'package.json': '{"type": "module"}'}).items():
-        (folder / name).write_text(text)
+    (folder / 'package.json').write_text('{"type": "module"}')
+    (folder / 'workers.ts').write_text(listing_of(README, WORKERS, 'ts'))
+    (folder / 'reconcile.ts').write_text(listing_of(README, RESTORE, 'ts'))
     shutil.copy(HERE / 'driver.mjs', folder)
-    options = '--strict --skipLibCheck --module nodenext --target es2022 --types node'.split()
-    subprocess.run([package / 'node_modules/.bin/tsc', *options, *files], cwd=folder, check=True)
-    return Build(folder, ['node', 'driver.mjs'], [['node', 'workers.js']], ['node', 'reconcile.js'])
+    subprocess.run([package / 'node_modules/.bin/tsc', *OPTIONS, 'workers.ts', 'reconcile.ts'], cwd=folder, check=True)
+    return Build(folder, ['node', 'driver.mjs'], ['node', 'workers.js'], ['node', 'reconcile.js'])
