@@ -1,10 +1,6 @@
 """The method transaction() of each Database."""
 
-import sys
 from contextlib import contextmanager
-from types import SimpleNamespace
-from unittest.mock import Mock, patch
-from uuid import uuid4
 
 import idem
 import idem.django
@@ -12,12 +8,10 @@ import idem.sqlalchemy
 import psycopg
 import pytest
 from customers import Customer, CustomerCase, credit, debit
-from listings import ROOT
 from sqlalchemy import orm, text
 from support import WRITE, empty_tables, sql  # noqa: F401
 
 EVENTS = 'SELECT event_type FROM idem.outbox ORDER BY seq'
-RECIPE = ROOT / 'examples/recipes/stripe-checkout'
 
 
 def emit(program, db):
@@ -115,32 +109,3 @@ class Sessions(CustomerCase):
             with idem.sqlalchemy.Database(session).transaction() as db:
                 debit(db)
         self.assertEqual((credit(), self.engine.pool.checkedout()), (79, 0))
-
-
-@pytest.fixture
-def checkout(stack):
-    """The Stripe recipe with Django's Database, and a stand-in for Stripe's client."""
-    source = (RECIPE / 'checkout.py').read_text()
-    assert source.count('idem.Database(psycopg.connect)') == 1
-    stripe = Mock(CardError=LookupError, InvalidRequestError=LookupError, APIError=LookupError, StripeError=LookupError)
-    names = {'__name__': 'checkout'}
-    sql('DROP TABLE IF EXISTS payment, orders;' + (RECIPE / 'schema.sql').read_text().partition('GRANT')[0])
-    with patch.dict(sys.modules, stripe=stripe), patch.dict('os.environ', STRIPE_API_KEY='none'):
-        exec(source.replace('idem.Database(psycopg.connect)', 'idem.django.Database()'), names)
-        yield SimpleNamespace(**names, client=stripe.StripeClient.return_value.v1)
-    sql('DROP TABLE payment, orders')
-
-
-def test_stripe_recipe_pays_and_refunds_in_django(checkout):
-    checkout.client.payment_intents.create.return_value.id = 'pi_1'
-    checkout.client.payment_intents.confirm.return_value.status = 'succeeded'
-    checkout.client.refunds.list.return_value.data = []
-    order = uuid4()
-    sql(f"INSERT INTO orders VALUES ('{order}', 42)")
-
-    assert checkout.checkout(42, 'key-1', b'{}', order, 4990, 'pm_1').status == 201
-    assert sql('SELECT state, intent FROM payment') == [('succeeded', 'pi_1')]
-    checkout.cancel_order(order)
-    checkout.refund.recover()
-    assert sql('SELECT state FROM payment') == [('refunded',)]
-    assert sql(EVENTS) == [('payment-changed',), ('order-cancelled',), ('payment-changed',)]

@@ -46,6 +46,7 @@ def create_tables(schema):
     sql('DROP TABLE IF EXISTS orders, payment, refund, stripe_events CASCADE')
     sql(schema)
     sql(DURABILITY_TRIGGER)
+    stored_columns.cache_clear()
 
 
 def reset(order, amount):
@@ -56,10 +57,10 @@ def reset(order, amount):
 
 @cache
 def stored_columns(table):
-    """Their names and types."""
+    """Their names and types.  Before the migration, a table may be missing, and have none."""
     return dict(sql(
         """SELECT attname, atttypid::regtype::text FROM pg_attribute
-           WHERE attrelid = %s::regclass AND attnum > 0 AND attgenerated = '' AND NOT attisdropped""",
+           WHERE attrelid = to_regclass(%s) AND attnum > 0 AND attgenerated = '' AND NOT attisdropped""",
         table,
     ))
 
@@ -67,11 +68,9 @@ def stored_columns(table):
 def age(seconds, db=None):
     """Moves the times into the past.  copied_at stays, since it is only compared with that of a copy under way."""
     for table in 'idem.idempotency', 'payment', 'stripe_events':
-        if column('SELECT to_regclass(%s)', table) == [None]:  # before the migration
-            continue
         times = [name for name, kind in stored_columns(table).items() if 'zone' in kind and name != 'copied_at']
-        changes = ', '.join(f"{name} = {name} - interval '{seconds} s'" for name in times)
-        (db or session()).execute(f'UPDATE {table} SET {changes}')
+        if changes := ', '.join(f"{name} = {name} - interval '{seconds} s'" for name in times):
+            (db or session()).execute(f'UPDATE {table} SET {changes}')
 
 
 def blocked_sessions():

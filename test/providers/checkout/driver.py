@@ -21,12 +21,12 @@ workers = []
 
 
 def check_out(key, body, order, amount, payment_method, stripe_customer):
-    response = checkout.checkout(42, key, body.encode(), order, int(amount), payment_method, stripe_customer or None)
+    response = checkout.checkout(42, key, body.encode(), order, json.loads(amount), payment_method, stripe_customer or None)
     return f'{response.status} {response.body.decode()}'
 
 
 def renew(customer, subscription, period, amount, *rest):
-    return str(checkout.renew(int(customer), subscription, date.fromisoformat(period), int(amount), *rest))
+    return str(checkout.renew(int(customer), subscription, date.fromisoformat(period), json.loads(amount), *rest))
 
 
 def start(operation, job):
@@ -48,8 +48,9 @@ COMMANDS = {
     'cancel_order': checkout.cancel_order,
     'stop_payment': checkout.stop_payment,
     'close_abandoned': checkout.close_abandoned,
-    'refund_part': lambda order, key, amount: checkout.refund_part(order, key, int(amount)),
-    'close_refund': lambda order, key, amount: checkout.close_refund(order, key, int(amount)),
+    'refund_part': lambda order, key, amount: checkout.refund_part(order, key, json.loads(amount)),
+    'close_refund': lambda order, key, amount: checkout.close_refund(order, key, json.loads(amount)),
+    'copy_ledger': checkout.copy_ledger,
     'renew': renew,
     'retry_renewal': checkout.retry_renewal,
     'reconcile_after_restore': checkout.reconcile_after_restore,

@@ -104,6 +104,7 @@ def migrate(world, new_shop):
         program, log = new_shop.start([sys.executable, 'migrate.py'], user=column('SELECT current_user')[0])
         if program.wait(120) != 0:
             world.shop = old_shop
+    database.stored_columns.cache_clear()
     return program.returncode, log.read_text()
 
 

@@ -9,8 +9,7 @@ from pathlib import Path
 
 import psycopg
 import stripe
-from checkout import close_refund, database
-from checkout.ledger import copy_ledger
+from checkout import close_refund, copy_ledger, database
 from checkout.stripe_api import api, deadline_in, describe
 from checkout.tables import query
 
@@ -44,7 +43,7 @@ def main() -> None:
         with database.transaction() as db:
             db.execute(Path(__file__).with_name('migrate.sql').read_text())
     for (intent_id,) in query("SELECT intent FROM refundable JOIN payment USING (intent) WHERE copied_at = 'epoch'"):
-        copy_ledger(intent_id, deadline_in())
+        copy_ledger(intent_id)
     for order, key in query(SECOND_ROWS):
         close_refund(order, key)
     [(waiting,)] = query('SELECT count(*) AS waiting FROM refund_for_a_person')

@@ -6,6 +6,7 @@
  */
 
 export { closeAbandoned, receive } from './checkout/events.js';
+export { copyLedger } from './checkout/ledger.js';
 export { cancelOrder, stopPayment } from './checkout/outcomes.js';
 export {
   ask,

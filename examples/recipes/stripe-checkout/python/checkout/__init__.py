@@ -5,6 +5,7 @@ that an order or a payment is the customer's, and call these functions outside a
 """
 
 from .events import close_abandoned, receive
+from .ledger import copy_ledger
 from .outcomes import cancel_order, stop_payment
 from .payments import NotPayable, ask, checkout, client_secret, pay, renew, renewal, retry_renewal
 from .refunds import NotRefundable, ask_refund, close_refund, refund, refund_part
@@ -23,6 +24,7 @@ __all__ = [
     'client_secret',
     'close_abandoned',
     'close_refund',
+    'copy_ledger',
     'database',
     'pay',
     'receive',

@@ -53,7 +53,7 @@ def follow_charge(intent_id: str | None) -> None:
     if intent_id:
         for payment_id in open_payments('intent = %s', intent_id):  # the news of a refund can overtake its charge's
             close(payment_id, 'cancelled_at_stripe')
-        copy_ledger(intent_id, deadline_in())
+        copy_ledger(intent_id)
 
 
 def close_abandoned() -> None:

@@ -7,15 +7,16 @@ import idem
 import stripe
 
 from .settings import database
-from .stripe_api import api
+from .stripe_api import api, deadline_in
 from .tables import Db, lock, query, rows
 
 FAILED_REFUND = ('failed', 'canceled')
 HARMLESS_DISPUTE = ('won', 'warning_needs_response', 'warning_under_review', 'warning_closed')
 
 
-def copy_ledger(intent_id: str, deadline: float) -> None:
+def copy_ledger(intent_id: str, deadline: float | None = None) -> None:
     """The one place that stores Stripe's refunds and disputes.  Of two copies, the one that began later stands."""
+    deadline = deadline or deadline_in()
     charges = query('SELECT order_id, payment_id, now() FROM refundable WHERE intent = %s', intent_id)
     for order, payment_id, began in charges:
         params: Any = {'payment_intent': intent_id, 'limit': 100}

@@ -50,7 +50,7 @@ def close_refund(order: UUID, key: str, paid_otherwise: int = 0) -> None:
     """Closes a row of refund_for_a_person.  To pay outside Stripe, call it first, and pay only if it does not raise."""
     require_amount(paid_otherwise)
     for (intent_id,) in query('SELECT intent FROM refundable WHERE order_id = %s', order):
-        copy_ledger(intent_id, deadline_in())  # the money may have gone back meanwhile
+        copy_ledger(intent_id)  # the money may have gone back meanwhile
     with database.transaction() as db:
         charge = lock_charge(db, order)
         found = rows(db, 'SELECT owed FROM refund_for_a_person WHERE order_id = %s AND key = %s', order, key)

@@ -59,7 +59,7 @@ async function followCharge(intentId: string | null): Promise<void> {
     for (const paymentId of await openPayments('intent = $1', intentId)) {
       await close(paymentId, { reason: 'cancelled_at_stripe' });
     }
-    await copyLedger(intentId, deadlineIn());
+    await copyLedger(intentId);
   }
 }
 

@@ -3,13 +3,13 @@
 import type { PoolClient } from 'pg';
 import type Stripe from 'stripe';
 import { database, idem } from './settings.js';
-import { stripe, until } from './stripe-api.js';
+import { deadlineIn, stripe, until } from './stripe-api.js';
 import { lock, only, query, rows } from './tables.js';
 
 const HARMLESS_DISPUTE = new Set(['won', 'warning_needs_response', 'warning_under_review', 'warning_closed']);
 
 /** The one place that stores Stripe's refunds and disputes. Of two copies, the one that began later stands. */
-export async function copyLedger(intentId: string, deadline: number): Promise<void> {
+export async function copyLedger(intentId: string, deadline = deadlineIn()): Promise<void> {
   const charges = await query<{ order_id: string; payment_id: string; began: string }>(
     'SELECT order_id, payment_id, to_json(now()) AS began FROM refundable WHERE intent = $1', // a Date is too coarse
     intentId,

@@ -78,11 +78,9 @@ export async function refundPart(order: string, key: string, amount: number): Pr
 /** Closes a row of refund_for_a_person. To pay outside Stripe, call it first, and pay only if it does not throw. */
 export async function closeRefund(order: string, key: string, paidOtherwise = 0): Promise<void> {
   requireAmount(paidOtherwise);
-  for (const { intent } of await query<{ intent: string }>(
-    'SELECT intent FROM refundable WHERE order_id = $1',
-    order,
-  )) {
-    await copyLedger(intent, deadlineIn()); // the money may have gone back meanwhile
+  const charges = await query<{ intent: string }>('SELECT intent FROM refundable WHERE order_id = $1', order);
+  for (const { intent } of charges) {
+    await copyLedger(intent); // the money may have gone back meanwhile
   }
   await database.transaction(async (tx) => {
     const charge = await lockCharge(tx, order);
