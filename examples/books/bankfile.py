@@ -18,7 +18,8 @@ DECIMALS = (dict.fromkeys('BIF CLP DJF GNF ISK JPY KMF KRW PYG RWF UGX VND VUV X
 REQUIRED = {'payment', 'reference', 'amount', 'date'}
 FIELDS = REQUIRED | {'currency', 'kind', 'status', 'direction', 'entry', 'reversed', 'debit',
                      'net_amount', 'net_debit', 'net_currency', 'balance_amount', 'balance_currency'}
-KINDS = {'capture', 'reversal', 'refund', 'fee', 'payout', 'other'}
+RECIPE_KINDS = {'refund_failure', 'dispute', 'dispute_reversal'}      # only the Stripe recipe's books compare these
+KINDS = {'capture', 'reversal', 'refund', 'fee', 'payout', 'other'} | RECIPE_KINDS
 STATUSES = {'done', 'pending', 'failed'}
 NEED_STATUS = {'capture', 'refund', 'reversal'}
 DIRECTIONS = {'credit', 'debit'}

@@ -1,4 +1,4 @@
--- Part of schema.sql: what the bank has kept of each capture, and how that differs from the payments.
+-- Part of schema.sql: what the bank has kept of each capture, and how that differs from books.payment.
 
 -- The lines with an id that a row of books.capture is the sum of.
 CREATE TABLE IF NOT EXISTS books.capture_entry (
@@ -21,7 +21,7 @@ WHERE m.kind = 'reversal';
 -- Each capture with its payment.  Payments share a call key if a client reuses its key after the record has expired.
 CREATE OR REPLACE VIEW books.assigned AS
 SELECT c.*, p.payment_id AS owner, p.amount_cents AS ours, p.currency AS our_currency,
-	p.state IN ('UNKNOWN', 'PENDING') AS open, p.state = 'AUTHORIZED' AND btrim(p.acquirer_ref) = c.acquirer_ref AS booked,
+	p.state IN ('UNKNOWN', 'PENDING') AS open, p.state = 'AUTHORIZED' AND p.reference = c.acquirer_ref AS booked,
 	c.amount_cents + coalesce(r.amount_cents, 0) AS kept,
 	r.capture_ref IS NOT NULL OR e.acquirer_ref IS NOT NULL OR c.amount_cents = 0 AS amended
 FROM books.capture AS c
@@ -29,30 +29,33 @@ LEFT JOIN (SELECT capture_ref, sum(amount_cents)::bigint AS amount_cents FROM bo
 	ON r.capture_ref = c.acquirer_ref
 LEFT JOIN (SELECT acquirer_ref FROM books.capture_entry GROUP BY 1 HAVING count(*) > 1) AS e ON e.acquirer_ref = c.acquirer_ref
 LEFT JOIN LATERAL (
-	SELECT * FROM payments.payment AS p
-	WHERE c.payment_id IN (p.payment_id, p.call_key) OR c.payment_id IS NULL AND btrim(p.acquirer_ref) = c.acquirer_ref
-	ORDER BY (btrim(p.acquirer_ref) = c.acquirer_ref) IS TRUE DESC,
+	SELECT * FROM books.payment AS p
+	WHERE c.payment_id IN (p.payment_id, p.call_key) OR c.payment_id IS NULL AND p.reference = c.acquirer_ref
+	ORDER BY (p.reference = c.acquirer_ref) IS TRUE DESC,
 		abs(c.captured_on - (p.created_at AT TIME ZONE 'UTC')::date), p.payment_id
 	LIMIT 1) AS p ON true;
+
+-- The days from which on the periods have no gap, without the last one, whose lines may be booked on the next.
+CREATE OR REPLACE VIEW books.covered AS
+SELECT daterange(lower(days), upper(days) - 1) AS days
+FROM unnest((SELECT range_agg(days) FROM books.period)) AS periods (days) ORDER BY periods.days DESC LIMIT 1;
 
 CREATE OR REPLACE VIEW books.comparison AS
 WITH assigned AS (TABLE books.assigned),
 -- Payments without their capture.  The planner can't estimate an anti-join here, and may make it a nested loop.
 uncaptured AS (
 	SELECT payment_id
-	FROM (SELECT payment_id, false FROM payments.payment UNION ALL SELECT owner, true FROM assigned WHERE booked OR open AND kept <> 0)
+	FROM (SELECT payment_id, false FROM books.payment UNION ALL SELECT owner, true FROM assigned WHERE booked OR open AND kept <> 0)
 		AS sides (payment_id, captured)
 	GROUP BY payment_id HAVING NOT bool_or(captured)
 ),
 -- A payment can be missing only if the periods have no gap from its day on, and include the day after its last call.
 due AS (
-	SELECT p.* FROM uncaptured JOIN payments.payment AS p USING (payment_id)
+	SELECT p.* FROM uncaptured JOIN books.payment AS p USING (payment_id)
 	LEFT JOIN idem.idempotency AS r
 		ON (r.principal_id, r.idempotency_key) = (p.principal_id, p.idempotency_key) AND r.state <> 'COMPLETED'
 	WHERE p.created_at IS NOT NULL AND daterange((p.created_at AT TIME ZONE 'UTC')::date,
-		(greatest(p.created_at, r.call_deadline) AT TIME ZONE 'UTC')::date, '[]') <@ (
-		SELECT daterange(lower(days), upper(days) - 1)
-		FROM unnest((SELECT range_agg(days) FROM books.period)) AS days ORDER BY days DESC LIMIT 1)
+		(greatest(p.created_at, r.call_deadline) AT TIME ZONE 'UTC')::date, '[]') <@ (TABLE books.covered)
 ),
 -- The latest capture without a payment, for each amount; NULL for those without a key, which may have any.
 unassigned AS MATERIALIZED (
@@ -107,8 +110,3 @@ SELECT concat_ws(':', payment_id, acquirer_ref,
 		CASE WHEN result = 'other currency' THEN theirs || their_currency WHEN result = 'other amount' OR amended THEN theirs::text END) AS difference,
 	result, ours, theirs, payment_id, acquirer_ref, our_currency, their_currency
 FROM compared;
-
--- The queue: a difference leaves it when it is repaired.
-CREATE OR REPLACE VIEW books.difference AS
-SELECT * FROM books.comparison
-WHERE result <> 'matched' AND difference NOT IN (SELECT difference FROM books.correction);

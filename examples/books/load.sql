@@ -79,8 +79,8 @@ BEGIN
 	PERFORM books.refuse(format('line %s: %s is another spelling of %s; load only original files', line, i.acquirer_ref, known.ref))
 	FROM incoming AS i JOIN (
 		SELECT payment_id, acquirer_ref FROM books.capture
-		UNION ALL SELECT payment_id, btrim(acquirer_ref) FROM payments.payment
-		UNION ALL SELECT call_key, btrim(acquirer_ref) FROM payments.payment WHERE call_key IS NOT NULL
+		UNION ALL SELECT payment_id, reference FROM books.payment
+		UNION ALL SELECT call_key, reference FROM books.payment WHERE call_key IS NOT NULL
 	) AS known (payment_id, ref) ON books.folded(known.ref) = books.folded(i.acquirer_ref)
 	WHERE kind = 'capture' AND known.ref <> i.acquirer_ref AND known.payment_id IS NOT DISTINCT FROM i.payment_id
 		AND (books.unformatted(known.ref) = books.unformatted(i.acquirer_ref) OR i.acquirer_ref LIKE '%0'
@@ -92,7 +92,7 @@ BEGIN
 	-- Overwriting such a capture would leave its payment "not captured".
 	PERFORM books.refuse(format('line %s: %s is already loaded for another payment, %s', line, i.acquirer_ref, c.payment_id))
 	FROM incoming AS i JOIN books.capture AS c USING (acquirer_ref)
-	WHERE kind = 'capture' AND i.payment_id <> c.payment_id AND NOT EXISTS (SELECT FROM payments.payment AS p
+	WHERE kind = 'capture' AND i.payment_id <> c.payment_id AND NOT EXISTS (SELECT FROM books.payment AS p
 		WHERE (p.payment_id, p.call_key) IN ((i.payment_id, c.payment_id), (c.payment_id, i.payment_id)));
 
 	PERFORM books.refuse(format('line %s: %s is already loaded in another currency, %s', line, acquirer_ref, c.currency))

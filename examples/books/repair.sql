@@ -18,10 +18,17 @@ FROM idem_try_insert('books', 'repair:' || :'difference', sha256(convert_to(:'de
 \if :run
 	SELECT books.refuse('no such difference is in the queue')
 	WHERE NOT EXISTS (SELECT FROM books.difference WHERE difference = :'difference') \g /dev/null
-	SELECT payment_id, result, coalesce(p.state IN ('UNKNOWN', 'PENDING'), false) AS unknown
-	FROM books.difference LEFT JOIN payments.payment AS p USING (payment_id) WHERE difference = :'difference' \gset
+	SELECT to_regclass('books.refund_comparison') IS NOT NULL AS recipe \gset
+	\if :recipe
+		SELECT result FROM books.difference WHERE difference = :'difference' \gset
+	\else
+		SELECT payment_id, result, coalesce(p.state IN ('UNKNOWN', 'PENDING'), false) AS unknown
+		FROM books.difference LEFT JOIN payments.payment AS p USING (payment_id) WHERE difference = :'difference' \gset
+	\endif
 
-	\if :unknown
+	\if :recipe
+		CALL books.note_decision(:'difference', :'decision');
+	\elif :unknown
 		SELECT books.refuse(:'result' || ': the file does not settle this payment; ask the bank, then use examples/resolve')
 		WHERE :'result' NOT IN ('theirs only', 'not captured') \g /dev/null
 

@@ -1,21 +1,17 @@
--- Adds the books to a database that has payments.payment, or updates those of an earlier release.  Does nothing the second time.
+-- Adds the books to a database that has payments.payment or the tables of the Stripe recipe, or updates those of an
+-- earlier release.  Does nothing the second time.
 
 \set ON_ERROR_STOP on
-SELECT to_regclass('books.period') IS NULL AS lacks_tables, to_regclass('books.capture_entry') IS NULL AS outdated \gset
--- compare.sql runs this file too, maybe as a role that can't replace the procedures.
-SELECT to_regproc('books.refuse_resaved_lines') IS NULL
-	AND EXISTS (SELECT FROM pg_proc WHERE oid = to_regproc('books.load') AND pg_has_role(proowner, 'USAGE')) AS lacks_checks \gset
+-- repair.sql runs this file too, maybe as a role that can't replace the procedures.
+SELECT to_regclass('books.period') IS NULL AS lacks_tables,
+	to_regclass('books.capture_entry') IS NULL OR to_regproc('books.refuse_resaved_lines') IS NULL
+		AND EXISTS (SELECT FROM pg_proc WHERE oid = to_regproc('books.load') AND pg_has_role(proowner, 'USAGE'))
+		AS outdated \gset
 \if :outdated
 BEGIN;
 SET LOCAL client_min_messages = warning;
 
 \if :lacks_tables
--- Existing payments get no time, so they are never reported as missing at the bank.
-ALTER TABLE payments.payment ADD IF NOT EXISTS created_at timestamptz, ADD IF NOT EXISTS call_key uuid;
-ALTER TABLE payments.payment ALTER created_at SET DEFAULT now();
-CREATE INDEX ON payments.payment (call_key);
-CREATE INDEX ON payments.payment (btrim(acquirer_ref));
-
 CREATE SCHEMA IF NOT EXISTS books;
 
 -- payment_id is what the bank was given: a payment's id or its call key.
@@ -55,11 +51,14 @@ CREATE TYPE books.entry AS (line bigint, kind text, entry_ref text, acquirer_ref
 	amount_cents bigint, currency text, booked_on date);
 \endif
 
-\ir comparison.sql
-\ir load.sql
-COMMIT;
-\elif :lacks_checks
-BEGIN;
+-- The recipe's table can have this name too.
+SELECT EXISTS (SELECT FROM pg_attribute WHERE attrelid = to_regclass('payments.payment') AND attname = 'amount_cents')
+	AS has_service \gset
+\if :has_service
+\ir payment-service.sql
+\else
+\ir stripe-checkout.sql
+\endif
 \ir load.sql
 COMMIT;
 \endif
