@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
 import csvfile
-from csvfile import plain, shown, spellings
+from csvfile import plain, shown
 
 # ISO 4217; other currencies have two decimals.
 DECIMALS = (dict.fromkeys('BIF CLP DJF GNF ISK JPY KMF KRW PYG RWF UGX VND VUV XAF XOF XPF'.split(), 0)
@@ -24,7 +24,7 @@ STATUSES = {'done', 'pending', 'failed'}
 NEED_STATUS = {'capture', 'refund', 'reversal'}
 DIRECTIONS = {'credit', 'debit'}
 ABSENT = {'payment': 'captures are matched by their reference', 'currency': 'currencies are not compared',
-          'kind': 'every line is a capture'}
+          'kind': 'every line is a capture', 'status': 'no line is pending or failed'}
 UUID = re.compile('[0-9a-fA-F]{8}(-?[0-9a-fA-F]{4}){3}-?[0-9a-fA-F]{12}')
 
 
@@ -52,7 +52,7 @@ class Vocabulary:
     def __init__(self, column: str, title: str, section: dict[str, list[str]], known: Collection[str]) -> None:
         check_section(section, known)
         self.column, self.title = column, title
-        self.meanings = {word: meaning for meaning, words in section.items() for word in spellings(words)}
+        self.meanings = {plain(word): meaning for meaning, words in section.items() for word in words}
 
     def read(self, row: dict[str, str], default: str) -> str:
         """The default is for a file without the column."""
@@ -79,6 +79,11 @@ class Layout:
     directions: dict[str, list[str]] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
+        if 'status' not in self.columns:
+            raise ValueError('[columns] needs status, or a declined payment would count as captured; '
+                             'if the file has no such column, write status = []')
+        if self.columns['status'] == []:
+            self.columns = {name: headings for name, headings in self.columns.items() if name != 'status'}
         check_section(self.columns, FIELDS)
         self.kind = Vocabulary('kind', 'kinds', self.kinds, KINDS)
         self.status = Vocabulary('status', 'statuses', self.statuses, STATUSES)
@@ -98,8 +103,9 @@ class Layout:
         if missing := required - (self.columns.keys() - self.optional):
             raise ValueError(f'[columns] needs {", ".join(sorted(missing))}')
 
-    def read(self, file: BinaryIO, mark: str | None = None, order: str | None = None) -> Iterator[Entry]:
-        table = csvfile.Table(file, self.columns, self.optional, self.skip)
+    def read(self, file: BinaryIO, mark: str | None = None, order: str | None = None,
+             encoding: str = csvfile.UTF_8) -> Iterator[Entry]:
+        table = csvfile.Table(file, self.columns, self.optional, self.skip, encoding)
         self.check_header(table)
         for number, row in table:
             try:
@@ -113,7 +119,7 @@ class Layout:
     def check_header(self, table: csvfile.Table) -> None:
         amounts, currencies = self.columns['amount'], self.columns.get('currency', [])
         for pair in zip(amounts, currencies, strict=True) if len(amounts) == len(currencies) > 1 else ():
-            if len({table.headings.isdisjoint(spellings([name])) for name in pair}) > 1:
+            if len({plain(name) in table.headings for name in pair}) > 1:
                 raise ValueError(f'line {table.first - 1}: the columns {pair[0]} and {pair[1]} go together')
         for name, effect in ABSENT.items():
             if name in self.optional and not table.places[name]:
@@ -173,5 +179,7 @@ def layout(name: str) -> Layout:
         raise ValueError(f'layout {name}: it must be one of {built_in}, or a path that ends in .toml')
     try:
         return Layout(**tomllib.loads(path.read_text('utf-8-sig')))
+    except UnicodeDecodeError as error:
+        raise ValueError(f'layout {name}: save it as UTF-8') from error
     except (OSError, TypeError, ValueError) as error:
         raise ValueError(f'layout {name}: {error}') from error

@@ -1,6 +1,6 @@
 """Reads CSV files as spreadsheets and editors save them.  What is malformed or ambiguous raises ValueError."""
 
-import codecs
+import argparse
 import csv
 import io
 import re
@@ -12,18 +12,13 @@ from itertools import islice
 from typing import BinaryIO
 
 LOOKAHEAD = 100     # lines that a title, or a quoted cell, may take
-CODE_PAGES = [f'cp{number}' for number in (874, *range(1250, 1259))]
+UTF_8 = 'utf-8-sig'     # with or without a byte order mark
 MARKS = {'point': '.', 'comma': ','}
 NUMBERS = {name: re.compile(rf"([-+]?)(\d{{1,18}}|[1-9]\d{{0,2}}(?:[{group} '’\xa0\u202f]\d{{3}}){{1,5}})"
                             rf'(?:[{MARKS[name]}](\d{{1,18}}))?', re.ASCII)
            for name, group in (('point', ','), ('comma', '.'))}
 DATE = re.compile(r'(\d{1,4})([-/.])(\d\d?)\2(\d{1,4})(?:[ T]\d\d?:\d\d[\d:.]*(?: ?[AP]M|Z| ?[-+][\d:]+)?)?',
                   re.ASCII)
-
-# Bytes that are not UTF-8 come from a code page, and are read as Latin-1.  Ids, amounts and dates are ASCII in all of
-# them; for headings and other words, see spellings.
-codecs.register_error('codepage', lambda error: (error.object[error.start:error.end].decode('latin-1'), error.end)
-                      if isinstance(error, UnicodeDecodeError) else codecs.strict_errors(error))
 
 
 def shown(value: str) -> str:
@@ -67,47 +62,48 @@ def plain(name: str) -> str:
     return re.sub(r'[\W_]', '', name).lower()
 
 
-def spellings(names: Sequence[str]) -> list[str]:
-    """The plain forms in which these names are read from a file in Unicode or in a Windows code page."""
-    found = []
-    for name in names:
-        found.append(plain(name))
-        for page in CODE_PAGES:
-            with suppress(UnicodeEncodeError):      # not that language's page
-                found.append(plain(name.encode(page).decode('latin-1')))
-    return list(dict.fromkeys(filter(None, found)))
+def add_encoding_option(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument('--encoding', default=UTF_8, help="the file's, such as cp1252 or utf-16 (default: UTF-8)")
 
 
-def encoding_of(start: bytes) -> str:
-    if start.startswith((codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE)):
-        return 'utf-32'
-    if start.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        return 'utf-16'
-    if start.startswith((b'PK\3\4', b'\xd0\xcf\x11\xe0')):
-        raise ValueError('this is a workbook or an archive: save it as CSV')
-    return {0: 'utf-16-be', 1: 'utf-16-le'}.get(start.find(0), 'utf-8-sig')
+def text_of(file: BinaryIO, encoding: str) -> io.TextIOWrapper:
+    """Decodes all of the file first, so that no row is acted on if a later one is no text."""
+    file.seek(0)
+    try:
+        text = io.TextIOWrapper(file, encoding)
+        while part := text.read(2 ** 16):
+            if '\0' in part:
+                raise UnicodeError('no text has a zero character')
+    except LookupError as error:
+        raise ValueError(f'--encoding: {shown(encoding)} is unknown') from error
+    except UnicodeError as error:
+        raise ValueError(f'this is not text in {"UTF-8" if encoding == UTF_8 else encoding}: '
+                         'save it as "CSV UTF-8", or name its encoding with --encoding') from error
+    text.seek(0)
+    return text
 
 
-def cells_of(line: str, separator: str) -> list[str]:
-    return next(csv.reader([line[:csv.field_size_limit()]], delimiter=separator, skipinitialspace=True))
+def cells_of(text: str, separator: str) -> list[str]:
+    """The first row of a text."""
+    lines = io.StringIO(text.removeprefix('\ufeff')[:csv.field_size_limit()])
+    return next(csv.reader(lines, delimiter=separator, skipinitialspace=True), [])
 
 
 class Table:
     """The rows of a seekable file, read once.  columns gives the headings that each field may have.
 
-    A report with sections has rows that begin with a cell in skip, and may repeat its header.
+    A report with sections has rows that begin with a cell in skip, and may repeat its header.  If all values of a
+    field match a pattern, shapes has it, so that a title in that column is not taken for one.
     """
 
     def __init__(self, file: BinaryIO, columns: Mapping[str, Sequence[str]], optional: Collection[str] = (),
-                 skip: Collection[str] = ()) -> None:
+                 skip: Collection[str] = (), encoding: str = UTF_8,
+                 shapes: Mapping[str, re.Pattern[str]] | None = None) -> None:
         self.skip = skip
         self.cells: list[str] = []      # of the current row
-        file.seek(0)
-        encoding = encoding_of(file.read(4))
-        file.seek(0)
-        self.text = io.TextIOWrapper(file, encoding, 'codepage' if encoding == 'utf-8-sig' else 'replace')
+        self.text = text_of(file, encoding)
         required = missing = [field for field in columns if field not in optional]
-        wanted = {field: spellings(headings) for field, headings in columns.items()}
+        wanted = {field: [plain(name) for name in headings] for field, headings in columns.items()}
         titles: list[str] = []
         for number, line in enumerate(islice(self.text, LOOKAHEAD), 1):
             for separator in ',;\t|':
@@ -130,20 +126,28 @@ class Table:
                 self.header, self.headings = [cell.strip() for cell in cells], set(names)
                 self.first, self.separator, self.places, self.width = number + 1, separator, places, len(names)
                 self.named = max(place for place, name in enumerate(names, 1) if name)
-                self.check_titles(titles, len(required))
+                self.check_titles(titles, required, shapes or {})
                 return
             titles.append(line)
-        raise ValueError('found no header with ' + ', '.join(columns[field][0] for field in missing))
+        raise ValueError('found no header with ' + ', '.join(dict.fromkeys(columns[field][0] for field in missing)))
 
-    def check_titles(self, titles: list[str], required: int) -> None:
-        """Sorting a sheet can move its header below data, which must not pass for a title."""
-        for number, line in enumerate(titles, 1):
-            filled = {place: cell.strip() for place, cell in enumerate(cells_of(line, self.separator)) if cell.strip()}
-            if filled.get(0) in self.skip:
+    def check_titles(self, titles: list[str], required: list[str], shapes: Mapping[str, re.Pattern[str]]) -> None:
+        """Sorting a sheet can move its header below data, which must not pass for a title.
+
+        A row could be data if it has each required field.  Since data can have gaps, three values with a number among
+        them are enough too.
+        """
+        for start in range(len(titles)):
+            cells = [cell.strip() for cell in cells_of(''.join(titles[start:]), self.separator)]
+            if not cells or cells[0] in self.skip:
                 continue
-            if len(filled) >= required and any(pattern.fullmatch(filled.get(place, ''))
-                                               for place in self.used for pattern in NUMBERS.values()):
-                raise ValueError(f'line {number}: data above the header: move the header up or delete this line')
+            cells += [''] * self.width
+            row, values = self.named_values(cells), [cells[place] for place in self.used if cells[place]]
+            is_whole = all(shapes[name].fullmatch(row[name]) if name in shapes else row[name] for name in required)
+            has_number = any(pattern.fullmatch(value) for value in values for pattern in NUMBERS.values())
+            if is_whole or len(values) >= 3 and has_number:
+                raise ValueError(f'line {start + 1}: this could be data above the header: '
+                                 f'move the header up from line {self.first - 1}, or delete the line if it is a title')
 
     def __iter__(self) -> Iterator[tuple[int, dict[str, str] | ValueError]]:
         """The line number of each row that is not empty, with its fields or what is wrong with it."""
@@ -182,7 +186,10 @@ class Table:
         fits = len(cells) >= self.named if self.named - 1 in self.used else len(cells) == self.width
         if not fits or any(cells[self.named:]):
             raise ValueError(f'{len(cells)} columns in place of {self.named}')
-        if any('\n' in cells[place] or '\0' in cells[place] for place in self.used):
-            raise ValueError('a value has a line break or a zero byte')
+        if any('\n' in cells[place] for place in self.used):
+            raise ValueError('a value has a line break')
+        return self.named_values(cells)
+
+    def named_values(self, cells: list[str]) -> dict[str, str]:
         return {field: next((cells[place] for place in found if cells[place]), '')
                 for field, found in self.places.items() if found}

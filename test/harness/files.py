@@ -6,6 +6,7 @@ import os
 import random
 import re
 import sys
+import tomllib
 import unittest
 from datetime import date
 from pathlib import Path
@@ -19,10 +20,13 @@ ROUNDS = 20_000 if os.environ.get('IDEM_LONG') else 300
 COLUMNS = {name: [name] for name in ('student_id', 'amount')}
 SAMPLES = {name: (ROOT / f'test/data/settlement-{name}.csv').read_bytes() for name in ('stripe', 'adyen')}
 PAYPAL = (ROOT / 'test/data/settlement-paypal.csv').read_bytes()
+FEES = 'student_id', 'offering_id', 'term', 'amount'
+BOOKS_README = (ROOT / 'examples/books/README.md').read_text()
+OWN_LAYOUT = re.search('## Your own layout\n[^#]*?```toml\n(.*?)```', BOOKS_README, re.DOTALL)[1]
 
 
-def rows(content):
-    return list(csvfile.Table(io.BytesIO(content), COLUMNS))
+def rows(content, columns=COLUMNS, **options):
+    return list(csvfile.Table(io.BytesIO(content), columns, **options))
 
 
 class Files(unittest.TestCase):
@@ -44,10 +48,28 @@ class Files(unittest.TestCase):
                 table.append([name + pick(['', ' ']), number, pick(['', 'é;"', 'a\n1,2,3\nb'])])
                 table += pick([[], [[''] * 3]])
             writer.writerows([row[place] for place in order] for row in table)
-            content = text.getvalue().replace('\r\n', pick(['\n', '\r', '\r\n'])).encode(
-                pick(['utf-8', 'utf-8-sig', 'utf-16', 'utf-16-be', 'utf-16-le', 'utf-32', 'cp1252']))
-            self.assertEqual([(row['student_id'], csvfile.amount(row['amount'], 2)) for _, row in rows(content)],
-                             wanted, content)
+            saved, named = pick([('utf-8', csvfile.UTF_8), ('utf-8-sig', csvfile.UTF_8), ('utf-8-sig', 'utf-8'),
+                                 *((name, name) for name in ('utf-16', 'utf-16-be', 'utf-32', 'cp1252', 'mac-roman'))])
+            content = text.getvalue().replace('\r\n', pick(['\n', '\r', '\r\n'])).encode(saved)
+            self.assertEqual([(row['student_id'], csvfile.amount(row['amount'], 2))
+                              for _, row in rows(content, encoding=named)], wanted, content)
+
+    def test_other_encodings_must_be_named(self):
+        for encoding, name in (('cp1251', 'Заказ-7'), ('cp1250', 'Łódź-7'), ('cp1252', 's-7'), ('cp932', '注文-7'),
+                               ('gbk', '订单-7'), ('utf-16', 's-7'), ('utf-16-le', 's-7'), ('utf-32', 's-7')):
+            content = f'student_id;amount\n{name};1’250.00\n'.encode(encoding)
+            self.assertRaisesRegex(ValueError, 'not text in UTF-8: .*"CSV UTF-8".*--encoding', rows, content)
+            (_, row), = rows(content, encoding=encoding)
+            self.assertEqual((row['student_id'], csvfile.amount(row['amount'], 2)), (name, 125_000))
+
+    def test_no_row_comes_before_a_refusal(self):
+        start = b'student_id,amount\n' + b's-1,1\n' * 50_000
+        for content in start + b's\xfc,1\n', start + b's\xc3', start + b'\0', b'PK\3\4\x14\0':
+            self.assertRaisesRegex(ValueError, 'CSV UTF-8', csvfile.Table, io.BytesIO(content), COLUMNS)
+        for encoding in 'ascii', 'utf-16':
+            self.assertRaisesRegex(ValueError, f'not text in {encoding}', rows, start + b'\xfc', encoding=encoding)
+        for encoding in 'ansi-7', 'hex':
+            self.assertRaisesRegex(ValueError, '--encoding: .* is unknown', rows, start, encoding=encoding)
 
     def test_amounts(self):
         for text in '1.200', '1,200':
@@ -69,8 +91,39 @@ class Files(unittest.TestCase):
         self.assertRaisesRegex(ValueError, 'two columns', rows, b'student_id,amount,Amount\n')
 
     def test_sorted_header_drops_no_rows(self):
-        self.assertRaisesRegex(ValueError, 'line 2: .*above the header', rows, b'Fees\ns-1;49,90\nstudent_id;amount\n')
-        self.assertEqual(len(rows(b'Fees,March\n,2027\nstudent_id,amount\ns-1,1\n')), 1)
+        columns, table = {name: [name] for name in FEES}, f'note,{",".join(FEES)}\n,s-2,a,2027-spring,1\n'
+        for above in (',s-1,a,2027-spring,49.90', ',s-1,a,2027-spring,€49.90', ',s-1,,2027-spring,49.90',
+                      '"two\nlines",s-1,a,2027-spring,49.90'):
+            self.assertRaisesRegex(ValueError, 'line 2: .*above the header', rows,
+                                   f'"Fees\n{above}\n{table}'.encode(), columns)
+        for title in 'Fees', 'Fees,,,,', 'Fees,March,2027', 'Days:,2027-03-01,to,2027-03-31', ',Total:,,,269.70':
+            self.assertEqual(len(rows(f'{title}\n\n{table}'.encode(), columns)), 1)
+
+    def test_title_in_the_only_column(self):
+        columns, shapes = {'key': ['key']}, {'key': re.compile('k-[0-9]')}
+        self.assertRaisesRegex(ValueError, 'line 1: .*above the header', rows, b'Anna\nkey\nzoe\n', columns)
+        self.assertRaisesRegex(ValueError, 'line 2: .*above', rows, b'Calls\nk-1\nkey\nk-2\n', columns, shapes=shapes)
+        self.assertEqual(rows(b'Calls\nkey\nk-2\n', columns, shapes=shapes), [(3, {'key': 'k-2'})])
+
+    def test_short_line_above_the_header(self):
+        header = 'created_utc,reporting_category,source_id,payment_intent_id,gross,currency,' \
+                 'customer_facing_amount,customer_facing_currency'
+        file = io.BytesIO(f'2026-12-01,fee,,,-2.00,eur,,\n{header}'.encode())
+        self.assertRaisesRegex(ValueError, 'line 1: .*above', list, bankfile.layout('stripe-checkout').read(file))
+
+    def test_declined_payment_is_no_capture(self):
+        content = ('Order,Transaction,Amount,Currency,Date,Result\n'
+                   f'{1:032},a,49.90,EUR,2026-12-01,Captured\n{2:032},b,49.90,EUR,2026-12-01,Declined\n').encode()
+        own = tomllib.loads(OWN_LAYOUT)
+        self.assertEqual([entry.kind for entry in bankfile.Layout(**own).read(io.BytesIO(content))],
+                         ['capture', 'failed'])
+        del own['columns']['status']
+        self.assertRaisesRegex(ValueError, r'needs status.*status = \[]', bankfile.Layout, own['columns'])
+        without = bankfile.Layout(own['columns'] | {'status': []})
+        self.assertEqual([entry.kind for entry in without.read(io.BytesIO(content))], ['capture', 'capture'])
+
+        file = io.BytesIO(b'payment_id,acquirer_ref,amount_cents,captured_on,Status\n,r,4990,2026-12-01,DECLINED\n')
+        self.assertEqual([entry.kind for entry in bankfile.layout('default').read(file)], ['failed'])
 
     def test_providers(self):
         for name, content in SAMPLES.items():
@@ -104,7 +157,7 @@ class Files(unittest.TestCase):
             self.assertEqual([entry.kind for entry in bankfile.layout('stripe').read(file)], ['other'])
 
     def test_refund_is_no_capture(self):
-        columns = {name: [name] for name in ('payment', 'reference', 'amount', 'debit', 'date')}
+        columns = {name: [name] for name in ('payment', 'reference', 'amount', 'debit', 'date')} | {'status': []}
         layout = bankfile.Layout(columns, minor_units=True, other_payments=True)
         file = io.BytesIO(b'payment,reference,amount,debit,date\np,r,,-4990,2026-12-01\n')
         self.assertRaisesRegex(ValueError, 'line 2: .*negative debit', list, layout.read(file))
@@ -114,7 +167,7 @@ class Files(unittest.TestCase):
         self.assertEqual([entry.kind for entry in bankfile.layout('default').read(file)], ['refund'])
 
     def test_unmapped_columns_are_not_ignored(self):
-        for extra in 'currency_code', 'Entry Type':
+        for extra in 'currency_code', 'Entry Type', 'payment_status':
             file = io.BytesIO(f'payment_id,acquirer_ref,amount_cents,captured_on,{extra}\n'.encode())
             self.assertRaisesRegex(ValueError, f'line 1: .*{extra}', list, bankfile.layout('default').read(file))
 
@@ -123,13 +176,14 @@ class Files(unittest.TestCase):
             file = io.BytesIO(SAMPLES['stripe'].replace(heading, b'note'))
             self.assertRaisesRegex(ValueError, 'go together', list, bankfile.layout('stripe').read(file, 'point'))
 
-    def test_headings_in_a_code_page(self):
-        for page, currency, refund in ('cp1250', 'Měna', 'Vrácení peněz'), ('cp1251', 'Валюта', 'Возврат'):
-            columns = {name: [name] for name in ('payment', 'reference', 'amount', 'date', 'kind')}
+    def test_headings_in_other_languages(self):
+        for page, currency, refund in ('cp1250', 'Měna', 'Vrácení peněz'), ('cp932', '通貨', '返金'):
+            columns = {name: [name] for name in ('payment', 'reference', 'amount', 'date', 'kind')} | {'status': []}
             layout = bankfile.Layout(columns | {'currency': [currency]}, {'refund': [refund]}, ['currency'], True)
             text = f'payment;reference;amount;date;kind;{currency}\np;r;1;2026-12-01;{refund};CZK\n'
-            self.assertEqual([(entry.kind, entry.currency) for entry in layout.read(io.BytesIO(text.encode(page)))],
-                             [('refund', 'CZK')])
+            for encoding in page, csvfile.UTF_8:
+                entries = layout.read(io.BytesIO(text.encode(encoding)), encoding=encoding)
+                self.assertEqual([(entry.kind, entry.currency) for entry in entries], [('refund', 'CZK')])
 
     def test_total_row(self):
         file = io.BytesIO(SAMPLES['stripe'] + b'Total' + b',' * SAMPLES['stripe'].splitlines()[0].count(b','))
@@ -148,7 +202,7 @@ class Files(unittest.TestCase):
                 try:
                     self.assertLessEqual(len(list(layout.read(io.BytesIO(content), 'point'))), 5)
                 except ValueError as error:
-                    self.assertRegex(str(error), r'^(line \d+: |found no header)')
+                    self.assertRegex(str(error), r'^(line \d+: |found no header|this is not text)')
                     self.assertIsNone(re.search(r'[,;\t\n] *[-=+@]', str(error)))
 
 

@@ -153,14 +153,20 @@ sub with_file
 
 sub charge { my ($options, @ids) = @_; return with_file('partner-file', "./charge $options", 'student_id,offering_id,term,amount', map { "$_,algebra-1,2027-spring,1" } @ids) }
 
-$report = charge('--strict', qw(S-1001 007 7 Mar-01 01-mrt okt-26 okt-2026 stu-26 stu-2026 spal-26 tetor-26 XI-26 01-03-26 math-101 1-syys 1.2E+15 1234567890123450 x;=1+1;));
-like($report, qr/status 3$/, 'partner-file: --strict fails on invalid lines');
+$report = charge('', qw(S-1001 007 7 Mar-01 01-mrt okt-26 okt-2026 stu-26 stu-2026 spal-26 tetor-26 XI-26 01-03-26 math-101 1-syys 1.2E+15 1234567890123450 x;=1+1;));
+like($report, qr/status 3$/, 'partner-file: invalid lines fail the run');
 unlike($report, qr/[,;]"?=/, 'partner-file: no cell is a formula');
 like(charge('--total 2', 'cut'), qr/total is 1.00, not 2.*status 1$/s, 'partner-file: a file that was cut off');
 like(charge('--allow-odd-ids --total 2', qw(Apr-02 07)), qr/status 3$/, 'partner-file: --total fails if a part of it is not charged');
-like(charge('--strict', 'Apr-02'), qr/replayed.*status 0$/s, 'partner-file: an odd id that was charged replays');
+like(charge('', 'Apr-02'), qr/replayed.*status 0$/s, 'partner-file: an odd id that was charged replays');
 is($node->value(q{SELECT string_agg(student_id, ' ' ORDER BY student_id) FROM partner.charge WHERE amount_cents = 100}, 'partner'), '007 Apr-02 math-101', 'partner-file: no other spelling is charged');
-like(charge('--strict', 's-1001'), qr/1 conflict.*status 3$/s, 'partner-file: --strict fails on a conflict');
+like(charge('', 's-1001'), qr/1 conflict.*status 3$/s, 'partner-file: so does a conflict');
+my @swiss = ('student_id;offering_id;term;amount', (map { "e-$_;a;2027-spring;7" } 1 .. 1000), "e-0;a;2027-spring;1\x92250.00");
+my $of_swiss = q{SELECT count(*), max(amount_cents) FROM partner.charge WHERE student_id LIKE 'e-%'};
+like(with_file('partner-file', './charge', @swiss), qr/"CSV UTF-8".*--encoding\nstatus 1$/, 'partner-file: a file that is not UTF-8 is refused');
+is($node->value($of_swiss, 'partner'), '0|', 'partner-file: before anything is charged');
+with_file('partner-file', './charge --encoding cp1252 --total 8250', @swiss);
+is($node->value($of_swiss, 'partner'), '1001|125000', 'partner-file: --encoding reads it');
 like(with_file('partner-file', q{python3 -c 'import pty, sys; pty.spawn(sys.argv[1:])' ./charge --decimal comma}, 'student_id;offering_id;term;amount', 'd-1;a;2027-spring;1.200'),
 	qr/#{40} 1 lines/, 'partner-file: a terminal shows progress');
 is($node->value(q{SELECT amount_cents FROM partner.charge WHERE student_id = 'd-1'}, 'partner'), 120_000, 'partner-file: --decimal settles an amount');
@@ -168,7 +174,7 @@ is($node->value(q{SELECT amount_cents FROM partner.charge WHERE student_id = 'd-
 # As 0.2.0 has charged them.
 $node->value(q{INSERT INTO partner.charge VALUES (gen_random_uuid(), 'w-0', 'math-10', '2026-autumn', 300)}, 'partner');
 like(with_file('partner-file', './charge', 'student_id,offering_id,term,amount', map { "$_,2027-spring,3" } 'w-1,math-10', 'w-2,Math-10', 'w-3,bio-12', 'math-10,a', 'w-4,'),
-	qr/^3 of the invalid lines have odd ids.*status 0$/ms, 'partner-file: odd lines are counted');
+	qr/^3 of the invalid lines have odd ids.*status 3$/ms, 'partner-file: odd lines are counted');
 is($node->value(q{SELECT string_agg(student_id, ' ' ORDER BY student_id) FROM partner.charge WHERE amount_cents = 300}, 'partner'), 'w-0 w-1',
 	'partner-file: an id is accepted in the spelling and column in which it was charged before');
 
@@ -262,7 +268,7 @@ $node->value(qq{INSERT INTO payments.payment SELECT gen_random_uuid(), 'p' || n,
 run('books', $stripe);
 like(with_file('books', './reconcile', $header, "${key}6,8800000000000020,1,2026-11-01"), qr/no currency column.*no kind column.*status 0$/s, 'books: absent columns are named');
 my $before = $node->value($loaded, 'books');
-like(run('books', "$stripe && psql -f compare.sql <settlement.csv; echo status \$?"), qr/matched.*status 0$/s, 'books: files come again, also through compare.sql');
+like(run('books', "$stripe && ./reconcile settlement.csv; echo status \$?"), qr/status 0$/, 'books: files come again');
 foreach my $case (
 	[ "${key}4,ch_2,4990,2026-12-03", 'loaded for another payment' ],
 	(map { [ "${key}6,$_,1,2026-12-03", 'another spelling of 8800000000000020' ] } '8800000000000021', '8800000000000020.00', '"8,800,000,000,000,020"'),
@@ -281,6 +287,7 @@ foreach my $case ([ '', 'needs --total', $kept ], [ '--total 9980', '4990, not 9
 
 	like(with_file('books', "./reconcile --period 2026-12-03 2026-12-03 $total", $header, @rest, ''), qr/$error.*\nstatus 1$/, "books: truncated: $error");
 }
+like(with_file('books', './reconcile', "$header,note", "${key}9,ch_9,1,2026-12-03,M\xe4rz"), qr/"CSV UTF-8".*\nstatus 1$/, 'books: refused: another encoding');
 is($node->value($loaded, 'books'), $before, 'books: neither they nor bad files change anything');
 with_file('books', './reconcile --period 2026-12-04 2026-12-05 --total 77', $header, "${key}8,ch_8,77,2026-12-04");
 is($node->value($queue, 'books'), 'p2 other currency', 'books: nothing is missing while a file is late');
@@ -300,9 +307,9 @@ like($node->value($queue, 'books'), qr/p4 unclear/, 'books: a capture without a 
 with_file('books', './reconcile --layout stripe', $stripe_header, "txn_$_,2026-11-01,eur,1,charge,770000000000000$_,") foreach 0, 1;
 is($node->value(q{SELECT count(*) FROM books.capture WHERE acquirer_ref LIKE '77%'}, 'books'), 2, 'books: consecutive long references of other payments load');
 
-append_to_file("$folder/bank.toml", slurp_file('examples/books/layouts/default.toml') =~ s/captured_on/Datum/r);
-with_file('books', './reconcile --layout ../bank.toml --date-order dmy', $header =~ s/captured_on/Datum/r, "${key}7,ch_7,1,03/11/2026");
-is($node->value(q{SELECT captured_on FROM books.capture WHERE acquirer_ref = 'ch_7'}, 'books'), '2026-11-03', "books: a user's layout, and --date-order");
+append_to_file("$folder/bank.toml", slurp_file('examples/books/layouts/default.toml') =~ s/captured_on/F\xc3\xa4llig/r);
+with_file('books', './reconcile --layout ../bank.toml --date-order dmy --encoding cp1252', $header =~ s/captured_on/F\xe4llig/r, "${key}7,ch_7,1,03/11/2026");
+is($node->value(q{SELECT captured_on FROM books.capture WHERE acquirer_ref = 'ch_7'}, 'books'), '2026-11-03', "books: a user's layout, --date-order and --encoding");
 
 # The rows that a plan has looked at.
 sub work

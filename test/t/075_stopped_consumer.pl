@@ -138,7 +138,7 @@ like(skip_message(1, @other), qr/^1 .*security\.protocol/s, "the settings of the
 foreach my $case (
 	[ 'a colon', "security.protocol: misspelt\n", qr/"misspelt" for .*"security\.protocol"/ ],
 	[ 'UTF-8 from Windows', "\xef\xbb\xbf# Z\xc3\xbcrich\r\nsecurity.protocol=misspelt\r\n", qr/"misspelt" for .*"security\.protocol"/ ],
-	[ 'a code page', "# Z\xfcrich\nsasl.password=s\xfcss\n", qr/line 2: save the file as UTF-8$/ ],
+	[ 'a code page', "# Z\xfcrich\nsasl.password=s\xfcss\n", qr/kafka.conf: save the file as UTF-8$/ ],
 	[ 'a line without a name', "security.protocol=misspelt\nsecret\n", qr/line 2: ignored.*"misspelt"/s ],
 	[ 'a login and no protocol', "sasl.password=secret\n", qr/set security\.protocol/ ],
 	[ 'a section', "[shop]\nsecurity.protocol=misspelt\n", qr/line 1: ignored.*"misspelt"/s ])

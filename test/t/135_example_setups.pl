@@ -77,7 +77,7 @@ sub readme_commands
 	is($node->value(q{SELECT state, (SELECT count(*) FROM idem.outbox) FROM payments.payment WHERE principal_id = 'dana'}, 'books'),
 		'AUTHORIZED|1', 'books: the difference is repaired once');
 
-	runs_ok('partner-file', $blocks{'partner-file'}[0], 'partner-file');
+	runs_ok('partner-file', $blocks{'partner-file'}[0] =~ s/tuesday\.csv\K/ && exit 1 || [ \$? = 3 ]/r, 'partner-file');
 	is($node->value('SELECT count(*), sum(amount_cents) FROM partner.charge', 'partner'), '5|31960', 'partner-file: each line is charged once');
 
 	my ($refunds, $kills, $later) = @{ $blocks{refund} };
