@@ -4,7 +4,7 @@ import runpy
 
 import database
 from database import RECIPE, column, sql
-from steps import Step
+from steps import PAST_WINDOW, Step
 
 TABLES = ('orders', 'payment', 'refund', 'stripe_events', 'idem.idempotency')
 LOST_CALLS = runpy.run_path(RECIPE.parents[1] / 'lost-calls')
@@ -19,7 +19,7 @@ class Backup:
     def __init__(self, world):
         self.world, self.time = world, world.stripe.now
         self.rows = {table: column(f'SELECT json_agg(each)::text FROM {table} AS each')[0] for table in TABLES}
-        self.paid_outside, self.accepted_parts = dict(world.paid_outside), set(world.accepted_parts)
+        self.accepted_parts, self.closings = set(world.accepted_parts), len(world.closings)
 
     def load(self):
         with database.session().transaction():
@@ -38,8 +38,6 @@ class Backup:
     def restore(self, downtime):
         world = self.world
         world.stripe.outage = 0, None
-        world.paid_outside = self.paid_outside
-        world.accepted_parts &= self.accepted_parts  # the later ones are lost, unless their callers repeat them
         was_cancelled = world.is_cancelled()
         [last_event] = column('SELECT coalesce(max(seq), 0) FROM idem.outbox')
         self.load()
@@ -47,15 +45,26 @@ class Backup:
         sql("SELECT idem_pause(reason => 'restored from a backup')")
         try:
             world.run(Step('renew'), 1)
-            if was_cancelled:
-                world.run(Step('cancel'), 1)
+            if was_cancelled and downtime > PAST_WINDOW:  # step 7 may or may not put this back
+                world.run(Step('cancel_elsewhere'), 1)
             world.run(Step('sweep'), 1)  # as by a worker that shares a process with a consumer
             self.ask_about_open_calls()
             world.shop.reconcile_after_restore('lost-payments')
+            self.repeat_lost_calls(was_cancelled)
             self.ask_about_open_calls()
             sql(DELETE_REPEATS, last_event, last_event)
         finally:
             sql('SELECT idem_resume()')
+
+    def repeat_lost_calls(self, was_cancelled):
+        world = self.world
+        for key in sorted(world.accepted_parts - self.accepted_parts):
+            world.accepted_parts.remove(key)
+            world.run(Step('refund_part', 'again', pick=list(world.parts).index(key)), 1)
+        if was_cancelled:
+            world.run(Step('cancel'), 1)
+        for key, amount in world.closings[self.closings :]:
+            world.shop.close_refund_again(world.order, key, amount)
 
     def ask_about_open_calls(self):
         """One round of lost-calls."""

@@ -26,6 +26,7 @@ const commands = {
   close_abandoned: recipe.closeAbandoned,
   refund_part: (order, key, amount) => recipe.refundPart(order, key, Number(amount)),
   close_refund: (order, key, amount) => recipe.closeRefund(order, key, Number(amount)),
+  close_refund_again: (order, key, amount) => recipe.closeRefundAgain(order, key, Number(amount)),
   copy_ledger: recipe.copyLedger,
   renew: (customer, subscription, period, amount, currency, stripeCustomer, paymentMethod) =>
     recipe.renew({ customer, subscription, period, amount: Number(amount), currency, stripeCustomer, paymentMethod }),

@@ -50,6 +50,7 @@ COMMANDS = {
     'close_abandoned': checkout.close_abandoned,
     'refund_part': lambda order, key, amount: checkout.refund_part(order, key, json.loads(amount)),
     'close_refund': lambda order, key, amount: checkout.close_refund(order, key, json.loads(amount)),
+    'close_refund_again': lambda order, key, paid: checkout.close_refund_again(order, key, json.loads(paid)),
     'copy_ledger': checkout.copy_ledger,
     'renew': renew,
     'retry_renewal': checkout.retry_renewal,

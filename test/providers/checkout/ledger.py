@@ -77,7 +77,7 @@ class Ledger:
 
     def age(self, seconds):
         """As with the shop's rows, time passes by moving all times into the past."""
-        for each in *self.intents.values(), *self.refunds, *self.events:
+        for each in *self.intents.values(), *self.refunds, *self.disputes, *self.events:
             each['created'] -= seconds
 
     def announce(self, kind, subject):

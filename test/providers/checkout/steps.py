@@ -18,7 +18,7 @@ PAYING = {
 }
 RENEWING = {
     'send_renewals': 10, 'wait': 8, 'sweep': 4, 'outage': 2, 'renew': 2, 'retry_renewal': 2, 'webhook': 3, 'arrive': 2,
-    'reprice': 1, 'cancel': 0.5, 'pay': 0.5, 'fail': 0.5, 'approve': 0.5,
+    'reprice': 1, 'raise_plan_price': 1, 'cancel': 0.5, 'pay': 0.5, 'fail': 0.5, 'approve': 0.5,
 }
 AFTER_SALE = {
     'refund_part': 5, 'send_refunds': 6, 'cancel': 3, 'hand_refund': 3, 'undo_refund': 4, 'reconcile': 1,

@@ -97,12 +97,13 @@ def old_world(old_shop):
     assert not world.wrong
 
 
-def migrate(world, new_shop):
+def migrate(world, new_shop, *options):
     """Returns its exit status and what it has printed."""
     old_shop, world.shop = world.shop, new_shop
     with world.in_background():
-        program, log = new_shop.start([sys.executable, 'migrate.py'], user=column('SELECT current_user')[0])
-        if program.wait(120) != 0:
+        [owner] = column('SELECT current_user')
+        program, log = new_shop.start([sys.executable, 'migrate.py', *options], user=owner)
+        if program.wait(120) != 0 or options:
             world.shop = old_shop
     database.stored_columns.cache_clear()
     return program.returncode, log.read_text()
@@ -129,6 +130,8 @@ def test_rows_agree_with_stripe(old_world, new_shop, history):
     totals = [(world.stripe.refunded(each['id']), world.stripe.disputed(each['id'])) for each in world.stripe.charges()]
     assert sql("SELECT refunded, disputed FROM payment WHERE state <> 'declined'") == totals
     assert column("SELECT count(*) FROM idem.outbox WHERE payload ->> 'state' = 'succeeded'") == [1]
+    made = "SELECT 1 FROM idem.outbox WHERE payload ->> 'state' = 'made'"
+    assert before != ['refunded'] or not sql(made), 'a refund is announced a second time'
     assert not sql("SELECT 1 FROM idem.idempotency WHERE state <> 'COMPLETED'")
     world.go_on()
 
@@ -140,6 +143,12 @@ def test_wrong_price_and_open_call_change_nothing(old_world, new_shop):
     assert status == 1 and f'order {world.order} costs 5990 eur, but pi_1 is for 4990 eur' in said
 
     sql('UPDATE orders SET amount = %s', PRICE)
+    intent = world.stripe.intents.pop('pi_1')
+    status, said = migrate(world, new_shop, '--check')
+    assert status == 1 and f'Stripe does not have pi_1 of order {world.order}' in said
+
+    world.stripe.intents['pi_1'] = intent
+    assert migrate(world, new_shop, '--check') == (0, 'each order has the price of its payment\n')
     status, said = migrate(world, new_shop)
     assert status == 1 and 'a call of a payment is still open' in said
     assert column("SELECT to_regclass('refund')") == [None]

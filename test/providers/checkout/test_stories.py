@@ -188,7 +188,7 @@ RENEWALS = {
     'a customer who pays before the renewal': ([subscribe(), pay()], [PAID], ['declined replaced', 'succeeded']),
     'a renewal that is cancelled': ([subscribe(), CANCEL, Step('renew')], [], ['declined order_cancelled']),
     'a renewal that a failover has lost': (
-        [subscribe(), RENEW, WEBHOOKS, Step('fail_over'), Step('renew')], [], ['succeeded'],
+        [subscribe(), RENEW, WEBHOOKS, Step('fail_over'), Step('raise_plan_price'), Step('renew')], [], ['succeeded'],
     ),
 }
 
@@ -209,6 +209,10 @@ RESTORES = {
     'a lost payment that waits for 3-D Secure': ([BACK_UP, pay('3ds'), RESTORE, APPROVE], [AUTHENTICATE], []),
     'a lost approval': ([pay('3ds'), BACK_UP, APPROVE, WEBHOOKS, RESTORE], [AUTHENTICATE], ['succeeded']),
     'a lost renewal': ([BACK_UP, subscribe(), RENEW, Step('restore', DAY + 3600)], [], ['succeeded']),
+    'a lost renewal whose plan now costs more': (
+        [BACK_UP, subscribe(), RENEW, Step('raise_plan_price'), RESTORE], [], ['succeeded'],
+    ),
+    'a lost cancellation of a renewal': ([subscribe(), BACK_UP, CANCEL, RESTORE], [], ['declined order_cancelled']),
     'a renewal that was not yet sent': ([subscribe(), BACK_UP, RESTORE], [], ['succeeded']),
 }
 
@@ -261,6 +265,17 @@ REFUNDS = {
     ),
     'a lost refund that is asked for again': (
         [BACK_UP, PART, REFUND, Step('restore', DAY + 3600), Step('refund_part', 'again')], [(FIRST, 1500, 'made')], {},
+    ),
+    'a lost closing of a refund that is due in the backup': (
+        [CANCEL, BACK_UP, refund('new 400'), Step('close_refund', 'pays'), RESTORE], [(WHOLE, 4990, 'failed')], {},
+    ),
+    'a lost closing of a lost part, and a cancellation': (
+        [BACK_UP, PART, refund('new 400'), Step('close_refund', 'pays'), CANCEL, RESTORE],
+        [(WHOLE, 3490, 'made'), (FIRST, 1500, 'failed')], {},
+    ),
+    'a lost dispute, which a person must not pay again': (
+        [Step('dispute', 'chargeback'), CANCEL, REFUND, Step('end_dispute', 'lost'), Step('close_refund', 'pays')],
+        [(WHOLE, 4990, 'failed')], {WHOLE: 4990},
     ),
     'a dispute, and then a cancellation': (
         [Step('dispute', 'chargeback'), CANCEL, REFUND, Step('end_dispute', 'won')],

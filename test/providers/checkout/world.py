@@ -49,10 +49,11 @@ class World:
         self.purchases = []  # key, amount, payment method and Stripe's customer
         self.in_browser = []  # the intents whose secret the customer has
         self.told = {}  # the status and the body of the last answer about each payment
-        self.saved_card = None  # if the order is a renewal
+        self.saved_card, self.plan_price = None, PRICE  # if the order is a renewal
         self.parts = {}  # the amount that refund_part was asked for under each key
         self.accepted_parts = set()
         self.paid_outside = {}  # for each refund that a person has closed
+        self.closings = []  # the key and the amount of each call of close_refund
         self.backup = None
         self.causes = set()  # the reasons for a decline that the steps have given, and whether there was a restore
         self.answers, self.requests, self.story = [], [], []
@@ -197,7 +198,10 @@ class World:
     def renew(self, step, process):
         """The billing job, which may run any number of times."""
         if self.saved_card:
-            self.order = str(self.shop.renew(42, 'sub-1', PERIOD, PRICE, 'eur', 'cus_1', self.saved_card))
+            self.order = str(self.shop.renew(42, 'sub-1', PERIOD, self.plan_price, 'eur', 'cus_1', self.saved_card))
+
+    def raise_plan_price(self, step, process):
+        self.plan_price += 1000
 
     def retry_renewal(self, step, process):
         if self.saved_card:
@@ -242,6 +246,10 @@ class World:
                 status, _ = self.stripe.refund(charge['id'], min(rest, 1000) if step.argument == 'part' else rest)
                 self.counts['refunds by hand'] += status == 200
 
+    def edit_refunds(self, step, process):
+        for refund in self.stripe.refunds:
+            refund['metadata'] = {}
+
     def hand_cancel(self, step, process):
         intents = [each for each in self.stripe.intents.values() if each['id'] not in self.stripe.locks]
         if intent := pick([each for each in intents if each['status'] in CONFIRMABLE], step):
@@ -256,7 +264,12 @@ class World:
             self.shop.close_refund(self.order, key, amount)
             process.say(f'{key} is closed, with {amount} paid outside')
             self.paid_outside[key] = self.paid_outside.get(key, 0) + amount
+            self.closings.append((key, amount))
             self.counts['refunds closed'] += 1
+            [charge] = self.stripe.charges()
+            gone = self.stripe.refunded(charge['id']) + self.stripe.disputed(charge['id'])
+            if amount and gone + sum(self.paid_outside.values()) > charge['amount']:
+                self.wrong.add('a person has paid what had gone back already')
 
     def back_up(self, step, process):
         self.backup = self.backup or Backup(self)
@@ -353,7 +366,7 @@ class World:
         if not self.is_cancelled() and not self.stripe.charges():
             self.run(Step('pay', 'good'))
         for _ in self.owed():
-            self.run(Step('close_refund', 'pays'))
+            self.run(Step('close_refund', 'drops' if column('SELECT sum(disputed) FROM payment')[0] else 'pays'))
         if self.owed():
             self.wrong.add('a person could not close a refund')
         books.check_total(self)

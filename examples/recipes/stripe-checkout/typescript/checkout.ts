@@ -21,6 +21,6 @@ export {
   retryRenewal,
 } from './checkout/payments.js';
 export { askRefund, closeRefund, NotRefundable, refund, refundPart } from './checkout/refunds.js';
-export { askAfterRestore, reconcileAfterRestore } from './checkout/restore.js';
+export { askAfterRestore, closeRefundAgain, reconcileAfterRestore } from './checkout/restore.js';
 export { database } from './checkout/settings.js';
 export { work } from './checkout/workers.js';

@@ -9,7 +9,7 @@ from .ledger import copy_ledger
 from .outcomes import cancel_order, stop_payment
 from .payments import NotPayable, ask, checkout, client_secret, pay, renew, renewal, retry_renewal
 from .refunds import NotRefundable, ask_refund, close_refund, refund, refund_part
-from .restore import ask_after_restore, reconcile_after_restore
+from .restore import ask_after_restore, close_refund_again, reconcile_after_restore
 from .settings import database
 from .workers import work
 
@@ -24,6 +24,7 @@ __all__ = [
     'client_secret',
     'close_abandoned',
     'close_refund',
+    'close_refund_again',
     'copy_ledger',
     'database',
     'pay',

@@ -1,6 +1,7 @@
 """Stripe's events come late, twice, in any order or not at all.  So each only prompts a look at Stripe."""
 
 import json
+import logging
 import os
 from typing import Any
 
@@ -8,7 +9,7 @@ import stripe
 
 from .ledger import copy_ledger
 from .outcomes import close, is_copy, open_payments, try_to_close, why_it_failed
-from .stripe_api import api, deadline_in
+from .stripe_api import api, deadline_in, describe
 from .tables import query
 
 PAYMENT_EVENTS = ['payment_intent.succeeded', 'payment_intent.payment_failed', 'payment_intent.canceled']
@@ -23,11 +24,13 @@ LEDGER_EVENTS = [
     'charge.dispute.funds_reinstated',
 ]
 
+log = logging.getLogger(__name__)
+
 
 def receive(body: bytes, signature: str) -> None:
     """Takes a webhook.  It reads only what is the same in each version of Stripe's API."""
     secret = os.environ['STRIPE_WEBHOOK_SECRET']
-    stripe.WebhookSignature.verify_header(body.decode(), signature, secret, stripe.Webhook.DEFAULT_TOLERANCE)
+    stripe.WebhookSignature.verify_header(body, signature, secret, stripe.Webhook.DEFAULT_TOLERANCE)
     event = json.loads(body)
     if event['object'] != 'event':
         events = ', '.join(PAYMENT_EVENTS + LEDGER_EVENTS)
@@ -74,6 +77,14 @@ def last_read() -> int:
 def read_events() -> None:
     [(now,)] = query('SELECT now()')
     events = api(deadline_in()).v1.events.list({'types': LEDGER_EVENTS, 'created': {'gte': last_read()}, 'limit': 100})
-    for intent_id in {event.data.object.to_dict().get('payment_intent') for event in events.auto_paging_iter()}:
-        follow_charge(intent_id)
+    intents = [event.data.object.to_dict().get('payment_intent') for event in events.auto_paging_iter()]
+    errors = []
+    for intent_id in dict.fromkeys(intents):
+        try:
+            follow_charge(intent_id)
+        except stripe.StripeError as error:  # it must not hold up the other charges
+            log.warning('the refunds and disputes of %s are not copied: %s', intent_id, describe(error))
+            errors.append(error)
+    if errors:
+        raise errors[0]
     query('UPDATE stripe_events SET read_until = %s WHERE read_until < %s', now, now)

@@ -33,11 +33,12 @@ def copy_ledger(intent_id: str, deadline: float | None = None) -> None:
 
 
 def store_refunds(db: Db, payment_id: UUID, refunds: list[stripe.Refund]) -> None:
-    by_key: dict[str, stripe.Refund] = {}
-    for each in reversed(refunds):  # the oldest first, so that no key ever passes to another refund
-        key = each.metadata.to_dict().get('refund_key') if each.metadata else None
-        by_key[key if key and key not in by_key else each.id] = each
-    for key, each in by_key.items():
+    known = 'SELECT stripe_id, key FROM refund WHERE payment_id = %s AND stripe_id IS NOT NULL'
+    key_of = dict(rows(db, known, payment_id))
+    for each in reversed(refunds):  # the oldest first
+        # A refund keeps the key that it first got, since staff can edit its metadata.
+        named = each.metadata.to_dict().get('refund_key') if each.metadata else None
+        key = key_of.setdefault(each.id, named if named and named not in key_of.values() else each.id)
         state = 'failed' if each.status in FAILED_REFUND else 'made'  # a pending one counts as made
         # If a person has closed the row without paying, a new state opens it again.
         changed = db.execute(

@@ -5,13 +5,13 @@ A payment's row has the id of its intent before that is confirmed.  So any doubt
 """
 
 import logging
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
 from uuid import UUID
 
 import idem
 import stripe
 
-from .refunds import refund_if_cancelled
+from .refunds import NotRefundable, refund_if_cancelled
 from .settings import database
 from .stripe_api import api, deadline_in, describe
 from .tables import Db, lock, query, rows
@@ -33,6 +33,11 @@ def payment_of(payment_id: UUID) -> Any:
     return query(f'SELECT {columns} FROM payment WHERE payment_id = %s', payment_id)[0]
 
 
+def order_of(db: Db, payment_id: UUID) -> UUID:
+    [(order,)] = rows(db, 'SELECT order_id FROM payment WHERE payment_id = %s', payment_id)
+    return cast(UUID, order)
+
+
 def keep_intent(payment_id: UUID, intent_id: str) -> str:
     """The first caller wins.  Returns the payment's intent, or '' if it will never have one."""
     with database.transaction() as db:
@@ -46,6 +51,20 @@ def keep_intent(payment_id: UUID, intent_id: str) -> str:
             [intent_id, payment_id],
         )
     return str(kept)
+
+
+def adopt_intent(payment_id: UUID, intent: stripe.PaymentIntent) -> str:
+    """As keep_intent, for an intent from before a restore.  A renewal may have been placed again at another price."""
+    with database.transaction() as db:
+        lock(db, order_of(db, payment_id))
+        db.execute(
+            'WITH changed AS ('
+            '    UPDATE payment SET amount = %(amount)s, currency = %(currency)s WHERE payment_id = %(payment)s'
+            '    AND intent IS NULL AND (amount, lower(currency)) <> (%(amount)s, %(currency)s) RETURNING order_id)'
+            ' UPDATE orders SET amount = %(amount)s, currency = %(currency)s WHERE order_id IN (TABLE changed)',
+            {'payment': payment_id, 'amount': intent.amount, 'currency': intent.currency},
+        )
+    return keep_intent(payment_id, intent.id)
 
 
 def keep_reason(payment_id: UUID, reason: str, stripe_code: str | None) -> None:
@@ -99,7 +118,7 @@ def cancel_intent(intent_id: str, deadline: float) -> str:
 
 def record(db: Db, payment_id: UUID, result: Outcome) -> None:
     """The one place that stores and announces an outcome.  A late or repeated one changes nothing."""
-    [(order,)] = rows(db, 'SELECT order_id FROM payment WHERE payment_id = %s', payment_id)
+    order = order_of(db, payment_id)
     lock(db, order)  # or this and cancel_order could each miss the other's commit, and neither would refund
     change = (
         'UPDATE payment SET state = %s, reason = %s, stripe_code = %s'
@@ -152,5 +171,10 @@ def cancel_order(order: UUID) -> None:
         changed = db.execute("UPDATE orders SET state = 'cancelled' WHERE order_id = %s AND state = 'placed'", [order])
         if changed.rowcount:
             idem.emit(db, 'shop.orders', order, 'order-cancelled', {'order': order})
+        elif not rows(db, "SELECT order_id FROM orders WHERE order_id = %s AND state = 'cancelled'", order):
+            raise NotRefundable('order_not_cancellable')
         refund_if_cancelled(db, order)
+        # With a reason, no worker charges the payment, even if this process gets no further.
+        stop = f"UPDATE payment SET reason = 'order_cancelled' WHERE order_id = %s AND {IS_OPEN} AND reason IS NULL"
+        db.execute(stop, [order])
     try_to_close(open_payments('order_id = %s', order), 'order_cancelled')  # only to spare a charge and its refund

@@ -8,7 +8,7 @@ from uuid import UUID
 import idem
 import stripe
 
-from .outcomes import Outcome, keep_intent, outcome, payment_of, record, stop_payment, why_it_failed
+from .outcomes import Outcome, adopt_intent, keep_intent, outcome, payment_of, record, stop_payment, why_it_failed
 from .settings import NAMESPACE, TIMEOUT, database
 from .stripe_api import api, deadline_in, describe
 from .tables import Db, lock, query, require_amount, require_id, rows
@@ -56,7 +56,7 @@ def options(attempt: idem.Attempt, payment: Any, suffix: str = '') -> stripe.Req
     return {} if payment.off_session else {'idempotency_key': attempt.call_key + suffix}
 
 
-def find_intent(attempt: idem.Attempt, payment: Any, deadline: float) -> str | None:
+def find_intent(attempt: idem.Attempt, payment: Any, deadline: float) -> stripe.PaymentIntent | None:
     """The intent that the payment had before a restore or a failover lost it, if there is one."""
     params: stripe.params.PaymentIntentListParams = {'limit': 100}
     if payment.off_session:
@@ -67,13 +67,13 @@ def find_intent(attempt: idem.Attempt, payment: Any, deadline: float) -> str | N
     own = [intent for intent in intents if intent.metadata.to_dict().get('call_key') == attempt.call_key]
     # A renewal can have created several, but only one of them was ever confirmed or cancelled.
     used = [intent for intent in own if intent.status != 'requires_payment_method' or intent.last_payment_error]
-    return (used or own)[0].id if own else None
+    return (used or own)[0] if own else None
 
 
 def create_intent(attempt: idem.Attempt, payment: Any, deadline: float) -> str:
     # After a restore, the billing job places lost renewals again, and no customer would notice that they were paid.
     if payment.off_session and (earlier := find_intent(attempt, payment, deadline)):
-        return earlier
+        return adopt_intent(attempt.resource_id, earlier)
     params: stripe.params.PaymentIntentCreateParams = {
         'amount': payment.amount,
         'currency': payment.currency.lower(),

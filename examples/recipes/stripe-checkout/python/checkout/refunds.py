@@ -17,7 +17,7 @@ log = logging.getLogger(__name__)
 
 
 class NotRefundable(Exception):
-    """Nothing was refunded or closed.  The message is the code for the client."""
+    """Nothing was cancelled, refunded or closed.  The message is the code for the client."""
 
 
 class RefundOutcome(NamedTuple):
@@ -54,8 +54,12 @@ def close_refund(order: UUID, key: str, paid_otherwise: int = 0) -> None:
     with database.transaction() as db:
         charge = lock_charge(db, order)
         found = rows(db, 'SELECT owed FROM refund_for_a_person WHERE order_id = %s AND key = %s', order, key)
-        if not found or not 0 <= paid_otherwise <= found[0].owed:
+        if not found:
             raise NotRefundable('not_owed')
+        if not 0 <= paid_otherwise <= found[0].owed:
+            raise NotRefundable('amount_out_of_range')
+        if paid_otherwise > max(charge.rest - charge.disputed, 0):  # the customer's bank has taken it back
+            raise NotRefundable('disputed')
         db.execute(
             'UPDATE refund SET paid_otherwise = %s WHERE payment_id = %s AND key = %s',
             [paid_otherwise, charge.payment_id, key],

@@ -6,12 +6,13 @@ import idem
 import stripe
 
 from .events import last_read, read_events
-from .outcomes import CANNOT_CANCEL, Outcome, cancel_intent, close, keep_intent, open_payments, payment_of, record
+from .ledger import announce_refund
+from .outcomes import CANNOT_CANCEL, Outcome, adopt_intent, cancel_intent, close, open_payments, payment_of, record
 from .payments import ask, find_intent, pay, renewal
-from .refunds import look_up_refund, refund
+from .refunds import lock_charge, look_up_refund, refund
 from .settings import NAMESPACE, database
 from .stripe_api import api, deadline_in
-from .tables import lock, query, rows
+from .tables import lock, query, require_amount, rows
 
 CHARGED = ('succeeded', 'processing')
 
@@ -36,7 +37,7 @@ def ask_after_restore(attempt: idem.Attempt) -> Outcome | None:
     payment = payment_of(attempt.resource_id)
     intent_id = payment.intent
     if intent_id is None and (found := find_intent(attempt, payment, deadline_in())):
-        intent_id = keep_intent(attempt.resource_id, found)
+        intent_id = adopt_intent(attempt.resource_id, found)
     if payment.off_session and not (intent_id and is_decided(intent_id)):
         return None  # the renewal goes on after the resume
     return ask(attempt)
@@ -56,7 +57,7 @@ def find_lost_payments() -> None:
             continue
         if known := query('SELECT payment_id, intent FROM payment WHERE call_key = %s', metadata['call_key']):
             if known[0].intent is None and intent.status in CHARGED:  # a renewal that was placed again just now
-                keep_intent(known[0].payment_id, intent.id)
+                adopt_intent(known[0].payment_id, intent)
                 close(known[0].payment_id, 'no_answer')
             continue
         status = intent.status if intent.status in CANNOT_CANCEL else cancel_intent(intent.id, deadline_in())
@@ -89,3 +90,22 @@ def put_back(intent: stripe.PaymentIntent, order: UUID, status: str) -> bool:
         [(payment_id,)] = rows(db, insert, intent.metadata['call_key'], intent.id, *card, intent.created, order)
         record(db, payment_id, Outcome(status))
     return True
+
+
+def close_refund_again(order: UUID, key: str, paid_otherwise: int = 0) -> None:
+    """Repeats a close_refund that the restore has lost.  The person has paid already, whatever the rows now say."""
+    require_amount(paid_otherwise)
+    with database.transaction() as db:
+        if not rows(db, 'SELECT idem_copy_reason() AS reason')[0].reason:
+            raise RuntimeError('close_refund_again is only for a restored database, before idem_resume()')
+        charge = lock_charge(db, order)
+        if paid_otherwise:  # the refund's row may be lost too
+            insert = "INSERT INTO refund (payment_id, key, amount, state) VALUES (%s, %s, %s, 'failed')"
+            db.execute(f'{insert} ON CONFLICT DO NOTHING', [charge.payment_id, key, paid_otherwise])
+        changed = db.execute(
+            "UPDATE refund SET paid_otherwise = %s, state = CASE state WHEN 'due' THEN 'failed' ELSE state END"
+            ' WHERE payment_id = %s AND key = %s',
+            [paid_otherwise, charge.payment_id, key],
+        )
+        if changed.rowcount:
+            announce_refund(db, charge.payment_id, key)

@@ -1,5 +1,6 @@
 """What you choose for your shop."""
 
+import os
 from datetime import timedelta
 
 import idem
@@ -7,5 +8,6 @@ import psycopg
 
 NAMESPACE = 'payments/live'  # give each environment and each database its own
 TIMEOUT = timedelta(seconds=10)
+API_KEY = os.environ['STRIPE_API_KEY']
 
 database = idem.Database(psycopg.connect)  # or one with your pool, or idem.django.Database()

@@ -1,11 +1,10 @@
 """Requests to Stripe that keep to a deadline, and their errors."""
 
-import os
 import time
 
 import stripe
 
-from .settings import TIMEOUT
+from .settings import API_KEY, TIMEOUT
 
 
 def deadline_in(seconds: float = TIMEOUT.total_seconds()) -> float:
@@ -17,9 +16,7 @@ def api(deadline: float) -> stripe.StripeClient:
     seconds = deadline - time.monotonic()
     if seconds <= 0:
         raise stripe.APIConnectionError('no time is left for another request')
-    return stripe.StripeClient(
-        os.environ['STRIPE_API_KEY'], max_network_retries=0, http_client=stripe.RequestsClient(timeout=seconds)
-    )
+    return stripe.StripeClient(API_KEY, max_network_retries=0, http_client=stripe.RequestsClient(timeout=seconds))
 
 
 def code_of(error: stripe.StripeError) -> str | None:
@@ -28,4 +25,5 @@ def code_of(error: stripe.StripeError) -> str | None:
 
 def describe(error: stripe.StripeError) -> str:
     """It leaves out the message, which can quote a customer's data.  Stripe's Dashboard has it under the request."""
-    return f'{type(error).__name__}, code {code_of(error)}, request {error.request_id}'
+    parameter = error.error.param if error.error else None
+    return f'{type(error).__name__}, code {code_of(error)}, parameter {parameter}, request {error.request_id}'

@@ -1,10 +1,10 @@
 /** Stripe's events come late, twice, in any order or not at all. So each only prompts a look at Stripe. */
 
 import assert from 'node:assert';
-import type Stripe from 'stripe';
+import Stripe from 'stripe';
 import { copyLedger } from './ledger.js';
 import { close, isCopy, openPayments, tryToClose, whyItFailed } from './outcomes.js';
-import { deadlineIn, secret, stripe, until } from './stripe-api.js';
+import { deadlineIn, describe, secret, stripe, until } from './stripe-api.js';
 import { only, query } from './tables.js';
 
 const PAYMENT_EVENTS = ['payment_intent.succeeded', 'payment_intent.payment_failed', 'payment_intent.canceled'];
@@ -89,9 +89,19 @@ export async function readEvents(signal?: AbortSignal): Promise<void> {
     signal?.throwIfAborted();
     intents.add(intentOf(event));
   }
+  const errors = [];
   for (const intentId of intents) {
     signal?.throwIfAborted();
-    await followCharge(intentId);
+    try {
+      await followCharge(intentId);
+    } catch (error) {
+      if (!(error instanceof Stripe.errors.StripeError)) throw error;
+      console.warn(`the refunds and disputes of ${intentId} are not copied: ${describe(error)}`);
+      errors.push(error); // it must not hold up the other charges
+    }
+  }
+  if (errors.length > 0) {
+    throw errors[0];
   }
   await query('UPDATE stripe_events SET read_until = $1 WHERE read_until < $1', now);
 }

@@ -31,13 +31,17 @@ export async function copyLedger(intentId: string, deadline = deadlineIn()): Pro
 }
 
 async function storeRefunds(tx: PoolClient, paymentId: string, refunds: Stripe.Refund[]): Promise<void> {
-  const byKey = new Map<string, Stripe.Refund>();
-  // The oldest comes first, so that no key ever passes to another refund.
+  const known = await rows<{ stripe_id: string; key: string }>(
+    tx,
+    'SELECT stripe_id, key FROM refund WHERE payment_id = $1 AND stripe_id IS NOT NULL',
+    paymentId,
+  );
+  const keyOf = new Map(known.map((row) => [row.stripe_id, row.key]));
+  // The oldest comes first. A refund keeps the key that it first got, since staff can edit its metadata.
   for (const refund of refunds.toReversed()) {
-    const key = refund.metadata?.refund_key;
-    byKey.set(key && !byKey.has(key) ? key : refund.id, refund);
-  }
-  for (const [key, refund] of byKey) {
+    const named = refund.metadata?.refund_key;
+    const key = keyOf.get(refund.id) ?? (named && ![...keyOf.values()].includes(named) ? named : refund.id);
+    keyOf.set(refund.id, key);
     const state = isMade(refund) ? 'made' : 'failed';
     // If a person has closed the row without paying, a new state opens it again.
     const { rowCount } = await tx.query(

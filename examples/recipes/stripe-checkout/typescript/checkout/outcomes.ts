@@ -7,7 +7,7 @@
 
 import type { PoolClient } from 'pg';
 import Stripe from 'stripe';
-import { refundIfCancelled } from './refunds.js';
+import { NotRefundable, refundIfCancelled } from './refunds.js';
 import { database, idem } from './settings.js';
 import { deadlineIn, describe, stripe, until } from './stripe-api.js';
 import { lock, only, query, rows } from './tables.js';
@@ -55,6 +55,11 @@ export function paymentOf(paymentId: string): Promise<Payment> {
   ).then(only);
 }
 
+async function orderOf(tx: PoolClient, paymentId: string): Promise<string> {
+  const select = 'SELECT order_id FROM payment WHERE payment_id = $1';
+  return only(await rows<{ order_id: string }>(tx, select, paymentId)).order_id;
+}
+
 /** The first caller wins. Returns the payment's intent, or '' if it will never have one. */
 export function keepIntent(paymentId: string, intentId: string): Promise<string> {
   return database.transaction(async (tx) => {
@@ -66,6 +71,21 @@ export function keepIntent(paymentId: string, intentId: string): Promise<string>
     const keep = 'UPDATE payment SET intent = coalesce(intent, $2) WHERE payment_id = $1 RETURNING intent';
     return only(await rows<{ intent: string }>(tx, keep, paymentId, intentId)).intent;
   });
+}
+
+/** As keepIntent, for an intent from before a restore. A renewal may have been placed again at another price. */
+export async function adoptIntent(paymentId: string, intent: Stripe.PaymentIntent): Promise<string> {
+  await database.transaction(async (tx) => {
+    await lock(tx, await orderOf(tx, paymentId));
+    await tx.query(
+      `WITH changed AS (
+         UPDATE payment SET amount = $2, currency = $3
+         WHERE payment_id = $1 AND intent IS NULL AND (amount, lower(currency)) <> ($2, $3) RETURNING order_id)
+       UPDATE orders SET amount = $2, currency = $3 WHERE order_id IN (TABLE changed)`,
+      [paymentId, intent.amount, intent.currency],
+    );
+  });
+  return keepIntent(paymentId, intent.id);
 }
 
 /** The first reason wins, and only the card's replaces it. */
@@ -137,9 +157,7 @@ export async function cancelIntent(intentId: string, deadline: number): Promise<
 
 /** The one place that stores and announces an outcome. A late or repeated one changes nothing. */
 export async function record(tx: PoolClient, paymentId: string, result: Outcome): Promise<void> {
-  const { order } = only(
-    await rows<{ order: string }>(tx, 'SELECT order_id AS order FROM payment WHERE payment_id = $1', paymentId),
-  );
+  const order = await orderOf(tx, paymentId);
   await lock(tx, order); // or this and cancelOrder could each miss the other's commit, and neither would refund
   const [changed] = await rows(
     tx,
@@ -203,8 +221,13 @@ export async function cancelOrder(order: string): Promise<void> {
     const { rowCount } = await tx.query(cancel, [order]);
     if (rowCount) {
       await idem.emit(tx, 'shop.orders', order, 'order-cancelled', { order });
+    } else if ((await lock(tx, order))?.state !== 'cancelled') {
+      throw new NotRefundable('order_not_cancellable');
     }
     await refundIfCancelled(tx, order);
+    // With a reason, no worker charges the payment, even if this process gets no further.
+    const stop = `UPDATE payment SET reason = 'order_cancelled' WHERE order_id = $1 AND ${IS_OPEN} AND reason IS NULL`;
+    await tx.query(stop, [order]);
   });
   // This is only to spare a charge and its refund.
   await tryToClose(await openPayments('order_id = $1', order), 'order_cancelled');

@@ -4,6 +4,7 @@ import type { PoolClient } from 'pg';
 import { type Attempt, type Id, json, type Key, type Response } from 'pg-idem';
 import Stripe from 'stripe';
 import {
+  adoptIntent,
   keepIntent,
   type Outcome,
   outcome,
@@ -107,7 +108,7 @@ export async function findIntent(
   attempt: PaymentAttempt,
   payment: Payment,
   deadline: number,
-): Promise<string | undefined> {
+): Promise<Stripe.PaymentIntent | undefined> {
   const params: Stripe.PaymentIntentListParams = { limit: 100 };
   if (payment.off_session && attempt.context.stripe_customer) {
     params.customer = attempt.context.stripe_customer;
@@ -119,14 +120,14 @@ export async function findIntent(
   const own = intents.filter(({ metadata }) => metadata.call_key === attempt.callKey);
   // A renewal can have created several, but only one of them was ever confirmed or cancelled.
   const used = own.find((intent) => intent.status !== 'requires_payment_method' || intent.last_payment_error);
-  return (used ?? own[0])?.id;
+  return used ?? own[0];
 }
 
 async function createIntent(attempt: PaymentAttempt, payment: Payment, deadline: number): Promise<string> {
   // After a restore, the billing job places lost renewals again, and no customer would notice that they were paid.
   const earlier = payment.off_session && (await findIntent(attempt, payment, deadline));
   if (earlier) {
-    return earlier;
+    return adoptIntent(attempt.resourceId, earlier);
   }
   const { callKey, context } = attempt;
   const params: Stripe.PaymentIntentCreateParams = {
@@ -141,7 +142,7 @@ async function createIntent(attempt: PaymentAttempt, payment: Payment, deadline:
       params.setup_future_usage = 'off_session';
     }
   }
-  return (await stripe.paymentIntents.create(params, options(payment, callKey, deadline))).id;
+  return requireIntent(await stripe.paymentIntents.create(params, options(payment, callKey, deadline))).id;
 }
 
 async function confirmIntent(
@@ -151,12 +152,20 @@ async function confirmIntent(
   deadline: number,
 ): Promise<string> {
   const session = payment.off_session ? { off_session: true } : { use_stripe_sdk: true };
-  const { status } = await stripe.paymentIntents.confirm(
+  const intent = await stripe.paymentIntents.confirm(
     intentId,
     { payment_method: context.payment_method, ...session },
     options(payment, `${callKey}-confirm`, deadline),
   );
-  return status;
+  return requireIntent(intent).status;
+}
+
+/** The SDK takes any JSON without a member `error` for a success, even the 502 of a proxy. */
+function requireIntent(answer: Stripe.PaymentIntent): Stripe.PaymentIntent {
+  if (answer.object !== 'payment_intent') {
+    throw new StripeAPIError({ message: 'the answer is no payment intent' });
+  }
+  return answer;
 }
 
 async function send(attempt: PaymentAttempt, _: AbortSignal, millisecondsLeft: number): Promise<Outcome> {

@@ -13,6 +13,7 @@ interface Charge {
   order_id: string;
   payment_id: string;
   intent: string;
+  disputed: number;
   rest: number;
 }
 
@@ -31,7 +32,7 @@ interface RefundOutcome {
 
 const { StripeCardError, StripeInvalidRequestError } = Stripe.errors;
 
-/** Nothing was refunded or closed. The message is the code for the client. */
+/** Nothing was cancelled, refunded or closed. The message is the code for the client. */
 export class NotRefundable extends Error {
   override name = 'NotRefundable';
 }
@@ -90,8 +91,14 @@ export async function closeRefund(order: string, key: string, paidOtherwise = 0)
       order,
       key,
     );
-    if (!found || paidOtherwise < 0 || paidOtherwise > found.owed) {
+    if (!found) {
       throw new NotRefundable('not_owed');
+    }
+    if (paidOtherwise < 0 || paidOtherwise > found.owed) {
+      throw new NotRefundable('amount_out_of_range');
+    }
+    if (paidOtherwise > Math.max(charge.rest - charge.disputed, 0)) {
+      throw new NotRefundable('disputed'); // the customer's bank has taken it back
     }
     const change = 'UPDATE refund SET paid_otherwise = $3 WHERE payment_id = $1 AND key = $2';
     await tx.query(change, [charge.payment_id, key, paidOtherwise]);
@@ -99,7 +106,7 @@ export async function closeRefund(order: string, key: string, paidOtherwise = 0)
   });
 }
 
-async function lockCharge(tx: PoolClient, order: string): Promise<Charge> {
+export async function lockCharge(tx: PoolClient, order: string): Promise<Charge> {
   await lock(tx, order);
   const [charge] = await rows<Charge>(tx, 'SELECT * FROM refundable WHERE order_id = $1', order);
   if (!charge) {

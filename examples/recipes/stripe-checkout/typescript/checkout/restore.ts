@@ -2,21 +2,22 @@
 
 import type Stripe from 'stripe';
 import { lastRead, readEvents } from './events.js';
+import { announceRefund } from './ledger.js';
 import {
+  adoptIntent,
   cancelIntent,
   close,
   isPastCancelling,
-  keepIntent,
   openPayments,
   type Outcome,
   paymentOf,
   record,
 } from './outcomes.js';
 import { ask, findIntent, pay, type PaymentAttempt, renewal } from './payments.js';
-import { lookUpRefund, refund } from './refunds.js';
+import { lockCharge, lookUpRefund, refund } from './refunds.js';
 import { database, NAMESPACE } from './settings.js';
 import { deadlineIn, stripe, until } from './stripe-api.js';
-import { lock, only, query, rows } from './tables.js';
+import { lock, only, query, requireAmount, rows } from './tables.js';
 
 /** idem's script lost-calls names an operation of the open calls. Once that is idle, name 'lost-payments'. */
 export async function reconcileAfterRestore(operation: string | undefined): Promise<void> {
@@ -38,7 +39,7 @@ export async function reconcileAfterRestore(operation: string | undefined): Prom
 export async function askAfterRestore(attempt: PaymentAttempt): Promise<Outcome | null> {
   const payment = await paymentOf(attempt.resourceId);
   const found = payment.intent === null && (await findIntent(attempt, payment, deadlineIn()));
-  const intentId = found ? await keepIntent(attempt.resourceId, found) : payment.intent;
+  const intentId = found ? await adoptIntent(attempt.resourceId, found) : payment.intent;
   if (payment.off_session && !(intentId && (await isDecided(intentId)))) {
     return null; // the renewal goes on after the resume
   }
@@ -65,7 +66,7 @@ async function findLostPayments(): Promise<void> {
     if (known) {
       // A row without its charge is of a renewal that was placed again just now.
       if (known.intent === null && isCharged(intent.status)) {
-        await keepIntent(known.payment_id, intent.id);
+        await adoptIntent(known.payment_id, intent);
         await close(known.payment_id, { reason: 'no_answer' });
       }
       continue;
@@ -119,5 +120,31 @@ async function putBack(intent: Stripe.PaymentIntent, result: Outcome): Promise<b
     ).then(only);
     await record(tx, paymentId, result);
     return true;
+  });
+}
+
+/** Repeats a closeRefund that the restore has lost. The person has paid already, whatever the rows now say. */
+export async function closeRefundAgain(order: string, key: string, paidOtherwise = 0): Promise<void> {
+  requireAmount(paidOtherwise);
+  await database.transaction(async (tx) => {
+    if (!only(await rows<{ reason: string | null }>(tx, 'SELECT idem_copy_reason() AS reason')).reason) {
+      throw new Error('closeRefundAgain is only for a restored database, before idem_resume()');
+    }
+    const { payment_id: paymentId } = await lockCharge(tx, order);
+    if (paidOtherwise) {
+      // The refund's row may be lost too.
+      await tx.query(
+        "INSERT INTO refund (payment_id, key, amount, state) VALUES ($1, $2, $3, 'failed') ON CONFLICT DO NOTHING",
+        [paymentId, key, paidOtherwise],
+      );
+    }
+    const { rowCount } = await tx.query(
+      `UPDATE refund SET paid_otherwise = $3, state = CASE state WHEN 'due' THEN 'failed' ELSE state END
+       WHERE payment_id = $1 AND key = $2`,
+      [paymentId, key, paidOtherwise],
+    );
+    if (rowCount) {
+      await announceRefund(tx, paymentId, key);
+    }
   });
 }

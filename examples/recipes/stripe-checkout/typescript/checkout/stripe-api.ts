@@ -36,5 +36,5 @@ export function codeOf(error: Stripe.errors.StripeError): string | null {
 
 /** It leaves out the message, which can quote a customer's data. Stripe's Dashboard has it under the request. */
 export function describe(error: Stripe.errors.StripeError): string {
-  return `${error.type}, code ${codeOf(error)}, request ${error.requestId}`;
+  return `${error.type}, code ${codeOf(error)}, parameter ${error.param}, request ${error.requestId}`;
 }
