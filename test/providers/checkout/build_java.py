@@ -5,35 +5,46 @@ import subprocess
 
 from builds import HERE, README, Build, copy_recipe
 
-JAVA_IMPORTS = (
-    'com.stripe', 'java.util.concurrent', 'org.springframework.beans.factory.annotation', 'org.springframework.boot',
-    'org.springframework.boot.autoconfigure', 'org.springframework.context', 'org.springframework.context.annotation',
-    'org.springframework.scheduling.annotation', 'org.springframework.stereotype',
+ON_LOOPBACK = (
+    ('Settings.java', 'ofSeconds(10)', 'ofSeconds(Long.parseLong(System.getenv("TIMEOUT")))'),
+    ('StripeApi.java', '.setApiKey(key)', '.setApiKey(key).setApiBase(System.getenv("MOCK_URL"))'),
 )
-JAVA_APPLICATION = """
+
+# Its own beans have the names that the recipe's classes would get by default, and its job must not be turned on.
+APPLICATION = """package shop;
+
+import org.springframework.boot.SpringApplication;
+import org.springframework.boot.autoconfigure.SpringBootApplication;
+import org.springframework.context.annotation.Bean;
+import org.springframework.scheduling.annotation.Scheduled;
+import shop.checkout.Checkout;
+
 @SpringBootApplication
-class Shop {
-    public static void main(String[] arguments) { SpringApplication.run(Shop.class, arguments); }
-}"""
+public class Shop {
+    @Bean({"payments", "refunds", "events", "workers"})
+    String controller(Checkout checkout) { return "a controller"; }
+
+    @Scheduled(fixedDelay = 1000)
+    void job() { Runtime.getRuntime().halt(9); }
+
+    static void main(String[] arguments) { SpringApplication.run(Shop.class, arguments); }
+}
+"""
 
 
 def java(folder):
-    listings = ''.join(listings_of(README, WORKERS, 'java') + listings_of(README, RESTORE, 'java'))
-    on_loopback = 'StripeClient.builder().setApiKey(key).setApiBase(System.getenv("MOCK_URL")).build()'
-    assert 'new StripeClient(key)' in listings
-    imports = ''.join(f'import {package}.*;\n' for package in JAVA_IMPORTS)
-    (folder / 'Shop.java').write_text(
-        f'package shop;\n{imports}{listings.replace("new StripeClient(key)", on_loopback)}{JAVA_APPLICATION}'
-    )
-    timeout = 'ofSeconds(10)', 'ofSeconds(Long.parseLong(System.getenv("TIMEOUT")))'
-    (folder / 'Checkout.java').write_text(source_of('Checkout.java', timeout))
-    class_path = ['-cp', f'classes:{os.environ["SHOP_CLASS_PATH"]}']
-    options = '-J-XX:TieredStopAtLevel=1 -proc:none -parameters -Xlint:all,-path,-auxiliaryclass -Werror -d classes'
-    sources = 'Checkout.java', 'Shop.java', HERE / 'Driver.java'
-    subprocess.run(['javac', *options.split(), *class_path, *sources], cwd=folder, check=True)
+    copy_recipe('java', folder, *ON_LOOPBACK)
+    (folder / 'Shop.java').write_text(APPLICATION)
+    libraries = os.environ['SHOP_CLASS_PATH']
+    # Maven gives a user of Stripe's SDK its Gson only at run time.  The lint "classfile" would miss its annotations.
+    without_gson = ':'.join(path for path in libraries.split(':') if '/gson-' not in path)
+    options = '-J-XX:TieredStopAtLevel=1 -proc:none -Xlint:all,-path,-classfile -Werror -d classes'.split()
+    sources = *folder.glob('*.java'), HERE / 'Driver.java'
+    subprocess.run(['javac', *options, '-cp', without_gson, *sources], cwd=folder, check=True)
 
-    text = (HERE.parents[2] / README).read_text()
-    option = text.split('start Java with `')[1].split('`')[0]
-    restore = [word.strip('.`') for word in text.split() if word.startswith('`--spring.')]
-    run = ['java', '-XX:TieredStopAtLevel=1', '-XX:+UseSerialGC', option, *class_path]
-    return Build(folder, [*run, 'shop.Driver'], [[*run, 'shop.Shop']], [*run, 'shop.Shop', *restore])
+    words = (HERE.parents[2] / README).read_text().split()
+    restore = [word.strip('.,`') for word in words if word.startswith('`--spring.')]
+    # The JDK repeats a POST whose answer is lost.  That is safe, since it has a key, but the stories count requests.
+    once = '-Dsun.net.http.retryPost=false'
+    run = ['java', '-XX:TieredStopAtLevel=1', '-XX:+UseSerialGC', once, '-cp', f'classes:{libraries}']
+    return Build(folder, [*run, 'shop.checkout.Driver'], [*run, 'shop.Shop'], [*run, 'shop.Shop', *restore])
