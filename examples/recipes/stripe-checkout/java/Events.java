@@ -105,6 +105,7 @@ class Events {
         var error = new StripeError();
         error.setType(last.text("type"));
         error.setCode(last.text("code"));
+        error.setDeclineCode(last.text("decline_code"));
         return Outcomes.whyItFailed(error);
     }
 

@@ -85,13 +85,20 @@ class Outcomes {
             () -> tables.sql(change, failure.reason(), failure.stripeCode(), paymentId, failure.reason()).update());
     }
 
-    /** Takes the error of an intent's last confirmation. */
+    /** Takes an error object of Stripe, from an answer or from an intent's last_payment_error. */
     static Failure whyItFailed(StripeError error) {
-        if ("card_error".equals(error.getType()) || "payment_intent_authentication_failure".equals(error.getCode())) {
-            return new Failure("card", error.getCode());
+        String code = error.getCode();
+        // Other decline codes are left out, since the customer sees this one, and must not read "stolen_card".
+        if ("authentication_required".equals(error.getDeclineCode())) {
+            return new Failure("card", "authentication_required");
         }
-        boolean isInvalid = "invalid_request_error".equals(error.getType());
-        return new Failure(isInvalid ? "invalid_request" : "no_answer", error.getCode());
+        if ("card_error".equals(error.getType()) || "payment_intent_authentication_failure".equals(code)) {
+            return new Failure("card", code);
+        }
+        if ("payment_intent_unexpected_state".equals(code)) {
+            return new Failure("cancelled_at_stripe", code);
+        }
+        return new Failure("invalid_request_error".equals(error.getType()) ? "invalid_request" : "no_answer", code);
     }
 
     /** Stops the payment unless it is too late. After "declined", nothing can charge it. */

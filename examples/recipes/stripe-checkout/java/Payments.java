@@ -1,12 +1,15 @@
 package shop.checkout;
 
+import static java.util.Objects.requireNonNullElse;
 import static org.springframework.util.StringUtils.hasLength;
+import static shop.checkout.Tables.requireId;
 
 import com.stripe.exception.ApiException;
 import com.stripe.exception.CardException;
 import com.stripe.exception.InvalidRequestException;
 import com.stripe.exception.StripeException;
 import com.stripe.model.PaymentIntent;
+import com.stripe.model.StripeError;
 import com.stripe.net.RequestOptions;
 import com.stripe.param.PaymentIntentConfirmParams;
 import com.stripe.param.PaymentIntentCreateParams;
@@ -166,16 +169,6 @@ class Payments {
         return stripe.v1().paymentIntents().confirm(intentId, params.build(), options).getStatus();
     }
 
-    private static String reasonOf(StripeException error) {
-        if (error instanceof CardException) {
-            return "card";
-        }
-        if ("payment_intent_unexpected_state".equals(error.getCode())) {
-            return "cancelled_at_stripe";
-        }
-        return error instanceof InvalidRequestException ? "invalid_request" : "no_answer";
-    }
-
     private Outcome send(Attempt<Context> attempt, Duration left) throws StripeException {
         UUID paymentId = attempt.resourceId();
         var deadline = Deadline.in(left);
@@ -194,12 +187,13 @@ class Payments {
             }
         } catch (CardException | InvalidRequestException | ApiException error) {
             LOG.warn("payment {}: {}", paymentId, StripeApi.describe(error));
+            Failure failure = Outcomes.whyItFailed(requireNonNullElse(error.getStripeError(), new StripeError()));
             // idem repeats the call after these two, as after a 429 or a timeout. A 409 means that it is still running.
-            if (error.getStatusCode() == 409 || (payment.offSession() && "no_answer".equals(reasonOf(error)))) {
+            if (error.getStatusCode() == 409 || (payment.offSession() && "no_answer".equals(failure.reason()))) {
                 throw error;
             }
             // An error is no outcome, since this attempt or an earlier one may have charged.
-            return outcomes.outcome(paymentId, deadline, new Failure(reasonOf(error), error.getCode()));
+            return outcomes.outcome(paymentId, deadline, failure);
         }
         return outcomes.outcome(paymentId, deadline, new Failure("cancelled_at_stripe"));
     }
@@ -253,6 +247,7 @@ class Payments {
 
     UUID renew(long customer, String subscription, LocalDate period, long amount, String currency,
             String stripeCustomer, String paymentMethod) {
+        requireId(subscription, "subscription");
         return tables.transactionFor(() -> {
             // The id is the same for each run of the billing job, and after a restore.
             UUID order = tables.sql("SELECT md5(? || to_char(?::date, ':YYYY-MM-DD'))::uuid", subscription, period)
@@ -273,14 +268,13 @@ class Payments {
     }
 
     void retryRenewal(UUID order, String key, String stripeCustomer, String paymentMethod) {
+        requireId(key, "key");
         tables.transaction(() -> scheduleRenewal(order, "retry:" + key, stripeCustomer, paymentMethod));
     }
 
     private void scheduleRenewal(UUID order, String key, String stripeCustomer, String paymentMethod) {
-        if (!hasLength(stripeCustomer) || !hasLength(paymentMethod)) {
-            throw new IllegalArgumentException(
-                "a renewal needs the stripe_customer and the payment_method of a saved card");
-        }
+        requireId(stripeCustomer, "stripe_customer");
+        requireId(paymentMethod, "payment_method");
         Order locked = tables.lock(order).orElseThrow(() -> new NotPayable("order_not_open"));
         renewal.schedule("system:renewal", order + ":" + key,
             new Context(order, locked.amount(), paymentMethod, stripeCustomer, true));

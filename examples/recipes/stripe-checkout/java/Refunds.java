@@ -14,7 +14,6 @@ import java.util.UUID;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 import org.springframework.stereotype.Component;
-import org.springframework.util.StringUtils;
 
 /** A refund is a row with a key and an amount before it is a call. One that does not go through reaches a person. */
 @Component("checkout.refunds")
@@ -57,10 +56,7 @@ class Refunds {
     }
 
     void refundPart(UUID order, String partKey, long amount) {
-        if (!StringUtils.hasLength(partKey)) {
-            throw new IllegalArgumentException(
-                "a refund needs a key that tells it from the others of its order, such as the id of a return");
-        }
+        Tables.requireId(partKey, "key");
         String key = "part:" + partKey;
         tables.transaction(() -> {
             Charge charge = lockCharge(order);

@@ -8,6 +8,7 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.Set;
 import java.util.UUID;
 import org.springframework.boot.ApplicationArguments;
 import org.springframework.boot.ApplicationRunner;
@@ -23,7 +24,9 @@ import shop.checkout.Tables.Order;
 @Component("checkout.restore")
 @Profile("restore")
 class Restore implements ApplicationRunner {
-    private static final String HAS_ROW = "SELECT payment_id FROM payment WHERE call_key = ?";
+    record Known(UUID paymentId, String intent) { }
+
+    private static final Set<String> CHARGED = Set.of("succeeded", "processing");
 
     private final Tables tables;
     private final StripeApi stripe;
@@ -88,13 +91,20 @@ class Restore implements ApplicationRunner {
         var withoutOrder = new ArrayList<String>();
         for (PaymentIntent intent : intentsSince(events.lastRead())) {
             Map<String, String> metadata = intent.getMetadata();
-            if (!Settings.NAMESPACE.equals(metadata.get("namespace"))
-                    || !tables.query(UUID.class, HAS_ROW, metadata.get("call_key")).isEmpty()) {
+            if (!Settings.NAMESPACE.equals(metadata.get("namespace"))) {
                 continue;
             }
-            String status = outcomes.cancelIntent(intent, Deadline.inTimeout());
-            if (!"canceled".equals(status) && !putBack(intent, UUID.fromString(metadata.get("order")), status)) {
-                withoutOrder.add(intent.getId() + " of order " + metadata.get("order"));
+            List<Known> known = tables.query(Known.class,
+                "SELECT payment_id, intent FROM payment WHERE call_key = ?", metadata.get("call_key"));
+            if (known.isEmpty()) {
+                String status = outcomes.cancelIntent(intent, Deadline.inTimeout());
+                if (CHARGED.contains(status) && !putBack(intent, UUID.fromString(metadata.get("order")), status)) {
+                    withoutOrder.add(intent.getId() + " of order " + metadata.get("order"));
+                }
+            } else if (known.getFirst().intent() == null && CHARGED.contains(intent.getStatus())) {
+                // This is a renewal that was placed again just now.
+                outcomes.keepIntent(known.getFirst().paymentId(), intent.getId());
+                outcomes.close(known.getFirst().paymentId(), new Failure("no_answer"));
             }
         }
         if (!withoutOrder.isEmpty()) {

@@ -72,6 +72,13 @@ class Tables {
             .query(Order.class).optional();
     }
 
+    /** A missing key would be the same each time, so that a second refund or renewal passed for a repeat. */
+    static void requireId(String value, String name) {
+        if (value == null || value.isEmpty()) {
+            throw new IllegalArgumentException("the " + name + " is missing");
+        }
+    }
+
     /** If a commit's wait for the standby is cancelled, the server only warns, although a failover could lose it. */
     private record CommitCheck(Connection connection) implements TransactionSynchronization {
         @Override
