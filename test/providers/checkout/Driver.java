@@ -14,6 +14,7 @@ import java.io.StringWriter;
 import java.net.InetAddress;
 import java.net.InetSocketAddress;
 import java.time.LocalDate;
+import java.util.Arrays;
 import java.util.Deque;
 import java.util.UUID;
 import java.util.concurrent.ConcurrentLinkedDeque;
@@ -86,6 +87,9 @@ final class Driver {
                 return recipe.renew(Long.parseLong(words[1]), words[2], LocalDate.parse(words[3]),
                     Long.parseLong(words[4]), words[5], words[6], words[7]).toString();
             }
+            case "in_transaction" -> {
+                return runInTransaction(Arrays.copyOfRange(words, 1, words.length));
+            }
             case "receive" -> recipe.receive(words[1].getBytes(UTF_8), words[2]);
             case "cancel_order" -> recipe.cancelOrder(UUID.fromString(words[1]));
             case "stop_payment" -> recipe.stopPayment(UUID.fromString(words[1]));
@@ -99,6 +103,17 @@ final class Driver {
             default -> throw new IllegalArgumentException(words[0]);
         }
         return "";
+    }
+
+    /** As a method with the annotation Transactional would. */
+    private String runInTransaction(String... words) throws StripeException {
+        var manager = new JdbcTransactionManager(beans.getBean(DataSource.class));
+        var transaction = manager.getTransaction(null);
+        try {
+            return run(words);
+        } finally {
+            manager.commit(transaction);
+        }
     }
 
     private void start(String operation, boolean asks) {
