@@ -36,12 +36,14 @@ public class Checkout {
     private final Payments payments;
     private final Outcomes outcomes;
     private final Refunds refunds;
+    private final Ledger ledger;
     private final Events events;
 
-    Checkout(Payments payments, Outcomes outcomes, Refunds refunds, Events events) {
+    Checkout(Payments payments, Outcomes outcomes, Refunds refunds, Ledger ledger, Events events) {
         this.payments = payments;
         this.outcomes = outcomes;
         this.refunds = refunds;
+        this.ledger = ledger;
         this.events = events;
     }
 
@@ -90,6 +92,11 @@ public class Checkout {
      */
     public void closeRefund(UUID order, String key, long paidOtherwise) throws StripeException {
         refunds.closeRefund(order, key, paidOtherwise);
+    }
+
+    /** Copies a charge's refunds and disputes from Stripe, for when your books show a difference. */
+    public void copyLedger(String intentId) throws StripeException {
+        ledger.copyLedger(intentId, Deadline.inTimeout());
     }
 
     /**
