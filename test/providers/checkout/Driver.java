@@ -96,6 +96,8 @@ final class Driver {
             case "close_abandoned" -> beans.getBean(Events.class).closeAbandoned();
             case "refund_part" -> recipe.refundPart(UUID.fromString(words[1]), words[2], Long.parseLong(words[3]));
             case "close_refund" -> recipe.closeRefund(UUID.fromString(words[1]), words[2], Long.parseLong(words[3]));
+            case "close_refund_again" ->
+                recipe.closeRefundAgain(UUID.fromString(words[1]), words[2], Long.parseLong(words[3]));
             case "copy_ledger" -> recipe.copyLedger(words[1]);
             case "retry_renewal" -> recipe.retryRenewal(UUID.fromString(words[1]), words[2], words[3], words[4]);
             case "reconcile_after_restore" -> beans.getBean(Restore.class).reconcileAfterRestore(words[1]);

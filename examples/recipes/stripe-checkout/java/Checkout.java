@@ -70,7 +70,11 @@ public class Checkout {
         outcomes.stopPayment(order);
     }
 
-    /** Cancels the order, also while its payment is open. If that is charged, now or later, it gets refunded. */
+    /**
+     * Cancels the order, also while its payment is open. If that is charged, now or later, it gets refunded.
+     *
+     * @throws NotRefundable if there is no such order that is placed or cancelled
+     */
     public void cancelOrder(UUID order) {
         outcomes.cancelOrder(order);
     }
@@ -88,10 +92,15 @@ public class Checkout {
      * Closes a row of refund_for_a_person. To pay outside Stripe, call it first, and pay only if it does not throw.
      *
      * @param paidOtherwise what you are going to pay outside Stripe, or 0
-     * @throws NotRefundable if that much is not owed
+     * @throws NotRefundable if that much is not owed, or a dispute holds it
      */
     public void closeRefund(UUID order, String key, long paidOtherwise) throws StripeException {
         refunds.closeRefund(order, key, paidOtherwise);
+    }
+
+    /** Repeats a closeRefund that a restore has lost. The person has paid already, whatever the rows now say. */
+    public void closeRefundAgain(UUID order, String key, long paidOtherwise) {
+        refunds.closeRefundAgain(order, key, paidOtherwise);
     }
 
     /** Copies a charge's refunds and disputes from Stripe, for when your books show a difference. */

@@ -8,10 +8,13 @@ import com.stripe.model.StripeError;
 import com.stripe.net.Webhook;
 import com.stripe.param.EventListParams;
 import java.time.OffsetDateTime;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.UUID;
+import org.slf4j.Logger;
+import org.slf4j.LoggerFactory;
 import org.springframework.beans.factory.annotation.Value;
 import org.springframework.boot.json.JsonParser;
 import org.springframework.boot.json.JsonParserFactory;
@@ -39,6 +42,7 @@ class Events {
         }
     }
 
+    private static final Logger LOG = LoggerFactory.getLogger(Events.class);
     private static final List<String> PAYMENT_EVENTS =
         List.of("payment_intent.succeeded", "payment_intent.payment_failed", "payment_intent.canceled");
     private static final List<String> LEDGER_EVENTS = List.of(
@@ -141,8 +145,17 @@ class Events {
             .setCreated(EventListParams.Created.builder().setGte(lastRead()).build());
         List<Event> events = StripeApi.all(Deadline.inTimeout(),
             (last, options) -> stripe.v1().events().list(params.setStartingAfter(last).build(), options));
+        var errors = new ArrayList<StripeException>();
         for (String intentId : events.stream().map(Events::intentOf).distinct().toList()) {
-            followCharge(intentId);
+            try {
+                followCharge(intentId);
+            } catch (StripeException error) {       // it must not hold up the other charges
+                LOG.warn("the refunds and disputes of {} are not copied: {}", intentId, StripeApi.describe(error));
+                errors.add(error);
+            }
+        }
+        if (!errors.isEmpty()) {
+            throw errors.getFirst();
         }
         tables.transaction(
             () -> tables.sql("UPDATE stripe_events SET read_until = ? WHERE read_until < ?", now, now).update());

@@ -10,7 +10,7 @@ import com.stripe.param.RefundListParams;
 import idem.Event;
 import idem.Idem;
 import java.time.OffsetDateTime;
-import java.util.LinkedHashMap;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
@@ -22,6 +22,8 @@ import org.springframework.util.StringUtils;
 @Component("checkout.ledger")
 class Ledger {
     record Copy(UUID orderId, UUID paymentId, OffsetDateTime began) { }
+
+    record Known(String stripeId, String key) { }
 
     private static final Set<String> HARMLESS_DISPUTE =
         Set.of("won", "warning_needs_response", "warning_under_review", "warning_closed");
@@ -67,12 +69,15 @@ class Ledger {
     }
 
     private void storeRefunds(UUID paymentId, List<Refund> refunds) {
-        var byKey = new LinkedHashMap<String, Refund>();
-        for (Refund each : refunds.reversed()) {    // the oldest first, so that no key ever passes to another refund
-            String key = each.getMetadata() == null ? null : each.getMetadata().get("refund_key");
-            byKey.put(StringUtils.hasLength(key) && !byKey.containsKey(key) ? key : each.getId(), each);
+        var keyOf = new HashMap<String, String>();
+        tables.sql("SELECT stripe_id, key FROM refund WHERE payment_id = ? AND stripe_id IS NOT NULL", paymentId)
+            .query(Known.class).list().forEach(known -> keyOf.put(known.stripeId(), known.key()));
+        for (Refund each : refunds.reversed()) {    // the oldest first
+            // A refund keeps the key that it first got, since staff can edit its metadata.
+            String named = each.getMetadata() == null ? null : each.getMetadata().get("refund_key");
+            boolean isFree = StringUtils.hasLength(named) && !keyOf.containsValue(named);
+            storeRefund(paymentId, keyOf.computeIfAbsent(each.getId(), id -> isFree ? named : id), each);
         }
-        byKey.forEach((key, each) -> storeRefund(paymentId, key, each));
     }
 
     private void storeRefund(UUID paymentId, String key, Refund refund) {

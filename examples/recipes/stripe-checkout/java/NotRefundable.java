@@ -1,6 +1,6 @@
 package shop.checkout;
 
-/** Nothing was refunded or closed. The message is the code for the client. */
+/** Nothing was cancelled, refunded or closed. The message is the code for the client. */
 public final class NotRefundable extends RuntimeException {
     private static final long serialVersionUID = 1;
 

@@ -64,6 +64,10 @@ class Outcomes {
             FROM payment WHERE payment_id = ?""", paymentId).getFirst();
     }
 
+    private UUID orderOf(UUID paymentId) {
+        return tables.sql("SELECT order_id FROM payment WHERE payment_id = ?", paymentId).query(UUID.class).single();
+    }
+
     /** The first caller wins. Returns the payment's intent, or "" if it will never have one. */
     String keepIntent(UUID paymentId, String intentId) {
         return tables.transactionFor(() -> {
@@ -74,6 +78,21 @@ class Outcomes {
             return tables.sql("UPDATE payment SET intent = coalesce(intent, ?) WHERE payment_id = ? RETURNING intent",
                 intentId, paymentId).query(String.class).single();
         });
+    }
+
+    /** As keepIntent, for an intent from before a restore. A renewal may have been placed again at another price. */
+    String adoptIntent(UUID paymentId, PaymentIntent intent) {
+        tables.transaction(() -> {
+            tables.lock(orderOf(paymentId));
+            tables.sql("""
+                WITH changed AS (
+                    UPDATE payment SET amount = :amount, currency = :currency WHERE payment_id = :payment
+                    AND intent IS NULL AND (amount, lower(currency)) <> (:amount, :currency) RETURNING order_id)
+                UPDATE orders SET amount = :amount, currency = :currency WHERE order_id IN (TABLE changed)""")
+                .params(Map.of("payment", paymentId, "amount", intent.getAmount(), "currency", intent.getCurrency()))
+                .update();
+        });
+        return keepIntent(paymentId, intent.getId());
     }
 
     /** The first reason wins, and only the card's replaces it. */
@@ -140,8 +159,7 @@ class Outcomes {
 
     /** The one place that stores and announces an outcome. A late or repeated one changes nothing. */
     void record(UUID paymentId, Outcome result) {
-        UUID order = tables.sql("SELECT order_id FROM payment WHERE payment_id = ?", paymentId)
-            .query(UUID.class).single();
+        UUID order = orderOf(paymentId);
         tables.lock(order);     // or this and cancelOrder could each miss the other's commit, and neither would refund
         var change = tables.sql("""
             UPDATE payment SET state = ?, reason = ?, stripe_code = ? WHERE payment_id = ? AND %s AND state <> ?
@@ -196,8 +214,13 @@ class Outcomes {
                 .sql("UPDATE orders SET state = 'cancelled' WHERE order_id = ? AND state = 'placed'", order).update();
             if (changed > 0) {
                 idem.emit("shop.orders", order, "order-cancelled", Map.of("order", order));
+            } else if (tables.lock(order).filter(locked -> "cancelled".equals(locked.state())).isEmpty()) {
+                throw new NotRefundable("order_not_cancellable");
             }
             refunds.refundIfCancelled(order);
+            // With a reason, no worker charges the payment, even if this process gets no further.
+            String stop = "UPDATE payment SET reason = 'order_cancelled' WHERE order_id = ? AND reason IS NULL AND ";
+            tables.sql(stop + IS_OPEN, order).update();
         });
         tryToClose(openPayments("order_id = ?", order), "order_cancelled");     // only to spare a charge and its refund
     }

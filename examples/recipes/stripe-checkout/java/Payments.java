@@ -112,7 +112,8 @@ class Payments {
     }
 
     /** The intent that the payment had before a restore or a failover lost it, if there is one. */
-    Optional<String> findIntent(Attempt<Context> attempt, Payment payment, Deadline deadline) throws StripeException {
+    Optional<PaymentIntent> findIntent(Attempt<Context> attempt, Payment payment, Deadline deadline)
+            throws StripeException {
         var params = PaymentIntentListParams.builder().setLimit(StripeApi.PAGE_SIZE);
         if (payment.offSession()) {
             params.setCustomer(attempt.context().stripeCustomer());
@@ -126,8 +127,7 @@ class Payments {
         List<PaymentIntent> own =
             intents.stream().filter(intent -> attempt.callKey().equals(intent.getMetadata().get("call_key"))).toList();
         // A renewal can have created several, but only one of them was ever confirmed or cancelled.
-        return own.stream().filter(Payments::isUsed).findFirst().or(() -> own.stream().findFirst())
-            .map(PaymentIntent::getId);
+        return own.stream().filter(Payments::isUsed).findFirst().or(() -> own.stream().findFirst());
     }
 
     private static boolean isUsed(PaymentIntent intent) {
@@ -136,9 +136,10 @@ class Payments {
 
     private String createIntent(Attempt<Context> attempt, Payment payment, Deadline deadline) throws StripeException {
         // After a restore, the billing job places lost renewals again, and nobody would notice that they were paid.
-        Optional<String> earlier = payment.offSession() ? findIntent(attempt, payment, deadline) : Optional.empty();
+        Optional<PaymentIntent> earlier =
+            payment.offSession() ? findIntent(attempt, payment, deadline) : Optional.empty();
         if (earlier.isPresent()) {
-            return earlier.get();
+            return outcomes.adoptIntent(attempt.resourceId(), earlier.get());
         }
         var params = PaymentIntentCreateParams.builder()
             .setAmount(payment.amount())

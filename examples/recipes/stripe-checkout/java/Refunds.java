@@ -22,7 +22,7 @@ class Refunds {
 
     record RefundOutcome(String state, String stripeCode) { }
 
-    record Charge(UUID orderId, UUID paymentId, String intent, long rest) { }
+    record Charge(UUID orderId, UUID paymentId, String intent, long disputed, long rest) { }
 
     private static final Logger LOG = LoggerFactory.getLogger(Refunds.class);
     private static final String ORDER_CANCELLED = "order-cancelled";
@@ -79,15 +79,38 @@ class Refunds {
         }
         tables.transaction(() -> {
             Charge charge = lockCharge(order);
-            Optional<Long> owed = tables
-                .sql("SELECT owed FROM refund_for_a_person WHERE order_id = ? AND key = ?", order, key)
-                .query(Long.class).optional();
-            if (owed.isEmpty() || paidOtherwise < 0 || paidOtherwise > owed.get()) {
-                throw new NotRefundable("not_owed");
+            long owed = tables.sql("SELECT owed FROM refund_for_a_person WHERE order_id = ? AND key = ?", order, key)
+                .query(Long.class).optional().orElseThrow(() -> new NotRefundable("not_owed"));
+            if (paidOtherwise < 0 || paidOtherwise > owed) {
+                throw new NotRefundable("amount_out_of_range");
+            }
+            if (paidOtherwise > Math.max(charge.rest() - charge.disputed(), 0)) {
+                throw new NotRefundable("disputed");        // the customer's bank has taken it back
             }
             tables.sql("UPDATE refund SET paid_otherwise = ? WHERE payment_id = ? AND key = ?",
                 paidOtherwise, charge.paymentId(), key).update();
             ledger.announceRefund(charge.paymentId(), key);
+        });
+    }
+
+    void closeRefundAgain(UUID order, String key, long paidOtherwise) {
+        tables.transaction(() -> {
+            if (tables.sql("SELECT idem_copy_reason()").query(String.class).optional().isEmpty()) {
+                throw new IllegalStateException(
+                    "closeRefundAgain is only for a restored database, before idem_resume()");
+            }
+            UUID paymentId = lockCharge(order).paymentId();
+            if (paidOtherwise != 0) {       // the refund's row may be lost too
+                tables.sql("""
+                    INSERT INTO refund (payment_id, key, amount, state) VALUES (?, ?, ?, 'failed')
+                    ON CONFLICT DO NOTHING""", paymentId, key, paidOtherwise).update();
+            }
+            int changed = tables.sql("""
+                UPDATE refund SET paid_otherwise = ?, state = CASE state WHEN 'due' THEN 'failed' ELSE state END
+                WHERE payment_id = ? AND key = ?""", paidOtherwise, paymentId, key).update();
+            if (changed > 0) {
+                ledger.announceRefund(paymentId, key);
+            }
         });
     }
 

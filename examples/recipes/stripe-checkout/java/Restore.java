@@ -73,7 +73,7 @@ class Restore implements ApplicationRunner {
         String intentId = payment.intent();
         if (intentId == null) {
             intentId = payments.findIntent(attempt, payment, Deadline.inTimeout())
-                .map(found -> outcomes.keepIntent(attempt.resourceId(), found)).orElse(null);
+                .map(found -> outcomes.adoptIntent(attempt.resourceId(), found)).orElse(null);
         }
         if (payment.offSession() && !(StringUtils.hasLength(intentId) && isDecided(intentId))) {
             return null;        // the renewal goes on after the resume
@@ -103,7 +103,7 @@ class Restore implements ApplicationRunner {
                 }
             } else if (known.getFirst().intent() == null && CHARGED.contains(intent.getStatus())) {
                 // This is a renewal that was placed again just now.
-                outcomes.keepIntent(known.getFirst().paymentId(), intent.getId());
+                outcomes.adoptIntent(known.getFirst().paymentId(), intent);
                 outcomes.close(known.getFirst().paymentId(), new Failure("no_answer"));
             }
         }

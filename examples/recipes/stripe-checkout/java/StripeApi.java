@@ -48,7 +48,8 @@ class StripeApi {
 
     /** It leaves out the message, which can quote a customer's data. Stripe's Dashboard has it under the request. */
     static String describe(StripeException error) {
-        return "%s, code %s, request %s"
-            .formatted(error.getClass().getSimpleName(), error.getCode(), error.getRequestId());
+        String parameter = error.getStripeError() == null ? null : error.getStripeError().getParam();
+        return "%s, code %s, parameter %s, request %s"
+            .formatted(error.getClass().getSimpleName(), error.getCode(), parameter, error.getRequestId());
     }
 }

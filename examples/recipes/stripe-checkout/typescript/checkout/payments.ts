@@ -40,7 +40,7 @@ export interface RenewalOrder {
   paymentMethod: string;
 }
 
-/** It is stored with the call, under the same names in each language. */
+/** It is stored with the call. */
 interface PaymentContext {
   order: string;
   amount: number;
