@@ -101,6 +101,10 @@ PAYMENTS = {
         [pay(at=(1, 'before'), inside=(pay(faults={1: 'lost'}),))],
         [HAS_PAYMENT, '409 replaced'], ['declined replaced'],
     ),
+    'a second click whose cancellation arrives after the confirmation': (
+        [pay('3ds', at=(1, 'before'), inside=(pay(faults={1: 'late'}),))],
+        [HAS_PAYMENT, AUTHENTICATE], ['declined replaced'],
+    ),
     'a spent card': (
         [pay('declined'), pay('spent'), pay()],
         [DECLINED, INVALID, PAID], ['declined card', 'declined invalid_request', 'succeeded'],

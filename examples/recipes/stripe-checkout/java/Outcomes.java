@@ -161,10 +161,12 @@ class Outcomes {
     void record(UUID paymentId, Outcome result) {
         UUID order = orderOf(paymentId);
         tables.lock(order);     // or this and cancelOrder could each miss the other's commit, and neither would refund
+        // A payment that waits for its customer keeps the reason of whoever is stopping it.
         var change = tables.sql("""
-            UPDATE payment SET state = ?, reason = ?, stripe_code = ? WHERE payment_id = ? AND %s AND state <> ?
+            UPDATE payment SET state = ?, reason = CASE ? WHEN 'requires_action' THEN reason ELSE ? END, stripe_code = ?
+            WHERE payment_id = ? AND %s AND state <> ?
             RETURNING order_id AS order, state, reason, stripe_code, amount, currency""".formatted(IS_OPEN),
-            result.state(), result.reason(), result.stripeCode(), paymentId, result.state());
+            result.state(), result.state(), result.reason(), result.stripeCode(), paymentId, result.state());
         for (Map<String, Object> changed : change.query().listOfRows()) {
             idem.emit(Event.of("payments", paymentId, "payment-changed", changed).aggregateId(order));
             refunds.refundIfCancelled(order);

@@ -120,12 +120,14 @@ def record(db: Db, payment_id: UUID, result: Outcome) -> None:
     """The one place that stores and announces an outcome.  A late or repeated one changes nothing."""
     order = order_of(db, payment_id)
     lock(db, order)  # or this and cancel_order could each miss the other's commit, and neither would refund
+    # A payment that waits for its customer keeps the reason of whoever is stopping it.
     change = (
-        'UPDATE payment SET state = %s, reason = %s, stripe_code = %s'
+        'UPDATE payment SET state = %s,'
+        "     reason = CASE %s WHEN 'requires_action' THEN reason ELSE %s END, stripe_code = %s"
         f' WHERE payment_id = %s AND {IS_OPEN} AND state <> %s'
         ' RETURNING order_id AS order, state, reason, stripe_code, amount, currency'
     )
-    for changed in rows(db, change, *result, payment_id, result.state):
+    for changed in rows(db, change, result.state, *result, payment_id, result.state):
         idem.emit(db, 'payments', payment_id, 'payment-changed', changed._asdict(), aggregate_id=order)
         refund_if_cancelled(db, order)
 

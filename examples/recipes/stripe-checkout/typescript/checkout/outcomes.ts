@@ -159,9 +159,11 @@ export async function cancelIntent(intentId: string, deadline: number): Promise<
 export async function record(tx: PoolClient, paymentId: string, result: Outcome): Promise<void> {
   const order = await orderOf(tx, paymentId);
   await lock(tx, order); // or this and cancelOrder could each miss the other's commit, and neither would refund
+  // A payment that waits for its customer keeps the reason of whoever is stopping it.
   const [changed] = await rows(
     tx,
-    `UPDATE payment SET state = $2, reason = $3, stripe_code = $4 WHERE payment_id = $1 AND ${IS_OPEN} AND state <> $2
+    `UPDATE payment SET state = $2, reason = CASE $2 WHEN 'requires_action' THEN reason ELSE $3 END, stripe_code = $4
+     WHERE payment_id = $1 AND ${IS_OPEN} AND state <> $2
      RETURNING order_id AS order, state, reason, stripe_code, amount, currency`,
     paymentId,
     result.state,
