@@ -1,5 +1,5 @@
 # The recipe examples/recipes/stripe-checkout in its three languages, with Stripe's SDKs against a mock on loopback:
-# fixed stories on the real loops of work, the README's workers, and lost-calls after a restore.
+# fixed stories on the real loops of work, the README's workers, its restore, and the migration of its tables.
 
 use strict;
 use warnings FATAL => 'all';

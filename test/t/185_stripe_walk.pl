@@ -1,4 +1,4 @@
-# Random walks through the Python file of examples/recipes/stripe-checkout, with lost answers, crashes and races.  At
+# Random walks through examples/recipes/stripe-checkout in Python, with lost answers, crashes, races and restores.  At
 # the end of each, the shop's rows must agree with the ledger of Stripe's mock.  With IDEM_LONG, there are thousands.
 
 use strict;

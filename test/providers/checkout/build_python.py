@@ -10,7 +10,7 @@ from listings import listing_of
 
 ON_LOOPBACK = (
     ('checkout/settings.py', 'seconds=10', "seconds=int(os.environ['TIMEOUT'])"),
-    ('checkout/stripe_api.py', 'import time', 'import os\nimport time'),
+    ('checkout/stripe_api.py', '\nimport time\n', '\nimport os\nimport time\n'),
     ('checkout/stripe_api.py', 'http_client=', "base_addresses={'api': os.environ['MOCK_URL']}, http_client="),
 )
 WITH_DJANGO = """

@@ -53,7 +53,7 @@ class RemoteShop:
         self.mock = ThreadingHTTPServer(('127.0.0.1', 0), StripeHandler)
         self.mock.processes = []  # the innermost one makes the requests, since the others wait for it
         self.mock.hangs = False
-        threading.Thread(target=self.mock.serve_forever, args=[0.01]).start()
+        threading.Thread(target=self.mock.serve_forever, args=[0.01], daemon=True).start()
         _, self.log = self.start(build.driver)
         self.port = int(wait_until('the driver listens', lambda: re.search(r'listening on (\d+)\n', self.said()))[1])
 
