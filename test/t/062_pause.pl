@@ -34,6 +34,8 @@ sub reason
 	my ($seen) = $on->rows('SELECT state, hint, reason FROM idem.relay_status', $database);
 	is($seen->{state}, 'paused', "$seen->{reason}: the view says that the relay is paused");
 	like($seen->{hint}, qr/SELECT idem_resume\(\)\.$/, "$seen->{reason}: and how it goes on");
+	is($seen->{hint} =~ /open calls, and consumers/ ? 1 : 0, $seen->{reason} =~ /^(\w+ copy|clone)/ ? 1 : 0,
+		"$seen->{reason}: only a copy is warned of its calls and consumers");
 	return $seen->{reason};
 }
 

@@ -69,7 +69,7 @@ system_or_bail('pg_dump', '-Fc', '-f', $dump, $node->connstr('tenant'));
 system_or_bail('pg_restore', '-d', $node->connstr('restored'), $dump);
 like($node->value((blocks('Calls in a copy', 'sql'))[0], 'restored'), qr/^p\|k\|refund\|[-0-9a-f]{36}\|/, 'its open calls are listed');
 like($node->value('BEGIN; DELETE FROM idem.paused; SELECT hint FROM idem.relay_status; ROLLBACK', 'restored'),
-	qr/is a copy.*SELECT idem_resume/, 'before a relay connects, the hint says that it is a copy')
+	qr/is a copy.*open calls.*backups\.md.*SELECT idem_resume/, 'before a relay connects, the hint says that it is a copy')
   if $node->{plain};
 is_held_until_resume($node, 'restored', 'restored copy');
 

@@ -6557,7 +6557,10 @@ DECLARE
 				WHEN 'clone' THEN 'This database was created with another database as its template. Make sure that the template does not publish these events, or delete them here.'
 				WHEN 'sequence behind' THEN 'The outbox has events of another server. Wait until that server neither writes nor publishes events, and all its events have arrived here.'
 				WHEN 'died twice' THEN 'The worker crashed twice before it had published an event. Look for the cause in the log of the server.'
-			END, ' ') || ' After that, run SELECT idem_resume().' END AS hint
+			END, ' ') || CASE WHEN bool_or(reason IN ('restored copy', 'recovered copy', 'clone'))
+				THEN ' A resume also lets workers make the original''s open calls, and consumers join its groups, '
+					'so take the steps of docs/backups.md.'
+				ELSE '' END || ' After that, run SELECT idem_resume().' END AS hint
 		FROM idem.paused WHERE topic IS NULL) AS p$query$;
 	present	CONSTANT text := (SELECT pg_get_viewdef(oid) FROM pg_class WHERE oid = to_regclass('idem.relay_status') AND reloptions IS NULL);
 	printed	text;
@@ -11926,7 +11929,8 @@ BEGIN ATOMIC
 		WHEN r.pid = idem.relay_pid() THEN r.report || jsonb_build_object('pid', r.pid)
 		WHEN idem.copy_reason() IS NOT NULL THEN jsonb_build_object('state', 'paused', 'hint',
 			'This database is a copy. Make sure that the original no longer publishes its events, '
-			'or delete them here. After that, run SELECT idem_resume().')
+			'or delete them here. A resume also lets workers make the original''s open calls, and consumers join '
+			'its groups, so take the steps of docs/backups.md. After that, run SELECT idem_resume().')
 		ELSE coalesce(r.report, '{}') - '{brokers,librdkafka,started_at,in_flight}'::text[] ||
 			jsonb_build_object('state', 'not running', 'hint', CASE current_setting('default_transaction_read_only')
 				WHEN 'on' THEN 'No relay is connected. If the database is read-only, idem-relay waits for that to end.'
