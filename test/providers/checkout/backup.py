@@ -61,6 +61,9 @@ class Backup:
         for key in sorted(world.accepted_parts - self.accepted_parts):
             world.accepted_parts.remove(key)
             world.run(Step('refund_part', 'again', pick=list(world.parts).index(key)), 1)
+            if key not in world.accepted_parts:
+                for rest in column('SELECT rest FROM refundable WHERE rest > 0'):
+                    world.run(Step('refund_part', rest), 1)
         if was_cancelled:
             world.run(Step('cancel'), 1)
         for key, amount in world.closings[self.closings :]:

@@ -277,6 +277,10 @@ REFUNDS = {
         [BACK_UP, PART, refund('new 400'), Step('close_refund', 'pays'), CANCEL, RESTORE],
         [(WHOLE, 3490, 'made'), (FIRST, 1500, 'failed')], {},
     ),
+    'a lost part that no longer fits': (
+        [BACK_UP, Step('refund_part', 4990), BY_HAND, RESTORE],
+        [('part:k1', 3990, 'made'), ('re_1', 1000, 'made')], {},
+    ),
     'a lost dispute, which a person must not pay again': (
         [Step('dispute', 'chargeback'), CANCEL, REFUND, Step('end_dispute', 'lost'), Step('close_refund', 'pays')],
         [(WHOLE, 4990, 'failed')], {WHOLE: 4990},
