@@ -21,7 +21,8 @@ workers = []
 
 
 def check_out(key, body, order, amount, payment_method, stripe_customer):
-    response = checkout.checkout(42, key, body.encode(), order, json.loads(amount), payment_method, stripe_customer or None)
+    card = payment_method, stripe_customer or None
+    response = checkout.checkout(42, key, body.encode(), order, json.loads(amount), *card)
     return f'{response.status} {response.body.decode()}'
 
 
