@@ -45,7 +45,8 @@ WITH assigned AS (TABLE books.assigned),
 -- Payments without their capture.  The planner can't estimate an anti-join here, and may make it a nested loop.
 uncaptured AS (
 	SELECT payment_id
-	FROM (SELECT payment_id, false FROM books.payment UNION ALL SELECT owner, true FROM assigned WHERE booked OR open AND kept <> 0)
+	FROM (SELECT payment_id, false FROM books.payment
+		UNION ALL SELECT owner, true FROM assigned WHERE booked OR open AND kept <> 0)
 		AS sides (payment_id, captured)
 	GROUP BY payment_id HAVING NOT bool_or(captured)
 ),

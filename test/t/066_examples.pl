@@ -161,9 +161,11 @@ like(charge('--allow-odd-ids --total 2', qw(Apr-02 07)), qr/status 3$/, 'partner
 like(charge('', 'Apr-02'), qr/replayed.*status 0$/s, 'partner-file: an odd id that was charged replays');
 is($node->value(q{SELECT string_agg(student_id, ' ' ORDER BY student_id) FROM partner.charge WHERE amount_cents = 100}, 'partner'), '007 Apr-02 math-101', 'partner-file: no other spelling is charged');
 like(charge('', 's-1001'), qr/1 conflict.*status 3$/s, 'partner-file: so does a conflict');
-my @swiss = ('student_id;offering_id;term;amount', (map { "e-$_;a;2027-spring;7" } 1 .. 1000), "e-0;a;2027-spring;1\x92250.00");
+my @swiss = ('student_id;offering_id;term;amount', (map { "e-$_;a;2027-spring;7" } 1 .. 1000),
+  "e-0;a;2027-spring;1\x92250.00");
 my $of_swiss = q{SELECT count(*), max(amount_cents) FROM partner.charge WHERE student_id LIKE 'e-%'};
-like(with_file('partner-file', './charge', @swiss), qr/"CSV UTF-8".*--encoding\nstatus 1$/, 'partner-file: a file that is not UTF-8 is refused');
+like(with_file('partner-file', './charge', @swiss), qr/"CSV UTF-8".*--encoding\nstatus 1$/,
+	'partner-file: a file that is not UTF-8 is refused');
 is($node->value($of_swiss, 'partner'), '0|', 'partner-file: before anything is charged');
 with_file('partner-file', './charge --encoding cp1252 --total 8250', @swiss);
 is($node->value($of_swiss, 'partner'), '1001|125000', 'partner-file: --encoding reads it');
@@ -287,7 +289,8 @@ foreach my $case ([ '', 'needs --total', $kept ], [ '--total 9980', '4990, not 9
 
 	like(with_file('books', "./reconcile --period 2026-12-03 2026-12-03 $total", $header, @rest, ''), qr/$error.*\nstatus 1$/, "books: truncated: $error");
 }
-like(with_file('books', './reconcile', "$header,note", "${key}9,ch_9,1,2026-12-03,M\xe4rz"), qr/"CSV UTF-8".*\nstatus 1$/, 'books: refused: another encoding');
+like(with_file('books', './reconcile', "$header,note", "${key}9,ch_9,1,2026-12-03,M\xe4rz"),
+	qr/"CSV UTF-8".*\nstatus 1$/, 'books: refused: another encoding');
 is($node->value($loaded, 'books'), $before, 'books: neither they nor bad files change anything');
 with_file('books', './reconcile --period 2026-12-04 2026-12-05 --total 77', $header, "${key}8,ch_8,77,2026-12-04");
 is($node->value($queue, 'books'), 'p2 other currency', 'books: nothing is missing while a file is late');
@@ -308,8 +311,10 @@ with_file('books', './reconcile --layout stripe', $stripe_header, "txn_$_,2026-1
 is($node->value(q{SELECT count(*) FROM books.capture WHERE acquirer_ref LIKE '77%'}, 'books'), 2, 'books: consecutive long references of other payments load');
 
 append_to_file("$folder/bank.toml", slurp_file('examples/books/layouts/default.toml') =~ s/captured_on/F\xc3\xa4llig/r);
-with_file('books', './reconcile --layout ../bank.toml --date-order dmy --encoding cp1252', $header =~ s/captured_on/F\xe4llig/r, "${key}7,ch_7,1,03/11/2026");
-is($node->value(q{SELECT captured_on FROM books.capture WHERE acquirer_ref = 'ch_7'}, 'books'), '2026-11-03', "books: a user's layout, --date-order and --encoding");
+with_file('books', './reconcile --layout ../bank.toml --date-order dmy --encoding cp1252',
+	$header =~ s/captured_on/F\xe4llig/r, "${key}7,ch_7,1,03/11/2026");
+is($node->value(q{SELECT captured_on FROM books.capture WHERE acquirer_ref = 'ch_7'}, 'books'), '2026-11-03',
+	"books: a user's layout, --date-order and --encoding");
 
 # The rows that a plan has looked at.
 sub work
