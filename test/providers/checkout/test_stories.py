@@ -273,6 +273,9 @@ REFUNDS = {
     'a lost closing of a refund that is due in the backup': (
         [CANCEL, BACK_UP, refund('new 400'), Step('close_refund', 'pays'), RESTORE], [(WHOLE, 4990, 'failed')], {},
     ),
+    'a lost closing of a part that is due in the backup': (
+        [PART, BACK_UP, refund('new 400'), Step('close_refund', 'pays'), RESTORE], [(FIRST, 1500, 'failed')], {},
+    ),
     'a lost closing of a lost part, and a cancellation': (
         [BACK_UP, PART, refund('new 400'), Step('close_refund', 'pays'), CANCEL, RESTORE],
         [(WHOLE, 3490, 'made'), (FIRST, 1500, 'failed')], {},
