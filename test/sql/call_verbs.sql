@@ -108,13 +108,15 @@ SELECT left(pg_temp.refused(s), 5) FROM unnest(ARRAY[
 	format($$SELECT idem_retry(42, 'k', until => %L, evidence => '"nothing in the log"')$$, :'checked_at'),
 	format($$SELECT idem_resolve(42, (SELECT idempotency_key FROM idem.idempotency WHERE attempt = %s), 'not_applied', '1', 402, ''::text)$$, :checked_attempt)]) AS s;
 
--- Without until, a second retry is refused.  With it, or for an earlier record of the same key, it is not.
-SELECT pg_temp.refused($$SELECT idem_retry(42, 'k', evidence => '1')$$);
+-- A second retry is refused without an until in the past.  With one, or for an earlier record of the key, it is not.
+SELECT pg_temp.refused(format($$SELECT idem_retry(42, 'k', until => %s, evidence => '1')$$, until))
+FROM unnest(ARRAY['NULL', 'now()', 'clock_timestamp()', 'current_date + 2']) AS until;
 SELECT pg_temp.refused(format($$SELECT idem_retry(operation => 'sms', since => '-infinity', unknown_reason => %L,
 	evidence => '1', expected => 1)$$, unknown_reason)) FROM idem.idempotency;
 SELECT state, (SELECT count(*) FROM idem.resolution WHERE idempotency_key = 'k' AND verdict = 'requeued')
 FROM idem.idempotency WHERE idempotency_key = 'k';
-SELECT idem_retry(42, 'k', until => clock_timestamp(), evidence => '1');
+SELECT now() AS checked_at \gset
+SELECT idem_retry(42, 'k', until => :'checked_at', evidence => '1');
 TRUNCATE idem.idempotency;
 SELECT count(*) FROM idem_schedule(42, 'k', 'sms');
 SELECT pg_temp.lose_answer() > 0;

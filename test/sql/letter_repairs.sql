@@ -119,13 +119,15 @@ SELECT pg_temp.refused('SELECT ' || s) FROM unnest(ARRAY[
 
 :clear;
 
--- A discard without an id warns if it takes requeued letters, and the audit row names them.
+-- A discard without an id leaves requeued letters to their consumer.
 SELECT pg_temp.fail('wanted', NULL), pg_temp.fail('junk', NULL), pg_temp.fail('single', NULL), pg_temp.fail('elsewhere', NULL, 'u');
 SELECT inbox_requeue('repair', 'wanted'), inbox_requeue('repair', 'single');
 SELECT inbox_discard('repair', 'single', reason => 'by its id'), inbox_discard('repair', topic => 'u', reason => 'all dead');
 SELECT inbox_discard('repair', dry_run => true);
 SELECT inbox_discard('repair', topic => 't', reason => 'the rest');
-SELECT reason, evidence -> 'was_requeued' = to_jsonb(ARRAY[idem.inbox_id('wanted')]) FROM idem.resolution WHERE verdict = 'discarded' ORDER BY resolution_id;
+SELECT encode(message_id, 'escape'), state FROM idem.dead_letter WHERE consumer = 'repair' ORDER BY 1;
+SELECT pg_temp.refused($$SELECT inbox_discard('repair', reason => 'only requeued ones are left')$$);
+SELECT inbox_discard('repair', 'wanted', reason => 'by its id');
 
 -- A discarded letter is taken back only by its id, with evidence, and then applied once.
 SELECT pg_temp.refused('SELECT ' || s) FROM unnest(ARRAY[

@@ -249,9 +249,11 @@ $session->query(<<~"SQL");
 	SQL
 foreach my $verb (qw(inbox_requeue inbox_discard))
 {
+	$session->query('BEGIN');
 	my $answer = $session->try("SELECT $verb('wordy', reason => 'all')");
 
 	is($answer->{output}, 500, "$verb of many letters needs no temporary file") or diag $answer->{error};
+	$session->query('ROLLBACK');
 }
 
 $_->quit foreach $session, $holder;

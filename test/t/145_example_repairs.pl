@@ -48,7 +48,7 @@ sub send_again
 	my ($principal, $operation) = @_;
 
 	return <<"END" . lose_answer($operation);
-SELECT idem_retry(principal_id, idempotency_key, until => clock_timestamp(), evidence => '"a colleague has checked"')
+SELECT idem_retry(principal_id, idempotency_key, until => since + '1 us', evidence => '"a colleague has checked"')
 FROM idem.unresolved WHERE principal_id = '$principal';
 END
 }

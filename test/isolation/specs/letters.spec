@@ -43,7 +43,7 @@ step s_commit	{ COMMIT; }
 session operator
 step o_begin	{ BEGIN; }
 step requeue	{ SELECT inbox_requeue('letters'); }
-step discard	{ SELECT inbox_discard('letters', reason => 'test'); }
+step discard	{ SELECT inbox_discard('letters', 'id', reason => 'test'); }
 step forget		{ DELETE FROM idem.inbox WHERE consumer = 'letters'; DELETE FROM effect; }
 step o_commit	{ COMMIT; }
 step look		{ SELECT state, attempts, kafka_offset, ARRAY(TABLE effect) AS effects FROM idem.dead_letter; }
@@ -73,6 +73,9 @@ permutation f_reject requeue s_rr discard s_take s_commit look
 
 # a requeue that has waited leaves a letter alone that was settled meanwhile
 permutation f_reject f_begin f_discard requeue f_commit s_take look
+
+# a discard without an id that has waited takes no letter that was requeued meanwhile
+permutation f_reject o_begin requeue f_discard o_commit s_take look
 
 # A replay or a resend leaves a settled letter alone.  An event whose id was deleted to apply it again starts over.
 permutation f_reject discard s_fail look s_resent s_resent look
