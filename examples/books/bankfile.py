@@ -105,12 +105,14 @@ class Layout:
 
     def read(self, file: BinaryIO, mark: str | None = None, order: str | None = None,
              encoding: str = csvfile.UTF_8) -> Iterator[Entry]:
-        table = csvfile.Table(file, self.columns, self.optional, self.skip, encoding)
+        table = csvfile.Table(file, self.columns, self.optional, self.skip, encoding, shapes={'payment': UUID})
         self.check_header(table)
         for number, row in table:
             try:
                 if isinstance(row, ValueError):
                     raise row
+                if 'status' in self.optional and 'status' not in row:
+                    self.check_unused(table)
                 yield self.entry(number, row, mark, order)
             except ValueError as error:
                 hint = table.misplaced_mark()
@@ -124,6 +126,13 @@ class Layout:
         for name, effect in ABSENT.items():
             if name in self.optional and not table.places[name]:
                 print(f'no {name} column: {effect}', file=sys.stderr)
+
+    def check_unused(self, table: csvfile.Table) -> None:
+        """A status under a heading that the layout lacks must not pass for none.  One letter could mean anything."""
+        for place, cell in enumerate(table.cells):
+            if place not in table.used and len(cell) > 1 and self.status.meanings.get(plain(cell), 'done') != 'done':
+                raise ValueError(f'is {shown(cell)} in column {place + 1} the status? If so, name that column '
+                                 f'{self.columns["status"][0]}; if not, delete it')
 
     def entry(self, number: int, row: dict[str, str], mark: str | None, order: str | None) -> Entry:
         kind = self.kind.read(row, 'capture')

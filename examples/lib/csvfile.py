@@ -92,8 +92,8 @@ def cells_of(text: str, separator: str) -> list[str]:
 class Table:
     """The rows of a seekable file, read once.  columns gives the headings that each field may have.
 
-    A report with sections has rows that begin with a cell in skip, and may repeat its header.  If all values of a
-    field match a pattern, shapes has it, so that a title in that column is not taken for one.
+    A report with sections has rows that begin with a cell in skip, and may repeat its header.  shapes has a pattern
+    for each field whose values can be told from a title.
     """
 
     def __init__(self, file: BinaryIO, columns: Mapping[str, Sequence[str]], optional: Collection[str] = (),
@@ -101,6 +101,7 @@ class Table:
                  shapes: Mapping[str, re.Pattern[str]] | None = None) -> None:
         self.skip = skip
         self.cells: list[str] = []      # of the current row
+        self.titles: dict[int, dict[str, str]] = {}     # by line, what the rows above the header have in each field
         self.text = text_of(file, encoding)
         required = missing = [field for field in columns if field not in optional]
         wanted = {field: [plain(name) for name in headings] for field, headings in columns.items()}
@@ -134,20 +135,26 @@ class Table:
     def check_titles(self, titles: list[str], required: list[str], shapes: Mapping[str, re.Pattern[str]]) -> None:
         """Sorting a sheet can move its header below data, which must not pass for a title.
 
-        A row could be data if it has each required field.  Since data can have gaps, three values with a number among
-        them are enough too.
+        A row could be data if a value has its field's shape.  So could one with each required field, unless all of
+        those have shapes.  Since data can have gaps, enough values with a number among them count too.
         """
         for start in range(len(titles)):
             cells = [cell.strip() for cell in cells_of(''.join(titles[start:]), self.separator)]
-            if not cells or cells[0] in self.skip:
+            if not cells or cells[0] in (*self.skip, 'sep='):       # Excel takes the separator from such a line
                 continue
             cells += [''] * self.width
             row, values = self.named_values(cells), [cells[place] for place in self.used if cells[place]]
-            is_whole = all(shapes[name].fullmatch(row[name]) if name in shapes else row[name] for name in required)
+            has_shape = any(shape.fullmatch(row.get(name, '')) for name, shape in shapes.items())
+            is_whole = required - shapes.keys() and all(row[name] for name in required)
+            has_enough = len(values) >= 3 or sum(map(bool, cells)) >= len(required)
             has_number = any(pattern.fullmatch(value) for value in values for pattern in NUMBERS.values())
-            if is_whole or len(values) >= 3 and has_number:
-                raise ValueError(f'line {start + 1}: this could be data above the header: '
-                                 f'move the header up from line {self.first - 1}, or delete the line if it is a title')
+            if has_shape or is_whole or has_enough and has_number:
+                raise self.no_title(start + 1)
+            self.titles[start + 1] = row
+
+    def no_title(self, line: int) -> ValueError:
+        return ValueError(f'line {line}: this could be data above the header: '
+                          f'move the header up from line {self.first - 1}, or delete the line if it is a title')
 
     def __iter__(self) -> Iterator[tuple[int, dict[str, str] | ValueError]]:
         """The line number of each row that is not empty, with its fields or what is wrong with it."""

@@ -99,11 +99,21 @@ class Files(unittest.TestCase):
         for title in 'Fees', 'Fees,,,,', 'Fees,March,2027', 'Days:,2027-03-01,to,2027-03-31', ',Total:,,,269.70':
             self.assertEqual(len(rows(f'{title}\n\n{table}'.encode(), columns)), 1)
 
+    def test_row_with_gaps_is_no_title(self):
+        columns, header = {name: [name] for name in FEES}, f'{",".join(FEES)},name,town'
+        shapes = {'term': re.compile('2027-spring')}
+        for above in 's-1,,,49.90,Anna,Bern', 's-1,a,2027-spring,':
+            self.assertRaisesRegex(ValueError, 'line 1: .*above', rows, f'{above}\n{header}'.encode(), columns,
+                                   shapes=shapes)
+        file = io.BytesIO(f'{1:032},b,,2026-12-01\npayment_id,acquirer_ref,amount_cents,captured_on'.encode())
+        self.assertRaisesRegex(ValueError, 'line 1: .*above', list, bankfile.layout('default').read(file))
+
     def test_title_in_the_only_column(self):
         columns, shapes = {'key': ['key']}, {'key': re.compile('k-[0-9]')}
         self.assertRaisesRegex(ValueError, 'line 1: .*above the header', rows, b'Anna\nkey\nzoe\n', columns)
         self.assertRaisesRegex(ValueError, 'line 2: .*above', rows, b'Calls\nk-1\nkey\nk-2\n', columns, shapes=shapes)
         self.assertEqual(rows(b'Calls\nkey\nk-2\n', columns, shapes=shapes), [(3, {'key': 'k-2'})])
+        self.assertEqual(rows(b'sep=;\nkey;note\nzoe;\n', columns), [(3, {'key': 'zoe'})])
 
     def test_short_line_above_the_header(self):
         header = 'created_utc,reporting_category,source_id,payment_intent_id,gross,currency,' \
@@ -122,8 +132,17 @@ class Files(unittest.TestCase):
         without = bankfile.Layout(own['columns'] | {'status': []})
         self.assertEqual([entry.kind for entry in without.read(io.BytesIO(content))], ['capture', 'capture'])
 
-        file = io.BytesIO(b'payment_id,acquirer_ref,amount_cents,captured_on,Status\n,r,4990,2026-12-01,DECLINED\n')
-        self.assertEqual([entry.kind for entry in bankfile.layout('default').read(file)], ['failed'])
+    def test_optional_status(self):
+        def kinds(heading, word):
+            text = f'payment_id,acquirer_ref,amount_cents,captured_on,{heading}\n{1:032},r,4990,2026-12-01,{word}\n'
+            return [entry.kind for entry in bankfile.layout('default').read(io.BytesIO(text.encode()))]
+
+        for word, kind in ('DECLINED', 'failed'), ('failed', 'failed'), ('Pending', 'pending'):
+            self.assertEqual(kinds('Status', word), [kind])
+            self.assertRaisesRegex(ValueError, 'line 2: .*column 5 the status', kinds, 'Result', word)
+        self.assertEqual(kinds('Status', 'settled') + kinds('Note', 'failed once'), ['capture', 'capture'])
+        file = io.BytesIO(PAYPAL.replace(b'"Invoice ID"', b'"Transaction Status","Invoice ID"'))
+        self.assertRaisesRegex(ValueError, 'is .Transaction Status', list, bankfile.layout('paypal').read(file))
 
     def test_providers(self):
         for name, content in SAMPLES.items():

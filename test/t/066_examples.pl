@@ -169,6 +169,8 @@ like(with_file('partner-file', './charge', @swiss), qr/"CSV UTF-8".*--encoding\n
 is($node->value($of_swiss, 'partner'), '0|', 'partner-file: before anything is charged');
 with_file('partner-file', './charge --encoding cp1252 --total 8250', @swiss);
 is($node->value($of_swiss, 'partner'), '1001|125000', 'partner-file: --encoding reads it');
+like(with_file('partner-file', './charge', 'g-1,a,2027-spring,', 'student_id,offering_id,term,amount'),
+	qr/line 1: .*above the header.*status 1$/s, 'partner-file: a line without an amount is no title');
 like(with_file('partner-file', q{python3 -c 'import pty, sys; pty.spawn(sys.argv[1:])' ./charge --decimal comma}, 'student_id;offering_id;term;amount', 'd-1;a;2027-spring;1.200'),
 	qr/#{40} 1 lines/, 'partner-file: a terminal shows progress');
 is($node->value(q{SELECT amount_cents FROM partner.charge WHERE student_id = 'd-1'}, 'partner'), 120_000, 'partner-file: --decimal settles an amount');
@@ -294,7 +296,8 @@ like(with_file('books', './reconcile', "$header,note", "${key}9,ch_9,1,2026-12-0
 is($node->value($loaded, 'books'), $before, 'books: neither they nor bad files change anything');
 with_file('books', './reconcile --period 2026-12-04 2026-12-05 --total 77', $header, "${key}8,ch_8,77,2026-12-04");
 is($node->value($queue, 'books'), 'p2 other currency', 'books: nothing is missing while a file is late');
-with_file('books', './reconcile --period 2026-12-03 2026-12-03 --total 0', $header);
+like(with_file('books', 'PGCLIENTENCODING=SQL_ASCII ./reconcile --period 2026-12-03 2026-12-03 --total 0', $header),
+	qr/\tours only\t/, 'books: the report is text in any encoding of the database');
 is($node->value($queue, 'books'), 'bela ours only, gita ours only, p2 other currency, p3 unclear, p4 not captured, p5 unclear', 'books: the gap is closed');
 $node->value(q{SELECT idem_mark_unknown('p4', 'k', attempt, 'no answer') FROM idem_try_insert('p4', 'k', sha256(''), call_timeout => '1 s')}, 'books');
 foreach my $case ([ '2026-12-05', '' ], [ '2026-12-04', 'not captured' ])

@@ -139,6 +139,7 @@ foreach my $case (
 	[ 'a colon', "security.protocol: misspelt\n", qr/"misspelt" for .*"security\.protocol"/ ],
 	[ 'UTF-8 from Windows', "\xef\xbb\xbf# Z\xc3\xbcrich\r\nsecurity.protocol=misspelt\r\n", qr/"misspelt" for .*"security\.protocol"/ ],
 	[ 'a code page', "# Z\xfcrich\nsasl.password=s\xfcss\n", qr/kafka.conf: save the file as UTF-8$/ ],
+	[ 'UTF-16', "sasl.password=secret\n" =~ s/(.)/$1\0/gsr, qr/line 1: save the file as UTF-8$/ ],
 	[ 'a line without a name', "security.protocol=misspelt\nsecret\n", qr/line 2: ignored.*"misspelt"/s ],
 	[ 'a login and no protocol', "sasl.password=secret\n", qr/set security\.protocol/ ],
 	[ 'a section', "[shop]\nsecurity.protocol=misspelt\n", qr/line 1: ignored.*"misspelt"/s ])
