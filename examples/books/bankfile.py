@@ -4,7 +4,7 @@ import re
 import sys
 import tomllib
 from collections.abc import Collection, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, fields
 from datetime import date
 from pathlib import Path
 from typing import BinaryIO, NamedTuple
@@ -90,7 +90,7 @@ class Layout:
         self.direction = Vocabulary('direction', 'directions', self.directions, DIRECTIONS)
         for words in self.kind, self.status, self.direction:
             if words.meanings and words.column not in self.columns:
-                raise ValueError(f'[{words.title}] needs {words.column} in [columns]')
+                raise ValueError(f'[{words.title}] needs {words.column} in [columns]: add that, or delete the section')
         if not all(isinstance(flag, bool) for flag in (self.minor_units, self.other_payments, self.hundredths)):
             raise ValueError('minor_units, other_payments and hundredths are true or false')
         if self.minor_units and self.hundredths:
@@ -187,7 +187,10 @@ def layout(name: str) -> Layout:
         built_in = ', '.join(sorted(file.stem for file in folder.glob('*.toml')))
         raise ValueError(f'layout {name}: it must be one of {built_in}, or a path that ends in .toml')
     try:
-        return Layout(**tomllib.loads(path.read_text('utf-8-sig')))
+        settings = tomllib.loads(path.read_text('utf-8-sig'))
+        if unknown := settings.keys() - {setting.name for setting in fields(Layout)}:
+            raise ValueError(f'{", ".join(sorted(unknown))} is no setting; a column belongs under [columns]')
+        return Layout(**settings)
     except UnicodeDecodeError as error:
         raise ValueError(f'layout {name}: save it as UTF-8') from error
     except (OSError, TypeError, ValueError) as error:

@@ -6,6 +6,7 @@ import os
 import random
 import re
 import sys
+import tempfile
 import tomllib
 import unittest
 from datetime import date
@@ -139,10 +140,20 @@ class Files(unittest.TestCase):
 
         for word, kind in ('DECLINED', 'failed'), ('failed', 'failed'), ('Pending', 'pending'):
             self.assertEqual(kinds('Status', word), [kind])
-            self.assertRaisesRegex(ValueError, 'line 2: .*column 5 the status', kinds, 'Result', word)
+            self.assertRaisesRegex(ValueError, 'line 2: .*column 5 the status', kinds, 'Answer', word)
+        self.assertRaisesRegex(ValueError, 'line 2: unknown status', kinds, 'Result', 'Refused')
         self.assertEqual(kinds('Status', 'settled') + kinds('Note', 'failed once'), ['capture', 'capture'])
         file = io.BytesIO(PAYPAL.replace(b'"Invoice ID"', b'"Transaction Status","Invoice ID"'))
         self.assertRaisesRegex(ValueError, 'is .Transaction Status', list, bankfile.layout('paypal').read(file))
+
+    def test_mistakes_in_a_layout(self):
+        with tempfile.TemporaryDirectory() as folder:
+            path = Path(folder, 'own.toml')
+            for text, error in ((f'status = []\n{OWN_LAYOUT}', r'status is no setting.*under \[columns]'),
+                                (OWN_LAYOUT.replace('["Result"]', '[]'), r'\[statuses] needs status.*delete'),
+                                (f'# Z\xfcrich\n{OWN_LAYOUT}', 'save it as UTF-8')):
+                path.write_text(text, 'cp1252')
+                self.assertRaisesRegex(ValueError, error, bankfile.layout, str(path))
 
     def test_providers(self):
         for name, content in SAMPLES.items():
