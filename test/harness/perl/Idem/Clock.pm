@@ -13,7 +13,8 @@ use warnings FATAL => 'all';
 
 use PostgreSQL::Test::Utils;
 
-# The library puts the clock ahead by a second for each byte of a sparse file.
+# The library puts the clock ahead by a second for each byte of a sparse file.  idem-kafka inherits it, but keeps the
+# real time: librdkafka takes its deadlines from gettimeofday, so each of its timed waits would last that much longer.
 sub new
 {
 	my ($class) = @_;
@@ -21,6 +22,9 @@ sub new
 
 	append_to_file("$folder/seconds", '');
 	append_to_file("$folder/clock.c", <<"END");
+#define _GNU_SOURCE
+#include <errno.h>
+#include <string.h>
 #include <sys/stat.h>
 #include <sys/time.h>
 #include <time.h>
@@ -33,7 +37,9 @@ gettimeofday(struct timeval *now, void *zone)
 
 	if (clock_gettime(CLOCK_REALTIME, &real) != 0 || stat("$folder/seconds", &seconds) != 0)
 		return -1;
-	now->tv_sec = real.tv_sec + seconds.st_size;
+	now->tv_sec = real.tv_sec;
+	if (strcmp(program_invocation_short_name, "idem-kafka") != 0)
+		now->tv_sec += seconds.st_size;
 	now->tv_usec = real.tv_nsec / 1000;
 	return 0;
 }
