@@ -68,10 +68,12 @@ fill_cache_for() {
 
 # The newest libraries are fetched again when they are a day old.
 provide_newest() {
-	local word
+	local word own_cache
 	local -x IDEM_NEWEST=1
 
-	find "$(cache_folder . none)" -maxdepth 1 -name 'libraries-*-newest' -writable -mtime +0 -exec rm -rf {} +
+	own_cache=$(cache_folder . none)
+	[ ! -d "$own_cache" ] || find "$own_cache" -maxdepth 1 -name 'libraries-*-newest' -writable -mtime +0 \
+		-exec rm -rf {} +
 	for word in "$@"; do
 		fill_cache_for "$word" >/dev/null
 	done
