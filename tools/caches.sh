@@ -5,7 +5,7 @@
 #	python_environment		prints the folder of a virtual environment for the worked examples and the tests' programs
 
 KAFKA_VERSION=4.4.0
-PYTHON_LIBRARIES=('psycopg[binary]==3.3.11' confluent-kafka==2.16.2 psutil==7.2.2)
+PYTHON_LIBRARIES=('psycopg[binary]==3.3.11' confluent-kafka==2.17.0 psutil==7.2.2)
 
 # Where something fetched is, or is to go.  A folder that root filled serves all.
 # "stamp" is a file in it that says that it is complete.
