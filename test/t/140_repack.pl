@@ -101,6 +101,7 @@ END
 		my $answer = $repack->answer;
 		$repacked{$table}++ unless $answer->{sqlstate};
 		note "$table: $answer->{error}" if $answer->{sqlstate};
+		$repack->quit;
 	}
 	$load->kill_kill;
 	unlike($printed // '', qr/ERROR/, 'no transaction fails, except to run again');
