@@ -1,5 +1,6 @@
 # The recipe examples/recipes/stripe-checkout in its three languages, with Stripe's SDKs against a mock on loopback:
-# fixed stories on the real loops of work, the README's workers, its restore, and the migration of its tables.
+# fixed stories on the real loops of work.  The long form runs Python without a pool, and adds the README's workers,
+# its restore, the time limits and the migration of its tables.
 
 use strict;
 use warnings FATAL => 'all';
@@ -23,6 +24,7 @@ local @ENV{qw(PGHOST PGPORT PGDATABASE)} = ($node->host, $node->port, 'postgres'
 local $ENV{PYTHONPATH} = join ':', map { getcwd() . "/$_" } qw(clients/python clients/python/tests test/conformance);
 local $ENV{SHOP_CLASS_PATH} = join ':', $ENV{IDEM_JAVA_PACKAGE}, $spring, glob "$sdks/{stripe-java,gson}-*.jar";
 my @pytest = ($python, qw(-m pytest -p no:django -p no:cacheprovider --tb=short test/providers/checkout));
+push @pytest, map { "--ignore=test/providers/checkout/test_$_.py" } qw(programs migration) unless $ENV{IDEM_LONG};
 my $said;
 ok(IPC::Run::run([ @pytest, '--basetemp', PostgreSQL::Test::Utils::tempdir() ], '>&', \$said), 'the recipe works')
   or diag $said;

@@ -21,6 +21,11 @@ default = {'ENGINE': 'django.db.backends.postgresql', 'NAME': os.environ['PGDATA
 django.conf.settings.configure(DATABASES={'default': default})
 django.setup()
 database = idem.django.Database()"""
+WITH_POOL = """
+import psycopg_pool
+
+database = idem.Database(psycopg_pool.ConnectionPool(open=True, min_size=1, max_size=20).connection)"""
+WITHOUT_POOL = 'database = idem.Database(psycopg.connect)'
 
 
 def python(folder, *replacements):
@@ -31,5 +36,9 @@ def python(folder, *replacements):
     return Build(folder, [sys.executable, 'driver.py'], [sys.executable, *workers], [sys.executable, 'reconcile.py'])
 
 
+def pooled_python(folder):
+    return python(folder, ('checkout/settings.py', WITHOUT_POOL, WITH_POOL))
+
+
 def django(folder):
-    return python(folder, ('checkout/settings.py', 'database = idem.Database(psycopg.connect)', WITH_DJANGO))
+    return python(folder, ('checkout/settings.py', WITHOUT_POOL, WITH_DJANGO))
