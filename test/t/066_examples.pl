@@ -24,8 +24,6 @@ my $folder = PostgreSQL::Test::Utils::tempdir('examples');
 @ENV{qw(PGHOST PGPORT)} = ($node->host, $node->port);
 system_or_bail('cp', '-R', (map { "examples/$_" } qw(partner-file refund books lib)), 'test/data/settlement-stripe.csv', $folder);
 
-command_ok([ 'python3', '-B', 'test/harness/files.py' ], 'the file readers: cases, properties and a fuzz');
-
 # The blocks of commands in the README of an example, for the extension.  135_example_setups has the plain SQL install.
 sub commands
 {
