@@ -14,9 +14,9 @@
 #	free_port				prints a TCP port that is free on 127.0.0.1
 
 . "$(dirname "${BASH_SOURCE[0]}")/../tools/lib.sh"
-. "$IDEM_ROOT/test/libraries/java.sh"
-. "$IDEM_ROOT/test/libraries/node.sh"
-. "$IDEM_ROOT/test/libraries/python.sh"
+. "$IDEM_ROOT/test/support/libraries/java.sh"
+. "$IDEM_ROOT/test/support/libraries/node.sh"
+. "$IDEM_ROOT/test/support/libraries/python.sh"
 
 DEBEZIUM_VERSION=3.6.1.Final
 CONNECT_VERSION=4.3.1 # that Debezium uses classes of Kafka that 4.4 no longer has
@@ -76,16 +76,16 @@ language_of() {
 }
 
 # What brokers and their clients would make anew each time.  A folder for each JVM and each
-# state of test/clients.
+# state of test/support/clients.
 kafka_prepared() {
 	local state folder
 
-	state=$({ java -version 2>&1 && cat "$IDEM_ROOT"/test/clients/*.java; } | cksum)
+	state=$({ java -version 2>&1 && cat "$IDEM_ROOT"/test/support/clients/*.java; } | cksum)
 	folder=$(cache_folder "kafka-$KAFKA_VERSION-prepared-${state% *}" complete)
 	cached "$folder" complete prepare_kafka "$folder"
 }
 
-#	clients.jar		the programs of test/clients, compiled
+#	clients.jar		the programs of test/support/clients, compiled
 #	formatted		the folder of a broker, as Kafka's tool formats it
 #	classes.jsa		an archive of the classes that a broker loads: it starts in half the time
 prepare_kafka() {
@@ -98,7 +98,7 @@ prepare_kafka() {
 	controller=$(free_port)
 	command=$(free_port)
 	rm -rf "$folder/data"
-	javac -d "$folder/clients" -cp "$jars/*" "$IDEM_ROOT"/test/clients/*.java && jar -cf "$folder/clients.jar" -C "$folder/clients" . || return
+	javac -d "$folder/clients" -cp "$jars/*" "$IDEM_ROOT"/test/support/clients/*.java && jar -cf "$folder/clients.jar" -C "$folder/clients" . || return
 	printf '%s\n' process.roles=broker,controller node.id=1 "controller.quorum.voters=1@127.0.0.1:$controller" \
 		"listeners=PLAINTEXT://127.0.0.1:$port,CONTROLLER://127.0.0.1:$controller" controller.listener.names=CONTROLLER \
 		"log.dirs=$folder/data" >"$folder/properties"
@@ -256,11 +256,11 @@ fetch_debezium() {
 		"io.debezium:debezium-embedded:$DEBEZIUM_VERSION" org.slf4j:slf4j-simple:1.7.36
 }
 
-# A folder for each state of test/hash/peers.
+# A folder for each state of test/random/hash/peers.
 hash_peers_folder() {
 	local state
 
-	state=$(cd "$IDEM_ROOT/test/hash/peers" && find . -type f -print0 | sort -z | xargs -0 sha256sum | sha256sum)
+	state=$(cd "$IDEM_ROOT/test/random/hash/peers" && find . -type f -print0 | sort -z | xargs -0 sha256sum | sha256sum)
 	cache_folder "hash-peers-${state:0:12}" "complete-$1"
 }
 
@@ -281,7 +281,7 @@ hash_peers() {
 
 fetch_hash_peers() {
 	note "fetching other makers of canonical JSON into $1"
-	if ! "$IDEM_ROOT/test/hash/peers/install" "$@" >"$1/log" 2>&1 </dev/null; then
+	if ! "$IDEM_ROOT/test/random/hash/peers/install" "$@" >"$1/log" 2>&1 </dev/null; then
 		tail -n 20 "$1/log" >&2
 		note "could not install them"
 		return 1

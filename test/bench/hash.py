@@ -2,7 +2,7 @@
 """The hash of canonical JSON against what one would use without it.
 
 test/bench/run starts the server, sets PGHOST, and runs this with the Rust
-program of test/hash/peers.  Both sides of a figure take turns, and what is
+program of test/random/hash/peers.  Both sides of a figure take turns, and what is
 measured is the processor time of the process that does the work, so that what
 else the machine does falls on both, and waiting on neither; the figure is the
 median of the rounds' ratios.

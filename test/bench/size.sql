@@ -1,4 +1,4 @@
--- Large tables, and the work whose pages size.py and test/t/125_size.pl count.  For a superuser, in either form.
+-- Large tables, and the work whose pages size.py and test/long/sql/size.pl count.  For a superuser, in either form.
 
 CREATE SCHEMA size;
 

@@ -450,7 +450,7 @@ SELECT pg_temp.refused('SELECT ' || call)
 					'idem_canonical(''{}''::bytea, ''raw'')', 'idem_hash(''{}'', ''RAW'')', 'idem_hash(''{}''::bytea, ''text'')', 'idem_hash(''{}''::json)']) AS call \g (format=unaligned tuples_only=on)
 
 --
--- 9. The vectors of RFC 8785's author (test/data/jcs)
+-- 9. The vectors of RFC 8785's author (test/support/data/jcs)
 --
 CREATE TABLE vector (name text, input text, output text);
 INSERT INTO vector VALUES

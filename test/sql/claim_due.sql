@@ -1,5 +1,5 @@
 --
--- idem_claim_due.  The races are in the spec "due", and its cost under an old snapshot is in 170_old_snapshot.
+-- idem_claim_due.  The races are in the spec "due", and its cost under an old snapshot is in old_snapshot.
 --
 SET client_min_messages = warning;
 CREATE EXTENSION IF NOT EXISTS idem;

@@ -1,7 +1,7 @@
 --
 -- The hash of a request: idem_request_hash(method, path, body, ...)
 --
--- The rules of a selection are tried case by case in test/t/031_request_hash.pl.
+-- The rules of a selection are tried case by case in test/t/records/031_request_hash.pl.
 --
 SET client_min_messages = warning;
 CREATE EXTENSION IF NOT EXISTS idem;

@@ -1,4 +1,4 @@
-// Batches, and the loop of consume on a stub.  test/t/110_consumers.pl has consume on Kafka.
+// Batches, and the loop of consume on a stub.  test/t/inbox/consumers.pl has consume on Kafka.
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';

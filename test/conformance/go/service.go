@@ -1,5 +1,5 @@
 // The conformance service (../README.md) around the transactions of examples/go.
-// test/long/go_example.pl builds it inside a copy of that module.
+// test/long/examples/go_example.pl builds it inside a copy of that module.
 package main
 
 import (

@@ -11,7 +11,7 @@ import org.junit.jupiter.params.provider.ValueSource;
 
 /**
  * Needs a server with synchronous_commit = local, whose synchronous standby is absent. So its name keeps it out of
- * "mvn test", and test/t/102_java_package.pl asks for it.
+ * "mvn test", and test/t/packages/java_package.pl asks for it.
  */
 class AbsentStandbyCheck extends DatabaseCase {
     private static final String CANCEL =

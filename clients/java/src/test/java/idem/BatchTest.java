@@ -17,7 +17,7 @@ import org.junit.jupiter.api.Test;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
-/** Batches, and a call from a listener. test/t/110_consumers.pl has consume on Kafka. */
+/** Batches, and a call from a listener. test/t/inbox/consumers.pl has consume on Kafka. */
 class BatchTest extends DatabaseCase {
     private static final int SEEDS = 20;
     private static final List<String> KINDS = List.of("good", "good", "good", "other", "invalid", "rollback", "no id");

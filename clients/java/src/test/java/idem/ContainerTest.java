@@ -19,7 +19,7 @@ import org.springframework.kafka.listener.KafkaMessageListenerContainer;
 import org.springframework.kafka.listener.MessageListener;
 import org.springframework.kafka.support.serializer.ErrorHandlingDeserializer;
 
-/** What a container commits and logs, and how it stops. test/long/spring_consumers.pl has the same on Kafka. */
+/** What a container commits and logs, and how it stops. test/long/inbox/spring_consumers.pl has the same on Kafka. */
 class ContainerTest extends ContainerCase {
     record SameGroup(Inbox inbox) {
         @KafkaListener(id = "other", groupId = "paid", topics = "paid", properties = "member=other")

@@ -39,7 +39,7 @@ import org.springframework.kafka.transaction.KafkaTransactionManager;
 import org.springframework.scheduling.concurrent.ThreadPoolTaskScheduler;
 import org.springframework.util.backoff.FixedBackOff;
 
-/** What a listener gets without settings, and what consume refuses. test/long/spring_defaults.pl uses a broker. */
+/** What a listener gets without settings, and what consume refuses. test/t/inbox/spring_defaults.pl uses a broker. */
 class ListenerSettingsTest extends ContainerCase {
     private static final String REPEATED = "in the listener; trying again each second";
 

@@ -11,7 +11,7 @@ import java.util.function.IntSupplier;
 import org.junit.jupiter.api.Test;
 import org.springframework.scheduling.annotation.EnableScheduling;
 
-/** The tests of docs/spring-listeners.md. test/t/102_java_package.pl makes a subclass from its examples. */
+/** The tests of docs/spring-listeners.md. test/t/packages/java_package.pl makes a subclass from its examples. */
 public abstract class ProbeCase extends ContainerCase {
     public record Probed(Object listener, IntSupplier httpStatus) { }
 

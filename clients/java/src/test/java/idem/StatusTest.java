@@ -21,7 +21,7 @@ import org.junit.jupiter.params.provider.CsvSource;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
-/** What status and its gauge say. test/long/spring_consumers.pl takes the brokers away. */
+/** What status and its gauge say. test/long/inbox/spring_consumers.pl takes the brokers away. */
 class StatusTest extends ContainerCase {
     private final AtomicBoolean repaired = new AtomicBoolean();
 

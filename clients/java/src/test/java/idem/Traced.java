@@ -32,7 +32,7 @@ import org.springframework.kafka.core.DefaultKafkaConsumerFactory;
 import org.springframework.transaction.support.TransactionTemplate;
 
 /**
- * Emits events in a trace, and consumes them, for test/t/112_traces.pl. Arguments: brokers, topic, traceparent. An
+ * Emits events in a trace, and consumes them, for test/long/packages/traces.pl. Arguments: brokers, topic, traceparent. An
  * InboxConsumer reads the topic java-own.
  */
 @EnableAutoConfiguration

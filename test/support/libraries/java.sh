@@ -1,0 +1,99 @@
+# shellcheck shell=bash
+# The Java libraries of the tests, "libraries java", "libraries maven" and "libraries java_sdks", and
+# the build of the Java package.  test/lib.sh sources it.
+
+# With IDEM_NEWEST, these may be newer than what Spring Boot manages.
+NEWEST_JAVA_LIBRARIES=(org.postgresql:postgresql org.hibernate.orm:hibernate-core com.zaxxer:HikariCP org.apache.kafka:kafka-clients
+	org.springframework.kafka:spring-kafka)
+VERSIONS_PLUGIN=org.codehaus.mojo:versions-maven-plugin:2.26.1
+# The SDKs and HTTP clients of tap:java_sdks and 130.  Twilio's brings Apache HttpClient 5.
+JAVA_SDKS=(com.stripe:stripe-java:34.1.0 com.twilio.sdk:twilio:13.1.0 com.squareup.okhttp3:okhttp-jvm:5.5.1
+	org.apache.httpcomponents:httpclient:4.5.14)
+
+versions_for_java_sdks() { printf '%s\n' "${JAVA_SDKS[@]}"; }
+
+install_for_java_sdks() { fetch_jars "$1" "the providers' SDKs" "${JAVA_SDKS[@]}"; }
+
+versions_for_java() { cat "$IDEM_ROOT/clients/java/pom.xml" && echo "$BOOT_4_VERSION"; }
+
+versions_for_maven() { cat "$IDEM_ROOT"/{examples/spring,clients/java,test/support/clients/spring}/pom.xml; }
+
+# fetch_by_maven FOLDER PROJECT ARGUMENT...	has FOLDER/repository get all that a build without a network needs,
+#											by building a smallest program and its test with PROJECT/pom.xml
+fetch_by_maven() {
+	local project=$1/project/a/b
+
+	rm -rf "$1/project" && mkdir -p "$project"/src/{main,test}/java && (cd "$IDEM_ROOT" && cp "$2/pom.xml" "$project") &&
+		echo 'class Main { public static void main(String[] arguments) {} }' >"$project/src/main/java/Main.java" &&
+		echo 'class MainTest { @org.junit.jupiter.api.Test void runs() {} }' >"$project/src/test/java/MainTest.java" &&
+		mvn -q -B -f "$project/pom.xml" "-Dmaven.repo.local=$1/repository" "${@:3}"
+}
+
+# For the Java package, with the class path of its tests for each Spring Boot.
+install_for_java() {
+	fetch_by_maven "$1" clients/java install dependency:build-classpath "-Dmdep.outputFile=$1/boot3" &&
+		rm -r "$1/repository/idem" || return
+	if [ -n "${IDEM_NEWEST:-}" ]; then
+		install_newest_for_java "$1"
+	else
+		fetch_by_maven "$1" clients/java package dependency:build-classpath "-Dmdep.outputFile=$1/boot4" "-Dboot.version=$BOOT_4_VERSION"
+	fi
+}
+
+# Writes FOLDER/pom.xml, which is the package's with the newest Spring Boot, and with the newest release of each of
+# NEWEST_JAVA_LIBRARIES in the major version that this Spring Boot manages.  The class path boot4 has those.
+install_newest_for_java() {
+	local folder=$1 library version managed=
+	local class_path=(dependency:build-classpath "-Dmdep.outputFile=$folder/boot4")
+	local maven=(mvn -q -B -f "$folder/pom.xml" "-Dmaven.repo.local=$folder/repository" -DgenerateBackupPoms=false
+		'-Dmaven.version.ignore=(?i).*[-.](alpha|beta|m|rc|cr)[-.]?[0-9]*')
+
+	# Spring Boot 4 manages Jackson 3.
+	sed '/<groupId>tools.jackson.core</,/<\/dependency>/ { /<version>/d }' "$IDEM_ROOT/clients/java/pom.xml" |
+		sed "s|<boot.version>[^<]*|<boot.version>$BOOT_4_VERSION|" >"$folder/pom.xml" &&
+		"${maven[@]}" "$VERSIONS_PLUGIN:update-properties" -DincludeProperties=boot.version &&
+		"${maven[@]}" "${class_path[@]}" || return
+
+	for library in "${NEWEST_JAVA_LIBRARIES[@]}"; do
+		version=$(tr : '\n' <"$folder/boot4" | sed -n "s|.*/${library/:/.}/\([^/]*\)/[^/]*\$|\1|p")
+		managed+="<dependency><groupId>${library%:*}</groupId><artifactId>${library#*:}</artifactId><version>$version</version></dependency>"
+	done
+	sed -i "/<dependencyManagement>/,/<dependencies>/ s|<dependencies>|&$managed|" "$folder/pom.xml" &&
+		"${maven[@]}" "$VERSIONS_PLUGIN:use-latest-releases" -DallowMajorUpdates=false \
+			"-Dincludes=$(IFS=, && echo "${NEWEST_JAVA_LIBRARIES[*]}")" &&
+		fetch_by_maven "$folder" "$folder" package "${class_path[@]}"
+}
+
+# For the Spring example, and for a project that depends on the installed package.
+install_for_maven() {
+	fetch_by_maven "$1" examples/spring package && fetch_by_maven "$1" clients/java install &&
+		fetch_by_maven "$1" test/support/clients/spring package &&
+		fetch_by_maven "$1" test/support/clients/spring package -Pboot4 "-Dboot.version=$BOOT_4_VERSION" &&
+		rm -r "$1/repository/idem"
+}
+
+# Prints the main libraries of the class path boot4, with their versions.
+java_versions() {
+	local names
+
+	names=$(IFS='|' && echo "${NEWEST_JAVA_LIBRARIES[*]#*:}")
+	tr : '\n' <"$(libraries_folder java)/boot4" | sed -En "s#.*/((spring-boot|spring-core|jackson-databind|$names)-[0-9].*)\.jar#\1#p" | paste -sd' '
+}
+
+# build_java FOLDER	the package and its tests, as its own Spring Boot compiles them.
+build_java() {
+	local folder=$1
+
+	[ -z "${IDEM_NEWEST:-}" ] || java_versions >&2
+	mkdir -p "$folder" && cp -R clients/java/src/{main,test}/resources/. "$folder" &&
+		find clients/java/src -name '*.java' -exec javac -J-XX:TieredStopAtLevel=1 -proc:none -parameters -d "$folder" \
+			-cp "$(<"$(libraries_folder java)/boot3")" {} +
+}
+
+# java_class_path STACK	without the optional libraries, and with JDBC without JPA
+java_class_path() {
+	local absent='/jooq|-data-|aspect|kafka|spring-web|spring-security|micrometer-tracing'
+
+	[[ $1 == jpa-* ]] || absent+='|hibernate|jakarta.persistence|spring-orm|-jpa'
+	tr : '\n' <"$(libraries_folder java)/${1#*-}" | grep -vE "($absent)[^/]*\$" | paste -sd:
+}
