@@ -9,8 +9,7 @@
 #	checkstyle_jars, pmd_jars	the same of the linters for Java
 #	hash_peers all|rust		prints the folder with other makers of canonical JSON
 #	libraries python|node|orm|go|java|maven|lint|kubernetes|flyway|liquibase|zig
-#							prints the folder with what clients and examples in that language need;
-#							with IDEM_NEWEST, the packages' libraries are the newest in place of the pinned ones
+#							prints the folder with what clients and examples in that language need
 #	free_port				prints a TCP port that is free on 127.0.0.1
 
 . "$(dirname "${BASH_SOURCE[0]}")/../tools/lib.sh"
@@ -39,11 +38,11 @@ FLYWAY_JARS=(org.flywaydb:flyway-database-postgresql:13.15.0 "$JDBC_DRIVER")
 LIQUIBASE_JARS=(org.liquibase:liquibase-core:4.33.0 info.picocli:picocli:4.7.7 "$JDBC_DRIVER")
 GO_CLIENTS=(github.com/jackc/pgx/v5@v5.14.1)
 
-# A cluster that fails over by itself, for long:storm.
+# A cluster that fails over by itself, for the storm.
 STORM_PACKAGES=(patroni etcd-server python3-etcd)
-# promtool, for long:alerts.
+# promtool, for the test of the alerts.
 ALERTS_PACKAGES=(prometheus)
-# Rails, for long:migration_tools.
+# Rails, for the test of migration tools.
 RAILS_PACKAGES=(ruby-activerecord ruby-railties ruby-pg)
 # A browser, for the page of the lab.
 BROWSER_PACKAGES=(chromium chromium-driver)
@@ -55,6 +54,9 @@ case $(sed -n 's/^VERSION_ID="\([0-9]*\).*/\1/p' /etc/os-release 2>/dev/null) in
 	13) FUZZ_PACKAGES=(clang-19 libclang-rt-19-dev) ;;
 	*) FUZZ_PACKAGES=(clang libclang-rt-dev) ;;
 esac
+
+# Maven runs too briefly to gain from the optimizing compiler.
+export MAVEN_OPTS=${MAVEN_OPTS:--XX:TieredStopAtLevel=1 -XX:+UseSerialGC}
 
 # Says which language a file is in: by its name, or by its first line.
 language_of() {
@@ -204,7 +206,7 @@ library_versions() {
 }
 
 # A folder for each list of versions.
-libraries_folder() { cache_folder "libraries-$1-$(library_versions "$1" | cksum | cut -d' ' -f1)${IDEM_NEWEST:+-newest}" complete; }
+libraries_folder() { cache_folder "libraries-$1-$(library_versions "$1" | cksum | cut -d' ' -f1)" complete; }
 
 libraries() {
 	local folder

@@ -9,24 +9,40 @@ permissions:
   contents: read
 
 jobs:
-  groups:
+  files:
     runs-on: ubuntu-24.04
     outputs:
-      names: ${{ steps.table.outputs.names }}
+      names: ${{ steps.find.outputs.names }}
     steps:
       - uses: actions/checkout@v4
-      - id: table
-        run: echo "names=$(awk '!/^#/ && $2 ~ /^long-/ { print $2 } !/^#/ && $2 == "soak" { print $1 }' test/parts | sort -u | jq -Rnc '[inputs]')" >>"$GITHUB_OUTPUT"
+      - id: find
+        run: echo "names=$(find test/long -type f | sort | jq -Rnc '[inputs]')" >>"$GITHUB_OUTPUT"
 
   long:
-    name: ${{ matrix.group }}
-    needs: groups
+    name: ${{ matrix.test }}
+    needs: files
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 120
     strategy:
       fail-fast: false
       matrix:
-        group: ${{ fromJSON(needs.groups.outputs.names) }}
+        test: ${{ fromJSON(needs.files.outputs.names) }}
+        # The random tests, at lengths that no release has time for.
+        include:
+          - test: fuzz:long
+          - test: hash:long
+          - test: simulated_records:long
+          - test: simulated_relay:long
+          - test: 020_model:long
+          - test: plain_events:long
+          - test: inflating_json:extension:long
+          - test: bad_messages:long
+          - test: program_faults:long
+          - test: 043_statistics:long
+          - test: 045_injected:long
+          - test: 045_refused:long
+          - test: 052_backlog:long
+          - test: installcheck:long
     container:
       image: debian:13
       # The test of the release's artifacts mounts a bare Debian.
@@ -38,4 +54,4 @@ jobs:
           fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: ./.github/actions/languages
-      - run: ./test/run ${{ matrix.group }}
+      - run: IDEM_SEED=$GITHUB_RUN_NUMBER ./test/run ${{ matrix.test }}

@@ -28,9 +28,7 @@ jobs:
           fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: ./.github/actions/languages
-      - run: ./test/run
-      - run: ./test/run rest
-      - run: ./test/run ci-java
+      - run: .ci/run
 
   macos:
     runs-on: macos-15

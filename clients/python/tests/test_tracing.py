@@ -1,4 +1,4 @@
-"""What a span and an event get, and that tracing changes no outcome.  tap:traces follows a trace through Kafka."""
+"""What a span and an event get, and that tracing changes no outcome.  traces.pl follows a trace through Kafka."""
 
 from unittest.mock import patch
 

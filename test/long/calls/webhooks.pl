@@ -1,4 +1,7 @@
 # The recipe examples/recipes/send-webhooks, against endpoints that answer, refuse, fail and hang.
+#
+# needs: python
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

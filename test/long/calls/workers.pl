@@ -3,6 +3,9 @@
 # No call is made twice or vanishes, each UNKNOWN record has a cause, and a clean stop is none.
 #
 # The programs are those of test/bench/workers.  A payment has a window, and an SMS has none.  IDEM_SEED repeats the order of the faults.
+#
+# needs: python typescript java_package alone
+# forms: both
 
 use strict;
 use warnings FATAL => 'all';

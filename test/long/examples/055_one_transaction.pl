@@ -1,5 +1,8 @@
 # The order of README.md, which is one transaction, by the clients that docs/other-languages.md names,
 # each a program of test/support/clients: here JDBC and node-postgres, the others with IDEM_LONG.
+#
+# needs: jdbc node python go
+# forms: extension:long plain:long
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,6 +1,9 @@
 # The worked examples as a reader runs them: the commands of their READMEs, in copies of their folders.
 # Then what can go wrong: programs are killed, run again, and run twice at once.  What counts is what the
 # tables hold, what the bank and the mail service have done, and what is in Kafka.
+#
+# needs: kafka psycopg
+# forms: both:long
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,8 @@
 # The examples that people copy: a service that takes orders, its consumer, and a client that asks
 # until it knows.  Here with Express; with IDEM_LONG also with FastAPI and Spring, and behind a silent proxy.
+#
+# needs: kafka psycopg typescript python maven alone
+# forms: both:long
 
 use strict;
 use warnings FATAL => 'all';

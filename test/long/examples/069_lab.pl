@@ -1,5 +1,8 @@
 # The lab of examples/showcase/lab: each failure does its harm, its guard keeps it from that,
 # and the page is told what the tables and the topic hold.
+#
+# needs: kafka psycopg
+# forms: extension:long
 
 use strict;
 use warnings FATAL => 'all';

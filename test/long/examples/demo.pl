@@ -1,5 +1,8 @@
 # examples/demo on a Kafka that is there already: it makes its topics, removes them
 # again, and refuses a cluster where somebody else has one.
+#
+# needs: kafka psycopg
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

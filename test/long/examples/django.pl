@@ -1,5 +1,8 @@
 # examples/django and the Python package: the example's own tests, which publish nothing, and then the service itself.
 # The README's commands set it up: a superuser's give the extension, and an administrator's the plain SQL install.
+#
+# needs: kafka python
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

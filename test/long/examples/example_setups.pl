@@ -1,6 +1,9 @@
 # The examples' setup files.  With the extension, a superuser runs them.  On a server without it, an
 # administrator follows the READMEs.  Both also load three of the files through a driver.
 # django and start have those of the frameworks.
+#
+# needs: psycopg
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

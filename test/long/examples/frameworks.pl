@@ -1,5 +1,8 @@
 # The advice of docs/other-languages.md for Rails, PDO, Laravel, MyBatis, postgres.js and JDBC's batches, in both forms,
 # and what goes wrong without it.
+#
+# needs: rails php jdbc mybatis node
+# forms: both
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,8 @@
 # examples/go: go vet, the conformance cases on its transactions in both forms, and its real program with
 # Kafka and the example bank.  test/conformance/go has the conformance service, and the cases that are left out.
+#
+# needs: kafka psycopg go
+# forms: both
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,8 @@
 # The page of the lab in a real browser: each scene's numbers against the database, every switch by
 # keyboard, and screens narrow and wide.
+#
+# needs: kafka psycopg browser
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

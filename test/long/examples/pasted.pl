@@ -1,4 +1,7 @@
 # The README's SQL, a runbook and the tutorial work when their blocks are pasted into a terminal.
+#
+# needs: kafka psycopg relay
+# forms: both
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,9 @@
 # examples/start, which follows a README's "Set up" as an administrator of a server without the extension, and the lines that it prints.
 # Here with FastAPI; with IDEM_LONG with the other three, and with failures.
+#
+# needs: psycopg python curl
+# long needs: kafka node maven
+# forms: extension extension:long
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,8 @@
 # A process with KafkaJS under inbox.consume exits on SIGTERM after its group's coordinator has restarted.  By then, the
 # group is connected to a broker that KafkaJS has dropped from its pool.
+#
+# needs: kafka typescript
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

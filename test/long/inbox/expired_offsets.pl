@@ -1,4 +1,7 @@
 # Records that Kafka has deleted unread become a dead letter, also after offsets.retention.minutes has really passed.
+#
+# needs: kafka psycopg
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

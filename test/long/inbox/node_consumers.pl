@@ -1,6 +1,9 @@
 # The TypeScript package's consume on three brokers, with KafkaJS, Platformatic and the documented settings:
 # deleted records, aborted transactions, added partitions, moved leaders, a moved and a stopped coordinator, and a clean
 # stop of two consumers in a process.
+#
+# needs: kafka python typescript alone
+# forms: extension:long
 
 use strict;
 use warnings FATAL => 'all';

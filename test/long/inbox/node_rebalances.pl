@@ -1,5 +1,8 @@
 # With Platformatic, a member that is killed and replaced causes one rebalance, and no loop of them.
 # The members are in test/support/consumers/rebalances.cjs.
+#
+# needs: kafka typescript
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

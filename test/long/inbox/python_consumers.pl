@@ -1,6 +1,9 @@
 # Python's consume with both Kafka clients on three brokers: records that Kafka has deleted, gaps that are no loss, a
 # member that hangs, brokers that do, a copy of the database, and the status of a spare member or without a topic.
 # The cases are in test/support/consumers/test_kafka.py.
+#
+# needs: kafka python
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

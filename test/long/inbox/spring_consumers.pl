@@ -2,6 +2,9 @@
 # requeued letters get their inbox's effect, deleted records are logged, and a leader may stop.
 # A thread whose record waits stays in its group and skips nothing, and the status shows that the brokers are away.
 # With the new group protocol and kafka-clients 4.2, a member that joins during a wait leaves no partition paused.
+#
+# needs: kafka kafka42 python java_package
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

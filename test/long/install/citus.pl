@@ -1,5 +1,8 @@
 # docs/citus.md, on a coordinator and one worker node: each write, lone statements, an update, a worker node's crash
 # and restart, a restore, a move between the forms and an uninstall.  Skipped where Citus is not installed.
+#
+# needs: kafka psycopg by_name
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

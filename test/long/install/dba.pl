@@ -1,4 +1,6 @@
 # idem beside a DBA's tools and settings: dumps, migration tools, ALTER TABLE, database defaults and memory limits.
+#
+# forms: extension:long
 
 use strict;
 use warnings FATAL => 'all';

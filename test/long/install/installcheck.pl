@@ -1,6 +1,9 @@
 # "make installcheck" as a DBA runs it: on a stock server that is set up for idem afterwards, and on one that is set up
 # already.  Neither server changes, and Kafka gets no event of the tests.  The part "regress" runs all files on a stock
 # server, and so does the long form (IDEM_LONG) on both.
+#
+# needs: kafka
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

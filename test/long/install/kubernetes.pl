@@ -1,6 +1,9 @@
 # The manifest in examples/kubernetes: it fits the schema of Kubernetes' API, and idem-relay runs with its arguments, variables
 # and files.  There is no cluster, so the mounts are below a temporary folder, and the servers are local.  The manifest for
 # CloudNativePG has only known fields.
+#
+# needs: kafka relay audit kubernetes
+# forms: plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,4 +1,6 @@
 # A dropped index blocks no update, and the manual's steps bring each one back when they are pasted.
+#
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

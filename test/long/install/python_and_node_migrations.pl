@@ -1,5 +1,8 @@
 # The recipes of docs/migration-tools.md for Alembic, Django and Knex.  test/long/install/migration_tools.pl has the slower tools.
 # With IDEM_LONG, clones and resets replay the migration that updates idem as well.
+#
+# needs: python node
+# forms: plain:long
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,8 @@
 # PostgreSQL 19's REPACK (CONCURRENTLY) of each table, beside claims, the relay, the inbox and idem-audit.  A snapshot from
 # before it sees the table as empty, which must not let a request or an event take effect twice.
+#
+# needs: kafka audit by_name
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,4 +1,7 @@
 # docs/shards.md as printed: two shards behind PL/Proxy and one Kafka.  A tenant moves, and moves back.
+#
+# needs: kafka plproxy
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

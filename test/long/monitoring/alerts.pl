@@ -1,4 +1,6 @@
 # The alerts and the dashboard of examples/monitoring, evaluated by Prometheus.
+#
+# needs: promtool
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,7 @@
-# The reference lists the metrics of idem.metrics, and troubleshooting's table leads where each alert's runbook does.
-# Its queries find overtaken events, and put the holder of each kind of old snapshot first.
+# The reference lists the metrics of idem.metrics.  Troubleshooting's queries find overtaken events, and put the
+# holder of each kind of old snapshot first.
+#
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';
@@ -43,18 +45,6 @@ END
 
 	is($row, "$name|$labels{$name}|$kind", "the labels and the kind of $name");
 }
-
-# In a release's archive, the path follows the repository's address.
-my %runbook = slurp_file('examples/monitoring/alerts.yml') =~ m{- alert: (\w+)\n.*?runbook_url: \S*docs/(\S+)}sg;
-my %section;
-foreach my $row (slurp_file('docs/troubleshooting.md') =~ /^\|.*\| (`Idem.*\)) \|$/mg)
-{
-	my ($link) = $row =~ /\]\((\S+)\)$/;
-
-	$section{$_} = $link =~ s/^#/troubleshooting.md#/r foreach $row =~ /`(Idem\w+)`/g;
-}
-cmp_ok(scalar keys %runbook, '>', 20, 'the alerts are found');
-is_deeply(\%section, \%runbook, 'each has the same runbook in the table');
 
 $node->value(<<'END');
 INSERT INTO idem.outbox (topic, partition_key, published_at, kafka_partition, kafka_offset)

@@ -1,5 +1,8 @@
 # Every record that idem writes is an event to the CloudEvents library for Java, which
 # is the strictest there is about names, sources and times.
+#
+# needs: kafka cloudevents
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,8 @@
 # What Kafka Connect's converters make of the relay's records, with the settings of docs/interoperability.md and without
 # them, and what that page says about jsonb.  The converters are among the broker's jars.
+#
+# needs: kafka
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,8 @@
 # The five steps of "From Debezium's outbox table" in docs/changing-kafka.md, with a real Debezium:
 # while writes go on, and with writes stopped.
+#
+# needs: kafka debezium
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

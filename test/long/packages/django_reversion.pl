@@ -1,4 +1,7 @@
 # The recipe of docs/existing-django-service.md for django-reversion keeps the audit trail of a wrapped view.
+#
+# needs: python reversion
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,8 @@
 # The Java package as its users meet it: its README's first example in a project of its own, and the payment story of
 # examples/spring, whose services are killed during calls and during messages.
+#
+# needs: kafka psycopg maven
+# forms: both
 
 use strict;
 use warnings FATAL => 'all';

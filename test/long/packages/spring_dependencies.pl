@@ -1,5 +1,8 @@
 # A Spring service that declares no Kafka dependency starts, and needs none of the Java package's optional libraries.
 # With IDEM_LONG, it also starts with all of them but one, and the wrapper's advice holds for @Retryable and MyBatis.
+#
+# needs: java mybatis
+# forms: both:long
 
 use strict;
 use warnings FATAL => 'all';

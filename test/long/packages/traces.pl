@@ -1,5 +1,8 @@
 # In each package, with the real SDK of OpenTelemetry, a trace goes through the outbox and Kafka to the effect, also after a
 # requeue.  The TypeScript program loads IDEM_NODE_PACKAGE.
+#
+# needs: kafka python typescript java_package
+# forms: extension:long
 
 use strict;
 use warnings FATAL => 'all';

@@ -2,6 +2,9 @@
 # outbox; and the worker's memory does not grow with the events that it publishes.
 #
 # The long form (IDEM_LONG) publishes five million.
+#
+# needs: kafka
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

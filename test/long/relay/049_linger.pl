@@ -1,5 +1,9 @@
 # Under load the extension's relay gathers rows, so that they share a read, a request and a mark.  None is lost or
 # overtaken by that.  test/random/sim/pace checks when it pauses, and for how long.
+#
+# needs: kafka
+# long needs: alone
+# forms: plain extension:long
 
 use strict;
 use warnings FATAL => 'all';

@@ -6,6 +6,9 @@
 #
 # The log has how long events of the other application took beside each attack.  The long form
 # (IDEM_LONG) adds events that are slow to convert, and 40,000 refusals.
+#
+# needs: kafka alone
+# forms: extension:long
 
 use strict;
 use warnings FATAL => 'all';

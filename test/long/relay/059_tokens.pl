@@ -1,6 +1,9 @@
 # Logins by tokens that another program replaces (SASL OAUTHBEARER), to a Kafka that closes
 # connections whose token has expired; and what the relay says about topics that it may not
 # write to, or that are not there, and about a broker that is silent.
+#
+# needs: kafka psycopg
+# forms: plain extension:long
 
 use strict;
 use warnings FATAL => 'all';

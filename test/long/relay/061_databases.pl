@@ -1,5 +1,8 @@
 # Databases come and go under a running server: each with the extension is published, however few workers
 # there may be, and no worker is in the way of a statement that needs a database for itself.
+#
+# needs: kafka alone
+# forms: extension:long
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,8 @@
 # idem-relay --check names missing TLS and a missing login, with the system's librdkafka and with a new one.  Old
 # versions report a closed connection as an error, and new ones only log it.
+#
+# needs: kafka relay python
+# forms: plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,6 +1,9 @@
 # Each error that a broker can answer a produce request with, once, from
 # librdkafka's mock broker: whatever its class, the row arrives and nothing is
 # parked, and no attempt is used unless it is the row's own fault.
+#
+# needs: kafka
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

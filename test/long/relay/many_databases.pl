@@ -1,5 +1,8 @@
 # Thirty databases take turns at two workers, while some are made and dropped, others are left out for a while, and
 # workers end and are killed: each event of those that stay is published, and the events of a key in their order.
+#
+# needs: kafka alone
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,8 @@
 # idem-relay publishes, says why not, or exits: behind a silent proxy or a full pooler, on a read-only server, without
 # rights, and with a rotated password.  Its minute has 6 seconds here, and 60 with IDEM_LONG.
+#
+# needs: kafka relay pgbouncer slow
+# forms: plain:long
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,8 @@
 # A broker that closes the connection at a large request, as Azure Event Hubs does: the relay says which event is at
 # fault, and parks it once the Kafka file has lowered message.max.bytes.
+#
+# needs: kafka
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

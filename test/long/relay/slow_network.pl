@@ -1,4 +1,7 @@
 # With default settings, the relay works where a connection takes 20 s to make, and over a link of 64 kB/s.
+#
+# needs: kafka alone
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

@@ -7,6 +7,9 @@
 #
 #	IDEM_DATES=PATTERN	only the cases whose names match, such as 'regress: day 12,'
 #	IDEM_ALL_DAYS=1		TAP files under each number as well, which takes hours
+#
+# needs: kafka relay pgbouncer psycopg faketime slow
+# forms: extension:long
 
 use strict;
 use warnings FATAL => 'all';

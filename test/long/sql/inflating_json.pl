@@ -1,5 +1,8 @@
 # JSON that takes far more memory than its size suggests: many small values, and numbers with huge exponents.  Each
 # limit is tried just below and just above, and far above in a backend with little memory.
+#
+# needs: psycopg
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,4 +1,7 @@
 # With ten times the rows, a start, a scrape, an order, a claim, a resume and a swept row read at most 1.5 times the pages.
+#
+# needs: kafka
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,7 @@
 # The remedies of docs/plpgsql.md, of a large response and of the steps of an uninstall: what goes wrong without each,
 # and that it helps.
+#
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

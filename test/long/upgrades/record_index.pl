@@ -1,5 +1,7 @@
 # The update replaces the index of open records only on a small table that is not in use.  Everything works with the old
 # index, and the steps of docs/upgrading.md give that of a new install.
+#
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

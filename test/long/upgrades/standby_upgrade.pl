@@ -1,5 +1,7 @@
 # A standby that keeps the library of the last release, while its primary has today's SQL, says so and fails
 # idem_health, before and after a promotion.
+#
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

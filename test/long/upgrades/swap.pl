@@ -1,4 +1,7 @@
 # Each release is built and fills a database.  Then today's files are installed over its own, and the server restarts.
+#
+# needs: kafka
+# forms: extension:long
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,47 +1,40 @@
-# shellcheck shell=bash disable=SC2034 # TIME_FACTOR is for test/run
-# ./test/run coverage [NAME...] reports what the tests reach.  Source it from test/run, whose functions it uses.
+# shellcheck shell=bash disable=SC2153 # the runner sets PART
+# ./test/run --coverage [NAME...] reports what the tests reach.  It uses the functions of test/support/runner.
 #
 #	measured_parts			prints the parts that it runs if none is named
-#	begin_coverage			makes the builds that the parts would make themselves, with counters
+#	build_with_counters		makes the builds that the parts would make themselves
 #	profile_server NAME		has the server in PGDATA count PL/pgSQL, if it is one for test/sql or the isolation specs
 
-# CI's SQL tests and TAP files, but not those of the packages, nor the slow ones that build old releases.  The plain
-# form runs C only in its relay.
+# CI's SQL tests and TAP files, but not those of the packages, nor those that build old releases.  The plain form runs
+# C only in its relay.
 measured_parts() {
 	local part
 
-	for part in $(parts_of all); do
-		if [[ " ${NEEDS[$part]} " =~ \ (python|typescript|java|java_package)\  ]]; then continue; fi
-		if [[ ${AREA[$part]} == upgrades && ${USUAL[$part]} -ge 60 ]]; then continue; fi
+	for part in $(parts_of test/t); do
+		if needs_of "$part" | grep -xE 'python|typescript|java|java_package' >/dev/null; then continue; fi
 		case $part in
-			regress | isolation | plain:regress | plain:isolation | hash | tap:*) echo "$part" ;;
-			plain:*) [[ ${NEEDS[$part]} != *kafka* ]] || echo "$part" ;;
+			sql/regress:* | sql/large_inputs:* | sql/isolation:* | records/hash:extension) echo "$part" ;;
+			upgrades/* | tooling/*) ;;
+			*:plain) ! part_needs "$part" kafka || echo "$part" ;;
+			*) [[ $(file_of "$part") != *.pl ]] || echo "$part" ;;
 		esac
 	done
 }
 
-begin_coverage() {
+build_with_counters() {
 	local -x MAKEFLAGS="CC=$IDEM_ROOT/test/support/coverage/cc"
 
-	mkdir "$WORK/coverage"
-	note 'building with counters, which takes a minute or two'
-	if ! (shipped_build && test_build && once relay build_relay && use_audit) >"$LOGS/coverage.log" 2>&1; then
-		show_log coverage
-		die 'the build has failed'
-	fi
+	mkdir -p "$WORK/coverage"
+	(shipped_build && test_build && once relay build_relay && use_audit)
 	# Some tests link these objects again.
 	export PROFILE=-lgcov
-	TIME_FACTOR=4
 }
 
 profile_server() {
-	local bin=$WORK/profiled-$1
+	local form=$1 name=${PART%%:*} bin=$OUTPUT/profiled
 
-	case $1 in
-		regress | isolation) export COVERAGE_PROFILE=$WORK/coverage/extension-$1.profile ;;
-		plain-regress | plain-isolation) export COVERAGE_PROFILE=$WORK/coverage/$1.profile ;;
-		*) return 0 ;;
-	esac
+	[[ $name == sql/* && $form != reference ]] || return 0
+	export COVERAGE_PROFILE=$WORK/coverage/$form-${name#sql/}.profile
 	cat >>"$PGDATA/postgresql.conf" <<-CONF
 		shared_preload_libraries = 'plpgsql, plpgsql_check'
 		plpgsql_check.profiler = on

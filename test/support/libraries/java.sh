@@ -2,11 +2,7 @@
 # The Java libraries of the tests, "libraries java", "libraries maven" and "libraries java_sdks", and
 # the build of the Java package.  test/lib.sh sources it.
 
-# With IDEM_NEWEST, these may be newer than what Spring Boot manages.
-NEWEST_JAVA_LIBRARIES=(org.postgresql:postgresql org.hibernate.orm:hibernate-core com.zaxxer:HikariCP org.apache.kafka:kafka-clients
-	org.springframework.kafka:spring-kafka)
-VERSIONS_PLUGIN=org.codehaus.mojo:versions-maven-plugin:2.26.1
-# The SDKs and HTTP clients of tap:java_sdks and 130.  Twilio's brings Apache HttpClient 5.
+# The SDKs and HTTP clients of the tests java_sdks and stripe_checkout.  Twilio's brings Apache HttpClient 5.
 JAVA_SDKS=(com.stripe:stripe-java:34.1.0 com.twilio.sdk:twilio:13.1.0 com.squareup.okhttp3:okhttp-jvm:5.5.1
 	org.apache.httpcomponents:httpclient:4.5.14)
 
@@ -32,36 +28,9 @@ fetch_by_maven() {
 # For the Java package, with the class path of its tests for each Spring Boot.
 install_for_java() {
 	fetch_by_maven "$1" clients/java install dependency:build-classpath "-Dmdep.outputFile=$1/boot3" &&
-		rm -r "$1/repository/idem" || return
-	if [ -n "${IDEM_NEWEST:-}" ]; then
-		install_newest_for_java "$1"
-	else
-		fetch_by_maven "$1" clients/java package dependency:build-classpath "-Dmdep.outputFile=$1/boot4" "-Dboot.version=$BOOT_4_VERSION"
-	fi
-}
-
-# Writes FOLDER/pom.xml, which is the package's with the newest Spring Boot, and with the newest release of each of
-# NEWEST_JAVA_LIBRARIES in the major version that this Spring Boot manages.  The class path boot4 has those.
-install_newest_for_java() {
-	local folder=$1 library version managed=
-	local class_path=(dependency:build-classpath "-Dmdep.outputFile=$folder/boot4")
-	local maven=(mvn -q -B -f "$folder/pom.xml" "-Dmaven.repo.local=$folder/repository" -DgenerateBackupPoms=false
-		'-Dmaven.version.ignore=(?i).*[-.](alpha|beta|m|rc|cr)[-.]?[0-9]*')
-
-	# Spring Boot 4 manages Jackson 3.
-	sed '/<groupId>tools.jackson.core</,/<\/dependency>/ { /<version>/d }' "$IDEM_ROOT/clients/java/pom.xml" |
-		sed "s|<boot.version>[^<]*|<boot.version>$BOOT_4_VERSION|" >"$folder/pom.xml" &&
-		"${maven[@]}" "$VERSIONS_PLUGIN:update-properties" -DincludeProperties=boot.version &&
-		"${maven[@]}" "${class_path[@]}" || return
-
-	for library in "${NEWEST_JAVA_LIBRARIES[@]}"; do
-		version=$(tr : '\n' <"$folder/boot4" | sed -n "s|.*/${library/:/.}/\([^/]*\)/[^/]*\$|\1|p")
-		managed+="<dependency><groupId>${library%:*}</groupId><artifactId>${library#*:}</artifactId><version>$version</version></dependency>"
-	done
-	sed -i "/<dependencyManagement>/,/<dependencies>/ s|<dependencies>|&$managed|" "$folder/pom.xml" &&
-		"${maven[@]}" "$VERSIONS_PLUGIN:use-latest-releases" -DallowMajorUpdates=false \
-			"-Dincludes=$(IFS=, && echo "${NEWEST_JAVA_LIBRARIES[*]}")" &&
-		fetch_by_maven "$folder" "$folder" package "${class_path[@]}"
+		rm -r "$1/repository/idem" &&
+		fetch_by_maven "$1" clients/java package dependency:build-classpath "-Dmdep.outputFile=$1/boot4" \
+			"-Dboot.version=$BOOT_4_VERSION"
 }
 
 # For the Spring example, and for a project that depends on the installed package.
@@ -72,19 +41,10 @@ install_for_maven() {
 		rm -r "$1/repository/idem"
 }
 
-# Prints the main libraries of the class path boot4, with their versions.
-java_versions() {
-	local names
-
-	names=$(IFS='|' && echo "${NEWEST_JAVA_LIBRARIES[*]#*:}")
-	tr : '\n' <"$(libraries_folder java)/boot4" | sed -En "s#.*/((spring-boot|spring-core|jackson-databind|$names)-[0-9].*)\.jar#\1#p" | paste -sd' '
-}
-
 # build_java FOLDER	the package and its tests, as its own Spring Boot compiles them.
 build_java() {
 	local folder=$1
 
-	[ -z "${IDEM_NEWEST:-}" ] || java_versions >&2
 	mkdir -p "$folder" && cp -R clients/java/src/{main,test}/resources/. "$folder" &&
 		find clients/java/src -name '*.java' -exec javac -J-XX:TieredStopAtLevel=1 -proc:none -parameters -d "$folder" \
 			-cp "$(<"$(libraries_folder java)/boot3")" {} +

@@ -23,24 +23,15 @@ versions_for_node() { node_versions examples/express clients/node && printf '%s\
 
 versions_for_orm() { cat "$IDEM_ROOT"/clients/node/test/{package.json,schema.prisma}; }
 
-# Passes on lines of NAME@VERSION.  With IDEM_NEWEST, they become ranges, of which npm takes the newest that supports this Node.
-node_ranges() {
-	[ -n "${IDEM_NEWEST:-}" ] || { cat; return; }
-	# The compiler and Node's types are the package's own tools.  OpenTelemetry's SDK installs the newest API that it
-	# supports.  fromPrisma is for Prisma 7.  An alias stands for an old version.
-	sed -E -e '\#^(typescript|@types/node)@|@npm:#b' -e '\#^@opentelemetry/api@#d' \
-		-e 's#^(prisma|@prisma/client|@prisma/adapter-pg)@#&^#; t' -e 's#@([0-9][^@]*)$#@>=\1#'
-}
-
 # npm's cache is kept for tests that install without a network.
 install_for_node() {
-	library_versions node | node_ranges | xargs npm install --no-audit --no-fund --save-exact --cache "$1/cache" --prefix "$1"
+	library_versions node | xargs npm install --no-audit --no-fund --save-exact --cache "$1/cache" --prefix "$1"
 }
 
 # What the TypeScript package is tested with.
 install_for_orm() {
 	cp "$IDEM_ROOT"/clients/node/test/{package.json,schema.prisma} "$1" && npm pkg delete dependencies --prefix "$1" &&
-		node_versions clients/node/test | node_ranges | xargs npm install --no-audit --no-fund --save-exact --ignore-scripts --prefix "$1" &&
+		node_versions clients/node/test | xargs npm install --no-audit --no-fund --save-exact --ignore-scripts --prefix "$1" &&
 		CHECKPOINT_DISABLE=1 npm run generate --prefix "$1"
 }
 
@@ -48,7 +39,6 @@ install_for_orm() {
 build_node() {
 	local folder=$1
 
-	[ -z "${IDEM_NEWEST:-}" ] || grep -h '^    ".*": "[0-9]' "$(libraries_folder node)/package.json" "$(libraries_folder orm)/package.json" | tr -d '",' | sort -u
 	mkdir -p "$folder" && cp -R clients/node/{README.md,package.json,tsconfig.json,src} docs/testing.md "$folder" &&
 		tar -c -C clients/node --exclude node_modules test | tar -x -C "$folder" &&
 		cp "$(libraries_folder orm)/package.json" "$folder/test" &&

@@ -10,9 +10,8 @@ PYTHON_CLIENTS=(Django==6.1.4 Flask-SQLAlchemy==3.1.1 aiokafka==0.15.0 alembic==
 
 versions_for_python() { printf '%s\n' "${PYTHON_CLIENTS[@]}" && cat "$IDEM_ROOT/examples/fastapi/requirements.txt"; }
 
-# Without a version, pip takes the newest release that this Python can run.
 install_for_python() {
-	library_versions python | sed "${IDEM_NEWEST:+s/==.*//}" >"$1/requirements.txt" && make_venv "$1" &&
+	library_versions python >"$1/requirements.txt" && make_venv "$1" &&
 		"$1/bin/pip" install --quiet -r "$1/requirements.txt"
 }
 

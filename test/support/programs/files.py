@@ -1,4 +1,4 @@
-"""The file readers of examples/, in-process: cases, a seeded property test and a short fuzz.  Run by tap:066."""
+"""The file readers of examples/, in-process: cases, a seeded property test and a short fuzz."""
 
 import csv
 import io

@@ -1,9 +1,9 @@
-# shellcheck shell=bash disable=SC2034 # the variables are for needs.sh and test/run
+# shellcheck shell=bash disable=SC2034 # the variables are for needs.sh
 # Debian's arm64 PostgreSQL under qemu-user, of the major version of PG_CONFIG.  Its packages are only unpacked into the
 # cache, so the machine gets neither a binfmt handler nor another architecture in dpkg.
 #
 #	arm64_system			prints its folder, and fetches it once
-#	suite_arm64 PART		runs a part of test/run on that server, with a cross-compiled idem
+#	use_arm64				gives this part that server, with a cross-compiled idem
 
 ARM64_PACKAGES=(qemu-user gcc-aarch64-linux-gnu libc6-dev-arm64-cross)
 
@@ -92,18 +92,10 @@ build_for_arm64() {
 		emulate "$root" "$WORK/relay/bgworker/standalone/build/idem-relay"
 }
 
-suite_arm64() {
+use_arm64() {
 	local root
 
 	root=$(arm64_system)/root
 	use_other_server arm64 "$root/usr/lib/postgresql/$(server_major)/bin/pg_config"
-	TIME_FACTOR=4
 	once programs build_for_arm64 "$root"
-	if [ "$1" = vectors ]; then
-		shipped_build
-		start_server vectors
-		hash_program vectors
-	else
-		run_suite "$1"
-	fi
 }

@@ -1,13 +1,22 @@
 # shellcheck shell=bash
-# What the words of the column NEEDS in test/parts stand for.  Source it after test/lib.sh.
+# What the words of a test's "needs" stand for.  Source it after test/lib.sh.
 #
 #	provide WORD...			installs their packages, and fills their caches
 #
-# Some words also change how a part runs.  Only with "kafka" does it find a broker's jars, and only with "relay" a test
-# build of idem-relay, which a plain part with "kafka" gets too.  With "audit", IDEM_AUDIT names a build of idem-audit.
-# With "typescript" and "java_package", IDEM_NODE_PACKAGE and IDEM_JAVA_PACKAGE name the run's builds of those packages.
-# With "root", it runs by itself, and installs what it needs.
+# Every test has PostgreSQL, a C compiler, librdkafka, Perl, Python and git.  Some words also change how it runs:
+#
+#	alone			no other part runs meanwhile, since it measures time
+#	audit			IDEM_AUDIT names a build of idem-audit
+#	by_name			it needs a server that a release's steps don't have, so those leave it out
+#	java_package	IDEM_JAVA_PACKAGE names a build of that package, and "typescript" does so in IDEM_NODE_PACKAGE
+#	kafka			it can start brokers; in the plain form, this includes "relay"
+#	relay			IDEM_RELAY names a test build of idem-relay
+#	root			it is a script that runs as root and by itself, and installs what it needs
+#	slow			it takes far longer than the others, and so starts first
+#	system_server	it runs on the system's server, and never on conda-forge's
 
+# shellcheck source=conda.sh
+. "$IDEM_ROOT/test/support/runner/conda.sh"
 # shellcheck source=arm64.sh
 . "$IDEM_ROOT/test/support/runner/arm64.sh"
 # shellcheck source=assertions.sh
@@ -46,10 +55,10 @@ packages_for() {
 		psycopg) echo python3-psycopg ;; # for the recovery's scripts, which run on Debian's Python
 		rails) echo "${RAILS_PACKAGES[@]}" ;;
 		root) echo debootstrap ;;
-		audit | newest | relay) ;;
+		alone | audit | by_name | relay | slow | system_server) ;;
 		cloudevents | debezium | flyway | liquibase | java | java_package | java_sdks | maven | kafka42 | mirror) ;;
 		go | kubernetes | mybatis | node | python | reversion | typescript | zig | zookeeper) ;;
-		*) die "test/parts names the need \"$1\", which test/support/runner/needs.sh lacks" ;;
+		*) die "a test needs \"$1\", which test/support/runner/needs.sh does not know" ;;
 	esac
 }
 
@@ -66,21 +75,8 @@ fill_cache_for() {
 	esac
 }
 
-# The newest libraries are fetched again when they are a day old.
-provide_newest() {
-	local word own_cache
-	local -x IDEM_NEWEST=1
-
-	own_cache=$(cache_folder . none)
-	[ ! -d "$own_cache" ] || find "$own_cache" -maxdepth 1 -name 'libraries-*-newest' -writable -mtime +0 \
-		-exec rm -rf {} +
-	for word in "$@"; do
-		fill_cache_for "$word" >/dev/null
-	done
-}
-
 provide() {
-	local word languages=python
+	local word pid fetchers=() failed=0 languages=python
 	local packages="${PG_PACKAGES[*]} ${BUILD_PACKAGES[*]} ${DEMO_PACKAGES[*]} ccache git libipc-run-perl libpq-dev"
 
 	for word in "$@"; do
@@ -92,11 +88,15 @@ provide() {
 	# After the packages, which bring the libatomic that Node.js needs in a bare Debian.
 	# shellcheck disable=SC2046	# a list of names
 	need_languages $(tr -s ' ' '\n' <<<"$languages" | sort -u)
-	python_environment >/dev/null
+	# Side by side, since each mostly waits for the network.
+	python_environment >/dev/null &
+	fetchers+=($!)
 	for word in "$@"; do
-		fill_cache_for "$word" >/dev/null
+		fill_cache_for "$word" >/dev/null &
+		fetchers+=($!)
 	done
-	if [[ " $* " == *' newest '* ]]; then
-		provide_newest "$@"
-	fi
+	for pid in "${fetchers[@]}"; do
+		wait "$pid" || failed=1
+	done
+	[ "$failed" -eq 0 ] || die 'could not fetch what the tests need'
 }

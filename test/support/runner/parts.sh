@@ -1,146 +1,110 @@
-# shellcheck shell=bash disable=SC2034 # USUAL is for schedule.sh
-# Reads the table test/parts.  Source it from test/run, which describes the suites.
+# shellcheck shell=bash
+# Turns the names of tests into parts, by their folders and their headers.  test/README.md describes both.
+#
+# A part is one run of one file, such as outbox/001_publish:plain or relay/038_outage:extension:long.
 #
 #	parts_of NAME			prints the parts that a name of the command line stands for
-#	rows_of NAME			the same, but for an area also the parts that it does not run
+#	release_parts FILE...	prints all parts of these files, also those that only a release runs
+#	file_of PART			prints its file
 #	needs_of PART...		prints what they need, a word a line
-#	long_groups				prints the groups of long
-#	runs_alone PART			whether it needs the machine for itself
-#	list_parts PART...		prints their rows, with what each checks
+#	part_needs PART WORD	whether it needs that
 
-declare -a PARTS=()
-declare -A WHERE=() USUAL=() AREA=() NEEDS=()
+# header KEY FILE	prints the words of that line of the file's header
+header() { sed -n "/^# $1: /{s///p;q}; /^[^#]/q" "$2"; }
 
-read_parts() {
-	local part where seconds area needs
+is_long() { [[ $1 == *:long ]]; }
+is_plain() { [[ $1 == *:plain || $1 == *:plain:long ]]; }
+has_server() { [[ $1 =~ :(extension|plain|both)(:long)?$ ]]; }
+is_like_ci() { ! is_long "$1" && [[ $(file_of "$1") == test/t/* ]]; }
 
-	while read -r part where seconds area needs; do
-		PARTS+=("$part")
-		WHERE[$part]=$where USUAL[$part]=${seconds#\~} AREA[$part]=$area NEEDS[$part]=$needs
-	done < <(grep '^[^#]' "$IDEM_ROOT/test/parts")
-}
+# One file of test/sql is a part too, as sql/inbox.sql:plain.
+file_of() {
+	local name=${1%%:*} file
 
-areas() { printf '%s\n' "${AREA[@]}" | sort -u; }
-long_groups() { printf '%s\n' "${WHERE[@]}" | grep '^long-' | sort -u; }
-
-# Long forms measure time, except in these groups.  There, only Java's conformance does: its service must restart
-# within a lease.  The short form of a TAP file measures no time, whatever its group is.
-runs_alone() {
-	[[ $1 != tap:* ]] || return 1
-	case ${WHERE[$1]:-$1} in
-		long-assertions | long-java-node | long-newest | long-plain | long-python | long-zookeeper)
-			[[ $1 == *conformance:*-boot* ]]
-			;;
-		long* | soak) true ;;
-		*) false ;;
-	esac
-}
-
-# The rows of the same test in other forms: plain:006_dump has no row, but tap:006_dump has.
-other_forms() {
-	local part test=${1##*:}
-
-	for part in "${PARTS[@]}"; do
-		if [[ $part == *[:-]"${test#plain-}" && ! $part =~ ^(arm64|assertions|newest|zookeeper): ]]; then echo "$part"; fi
+	[[ $name != *.sql ]] || name=sql/regress
+	for file in test/{t,long}/"$name".{pl,sh}; do
+		[ ! -e "$file" ] || echo "$file"
 	done
 }
 
-# Whether a part is one file of test/sql in a form that has a row, such as regress:inbox or plain:regress:inbox.
-is_sql_file() { [[ $1 =~ ^(.+:)?regress:[^:]*$ && -n ${WHERE[${1%:*}]:-} ]]; }
-
-check_sql_file() {
-	local name=${1##*:}
-
-	[[ $name != */* && -f $IDEM_ROOT/test/sql/$name.sql ]] || die "there is no test/sql/$name.sql"
-	if [[ $1 == *plain:* ]] && grep -qx "${name}[[:space:]]*skip" "$IDEM_ROOT/test/support/plain/differences"; then
-		die "test/sql/$name.sql does not run on the plain SQL install; test/support/plain/differences says why"
-	fi
-}
-
-# A name is that of a part, of a place in the column WHERE, or of a suite, which stands for all of its rows.  An area
-# stands for those of its rows that "all" has.
-parts_of() {
-	local name=$1 part found=()
-
-	case $name in
-		all) parts_of quick && parts_of rest; return ;;
-		long) for part in $(long_groups); do parts_of "$part"; done; return ;;
-	esac
-	if is_sql_file "$name"; then
-		check_sql_file "$name"
-		echo "$name"
-		return
-	elif [ -n "${WHERE[$name]:-}" ]; then
-		echo "$name"
-		return
-	fi
-	for part in "${PARTS[@]}"; do
-		if [[ ${WHERE[$part]} == "$name" || $part == "$name":* ]]; then found+=("$part"); fi
-		if [[ ${AREA[$part]} == "$name" && ${WHERE[$part]} =~ ^(quick|rest)$ ]]; then found+=("$part"); fi
-	done
-	if [ ${#found[@]} -gt 0 ]; then
-		printf '%s\n' "${found[@]}"
-	elif [[ $name =~ ^(debian|majors): ]] || { describe "${name%%:*}" >/dev/null && [ -n "$(other_forms "$name")" ]; }; then
-		echo "$name"
-	else
-		die "test/parts has no $name; see ./test/run --list"
-	fi
-}
-
-rows_of() {
-	local part
-
-	for part in "${PARTS[@]}"; do
-		if [ "${AREA[$part]}" = "$1" ]; then echo "$part"; fi
-	done | grep . || parts_of "$1"
-}
-
-# A part without a row needs what its suite and its other forms need.
 needs_of() {
-	local part row
+	local part file
 
 	for part in "$@"; do
-		if [ -n "${WHERE[$part]:-}" ]; then
-			echo "${NEEDS[$part]}"
-		elif is_sql_file "$part"; then
-			echo "${NEEDS[${part%:*}]}"
-		else
-			for row in "${part%%:*}" $(other_forms "$part"); do echo "${NEEDS[$row]:-}"; done
-			[[ ! $part =~ ^(arm64|assertions|newest|zookeeper): ]] || echo "${part%%:*}"
-		fi
-	done | tr ' ' '\n' | sed '/^$/d' | sort -u
+		file=$(file_of "$part")
+		header needs "$file"
+		! is_long "$part" || header 'long needs' "$file"
+	done | tr ' ' '\n' | sort -u
 }
 
-# The first paragraph of a TAP file's first comment, or what test/run says of the suite.
-subject_of() {
-	local file
+part_needs() { grep -qx "$2" <<<"$(needs_of "$1")"; }
 
-	if is_sql_file "$1"; then
-		echo "only test/sql/${1##*:}.sql, as ${1%:*} runs it"
-		return
-	fi
-	for file in test/{t,long}/*/"${1##*:}".pl; do
-		if [[ $1 == *:* && -e $file ]]; then
-			perl -ne 'next if /^#!/; last unless s/^# (?=\S)//; print' "$file" | paste -sd ' '
-			return
-		fi
+# The name of a file in its parts: test/t/relay/003_crash.pl is relay/003_crash.
+name_of() {
+	local name=${1#test/}
+
+	[[ $name == sql/* ]] || name=${name#*/} name=${name%.*}
+	echo "$name"
+}
+
+# A file without forms needs no server, and has one part.
+usual_parts() {
+	local name form forms
+
+	name=$(name_of "$1")
+	read -ra forms <<<"$(header forms "$(file_of "$name")")"
+	[ ${#forms[@]} -gt 0 ] || echo "$name"
+	for form in "${forms[@]}"; do
+		[[ $1 == test/sql/* && $form == plain ]] && is_only_for_extension "$1" || echo "$name:$form"
 	done
-	describe "${1%%:*}"
 }
 
-list_parts() {
-	local part subject
-	local -A told=()
+is_only_for_extension() { grep -qx "$(basename "$1" .sql)[[:space:]]*skip" test/support/plain/differences; }
 
-	sed -n '3,/^# PART/p' test/parts | expand -t 4
-	for part in "$@"; do
-		grep "^$part " test/parts || printf '%-86s%s\n' "$part" "$(needs_of "$part" | paste -sd ' ')"
-		subject=$(subject_of "$part")
-		[ -n "${told[$subject]:-}" ] || fmt -w 110 <<<"$subject" | sed 's/^/    /'
-		told[$subject]=1
+release_parts() {
+	local file run
+
+	for file in "$@"; do
+		usual_parts "$file"
+		for run in $(header release "$file"); do
+			echo "$(name_of "$file"):$run"
+		done
 	done
-	printf '\n%s\n' "The areas: $(areas | paste -sd ' ')" "The groups of long: $(long_groups | paste -sd ' ')" |
-		fmt -w 110
 }
 
-read_parts
+# The files of an area, of a folder, or with that path or name.
+files_of() {
+	local name=${1%/}
+
+	if [ -d "test/t/$name" ]; then
+		find "test/t/$name" -type f
+	elif [[ $name == test/sql/*.sql ]]; then
+		find test/sql -maxdepth 1 -path "$name"
+	else
+		find test/t test/long -type f \( -path "$name" -o -path "$name/*" -o -path "*/$name.pl" -o -path "*/$name.sh" \)
+	fi | sort
+}
+
+# NAME stands for the runs in the header's "forms".  NAME:plain chooses the form, and NAME:long the length.
+parts_of() {
+	local name form length file files part usual
+
+	[[ $1 =~ ^([^:]+)(:extension|:plain|:both)?(:long)?$ ]] || die "$1 is no name of a test; see ./test/run --help"
+	name=${BASH_REMATCH[1]} form=${BASH_REMATCH[2]} length=${BASH_REMATCH[3]}
+	files=$(files_of "$name")
+	[ -n "$files" ] || die "there is no test or area $name; see ./test/run --help"
+	for file in $files; do
+		if [ -z "$form" ]; then
+			for part in $(usual_parts "$file"); do
+				if is_long "$part"; then echo "$part"; else echo "$part$length"; fi
+			done
+		elif covers "$file" "${form#:}"; then
+			usual=$(usual_parts "$file")
+			part=$(name_of "$file")$form$length
+			# A test that has only a long run of this form gets that.
+			if grep -qxF "$part" <<<"$usual" || ! grep -xF "$part:long" <<<"$usual"; then echo "$part"; fi
+		fi
+	done | grep . || die "$name has no test of the form ${form#:}; see the header of its file"
+}
+
+covers() { grep -qE ":$2(:long)?\$" <<<"$(release_parts "$1")"; }

@@ -1,5 +1,8 @@
 # Which databases hold their calls back as copies, with and without a relay, and the commands for calls of
 # docs/backups.md and docs/troubleshooting.md, as they stand there, by a role that has only the rights of an operator.
+#
+# needs: kafka
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

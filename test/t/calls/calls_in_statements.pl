@@ -1,4 +1,6 @@
 # What goes wrong beside idem_schedule and for several rows, that the guide's forms help, and what is refused.
+#
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

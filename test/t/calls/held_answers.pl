@@ -1,4 +1,7 @@
 # Each package's work stores a provider's answer across a restart behind pgpool-II, also if SIGTERM comes meanwhile.
+#
+# needs: python typescript java_package pgpool2
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,4 +1,7 @@
 # What the Java package makes of the errors of Twilio's SDK, and of the responses of OkHttp and Apache HttpClient.
+#
+# needs: java_package java_sdks
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

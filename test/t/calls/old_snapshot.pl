@@ -1,5 +1,7 @@
 # While an old snapshot keeps the index entries of past calls, a claim from a bookmark does not read them, and neither
 # does a query for a metric that is about something else.
+#
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,8 @@
 # The listings of docs/calls.md against a fake bank, and those of docs/scheduled-calls.md with Twilio's SDK against a
 # mock.  Both are in test/support/providers.
+#
+# needs: python
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

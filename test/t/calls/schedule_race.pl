@@ -1,4 +1,6 @@
 # Transactions that schedule one key wait for each other, and none fails because the one before it has rolled back.
+#
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,7 @@
 # A repeated idem_schedule or idem_unschedule writes nothing, and still returns only when the standby has what it reports.
 # Otherwise a failover could lose a call that was acknowledged, or bring a cancelled one back.
+#
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,6 +1,10 @@
 # The recipe examples/recipes/stripe-checkout in its three languages, with Stripe's SDKs against a mock on loopback:
 # fixed stories on the real loops of work.  The long form runs Python without a pool, and adds the README's workers,
 # its restore, the time limits and the migration of its tables.
+#
+# needs: python typescript java_package java_sdks slow
+# forms: extension
+# release: extension:long plain:long
 
 use strict;
 use warnings FATAL => 'all';

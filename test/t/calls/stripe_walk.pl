@@ -1,5 +1,10 @@
 # Random walks through examples/recipes/stripe-checkout in Python, with lost answers, crashes, races and restores.  At
 # the end of each, the shop's rows must agree with the ledger of Stripe's mock.  With IDEM_LONG, there are thousands.
+#
+# needs: python
+# long needs: slow
+# forms: extension
+# release: extension:long plain:long
 
 use strict;
 use warnings FATAL => 'all';

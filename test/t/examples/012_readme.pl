@@ -1,6 +1,10 @@
 # The code of the documentation, run as it stands there: the two transactions in SQL
 # and Java, what operators do, and the rights.  067_first_steps has the README's first
 # example.
+#
+# needs: psycopg jdbc
+# forms: extension
+# release: plain:long
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,9 @@
 # What somebody does who follows the README and docs/install.md, with a real Kafka: install,
 # the first order in SQL, a retry, and the consumer of docs/consumers.md.  tutorial starts from nothing.
+#
+# needs: kafka psycopg
+# forms: extension
+# release: plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,4 +1,7 @@
 # examples/books counts what the provider has kept, in new books and in those of each release.  066_examples has its README.
+#
+# needs: psycopg
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

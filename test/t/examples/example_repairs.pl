@@ -1,4 +1,8 @@
 # The examples' repairs hold for the attempt that was checked.  If the call has been sent again since, they change nothing.
+#
+# needs: psycopg
+# forms: extension
+# release: plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,4 +1,6 @@
 # The examples' readers of CSV files and layouts: a file is read whole and rightly, or refused with the cause.
+#
+# needs: psycopg
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,4 +1,7 @@
 # examples/books compares the tables of the Stripe recipe with Stripe's report, by the commands of its README.
+#
+# needs: psycopg
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

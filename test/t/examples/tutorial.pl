@@ -1,7 +1,11 @@
-# docs/tutorial.md from top to bottom, in one bash session: with the extension, or as plain:tutorial with the
+# docs/tutorial.md from top to bottom, in one bash session: with the extension, or with the
 # plain SQL install.
 #
 # test/platforms/use-conda runs it with IDEM_TOOLS_IN_PATH, and without PostgreSQL's Perl modules.
+#
+# needs: kafka psycopg slow system_server
+# forms: extension
+# release: plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,7 @@
 # The inbox: an event's effect happens once, whatever order two deliveries of it
 # come in.
+#
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,8 @@
 # The consumer of docs/consumers.md among bad messages, kills and a replay: effects equal good events, letters equal bad ones.
 # And examples/enrollment, which keeps secrets out of its letters.
+#
+# needs: kafka psycopg
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

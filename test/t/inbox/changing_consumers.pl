@@ -1,5 +1,8 @@
 # The steps of docs/changing-consumers.md, with a real broker, the relay and the Python package's own loop.  Those of
 # docs/recovery.md and docs/upgrade-notes.md are here for a database that only consumes, and is restored from a dump.
+#
+# needs: kafka psycopg audit
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

@@ -2,6 +2,10 @@
 # SIGTERM and a wait in a copy of the database, every event has one effect or one dead letter.  It has the clients of
 # the READMEs' listings, and with IDEM_LONG the others, and a group that moves from a listener to Java's InboxConsumer
 # (spring-own).  IDEM_CLIENTS names some.  The TypeScript member loads IDEM_NODE_PACKAGE.
+#
+# needs: kafka python typescript java_package slow
+# forms: extension
+# release: extension:long
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,7 @@
 # inbox_apply inside a statement: the guide's safe forms apply each event once under a scan, a join and a concurrent
 # update, other statements go wrong as it says, and the extension refuses a bare condition.
+#
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

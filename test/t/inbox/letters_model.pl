@@ -1,5 +1,8 @@
 # Held letters against the model in test/random/model: seeded histories in which events fail, are held, requeued, discarded and
 # resent, over several keys, topics and connections.
+#
+# needs: psycopg
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,8 @@
 # consume and InboxConsumer with each Kafka client, when Kafka or the database has forgotten something, and when an
 # operator has moved the group.  The cases are in test/support/consumers/test_positions.py.  IDEM_CLIENTS names some clients.
+#
+# needs: kafka python typescript java_package
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

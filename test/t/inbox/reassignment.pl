@@ -1,5 +1,8 @@
 # KafkaJS under inbox.consume loses nothing of its backlog when a partition moves to the other of two brokers.  The fetcher
 # of the old broker then rejoins the group by itself, while the other one's fetch is under way.
+#
+# needs: kafka typescript
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

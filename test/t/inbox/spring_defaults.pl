@@ -1,6 +1,9 @@
 # A record listener and a batch listener without settings, on Spring Boot 3.5 and 4.  They stay out of their groups in
 # a copy of the database, read a new group's records from the start, apply no aborted record, and skip none for which
 # their own code throws.
+#
+# needs: kafka python java_package
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

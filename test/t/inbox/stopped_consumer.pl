@@ -1,5 +1,8 @@
 # What stops a consumer, and what must not: a message that kills it, which an operator skips as docs/troubleshooting.md
 # says, and the errors of Kafka's client.
+#
+# needs: kafka psycopg
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

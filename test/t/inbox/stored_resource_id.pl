@@ -1,4 +1,6 @@
 # Dead letters that 0.10.0 has stored under PHP's "Resource id #N", which is no valid id now, can still be settled.
+#
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

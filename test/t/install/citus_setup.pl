@@ -1,5 +1,7 @@
 # idem.setup_citus without Citus, and with a mock of its catalogs: the metric, the guards, and that each write reaches
 # the table that forces two-phase commit.  citus has the real one.
+#
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,4 +1,6 @@
 # Rights that idem.grant_rights did not give are listed, counted and revoked, however they came.
+#
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,7 @@
 # "Move a tenant", pasted into two terminals, when a step fails, a session is lost, or the operator gives up.
 # The tenant goes from the extension to the plain SQL install, and back.
+#
+# forms: both
 
 use strict;
 use warnings FATAL => 'all';

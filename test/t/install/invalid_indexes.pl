@@ -1,4 +1,8 @@
 # Invalid indexes, as concurrent index commands leave them when they time out, break no view, function or relay.
+#
+# needs: kafka
+# forms: extension
+# release: plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,7 @@
 # The plain SQL install: its functions and columns beside the extension's, its privileges, its settings, and
 # where the file refuses to run.
+#
+# forms: both
 
 use strict;
 use warnings FATAL => 'all';

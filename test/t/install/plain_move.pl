@@ -1,4 +1,6 @@
 # A database keeps every row from the extension to the plain SQL install, through a dump, and back.
+#
+# forms: both
 
 use strict;
 use warnings FATAL => 'all';

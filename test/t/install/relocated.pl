@@ -1,5 +1,8 @@
 # idem's files are not in the server's folders, as in an extension image of CloudNativePG.  Before PostgreSQL 18, only
 # the libraries can be elsewhere.
+#
+# needs: kafka
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,9 @@
 # The listings of docs/shards.md as one service, on a shard of each form.  A tenant moves under load, with retries, a
 # scheduled call, a payment under way, a held message and a killed consumer.  With IDEM_LONG it moves four times.
+#
+# needs: kafka python audit relay
+# forms: both
+# release: both:long
 
 use strict;
 use warnings FATAL => 'all';

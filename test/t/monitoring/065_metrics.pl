@@ -1,5 +1,9 @@
 # The figures follow what happens: a broker that is away, a pause, a missing topic, a parked event.
 # A member of pg_monitor sees them, whatever is locked, and the files for Prometheus fit them.
+#
+# needs: kafka
+# forms: extension
+# release: plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,8 @@
 # idem-audit between both forms: each state, its output, its errors, standbys and a pooler.  And the queries of
 # Troubleshooting that follow one request.  The test marks events as published itself; the storms and the demo have a relay.
+#
+# needs: audit pgbouncer
+# forms: both
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,9 @@
 # While a part of the outbox is locked, the lag is unknown.  That is healthy only if the relay is seen to publish, or
 # the lock is young.  A relay that waits for the lock says so.
+#
+# needs: kafka
+# forms: extension
+# release: plain
 
 use strict;
 use warnings FATAL => 'all';

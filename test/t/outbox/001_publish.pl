@@ -1,5 +1,8 @@
 # What is committed to the outbox, and only that, is read by a Kafka consumer as
 # it was written.
+#
+# needs: kafka
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,8 @@
 # 10,000 rows of 100 keys, written by ten sessions at once, arrive complete and
 # for each key in the order of seq; also when workers end on the way.
+#
+# needs: kafka
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

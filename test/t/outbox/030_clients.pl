@@ -1,5 +1,9 @@
 # What was written is what clients in Python, Java and JavaScript read, byte for
 # byte; and each key is in the partition where the Java client puts it.
+#
+# needs: kafka psycopg node
+# forms: extension
+# release: plain
 
 use strict;
 use warnings FATAL => 'all';

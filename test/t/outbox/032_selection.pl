@@ -1,5 +1,8 @@
 # A row is published whatever way it came into the outbox, once, and a row that
 # was rolled back is not.
+#
+# needs: kafka
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,6 +1,9 @@
 # Rows that logical replication's apply worker writes are published by the relay
 # of the subscriber: copied at the start, applied one by one, and of prepared
 # transactions, which the apply worker commits without a statement.
+#
+# needs: kafka
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,8 @@
 # A row that can't be sent is parked with the reason, and nothing else is: not
 # its neighbours in a batch, not the rows of other keys.
+#
+# needs: kafka
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

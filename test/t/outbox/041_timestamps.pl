@@ -1,4 +1,7 @@
 # The timestamp of a record, by the settings of its topic and the age of the row.
+#
+# needs: kafka
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,8 @@
 # Events of a key that many transactions write at once: ordered, they are
 # published in the order of their seq, which is the order of the commits.
+#
+# needs: kafka
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

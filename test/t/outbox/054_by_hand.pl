@@ -1,6 +1,10 @@
 # What a DBA does to the outbox, or writes into it with triggers, while the relay is at
 # work: every event is published all the same, and a key is held no longer than its
 # parked row is there.
+#
+# needs: kafka
+# forms: extension
+# release: plain
 
 use strict;
 use warnings FATAL => 'all';

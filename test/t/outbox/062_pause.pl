@@ -1,6 +1,9 @@
 # A relay that is paused publishes nothing until idem_resume() is called: by an operator, in a
 # copy of a database, and where the outbox has events of another server.  Then a key's events
 # come in their order.
+#
+# needs: kafka
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,9 @@
 # The commands of docs/troubleshooting.md, as they stand there, by a role that has only the rights of an
 # operator.  What counts is what a Kafka consumer then reads.
+#
+# needs: kafka
+# forms: extension
+# release: plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,4 +1,7 @@
 # The manual's statement for a smaller outbox nearly halves it, blocks no writer, and survives an update and a sweep.
+#
+# forms: extension
+# release: plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,9 @@
 # "Migrate from another producer" in docs/changing-kafka.md: the partitioners against librdkafka's,
 # and the trigger on Debezium's table.
+#
+# needs: kafka
+# forms: extension
+# release: plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,6 +1,10 @@
 # Events stay in their partitions when a topic grows, until an operator moves its keys during a pause.  The first event
 # after a pause has the count that then holds.  So no key moves while a consumer that lags could apply its events out
 # of order.
+#
+# needs: kafka psycopg
+# forms: extension
+# release: plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,7 @@
 # Outbox, inbox and hashes of the plain SQL install: random arguments get the extension's answers, and the
 # guarantees hold that the extension takes from the server's internals.
+#
+# forms: both
 
 use strict;
 use warnings FATAL => 'all';

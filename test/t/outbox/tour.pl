@@ -1,5 +1,9 @@
 # One case of each capability of the README that the short run tries nowhere else: TLS with a login, a parked
 # event and its repair, a pause, and retention.  058_secured, 064_verbs, 062_pause and 063_sweep have the details.
+#
+# needs: kafka
+# forms: plain
+# release: extension
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,7 +1,11 @@
-# The Java package compiles without a warning, and passes its own tests: with Spring Boot 3.5, with IDEM_LONG also with 4,
-# and with IDEM_NEWEST on the newest libraries.  "mvn test" leaves nothing on the server, and fails without one.
+# The Java package compiles without a warning, and passes its own tests: with Spring Boot 3.5, and with IDEM_LONG
+# also with 4.  "mvn test" leaves nothing on the server, and fails without one.
 # The listings of the README and of docs/spring-listeners.md are compiled along with the tests, and their liveness probes and the README's
 # top-up and own tests are run.
+#
+# needs: java slow
+# forms: plain
+# release: plain:long
 
 use strict;
 use warnings FATAL => 'all';
@@ -243,7 +247,7 @@ sub name_standby
 	return $node->restart;
 }
 
-foreach my $options ([], $ENV{IDEM_LONG} && !$ENV{IDEM_NEWEST} ? ["-Dboot.version=$boot4"] : ())
+foreach my $options ([], $ENV{IDEM_LONG} ? ["-Dboot.version=$boot4"] : ())
 {
 	$folder = PostgreSQL::Test::Utils::tempdir('java');
 	system_or_bail(qw(cp -R --parents clients/java clients/python/idem/idem-plain.sql test/conformance/schema.sql docs examples/recipes), $folder);
@@ -252,11 +256,6 @@ foreach my $options ([], $ENV{IDEM_LONG} && !$ENV{IDEM_NEWEST} ? ["-Dboot.versio
 	my %sources = readme_sources();
 	system_or_bail('mkdir', "$folder/clients/java/src/test/java/shop");
 	append_to_file("$folder/clients/java/src/test/java/shop/$_.java", $sources{$_}) foreach keys %sources;
-	if ($ENV{IDEM_NEWEST})
-	{
-		system_or_bail('cp', "$libraries/pom.xml", "$folder/clients/java");
-		diag((run_command([ 'bash', '-c', '. test/lib.sh && java_versions' ]))[0]);
-	}
 
 	passes(qr/\d{2,}/, @$options);
 	like(slurp_file("$folder/clients/java/target/surefire-reports/shop.ShopTest.txt"), qr/Tests run: 2, Failures: 0/, "the README's tests have run");

@@ -1,5 +1,9 @@
 # The TypeScript package passes its own tests, and its tarball runs the README's consumer and test in a project of its own.
 # The long form (IDEM_LONG) also tries the arguments of "npm test", which builds the package each time.
+#
+# needs: kafka typescript slow
+# forms: both
+# release: both:long
 
 use strict;
 use warnings FATAL => 'all';
@@ -76,14 +80,9 @@ my ($pack, $install) = $readme =~ /^    (\(cd idem.*)\n    (npm install .*)$/m o
 my ($install_client) = $readme =~ /`(npm install \@platformatic.*?)`/ or BAIL_OUT('the README installs no Kafka client');
 my ($set_type) = $readme =~ /`(npm pkg set .*?)`/ or BAIL_OUT('the README sets no type');
 $install = "$install && $install_client && $set_type";
-# The cache has the versions that are installed, which may be newer than the pinned ones.
+# The cache has the versions that are installed.
 my $cached = decode_json(slurp_file("$ENV{IDEM_NODE}/package-lock.json"))->{packages};
 my %version = map { s{^node_modules/}{}r => $cached->{$_}{version} } keys %$cached;
-if ($ENV{IDEM_NEWEST})
-{
-	my @tools = keys %{ decode_json(slurp_file('clients/node/package.json'))->{devDependencies} };
-	system_or_bail(qw(npm pkg set --prefix), "$folder/idem/clients/node", map { "devDependencies[$_]=$version{$_}" } @tools);
-}
 succeeds($node, $folder, $pack);
 ok(!-e "$folder/idem/clients/node/$_", "npm pack installs no $_") foreach qw(test/node_modules node_modules/prisma);
 succeeds($node, $folder, 'mv idem/clients/node/*.tgz project && rm -r idem');

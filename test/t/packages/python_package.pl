@@ -1,4 +1,7 @@
 # The Python package: its own tests, and its installation.  The suite conformance has what every package must do.
+#
+# needs: python slow
+# forms: plain
 
 use strict;
 use warnings FATAL => 'all';

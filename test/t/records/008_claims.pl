@@ -1,5 +1,7 @@
 # Claims: one owner, nobody waits, a zombie is turned away, and what was claimed
 # or completed is on disk.
+#
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

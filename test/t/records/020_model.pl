@@ -1,5 +1,8 @@
 # The record functions against the model in test/random/model: every state × event, and
 # every order of the statements of small histories.  Without IDEM_LONG, a seeded sample of both.
+#
+# needs: psycopg
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,6 +1,8 @@
 # Nobody waits for a claim: sixteen sessions claim one key, in each isolation
 # level, while another session leaves open whatever it was doing to the record.
 # One of them ends up with the key, and no call waits for a lock.
+#
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,6 +1,9 @@
 # An owner that is killed: before its claim commits, there is no claim; after it,
 # the next one resumes or, where the call can't be repeated, hears UNKNOWN.  Attempt
 # numbers grow over all of it.
+#
+# forms: extension plain
+# release: plain:long
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,7 @@
 # On disk before the client hears of it: the commit of everything that permits a
 # call or a reply is flushed, with synchronous_commit = off too.  And to a standby it is an ordinary commit.
+#
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

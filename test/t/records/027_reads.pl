@@ -2,6 +2,8 @@
 # id and works in a read-only transaction.  Each statement's own WAL is counted by
 # the server.  The first reads after a change may prune the page or set hint bits,
 # so it is the second that counts.
+#
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,8 @@
 # A thousand keys in one call: files in opposite order don't deadlock, and a lock
 # table that is too small is a clear error that leaves nothing behind.
+#
+# forms: extension
+# release: plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,7 @@
 # The table of records is altered, or its indexes are built anew, while claims go
 # on: they wait for the table like any statement, and then hear what is true.
+#
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

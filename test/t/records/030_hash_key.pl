@@ -1,6 +1,9 @@
 # Secrets of keyed hashes: nowhere but in their table, on every server that has
 # the database, and in no dump of it.  What writes logs, plans and statistics is
 # told to write as much as it can.
+#
+# needs: psycopg
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

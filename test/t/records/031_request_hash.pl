@@ -1,6 +1,8 @@
 # What stands for a request: the example of docs/hashing.md, the cases of test/support/data/request_selection.md,
 # and requests drawn by lot, against a model of the selection in Perl and SQL's
 # own idea of the array that is hashed.
+#
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

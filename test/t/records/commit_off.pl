@@ -1,6 +1,8 @@
 # With synchronous_commit = off, as some providers set it, what idem acknowledges is on the synchronous standby all the
 # same.  A session that chooses "local" does not wait, and neither does the sweep.  standby and plain_standby
 # have the relays.
+#
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

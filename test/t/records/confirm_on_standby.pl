@@ -1,4 +1,6 @@
 # A framework can send idem_confirm to a read replica.  Where it fails there, its hint names the primary.
+#
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,4 +1,6 @@
 # What records and the sweep of the plain SQL install do by other means than the extension.
+#
+# forms: plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,8 @@
 # pg_dump and restore keep every row and every sequence.  The relay publishes in the restored
 # database what the dump had unpublished, once idem_resume() was called there.
+#
+# needs: kafka
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,4 +1,7 @@
 # A standby takes over: the relay starts there, and publishes what the old primary had not.
+#
+# needs: kafka
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,7 @@
 # inbox_copy_reason tells a consumer to wait in a copy of its database, and nowhere else.  And what a consumer has
 # stored with 0.15.0, which knew neither sources nor final discards, gives the right answers after the update.
+#
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,8 @@
 # In a dump or a clone, no claim hands out a call, and the resume keeps the original's retentions and privacy.  The
 # daily sweep waits in a copy, on a subscriber, and after a jump of the clock.
+#
+# needs: kafka
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,4 +1,7 @@
 # On three brokers, both relays notice what an unclean election has lost, and raise no alarm at a clean one.
+#
+# needs: kafka relay
+# forms: both
 
 use strict;
 use warnings FATAL => 'all';

@@ -4,6 +4,9 @@
 # The original has three standbys, and each is promoted as if it were the only one.  "early" is cut off first, and the
 # original removes WAL that it lacks.  "slotted" and "rescued" are cut off later, and from then on no event reaches
 # Kafka.  Only "rescued" gets the missing WAL.
+#
+# needs: kafka psycopg
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

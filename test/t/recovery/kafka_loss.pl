@@ -1,5 +1,8 @@
 # A real broker loses the tails of two partitions.  The relay notices that in the one which gets later events, and the
 # runbook brings each effect once.  A broker that returns no true offsets does not flood the log.
+#
+# needs: kafka psycopg audit
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,9 @@
 # examples/lost-calls and examples/check-calls, after a restore of a service whose effects depend on its calls:
 # test/support/consumers/hotel.py, with one consumer in TypeScript.  A stay's name says what becomes of its deposit.
+#
+# needs: kafka psycopg typescript
+# forms: extension
+# release: extension:long plain:long
 
 use strict;
 use warnings FATAL => 'all';

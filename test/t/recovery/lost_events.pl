@@ -1,5 +1,8 @@
 # What examples/lost-events pairs, names and lists, and the listings that read its report.  Each case has a key of its
 # own, and an event is lost by deleting its published row.
+#
+# needs: kafka psycopg
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,4 +1,6 @@
 # A clone is paused even if its template's event, call or inbox id is three billion transactions old.
+#
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,8 @@
 # A base backup, a disk snapshot or a branch repeats no call of its original, and one that is known for sure publishes
 # nothing either.  A crash, a long shutdown, a failover and pg_upgrade hold nothing back.
+#
+# needs: kafka
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

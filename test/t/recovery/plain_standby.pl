@@ -1,5 +1,8 @@
 # The plain SQL install with a synchronous standby: nothing leaves a primary that its standby lacks.  standby has
 # the extension.
+#
+# needs: kafka relay
+# forms: plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,8 @@
 # Each node has a PgBouncer in session mode.  After a switchover, both go on reporting the old roles at login, and
 # idem-relay still finds the primary.
+#
+# needs: kafka relay pgbouncer
+# forms: plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,8 @@
 # docs/recovery.md from top to bottom.  The service consumes another's topic and its own, and is restored from a base
 # backup without a target, which idem can't recognize as a copy.  lost_events and lost_calls have more cases.
+#
+# needs: kafka psycopg
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,4 +1,7 @@
 # Nothing leaves a primary that its standby lacks: no event, no replay and no permission to call.
+#
+# needs: kafka psycopg
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

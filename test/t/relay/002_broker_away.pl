@@ -1,5 +1,10 @@
 # A broker that is away costs time and nothing else: rows wait, the worker lives,
 # the server stops quickly, and everything arrives once the broker is back.
+#
+# needs: kafka
+# long needs: alone
+# forms: extension
+# release: plain extension:long
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,8 @@
 # Whatever is killed between reading a row and marking it: the event comes again
 # under the same id, and none is lost.
+#
+# needs: kafka
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

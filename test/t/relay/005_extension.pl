@@ -1,6 +1,11 @@
 # DROP and CREATE EXTENSION, TRUNCATE and VACUUM FULL under a running relay: they
 # never wait long, rows with a seq that was there before are published, and no
 # row is marked that was not sent.
+#
+# needs: kafka
+# long needs: alone
+# forms: extension
+# release: extension:long
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,8 @@
 # Settings: what is missing is said with a hint, what is malformed is refused,
 # and what changes takes effect.
+#
+# needs: kafka
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,8 @@
 # No ghosts: a row that Kafka was told of is in the table after a crash, also
 # when its transaction did not wait for the disk.
+#
+# needs: kafka
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,9 @@
 # What Kafka refuses is not marked: it waits, visibly, is sent again until Kafka
 # takes it, and holds up nothing else.
+#
+# needs: kafka
+# forms: extension
+# release: plain
 
 use strict;
 use warnings FATAL => 'all';

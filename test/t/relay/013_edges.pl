@@ -1,5 +1,8 @@
 # The relay where it is easily got wrong: several leaves at once, rows that take
 # the place of others, rows that can't be sent, and errors at bad moments.
+#
+# needs: kafka
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

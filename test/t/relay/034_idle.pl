@@ -3,6 +3,11 @@
 # under which nothing that was marked can be removed, and beside rows of a held key.
 #
 # Only the long form (IDEM_LONG) counts those costs.
+#
+# needs: kafka
+# long needs: alone
+# forms: extension
+# release: extension:long
 
 use strict;
 use warnings FATAL => 'all';

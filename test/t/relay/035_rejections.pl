@@ -7,6 +7,10 @@
 # The long form (IDEM_LONG) has 400,000 rows and 50 rejections.  It takes 15
 # seconds of retries to park a row, so CI's form, on the extension, has few rows
 # and only the first of the two rounds.
+#
+# needs: kafka
+# forms: extension
+# release: plain extension:long
 
 use strict;
 use warnings FATAL => 'all';

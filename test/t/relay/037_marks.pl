@@ -1,5 +1,8 @@
 # What the relay does by itself for the sake of speed, and what has to come out
 # as if a statement had done it: the text of JSON and of times, and marks.
+#
+# needs: kafka
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

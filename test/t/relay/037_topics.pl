@@ -1,6 +1,11 @@
 # A topic that is not there, or may not be written to, waits by itself: no row of
 # it has an attempt or is parked, other topics go on, and it goes on by itself
 # when it can.
+#
+# needs: kafka
+# long needs: alone
+# forms: extension
+# release: extension:long plain:long
 
 use strict;
 use warnings FATAL => 'all';

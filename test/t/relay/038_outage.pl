@@ -5,6 +5,11 @@
 # The long form (IDEM_LONG) has a broker away for 13 minutes: the relay replaces its
 # connection after 1, 3, 7 and 15, and by itself the client library gives records up when
 # they are five minutes old.
+#
+# needs: kafka
+# long needs: slow
+# forms: extension
+# release: plain extension:long
 
 use strict;
 use warnings FATAL => 'all';

@@ -4,6 +4,11 @@
 #
 # Only the long form (IDEM_LONG) has a rolling restart, a leader that stands still, and a topic without replicas, and
 # it measures the pace of the others.
+#
+# needs: kafka
+# long needs: alone
+# forms: extension
+# release: plain extension:long
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,8 @@
 # Marking fails: rows that Kafka has acknowledged are kept and marked later, and
 # none of them is sent again.  The window bounds what is kept so.
+#
+# needs: kafka
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

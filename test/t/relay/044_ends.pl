@@ -1,5 +1,8 @@
 # A worker that is killed again and again goes on by itself.  If an event crashes it, only that event
 # stays behind.
+#
+# needs: kafka
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

@@ -3,6 +3,10 @@
 # a hundred topics, and in the long form (IDEM_LONG) over a thousand.
 #
 # (test/long/relay/injected.pl has each error of the table in bgworker/README.md.)
+#
+# needs: kafka
+# forms: extension
+# release: plain
 
 use strict;
 use warnings FATAL => 'all';

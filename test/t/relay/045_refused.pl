@@ -5,6 +5,10 @@
 #
 # The error is a proxy's (a broker gives it only when something is amiss); all else is
 # a real broker, since it is its sequence numbers that matter.
+#
+# needs: kafka
+# forms: extension
+# release: plain
 
 use strict;
 use warnings FATAL => 'all';

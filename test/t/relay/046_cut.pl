@@ -1,5 +1,9 @@
 # The network is cut in the middle of answers, again and again: whether Kafka has
 # stored the rows is not known then.  Nothing is lost and nothing overtaken.
+#
+# needs: kafka
+# forms: extension
+# release: plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,9 @@
 # Hundreds of partitions of one topic, none of which knows the producer yet: each
 # row is read about once all the same, and arrives once, in its order.
+#
+# needs: kafka
+# forms: extension
+# release: plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,8 @@
 # A relay that is told to end, by an operator or with the server, does so in order: it
 # waits for Kafka's word of the rows on their way, and marks them.  So none is sent twice.
+#
+# needs: kafka
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

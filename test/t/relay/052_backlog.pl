@@ -1,6 +1,10 @@
 # What was held up for long goes out beside new events, which don't wait for it: the
 # rows of a topic that was away, and those of a key that was held.  An old event that is
 # to be sent again goes out too, however many were published since.
+#
+# needs: kafka
+# forms: extension
+# release: plain
 
 use strict;
 use warnings FATAL => 'all';

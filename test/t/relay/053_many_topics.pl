@@ -1,5 +1,9 @@
 # However many topics there are, each stops and goes on by itself, and has its own
 # settings: here over a thousand that are not there, and then some that are.
+#
+# needs: kafka
+# forms: extension
+# release: plain
 
 use strict;
 use warnings FATAL => 'all';

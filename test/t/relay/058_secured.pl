@@ -2,6 +2,10 @@
 # takes over another certificate, user or password while events go on.
 #
 # librdkafka before 2.6.1 can't log in to this Kafka by SCRAM, and the relay says so.
+#
+# needs: kafka
+# forms: extension
+# release: plain
 
 use strict;
 use warnings FATAL => 'all';
@@ -303,7 +307,7 @@ foreach my $change (
 }
 $node->wait_published;
 # A worker that ends waits for Kafka for a second.  If the machine stands still for so long, a window is
-# repeated: tap:051_told_to_end looks at repeats.
+# repeated: 051_told_to_end.pl looks at repeats.
 delivered_ok(compare($node, $kafka, 't'), 'events during the changes', rows => $emitted + $loaded, published => $emitted + $loaded, repeats => 5000);
 is($node->value('SELECT order_violations FROM idem.relay_status'), 0, 'none is out of order');
 

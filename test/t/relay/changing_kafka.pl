@@ -1,6 +1,11 @@
 # The steps of docs/changing-kafka.md, while a database of each form keeps writing to the topic.  A Spring listener on
 # "latest" applies each event once and in its key's order.  The long form also recreates a topic that still exists,
 # and moves with MirrorMaker 2.
+#
+# needs: kafka relay java_package
+# long needs: mirror
+# forms: both
+# release: both:long
 
 use strict;
 use warnings FATAL => 'all';

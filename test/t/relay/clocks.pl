@@ -1,5 +1,8 @@
 # The server's clock steps back by an hour, so that of idem-relay is ahead.  A relay still starts, and "stalled" is
 # right.  The hint for a refused timestamp names the clocks.
+#
+# needs: kafka
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,8 @@
 # An idle idem-relay only asks whether a poll would find anything, and that question hides neither work nor a fault of
 # its session.
+#
+# needs: kafka relay
+# forms: plain
 
 use strict;
 use warnings FATAL => 'all';

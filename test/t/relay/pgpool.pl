@@ -1,4 +1,7 @@
 # Behind pgpool-II, idem-relay reads from the primary, even if pgpool would send every read to a standby that lags.
+#
+# needs: kafka relay pgpool2
+# forms: plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,6 +1,9 @@
 # The relay resumes at its stored position, which is never above an event that waits, and scans the outbox when in doubt.
 #
 # A canary is an old event that waits without the relay's knowledge.  It is published only if the relay reads old rows.
+#
+# needs: kafka
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,8 @@
 # What could make a stored position wrong, or useless: a switchover and back, a sequence that is set back, pg_resetwal, and
 # an event that is stuck.  position has the usual cases.
+#
+# needs: kafka
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

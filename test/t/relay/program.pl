@@ -1,5 +1,9 @@
 # The Kafka program is isolated from the server, and ends with its worker.  If it is missing, is of another version
 # or sends garbage, events wait and the status says why.  The same goes for a worker of another version.
+#
+# needs: kafka
+# forms: extension
+# release: plain
 
 use strict;
 use warnings FATAL => 'all';
@@ -50,7 +54,7 @@ sub mapped
 
 like(slurp_file("/proc/$worker/status"), qr/^Threads:\s+1$/m, 'the worker has one thread');
 is_deeply(mapped(qr/librdkafka/), [$program], 'only the program has librdkafka');
-# A build for ./test/run coverage shares its counters.
+# A build for ./test/run --coverage shares its counters.
 is_deeply(mapped(qr/ rw-s (?!.*[.]counters$)/m), $node->{plain} ? [] : [$worker],
 	'only a background worker has shared memory');
 ok(index(slurp_file("/proc/$program/$_"), 'open-sesame') < 0, "no password in the program's $_") foreach qw(cmdline environ);

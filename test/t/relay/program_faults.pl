@@ -1,4 +1,8 @@
 # The Kafka program crashes, is killed and hangs under load.  No session ends, and every event arrives in order.
+#
+# needs: kafka
+# forms: extension
+# release: plain
 
 use strict;
 use warnings FATAL => 'all';

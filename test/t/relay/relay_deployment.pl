@@ -1,5 +1,8 @@
 # idem-relay as it is deployed: environment variables, a mounted Kafka file, --check, and short-lived passwords.  Also
 # the letter case of Kafka's values, in both hosts.
+#
+# needs: kafka relay
+# forms: both
 
 use strict;
 use warnings FATAL => 'all';

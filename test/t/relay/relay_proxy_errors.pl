@@ -1,4 +1,7 @@
 # idem-relay outlasts a proxy's FATAL errors, in its session and at login, whatever their SQLSTATE.
+#
+# needs: kafka relay psycopg
+# forms: plain
 
 use strict;
 use warnings FATAL => 'all';

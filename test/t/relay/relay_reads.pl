@@ -3,6 +3,10 @@
 # The long form (IDEM_LONG) adds the other costs.  How much it reads for an event does not depend on what the statistics
 # said when its statements were planned, and a burst has each payload fetched about once.  Neither parked rows nor an
 # old event that is sent again make it read much.
+#
+# needs: kafka
+# forms: extension plain
+# release: extension:long plain:long
 
 use strict;
 use warnings FATAL => 'all';

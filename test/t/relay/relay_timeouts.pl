@@ -1,5 +1,8 @@
 # idem-relay and its daily sweep outlast a site's statement_timeout, and from PostgreSQL 17 on its transaction_timeout.
 # The other settings that the relay pins for each transaction override the site's too.
+#
+# needs: relay
+# forms: plain
 
 use strict;
 use warnings FATAL => 'all';

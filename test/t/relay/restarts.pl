@@ -1,4 +1,7 @@
 # What a new worker reads, turns at the server's last background worker, and copies that must not publish.
+#
+# needs: kafka
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

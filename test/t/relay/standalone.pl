@@ -2,6 +2,11 @@
 # instances.  The suite plain runs the tests that both hosts share.
 #
 # The long form (IDEM_LONG) times takeovers, also from a frozen instance.
+#
+# needs: kafka relay pgbouncer
+# long needs: alone
+# forms: plain
+# release: plain:long
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,7 @@
 # The sweep against renewals: a record whose owner was told that it may call is
 # still there afterwards, however close the sweep was.
+#
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

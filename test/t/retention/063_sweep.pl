@@ -1,6 +1,9 @@
 # The sweep beside others: it keeps what came since, nobody waits for it, and a forgotten event is
 # never applied a second time.  The relay goes on with a leaf that was emptied.  A foreign key keeps what it
 # refers to and nothing else, and a subscriber keeps what is its own.
+#
+# needs: kafka
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,4 +1,7 @@
 # The runbook "The disk is full" as it is printed, in one session of idem's owner.
+#
+# needs: kafka
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

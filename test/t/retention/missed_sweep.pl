@@ -1,5 +1,9 @@
 # A daily sweep that was missed is made up, but not in a paused copy, and a crash by itself causes none.  A clock that was ahead
 # does not stop the sweeps.
+#
+# needs: kafka
+# forms: extension
+# release: plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,8 @@
 # The sweep gives back the space of indexes, and needs neither more pages for each record beside an open snapshot, nor more memory
 # for each batch.  Only rows that it should have removed are an alarm.
+#
+# forms: extension
+# release: plain
 
 use strict;
 use warnings FATAL => 'all';

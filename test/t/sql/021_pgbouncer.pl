@@ -13,6 +13,10 @@
 # session may set), hash_key and request_hash (which prepare statements), install and status (which call nothing that claims, emits or
 # applies), hostile, lookalikes and service (which tell of schemas, or drop databases that the pool has open),
 # definers (which only reads the catalog and the source tree).
+#
+# needs: pgbouncer
+# forms: extension
+# release: extension:long
 
 use strict;
 use warnings FATAL => 'all';

@@ -4,6 +4,8 @@
 # One script goes through the functions of an application, a consumer and an
 # operator.  What it says as superuser, with nothing in its way, is what it must
 # say in every other setting.
+#
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

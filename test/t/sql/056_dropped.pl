@@ -1,6 +1,8 @@
 # Who owns the database, and is no superuser, drops the extension while its functions and the
 # relay are at work, and puts tables of his own in the place of its tables.  None of them
 # touches these: what his triggers and views call would run with the rights of a superuser.
+#
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,7 @@
 # Nothing that a caller has defined runs with the rights of idem's owner: no function offers it a way in, and the casts
 # and domains of a caller's types are not run.
+#
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,8 @@
 # A caller can't make a function use its types, collations, tables, functions or operators, although it can have the
 # function compiled under its own search_path.  That holds for a new install, and after an update from 0.14.0.
+#
+# forms: extension plain
+# release: extension:long plain:long
 
 use strict;
 use warnings FATAL => 'all';

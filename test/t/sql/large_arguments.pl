@@ -1,5 +1,9 @@
 # Headers, keys and topics far past their limits are refused by a backend with little memory, and no error quotes them
 # whole.  In the long form, the largest list of inbox_apply_ordered costs no more for each id than a short one.
+#
+# long needs: alone
+# forms: extension
+# release: plain extension:long
 
 use strict;
 use warnings FATAL => 'all';

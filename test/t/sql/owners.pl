@@ -1,5 +1,7 @@
 # A role that is a superuser only for an install or an update owns none of the extension's objects afterwards.  An
 # existing install keeps its owner, until the repair or a restore of the upgrade notes.
+#
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

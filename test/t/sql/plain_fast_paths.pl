@@ -1,5 +1,7 @@
 # The shortcuts of the plain SQL install change nothing but the cost.  020_model.pl holds the fast paths to the rules;
 # this file has what the model leaves out: stored settings, spellings, locks and the writer's search_path.
+#
+# forms: plain
 
 use strict;
 use warnings FATAL => 'all';

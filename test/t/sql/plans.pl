@@ -1,6 +1,9 @@
 # No call reads more as the tables grow, whatever the statistics said when its statements were planned.  One session
 # repeats each call on small tables until its plans are cached.  Then the tables grow, and the server counts what the
 # call reads.
+#
+# forms: extension
+# release: plain
 
 use strict;
 use warnings FATAL => 'all';

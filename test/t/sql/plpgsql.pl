@@ -1,5 +1,9 @@
 # The listings of docs/plpgsql.md: a request and a message as one function, and a trigger and a backfill whose events
 # give a Kafka consumer an exact copy of the table.  The mistakes that the page warns of have the results that it names.
+#
+# needs: kafka
+# forms: extension
+# release: plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,7 @@
 # What an ordinary role can't do while the extension's scripts run, and what the upgrade notes
 # find in a database of 0.13.0.  test/sql/definers.sql checks the rules for the functions themselves.
+#
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,4 +1,6 @@
 # The functions of docs/reference.md: each has the signature that the page gives, and its example runs.
+#
+# forms: both
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,7 @@
 # The extension writes its own rows without a statement or their CHECK, and searches a stored key once.  What a
 # superuser has added to the outbox still takes effect.
+#
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

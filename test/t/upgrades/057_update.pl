@@ -1,5 +1,8 @@
 # ALTER EXTENSION idem UPDATE makes of each earlier version what a new installation has.
 # Only the long form (IDEM_LONG) has each release.
+#
+# forms: extension
+# release: extension:long
 
 use strict;
 use warnings FATAL => 'all';

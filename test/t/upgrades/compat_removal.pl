@@ -1,5 +1,7 @@
 # The update refuses a database that has the extension idem_compat, and the steps of the upgrade notes remove it, in
 # place and from a dump.  A saga can keep its keys.
+#
+# forms: extension
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,8 @@
 # The last release's calls of the SQL functions have the same results in both forms, and so have its command lines of
 # idem-relay and idem-audit.  See test/releases/README.md.
+#
+# needs: relay audit
+# forms: both
 
 use strict;
 use warnings FATAL => 'all';

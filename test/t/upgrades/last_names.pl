@@ -1,4 +1,6 @@
 # The packages have the public names and parameters of the last release.  See test/releases/README.md.
+#
+# needs: python typescript java_package
 
 use strict;
 use warnings FATAL => 'all';

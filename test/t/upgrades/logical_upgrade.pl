@@ -1,5 +1,8 @@
 # The upgrade by logical replication of docs/upgrading.md, under load and with events waiting: no key runs twice,
 # and no event is lost.  The old server is that of IDEM_OLD_SERVER, if test/run has staged one.
+#
+# needs: kafka
+# forms: extension plain
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,4 +1,6 @@
 # The plain file as a step of each deployment: beside pg_dump, beside other runs of itself, and after a rollback.
+#
+# forms: plain
 
 use strict;
 use warnings FATAL => 'all';

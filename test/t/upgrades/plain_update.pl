@@ -1,6 +1,10 @@
 # Today's idem-plain.sql updates the plain SQL install of each release, in place and after a restore, to what a new
 # install has.  Rows and rights survive; only the long form (IDEM_LONG) checks these for each release.
 # See test/releases/README.md.
+#
+# needs: kafka relay
+# forms: plain
+# release: plain:long
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,5 +1,8 @@
 # idem-relay and the plain SQL install work together while their protocol is the same, and a mismatch shows at once.
 # The relay refuses SQL below its floor, and the events there wait for the update.
+#
+# needs: kafka relay
+# forms: plain
 
 use strict;
 use warnings FATAL => 'all';

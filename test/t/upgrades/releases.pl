@@ -1,5 +1,9 @@
 # The rows and rights of a release survive the steps of docs/upgrading.md, in place and from a dump.
 # The long form (IDEM_LONG) has each release.  See test/releases/README.md.
+#
+# needs: kafka
+# forms: extension
+# release: extension:long
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,6 +1,10 @@
 # The steps of docs/upgrading.md while applications write, whether their transactions emit, claim or consume first.
 # No application fails, publishing goes on, and the plain file locks only the tables that it changes.
 # The long form (IDEM_LONG) updates the plain SQL install of each release, and has autovacuum at work throughout.
+#
+# needs: kafka relay
+# forms: both
+# release: both:long
 
 use strict;
 use warnings FATAL => 'all';

@@ -1,4 +1,4 @@
-"""The guide's recipe for django-reversion.  Only ./test/run long:django_reversion runs it, and has that library."""
+"""The guide's recipe for django-reversion.  Only ./test/run django_reversion runs it, and has that library."""
 
 import idem.django
 import reversion

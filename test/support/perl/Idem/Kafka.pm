@@ -27,7 +27,7 @@
 #
 # A broker without options goes on when its test has ended, and the next test that wants one
 # takes it over, without topics: to start one takes longer than most of what tests do with it.
-# One that a test has stopped or killed is not handed on, and long forms (IDEM_LONG) have new ones.
+# One that a test has stopped or killed is not handed on, and only CI's parts share any (IDEM_SHARE_KAFKA).
 #
 # Environment variables: IDEM_KAFKA_JARS names the folder with Kafka's jars, IDEM_KAFKA_PREPARED
 # the one with what prepare_kafka of test/lib.sh has made of them, and IDEM_KEEPER the one of
@@ -75,10 +75,10 @@ sub new
 	my $number = scalar @all;
 	my $self = bless { java => $options{cpu} ? \@server_java : \@java }, $class;
 
-	croak 'IDEM_KAFKA_JARS is not set: run the tests with test/run, and give this part the need "kafka" in test/parts'
+	croak 'IDEM_KAFKA_JARS is not set: run the tests with test/run, and add "kafka" to the needs in this file\'s header'
 	  unless $ENV{IDEM_KAFKA_JARS};
 	push @all, $self;
-	$self->{kept} = !%options && !$ENV{IDEM_LONG} && !$ENV{IDEM_ZOOKEEPER};
+	$self->{kept} = !%options && $ENV{IDEM_SHARE_KAFKA};
 	return $self if $self->{kept} && $self->_take_over;
 	foreach my $id (1 .. $options{nodes} // 1)
 	{

@@ -1,4 +1,4 @@
-# Follows docs/tutorial.md from top to bottom, in an unbuilt copy of the source.  The harness supplies no cluster,
+# Follows docs/tutorial.md from top to bottom, in an unbuilt copy of the source.  The runner supplies no cluster,
 # broker, role or table, only a staged PostgreSQL without idem, into which "make install" goes.  "sudo" is a stand-in
 # that gives no privileges, and for "apt-get install" only checks that the packages are there.
 #

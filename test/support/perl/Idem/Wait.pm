@@ -21,7 +21,7 @@ use constant DEADLINES => 10;
 
 # Seconds between two looks.  Each costs processor time, which others need: so it looks
 # less often at what takes long.
-use constant { SHORTEST => 0.02, LONGEST => 0.15 };
+use constant { SHORTEST => 0.02, LONGEST => 0.5 };
 
 # wait_until($name, $check, deadline => seconds)
 #
@@ -45,7 +45,7 @@ sub wait_until
 		($changed, $last) = ($elapsed, $shown) if $shown ne $last;
 		croak sprintf("waited %.1f s in vain: %s; last seen: %s", $elapsed, $name, $shown)
 		  if $elapsed - $changed > $limit || $elapsed > DEADLINES * $limit;
-		select(undef, undef, undef, max(SHORTEST, min(LONGEST, $elapsed / 20)));
+		select(undef, undef, undef, max(SHORTEST, min(LONGEST, $elapsed / 5)));
 	}
 }
 

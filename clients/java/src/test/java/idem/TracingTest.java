@@ -24,7 +24,7 @@ import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.springframework.orm.jpa.SharedEntityManagerCreator;
 
-/** What a span gets, and that tracing changes no outcome. tap:traces follows a trace through Kafka. */
+/** What a span gets, and that tracing changes no outcome. traces.pl follows a trace through Kafka. */
 class TracingTest extends DatabaseCase {
     @AfterEach
     void endTracing() {

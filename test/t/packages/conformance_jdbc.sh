@@ -1,0 +1,7 @@
+# shellcheck shell=bash
+# The cases of test/conformance, for the Java package on JDBC.
+#
+# needs: psycopg java
+# forms: extension
+
+conformance jdbc-boot3 --only "^(?!$RESTART_CASE)"
