@@ -138,7 +138,7 @@ class Cluster:
         """Makes it, with more lines of postgresql.conf."""
         initdb = subprocess.run(
             [self.bin / 'initdb', '-D', self.data, '-A', 'trust', '-U', 'postgres', '-E', 'UTF8',
-             '--no-locale'],
+             '--no-locale', '--no-sync'],
             stdin=subprocess.DEVNULL, capture_output=True, text=True)
         if initdb.returncode != 0:
             raise Failed(f'initdb: {initdb.stderr.strip()}')

@@ -38,6 +38,8 @@ build_in_folder() {
 	interrupted=''
 	trap 'interrupted=1' INT TERM HUP
 	examples=$folder/stage/build/examples
+	# The build is used once and for a light load, so optimising it would take more time than it saves.
+	export COPT=${COPT:--O0 -g0}
 
 	printf '%sBuilding idem ...%s\n' "$DIM" "$RESET"
 	if ! { "$stage_with" "$folder/stage" && { [ $# -eq 0 ] || make -s -C "$examples" "$@"; }; } >"$folder/build" 2>&1; then

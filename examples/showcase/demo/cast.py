@@ -14,6 +14,9 @@ from parts import EXAMPLES, PATIENCE, Cluster, Kafka, MockBroker, OthersKafka, P
 TOPIC, PARTITIONS = 'payments.payment-authorized', 3
 USUAL_TOPIC = 'usual.payment-authorized'  # of the service that is compared with idem
 CALL_TIMEOUT = 3  # seconds; short, so that calls without an answer are given up soon
+# The consumer joins its group again when the database has restarted, and for that the mock broker lets it wait for
+# nearly a whole session timeout.  This one is just over the 3 seconds that a first join takes there.
+MOCK_SESSION_TIMEOUT = 4
 
 
 class Cast:
@@ -42,7 +45,8 @@ class Cast:
 
     def start_consumer(self):
         self.broker.wait_until_ready()
-        self.enrollment = self.service('enrollment', '--brokers', self.broker.address, '--group', self.group,
+        session = ['--session-timeout', MOCK_SESSION_TIMEOUT] if isinstance(self.broker, MockBroker) else []
+        self.enrollment = self.service('enrollment', '--brokers', self.broker.address, '--group', self.group, *session,
                                        '--database', self.cluster.dsn('enrollment', 'enrollment_service'))
         self.topic = TopicReader(self.broker.address, TOPIC, PARTITIONS)
 
