@@ -6,7 +6,7 @@ import { createIdem, fromPg } from '../dist/index.js';
 import { deliver } from '../dist/testing.js';
 import { asOwner } from './calls.js';
 import { applied, newInbox, pool, record, start, untilApplied, write } from './consumers.js';
-import { logged, logger, rows, stub, suite, until } from './support.js';
+import { logged, logger, rows, stub, suite, until, value } from './support.js';
 
 const warning = (reason) =>
   `idem: c reads no events: this database is a copy (${reason}), and would take them from the original's consumer ` +
@@ -96,9 +96,10 @@ suite('the question about a copy', () => {
 
   it('does not keep consume from stopping if it hangs', async () => {
     const member = startMember((send, tx) => tx.query('SELECT pg_sleep(600)'));
-    await until(() => member.questions > 0 || member.create.mock.callCount() > 0);
+    const sleeper = "FROM pg_stat_activity WHERE query = 'SELECT pg_sleep(600)' AND wait_event = 'PgSleep'";
+    await until(() => member.create.mock.callCount() > 0 || value(`SELECT EXISTS (SELECT ${sleeper})`));
     await member.stop();
-    await rows("SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE query = 'SELECT pg_sleep(600)'");
+    await rows(`SELECT pg_cancel_backend(pid) ${sleeper}`);
     await until(() => logged.length > 0 || member.questions === 0);
     assert.equal(member.create.mock.callCount(), 0);
   });

@@ -12,13 +12,20 @@ export const logger = { warn: (line) => logged.push(line), error: (line) => logg
 export const created = () => json(201, {});
 export const nothing = () => {};
 
+// A new session is slow, since it compiles idem's functions and opens its tables.  Tests mock timers, so none is set.
+const sessions = new pg.Pool({ max: Infinity, idleTimeoutMillis: 0, allowExitOnIdle: true });
+
+/** Runs in a session without state. */
 export async function rows(text, ...values) {
-  const client = new pg.Client();
-  await client.connect();
+  const client = await sessions.connect();
   try {
-    return (await client.query({ text, values, rowMode: 'array' })).rows;
-  } finally {
-    await client.end();
+    const result = await client.query({ text, values, rowMode: 'array' });
+    await client.query('DISCARD ALL');
+    client.release();
+    return result.rows;
+  } catch (error) {
+    client.release(error);
+    throw error;
   }
 }
 

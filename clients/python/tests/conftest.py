@@ -7,7 +7,7 @@ from unittest.mock import patch
 
 import psycopg
 import pytest
-from databases import administer, database_with_idem
+from databases import administer, database_with_idem, reusing_connections
 from programs import DATABASES, Program
 from stacks import django
 
@@ -31,7 +31,7 @@ def database():
                 pytest.ExitCode.USAGE_ERROR,
             )
         administer(SCHEMA, name)
-        with patch.dict(os.environ, PGDATABASE=name, PYTHONPATH=str(Path(__file__).parents[1])):
+        with patch.dict(os.environ, PGDATABASE=name, PYTHONPATH=str(Path(__file__).parents[1])), reusing_connections():
             yield
 
 

@@ -9,6 +9,50 @@ import psycopg
 
 FIRST_DATABASE = os.environ.get('PGDATABASE', 'postgres')  # only to create and drop the others
 
+idle_connections = {}  # a list for each libpq_settings() whose connections are reused
+
+
+def libpq_settings():
+    return frozenset((name, value) for name, value in os.environ.items() if name.startswith('PG'))
+
+
+@contextmanager
+def reusing_connections():
+    """Has `transaction` reuse its connections, but not while a test points PG* to another database or to a proxy."""
+    settings = libpq_settings()
+    idle_connections[settings] = []
+    try:
+        yield
+    finally:
+        for db in idle_connections.pop(settings):
+            db.close()
+
+
+def take_connection(idle):
+    try:
+        return idle.pop()
+    except IndexError:  # another thread can take the last one at any time
+        return psycopg.connect(autocommit=True, prepare_threshold=None)
+
+
+@contextmanager
+def transaction():
+    """Gives a session without state.  A new one is slow, since it compiles idem's functions and opens its tables."""
+    idle = idle_connections.get(libpq_settings())
+    if idle is None:
+        with psycopg.connect() as db:
+            yield db
+        return
+    db = take_connection(idle)
+    try:
+        with db.transaction():
+            yield db
+        db.execute('DISCARD ALL')
+    except BaseException:
+        db.close()
+        raise
+    idle.append(db)
+
 
 def administer(statement, dbname=FIRST_DATABASE):
     with psycopg.connect(dbname=dbname, autocommit=True, connect_timeout=10) as db:

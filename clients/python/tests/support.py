@@ -8,6 +8,7 @@ from unittest.mock import patch
 import idem
 import psycopg
 import pytest
+from databases import transaction
 from idem._common.warnings import warn_once
 
 DATABASE = idem.Database(psycopg.connect)
@@ -18,7 +19,7 @@ WRITE = "INSERT INTO effect VALUES (gen_random_uuid(), 'work', '')"
 
 
 def sql(statement):
-    with psycopg.connect() as db:
+    with transaction() as db:
         cursor = db.execute(statement)
         return cursor.fetchall() if cursor.description else []
 
