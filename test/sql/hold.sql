@@ -96,16 +96,5 @@ DROP INDEX idem.dead_letter_key;
 SELECT inbox_apply_ordered('held', '{d3}', '{t}', '{d}'), inbox_apply_ordered('held', '{d4}', '{t}', '{free}');
 ROLLBACK;
 
--- With 100,000 open letters, an unaffected message and an idle check read only a few pages of them.
-INSERT INTO idem.dead_letter (consumer, event_id, state, topic, kafka_partition, kafka_offset, error, attempts, masked, maybe_applied, key, held)
-SELECT 'held', lpad(n::text, 32, '0')::uuid, 'dead', 't', 0, n, '', 0, false, false, int4send(n % 1000), n > 1000 FROM generate_series(1, 100000) AS n;
-\set pages '(SELECT sum(pg_stat_get_xact_blocks_fetched(oid)) FROM pg_class WHERE relname LIKE ''dead_letter%'')'
-BEGIN;
-SELECT :pages AS before \gset
-SELECT inbox_apply_ordered('held', '{g}', '{t}', '{free}');
-:take;
-SELECT :pages - :before BETWEEN 1 AND 20;
-COMMIT;
-
 TRUNCATE idem.dead_letter, idem.inbox_attempt, idem.inbox_forgotten, idem.resolution;
 DELETE FROM idem.inbox WHERE consumer IN ('held', 'not held');

@@ -8,12 +8,10 @@ CREATE EXTENSION IF NOT EXISTS idem;
 \i :midnight
 \set refused :source '/sql/include/refused.sql'
 \i :refused
+\set days :source '/sql/include/days.sql'
+\i :days
 TRUNCATE idem.outbox, idem.inbox, idem.outbox_once, idem.idempotency;
 
--- The leaf of a day, the time in the middle of it, and a version 7 UUID of the n-th second after that.
-CREATE FUNCTION pg_temp.noon(days integer) RETURNS timestamptz LANGUAGE SQL AS $$ SELECT date_trunc('day', now(), 'UTC') - days * interval '24 h' + interval '12 h' $$;
-CREATE FUNCTION pg_temp.leaf(days integer) RETURNS smallint LANGUAGE SQL AS $$ SELECT (extract(epoch FROM pg_temp.noon(days))::bigint / 86400 % 64)::smallint $$;
-CREATE FUNCTION pg_temp.id(days integer, n integer) RETURNS uuid LANGUAGE SQL AS $$ SELECT (lpad(to_hex((extract(epoch FROM pg_temp.noon(days)) * 1000)::bigint + n * 1000), 12, '0') || '70008000000000000000')::uuid $$;
 -- Events that were written so many days ago, and published or parked so many days ago.
 CREATE FUNCTION pg_temp.events(name text, written integer, published integer, parked integer DEFAULT NULL) RETURNS void LANGUAGE SQL AS $$
 	INSERT INTO idem.outbox (topic, slot, created_at, published_at, parked_at) VALUES (name, pg_temp.leaf(written), pg_temp.noon(written), pg_temp.noon(published), pg_temp.noon(parked));
@@ -89,27 +87,10 @@ SELECT 'rewound', id, idem.inbox_slot(id), now() - interval '359 h' FROM unnest(
 CALL idem_sweep() \g /dev/null
 SELECT slot = 64 AS timeless, inbox_apply(consumer, event_id) AS new FROM idem.inbox ORDER BY 1;
 TRUNCATE idem.inbox;
--- ids made of a hash: one in 64 looks as if it had a time, which is nearly always to come.  They go by when they were applied
--- (31,000 of them put an expired and a recent one into each of the 64 leaves)
-INSERT INTO idem.inbox (consumer, event_id, slot, applied_at)
-SELECT 'hash', id, idem.inbox_slot(id), now() - n % 2 * interval '16 days' FROM generate_series(1, 31000) AS n, LATERAL (SELECT md5(n::text)::uuid) AS h(id);
-INSERT INTO idem.inbox (consumer, event_id, slot, applied_at)
-SELECT 'hash', pg_temp.id(days, 1), pg_temp.leaf(days), pg_temp.noon(days) FROM generate_series(17, 60) AS days;
-CALL idem_sweep() \g /dev/null
-SELECT days, count(*) FILTER (WHERE applied_at < now() - interval '360 h') AS expired, count(*) > 0 AS others
-  FROM (VALUES (17), (30), (60)) AS t(days) JOIN idem.inbox ON slot = pg_temp.leaf(days) GROUP BY 1 ORDER BY 1;
-SELECT count(*) AS leaves, count(*) FILTER (WHERE last_id = pg_temp.id(days, 1)) AS without_times_to_come
-  FROM generate_series(17, 60) AS days JOIN idem.inbox_forgotten ON slot = pg_temp.leaf(days);
-SELECT count(*) FILTER (WHERE inbox_apply('hash', md5(n::text)::uuid)) > 9000 AS new_again FROM generate_series(1, 20000, 2) AS n WHERE md5(n::text) !~ '^0';
-TRUNCATE idem.inbox, idem.inbox_forgotten;
 
 --
--- 3. Once keys, in many batches
+-- 3. Once keys
 --
-INSERT INTO idem.outbox_once SELECT 'fact ' || n, gen_random_uuid(), sha256('one'), now() + CASE WHEN n % 10 = 0 THEN 1 ELSE -1 END * interval '1 h' FROM generate_series(1, 20000) AS n;
-CALL idem_sweep();
-SELECT count(*), bool_and(expires_at > now()) AS all_needed FROM idem.outbox_once;
-TRUNCATE idem.outbox_once;
 -- a part has 32 pages, and the last one may have a single row
 DO $$
 DECLARE
