@@ -5,7 +5,7 @@
 # forms: extension plain
 
 if [ -n "${IDEM_PLAIN:-}" ]; then
-	COPT='-O0 -g0' examples/demo --managed
+	examples/demo --managed
 else
 	shipped_build
 	IDEM_BUILT=$STAGE_BUILD examples/demo

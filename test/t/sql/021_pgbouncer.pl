@@ -35,7 +35,7 @@ use constant SESSIONS => 3;
 
 my $root = dirname(__FILE__) . '/../../..';
 my %left_out = map { $_ => 1 } qw(
-	canonical definers hash_key hostile install lookalikes request_hash service settings status);
+	canonical definers hash_key hostile install large_canonical lookalikes request_hash service settings status);
 my @files = grep { !$left_out{$_} } map { basename($_, '.sql') } sort glob "$root/test/sql/*.sql";
 
 my $node = Idem::Cluster->start_new('main', preload => 0, conf => "max_connections = 200\n");
