@@ -2,7 +2,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>idem</groupId>
   <artifactId>pg-idem</artifactId>
-  <version>0.16.0</version>
+  <version>0.17.0</version>
   <name>pg-idem</name>
   <description>Idempotent requests, calls to a bank, an outbox and an inbox on PostgreSQL, for Spring</description>
   <licenses>

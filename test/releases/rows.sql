@@ -118,3 +118,36 @@ SELECT to_regproc('idem_pending_events') IS NOT NULL AS has_trace \gset
 	SELECT inbox_discard('undone', 'taken back', reason => 'by mistake');
 	SELECT inbox_requeue('undone', 'taken back', evidence => '{"ticket": 2}');
 \endif
+
+-- A position that a failover has left behind its group, with a dead letter of the redo and one for deleted records;
+-- an id from two sources; a discarded letter; an erased context; and a topic that has grown
+SELECT to_regproc('inbox_start') IS NOT NULL AS has_position,
+	to_regproc('idem.note_retentions') IS NOT NULL AS has_retentions \gset
+\if :has_position
+	SELECT inbox_advance('placed', 'g', 't', 0, server, 60, 59, '1577836800000 last')
+	FROM inbox_start('placed', 'g', 't', 0, 50, 0, 100);
+	UPDATE idem.inbox_position SET server = 'before the failover';
+	SELECT FROM inbox_start('placed', 'g', 't', 0, 70, 0, 100);
+	SELECT inbox_fail('placed', 't', 0, 61, 'bad', 'redone', max_attempts => 1);
+	SELECT inbox_requeue('placed', reason => 'fixed');
+	SELECT FROM inbox_start('placed', 'g', 't', 1, 51, 55, 100);
+	UPDATE idem.inbox_position SET server = 'after the failover';
+
+	SELECT inbox_apply_ordered('sourced', '{1001}', '{t}', '{k}', '{/a}');
+	SELECT inbox_fail('sourced', 't', 0, 71, 'ID009', '1001',
+		headers => '{ce_id,1001,ce_source,/b}', max_attempts => 1);
+	SELECT inbox_requeue('sourced', reason => 'another event');
+	SELECT inbox_fail('final', 't', 0, 81, 'bad', 'junk', max_attempts => 1);
+	SELECT inbox_discard('final', 'junk', reason => 'a test');
+
+	SELECT idem_complete('erased', 'k', attempt, 201, 'sent')
+	FROM idem_try_insert('erased', 'k', sha256(''), 'mail', context => '{"call_key": "c", "to": 1}');
+	SELECT idem_erase('erased', 'asked for it');
+	UPDATE idem.idempotency SET response_expires_at = '2080-01-01', expires_at = '2080-01-01', sweep_at = '2080-01-01'
+	WHERE principal_id = 'erased';
+
+	SELECT idem.relay_partitions('grown', 6, 3, false);
+\endif
+\if :has_retentions
+	SELECT idem.note_retentions();
+\endif

@@ -44,7 +44,7 @@ sub says_outdated
 }
 
 my $standby = Idem::Cluster->new('standby', install_path => $copy . dirname($bindir));
-install($released, 'COPT=-O0 -g0', 'PG_CFLAGS=-std=gnu17', 'with_llvm=no');    # it is no C23 on PostgreSQL 15
+install($released, 'COPT=-O0 -g0', 'with_llvm=no');
 $standby->init_from_backup($primary, 'b', has_streaming => 1);
 $standby->start;
 says_outdated($standby, 'a standby');

@@ -23,14 +23,8 @@ local @ENV{qw(PGHOST PGPORT PGDATABASE)} = ($node->host, $node->port, 'shop');
 $node->value($_) foreach slurp_file("$folder/roles.sql"), map { "CREATE DATABASE $_" } qw(shop plain audited);
 
 install_release($node, last_release(), 'shop');
-# Today's library pauses nothing on that SQL, so this writes the rows that the release's own would.
-$node->safe_psql('shop', $rows =~ s/SELECT idem_pause\('paused', 'maintenance'\);/<<'END'/er);
-INSERT INTO idem.paused (reason, topic, detail) VALUES ('operator', 'paused', 'maintenance');
-INSERT INTO idem.resolution (verdict, evidence, reason, resolved_by, resolved_at)
-VALUES ('paused', '{"topic": "paused"}', 'maintenance', session_user, now());
-END
-keeps_before_update_ok(qr/^operator: .*\bidem_(?:pause|resume)\(/,
-	'the extension before its update', "$folder/ask", "$folder/last/calls");
+$node->safe_psql('shop', $rows);
+keeps_before_update_ok('the extension before its update', "$folder/ask", "$folder/last/calls");
 my %columns = map { $_ => 1 } columns();
 my %symbols = symbols();
 $node->safe_psql('shop', 'ALTER EXTENSION idem UPDATE');

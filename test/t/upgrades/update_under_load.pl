@@ -25,7 +25,8 @@ my %changed_tables = (
 	'0.3.0' => 'dead_letter idempotency inbox installation outbox paused',
 	'0.4.0' => 'dead_letter idempotency inbox installation paused',
 	'0.5.0' => 'dead_letter idempotency inbox installation paused',
-	'0.6.0' => 'dead_letter idempotency inbox installation paused');
+	'0.6.0' => 'dead_letter idempotency inbox installation paused',
+	'0.16.0' => '');
 my @releases = sample_of(plain_releases());
 my %file = map { $_ => plain_file($_) } @releases;
 

@@ -17,7 +17,7 @@
     </dependencies>
   </dependencyManagement>
   <dependencies>
-    <dependency><groupId>idem</groupId><artifactId>pg-idem</artifactId><version>0.16.0</version></dependency>
+    <dependency><groupId>idem</groupId><artifactId>pg-idem</artifactId><version>0.17.0</version></dependency>
     <dependency><groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter-web</artifactId></dependency>
     <dependency><groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter-jdbc</artifactId></dependency>
     <dependency><groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter-test</artifactId><scope>test</scope></dependency>

@@ -37,21 +37,13 @@ sub keeps_plain_ok
 	return _compare({ map { _facts(slurp_file("$folder/$_")) } qw(calls plain-calls) }, 'calls', $what, @command);
 }
 
-# The same for the calls on the last release's SQL with today's library, which asks for the update in those that match.
-# A break that comes with the update does not show yet.
+# The same for the calls on the last release's SQL with today's library.  A break that comes with the update does not
+# show yet.
 sub keeps_before_update_ok
 {
-	my ($needs_update, $what, @command) = @_;
-	my %recorded = _facts(slurp_file("$folder/calls"));
-	IPC::Run::run(\@command, '>', \my $printed) or croak "@command failed";
-	my %today = _facts($printed);
+	my ($what, @command) = @_;
 
-	foreach my $call (sort grep { $_ =~ $needs_update } keys %recorded)
-	{
-		like($today{$call}, qr/\A\tERROR:  55000$/m, "$what: $call asks for the update");
-		delete $recorded{$call};
-	}
-	_changed(\%recorded, 'calls', $what, @command);
+	_changed({ _facts(slurp_file("$folder/calls")) }, 'calls', $what, @command);
 	return;
 }
 
