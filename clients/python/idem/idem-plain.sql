@@ -976,7 +976,7 @@ CREATE OR REPLACE FUNCTION idem.spellings(principal_id text) RETURNS text[]
 COMMENT ON FUNCTION idem.spellings(text) IS 'internal: how a principal may be stored';
 
 -- What stays of a context that is erased: its call key, by which the provider's records are matched, and a member that
--- tells idem_withdraw of the loss.  The extension's sweep has the same expression, in src/record/record_due.c.
+-- tells idem_withdraw of the loss.
 CREATE OR REPLACE FUNCTION idem.erased_context(context jsonb) RETURNS jsonb
 	LANGUAGE SQL STABLE PARALLEL SAFE
 	RETURN CASE

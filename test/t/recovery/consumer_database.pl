@@ -101,13 +101,23 @@ sub check_update
 	else
 	{
 		install_release($node, '0.15.0', 'old');
+		$node->safe_psql('old', Idem::Release::set_version_sql('99.0.0'));    # or the library would refuse the calls
 	}
 	$node->safe_psql('old', <<'SQL');
 GRANT EXECUTE ON FUNCTION inbox_apply(text, text), inbox_apply_ordered TO reader;
 SELECT inbox_fail('points', 't', 0, 1, 'bug', 'junk', max_attempts => 1), inbox_discard('points', reason => 'a test');
-SELECT inbox_apply('points', '1001');
 SQL
-	$node->safe_psql('old', $node->{plain} ? $as_owner . $node->plain_sql : 'ALTER EXTENSION idem UPDATE');
+	if ($node->{plain})
+	{
+		$node->safe_psql('old', "SELECT inbox_apply('points', '1001'); $as_owner" . $node->plain_sql);
+	}
+	else
+	{
+		# Today's library can't write to that inbox, so this is the row that the release's own would write.
+		$node->safe_psql('old', <<'SQL' . Idem::Release::set_version_sql('0.15.0') . 'ALTER EXTENSION idem UPDATE');
+INSERT INTO idem.inbox (consumer, event_id, slot) VALUES ('points', idem.inbox_id('1001'), 64);
+SQL
+	}
 
 	is(reason('old'), '', 'a role that may call inbox_apply may ask about a copy after the update');
 	is(as_reader('old', q{SELECT inbox_apply('points', 'junk')}), 'f', 'an earlier discard is final');

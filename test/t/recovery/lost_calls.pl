@@ -195,7 +195,7 @@ my $set_version = $node->{plain}
   : q{UPDATE pg_extension SET extversion = '%s' WHERE extname = 'idem'};
 my $own_version = $node->value(
 	$node->{plain} ? 'SELECT idem.plain_version()' : q{SELECT extversion FROM pg_extension WHERE extname = 'idem'});
-for my $version (qw(0.9.0 0.14.0))
+for my $version (qw(0.9.0 0.15.0))
 {
 	$node->value(sprintf $set_version, $version);
 	like(Idem::LostCalls->start->finish, qr/^1 .*idem \Q$version\E.*update/, "it refuses the SQL of $version");

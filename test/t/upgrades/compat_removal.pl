@@ -23,7 +23,6 @@ local @ENV{qw(PGHOST PGPORT)} = ($node->host, $node->port);
 my $saga = q{(VALUES ('AAAAAAAA-0000-4000-8000-00000000000A', 'pay', 1)) AS steps (saga, step, generation)};
 my ($kept_key) = section_of(@section) =~ /`(encode\(.*?)`/s or die 'the notes have no expression for the keys';
 
-# The first is below the library's floor when it is updated.
 my %database_of = ('0.14.0' => 'older', '0.15.0' => 'newer');
 my @files = map { offer_file($node, basename($_), slurp_file($_)) } glob "$source/{,sql/}idem_compat*";
 $node->value('CREATE ROLE shop_app');

@@ -55,9 +55,9 @@ sub works
 
 # ---- below the floor ----
 
-# 0.3.0 has no protocol, and 0.14.0 has today's.
+# 0.3.0 has no protocol, and 0.15.0 has today's.
 my $relay;
-foreach my $old ('0.3.0', '0.14.0')
+foreach my $old ('0.3.0', '0.15.0')
 {
 	my $topic = 'from-' . $old =~ tr/./-/r;
 
