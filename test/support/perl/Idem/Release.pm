@@ -119,7 +119,7 @@ sub install_release
 }
 
 # The statements that do so, by the release's own script unless one is given.  The library lacks some symbols of 0.1.0,
-# which CREATE FUNCTION would refuse, so those are replaced.  It must have all others, or pg_upgrade would fail.
+# which CREATE FUNCTION would refuse, so those are replaced.
 sub install_sql
 {
 	my ($node, $version, $script) = @_;
@@ -152,6 +152,11 @@ sub _offer_script
 	my ($node, $prefix, $script) = @_;
 	my $name = "99.$$." . @offered;
 
+	# The library lacks two symbols of the SQL up to 0.15.0, so the functions get them only after they are created.
+	$script .= <<'END' if $script =~ s/'MODULE_PATHNAME', '\Kidem_(?:pause|resume)'/idem_uuid7'/g;
+
+UPDATE pg_catalog.pg_proc SET prosrc = proname WHERE proname IN ('idem_pause', 'idem_resume') AND prosrc = 'idem_uuid7';
+END
 	offer_file($node, "$prefix$name.sql", $script);
 	return $name;
 }
@@ -242,7 +247,7 @@ sub events_ok
 	return;
 }
 
-# Below the floor, each function says what to run, and the worker has sent nothing.
+# Below the floor, each function that the library has says what to run, and the worker has sent nothing.
 sub _asks_for_update
 {
 	my ($node, $kafka, $version, $skip) = @_;
@@ -255,9 +260,14 @@ sub _asks_for_update
 		q{SELECT idem_complete('p', 'running', 1, 201, '')},
 		q{SELECT idem_claim_stale('stale')},
 		'TABLE idem.relay_status',
-		$version eq '0.1.0' ? () : ('CALL idem_sweep()', 'SELECT idem_pause()', 'SELECT idem_resume()'));
+		$version eq '0.1.0' ? () : 'CALL idem_sweep()');
 
 	like($node->try($_, 'shop')->{error}, qr/55000.*$hint/s, "$version, before the update: $_") foreach @statements;
+	if (is_before($version, '0.16.0'))
+	{
+		is($node->try("SELECT $_()", 'shop')->{sqlstate}, '42883', "$version, before the update: $_ is refused")
+		  foreach qw(idem_pause idem_resume);
+	}
 	wait_until('the worker has asked for the update since the last start', sub {
 		my $log = slurp_file($node->logfile) =~ s/.*LOG:  starting PostgreSQL//sr;
 
