@@ -48,6 +48,8 @@ def read_sources():
 
 
 def parameters_of(thing):
+    if inspect.isclass(thing) and thing.__init__ is RuntimeError.__init__:      # it has no signature
+        return
     for name, parameter in inspect.signature(thing).parameters.items():
         if parameter.kind is parameter.VAR_KEYWORD:     # Unpack[a TypedDict]
             yield from get_args(parameter.annotation)[0].__annotations__
