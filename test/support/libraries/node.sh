@@ -35,11 +35,11 @@ install_for_orm() {
 		CHECKPOINT_DISABLE=1 npm run generate --prefix "$1"
 }
 
-# build_node FOLDER	the TypeScript package with its tests, as "npm test" leaves them.  The tests of 0.5.0 read testing.md there.
+# build_node FOLDER	the TypeScript package with its tests, as "npm test" leaves them.
 build_node() {
 	local folder=$1
 
-	mkdir -p "$folder" && cp -R clients/node/{README.md,package.json,tsconfig.json,src} docs/testing.md "$folder" &&
+	mkdir -p "$folder" && cp -R clients/node/{README.md,package.json,tsconfig.json,src} "$folder" &&
 		tar -c -C clients/node --exclude node_modules test | tar -x -C "$folder" &&
 		cp "$(libraries_folder orm)/package.json" "$folder/test" &&
 		ln -s "$(libraries_folder node)/node_modules" "$folder" &&
