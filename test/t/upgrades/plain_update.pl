@@ -1,5 +1,5 @@
 # Today's idem-plain.sql updates the plain SQL install of each release, in place and after a restore, to what a new
-# install has.  Rows and rights survive; only the long form (IDEM_LONG) checks these for each release.
+# install has.  Rows and rights survive.  Only the long form (IDEM_LONG) also removes each updated install.
 # See test/releases/README.md.
 #
 # needs: kafka relay
@@ -22,6 +22,7 @@ use Idem::Wait;
 
 my @releases = plain_releases();
 my %file = map { $_ => plain_file($_) } @releases;
+my %is_sampled = map { $_ => 1 } sample_of(@releases);
 
 my $kafka = Idem::Kafka->new;
 $kafka->create_topic('t', 1);
@@ -52,7 +53,7 @@ foreach my $version (@releases)
 
 	is(differences(definition_after($release . $rights . $today), $new), '', "$version: an update gives what a new install has");
 }
-keeps_rows($_, $file{$_}) foreach sample_of(@releases);
+keeps_rows($_, $file{$_}) foreach @releases;
 later_migration($file{ $releases[0] });
 $node->stop;
 done_testing;
@@ -123,7 +124,7 @@ sub updates
 	events_ok($node, $kafka, $dump, $skip, "$version, $when");
 	$relay->end('TERM');
 	opens_ok($node, "$version, $when");
-	uninstalls("$version, $when");
+	uninstalls("$version, $when") if $is_sampled{$version};
 	return;
 }
 

@@ -1,4 +1,5 @@
-# The rows and rights of a release survive the steps of docs/upgrading.md, in place and from a dump.
+# The rows and rights of each release survive the steps of docs/upgrading.md, in place and from a dump.
+# For a few releases, the updated database is also dumped and restored.
 # The long form (IDEM_LONG) has each release.  See test/releases/README.md.
 #
 # needs: kafka
@@ -27,12 +28,13 @@ $node->value(slurp_file('test/releases/roles.sql') . $secret);
 $node->value('DO $$ BEGIN FOR n IN 1 .. 2000 LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$');
 
 ok(!is_below_floor(last_release()), 'the library works with the SQL of the last release');
-foreach my $version (sample_of(releases()))
+my %is_sampled = map { $_ => 1 } sample_of(releases());
+foreach my $version (releases())
 {
 	my $dump = slurp_file("test/releases/$version/dump.sql");
 
 	in_place($version, $dump);
-	dumped_again($version);
+	dumped_again($version) if $is_sampled{$version};
 	from_dump($version, $dump);
 }
 never();
