@@ -10,7 +10,7 @@ use PostgreSQL::Test::Utils;
 use Test::More;
 
 use Idem::Cluster;
-use Idem::Release qw(install_release lacks_source plain_file);
+use Idem::Release qw(install_release lacks_source plain_file set_version_sql);
 
 my $node = Idem::Cluster->start_new('main', extension => 0, databases => '', conf => "fsync = off\n");
 local @ENV{qw(PGHOST PGPORT)} = ($node->host, $node->port);
@@ -101,7 +101,7 @@ sub check_update
 	else
 	{
 		install_release($node, '0.15.0', 'old');
-		$node->safe_psql('old', Idem::Release::set_version_sql('99.0.0'));    # or the library would refuse the calls
+		$node->safe_psql('old', set_version_sql('99.0.0'));    # or the library would refuse the calls
 	}
 	$node->safe_psql('old', <<'SQL');
 GRANT EXECUTE ON FUNCTION inbox_apply(text, text), inbox_apply_ordered TO reader;
@@ -114,7 +114,7 @@ SQL
 	else
 	{
 		# Today's library can't write to that inbox, so this is the row that the release's own would write.
-		$node->safe_psql('old', <<'SQL' . Idem::Release::set_version_sql('0.15.0') . 'ALTER EXTENSION idem UPDATE');
+		$node->safe_psql('old', <<'SQL' . set_version_sql('0.15.0') . 'ALTER EXTENSION idem UPDATE');
 INSERT INTO idem.inbox (consumer, event_id, slot) VALUES ('points', idem.inbox_id('1001'), 64);
 SQL
 	}

@@ -1,6 +1,6 @@
 # The rows and rights of each release survive the steps of docs/upgrading.md, in place and from a dump.
-# For a few releases, the updated database is also dumped and restored.
-# The long form (IDEM_LONG) has each release.  See test/releases/README.md.
+# For a few releases, the updated database is also dumped and restored, and with IDEM_LONG for each.
+# See test/releases/README.md.
 #
 # needs: kafka
 # forms: extension
