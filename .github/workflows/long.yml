@@ -16,7 +16,10 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - id: find
-        run: echo "names=$(find test/long -type f | sort | jq -Rnc '[inputs]')" >>"$GITHUB_OUTPUT"
+        run: |
+          grep -rL '^# needs:.* by_name' test/long >names
+          awk '/^# release: / { for (i = 3; i <= NF; i++) print FILENAME ":" $i }' test/t/*/* >>names
+          echo "names=$(sort names | jq -Rnc '[inputs]')" >>"$GITHUB_OUTPUT"
 
   long:
     name: ${{ matrix.test }}

@@ -28,7 +28,7 @@ jobs:
           fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: ./.github/actions/languages
-      - run: .ci/run
+      - run: IDEM_POSTGRESQL=system .ci/run
 
   macos:
     runs-on: macos-15

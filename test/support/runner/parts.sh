@@ -9,6 +9,8 @@
 #	needs_of PART...		prints what they need, a word a line
 #	part_needs PART WORD	whether it needs that
 
+PART_NAME='^([^:]+)(:extension|:plain|:both)?(:long)?$'
+
 # header KEY FILE	prints the words of that line of the file's header
 header() { sed -n "/^# $1: /{s///p;q}; /^[^#]/q" "$2"; }
 
@@ -89,10 +91,10 @@ files_of() {
 parts_of() {
 	local name form length file files part usual
 
-	[[ $1 =~ ^([^:]+)(:extension|:plain|:both)?(:long)?$ ]] || die "$1 is no name of a test; see ./test/run --help"
+	[[ $1 =~ $PART_NAME ]] || die "$1: a name can be followed only by :extension or :plain, and then by :long"
 	name=${BASH_REMATCH[1]} form=${BASH_REMATCH[2]} length=${BASH_REMATCH[3]}
 	files=$(files_of "$name")
-	[ -n "$files" ] || die "there is no test or area $name; see ./test/run --help"
+	[ -n "$files" ] || die "there is no test or area $name; ./test/run --list test/t test/long shows all"
 	for file in $files; do
 		if [ -z "$form" ]; then
 			for part in $(usual_parts "$file"); do

@@ -8,7 +8,7 @@
 #	system		the same on the system's server, and the long ones
 #	platforms	the parts that need root, for other systems and file systems
 
-# A long run of a test takes the place of its usual one on the same server.
+# The long run of a test in test/t takes the place of its usual one on the same server.
 parts_of_step() {
 	local step=$1 part all
 
@@ -22,7 +22,7 @@ parts_of_step() {
 		elif [ "$step" = newest ]; then
 			! runs_on_conda "$part" || echo "$part"
 		elif [ "$step" = system ]; then
-			grep -qxF "$part:long" <<<"$all" || echo "$part"
+			if ! is_like_ci "$part" || ! grep -qxF "$part:long" <<<"$all"; then echo "$part"; fi
 		fi
 	done
 }
@@ -30,10 +30,16 @@ parts_of_step() {
 # remaining STEP FOLDER
 remaining() { parts_of_step "$1" | awk 'FILENAME != "-" { passed[$0]; next } !($0 in passed)' "$2/$1" -; }
 
+check_commit() {
+	[[ $(git rev-parse HEAD) == "$COMMIT" && -z $(git status --porcelain) ]] ||
+		die "a release's checks are for one commit, but the tree differs from $COMMIT"
+}
+
 # A failure does not keep later parts from running, but an interruption does.
 attempt() {
 	local status=0
 
+	check_commit
 	forward_signals env "$@" || status=$?
 	[ "$status" -ne 130 ] || exit 130
 }
@@ -61,10 +67,11 @@ check_release() {
 	done
 	[ "$(id -u)" -eq 0 ] || die "a release's checks need root, since they make other systems"
 	command -v micromamba >/dev/null || die "a release's checks need micromamba, for conda-forge's servers"
-	[ -z "$(git status --porcelain)" ] || die "a release's checks are for one commit, so commit your changes first"
+	COMMIT=$(git rev-parse HEAD)
+	check_commit
 
 	provide
-	folder=$(cache_folder "release-$(git rev-parse HEAD)" none)
+	folder=$(cache_folder "release-$COMMIT" none)
 	mkdir -p "$folder"
 	(cd "$folder" && touch "${all[@]}" && chown postgres "${all[@]}")
 	note "the parts that have passed on this commit are listed in $folder"
@@ -74,5 +81,5 @@ check_release() {
 
 	left=$(for step in "$@"; do remaining "$step" "$folder" | sed "s/^/$step: /"; done)
 	[ -z "$left" ] || die "these have failed or were skipped, and the same command tries them again:"$'\n'"$left"
-	echo "all parts of these steps have passed on $(git rev-parse --short HEAD): $*"
+	echo "all parts of these steps have passed on $COMMIT: $*"
 }

@@ -49,7 +49,7 @@ build() {
 # All clusters of a run begin with the same files: initdb makes them once, and whoever calls
 # it in a staged server gets a copy.
 replace_initdb() {
-	once cluster "$STAGE_BIN/initdb" -D "$WORK/cluster" -A trust -N -E UTF8 --locale=C.UTF-8
+	once cluster "$STAGE_BIN/initdb" -D "$WORK/cluster" -A trust -N -E UTF8 --locale=C.UTF-8 >/dev/null
 	cat >"$STAGE_BIN/initdb" <<-SCRIPT
 		#!/bin/sh
 		# initdb ... -D FOLDER ..., or --pgdata FOLDER; pg_upgrade asks for the version

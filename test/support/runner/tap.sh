@@ -14,16 +14,20 @@ run_tap() {
 }
 
 run_tap_on() {
-	local file=$1 folder
+	local file=$1 folder status=0
 
 	prepare_needs >&2
 	folder=$(mktemp -d "$SCRATCH/tap.XXXXXX")/tmp_check
 	mkdir "$folder"
 	ln -s "$OUTPUT" "$folder/log"
 	# TESTDIR is for PostgreSQL 15, the next two for later ones.
-	if ! PATH=${STAGE_BIN:+$STAGE_BIN:}$PATH TESTDIR=${folder%/*} TESTDATADIR=$folder TESTLOGDIR=$folder/log \
+	PATH=${STAGE_BIN:+$STAGE_BIN:}$PATH TESTDIR=${folder%/*} TESTDATADIR=$folder TESTLOGDIR=$folder/log \
 		PG_TEST_PORT_DIR=$SCRATCH/ports PG_REGRESS=$(server_tests)/regress/pg_regress PGCTLTIMEOUT=600 \
-		IDEM_BUILT=${STAGE_BUILD:-} perl -I "$PERL_MODULES" -I test/support/perl "$file"; then
+		IDEM_BUILT=${STAGE_BUILD:-} perl -I "$PERL_MODULES" -I test/support/perl "$file" >"$folder/tap" ||
+		status=$?
+	cat "$folder/tap"
+	# A release must know at once whether this file has passed, and a wrong plan may leave its status at 0.
+	if [ "$status" -ne 0 ] || ! prove --norc --QUIET --exec cat "$folder/tap" >&2; then
 		show_tap_logs "$(basename "$file" .pl)" >&2
 		return 1
 	fi
@@ -73,7 +77,7 @@ show_tap_logs() {
 	find "$OUTPUT" -name "${name}_*.log" ! -name '*_kafka_[0-9]*' -exec tail -v -n 10 {} +
 	echo '--- the last errors of its servers'
 	find "$OUTPUT" -name "${name}_*.log" -exec sed -En '/\] (ERROR|FATAL|PANIC): /p' {} + | tail -n 5
-	echo '--- the end of what the test wrote and did not expect'
+	echo "--- the end of the test's own log, without the assertions that passed"
 	find "$OUTPUT" -name "regress_log_$name" -exec sed -E \
 		'/^\[[^ ]*\([0-9.]*s\) ok |^### |^# (Running|Postmaster|No postmaster)|^server |^waiting /d' {} + | tail -n 25
 }

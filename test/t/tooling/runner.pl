@@ -18,6 +18,7 @@ my %tests = (
 	'fails.pl' => 'use Test::More; fail("the cause"); done_testing;',
 	'bails_out.pl' => 'use Test::More; BAIL_OUT("no listing");',
 	'asserts_nothing.pl' => '1;',
+	'breaks_its_plan.pl' => 'print qq{1..2\nok 1\n};',
 	'is_skipped.pl' => 'use Test::More skip_all => "it needs a tool";',
 	'stops.sh' => "false\ntell 'it went on'",
 	'hangs.sh' => "$DAEMON\ntail -f /dev/null");
@@ -48,8 +49,8 @@ sub outcome
 
 like(outcome('', qw(passes is_skipped)), qr/^1 passed, 0 failed, 1 skipped\nstatus 0\z/m, 'outside CI, a skip passes');
 
-my $said = outcome('true', qw(bails_out fails asserts_nothing is_skipped stops passes));
-like($said, qr/^1 passed, 5 failed, 0 skipped\nstatus 1\z/m, 'CI counts each kind of failure, and goes on after it');
+my $said = outcome('true', qw(bails_out fails asserts_nothing breaks_its_plan is_skipped stops passes));
+like($said, qr/^1 passed, 6 failed, 0 skipped\nstatus 1\z/m, 'CI counts each kind of failure, and goes on after it');
 like($said, qr{^Result: FAIL\n.*^FAILED area/fails\n.*the cause}ms, 'the end of its output has the cause');
 
 my $run = start_run(\$said, '', 'hangs');
