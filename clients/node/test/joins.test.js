@@ -1,4 +1,4 @@
-// Commits while a consumer of Platformatic joins its group.  test/long/inbox/node_rebalances.pl has that on a real broker.
+// Commits while a consumer of Platformatic joins its group.  node_rebalances.pl has that on a real broker.
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';

@@ -1,4 +1,4 @@
-// Which versions of Platformatic's client consume takes.  test/t/packages/node_package.pl runs the real one on a broker.
+// Which versions of Platformatic's client consume takes.  node_package.pl runs the real one on a broker.
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';

@@ -1,4 +1,4 @@
-"""aiokafka's own request for a group's offsets, with scripted replies.  test/support/consumers has it on real brokers."""
+"""aiokafka's own request for a group's offsets, with scripted replies.  python_consumers.pl has real brokers."""
 
 import asyncio
 from types import SimpleNamespace

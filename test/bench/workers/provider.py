@@ -1,4 +1,4 @@
-"""Usage: provider.py LEDGER SEED.  A provider on loopback that takes 200 ms, for calls.py and test/long/calls/workers.pl.
+"""Usage: provider.py LEDGER SEED.  A provider on loopback that takes 200 ms, for calls.py and workers.pl.
 
 It prints its port, and serves POST /OPERATION/KEY/CALL_KEY/PID with a connection for each request.  It knows the call
 keys of payments again, but not those of other operations.  As a request arrives, LEDGER gets a line with the time,

@@ -1,4 +1,5 @@
-# The recipes of docs/migration-tools.md for Flyway, Liquibase and Rails.  test/long/install/python_and_node_migrations.pl has the quicker tools.
+# The recipes of docs/migration-tools.md for Flyway, Liquibase and Rails.
+# python_and_node_migrations.pl has the quicker tools.
 #
 # needs: flyway liquibase rails
 # forms: plain:long

@@ -1,4 +1,4 @@
-# The recipes of docs/migration-tools.md for Alembic, Django and Knex.  test/long/install/migration_tools.pl has the slower tools.
+# The recipes of docs/migration-tools.md for Alembic, Django and Knex.  migration_tools.pl has the slower tools.
 # With IDEM_LONG, clones and resets replay the migration that updates idem as well.
 #
 # needs: python node

@@ -30,7 +30,8 @@ my $LEAVES = 64;
 my @with_leaves = qw(inbox large_sweep outbox sweep);
 # These only name a leaf, in statements that are refused.
 my %naming_leaf = (0 => 'hostile', 1 => 'hostile', 7 => 'grants');
-my @with_calendar = qw(also_accept cloudevents large_sweep outbox record record_many record_owner record_stale record_sweep sweep uuid7 verbs);
+my @with_calendar = qw(also_accept cloudevents large_sweep outbox record record_many record_owner
+  record_stale record_sweep sweep uuid7 verbs);
 
 # The number of a leaf that the file names, or one at which what it adds or subtracts wraps around.
 my %hardest_day = (

@@ -1,4 +1,4 @@
-"""The cases of test/t/inbox/positions.pl.  Each partition has a story of its own, so a member starts only a few times."""
+"""The cases of positions.pl.  Each partition has a story of its own, so a member starts only a few times."""
 
 import os
 import signal

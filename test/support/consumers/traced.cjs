@@ -1,4 +1,4 @@
-// Emits events in a trace, and consumes them, for test/long/packages/traces.pl.  Usage: traced.cjs BROKERS TOPIC TRACEPARENT
+// Emits events in a trace, and consumes them, for traces.pl.  Usage: traced.cjs BROKERS TOPIC TRACEPARENT
 
 const { createRequire } = require('node:module');
 

@@ -1,4 +1,4 @@
-"""Emits events in a trace, and consumes them, for test/long/packages/traces.pl.  Usage: traced.py BROKERS TOPIC TRACEPARENT"""
+"""Emits events in a trace, and consumes them, for traces.pl.  Usage: traced.py BROKERS TOPIC TRACEPARENT"""
 
 import sys
 

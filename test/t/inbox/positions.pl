@@ -1,5 +1,6 @@
 # consume and InboxConsumer with each Kafka client, when Kafka or the database has forgotten something, and when an
-# operator has moved the group.  The cases are in test/support/consumers/test_positions.py.  IDEM_CLIENTS names some clients.
+# operator has moved the group.  The cases are in test/support/consumers/test_positions.py.
+# IDEM_CLIENTS names some clients.
 #
 # needs: kafka python typescript java_package
 # forms: extension

@@ -100,7 +100,8 @@ pay(1);
 my %slow = (
 	README => readme_consumer('slow', "slow-$$", q{db.execute('INSERT INTO slow VALUES (%b)', [message.value])}, $impatient),
 	enrollment => start('-c', slurp_file('examples/enrollment') =~ s/('group.id':)/$impatient, $1/r =~ s/^sys\.path.*//mr,
-		'--brokers', $brokers, '--group', "enrollment-$$", '--database', "$database user=enrollment_service"));
+		'--brokers', $brokers, '--group', "enrollment-$$", '--session-timeout', 6,
+		'--database', "$database user=enrollment_service"));
 
 # ---- A message that kills the consumer ----
 

@@ -1,7 +1,9 @@
 # The Kafka program is isolated from the server, and ends with its worker.  If it is missing, is of another version
 # or sends garbage, events wait and the status says why.  The same goes for a worker of another version.
 #
-# needs: kafka
+# The paths of conda-forge's server are too long for the status to show an error after them.
+#
+# needs: kafka system_server
 # forms: extension
 # release: plain
 

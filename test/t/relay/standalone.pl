@@ -5,8 +5,8 @@
 #
 # needs: kafka relay pgbouncer
 # long needs: alone
-# forms: plain
-# release: plain:long
+# forms: both
+# release: both:long
 
 use strict;
 use warnings FATAL => 'all';

@@ -25,8 +25,8 @@ import org.springframework.scheduling.annotation.EnableScheduling;
 import org.springframework.scheduling.annotation.Scheduled;
 
 /**
- * The listeners of test/long/inbox/spring_consumers.pl. The system property "brokers" names the cluster, and "broken" gives
- * it the wrong deserializer and an effect that throws an Error.
+ * The listeners of test/long/inbox/spring_consumers.pl. The system property "brokers" names the cluster, and "broken"
+ * gives it the wrong deserializer and an effect that throws an Error.
  */
 @EnableKafka
 @EnableScheduling

@@ -21,7 +21,8 @@ sub new
 	my ($class, $topic, $partitions) = @_;
 	my $self = bless { in => '', out => '' }, $class;
 	my $program = PostgreSQL::Test::Utils::tempdir() . '/mock';
-	my $flags = `pkg-config --cflags --libs rdkafka`;
+	# The library may be beside the system's, and its header is not ours to warn about.
+	my $flags = `pkg-config --cflags --libs rdkafka` =~ s/(?<!\S)-I/-isystem /gr =~ s/(?<!\S)-L(\S+)/-L$1 -Wl,-rpath,$1/gr;
 	my $said = '';
 
 	IPC::Run::run([ 'cc', '-Wall', '-Wextra', '-Werror', '-o', $program, 'test/support/programs/mock.c', split ' ', $flags ], '>&', \$said)

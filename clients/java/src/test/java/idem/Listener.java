@@ -25,8 +25,8 @@ import org.springframework.scheduling.annotation.Scheduled;
 import org.springframework.scheduling.concurrent.ThreadPoolTaskScheduler;
 
 /**
- * A member of a group, for test/t/inbox/consumers.pl, with a container factory of its own. Its arguments are the kind of
- * listener (spring, spring-auto-commit or spring-retryable), the brokers, the topic and the batch size.
+ * A member of a group, for test/t/inbox/consumers.pl, with a container factory of its own. Its arguments are the kind
+ * of listener (spring, spring-auto-commit or spring-retryable), the brokers, the topic and the batch size.
  */
 @EnableKafka
 @EnableScheduling

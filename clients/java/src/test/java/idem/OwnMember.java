@@ -22,8 +22,8 @@ import org.springframework.scheduling.annotation.EnableScheduling;
 import org.springframework.scheduling.annotation.Scheduled;
 
 /**
- * An InboxConsumer for test/t/inbox/consumers.pl. Its arguments are its kind, the brokers, the topic and the batch size.
- * The kind spring-own has Boot's factory, spring-own-objects one with deserializers that fail on the events, and
+ * An InboxConsumer for test/t/inbox/consumers.pl. Its arguments are its kind, the brokers, the topic and the batch
+ * size. The kind spring-own has Boot's factory, spring-own-objects one with deserializers that fail on the events, and
  * spring-own-protocol the same with Kafka's new group protocol.
  */
 @EnableScheduling

@@ -32,8 +32,8 @@ import org.springframework.kafka.core.DefaultKafkaConsumerFactory;
 import org.springframework.transaction.support.TransactionTemplate;
 
 /**
- * Emits events in a trace, and consumes them, for test/long/packages/traces.pl. Arguments: brokers, topic, traceparent. An
- * InboxConsumer reads the topic java-own.
+ * Emits events in a trace, and consumes them, for test/long/packages/traces.pl. Arguments: brokers, topic, traceparent.
+ * An InboxConsumer reads the topic java-own.
  */
 @EnableAutoConfiguration
 public class Traced {

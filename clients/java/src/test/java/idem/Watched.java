@@ -17,7 +17,7 @@ import org.springframework.kafka.listener.ContainerProperties;
 import org.springframework.kafka.listener.MessageListener;
 import org.springframework.kafka.listener.MessageListenerContainer;
 
-/** A listener with two threads that prints its status, for test/long/inbox/spring_consumers.pl. Rows give it commands. */
+/** A listener with two threads that prints its status, for spring_consumers.pl. Rows give it commands. */
 @EnableAutoConfiguration
 public class Watched {
     public static void main(String[] arguments) throws InterruptedException {
