@@ -104,8 +104,9 @@ initdb() {
 		echo "extension_control_path = '\$DESTDIR\$(pg_config --sharedir)'" >>data/postgresql.conf
 	fi
 }
+# It takes turns with the runner's builds, so that the later one finds its files in ccache.
 make() {
-	PATH=/usr/lib/ccache:\$PATH command make "\$\@"
+	PATH=/usr/lib/ccache:\$PATH flock "\${WORK:-$folder}/compiler.lock" make "\$\@"
 }
 sudo() {
 	if [ "\$*" = 'make install' ]; then
