@@ -44,6 +44,13 @@ export interface Attempt<Context> {
   readonly callKey: string;
 
   /**
+   * The id to put into the call's events, by which their consumers can tell a repeat from a new payment. If a failover
+   * loses a call, its retry has a new `resourceId` and emits a second event, but has the same `callId`. It is the
+   * SHA-256 of `callKey` in hexadecimal, so it does not reveal that key.
+   */
+  readonly callId: string;
+
+  /**
    * The context of the first `run`, or of `schedule`. It has been stored as JSON, so a `Date` comes back as a string,
    * and an object's keys lose their order. An instance of a class with a getter is refused unless it has a `toJSON`,
    * since JSON would leave the getter out.

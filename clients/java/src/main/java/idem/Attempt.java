@@ -3,7 +3,11 @@ package idem;
 import idem.internal.common.Json;
 import idem.internal.requests.CallPlan;
 import idem.internal.requests.Owner;
+import java.nio.charset.StandardCharsets;
+import java.security.MessageDigest;
+import java.security.NoSuchAlgorithmException;
 import java.time.Instant;
+import java.util.HexFormat;
 import java.util.Locale;
 import java.util.Map;
 import java.util.Objects;
@@ -91,6 +95,22 @@ public final class Attempt<C> {
      */
     public String callKey() {
         return callKey;
+    }
+
+    /**
+     * Returns the id to put into the call's events, by which their consumers can tell a repeat from a new payment. If a
+     * failover loses a call, its retry has a new {@link #resourceId() resourceId} and emits a second event, but has the
+     * same id here.
+     *
+     * @return the SHA-256 of the {@link #callKey() callKey} in hexadecimal, which does not reveal that key
+     */
+    public String callId() {
+        try {
+            byte[] digest = MessageDigest.getInstance("SHA-256").digest(callKey.getBytes(StandardCharsets.UTF_8));
+            return HexFormat.of().formatHex(digest);
+        } catch (NoSuchAlgorithmException impossible) {
+            throw new IllegalStateException(impossible);
+        }
     }
 
     /**
