@@ -209,6 +209,12 @@
       <plugin>
         <artifactId>maven-surefire-plugin</artifactId>
         <version>3.7.0</version>
+        <configuration>
+          <!-- For the recipes that the tests run. -->
+          <environmentVariables>
+            <IDEM_NAMESPACE>test</IDEM_NAMESPACE>
+          </environmentVariables>
+        </configuration>
       </plugin>
     </plugins>
   </build>

@@ -9,7 +9,7 @@ const IGNORED_TYPES = ['order-shipped', 'order-viewed', 'placed', 'test'];
 
 // The gateway's send makes one request, without retries of its own, and resolves to a receipt.
 export function createCashback(idem, gateway) {
-  const sms = idem.call('cashback-sms', { namespace: 'shop/live', timeout: '10s', send });
+  const sms = idem.call('cashback-sms', { namespace: process.env.IDEM_NAMESPACE, timeout: '10s', send });
 
   // After a refused connection or a 429, the SMS stays due.  After any other error it may be out, and becomes UNKNOWN.
   async function send({ context }, signal) {

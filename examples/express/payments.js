@@ -28,7 +28,7 @@ export function createPayments(idem, bank) {
   }
 
   const call = idem.call('payment', {
-    namespace: 'shop/live',
+    namespace: process.env.IDEM_NAMESPACE,
     timeout: '10s',
     dedupWindow: bank.dedupWindow,
     backoff: '5s',

@@ -1,6 +1,7 @@
 // Serves POST /orders and POST /payments, and finishes the payments that a request has left open.
 //
-// Start it with "node service.js".  PGHOST, PGUSER and so on name the database, BANK_URL the bank.
+// Start it with "node service.js".  PGHOST, PGUSER and so on name the database, BANK_URL the bank, and
+// IDEM_NAMESPACE this service and its environment.
 
 import pg from 'pg';
 import { createIdem, fromPg } from 'pg-idem';

@@ -1,6 +1,7 @@
 // Hands the events of shop.orders to the inbox of cashback.js, and sends each SMS that it has scheduled.
 //
-// Usage: node wallet.js BROKERS.  PGHOST, PGUSER and so on name the database.
+// Usage: node wallet.js BROKERS.  PGHOST, PGUSER and so on name the database.  IDEM_NAMESPACE is the same as for
+// service.js.
 
 import pg from 'pg';
 import { createIdem, fromPg } from 'pg-idem';

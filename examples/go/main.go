@@ -4,6 +4,7 @@
 //	shop consume BROKERS    the consumer
 //
 // The PG* variables name the database, PORT is the port of the service, and BANK_URL the address of the bank.
+// The service needs IDEM_NAMESPACE, which names it and its environment.
 package main
 
 import (
@@ -36,8 +37,12 @@ func run(ctx context.Context, args []string) error {
 
 	switch {
 	case len(args) == 1 && args[0] == "serve":
+		namespace := os.Getenv("IDEM_NAMESPACE")
+		if namespace == "" {
+			return errors.New("set IDEM_NAMESPACE to a name for this service and environment, such as shop/live")
+		}
 		bank := bank{url: setting("BANK_URL", "http://127.0.0.1:8001")}
-		return serve(ctx, "127.0.0.1:"+setting("PORT", "8080"), db, newPayments(db, bank))
+		return serve(ctx, "127.0.0.1:"+setting("PORT", "8080"), db, newPayments(db, bank, namespace))
 	case len(args) == 2 && args[0] == "consume":
 		return consume(ctx, strings.Split(args[1], ","), ordersTopic, newParcels(db))
 	default:

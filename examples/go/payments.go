@@ -23,11 +23,11 @@ type payments struct {
 	call *idem.Call[verdict]
 }
 
-func newPayments(db *idem.DB, bank bank) payments {
+func newPayments(db *idem.DB, bank bank, namespace string) payments {
 	return payments{&idem.Call[verdict]{
 		DB:        db,
 		Operation: "payment",
-		Namespace: "shop/live",
+		Namespace: namespace,
 		Timeout:   10 * time.Second,
 		// The bank remembers keys for longer, but a customer who has left must not be charged hours later.
 		DedupWindow: 5 * time.Minute,

@@ -6,6 +6,7 @@ import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.time.Duration;
 import java.time.OffsetDateTime;
+import java.util.Objects;
 import java.util.UUID;
 import java.util.concurrent.TimeoutException;
 import javax.sql.DataSource;
@@ -24,9 +25,9 @@ class Payments {
     // OFFSET 0 keeps the planner from computing the hash for each of its uses.
     private static final String CLAIM = """
         SELECT claim.*, coalesce(context ->> 'call_key', resource_id::text) AS call_key
-        FROM (SELECT ? AS principal, ? AS key, idem_hash(?) AS hash OFFSET 0) AS request,
+        FROM (SELECT ? AS namespace, ? AS principal, ? AS key, idem_hash(?) AS hash OFFSET 0) AS request,
             idem_try_insert(principal, key, hash, 'payment', call_timeout => '10 s', dedup_window => '5 min',
-                context => jsonb_build_object('call_key', idem_call_key('payments/live', principal, key, hash)))
+                context => jsonb_build_object('call_key', idem_call_key(namespace, principal, key, hash)))
             AS claim""";
     private static final String PENDING = """
         INSERT INTO payment VALUES (?, 'PENDING') ON CONFLICT (payment_id) DO NOTHING""";
@@ -42,6 +43,7 @@ class Payments {
 
     private static final System.Logger LOG = System.getLogger("payments");
 
+    private final String namespace = Objects.requireNonNull(System.getenv("IDEM_NAMESPACE"), "set IDEM_NAMESPACE");
     private final DataSource database;
     private final Bank bank;
 
@@ -78,7 +80,7 @@ class Payments {
             throws SQLException {
         Claim claim;
         boolean changed;
-        try (PreparedStatement statement = prepare(db, CLAIM, principal, key, request);
+        try (PreparedStatement statement = prepare(db, CLAIM, namespace, principal, key, request);
                 ResultSet row = statement.executeQuery()) {
             row.next();
             changed = row.getBoolean("changed");

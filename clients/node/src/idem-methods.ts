@@ -136,7 +136,7 @@ export interface Idem<Tx> {
    * // This tops up a wallet, whose balance counts the paid rows of top_up, so each new key is a new payment.
    * // To pay for an order, see "One charge for each order" in docs/calls.md.
    * const pay = idem.call<{ amount: number }, 'paid' | 'declined'>('payment', {
-   *   namespace: 'shop/live', timeout: '10s', dedupWindow: '5min',
+   *   namespace: process.env.IDEM_NAMESPACE!, timeout: '10s', dedupWindow: '5min',
    *   prepare: (tx, { resourceId, principal, context }) =>
    *     tx.query("INSERT INTO top_up VALUES ($1, $2, $3, 'pending')", [resourceId, principal, context.amount]),
    *   send: ({ callKey, context }, signal) => bank.charge(callKey, context.amount, signal),
@@ -167,7 +167,7 @@ export interface Idem<Tx> {
    * @example
    * ```ts
    * const sms = idem.call<{ customer: number }, string>('sms', {
-   *   namespace: 'shop/live', timeout: '10s',
+   *   namespace: process.env.IDEM_NAMESPACE!, timeout: '10s',
    *   send: ({ callKey, context }, signal) => gateway.send(callKey, context.customer, signal),
    * });
    * ```

@@ -99,7 +99,10 @@ try {
   await installLibraries();
   await run('npm', ['run', '--silent', 'build']);
   await inOwnDatabase((login) =>
-    run(process.execPath, ['--test', '--test-concurrency=1', ...options, ...files], login),
+    run(process.execPath, ['--test', '--test-concurrency=1', ...options, ...files], {
+      ...login,
+      IDEM_NAMESPACE: 'test', // for the listings and recipes
+    }),
   );
 } catch (error) {
   console.error(error instanceof Failure || interruption.signal.aborted ? error.message : error);

@@ -12,6 +12,7 @@ from programs import DATABASES, Program
 from stacks import django
 
 pytest.register_assert_rewrite('tenants')
+os.environ['IDEM_NAMESPACE'] = 'test'  # for the listings and recipes
 
 SCHEMA = """
 CREATE TABLE effect (id uuid PRIMARY KEY, callback text NOT NULL, ref text NOT NULL CHECK (ref <> 'invalid'));

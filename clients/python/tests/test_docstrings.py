@@ -5,6 +5,7 @@ import asyncio
 import inspect
 import json
 import logging
+import os
 import sys
 from contextlib import suppress
 from datetime import timedelta
@@ -93,6 +94,7 @@ def names_for(is_async):
         'idem': idem,
         'psycopg': psycopg,
         'json': json,
+        'os': os,
         'timedelta': timedelta,
         'Decimal': Decimal,
         'database': ASYNC_DATABASE if is_async else DATABASE,

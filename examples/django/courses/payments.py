@@ -39,6 +39,6 @@ def unknown(db: Connection, payment_id: UUID) -> None:
 WINDOW = min(timedelta(minutes=5), timedelta(hours=settings.BANK_DEDUP_HOURS) / 2)
 
 PAYMENT: Call[bank.Verdict] = Call(
-    Database(), 'payment', namespace=settings.BANK_NAMESPACE,
+    Database(), 'payment', namespace=settings.IDEM_NAMESPACE,
     timeout=timedelta(seconds=10), dedup_window=WINDOW,
     prepare=prepare, send=bank.capture, respond=respond, settle=settle, unknown=unknown)

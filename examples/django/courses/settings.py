@@ -18,4 +18,4 @@ LOGGING = {'version': 1, 'disable_existing_loggers': False,
 
 BANK_URL = os.environ.get('BANK_URL', 'http://127.0.0.1:8001')
 BANK_DEDUP_HOURS = int(os.environ.get('BANK_DEDUP_HOURS', '24'))    # 0: the bank remembers no keys
-BANK_NAMESPACE = os.environ.get('BANK_NAMESPACE', 'courses/development')
+IDEM_NAMESPACE = os.environ['IDEM_NAMESPACE']   # no default, so that no two environments share their call keys

@@ -8,6 +8,7 @@ import java.time.Duration;
 import java.util.Map;
 import java.util.UUID;
 import org.slf4j.LoggerFactory;
+import org.springframework.beans.factory.annotation.Value;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.stereotype.Component;
 
@@ -16,12 +17,24 @@ import org.springframework.stereotype.Component;
  * operation name, so that tenants can share a database.
  */
 @Component
-record Payments(Idem idem, JdbcTemplate db, Bank bank) {
+class Payments {
     record Charge(long cents) { }
+
+    private final Idem idem;
+    private final JdbcTemplate db;
+    private final Bank bank;
+    private final String namespace;
+
+    Payments(Idem idem, JdbcTemplate db, Bank bank, @Value("${idem.namespace}") String namespace) {
+        this.idem = idem;
+        this.db = db;
+        this.bank = bank;
+        this.namespace = namespace;
+    }
 
     Call<Charge, String> callOf(String tenant) {
         return idem.call("payment:" + tenant, Charge.class)
-            .namespace("shop/production").timeout(Duration.ofSeconds(30)).dedupWindow(Duration.ofHours(1))
+            .namespace(namespace).timeout(Duration.ofSeconds(30)).dedupWindow(Duration.ofHours(1))
             .prepare(attempt -> db.update("INSERT INTO payments VALUES (?, 'PENDING')", attempt.resourceId()))
             .send((attempt, left) -> bank.charge(attempt.callKey(), attempt.context().cents(), left))
             .respond((attempt, state) -> Response.json(state.equals("PAID") ? 201 : 402, Map.of("state", state)))

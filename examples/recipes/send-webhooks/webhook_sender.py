@@ -1,6 +1,7 @@
 """Posts events to your tenants' endpoints, and retries each for 20 hours. Read README.md before you use it."""
 
 import asyncio
+import os
 import time
 from collections.abc import Callable, Coroutine, Mapping
 from datetime import timedelta
@@ -77,7 +78,7 @@ database = idem.Database(psycopg.connect)
 webhook = idem.Call(
     database,
     'webhook',
-    namespace='shop/production',
+    namespace=os.environ['IDEM_NAMESPACE'],
     timeout=timedelta(seconds=10),
     dedup_window=timedelta(days=1),
     independent_failures=True,

@@ -11,6 +11,7 @@ import java.util.HashMap;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
+import org.springframework.beans.factory.annotation.Value;
 import org.springframework.context.SmartLifecycle;
 import org.springframework.context.annotation.Bean;
 import org.springframework.stereotype.Component;
@@ -25,11 +26,12 @@ class Notifier {
     private final Gateway gateway;
     private final Call<Sms, String> sms;
 
-    Notifier(Idem idem, Tracer tracer, Propagator propagator, Gateway gateway) {
+    Notifier(Idem idem, Tracer tracer, Propagator propagator, Gateway gateway,
+            @Value("${idem.namespace}") String namespace) {
         this.tracer = tracer;
         this.propagator = propagator;
         this.gateway = gateway;
-        sms = idem.call("sms", Sms.class).namespace("shop/production").timeout(Duration.ofSeconds(10))
+        sms = idem.call("sms", Sms.class).namespace(namespace).timeout(Duration.ofSeconds(10))
             .send(this::send).build();
     }
 

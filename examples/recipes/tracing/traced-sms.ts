@@ -15,7 +15,11 @@ interface Sms {
 }
 
 export function createNotifier<Tx>(idem: Idem<Tx>, gateway: Gateway) {
-  const sms = idem.call<Sms, string>('sms', { namespace: 'shop/production', timeout: '10s', send });
+  const namespace = process.env.IDEM_NAMESPACE;
+  if (!namespace) {
+    throw new Error('set IDEM_NAMESPACE in the environment');
+  }
+  const sms = idem.call<Sms, string>('sms', { namespace, timeout: '10s', send });
 
   async function notify(tx: Tx, orderId: Id, phone: string): Promise<void> {
     const headers: Record<string, string> = {};

@@ -1,5 +1,6 @@
 """Schedules an SMS, and sends it in a span of the trace that scheduled it."""
 
+import os
 from datetime import timedelta
 from typing import Protocol
 
@@ -21,7 +22,7 @@ class Gateway(Protocol):
 class Notifier:
     def __init__(self, database: idem.Database, gateway: Gateway) -> None:
         self.gateway = gateway
-        self.sms = idem.Call(database, 'sms', namespace='shop/production', timeout=timedelta(seconds=10),
+        self.sms = idem.Call(database, 'sms', namespace=os.environ['IDEM_NAMESPACE'], timeout=timedelta(seconds=10),
                              send=self.send)
 
     def notify(self, db: idem.Connection, order_id: int, phone: str) -> None:

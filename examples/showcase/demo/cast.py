@@ -13,6 +13,7 @@ from parts import EXAMPLES, PATIENCE, Cluster, Kafka, MockBroker, OthersKafka, P
 
 TOPIC, PARTITIONS = 'payments.payment-authorized', 3
 USUAL_TOPIC = 'usual.payment-authorized'  # of the service that is compared with idem
+NAMESPACE = 'payments/demo'
 CALL_TIMEOUT = 3  # seconds; short, so that calls without an answer are given up soon
 # The consumer joins its group again when the database has restarted, and for that the mock broker lets it wait for
 # nearly a whole session timeout.  This one is just over the 3 seconds that a first join takes there.
@@ -61,6 +62,7 @@ synchronous_commit = local
         self.host.install()
 
     def start_services(self):
+        os.environ['IDEM_NAMESPACE'] = NAMESPACE
         acquirer = self.service('acquirer')
         self.acquirer = AcquirerControl(acquirer.first_line('http://'))
         self.payments = self.payment_service('payments')

@@ -8,6 +8,7 @@ import threading
 
 import psycopg
 
+from cast import NAMESPACE
 from clients import Background
 from exhibits import (acquirer_calls, call_key_of, event_id, payment_of, show_acquirer, show_answer,
                       show_enrollment_log, show_outbox, show_payments, show_record, show_request,
@@ -271,7 +272,7 @@ def resolved(cast):
                          '--acquirer-ref', known['acquirer_ref'], '--evidence', 'status query: approved')
     expect('and settles it', status, 0)
     expect("the acquirer's key does not depend on the claim", count(cast, 'payments', f"""idem.idempotency
-        WHERE idem_call_key('payments/example', principal_id, idempotency_key, request_hash) = '{call_key}'"""), 1)
+        WHERE idem_call_key('{NAMESPACE}', principal_id, idempotency_key, request_hash) = '{call_key}'"""), 1)
     wait_until_enrolled(cast)
     terminal.line()
     terminal.say("Dana's phone still asks, with the same key.")

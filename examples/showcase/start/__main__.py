@@ -118,7 +118,7 @@ def start(options: argparse.Namespace, example: Example, programs: Programs) -> 
     at = Addresses(postgres=cluster.port, service=free_port(), bank=free_port(), brokers=broker.address)
     commands = example.programs(at)
     print(f'Starting {", ".join(commands)} and idem-relay ...', flush=True)
-    os.environ['PGPASSWORD'] = example.password
+    os.environ.update(PGPASSWORD=example.password, IDEM_NAMESPACE=f'{options.example}/development')
     for name, command in commands.items():
         programs.start(name, command)
     wait_until('the service to listen', lambda: listens(at.service), programs)

@@ -122,7 +122,7 @@ my $jdbc = slurp_file('examples/jdbc/Payments.java');
 	my ($out, $err) = java($jdbc =~ s/delay => '5 s'/delay => '0'/r, $principal);
 	my @lines = split /\n/, $out;
 	my @calls = split / /, (pop @lines) // '';
-	my @keys = map { $node->value("SELECT idem_call_key('payments/live', '$principal', 'k-$_', idem_hash('{}'))") } 1, 2, 3, 3;
+	my @keys = map { $node->value("SELECT idem_call_key('$ENV{IDEM_NAMESPACE}', '$principal', 'k-$_', idem_hash('{}'))") } 1, 2, 3, 3;
 
 	is(scalar(() = $err =~ /no answer from the bank/g), 1, "In Java: the call without an answer is logged");
 	like($lines[0], qr/^201 no \{"state": "AUTHORIZED", "payment": "[0-9a-f-]{36}"\}$/, "In Java: approved");
@@ -154,8 +154,8 @@ END
 {
 	my ($in_sql) = $one =~ /^(SELECT .*?) \\gset/ms;
 	my ($in_java) = $jdbc =~ /CLAIM = """(.*?)"""/s;
-	my @values = (q{'java'::text}, q{'k-5'::text}, q{'{}'::bytea});
-	my %claims = ('In SQL' => $in_sql, 'In Java' => $in_java =~ s/\?/shift @values/ger);
+	my @values = (q{'test'::text}, q{'java'::text}, q{'k-5'::text}, q{'{}'::bytea});
+	my %claims = ('In SQL' => $in_sql =~ s/:'namespace'/'test'/r, 'In Java' => $in_java =~ s/\?/shift @values/ger);
 	my $calls = q{SELECT sum(calls) FROM pg_stat_xact_user_functions WHERE funcname = 'idem_hash'};
 
 	foreach my $name (sort keys %claims)
@@ -407,7 +407,7 @@ is(states_of('no'), 'COMPLETED|DECLINED', 'In SQL: and the payment says so');
 is(in_sql(request('no'), 'approved'), '', 'In SQL: its retry makes no call');
 
 my $sent = "\\echo :call_key :amount\n";
-my $call = $node->value(q{SELECT idem_call_key('payments/live', 'asha', 'slow', idem_hash('{"amount": 4990}'))}) . ' 4990';
+my $call = $node->value(qq{SELECT idem_call_key('$ENV{IDEM_NAMESPACE}', 'asha', 'slow', idem_hash('{"amount": 4990}'))}) . ' 4990';
 like(in_sql(request('slow') . $sent, 'none'), qr/^$call\n\n503\|/, 'In SQL: a call with the call key, and no answer');
 expire('slow', 'lease_expires_at');
 like(in_sql(request('slow') . $sent, 'none'), qr/^$call\n\n503\|/, 'In SQL: the retry makes the same call');

@@ -32,7 +32,7 @@ my $TOP_UP_TEST = <<~'JAVA';
 		void close() { shop.idem.close(); }
 
 		int topUp(Payments.Bank bank, String key) {
-			var controller = new TopUps(new Payments(shop.idem, shop.db, bank));
+			var controller = new TopUps(new Payments(shop.idem, shop.db, bank, "test"));
 			return controller.topUp(key, "{}".getBytes()).getStatusCode().value();
 		}
 
@@ -166,8 +166,8 @@ sub readme_sources
 	my @others = grep { $_ ne $shop } listings_of($readme, undef, 'java');
 	my @imports = (qw(idem java.io java.time java.util javax.sql org.junit.jupiter.api),
 		'static org.junit.jupiter.api.Assertions',
-		map { "org.springframework.$_" } qw(context context.annotation http jdbc.core jdbc.datasource
-		  jdbc.support kafka.core stereotype web.bind.annotation));
+		map { "org.springframework.$_" } qw(beans.factory.annotation context context.annotation http jdbc.core
+		  jdbc.datasource jdbc.support kafka.core stereotype web.bind.annotation));
 	my $header = join '', "package shop;\n", map { "import $_.*;\n" } @imports;
 	my $server = '//127.0.0.1:' . $node->port . '/';
 

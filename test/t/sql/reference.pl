@@ -38,6 +38,7 @@ my %before = (
 	(map { $_ => example(qw(idem_try_insert idem_complete)) } qw(idem_withdraw idem_erase)),
 	(map { $_ => example('idem_schedule') } qw(idem_unschedule idem_cancel)),
 	idem_confirm => example(qw(idem_try_insert idem_before_call)),
+	idem_call_key => "\\getenv namespace IDEM_NAMESPACE\n",
 	idem_move_keys => example('idem_pause') . "INSERT INTO idem.topic_partitions VALUES ('shop.orders', 3, 6);\n",
 	idem_requeue => $parked,
 	idem_discard => $parked,

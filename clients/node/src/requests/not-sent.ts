@@ -36,7 +36,7 @@ interface NotSentOptions {
  * import { NotSent } from 'pg-idem';
  *
  * export const sms = idem.call<{ customer: number }, string>('sms', {
- *   namespace: 'shop/live', timeout: '10s',
+ *   namespace: process.env.IDEM_NAMESPACE!, timeout: '10s',
  *   async send({ context }, signal) {
  *     const response = await fetch(GATEWAY_URL, {
  *       method: 'POST', headers: { 'Content-Type': 'application/json' }, body: JSON.stringify(context),

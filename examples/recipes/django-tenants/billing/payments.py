@@ -4,6 +4,7 @@ The member `tenant` of each call's context has the name of a schema.
 """
 
 import logging
+import os
 from collections.abc import Callable
 from datetime import timedelta
 from uuid import UUID
@@ -42,7 +43,7 @@ def unknown(db: idem.Connection, payment_id: UUID) -> None:
 def payment_call(send: Callable[[idem.Attempt, float], str | None]) -> idem.Call[str]:
     """`send(attempt, seconds)` calls the provider, and returns a state such as 'PAID', or None for no answer."""
     return idem.Call(
-        idem.django.Database(), 'payment', namespace='shop/production',
+        idem.django.Database(), 'payment', namespace=os.environ['IDEM_NAMESPACE'],
         timeout=timedelta(seconds=30), dedup_window=timedelta(hours=1),
         prepare=prepare, send=send, settle=settle, unknown=unknown,
         respond=lambda attempt, state: idem.Response.json(201 if state == 'PAID' else 402, {'state': state}))

@@ -30,6 +30,7 @@ import java.util.Set;
 import java.util.UUID;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
+import org.springframework.beans.factory.annotation.Value;
 import org.springframework.stereotype.Component;
 import shop.checkout.Checkout.Purchase;
 import shop.checkout.Outcomes.Failure;
@@ -56,13 +57,16 @@ class Payments {
     private final Tables tables;
     private final StripeApi stripe;
     private final Outcomes outcomes;
+    private final String namespace;
     private final Call<Context, Outcome> pay;
     private final Call<Context, Outcome> renewal;
 
-    Payments(Idem idem, Tables tables, StripeApi stripe, Outcomes outcomes) {
+    Payments(Idem idem, Tables tables, StripeApi stripe, Outcomes outcomes,
+            @Value("${idem.namespace}") String namespace) {
         this.tables = tables;
         this.stripe = stripe;
         this.outcomes = outcomes;
+        this.namespace = namespace;
         pay = call(idem, "payment").dedupWindow(Duration.ofMinutes(5)).unknown(this::unknown).build();
         // A repeat is safe at any time, so the window only says when a renewal is given up.
         renewal = call(idem, "renewal").dedupWindow(Duration.ofDays(30)).build();
@@ -70,11 +74,15 @@ class Payments {
 
     private Call.Builder<Context, Outcome> call(Idem idem, String operation) {
         return idem.call(operation, Context.class)
-            .namespace(Settings.NAMESPACE).timeout(Settings.TIMEOUT)
+            .namespace(namespace).timeout(Settings.TIMEOUT)
             .prepare(this::prepare)
             .send(this::send)
             .respond(Payments::respond)
             .settle((attempt, result) -> outcomes.record(attempt.resourceId(), result));
+    }
+
+    String namespace() {
+        return namespace;
     }
 
     Call<Context, Outcome> pay() {
@@ -145,7 +153,7 @@ class Payments {
             .setAmount(payment.amount())
             .setCurrency(payment.currency().toLowerCase(Locale.ROOT))
             .addAllowedPaymentMethodType(PaymentIntentCreateParams.AllowedPaymentMethodType.CARD)
-            .putMetadata("namespace", Settings.NAMESPACE)
+            .putMetadata("namespace", namespace)
             .putMetadata("call_key", attempt.callKey())
             .putMetadata("order", attempt.context().order().toString());
         if (hasLength(attempt.context().stripeCustomer())) {

@@ -13,6 +13,7 @@ import java.util.Optional;
 import java.util.UUID;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
+import org.springframework.beans.factory.annotation.Value;
 import org.springframework.stereotype.Component;
 
 /** A refund is a row with a key and an amount before it is a call. One that does not go through reaches a person. */
@@ -32,12 +33,12 @@ class Refunds {
     private final Ledger ledger;
     private final Call<Context, RefundOutcome> refund;
 
-    Refunds(Idem idem, Tables tables, StripeApi stripe, Ledger ledger) {
+    Refunds(Idem idem, Tables tables, StripeApi stripe, Ledger ledger, @Value("${idem.namespace}") String namespace) {
         this.tables = tables;
         this.stripe = stripe;
         this.ledger = ledger;
         refund = idem.call("refund", Context.class)
-            .namespace(Settings.NAMESPACE).timeout(Settings.TIMEOUT)
+            .namespace(namespace).timeout(Settings.TIMEOUT)
             .dedupWindow(Duration.ofHours(23))      // Stripe keeps a key for 24
             .send(this::sendRefund)
             .settle(this::settleRefund)

@@ -91,7 +91,7 @@ class Restore implements ApplicationRunner {
         var withoutOrder = new ArrayList<String>();
         for (PaymentIntent intent : intentsSince(events.lastRead())) {
             Map<String, String> metadata = intent.getMetadata();
-            if (!Settings.NAMESPACE.equals(metadata.get("namespace"))) {
+            if (!payments.namespace().equals(metadata.get("namespace"))) {
                 continue;
             }
             List<Known> known = tables.query(Known.class,

@@ -1,6 +1,7 @@
 """What the stories can't show, in each language of the recipe: requests, refusals, webhooks, locks and logs."""
 
 import importlib
+import os
 import re
 import sys
 import uuid
@@ -27,7 +28,7 @@ def test_payment_takes_two_requests_and_names_its_order(world):
     assert (world.requests, world.answers) == (['create', 'confirm'], ['201 succeeded'] * 2)
     [call_key] = column("SELECT context ->> 'call_key' FROM idem.idempotency")
     [charge] = world.stripe.charges()
-    assert charge['metadata'] == {'namespace': 'payments/live', 'call_key': call_key, 'order': world.order}
+    assert charge['metadata'] == {'namespace': os.environ['IDEM_NAMESPACE'], 'call_key': call_key, 'order': world.order}
     assert (charge['allowed_payment_method_types'], world.stripe.saved) == (['card'], {})
 
 

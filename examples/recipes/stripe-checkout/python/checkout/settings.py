@@ -6,7 +6,7 @@ from datetime import timedelta
 import idem
 import psycopg
 
-NAMESPACE = 'payments/live'  # give each environment and each database its own
+NAMESPACE = os.environ['IDEM_NAMESPACE']  # give each environment and each database its own
 TIMEOUT = timedelta(seconds=10)
 API_KEY = os.environ['STRIPE_API_KEY']
 

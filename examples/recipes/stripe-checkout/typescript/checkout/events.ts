@@ -4,7 +4,8 @@ import assert from 'node:assert';
 import Stripe from 'stripe';
 import { copyLedger } from './ledger.js';
 import { close, isCopy, openPayments, tryToClose, whyItFailed } from './outcomes.js';
-import { deadlineIn, describe, secret, stripe, until } from './stripe-api.js';
+import { required } from './settings.js';
+import { deadlineIn, describe, stripe, until } from './stripe-api.js';
 import { only, query } from './tables.js';
 
 const PAYMENT_EVENTS = ['payment_intent.succeeded', 'payment_intent.payment_failed', 'payment_intent.canceled'];
@@ -23,7 +24,7 @@ const LEDGER_EVENTS = [
 export async function receive(body: Buffer, signature: string): Promise<void> {
   const { webhooks } = stripe;
   assert(webhooks.signature);
-  webhooks.signature.verifyHeader(body, signature, secret('STRIPE_WEBHOOK_SECRET'), webhooks.DEFAULT_TOLERANCE);
+  webhooks.signature.verifyHeader(body, signature, required('STRIPE_WEBHOOK_SECRET'), webhooks.DEFAULT_TOLERANCE);
   const event: Stripe.Event = JSON.parse(body.toString());
   if (event.object !== 'event') {
     const events = [...PAYMENT_EVENTS, ...LEDGER_EVENTS].join(', ');

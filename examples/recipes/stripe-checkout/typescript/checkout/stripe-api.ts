@@ -1,18 +1,10 @@
 /** Requests to Stripe that keep to a deadline, and their errors. */
 
 import Stripe from 'stripe';
-import { TIMEOUT_MS } from './settings.js';
-
-export function secret(name: 'STRIPE_API_KEY' | 'STRIPE_WEBHOOK_SECRET'): string {
-  const value = process.env[name];
-  if (!value) {
-    throw new Error(`set ${name} in the environment`);
-  }
-  return value;
-}
+import { required, TIMEOUT_MS } from './settings.js';
 
 // Stripe's default HTTP client repeats a request after a reset, even with its retries off, and can outlast its timeout.
-export const stripe = new Stripe(secret('STRIPE_API_KEY'), {
+export const stripe = new Stripe(required('STRIPE_API_KEY'), {
   maxNetworkRetries: 0,
   httpClient: Stripe.createFetchHttpClient(),
 });

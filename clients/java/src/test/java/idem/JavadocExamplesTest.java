@@ -29,6 +29,7 @@ class JavadocExamplesTest {
         import org.springframework.beans.factory.annotation.Qualifier;
         import org.springframework.context.SmartLifecycle;
         import org.springframework.context.annotation.*;
+        import org.springframework.core.env.Environment;
         import org.springframework.http.ResponseEntity;
         import org.springframework.jdbc.core.JdbcTemplate;
         import org.springframework.kafka.annotation.KafkaListener;
@@ -47,7 +48,7 @@ class JavadocExamplesTest {
             interface Parcels { void pack(byte[] order); void unpack(byte[] order); }
 
             Idem idem; Inbox inbox; InboxConsumer consumer; Call<TopUp, Boolean> pay; Call<Sms, String> sms;
-            JdbcTemplate db; ObjectMapper json; Consumer<byte[], byte[]> kafka;
+            JdbcTemplate db; ObjectMapper json; Consumer<byte[], byte[]> kafka; Environment environment;
             Bank bank; Gateway gateway; URI gatewayUri; Parcels parcels;
             long customer; String key; byte[] body; UUID orderId; UUID invoiceId;
 

@@ -38,7 +38,7 @@ public abstract class TenantShop {
         import org.springframework.context.SmartLifecycle;
 
         class RecipeShop extends TenantShop implements Bank, Tenants, Wallets {
-            final Payments payments = new Payments(idem, db, this);
+            final Payments payments = new Payments(idem, db, this, "test");
             final PaymentJobs jobs = new PaymentJobs(this, payments);
             Loyalty loyalty;
 
@@ -48,7 +48,7 @@ public abstract class TenantShop {
             protected Object listener() { return loyalty = new Loyalty(this, idem, this); }
             protected void retryDeadLetters() { loyalty.retryDeadLetters(); }
             protected SmartLifecycle workerOf(String tenant, DataSource pool) {
-                return PaymentWorkers.workerOf(tenant, pool, this);
+                return PaymentWorkers.workerOf(tenant, pool, this, "test");
             }
         }
         """;

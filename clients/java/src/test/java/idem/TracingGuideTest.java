@@ -222,7 +222,7 @@ public class TracingGuideTest extends OwnConsumerCase {
     }
 
     private Call<Object, String> untracedSms() {
-        return observed.call("sms", Object.class).namespace("shop/production").timeout(Duration.ofMinutes(10))
+        return observed.call("sms", Object.class).namespace("test").timeout(Duration.ofMinutes(10))
             .send((attempt, left) -> post()).build();
     }
 

@@ -42,7 +42,7 @@ import shop.payments.Payment;
     "spring.main.web-application-type=servlet",
     "spring.datasource.url=${TEST_DATABASE_URL}", "spring.datasource.username=school_test",
     "spring.flyway.user=school_test", "spring.flyway.locations=classpath:db",
-    "spring.kafka.listener.auto-startup=false", "bank.recover-every=1d"})
+    "spring.kafka.listener.auto-startup=false", "bank.recover-every=1d", "idem.namespace=payments/test"})
 class SchoolTest {
     private static final String PURCHASE = """
         {"offering_id": "sql-101", "amount_cents": 4990, "currency": "EUR", "payment_method_token": "tok_1"}""";

@@ -29,7 +29,7 @@ public class Payments {
     private final Bank bank;
     private final Call<Purchase, Bank.Verdict> call;
 
-    Payments(Idem idem, EntityManager rows, Bank bank, @Value("${bank.namespace}") String namespace,
+    Payments(Idem idem, EntityManager rows, Bank bank, @Value("${idem.namespace}") String namespace,
             @Value("${bank.dedup-window}") Duration dedupWindow) {
         this.idem = idem;
         this.rows = rows;
