@@ -139,8 +139,11 @@ suite('schedule', () => {
       ]);
       await sms.recover();
       assert.deepEqual([results, prepare.mock.callCount(), send.mock.callCount()], [[true, false], 1, 1]);
-      const [{ callKey, context }] = send.mock.calls[0].arguments;
+      const [{ callKey, callId, context }] = send.mock.calls[0].arguments;
       assert.deepEqual([callKey, context], [prepare.mock.calls[0].arguments[1].callKey, { n: 1 }]);
+      assert.equal(callId, '4e57f231f8ec5834707cc19ac80525858e6339fabb70a7fb0c0041d37e7afa16');
+      const inSql = "SELECT encode(sha256(convert_to(context ->> 'call_key', 'UTF8')), 'hex') FROM idem.idempotency";
+      assert.equal(callId, await value(inSql));
       assert.equal(await value('SELECT response_status FROM idem.idempotency'), 204);
     });
   }

@@ -30,6 +30,17 @@ class ScheduleTest extends DatabaseCase {
     }
 
     @Test
+    void theCallIdIsTheSameAsInSql() {
+        sms.namespace("test").send((attempt, left) -> sent.add(attempt.callId()));
+        schedule(null);
+        sms.build().recover();
+        assertEquals(List.of("db73b3fe4f0a6063f4a28f979016715fe3cefda51948ead5122987d5af640f5e"), sent);
+        assertEquals(sent, jdbc.queryForList(
+            "SELECT encode(sha256(convert_to(context ->> 'call_key', 'UTF8')), 'hex') FROM idem.idempotency",
+            String.class));
+    }
+
+    @Test
     void mistakesAndAFailedPrepareLeaveNoRecord() {
         assertRefused("run needs prepare", () -> sms.build().run("shop", 1, BODY, null));
         assertRefused("none is open", () -> sms.build().schedule("shop", 1, null));
