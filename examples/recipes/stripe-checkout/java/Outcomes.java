@@ -165,7 +165,8 @@ class Outcomes {
         var change = tables.sql("""
             UPDATE payment SET state = ?, reason = CASE ? WHEN 'requires_action' THEN reason ELSE ? END, stripe_code = ?
             WHERE payment_id = ? AND %s AND state <> ?
-            RETURNING order_id AS order, state, reason, stripe_code, amount, currency""".formatted(IS_OPEN),
+            RETURNING order_id AS order, state, reason, stripe_code, amount, currency,
+                encode(sha256(convert_to(call_key, 'UTF8')), 'hex') AS call_id""".formatted(IS_OPEN),
             result.state(), result.state(), result.reason(), result.stripeCode(), paymentId, result.state());
         for (Map<String, Object> changed : change.query().listOfRows()) {
             idem.emit(Event.of("payments", paymentId, "payment-changed", changed).aggregateId(order));

@@ -1,5 +1,6 @@
 """What must hold once a world has come to rest: the shop's rows and events agree with Stripe's ledger."""
 
+import hashlib
 from itertools import pairwise
 from types import SimpleNamespace
 
@@ -122,6 +123,7 @@ def check_events(world, payment):
     price = {'order': world.order, 'amount': payment.amount, 'currency': payment.currency}
     state = 'succeeded' if payment.state in CHARGED else payment.state
     outcome = price | {'state': state, 'reason': payment.reason, 'stripe_code': payment.stripe_code}
+    outcome['call_id'] = hashlib.sha256(payment.call_key.encode()).hexdigest()
     totals = [price | {'refunded': 0, 'disputed': 0}, *adjustments]
     refunds = column(
         "SELECT %s::jsonb || to_jsonb(refund) - '{payment_id, stripe_id, created_at, changed_at}'::text[]"

@@ -125,7 +125,8 @@ def record(db: Db, payment_id: UUID, result: Outcome) -> None:
         'UPDATE payment SET state = %s,'
         "     reason = CASE %s WHEN 'requires_action' THEN reason ELSE %s END, stripe_code = %s"
         f' WHERE payment_id = %s AND {IS_OPEN} AND state <> %s'
-        ' RETURNING order_id AS order, state, reason, stripe_code, amount, currency'
+        ' RETURNING order_id AS order, state, reason, stripe_code, amount, currency,'
+        "     encode(sha256(convert_to(call_key, 'UTF8')), 'hex') AS call_id"
     )
     for changed in rows(db, change, result.state, *result, payment_id, result.state):
         idem.emit(db, 'payments', payment_id, 'payment-changed', changed._asdict(), aggregate_id=order)

@@ -164,7 +164,8 @@ export async function record(tx: PoolClient, paymentId: string, result: Outcome)
     tx,
     `UPDATE payment SET state = $2, reason = CASE $2 WHEN 'requires_action' THEN reason ELSE $3 END, stripe_code = $4
      WHERE payment_id = $1 AND ${IS_OPEN} AND state <> $2
-     RETURNING order_id AS order, state, reason, stripe_code, amount, currency`,
+     RETURNING order_id AS order, state, reason, stripe_code, amount, currency,
+       encode(sha256(convert_to(call_key, 'UTF8')), 'hex') AS call_id`,
     paymentId,
     result.state,
     result.reason,
