@@ -17,12 +17,14 @@ CREATE TABLE enrollment.seat (
 	offering_id		text NOT NULL,
 	principal_id	text NOT NULL,
 	payment_id		uuid NOT NULL,
+	call_id			text NOT NULL UNIQUE,
 	UNIQUE (offering_id, principal_id)
 );
 
 -- Paid for a seat that the learner had already: to be paid back.
 CREATE TABLE enrollment.refund (
 	payment_id		uuid PRIMARY KEY,
+	call_id			text NOT NULL UNIQUE,
 	offering_id		text NOT NULL,
 	principal_id	text NOT NULL
 );

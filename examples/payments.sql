@@ -25,7 +25,8 @@ CREATE TABLE payments.payment (
 	state			text NOT NULL CHECK (state IN ('PENDING', 'AUTHORIZED', 'DECLINED', 'UNKNOWN')),
 	acquirer_ref	text,
 	created_at		timestamptz NOT NULL DEFAULT now(),
-	call_key		uuid	-- the key that the acquirer was given
+	-- The key that the acquirer was given.  Consumers would take a second charge with it for a repeat of the first.
+	call_key		uuid UNIQUE
 );
 
 -- Finds the payment of a key.  Not unique: the key may be used anew when its

@@ -4,6 +4,7 @@ The live path (payments) and an operator (resolve) share it, so that a payment
 which was settled by hand is like any other.
 """
 
+import hashlib
 import json
 
 from psycopg.types.json import Jsonb
@@ -32,7 +33,9 @@ def settle(db, payment, approved, acquirer_ref):
     payment_id = str(payment['payment_id'])
     db.execute(SETTLED, (state(approved), acquirer_ref, payment_id))
     if approved:
-        event = {'payment_id': payment_id, 'principal_id': payment['principal_id'],
+        # As attempt.call_id, which an operator does not have.
+        call_id = hashlib.sha256(str(payment['call_key'] or payment_id).encode()).hexdigest()
+        event = {'payment_id': payment_id, 'call_id': call_id, 'principal_id': payment['principal_id'],
                  'offering_id': payment['offering_id'],
                  'amount_cents': payment['amount_cents'], 'currency': payment['currency']}
         db.execute(AUTHORIZED, {'id': payment_id, 'payload': Jsonb(event)})

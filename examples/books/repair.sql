@@ -52,6 +52,7 @@ FROM idem_try_insert('books', 'repair:' || :'difference', sha256(convert_to(:'de
 
 		SELECT outbox_emit('payments.payment-authorized', key => payment_id, event_type => 'payments.payment-authorized',
 			payload => jsonb_build_object('payment_id', payment_id, 'principal_id', principal_id,
+				'call_id', encode(sha256(convert_to(coalesce(call_key, payment_id)::text, 'UTF8')), 'hex'),
 				'offering_id', offering_id, 'amount_cents', amount_cents, 'currency', currency),
 			once_key => 'payment-authorized:' || payment_id)
 		FROM payments.payment WHERE payment_id = :'payment_id' AND state = 'AUTHORIZED' \g /dev/null

@@ -24,7 +24,8 @@ export function createPayments(idem, bank) {
   async function settle(db, attempt, verdict) {
     await db.query('UPDATE payment SET state = $2, acquirer_ref = $3 WHERE payment_id = $1',
       [attempt.resourceId, verdict.state, verdict.reference]);
-    await idem.emit(db, 'shop.payments', attempt.resourceId, `payment-${verdict.state.toLowerCase()}`, describe(attempt, verdict));
+    const event = { ...describe(attempt, verdict), call_id: attempt.callId };
+    await idem.emit(db, 'shop.payments', attempt.resourceId, `payment-${verdict.state.toLowerCase()}`, event);
   }
 
   const call = idem.call('payment', {

@@ -101,7 +101,7 @@ func settlePayment(ctx context.Context, tx *idem.Tx, attempt idem.Attempt, v ver
 		return err
 	}
 	return tx.Exec(ctx, "SELECT outbox_emit('shop.payments', $1::text, 'payment-authorized', $2::jsonb)",
-		attempt.ResourceID, map[string]string{"payment": attempt.ResourceID})
+		attempt.ResourceID, map[string]string{"payment": attempt.ResourceID, "call_id": attempt.CallID()})
 }
 
 func markPaymentUnknown(ctx context.Context, tx *idem.Tx, attempt idem.Attempt) error {

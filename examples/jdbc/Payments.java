@@ -37,8 +37,8 @@ class Payments {
     private static final String COMPLETE = "SELECT * FROM idem_complete(?, ?, ?, ?, ?::jsonb)";
     private static final String SETTLED = "UPDATE payment SET state = ?, bank_ref = ? WHERE payment_id = ?";
     private static final String EVENT = """
-        SELECT outbox_emit('payments.payment-authorized', key => ?,
-            event_type => 'payment-authorized', payload => ?::jsonb)""";
+        SELECT outbox_emit('payments.payment-authorized', key => ?, event_type => 'payment-authorized',
+            payload => ?::jsonb || jsonb_build_object('call_id', encode(sha256(convert_to(?, 'UTF8')), 'hex')))""";
     private static final String YIELD = "SELECT * FROM idem_yield(?, ?, ?, delay => '5 s')";
 
     private static final System.Logger LOG = System.getLogger("payments");
@@ -106,7 +106,7 @@ class Payments {
             approved ? 201 : 402, body);
         run(db, SETTLED, state, bankRef, claim.paymentId());
         if (approved) {
-            run(db, EVENT, claim.paymentId().toString(), body);
+            run(db, EVENT, claim.paymentId().toString(), body, claim.callKey());
         }
         return answer;
     }

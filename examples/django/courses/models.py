@@ -5,6 +5,8 @@ from django.db import models
 
 class Purchase(models.Model):
     payment_id: models.UUIDField[UUID, UUID] = models.UUIDField(primary_key=True)   # the record's resource_id
+    # One for each charge, even if a failover gives its retry another payment_id.
+    call_id: models.TextField[str, str] = models.TextField(unique=True)
     principal_id: models.TextField[str, str] = models.TextField()
     offering_id: models.TextField[str, str] = models.TextField()
 

@@ -18,7 +18,7 @@ def describe(attempt: Attempt) -> dict[str, object]:
 
 
 def prepare(db: Connection, attempt: Attempt) -> None:
-    Payment.objects.create(**describe(attempt))
+    Payment.objects.create(call_id=attempt.call_id, **describe(attempt))
 
 
 def respond(attempt: Attempt, verdict: bank.Verdict) -> Response:
@@ -28,7 +28,8 @@ def respond(attempt: Attempt, verdict: bank.Verdict) -> Response:
 def settle(db: Connection, attempt: Attempt, verdict: bank.Verdict) -> None:
     Payment.objects.filter(pk=attempt.resource_id).update(state=verdict.state, acquirer_ref=verdict.reference)
     topic = f'payments.payment-{verdict.state.lower()}'
-    emit(db, topic, attempt.resource_id, topic, describe(attempt), once_key=f'{topic}:{attempt.resource_id}')
+    event = {**describe(attempt), 'call_id': attempt.call_id}
+    emit(db, topic, attempt.resource_id, topic, event, once_key=f'{topic}:{attempt.resource_id}')
 
 
 def unknown(db: Connection, payment_id: UUID) -> None:

@@ -1,7 +1,7 @@
 // Runs against the database "shop_test" (see the README), without Kafka and with a mock of the bank.
 
 import assert from 'node:assert/strict';
-import { randomUUID } from 'node:crypto';
+import { hash, randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { after, beforeEach, test } from 'node:test';
 import express from 'express';
@@ -69,6 +69,7 @@ test('a payment that is sent twice is charged once', async () => {
 
   assert.equal(bankKeys.length, 1);
   assert.deepEqual(await column('SELECT event_type FROM idem.test_events()'), ['payment-authorized']);
+  assert.deepEqual(await column("SELECT payload ->> 'call_id' FROM idem.test_events()"), [hash('sha256', bankKeys[0])]);
 });
 
 test('a declined payment is answered with 402', async () => {

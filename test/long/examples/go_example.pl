@@ -377,6 +377,10 @@ sub check_payments
 
 	is(control_bank()->{captures}, 3, 'each authorized payment has one charge');
 	is(in_shop(q{SELECT count(*) FROM idem.outbox WHERE topic = 'shop.payments'}), 3, 'and one event');
+	is(in_shop(<<'END'), 3, 'which has its call id');
+SELECT count(*) FROM idem.outbox JOIN idem.idempotency ON partition_key = resource_id::text
+WHERE payload ->> 'call_id' = encode(sha256(convert_to(context ->> 'call_key', 'UTF8')), 'hex')
+END
 	return;
 }
 

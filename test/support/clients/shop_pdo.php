@@ -215,7 +215,8 @@ function storeAnswer(Database $db, array $claim, ?string $state): void
     $response = [$state === 'AUTHORIZED' ? 201 : 402, $json];
     $db->row('SELECT * FROM idem_complete(?, ?, ?, ?, ?::jsonb)', ...owner($claim), ...$response);
     $db->row('UPDATE payments SET state = ? WHERE id = ?', $state, $claim['resource_id']);
-    $db->row("SELECT outbox_emit('shop.payments', ?, 'payment-settled', ?::jsonb)", $claim['resource_id'], $json);
+    $event = json_encode(['call_id' => hash('sha256', $claim['call_key']), 'state' => $state]);
+    $db->row("SELECT outbox_emit('shop.payments', ?, 'payment-settled', ?::jsonb)", $claim['resource_id'], $event);
 }
 
 // Join the consumer group only once this is true.  A consumer in a copy would take the original's events.

@@ -157,9 +157,12 @@ class PaymentRecovery
     Rails.logger.error("payment #{claim[:resource_id]}: #{e.message}")
   end
 
+  def call_key(claim)
+    claim[:context]['call_key'] || claim[:resource_id]
+  end
+
   def ask_provider(claim)
-    call_key, amount = claim[:context].values_at('call_key', 'amount')
-    @provider.call(call_key || claim[:resource_id], amount, claim[:call_deadline])
+    @provider.call(call_key(claim), claim[:context]['amount'], claim[:call_deadline])
   rescue StandardError => e
     Rails.logger.error("no answer for #{claim[:resource_id]}: #{e.class}")
     nil
@@ -172,7 +175,8 @@ class PaymentRecovery
     status = state == 'AUTHORIZED' ? 201 : 402
     Idem.row('SELECT * FROM idem_complete($1, $2, $3, $4, $5::jsonb)', *owner(claim), status, json)
     Payment.update(claim[:resource_id], state: state)
-    Idem.row("SELECT outbox_emit('shop.payments', $1, 'payment-settled', $2::jsonb)", claim[:resource_id], json)
+    event = { call_id: Digest::SHA256.hexdigest(call_key(claim)), state: state }.to_json
+    Idem.row("SELECT outbox_emit('shop.payments', $1, 'payment-settled', $2::jsonb)", claim[:resource_id], event)
   end
 
   # Only this process knows the provider's answer, so it keeps trying to store it.

@@ -260,6 +260,8 @@ def test_webhook_settles_an_open_row_once(bank, shop, before, outcome):
     for _ in range(2):
         deliver_webhook(shop, bank.charges[0], outcome)
     assert (sql(PAYMENTS), sql(EVENTS)) == ([(outcome,)], [('processing',), (outcome,)])
+    call_id = "SELECT encode(sha256(convert_to(call_key, 'UTF8')), 'hex') FROM payment"
+    assert sql("SELECT payload ->> 'call_id' FROM idem.outbox") == sql(call_id) * 2
 
 
 @pytest.mark.parametrize('state', ['succeeded', 'declined'])

@@ -81,6 +81,18 @@ like($node->value($keyed), qr/^\nSTARTED\|\d+$/, 'a claim with a keyed hash');
 is($node->value($rotation), "\nIN_PROGRESS\nIN_PROGRESS\n", 'a key is rotated, and the request stays the same');
 is($node->value('SELECT key_id FROM idem.hash_keys'), '2027-01', 'the old key is gone');
 
+# How many of a principal's events have the id of their call.
+sub events_with_call_id
+{
+	my ($principal) = @_;
+
+	return $node->value(<<"END");
+SELECT count(*) FROM idem.outbox JOIN idem.idempotency ON partition_key = resource_id::text
+WHERE principal_id = '$principal' AND payload ->> 'call_id'
+	= encode(sha256(convert_to(coalesce(context ->> 'call_key', resource_id::text), 'UTF8')), 'hex')
+END
+}
+
 # The two transactions, in SQL.
 my ($table, $one, $two) = blocks('A call in SQL', 'sql');
 my ($recovery) = blocks('Recovery in SQL', 'sql');
@@ -105,7 +117,8 @@ CREATE TRIGGER charge AFTER UPDATE ON payment FOR EACH ROW WHEN (NEW.state = 'AU
 END
 like(in_sql($one, 'approved', 'ch_1'), qr/^\n201\|\[\["content-type", "application\/json"\]\]\|\\x7b[0-9a-f]+\n[0-9a-f-]{36}$/, 'In SQL: completed, with an event');
 is( $node->value(<<'END'), 'AUTHORIZED|COMPLETED|t', 'In SQL: payment, record and event belong together');
-SELECT p.state, r.state, e.payload = jsonb_build_object('payment', p.payment_id)
+SELECT p.state, r.state, e.payload = jsonb_build_object('payment', p.payment_id,
+	'call_id', encode(sha256(convert_to(r.context ->> 'call_key', 'UTF8')), 'hex'))
 FROM payment AS p JOIN idem.idempotency AS r ON r.resource_id = p.payment_id
 	JOIN idem.outbox AS e ON e.partition_key = p.payment_id::text
 WHERE r.principal_id = 'asha' AND r.idempotency_key = 'key-2'
@@ -133,6 +146,7 @@ my $jdbc = slurp_file('examples/jdbc/Payments.java');
 	is(scalar @lines, 5, "In Java: five answers");
 	is_deeply(\@calls, \@keys, "In Java: the bank was called with the call keys, twice with the last");
 	is($node->value('SELECT count(*) FROM idem.outbox') - $events, 2, "In Java: an event for each that was approved");
+	is(events_with_call_id($principal), 2, "In Java: with its call id");
 	is($node->value("SELECT string_agg(p.state, ' ' ORDER BY idempotency_key) FROM payment AS p JOIN idem.idempotency ON payment_id = resource_id WHERE principal_id = '$principal'"),
 		'AUTHORIZED DECLINED AUTHORIZED', "In Java: and the payments say so");
 	again("In Java", 'shop_app', 3);
@@ -272,6 +286,7 @@ is($node->try($resolve =~ s/4711/$attempt/r =~ s/WHERE payment_id/WHERE false AN
 is($node->try($resolve =~ s/4711/$attempt/r)->{error}, '', 'unresolved: settled');
 is($node->value("SELECT p.state FROM payment AS p JOIN idem.idempotency ON payment_id = resource_id WHERE principal_id = 'dana'"), 'AUTHORIZED', 'unresolved: and the payment');
 is($node->value('SELECT count(*) FROM idem.outbox') - $before, 1, 'unresolved: one event');
+is(events_with_call_id('dana'), 1, 'unresolved: with its call id');
 again('unresolved', 'shop_operator', 3, qr/^22004$/);
 is($node->value('SELECT amount FROM balance'), 4, 'one change of the balance for each payment that was authorized');
 like($node->value("SELECT outcome, status, convert_from(body, 'UTF8') FROM idem_try_insert('dana', 'key-9', idem_hash('{}'))"),
@@ -297,6 +312,7 @@ END
 		'the repair authorizes no payment that was not charged');
 	$node->value("SET ROLE shop_operator;\n$repair") foreach 1, 2;
 	is($node->value($trace), 'COMPLETED|payments.payment-authorized', 'the repair writes it once');
+	is(events_with_call_id('fay'), 1, 'with its call id');
 	is($node->value("SELECT state FROM payment WHERE payment_id = '$payment'"), 'AUTHORIZED', 'with the payment');
 }
 
@@ -428,6 +444,7 @@ second_transactions();
 $node->value("SET ROLE shop_app;\n$_") foreach blocks('Ask the provider about UNKNOWN records', 'sql');
 is($node->value("SELECT p.state, bank_ref, response_status FROM payment AS p JOIN idem.idempotency ON payment_id = resource_id WHERE idempotency_key = 'ask'"),
 	'AUTHORIZED|ch_2|201', 'the application settles an UNKNOWN record');
+is(events_with_call_id('asha'), 3, 'its event has the call id, like those of the request and of recovery');
 again('asking the bank', 'shop_app', 1);
 
 # A scheduled call.

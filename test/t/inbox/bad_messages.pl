@@ -153,7 +153,7 @@ reach('effect WHERE n = -1', 1);
 is($node->value('SELECT state FROM idem.dead_letter WHERE kafka_offset = 950'), 'applied', 'the requeued letter is applied');
 crash();
 
-my $paid = '"offering_id": "sql", "principal_id": "asha", "payment_id": "0f6c1d2e-0000-4000-8000-000000000001"';
+my $paid = '"call_id": "c1", "offering_id": "sql", "principal_id": "asha", "payment_id": "0f6c1d2e-0000-4000-8000-000000000001"';
 produce('payments.payment-authorized', @$_) foreach ['hello'], [ qq({$paid, "payment_method_token": "s3cret"}), 'ce_id=a' ],
   [ qq({$paid, "cards": [{"card_number": "s3cret"}]}), 'ce_id=b' ], [ "{$paid}", 'ce_id=c', 'cvv=s3cret' ], [ "{$paid}", 'ce_id=d' ];
 start('examples/enrollment', '--brokers', $brokers, '--database', "$database user=enrollment_service");

@@ -92,7 +92,7 @@ sub produce
 
 # Two consumers hang in their first effect until Kafka has given their partitions away, which takes as long as the next
 # section.  That of docs/consumers.md commits its offsets in the background, and examples/enrollment waits for each commit.
-sub pay { my ($n) = @_; return produce('payments.payment-authorized', "paid-$n", qq({"offering_id": "sql", "principal_id": "$n", "payment_id": "0f6c1d2e-0000-4000-8000-00000000000$n"})) }
+sub pay { my ($n) = @_; return produce('payments.payment-authorized', "paid-$n", qq({"call_id": "c$n", "offering_id": "sql", "principal_id": "$n", "payment_id": "0f6c1d2e-0000-4000-8000-00000000000$n"})) }
 my $locker = $node->session;
 $locker->query('BEGIN; LOCK slow, enrollment.seat');
 produce('slow', 'slow-1', 'first');

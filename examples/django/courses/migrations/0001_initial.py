@@ -11,6 +11,7 @@ class Migration(migrations.Migration):
             name='Refund',
             fields=[
                 ('payment_id', models.UUIDField(primary_key=True, serialize=False)),
+                ('call_id', models.TextField(unique=True)),
                 ('principal_id', models.TextField()),
                 ('offering_id', models.TextField()),
             ],
@@ -22,6 +23,7 @@ class Migration(migrations.Migration):
             name='Payment',
             fields=[
                 ('payment_id', models.UUIDField(primary_key=True, serialize=False)),
+                ('call_id', models.TextField(unique=True)),
                 ('principal_id', models.TextField()),
                 ('offering_id', models.TextField()),
                 ('amount_cents', models.BigIntegerField()),
@@ -43,6 +45,7 @@ class Migration(migrations.Migration):
             name='Seat',
             fields=[
                 ('payment_id', models.UUIDField(primary_key=True, serialize=False)),
+                ('call_id', models.TextField(unique=True)),
                 ('principal_id', models.TextField()),
                 ('offering_id', models.TextField()),
             ],

@@ -2,6 +2,7 @@ package idem
 
 import (
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"log"
@@ -34,6 +35,12 @@ type Call[Result any] struct {
 	Settle func(context.Context, *Tx, Attempt, Result) error
 	// Unknown marks the row of a call that got no answer and may not be repeated.
 	Unknown func(context.Context, *Tx, Attempt) error
+}
+
+// CallID is the id to put into the call's events. Unlike ResourceID, it is the same in the retry of a call that a
+// failover has lost, so consumers can skip the second event. It does not reveal the CallKey.
+func (a *Attempt) CallID() string {
+	return fmt.Sprintf("%x", sha256.Sum256([]byte(a.CallKey)))
 }
 
 // Run makes the call for a request, or returns the response of an earlier one. The parameters are stored

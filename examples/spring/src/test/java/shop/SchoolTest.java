@@ -134,6 +134,29 @@ class SchoolTest {
     }
 
     @Test
+    void aPaymentThatAFailoverRepeatsIsAppliedOnce() throws Exception {
+        when(bank.capture(any(), any())).thenReturn(approved("a"), approved("a"), approved("b"), approved("b"));
+        payAndFailOver("one");
+        payAndFailOver("one");
+        assertThat(column("SELECT offering_id FROM seat")).containsExactly("sql-101");
+        assertThat(column("SELECT principal_id FROM refund")).isEmpty();
+
+        payAndFailOver("two");
+        payAndFailOver("two");
+        assertThat(column("SELECT principal_id FROM refund")).containsExactly("asha");
+    }
+
+    @Test
+    void aKeyThatIdemHasForgottenIsNotChargedAgain() throws Exception {
+        when(bank.capture(any(), any())).thenReturn(approved("a"), approved("b"));
+        pay("k", PURCHASE);
+        db.execute("SELECT idem.test_reset()");
+
+        assertThatThrownBy(() -> pay("k", PURCHASE)).hasStackTraceContaining("payment_call_id_key");
+        verify(bank, times(1)).capture(any(), any());
+    }
+
+    @Test
     void anEventWithCardDataBecomesAMaskedLetter() {
         byte[] value = "{\"card\": {\"pan\": \"4111\"}}".getBytes(UTF_8);
         // deliver would throw the handler's exception, and store no dead letter.
@@ -146,6 +169,14 @@ class SchoolTest {
     private MockHttpServletResponse pay(String key, String body) throws Exception {
         return web.perform(post("/payments").header("Authorization", "Bearer token-of-asha")
             .header("Idempotency-Key", key).content(body)).andReturn().getResponse();
+    }
+
+    /** The consumer applies the event, and then the payments service loses all that it has written. */
+    private void payAndFailOver(String key) throws Exception {
+        assertThat(pay(key, PURCHASE).getStatus()).isEqualTo(201);
+        UUID eventId = db.queryForObject("SELECT event_id FROM idem.test_events()", UUID.class);
+        assertThat(deliver(enrollment.inbox(), eventId)).isEqualTo(Outcome.APPLIED);
+        db.execute("SELECT idem.test_reset(); TRUNCATE payment");
     }
 
     private List<String> events() {

@@ -43,7 +43,7 @@ public class Enrollment {
         return inbox;
     }
 
-    /** If two instances give the same seat at once, the constraint fails one, whose next attempt is a refund. */
+    /** If two instances give the same seat at once, a constraint fails one, whose next attempt sees that seat. */
     private void giveSeat(Message message) {
         JsonNode event = json.readTree(message.value());
         for (String secret : SECRETS) {
@@ -52,10 +52,20 @@ public class Enrollment {
             }
         }
         UUID payment = UUID.fromString(event.required("payment_id").stringValue());
+        String call = event.required("call_id").stringValue();
         String learner = event.required("principal_id").stringValue();
         String offering = event.required("offering_id").stringValue();
         boolean taken = !rows.createQuery("FROM Seat WHERE principalId = ?1 AND offeringId = ?2", Seat.class)
             .setParameter(1, learner).setParameter(2, offering).getResultList().isEmpty();
-        rows.persist((taken ? new Refund() : new Seat()).by(payment, learner, offering));
+        // Asked after the seat, so that one which this very charge has just bought elsewhere can't cause a refund.
+        if (!isKnown(call)) {
+            rows.persist((taken ? new Refund() : new Seat()).by(payment, call, learner, offering));
+        }
+    }
+
+    /** The retry of a payment that a failover has lost is the same charge, with another payment_id and event id. */
+    private boolean isKnown(String call) {
+        String query = "SELECT callId FROM Seat WHERE callId = ?1 UNION SELECT callId FROM Refund WHERE callId = ?1";
+        return !rows.createQuery(query, String.class).setParameter(1, call).getResultList().isEmpty();
     }
 }

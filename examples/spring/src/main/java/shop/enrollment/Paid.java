@@ -9,11 +9,13 @@ import java.util.UUID;
 public abstract class Paid {
     @Id
     private UUID paymentId;
+    private String callId;
     private String principalId;
     private String offeringId;
 
-    Paid by(UUID payment, String learner, String offering) {
+    Paid by(UUID payment, String call, String learner, String offering) {
         paymentId = payment;
+        callId = call;
         principalId = learner;
         offeringId = offering;
         return this;

@@ -13,6 +13,7 @@ public class Payment {
 
     @Id
     private UUID paymentId;
+    private String callId;
     private String principalId;
     private String offeringId;
     private long amountCents;
@@ -25,6 +26,7 @@ public class Payment {
 
     Payment(Attempt<Purchase> attempt) {
         paymentId = attempt.resourceId();
+        callId = attempt.callId();
         principalId = attempt.principal();
         offeringId = attempt.context().offering();
         amountCents = attempt.context().cents();

@@ -68,8 +68,9 @@ public class Payments {
     private void settle(Attempt<Purchase> attempt, Bank.Verdict verdict) {
         rows.find(Payment.class, attempt.resourceId()).settle(verdict);
         String topic = "payments.payment-" + verdict.state().name().toLowerCase(Locale.ROOT);
-        idem.emit(Event.of(topic, attempt.resourceId(), topic, describe(attempt))
-            .onceKey(topic + ":" + attempt.resourceId()));
+        Map<String, Object> event = new HashMap<>(describe(attempt));
+        event.put("call_id", attempt.callId());
+        idem.emit(Event.of(topic, attempt.resourceId(), topic, event).onceKey(topic + ":" + attempt.resourceId()));
     }
 
     /** Leaves out the payment token. */

@@ -1,5 +1,6 @@
 CREATE TABLE seat (
 	payment_id		uuid PRIMARY KEY,
+	call_id			text NOT NULL UNIQUE,
 	principal_id	text NOT NULL,
 	offering_id		text NOT NULL,
 	UNIQUE (offering_id, principal_id)
@@ -7,6 +8,7 @@ CREATE TABLE seat (
 
 CREATE TABLE refund (
 	payment_id		uuid PRIMARY KEY,
+	call_id			text NOT NULL UNIQUE,
 	principal_id	text NOT NULL,
 	offering_id		text NOT NULL
 );

@@ -1,5 +1,6 @@
 CREATE TABLE payment (
 	payment_id		uuid PRIMARY KEY,	-- the record's resource_id
+	call_id			text NOT NULL UNIQUE,	-- consumers would take a second charge with it for a repeat
 	principal_id	text NOT NULL,
 	offering_id		text NOT NULL,
 	amount_cents	bigint NOT NULL CHECK (amount_cents > 0),
