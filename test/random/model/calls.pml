@@ -3,8 +3,8 @@
  *
  * Two workers, two operators, a service and a provider act on the record, and a standby may be promoted once.  Each
  * d_step is one transaction or one message, and prints the SQL function that it stands for, so a counterexample reads
- * like a log.  The model follows the rules in sql/plain/33_rules.sql and sql/parts/37_call.sql.  It checks that design,
- * and not the code.  It leaves out:
+ * like a log.  The model follows the rules in sql/plain/33_rules.sql, sql/parts/37_call.sql and
+ * sql/parts/39_worker.sql.  It checks that design, and not the code.  It leaves out:
  *
  *	- liveness, clock skew, and the expiry of completed records;
  *	- idem.max_tries, which makes a record UNKNOWN sooner;
@@ -67,6 +67,7 @@ typedef Record {
 	mtype:Response response = NO_RESPONSE;
 	byte	owner = NOBODY;		/* the worker that knows the present attempt's number */
 	bool	yielded;
+	bool	is_postponed;		/* idem_postpone has moved the lease of the present attempt */
 	bool	is_marked;			/* call_started_at is set */
 	bool	may_expire;			/* expires_at is set */
 	byte	lease_expires_at;
@@ -80,7 +81,8 @@ Record	standby;
 
 #define may_call(duration)	(!record.is_marked || record.dedup_until > duration)
 #define is_stale			(record.state == IN_PROGRESS && record.lease_expires_at == 0 && !is_paused)
-#define is_waiting			(record.state == IN_PROGRESS && (record.yielded || record.lease_expires_at == 0))
+#define has_ended			(record.yielded || record.is_postponed || record.lease_expires_at == 0)
+#define is_waiting			(record.state == IN_PROGRESS && has_ended)
 #define is_past_grace		(record.grace_ends_at == 0)
 
 #ifdef NO_FENCING
@@ -125,6 +127,9 @@ bool	was_early;
 /* Not a property: its violation shows that the model has a completion after a deferral. */
 #define NEVER_HELD		(!(workers[0].step == ANSWERED && owns(0) && record.state == IN_PROGRESS && record.yielded))
 
+/* Likewise, for an answer that comes after idem_postpone. */
+#define NEVER_LATE		(!(record.is_postponed && record.response == DONE && record.owner == 0 && !is_past_grace))
+
 #ifndef PROPERTY
 #define PROPERTY		(AT_MOST_ONCE && NEVER_VANISHES && TRUE_VERDICTS && NEVER_EARLY)
 #endif
@@ -143,6 +148,7 @@ inline copy(to, from)
 	to.response = from.response;
 	to.owner = from.owner;
 	to.yielded = from.yielded;
+	to.is_postponed = from.is_postponed;
 	to.is_marked = from.is_marked;
 	to.may_expire = from.may_expire;
 	to.lease_expires_at = from.lease_expires_at;
@@ -170,6 +176,7 @@ inline next_attempt(worker)
 	record.state = IN_PROGRESS;
 	record.response = NO_RESPONSE;
 	record.owner = worker;
+	record.is_postponed = false;
 	standby.owner = (standby.owner == worker -> NOBODY : standby.owner);
 #ifndef UNBOUND_REPAIRS
 	has_evidence[0] = false;
@@ -189,6 +196,7 @@ inline remove_record()
 	record.state = ABSENT;
 	record.owner = NOBODY;
 	record.yielded = false;
+	record.is_postponed = false;
 	record.may_expire = false;
 	record.lease_expires_at = 0;
 	remove_mark()
@@ -261,13 +269,25 @@ end:
 	}
 #endif
 	:: d_step { me.step == IDLE && may_resume ->
-		printf("worker %d: idem_claim_stale, idem_claim_due or idem_claim_newest, and idem_before_call\n", id);
+		printf("worker %d: idem_claim_calls, which marks the call\n", id);
 		claim_and_mark();
 		me.step = CLAIMED
 	}
 	:: d_step { me.step == IDLE && is_stale && !may_call(TIMEOUT) ->
 		printf("worker %d: its claim makes the record UNKNOWN\n", id);
 		record.state = UNKNOWN
+	}
+	/* The claim is rolled back first, so this may meet a later attempt whose lease is over too. */
+	:: d_step { me.step == IDLE && is_stale ->
+		printf("worker %d: its claim has failed, so idem_postpone\n", id);
+#ifdef POSTPONE_IS_DEFER
+		next_attempt(NOBODY);
+		remove_mark();
+		record.yielded = true;
+#endif
+		record.is_postponed = !record.yielded;
+		record.may_expire = false;
+		record.lease_expires_at = BACKOFF
 	}
 	:: d_step { me.step == CLAIMED && owns(id) ->
 		printf("worker %d: idem_confirm\n", id);
