@@ -92,7 +92,7 @@ COMMENT ON COLUMN idem.idempotency.call_deadline IS 'time by which the present a
 COMMENT ON COLUMN idem.idempotency.dedup_until IS 'before this time, the called service recognises a repeat of the first call; NULL: it never does';
 COMMENT ON COLUMN idem.idempotency.yielded IS 'whether idem_yield or idem_withdraw ended the lease; such an attempt does not count towards idem.max_tries';
 COMMENT ON COLUMN idem.idempotency.retention IS 'how long the key is remembered after the completion; NULL: idem.record_retention';
--- idem_defer also sets these two while a call keeps failing, and the completion leaves them.
+-- idem_defer and idem_postpone also set these two while a call keeps failing, and the completion leaves them.
 COMMENT ON COLUMN idem.idempotency.unknown_at IS 'when the record became UNKNOWN';
 COMMENT ON COLUMN idem.idempotency.unknown_reason IS 'why the record is UNKNOWN';
 COMMENT ON COLUMN idem.idempotency.external_ref IS 'id of the operation at the called service';
@@ -148,3 +148,10 @@ CREATE OR REPLACE FUNCTION idem.is_waiting(state text, yielded boolean, lease_ex
 	LANGUAGE SQL VOLATILE PARALLEL SAFE
 	RETURN state = 'IN_PROGRESS' AND (yielded OR lease_expires_at <= clock_timestamp());
 COMMENT ON FUNCTION idem.is_waiting(text, boolean, timestamptz) IS 'internal: whether a record waits for its next attempt';
+
+-- Whether the record's attempt has given up or is known to have ended, so that the lease is only the delay until the
+-- next.  idem_postpone leaves yielded as it is, and shows in a failure that is newer than the claim.
+CREATE OR REPLACE FUNCTION idem.is_let_go(stored idem.idempotency) RETURNS boolean
+	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
+	RETURN stored.yielded OR (stored.unknown_at > stored.claimed_at) IS TRUE;
+COMMENT ON FUNCTION idem.is_let_go(idem.idempotency) IS 'internal: whether a record was yielded or postponed';

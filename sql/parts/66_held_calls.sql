@@ -1,8 +1,6 @@
 --
 -- Calls that wait, because the original of this database may have made them
 --
--- SELECT FROM idem.paused LIMIT 0 is a guard: see 66_copy.sql.
---
 
 -- Whether calls are held back, because the server may have been started from a disk snapshot.  A long outage looks the
 -- same, so this stops neither events nor consumers, and applies only if a call was open.  Until a look has stored its
@@ -114,15 +112,24 @@ COMMENT ON FUNCTION idem.refuse_copy() IS 'internal: raises 55000 if calls wait'
 -- restored copy during a pause with the reason 'restored from a backup'.  NULL: it is no copy, or it is marked for
 -- tests.
 --
--- While there is a reason, idem_claim_stale, idem_claim_due and idem_claim_newest refuse to hand out a call.  A worker
--- that would rather wait asks first, in the same transaction.  Raises 25006 on a standby.
+-- While there is a reason, idem_claim_calls and the other searches refuse to hand out a call.  A worker that would
+-- rather wait asks first, in the same transaction.  Raises 25006 on a standby.
 CREATE OR REPLACE FUNCTION @extschema@.idem_copy_reason()
 	RETURNS text
-	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-BEGIN ATOMIC
-	SELECT FROM idem.paused LIMIT 0;
-	SELECT idem.why_calls_wait();
-END;
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	-- extension only
+	-- The owner of the database can drop idem and put objects of these names in its place.
+	LOCK TABLE idem.paused IN ACCESS SHARE MODE;
+	PERFORM FROM pg_namespace WHERE oid = 'idem'::regnamespace AND pg_has_role(nspowner, current_user, 'USAGE');
+	IF NOT FOUND THEN
+		RAISE EXCEPTION 'the extension "idem" was dropped' USING ERRCODE = 'undefined_table';
+	END IF;
+	-- end of extension only
+	RETURN idem.why_calls_wait();
+END
+$$;
 COMMENT ON FUNCTION @extschema@.idem_copy_reason() IS 'why this database is a copy, in which no call should be made; NULL: it is none';
 
 -- During the pause of a recovery, the calls that the original may have made, and that the provider has not been asked

@@ -372,16 +372,17 @@ BEGIN
 	-- With two functions of one name, a call could run the wrong one.  An update looks only at the names that it adds.
 	SELECT oid INTO stranger FROM pg_proc
 	WHERE pronamespace = '"public"'::regnamespace AND proname = ANY ('{
-			idem_before_call, idem_call_key, idem_cancel, idem_canonical,
-			idem_claim_due, idem_claim_newest, idem_claim_stale,
-			idem_complete, idem_confirm, idem_copy_reason, idem_defer, idem_discard, idem_erase, idem_event_id,
-			idem_find_events, idem_hash, idem_health, idem_http_problem, idem_key, idem_list_unknown,
+			idem_before_call, idem_begin_messages, idem_begin_request, idem_call_key, idem_cancel, idem_canonical,
+			idem_claim_calls, idem_claim_due, idem_claim_newest, idem_claim_stale,
+			idem_complete, idem_confirm, idem_confirm_calls, idem_copy_reason, idem_defer, idem_discard,
+			idem_end_request, idem_erase, idem_event_id,
+			idem_find_events, idem_hash, idem_health, idem_hold_call, idem_http_problem, idem_key, idem_list_unknown,
 			idem_lookup, idem_mark_unknown, idem_move_keys,
-			idem_pause, idem_pending_events, idem_relay_sweep, idem_renew,
+			idem_pause, idem_pending_events, idem_postpone, idem_relay_sweep, idem_renew,
 			idem_request_hash, idem_request_hmac, idem_requeue, idem_resend, idem_resolve, idem_resume,
-			idem_retry, idem_schedule, idem_step_key, idem_sweep, idem_take_unresolved, idem_trace,
+			idem_retry, idem_schedule, idem_schedule_call, idem_step_key, idem_sweep, idem_take_unresolved, idem_trace,
 			idem_trace_event, idem_try_insert, idem_try_insert_many, idem_unschedule, idem_uuid7, idem_withdraw,
-			idem_yield,
+			idem_write_event, idem_yield,
 			inbox_advance, inbox_apply, inbox_apply_many, inbox_apply_ordered, inbox_copy_reason,
 			inbox_discard, inbox_fail, inbox_hold, inbox_is_draining, inbox_mark_applied,
 			inbox_redo, inbox_replaced, inbox_requeue, inbox_server, inbox_start,
@@ -968,7 +969,7 @@ DO $$ BEGIN IF NOT EXISTS (SELECT FROM pg_constraint WHERE conrelid = 'idem.idem
 	ALTER TABLE idem.idempotency ADD CONSTRAINT idempotency_valid CHECK (idem.record_valid(idempotency));
 END IF; END $$;
 
--- idem_defer also sets these two while a call keeps failing, and the completion leaves them.
+-- idem_defer and idem_postpone also set these two while a call keeps failing, and the completion leaves them.
 
 CREATE OR REPLACE FUNCTION idem.spellings(principal_id text) RETURNS text[]
 	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
@@ -1010,6 +1011,13 @@ CREATE OR REPLACE FUNCTION idem.is_waiting(state text, yielded boolean, lease_ex
 	LANGUAGE SQL VOLATILE PARALLEL SAFE
 	RETURN state = 'IN_PROGRESS' AND (yielded OR lease_expires_at <= clock_timestamp());
 COMMENT ON FUNCTION idem.is_waiting(text, boolean, timestamptz) IS 'internal: whether a record waits for its next attempt';
+
+-- Whether the record's attempt has given up or is known to have ended, so that the lease is only the delay until the
+-- next.  idem_postpone leaves yielded as it is, and shows in a failure that is newer than the claim.
+CREATE OR REPLACE FUNCTION idem.is_let_go(stored idem.idempotency) RETURNS boolean
+	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
+	RETURN stored.yielded OR (stored.unknown_at > stored.claimed_at) IS TRUE;
+COMMENT ON FUNCTION idem.is_let_go(idem.idempotency) IS 'internal: whether a record was yielded or postponed';
 $idem_file$;
 
 -- sql/parts/34_claim.sql
@@ -1655,9 +1663,6 @@ EXECUTE $idem_file$
 --
 -- External calls: their key, and those whose outcome is not known
 --
--- SELECT FROM idem.idempotency LIMIT 0 is a guard: a SQL-standard body locks that table by its OID, or fails if it is
--- gone.  The owner of the database then can't drop idem in order to replace objects that PL/pgSQL looks up by name.
---
 
 -- idem_call_key(namespace, principal_id, idempotency_key, request_hash) -> uuid
 --
@@ -1673,6 +1678,19 @@ CREATE OR REPLACE FUNCTION "public".idem_call_key(namespace text, principal_id t
 	AS $$ BEGIN RAISE feature_not_supported USING MESSAGE = 'the plain SQL install of idem does not have idem_call_key'; END $$
 	LANGUAGE plpgsql IMMUTABLE PARALLEL SAFE;
 COMMENT ON FUNCTION "public".idem_call_key(text, text, text, bytea) IS 'a key for the called service that survives a lost claim';
+
+-- Whether a program with this namespace may make a record's call, or ask about it.  The key of a scheduled call is
+-- derived from its operation, and that of a request from its hash.
+CREATE OR REPLACE FUNCTION idem.is_of_namespace(namespace text, principal text, key text, operation text,
+	request_hash bytea, call_key text) RETURNS boolean
+	LANGUAGE SQL STABLE PARALLEL SAFE
+	RETURN CASE
+		WHEN namespace IS NULL OR call_key IS NULL THEN true
+		WHEN call_key = "public".idem_call_key(
+			namespace, principal::text, key::text, sha256(convert_to(operation, 'UTF8')))::text THEN true
+		ELSE call_key = "public".idem_call_key(namespace, principal::text, key::text, request_hash)::text
+	END;
+COMMENT ON FUNCTION idem.is_of_namespace IS 'internal: whether a call key is derived from a namespace';
 
 -- idem_confirm(principal_id, idempotency_key, attempt) -> void
 --
@@ -1707,6 +1725,25 @@ BEGIN ATOMIC
 	ORDER BY u.since;
 END;
 COMMENT ON FUNCTION "public".idem_list_unknown(text) IS 'UNKNOWN records that the application may settle by asking the called service';
+
+-- The same with the column is_own, which is false for a call whose key is not derived from this namespace.  Don't ask
+-- about such a call: it belongs to another environment, whose provider is another too.
+CREATE OR REPLACE FUNCTION "public".idem_list_unknown(operation text, namespace text)
+	RETURNS TABLE (principal_id text, idempotency_key text, attempt bigint, resource_id uuid, context jsonb,
+		external_ref text, since timestamptz, is_own boolean)
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+	SET enable_seqscan = off SET jit = off
+BEGIN ATOMIC
+	SELECT FROM idem.idempotency LIMIT 0;
+	SELECT u.*, idem.is_of_namespace(namespace, u.principal_id, u.idempotency_key, operation, r.request_hash,
+		u.context ->> 'call_key')
+	FROM "public".idem_list_unknown(operation) AS u, LATERAL (
+		SELECT i.request_hash FROM idem.idempotency AS i
+		WHERE i.principal_id = u.principal_id AND i.idempotency_key = u.idempotency_key OFFSET 0) AS r
+	ORDER BY u.since;
+END;
+COMMENT ON FUNCTION "public".idem_list_unknown(text, text)
+	IS 'UNKNOWN records that the application may settle, and whether each is of its namespace';
 
 -- The rest of idem_defer, which has locked idem.idempotency by its OID.
 CREATE OR REPLACE FUNCTION idem.defer_call(principal_id text, idempotency_key text, attempt bigint, reason text,
@@ -1762,13 +1799,14 @@ CREATE OR REPLACE FUNCTION "public".idem_defer(
 	max_delay interval DEFAULT NULL,
 	not_sent boolean DEFAULT false)
 	RETURNS boolean
-	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-BEGIN ATOMIC
-	SELECT FROM idem.idempotency LIMIT 0;
-	SELECT idem.require('delay', delay BETWEEN interval '0' AND interval '100 years', 'Give from 0 to 100 years.');
-	SELECT idem.defer_call(principal_id::text, "public".idem_key(idempotency_key),
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	PERFORM idem.require('delay', delay BETWEEN interval '0' AND interval '100 years', 'Give from 0 to 100 years.');
+	RETURN idem.defer_call(principal_id::text, idem.bound_key(idempotency_key::text),
 		attempt, reason, delay, max_delay, not_sent);
-END;
+END
+$$;
 COMMENT ON FUNCTION "public".idem_defer(text, text, bigint, text, interval, interval, boolean)
 	IS 'puts off a call that has failed, and notes the reason';
 $idem_file$;
@@ -1837,7 +1875,7 @@ BEGIN
 	IF stored.state IS NULL THEN
 		RAISE EXCEPTION 'there is no idempotency record'
 			USING ERRCODE = 'ID001', HINT = 'Look for the principal and the key in idem.idempotency. An expired record counts as none.';
-	ELSIF NOT idem.is_waiting(stored.state, stored.yielded, stored.lease_expires_at) THEN
+	ELSIF NOT idem.is_waiting(stored.state, idem.is_let_go(stored), stored.lease_expires_at) THEN
 		RAISE EXCEPTION 'the idempotency record does not wait for an attempt'
 			USING ERRCODE = 'ID002', HINT = CASE stored.state
 				WHEN 'IN_PROGRESS' THEN format('An attempt is running. Try again when it has ended, at the latest after %s.', stored.lease_expires_at)
@@ -2040,6 +2078,54 @@ END
 $$;
 COMMENT ON FUNCTION idem.claim_by_key(text, text, text, bytea) IS 'internal: claims the record that a search has found';
 
+-- Locks the oldest due record from a bookmark on, and returns it with the next bookmark.  The key is NULL if there is
+-- none.  It passes over the calls of other namespaces, without locking them, and over the attempts in except_attempts.
+CREATE OR REPLACE FUNCTION idem.lock_due(operation text, namespace text, except_attempts bigint[], INOUT bookmark jsonb,
+	OUT principal_id text, OUT idempotency_key text, OUT request_hash bytea, OUT attempt bigint)
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+	SET enable_seqscan = off SET enable_sort = off SET jit = off SET plan_cache_mode = force_generic_plan
+AS $$
+#variable_conflict use_variable
+DECLARE
+	now			CONSTANT pg_catalog.timestamptz := clock_timestamp();
+	longest		CONSTANT interval := '10 s';
+	-- A call is due before its transaction commits, so an idle worker looks back a little.
+	look_back	CONSTANT interval := '2 s';
+	until		pg_catalog.timestamptz := bookmark ->> 'until';
+	-- The upper bound keeps a clock that steps back from prolonging the bookmark.
+	since		CONSTANT pg_catalog.timestamptz :=
+		CASE WHEN until BETWEEN now AND now + longest THEN bookmark ->> 'since' END;
+	due_at		pg_catalog.timestamptz;
+BEGIN
+	IF operation IS NULL THEN
+		PERFORM idem.require('operation', NULL, 'Give the same operation as to idem_schedule.');
+	ELSIF jsonb_typeof(bookmark) NOT IN ('object', 'null') THEN
+		PERFORM idem.require('bookmark', false, 'Give NULL, or the last bookmark without encoding it as JSON again.');
+	END IF;
+
+	-- The conditions on the state and the hash lead idempotency_unsettled.
+	SELECT i.principal_id, i.idempotency_key, i.request_hash, i.attempt, i.lease_expires_at
+	INTO principal_id, idempotency_key, request_hash, attempt, due_at
+	FROM idem.idempotency AS i
+	WHERE i.state = 'IN_PROGRESS' AND (i.state = 'UNKNOWN') IS FALSE AND hashtext(i.operation) = hashtext(operation)
+		AND i.operation = operation AND i.lease_expires_at BETWEEN coalesce(since, '-infinity') AND now
+		AND (i.expires_at <= now OR i.claim_xid = pg_current_xact_id_if_assigned()) IS NOT TRUE
+		AND i.attempt <> ALL (except_attempts)
+		AND idem.is_of_namespace(namespace, i.principal_id, i.idempotency_key, operation, i.request_hash,
+			i.context ->> 'call_key')
+	ORDER BY i.lease_expires_at LIMIT 1 FOR NO KEY UPDATE SKIP LOCKED;
+
+	IF since IS NULL THEN
+		until := clock_timestamp() + least(9 * (clock_timestamp() - now), longest);
+	END IF;
+	bookmark := jsonb_build_object('since', coalesce(due_at, now - look_back), 'until', until);
+	IF due_at IS NULL THEN
+		PERFORM idem.note_empty_poll();
+	END IF;
+END
+$$;
+COMMENT ON FUNCTION idem.lock_due IS 'internal: the search of idem_claim_calls and idem_claim_due';
+
 -- idem_claim_due(operation, bookmark) -> the next bookmark, and the columns of idem_claim_stale
 --
 -- Claims one record as idem_claim_stale does, but goes on from where the worker's last search ended.  It always returns
@@ -2053,8 +2139,8 @@ COMMENT ON FUNCTION idem.claim_by_key(text, text, text, bytea) IS 'internal: cla
 -- such.  With one, a call that was locked, rolled back or committed late can wait for 10 seconds and one search.
 --
 -- Limits under an old snapshot: the rate halves once a search from the start takes 10 seconds, at an estimated three
--- million calls.  idem_claim_stale stays slow, and with it the packages' recover, and their work while it skips a
--- record whose claim fails.  So does idem_claim_newest for calls that are older than five minutes.
+-- million calls.  A search without a bookmark stays slow, such as that of the packages' recover.  So does
+-- idem_claim_newest for calls that are older than five minutes.
 --
 -- Raises 22004, 22023, 25006, 55000 as idem_claim_stale does, and 40001 at any isolation level.
 CREATE OR REPLACE FUNCTION "public".idem_claim_due(operation text, INOUT bookmark jsonb,
@@ -2062,49 +2148,17 @@ CREATE OR REPLACE FUNCTION "public".idem_claim_due(operation text, INOUT bookmar
 	OUT attempt bigint, OUT resource_id uuid, OUT call_deadline timestamptz, OUT context jsonb,
 	OUT retry_after integer, OUT expires_at timestamptz, OUT status integer, OUT headers jsonb, OUT body bytea)
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-	SET enable_seqscan = off SET enable_sort = off SET jit = off SET plan_cache_mode = force_generic_plan
 AS $$
 #variable_conflict use_variable
 DECLARE
-	now			CONSTANT pg_catalog.timestamptz := clock_timestamp();
-	longest		CONSTANT interval := '10 s';
-	-- A call is due before its transaction commits, so an idle worker looks back a little.
-	look_back	CONSTANT interval := '2 s';
-	until		pg_catalog.timestamptz := bookmark ->> 'until';
-	-- The upper bound keeps a clock that steps back from prolonging the bookmark.
-	since		CONSTANT pg_catalog.timestamptz :=
-		CASE WHEN until BETWEEN now AND now + longest THEN bookmark ->> 'since' END;
-	due			pg_catalog.record;
+	due		pg_catalog.record;
 BEGIN
-	-- The owner of the database can drop idem and put objects of these names in its place.
-	LOCK TABLE idem.idempotency IN ACCESS SHARE MODE;
-	PERFORM FROM pg_namespace WHERE oid = 'idem'::regnamespace AND pg_has_role(nspowner, current_user, 'USAGE');
-	IF NOT FOUND THEN
-		RAISE EXCEPTION 'the extension "idem" was dropped' USING ERRCODE = 'undefined_table';
-	ELSIF operation IS NULL THEN
-		PERFORM idem.require('operation', NULL, 'Give the same operation as to idem_schedule.');
-	ELSIF jsonb_typeof(bookmark) NOT IN ('object', 'null') THEN
-		PERFORM idem.require('bookmark', false, 'Give NULL, or the last bookmark without encoding it as JSON again.');
-	END IF;
-
-	-- The conditions on the state and the hash lead idempotency_unsettled.
-	SELECT i.principal_id, i.idempotency_key, i.request_hash, i.lease_expires_at INTO due FROM idem.idempotency AS i
-	WHERE i.state = 'IN_PROGRESS' AND (i.state = 'UNKNOWN') IS FALSE AND hashtext(i.operation) = hashtext(operation)
-		AND i.operation = operation AND i.lease_expires_at BETWEEN coalesce(since, '-infinity') AND now
-		AND (i.expires_at <= now OR i.claim_xid = pg_current_xact_id_if_assigned()) IS NOT TRUE
-	ORDER BY i.lease_expires_at LIMIT 1 FOR NO KEY UPDATE SKIP LOCKED;
-
-	IF since IS NULL THEN
-		until := clock_timestamp() + least(9 * (clock_timestamp() - now), longest);
-	END IF;
-	bookmark := jsonb_build_object('since', coalesce(due.lease_expires_at, now - look_back), 'until', until);
-
+	due := idem.lock_due(operation, NULL, '{}', bookmark);
+	bookmark := due.bookmark;
 	IF due.idempotency_key IS NOT NULL THEN
 		SELECT * FROM idem.claim_by_key(operation, due.principal_id, due.idempotency_key, due.request_hash)
 		INTO principal_id, idempotency_key, outcome, run, changed, attempt, resource_id, call_deadline, context,
 			retry_after, expires_at, status, headers, body;
-	ELSE
-		PERFORM idem.note_empty_poll();
 	END IF;
 END
 $$;
@@ -2121,10 +2175,10 @@ EXECUTE $idem_file$
 -- gone.  The owner of the database then can't drop idem in order to replace objects that PL/pgSQL looks up by name.
 --
 
--- The search of idem_claim_newest, which has locked idem.idempotency by its OID.  A row of NULLs: take the oldest.
-CREATE OR REPLACE FUNCTION idem.lock_newest(operation text)
-	RETURNS TABLE (principal_id text, idempotency_key text, request_hash bytea)
-	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE ROWS 1 SET search_path = pg_catalog, pg_temp
+-- Locks the record that idem_claim_newest would take among those of a namespace.  NULLs: take the oldest.
+CREATE OR REPLACE FUNCTION idem.lock_newest_call(operation text, namespace text,
+	OUT principal_id text, OUT idempotency_key text, OUT request_hash bytea, OUT attempt bigint)
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 	SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 AS $$
 #variable_conflict use_variable
@@ -2137,28 +2191,36 @@ DECLARE
 	retry	pg_catalog.record;
 BEGIN
 	-- The conditions on the state and the hash lead idempotency_unsettled.
-	SELECT i.principal_id, i.idempotency_key, i.request_hash, i.lease_expires_at INTO newest FROM idem.idempotency AS i
+	SELECT i.principal_id, i.idempotency_key, i.request_hash, i.attempt, i.lease_expires_at INTO newest
+	FROM idem.idempotency AS i
 	WHERE i.state = 'IN_PROGRESS' AND (i.state = 'UNKNOWN') IS FALSE AND hashtext(i.operation) = hashtext(operation)
 		AND i.operation = operation AND i.lease_expires_at BETWEEN since AND now AND i.unknown_at IS NULL
 		AND (i.expires_at <= now OR i.claim_xid = pg_current_xact_id_if_assigned()) IS NOT TRUE
+		AND idem.is_of_namespace(namespace, i.principal_id, i.idempotency_key, operation, i.request_hash,
+			i.context ->> 'call_key')
 	ORDER BY i.lease_expires_at DESC LIMIT 1 FOR NO KEY UPDATE SKIP LOCKED;
 
 	-- A call fails before it is due again.  So none that was due before that one can be newer, and this search need not
 	-- read a backlog.  After one failure, claimed_at is when that try began, which is earlier if it has timed out.
 	since := greatest(recent, newest.lease_expires_at);
-	SELECT i.principal_id, i.idempotency_key, i.request_hash INTO retry FROM idem.idempotency AS i
+	SELECT i.principal_id, i.idempotency_key, i.request_hash, i.attempt INTO retry FROM idem.idempotency AS i
 	WHERE i.state = 'IN_PROGRESS' AND (i.state = 'UNKNOWN') IS FALSE AND hashtext(i.operation) = hashtext(operation)
 		AND i.operation = operation AND i.lease_expires_at BETWEEN since AND now
 		AND i.unknown_at >= since AND i.claimed_at >= since
 		AND (i.expires_at <= now OR i.claim_xid = pg_current_xact_id_if_assigned()) IS NOT TRUE
+		AND idem.is_of_namespace(namespace, i.principal_id, i.idempotency_key, operation, i.request_hash,
+			i.context ->> 'call_key')
 	ORDER BY least(i.unknown_at, i.claimed_at) DESC LIMIT 1 FOR NO KEY UPDATE SKIP LOCKED;
 	IF FOUND THEN
 		newest := retry;
 	END IF;
-	RETURN QUERY SELECT newest.principal_id, newest.idempotency_key, newest.request_hash;
+	principal_id := newest.principal_id;
+	idempotency_key := newest.idempotency_key;
+	request_hash := newest.request_hash;
+	attempt := newest.attempt;
 END
 $$;
-COMMENT ON FUNCTION idem.lock_newest(text) IS 'internal: use idem_claim_newest';
+COMMENT ON FUNCTION idem.lock_newest_call IS 'internal: use idem_claim_newest';
 
 -- idem_claim_newest(operation) -> one row as from idem_claim_stale, or none
 --
@@ -2175,7 +2237,7 @@ CREATE OR REPLACE FUNCTION "public".idem_claim_newest(operation text)
 BEGIN ATOMIC
 	SELECT FROM idem.idempotency LIMIT 0;
 	SELECT claim.*
-	FROM idem.lock_newest(operation) AS n,
+	FROM idem.lock_newest_call(operation, NULL) AS n,
 		idem.claim_by_key(operation, n.principal_id, n.idempotency_key, n.request_hash) AS claim;
 END;
 COMMENT ON FUNCTION "public".idem_claim_newest(text) IS 'claims the newest due call of an operation, or else the oldest';
@@ -2185,9 +2247,6 @@ $idem_file$;
 EXECUTE $idem_file$
 --
 -- Scheduled calls: records that begin without an owner, and wait for recovery
---
--- SELECT FROM idem.idempotency LIMIT 0 is a guard: a SQL-standard body locks that table by its OID, or fails if it is
--- gone.  The owner of the database then can't drop idem in order to replace objects that PL/pgSQL looks up by name.
 --
 
 -- Makes idem_schedule and idem_unschedule wait for each other's transaction.
@@ -2252,38 +2311,65 @@ END
 $$;
 COMMENT ON FUNCTION idem.claim_to_schedule(text, text, text, jsonb, interval) IS 'internal: use idem_schedule';
 
--- The rest of idem_schedule after its claim, whose outcome and attempt it gets.
-CREATE OR REPLACE FUNCTION idem.leave_to_recovery(principal_id text, idempotency_key text, operation text, delay interval, outcome text, attempt bigint)
-	RETURNS boolean
-	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
+-- The work of idem_schedule, whose caller has locked idem.idempotency.  The outcome is STARTED if the call is new.  It is
+-- due at due_at, or else after the delay.
+CREATE OR REPLACE FUNCTION idem.schedule_call(principal_id text, idempotency_key text, operation text, context jsonb,
+	delay interval, due_at timestamptz, retention interval, namespace text)
+	RETURNS idem.idem_claim
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+	SET enable_seqscan = off SET jit = off
 AS $$
 #variable_conflict use_variable
 DECLARE
-	stored	pg_catalog.record;
+	is_near		CONSTANT boolean := (delay > interval '100 years' OR due_at > now() + interval '100 years') IS NOT TRUE;
+	key			pg_catalog.text;
+	claim		idem.idem_claim;
+	principal	pg_catalog.text;
+	spelling	pg_catalog.text;
+	stored		pg_catalog.text;
 BEGIN
-	-- Each spelling by its whole key: for a list, the planner could read all records of the principal.
-	SELECT r.* INTO stored
-	FROM unnest(idem.spellings(principal_id)) AS p (principal), unnest(idem.spellings(idempotency_key)) AS k (key), LATERAL (
-		SELECT i.principal_id, i.idempotency_key, i.operation, i.attempt FROM idem.idempotency AS i
-		WHERE i.principal_id = p.principal AND i.idempotency_key = k.key OFFSET 0) AS r
-	WHERE outcome = 'MISMATCH' OR r.attempt = attempt
-	LIMIT 1;
+	context := coalesce(context, '{}');
+	IF (operation <> '' AND jsonb_typeof(context) = 'object' AND is_near) IS NOT TRUE THEN
+		PERFORM idem.require('operation', operation <> '',
+				'Give the operation by which recovery finds the call, such as refund.'),
+			idem.require('context', jsonb_typeof(context) = 'object', 'Give a JSON object.'),
+			idem.require('delay', is_near, 'Give at most 100 years.');
+	END IF;
+	key := idem.bound_key(idempotency_key);
+	-- A claim never waits, but this call must not be lost if the other transaction rolls back.
+	PERFORM idem.lock_schedule(principal_id, key);
+	IF namespace IS NOT NULL THEN
+		context := idem.with_call_key(context, namespace, principal_id, key, sha256(convert_to(operation, 'UTF8')));
+	END IF;
+	claim := idem.claim_to_schedule(principal_id, idempotency_key, operation, context, retention);
 
-	IF NOT FOUND THEN
-		RAISE EXCEPTION 'another transaction is claiming or removing this key'
-			USING ERRCODE = 'serialization_failure', HINT = 'Run the whole transaction again.';
-	END IF;
-	PERFORM idem.require_operation(operation, stored.operation);
-	IF outcome = 'STARTED' THEN
-		UPDATE idem.idempotency AS i SET yielded = true, lease_expires_at = i.claimed_at + delay, expires_at = NULL, sweep_at = i.sweep_at + delay
-		WHERE i.principal_id = stored.principal_id AND i.idempotency_key = stored.idempotency_key;
-	ELSE
-		PERFORM idem.note_answer();
-	END IF;
-	RETURN outcome = 'STARTED';
+	-- Each spelling by its whole key: for a list, the planner could read all records of the principal.
+	FOREACH principal IN ARRAY idem.spellings(principal_id) LOOP
+		FOREACH spelling IN ARRAY idem.spellings(key) LOOP
+			IF claim.outcome = 'STARTED' THEN
+				UPDATE idem.idempotency AS i
+				SET yielded = true, expires_at = NULL,
+					lease_expires_at = greatest(i.claimed_at, i.claimed_at + greatest(delay, '0'), due_at),
+					sweep_at = i.sweep_at + greatest(delay, greatest(due_at, i.claimed_at) - i.claimed_at)
+				WHERE i.principal_id = principal AND i.idempotency_key = spelling AND i.attempt = claim.attempt;
+				IF FOUND THEN
+					RETURN claim;
+				END IF;
+			ELSIF claim.outcome = 'MISMATCH' THEN
+				SELECT i.operation INTO stored FROM idem.idempotency AS i
+				WHERE i.principal_id = principal AND i.idempotency_key = spelling;
+				IF FOUND THEN
+					PERFORM idem.require_operation(operation, stored), idem.note_answer();
+					RETURN claim;
+				END IF;
+			END IF;
+		END LOOP;
+	END LOOP;
+	RAISE EXCEPTION 'another transaction is claiming or removing this key'
+		USING ERRCODE = 'serialization_failure', HINT = 'Run the whole transaction again.';
 END
 $$;
-COMMENT ON FUNCTION idem.leave_to_recovery(text, text, text, interval, text, bigint) IS 'internal: use idem_schedule';
+COMMENT ON FUNCTION idem.schedule_call IS 'internal: use idem_schedule';
 
 -- Beside idem_schedule in a select list, idem_unschedule runs once more before the set ends, and removes the
 -- new call.  Without a planner hook, only the end of the set can tell.  Returns false, for no further row.
@@ -2307,7 +2393,7 @@ COMMENT ON FUNCTION idem.refuse_lost_call(text, text, text) IS 'internal: use id
 
 -- idem_schedule(principal_id, idempotency_key, operation, context, delay, retention, namespace) -> one row, or none
 --
--- Records in the caller's transaction that a call is due.  idem_claim_stale returns the record after the delay.  It does
+-- Records in the caller's transaction that a call is due.  idem_claim_calls returns the record after the delay.  It does
 -- not expire before it is completed.  If the key has a record of this operation, in any state, nothing changes and
 -- there is no row, and the commit waits for a synchronous standby as that of a replay does.  Waits for another transaction
 -- that has scheduled the same key.
@@ -2336,26 +2422,14 @@ CREATE OR REPLACE FUNCTION "public".idem_schedule(
 	RETURNS TABLE (attempt bigint, resource_id uuid, claim_context jsonb)
 	LANGUAGE SQL VOLATILE PARALLEL UNSAFE ROWS 1 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 BEGIN ATOMIC
-	SELECT FROM idem.idempotency LIMIT 0;
-	SELECT idem.require('operation', length(operation) > 0, 'Give the operation by which recovery finds the call, such as refund.'),
-		idem.require('context', context IS NULL OR jsonb_typeof(context) = 'object', 'Give a JSON object.'),
-		idem.require('delay', delay IS NULL OR delay <= interval '100 years', 'Give at most 100 years.');
-	-- A claim never waits, but this call must not be lost if the other transaction rolls back.
-	SELECT idem.lock_schedule(principal_id::text, "public".idem_key(idempotency_key));
 	-- In a select list, this query stops after its row, and takes the second step when the set ends.
 	SELECT c.attempt, c.resource_id, c.context
-	FROM idem.claim_to_schedule(principal_id::text, idempotency_key::text, operation, retention => retention,
-		context => coalesce(context, '{}') || CASE WHEN namespace IS NULL THEN '{}' ELSE jsonb_build_object('call_key',
-			"public".idem_call_key(namespace, principal_id, idempotency_key, sha256(convert_to(operation, 'UTF8')))) END) AS c
-		, unnest('{false,true}'::boolean[]) AS set_ends
-	WHERE
-		CASE WHEN set_ends
-		THEN idem.refuse_lost_call(principal_id, "public".idem_key(idempotency_key), c.outcome) ELSE
-		idem.leave_to_recovery(
-			principal_id::text, "public".idem_key(idempotency_key), operation, greatest(delay, '0'),
-			c.outcome, c.attempt)
-		END
-	;
+	FROM idem.schedule_call(principal_id, idempotency_key, operation, context, delay, NULL, retention, namespace)
+		AS c, unnest('{false,true}'::boolean[]) AS set_ends
+	WHERE CASE
+		WHEN set_ends THEN idem.refuse_lost_call(principal_id, "public".idem_key(idempotency_key), c.outcome)
+		ELSE c.outcome = 'STARTED'
+	END;
 END;
 COMMENT ON FUNCTION "public".idem_schedule(text, text, text, jsonb, interval, interval, text)
 	IS 'records that a call is due, for recovery to make it';
@@ -2385,7 +2459,9 @@ BEGIN
 					HINT = 'Try again once examples/lost-calls has asked the provider about it: see docs/recovery.md.';
 		END IF;
 	END IF;
-	IF NOT idem.is_waiting(stored.state, stored.yielded, stored.lease_expires_at) OR stored.call_started_at IS NOT NULL THEN
+	IF NOT idem.is_waiting(stored.state, idem.is_let_go(stored), stored.lease_expires_at)
+		OR stored.call_started_at IS NOT NULL
+	THEN
 		RETURN 'too_late';
 	END IF;
 	DELETE FROM idem.idempotency AS i WHERE i.principal_id = stored.principal_id AND i.idempotency_key = stored.idempotency_key;
@@ -2410,14 +2486,238 @@ COMMENT ON FUNCTION idem.remove_waiting_call(text, text, text) IS 'internal: use
 -- Raises 22004, 22023 (also for a key of another operation), 25006, 40001, 55P03.
 CREATE OR REPLACE FUNCTION "public".idem_unschedule(principal_id text, idempotency_key text, operation text)
 	RETURNS text
-	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-BEGIN ATOMIC
-	SELECT FROM idem.idempotency LIMIT 0;
-	SELECT idem.require('operation', length(operation) > 0, 'Give the same operation as to idem_schedule.');
-	SELECT idem.lock_schedule(principal_id::text, "public".idem_key(idempotency_key));
-	SELECT idem.remove_waiting_call(principal_id::text, "public".idem_key(idempotency_key), operation);
-END;
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	key		pg_catalog.text;
+BEGIN
+	PERFORM idem.require('operation', length(operation) > 0, 'Give the same operation as to idem_schedule.');
+	key := idem.bound_key(idempotency_key::text);
+	PERFORM idem.lock_schedule(principal_id::text, key);
+	RETURN idem.remove_waiting_call(principal_id::text, key, operation);
+END
+$$;
 COMMENT ON FUNCTION "public".idem_unschedule(text, text, text) IS 'removes a scheduled call that has not been sent, and frees its key';
+$idem_file$;
+
+-- sql/parts/39_worker.sql
+EXECUTE $idem_file$
+--
+-- All that a worker does in the transaction of a claim, and after one that has failed
+--
+
+-- Claims the next due call and marks it, or makes its record UNKNOWN.  The key is NULL if none is due.
+CREATE OR REPLACE FUNCTION idem.claim_call(operation text, namespace text, timeout interval, dedup_window interval,
+	newest boolean, INOUT bookmark jsonb, OUT principal_id text, OUT idempotency_key text, OUT claim idem.idem_claim)
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	busy	bigint[] := '{}';		-- the attempts of records whose key a request has locked in this instant
+	due		pg_catalog.record;
+	hash	pg_catalog.bytea;
+	attempt	bigint;
+BEGIN
+	IF newest THEN
+		SELECT * FROM idem.lock_newest_call(operation, namespace) INTO principal_id, idempotency_key, hash, attempt;
+	END IF;
+	LOOP
+		IF idempotency_key IS NULL THEN
+			due := idem.lock_due(operation, namespace, busy, bookmark);
+			bookmark := due.bookmark;
+			EXIT WHEN due.idempotency_key IS NULL;
+			principal_id := due.principal_id;
+			idempotency_key := due.idempotency_key;
+			hash := due.request_hash;
+			attempt := due.attempt;
+		END IF;
+
+		PERFORM idem.refuse_copy();
+		claim := idem.bound_claim(principal_id, idempotency_key, hash, NULL, timeout, dedup_window, NULL, NULL, NULL);
+		IF claim.outcome = 'STARTED' THEN
+			-- The error takes the new record back.
+			RAISE EXCEPTION 'the record expired while it was being claimed'
+				USING ERRCODE = 'serialization_failure', HINT = 'Run the whole transaction again.';
+		END IF;
+		EXIT WHEN claim.changed;
+		busy := busy || attempt;
+		principal_id := NULL;
+		idempotency_key := NULL;
+		claim := NULL;
+	END LOOP;
+END
+$$;
+COMMENT ON FUNCTION idem.claim_call IS 'internal: use idem_claim_calls';
+
+-- It searches from where idem.lock_due would, so that an old snapshot does not slow it down either.
+CREATE OR REPLACE FUNCTION idem.has_foreign_call(operation text, namespace text, bookmark jsonb) RETURNS boolean
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+	SET enable_seqscan = off SET enable_sort = off SET jit = off SET plan_cache_mode = force_generic_plan
+AS $$
+#variable_conflict use_variable
+DECLARE
+	now		CONSTANT pg_catalog.timestamptz := clock_timestamp();
+	since	CONSTANT pg_catalog.timestamptz :=
+		CASE WHEN (bookmark ->> 'until')::timestamptz >= statement_timestamp() THEN bookmark ->> 'since' END;
+BEGIN
+	-- The conditions on the state and the hash lead idempotency_unsettled.
+	PERFORM FROM idem.idempotency AS i
+	WHERE i.state = 'IN_PROGRESS' AND (i.state = 'UNKNOWN') IS FALSE AND hashtext(i.operation) = hashtext(operation)
+		AND i.operation = operation AND i.lease_expires_at BETWEEN coalesce(since, '-infinity') AND now
+		AND (i.expires_at <= now) IS NOT TRUE
+		AND NOT idem.is_of_namespace(namespace, i.principal_id, i.idempotency_key, operation, i.request_hash,
+			i.context ->> 'call_key')
+	ORDER BY i.lease_expires_at LIMIT 1;
+	RETURN FOUND;
+END
+$$;
+COMMENT ON FUNCTION idem.has_foreign_call IS 'internal: whether a call of another namespace is due';
+
+-- idem_claim_calls(operation, namespace, timeout, dedup_window, max_calls, last_bookmark, newest, wait_in_copy)
+--	-> at least one row
+--
+-- Claims due calls of an operation, the oldest first, and marks them.  It skips records that another transaction has
+-- locked, and never waits.  The column run says what to do:
+--
+--	true	commit, call idem_confirm, and send the call before call_deadline
+--	false	the call may not be repeated, so its record has become UNKNOWN.  Note that in the row with this resource_id,
+--			and commit.  Such a record comes alone, so that a failure of that write concerns no other: roll back, and
+--			call idem_postpone
+--	NULL	nothing was claimed.  other_namespace is then true if a call of another namespace is due
+--
+--	namespace		as given to idem_call_key or idem_schedule.  A call whose call_key is not derived from it is passed
+--					over, and is neither locked nor changed.  NULL, or a call without a call_key: nothing is checked
+--	timeout			as for idem_before_call, and so is dedup_window
+--	max_calls		how many calls the worker can send at once.  It counts as at most 16, since each call takes a
+--					subtransaction.  Without a dedup_window it counts as 1, since a crash would make all UNKNOWN
+--	last_bookmark	NULL, or the last bookmark that this worker got, as for idem_claim_due
+--	newest			true: takes them in the order of idem_claim_newest
+--	wait_in_copy	true: in place of the error 55000, copy_reason is the answer of idem_copy_reason
+--
+-- xid and pid are for the packages: see 76_packages.sql.
+--
+-- Raises 22004, 22023, 25006, 55000 as idem_claim_stale does, and 40001 at any isolation level.
+CREATE OR REPLACE FUNCTION "public".idem_claim_calls(
+	operation text,
+	namespace text,
+	timeout interval,
+	dedup_window interval DEFAULT '0',
+	max_calls integer DEFAULT 1,
+	last_bookmark jsonb DEFAULT NULL,
+	newest boolean DEFAULT false,
+	wait_in_copy boolean DEFAULT false)
+	RETURNS TABLE (run boolean, principal_id text, idempotency_key text, attempt bigint, resource_id uuid,
+		call_deadline timestamptz, context jsonb, bookmark jsonb, copy_reason text, other_namespace boolean,
+		xid text, pid integer)
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE ROWS 1 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	most	CONSTANT integer := CASE WHEN dedup_window > '0' THEN least(max_calls, 16) ELSE 1 END;
+	calls	integer := 0;
+	next	pg_catalog.record;
+BEGIN
+	IF (timeout IS NOT NULL AND max_calls > 0) IS NOT TRUE THEN
+		PERFORM idem.require('timeout', timeout > '0', 'Give the time within which each call is sent, such as 10 s.'),
+			idem.require('max_calls', max_calls > 0, 'Give 1 or more.');
+	END IF;
+	IF wait_in_copy THEN
+		copy_reason := idem.why_calls_wait();
+	END IF;
+	bookmark := last_bookmark;
+	other_namespace := false;
+	pid := pg_backend_pid();
+
+	WHILE copy_reason IS NULL AND calls < most LOOP
+		BEGIN
+			next := idem.claim_call(operation, namespace, timeout, dedup_window, newest, bookmark);
+			IF calls > 0 AND NOT (next.claim).run THEN
+				RAISE SQLSTATE 'ID0ZZ';
+			END IF;
+		EXCEPTION WHEN SQLSTATE 'ID0ZZ' THEN
+			EXIT;		-- the record is as it was, and the next claim begins with it
+		END;
+		bookmark := next.bookmark;
+		EXIT WHEN next.idempotency_key IS NULL;
+
+		run := (next.claim).run;
+		principal_id := next.principal_id;
+		idempotency_key := next.idempotency_key;
+		attempt := (next.claim).attempt;
+		resource_id := (next.claim).resource_id;
+		call_deadline := (next.claim).call_deadline;
+		context := (next.claim).context;
+		xid := idem.transaction_id();
+		RETURN NEXT;
+		calls := calls + 1;
+		EXIT WHEN NOT run;
+	END LOOP;
+
+	IF calls = 0 THEN
+		IF copy_reason IS NULL AND namespace IS NOT NULL THEN
+			other_namespace := idem.has_foreign_call(operation, namespace, last_bookmark);
+		END IF;
+		xid := idem.transaction_id();
+		RETURN NEXT;
+	END IF;
+END
+$$;
+COMMENT ON FUNCTION "public".idem_claim_calls(text, text, interval, interval, integer, jsonb, boolean, boolean)
+	IS 'claims due calls of an operation and a namespace, and marks them';
+
+-- idem_postpone(principal_id, idempotency_key, reason) -> boolean
+--
+-- For a worker that had to roll back the claim of one record, which would otherwise be the first of each later claim.
+-- Call it in a new transaction, with the principal and key that idem_claim_calls has returned.  The record then waits
+-- for 5 seconds, and twice as long after each further failure, up to ten minutes, but not past its dedup_window.  It
+-- does not expire before it is completed, and counts as failing, as after idem_defer.
+--
+-- Unlike idem_defer, this is not an act of the record's owner.  The attempt, the tries, the call mark and the window
+-- stay as they are.  So a late answer is still stored, and the next claim decides as the failed one did.
+--
+--	reason	for operators; never secrets.  It is noted in unknown_reason, after the last failure of the call itself
+--
+-- Returns false, and changes nothing, if the record is no longer due.  Waits for a transaction that has locked it.
+-- Raises 22004, 25006, 40001.
+CREATE OR REPLACE FUNCTION "public".idem_postpone(principal_id text, idempotency_key text, reason text)
+	RETURNS boolean
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+	SET enable_seqscan = off SET jit = off
+AS $$
+#variable_conflict use_variable
+DECLARE
+	shortest	CONSTANT interval := '5 s';
+	-- Records that have failed together must not stay together, or they would hold up a new call whenever they are due.
+	longest		CONSTANT interval := interval '10 min' - random() * interval '2 min';
+	label		CONSTANT pg_catalog.text := 'claim failed: ';
+	stored		pg_catalog.record;
+	now			pg_catalog.timestamptz;
+	since		pg_catalog.timestamptz;
+	time_left	interval;
+BEGIN
+	PERFORM idem.require('principal_id', principal_id <> '', 'Give the principal that idem_claim_calls has returned.'),
+		idem.require('idempotency_key', idempotency_key <> '', 'Give the key that idem_claim_calls has returned.'),
+		idem.require('reason', reason <> '', 'Give the class of the error.');
+	SELECT i.state, i.lease_expires_at, i.expires_at, i.unknown_at, idem.is_let_go(i),
+		i.dedup_until - (i.call_deadline - i.call_started_at) AS last_chance
+	INTO stored FROM idem.idempotency AS i
+	WHERE i.principal_id = principal_id AND i.idempotency_key = idempotency_key FOR NO KEY UPDATE;
+	now := clock_timestamp();
+	IF NOT FOUND OR stored.state <> 'IN_PROGRESS' OR stored.lease_expires_at > now OR stored.expires_at <= now THEN
+		RETURN false;
+	END IF;
+
+	-- After a crash it counts anew, because idem.is_let_go needs a failure that is newer than the claim.
+	since := CASE WHEN stored.is_let_go THEN coalesce(stored.unknown_at, now) ELSE now END;
+	time_left := CASE WHEN stored.last_chance > now THEN greatest(stored.last_chance - now - shortest, shortest) END;
+	UPDATE idem.idempotency AS i
+	SET lease_expires_at = now + least(shortest + (now - since), longest, time_left), expires_at = NULL,
+		unknown_at = since,
+		unknown_reason = concat_ws('; ', nullif(rtrim(split_part(i.unknown_reason, label, 1), '; '), ''), label || reason)
+	WHERE i.principal_id = principal_id AND i.idempotency_key = idempotency_key;
+	RETURN true;
+END
+$$;
+COMMENT ON FUNCTION "public".idem_postpone(text, text, text)
+	IS 'puts off a due record whose claim has failed, and notes the reason';
 $idem_file$;
 
 -- sql/parts/40_outbox.sql
@@ -5810,8 +6110,6 @@ EXECUTE $idem_file$
 --
 -- Calls that wait, because the original of this database may have made them
 --
--- SELECT FROM idem.paused LIMIT 0 is a guard: see 66_copy.sql.
---
 
 -- Whether calls are held back, because the server may have been started from a disk snapshot.  A long outage looks the
 -- same, so this stops neither events nor consumers, and applies only if a call was open.  Until a look has stored its
@@ -5923,15 +6221,16 @@ COMMENT ON FUNCTION idem.refuse_copy() IS 'internal: raises 55000 if calls wait'
 -- restored copy during a pause with the reason 'restored from a backup'.  NULL: it is no copy, or it is marked for
 -- tests.
 --
--- While there is a reason, idem_claim_stale, idem_claim_due and idem_claim_newest refuse to hand out a call.  A worker
--- that would rather wait asks first, in the same transaction.  Raises 25006 on a standby.
+-- While there is a reason, idem_claim_calls and the other searches refuse to hand out a call.  A worker that would
+-- rather wait asks first, in the same transaction.  Raises 25006 on a standby.
 CREATE OR REPLACE FUNCTION "public".idem_copy_reason()
 	RETURNS text
-	LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-BEGIN ATOMIC
-	SELECT FROM idem.paused LIMIT 0;
-	SELECT idem.why_calls_wait();
-END;
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	RETURN idem.why_calls_wait();
+END
+$$;
 COMMENT ON FUNCTION "public".idem_copy_reason() IS 'why this database is a copy, in which no call should be made; NULL: it is none';
 
 -- During the pause of a recovery, the calls that the original may have made, and that the provider has not been asked
@@ -6879,7 +7178,7 @@ DECLARE
 			'functions of idem that every role may call, although they should be closed'
 		FROM pg_proc AS p
 		JOIN pg_namespace AS n ON n.nspname = 'idem' AND n.nspowner = p.proowner
-		WHERE (p.pronamespace = n.oid OR (p.pronamespace = to_regnamespace('"public"') AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_move_keys,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_advance,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_copy_reason,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_redo,inbox_replaced,inbox_requeue,inbox_server,inbox_start,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}')))
+		WHERE (p.pronamespace = n.oid OR (p.pronamespace = to_regnamespace('"public"') AND p.proname = ANY ('{idem_before_call,idem_begin_messages,idem_begin_request,idem_call_key,idem_cancel,idem_canonical,idem_claim_calls,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_confirm_calls,idem_copy_reason,idem_defer,idem_discard,idem_end_request,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_hold_call,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_move_keys,idem_pause,idem_pending_events,idem_postpone,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_schedule_call,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_write_event,idem_yield,inbox_advance,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_copy_reason,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_redo,inbox_replaced,inbox_requeue,inbox_server,inbox_start,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}')))
 			AND has_function_privilege('public', p.oid, 'EXECUTE')
 	) AS m$query$;
 	present	CONSTANT text := (SELECT pg_get_viewdef(oid) FROM pg_class WHERE oid = to_regclass('idem.metrics') AND reloptions IS NULL);
@@ -7076,6 +7375,43 @@ CREATE OR REPLACE FUNCTION idem.bound_try_insert(principal text, key text, reque
 		lease => idem.setting('lease')::interval, context => context, retention => retention);
 COMMENT ON FUNCTION idem.bound_try_insert IS 'internal: use idem_try_insert';
 
+-- The claim of a request, or of a call.  It names no lease.
+CREATE OR REPLACE FUNCTION idem.bound_claim(principal text, key text, request_hash bytea, operation text,
+	call_timeout interval, dedup_window interval, context jsonb, also_accept bytea[], retention interval)
+	RETURNS idem.idem_claim
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE
+	RETURN "public".idem_try_insert(principal::text, key::text, request_hash, operation,
+		call_timeout => call_timeout, dedup_window => dedup_window, context => context, also_accept => also_accept,
+		retention => retention);
+COMMENT ON FUNCTION idem.bound_claim IS 'internal: use idem_try_insert';
+
+CREATE OR REPLACE FUNCTION idem.bound_key(key text) RETURNS text
+	LANGUAGE SQL IMMUTABLE PARALLEL SAFE
+	RETURN "public".idem_key(key::text);
+COMMENT ON FUNCTION idem.bound_key IS 'internal: use idem_key';
+
+CREATE OR REPLACE FUNCTION idem.bound_hash(body bytea, mode text) RETURNS bytea
+	LANGUAGE SQL IMMUTABLE PARALLEL UNSAFE
+	RETURN "public".idem_hash(body, mode);
+COMMENT ON FUNCTION idem.bound_hash IS 'internal: use idem_hash';
+
+CREATE OR REPLACE FUNCTION idem.bound_request_hash(method text, path text, body bytea, mode text) RETURNS bytea
+	LANGUAGE SQL IMMUTABLE PARALLEL UNSAFE
+	RETURN "public".idem_request_hash(method, path, body, mode => mode);
+COMMENT ON FUNCTION idem.bound_request_hash IS 'internal: use idem_request_hash';
+
+CREATE OR REPLACE FUNCTION idem.with_call_key(context jsonb, namespace text, principal text, key text,
+	request_hash bytea) RETURNS jsonb
+	LANGUAGE SQL STABLE PARALLEL SAFE
+	RETURN context || jsonb_build_object('call_key',
+		"public".idem_call_key(namespace, principal::text, key::text, request_hash));
+COMMENT ON FUNCTION idem.with_call_key IS 'internal: a context with the result of idem_call_key';
+
+CREATE OR REPLACE FUNCTION idem.bound_confirm(principal text, key text, attempt bigint) RETURNS void
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE
+	RETURN "public".idem_confirm(principal::text, key::text, attempt);
+COMMENT ON FUNCTION idem.bound_confirm IS 'internal: use idem_confirm';
+
 -- The planner inlines a set-returning function only if it is not VOLATILE.  The call in its body stays volatile.
 CREATE OR REPLACE FUNCTION idem.bound_claim_stale(operation text)
 	RETURNS TABLE (principal_id text, idempotency_key text, outcome text, run boolean, changed boolean,
@@ -7113,6 +7449,17 @@ CREATE OR REPLACE FUNCTION idem.bound_apply_many(consumer text, event_ids text[]
 	LANGUAGE SQL VOLATILE PARALLEL UNSAFE
 	RETURN idem.inbox_apply_many_text(consumer, event_ids);
 COMMENT ON FUNCTION idem.bound_apply_many IS 'internal: use inbox_apply_many';
+
+CREATE OR REPLACE FUNCTION idem.bound_apply_ordered(consumer text, event_ids bytea[], topics text[], keys bytea[],
+	sources bytea[]) RETURNS text[]
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE
+	RETURN "public".inbox_apply_ordered(consumer, event_ids, topics, keys, sources);
+COMMENT ON FUNCTION idem.bound_apply_ordered IS 'internal: use inbox_apply_ordered';
+
+CREATE OR REPLACE FUNCTION idem.bound_server() RETURNS text
+	LANGUAGE SQL STABLE PARALLEL SAFE
+	RETURN "public".inbox_server();
+COMMENT ON FUNCTION idem.bound_server IS 'internal: use inbox_server';
 
 CREATE OR REPLACE FUNCTION idem.bound_pause(topic text, reason text) RETURNS void
 	LANGUAGE SQL VOLATILE PARALLEL UNSAFE
@@ -7208,6 +7555,188 @@ END;
 COMMENT ON FUNCTION idem.test_end_lease(text, text) IS 'in a test database: ends the lease of a record';
 $idem_file$;
 
+-- sql/parts/76_packages.sql
+EXECUTE $idem_file$
+--
+-- The statements that the packages send for each request, call, event and message
+--
+-- A driver that does not prepare, as behind most poolers, has the server plan each statement anew.  So each of these
+-- is one call, without overloads or defaults, and the rest is in PL/pgSQL, which keeps its plans.  The manual leaves
+-- them out.  Like any function, each has to serve the last release's packages.
+--
+-- Those that can begin a transaction also return xid and pid.  By the first, a package notices that a callback has
+-- ended the transaction, and by the second it asks about a silent connection, also behind a pooler.
+--
+
+-- It also lets the warnings of this transaction's COMMIT through, one of which says that the standby may lack it.
+CREATE OR REPLACE FUNCTION idem.transaction_id() RETURNS text
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE
+	RETURN CASE
+		WHEN current_setting('client_min_messages') <> 'error' THEN pg_current_xact_id_if_assigned()::text
+		WHEN set_config('client_min_messages', 'warning', true) <> '' THEN pg_current_xact_id_if_assigned()::text
+	END;
+COMMENT ON FUNCTION idem.transaction_id IS 'internal: the id of this transaction; NULL if it has written nothing';
+
+-- Hashes a request, and claims its key as idem_try_insert does.  With call_timeout, a call follows.
+--
+--	request_hash	the application's own, in place of that of the content, which with a path includes method and path
+--	namespace		adds call_key to call_context
+CREATE OR REPLACE FUNCTION "public".idem_begin_request(principal text, key text, operation text,
+	method text, path text, content bytea, mode text, request_hash bytea, also_accept bytea[], retention interval,
+	namespace text, call_timeout interval, dedup_window interval, call_context jsonb,
+	OUT outcome text, OUT run boolean, OUT changed boolean, OUT principal_id text, OUT idempotency_key text,
+	OUT attempt bigint, OUT resource_id uuid, OUT context jsonb, OUT status integer, OUT headers jsonb, OUT body bytea,
+	OUT xid text, OUT pid integer)
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	claim	pg_catalog.record;
+BEGIN
+	IF request_hash IS NOT NULL THEN
+		NULL;
+	ELSIF path IS NOT NULL THEN
+		request_hash := idem.bound_request_hash(method, path, content, mode);
+	ELSIF content IS NOT NULL THEN
+		request_hash := idem.bound_hash(content, mode);
+	ELSE
+		request_hash := sha256('');
+	END IF;
+	IF namespace IS NOT NULL THEN
+		call_context := idem.with_call_key(call_context, namespace, principal, key, request_hash);
+	END IF;
+
+	claim := idem.bound_claim(principal, key, request_hash, operation, call_timeout, dedup_window, call_context,
+		also_accept, retention);
+	outcome := claim.outcome;
+	run := claim.run;
+	changed := claim.changed;
+	resource_id := claim.resource_id;
+	IF run THEN
+		principal_id := principal;
+		idempotency_key := idem.bound_key(key);
+		attempt := claim.attempt;
+		context := claim.context;
+	ELSE
+		status := claim.status;
+		headers := claim.headers;
+		body := claim.body;
+	END IF;
+	xid := idem.transaction_id();
+	pid := pg_backend_pid();
+END
+$$;
+COMMENT ON FUNCTION "public".idem_begin_request IS 'for the packages: hashes a request, and claims its key';
+
+-- Stores a response as idem_complete does, and returns its headers as they are stored.  If claim_xid is given, and this
+-- is another transaction, it stores nothing.
+CREATE OR REPLACE FUNCTION "public".idem_end_request(claim_xid text, principal text, key text, attempt bigint,
+	status integer, body bytea, given_headers jsonb, OUT headers jsonb, OUT xid text, OUT pid integer)
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	IF claim_xid IS NULL OR claim_xid = pg_current_xact_id_if_assigned()::text THEN
+		headers := (idem.fast_complete(principal, key, attempt, status, body, given_headers, NULL)).headers;
+	END IF;
+	xid := idem.transaction_id();
+	pid := pg_backend_pid();
+END
+$$;
+COMMENT ON FUNCTION "public".idem_end_request IS 'for the packages: stores a response in the claim''s transaction';
+
+-- idem_confirm for all calls of one claim, which are sent only if it succeeds for each.
+CREATE OR REPLACE FUNCTION "public".idem_confirm_calls(principals text[], keys text[], attempts bigint[],
+	OUT xid text, OUT pid integer)
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	FOR n IN 1 .. cardinality(attempts) LOOP
+		PERFORM idem.bound_confirm(principals[n], keys[n], attempts[n]);
+	END LOOP;
+	xid := idem.transaction_id();
+	pid := pg_backend_pid();
+END
+$$;
+COMMENT ON FUNCTION "public".idem_confirm_calls IS 'for the packages: confirms the calls of one claim';
+
+-- idem_defer for an attempt that has its answer, and goes on trying to store it for so long.  The delay replaces the
+-- lease, so it is never shorter than the rest of that.  Nothing changes if it would leave no try within the window.
+CREATE OR REPLACE FUNCTION "public".idem_hold_call(principal text, key text, attempt bigint, reason text,
+	trying_for interval, timeout interval, max_delay interval) RETURNS void
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	stored	pg_catalog.record;
+	delay	interval;
+BEGIN
+	key := idem.bound_key(key);
+	stored := idem.record_for_update(principal, key);
+	delay := greatest(trying_for, stored.lease_expires_at - clock_timestamp());
+	IF stored.dedup_until > clock_timestamp() + delay + timeout THEN
+		PERFORM idem.defer_call(principal, key, attempt, reason, delay, max_delay, false);
+	END IF;
+END
+$$;
+COMMENT ON FUNCTION "public".idem_hold_call IS 'for the packages: keeps other workers from a call that is answered';
+
+-- idem_schedule, with one row in each case.  The attempt is NULL if the key has a record already.  The call is due at
+-- due_at or after the delay, in which a day has 24 hours, whatever the session's time zone.
+CREATE OR REPLACE FUNCTION "public".idem_schedule_call(principal text, key text, operation text, call_context jsonb,
+	delay interval, due_at timestamptz, retention interval, namespace text,
+	OUT principal_id text, OUT idempotency_key text, OUT attempt bigint, OUT resource_id uuid, OUT context jsonb)
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	claim	pg_catalog.record;
+BEGIN
+	claim := idem.schedule_call(principal, key, operation, call_context,
+		make_interval(secs => date_part('epoch', delay)), due_at, retention, namespace);
+	IF claim.outcome = 'STARTED' THEN
+		principal_id := principal;
+		idempotency_key := idem.bound_key(key);
+		attempt := claim.attempt;
+		resource_id := claim.resource_id;
+		context := claim.context;
+	END IF;
+END
+$$;
+COMMENT ON FUNCTION "public".idem_schedule_call IS 'for the packages: records that a call is due';
+
+-- outbox_emit, which in the plain SQL install is polymorphic, and so is parsed for each statement.
+CREATE OR REPLACE FUNCTION "public".idem_write_event(topic text, key text, event_type text, payload jsonb,
+	headers jsonb, once_key text, aggregate_type text, aggregate_id text, payload_bytes bytea, ordered boolean)
+	RETURNS uuid
+	AS $$ BEGIN RAISE feature_not_supported USING MESSAGE = 'the plain SQL install of idem does not have outbox_emit'; END $$
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp;
+COMMENT ON FUNCTION "public".idem_write_event IS 'for the packages: writes an event';
+
+-- Stores the ids of messages, as inbox_apply_ordered does.
+--
+--	in_group	true for a member of a consumer group.  It waits only 200 ms for another member, which may have frozen
+--				with the same message in its transaction, and is told the answer of inbox_server
+CREATE OR REPLACE FUNCTION "public".idem_begin_messages(consumer text, event_ids bytea[], topics text[],
+	keys bytea[], sources bytea[], in_group boolean, OUT answers text[], OUT server text, OUT xid text, OUT pid integer)
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	own_timeout	pg_catalog.text;
+	bound		pg_catalog.text;
+BEGIN
+	IF in_group THEN
+		own_timeout := current_setting('lock_timeout');
+		bound := set_config('lock_timeout', '200ms', true);
+	END IF;
+	answers := idem.bound_apply_ordered(consumer, event_ids, topics, keys, sources);
+	IF in_group THEN
+		server := idem.bound_server();
+		bound := set_config('lock_timeout', own_timeout, true);
+	END IF;
+	xid := idem.transaction_id();
+	pid := pg_backend_pid();
+END
+$$;
+COMMENT ON FUNCTION "public".idem_begin_messages IS 'for the packages: stores the ids of messages';
+$idem_file$;
+
 -- sql/parts/82_index_update.sql
 EXECUTE $idem_file$
 --
@@ -7298,8 +7827,8 @@ AS $$
 	SELECT p.oid
 	FROM pg_proc AS p
 		JOIN pg_namespace AS n ON n.nspname = 'idem' AND n.nspowner = p.proowner
-	WHERE (p.pronamespace = n.oid AND p.proname = ANY ('{advance_partition,advance_sequences,all_held,apply_behind_letters,apply_known_id,are_calls_held,arg_hint,as_duration,as_unknown,audit_letters,bare_key,barrier,barrier_clock,barrier_lock_class,bound_apply,bound_apply_many,bound_claim_stale,bound_complete,bound_mark_unknown,bound_pause,bound_try_insert,bound_yield,branch,built_in_rights,cancel_call,canonical_list,canonical_part,canonical_utf8,canonical_value,check_citus,check_event,check_event_count,check_event_headers,check_hash,check_lease,check_letter_count,check_message,check_name,check_redo,check_source,check_value,choose_letters,citus_join,citus_setup_missing,claim_args,claim_by_key,claim_gives_up,claim_outcome,claim_to_schedule,claim_won,clock,close_to_public,commit_durably,copy_reason,count_all_quotes,count_arg,count_digits,count_failure,count_json_values,count_published_events,count_quotes,daily_sweep,database_made_at,defer_call,discard_chosen,discard_events,discard_letters,drop_outdated_letter,durable,duration,duration_in,end_pauses,ended_tries,erased_context,error_of_redo,error_of_second_source,event_changed,extra_rights,fast_complete,fast_start,find_missed_events,foreign_objects,given_id,given_ids,grant_rights,has_foreign_events,has_inherited_work,has_letters,has_old_rows,has_standby,has_too_many_values,hash_hmac,hash_key_add,hash_key_import,hash_key_retire,header_pairs,headers_ok,hmac_sha256,hold_message,http_headers,id_by_source,id_for_handler,id_from,id_of_source,id_read,id_text,idem_discard_text,idem_requeue_text,idem_resend_text,idem_retry_text,idem_try_insert_many_text,in_hours,inbox_accept,inbox_apply_many_text,inbox_discard_text,inbox_forgot,inbox_has,inbox_id,inbox_insert,inbox_requeue_text,inbox_slot,inbox_xmin,interval_arg,is_blank,is_discarded,is_evidence,is_jcs,is_loss,is_lost_event,is_mine,is_no_value,is_odd,is_open_letter,is_ordinary,is_own_row,is_redone,is_sequence_behind,is_settled_by_copy,is_stored,is_stuck_event,is_topic,is_trusted_type,is_uri_reference,is_uuid,is_waiting,json_children,jsonb_bytes,kafka_topic_valid,keep_rows,keeps_snapshot,kept_leaves,last_header,last_outage,last_position,last_recovery,last_report,last_seq,leaf_day,leave_to_recovery,letter_cause,letter_id,limit_bytes,limit_digits,limit_size,limits_in,lock_key,lock_last_letter,lock_newest,lock_next_letter,lock_open_letter,lock_outbox,lock_schedule,log_position,logged_position,look_for_copy,look_for_outage,mark_for_tests,mark_letter_applied,mask_json,mask_message,may_be_half_done,may_call,may_discard,may_resume,maybe_applied,must_hold,named_letter,nearest_double,needs_quotes,next_attempt,note_alive,note_answer,note_change,note_empty_poll,note_loss,note_origin,note_pause,note_replaced,note_resume,note_sweep,numbers_in,numeric_word,objects,origin,origin_change,origin_note,outbox_emit_text,outbox_next_seq,outbox_parked,outbox_slot,outbox_slots,outbox_valid,outbox_waiting,own_source,owner_complete,parked_deleted,payload_size,plain_version,pointer_hits,pointer_token,pointers_into,problem,queue_redo_check,random_bytes,read_limits,read_pointers,readable,record_answer,record_claim,record_complete,record_for_update,record_insert_unseen,record_key,record_lock,record_lock_new,record_owned,record_read,record_renew,record_to_settle,record_update,record_valid,records_to_retry,redo_error,refuse_arg,refuse_attempt,refuse_copy,refuse_depth,refuse_id_type,refuse_json,refuse_lost_call,refuse_read_only,refuse_snapshot,refuse_state,refuse_unwritten,relay_accepts,relay_barrier,relay_begin_topic,relay_figures,relay_flush,relay_lock,relay_look,relay_mismatch,relay_partitions,relay_pid,relay_poll,relay_protocol,relay_start,relay_state,relay_stopped,relay_sweep_due,relay_table_rights,relay_tell,relay_window,release_next_letter,remove_waiting_call,repeated_names_size,request_hash,requeue_chosen,requeue_events,requeue_letters,require,require_arg,require_operation,require_tests,reread_events,resend_events,response_args,resume_database,resume_topic,retry_calls,retry_seconds,revoke_extra_rights,rights_due,rights_held,rights_of,routines,scientific,setting,setting_definitions,setting_value,settle_by_copy,settled_by_copy_prefix,setup_citus,sha1,shrink_indexes,source_hash,source_of_message,spellings,start_partition,status_arg,store_hash_key,stored_source,sweep_batch,sweep_due_since,sweep_inbox,sweep_letters,sweep_notes,sweep_part,sweep_records,sweep_truncate,take_letter,take_letter_after,take_once_key,take_possession,test_end_lease,test_events,test_reset,topic_changed,trim_key,unasked_calls,undo_discard,uninstall,unquote,unsent_topics,utc_day,utf16_order,uuid7,uuid7_day,valid_inbox_id,waiting_from,wake_relay,warn_if_old,watch_redo,watch_redone_letter,why_calls_wait,why_sweep_waits,window_arg,with_last_failure,with_lease}'))
-		OR (p.pronamespace = '"public"'::regnamespace AND p.proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_move_keys,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_advance,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_copy_reason,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_redo,inbox_replaced,inbox_requeue,inbox_server,inbox_start,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}'))
+	WHERE (p.pronamespace = n.oid AND p.proname = ANY ('{advance_partition,advance_sequences,all_held,apply_behind_letters,apply_known_id,are_calls_held,arg_hint,as_duration,as_unknown,audit_letters,bare_key,barrier,barrier_clock,barrier_lock_class,bound_apply,bound_apply_many,bound_apply_ordered,bound_claim,bound_claim_stale,bound_complete,bound_confirm,bound_hash,bound_key,bound_mark_unknown,bound_pause,bound_request_hash,bound_server,bound_try_insert,bound_yield,branch,built_in_rights,cancel_call,canonical_list,canonical_part,canonical_utf8,canonical_value,check_citus,check_event,check_event_count,check_event_headers,check_hash,check_lease,check_letter_count,check_message,check_name,check_redo,check_source,check_value,choose_letters,citus_join,citus_setup_missing,claim_args,claim_by_key,claim_call,claim_gives_up,claim_outcome,claim_to_schedule,claim_won,clock,close_to_public,commit_durably,copy_reason,count_all_quotes,count_arg,count_digits,count_failure,count_json_values,count_published_events,count_quotes,daily_sweep,database_made_at,defer_call,discard_chosen,discard_events,discard_letters,drop_outdated_letter,durable,duration,duration_in,end_pauses,ended_tries,erased_context,error_of_redo,error_of_second_source,event_changed,extra_rights,fast_complete,fast_start,find_missed_events,foreign_objects,given_id,given_ids,grant_rights,has_foreign_call,has_foreign_events,has_inherited_work,has_letters,has_old_rows,has_standby,has_too_many_values,hash_hmac,hash_key_add,hash_key_import,hash_key_retire,header_pairs,headers_ok,hmac_sha256,hold_message,http_headers,id_by_source,id_for_handler,id_from,id_of_source,id_read,id_text,idem_discard_text,idem_requeue_text,idem_resend_text,idem_retry_text,idem_try_insert_many_text,in_hours,inbox_accept,inbox_apply_many_text,inbox_discard_text,inbox_forgot,inbox_has,inbox_id,inbox_insert,inbox_requeue_text,inbox_slot,inbox_xmin,interval_arg,is_blank,is_discarded,is_evidence,is_jcs,is_let_go,is_loss,is_lost_event,is_mine,is_no_value,is_odd,is_of_namespace,is_open_letter,is_ordinary,is_own_row,is_redone,is_sequence_behind,is_settled_by_copy,is_stored,is_stuck_event,is_topic,is_trusted_type,is_uri_reference,is_uuid,is_waiting,json_children,jsonb_bytes,kafka_topic_valid,keep_rows,keeps_snapshot,kept_leaves,last_header,last_outage,last_position,last_recovery,last_report,last_seq,leaf_day,letter_cause,letter_id,limit_bytes,limit_digits,limit_size,limits_in,lock_due,lock_key,lock_last_letter,lock_newest_call,lock_next_letter,lock_open_letter,lock_outbox,lock_schedule,log_position,logged_position,look_for_copy,look_for_outage,mark_for_tests,mark_letter_applied,mask_json,mask_message,may_be_half_done,may_call,may_discard,may_resume,maybe_applied,must_hold,named_letter,nearest_double,needs_quotes,next_attempt,note_alive,note_answer,note_change,note_empty_poll,note_loss,note_origin,note_pause,note_replaced,note_resume,note_sweep,numbers_in,numeric_word,objects,origin,origin_change,origin_note,outbox_emit_text,outbox_next_seq,outbox_parked,outbox_slot,outbox_slots,outbox_valid,outbox_waiting,own_source,owner_complete,parked_deleted,payload_size,plain_version,pointer_hits,pointer_token,pointers_into,problem,queue_redo_check,random_bytes,read_limits,read_pointers,readable,record_answer,record_claim,record_complete,record_for_update,record_insert_unseen,record_key,record_lock,record_lock_new,record_owned,record_read,record_renew,record_to_settle,record_update,record_valid,records_to_retry,redo_error,refuse_arg,refuse_attempt,refuse_copy,refuse_depth,refuse_id_type,refuse_json,refuse_lost_call,refuse_read_only,refuse_snapshot,refuse_state,refuse_unwritten,relay_accepts,relay_barrier,relay_begin_topic,relay_figures,relay_flush,relay_lock,relay_look,relay_mismatch,relay_partitions,relay_pid,relay_poll,relay_protocol,relay_start,relay_state,relay_stopped,relay_sweep_due,relay_table_rights,relay_tell,relay_window,release_next_letter,remove_waiting_call,repeated_names_size,request_hash,requeue_chosen,requeue_events,requeue_letters,require,require_arg,require_operation,require_tests,reread_events,resend_events,response_args,resume_database,resume_topic,retry_calls,retry_seconds,revoke_extra_rights,rights_due,rights_held,rights_of,routines,schedule_call,scientific,setting,setting_definitions,setting_value,settle_by_copy,settled_by_copy_prefix,setup_citus,sha1,shrink_indexes,source_hash,source_of_message,spellings,start_partition,status_arg,store_hash_key,stored_source,sweep_batch,sweep_due_since,sweep_inbox,sweep_letters,sweep_notes,sweep_part,sweep_records,sweep_truncate,take_letter,take_letter_after,take_once_key,take_possession,test_end_lease,test_events,test_reset,topic_changed,transaction_id,trim_key,unasked_calls,undo_discard,uninstall,unquote,unsent_topics,utc_day,utf16_order,uuid7,uuid7_day,valid_inbox_id,waiting_from,wake_relay,warn_if_old,watch_redo,watch_redone_letter,why_calls_wait,why_sweep_waits,window_arg,with_call_key,with_last_failure,with_lease}'))
+		OR (p.pronamespace = '"public"'::regnamespace AND p.proname = ANY ('{idem_before_call,idem_begin_messages,idem_begin_request,idem_call_key,idem_cancel,idem_canonical,idem_claim_calls,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_confirm_calls,idem_copy_reason,idem_defer,idem_discard,idem_end_request,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_hold_call,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_move_keys,idem_pause,idem_pending_events,idem_postpone,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_schedule_call,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_write_event,idem_yield,inbox_advance,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_copy_reason,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_redo,inbox_replaced,inbox_requeue,inbox_server,inbox_start,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}'))
 $$;
 COMMENT ON FUNCTION idem.routines() IS 'internal: the functions and procedures of idem';
 
@@ -7338,7 +7867,9 @@ DECLARE
 			idem_mark_unknown, idem_yield, idem_defer,
 			idem_schedule, idem_unschedule, idem_copy_reason, idem_claim_stale, idem_claim_due, idem_claim_newest,
 			idem_lookup, idem_http_problem, idem_key, idem_step_key, idem_call_key, idem_confirm,
-			idem_list_unknown,
+			idem_list_unknown, idem_claim_calls, idem_postpone,
+			idem_begin_request, idem_end_request, idem_confirm_calls, idem_hold_call, idem_schedule_call,
+			idem_write_event,
 			test_reset, test_events, test_end_lease,
 			idem_canonical, idem_hash, idem_request_hash, idem_request_hmac, hash_hmac,
 			idem_uuid7, idem_event_id, outbox_emit, outbox_next_seq, outbox_slot, outbox_valid}'::text[]
@@ -7346,7 +7877,7 @@ DECLARE
 			inbox_apply, inbox_apply_many, inbox_apply_ordered, inbox_hold, inbox_is_draining, inbox_fail,
 			inbox_take, inbox_take_from, inbox_take_after, inbox_copy_reason,
 			inbox_server, inbox_start, inbox_advance, inbox_replaced, inbox_redo,
-			idem_event_id, test_reset}'::text[]
+			idem_begin_messages, idem_event_id, test_reset}'::text[]
 		WHEN 'operator' THEN reading || '{
 			idem_resolve, idem_erase, idem_withdraw, idem_cancel, idem_retry,
 			idem_copy_reason, idem_take_unresolved, idem_lookup, idem_claim_stale,
@@ -11100,6 +11631,17 @@ BEGIN
 	RETURN id;
 END
 $$;
+
+CREATE OR REPLACE FUNCTION "public".idem_write_event(topic text, key text, event_type text, payload jsonb,
+	headers jsonb, once_key text, aggregate_type text, aggregate_id text, payload_bytes bytea, ordered boolean)
+	RETURNS uuid
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	RETURN idem.outbox_emit_text(topic, key, event_type, payload, headers, once_key, aggregate_type, aggregate_id,
+		payload_bytes, ordered);
+END
+$$;
 $idem_file$;
 
 -- sql/plain/45_commits.sql
@@ -13189,7 +13731,7 @@ $idem_file$;
 
 	-- CREATE OR REPLACE keeps the owner of a function that another role has created since the look for strangers.
 	IF installed IS NULL AND EXISTS (
-		SELECT FROM pg_proc WHERE pronamespace = '"public"'::regnamespace AND proname = ANY ('{idem_before_call,idem_call_key,idem_cancel,idem_canonical,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_copy_reason,idem_defer,idem_discard,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_move_keys,idem_pause,idem_pending_events,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_yield,inbox_advance,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_copy_reason,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_redo,inbox_replaced,inbox_requeue,inbox_server,inbox_start,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}')
+		SELECT FROM pg_proc WHERE pronamespace = '"public"'::regnamespace AND proname = ANY ('{idem_before_call,idem_begin_messages,idem_begin_request,idem_call_key,idem_cancel,idem_canonical,idem_claim_calls,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_confirm_calls,idem_copy_reason,idem_defer,idem_discard,idem_end_request,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_hold_call,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_move_keys,idem_pause,idem_pending_events,idem_postpone,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_schedule_call,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_write_event,idem_yield,inbox_advance,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_copy_reason,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_redo,inbox_replaced,inbox_requeue,inbox_server,inbox_start,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}')
 			AND proowner <> (SELECT nspowner FROM pg_namespace WHERE nspname = 'idem'))
 	THEN
 		RAISE duplicate_function USING MESSAGE = 'another role has created a function with the name of one of idem''s',
@@ -13213,6 +13755,8 @@ EXECUTE $idem_file$
 
 -- The bodies of their callers depended on these until the parts replaced them.
 DROP FUNCTION IF EXISTS idem.put_newest_first(text);
+DROP FUNCTION IF EXISTS idem.lock_newest(text);
+DROP FUNCTION IF EXISTS idem.leave_to_recovery(text, text, text, interval, text, bigint);
 DROP FUNCTION IF EXISTS idem.has_inherited_calls();
 DROP FUNCTION IF EXISTS idem.change_letters(text, text, uuid, text, text, jsonb, boolean, bigint);
 DROP FUNCTION IF EXISTS idem.change_events(
@@ -13239,6 +13783,15 @@ BEGIN
 				('idem_hash_key_retire', 'hash_key_retire'),
 				('idem_try_insert', 'idem_schedule'),
 				('idem_try_insert', 'idem_unschedule'),
+				('idem_try_insert', 'idem_schedule_call'),
+				('idem_try_insert', 'idem_begin_request'),
+				('idem_schedule', 'idem_schedule_call'),
+				('idem_complete', 'idem_end_request'),
+				('idem_before_call', 'idem_confirm_calls'),
+				('idem_confirm', 'idem_confirm_calls'),
+				('idem_before_call', 'idem_claim_calls'),
+				('idem_before_call', 'idem_postpone'),
+				('idem_before_call', 'idem_hold_call'),
 				('idem_before_call', 'idem_defer'),
 				('idem_before_call', 'idem_claim_newest'),
 				('idem_before_call', 'idem_claim_due'),
@@ -13247,6 +13800,9 @@ BEGIN
 				('idem_resolve', 'idem_retry'),
 				('idem_resume', 'idem_move_keys'),
 				('idem_trace', 'idem_find_events'),
+				('outbox_emit', 'idem_write_event'),
+				('inbox_apply', 'idem_begin_messages'),
+				('inbox_apply_ordered', 'idem_begin_messages'),
 				('inbox_apply', 'inbox_apply_ordered'),
 				('inbox_apply', 'inbox_copy_reason'),
 				('inbox_apply', 'inbox_server'),

@@ -1,0 +1,229 @@
+--
+-- The statements that the packages send for each request, call, event and message
+--
+-- A driver that does not prepare, as behind most poolers, has the server plan each statement anew.  So each of these
+-- is one call, without overloads or defaults, and the rest is in PL/pgSQL, which keeps its plans.  The manual leaves
+-- them out.  Like any function, each has to serve the last release's packages.
+--
+-- Those that can begin a transaction also return xid and pid.  By the first, a package notices that a callback has
+-- ended the transaction, and by the second it asks about a silent connection, also behind a pooler.
+--
+
+-- It also lets the warnings of this transaction's COMMIT through, one of which says that the standby may lack it.
+CREATE OR REPLACE FUNCTION idem.transaction_id() RETURNS text
+	LANGUAGE SQL VOLATILE PARALLEL UNSAFE
+	RETURN CASE
+		WHEN current_setting('client_min_messages') <> 'error' THEN pg_current_xact_id_if_assigned()::text
+		WHEN set_config('client_min_messages', 'warning', true) <> '' THEN pg_current_xact_id_if_assigned()::text
+	END;
+COMMENT ON FUNCTION idem.transaction_id IS 'internal: the id of this transaction; NULL if it has written nothing';
+
+-- Hashes a request, and claims its key as idem_try_insert does.  With call_timeout, a call follows.
+--
+--	request_hash	the application's own, in place of that of the content, which with a path includes method and path
+--	namespace		adds call_key to call_context
+CREATE OR REPLACE FUNCTION @extschema@.idem_begin_request(principal text, key text, operation text,
+	method text, path text, content bytea, mode text, request_hash bytea, also_accept bytea[], retention interval,
+	namespace text, call_timeout interval, dedup_window interval, call_context jsonb,
+	OUT outcome text, OUT run boolean, OUT changed boolean, OUT principal_id text, OUT idempotency_key text,
+	OUT attempt bigint, OUT resource_id uuid, OUT context jsonb, OUT status integer, OUT headers jsonb, OUT body bytea,
+	OUT xid text, OUT pid integer)
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	claim	pg_catalog.record;
+BEGIN
+	-- extension only
+	-- The owner of the database can drop idem and put objects of these names in its place.
+	LOCK TABLE idem.idempotency IN ACCESS SHARE MODE;
+	PERFORM FROM pg_namespace WHERE oid = 'idem'::regnamespace AND pg_has_role(nspowner, current_user, 'USAGE');
+	IF NOT FOUND THEN
+		RAISE EXCEPTION 'the extension "idem" was dropped' USING ERRCODE = 'undefined_table';
+	END IF;
+	-- end of extension only
+	IF request_hash IS NOT NULL THEN
+		NULL;
+	ELSIF path IS NOT NULL THEN
+		request_hash := idem.bound_request_hash(method, path, content, mode);
+	ELSIF content IS NOT NULL THEN
+		request_hash := idem.bound_hash(content, mode);
+	ELSE
+		request_hash := sha256('');
+	END IF;
+	IF namespace IS NOT NULL THEN
+		call_context := idem.with_call_key(call_context, namespace, principal, key, request_hash);
+	END IF;
+
+	claim := idem.bound_claim(principal, key, request_hash, operation, call_timeout, dedup_window, call_context,
+		also_accept, retention);
+	outcome := claim.outcome;
+	run := claim.run;
+	changed := claim.changed;
+	resource_id := claim.resource_id;
+	IF run THEN
+		principal_id := principal;
+		idempotency_key := idem.bound_key(key);
+		attempt := claim.attempt;
+		context := claim.context;
+	ELSE
+		status := claim.status;
+		headers := claim.headers;
+		body := claim.body;
+	END IF;
+	xid := idem.transaction_id();
+	pid := pg_backend_pid();
+END
+$$;
+COMMENT ON FUNCTION @extschema@.idem_begin_request IS 'for the packages: hashes a request, and claims its key';
+
+-- Stores a response as idem_complete does, and returns its headers as they are stored.  If claim_xid is given, and this
+-- is another transaction, it stores nothing.
+CREATE OR REPLACE FUNCTION @extschema@.idem_end_request(claim_xid text, principal text, key text, attempt bigint,
+	status integer, body bytea, given_headers jsonb, OUT headers jsonb, OUT xid text, OUT pid integer)
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	-- extension only
+	-- The owner of the database can drop idem and put objects of these names in its place.
+	LOCK TABLE idem.idempotency IN ACCESS SHARE MODE;
+	PERFORM FROM pg_namespace WHERE oid = 'idem'::regnamespace AND pg_has_role(nspowner, current_user, 'USAGE');
+	IF NOT FOUND THEN
+		RAISE EXCEPTION 'the extension "idem" was dropped' USING ERRCODE = 'undefined_table';
+	END IF;
+	-- end of extension only
+	IF claim_xid IS NULL OR claim_xid = pg_current_xact_id_if_assigned()::text THEN
+		-- extension only
+		headers := (idem.bound_complete(principal, key, attempt, status, body, given_headers)).headers;
+		-- end of extension only
+		-- plain: headers := (idem.fast_complete(principal, key, attempt, status, body, given_headers, NULL)).headers;
+	END IF;
+	xid := idem.transaction_id();
+	pid := pg_backend_pid();
+END
+$$;
+COMMENT ON FUNCTION @extschema@.idem_end_request IS 'for the packages: stores a response in the claim''s transaction';
+
+-- idem_confirm for all calls of one claim, which are sent only if it succeeds for each.
+CREATE OR REPLACE FUNCTION @extschema@.idem_confirm_calls(principals text[], keys text[], attempts bigint[],
+	OUT xid text, OUT pid integer)
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+	-- extension only
+	-- The owner of the database can drop idem and put objects of these names in its place.
+	LOCK TABLE idem.idempotency IN ACCESS SHARE MODE;
+	PERFORM FROM pg_namespace WHERE oid = 'idem'::regnamespace AND pg_has_role(nspowner, current_user, 'USAGE');
+	IF NOT FOUND THEN
+		RAISE EXCEPTION 'the extension "idem" was dropped' USING ERRCODE = 'undefined_table';
+	END IF;
+	-- end of extension only
+	FOR n IN 1 .. cardinality(attempts) LOOP
+		PERFORM idem.bound_confirm(principals[n], keys[n], attempts[n]);
+	END LOOP;
+	xid := idem.transaction_id();
+	pid := pg_backend_pid();
+END
+$$;
+COMMENT ON FUNCTION @extschema@.idem_confirm_calls IS 'for the packages: confirms the calls of one claim';
+
+-- idem_defer for an attempt that has its answer, and goes on trying to store it for so long.  The delay replaces the
+-- lease, so it is never shorter than the rest of that.  Nothing changes if it would leave no try within the window.
+CREATE OR REPLACE FUNCTION @extschema@.idem_hold_call(principal text, key text, attempt bigint, reason text,
+	trying_for interval, timeout interval, max_delay interval) RETURNS void
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	stored	pg_catalog.record;
+	delay	interval;
+BEGIN
+	-- extension only
+	-- The owner of the database can drop idem and put objects of these names in its place.
+	LOCK TABLE idem.idempotency IN ACCESS SHARE MODE;
+	PERFORM FROM pg_namespace WHERE oid = 'idem'::regnamespace AND pg_has_role(nspowner, current_user, 'USAGE');
+	IF NOT FOUND THEN
+		RAISE EXCEPTION 'the extension "idem" was dropped' USING ERRCODE = 'undefined_table';
+	END IF;
+	-- end of extension only
+	key := idem.bound_key(key);
+	stored := idem.record_for_update(principal, key);
+	delay := greatest(trying_for, stored.lease_expires_at - clock_timestamp());
+	IF stored.dedup_until > clock_timestamp() + delay + timeout THEN
+		PERFORM idem.defer_call(principal, key, attempt, reason, delay, max_delay, false);
+	END IF;
+END
+$$;
+COMMENT ON FUNCTION @extschema@.idem_hold_call IS 'for the packages: keeps other workers from a call that is answered';
+
+-- idem_schedule, with one row in each case.  The attempt is NULL if the key has a record already.  The call is due at
+-- due_at or after the delay, in which a day has 24 hours, whatever the session's time zone.
+CREATE OR REPLACE FUNCTION @extschema@.idem_schedule_call(principal text, key text, operation text, call_context jsonb,
+	delay interval, due_at timestamptz, retention interval, namespace text,
+	OUT principal_id text, OUT idempotency_key text, OUT attempt bigint, OUT resource_id uuid, OUT context jsonb)
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	claim	pg_catalog.record;
+BEGIN
+	-- extension only
+	-- The owner of the database can drop idem and put objects of these names in its place.
+	LOCK TABLE idem.idempotency IN ACCESS SHARE MODE;
+	PERFORM FROM pg_namespace WHERE oid = 'idem'::regnamespace AND pg_has_role(nspowner, current_user, 'USAGE');
+	IF NOT FOUND THEN
+		RAISE EXCEPTION 'the extension "idem" was dropped' USING ERRCODE = 'undefined_table';
+	END IF;
+	-- end of extension only
+	claim := idem.schedule_call(principal, key, operation, call_context,
+		make_interval(secs => date_part('epoch', delay)), due_at, retention, namespace);
+	IF claim.outcome = 'STARTED' THEN
+		principal_id := principal;
+		idempotency_key := idem.bound_key(key);
+		attempt := claim.attempt;
+		resource_id := claim.resource_id;
+		context := claim.context;
+	END IF;
+END
+$$;
+COMMENT ON FUNCTION @extschema@.idem_schedule_call IS 'for the packages: records that a call is due';
+
+-- outbox_emit, which in the plain SQL install is polymorphic, and so is parsed for each statement.
+CREATE OR REPLACE FUNCTION @extschema@.idem_write_event(topic text, key text, event_type text, payload jsonb,
+	headers jsonb, once_key text, aggregate_type text, aggregate_id text, payload_bytes bytea, ordered boolean)
+	RETURNS uuid
+	AS 'MODULE_PATHNAME', 'outbox_emit'
+	LANGUAGE C VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp;
+COMMENT ON FUNCTION @extschema@.idem_write_event IS 'for the packages: writes an event';
+
+-- Stores the ids of messages, as inbox_apply_ordered does.
+--
+--	in_group	true for a member of a consumer group.  It waits only 200 ms for another member, which may have frozen
+--				with the same message in its transaction, and is told the answer of inbox_server
+CREATE OR REPLACE FUNCTION @extschema@.idem_begin_messages(consumer text, event_ids bytea[], topics text[],
+	keys bytea[], sources bytea[], in_group boolean, OUT answers text[], OUT server text, OUT xid text, OUT pid integer)
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+	own_timeout	pg_catalog.text;
+	bound		pg_catalog.text;
+BEGIN
+	IF in_group THEN
+		own_timeout := current_setting('lock_timeout');
+		bound := set_config('lock_timeout', '200ms', true);
+	END IF;
+	-- extension only
+	-- The owner of the database can drop idem and put objects of these names in its place.
+	LOCK TABLE idem.dead_letter IN ACCESS SHARE MODE;
+	PERFORM FROM pg_namespace WHERE oid = 'idem'::regnamespace AND pg_has_role(nspowner, current_user, 'USAGE');
+	IF NOT FOUND THEN
+		RAISE EXCEPTION 'the extension "idem" was dropped' USING ERRCODE = 'undefined_table';
+	END IF;
+	-- end of extension only
+	answers := idem.bound_apply_ordered(consumer, event_ids, topics, keys, sources);
+	IF in_group THEN
+		server := idem.bound_server();
+		bound := set_config('lock_timeout', own_timeout, true);
+	END IF;
+	xid := idem.transaction_id();
+	pid := pg_backend_pid();
+END
+$$;
+COMMENT ON FUNCTION @extschema@.idem_begin_messages IS 'for the packages: stores the ids of messages';
