@@ -91,7 +91,7 @@ export async function emit<Tx>(transactions: Transactions<Tx>, tx: Tx, event: Ev
   }
   const { id } = only(
     await sql<{ id: string }>`
-    SELECT outbox_emit(${topic}::text, ${key}::text, ${eventType}::text,
+    SELECT idem_write_event(${topic}::text, ${key}::text, ${eventType}::text,
       ${json}::text::jsonb, ${headersJson}::text::jsonb, ${onceKey}::text,
       ${aggregateType}::text, ${aggregateId}::text,
       decode(${bytes}, 'base64'), ${String(event.ordered ?? false)}::text::boolean)::text AS id`,

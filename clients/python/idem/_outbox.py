@@ -13,7 +13,7 @@ from idem._common.tracing import with_trace
 from idem._transactions.protocols import Query
 
 EMIT = """
-SELECT CAST(outbox_emit(
+SELECT CAST(idem_write_event(
     CAST(:topic AS text), CAST(:key AS text), CAST(:event_type AS text), CAST(:payload AS jsonb),
     CAST(:headers AS jsonb), CAST(:once_key AS text), CAST(:aggregate_type AS text), CAST(:aggregate_id AS text),
     CAST(:payload_bytes AS bytea), CAST(:ordered AS boolean)) AS text)"""

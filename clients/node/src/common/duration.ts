@@ -22,3 +22,14 @@ export function millisecondsOf(option: string, duration: Duration): number {
 export function intervalOf(option: string, duration: Duration | undefined): string | null {
   return duration === undefined ? null : `${String(millisecondsOf(option, duration))} milliseconds`;
 }
+
+/**
+ * For a delay, which may come from data.  So any finite number will do, and anything else gives undefined, instead of
+ * an error that would stop a consumer.
+ */
+export function signedMillisecondsOf(delay: unknown): number | undefined {
+  const [, amount, unit] =
+    /^(-?[\d.]+(?:e[-+]?\d+)?) ?(ms|s|min|h|d)$/.exec(typeof delay === 'string' ? delay : '') ?? [];
+  const milliseconds = Math.round(Number(amount) * MILLISECONDS[unit as keyof typeof MILLISECONDS]);
+  return Number.isFinite(milliseconds) ? milliseconds : undefined;
+}

@@ -46,3 +46,16 @@ export function sendableTextOf(name: string, id: Id | null | undefined): string 
 export function base64Of(bytes: Uint8Array | string | null | undefined): string | null {
   return bytes === undefined || bytes === null ? null : Buffer.from(bytes).toString('base64');
 }
+
+/** An array's literal, which the server reads faster than JSON. */
+export function arrayOf(elements: readonly (Buffer | string | null)[]): string {
+  return `{${elements.map(elementOf).join(',')}}`;
+}
+
+function elementOf(element: Buffer | string | null): string {
+  if (element === null) {
+    return 'NULL';
+  }
+  const text = typeof element === 'string' ? element : `\\x${element.toString('hex')}`;
+  return `"${text.replace(/["\\]/g, '\\$&')}"`;
+}

@@ -14,8 +14,13 @@ const RESTORE = ", set_config('lock_timeout', own, true) AS restored FROM curren
 
 export class LockedOut extends Unavailable {}
 
-/** For statements that are a SELECT without FROM.  With finder, one of its connections asks who holds the lock. */
+/** For statements that are a SELECT without FROM. */
 export function bounded<Tx>(sql: Sql, finder?: Transactions<Tx>): Sql {
+  return reportingLockout((strings, ...values) => sql(withTimeout(strings), ...values), sql, finder);
+}
+
+/** send runs a statement that has its bound.  With finder, one of its connections asks who holds the lock. */
+export function reportingLockout<Tx>(send: Sql, sql: Sql, finder?: Transactions<Tx>): Sql {
   return async <Row>(strings: TemplateStringsArray, ...values: (string | null)[]) => {
     let blockers = '';
     let timer: NodeJS.Timeout | undefined;
@@ -30,7 +35,7 @@ export function bounded<Tx>(sql: Sql, finder?: Transactions<Tx>): Sql {
       );
     }
     try {
-      return await sql<Row>(withTimeout(strings), ...values);
+      return await send<Row>(strings, ...values);
     } catch (cause) {
       if (sqlstateOf(cause) === LOCK_TIMEOUT) {
         throw new LockedOut(`waits for another transaction${blockers && ` (pid ${blockers})`}`, { cause });

@@ -1,9 +1,9 @@
 /** The statements for a consumer's positions.  Each has a FROM only in a subquery, so that it can be bounded. */
 
+import { arrayOf } from '../common/values.js';
 import { only, type Sql } from '../transactions/sql.js';
 import type { Offsets } from './client.js';
 import type { Position, Start, TopicPartition } from './partition.js';
-import { arrayOf } from './statements.js';
 
 type StartRow = [next: string, lastOffset: string | null, lastRecord: string | null, redoUntil: string, server: string];
 

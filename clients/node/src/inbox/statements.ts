@@ -4,7 +4,7 @@
  */
 
 import { messageOf, nameOf } from '../common/faults.js';
-import { base64Of } from '../common/values.js';
+import { arrayOf, base64Of } from '../common/values.js';
 import { only, type Sql } from '../transactions/sql.js';
 import { Message } from './message.js';
 import { OtherServer } from './server-mark.js';
@@ -36,6 +36,13 @@ export interface CopyCheck {
   server: string;
 }
 
+interface Applying {
+  ordered: boolean;
+  withSources: boolean;
+  inGroup: boolean;
+  server: string | undefined;
+}
+
 interface MarkedRow {
   /** Null if no mark was given. */
   is_same_server: string | null;
@@ -52,24 +59,27 @@ interface LetterRow extends MarkedRow {
 
 /**
  * Stores the ids, and tells which messages are to be applied.  With ordered, a message whose key has an open letter is
- * 'dead', and must be passed to hold.
+ * 'dead', and must be passed to hold.  The statement identifies its transaction, and with inGroup bounds its own wait.
  */
 export async function apply(
-  sql: Sql,
+  identified: Sql,
   consumer: string,
   messages: Message[],
-  { ordered, withSources, server }: { ordered: boolean; withSources: boolean; server: string | undefined },
+  { ordered, withSources, inGroup, server }: Applying,
 ): Promise<Outcome[]> {
   const ids = arrayOf(messages.map(({ eventId }) => eventId));
   const topics = arrayOf(messages.map(({ topic }) => topic));
   const keys = arrayOf(messages.map(({ key }) => (ordered ? key : null)));
   const sources = withSources ? arrayOf(messages.map(sourceOf)) : null;
-  const { answers } = onlyOfSameServer(
-    await sql<MarkedRow & { answers: string }>`
-    SELECT inbox_apply_ordered(${consumer}::text, ${ids}::text::bytea[], ${topics}::text::text[],
-      ${keys}::text::bytea[], ${sources}::text::bytea[])::text AS answers,
-      (inbox_server() = ${server ?? null}::text)::text AS is_same_server`,
+  const { answers, server: found } = only(
+    await identified<{ answers: string; server: string | null }>`
+    SELECT answers::text, server, xid, pid
+    FROM idem_begin_messages(${consumer}::text, ${ids}::text::bytea[], ${topics}::text::text[],
+      ${keys}::text::bytea[], ${sources}::text::bytea[], ${String(inGroup)}::text::boolean)`,
   );
+  if (server !== undefined && found !== server) {
+    throw new OtherServer();
+  }
   return (answers.slice(1, -1).split(',') as (keyof typeof OUTCOMES)[]).map((answer) => OUTCOMES[answer]);
 }
 
@@ -173,19 +183,6 @@ function letterOf(topic: string, row: LetterRow): Message {
 function sourceOf(message: Message): Buffer | null {
   const given = message.header('ce_id');
   return given && message.eventId?.equals(given) === false ? null : message.header('ce_source');
-}
-
-/** An array's literal, which the server reads faster than JSON. */
-export function arrayOf(elements: readonly (Buffer | string | null)[]): string {
-  return `{${elements.map(elementOf).join(',')}}`;
-}
-
-function elementOf(element: Buffer | string | null): string {
-  if (element === null) {
-    return 'NULL';
-  }
-  const text = typeof element === 'string' ? element : `\\x${element.toString('hex')}`;
-  return `"${text.replace(/["\\]/g, '\\$&')}"`;
 }
 
 /** In ASCII, which every database can store. */

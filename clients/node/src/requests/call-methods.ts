@@ -114,14 +114,15 @@ export interface ScheduledCall<Tx, Context, Result> {
    *   tenants, begin it with the tenant, or one tenant's call is taken for a repeat of another's, and is never made.
    *   Don't rename a principal that is in use, or its calls can be made again.
    * @param key - Identifies the call among those of the principal, such as the order's id.
-   * @param rest - The context, and then optionally `{ delay }`, a {@link Duration} until the call is due. The context
+   * @param rest - The context, and then optionally `{ delay }`, which says when the call is due. The context
    *   is a plain object with all that the callbacks need, by default `{}`. Operators can read it, so keep secrets out
    *   of it.
    * @returns `true`, or `false` if this principal and key have been scheduled before, in which case nothing changes.
    * @throws A {@link Misuse} if `tx` is not in a transaction, an option is unknown, or the context has a getter that
    *   JSON would leave out.
    * @throws A `TypeError` if the context is no JSON object, or has a member `call_key`.
-   * @throws A `RangeError` if the context holds `NaN`, an infinity, a NUL or half of a surrogate pair.
+   * @throws A `RangeError` if the context holds `NaN`, an infinity, a NUL or half of a surrogate pair, or if `delay`
+   *   is neither a duration nor a valid `Date`. In an inbox's handler, that makes the message a dead letter.
    * @throws The database's error if the principal and key belong to another operation, or the error of `prepare`.
    *
    * @example A reminder
@@ -140,11 +141,12 @@ export interface ScheduledCall<Tx, Context, Result> {
       Context,
       {
         /**
-         * How long to wait before the call is due, up to 100 years.
+         * How long to wait before the call is due, up to 100 years, or a point in time, which the database compares
+         * with its own clock. A negative duration, or a time in the past, makes it due at once.
          *
          * @defaultValue None, so that it is due at the commit.
          */
-        delay?: Duration;
+        delay?: Duration | Date;
       }
     >
   ): Promise<boolean>;
@@ -171,6 +173,11 @@ export interface ScheduledCall<Tx, Context, Result> {
   /**
    * Makes due calls until the signal aborts: scheduled calls, and those that a request has left unfinished. Run it for
    * each kind of call, in one process or in several.
+   *
+   * It passes over the calls of another {@link CallOptions.namespace | namespace}, and logs that once.
+   *
+   * If `unknown` fails, that call stays as it was, shows as failing, and is tried again after 5 seconds. The wait
+   * doubles up to ten minutes, and other calls go on meanwhile.
    *
    * The worker has no tenant until your code sets one. With row-level security or a schema for each tenant, `settle`
    * and `unknown` must set it themselves, or they may silently change no row. See `docs/tenants.md`.
@@ -233,11 +240,11 @@ export interface ScheduledCall<Tx, Context, Result> {
    * @param limit - The most calls to handle. The default is 100.
    * @param options - A time limit.
    * @throws A {@link Misuse} before the first call, if an option is unknown, or if idem's SQL in the database is too
-   *   old for this package.
+   *   old for this package. Also at the end, if calls of another namespace are due.
    * @throws A programming error in {@link CallOptions.send | send}, as soon as that attempt has ended. Any errors of
    *   earlier calls are then logged.
-   * @throws An `AggregateError` at the end, with an error for each call that could not be handled. To get past such a
-   *   call, it needs a second connection. A call that merely gets no answer is no error.
+   * @throws An `AggregateError` at the end, with an error for each call that could not be handled. A call that merely
+   *   gets no answer is no error.
    *
    * @example
    * ```ts
@@ -256,7 +263,7 @@ export interface ScheduledCall<Tx, Context, Result> {
    *   {@link Attempt.unknownSince} tells how long the outcome has been unknown. For a scheduled call that the provider
    *   does not find, always return `null`, since a refusal would end the call unsent.
    * @param options - A time limit. With one, the calls are taken in random order, so that each gets its turn.
-   * @throws A {@link Misuse} for an unknown option.
+   * @throws A {@link Misuse} for an unknown option, and at the end if calls of another namespace are UNKNOWN.
    * @throws An `AggregateError` at the end, with an error for each call for which `ask` or storing the result has
    *   failed.
    * @throws An {@link Unavailable} if the database is down at the start.
@@ -296,8 +303,7 @@ export interface RecoveryOptions {
  */
 export interface WorkOptions<Context, Result> {
   /**
-   * How many calls may be open at once. None holds a connection during `send`, so the pool can be much smaller. To get
-   * past a call that fails, `work` needs a second connection.
+   * How many calls may be open at once. None holds a connection during `send`, so the pool can be much smaller.
    *
    * @defaultValue `1`
    */

@@ -14,6 +14,7 @@ export class Pace {
   #pauseMs = 0; // 0: full speed
   #unanswered = 0; // like failures, but with the calls that had failed before
   #streaks = 0; // of unanswered calls, since the worker last found nothing due
+  #answers = 0; // since the last claim
 
   constructor(
     private readonly operation: string,
@@ -30,6 +31,13 @@ export class Pace {
    */
   get takesNewest(): boolean {
     return this.#unanswered >= FAILURES_TO_SLOW_DOWN || this.#streaks > 1;
+  }
+
+  /** The most calls for it: one more than were just answered, so that an outage meets few of them. */
+  beginClaim(): number {
+    const most = this.#unanswered > 0 ? 1 : this.#answers + 1;
+    this.#answers = 0;
+    return most;
   }
 
   noteIdle(): void {
@@ -68,6 +76,7 @@ export class Pace {
     }
     this.#failures = 0;
     this.#unanswered = 0;
+    this.#answers += 1;
     this.#pauseFor(0);
   }
 

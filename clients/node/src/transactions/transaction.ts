@@ -22,10 +22,13 @@ import { enclosed, only, type Sql } from './sql.js';
 
 const ABORTED = '25P02';
 
-/** Read along with the first statement, which saves a round trip.  It also lets the warnings of COMMIT through. */
-const IDENTITY = `pg_current_xact_id_if_assigned()::text AS xid, pg_backend_pid()::text AS pid,
-  CASE current_setting('client_min_messages') WHEN 'error' THEN set_config('client_min_messages', 'warning', true) END`;
-const VERIFY = enclosed('SELECT ', [IDENTITY], '');
+/** Lets the warnings of COMMIT through. */
+const SHOW_WARNINGS = "set_config('client_min_messages', 'warning', true)";
+const XID = 'pg_current_xact_id_if_assigned()::text AS xid';
+/** Read along with a first statement whose function does not return it. */
+const IDENTITY = `${XID}, pg_backend_pid()::text AS pid,
+  CASE current_setting('client_min_messages') WHEN 'error' THEN ${SHOW_WARNINGS} END`;
+const VERIFY = enclosed('SELECT ', [`${XID}, ${SHOW_WARNINGS}`], '');
 
 interface Identity {
   xid: string | null;
@@ -51,13 +54,21 @@ export class Transaction<Tx> {
     this.#commitsBefore = connection.commits;
   }
 
-  readonly sql: Sql = async <Row>(strings: TemplateStringsArray, ...values: (string | null)[]) => {
-    if (this.#xid !== null || !strings[0]?.trimStart().startsWith('SELECT')) {
-      return this.send<Row>(strings, ...values);
-    }
-    const rows = await this.connection.inspect(() => this.send<Row & Identity>(identified(strings), ...values));
+  /** Null until it has written something. */
+  get xid(): string | null {
+    return this.#xid;
+  }
+
+  readonly sql: Sql = (strings, ...values) =>
+    this.#xid === null && strings[0]?.trimStart().startsWith('SELECT')
+      ? this.identified(withIdentity(strings), ...values)
+      : this.send(strings, ...values);
+
+  /** For a statement that returns xid and pid.  It also checks that a callback has left the transaction open. */
+  readonly identified: Sql = async <Row>(strings: TemplateStringsArray, ...values: (string | null)[]) => {
+    const rows = await this.connection.inspect(() => this.send<Row & Identity>(strings, ...values));
     if (rows[0]) {
-      this.#xid = rows[0].xid;
+      this.#noteXid(rows[0].xid);
       this.connection.watchdog.pid = Number(rows[0].pid);
     }
     return rows;
@@ -77,19 +88,23 @@ export class Transaction<Tx> {
 
   /** Runs one of the application's callbacks, which must leave the transaction open. */
   async call<Rest extends unknown[], T>(callback: (tx: Tx, ...rest: Rest) => T, ...rest: Rest): Promise<Awaited<T>> {
-    const result = await this.#call(callback, ...rest);
+    const result = await this.callUnverified(callback, ...rest);
     await this.#verify();
     return result;
   }
 
   async callEach<Item>(callback: (tx: Tx, item: Item) => unknown, items: Item[]): Promise<void> {
     for (const item of items) {
-      await this.#call(callback, item);
+      await this.callUnverified(callback, item);
     }
     await this.#verify();
   }
 
-  async #call<Rest extends unknown[], T>(callback: (tx: Tx, ...rest: Rest) => T, ...rest: Rest): Promise<Awaited<T>> {
+  /** Unless the transaction is rolled back, an identified statement has to follow. */
+  async callUnverified<Rest extends unknown[], T>(
+    callback: (tx: Tx, ...rest: Rest) => T,
+    ...rest: Rest
+  ): Promise<Awaited<T>> {
     const result = await this.guard.run(this.scope, () => callback(this.handle, ...rest));
     requireExecuted(result);
     return result;
@@ -97,10 +112,14 @@ export class Transaction<Tx> {
 
   async #verify(): Promise<void> {
     // It fails if the callback hid an error, or lost the session.
-    const { xid } = only(await this.send<Identity>(VERIFY));
-    if (xid !== this.#xid) {
+    this.#noteXid(only(await this.send<Pick<Identity, 'xid'>>(VERIFY)).xid);
+  }
+
+  #noteXid(xid: string | null): void {
+    if (this.guard.active && xid !== this.#xid) {
       throw safeToLog(new Error('a callback rolled back'));
     }
+    this.#xid = xid;
     this.guard.active = false;
   }
 
@@ -167,7 +186,7 @@ export function requireExecuted(result: unknown): void {
   }
 }
 
-function identified(strings: readonly string[]): TemplateStringsArray {
+function withIdentity(strings: readonly string[]): TemplateStringsArray {
   return enclosed(`SELECT statement.*, ${IDENTITY} FROM (`, strings, ') AS statement');
 }
 

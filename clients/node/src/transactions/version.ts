@@ -3,7 +3,7 @@
 import { Misuse } from '../common/faults.js';
 import type { Sql } from './sql.js';
 
-const OLDEST_SQL = '0.16.0';
+const OLDEST_SQL = '0.17.0';
 
 /** The database needs an update, which is no fault of a record or a message. */
 export class OutdatedSql extends Misuse {}

@@ -38,13 +38,19 @@ def require_server(expected: str | None, found: str) -> None:
         raise OtherServer
 
 
-async def call_bounded(transaction: Transaction, call: str, server: str | None, **values: object) -> Any:
+@contextmanager
+def reporting_blocked() -> Iterator[None]:
     try:
-        (row,) = await transaction.query(BOUNDED.format(call), **values)
+        yield
     except Exception as error:
         if sqlstate_of(error) == LOCK_NOT_AVAILABLE:
             raise Blocked from error
         raise
+
+
+async def call_bounded(transaction: Transaction, call: str, server: str | None, **values: object) -> Any:
+    with reporting_blocked():
+        (row,) = await transaction.query(BOUNDED.format(call), **values)
     require_server(server, row.server)
     return row.answer
 

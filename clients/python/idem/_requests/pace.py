@@ -20,6 +20,7 @@ class Pace:
         self.next_try = 0.0
         self.unanswered = 0  # like failures, but with the calls that had failed before
         self.streaks = 0  # of unanswered calls, since the worker last found nothing due
+        self.answers = 0  # since the last claim
 
     def allows_call(self) -> bool:
         return time.monotonic() >= self.next_try
@@ -30,6 +31,12 @@ class Pace:
         After a first streak, as at the end of an outage, they get another chance, since their windows end first.
         """
         return self.unanswered >= FAILURES_TO_SLOW_DOWN or self.streaks > 1
+
+    def begin_claim(self) -> int:
+        """The most calls for it: one more than were just answered, so that an outage meets few of them."""
+        with self.lock:
+            most, self.answers = 1 if self.unanswered else self.answers + 1, 0
+        return most
 
     def note_idle(self) -> None:
         with self.lock:
@@ -67,6 +74,7 @@ class Pace:
             if self.pause:
                 log.info('%s: a call has had an answer; back at full speed', self.operation)
             self.failures = self.unanswered = 0
+            self.answers += 1
             self._pause_for(0)
 
     def _count_unanswered(self) -> None:

@@ -26,7 +26,7 @@ import org.springframework.jdbc.core.JdbcTemplate;
  */
 public final class Event {
     private static final String EMIT = """
-        SELECT outbox_emit(?::text, ?::text, ?::text, ?::jsonb, ?::jsonb, ?::text, ?::text, ?::text, ?::bytea,
+        SELECT idem_write_event(?::text, ?::text, ?::text, ?::jsonb, ?::jsonb, ?::text, ?::text, ?::text, ?::bytea,
             ?::boolean)""";
 
     private final String topic;

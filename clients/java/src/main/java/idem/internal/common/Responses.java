@@ -43,9 +43,13 @@ public final class Responses {
 
     /** Of a row with the columns status, headers and body. */
     public static Response of(ResultSet row) throws SQLException {
-        String[][] pairs = Json.read(row.getString("headers"), String[][].class);
         return new Response(row.getInt("status"), Objects.requireNonNullElse(row.getBytes("body"), new byte[0]),
-            Arrays.stream(pairs).map(pair -> Map.entry(pair[0], pair[1])).toList());
+            headersOf(row).toList());
+    }
+
+    private static Stream<Map.Entry<String, String>> headersOf(ResultSet row) throws SQLException {
+        String[][] pairs = Json.read(row.getString("headers"), String[][].class);
+        return Arrays.stream(pairs).map(pair -> Map.entry(pair[0], pair[1]));
     }
 
     /** The headers that are stored, as JSON. A cookie is a credential, so only the first response has it. */
@@ -55,10 +59,10 @@ public final class Responses {
         return Storable.json("the response's headers", Json.text(pairs));
     }
 
-    /** The first response, which is the stored one with the cookies of the original. */
-    public static Response withCookies(Response stored, Response original) {
+    /** The first response, which has the headers of this row, and its own cookies. */
+    public static Response withStoredHeaders(Response original, ResultSet row) throws SQLException {
         Stream<Map.Entry<String, String>> cookies = original.headers().stream().filter(Responses::isCookie);
-        return new Response(stored.status(), stored.body(), Stream.concat(stored.headers().stream(), cookies).toList());
+        return new Response(original.status(), original.body(), Stream.concat(headersOf(row), cookies).toList());
     }
 
     /** Such a response is not stored, or the retry would get it again. */

@@ -1,7 +1,5 @@
 package idem.internal.inbox;
 
-import static idem.internal.inbox.LockWaits.ANSWER;
-
 import idem.Inbox.Outcome;
 import idem.Message;
 import idem.internal.transactions.Transaction;
@@ -12,7 +10,8 @@ import java.util.stream.IntStream;
 
 /** The statements that store the ids of messages, and tell which of them are to be applied. */
 final class InboxStatements {
-    private static final String APPLY = "inbox_apply_ordered(?::text, ?::bytea[], ?::text[], ?::bytea[], ?::bytea[])";
+    private static final String APPLY =
+        "SELECT * FROM idem_begin_messages(?::text, ?::bytea[], ?::text[], ?::bytea[], ?::bytea[], ?::boolean)";
     private static final String HOLD =
         "inbox_hold(?::text, ?::text, ?::integer, ?::bigint, ?::bytea, ?::bytea, ?::bytea, ?::bytea[], ?::text[])";
     private static final String REDO = "SELECT inbox_redo(?::bytea, ?::bytea)";
@@ -38,8 +37,8 @@ final class InboxStatements {
         if (messages.isEmpty()) {
             return List.of();
         }
-        List<String> answers = waits.selectFirst(transaction, APPLY,
-            (row, _) -> List.of((String[]) row.getArray(ANSWER).getArray()), plan.consumer(),
+        List<String> answers = waits.queryFirst(transaction, APPLY,
+            (row, _) -> List.of((String[]) row.getArray("answers").getArray()), plan.consumer(),
             messages.stream().map(Message::eventId).toArray(byte[][]::new),
             messages.stream().map(Message::topic).toArray(String[]::new),
             messages.stream().map(message -> areOrdered ? message.key() : null).toArray(byte[][]::new),

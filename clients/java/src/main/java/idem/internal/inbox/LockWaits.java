@@ -8,9 +8,11 @@ import java.sql.SQLException;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicReference;
+import java.util.function.Supplier;
 import org.apache.commons.logging.LogFactory;
 import org.springframework.dao.DataAccessException;
 import org.springframework.jdbc.core.RowMapper;
+import org.springframework.util.ObjectUtils;
 
 /** Calls the functions that can wait for another member's transaction. In consume, that wait is bounded. */
 public final class LockWaits {
@@ -51,14 +53,25 @@ public final class LockWaits {
         wasBlocked = true;
     }
 
+    /** For a statement that identifies its transaction, and bounds its own wait if its last parameter is true. */
+    <T> T queryFirst(Transaction transaction, String sql, RowMapper<T> mapper, Object... values)
+            throws InterruptedException {
+        Supplier<OnServer<T>> query = () -> transaction.queryIdentified(sql, onServer(mapper),
+            ObjectUtils.addObjectToArray(values, bounded)).getFirst();
+        OnServer<T> found = bounded ? reportingBlocker(transaction, query) : query.get();
+        if (caller.isLane()) {
+            caller.requireServer(found.server());
+        }
+        return found.answer();
+    }
+
     /** Like {@link #select}, for a message's first statement. In a lane, it also checks which server has answered. */
     <T> T selectFirst(Transaction transaction, String expression, RowMapper<T> mapper, Object... values)
             throws InterruptedException {
         if (!caller.isLane()) {
             return select(transaction, expression, mapper, values);
         }
-        OnServer<T> found = select(transaction, "inbox_server() AS server, " + expression,
-            (row, n) -> new OnServer<>(row.getString("server"), mapper.mapRow(row, n)), values);
+        OnServer<T> found = select(transaction, "inbox_server() AS server, " + expression, onServer(mapper), values);
         caller.requireServer(found.server());
         return found.answer();
     }
@@ -68,12 +81,20 @@ public final class LockWaits {
         if (!bounded) {
             return transaction.queryOne("SELECT " + expression + " AS answer", mapper, values);
         }
+        return reportingBlocker(transaction, () -> transaction.queryOne(BOUNDED.formatted(expression), mapper, values));
+    }
+
+    private static <T> RowMapper<OnServer<T>> onServer(RowMapper<T> mapper) {
+        return (row, n) -> new OnServer<>(row.getString("server"), mapper.mapRow(row, n));
+    }
+
+    private <T> T reportingBlocker(Transaction transaction, Supplier<T> query) {
         var blocker = new AtomicReference<Integer>();
         Future<?> search = wasBlocked
             ? shared.timers().schedule(() -> findBlocker(transaction, blocker), ASK_AFTER_MILLIS, TimeUnit.MILLISECONDS)
             : null;
         try {
-            return transaction.queryOne(BOUNDED.formatted(expression), mapper, values);
+            return query.get();
         } catch (DataAccessException error) {
             wasBlocked = "55P03".equals(Fault.sqlState(error));
             throw wasBlocked ? new Blocked(blocker.get(), error) : error;

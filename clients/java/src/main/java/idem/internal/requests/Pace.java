@@ -22,6 +22,7 @@ public final class Pace {
     private long failures;      // since the last answer, without those of calls that had failed before
     private long unanswered;    // since the last answer, with those
     private long streaks;       // since the last time that no call was due
+    private int answers;        // since the last claim
     private long pause;         // 0: full speed
     private long pausedAt;
 
@@ -40,6 +41,13 @@ public final class Pace {
      */
     public synchronized boolean takesNewest() {
         return unanswered >= STREAK_LENGTH || streaks >= 2;
+    }
+
+    /** The most calls for it: one more than were just answered, so that an outage meets few of them. */
+    public synchronized int beginClaim() {
+        int most = unanswered > 0 || pause != 0 ? 1 : answers + 1;
+        answers = 0;
+        return most;
     }
 
     public synchronized void noteNothingDue() {
@@ -81,6 +89,7 @@ public final class Pace {
         }
         failures = 0;
         unanswered = 0;
+        answers++;
         pauseFor(0);
     }
 

@@ -8,7 +8,7 @@ import idem.Misuse;
  */
 public final class VersionCheck {
     /** It is not the package's own version. Raise it when the package relies on something newer. */
-    public static final String OLDEST_SQL = "0.16.0";
+    public static final String OLDEST_SQL = "0.17.0";
 
     /** It reads both forms, in every release, and needs none of idem's rights. It finds nothing if idem is absent. */
     private static final String INSTALLED = """
