@@ -2,8 +2,9 @@
 # The JavaScript libraries of the tests, "libraries node" and "libraries orm", and the build of the TypeScript
 # package.  test/lib.sh sources it.
 
-# Clients for Kafka and PostgreSQL, a migration tool and a job queue to compare with, beside those that examples name.
-NODE_CLIENTS=(kafkajs@2.2.4 knex@3.3.0 @opentelemetry/sdk-trace-node@2.12.2 pg-boss@12.45.0 postgres@4.4.0)
+# Clients for Kafka and PostgreSQL, a migration tool and job queues to compare with, beside those that examples name.
+NODE_CLIENTS=(graphile-worker@0.18.1 kafkajs@2.2.4 knex@3.3.0 @opentelemetry/sdk-trace-node@2.12.2 pg-boss@12.45.0
+	postgres@4.4.0)
 
 # A package.json takes no comments, so these are the reasons for its pins that are not the latest release:
 #	typescript			TypeDoc and typescript-eslint take nothing newer than 6.0
