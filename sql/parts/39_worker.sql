@@ -89,7 +89,7 @@ COMMENT ON FUNCTION idem.has_foreign_call IS 'internal: whether a call of anothe
 --	newest			true: takes them in the order of idem_claim_newest
 --	wait_in_copy	true: in place of the error 55000, copy_reason is the answer of idem_copy_reason
 --
--- xid and pid are for the packages: see 76_packages.sql.
+-- xid and pid are for the packages, as in 76_packages.sql.
 --
 -- Raises 22004, 22023, 25006, 55000 as idem_claim_stale does, and 40001 at any isolation level.
 CREATE OR REPLACE FUNCTION @extschema@.idem_claim_calls(

@@ -32,16 +32,17 @@ BEGIN;
 SELECT outcome, idempotency_key, xid = pg_current_xact_id()::text, pid = pg_backend_pid(),
 	context = jsonb_build_object('cents', 5, 'call_key', idem_call_key('live', 42, 'pay', sha256('')))
 FROM idem_begin_request('42', '"pay"', 'payment', NULL, NULL, NULL, 'exact', NULL, NULL, NULL,
-	'live', '1 min', '1 day', '{"cents": 5}');
+		'live', '1 min', '1 day', '{"cents": 5}'),
+	json_to_record(answer::json) AS member (outcome text, idempotency_key text, xid text, pid integer);
 SHOW client_min_messages;
 SELECT attempt, pg_current_xact_id() AS claim_xid FROM idem.idempotency WHERE idempotency_key = 'pay' \gset
 COMMIT;
 SET client_min_messages = warning;
 
 -- Each call of a claim has to be confirmed.
-SELECT count(*) FROM idem_confirm_calls('{42}', '{pay}', ARRAY[:attempt]);
+SELECT count(*) FROM idem_confirm_calls('{42}', '{pay}', ARRAY[:attempt]::text);
 \set VERBOSITY sqlstate
-SELECT count(*) FROM idem_confirm_calls('{42,42}', '{pay,absent}', ARRAY[:attempt, :attempt]);
+SELECT count(*) FROM idem_confirm_calls('{42,42}', '{pay,absent}', ARRAY[:attempt, :attempt]::text);
 \set VERBOSITY default
 
 -- A hold is at least as long as the lease, and does nothing if the window would then be over.
@@ -52,10 +53,10 @@ SELECT yielded, unknown_reason, lease_expires_at >= claimed_at + '1 h'
 FROM idem.idempotency WHERE idempotency_key = 'pay';
 
 -- In another transaction than the one that it names, the completion stores nothing.
-SELECT headers, xid FROM idem_end_request(:'claim_xid', '42', 'pay', :attempt, 201, 'paid', '{"A": "b"}');
+SELECT idem_end_request(:'claim_xid', '42', 'pay', :'attempt', '201', 'paid', '{"A": "b"}')::jsonb - 'pid';
 SELECT state FROM idem.idempotency WHERE idempotency_key = 'pay';
-SELECT headers, xid IS NOT NULL FROM idem_end_request(NULL, '42', 'pay', :attempt, 201, 'paid', '{"A": "b"}');
-SELECT outcome, status, convert_from(body, 'UTF8'), xid
+SELECT idem_end_request(NULL, '42', 'pay', :'attempt', '201', 'paid', '{"A": "b"}')::jsonb -> 'headers';
+SELECT answer::jsonb - 'pid' - 'resource_id', convert_from(body, 'UTF8')
 FROM idem_begin_request('42', 'pay', 'payment', NULL, NULL, NULL, 'exact', NULL, NULL, NULL,
 	'live', '1 min', '1 day', '{}');
 
@@ -77,9 +78,10 @@ SELECT pg_temp.refused($$SELECT idem_schedule_call('42', 'never', 'sms', NULL, N
 -- A member of a group learns the server's mark, and its effect has the application's own lock_timeout.
 BEGIN;
 SET LOCAL lock_timeout = '7s';
-SELECT answers, server = inbox_server(), xid = pg_current_xact_id()::text
-FROM idem_begin_messages('wallet', '{a,a}', '{t,t}', '{k,k}', NULL, true);
+SELECT outcomes, server = inbox_server(), xid = pg_current_xact_id()::text
+FROM json_to_record(idem_begin_messages('wallet', '{a,a}', '{t,t}', '{k,k}', NULL, 'true')::json)
+	AS member (outcomes text[], server text, xid text);
 SHOW lock_timeout;
 COMMIT;
-SELECT answers, server FROM idem_begin_messages('wallet', '{a}', '{t}', '{k}', NULL, false);
+SELECT idem_begin_messages('wallet', '{a}', '{t}', '{k}', NULL, 'false')::jsonb - 'pid';
 TRUNCATE idem.idempotency, idem.inbox;

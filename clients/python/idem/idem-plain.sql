@@ -2593,7 +2593,7 @@ COMMENT ON FUNCTION idem.has_foreign_call IS 'internal: whether a call of anothe
 --	newest			true: takes them in the order of idem_claim_newest
 --	wait_in_copy	true: in place of the error 55000, copy_reason is the answer of idem_copy_reason
 --
--- xid and pid are for the packages: see 76_packages.sql.
+-- xid and pid are for the packages, as in 76_packages.sql.
 --
 -- Raises 22004, 22023, 25006, 55000 as idem_claim_stale does, and 40001 at any isolation level.
 CREATE OR REPLACE FUNCTION "public".idem_claim_calls(
@@ -7564,8 +7564,10 @@ EXECUTE $idem_file$
 -- is one call, without overloads or defaults, and the rest is in PL/pgSQL, which keeps its plans.  The manual leaves
 -- them out.  Like any function, each has to serve the last release's packages.
 --
--- Those that can begin a transaction also return xid and pid.  By the first, a package notices that a callback has
--- ended the transaction, and by the second it asks about a silent connection, also behind a pooler.
+-- To plan a cast, or a column of the result, costs more than to convert the value here.  So those that can begin a
+-- transaction take text, and answer with the text of a JSON object.  Two of its members are xid and pid.  By the first,
+-- a package notices that a callback has ended the transaction, and by the second it asks about a silent connection,
+-- also behind a pooler.
 --
 
 -- It also lets the warnings of this transaction's COMMIT through, one of which says that the standby may lack it.
@@ -7581,12 +7583,12 @@ COMMENT ON FUNCTION idem.transaction_id IS 'internal: the id of this transaction
 --
 --	request_hash	the application's own, in place of that of the content, which with a path includes method and path
 --	namespace		adds call_key to call_context
+--
+-- If run is true, the answer names the attempt.  If not, it has the response, except for its body.
 CREATE OR REPLACE FUNCTION "public".idem_begin_request(principal text, key text, operation text,
-	method text, path text, content bytea, mode text, request_hash bytea, also_accept bytea[], retention interval,
-	namespace text, call_timeout interval, dedup_window interval, call_context jsonb,
-	OUT outcome text, OUT run boolean, OUT changed boolean, OUT principal_id text, OUT idempotency_key text,
-	OUT attempt bigint, OUT resource_id uuid, OUT context jsonb, OUT status integer, OUT headers jsonb, OUT body bytea,
-	OUT xid text, OUT pid integer)
+	method text, path text, content bytea, mode text, request_hash bytea, also_accept text, retention text,
+	namespace text, call_timeout text, dedup_window text, call_context text,
+	OUT answer text, OUT context jsonb, OUT body bytea)
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
@@ -7601,59 +7603,56 @@ BEGIN
 	ELSE
 		request_hash := sha256('');
 	END IF;
+	context := call_context::jsonb;
 	IF namespace IS NOT NULL THEN
-		call_context := idem.with_call_key(call_context, namespace, principal, key, request_hash);
+		context := idem.with_call_key(context, namespace, principal, key, request_hash);
 	END IF;
 
-	claim := idem.bound_claim(principal, key, request_hash, operation, call_timeout, dedup_window, call_context,
-		also_accept, retention);
-	outcome := claim.outcome;
-	run := claim.run;
-	changed := claim.changed;
-	resource_id := claim.resource_id;
-	IF run THEN
-		principal_id := principal;
-		idempotency_key := idem.bound_key(key);
-		attempt := claim.attempt;
+	claim := idem.bound_claim(principal, key, request_hash, operation, call_timeout::interval, dedup_window::interval,
+		context, also_accept::bytea[], retention::interval);
+	IF claim.run THEN
 		context := claim.context;
+		answer := json_build_object('run', true, 'outcome', claim.outcome, 'resource_id', claim.resource_id,
+			'principal_id', principal, 'idempotency_key', idem.bound_key(key), 'attempt', claim.attempt,
+			'xid', idem.transaction_id(), 'pid', pg_backend_pid())::text;
 	ELSE
-		status := claim.status;
-		headers := claim.headers;
+		context := NULL;
 		body := claim.body;
+		answer := json_build_object('run', false, 'is_newly_unknown', claim.outcome = 'UNKNOWN' AND claim.changed,
+			'resource_id', claim.resource_id, 'status', claim.status, 'headers', claim.headers,
+			'xid', idem.transaction_id(), 'pid', pg_backend_pid())::text;
 	END IF;
-	xid := idem.transaction_id();
-	pid := pg_backend_pid();
 END
 $$;
 COMMENT ON FUNCTION "public".idem_begin_request IS 'for the packages: hashes a request, and claims its key';
 
--- Stores a response as idem_complete does, and returns its headers as they are stored.  If claim_xid is given, and this
--- is another transaction, it stores nothing.
-CREATE OR REPLACE FUNCTION "public".idem_end_request(claim_xid text, principal text, key text, attempt bigint,
-	status integer, body bytea, given_headers jsonb, OUT headers jsonb, OUT xid text, OUT pid integer)
+-- Stores a response as idem_complete does, and answers with the headers as they are stored.  If claim_xid is given, and
+-- this is another transaction, it stores nothing.
+CREATE OR REPLACE FUNCTION "public".idem_end_request(claim_xid text, principal text, key text, attempt text,
+	status text, body bytea, headers text) RETURNS text
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
+DECLARE
+	stored	pg_catalog.jsonb;
 BEGIN
 	IF claim_xid IS NULL OR claim_xid = pg_current_xact_id_if_assigned()::text THEN
-		headers := (idem.fast_complete(principal, key, attempt, status, body, given_headers, NULL)).headers;
+		stored := (idem.fast_complete(principal, key, attempt::bigint, status::integer, body, headers::jsonb,
+			NULL)).headers;
 	END IF;
-	xid := idem.transaction_id();
-	pid := pg_backend_pid();
+	RETURN json_build_object('headers', stored, 'xid', idem.transaction_id(), 'pid', pg_backend_pid())::text;
 END
 $$;
 COMMENT ON FUNCTION "public".idem_end_request IS 'for the packages: stores a response in the claim''s transaction';
 
 -- idem_confirm for all calls of one claim, which are sent only if it succeeds for each.
-CREATE OR REPLACE FUNCTION "public".idem_confirm_calls(principals text[], keys text[], attempts bigint[],
-	OUT xid text, OUT pid integer)
+CREATE OR REPLACE FUNCTION "public".idem_confirm_calls(principals text, keys text, attempts text) RETURNS text
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-	FOR n IN 1 .. cardinality(attempts) LOOP
-		PERFORM idem.bound_confirm(principals[n], keys[n], attempts[n]);
+	FOR n IN 1 .. cardinality(attempts::bigint[]) LOOP
+		PERFORM idem.bound_confirm((principals::text[])[n], (keys::text[])[n], (attempts::bigint[])[n]);
 	END LOOP;
-	xid := idem.transaction_id();
-	pid := pg_backend_pid();
+	RETURN json_build_object('xid', idem.transaction_id(), 'pid', pg_backend_pid())::text;
 END
 $$;
 COMMENT ON FUNCTION "public".idem_confirm_calls IS 'for the packages: confirms the calls of one claim';
@@ -7709,29 +7708,31 @@ CREATE OR REPLACE FUNCTION "public".idem_write_event(topic text, key text, event
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp;
 COMMENT ON FUNCTION "public".idem_write_event IS 'for the packages: writes an event';
 
--- Stores the ids of messages, as inbox_apply_ordered does.
+-- Stores the ids of messages, as inbox_apply_ordered does, and answers with its outcomes.
 --
 --	in_group	true for a member of a consumer group.  It waits only 200 ms for another member, which may have frozen
---				with the same message in its transaction, and is told the answer of inbox_server
-CREATE OR REPLACE FUNCTION "public".idem_begin_messages(consumer text, event_ids bytea[], topics text[],
-	keys bytea[], sources bytea[], in_group boolean, OUT answers text[], OUT server text, OUT xid text, OUT pid integer)
+--				with the same message in its transaction, and is told the result of inbox_server
+CREATE OR REPLACE FUNCTION "public".idem_begin_messages(consumer text, event_ids text, topics text, keys text,
+	sources text, in_group text) RETURNS text
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
 	own_timeout	pg_catalog.text;
 	bound		pg_catalog.text;
+	outcomes	pg_catalog.text[];
+	server		pg_catalog.text;
 BEGIN
-	IF in_group THEN
+	IF in_group = 'true' THEN
 		own_timeout := current_setting('lock_timeout');
 		bound := set_config('lock_timeout', '200ms', true);
 	END IF;
-	answers := idem.bound_apply_ordered(consumer, event_ids, topics, keys, sources);
-	IF in_group THEN
+	outcomes := idem.bound_apply_ordered(consumer, event_ids::bytea[], topics::text[], keys::bytea[], sources::bytea[]);
+	IF in_group = 'true' THEN
 		server := idem.bound_server();
 		bound := set_config('lock_timeout', own_timeout, true);
 	END IF;
-	xid := idem.transaction_id();
-	pid := pg_backend_pid();
+	RETURN json_build_object('outcomes', outcomes, 'server', server,
+		'xid', idem.transaction_id(), 'pid', pg_backend_pid())::text;
 END
 $$;
 COMMENT ON FUNCTION "public".idem_begin_messages IS 'for the packages: stores the ids of messages';

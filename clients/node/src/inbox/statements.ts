@@ -62,7 +62,7 @@ interface LetterRow extends MarkedRow {
  * 'dead', and must be passed to hold.  The statement identifies its transaction, and with inGroup bounds its own wait.
  */
 export async function apply(
-  identified: Sql,
+  ask: Sql,
   consumer: string,
   messages: Message[],
   { ordered, withSources, inGroup, server }: Applying,
@@ -71,16 +71,14 @@ export async function apply(
   const topics = arrayOf(messages.map(({ topic }) => topic));
   const keys = arrayOf(messages.map(({ key }) => (ordered ? key : null)));
   const sources = withSources ? arrayOf(messages.map(sourceOf)) : null;
-  const { answers, server: found } = only(
-    await identified<{ answers: string; server: string | null }>`
-    SELECT answers::text, server, xid, pid
-    FROM idem_begin_messages(${consumer}::text, ${ids}::text::bytea[], ${topics}::text::text[],
-      ${keys}::text::bytea[], ${sources}::text::bytea[], ${String(inGroup)}::text::boolean)`,
+  const { outcomes, server: found } = only(
+    await ask<{ outcomes: (keyof typeof OUTCOMES)[]; server: string | null }>`
+    SELECT idem_begin_messages(${consumer}, ${ids}, ${topics}, ${keys}, ${sources}, ${String(inGroup)}) AS answer`,
   );
   if (server !== undefined && found !== server) {
     throw new OtherServer();
   }
-  return (answers.slice(1, -1).split(',') as (keyof typeof OUTCOMES)[]).map((answer) => OUTCOMES[answer]);
+  return outcomes.map((outcome) => OUTCOMES[outcome]);
 }
 
 /** For new messages that a lost transaction may have applied.  The COMMIT raises ID010 if a repeat may do harm. */

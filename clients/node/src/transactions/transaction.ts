@@ -32,7 +32,7 @@ const VERIFY = enclosed('SELECT ', [`${XID}, ${SHOW_WARNINGS}`], '');
 
 interface Identity {
   xid: string | null;
-  pid: string;
+  pid: string | number;
 }
 
 export class Transaction<Tx> {
@@ -68,11 +68,23 @@ export class Transaction<Tx> {
   readonly identified: Sql = async <Row>(strings: TemplateStringsArray, ...values: (string | null)[]) => {
     const rows = await this.connection.inspect(() => this.send<Row & Identity>(strings, ...values));
     if (rows[0]) {
-      this.#noteXid(rows[0].xid);
-      this.connection.watchdog.pid = Number(rows[0].pid);
+      this.#identify(rows[0]);
     }
     return rows;
   };
+
+  /** Like identified, for one row whose column answer has the rest as JSON.  Gives the columns and the members. */
+  readonly ask: Sql = async <Row>(strings: TemplateStringsArray, ...values: (string | null)[]) => {
+    const row = only(await this.connection.inspect(() => this.send<{ answer: string }>(strings, ...values)));
+    const answer = { ...row, ...(JSON.parse(row.answer) as Row & Identity) };
+    this.#identify(answer);
+    return [answer];
+  };
+
+  #identify({ xid, pid }: Identity): void {
+    this.#noteXid(xid);
+    this.connection.watchdog.pid = Number(pid);
+  }
 
   async run<T>(body: (tx: this) => Promise<T>): Promise<T> {
     try {
@@ -100,7 +112,7 @@ export class Transaction<Tx> {
     await this.#verify();
   }
 
-  /** Unless the transaction is rolled back, an identified statement has to follow. */
+  /** Unless the transaction is rolled back, ask has to follow. */
   async callUnverified<Rest extends unknown[], T>(
     callback: (tx: Tx, ...rest: Rest) => T,
     ...rest: Rest

@@ -43,13 +43,18 @@ public final class Responses {
 
     /** Of a row with the columns status, headers and body. */
     public static Response of(ResultSet row) throws SQLException {
-        return new Response(row.getInt("status"), Objects.requireNonNullElse(row.getBytes("body"), new byte[0]),
-            headersOf(row).toList());
+        String[][] pairs = Json.read(row.getString("headers"), String[][].class);
+        return new Response(row.getInt("status"), bodyOf(row),
+            Arrays.stream(pairs).map(pair -> Map.entry(pair[0], pair[1])).toList());
     }
 
-    private static Stream<Map.Entry<String, String>> headersOf(ResultSet row) throws SQLException {
-        String[][] pairs = Json.read(row.getString("headers"), String[][].class);
-        return Arrays.stream(pairs).map(pair -> Map.entry(pair[0], pair[1]));
+    /** Of a reply with the status and the headers, whose row has the body. */
+    public static Response of(Reply reply, ResultSet row) throws SQLException {
+        return new Response(reply.number("status").intValue(), bodyOf(row), reply.headers());
+    }
+
+    private static byte[] bodyOf(ResultSet row) throws SQLException {
+        return Objects.requireNonNullElse(row.getBytes("body"), new byte[0]);
     }
 
     /** The headers that are stored, as JSON. A cookie is a credential, so only the first response has it. */
@@ -59,10 +64,11 @@ public final class Responses {
         return Storable.json("the response's headers", Json.text(pairs));
     }
 
-    /** The first response, which has the headers of this row, and its own cookies. */
-    public static Response withStoredHeaders(Response original, ResultSet row) throws SQLException {
+    /** The first response, which has the headers of this reply, and its own cookies. */
+    public static Response withStoredHeaders(Response original, Reply reply) {
         Stream<Map.Entry<String, String>> cookies = original.headers().stream().filter(Responses::isCookie);
-        return new Response(original.status(), original.body(), Stream.concat(headersOf(row), cookies).toList());
+        return new Response(original.status(), original.body(),
+            Stream.concat(reply.headers().stream(), cookies).toList());
     }
 
     /** Such a response is not stored, or the retry would get it again. */

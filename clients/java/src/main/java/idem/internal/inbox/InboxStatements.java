@@ -11,7 +11,7 @@ import java.util.stream.IntStream;
 /** The statements that store the ids of messages, and tell which of them are to be applied. */
 final class InboxStatements {
     private static final String APPLY =
-        "SELECT * FROM idem_begin_messages(?::text, ?::bytea[], ?::text[], ?::bytea[], ?::bytea[], ?::boolean)";
+        "SELECT idem_begin_messages(?::text, ?::text, ?::text, ?::text, ?::text, ?::text) AS answer";
     private static final String HOLD =
         "inbox_hold(?::text, ?::text, ?::integer, ?::bigint, ?::bytea, ?::bytea, ?::bytea, ?::bytea[], ?::text[])";
     private static final String REDO = "SELECT inbox_redo(?::bytea, ?::bytea)";
@@ -37,12 +37,11 @@ final class InboxStatements {
         if (messages.isEmpty()) {
             return List.of();
         }
-        List<String> answers = waits.queryFirst(transaction, APPLY,
-            (row, _) -> List.of((String[]) row.getArray("answers").getArray()), plan.consumer(),
+        List<String> answers = waits.askFirst(transaction, APPLY, plan.consumer(),
             messages.stream().map(Message::eventId).toArray(byte[][]::new),
             messages.stream().map(Message::topic).toArray(String[]::new),
             messages.stream().map(message -> areOrdered ? message.key() : null).toArray(byte[][]::new),
-            messages.stream().map(this::sourceOf).toArray(byte[][]::new));
+            messages.stream().map(this::sourceOf).toArray(byte[][]::new)).texts("outcomes");
         List<Outcome> outcomes = answers.stream().map(OUTCOMES::get).toList();
         List<Message> toHold = IntStream.range(0, messages.size()).filter(n -> outcomes.get(n) == Outcome.DEAD)
             .mapToObj(messages::get).toList();

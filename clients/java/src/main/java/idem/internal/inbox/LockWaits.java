@@ -1,6 +1,7 @@
 package idem.internal.inbox;
 
 import idem.internal.common.Fault;
+import idem.internal.common.Reply;
 import idem.internal.transactions.SharedState;
 import idem.internal.transactions.Transaction;
 import idem.internal.transactions.Watchdog;
@@ -54,15 +55,14 @@ public final class LockWaits {
     }
 
     /** For a statement that identifies its transaction, and bounds its own wait if its last parameter is true. */
-    <T> T queryFirst(Transaction transaction, String sql, RowMapper<T> mapper, Object... values)
-            throws InterruptedException {
-        Supplier<OnServer<T>> query = () -> transaction.queryIdentified(sql, onServer(mapper),
-            ObjectUtils.addObjectToArray(values, bounded)).getFirst();
-        OnServer<T> found = bounded ? reportingBlocker(transaction, query) : query.get();
+    Reply askFirst(Transaction transaction, String sql, Object... values) throws InterruptedException {
+        Supplier<Reply> query =
+            () -> transaction.ask(sql, (reply, _) -> reply, ObjectUtils.addObjectToArray(values, bounded));
+        Reply found = bounded ? reportingBlocker(transaction, query) : query.get();
         if (caller.isLane()) {
-            caller.requireServer(found.server());
+            caller.requireServer(found.text("server"));
         }
-        return found.answer();
+        return found;
     }
 
     /** Like {@link #select}, for a message's first statement. In a lane, it also checks which server has answered. */

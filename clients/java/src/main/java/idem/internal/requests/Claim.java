@@ -4,6 +4,7 @@ import idem.BadRequest;
 import idem.Request;
 import idem.Response;
 import idem.internal.common.Fault;
+import idem.internal.common.Reply;
 import idem.internal.common.Responses;
 import idem.internal.common.Storable;
 import idem.internal.common.Values;
@@ -16,8 +17,13 @@ import java.util.Objects;
 import java.util.UUID;
 import org.springframework.dao.DataAccessException;
 
-/** The result of a request's claim. It has a response if it does not run. */
-public record Claim(String outcome, boolean run, boolean changed, Owner owner, Response response) {
+/**
+ * The result of a request's claim. It has an owner if it runs, and otherwise a response.
+ *
+ * @param isNew whether it has inserted the record
+ * @param newlyUnknown the id of the resource, if this claim has made its record UNKNOWN
+ */
+public record Claim(Owner owner, boolean isNew, Response response, UUID newlyUnknown) {
     /** What only a claim for a call has. The context is JSON. */
     public record Terms(String namespace, Duration timeout, Duration dedupWindow, String context) {
         public static final Terms NONE = new Terms(null, null, null, null);
@@ -25,7 +31,7 @@ public record Claim(String outcome, boolean run, boolean changed, Owner owner, R
 
     private static final String CLAIM = """
         SELECT * FROM idem_begin_request(?::text, ?::text, ?::text, ?::text, ?::text, ?::bytea, ?::text, ?::bytea,
-            ?::bytea[], ?::interval, ?::text, ?::interval, ?::interval, ?::jsonb)""";
+            ?::text, ?::text, ?::text, ?::text, ?::text, ?::text)""";
 
     /** Only in this statement do errors about a key or a body concern the client's. */
     public static Claim take(Transaction transaction, String operation, RequestValues request, Terms terms) {
@@ -34,24 +40,32 @@ public record Claim(String outcome, boolean run, boolean changed, Owner owner, R
         Request.Mode mode = empty ? Request.Mode.RAW : request.mode();
         var target = Objects.requireNonNullElse(request.target(), new RequestValues.Target(null, null));
         try {
-            return transaction.queryIdentified(CLAIM, (row, _) -> of(row),
+            return transaction.ask(CLAIM, Claim::of,
                 request.principal(), request.key(), operation, target.method(), target.path(),
                 empty ? new byte[0] : request.body(), mode.name().toLowerCase(Locale.ROOT), request.hash(),
                 request.alsoAccept(), Values.interval(request.retention()), terms.namespace(),
-                Values.interval(terms.timeout()), Values.interval(terms.dedupWindow()), terms.context()).getFirst();
+                Values.interval(terms.timeout()), Values.interval(terms.dedupWindow()), terms.context());
         } catch (DataAccessException error) {
             throw asBadRequest(error);
         }
+    }
+
+    public boolean run() {
+        return owner != null;
     }
 
     public UUID resourceId() {
         return owner.resourceId();
     }
 
-    private static Claim of(ResultSet row) throws SQLException {
-        boolean run = row.getBoolean("run");
-        return new Claim(row.getString("outcome"), run, row.getBoolean("changed"), Owner.of(row),
-            run ? null : Responses.of(row));
+    private static Claim of(Reply reply, ResultSet row) throws SQLException {
+        if (!reply.isTrue("run")) {
+            UUID unknown = reply.isTrue("is_newly_unknown") ? UUID.fromString(reply.text("resource_id")) : null;
+            return new Claim(null, false, Responses.of(reply, row), unknown);
+        }
+        var owner = new Owner(reply.text("principal_id"), reply.text("idempotency_key"),
+            reply.number("attempt").longValue(), UUID.fromString(reply.text("resource_id")), row.getString("context"));
+        return new Claim(owner, "STARTED".equals(reply.text("outcome")), null, null);
     }
 
     /** A NUL or half of a surrogate pair can't reach the server, which checks everything else. */
