@@ -46,9 +46,9 @@ SELECT count(*) FROM idem_confirm_calls('{42,42}', '{pay,absent}', ARRAY[:attemp
 \set VERBOSITY default
 
 -- A hold is at least as long as the lease, and does nothing if the window would then be over.
-SELECT count(*) FROM idem_hold_call('42', 'pay', :attempt, 'timeout', '24 h', '1 min', '10 min');
+SELECT idem_hold_call('42', 'pay', :attempt, 'timeout', '24 h', '1 min', '10 min');
 SELECT yielded, unknown_reason FROM idem.idempotency WHERE idempotency_key = 'pay';
-SELECT count(*) FROM idem_hold_call('42', 'pay', :attempt, 'timeout', '1 min', '1 min', '10 min');
+SELECT idem_hold_call('42', 'pay', :attempt, 'timeout', '1 min', '1 min', '10 min');
 SELECT yielded, unknown_reason, lease_expires_at >= claimed_at + '1 h'
 FROM idem.idempotency WHERE idempotency_key = 'pay';
 

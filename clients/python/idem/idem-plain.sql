@@ -7658,9 +7658,10 @@ $$;
 COMMENT ON FUNCTION "public".idem_confirm_calls IS 'for the packages: confirms the calls of one claim';
 
 -- idem_defer for an attempt that has its answer, and goes on trying to store it for so long.  The delay replaces the
--- lease, so it is never shorter than the rest of that.  Nothing changes if it would leave no try within the window.
+-- lease, so it is never shorter than the rest of that.  Returns false, and changes nothing, if it would leave no
+-- try within the window.
 CREATE OR REPLACE FUNCTION "public".idem_hold_call(principal text, key text, attempt bigint, reason text,
-	trying_for interval, timeout interval, max_delay interval) RETURNS void
+	trying_for interval, timeout interval, max_delay interval) RETURNS boolean
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
@@ -7670,9 +7671,11 @@ BEGIN
 	key := idem.bound_key(key);
 	stored := idem.record_for_update(principal, key);
 	delay := greatest(trying_for, stored.lease_expires_at - clock_timestamp());
-	IF stored.dedup_until > clock_timestamp() + delay + timeout THEN
-		PERFORM idem.defer_call(principal, key, attempt, reason, delay, max_delay, false);
+	IF (stored.dedup_until > clock_timestamp() + delay + timeout) IS NOT TRUE THEN
+		RETURN false;
 	END IF;
+	PERFORM idem.defer_call(principal, key, attempt, reason, delay, max_delay, false);
+	RETURN true;
 END
 $$;
 COMMENT ON FUNCTION "public".idem_hold_call IS 'for the packages: keeps other workers from a call that is answered';
