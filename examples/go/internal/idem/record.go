@@ -31,7 +31,9 @@ type Attempt struct {
 }
 
 // attemptColumns are the columns that Attempt.fields scans.
-const attemptColumns = `principal_id, idempotency_key, coalesce(attempt, 0), coalesce(resource_id::text, ''),
+const attemptColumns = "principal_id, idempotency_key, " + recordColumns
+
+const recordColumns = `coalesce(attempt, 0), coalesce(resource_id::text, ''),
 	coalesce(context ->> 'call_key', resource_id::text, ''), context`
 
 func (a *Attempt) fields() []any {

@@ -10,21 +10,30 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
+// errOtherNamespace tells of calls that were left alone, as when a staging service runs on a copy of production.
+var errOtherNamespace = errors.New("there are calls of another namespace: see docs/troubleshooting.md")
+
 // Recover finishes the calls that were left open. It logs a record that fails, and goes on with the next.
 // When ctx is done, it still finishes the call that is under way.
 func (c *Call[Result]) Recover(ctx context.Context) error {
-	failed, leftStale := 0, 0
+	failed := 0
+	var leftAlone error
 	for ctx.Err() == nil {
-		claimed, err := c.claimStale(ctx, leftStale)
-		if errors.Is(err, pgx.ErrNoRows) && claimed.ResourceID == "" {
+		claimed, hasOtherNamespace, err := c.claimDue(ctx)
+		if claimed.ResourceID == "" { // no record is due, or to blame
+			if err != nil {
+				return err
+			}
+			if hasOtherNamespace {
+				leftAlone = errOtherNamespace
+			}
 			break
 		}
-		switch {
-		case err != nil && claimed.ResourceID == "": // no record is to blame
-			return err
-		case err != nil:
-			leftStale++
-		case claimed.run:
+		if err != nil {
+			if err := c.postpone(ctx, claimed.Attempt, err); err != nil {
+				return err
+			}
+		} else if claimed.run {
 			err = c.resume(context.Background(), claimed.Attempt)
 		}
 		if err != nil {
@@ -33,47 +42,35 @@ func (c *Call[Result]) Recover(ctx context.Context) error {
 		}
 	}
 	if failed > 0 {
-		return fmt.Errorf("could not recover %d of the records", failed)
+		return errors.Join(fmt.Errorf("could not recover %d of the records", failed), leftAlone)
 	}
-	return nil
+	return leftAlone
 }
 
-// claimStale claims the oldest open record after the first skip, and marks its call.
-//
-// A record whose claim was rolled back is the oldest again, so it would block all others. skip is the number of records
-// that have failed like this in the current run. idem_claim_stale locks the oldest records and skips locked ones. So a
-// transaction on a second connection claims that many, holds their locks while the first connection claims the next
-// record, and is then rolled back.
-func (c *Call[Result]) claimStale(ctx context.Context, skip int) (claimed claim, err error) {
-	if skip > 0 {
-		locks, err := c.DB.pool.Begin(ctx)
-		if err != nil {
-			return claimed, err
-		}
-		defer func() {
-			if err := locks.Rollback(ctx); err != nil {
-				log.Printf("releasing the skipped records: %s", Describe(err))
-			}
-		}()
-		if _, err := locks.Exec(ctx, "SELECT FROM idem_claim_stale($1::text, $2::integer)", c.Operation, skip); err != nil {
-			return claimed, err
-		}
-	}
-
+// claimDue claims the oldest open record and marks its call, or makes it UNKNOWN.
+func (c *Call[Result]) claimDue(ctx context.Context) (claimed claim, hasOtherNamespace bool, err error) {
 	err = c.DB.Transact(ctx, func(ctx context.Context, tx *Tx) error {
-		const sql = "SELECT " + attemptColumns + ", run FROM idem_claim_stale($1::text)"
+		const sql = `SELECT coalesce(principal_id, ''), coalesce(idempotency_key, ''), ` + recordColumns + `,
+			coalesce(run, false), other_namespace
+			FROM idem_claim_calls($1::text, $2::text, $3::interval, $4::interval)`
 		claimed.deadline = time.Now().Add(c.Timeout)
-		if err := tx.conn.QueryRow(ctx, sql, c.Operation).Scan(append(claimed.fields(), &claimed.run)...); err != nil {
+		row := tx.conn.QueryRow(ctx, sql, c.Operation, c.Namespace, c.Timeout, c.DedupWindow)
+		if err := row.Scan(append(claimed.fields(), &claimed.run, &hasOtherNamespace)...); err != nil {
 			return err
 		}
-		if !claimed.run {
-			return tx.guard(ctx, func() error { return c.Unknown(ctx, tx, claimed.Attempt) })
+		if claimed.run || claimed.ResourceID == "" {
+			return nil
 		}
-		// It raises ID002 just before the window ends. A later run then makes the record UNKNOWN.
-		return tx.Exec(ctx, "SELECT idem_before_call($1::text, $2::text, $3::bigint, $4::interval, $5::interval)",
-			claimed.Principal, claimed.Key, claimed.number, c.Timeout, c.DedupWindow)
+		return tx.guard(ctx, func() error { return c.Unknown(ctx, tx, claimed.Attempt) })
 	})
-	return claimed, err
+	return claimed, hasOtherNamespace, err
+}
+
+// postpone puts off a record whose claim was rolled back. It would be the oldest again, and so block all others.
+func (c *Call[Result]) postpone(ctx context.Context, a Attempt, cause error) error {
+	return c.DB.Transact(ctx, func(ctx context.Context, tx *Tx) error {
+		return tx.Exec(ctx, "SELECT idem_postpone($1::text, $2::text, $3::text)", a.Principal, a.Key, Describe(cause))
+	})
 }
 
 // resume repeats a call, and stores what has come of it.
@@ -92,15 +89,20 @@ func (c *Call[Result]) resume(ctx context.Context, a Attempt) error {
 
 // Reconcile asks the provider about each UNKNOWN record, and settles those for which it has a definite answer.
 func (c *Call[Result]) Reconcile(ctx context.Context) error {
-	var unknown []Attempt
+	type record struct {
+		Attempt
+		isOwn bool
+	}
+	var unknown []record
 	err := c.DB.Transact(ctx, func(ctx context.Context, tx *Tx) error {
-		rows, err := tx.Query(ctx, "SELECT "+attemptColumns+" FROM idem_list_unknown($1::text)", c.Operation)
+		const sql = "SELECT " + attemptColumns + ", is_own FROM idem_list_unknown($1::text, $2::text)"
+		rows, err := tx.Query(ctx, sql, c.Operation, c.Namespace)
 		if err != nil {
 			return err
 		}
-		unknown, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (a Attempt, err error) {
-			err = row.Scan(a.fields()...)
-			return a, err
+		unknown, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (r record, err error) {
+			err = row.Scan(append(r.fields(), &r.isOwn)...)
+			return r, err
 		})
 		return err
 	})
@@ -109,19 +111,22 @@ func (c *Call[Result]) Reconcile(ctx context.Context) error {
 	}
 
 	failed := 0
-	for _, attempt := range unknown {
+	var leftAlone error
+	for _, record := range unknown {
 		if ctx.Err() != nil {
 			break
 		}
-		if err := c.askAndSettle(ctx, attempt); err != nil {
-			log.Printf("reconciling %s %s: %s", c.Operation, attempt.ResourceID, Describe(err))
+		if !record.isOwn {
+			leftAlone = errOtherNamespace
+		} else if err := c.askAndSettle(ctx, record.Attempt); err != nil {
+			log.Printf("reconciling %s %s: %s", c.Operation, record.ResourceID, Describe(err))
 			failed++
 		}
 	}
 	if failed > 0 {
-		return fmt.Errorf("could not reconcile %d of the records", failed)
+		return errors.Join(fmt.Errorf("could not reconcile %d of the records", failed), leftAlone)
 	}
-	return nil
+	return leftAlone
 }
 
 func (c *Call[Result]) askAndSettle(ctx context.Context, a Attempt) error {
