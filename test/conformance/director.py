@@ -9,7 +9,7 @@ from service import PASSWORD, POOL_SIZE
 from waiting import PATIENCE, Failure, pause, wait_until
 
 OCCUPANT = 'occupant'
-HAS_OPEN_CALL = "SELECT count(*) > 0 FROM idem.idempotency WHERE state = 'IN_PROGRESS'"
+HAS_OPEN_CALL = "SELECT count(*) > 0 FROM idem.idempotency WHERE state = 'IN_PROGRESS' AND principal_id <> 'other'"
 
 
 class Listener(ThreadingHTTPServer):

@@ -1,4 +1,4 @@
-// work claims through idem_claim_due.
+// work claims through idem_claim_calls.
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
@@ -6,24 +6,26 @@ import { fromPg } from '../dist/index.js';
 import { deployments, newSms, pool, schedule, start, takeAway, untilStates } from './calls.js';
 import { newPool, suite, until } from './support.js';
 
-/** A database that runs around in place of each statement that calls idem_claim_due. */
+/** A database that runs around in place of each statement that calls idem_claim_calls. */
 function aroundClaims(around, database = fromPg(pool)) {
   return {
     ...database,
     query(tx, strings, values) {
       const statement = () => database.query(tx, strings, values);
-      return /FROM idem_claim_due/.test(strings.join()) ? around(statement, values, tx) : statement();
+      return /FROM idem_claim_calls/.test(strings.join()) ? around(statement, values, tx) : statement();
     },
   };
 }
+
+const bookmarkOf = (values) => values[5];
 
 suite('the bookmark', () => {
   it('is handed back by work, whether or not a call was due', async () => {
     const given = [];
     const returned = [];
-    const database = aroundClaims(async (statement, [, bookmark]) => {
+    const database = aroundClaims(async (statement, values) => {
       const rows = await statement();
-      given.push(bookmark);
+      given.push(bookmarkOf(values));
       returned.push(rows[0].bookmark);
       return rows;
     });
@@ -35,19 +37,21 @@ suite('the bookmark', () => {
   });
 
   it('is not used by recover', async () => {
+    const given = [];
+    const database = aroundClaims((statement, values) => statement().finally(() => given.push(bookmarkOf(values))));
     await schedule('a');
-    await newSms({}, aroundClaims(assert.fail)).recover();
-    await untilStates('COMPLETED');
+    await newSms({}, database).recover();
+    assert.deepEqual(given, [null, null]);
   });
 });
 
 suite('work', () => {
   for (const [name, deployment] of Object.entries(deployments)) {
-    it(`ends when it loses idem_claim_due, with ${name}`, async (t) => {
+    it(`ends when it loses idem_claim_calls, with ${name}`, async (t) => {
       await schedule('a');
       const ended = assert.rejects(newSms().work(), { code: deployment.code });
       await untilStates('COMPLETED');
-      await takeAway(t, deployment, 'idem_claim_due');
+      await takeAway(t, deployment, 'idem_claim_calls');
       await ended;
     });
   }

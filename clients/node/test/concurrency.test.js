@@ -36,7 +36,8 @@ suite('concurrency', () => {
     const current = new AsyncLocalStorage();
     const transaction = (body) => current.run(body, () => database.transaction(body)).finally(() => open.delete(body));
     function query(tx, strings, values) {
-      if (/inbox_(apply|take)/.test(strings.join())) most = Math.max(most, open.add(current.getStore()).size);
+      if (/idem_begin_messages|inbox_take/.test(strings.join()))
+        most = Math.max(most, open.add(current.getStore()).size);
       return database.query(tx, strings, values);
     }
     const inEffects = new Set();

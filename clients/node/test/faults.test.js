@@ -86,7 +86,7 @@ suite('a fault', () => {
   });
 
   it('of a role without rights names the call that grants them', async (t) => {
-    await takeAway(t, deployments['a missing grant'], 'idem_try_insert', 'inbox_apply_ordered');
+    await takeAway(t, deployments['a missing grant'], 'idem_begin_request', 'idem_begin_messages');
     const actions = {
       application: () => idem.once('o', 1, 'k', null, created),
       consumer: () => idem.inbox('c', nothing).handle(RECORD),

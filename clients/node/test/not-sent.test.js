@@ -150,7 +150,7 @@ for (const [name, deployment] of Object.entries(deployments)) {
     const { code } = deployment;
 
     it('fails work, recover and cancel, and leaves the call due', async (t) => {
-      await takeAway(t, deployment, 'idem_copy_reason', 'idem_claim_stale', 'idem_unschedule');
+      await takeAway(t, deployment, 'idem_claim_calls', 'idem_unschedule');
       await schedule('k');
       await assert.rejects(newSms().work(), { code });
       await assert.rejects(newSms().recover(), ({ errors }) => errors[0].code === code);

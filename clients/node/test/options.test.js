@@ -88,7 +88,7 @@ suite('ordered', () => {
     const query = (tx, strings, values) =>
       database.query(
         tx,
-        strings.map((part) => part.replace('_ordered', '_absent')),
+        strings.map((part) => part.replace('idem_begin_messages', 'idem_absent')),
         values,
       );
     const inbox = createIdem({ ...database, query }, { logger }).inbox('c', write, { maxAttempts: 1 });

@@ -41,7 +41,7 @@ function failOver(offset, ...names) {
 function intercepted(intercept, effect = write) {
   const real = fromPg(pool);
   const query = async (tx, strings, values) =>
-    intercept(/inbox_\w+/.exec(strings.join())?.[0], tx, () => real.query(tx, strings, values));
+    intercept(/inbox_\w+|idem_begin_messages/.exec(strings.join())?.[0], tx, () => real.query(tx, strings, values));
   return createIdem({ ...real, query }, { logger }).inbox('c', effect);
 }
 
@@ -308,7 +308,7 @@ suite('a member', () => {
     assert.deepEqual(
       [busy.sort(), calls.slice(0, 2)],
       [
-        ['inbox_advance', 'inbox_apply_ordered', 'inbox_copy_reason', 'inbox_start', 'inbox_start'],
+        ['idem_begin_messages', 'inbox_advance', 'inbox_copy_reason', 'inbox_start', 'inbox_start'],
         ['inbox_server', 'inbox_server'],
       ],
     );

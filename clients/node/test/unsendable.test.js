@@ -79,7 +79,7 @@ suite('NaN, a NUL or half of a surrogate pair', () => {
       const work = () => ({ status: 201, body: '', headers: [['location', text]] });
       await assert.rejects(idem.once('order', 'p', 'k', null, work), isRefusal);
     }
-    assert.doesNotMatch(sent.join(), /idem_complete/);
+    assert.doesNotMatch(sent.join(), /idem_end_request/);
     assert.deepEqual(await states(), []);
   });
 

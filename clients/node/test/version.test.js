@@ -9,7 +9,7 @@ import { stacks } from './stacks.js';
 import { created, logged, logger, newPool, nothing, rows, stub, suite, value } from './support.js';
 
 const REFUSAL =
-  'this database has idem 0.15.0, but the package needs 0.16.0 or later: ' +
+  'this database has idem 0.16.0, but the package needs 0.17.0 or later: ' +
   "update idem's SQL first, as in docs/upgrading.md";
 const isRefusal = (error) => error instanceof Misuse && error.message === REFUSAL;
 const attempts = () => value('SELECT sum(attempt)::integer FROM idem.idempotency');
@@ -39,7 +39,7 @@ suite('SQL that is too old', () => {
     await rows("SELECT idem.test_end_lease('p', 'a')");
     await schedule('b');
     const before = await attempts();
-    await installed(t, '0.15.0');
+    await installed(t, '0.16.0');
     await assert.rejects(newSms({ send }).work({ ask, concurrency: 4, signal: stop.signal }), isRefusal);
     assert.deepEqual(
       [send.mock.callCount(), ask.mock.callCount(), await states(), await attempts()],
@@ -53,7 +53,7 @@ suite('SQL that is too old', () => {
       const send = mock.fn(() => 'sent');
       await schedule('a', 'b');
       const before = await attempts();
-      await installed(t, '0.15.0');
+      await installed(t, '0.16.0');
       await assert.rejects(newSms({ send }, (await open(pool)).database).recover(), isRefusal);
       assert.deepEqual([send.mock.callCount(), await attempts()], [0, before]);
     });
@@ -62,7 +62,7 @@ suite('SQL that is too old', () => {
   for (const options of [{ batchSize: 1 }, { batchSize: 10, concurrency: 3 }]) {
     it(`stops consume before it applies a record or a letter, with ${JSON.stringify(options)}`, async (t) => {
       await requeueLetter();
-      await installed(t, '0.15.0');
+      await installed(t, '0.16.0');
       const stop = new AbortController();
       const effect = mock.fn(() => stop.abort());
       const committed = [];
@@ -81,7 +81,7 @@ suite('SQL that is too old', () => {
   it('stops handleRequeued before it takes a letter, until the SQL is updated', async (t) => {
     const inbox = newInbox();
     await requeueLetter();
-    const update = await installed(t, '0.15.0');
+    const update = await installed(t, '0.16.0');
     await assert.rejects(inbox.handleRequeued(), isRefusal);
     assert.deepEqual([await applied(), await letters()], [[], [['requeued', 1]]]);
     await update();
@@ -90,7 +90,7 @@ suite('SQL that is too old', () => {
   });
 
   it('stops neither a request nor handle', async (t) => {
-    await installed(t, '0.15.0');
+    await installed(t, '0.16.0');
     const idem = createIdem(fromPg(pool), { logger });
     assert.equal((await idem.once('order', 1, 'k', null, created)).status, 201);
     await newInbox().handle(record(0, 0));
@@ -98,7 +98,7 @@ suite('SQL that is too old', () => {
   });
 });
 
-for (const version of ['0.16.0', '0.100.0', '1.0.0']) {
+for (const version of ['0.17.0', '0.100.0', '1.0.0']) {
   suite(`the SQL of ${version}`, () => {
     it('serves recover and work', async (t) => {
       await installed(t, version);

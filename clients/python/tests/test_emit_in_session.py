@@ -27,7 +27,7 @@ class Flush(CustomerCase):
 
     def test_changed_row_is_locked_before_the_write(self):
         def before_statement(connection, cursor, statement, *_):
-            if 'outbox_emit' in statement or 'idem_schedule' in statement:
+            if 'idem_write_event' in statement or 'idem_schedule' in statement:
                 self.assert_row_is_locked()
                 checked.append(statement)
 

@@ -97,7 +97,7 @@ def test_sampler_drops_a_workers_statements_and_keeps_its_call(spans, attributes
     with DATABASE.transaction() as db:
         payment().schedule(db, 1, 'k')
     work_until_finished(payment(database=instrumented_database(attributes, statements), send=post))
-    assert 'idem_claim_due' in str(statements)
+    assert 'idem_claim_calls' in str(statements)
     assert [(span.name, dict(span.attributes)) for span in spans()] == [('POST', {'http.request.method': 'POST'})]
 
 

@@ -5,6 +5,7 @@ topic "needs-row", it refunds the deposit, and fails without its row.  The provi
 """
 
 import json
+import os
 import sys
 import threading
 from datetime import timedelta
@@ -26,7 +27,8 @@ def call_of(operation):
     def unknown(db, resource_id):
         db.execute("INSERT INTO books VALUES ('unknown')")
 
-    return idem.Call(idem.Database(psycopg.connect), operation, namespace='hotel', timeout=timedelta(minutes=10),
+    namespace = os.environ.get('HOTEL_NAMESPACE', 'hotel')
+    return idem.Call(idem.Database(psycopg.connect), operation, namespace=namespace, timeout=timedelta(minutes=10),
                      send=send, settle=settle, unknown=unknown)
 
 

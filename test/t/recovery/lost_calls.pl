@@ -215,6 +215,11 @@ like(Idem::LostCalls->start->finish, qr/^1 .*FileNotFoundError.*stay UNKNOWN/s, 
 append_to_file("$folder/export.csv", '');
 like(Idem::LostCalls->start->finish, qr/^1 .*export.csv has no call.*stay UNKNOWN/s, 'or if the export is empty');
 rename "$folder/away.csv", "$folder/export.csv" or die "rename: $!";
+{
+	local $ENV{HOTEL_NAMESPACE} = 'staging';
+	like(Idem::LostCalls->start->finish, qr/^1 .*not of the namespace 'staging'.*stay UNKNOWN/s,
+		'or if the program has another namespace');
+}
 is(count(q{idem.resolution WHERE verdict = 'requeued'}), 0, 'and makes no call due');
 
 @running = start_consumers('rewound');

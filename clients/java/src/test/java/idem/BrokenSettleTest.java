@@ -57,13 +57,13 @@ class BrokenSettleTest extends CallCase {
         assertEquals(0, failingSeconds());
     }
 
-    /** Within two minutes, no try could follow the hold. */
+    /** Within two minutes, no try could follow the hold, so the server declines it. */
     @ParameterizedTest
     @CsvSource({"57014, P1D, 1", "55P03, P1D, 1", "40001, P1D, 1", "53400, P1D, 1",
         "08006, P1D, 0", "25006, P1D, 0", "57014, PT2M, 0", "57014, PT0S, 0"})
     void aSetbackDefersTheCallOnceAndKeepsItsResult(String state, Duration window, int expected) {
         var deferrals = new AtomicInteger();
-        observer = event -> deferrals.addAndGet(event.contains("idem_defer") ? 1 : 0);
+        observer = event -> deferrals.addAndGet(event.contains("idem_hold_call") ? 1 : 0);
         List<Integer> held = new CopyOnWriteArrayList<>();
         call.dedupWindow(window).backoff(HOUR).settle((attempt, result) -> {
             held.add(records("unknown_reason = 'respond or settle failed: SQLException'"
@@ -74,7 +74,7 @@ class BrokenSettleTest extends CallCase {
         }).build().work(1).start();
         awaitRecords(1, COMPLETED);
         assertEquals(List.of(0, expected, expected), held);
-        assertEquals(expected, deferrals.get());
+        assertEquals(window.toMinutes() == 2 ? 1 : expected, deferrals.get());
         assertEquals(List.of("a"), sent);
     }
 

@@ -131,7 +131,7 @@ abstract class CallCase extends DatabaseCase {
     /** Until a worker has begun this many further transactions. */
     void awaitLooks(int looks) {
         var seen = new AtomicInteger();
-        observer = event -> seen.addAndGet(event.contains("idem_copy_reason") ? 1 : 0);
+        observer = event -> seen.addAndGet(event.contains("idem_claim_calls") ? 1 : 0);
         ContainerCase.await(() -> seen.get() >= looks);
     }
 

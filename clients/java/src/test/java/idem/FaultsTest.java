@@ -139,7 +139,7 @@ class FaultsTest extends DatabaseCase {
 
     @Test
     void aRoleWithoutRightsLearnsTheCallThatGrantsThem() throws SQLException {
-        String right = "EXECUTE ON FUNCTION inbox_apply_ordered(text, bytea[], text[], bytea[], bytea[])";
+        String right = "EXECUTE ON FUNCTION idem_begin_messages";
         Inbox inbox = idem.inbox("c", message -> { });
         TestDatabase.execute(TestDatabase.NAME, "REVOKE " + right + " FROM " + TestDatabase.NAME);
         try {

@@ -56,7 +56,7 @@ class HangingTest extends CallCase {
     }
 
     @ParameterizedTest
-    @ValueSource(strings = {"idem_claim_due", "idem_confirm", "idem_complete"})
+    @ValueSource(strings = {"idem_claim_calls", "idem_confirm", "idem_end_request"})
     void aCallIsMadeOnceAndStoredAlthoughAConnectionGoesSilent(String statement) {
         schedule("a");
         silenceAt(statement);
@@ -82,23 +82,18 @@ class HangingTest extends CallCase {
     }
 
     @Test
-    void theConnectionThatSkipsARecordHasATimeout() throws SQLException {
+    void aRecordIsPostponedAlthoughAConnectionGoesSilent() throws SQLException {
         schedule("a", "b");
         asOwner("UPDATE idem.idempotency SET context = '{\"number\": \"x\"}' WHERE idempotency_key = 'a'");
-        observer = event -> {
-            if (event.startsWith("SELECT * FROM idem_claim_stale") && !isSilenced.get()) {
-                Connection connection = lastConnection.get();
-                connection.setNetworkTimeout(Runnable::run, Math.min(connection.getNetworkTimeout(), 100));
-                silence();
-            }
-        };
+        silenceAt("idem_postpone");
         record Phone(int number) { }
         SmartLifecycle worker = own.call("sms", Phone.class).namespace(null).timeout(HOUR)
             .send((attempt, left) -> true).build().work(1);
         worker.start();
-        awaitRecords(1, COMPLETED);
+        fireTimersUntil(() -> records(COMPLETED) == 1);
         worker.stop();
         assertTrue(isSilenced.get());
+        assertEquals(1, records("idempotency_key = 'a' AND unknown_reason LIKE 'claim failed: %'"));
     }
 
     @Test
@@ -143,7 +138,7 @@ class HangingTest extends CallCase {
     @ParameterizedTest
     @ValueSource(strings = {"stop", "close"})
     void aStopGivesUpOnASilentClaimAndLetsTheProgramExit(String way) {
-        silenceAt("idem_claim_due");
+        silenceAt("idem_claim_calls");
         Runnable stop = start(workerWith(SHORT, null, null), way);
         await(isSilenced::get);
         assertTrue(keepsProgramAlive());

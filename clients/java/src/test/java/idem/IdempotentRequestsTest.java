@@ -165,11 +165,11 @@ class IdempotentRequestsTest extends StoreCase {
     }
 
     @Test
-    void onceNeedsNoRightToHashARequest() throws SQLException {
+    void neitherTheWrapperNorOnceNeedsTheRightToHashARequest() throws SQLException {
         String right = "EXECUTE ON FUNCTION idem_request_hash(text, text, bytea, text[], text[], text[], text)";
         TestDatabase.execute(TestDatabase.NAME, "REVOKE " + right + " FROM " + TestDatabase.NAME);
         try {
-            assertAnswer(500, "", send(post("/scripted")));
+            assertAnswer(200, "done", send(post("/scripted")));
             Response response = store.getBean(Idem.class).once("order", 1, "k", null, id -> DatabaseCase.CREATED);
             assertEquals(201, response.status());
         } finally {

@@ -20,7 +20,7 @@ import org.junit.jupiter.params.provider.ValueSource;
 
 /** Each loop does nothing while idem's SQL is too old for the package, and goes on after the update. */
 class OldSqlTest extends OwnConsumerCase {
-    private static final String REFUSAL = "this database has idem 0.13.0, but the package needs 0.16.0 or later: "
+    private static final String REFUSAL = "this database has idem 0.13.0, but the package needs 0.17.0 or later: "
         + "update idem's SQL first, as in docs/upgrading.md";
     /** As text, it would come before the oldest version that will do. */
     private static final String NEWER = "0.100.0";

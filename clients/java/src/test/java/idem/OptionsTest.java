@@ -48,7 +48,7 @@ class OptionsTest extends ContainerCase {
 
     @Test
     void aMissingRightIsAConfigurationError() throws SQLException {
-        String right = "EXECUTE ON FUNCTION inbox_apply_ordered(text, bytea[], text[], bytea[], bytea[])";
+        String right = "EXECUTE ON FUNCTION idem_begin_messages";
         TestDatabase.execute(TestDatabase.NAME, "REVOKE " + right + " FROM " + TestDatabase.NAME);
         try {
             assertThrows(Unhandled.class, () -> own.inbox("wallet", CREDIT).handle(MESSAGE));

@@ -9,6 +9,9 @@ import static org.springframework.transaction.TransactionDefinition.PROPAGATION_
 import java.io.IOException;
 import java.lang.reflect.UndeclaredThrowableException;
 import java.time.Duration;
+import java.time.Instant;
+import java.time.OffsetDateTime;
+import java.time.temporal.ChronoUnit;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
@@ -38,6 +41,20 @@ class ScheduleTest extends DatabaseCase {
         assertEquals(sent, jdbc.queryForList(
             "SELECT encode(sha256(convert_to(context ->> 'call_key', 'UTF8')), 'hex') FROM idem.idempotency",
             String.class));
+    }
+
+    @Test
+    void aCallMayBeDueAtAPointInTime() {
+        Instant later = Instant.now().plus(Duration.ofDays(30)).truncatedTo(ChronoUnit.MILLIS);
+        transactions(PROPAGATION_REQUIRED).executeWithoutResult(status -> {
+            sms.build().schedule("shop", "later", Map.of("to", 1), later);
+            sms.build().schedule("shop", "past", Map.of("to", 2), Instant.EPOCH);
+        });
+        sms.build().recover();
+        assertEquals(List.of(Map.of("to", 2)), sent);
+        assertEquals(later, jdbc.queryForObject(
+            "SELECT lease_expires_at FROM idem.idempotency WHERE idempotency_key = 'later'", OffsetDateTime.class)
+            .toInstant());
     }
 
     @Test

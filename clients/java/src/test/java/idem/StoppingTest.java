@@ -44,7 +44,7 @@ class StoppingTest extends CallCase {
         schedule("a", "b");
         var failed = new AtomicBoolean();
         observer = event -> {
-            if (event.contains("idem_complete") && !failed.getAndSet(true)) {
+            if (event.contains("idem_end_request") && !failed.getAndSet(true)) {
                 Thread.currentThread().interrupt();
                 throw outage();
             }

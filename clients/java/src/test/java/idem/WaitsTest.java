@@ -60,7 +60,7 @@ class WaitsTest extends ContainerCase {
         try (Progress ofConsume = Progress.ofConsume(new InboxName(shared, "paid"), Caller.WITHOUT_DUTIES)) {
             LockWaits waits = (inConsume ? ofConsume : Progress.ofHandle(shared)).lockWaits();
             assertEquals(List.of(expected, "7s"), shared.transaction().run(transaction -> {
-                transaction.execute("SET LOCAL lock_timeout = '7s'");
+                shared.jdbc().execute("SET LOCAL lock_timeout = '7s'");
                 return List.of(waits.select(transaction, TIMEOUT, (row, n) -> row.getString("answer")), timeout());
             }));
         }
