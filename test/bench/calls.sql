@@ -21,16 +21,11 @@ BEGIN
 		UPDATE idem.idempotency SET lease_expires_at = due_at WHERE ctid = version RETURNING ctid INTO version;
 		COMMIT;
 
-		-- The worker claims, and marks the call in a savepoint, which makes a multixact.
+		-- The worker locks the record, and then claims and marks it in one step.
 		PERFORM FROM idem.idempotency WHERE ctid = version FOR NO KEY UPDATE;
-		UPDATE idem.idempotency SET lease_expires_at = due_at + '31 s', yielded = false
+		UPDATE idem.idempotency SET lease_expires_at = due_at + '31 s', yielded = false, call_xid = claim_xid,
+			call_started_at = due_at, call_deadline = due_at
 		WHERE ctid = version RETURNING ctid INTO version;
-		BEGIN
-			UPDATE idem.idempotency SET call_xid = claim_xid, call_started_at = due_at, call_deadline = due_at
-			WHERE ctid = version RETURNING ctid INTO version;
-		EXCEPTION WHEN OTHERS THEN
-			RAISE;
-		END;
 		COMMIT;
 
 		-- A completed record is no more in the index of open records than a deleted one.

@@ -93,7 +93,8 @@ def server(*wrapper: str) -> Iterator[None]:
 class Packages(Bench):
     def prepare(self) -> None:
         DUMPS.mkdir()
-        installs = {'extension': 'CREATE EXTENSION idem', 'plain': Path('clients/python/idem/idem-plain.sql').read_text()}
+        plain_sql = Path('clients/python/idem/idem-plain.sql').read_text()
+        installs = {'extension': 'CREATE EXTENSION idem', 'plain': plain_sql}
         psql('postgres', 'CREATE ROLE shop LOGIN')
         for form, install in installs.items():
             psql('postgres', f'CREATE DATABASE "{form}"')

@@ -4,6 +4,7 @@ Each line of standard input has a way, an operation, a number of times and a JSO
 between two marks, on one connection, and prints the seconds that they took.
 """
 
+import atexit
 import hashlib
 import json
 import os
@@ -27,6 +28,7 @@ class Psycopg:
         from psycopg_pool import ConnectionPool
 
         pool = ConnectionPool(min_size=1, open=True)
+        atexit.register(pool.close)
         self.database: Any = idem.Database(pool.connection)
         self.transaction: Callable[[], Any] = pool.connection
 
