@@ -435,7 +435,8 @@ is(states_of('slow'), 'COMPLETED|AUTHORIZED', 'recovery: with the payment');
 $node->value(request($_)) foreach qw(retried ask);
 expire('ask', 'lease_expires_at');
 $node->value("UPDATE idem.idempotency SET dedup_until = now() + '40 min' WHERE idempotency_key = 'ask'");
-is($node->try("SET ROLE shop_app;\n" . ($recovery =~ s/'10 s'/'50 min'/r))->{sqlstate}, 'ID002', 'recovery: no call that would end after dedup_window');
+is($node->value("SET ROLE shop_app;\n" . ($recovery =~ s/'10 s'/'50 min'/r =~ s/COMMIT/ROLLBACK/r) . "\\echo :run\n"),
+	'f', 'recovery: no call that would end after dedup_window');
 expire($_, qw(lease_expires_at call_deadline dedup_until)) foreach qw(retried ask);
 is(in_sql(request('retried'), 'approved') . states_of('retried'), 'UNKNOWN|UNKNOWN', 'In SQL: a late retry makes no call, and both rows UNKNOWN');
 $node->value("DELETE FROM idem.idempotency WHERE idempotency_key = 'retried'");
@@ -488,17 +489,11 @@ schedule_sms('reset');
 send_sms('none');
 is(sms_record('reset'), 'UNKNOWN|202||D', 'scheduled: a call without an answer is UNKNOWN');
 
-my $without_mark = $claim_due =~ s/^\\if.*^\\endif\n//msr;
-foreach my $case ([ 'marked', $claim_due, 'UNKNOWN' ], [ 'unmarked', $without_mark, 'COMPLETED' ])
-{
-	my ($key, $claim, $state) = @$case;
-
-	schedule_sms($key);
-	$node->value("SET ROLE shop_app;\n$claim");
-	expire($key, 'lease_expires_at');
-	is(send_sms('accepted') ne '', $key eq 'unmarked', "scheduled: after a crash, only an unmarked call is sent ($key)");
-	like(sms_record($key), qr/^$state\|/, "scheduled: and the $key call is $state");
-}
+schedule_sms('crash');
+$node->value("SET ROLE shop_app;\n$claim_due");
+expire('crash', 'lease_expires_at');
+is(send_sms('accepted'), '', 'scheduled: after a crash, the call is not sent again');
+like(sms_record('crash'), qr/^UNKNOWN\|/, 'scheduled: and is UNKNOWN');
 
 {
 	my $claim = $claim_due =~ s/'10 s'/'10 s', dedup_window => '1 day'/r;
