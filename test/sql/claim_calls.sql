@@ -95,6 +95,14 @@ UPDATE idem.idempotency SET call_deadline = now() - interval '1 day' WHERE state
 SELECT namespace, idempotency_key, is_own
 FROM unnest('{live,staging,NULL}'::text[]) AS namespace, idem_list_unknown('sms', namespace);
 
+-- A call stays the worker's own if a retry with a new kind of hash has resumed it.
+TRUNCATE idem.idempotency;
+CALL pg_temp.crash('rehashed', '1 min', '1 day');
+SELECT outcome FROM idem_try_insert(42, 'rehashed', sha256('new'), 'sms', call_timeout => '1 min',
+	dedup_window => '1 day', also_accept => ARRAY[sha256('body')]);
+CALL pg_temp.make_due('rehashed', '1 min');
+SELECT pg_temp.claim(1);
+
 -- With newest, a new call passes a backlog.
 TRUNCATE idem.idempotency;
 CALL pg_temp.schedule('old', '2 min');

@@ -28,7 +28,7 @@ def test_log_names_the_ways_out_for_a_call_that_nobody_takes(caplog):
     schedule('live', 1)
     with working(sms(send, namespace='staging')):
         wait_until(lambda: 'namespace' in caplog.text)
-    assert ('Run a worker' in caplog.text, 'cancel' in caplog.text, send.called) == (True, True, False)
+    assert ('run a worker' in caplog.text, 'cancel' in caplog.text, send.called) == (True, True, False)
 
 
 def test_worker_without_a_namespace_checks_nothing():

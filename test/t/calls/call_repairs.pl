@@ -61,6 +61,17 @@ is(reason($node, 'tenant'), 'none', 'or during a pause');
 clone($node, 'staging', 'tenant');
 is_held_until_resume($node, 'staging', 'clone');
 
+foreach my $namespace (qw(live staging))
+{
+	$node->value("SELECT idem_schedule('$namespace', 'k', 'refund', namespace => 'shop/$namespace')", 'staging');
+}
+$node->value(<<~'SQL', 'staging');
+	SELECT idem_mark_unknown(principal_id, idempotency_key, attempt) FROM idem.idempotency WHERE principal_id <> 'p'
+	SQL
+$node->value((blocks('Calls of another namespace', 'sql'))[0], 'staging');
+is($node->value(q{SELECT principal_id FROM idem.idempotency WHERE state = 'UNKNOWN'}, 'staging'), 'staging',
+	"one statement closes the original's UNKNOWN records, and leaves the copy's own");
+
 clone($node, 'marked', 'postgres');
 $node->value("SELECT idem.mark_for_tests(); $schedule", 'marked');
 clone($node, 'marked_clone', 'marked');
