@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from idem._inbox.message import Message
-from idem._inbox.statements import array_of
+from idem._transactions.parameters import array_of
 from idem._transactions.transaction import Transaction
 
 Partition = tuple[str, int]
