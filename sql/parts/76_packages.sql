@@ -191,7 +191,7 @@ COMMENT ON FUNCTION @extschema@.idem_schedule_call IS 'for the packages: records
 CREATE OR REPLACE FUNCTION @extschema@.idem_write_event(topic text, key text, event_type text, payload jsonb,
 	headers jsonb, once_key text, aggregate_type text, aggregate_id text, payload_bytes bytea, ordered boolean)
 	RETURNS uuid
-	AS 'MODULE_PATHNAME', 'outbox_emit'
+	AS 'MODULE_PATHNAME', 'idem_write_event'
 	LANGUAGE C VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp;
 COMMENT ON FUNCTION @extschema@.idem_write_event IS 'for the packages: writes an event';
 

@@ -7707,7 +7707,7 @@ COMMENT ON FUNCTION "public".idem_schedule_call IS 'for the packages: records th
 CREATE OR REPLACE FUNCTION "public".idem_write_event(topic text, key text, event_type text, payload jsonb,
 	headers jsonb, once_key text, aggregate_type text, aggregate_id text, payload_bytes bytea, ordered boolean)
 	RETURNS uuid
-	AS $$ BEGIN RAISE feature_not_supported USING MESSAGE = 'the plain SQL install of idem does not have outbox_emit'; END $$
+	AS $$ BEGIN RAISE feature_not_supported USING MESSAGE = 'the plain SQL install of idem does not have idem_write_event'; END $$
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp;
 COMMENT ON FUNCTION "public".idem_write_event IS 'for the packages: writes an event';
 

@@ -37,6 +37,7 @@ my %calls = (
 	idem_try_insert => q{idem_try_insert('p', 'k', sha256('1'))},
 	idem_try_insert_many => q{idem_try_insert_many('p', '{k,l}', ARRAY[sha256('1'), sha256('2')])},
 	idem_withdraw => q{idem_withdraw('p', 'k', 'wrong')},
+	idem_write_event => q{idem_write_event('t', 'k', 'e', '{}', NULL, NULL, NULL, NULL, NULL, false)},
 	idem_yield => q{idem_yield('p', 'k', 1)},
 	inbox_apply => q{inbox_apply('c', 'one')},
 	inbox_apply_many => q{inbox_apply_many('c', '{one,two}')},
@@ -69,7 +70,7 @@ my @definers = split /\n/, $node->value(<<'END', 'shop');
 SELECT format('%s.%s(%s)', pronamespace::regnamespace, proname, arguments), 'lock_timeout=1ms' <> ALL (proconfig),
 	CASE WHEN pg_get_function_sqlbody(oid) !~ 'idem[.]lock_outbox' THEN 'XX000' ELSE '42P01' END
 FROM pg_proc, LATERAL (
-	SELECT string_agg(format('%L::%s', CASE typcategory WHEN 'A' THEN '{1}' ELSE '1' END, type::regtype), ',' ORDER BY n)
+	SELECT string_agg(format('%L::%s', CASE typcategory WHEN 'A' THEN '{1}' WHEN 'D' THEN 'epoch' ELSE '1' END, type::regtype), ',' ORDER BY n)
 	FROM unnest(proargtypes[:pronargs - pronargdefaults - 1]) WITH ORDINALITY AS a (type, n)
 	JOIN pg_type AS t ON t.oid = type) AS required (arguments)
 WHERE oid IN (SELECT idem.routines()) AND prosecdef AND prorettype::regtype::text !~ 'trigger'
