@@ -72,6 +72,10 @@ is(due_keys(), '5 6', 'and takes the oldest call');
 cmp_ok(buffers_of(q{SELECT idem_claim_newest('sms')}), '<', 200, 'nor does a claim of the newest call');
 is(due_keys(), 'none', 'which takes the others');
 cmp_ok(buffers_of($claim_due), '<', 200, 'nor the poll of an idle worker');
+cmp_ok(buffers_of(<<'END'), '<', 200, 'also if it looks for the calls of another namespace');
+SELECT claim.* FROM worker, idem_claim_calls('sms', 'live', '1 min',
+	last_bookmark => worker.bookmark || jsonb_build_object('until', clock_timestamp() + '10 s')) AS claim
+END
 
 # The bookmark of an empty search tells when that began.
 is($node->value(<<'END'), 't', 'a search from the start earns a bookmark that outlasts it, by at most nine times');

@@ -35,6 +35,8 @@ sub writes
 		[ $schedule, q{idem_claim_stale('KEY')} ],
 		[ $schedule, q{idem_claim_due('KEY', NULL)} ],
 		[ $schedule, q{idem_claim_newest('KEY')} ],
+		[ $schedule, q{idem_claim_calls('KEY', NULL, '1 s')} ],
+		[ $schedule, q{idem_postpone('p', 'KEY', 'failed')} ],
 		[ $schedule, q{idem_unschedule('p', 'KEY', 'KEY')} ],
 		[ $schedule, q{idem_cancel('p', 'KEY', 'by hand')} ],
 		[ $claim, $unknown, q{idem_resolve('p', 'KEY', 'completed', '{"seen": true}', 200, '{}'::jsonb)} ],
