@@ -4,7 +4,10 @@ import idem.Misuse;
 import java.math.BigInteger;
 import java.security.Principal;
 import java.time.Duration;
+import java.util.HexFormat;
 import java.util.UUID;
+import java.util.stream.Collectors;
+import java.util.stream.Stream;
 
 /** Java's values as idem's functions read them. */
 public final class Values {
@@ -29,5 +32,18 @@ public final class Values {
 
     public static String interval(Duration time) {
         return time == null ? null : time.toMillis() + " ms";
+    }
+
+    /** The literal of an array of bytes, texts or numbers. The server reads it faster than it converts an array. */
+    public static String array(Stream<?> elements) {
+        return elements.map(Values::element).collect(Collectors.joining(",", "{", "}"));
+    }
+
+    private static String element(Object value) {
+        if (value == null) {
+            return "NULL";
+        }
+        String text = value instanceof byte[] bytes ? "\\x" + HexFormat.of().formatHex(bytes) : value.toString();
+        return '"' + text.replace("\\", "\\\\").replace("\"", "\\\"") + '"';
     }
 }

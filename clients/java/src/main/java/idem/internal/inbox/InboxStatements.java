@@ -2,6 +2,7 @@ package idem.internal.inbox;
 
 import idem.Inbox.Outcome;
 import idem.Message;
+import idem.internal.common.Values;
 import idem.internal.transactions.Transaction;
 import java.util.Arrays;
 import java.util.List;
@@ -38,10 +39,10 @@ final class InboxStatements {
             return List.of();
         }
         List<String> answers = waits.askFirst(transaction, APPLY, plan.consumer(),
-            messages.stream().map(Message::eventId).toArray(byte[][]::new),
-            messages.stream().map(Message::topic).toArray(String[]::new),
-            messages.stream().map(message -> areOrdered ? message.key() : null).toArray(byte[][]::new),
-            messages.stream().map(this::sourceOf).toArray(byte[][]::new)).texts("outcomes");
+            Values.array(messages.stream().map(Message::eventId)),
+            Values.array(messages.stream().map(Message::topic)),
+            Values.array(messages.stream().map(message -> areOrdered ? message.key() : null)),
+            Values.array(messages.stream().map(this::sourceOf))).texts("outcomes");
         List<Outcome> outcomes = answers.stream().map(OUTCOMES::get).toList();
         List<Message> toHold = IntStream.range(0, messages.size()).filter(n -> outcomes.get(n) == Outcome.DEAD)
             .mapToObj(messages::get).toList();
