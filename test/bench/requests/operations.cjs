@@ -8,7 +8,7 @@ const statements = require('./statements.json');
 
 const load = createRequire(`${process.env.IDEM_NODE_PACKAGE}/`);
 const { createIdem, json } = load('.');
-const { Pool } = load('pg');
+const { Pool } = createRequire(`${process.env.IDEM_NODE_PACKAGE}/test/`)('pg'); // the copy that the stacks use
 const { stacks } = load('./test/stacks.js');
 
 const given = { document: {}, body: '' };
