@@ -223,7 +223,8 @@ BEGIN
 	UPDATE idem.idempotency AS i
 	SET lease_expires_at = now + least(shortest + (now - since), longest, time_left), expires_at = NULL,
 		unknown_at = since,
-		unknown_reason = concat_ws('; ', nullif(rtrim(split_part(i.unknown_reason, label, 1), '; '), ''), label || reason)
+		unknown_reason = concat_ws('; ', nullif(rtrim(split_part(i.unknown_reason, label, 1), '; '), ''),
+			label || reason)
 	WHERE i.principal_id = principal_id AND i.idempotency_key = idempotency_key;
 	RETURN true;
 END

@@ -2311,8 +2311,8 @@ END
 $$;
 COMMENT ON FUNCTION idem.claim_to_schedule(text, text, text, jsonb, interval) IS 'internal: use idem_schedule';
 
--- The work of idem_schedule, whose caller has locked idem.idempotency.  The outcome is STARTED if the call is new.  It is
--- due at due_at, or else after the delay.
+-- The work of idem_schedule, whose caller has locked idem.idempotency.  The outcome is STARTED if the call is new.
+-- It is due at due_at, or else after the delay.
 CREATE OR REPLACE FUNCTION idem.schedule_call(principal_id text, idempotency_key text, operation text, context jsonb,
 	delay interval, due_at timestamptz, retention interval, namespace text)
 	RETURNS idem.idem_claim
@@ -2393,8 +2393,8 @@ COMMENT ON FUNCTION idem.refuse_lost_call(text, text, text) IS 'internal: use id
 
 -- idem_schedule(principal_id, idempotency_key, operation, context, delay, retention, namespace) -> one row, or none
 --
--- Records in the caller's transaction that a call is due.  idem_claim_calls returns the record after the delay.  It does
--- not expire before it is completed.  If the key has a record of this operation, in any state, nothing changes and
+-- Records in the caller's transaction that a call is due.  idem_claim_calls returns the record after the delay.  It
+-- does not expire before it is completed.  If the key has a record of this operation, in any state, nothing changes and
 -- there is no row, and the commit waits for a synchronous standby as that of a replay does.  Waits for another transaction
 -- that has scheduled the same key.
 --
@@ -2427,7 +2427,8 @@ BEGIN ATOMIC
 	FROM idem.schedule_call(principal_id, idempotency_key, operation, context, delay, NULL, retention, namespace)
 		AS c, unnest('{false,true}'::boolean[]) AS set_ends
 	WHERE CASE
-		WHEN set_ends THEN idem.refuse_lost_call(principal_id, "public".idem_key(idempotency_key), c.outcome)
+		WHEN set_ends
+			THEN idem.refuse_lost_call(principal_id, "public".idem_key(idempotency_key), c.outcome)
 		ELSE c.outcome = 'STARTED'
 	END;
 END;
@@ -2711,7 +2712,8 @@ BEGIN
 	UPDATE idem.idempotency AS i
 	SET lease_expires_at = now + least(shortest + (now - since), longest, time_left), expires_at = NULL,
 		unknown_at = since,
-		unknown_reason = concat_ws('; ', nullif(rtrim(split_part(i.unknown_reason, label, 1), '; '), ''), label || reason)
+		unknown_reason = concat_ws('; ', nullif(rtrim(split_part(i.unknown_reason, label, 1), '; '), ''),
+			label || reason)
 	WHERE i.principal_id = principal_id AND i.idempotency_key = idempotency_key;
 	RETURN true;
 END

@@ -38,7 +38,8 @@ my %before = (
 	(map { $_ => example(qw(idem_try_insert idem_complete)) } qw(idem_withdraw idem_erase)),
 	(map { $_ => "\\getenv namespace IDEM_NAMESPACE\n" . example('idem_schedule') } qw(idem_unschedule idem_cancel)),
 	idem_confirm => example(qw(idem_try_insert idem_before_call)),
-	(map { $_ => "\\getenv namespace IDEM_NAMESPACE\n" } qw(idem_call_key idem_claim_calls idem_list_unknown idem_schedule)),
+	(map { $_ => "\\getenv namespace IDEM_NAMESPACE\n" }
+		qw(idem_call_key idem_claim_calls idem_list_unknown idem_schedule)),
 	idem_move_keys => example('idem_pause') . "INSERT INTO idem.topic_partitions VALUES ('shop.orders', 3, 6);\n",
 	idem_requeue => $parked,
 	idem_discard => $parked,
