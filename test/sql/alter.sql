@@ -36,13 +36,13 @@ BEGIN
 END
 $$;
 SELECT * FROM try(
-	'ALTER TABLE idem.idempotency ADD COLUMN note text DEFAULT ''x'', SET (fillfactor = 90)',
+	'ALTER TABLE idem.topic ADD COLUMN note text DEFAULT ''x'', SET (fillfactor = 90)',
 	'ALTER TABLE idem.idempotency SET (fillfactor = 90), ADD CHECK (operation IS NOT NULL)',
 	'ALTER TABLE idem.idempotency ADD CONSTRAINT one UNIQUE (resource_id)',
 	'ALTER TABLE idem.idempotency ADD CONSTRAINT known FOREIGN KEY (operation) REFERENCES region',
 	'ALTER TABLE idem.idempotency DROP CONSTRAINT idempotency_valid',
 	'ALTER TABLE idem.idempotency DROP COLUMN response_size',
-	'ALTER TABLE idem.idempotency ALTER COLUMN response_size TYPE integer',
+	'ALTER TABLE idem.resolution ALTER COLUMN response_status TYPE bigint',
 	'ALTER TABLE idem.idempotency ALTER COLUMN operation SET NOT NULL',
 	'ALTER TABLE idem.idempotency ALTER COLUMN request_hash DROP NOT NULL',
 	'ALTER TABLE idem.topic ALTER COLUMN on_failure SET DEFAULT ''skip''',

@@ -268,6 +268,8 @@ END
 		'a constraint trigger' => 'CREATE CONSTRAINT TRIGGER later AFTER INSERT ON idem.idempotency DEFERRABLE FOR EACH ROW EXECUTE FUNCTION swallow()',
 		'a rule' => 'CREATE RULE "My rule" AS ON INSERT TO idem.idempotency DO ALSO NOTIFY records',
 		'several' => 'CREATE RULE r AS ON UPDATE TO idem.idempotency DO ALSO NOTIFY records; ALTER TABLE idem.idempotency ADD COLUMN one integer, ADD COLUMN two integer');
+	# Newer servers refuse two of these themselves, since functions use the row type.
+	$node->value(q{DELETE FROM pg_depend WHERE classid = 'pg_proc'::regclass AND refobjid = 'idem.idempotency'::regtype});
 	foreach my $what (sort keys %additions)
 	{
 		my $before = $node->value($records);
