@@ -5,10 +5,10 @@
 -- is one call, without overloads or defaults, and the rest is in PL/pgSQL, which keeps its plans.  The manual leaves
 -- them out.  Like any function, each has to serve the last release's packages.
 --
--- To plan a cast, or a column of the result, costs more than to convert the value here.  So those that can begin a
--- transaction take text, and answer with the text of a JSON object.  Two of its members are xid and pid.  By the first,
--- a package notices that a callback has ended the transaction, and by the second it asks about a silent connection,
--- also behind a pooler.
+-- To plan a cast, or a column of the result, costs more than to convert the value here.  So the frequent ones take
+-- text.  Those that can begin a transaction answer with the text of a JSON object, two of whose members are xid and
+-- pid.  By the first, a package notices that a callback has ended the transaction, and by the second it asks about a
+-- silent connection, also behind a pooler.
 --
 
 -- It also lets the warnings of this transaction's COMMIT through, one of which says that the standby may lack it.
@@ -52,9 +52,10 @@ BEGIN
 	ELSE
 		request_hash := sha256('');
 	END IF;
-	context := call_context::jsonb;
 	IF namespace IS NOT NULL THEN
-		context := idem.with_call_key(context, namespace, principal, key, request_hash);
+		context := idem.with_call_key(call_context::jsonb, namespace, principal, key, request_hash);
+	ELSIF call_context IS NOT NULL THEN
+		context := call_context::jsonb;
 	END IF;
 
 	claim := idem.bound_claim(principal, key, request_hash, operation, call_timeout::interval, dedup_window::interval,
@@ -188,9 +189,9 @@ $$;
 COMMENT ON FUNCTION @extschema@.idem_schedule_call IS 'for the packages: records that a call is due';
 
 -- outbox_emit, which in the plain SQL install is polymorphic, and so is parsed for each statement.
-CREATE OR REPLACE FUNCTION @extschema@.idem_write_event(topic text, key text, event_type text, payload jsonb,
-	headers jsonb, once_key text, aggregate_type text, aggregate_id text, payload_bytes bytea, ordered boolean)
-	RETURNS uuid
+CREATE OR REPLACE FUNCTION @extschema@.idem_write_event(topic text, key text, event_type text, payload text,
+	headers text, once_key text, aggregate_type text, aggregate_id text, payload_bytes bytea, ordered text)
+	RETURNS text
 	AS 'MODULE_PATHNAME', 'idem_write_event'
 	LANGUAGE C VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp;
 COMMENT ON FUNCTION @extschema@.idem_write_event IS 'for the packages: writes an event';

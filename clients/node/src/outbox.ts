@@ -91,10 +91,8 @@ export async function emit<Tx>(transactions: Transactions<Tx>, tx: Tx, event: Ev
   }
   const { id } = only(
     await sql<{ id: string }>`
-    SELECT idem_write_event(${topic}::text, ${key}::text, ${eventType}::text,
-      ${json}::text::jsonb, ${headersJson}::text::jsonb, ${onceKey}::text,
-      ${aggregateType}::text, ${aggregateId}::text,
-      decode(${bytes}, 'base64'), ${String(event.ordered ?? false)}::text::boolean)::text AS id`,
+    SELECT idem_write_event(${topic}, ${key}, ${eventType}, ${json}, ${headersJson}, ${onceKey},
+      ${aggregateType}, ${aggregateId}, decode(${bytes}, 'base64'), ${String(event.ordered ?? false)}) AS id`,
   );
   return id;
 }

@@ -13,10 +13,9 @@ from idem._common.tracing import with_trace
 from idem._transactions.protocols import Query
 
 EMIT = """
-SELECT CAST(idem_write_event(
-    CAST(:topic AS text), CAST(:key AS text), CAST(:event_type AS text), CAST(:payload AS jsonb),
-    CAST(:headers AS jsonb), CAST(:once_key AS text), CAST(:aggregate_type AS text), CAST(:aggregate_id AS text),
-    CAST(:payload_bytes AS bytea), CAST(:ordered AS boolean)) AS text)"""
+SELECT idem_write_event(
+    CAST(:topic AS text), CAST(:key AS text), CAST(:event_type AS text), :payload, :headers, CAST(:once_key AS text),
+    CAST(:aggregate_type AS text), CAST(:aggregate_id AS text), :payload_bytes, :ordered)"""
 
 
 async def write(
@@ -46,7 +45,7 @@ async def write(
         'once_key': once_key,
         'aggregate_type': aggregate_type,
         'aggregate_id': text_of(aggregate_id),
-        'ordered': ordered,
+        'ordered': str(ordered),
     }
     with calling_idem(), explaining(key=(key, ID), aggregate_id=(aggregate_id, ID)):
         ((event_id,),) = await query(EMIT, values)

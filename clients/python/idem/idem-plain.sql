@@ -7566,10 +7566,10 @@ EXECUTE $idem_file$
 -- is one call, without overloads or defaults, and the rest is in PL/pgSQL, which keeps its plans.  The manual leaves
 -- them out.  Like any function, each has to serve the last release's packages.
 --
--- To plan a cast, or a column of the result, costs more than to convert the value here.  So those that can begin a
--- transaction take text, and answer with the text of a JSON object.  Two of its members are xid and pid.  By the first,
--- a package notices that a callback has ended the transaction, and by the second it asks about a silent connection,
--- also behind a pooler.
+-- To plan a cast, or a column of the result, costs more than to convert the value here.  So the frequent ones take
+-- text.  Those that can begin a transaction answer with the text of a JSON object, two of whose members are xid and
+-- pid.  By the first, a package notices that a callback has ended the transaction, and by the second it asks about a
+-- silent connection, also behind a pooler.
 --
 
 -- It also lets the warnings of this transaction's COMMIT through, one of which says that the standby may lack it.
@@ -7605,9 +7605,10 @@ BEGIN
 	ELSE
 		request_hash := sha256('');
 	END IF;
-	context := call_context::jsonb;
 	IF namespace IS NOT NULL THEN
-		context := idem.with_call_key(context, namespace, principal, key, request_hash);
+		context := idem.with_call_key(call_context::jsonb, namespace, principal, key, request_hash);
+	ELSIF call_context IS NOT NULL THEN
+		context := call_context::jsonb;
 	END IF;
 
 	claim := idem.bound_claim(principal, key, request_hash, operation, call_timeout::interval, dedup_window::interval,
@@ -7706,9 +7707,9 @@ $$;
 COMMENT ON FUNCTION "public".idem_schedule_call IS 'for the packages: records that a call is due';
 
 -- outbox_emit, which in the plain SQL install is polymorphic, and so is parsed for each statement.
-CREATE OR REPLACE FUNCTION "public".idem_write_event(topic text, key text, event_type text, payload jsonb,
-	headers jsonb, once_key text, aggregate_type text, aggregate_id text, payload_bytes bytea, ordered boolean)
-	RETURNS uuid
+CREATE OR REPLACE FUNCTION "public".idem_write_event(topic text, key text, event_type text, payload text,
+	headers text, once_key text, aggregate_type text, aggregate_id text, payload_bytes bytea, ordered text)
+	RETURNS text
 	AS $$ BEGIN RAISE feature_not_supported USING MESSAGE = 'the plain SQL install of idem does not have idem_write_event'; END $$
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp;
 COMMENT ON FUNCTION "public".idem_write_event IS 'for the packages: writes an event';
@@ -10061,9 +10062,11 @@ CREATE OR REPLACE FUNCTION "public".idem_call_key(namespace text, principal_id t
 	LANGUAGE plpgsql IMMUTABLE PARALLEL SAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
+	namespace := idem.check_name(namespace, 'namespace');
+	principal_id := idem.check_name(principal_id, 'principal_id');		-- id_read is inlined only for a plain argument
 	RETURN "public".idem_event_id('9d3f6c52-1b7e-4a08-8c41-5ed270b936af'::uuid, concat_ws(E'\n',
-		idem.check_name(namespace, 'namespace'),
-		idem.id_read(idem.check_name(principal_id, 'principal_id')),
+		namespace,
+		idem.id_read(principal_id),
 		"public".idem_key(idem.require_arg(idempotency_key, 'idempotency_key')),
 		encode(idem.check_hash(request_hash, 'request_hash'), 'hex')));
 END
@@ -11638,14 +11641,14 @@ BEGIN
 END
 $$;
 
-CREATE OR REPLACE FUNCTION "public".idem_write_event(topic text, key text, event_type text, payload jsonb,
-	headers jsonb, once_key text, aggregate_type text, aggregate_id text, payload_bytes bytea, ordered boolean)
-	RETURNS uuid
+CREATE OR REPLACE FUNCTION "public".idem_write_event(topic text, key text, event_type text, payload text,
+	headers text, once_key text, aggregate_type text, aggregate_id text, payload_bytes bytea, ordered text)
+	RETURNS text
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-	RETURN idem.outbox_emit_text(topic, key, event_type, payload, headers, once_key, aggregate_type, aggregate_id,
-		payload_bytes, ordered);
+	RETURN idem.outbox_emit_text(topic, key, event_type, payload::jsonb, headers::jsonb, once_key,
+		aggregate_type, aggregate_id, payload_bytes, ordered::boolean)::text;
 END
 $$;
 $idem_file$;

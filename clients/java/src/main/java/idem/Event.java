@@ -26,8 +26,8 @@ import org.springframework.jdbc.core.JdbcTemplate;
  */
 public final class Event {
     private static final String EMIT = """
-        SELECT idem_write_event(?::text, ?::text, ?::text, ?::jsonb, ?::jsonb, ?::text, ?::text, ?::text, ?::bytea,
-            ?::boolean)""";
+        SELECT idem_write_event(?::text, ?::text, ?::text, ?::text, ?::text, ?::text, ?::text, ?::text, ?::bytea,
+            ?::text)""";
 
     private final String topic;
     private final String key;
@@ -141,7 +141,7 @@ public final class Event {
         byte[] bytes = payload instanceof byte[] given ? given : null;
         String json = payload == null || bytes != null ? null : Json.payload(payload);
         Map<String, String> all = withTrace(tracing);
-        return jdbc.queryForObject(EMIT, UUID.class,
+        return jdbc.queryForObject(EMIT, (row, _) -> UUID.fromString(row.getString(1)),
             Storable.text("the event's topic", topic),
             Storable.text("the event's key", key),
             Storable.text("the event's type", eventType),
