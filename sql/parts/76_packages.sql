@@ -197,23 +197,11 @@ CREATE OR REPLACE FUNCTION @extschema@.idem_write_event(topic text, key text, ev
 COMMENT ON FUNCTION @extschema@.idem_write_event IS 'for the packages: writes an event';
 
 -- Stores the ids of messages, as inbox_apply_ordered does, and answers with its outcomes.
---
---	in_group	true for a member of a consumer group.  It waits only 200 ms for another member, which may have frozen
---				with the same message in its transaction, and is told the result of inbox_server
 CREATE OR REPLACE FUNCTION @extschema@.idem_begin_messages(consumer text, event_ids text, topics text, keys text,
-	sources text, in_group text) RETURNS text
+	sources text) RETURNS text
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
-DECLARE
-	own_timeout	pg_catalog.text;
-	bound		pg_catalog.text;
-	outcomes	pg_catalog.text[];
-	server		pg_catalog.text;
 BEGIN
-	IF in_group = 'true' THEN
-		own_timeout := current_setting('lock_timeout');
-		bound := set_config('lock_timeout', '200ms', true);
-	END IF;
 	-- extension only
 	-- The owner of the database can drop idem and put objects of these names in its place.
 	LOCK TABLE idem.dead_letter IN ACCESS SHARE MODE;
@@ -222,13 +210,32 @@ BEGIN
 		RAISE EXCEPTION 'the extension "idem" was dropped' USING ERRCODE = 'undefined_table';
 	END IF;
 	-- end of extension only
-	outcomes := idem.bound_apply_ordered(consumer, event_ids::bytea[], topics::text[], keys::bytea[], sources::bytea[]);
-	IF in_group = 'true' THEN
-		server := idem.bound_server();
-		bound := set_config('lock_timeout', own_timeout, true);
-	END IF;
-	RETURN json_build_object('outcomes', outcomes, 'server', server,
+	RETURN json_build_object('outcomes',
+		idem.bound_apply_ordered(consumer, event_ids::bytea[], topics::text[], keys::bytea[], sources::bytea[]),
 		'xid', idem.transaction_id(), 'pid', pg_backend_pid())::text;
 END
 $$;
 COMMENT ON FUNCTION @extschema@.idem_begin_messages IS 'for the packages: stores the ids of messages';
+
+-- The same for a member of a consumer group.  It waits only briefly for another member, which may have frozen with the
+-- same message in its transaction, and the answer also has the result of inbox_server.
+CREATE OR REPLACE FUNCTION @extschema@.idem_begin_messages_in_group(consumer text, event_ids text, topics text,
+	keys text, sources text) RETURNS text
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+	SET lock_timeout = '200ms'
+AS $$
+BEGIN
+	-- extension only
+	-- The owner of the database can drop idem and put objects of these names in its place.
+	LOCK TABLE idem.dead_letter IN ACCESS SHARE MODE;
+	PERFORM FROM pg_namespace WHERE oid = 'idem'::regnamespace AND pg_has_role(nspowner, current_user, 'USAGE');
+	IF NOT FOUND THEN
+		RAISE EXCEPTION 'the extension "idem" was dropped' USING ERRCODE = 'undefined_table';
+	END IF;
+	-- end of extension only
+	RETURN json_build_object('outcomes',
+		idem.bound_apply_ordered(consumer, event_ids::bytea[], topics::text[], keys::bytea[], sources::bytea[]),
+		'server', idem.bound_server(), 'xid', idem.transaction_id(), 'pid', pg_backend_pid())::text;
+END
+$$;
+COMMENT ON FUNCTION @extschema@.idem_begin_messages_in_group IS 'for the packages: stores the ids of messages';

@@ -79,9 +79,9 @@ SELECT pg_temp.refused($$SELECT idem_schedule_call('42', 'never', 'sms', NULL, N
 BEGIN;
 SET LOCAL lock_timeout = '7s';
 SELECT outcomes, server = inbox_server(), xid = pg_current_xact_id()::text
-FROM json_to_record(idem_begin_messages('wallet', '{a,a}', '{t,t}', '{k,k}', NULL, 'true')::json)
+FROM json_to_record(idem_begin_messages_in_group('wallet', '{a,a}', '{t,t}', '{k,k}', NULL)::json)
 	AS member (outcomes text[], server text, xid text);
 SHOW lock_timeout;
 COMMIT;
-SELECT idem_begin_messages('wallet', '{a}', '{t}', '{k}', NULL, 'false')::jsonb - 'pid';
+SELECT idem_begin_messages('wallet', '{a}', '{t}', '{k}', NULL)::jsonb - 'pid';
 TRUNCATE idem.idempotency, idem.inbox;

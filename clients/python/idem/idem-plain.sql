@@ -372,7 +372,8 @@ BEGIN
 	-- With two functions of one name, a call could run the wrong one.  An update looks only at the names that it adds.
 	SELECT oid INTO stranger FROM pg_proc
 	WHERE pronamespace = '"public"'::regnamespace AND proname = ANY ('{
-			idem_before_call, idem_begin_messages, idem_begin_request, idem_call_key, idem_cancel, idem_canonical,
+			idem_before_call, idem_begin_messages, idem_begin_messages_in_group, idem_begin_request,
+			idem_call_key, idem_cancel, idem_canonical,
 			idem_claim_calls, idem_claim_due, idem_claim_newest, idem_claim_stale,
 			idem_complete, idem_confirm, idem_confirm_calls, idem_copy_reason, idem_defer, idem_discard,
 			idem_end_request, idem_erase, idem_event_id,
@@ -7180,7 +7181,7 @@ DECLARE
 			'functions of idem that every role may call, although they should be closed'
 		FROM pg_proc AS p
 		JOIN pg_namespace AS n ON n.nspname = 'idem' AND n.nspowner = p.proowner
-		WHERE (p.pronamespace = n.oid OR (p.pronamespace = to_regnamespace('"public"') AND p.proname = ANY ('{idem_before_call,idem_begin_messages,idem_begin_request,idem_call_key,idem_cancel,idem_canonical,idem_claim_calls,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_confirm_calls,idem_copy_reason,idem_defer,idem_discard,idem_end_request,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_hold_call,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_move_keys,idem_pause,idem_pending_events,idem_postpone,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_schedule_call,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_write_event,idem_yield,inbox_advance,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_copy_reason,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_redo,inbox_replaced,inbox_requeue,inbox_server,inbox_start,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}')))
+		WHERE (p.pronamespace = n.oid OR (p.pronamespace = to_regnamespace('"public"') AND p.proname = ANY ('{idem_before_call,idem_begin_messages,idem_begin_messages_in_group,idem_begin_request,idem_call_key,idem_cancel,idem_canonical,idem_claim_calls,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_confirm_calls,idem_copy_reason,idem_defer,idem_discard,idem_end_request,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_hold_call,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_move_keys,idem_pause,idem_pending_events,idem_postpone,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_schedule_call,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_write_event,idem_yield,inbox_advance,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_copy_reason,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_redo,inbox_replaced,inbox_requeue,inbox_server,inbox_start,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}')))
 			AND has_function_privilege('public', p.oid, 'EXECUTE')
 	) AS m$query$;
 	present	CONSTANT text := (SELECT pg_get_viewdef(oid) FROM pg_class WHERE oid = to_regclass('idem.metrics') AND reloptions IS NULL);
@@ -7715,33 +7716,32 @@ CREATE OR REPLACE FUNCTION "public".idem_write_event(topic text, key text, event
 COMMENT ON FUNCTION "public".idem_write_event IS 'for the packages: writes an event';
 
 -- Stores the ids of messages, as inbox_apply_ordered does, and answers with its outcomes.
---
---	in_group	true for a member of a consumer group.  It waits only 200 ms for another member, which may have frozen
---				with the same message in its transaction, and is told the result of inbox_server
 CREATE OR REPLACE FUNCTION "public".idem_begin_messages(consumer text, event_ids text, topics text, keys text,
-	sources text, in_group text) RETURNS text
+	sources text) RETURNS text
 	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
-DECLARE
-	own_timeout	pg_catalog.text;
-	bound		pg_catalog.text;
-	outcomes	pg_catalog.text[];
-	server		pg_catalog.text;
 BEGIN
-	IF in_group = 'true' THEN
-		own_timeout := current_setting('lock_timeout');
-		bound := set_config('lock_timeout', '200ms', true);
-	END IF;
-	outcomes := idem.bound_apply_ordered(consumer, event_ids::bytea[], topics::text[], keys::bytea[], sources::bytea[]);
-	IF in_group = 'true' THEN
-		server := idem.bound_server();
-		bound := set_config('lock_timeout', own_timeout, true);
-	END IF;
-	RETURN json_build_object('outcomes', outcomes, 'server', server,
+	RETURN json_build_object('outcomes',
+		idem.bound_apply_ordered(consumer, event_ids::bytea[], topics::text[], keys::bytea[], sources::bytea[]),
 		'xid', idem.transaction_id(), 'pid', pg_backend_pid())::text;
 END
 $$;
 COMMENT ON FUNCTION "public".idem_begin_messages IS 'for the packages: stores the ids of messages';
+
+-- The same for a member of a consumer group.  It waits only briefly for another member, which may have frozen with the
+-- same message in its transaction, and the answer also has the result of inbox_server.
+CREATE OR REPLACE FUNCTION "public".idem_begin_messages_in_group(consumer text, event_ids text, topics text,
+	keys text, sources text) RETURNS text
+	LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+	SET lock_timeout = '200ms'
+AS $$
+BEGIN
+	RETURN json_build_object('outcomes',
+		idem.bound_apply_ordered(consumer, event_ids::bytea[], topics::text[], keys::bytea[], sources::bytea[]),
+		'server', idem.bound_server(), 'xid', idem.transaction_id(), 'pid', pg_backend_pid())::text;
+END
+$$;
+COMMENT ON FUNCTION "public".idem_begin_messages_in_group IS 'for the packages: stores the ids of messages';
 $idem_file$;
 
 -- sql/parts/82_index_update.sql
@@ -7835,7 +7835,7 @@ AS $$
 	FROM pg_proc AS p
 		JOIN pg_namespace AS n ON n.nspname = 'idem' AND n.nspowner = p.proowner
 	WHERE (p.pronamespace = n.oid AND p.proname = ANY ('{advance_partition,advance_sequences,all_held,apply_behind_letters,apply_known_id,are_calls_held,arg_hint,as_duration,as_unknown,audit_letters,bare_key,barrier,barrier_clock,barrier_lock_class,bound_apply,bound_apply_many,bound_apply_ordered,bound_claim,bound_claim_stale,bound_complete,bound_confirm,bound_hash,bound_key,bound_mark_unknown,bound_pause,bound_request_hash,bound_server,bound_try_insert,bound_yield,branch,built_in_rights,cancel_call,canonical_list,canonical_part,canonical_utf8,canonical_value,check_citus,check_event,check_event_count,check_event_headers,check_hash,check_lease,check_letter_count,check_message,check_name,check_redo,check_source,check_value,choose_letters,citus_join,citus_setup_missing,claim_args,claim_by_key,claim_call,claim_gives_up,claim_outcome,claim_to_schedule,claim_won,clock,close_to_public,commit_durably,copy_reason,count_all_quotes,count_arg,count_digits,count_failure,count_json_values,count_published_events,count_quotes,daily_sweep,database_made_at,defer_call,discard_chosen,discard_events,discard_letters,drop_outdated_letter,durable,duration,duration_in,end_pauses,ended_tries,erased_context,error_of_redo,error_of_second_source,event_changed,extra_rights,fast_complete,fast_start,find_missed_events,foreign_objects,given_id,given_ids,grant_rights,has_foreign_call,has_foreign_events,has_inherited_work,has_letters,has_old_rows,has_standby,has_too_many_values,hash_hmac,hash_key_add,hash_key_import,hash_key_retire,header_pairs,headers_ok,hmac_sha256,hold_message,http_headers,id_by_source,id_for_handler,id_from,id_of_source,id_read,id_text,idem_discard_text,idem_requeue_text,idem_resend_text,idem_retry_text,idem_try_insert_many_text,in_hours,inbox_accept,inbox_apply_many_text,inbox_discard_text,inbox_forgot,inbox_has,inbox_id,inbox_insert,inbox_requeue_text,inbox_slot,inbox_xmin,interval_arg,is_blank,is_discarded,is_evidence,is_jcs,is_let_go,is_loss,is_lost_event,is_mine,is_no_value,is_odd,is_of_namespace,is_open_letter,is_ordinary,is_own_row,is_redone,is_sequence_behind,is_settled_by_copy,is_stored,is_stuck_event,is_topic,is_trusted_type,is_uri_reference,is_uuid,is_waiting,json_children,jsonb_bytes,kafka_topic_valid,keep_rows,keeps_snapshot,kept_leaves,last_header,last_outage,last_position,last_recovery,last_report,last_seq,leaf_day,letter_cause,letter_id,limit_bytes,limit_digits,limit_size,limits_in,lock_due,lock_key,lock_last_letter,lock_newest_call,lock_next_letter,lock_open_letter,lock_outbox,lock_schedule,log_position,logged_position,look_for_copy,look_for_outage,mark_for_tests,mark_letter_applied,mask_json,mask_message,may_be_half_done,may_call,may_discard,may_resume,maybe_applied,must_hold,named_letter,nearest_double,needs_quotes,next_attempt,note_alive,note_answer,note_change,note_empty_poll,note_loss,note_origin,note_pause,note_replaced,note_resume,note_sweep,numbers_in,numeric_word,objects,origin,origin_change,origin_note,outbox_emit_text,outbox_next_seq,outbox_parked,outbox_slot,outbox_slots,outbox_valid,outbox_waiting,own_source,owner_complete,parked_deleted,payload_size,plain_version,pointer_hits,pointer_token,pointers_into,problem,queue_redo_check,random_bytes,read_limits,read_pointers,readable,record_answer,record_claim,record_complete,record_for_update,record_insert_unseen,record_key,record_lock,record_lock_new,record_owned,record_read,record_renew,record_to_settle,record_update,record_valid,records_to_retry,redo_error,refuse_arg,refuse_attempt,refuse_copy,refuse_depth,refuse_id_type,refuse_json,refuse_lost_call,refuse_read_only,refuse_snapshot,refuse_state,refuse_unwritten,relay_accepts,relay_barrier,relay_begin_topic,relay_figures,relay_flush,relay_lock,relay_look,relay_mismatch,relay_partitions,relay_pid,relay_poll,relay_protocol,relay_start,relay_state,relay_stopped,relay_sweep_due,relay_table_rights,relay_tell,relay_window,release_next_letter,remove_waiting_call,repeated_names_size,request_hash,requeue_chosen,requeue_events,requeue_letters,require,require_arg,require_operation,require_tests,reread_events,resend_events,response_args,resume_database,resume_topic,retry_calls,retry_seconds,revoke_extra_rights,rights_due,rights_held,rights_of,routines,schedule_call,scientific,setting,setting_definitions,setting_value,settle_by_copy,settled_by_copy_prefix,setup_citus,sha1,shrink_indexes,source_hash,source_of_message,spellings,start_partition,status_arg,store_hash_key,stored_source,sweep_batch,sweep_due_since,sweep_inbox,sweep_letters,sweep_notes,sweep_part,sweep_records,sweep_truncate,take_letter,take_letter_after,take_once_key,take_possession,test_end_lease,test_events,test_reset,topic_changed,transaction_id,trim_key,unasked_calls,undo_discard,uninstall,unquote,unsent_topics,utc_day,utf16_order,uuid7,uuid7_day,valid_inbox_id,waiting_from,wake_relay,warn_if_old,watch_redo,watch_redone_letter,why_calls_wait,why_sweep_waits,window_arg,with_call_key,with_last_failure,with_lease}'))
-		OR (p.pronamespace = '"public"'::regnamespace AND p.proname = ANY ('{idem_before_call,idem_begin_messages,idem_begin_request,idem_call_key,idem_cancel,idem_canonical,idem_claim_calls,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_confirm_calls,idem_copy_reason,idem_defer,idem_discard,idem_end_request,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_hold_call,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_move_keys,idem_pause,idem_pending_events,idem_postpone,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_schedule_call,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_write_event,idem_yield,inbox_advance,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_copy_reason,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_redo,inbox_replaced,inbox_requeue,inbox_server,inbox_start,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}'))
+		OR (p.pronamespace = '"public"'::regnamespace AND p.proname = ANY ('{idem_before_call,idem_begin_messages,idem_begin_messages_in_group,idem_begin_request,idem_call_key,idem_cancel,idem_canonical,idem_claim_calls,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_confirm_calls,idem_copy_reason,idem_defer,idem_discard,idem_end_request,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_hold_call,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_move_keys,idem_pause,idem_pending_events,idem_postpone,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_schedule_call,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_write_event,idem_yield,inbox_advance,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_copy_reason,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_redo,inbox_replaced,inbox_requeue,inbox_server,inbox_start,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}'))
 $$;
 COMMENT ON FUNCTION idem.routines() IS 'internal: the functions and procedures of idem';
 
@@ -7884,7 +7884,7 @@ DECLARE
 			inbox_apply, inbox_apply_many, inbox_apply_ordered, inbox_hold, inbox_is_draining, inbox_fail,
 			inbox_take, inbox_take_from, inbox_take_after, inbox_copy_reason,
 			inbox_server, inbox_start, inbox_advance, inbox_replaced, inbox_redo,
-			idem_begin_messages, idem_event_id, test_reset}'::text[]
+			idem_begin_messages, idem_begin_messages_in_group, idem_event_id, test_reset}'::text[]
 		WHEN 'operator' THEN reading || '{
 			idem_resolve, idem_erase, idem_withdraw, idem_cancel, idem_retry,
 			idem_copy_reason, idem_take_unresolved, idem_lookup, idem_claim_stale,
@@ -13740,7 +13740,7 @@ $idem_file$;
 
 	-- CREATE OR REPLACE keeps the owner of a function that another role has created since the look for strangers.
 	IF installed IS NULL AND EXISTS (
-		SELECT FROM pg_proc WHERE pronamespace = '"public"'::regnamespace AND proname = ANY ('{idem_before_call,idem_begin_messages,idem_begin_request,idem_call_key,idem_cancel,idem_canonical,idem_claim_calls,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_confirm_calls,idem_copy_reason,idem_defer,idem_discard,idem_end_request,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_hold_call,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_move_keys,idem_pause,idem_pending_events,idem_postpone,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_schedule_call,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_write_event,idem_yield,inbox_advance,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_copy_reason,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_redo,inbox_replaced,inbox_requeue,inbox_server,inbox_start,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}')
+		SELECT FROM pg_proc WHERE pronamespace = '"public"'::regnamespace AND proname = ANY ('{idem_before_call,idem_begin_messages,idem_begin_messages_in_group,idem_begin_request,idem_call_key,idem_cancel,idem_canonical,idem_claim_calls,idem_claim_due,idem_claim_newest,idem_claim_stale,idem_complete,idem_confirm,idem_confirm_calls,idem_copy_reason,idem_defer,idem_discard,idem_end_request,idem_erase,idem_event_id,idem_find_events,idem_hash,idem_health,idem_hold_call,idem_http_problem,idem_key,idem_list_unknown,idem_lookup,idem_mark_unknown,idem_move_keys,idem_pause,idem_pending_events,idem_postpone,idem_relay_sweep,idem_renew,idem_request_hash,idem_request_hmac,idem_requeue,idem_resend,idem_resolve,idem_resume,idem_retry,idem_schedule,idem_schedule_call,idem_step_key,idem_sweep,idem_take_unresolved,idem_trace,idem_trace_event,idem_try_insert,idem_try_insert_many,idem_unschedule,idem_uuid7,idem_withdraw,idem_write_event,idem_yield,inbox_advance,inbox_apply,inbox_apply_many,inbox_apply_ordered,inbox_copy_reason,inbox_discard,inbox_fail,inbox_hold,inbox_is_draining,inbox_mark_applied,inbox_redo,inbox_replaced,inbox_requeue,inbox_server,inbox_start,inbox_take,inbox_take_after,inbox_take_from,outbox_emit}')
 			AND proowner <> (SELECT nspowner FROM pg_namespace WHERE nspname = 'idem'))
 	THEN
 		RAISE duplicate_function USING MESSAGE = 'another role has created a function with the name of one of idem''s',
@@ -13811,7 +13811,9 @@ BEGIN
 				('idem_trace', 'idem_find_events'),
 				('outbox_emit', 'idem_write_event'),
 				('inbox_apply', 'idem_begin_messages'),
+				('inbox_apply', 'idem_begin_messages_in_group'),
 				('inbox_apply_ordered', 'idem_begin_messages'),
+				('inbox_apply_ordered', 'idem_begin_messages_in_group'),
 				('inbox_apply', 'inbox_apply_ordered'),
 				('inbox_apply', 'inbox_copy_reason'),
 				('inbox_apply', 'inbox_server'),

@@ -57,6 +57,11 @@ interface LetterRow extends MarkedRow {
   parts: string;
 }
 
+interface Answer {
+  outcomes: (keyof typeof OUTCOMES)[];
+  server?: string;
+}
+
 /**
  * Stores the ids, and tells which messages are to be applied.  With ordered, a message whose key has an open letter is
  * 'dead', and must be passed to hold.  The statement identifies its transaction, and with inGroup bounds its own wait.
@@ -72,8 +77,9 @@ export async function apply(
   const keys = arrayOf(messages.map(({ key }) => (ordered ? key : null)));
   const sources = withSources ? arrayOf(messages.map(sourceOf)) : null;
   const { outcomes, server: found } = only(
-    await ask<{ outcomes: (keyof typeof OUTCOMES)[]; server: string | null }>`
-    SELECT idem_begin_messages(${consumer}, ${ids}, ${topics}, ${keys}, ${sources}, ${String(inGroup)}) AS answer`,
+    await (inGroup
+      ? ask<Answer>`SELECT idem_begin_messages_in_group(${consumer}, ${ids}, ${topics}, ${keys}, ${sources}) AS answer`
+      : ask<Answer>`SELECT idem_begin_messages(${consumer}, ${ids}, ${topics}, ${keys}, ${sources}) AS answer`),
   );
   if (server !== undefined && found !== server) {
     throw new OtherServer();

@@ -11,8 +11,6 @@ import java.util.stream.IntStream;
 
 /** The statements that store the ids of messages, and tell which of them are to be applied. */
 final class InboxStatements {
-    private static final String APPLY =
-        "SELECT idem_begin_messages(?::text, ?::text, ?::text, ?::text, ?::text, ?::text) AS answer";
     private static final String HOLD =
         "inbox_hold(?::text, ?::text, ?::integer, ?::bigint, ?::bytea, ?::bytea, ?::bytea, ?::bytea[], ?::text[])";
     private static final String REDO = "SELECT inbox_redo(?::bytea, ?::bytea)";
@@ -38,7 +36,7 @@ final class InboxStatements {
         if (messages.isEmpty()) {
             return List.of();
         }
-        List<String> answers = waits.askFirst(transaction, APPLY, plan.consumer(),
+        List<String> answers = waits.beginMessages(transaction, plan.consumer(),
             Values.array(messages.stream().map(Message::eventId)),
             Values.array(messages.stream().map(Message::topic)),
             Values.array(messages.stream().map(message -> areOrdered ? message.key() : null)),

@@ -13,7 +13,6 @@ import java.util.function.Supplier;
 import org.apache.commons.logging.LogFactory;
 import org.springframework.dao.DataAccessException;
 import org.springframework.jdbc.core.RowMapper;
-import org.springframework.util.ObjectUtils;
 
 /** Calls the functions that can wait for another member's transaction. In consume, that wait is bounded. */
 public final class LockWaits {
@@ -24,6 +23,10 @@ public final class LockWaits {
         SELECT set_config('lock_timeout', '200ms', true) AS bound, %s AS answer,
             set_config('lock_timeout', own, true) AS restored
         FROM current_setting('lock_timeout') AS own""";
+    private static final String BEGIN =
+        "SELECT idem_begin_messages(?::text, ?::text, ?::text, ?::text, ?::text) AS answer";
+    private static final String BEGIN_IN_GROUP =
+        "SELECT idem_begin_messages_in_group(?::text, ?::text, ?::text, ?::text, ?::text) AS answer";
     private static final String BLOCKER = "SELECT unnest(pg_blocking_pids(?))";
     private static final int ASK_AFTER_MILLIS = 80;
 
@@ -54,10 +57,9 @@ public final class LockWaits {
         wasBlocked = true;
     }
 
-    /** For a statement that identifies its transaction, and bounds its own wait if its last parameter is true. */
-    Reply askFirst(Transaction transaction, String sql, Object... values) throws InterruptedException {
-        Supplier<Reply> query =
-            () -> transaction.ask(sql, (reply, _) -> reply, ObjectUtils.addObjectToArray(values, bounded));
+    /** Stores the ids of messages. The function for a group bounds its own wait, and names the server. */
+    Reply beginMessages(Transaction transaction, Object... values) throws InterruptedException {
+        Supplier<Reply> query = () -> transaction.ask(bounded ? BEGIN_IN_GROUP : BEGIN, (reply, _) -> reply, values);
         Reply found = bounded ? reportingBlocker(transaction, query) : query.get();
         if (caller.isLane()) {
             caller.requireServer(found.text("server"));
