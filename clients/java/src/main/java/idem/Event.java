@@ -141,7 +141,7 @@ public final class Event {
         byte[] bytes = payload instanceof byte[] given ? given : null;
         String json = payload == null || bytes != null ? null : Json.payload(payload);
         Map<String, String> all = withTrace(tracing);
-        return jdbc.queryForObject(EMIT, (row, _) -> UUID.fromString(row.getString(1)),
+        return jdbc.queryForObject(EMIT, (row, _) -> UUID.fromString(row.getString(1)), Values.typed(
             Storable.text("the event's topic", topic),
             Storable.text("the event's key", key),
             Storable.text("the event's type", eventType),
@@ -150,8 +150,8 @@ public final class Event {
             Storable.text("the event's onceKey", onceKey),
             Storable.text("the event's aggregateType", aggregateType),
             Storable.text("the event's aggregateId", aggregateId),
-            bytes,
-            ordered);
+            Values.bytes(bytes),
+            ordered));
     }
 
     /** A trace that the caller names wins. With a onceKey, the headers are part of what a retry must repeat. */

@@ -12,6 +12,7 @@ import idem.internal.transactions.Transaction;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.time.Duration;
+import java.util.Arrays;
 import java.util.Locale;
 import java.util.Objects;
 import java.util.UUID;
@@ -42,8 +43,10 @@ public record Claim(Owner owner, boolean isNew, Response response, UUID newlyUnk
         try {
             return transaction.ask(CLAIM, Claim::of,
                 request.principal(), request.key(), operation, target.method(), target.path(),
-                empty ? new byte[0] : request.body(), mode.name().toLowerCase(Locale.ROOT), request.hash(),
-                request.alsoAccept(), Values.interval(request.retention()), terms.namespace(),
+                empty ? new byte[0] : request.body(), mode.name().toLowerCase(Locale.ROOT),
+                Values.bytes(request.hash()),
+                request.alsoAccept() == null ? null : Values.array(Arrays.stream(request.alsoAccept())),
+                Values.interval(request.retention()), terms.namespace(),
                 Values.interval(terms.timeout()), Values.interval(terms.dedupWindow()), terms.context());
         } catch (DataAccessException error) {
             throw asBadRequest(error);

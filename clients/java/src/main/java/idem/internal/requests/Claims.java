@@ -134,9 +134,9 @@ final class Claims<C> {
 
     private void claim(Transaction transaction, Batch<C> batch, int maxCalls, boolean newest) throws Exception {
         flow.startClock(batch.permit);
-        List<Row> rows = transaction.queryIdentified(CLAIM_CALLS, (row, _) -> Row.of(row), plan.operation(),
-            plan.namespace(), Values.interval(plan.timeout()), Values.interval(plan.dedupWindow()), maxCalls, bookmark,
-            newest, isOfWorker);
+        List<Row> rows = transaction.queryIdentified(CLAIM_CALLS, (row, _) -> Row.of(row), Values.typed(
+            plan.operation(), plan.namespace(), Values.interval(plan.timeout()), Values.interval(plan.dedupWindow()),
+            maxCalls, bookmark, newest, isOfWorker));
         batch.last = rows.getLast();
         if (isOfWorker) {
             bookmark = batch.last.bookmark();
